@@ -17,8 +17,8 @@ COPY --from=build /src/target/dist/tenured /src/target/dist/tenure /usr/local/bi
 USER tenure
 WORKDIR /var/lib/tenure
 VOLUME /var/lib/tenure
-# The ports for clients, peers and HTTP.
-EXPOSE 7400 7401 7402
+# The ports for clients, peers, HTTP and Kubernetes clients.
+EXPOSE 7400 7401 7402 7403
 STOPSIGNAL SIGTERM
 HEALTHCHECK --interval=10s --timeout=3s --start-period=10s --retries=3 CMD ["tenured", "health"]
 ENTRYPOINT ["tenured"]

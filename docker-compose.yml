@@ -53,6 +53,7 @@ services:
     ports:
       - "${TENURE_PUBLISH:-127.0.0.1}:${TENURE_PORT_1:-7400}:7400"
       - "${TENURE_PUBLISH:-127.0.0.1}:${TENURE_HTTP_PORT_1:-7402}:7402"
+      - "${TENURE_PUBLISH:-127.0.0.1}:${TENURE_KUBE_PORT_1:-7403}:7403"
     volumes:
       - tenure-1:/var/lib/tenure
       - certificates:/certificates:ro
@@ -63,6 +64,7 @@ services:
     ports:
       - "${TENURE_PUBLISH:-127.0.0.1}:${TENURE_PORT_2:-7410}:7400"
       - "${TENURE_PUBLISH:-127.0.0.1}:${TENURE_HTTP_PORT_2:-7412}:7402"
+      - "${TENURE_PUBLISH:-127.0.0.1}:${TENURE_KUBE_PORT_2:-7413}:7403"
     volumes:
       - tenure-2:/var/lib/tenure
       - certificates:/certificates:ro
@@ -73,6 +75,7 @@ services:
     ports:
       - "${TENURE_PUBLISH:-127.0.0.1}:${TENURE_PORT_3:-7420}:7400"
       - "${TENURE_PUBLISH:-127.0.0.1}:${TENURE_HTTP_PORT_3:-7422}:7402"
+      - "${TENURE_PUBLISH:-127.0.0.1}:${TENURE_KUBE_PORT_3:-7423}:7403"
     volumes:
       - tenure-3:/var/lib/tenure
       - certificates:/certificates:ro

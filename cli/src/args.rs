@@ -142,6 +142,9 @@ pub(crate) enum Command {
     /// Save global options under a name, and choose which ones to use
     #[command(subcommand)]
     Context(Context),
+    /// Print a kubeconfig, with which kubectl and other Kubernetes clients use the leases of this cluster
+    #[command(after_help = help::KUBECONFIG)]
+    Kubeconfig(Kubeconfig),
     /// Print the version, as --version does
     #[command(hide = true)]
     Version,
@@ -414,6 +417,13 @@ pub(crate) struct Can {
     /// Ask about the leases of every namespace
     #[arg(short = 'A', long, conflicts_with = "name")]
     pub(crate) all_namespaces: bool,
+}
+
+#[derive(Args, Debug)]
+pub(crate) struct Kubeconfig {
+    /// Address of the port for Kubernetes clients [default: the first that answers of those that the servers name]
+    #[arg(long, value_name = "HOST:PORT")]
+    pub(crate) server: Option<String>,
 }
 
 /// Parses a verb. Its name is that of the API in lower case.

@@ -53,6 +53,11 @@ Examples:
   tenure heartbeat                              Send heartbeats under this machine's host name
   tenure heartbeat node-1 --label zone=a        Name and label the node
   tenure nodes -w                               Print which nodes are alive";
+pub(crate) const KUBECONFIG: &str = "\
+Examples:
+  tenure kubeconfig > tenure.kubeconfig
+  kubectl --kubeconfig tenure.kubeconfig get leases -A
+The file names the certificates of this command line by their paths, and has no secrets.";
 pub(crate) const CAN: &str = "\
 Examples:
   tenure can acquire report-job                 Ask about one lease

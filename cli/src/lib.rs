@@ -19,6 +19,7 @@ mod heartbeat;
 mod help;
 mod hint;
 mod hold;
+mod kubeconfig;
 mod leave;
 mod manifest;
 mod nodes;
@@ -104,6 +105,9 @@ async fn run(cli: Cli, inherited: Inherited) -> Result<(), Failed> {
         builder = builder.on_silence(notice);
     }
     let client = builder.build()?;
+    if let Command::Kubeconfig(args) = command {
+        return kubeconfig::print(&client, printer, &namespace, &global, args).await;
+    }
     let done = dispatch(&client, printer, &namespace, command, inherited).await;
     // A request that was interrupted may still be granted, and then nobody would release the lease.
     let _ = tokio::time::timeout(SETTLE_TIMEOUT, client.settled()).await;
@@ -134,6 +138,6 @@ async fn dispatch(
         Command::Whoami => access::whoami(client, printer).await,
         Command::Can(args) => access::can(client, printer, namespace, args).await,
         Command::Cluster(command) => cluster::run(client, printer, command).await,
-        Command::Context(_) | Command::Version | Command::Completions { .. } => Ok(()),
+        Command::Context(_) | Command::Kubeconfig(_) | Command::Version | Command::Completions { .. } => Ok(()),
     }
 }

@@ -57,7 +57,8 @@ pub struct Quotas {
 pub struct Quota {
     /// The number of leases. A lease counts for the principal that was granted it last, or else created it.
     pub leases: Option<u64>,
-    /// The bytes of the leases: their names, labels, annotations, holders and holder data.
+    /// The bytes of the leases: their names, labels, annotations, holders and holder data, and of their
+    /// attachments the own part and what the shared part has beyond 1 KiB.
     pub bytes: Option<u64>,
     /// The number of places in queues.
     pub waiters: Option<u64>,
@@ -84,6 +85,8 @@ pub enum Command {
     Detach(Box<Detach>),
     /// Creates or edits a lease.
     Put(Box<Put>),
+    /// Replaces a lease as a whole, if it has not changed since the caller has read it.
+    Replace(Box<Replace>),
     /// Deletes a lease.
     Delete(Box<Delete>),
     /// Initialises the cluster. It is the first command; later ones change nothing.
@@ -239,6 +242,59 @@ pub struct PutHold {
     pub holder_data: Arc<[u8]>,
 }
 
+/// The parameters of a [`Command::Replace`]. A front end that keeps more than this table knows reads a lease, computes
+/// the whole lease that it wants, and sends it. If anything has changed the lease in between, even a renewal, the
+/// command is refused as [`crate::Refusal::Changed`], and the front end begins anew.
+#[derive(Clone, Debug)]
+pub struct Replace {
+    /// The lease.
+    pub key: LeaseKey,
+    /// The `renew_revision` that the lease must have. 0: the lease must not exist, and is created. It is then kept for
+    /// ever.
+    pub if_renew_revision: u64,
+    /// The labels, which replace all present ones.
+    pub labels: Arc<Labels>,
+    /// The annotations, which replace all present ones.
+    pub annotations: Arc<Labels>,
+    /// The attachment, which replaces the present one. `None` removes it.
+    pub attachment: Option<Arc<Attachment>>,
+    /// The change of the hold. Either it and the edit both happen, or neither does.
+    pub hold: HoldChange,
+}
+
+/// The change that a [`Replace`] makes to the hold of its lease.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum HoldChange {
+    /// Leaves the hold as it is.
+    Keep,
+    /// Grants the lease with a new token. A hold of the same holder ends as RECLAIMED in the same change. The command
+    /// is refused if another holder has the lease, or if the lease is free and has waiters.
+    Grant {
+        /// The name of the new holder.
+        holder: Arc<str>,
+        /// The duration of the hold in milliseconds.
+        duration_ms: u32,
+    },
+    /// Renews the present hold. The new deadline is never before the present one. The command is refused if the lease
+    /// has no holder, or if the hold belongs to another principal.
+    Renew {
+        /// The new duration in milliseconds.
+        duration_ms: u32,
+    },
+    /// Ends the present hold as RELEASED, if there is one. The next waiter gets the lease in the same change. The
+    /// command is refused if the hold belongs to another principal.
+    Release,
+}
+
+/// Data that a front end keeps with a lease. The table neither reads nor changes it.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Attachment {
+    /// The data that many leases have in common. The table stores equal ones once.
+    pub shared: Arc<[u8]>,
+    /// The data of this lease alone.
+    pub own: Arc<[u8]>,
+}
+
 /// The parameters of a [`Command::Delete`].
 #[derive(Clone, Debug)]
 pub struct Delete {
@@ -246,6 +302,8 @@ pub struct Delete {
     pub key: LeaseKey,
     /// The revision that the lease must have; otherwise the command is refused.
     pub if_revision: Option<u64>,
+    /// The `renew_revision` that the lease must have; otherwise the command is refused.
+    pub if_renew_revision: Option<u64>,
     /// True to delete the lease even if it is held or has waiters.
     pub force: bool,
 }

@@ -39,7 +39,7 @@ pub struct Event {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 #[repr(u8)]
 pub enum EventKind {
-    /// A put created the lease.
+    /// A put or a replace created the lease without a holder.
     Created = 1,
     /// The lease was granted. If the grant also created the lease, `create_revision == revision`. If the lease went
     /// directly from one hold to the next, `ended` is the previous hold.
@@ -50,7 +50,7 @@ pub enum EventKind {
     Released = 4,
     /// The hold expired, and the lease has no holder now.
     Expired = 5,
-    /// The labels, the annotations or the retention changed.
+    /// The labels, the annotations, the retention or the attachment changed. A replace may have renewed the hold, too.
     Updated = 6,
     /// The lease was deleted.
     Deleted = 7,

@@ -20,8 +20,8 @@ mod table;
 mod time;
 
 pub use command::{
-    Acquire, Command, Delete, Detach, Entry, Limits, Put, PutHold, Quota, Quotas, RaftLeaderId, Release, ReleaseBy,
-    Renew, RenewItem, Sender, SessionId, WaiterId,
+    Acquire, Attachment, Command, Delete, Detach, Entry, HoldChange, Limits, Put, PutHold, Quota, Quotas, RaftLeaderId,
+    Release, ReleaseBy, Renew, RenewItem, Replace, Sender, SessionId, WaiterId,
 };
 pub use event::{Applied, Event, EventKind, Notice, NoticeKind};
 pub use key::{InvalidName, Labels, LeaseKey, check_annotations, check_labels, quoted};

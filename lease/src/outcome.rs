@@ -46,7 +46,7 @@ pub enum Outcome {
         /// The lease after the release; `None` if it does not exist.
         lease: Option<Arc<Lease>>,
     },
-    /// The lease was created or edited, or already was as requested.
+    /// The lease was created, edited or replaced, or already was as requested.
     Put {
         /// The lease after the command.
         lease: Arc<Lease>,
@@ -161,6 +161,12 @@ pub enum Refusal {
         /// The revision of the lease.
         current: u64,
     },
+    /// The lease has another `renew_revision` than `if_renew_revision`: read it again, and decide anew. This is also the
+    /// answer if a [`crate::Replace`] renews a hold that the lease does not have.
+    Changed {
+        /// The `renew_revision` of the lease; 0 if it does not exist.
+        current: u64,
+    },
     /// The lease is held or has waiters, and the command did not force the deletion.
     InUse {
         /// The deadline of the hold; `None` if the lease only has waiters.
@@ -184,7 +190,7 @@ pub enum Refusal {
         /// The milliseconds of lease clock until there is room again.
         retry_ms: u64,
     },
-    /// A [`crate::Put`] declared a hold, but another holder has the lease.
+    /// A [`crate::Put`] or a [`crate::Replace`] would change the hold, but another holder has the lease.
     HeldByAnother {
         /// The present holder.
         holder: Arc<str>,
@@ -193,7 +199,7 @@ pub enum Refusal {
         /// The milliseconds of lease clock until the present hold ends, unless it is renewed.
         left_ms: u64,
     },
-    /// A [`crate::Put`] declared a hold, but the lease is free and has waiters, who come first.
+    /// A [`crate::Put`] or a [`crate::Replace`] would grant the lease, but it is free and has waiters, who come first.
     WaitedFor {
         /// The number of waiters.
         waiters: u32,

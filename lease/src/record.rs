@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use crate::{EndReason, Labels, LeaseTime, UnixMillis};
+use crate::{Attachment, EndReason, Labels, LeaseTime, UnixMillis};
 
 /// One lease at one revision.
 #[derive(Clone, Debug, PartialEq)]
@@ -53,6 +53,12 @@ pub struct Lease {
     pub renew_revision: u64,
     /// The number of the change that created the lease.
     pub create_revision: u64,
+    /// The data that a front end keeps with the lease.
+    pub attachment: Option<Arc<Attachment>>,
+    /// The number of the change that wrote the attachment. If it is still `renew_revision`, nothing has changed the lease
+    /// since. It is 0 without an attachment, and if the same change handed the lease over to a waiter, of whom the
+    /// attachment knows nothing.
+    pub attachment_revision: u64,
 }
 
 /// The state of a lease at one revision.

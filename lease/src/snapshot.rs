@@ -24,8 +24,10 @@ use crate::{
 
 /// The format of tables without principals. Builds before 0.2 read no other.
 const FORMAT_WITHOUT_PRINCIPALS: u32 = 1;
-/// The format of tables in which a principal has ever done anything.
-const FORMAT: u32 = 2;
+/// The format of tables in which a principal has ever done anything, but no lease has had an attachment.
+const FORMAT_WITHOUT_ATTACHMENTS: u32 = 2;
+/// The format of tables in which a lease has ever had an attachment.
+const FORMAT: u32 = 3;
 /// The mark that follows the table, and again the additions. Without it, a file that lost its end could be read as a
 /// smaller table.
 const END: u32 = 0x454e_4454;
@@ -106,7 +108,11 @@ impl LeaseTable {
     #[must_use]
     pub fn freeze(&self) -> Frozen {
         Frozen {
-            format: if self.has_principals { FORMAT } else { FORMAT_WITHOUT_PRINCIPALS },
+            format: match (self.has_attachments, self.has_principals) {
+                (true, _) => FORMAT,
+                (false, true) => FORMAT_WITHOUT_ATTACHMENTS,
+                (false, false) => FORMAT_WITHOUT_PRINCIPALS,
+            },
             bootstrapped: self.bootstrapped,
             clock: self.clock,
             counter: self.counter,

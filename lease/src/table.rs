@@ -4,6 +4,7 @@
 //! expiry index are local to a replica and must never influence an outcome.
 
 mod acquire;
+pub(crate) mod attachments;
 #[cfg(tenure_bugs)]
 mod bugs;
 pub(crate) mod ended;
@@ -14,6 +15,7 @@ mod put;
 mod queue;
 mod release;
 mod renew;
+mod replace;
 pub(crate) mod requests;
 mod restore;
 pub(crate) mod sessions;
@@ -26,6 +28,7 @@ pub(crate) mod view;
 
 use std::{collections::BTreeMap, fmt, sync::Arc};
 
+use attachments::SharedParts;
 use ended::EndedRequests;
 use expiries::Expiries;
 pub(crate) use queue::{Presence, Queue, Waiter};
@@ -74,6 +77,9 @@ pub struct LeaseTable {
     /// True once a principal has created a lease or requested one. Snapshots then have the format that can tell
     /// principals.
     pub(crate) has_principals: bool,
+    /// True once a lease has had an attachment. Snapshots then have the format that can tell attachments.
+    pub(crate) has_attachments: bool,
+    pub(crate) shared_parts: SharedParts,
     /// The empty map that all leases without labels or without annotations share.
     no_labels: Arc<Labels>,
     #[cfg(tenure_bugs)]
@@ -87,12 +93,21 @@ struct ApplyContext {
     want_renewals: bool,
     /// The sender of the command that is being applied.
     sender: Sender,
+    /// The labels that the present change has replaced. The event of the change takes them.
+    previous_labels: Option<Arc<Labels>>,
     applied: Applied,
 }
 
 impl ApplyContext {
     fn notify(&mut self, session: SessionId, waiter: WaiterId, kind: NoticeKind) {
         self.applied.notices.push(Notice { session, waiter, kind });
+    }
+
+    /// Adds the event of a change that only renewed a hold. Callers skip it if nobody wants such events.
+    fn report_renewal(&mut self, lease: Arc<Lease>) {
+        let revision = lease.renew_revision;
+        let event = Event { revision, kind: EventKind::Renewed, lease, ended: None, previous_labels: None };
+        self.applied.events.push(event.into());
     }
 }
 
@@ -162,7 +177,8 @@ impl LeaseTable {
     /// prevents.
     pub fn apply(&mut self, committed_by: RaftLeaderId, entry: Entry, want_renewals: bool) -> Applied {
         let sender = Sender::default();
-        let mut context = ApplyContext { wall: entry.wall, want_renewals, sender, applied: Applied::default() };
+        let (previous_labels, applied) = (None, Applied::default());
+        let mut context = ApplyContext { wall: entry.wall, want_renewals, sender, previous_labels, applied };
         // bug_former_term: the entry of a deposed raft leader takes effect (etcd#15247, its second half).
         let is_of_another = entry.proposer != committed_by && !crate::bug!("bug_former_term");
         // The deliberate mistakes with the raft leader's clock stamp entries far ahead.
@@ -217,6 +233,7 @@ impl LeaseTable {
             Command::Acquire(acquire) => self.acquire(acquire, context),
             Command::Detach(detach) => self.detach(detach, context),
             Command::Put(put) => self.put(put, context),
+            Command::Replace(replace) => self.replace(replace, context),
             Command::Delete(delete) => self.delete(delete, context),
             Command::Bootstrap { .. } => unreachable!("the bootstrap is handled above"),
         }
@@ -241,15 +258,9 @@ impl LeaseTable {
     }
 
     /// Adds the event of the newest change to the results and to the remembered events. Renewals are not recorded.
-    fn record(
-        &mut self,
-        context: &mut ApplyContext,
-        kind: EventKind,
-        lease: Arc<Lease>,
-        ended: Option<Hold>,
-        previous_labels: Option<Arc<Labels>>,
-    ) {
+    fn record(&mut self, context: &mut ApplyContext, kind: EventKind, lease: Arc<Lease>, ended: Option<Hold>) {
         let revision = self.counter;
+        let previous_labels = context.previous_labels.take();
         assert!(self.tail.newest().is_none_or(|newest| newest < revision), "every change has one event");
         let event = Arc::new(Event { revision, kind, lease, ended, previous_labels });
         self.tail.push(event.clone());
@@ -365,6 +376,10 @@ impl LeaseTable {
 }
 
 /// Tells whether the command takes effect before the expiries of its entry.
-const fn runs_before_expiry(command: &Command) -> bool {
-    matches!(command, Command::Renew(_) | Command::Release(_) | Command::KeepSession { .. })
+fn runs_before_expiry(command: &Command) -> bool {
+    match command {
+        Command::Renew(_) | Command::Release(_) | Command::KeepSession { .. } => true,
+        Command::Replace(replace) => replace.hold.runs_before_expiry(),
+        _ => false,
+    }
 }

@@ -14,7 +14,7 @@ mod pattern;
 mod permissions;
 mod policy;
 #[cfg(test)]
-mod tests;
+pub(crate) mod tests;
 mod tokens;
 mod usage;
 mod verb;

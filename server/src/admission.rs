@@ -1,4 +1,4 @@
-//! Decides which connections and requests a port accepts. All three ports use the same mechanism.
+//! Decides which connections and requests a port accepts. All ports use the same mechanism.
 //!
 //! A [`Port`] counts connections, in all and by source address. When it is full, a new connection replaces an idle one:
 //! of the source address with the most connections, the one that has been idle longest. Only when none is idle is the
@@ -8,7 +8,7 @@
 //! [`CallsLayer`] limits requests: the length of a message, the time it may take to arrive, and the memory for
 //! unfinished messages of a connection, a source address and the port.
 //!
-//! On the client port, connections take turns, however many calls one of them has ([`serve`]).
+//! On the ports for clients, connections take turns, however many calls one of them has ([`serve`]).
 //!
 //! An [`Admitted`] connection closes itself when its first bytes do not arrive in time, when the other side does not
 //! read what is written, or when it has been idle for long.
@@ -26,13 +26,13 @@ mod tests;
 
 use std::time::Duration;
 
-pub(crate) use body::BodyRule;
+pub(crate) use body::{BodyRule, limited};
 pub(crate) use calls::{CallsLayer, grpc_timeout};
 pub(crate) use connection::Admitted;
 pub(crate) use connection_limits::ConnectionLimits;
 pub(crate) use log_throttle::LogThrottle;
-pub(crate) use port::{Caller, Port, Totals};
-pub(crate) use scheduler::{NewCalls, serve};
+pub(crate) use port::{CallUnderWay, Caller, Port, Totals};
+pub(crate) use scheduler::{NewCalls, serve, serve_both_versions};
 pub(crate) use source::{Source, SourceKey, may_have};
 
 /// The limits of the connections and requests of one port.

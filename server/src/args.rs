@@ -155,9 +155,9 @@ pub(crate) struct Dev {
     /// Keep the data of the three replicas in this directory; a later start continues with it.
     #[arg(long, value_name = "DIR", default_value = "./tenure-data")]
     pub(crate) data_dir: PathBuf,
-    /// Serve the clients of replica 1 on this port, its peers on the next one, and HTTP on the one after that. The
-    /// ports of replicas 2 and 3 are 10 and 20 higher.
-    #[arg(long, value_name = "PORT", default_value_t = 7400, value_parser = clap::value_parser!(u16).range(1..=65_513))]
+    /// Serve the clients of replica 1 on this port, its peers on the next one, health checks and metrics on the one
+    /// after that, and Kubernetes clients on the fourth. The ports of replicas 2 and 3 are 10 and 20 higher.
+    #[arg(long, value_name = "PORT", default_value_t = 7400, value_parser = clap::value_parser!(u16).range(1..=65_512))]
     pub(crate) base_port: u16,
     /// Authenticate clients: make certificates in the data directory, and print the flags that use them.
     #[arg(long)]

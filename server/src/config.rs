@@ -15,6 +15,7 @@ pub use issuer::{JwtIssuer, KeySetSource, KeySetUrl};
 pub use security::{
     AuditLevel, AuditOnFull, AuditSettings, ClientSecurity, DEFAULT_MAX_CONNECTION_AGE, Security, TlsMode, TlsSettings,
 };
+pub use tenure_kube::object::ExpiredHolder;
 
 /// A configuration file that was read and checked: the replica's own settings, and those of the process around it.
 #[derive(Clone, Debug)]
@@ -23,6 +24,9 @@ pub struct Settings {
     pub config: Config,
     /// The addresses to bind. They may differ from those that are advertised.
     pub listen: Addresses,
+    /// True if the file does not say where to listen for Kubernetes clients. The replica then does without that port if
+    /// the default address is in use.
+    pub may_lack_kube: bool,
     /// The format of log lines.
     pub log: LogFormat,
 }
@@ -66,6 +70,8 @@ pub struct Config {
     /// The host name for the identity lease's name and labels. Whoever starts the replica determines it; the replica
     /// does not ask the machine.
     pub host_name: String,
+    /// The holder that Kubernetes clients see in a lease whose last hold expired.
+    pub expired_holder: ExpiredHolder,
     /// The certificates of the ports, and the rights of clients.
     pub security: Security,
 }
@@ -83,7 +89,7 @@ pub const DEFAULT_SNAPSHOT_LOG_BYTES: u64 = 64 << 20;
 /// does not end the lease, and a crash shows soon.
 pub const DEFAULT_SERVER_IDENTITY: Duration = Duration::from_secs(30);
 
-/// The addresses of the three ports of a replica, each as host:port.
+/// The addresses of the ports of a replica, each as host:port.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Addresses {
     /// The port for clients (gRPC). Default 7400.
@@ -92,6 +98,8 @@ pub struct Addresses {
     pub peer: String,
     /// The port for health checks and metrics (HTTP). Default 7402.
     pub http: String,
+    /// The port for Kubernetes clients (HTTP). Default 7403. Empty if the replica has no such port.
+    pub kube: String,
 }
 
 /// The timing of heartbeats and elections. Set it alike on all replicas.

@@ -1,7 +1,12 @@
 //! `tenured dev`: runs three replicas in one process, each on threads of its own, on loopback. It is for development:
 //! however many replicas it runs, one machine is one point of failure.
 
-use std::{path::Path, sync::Arc, thread, time::Duration};
+use std::{
+    path::{Path, PathBuf},
+    sync::Arc,
+    thread,
+    time::Duration,
+};
 
 use anyhow::{Context as _, anyhow};
 use tenure_server::{
@@ -15,7 +20,9 @@ use tokio::sync::{mpsc, watch};
 
 use super::{
     args::{Dev, Signing},
-    cert, permissions, probe,
+    cert,
+    kubeconfig::{self, Credentials},
+    permissions, probe,
     serve::{ClientThread, Sockets, kernel_host_name, runtime, seed, stop_signal},
 };
 
@@ -40,6 +47,7 @@ pub(crate) fn run(args: &Dev) -> anyhow::Result<()> {
     if args.secure {
         make_certificates(&certificates)?;
     }
+    let kubeconfig = write_kubeconfig(args, &certificates)?;
     let handshakes = ClientThread::start("handshakes", tracing::Span::none())?;
     let descriptors = Descriptors::raised().shared_by(REPLICAS.into());
     let (stop, stopping) = watch::channel(false);
@@ -80,7 +88,7 @@ pub(crate) fn run(args: &Dev) -> anyhow::Result<()> {
         let signal = stop_signal()?;
         let announcing = async {
             all_ready(args.base_port).await;
-            announce(args);
+            announce(args, &kubeconfig);
             std::future::pending::<()>().await;
         };
         let early = tokio::select! {
@@ -108,7 +116,7 @@ pub(crate) fn run(args: &Dev) -> anyhow::Result<()> {
 
 fn addresses(base_port: u16, k: u16) -> Addresses {
     let at = |offset| format!("127.0.0.1:{}", base_port + 10 * k + offset);
-    Addresses { client: at(0), peer: at(1), http: at(2) }
+    Addresses { client: at(0), peer: at(1), http: at(2), kube: at(3) }
 }
 
 fn config(data_dir: &Path, base_port: u16, k: u16) -> Config {
@@ -124,6 +132,7 @@ fn config(data_dir: &Path, base_port: u16, k: u16) -> Config {
         history: true,
         server_identity: Some(DEFAULT_SERVER_IDENTITY),
         host_name: kernel_host_name(),
+        expired_holder: Default::default(),
         security: Security::default(),
     }
 }
@@ -165,6 +174,16 @@ fn security(dir: &Path, node_id: u64) -> Security {
     Security { peer: Some(tls), client: Some(client), http: None }
 }
 
+fn write_kubeconfig(args: &Dev, certificates: &Path) -> anyhow::Result<PathBuf> {
+    let file = |name: &str| certificates.join(name);
+    let credentials = args.secure.then(|| Credentials {
+        authority: file("ca.pem"),
+        certificate: file(&format!("user-{USER}.pem")),
+        key: file(&format!("user-{USER}.key")),
+    });
+    kubeconfig::write(&args.data_dir, &addresses(args.base_port, 0).kube, credentials.as_ref())
+}
+
 /// Waits until every replica reports on its HTTP port that it is ready.
 async fn all_ready(base_port: u16) {
     for k in 0..REPLICAS {
@@ -180,9 +199,10 @@ async fn all_ready(base_port: u16) {
     }
 }
 
-fn announce(args: &Dev) {
+fn announce(args: &Dev, kubeconfig: &Path) {
     let clients: Vec<String> = (0..REPLICAS).map(|k| addresses(args.base_port, k).client).collect();
     let https: Vec<String> = (0..REPLICAS).map(|k| addresses(args.base_port, k).http).collect();
+    let kubes: Vec<String> = (0..REPLICAS).map(|k| addresses(args.base_port, k).kube).collect();
     // With the standard ports, `tenure` finds the cluster by itself.
     let mut flags = if args.base_port == 7400 { String::new() } else { format!(" --endpoints {}", clients.join(",")) };
     if args.secure {
@@ -196,11 +216,14 @@ fn announce(args: &Dev) {
     }
     println!(
         "\nTenure is ready: three replicas in this process, data in {}\n\
-         \n  gRPC   {}\n  HTTP   {}   (/healthz /readyz /metrics)\n\
-         \nTry:\n  tenure{flags} acquire my-lease --holder me --duration 60s\n  tenure{flags} get lease my-lease\n  tenure{flags} cluster status\n\
+         \n  gRPC   {}\n  HTTP   {}   (/healthz /readyz /metrics)\n  kube   {}   (the Kubernetes API for leases)\n\
+         \nTry:\n  tenure{flags} acquire my-lease --holder me --duration 60s\n  tenure{flags} get lease my-lease\n  tenure{flags} cluster status\n  \
+         kubectl --kubeconfig {} get leases -A\n\
          \nPress Ctrl-C to stop it.",
         args.data_dir.display(),
         clients.join("  "),
         https.join("  "),
+        kubes.join("  "),
+        kubeconfig.display(),
     );
 }

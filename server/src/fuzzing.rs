@@ -43,8 +43,8 @@ pub fn can_be_logged(command: &peer::Command) -> bool {
 
 /// Converts an outcome to its wire format.
 #[must_use]
-pub fn outcome(outcome: Outcome, now: LeaseTime) -> peer::Outcome {
-    outcome::outcome_to_wire(outcome, now)
+pub fn outcome(outcome: Outcome, now: LeaseTime, command: &peer::Command) -> peer::Outcome {
+    outcome::outcome_to_wire(outcome, now, command)
 }
 
 /// Parses an identity file.

@@ -25,6 +25,7 @@ pub mod fuzzing;
 mod history;
 mod http;
 mod identity;
+mod kube;
 mod log;
 mod members;
 mod metrics;

@@ -3,6 +3,7 @@
 mod args;
 mod cert;
 mod dev;
+mod kubeconfig;
 mod permissions;
 mod probe;
 mod serve;

@@ -12,7 +12,7 @@ pub(crate) struct Sources {
     pub(crate) applied_state: Arc<AppliedState>,
     pub(crate) consensus: Consensus,
     pub(crate) watches: WatchHub,
-    pub(crate) ports: [Arc<Port>; 3],
+    pub(crate) ports: Vec<Arc<Port>>,
     /// The certificates of the ports that have some.
     pub(crate) certificates: Vec<PortTls>,
     pub(crate) access: Option<Access>,

@@ -85,7 +85,7 @@ impl AsyncWrite for Conn {
 /// The connections that a port accepts. An error of one accept does not end the stream.
 pub type Incoming = BoxStream<'static, io::Result<Conn>>;
 
-/// The three ports of a replica.
+/// The ports of a replica.
 pub struct Listeners {
     /// The port for clients (gRPC).
     pub client: Incoming,
@@ -93,6 +93,8 @@ pub struct Listeners {
     pub peer: Incoming,
     /// The port for health checks and metrics (HTTP).
     pub http: Incoming,
+    /// The port for Kubernetes clients (HTTP). `None`: the replica has no such port.
+    pub kube: Option<Incoming>,
 }
 
 /// Opens connections to other replicas.

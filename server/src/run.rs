@@ -3,11 +3,13 @@
 //! Nothing here decides anything about leases. A replica ends at a request from outside, or at a failure that makes it
 //! useless.
 
+mod ports;
+
 use std::{future::Future, sync::Arc, time::Duration};
 
 use anyhow::Context as _;
 use bytes::Bytes;
-use futures::{StreamExt as _, future::BoxFuture};
+use futures::future::BoxFuture;
 use rand::{Rng as _, SeedableRng as _, rngs::StdRng};
 use tenure_lease::SessionId;
 use tokio::{
@@ -18,18 +20,20 @@ use tokio::{
 };
 use tokio_util::{sync::CancellationToken, task::TaskTracker};
 
+use self::ports::{Certificates, Ports, secured};
 use crate::{
     access::Access,
-    admission::{ConnectionLimits, Port, SourceKey},
+    admission::{Port, SourceKey},
     applied::{self, AppliedState, ApplyObserver, OnApplied},
     clock::Clock,
-    config::{Config, TlsSettings},
+    config::Config,
     consensus::{self, Consensus, ProposeError, RaftLeadership, Recovered},
     descriptors::Descriptors,
     disk::{SharedDisk, run_blocking},
     history::History,
     http,
     identity::Identity,
+    kube,
     members::{self, Members},
     metrics,
     net::{Incoming, Listeners, SharedConnector},
@@ -39,8 +43,7 @@ use crate::{
     readiness::Readiness,
     remedy::with_remedy,
     server_identity::ServerIdentity,
-    service::{self, ReplicaParts},
-    tls::{PortTls, TlsRole},
+    service::{self, ReplicaParts, Service},
     waiting::WaiterRegistry,
     watch::WatchHub,
     write::{Proposer, Router, Sender},
@@ -57,7 +60,7 @@ const TASKS_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// Everything that a replica has of the world around it: the machine's, or a simulation's.
 pub struct Environment {
-    /// The three ports of the replica.
+    /// The ports of the replica.
     pub listeners: Listeners,
     /// The runtime that serves the client port, on another thread than the one that runs the replica. `None` stands for
     /// the replica's own runtime.
@@ -107,7 +110,7 @@ async fn run_to_its_end(config: Config, environment: Environment, shutdown: BoxF
     let [fresh_replica_id, fresh_cluster_id] = [uuid(&mut rng), uuid(&mut rng)];
     tracing::info!(node = config.node_id, version = env!("CARGO_PKG_VERSION"), data_dir = %config.data_dir.display(), "starting");
     let descriptors = environment.descriptors;
-    let ports = Ports::share_out(&config, descriptors)?;
+    let ports = Ports::share_out(&config, environment.listeners.kube.is_some(), descriptors)?;
     let (replica, listeners) = Replica::construct(config, environment, fresh_replica_id, &mut rng).await?;
     replica.spawn_tasks();
     let serving = replica.open_ports(listeners, ports, descriptors, &mut rng);
@@ -181,7 +184,7 @@ impl Replica {
         }
         let applied = AppliedState::new(table, progress, listeners, observer);
 
-        let certificates = Certificates::load(&config, &clock, &disk, handshakes).await?;
+        let certificates = Certificates::load(&config, sockets.kube.is_some(), &clock, &disk, handshakes).await?;
         let access = match config.security.client.clone() {
             Some(settings) => {
                 let (clock, connector) = (Arc::clone(&clock), Arc::clone(&connector));
@@ -292,7 +295,7 @@ impl Replica {
         ));
     }
 
-    /// Opens the three ports, and publishes the lease that says that this replica lives.
+    /// Opens the ports, and publishes the lease that says that this replica lives.
     fn open_ports(&self, listeners: Listeners, ports: Ports, descriptors: Descriptors, rng: &mut StdRng) -> Servers {
         let peer = self.open_peer_port(listeners.peer, Arc::clone(&ports.peer));
         self.open_http_port(listeners.http, &ports, descriptors);
@@ -322,12 +325,18 @@ impl Replica {
             seed: rng.random(),
             serving: self.serving.clone(),
         };
+        let service = Service::new(parts);
+        if let (Some(incoming), Some(port)) = (listeners.kube, ports.kube) {
+            let incoming = secured(incoming, &self.certificates.kube);
+            self.outer_tasks
+                .spawn_on(kube::serve(incoming, port, Arc::clone(&service), self.stopping.clone()), &self.clients);
+        }
         let stopping = self.stopping.clone().cancelled_owned();
         let client = self.outer_tasks.spawn_on(
             service::serve_clients(
                 secured(listeners.client, &self.certificates.client),
                 ports.client,
-                Arc::new(parts),
+                service,
                 stopping,
             ),
             &self.clients,
@@ -353,8 +362,8 @@ impl Replica {
             applied_state: Arc::clone(&self.applied),
             consensus: self.consensus.clone(),
             watches: self.watches.clone(),
-            ports: [&ports.client, &ports.peer, &ports.http].map(Arc::clone),
-            certificates: self.certificates.all().collect(),
+            ports: ports.all(),
+            certificates: self.certificates.different().collect(),
             access: self.access.clone(),
             open_files: descriptors.open,
             queue_depth: Box::new(move || proposer.queued()),
@@ -426,75 +435,6 @@ impl Replica {
         }
         tracing::info!(node = self.config.node_id, "stopped");
         Ok(())
-    }
-}
-
-/// The certificates of the ports. `None`: the port speaks no TLS.
-struct Certificates {
-    client: Option<PortTls>,
-    peer: Option<PortTls>,
-    http: Option<PortTls>,
-}
-
-impl Certificates {
-    async fn load(
-        config: &Config,
-        clock: &Arc<dyn Clock>,
-        disk: &SharedDisk,
-        handshakes: Option<Handle>,
-    ) -> anyhow::Result<Self> {
-        let load = async |settings: Option<&TlsSettings>, role: TlsRole, handshakes: Option<Handle>| {
-            let Some(settings) = settings else { return Ok(None) };
-            let loading = PortTls::load(settings.clone(), role, Arc::clone(clock), disk, handshakes);
-            loading.await.map(Some).context(role.section())
-        };
-        let security = &config.security;
-        let client = security.client.as_ref().and_then(|client| client.tls.as_ref());
-        Ok(Self {
-            client: load(client, TlsRole::Client, handshakes).await?,
-            peer: load(security.peer.as_ref(), TlsRole::Peer(config.node_id), None).await?,
-            http: load(security.http.as_ref(), TlsRole::Http, None).await?,
-        })
-    }
-
-    fn all(&self) -> impl Iterator<Item = PortTls> {
-        [&self.client, &self.peer, &self.http].into_iter().flatten().cloned()
-    }
-}
-
-/// Encrypts the connections of a port, if it has certificates.
-fn secured(incoming: Incoming, tls: &Option<PortTls>) -> Incoming {
-    match tls.clone() {
-        Some(tls) => incoming.map(move |conn| conn.map(|conn| tls.accept(conn))).boxed(),
-        None => incoming,
-    }
-}
-
-/// The three ports, each with its share of the connections that the process may have.
-struct Ports {
-    client: Arc<Port>,
-    peer: Arc<Port>,
-    http: Arc<Port>,
-}
-
-impl Ports {
-    fn share_out(config: &Config, descriptors: Descriptors) -> anyhow::Result<Self> {
-        let shares = ConnectionLimits::for_descriptors(descriptors.limit)?;
-        let ports = Self {
-            client: Port::new(service::rules(shares.clients, config.limits.connections_per_source)),
-            peer: Port::new(peer_port::rules(shares.peers)),
-            http: Port::new(http::rules(shares.http)),
-        };
-        let (clients, per_source) = (ports.client.rules.connections, ports.client.rules.per_source);
-        tracing::info!(
-            descriptors = descriptors.limit,
-            clients,
-            per_source,
-            peers = shares.peers,
-            http = shares.http,
-            "connections taken at a time"
-        );
-        Ok(ports)
     }
 }
 

@@ -1,6 +1,6 @@
 //! `tenured serve`: runs one replica with the machine's sockets and clock, until SIGTERM or SIGINT.
 
-use std::{future::Future, sync::Arc, thread};
+use std::{future::Future, io, sync::Arc, thread};
 
 use anyhow::Context as _;
 use rand::TryRngCore as _;
@@ -21,7 +21,7 @@ use tokio::{
 use super::{args::Serve, permissions};
 
 pub(crate) fn run(args: &Serve) -> anyhow::Result<()> {
-    let Settings { mut config, listen, log } = Settings::load(&args.config)?;
+    let Settings { mut config, listen, may_lack_kube, log } = Settings::load(&args.config)?;
     args.logging.start(log)?;
     if let Some(data_dir) = &args.data_dir {
         config.data_dir.clone_from(data_dir);
@@ -30,7 +30,15 @@ pub(crate) fn run(args: &Serve) -> anyhow::Result<()> {
     if config.host_name.is_empty() {
         config.host_name = kernel_host_name();
     }
-    let sockets = Sockets::bind(&listen, |key| format!("listen.{key} in {}", args.config.display()))?;
+    let source = |key: &str| format!("listen.{key} in {}", args.config.display());
+    let sockets = if may_lack_kube {
+        Sockets::bind_without_kube(&listen, source)?.with_kube_if_free(&listen.kube)
+    } else {
+        Sockets::bind(&listen, source)?
+    };
+    if sockets.kube.is_none() {
+        config.advertise.kube.clear();
+    }
     let seed = seed()?;
     let clients = ClientThread::start("clients", tracing::Span::none())?;
     let handshakes = ClientThread::start("handshakes", tracing::Span::none())?;
@@ -147,30 +155,58 @@ pub(crate) fn reload_signal() -> anyhow::Result<Arc<Notify>> {
     Ok(reload)
 }
 
+/// Binds a socket. The standard library sets SO_REUSEADDR, so a restart does not wait until the kernel has forgotten old
+/// connections.
+fn listen(addr: &str) -> io::Result<std::net::TcpListener> {
+    let listener = std::net::TcpListener::bind(addr)?;
+    listener.set_nonblocking(true)?;
+    Ok(listener)
+}
+
 /// The listening sockets of a replica. They are bound, and not yet part of a runtime.
 pub(crate) struct Sockets {
     client: std::net::TcpListener,
     peer: std::net::TcpListener,
     http: std::net::TcpListener,
+    /// `None`: the replica has no port for Kubernetes clients.
+    kube: Option<std::net::TcpListener>,
 }
 
 impl Sockets {
     /// Binds the sockets. `source` returns the setting that an address came from, given its key, so that an error names
     /// what to change.
     pub(crate) fn bind(addresses: &Addresses, source: impl Fn(&str) -> String) -> anyhow::Result<Self> {
-        let bind = |key: &str, addr: &str| {
-            // The standard library sets SO_REUSEADDR, so a restart does not wait until the kernel has forgotten old
-            // connections.
-            let listener = std::net::TcpListener::bind(addr)
-                .with_context(|| format!("cannot listen on {addr} ({})", source(key)))?;
-            listener.set_nonblocking(true)?;
-            anyhow::Ok(listener)
+        let kube = match addresses.kube.as_str() {
+            "" => None,
+            addr => Some(listen(addr).with_context(|| format!("cannot listen on {addr} ({})", source("kube")))?),
         };
+        Ok(Self { kube, ..Self::bind_without_kube(addresses, source)? })
+    }
+
+    /// Binds all sockets but the one for Kubernetes clients.
+    fn bind_without_kube(addresses: &Addresses, source: impl Fn(&str) -> String) -> anyhow::Result<Self> {
+        let bind =
+            |key: &str, addr: &str| listen(addr).with_context(|| format!("cannot listen on {addr} ({})", source(key)));
         Ok(Self {
             client: bind("client", &addresses.client)?,
             peer: bind("peer", &addresses.peer)?,
             http: bind("http", &addresses.http)?,
+            kube: None,
         })
+    }
+
+    /// Binds the socket for Kubernetes clients, unless its address is in use. A configuration that says nothing of it
+    /// must keep working, also for several replicas on one machine.
+    fn with_kube_if_free(mut self, addr: &str) -> Self {
+        match listen(addr) {
+            Ok(listener) => self.kube = Some(listener),
+            Err(error) => tracing::warn!(
+                addr,
+                %error,
+                "this replica serves no Kubernetes clients: set listen.kube to another address, or to \"off\""
+            ),
+        }
+        self
     }
 
     /// Returns these sockets, with the machine's clock, disk and network for the rest. Call this within the runtime
@@ -183,14 +219,15 @@ impl Sockets {
         handshakes: Handle,
         reload: Arc<Notify>,
     ) -> anyhow::Result<Environment> {
-        let client = {
+        let (client, kube) = {
             let _entered = clients.enter();
-            accept(TcpListener::from_std(self.client)?)
+            (accept(TcpListener::from_std(self.client)?), self.kube.map(TcpListener::from_std).transpose()?.map(accept))
         };
         let listeners = Listeners {
             client,
             peer: accept(TcpListener::from_std(self.peer)?),
             http: accept(TcpListener::from_std(self.http)?),
+            kube,
         };
         let (clock, disk) = (SystemClock::shared(), SystemDisk::shared());
         Ok(Environment {

@@ -10,7 +10,7 @@
 //!   that is one change with a new token and no transition. The token differs from boot to boot.
 //! - **Labels**: `tenure.dev/identity=tenured` and `kubernetes.io/hostname`.
 //! - **Holder data**: JSON, `{"node_id":1,"client":"host:port","http":"host:port","version":"0.1.0"}`, with the
-//!   advertised addresses. Readers ignore fields that they do not know.
+//!   advertised addresses, and `"kube":"host:port"` if it has that port. Readers ignore fields that they do not know.
 //! - The lease is renewed every third of its duration, released at a graceful stop, and deleted an hour after its end.
 
 use std::{collections::HashMap, time::Duration};
@@ -63,12 +63,15 @@ impl ServerIdentity {
     pub(crate) fn of(config: &Config, identity: &Identity) -> Option<Self> {
         let duration = config.server_identity?.clamp(config.limits.min_duration, config.limits.max_duration);
         let name = name(&config.host_name, config.node_id);
-        let holder_data = serde_json::json!({
+        let mut holder_data = serde_json::json!({
             "node_id": config.node_id,
             "client": config.advertise.client,
             "http": config.advertise.http,
             "version": env!("CARGO_PKG_VERSION"),
         });
+        if !config.advertise.kube.is_empty() {
+            holder_data["kube"] = config.advertise.kube.as_str().into();
+        }
         let labels =
             [("tenure.dev/identity", "tenured".to_owned()), ("kubernetes.io/hostname", label_value(&config.host_name))];
         Some(Self {

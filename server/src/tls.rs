@@ -64,6 +64,8 @@ pub(crate) enum TlsRole {
     Peer(u64),
     /// The port for clients, which speak HTTP/2.
     Client,
+    /// The port for Kubernetes clients, which speak HTTP/1.1 or HTTP/2. It has the settings of the port for clients.
+    Kube,
     /// The port for health checks and metrics, whose clients speak HTTP/1.1.
     Http,
 }
@@ -73,7 +75,7 @@ impl TlsRole {
     pub(crate) const fn section(self) -> &'static str {
         match self {
             Self::Peer(_) => "security.peer",
-            Self::Client => "security.client",
+            Self::Client | Self::Kube => "security.client",
             Self::Http => "security.http",
         }
     }

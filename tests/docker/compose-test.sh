@@ -115,15 +115,17 @@ DOCKERFILE
 fi
 
 # Ports that nobody uses: another cluster may run here.
-read -r TENURE_PORT_1 TENURE_PORT_2 TENURE_PORT_3 TENURE_HTTP_PORT_1 TENURE_HTTP_PORT_2 TENURE_HTTP_PORT_3 < <(python3 - <<'PYTHON'
+read -r TENURE_PORT_1 TENURE_PORT_2 TENURE_PORT_3 TENURE_HTTP_PORT_1 TENURE_HTTP_PORT_2 TENURE_HTTP_PORT_3 \
+    TENURE_KUBE_PORT_1 TENURE_KUBE_PORT_2 TENURE_KUBE_PORT_3 < <(python3 - <<'PYTHON'
 import socket
-held = [socket.socket() for _ in range(6)]
+held = [socket.socket() for _ in range(9)]
 for s in held:
     s.bind(("127.0.0.1", 0))
 print(*(s.getsockname()[1] for s in held))
 PYTHON
 )
 export TENURE_PORT_1 TENURE_PORT_2 TENURE_PORT_3 TENURE_HTTP_PORT_1 TENURE_HTTP_PORT_2 TENURE_HTTP_PORT_3
+export TENURE_KUBE_PORT_1 TENURE_KUBE_PORT_2 TENURE_KUBE_PORT_3
 ports=("" "$TENURE_PORT_1" "$TENURE_PORT_2" "$TENURE_PORT_3")
 http_ports=("" "$TENURE_HTTP_PORT_1" "$TENURE_HTTP_PORT_2" "$TENURE_HTTP_PORT_3")
 

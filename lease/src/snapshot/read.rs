@@ -9,10 +9,11 @@ use std::{
 
 use super::{ADDITIONS, END, FORMAT, FORMAT_WITHOUT_PRINCIPALS, RestoreError};
 use crate::{
-    EndReason, Event, EventKind, Hold, Labels, Lease, LeaseState, LeaseTable, LeaseTime, Limits, SessionId, UnixMillis,
-    WaiterId,
+    Attachment, EndReason, Event, EventKind, Hold, Labels, Lease, LeaseState, LeaseTable, LeaseTime, Limits, SessionId,
+    UnixMillis, WaiterId,
     table::{
         COUNTER_END, Presence, Waiter,
+        attachments::{Attached, SharedParts},
         ended::Ended,
         requests::{NO_NAMESPACE, NamespaceKey, RequestKey, uid},
         sessions::Session,
@@ -31,13 +32,21 @@ fn check(good: bool, problem: &'static str) -> Result<()> {
 }
 
 pub(super) fn table(r: &mut dyn Read) -> Result<LeaseTable> {
-    let mut r = Reader { r, format: 0, scratch: Vec::new(), texts: HashMap::new(), no_labels: Arc::default() };
+    let mut r = Reader {
+        r,
+        format: 0,
+        scratch: Vec::new(),
+        texts: HashMap::new(),
+        no_labels: Arc::default(),
+        shared_parts: SharedParts::default(),
+    };
     r.format = r.u32()?;
     if !(FORMAT_WITHOUT_PRINCIPALS..=FORMAT).contains(&r.format) {
         return Err(RestoreError::Version(r.format, FORMAT));
     }
     let mut table = LeaseTable::new();
     table.has_principals = r.format != FORMAT_WITHOUT_PRINCIPALS;
+    table.has_attachments = r.format == FORMAT;
     table.bootstrapped = r.flag()?;
     table.clock = LeaseTime(r.u64()?);
     table.counter = r.u64()?;
@@ -75,6 +84,7 @@ pub(super) fn table(r: &mut dyn Read) -> Result<LeaseTable> {
     table.tail = r.tail(table.counter)?;
     check(r.u32()? == END, "the end mark is missing")?;
     r.additions(&mut all_ended)?;
+    table.shared_parts = r.shared_parts;
     for ended in all_ended {
         check(table.ended.remember(ended), "an ended request appears twice")?;
     }
@@ -119,6 +129,7 @@ struct Reader<'a> {
     /// The texts that many leases share, such as namespaces.
     texts: HashMap<Box<str>, Arc<str>>,
     no_labels: Arc<Labels>,
+    shared_parts: SharedParts,
 }
 
 impl Reader<'_> {
@@ -146,6 +157,7 @@ impl Reader<'_> {
             fingerprint: 0,
             claim: None,
             past: None,
+            attached: None,
         };
         check(cold.transitions < COUNTER_END, "a lease has too many transitions")?;
         hot.token = self.revision(counter)?;
@@ -171,6 +183,10 @@ impl Reader<'_> {
         if holds > 0 {
             let past = (0..holds).map(|_| self.hold()).collect::<Result<Vec<_>>>()?;
             cold.past = Some(Arc::new(past));
+        }
+        if let Some((attachment, revision)) = self.attachment()? {
+            check(revision <= hot.renew_revision, "an attachment is newer than its lease")?;
+            cold.attached = Some(Arc::new(Attached { attachment, revision }));
         }
         Ok((hot, cold))
     }
@@ -316,7 +332,12 @@ impl Reader<'_> {
             revision: self.u64()?,
             renew_revision: self.u64()?,
             create_revision: self.u64()?,
+            attachment: None,
+            attachment_revision: 0,
         };
+        if let Some((attachment, revision)) = self.attachment()? {
+            (lease.attachment, lease.attachment_revision) = (Some(attachment), revision);
+        }
         lease.uid = uid(lease.create_revision, &lease.namespace, &lease.name);
         Ok(lease)
     }
@@ -331,6 +352,15 @@ impl Reader<'_> {
             end_reason: self.reason()?,
             end_revision: self.u64()?,
         })
+    }
+
+    /// Reads an attachment and the number of the change that wrote it.
+    fn attachment(&mut self) -> Result<Option<(Arc<Attachment>, u64)>> {
+        if self.format < FORMAT || !self.flag()? {
+            return Ok(None);
+        }
+        let attachment = Attachment { shared: self.bytes()?.into(), own: self.bytes()?.into() };
+        Ok(Some((self.shared_parts.share(&Arc::new(attachment), None), self.u64()?)))
     }
 
     fn principal(&mut self) -> Result<Option<Arc<str>>> {

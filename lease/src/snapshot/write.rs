@@ -5,9 +5,9 @@ use std::{
     sync::Arc,
 };
 
-use super::{ADDITIONS, END, FORMAT_WITHOUT_PRINCIPALS, Frozen};
+use super::{ADDITIONS, END, FORMAT, FORMAT_WITHOUT_PRINCIPALS, Frozen};
 use crate::{
-    Event, Hold, Labels, Lease, LeaseState, UnixMillis,
+    Attachment, Event, Hold, Labels, Lease, LeaseState, UnixMillis,
     table::{
         Presence, Queue, Waiter,
         ended::Ended,
@@ -96,7 +96,20 @@ fn slot_of_lease(w: &mut impl Write, format: u32, hot: &Hot, cold: &Cold) -> Res
     }
     let past = cold.past.as_ref().map_or(&[][..], |past| past);
     u32(w, past.len() as u32)?;
-    past.iter().try_for_each(|one| hold(w, format, one))
+    past.iter().try_for_each(|one| hold(w, format, one))?;
+    attachment(w, format, cold.attached.as_ref().map(|attached| (&*attached.attachment, attached.revision)))
+}
+
+/// Writes an attachment and the number of the change that wrote it.
+fn attachment(w: &mut impl Write, format: u32, attachment: Option<(&Attachment, u64)>) -> Result<()> {
+    if format < FORMAT {
+        return Ok(());
+    }
+    optional(w, attachment.as_ref(), |w, (attachment, revision)| {
+        bytes(w, &attachment.shared)?;
+        bytes(w, &attachment.own)?;
+        u64(w, *revision)
+    })
 }
 
 fn queue(w: &mut impl Write, format: u32, queue: Option<&Arc<Queue>>) -> Result<()> {
@@ -137,12 +150,12 @@ fn ended(w: &mut impl Write, ended: &Ended) -> Result<()> {
 fn event(w: &mut impl Write, format: u32, event: &Event) -> Result<()> {
     u64(w, event.revision)?;
     u8(w, event.kind as u8)?;
-    lease(w, &event.lease)?;
+    lease(w, format, &event.lease)?;
     optional(w, event.ended.as_ref(), |w, ended| hold(w, format, ended))?;
     optional(w, event.previous_labels.as_ref(), |w, one| labels(w, one))
 }
 
-fn lease(w: &mut impl Write, lease: &Lease) -> Result<()> {
+fn lease(w: &mut impl Write, format: u32, lease: &Lease) -> Result<()> {
     text(w, &lease.namespace)?;
     text(w, &lease.name)?;
     labels(w, &lease.labels)?;
@@ -168,7 +181,8 @@ fn lease(w: &mut impl Write, lease: &Lease) -> Result<()> {
     u32(w, lease.waiters)?;
     u64(w, lease.revision)?;
     u64(w, lease.renew_revision)?;
-    u64(w, lease.create_revision)
+    u64(w, lease.create_revision)?;
+    attachment(w, format, lease.attachment.as_deref().map(|attachment| (attachment, lease.attachment_revision)))
 }
 
 fn hold(w: &mut impl Write, format: u32, hold: &Hold) -> Result<()> {

@@ -60,6 +60,7 @@ impl LeaseTable {
             fingerprint: 0,
             claim: None,
             past: None,
+            attached: None,
         };
         let slot = self.slots.insert(Hot { renew_revision: revision, ..Hot::default() }, cold);
         let before = self.names.entry(namespace).or_default().insert(key.name.clone(), slot);
@@ -75,20 +76,6 @@ impl LeaseTable {
         grant: Grant,
         revision: u64,
         ended: Option<Hold>,
-        context: &mut ApplyContext,
-    ) -> Arc<Lease> {
-        self.grant_edited(slot, grant, revision, ended, None, context)
-    }
-
-    /// Grants a free lease, like [`Self::grant`], in a change that has also edited it. `previous_labels` are the labels
-    /// before the edit, if it replaced them.
-    pub(super) fn grant_edited(
-        &mut self,
-        slot: Slot,
-        grant: Grant,
-        revision: u64,
-        ended: Option<Hold>,
-        previous_labels: Option<Arc<Labels>>,
         context: &mut ApplyContext,
     ) -> Arc<Lease> {
         self.disarm_retention(slot);
@@ -129,7 +116,7 @@ impl LeaseTable {
         self.tokens.insert(slot, &self.slots);
         self.expiries.insert(deadline, slot);
         let lease = self.view(slot);
-        self.record(context, EventKind::Acquired, lease.clone(), ended, previous_labels);
+        self.record(context, EventKind::Acquired, lease.clone(), ended);
         lease
     }
 
@@ -179,6 +166,18 @@ impl LeaseTable {
     /// deadline has passed.
     pub(super) fn end_hold(&mut self, slot: Slot, reason: EndReason, expired: bool, context: &mut ApplyContext) {
         let revision = self.next_revision();
+        self.end_hold_in(revision, slot, reason, expired, context);
+    }
+
+    /// Ends the hold like [`Self::end_hold`], as part of the change `revision`.
+    pub(super) fn end_hold_in(
+        &mut self,
+        revision: u64,
+        slot: Slot,
+        reason: EndReason,
+        expired: bool,
+        context: &mut ApplyContext,
+    ) {
         let hold = self.close_hold(slot, reason, revision, context);
         let next = self.first_attached(slot);
         if let Some(waiter) = next {
@@ -188,7 +187,7 @@ impl LeaseTable {
             self.arm_retention(slot);
             let lease = self.view(slot);
             let kind = if expired { EventKind::Expired } else { EventKind::Released };
-            self.record(context, kind, lease, Some(hold), None);
+            self.record(context, kind, lease, Some(hold));
         }
     }
 

@@ -6,19 +6,15 @@ use std::sync::Arc;
 use super::{
     ApplyContext, LeaseTable,
     acquire::REQUEST_MISMATCH,
+    attachments::Attached,
     hold::Grant,
     requests::{RequestKey, put_fingerprint},
     slots::{Retention, Slot},
-    usage::{Usage, bytes_of, holder_bytes},
+    usage::{Usage, attachment_bytes, bytes_of, holder_bytes},
 };
-use crate::{Delete, EndReason, EventKind, Labels, Lease, LeaseKey, NoticeKind, Outcome, Put, PutHold, Refusal};
-
-/// The effect of a put on a lease.
-struct Edit {
-    changed: bool,
-    /// The labels before the edit, if it replaced them.
-    previous_labels: Option<Arc<Labels>>,
-}
+use crate::{
+    Attachment, Delete, EndReason, EventKind, Labels, Lease, LeaseKey, NoticeKind, Outcome, Put, PutHold, Refusal,
+};
 
 impl LeaseTable {
     pub(super) fn put(&mut self, put: &Put, context: &mut ApplyContext) -> Outcome {
@@ -45,24 +41,21 @@ impl LeaseTable {
         {
             return Outcome::Refused(refusal);
         }
-        self.disarm_retention(slot);
-        self.discharge(slot);
-        let edit = self.edit(slot, put);
-        self.charge(slot);
+        let (labels, annotations) = (put.labels.as_ref(), put.annotations.as_ref());
+        let edited = self.edit(slot, labels, annotations, put.retention_ms, context);
         let Some(grant) = grant else {
-            self.arm_retention(slot);
-            if edit.changed {
+            if edited {
                 let revision = self.next_revision();
                 self.slots.cold_mut(slot).revision = revision;
                 self.slots.hot_mut(slot).renew_revision = revision;
                 let lease = self.view(slot);
-                self.record(context, EventKind::Updated, lease, None, edit.previous_labels);
+                self.record(context, EventKind::Updated, lease, None);
             }
             return Outcome::Put { lease: self.view(slot) };
         };
         let revision = self.next_revision();
         let ended = self.slots.hot(slot).held.then(|| self.close_hold(slot, EndReason::Reclaimed, revision, context));
-        let lease = self.grant_edited(slot, grant, revision, ended, edit.previous_labels, context);
+        let lease = self.grant(slot, grant, revision, ended, context);
         Outcome::Put { lease }
     }
 
@@ -98,40 +91,55 @@ impl LeaseTable {
         Ok(Grant { principal, holder, holder_data, duration_ms: hold.duration_ms, request, fingerprint, claim: None })
     }
 
-    /// Returns the refusal for a put that declares a hold of `holder`, if another holder or a waiter comes first.
-    fn held_or_waited_for(&self, slot: Slot, holder: &Arc<str>, context: &ApplyContext) -> Option<Refusal> {
+    /// Returns the refusal for a command that grants the lease to `holder`, if another holder or a waiter comes first.
+    pub(super) fn held_or_waited_for(&self, slot: Slot, holder: &Arc<str>, context: &ApplyContext) -> Option<Refusal> {
         let hot = self.slots.hot(slot);
-        match &self.slots.cold(slot).holder {
-            Some(_) if hot.held && self.is_held_by(slot, holder, context) => None,
-            Some(present) if hot.held => Some(Refusal::HeldByAnother {
-                holder: present.clone(),
-                token: hot.token,
-                left_ms: hot.deadline.remaining_at(self.clock),
-            }),
+        match hot.held {
+            true if self.is_held_by(slot, holder, context) => None,
+            true => self.held_by_another(slot),
             // Waiters of a free lease are all detached. They keep their places, so a put does not overtake them.
-            _ => match self.queue_len(slot) {
+            false => match self.queue_len(slot) {
                 0 => None,
                 waiters => Some(Refusal::WaitedFor { waiters: u32::try_from(waiters).unwrap_or(u32::MAX) }),
             },
         }
     }
 
-    /// Replaces the fields that differ, as part of a change whose number the caller takes.
-    fn edit(&mut self, slot: Slot, put: &Put) -> Edit {
+    /// Returns the refusal that names the present holder of a lease.
+    pub(super) fn held_by_another(&self, slot: Slot) -> Option<Refusal> {
+        let hot = self.slots.hot(slot);
+        let holder = self.slots.cold(slot).holder.clone().filter(|_| hot.held)?;
+        Some(Refusal::HeldByAnother { holder, token: hot.token, left_ms: hot.deadline.remaining_at(self.clock) })
+    }
+
+    /// Replaces the given fields where they differ, as part of a change whose number the caller takes. Returns whether
+    /// any did.
+    pub(super) fn edit(
+        &mut self,
+        slot: Slot,
+        labels: Option<&Arc<Labels>>,
+        annotations: Option<&Arc<Labels>>,
+        retention_ms: Option<Option<u64>>,
+        context: &mut ApplyContext,
+    ) -> bool {
         let cold = self.slots.cold(slot);
-        let labels = put.labels.as_ref().filter(|labels| **labels != cold.labels).map(|labels| self.shared(labels));
-        let annotations = put
-            .annotations
-            .as_ref()
+        let labels = labels.filter(|labels| **labels != cold.labels).map(|labels| self.shared(labels));
+        let annotations = annotations
             .filter(|annotations| **annotations != cold.annotations)
             .map(|annotations| self.shared(annotations));
-        let retention = put.retention_ms.map(Retention::new).filter(|retention| *retention != cold.retention);
+        let retention = retention_ms.map(Retention::new).filter(|retention| *retention != cold.retention);
         let changed = labels.is_some() || annotations.is_some() || retention.is_some();
-
-        let now = self.clock;
         let never_held = self.slots.hot(slot).token == 0;
+        if !changed && !never_held {
+            return false;
+        }
+        self.disarm_retention(slot);
+        self.discharge(slot);
+        let now = self.clock;
         let cold = self.slots.cold_mut(slot);
-        let previous_labels = labels.map(|labels| std::mem::replace(&mut cold.labels, labels));
+        if let Some(labels) = labels {
+            context.previous_labels = Some(std::mem::replace(&mut cold.labels, labels));
+        }
         if let Some(annotations) = annotations {
             cold.annotations = annotations;
         }
@@ -141,7 +149,28 @@ impl LeaseTable {
         if never_held {
             cold.idle_since = now;
         }
-        Edit { changed, previous_labels }
+        self.charge(slot);
+        self.arm_retention(slot);
+        changed
+    }
+
+    /// Replaces the attachment of a lease, as part of a change whose number is `revision`.
+    pub(super) fn attach(&mut self, slot: Slot, attachment: Option<&Arc<Attachment>>, revision: u64) {
+        let present = self.slots.cold(slot).attached.as_deref().map(|attached| &*attached.attachment);
+        let counts_as_before =
+            attachment_bytes(present) == attachment_bytes(attachment.map(|attachment| &**attachment));
+        let attached = attachment.map(|new| {
+            let attachment = self.shared_parts.share(new, present);
+            Arc::new(Attached { attachment, revision })
+        });
+        self.has_attachments |= attached.is_some();
+        if counts_as_before {
+            self.slots.cold_mut(slot).attached = attached;
+        } else {
+            self.discharge(slot);
+            self.slots.cold_mut(slot).attached = attached;
+            self.charge(slot);
+        }
     }
 
     fn put_new(&mut self, put: &Put, grant: Option<Grant>, context: &mut ApplyContext) -> Outcome {
@@ -164,7 +193,7 @@ impl LeaseTable {
         }
         self.arm_retention(slot);
         let lease = self.view(slot);
-        self.record(context, EventKind::Created, lease.clone(), None, None);
+        self.record(context, EventKind::Created, lease.clone(), None);
         Outcome::Put { lease }
     }
 
@@ -175,6 +204,9 @@ impl LeaseTable {
             return Outcome::Refused(refusal);
         }
         let hot = *self.slots.hot(slot);
+        if delete.if_renew_revision.is_some_and(|wanted| wanted != hot.renew_revision) {
+            return Outcome::Refused(Refusal::Changed { current: hot.renew_revision });
+        }
         if !delete.force && (hot.held || self.queues.contains_key(&slot)) {
             return Outcome::Refused(Refusal::InUse { until: hot.held.then_some(hot.deadline) });
         }
@@ -189,7 +221,7 @@ impl LeaseTable {
             context.notify(waiter.session, id, NoticeKind::Denied(lease.clone()));
         }
         self.remove_lease(slot);
-        self.record(context, EventKind::Deleted, lease.clone(), ended, None);
+        self.record(context, EventKind::Deleted, lease.clone(), ended);
         Outcome::Deleted { lease }
     }
 

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use super::{ApplyContext, LeaseTable, slots::Slot};
-use crate::{EndReason, Event, EventKind, LeaseKey, Lost, Outcome, Renew, RenewItem, RenewResult};
+use crate::{EndReason, LeaseKey, Lost, Outcome, Renew, RenewItem, RenewResult};
 
 /// The number of slots that are looked up before the first of them is changed. With a million leases, each lookup
 /// misses the cache. The processor overlaps these misses only if no atomic write comes between them, such as a change
@@ -73,10 +73,26 @@ impl LeaseTable {
             Ok(slot) => slot,
             Err(reason) => return RenewResult::Lost(Box::new(self.lost_for(item.token, item.key.as_deref(), reason))),
         };
-        let now = self.clock;
         let revision = self.next_revision();
+        let duration_ms = self.extend_hold(slot, item.duration_ms, revision, context);
+        if context.want_renewals {
+            let lease = self.view(slot);
+            context.report_renewal(lease);
+        }
+        RenewResult::Renewed { duration_ms }
+    }
+
+    /// Renews a hold as part of the change `revision`. `None` keeps the present duration. Returns the duration.
+    pub(super) fn extend_hold(
+        &mut self,
+        slot: Slot,
+        duration_ms: Option<u32>,
+        revision: u64,
+        context: &ApplyContext,
+    ) -> u32 {
+        let now = self.clock;
         let hot = self.slots.hot_mut(slot);
-        let duration_ms = item.duration_ms.unwrap_or(hot.duration_ms);
+        let duration_ms = duration_ms.unwrap_or(hot.duration_ms);
         hot.duration_ms = duration_ms;
         // A renewal never moves the deadline back: the holder may rely on the latest one that it was promised.
         hot.deadline = hot.deadline.max(now.after(u64::from(duration_ms)));
@@ -87,14 +103,7 @@ impl LeaseTable {
         }
         #[cfg(tenure_bugs)]
         self.bug_renewal_shortens(slot);
-        if context.want_renewals {
-            let lease = self.view(slot);
-            context
-                .applied
-                .events
-                .push(Event { revision, kind: EventKind::Renewed, lease, ended: None, previous_labels: None }.into());
-        }
-        RenewResult::Renewed { duration_ms }
+        duration_ms
     }
 
     /// Tells whether a principal may renew or release the newest hold of a lease: it is its own, or one of the two is

@@ -62,6 +62,15 @@ impl RequestKey {
         let (low, high) = digest.finish();
         Self([low, high])
     }
+
+    /// Returns the key of a grant without a request id. No request has it, so nobody can repeat or release the grant by
+    /// a request.
+    pub(crate) fn of_token(token: u64) -> Self {
+        let mut digest = Digest::new(7);
+        digest.number(token);
+        let (low, high) = digest.finish();
+        Self([low, high])
+    }
 }
 
 /// The digest of a namespace, by which ended requests are counted. It is never [`NO_NAMESPACE`].

@@ -6,15 +6,15 @@
 
 use std::sync::{Arc, OnceLock};
 
-use super::requests::RequestKey;
-use crate::{Hold, Labels, LeaseTime, SessionId, UnixMillis, WaiterId};
+use super::{attachments::Attached, requests::RequestKey};
+use crate::{Attachment, Hold, Labels, LeaseTime, SessionId, UnixMillis, WaiterId};
 
 /// The number of hot parts in a chunk. Together with the counts of its `Arc`, such a chunk fills 4 KiB, which is what
 /// the first renewal after a freeze copies. A million leases have 12,000 chunks.
 const HOT_CHUNK: usize = 85;
 /// The number of cold parts in a chunk, which fills 20 KiB. The parts are stored in place; an `Arc` for each would cost
 /// 24 bytes more a lease.
-const COLD_CHUNK: usize = 106;
+const COLD_CHUNK: usize = 102;
 
 /// The number of holds that a lease remembers, the present one included.
 pub(crate) const RECENT_HOLDS: usize = 8;
@@ -66,6 +66,7 @@ pub(crate) struct Cold {
     pub(crate) claim: Option<Box<Claim>>,
     /// The last holds that have ended, oldest first.
     pub(crate) past: Option<Arc<Vec<Hold>>>,
+    pub(crate) attached: Option<Arc<Attached>>,
 }
 
 /// The time in milliseconds for which an idle lease is kept. The largest number means for ever: an `Option` would take
@@ -93,11 +94,15 @@ impl Cold {
             .chain(self.annotations.iter())
             .map(|(key, value)| key.len() + value.len() + 2 * ALLOCATION);
         let past = self.past.iter().flat_map(|past| past.iter()).map(|hold| size_of::<Hold>() + hold.holder.len());
-        self.name.len() + self.holder_data.len() + 2 * ALLOCATION + maps.sum::<usize>() + past.sum::<usize>()
+        let attached = self.attached.as_ref().map_or(0, |attached| {
+            size_of::<Attached>() + size_of::<Attachment>() + attached.attachment.own.len() + 3 * ALLOCATION
+        });
+        let own = self.name.len() + self.holder_data.len() + 2 * ALLOCATION;
+        own + maps.sum::<usize>() + past.sum::<usize>() + attached
     }
 }
 
-const _: () = assert!(size_of::<Hot>() == 48 && size_of::<Cold>() == 192, "a million leases fit into 500 MB");
+const _: () = assert!(size_of::<Hot>() == 48 && size_of::<Cold>() == 200, "a million leases fit into 500 MB");
 
 /// The waiter that was granted the lease, and its session. It exists until the holder renews for the first time.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

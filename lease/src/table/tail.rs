@@ -33,7 +33,8 @@ fn size(event: &Event) -> usize {
         .sum();
     let holders = [lease.holder.as_ref(), lease.last_holder.as_ref(), ended.as_ref().map(|hold| &hold.holder)];
     let holders: usize = holders.into_iter().flatten().map(|holder| holder.len()).sum();
-    PER_EVENT + lease.namespace.len() + lease.name.len() + lease.holder_data.len() + maps + holders
+    let attachment = lease.attachment.as_ref().map_or(0, |attachment| attachment.shared.len() + attachment.own.len());
+    PER_EVENT + lease.namespace.len() + lease.name.len() + lease.holder_data.len() + maps + holders + attachment
 }
 
 /// The size of the fields that are equally large in every event, and of the memory around them.

@@ -107,7 +107,7 @@ impl LeaseTable {
             Kind::Retention => {
                 self.next_revision();
                 let lease = self.remove_lease(slot);
-                self.record(context, EventKind::Deleted, lease, None, None);
+                self.record(context, EventKind::Deleted, lease, None);
             }
         }
         1

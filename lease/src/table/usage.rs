@@ -10,7 +10,7 @@ use super::{
     hold::Grant,
     slots::{Cold, Slot},
 };
-use crate::{Labels, LeaseKey, Put, Quota, QuotaKind, QuotaScope, Refusal};
+use crate::{Attachment, Labels, LeaseKey, Put, Quota, QuotaKind, QuotaScope, Refusal, Replace};
 
 /// The things that a [`Quota`] limits, as one principal or one namespace has them.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -55,6 +55,7 @@ impl Cold {
     fn counted_bytes(&self) -> u64 {
         bytes_of(&self.name, [&self.labels, &self.annotations])
             + holder_bytes(self.holder.as_deref().unwrap_or_default(), &self.holder_data)
+            + attachment_bytes(self.attached.as_deref().map(|attached| &*attached.attachment))
     }
 }
 
@@ -67,6 +68,15 @@ pub(super) fn bytes_of(name: &str, maps: [&Arc<Labels>; 2]) -> u64 {
 /// Returns the bytes that count for the holder of a lease.
 pub(super) const fn holder_bytes(holder: &str, data: &[u8]) -> u64 {
     (holder.len() + data.len()) as u64
+}
+
+/// The bytes of the `shared` part of an attachment that do not count, because other leases are likely to have the same.
+/// Nothing enforces that they do, so longer parts count.
+const FREE_SHARED_BYTES: usize = 1024;
+
+/// Returns the bytes that count for an attachment.
+pub(super) fn attachment_bytes(attachment: Option<&Attachment>) -> u64 {
+    attachment.map_or(0, |it| (it.own.len() + it.shared.len().saturating_sub(FREE_SHARED_BYTES)) as u64)
 }
 
 impl LeaseTable {
@@ -144,6 +154,24 @@ impl LeaseTable {
         let before = bytes_of(&cold.name, [&cold.labels, &cold.annotations]);
         let growth = Usage { bytes: after.saturating_sub(before), ..Usage::default() };
         self.over_quota(&self.key_of(slot), growth, growth, context)
+    }
+
+    /// Returns the refusal if the replacement of a lease would exceed a quota. An edit counts for the sender, whoever
+    /// owns the lease, and a grant makes the sender its owner.
+    pub(super) fn replace_over_quota(&self, slot: Slot, replace: &Replace, context: &ApplyContext) -> Option<Refusal> {
+        context.sender.quotas.as_ref()?;
+        let cold = self.slots.cold(slot);
+        let holder = match replace.hold.holder() {
+            Some(holder) => holder_bytes(holder, &[]),
+            None => holder_bytes(cold.holder.as_deref().unwrap_or_default(), &cold.holder_data),
+        };
+        let after = bytes_of(&cold.name, [&replace.labels, &replace.annotations])
+            + attachment_bytes(replace.attachment.as_deref())
+            + holder;
+        let growth = Usage { bytes: after.saturating_sub(cold.counted_bytes()), ..Usage::default() };
+        let is_new_owner = replace.hold.holder().is_some() && cold.owner != context.sender.principal;
+        let for_principal = if is_new_owner { Usage { leases: 1, bytes: after, waiters: 0 } } else { growth };
+        self.over_quota(&replace.key, for_principal, growth, context)
     }
 
     fn key_of(&self, slot: Slot) -> LeaseKey {

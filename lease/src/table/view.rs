@@ -39,6 +39,8 @@ pub(crate) fn lease(hot: &Hot, cold: &Cold, waiters: usize) -> Arc<Lease> {
         revision: cold.revision,
         renew_revision: hot.renew_revision,
         create_revision: cold.create_revision,
+        attachment: cold.attached.as_ref().map(|attached| attached.attachment.clone()),
+        attachment_revision: cold.attached.as_ref().map_or(0, |attached| attached.revision),
     })
 }
 

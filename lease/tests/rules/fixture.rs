@@ -190,7 +190,7 @@ pub(crate) fn put(name: &str) -> Put {
 }
 
 pub(crate) fn delete(name: &str, force: bool) -> Command {
-    Command::Delete(Box::new(Delete { key: key(name), if_revision: None, force }))
+    Command::Delete(Box::new(Delete { key: key(name), if_revision: None, if_renew_revision: None, force }))
 }
 
 pub(crate) fn labels(pairs: &[(&str, &str)]) -> Arc<Labels> {

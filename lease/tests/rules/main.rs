@@ -11,6 +11,7 @@ mod put_delete;
 mod queues;
 mod random_commands;
 mod releases;
+mod replace;
 mod requests;
 mod sessions;
 mod snapshots;

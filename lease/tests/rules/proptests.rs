@@ -10,11 +10,19 @@ use super::{
     },
 };
 use proptest::{collection::vec, prelude::*, sample::Index};
+use tenure_lease::HoldChange;
 
 fn random_command() -> impl Strategy<Value = RandomCommand> {
     let name = 0..NAMES.len();
     let duration = prop_oneof![Just(None), Just(Some(300)), Just(Some(4000))];
     let wait = prop_oneof![2 => Just(0_u64), 4 => Just(20_000), 1 => Just(900)];
+    let hold = prop_oneof![
+        1 => Just(HoldChange::Keep),
+        3 => (0..3_usize, 1..3_u32)
+            .prop_map(|(holder, n)| HoldChange::Grant { holder: format!("h{holder}").into(), duration_ms: n * 1500 }),
+        2 => (1..3_u32).prop_map(|n| HoldChange::Renew { duration_ms: n * 1500 }),
+        1 => Just(HoldChange::Release),
+    ];
     let retention = prop_oneof![Just(None), Just(Some(None)), Just(Some(Some(800))), Just(Some(Some(100_000)))];
     prop_oneof![
         5 => (any::<u16>(), duration, proptest::option::weighted(0.2, name.clone()))
@@ -36,6 +44,8 @@ fn random_command() -> impl Strategy<Value = RandomCommand> {
         1 => (name.clone(), retention, prop::bool::weighted(0.2), prop::bool::weighted(0.2)).prop_map(
             |(name, retention, must_not_exist, stale)| RandomCommand::Put { name, retention, must_not_exist, stale },
         ),
+        4 => (name.clone(), proptest::option::weighted(0.8, 0..4_u8), hold, prop::bool::weighted(0.1))
+            .prop_map(|(name, attachment, hold, stale)| RandomCommand::Replace { name, attachment, hold, stale }),
         1 => (name, any::<bool>(), prop::bool::weighted(0.2))
             .prop_map(|(name, force, stale)| RandomCommand::Delete { name, force, stale }),
     ]
@@ -79,7 +89,7 @@ proptest! {
     fn no_bytes_make_the_snapshot_reader_panic(bytes in vec(any::<u8>(), 0..400), good_version in any::<bool>()) {
         let mut bytes = bytes;
         if good_version && bytes.len() >= 5 {
-            let format = 1 + u32::from(bytes[4] % 2);
+            let format = 1 + u32::from(bytes[4] % 3);
             bytes[..4].copy_from_slice(&format.to_le_bytes());
         }
         prop_assert!(restore(&bytes).is_err() || bytes.len() > 60);

@@ -70,8 +70,14 @@ fn preconditions_are_checked() {
         run(&mut fixture, 0, Put { if_revision: Some(current + 1), labels: Some(labels(&[("a", "b")])), ..put("a") }),
         mismatch
     );
-    let delete_if =
-        |revision| Command::Delete(Box::new(Delete { key: key("a"), if_revision: Some(revision), force: true }));
+    let delete_if = |revision| {
+        Command::Delete(Box::new(Delete {
+            key: key("a"),
+            if_revision: Some(revision),
+            if_renew_revision: None,
+            force: true,
+        }))
+    };
     assert_eq!(fixture.one(0, delete_if(current - 1)), mismatch);
     assert!(matches!(run(&mut fixture, 0, Put { if_revision: Some(current), ..put("a") }), Outcome::Put { .. }));
     assert!(matches!(fixture.one(0, delete_if(current)), Outcome::Deleted { .. }));

@@ -4,9 +4,9 @@
 use std::sync::Arc;
 
 use tenure_lease::{
-    Acquire, Applied, Command, Delete, Detach, Entry, LeaseState, LeaseTable, Limits, NoticeKind, Outcome, Put,
-    RaftLeaderId, Refusal, Release, ReleaseBy, Renew, RenewItem, RenewResult, RestoreError, Scope, Selector, Sender,
-    SessionId, WaiterId,
+    Acquire, Applied, Attachment, Command, Delete, Detach, Entry, HoldChange, LeaseState, LeaseTable, Limits,
+    NoticeKind, Outcome, Put, RaftLeaderId, Refusal, Release, ReleaseBy, Renew, RenewItem, RenewResult, Replace,
+    RestoreError, Scope, Selector, Sender, SessionId, WaiterId,
 };
 
 use super::{
@@ -31,6 +31,7 @@ pub(crate) enum RandomCommand {
     Detach { waiter: u16, session: u64 },
     Put { name: usize, retention: Option<Option<u64>>, must_not_exist: bool, stale: bool },
     Delete { name: usize, force: bool, stale: bool },
+    Replace { name: usize, attachment: Option<u8>, hold: HoldChange, stale: bool },
 }
 
 /// One entry of a comparison.
@@ -121,7 +122,16 @@ pub(crate) fn command(random: &RandomCommand, naive: &NaiveTable) -> Command {
         RandomCommand::Delete { name, force, stale } => Command::Delete(Box::new(Delete {
             key: key(NAMES[name]),
             if_revision: stale.then_some(naive.counter),
+            if_renew_revision: (!stale && !force).then(|| naive.renew_revision(NAMES[name])),
             force,
+        })),
+        RandomCommand::Replace { name, attachment, hold, stale } => Command::Replace(Box::new(Replace {
+            key: key(NAMES[name]),
+            if_renew_revision: if stale { naive.counter } else { naive.renew_revision(NAMES[name]) },
+            labels: Arc::default(),
+            annotations: Arc::default(),
+            attachment: attachment.map(|n| Arc::new(Attachment { shared: [n % 2].into(), own: [n].into() })),
+            hold,
         })),
     }
 }
@@ -192,6 +202,8 @@ pub(crate) fn lease_summaries(table: &LeaseTable) -> Vec<LeaseSummary> {
         revision: lease.revision,
         renew_revision: lease.renew_revision,
         create_revision: lease.create_revision,
+        attachment: lease.attachment.clone(),
+        attachment_revision: lease.attachment_revision,
     };
     leases.into_iter().map(one).collect()
 }

@@ -219,13 +219,22 @@ impl Permissions {
     /// # Errors
     /// The status with which to refuse the call.
     pub(crate) fn check_change(&self, need: &Need<'_>) -> Result<(), Status> {
+        self.check_audit()?;
+        self.check(need)
+    }
+
+    /// Checks that the audit has room for a change, if it must be complete.
+    ///
+    /// # Errors
+    /// The status with which to refuse the call.
+    pub(crate) fn check_audit(&self) -> Result<(), Status> {
         let audit = self.0.as_ref().and_then(|caller| caller.access.0.audit.as_ref());
         if audit.is_some_and(Audit::must_refuse) {
             return Err(
                 status::OVERLOADED.status("not applied: the audit of this replica has no room, and must be complete")
             );
         }
-        self.check(need)
+        Ok(())
     }
 
     /// Records a change that the caller has made.

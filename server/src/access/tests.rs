@@ -62,9 +62,9 @@ const POLICY: &str = r#"
 "#;
 
 /// A replica that authenticates its clients.
-struct Secured {
+pub(crate) struct Secured {
     authority: Authority,
-    addresses: Addresses,
+    pub(crate) addresses: Addresses,
     policy: PathBuf,
     audit: PathBuf,
     reload: Arc<Notify>,
@@ -75,7 +75,7 @@ struct Secured {
 
 /// The credentials of a caller.
 #[derive(Clone, Copy, Debug)]
-enum Credentials<'a> {
+pub(crate) enum Credentials<'a> {
     Nothing,
     /// A certificate of the cluster's authority for `tenure://prod/`, followed by this.
     Certificate(&'a str),
@@ -118,16 +118,16 @@ fn security(authority: &Authority, dir: &Path) -> Security {
 }
 
 impl Secured {
-    async fn start() -> Self {
+    pub(crate) async fn start() -> Self {
         let (dir, authority) = (tempfile::tempdir().expect("a directory"), Authority::new("prod"));
         let (policy, audit) = (dir.path().join("policy.toml"), dir.path().join("audit.json"));
         let security = security(&authority, dir.path());
         let mut ports = Vec::new();
-        for _ in 0..3 {
+        for _ in 0..4 {
             ports.push(TcpListener::bind("127.0.0.1:0").await.expect("a port"));
         }
         let addr = |n: usize| ports[n].local_addr().expect("bound").to_string();
-        let addresses = Addresses { client: addr(0), peer: addr(1), http: addr(2) };
+        let addresses = Addresses { client: addr(0), peer: addr(1), http: addr(2), kube: addr(3) };
         let config = Config {
             node_id: 1,
             data_dir: dir.path().join("data"),
@@ -140,13 +140,19 @@ impl Secured {
             history: false,
             server_identity: Some(Duration::from_secs(30)),
             host_name: "host".into(),
+            expired_holder: Default::default(),
             security,
         };
-        let [client, peer, http] = <[TcpListener; 3]>::try_from(ports).expect("three");
+        let [client, peer, http, kube] = <[TcpListener; 4]>::try_from(ports).expect("four");
         let (stop, stopped) = oneshot::channel::<()>();
         let reload = Arc::new(Notify::new());
         let environment = crate::Environment {
-            listeners: Listeners { client: net::accept(client), peer: net::accept(peer), http: net::accept(http) },
+            listeners: Listeners {
+                client: net::accept(client),
+                peer: net::accept(peer),
+                http: net::accept(http),
+                kube: Some(net::accept(kube)),
+            },
             clients: None,
             connector: Arc::new(TcpConnector),
             clock: SystemClock::shared(),
@@ -165,13 +171,13 @@ impl Secured {
         replica
     }
 
-    async fn stop(mut self) -> tempfile::TempDir {
+    pub(crate) async fn stop(mut self) -> tempfile::TempDir {
         drop(self.stop.take());
         self.running.await.expect("no panic").expect("a clean end");
         self.dir
     }
 
-    fn client_config(&self, credentials: Credentials<'_>) -> ClientConfig {
+    pub(crate) fn client_config(&self, credentials: Credentials<'_>) -> ClientConfig {
         let mut roots = RootCertStore::empty();
         let ca = CertificateDer::from_pem_slice(self.authority.pem.as_bytes()).expect("a certificate");
         roots.add(ca).expect("an authority");

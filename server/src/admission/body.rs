@@ -2,7 +2,7 @@
 //! have arrived in part.
 //!
 //! gRPC frames its messages (a byte of flags, four bytes of length), so the end of a message is known without decoding
-//! it. A message that arrives whole in one piece, as renewals do, is never counted: clients that send many large
+//! it. Other requests are one message without a frame. A message that arrives whole in one piece, as renewals do, is never counted: clients that send many large
 //! messages slowly cannot take the room of those that send small ones.
 
 use std::{
@@ -13,6 +13,7 @@ use std::{
 };
 
 use bytes::Bytes;
+use http::Request;
 use http_body::{Frame, SizeHint};
 use tokio::time::{Sleep, sleep};
 use tonic::{Status, body::Body};
@@ -27,11 +28,20 @@ const PREFIX_BYTES: usize = 5;
 pub(crate) struct BodyRule {
     /// True if the request is a stream of messages, which may come at any time. Otherwise it is one message.
     pub(crate) stream: bool,
-    /// The greatest length of one message.
+    /// True if the messages have the frames of gRPC. Otherwise the whole request is one message, whose reader limits its
+    /// length.
+    pub(crate) is_framed: bool,
+    /// The greatest length of one message with a frame.
     pub(crate) max_bytes: usize,
     /// The time that a message may take from its first byte to its last. Without `stream` it is the time from the
     /// beginning of the call to the end of the request.
     pub(crate) timeout: Duration,
+}
+
+/// Limits the body of a request that has come through a port.
+pub(crate) fn limited(request: Request<Body>, rule: BodyRule) -> Request<Body> {
+    let caller = request.extensions().get::<Caller>().cloned();
+    request.map(|body| Body::new(LimitedBody::new(body, rule, caller)))
 }
 
 /// A request body that fails when it breaks its rule.
@@ -107,7 +117,11 @@ impl LimitedBody {
     }
 
     fn arrived(&mut self, data: &[u8]) -> Result<(), Status> {
-        let (unfinished, began) = self.framing.follow(data, self.rule)?;
+        let (unfinished, began) = match self.rule.is_framed {
+            true => self.framing.follow(data, self.rule)?,
+            false if http_body::Body::is_end_stream(&self.body) => (0, true),
+            false => (data.len(), false),
+        };
         if began {
             self.unfinished = None;
             if self.rule.stream {
@@ -195,7 +209,7 @@ mod tests {
         net::Conn,
     };
 
-    const ONE: BodyRule = BodyRule { stream: false, max_bytes: 100, timeout: Duration::from_secs(10) };
+    const ONE: BodyRule = BodyRule { stream: false, is_framed: true, max_bytes: 100, timeout: Duration::from_secs(10) };
     const MANY: BodyRule = BodyRule { stream: true, ..ONE };
 
     fn port(bytes: Budget) -> Arc<Port> {
@@ -307,6 +321,18 @@ mod tests {
             assert_eq!(body.frame().await.expect("a frame").is_ok(), fits, "{from}");
             held.push((conn, sender, body));
         }
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn request_without_frames_is_counted_until_it_has_arrived() {
+        let port = port(Budget { connection: 60, source: 100, port: 150 });
+        let (_conn, caller) = caller(&port, "10.0.0.1:1").await;
+        let (sender, mut body) = body(BodyRule { is_framed: false, ..ONE }, Some(&caller));
+        send(&sender, &[b'{'; 50]);
+        body.frame().await.expect("a frame").expect("fits");
+        assert_eq!(port.unfinished(), 50);
+        assert_eq!(reason(&body.frame().await.expect("an end").expect_err("late")), "REQUEST_TOO_SLOW");
+        assert_eq!(port.unfinished(), 0);
     }
 
     #[tokio::test]

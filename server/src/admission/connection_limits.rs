@@ -12,6 +12,8 @@ const MAX_CLIENTS: u64 = 10_000;
 /// The greatest number of peer connections. One peer opens fewer than ten.
 const MAX_PEERS: u64 = 256;
 const MAX_HTTP: u64 = 256;
+/// The greatest number of connections of Kubernetes clients. Each of them has its own, or two.
+const MAX_KUBE: u64 = 10_000;
 
 /// The greatest number of connections of each port.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -19,14 +21,16 @@ pub(crate) struct ConnectionLimits {
     pub(crate) clients: usize,
     pub(crate) peers: usize,
     pub(crate) http: usize,
+    /// 0 if the replica has no port for Kubernetes clients.
+    pub(crate) kube: usize,
 }
 
 impl ConnectionLimits {
-    /// Divides a limit of open descriptors.
+    /// Divides a limit of open descriptors. The port for Kubernetes clients gets a quarter if the replica `has_kube`.
     ///
     /// # Errors
     /// The limit is too low for a replica.
-    pub(crate) fn for_descriptors(descriptors: u64) -> anyhow::Result<Self> {
+    pub(crate) fn for_descriptors(descriptors: u64, has_kube: bool) -> anyhow::Result<Self> {
         ensure!(
             descriptors >= MIN_DESCRIPTORS,
             "{descriptors} file descriptors are too few: a replica needs at least {MIN_DESCRIPTORS}, and keeps {RESERVED} of them for its log, snapshots and \
@@ -34,9 +38,10 @@ impl ConnectionLimits {
         );
         let rest = descriptors - RESERVED;
         let (peers, http) = ((rest / 4).min(MAX_PEERS), (rest / 8).min(MAX_HTTP));
-        let clients = (rest - peers - http).min(MAX_CLIENTS);
+        let kube = if has_kube { (rest / 4).min(MAX_KUBE) } else { 0 };
+        let clients = (rest - peers - http - kube).min(MAX_CLIENTS);
         let number = |n: u64| usize::try_from(n).expect("at most ten thousand");
-        Ok(Self { clients: number(clients), peers: number(peers), http: number(http) })
+        Ok(Self { clients: number(clients), peers: number(peers), http: number(http), kube: number(kube) })
     }
 }
 
@@ -47,20 +52,23 @@ mod tests {
     #[test]
     fn connections_never_take_what_is_reserved() {
         for descriptors in [MIN_DESCRIPTORS, 300, 1_024, 4_096, 65_536, u64::MAX] {
-            let ConnectionLimits { clients, peers, http } =
-                ConnectionLimits::for_descriptors(descriptors).expect("enough");
-            assert!((clients + peers + http) as u64 <= descriptors - RESERVED, "{descriptors}");
-            assert!(clients >= 60 && peers >= 26 && http >= 13, "{descriptors}: {clients} {peers} {http}");
+            for has_kube in [false, true] {
+                let ConnectionLimits { clients, peers, http, kube } =
+                    ConnectionLimits::for_descriptors(descriptors, has_kube).expect("enough");
+                assert!((clients + peers + http + kube) as u64 <= descriptors - RESERVED, "{descriptors}");
+                assert!(clients >= 40 && peers >= 26 && http >= 13, "{descriptors}: {clients} {peers} {http}");
+                assert_eq!(kube >= 26, has_kube, "{descriptors}");
+            }
         }
         assert_eq!(
-            ConnectionLimits::for_descriptors(65_536).expect("enough"),
-            ConnectionLimits { clients: 10_000, peers: 256, http: 256 }
+            ConnectionLimits::for_descriptors(65_536, true).expect("enough"),
+            ConnectionLimits { clients: 10_000, peers: 256, http: 256, kube: 10_000 }
         );
     }
 
     #[test]
     fn too_few_descriptors_are_refused_with_advice() {
-        let error = ConnectionLimits::for_descriptors(MIN_DESCRIPTORS - 1).expect_err("too few").to_string();
+        let error = ConnectionLimits::for_descriptors(MIN_DESCRIPTORS - 1, true).expect_err("too few").to_string();
         assert!(error.contains("255 file descriptors are too few") && error.contains("ulimit -n"), "{error}");
     }
 }

@@ -26,13 +26,13 @@ use futures::{
 };
 use http::{Request, Response};
 use hyper::server::conn::http2;
-use hyper_util::{rt::TokioIo, service::TowerToHyperService};
+use hyper_util::{rt::TokioIo, server::conn::auto, service::TowerToHyperService};
 use parking_lot::Mutex;
 use tokio_util::{sync::CancellationToken, task::TaskTracker};
 use tonic::{body::Body, transport::server::Connected as _};
 use tower::{Service, ServiceExt as _};
 
-use super::Admitted;
+use super::{Admitted, Caller};
 
 /// The greatest amount of work of one connection in its turn.
 const MAX_OF_CONNECTION: Work = Work { calls: 64, bytes: 16 << 10 };
@@ -177,6 +177,18 @@ where
     }
 }
 
+impl<S> GracefulShutdown for auto::Connection<'static, TokioIo<Admitted>, S, NewCalls>
+where
+    S: hyper::service::HttpService<hyper::body::Incoming, ResBody = Body>,
+    S::Future: 'static,
+    S::Error: Into<Box<dyn Error + Send + Sync>>,
+    NewCalls: auto::HttpServerConnExec<S::Future, Body>,
+{
+    fn graceful_shutdown(self: Pin<&mut Self>) {
+        Self::graceful_shutdown(self);
+    }
+}
+
 /// Serves a connection to its end, and cancels `ending` when it has reached its greatest age.
 async fn until_old<T>(serving: impl Future<Output = T>, max_age: Option<Duration>, ending: &CancellationToken) -> T {
     let mut serving = pin!(serving);
@@ -192,7 +204,7 @@ async fn until_old<T>(serving: impl Future<Output = T>, max_age: Option<Duration
 /// Serves HTTP/2 on connections as they come, until `shutting_down`, and then until every call on them has its answer.
 /// `http2` returns the limits of a connection. A connection accepts no more calls after `max_age`, if that is given.
 pub(crate) async fn serve<S>(
-    mut incoming: impl Stream<Item = std::io::Result<Admitted>> + Unpin,
+    incoming: impl Stream<Item = std::io::Result<Admitted>> + Unpin,
     http2: impl Fn(NewCalls) -> http2::Builder<NewCalls>,
     service: S,
     max_age: Option<Duration>,
@@ -200,6 +212,59 @@ pub(crate) async fn serve<S>(
 ) where
     S: Service<Request<Body>, Response = Response<Body>, Error = Infallible> + Clone + Send + 'static,
     S::Future: Send + 'static,
+{
+    let connect = |connection: Admitted, calls| {
+        let service = TowerToHyperService::new(for_connection(&service, connection.connect_info()));
+        http2(calls).serve_connection(TokioIo::new(connection), service)
+    };
+    serve_connections(incoming, connect, max_age, shutting_down).await;
+}
+
+/// Serves HTTP/1.1 and HTTP/2 in the same way as [`serve`]. `http` returns the limits of a connection.
+pub(crate) async fn serve_both_versions<S>(
+    incoming: impl Stream<Item = std::io::Result<Admitted>> + Unpin,
+    http: impl Fn(NewCalls) -> auto::Builder<NewCalls>,
+    service: S,
+    max_age: Option<Duration>,
+    shutting_down: CancellationToken,
+) where
+    S: Service<Request<Body>, Response = Response<Body>, Error = Infallible> + Clone + Send + 'static,
+    S::Future: Send + 'static,
+{
+    let connect = |connection: Admitted, calls| {
+        let service = TowerToHyperService::new(for_connection(&service, connection.connect_info()));
+        http(calls).serve_connection(TokioIo::new(connection), service).into_owned()
+    };
+    serve_connections(incoming, connect, max_age, shutting_down).await;
+}
+
+/// Returns the service for one connection, whose requests say who their caller is.
+fn for_connection<S>(
+    service: &S,
+    caller: Caller,
+) -> impl Service<Request<hyper::body::Incoming>, Response = S::Response, Error = S::Error, Future = S::Future>
++ Clone
++ Send
++ 'static
++ use<S>
+where
+    S: Service<Request<Body>> + Clone + Send + 'static,
+{
+    service.clone().map_request(move |request: Request<hyper::body::Incoming>| {
+        let mut request = request.map(Body::new);
+        request.extensions_mut().insert(caller.clone());
+        request
+    })
+}
+
+async fn serve_connections<C, E>(
+    mut incoming: impl Stream<Item = std::io::Result<Admitted>> + Unpin,
+    connect: impl Fn(Admitted, NewCalls) -> C,
+    max_age: Option<Duration>,
+    shutting_down: CancellationToken,
+) where
+    C: Future<Output = Result<(), E>> + GracefulShutdown + Send + 'static,
+    E: std::fmt::Display + Send,
 {
     let connections = TaskTracker::new();
     let mut accepted_so_far = 0_u32;
@@ -216,16 +281,7 @@ pub(crate) async fn serve<S>(
             None => break,
         };
         let (caller, budget, calls) = (connection.connect_info(), connection.read_in_turns(), NewCalls::default());
-        let service = service.clone().map_request({
-            let caller = caller.clone();
-            move |request: Request<hyper::body::Incoming>| {
-                let mut request = request.map(Body::new);
-                request.extensions_mut().insert(caller.clone());
-                request
-            }
-        });
-        let connection =
-            http2(calls.clone()).serve_connection(TokioIo::new(connection), TowerToHyperService::new(service));
+        let connection = connect(connection, calls.clone());
         // Connections that began together must not end together.
         accepted_so_far = accepted_so_far.wrapping_add(1);
         let max_age = max_age.map(|age| age.mul_f64(0.9 + f64::from(accepted_so_far % 64) / 320.0));

@@ -15,8 +15,8 @@ use serde::Deserialize;
 use toml::Spanned;
 
 use super::{
-    Addresses, Config, DEFAULT_SERVER_IDENTITY, DEFAULT_SNAPSHOT_LOG_BYTES, LogFormat, RaftTiming, ServiceLimits,
-    Settings,
+    Addresses, Config, DEFAULT_SERVER_IDENTITY, DEFAULT_SNAPSHOT_LOG_BYTES, ExpiredHolder, LogFormat, RaftTiming,
+    ServiceLimits, Settings,
     security::{Security, SecuritySection, check_exposure},
     units::{ByteSizeText, DurationText},
 };
@@ -74,6 +74,8 @@ struct Document {
     limits: LimitsSection,
     #[serde(default)]
     snapshot: SnapshotSection,
+    #[serde(default)]
+    kube: KubeSection,
     security: Option<SecuritySection>,
     #[serde(default)]
     insecure: bool,
@@ -85,6 +87,7 @@ struct AddressSection {
     client: Option<Spanned<String>>,
     peer: Option<Spanned<String>>,
     http: Option<Spanned<String>>,
+    kube: Option<Spanned<String>>,
 }
 
 #[derive(Deserialize)]
@@ -111,6 +114,12 @@ struct LimitsSection {
     leases_per_namespace: Option<Spanned<u64>>,
     waiters_per_lease: Option<Spanned<u64>>,
     connections_per_source: Option<Spanned<u64>>,
+}
+
+#[derive(Default, Deserialize)]
+#[serde(deny_unknown_fields)]
+struct KubeSection {
+    expired_holder: Option<Spanned<String>>,
 }
 
 #[derive(Default, Deserialize)]
@@ -152,7 +161,9 @@ fn check(source: &Source<'_>, document: Document) -> Result<Settings, ConfigErro
     if document.data_dir.get_ref().as_os_str().is_empty() {
         return Err(source.error_at(&document.data_dir, "data_dir", "must not be empty"));
     }
-    let listen = addresses(source, "listen", document.listen.unwrap_or_default(), &default_listen(), AddressUse::Bind)?;
+    let listen = document.listen.unwrap_or_default();
+    let may_lack_kube = listen.kube.is_none();
+    let listen = addresses(source, "listen", listen, &default_listen(), AddressUse::Bind)?;
     let advertise =
         addresses(source, "advertise", document.advertise.unwrap_or_default(), &listen, AddressUse::Connect)?;
     let initial_members = members(source, &document.members)?;
@@ -206,15 +217,28 @@ fn check(source: &Source<'_>, document: Document) -> Result<Settings, ConfigErro
             history: document.history.unwrap_or(true),
             server_identity: document.server_identity.unwrap_or(true).then_some(server_identity),
             host_name,
+            expired_holder: expired_holder(source, document.kube.expired_holder.as_ref())?,
             security,
         },
         listen,
+        may_lack_kube,
         log: document.log,
     })
 }
 
 fn default_listen() -> Addresses {
-    Addresses { client: "127.0.0.1:7400".into(), peer: "127.0.0.1:7401".into(), http: "127.0.0.1:7402".into() }
+    let at = |port| format!("127.0.0.1:{port}");
+    Addresses { client: at(7400), peer: at(7401), http: at(7402), kube: at(7403) }
+}
+
+fn expired_holder(source: &Source<'_>, given: Option<&Spanned<String>>) -> Result<ExpiredHolder, ConfigError> {
+    let Some(given) = given else { return Ok(ExpiredHolder::default()) };
+    match given.get_ref().as_str() {
+        "auto" => Ok(ExpiredHolder::Auto),
+        "keep" => Ok(ExpiredHolder::Keep),
+        "clear" => Ok(ExpiredHolder::Clear),
+        _ => Err(source.error_at(given, "kube.expired_holder", "must be \"auto\", \"keep\" or \"clear\"")),
+    }
 }
 
 /// The use of an address. An address to bind may stand for every interface; one to connect to must name a host.
@@ -244,11 +268,19 @@ fn addresses(
             )),
         },
     };
+    // What does not listen cannot be advertised either.
+    let is_off = default.kube.is_empty() || given.kube.as_ref().is_some_and(|addr| is_off(addr.get_ref()));
     Ok(Addresses {
         client: pick("client", given.client, &default.client)?,
         peer: pick("peer", given.peer, &default.peer)?,
         http: pick("http", given.http, &default.http)?,
+        kube: if is_off { String::new() } else { pick("kube", given.kube, &default.kube)? },
     })
+}
+
+/// Tells whether the address of the port for Kubernetes clients says that there is to be none.
+fn is_off(address: &str) -> bool {
+    address.is_empty() || address == "off"
 }
 
 fn check_address(addr: &str, purpose: AddressUse) -> Result<(), String> {

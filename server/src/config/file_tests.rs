@@ -69,6 +69,31 @@ fn missing_keys_have_their_defaults() {
 }
 
 #[test]
+fn port_for_kubernetes_is_on_unless_it_is_turned_off() {
+    let with = |lines: &str| parse(&format!("node_id = 7\ndata_dir = \"d\"\n{lines}\n"));
+    for (lines, listen, advertise, may_lack) in [
+        ("", "127.0.0.1:7403", "127.0.0.1:7403", true),
+        ("[listen]\nclient = \"127.0.0.1:1\"", "127.0.0.1:7403", "127.0.0.1:7403", true),
+        ("[listen]\nkube = \"127.0.0.1:2\"", "127.0.0.1:2", "127.0.0.1:2", false),
+        ("[listen]\nkube = \"off\"", "", "", false),
+        ("[listen]\nkube = \"\"\n[advertise]\nkube = \"h:1\"", "", "", false),
+        ("insecure = true\n[listen]\nkube = \"[::]:2\"\n[advertise]\nkube = \"h:1\"", "[::]:2", "h:1", false),
+    ] {
+        let settings = with(lines).expect(lines);
+        let addresses = (settings.listen.kube.as_str(), settings.config.advertise.kube.as_str());
+        assert_eq!((addresses, settings.may_lack_kube), ((listen, advertise), may_lack), "{lines}");
+    }
+    for (lines, said) in [
+        ("[listen]\nkube = \"0.0.0.0:2\"", "`advertise.kube`: must be set"),
+        ("[listen]\nkube = \"none\"", "`listen.kube`: \"none\" is not host:port"),
+        ("[listen]\nkube = \"10.0.0.1:2\"", "`listen.kube`: 10.0.0.1:2 lets other machines in"),
+    ] {
+        let text = with(lines).expect_err(lines).to_string();
+        assert!(text.contains(said), "{text}");
+    }
+}
+
+#[test]
 fn server_identity_is_on_unless_it_is_turned_off() {
     let with =
         |lines: &str| parse(&format!("node_id = 7\ndata_dir = \"d\"\n{lines}\n")).map(|settings| settings.config);

@@ -231,9 +231,13 @@ pub(super) fn check_exposure(
     security: &Security,
     insecure: bool,
 ) -> Result<(), ConfigError> {
-    let ports =
-        [("client", &listen.client, security.client.is_some()), ("peer", &listen.peer, security.peer.is_some())];
-    let exposed = ports.into_iter().find(|(_, address, secured)| !secured && !is_loopback(address));
+    let ports = [
+        ("client", &listen.client, security.client.is_some()),
+        ("peer", &listen.peer, security.peer.is_some()),
+        ("kube", &listen.kube, security.client.is_some()),
+    ];
+    let exposed =
+        ports.into_iter().find(|(_, address, secured)| !secured && !address.is_empty() && !is_loopback(address));
     match exposed {
         Some((port, address, _)) if !insecure => Err(source.error_for_file(
             &format!("listen.{port}"),

@@ -146,7 +146,7 @@ impl Founder<'_> {
 
     /// Founds the cluster with these other members.
     async fn found(&self, mut nodes: BTreeMap<u64, Node>, fresh_cluster_id: Uuid) -> anyhow::Result<()> {
-        let Addresses { client, peer, http } = self.config.advertise.clone();
+        let Addresses { client, peer, http, .. } = self.config.advertise.clone();
         let replica_id = self.identity.replica_id().to_owned();
         nodes.insert(
             self.config.node_id,

@@ -84,7 +84,8 @@ fn body_rule(path: &str) -> BodyRule {
     let stream = ["Append", "InstallSnapshot", "Forward"]
         .iter()
         .any(|call| path.strip_prefix("/tenure.peer.v1.PeerService/") == Some(call));
-    BodyRule { stream, max_bytes: if stream { MAX_MESSAGE } else { MAX_SMALL_MESSAGE }, timeout: REQUEST_TIMEOUT }
+    let max_bytes = if stream { MAX_MESSAGE } else { MAX_SMALL_MESSAGE };
+    BodyRule { stream, is_framed: true, max_bytes, timeout: REQUEST_TIMEOUT }
 }
 
 /// The gRPC service of the peer port.
@@ -311,7 +312,7 @@ impl peer_service_server::PeerService for PeerService {
     }
 
     async fn hello(&self, _: Request<HelloRequest>) -> Result<Response<HelloResponse>, Status> {
-        let Addresses { client, peer, http } = self.advertise.clone();
+        let Addresses { client, peer, http, .. } = self.advertise.clone();
         Ok(Response::new(HelloResponse {
             node_id: self.identity.node_id(),
             replica_id: self.identity.replica_id().to_owned(),

@@ -45,16 +45,20 @@ impl Service {
             (None, Some(_)) => return Err(status::CREDENTIALS_MISSING.status("the call was not authenticated")),
         };
         request.get_ref().check(&permissions)?;
-        let caller = request.extensions().get::<Caller>();
-        let source = permissions.source().or_else(|| caller.and_then(Caller::source));
-        let key = source.as_ref().map_or_else(SourceKey::default, Source::key);
-        let router = self.parts.router.for_sender(key, permissions.sender());
+        let (router, source) = self.router_for(&permissions, request.extensions().get::<Caller>());
         let timeout = call_timeout(request.metadata());
         Ok(Call { request: request.into_inner(), timeout, router, source, permissions })
     }
 
+    /// Returns the router for the commands of a caller, and the source by which the caller's work is counted.
+    pub(crate) fn router_for(&self, permissions: &Permissions, caller: Option<&Caller>) -> (Router, Option<Source>) {
+        let source = permissions.source().or_else(|| caller.and_then(Caller::source));
+        let key = source.as_ref().map_or_else(SourceKey::default, Source::key);
+        (self.parts.router.for_sender(key, permissions.sender()), source)
+    }
+
     /// Waits until a stream must end: the replica serves no longer, or the caller lost its right. Returns the status.
-    pub(super) async fn stream_ended(&self, permissions: &Permissions, need: Option<Need<'_>>) -> Status {
+    pub(crate) async fn stream_ended(&self, permissions: &Permissions, need: Option<Need<'_>>) -> Status {
         tokio::select! {
             biased;
             status = self.serving_ended() => status,

@@ -7,6 +7,7 @@
 use std::sync::Arc;
 
 use prost::Message as _;
+use tenure_lease::{Lease, LeaseTime, Leases};
 use tenure_proto::v1;
 
 use super::{
@@ -24,12 +25,21 @@ const MAX_LISTED_AT_ONCE: u64 = 5_000;
 const LEASES_PER_PIECE: usize = 20_000;
 
 /// A list that is read piece by piece.
-pub(super) struct Listing {
+pub(crate) struct Listing {
     service: Arc<Service>,
     query: Arc<Query>,
     source: Option<Source>,
     cursor: Cursor,
     revision: u64,
+    /// The number of leases of the scope behind the last visit.
+    left: usize,
+}
+
+/// Leases that are shown in a visit, with the point at which they are listed.
+pub(crate) struct Visit<'a> {
+    pub(crate) revision: u64,
+    pub(crate) clock: LeaseTime,
+    pub(crate) leases: &'a mut dyn Iterator<Item = Arc<Lease>>,
 }
 
 /// The place where the next piece begins.
@@ -51,7 +61,7 @@ pub(super) struct PieceLimits {
 
 /// The reason why a list cannot go on.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum ListingError {
+pub(crate) enum ListingError {
     /// The frozen table of this list is not kept any more.
     TableGone,
     TooMany(TooManyLists),
@@ -68,24 +78,26 @@ struct Piece {
 
 impl Listing {
     /// Begins a list that shows everything applied so far.
-    pub(super) fn new(service: &Arc<Service>, query: Query, source: Option<Source>) -> Self {
+    pub(crate) fn new(service: &Arc<Service>, query: Query, source: Option<Source>) -> Self {
         Self {
             service: Arc::clone(service),
             query: Arc::new(query),
             source,
             cursor: Cursor::Start(service.pages.arrival()),
             revision: 0,
+            left: 0,
         }
     }
 
     /// Resumes the list that a page token belongs to.
-    pub(super) fn resume(service: &Arc<Service>, query: Query, source: Option<Source>, token: &PageToken) -> Self {
+    pub(crate) fn resume(service: &Arc<Service>, query: Query, source: Option<Source>, token: &PageToken) -> Self {
         Self {
             service: Arc::clone(service),
             query: Arc::new(query),
             source,
             cursor: Cursor::Place(token.id, token.place),
             revision: 0,
+            left: 0,
         }
     }
 
@@ -95,7 +107,7 @@ impl Listing {
     }
 
     /// Returns the token of the next piece, or `None` if the list is complete.
-    pub(super) fn rest(&self) -> Option<PageToken> {
+    pub(crate) fn rest(&self) -> Option<PageToken> {
         match self.cursor {
             Cursor::Place(id, place) => Some(PageToken::new(id, place, &self.query)),
             Cursor::Start(_) | Cursor::End => None,
@@ -120,14 +132,59 @@ impl Listing {
     }
 
     async fn piece(&self, limits: PieceLimits) -> Result<Piece, ListingError> {
+        self.in_slot(move |service, query, source, cursor| piece(service, query, source, cursor, limits)).await
+    }
+
+    /// Calls `work` with the next leases that match and have changed after a revision. It takes as many as it wants, and
+    /// the next visit goes on behind the last one that it took. A visit looks at a limited number of leases, so there
+    /// may be more as long as [`Self::rest`] returns something.
+    pub(crate) async fn visit<T: Send + 'static>(
+        &mut self,
+        changed_after: u64,
+        work: impl FnOnce(Visit<'_>) -> T + Send + 'static,
+    ) -> Result<T, ListingError> {
+        let visit = move |service: &Service, query: &Query, source: Option<&Source>, cursor| {
+            visit(service, query, source, cursor, changed_after, work)
+        };
+        let result;
+        (result, self.cursor, self.left) = self.in_slot(visit).await?;
+        Ok(result)
+    }
+
+    /// Calls `work` with a frozen table that shows everything that was applied before this list began.
+    pub(crate) async fn frozen<T: Send + 'static>(
+        &self,
+        work: impl FnOnce(&Leases) -> T + Send + 'static,
+    ) -> Result<T, ListingError> {
+        let in_slot = self.in_slot(|service, _, _, cursor| match cursor {
+            Cursor::Start(arrival) => Ok(work(&service.pages.frozen_after(arrival, &service.parts.applied_state))),
+            Cursor::Place(..) | Cursor::End => Err(ListingError::TableGone),
+        });
+        in_slot.await
+    }
+
+    pub(crate) fn service(&self) -> &Service {
+        &self.service
+    }
+
+    /// Returns the number of leases of the scope behind the last visit.
+    pub(crate) const fn left(&self) -> usize {
+        self.left
+    }
+
+    /// Does some work on the pool of threads, when the list has a slot.
+    async fn in_slot<T: Send + 'static>(
+        &self,
+        work: impl FnOnce(&Service, &Query, Option<&Source>, Cursor) -> Result<T, ListingError> + Send + 'static,
+    ) -> Result<T, ListingError> {
         let begun = !matches!(self.cursor, Cursor::Start(_));
         let slot = self.service.list_slots.acquire(self.source.as_ref(), begun).await.map_err(ListingError::TooMany)?;
         let (service, query, source, cursor) =
             (Arc::clone(&self.service), Arc::clone(&self.query), self.source.clone(), self.cursor);
         let work = move || {
-            let piece = piece(&service, &query, source.as_ref(), cursor, limits);
+            let done = work(&service, &query, source.as_ref(), cursor);
             drop(slot);
-            piece
+            done
         };
         run_blocking(&*self.service.parts.disk, work).await.map_err(|_| ListingError::ShuttingDown)?
     }
@@ -191,4 +248,57 @@ fn piece(
     }
     let cursor = if next < places.end { Cursor::Place(pages.keep(&table, source), next) } else { Cursor::End };
     Ok(Piece { leases, cursor, full, revision: table.revision() })
+}
+
+/// Shows the leases at a cursor to `work`. Returns its result, the next cursor, and the number of leases behind that.
+fn visit<T>(
+    service: &Service,
+    query: &Query,
+    source: Option<&Source>,
+    cursor: Cursor,
+    changed_after: u64,
+    work: impl FnOnce(Visit<'_>) -> T,
+) -> Result<(T, Cursor, usize), ListingError> {
+    let pages = &service.pages;
+    let has_changed = |lease: &Arc<Lease>| lease.renew_revision > changed_after;
+    let (table, from) = match cursor {
+        Cursor::Start(arrival) => match few(service, query) {
+            Some((leases, table)) => {
+                let mut leases = leases.into_iter().filter(has_changed);
+                let (revision, clock) = (table.revision(), table.clock());
+                let result = work(Visit { revision, clock, leases: &mut leases });
+                let Some(next) = leases.next() else { return Ok((result, Cursor::End, 0)) };
+                // Only a list that goes on needs the order of all leases, which may take long.
+                let places = table.places(&query.scope);
+                let mut there = table.matching(places.clone(), &query.selector);
+                let place = there.find(|(_, lease)| lease.uid == next.uid).map_or(places.end, |(place, _)| place);
+                drop(there);
+                let cursor = Cursor::Place(pages.keep(&Arc::new(table), source), place);
+                return Ok((result, cursor, places.end - place));
+            }
+            None => (pages.frozen_after(arrival, &service.parts.applied_state), 0),
+        },
+        Cursor::Place(id, place) => (pages.find(id, source).ok_or(ListingError::TableGone)?, place),
+        Cursor::End => return Err(ListingError::TableGone),
+    };
+    let places = table.places(&query.scope);
+    let from = places.start.max(from);
+    let to = places.end.min(from + LEASES_PER_PIECE);
+    let mut next = to;
+    let matching = table.matching(from..to, &query.selector).filter(|(_, lease)| has_changed(lease));
+    let mut matching = matching.peekable();
+    let (revision, clock) = (table.revision(), table.clock());
+    let result = work(Visit { revision, clock, leases: &mut matching.by_ref().map(|(_, lease)| lease) });
+    if let Some((place, _)) = matching.peek() {
+        next = *place;
+    }
+    let cursor = if next < places.end { Cursor::Place(pages.keep(&table, source), next) } else { Cursor::End };
+    Ok((result, cursor, places.end - next))
+}
+
+/// Returns the leases that match, with the whole table at that revision, if the scope is small.
+fn few(service: &Service, query: &Query) -> Option<(Vec<Arc<Lease>>, Leases)> {
+    let table = service.parts.applied_state.table.read();
+    (table.count(&query.scope) <= MAX_LISTED_AT_ONCE)
+        .then(|| (table.list(&query.scope, &query.selector), table.leases()))
 }

@@ -21,7 +21,7 @@ mod renew;
 mod single_flight;
 pub(crate) mod status;
 #[cfg(test)]
-mod tests;
+pub(crate) mod tests;
 mod transport;
 mod validate;
 #[cfg(test)]
@@ -34,7 +34,12 @@ use std::{sync::Arc, time::Duration};
 use tenure_proto::peer::v1::{Command, Outcome};
 use tonic::{Status, metadata::MetadataMap};
 
-pub(crate) use transport::{rules, serve_clients};
+pub(crate) use self::{
+    listing::{Listing, ListingError, Visit},
+    pages::PageToken,
+    transport::{rules, serve_clients},
+    validate::Query,
+};
 
 use crate::{
     access::Access, admission::grpc_timeout, applied::AppliedState, clock::Clock, config::Config, consensus::Consensus,
@@ -42,7 +47,7 @@ use crate::{
     readiness::Readiness, waiting::WaiterRegistry, watch::WatchHub, write::Router,
 };
 
-/// The components of one replica that its client port uses. [`crate::run()`] builds them; the handlers share them.
+/// The components of one replica that its ports for clients use. [`crate::run()`] builds them; the handlers share them.
 pub(crate) struct ReplicaParts {
     pub(crate) config: Config,
     pub(crate) identity: Identity,
@@ -69,9 +74,9 @@ pub(crate) struct ReplicaParts {
 /// The time that a call without a deadline may wait for a raft leader.
 pub(crate) const DEFAULT_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// The state that all handlers of a replica share.
-struct Service {
-    parts: Arc<ReplicaParts>,
+/// The state that all handlers of a replica share, also those of the Kubernetes API.
+pub(crate) struct Service {
+    pub(crate) parts: Arc<ReplicaParts>,
     headers: header::Headers,
     pages: Arc<pages::Pages>,
     list_slots: Arc<list_slots::ListSlots>,
@@ -83,7 +88,8 @@ struct Service {
 }
 
 impl Service {
-    fn new(parts: Arc<ReplicaParts>) -> Arc<Self> {
+    pub(crate) fn new(parts: ReplicaParts) -> Arc<Self> {
+        let parts = Arc::new(parts);
         let headers = header::Headers { identity: parts.identity.clone(), leadership: parts.consensus.leadership() };
         let ids = Arc::new(random_ids::RandomIds::new(parts.seed));
         let pages = Arc::new(pages::Pages::new(ids.clone()));
@@ -116,6 +122,11 @@ impl Service {
     async fn serving_ended(&self) -> Status {
         self.parts.serving.cancelled().await;
         if self.headers.leadership.borrow().removed { status::removed() } else { status::shutting_down() }
+    }
+
+    /// Returns a random number that clients cannot predict.
+    pub(crate) fn random(&self) -> u128 {
+        self.ids.next()
     }
 
     fn mint_request_id(&self) -> String {

@@ -222,7 +222,7 @@ impl Pages {
 
 /// The token with which a client asks for the next page. Clients treat it as opaque.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) struct PageToken {
+pub(crate) struct PageToken {
     pub(super) id: PageId,
     /// The place of the next lease in the table.
     pub(super) place: usize,
@@ -249,7 +249,7 @@ impl PageToken {
     }
 
     /// Parses the token of a call and checks that it belongs to the query of that call.
-    pub(super) fn for_call(token: &str, query: &Query) -> Result<Self, Status> {
+    pub(crate) fn for_call(token: &str, query: &Query) -> Result<Self, Status> {
         let invalid = |problem: &str| status::invalid(vec![tonic_types::FieldViolation::new("page_token", problem)]);
         let read = match Self::parse(token) {
             Some(read) => read,

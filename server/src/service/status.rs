@@ -320,6 +320,8 @@ fn refusal_status(refusal: Refusal, lease: &str) -> Status {
         Refusal::AlreadyExists => LEASE_EXISTS.status(format!("lease {lease} exists already, and must_not_exist was set")),
         Refusal::RevisionMismatch { current } => REVISION_MISMATCH
             .with(format!("lease {lease} is at revision {current}, which is not the if_revision that was sent"), [("current", current.to_string())]),
+        Refusal::Changed { current } => REVISION_MISMATCH
+            .with(format!("lease {lease} is at renew_revision {current}, which is not the one that was sent"), [("current", current.to_string())]),
         Refusal::InUse { until } => {
             LEASE_IN_USE.status(format!("lease {lease} is {}: release it first, or set force", if until.is_some() { "held by somebody" } else { "waited for" }))
         }

@@ -22,26 +22,28 @@ use crate::{
 mod bad_input;
 mod reads;
 
-struct Replica {
+pub(crate) struct Replica {
     addr: String,
-    leases: LeaseServiceClient<Channel>,
+    /// The address of the port for Kubernetes clients.
+    pub(crate) kube: String,
+    pub(crate) leases: LeaseServiceClient<Channel>,
     stop: oneshot::Sender<()>,
     running: JoinHandle<anyhow::Result<()>>,
     dir: tempfile::TempDir,
 }
 
 impl Replica {
-    async fn start() -> Self {
+    pub(crate) async fn start() -> Self {
         let dir = tempfile::tempdir().expect("a directory");
         let mut ports = Vec::new();
-        for _ in 0..3 {
+        for _ in 0..4 {
             ports.push(TcpListener::bind("127.0.0.1:0").await.expect("a port"));
         }
         let addr = |n: usize| ports[n].local_addr().expect("bound").to_string();
         let config = Config {
             node_id: 1,
             data_dir: dir.path().into(),
-            advertise: Addresses { client: addr(0), peer: addr(1), http: addr(2) },
+            advertise: Addresses { client: addr(0), peer: addr(1), http: addr(2), kube: addr(3) },
             initial_members: vec![(1, addr(1))],
             bootstrap: true,
             raft: RaftTiming::default(),
@@ -51,12 +53,17 @@ impl Replica {
             // The replica publishes no lease of its own, so that these tests can count leases and log entries.
             server_identity: None,
             host_name: String::new(),
+            expired_holder: Default::default(),
             security: Security::default(),
         };
-        let client = addr(0);
-        let [client_port, peer_port, http_port] = <[TcpListener; 3]>::try_from(ports).expect("three");
-        let listeners =
-            Listeners { client: net::accept(client_port), peer: net::accept(peer_port), http: net::accept(http_port) };
+        let (client, kube) = (addr(0), addr(3));
+        let [client_port, peer_port, http_port, kube_port] = <[TcpListener; 4]>::try_from(ports).expect("four");
+        let listeners = Listeners {
+            client: net::accept(client_port),
+            peer: net::accept(peer_port),
+            http: net::accept(http_port),
+            kube: Some(net::accept(kube_port)),
+        };
         let (stop, stopped) = oneshot::channel::<()>();
         let (connector, clock, disk) = (std::sync::Arc::new(TcpConnector), SystemClock::shared(), SystemDisk::shared());
         let environment = crate::Environment {
@@ -83,7 +90,7 @@ impl Replica {
         while health.message().await.expect("health is reported").expect("health is reported").status()
             != ServingStatus::Serving
         {}
-        Self { addr: client, leases, stop, running, dir }
+        Self { addr: client, kube, leases, stop, running, dir }
     }
 
     async fn acquire(&mut self, request: v1::AcquireRequest) -> Result<Streaming<v1::AcquireResponse>, Status> {
@@ -91,7 +98,7 @@ impl Replica {
     }
 
     /// Acquires a free lease.
-    async fn hold(&mut self, name: &str, holder: &str) -> v1::Lease {
+    pub(crate) async fn hold(&mut self, name: &str, holder: &str) -> v1::Lease {
         let mut answers = self.acquire(request(name, holder, 0)).await.expect("an answer");
         match next(&mut answers).await {
             Answer::Granted(v1::Granted { lease, must_renew: false }) => lease.expect("a lease"),
@@ -99,7 +106,7 @@ impl Replica {
         }
     }
 
-    async fn get(&mut self, name: &str) -> v1::Lease {
+    pub(crate) async fn get(&mut self, name: &str) -> v1::Lease {
         self.leases
             .get(v1::GetRequest { name: name.into(), ..Default::default() })
             .await
@@ -121,7 +128,7 @@ impl Replica {
         self.leases.watch(request).await.expect("a watch").into_inner()
     }
 
-    async fn stop(self) {
+    pub(crate) async fn stop(self) {
         drop(self.stop);
         self.running.await.expect("no panic").expect("a clean end");
         drop(self.dir);
@@ -173,7 +180,7 @@ async fn until(watch: &mut Streaming<v1::WatchResponse>, kind: v1::event::Type, 
 }
 
 /// Fails after a minute instead of hanging.
-async fn within<T>(work: impl Future<Output = T>) -> T {
+pub(crate) async fn within<T>(work: impl Future<Output = T>) -> T {
     tokio::time::timeout(Duration::from_secs(60), work).await.expect("within a minute")
 }
 

@@ -18,7 +18,7 @@ use tonic::{
 };
 use tower::Layer as _;
 
-use super::{ReplicaParts, Service, access::AccessInfo, cluster::Cluster, health, lease::Leases};
+use super::{Service, access::AccessInfo, cluster::Cluster, health, lease::Leases};
 use crate::{
     access::{Access, AccessLayer},
     admission::{self, BodyRule, Budget, Busy, CallsLayer, HTTP2_PREFACE_BYTES, NewCalls, Port, Rules},
@@ -91,15 +91,20 @@ const REQUEST_STREAMS: [&str; 3] = [
 ];
 
 fn body_rule(path: &str) -> BodyRule {
-    BodyRule { stream: REQUEST_STREAMS.contains(&path), max_bytes: MAX_REQUEST_BYTES, timeout: REQUEST_TIMEOUT }
+    BodyRule {
+        stream: REQUEST_STREAMS.contains(&path),
+        is_framed: true,
+        max_bytes: MAX_REQUEST_BYTES,
+        timeout: REQUEST_TIMEOUT,
+    }
 }
 
 /// Builds the services of the client port. Also returns the background work that they need for as long as they are
 /// served.
-async fn client_router(parts: Arc<ReplicaParts>) -> (Routes, impl Future<Output = ()> + Send + 'static) {
+async fn client_router(service: Arc<Service>) -> (Routes, impl Future<Output = ()> + Send + 'static) {
+    let parts = Arc::clone(&service.parts);
     let (reporter, health_service) = tonic_health::server::health_reporter();
     health::begin(&reporter, &parts.readiness).await;
-    let service = Service::new(parts.clone());
     let leases = LeaseServiceServer::new(Leases(service.clone()))
         .max_decoding_message_size(MAX_REQUEST_BYTES)
         .max_encoding_message_size(MAX_RESPONSE_BYTES);
@@ -160,12 +165,12 @@ fn http2(calls: NewCalls) -> http2::Builder<NewCalls> {
 pub(crate) async fn serve_clients(
     incoming: Incoming,
     port: Arc<Port>,
-    parts: Arc<ReplicaParts>,
+    service: Arc<Service>,
     shutdown: impl Future<Output = ()> + Send,
 ) -> anyhow::Result<()> {
-    let access = AccessLayer(parts.access.clone());
-    let max_age = parts.access.as_ref().map(Access::max_connection_age);
-    let (routes, work) = client_router(parts).await;
+    let access = AccessLayer(service.parts.access.clone());
+    let max_age = service.parts.access.as_ref().map(Access::max_connection_age);
+    let (routes, work) = client_router(service).await;
     let shutting_down = tokio_util::sync::CancellationToken::new();
     let calls = CallsLayer {
         rule: body_rule,

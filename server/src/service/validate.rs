@@ -127,6 +127,7 @@ pub(super) fn delete(request: v1::DeleteRequest) -> Result<peer::Delete, Status>
     let delete = peer::Delete {
         key: Some(fields::key(request.namespace, request.name)),
         if_revision: request.if_revision,
+        if_renew_revision: 0,
         force: request.force,
     };
     rules::delete(&mut violations, &delete);
@@ -143,9 +144,9 @@ pub(super) fn get(request: &v1::GetRequest) -> Result<LeaseKey, Status> {
 
 /// The leases that a list shows. All of its pages have the same query.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
-pub(super) struct Query {
-    pub(super) scope: Scope,
-    pub(super) selector: Selector,
+pub(crate) struct Query {
+    pub(crate) scope: Scope,
+    pub(crate) selector: Selector,
 }
 
 pub(super) fn list(request: &v1::ListRequest) -> Result<(Query, usize), Status> {

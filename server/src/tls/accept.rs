@@ -100,7 +100,7 @@ impl AcceptedStream {
                         (Some(Err(why)), TlsRole::Peer(_)) => Some(why.clone()),
                         (None, TlsRole::Peer(_)) => unreachable!("the handshake requires a certificate"),
                         // Each call is refused with a reason instead.
-                        (_, TlsRole::Client | TlsRole::Http) => None,
+                        (_, TlsRole::Client | TlsRole::Kube | TlsRole::Http) => None,
                     };
                     if let Some(why) = refusal {
                         return Poll::Ready(Err(self.tls.refuse(&self.peer, why)));

@@ -220,6 +220,7 @@ fn server_config(
     server.alpn_protocols = match role {
         TlsRole::Peer(_) => Vec::new(),
         TlsRole::Client => vec![b"h2".to_vec()],
+        TlsRole::Kube => vec![b"h2".to_vec(), b"http/1.1".to_vec()],
         TlsRole::Http => vec![b"http/1.1".to_vec()],
     };
     Ok(server)

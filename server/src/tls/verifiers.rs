@@ -102,7 +102,7 @@ impl CallerVerifier {
         let verifier = WebPkiClientVerifier::builder_with_provider(Arc::clone(roots), Arc::clone(provider));
         let verifier = match role {
             TlsRole::Peer(_) => verifier,
-            TlsRole::Client | TlsRole::Http => verifier.allow_unauthenticated(),
+            TlsRole::Client | TlsRole::Kube | TlsRole::Http => verifier.allow_unauthenticated(),
         };
         Ok(Self { inner: verifier.build()?, revocations: Arc::clone(revocations) })
     }

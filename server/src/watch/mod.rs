@@ -31,8 +31,8 @@ use tokio_util::sync::CancellationToken;
 use crate::{admission::Source, applied::OnApplied};
 
 pub(crate) use filter::{Delivery, Filter};
+pub(crate) use subscription::{Batch, MissedRenewals, Start, Subscription, WatchError, WatchLimit};
 use subscription::{Inbox, WatchKey};
-pub(crate) use subscription::{Start, Subscription, WatchError, WatchLimit};
 
 /// The largest number of watches at one replica.
 const MAX_WATCHES: usize = 65_536;

@@ -139,6 +139,14 @@ pub(crate) struct Batch {
     pub(crate) bookmark: u64,
 }
 
+/// The renewals after one change and up to another, which a watch has not seen, because the tail has none. All other
+/// changes up to `through` came before this.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct MissedRenewals {
+    pub(crate) after: u64,
+    pub(crate) through: u64,
+}
+
 /// An open watch, which is closed by dropping it.
 pub(crate) struct Subscription {
     hub: Arc<Shared>,
@@ -147,6 +155,8 @@ pub(crate) struct Subscription {
     inbox: Arc<Inbox>,
     /// The newest bookmark, which never goes back.
     bookmark: u64,
+    /// The renewals that were missed since [`Self::next_with_missed`] returned some.
+    missed: Option<MissedRenewals>,
 }
 
 impl WatchHub {
@@ -197,7 +207,7 @@ impl WatchHub {
             registry.by_key.entry(key).or_default().insert(id, inbox.clone());
             id
         };
-        Ok(Subscription { hub: self.shared.clone(), id, source, inbox, bookmark })
+        Ok(Subscription { hub: self.shared.clone(), id, source, inbox, bookmark, missed: None })
     }
 }
 
@@ -257,6 +267,22 @@ impl Subscription {
         }
     }
 
+    /// Waits until there is at least one event, or until renewals were missed, and takes all that there are. The events
+    /// after the missed renewals are in the batch, too. The future can be dropped at any time.
+    pub(crate) async fn next_with_missed(
+        &mut self,
+        applied_state: &AppliedState,
+    ) -> Result<(Batch, Option<MissedRenewals>), Compacted> {
+        loop {
+            let batch = self.take(applied_state, usize::MAX)?;
+            let missed = self.missed.take();
+            if batch.is_some() || missed.is_some() {
+                return Ok((batch.unwrap_or_default(), missed));
+            }
+            self.inbox.ready.notified().await;
+        }
+    }
+
     /// Takes up to `limit` events without waiting. `None`: there are none now.
     pub(crate) fn take(&mut self, applied_state: &AppliedState, limit: usize) -> Result<Option<Batch>, Compacted> {
         let catch_up = {
@@ -280,9 +306,10 @@ impl Subscription {
     }
 
     /// Fills the empty queue from the tail. The caller holds the table, so that no change is applied in between.
-    fn catch_up(&self, table: &LeaseTable) -> Result<(), Compacted> {
+    fn catch_up(&mut self, table: &LeaseTable) -> Result<(), Compacted> {
         let mut state = self.inbox.state.lock();
         let Some(seen) = state.behind else { return Ok(()) };
+        let after = self.missed.map_or(seen, |missed| missed.after);
         for event in table.events_after(seen)? {
             let Some(delivery) = self.inbox.filter.delivery(&event) else { continue };
             // However full the queues of other watches are, this watch can go on.
@@ -290,6 +317,7 @@ impl Subscription {
                 || (state.queue.len() >= MIN_CATCH_UP && self.hub.queued.load(Ordering::Relaxed) >= MAX_QUEUED)
             {
                 state.behind = Some(event.revision - 1);
+                self.missed = Some(MissedRenewals { after, through: event.revision - 1 });
                 return Ok(());
             }
             state.queue.push_back(delivery);
@@ -297,6 +325,7 @@ impl Subscription {
         }
         state.behind = None;
         state.seen = state.seen.max(table.revision());
+        self.missed = Some(MissedRenewals { after, through: table.revision() });
         Ok(())
     }
 }

@@ -371,3 +371,29 @@ async fn queues_of_all_watches_together_are_bounded_and_filled_in_batches() {
     }
     assert_eq!(fixture.hub.shared.queued.load(Ordering::Relaxed), 0);
 }
+
+/// Takes the news that a watch has now, with the renewals that it has missed.
+fn news(fixture: &Fixture, watch: &mut Subscription) -> Option<(Batch, Option<MissedRenewals>)> {
+    watch.next_with_missed(&fixture.applied_state).now_or_never().map(|news| news.expect("it is remembered"))
+}
+
+#[test]
+fn watch_that_catches_up_says_which_renewals_it_has_not_seen() {
+    let mut fixture = Fixture::new();
+    let token = fixture.acquire("a");
+    fixture.renew(token);
+    fixture.put("b", &[]);
+    let newest = fixture.revision();
+    let mut watch = fixture.watch(Filter { renewals: true, ..everything() }, Start::After(token));
+    let (batch, missed) = news(&fixture, &mut watch).expect("there is news");
+    assert_eq!(batch.deliveries.len(), 1, "the tail has no renewals");
+    assert_eq!(missed, Some(MissedRenewals { after: token, through: newest }));
+    assert!(news(&fixture, &mut watch).is_none(), "everything is known");
+    fixture.renew(token);
+    let (batch, missed) = news(&fixture, &mut watch).expect("there is news");
+    assert_eq!((batch.deliveries[0].kind(), missed), (EventKind::Renewed, None));
+
+    let mut idle = fixture.watch(Filter { renewals: true, ..everything() }, Start::After(newest));
+    let (batch, missed) = news(&fixture, &mut idle).expect("there is news");
+    assert_eq!((batch.deliveries.len(), missed), (0, Some(MissedRenewals { after: newest, through: newest + 1 })));
+}

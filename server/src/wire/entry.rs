@@ -9,15 +9,19 @@ use std::{collections::HashMap, sync::Arc};
 use bytes::{Bytes, BytesMut};
 use prost::Message;
 use tenure_lease::{
-    Acquire, COUNTER_END, Command, Delete, Detach, Entry, Labels, LeaseKey, LeaseTime, Limits, Put, PutHold, Quota,
-    Quotas, RaftLeaderId, Release, ReleaseBy, Renew, RenewItem, Sender, SessionId, UnixMillis, WaiterId,
+    Acquire, Attachment, COUNTER_END, Command, Delete, Detach, Entry, HoldChange, Labels, LeaseKey, LeaseTime, Limits,
+    Put, PutHold, Quota, Quotas, RaftLeaderId, Release, ReleaseBy, Renew, RenewItem, Replace, Sender, SessionId,
+    UnixMillis, WaiterId,
 };
 use tenure_proto::peer::v1 as peer;
 
 /// The format of [`peer::Entry`] that this build writes. It reads no newer one.
-pub(super) const VERSION: u32 = 3;
-/// The format of an entry whose commands have neither principals nor quotas. Builds before 0.2 read no newer one.
-pub(super) const VERSION_WITHOUT_PRINCIPALS: u32 = 2;
+pub(super) const VERSION: u32 = 4;
+/// The format of an entry that neither replaces a lease nor compares a `renew_revision`.
+const VERSION_WITHOUT_REPLACE: u32 = 3;
+/// The format of an entry whose commands have neither principals nor quotas, either. Builds before 0.2 read no newer
+/// one.
+const VERSION_WITHOUT_PRINCIPALS: u32 = 2;
 /// The oldest format that this build reads. Entries of format 1 have no put with a hold.
 const OLDEST_VERSION: u32 = 1;
 
@@ -45,9 +49,8 @@ pub(crate) fn encode_entry<'a>(
     commands: impl Iterator<Item = &'a peer::Command> + Clone,
     capacity: usize,
 ) -> Bytes {
-    let has_principals = commands.clone().any(has_sender);
     let head = peer::Entry {
-        version: if has_principals { VERSION } else { VERSION_WITHOUT_PRINCIPALS },
+        version: commands.clone().map(oldest_version).max().unwrap_or(VERSION_WITHOUT_PRINCIPALS),
         proposer_term: proposer.term,
         proposer_node: proposer.node,
         stamp_ms: stamp.0,
@@ -86,6 +89,17 @@ pub(crate) fn decode_entry(bytes: &[u8]) -> Result<Entry, DecodeError> {
         commands,
         senders,
     })
+}
+
+/// Returns the oldest format, but at least 2, that has everything that the command says.
+const fn oldest_version(command: &peer::Command) -> u32 {
+    use peer::command::Kind;
+    match &command.kind {
+        Some(Kind::Replace(_)) => VERSION,
+        Some(Kind::Delete(delete)) if delete.if_renew_revision != 0 => VERSION,
+        _ if has_sender(command) => VERSION_WITHOUT_REPLACE,
+        _ => VERSION_WITHOUT_PRINCIPALS,
+    }
 }
 
 /// Tells whether the command has anything that [`Sender`] has.
@@ -154,9 +168,18 @@ fn command_from_wire(n: usize, command: peer::Command) -> Result<Command, Decode
                 holder_data: Arc::from(&hold.holder_data[..]),
             }),
         })),
+        Kind::Replace(replace) => Command::Replace(Box::new(Replace {
+            key: key(replace.key)?,
+            if_renew_revision: replace.if_renew_revision,
+            labels: labels(replace.labels),
+            annotations: labels(replace.annotations),
+            attachment: replace.attachment.map(attachment),
+            hold: hold_change(replace.hold.ok_or(DecodeError::UnknownCommand(n))?),
+        })),
         Kind::Delete(delete) => Command::Delete(Box::new(Delete {
             key: key(delete.key)?,
             if_revision: nonzero(delete.if_revision),
+            if_renew_revision: nonzero(delete.if_renew_revision),
             force: delete.force,
         })),
         Kind::Bootstrap(bootstrap) if bootstrap.counter_start >= COUNTER_END => {
@@ -188,6 +211,7 @@ pub(crate) fn can_be_logged(command: &peer::Command) -> bool {
         Some(Kind::Acquire(acquire)) => acquire.key.is_some(),
         Some(Kind::Detach(detach)) => detach.key.is_some(),
         Some(Kind::Put(put)) => put.key.is_some(),
+        Some(Kind::Replace(replace)) => replace.key.is_some() && replace.hold.is_some(),
         Some(Kind::Delete(delete)) => delete.key.is_some(),
         Some(Kind::Bootstrap(bootstrap)) => bootstrap.counter_start < COUNTER_END,
     }
@@ -216,12 +240,26 @@ fn renew_from_wire(renew: peer::Renew) -> Result<Renew, DecodeError> {
     Ok(Renew { items: tokens.into_iter().map(item).collect() })
 }
 
+fn hold_change(hold: peer::replace::Hold) -> HoldChange {
+    use peer::replace::Hold;
+    match hold {
+        Hold::Keep(_) => HoldChange::Keep,
+        Hold::Grant(grant) => HoldChange::Grant { holder: grant.holder.into(), duration_ms: grant.duration_ms },
+        Hold::Renew(renewal) => HoldChange::Renew { duration_ms: renewal.duration_ms },
+        Hold::Release(_) => HoldChange::Release,
+    }
+}
+
+pub(super) fn attachment(attachment: peer::Attachment) -> Arc<Attachment> {
+    Arc::new(Attachment { shared: Arc::from(&attachment.shared[..]), own: Arc::from(&attachment.own[..]) })
+}
+
 fn key(key: Option<peer::Key>) -> Result<LeaseKey, DecodeError> {
     let key = key.ok_or(DecodeError::Damaged("a command names no lease"))?;
     Ok(LeaseKey::trusted(key.namespace, key.name))
 }
 
-fn labels(map: HashMap<String, String>) -> Arc<Labels> {
+pub(super) fn labels(map: HashMap<String, String>) -> Arc<Labels> {
     Arc::new(map.into_iter().map(|(key, value)| (key.into(), value.into())).collect())
 }
 

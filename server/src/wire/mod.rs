@@ -1,5 +1,6 @@
 //! The bytes and messages in which the lease table's types are stored and sent: log entries ([`entry`]), outcomes
-//! between replicas ([`outcome`]), and the public forms ([`public`]).
+//! between replicas ([`outcome`]), the public forms ([`public`]), and the commands and outcomes of front ends that use the
+//! lease table's own types ([`whole`]).
 //!
 //! Log entries are on disk for ever: a build reads what every earlier build wrote.
 
@@ -8,3 +9,4 @@ pub(crate) mod outcome;
 pub(crate) mod public;
 #[cfg(test)]
 mod tests;
+pub(crate) mod whole;

@@ -3,13 +3,22 @@
 use tenure_lease::{LeaseTime, Outcome, QuotaKind, QuotaScope, Refusal, ReleaseOutcome, RenewResult};
 use tenure_proto::{peer::v1 as peer, v1};
 
-use super::public::{lease_to_wire, lost_to_wire, reason_to_wire};
+use super::{
+    public::{lease_to_wire, lost_to_wire, reason_to_wire},
+    whole::whole_lease_to_wire,
+};
 
-/// Converts an outcome to its wire form. `now` is the stamp of its entry, from which the remaining time of the present
+/// Converts the outcome of a command to its wire form. `now` is the stamp of its entry, from which the remaining time of the present
 /// holder follows for callers that are denied or queued.
-pub(crate) fn outcome_to_wire(outcome: Outcome, now: LeaseTime) -> peer::Outcome {
-    use peer::outcome::Kind;
+pub(crate) fn outcome_to_wire(outcome: Outcome, now: LeaseTime, command: &peer::Command) -> peer::Outcome {
+    use peer::{command::Kind as CommandKind, outcome::Kind};
     let kind = match outcome {
+        Outcome::Put { lease } if matches!(command.kind, Some(CommandKind::Replace(_))) => {
+            Kind::Replaced(whole_lease_to_wire(&lease))
+        }
+        Outcome::Deleted { lease } if matches!(&command.kind, Some(CommandKind::Delete(delete)) if delete.if_renew_revision != 0) => {
+            Kind::Removed(whole_lease_to_wire(&lease))
+        }
         Outcome::Renewed(results) => Kind::Renewed(renewed_to_wire(results)),
         Outcome::Granted { lease, must_renew } => {
             Kind::Granted(peer::LeaseOutcome { lease: Some(lease_to_wire(&lease, None)), must_renew })
@@ -64,6 +73,7 @@ pub(super) fn refusal_to_wire(refusal: Refusal) -> peer::Refusal {
         Refusal::NotFound => Reason::NotFound(true),
         Refusal::AlreadyExists => Reason::AlreadyExists(true),
         Refusal::RevisionMismatch { current } => Reason::CurrentRevision(current),
+        Refusal::Changed { current } => Reason::CurrentRenewRevision(current),
         Refusal::InUse { until } => Reason::InUse(InUse { until_ms: until.map(|until| until.0) }),
         Refusal::RequestMismatch => Reason::RequestMismatch(true),
         Refusal::NamespaceFull { limit } => Reason::LeasesPerNamespace(limit),
@@ -95,6 +105,7 @@ pub(crate) fn refusal_from_wire(refusal: peer::Refusal) -> Option<Refusal> {
         Reason::NotFound(_) => Refusal::NotFound,
         Reason::AlreadyExists(_) => Refusal::AlreadyExists,
         Reason::CurrentRevision(current) => Refusal::RevisionMismatch { current },
+        Reason::CurrentRenewRevision(current) => Refusal::Changed { current },
         Reason::InUse(in_use) => Refusal::InUse { until: in_use.until_ms.map(LeaseTime) },
         Reason::RequestMismatch(_) => Refusal::RequestMismatch,
         Reason::LeasesPerNamespace(limit) => Refusal::NamespaceFull { limit },

@@ -53,7 +53,7 @@ pub(crate) fn lease_to_wire(lease: &Lease, now: Option<LeaseTime>) -> v1::Lease 
     }
 }
 
-fn labels_to_wire(labels: &Labels) -> HashMap<String, String> {
+pub(super) fn labels_to_wire(labels: &Labels) -> HashMap<String, String> {
     labels.iter().map(|(key, value)| (key.as_ref().to_owned(), value.as_ref().to_owned())).collect()
 }
 

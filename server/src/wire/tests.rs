@@ -130,8 +130,13 @@ fn every_command_survives_the_log() {
         &Command::Detach(Box::new(Detach { key: core_key(), session: SessionId(5), waiter: WaiterId(6) })),
     );
     assert_reads(
-        Kind::Delete(peer::Delete { key: wire_key(), if_revision: 3, force: true }),
-        &Command::Delete(Box::new(Delete { key: core_key(), if_revision: Some(3), force: true })),
+        Kind::Delete(peer::Delete { key: wire_key(), if_revision: 3, if_renew_revision: 4, force: true }),
+        &Command::Delete(Box::new(Delete {
+            key: core_key(),
+            if_revision: Some(3),
+            if_renew_revision: Some(4),
+            force: true,
+        })),
     );
     assert_reads(
         Kind::Bootstrap(peer::Bootstrap { counter_start: 1 << 50, leases_per_namespace: 10, waiters_per_lease: 20 }),
@@ -232,6 +237,16 @@ fn command_without_a_lease_is_refused() {
     use peer::command::Kind;
     assert!(matches!(through_the_log(Kind::Acquire(peer::Acquire::default())), Err(DecodeError::Damaged(_))));
     assert!(matches!(through_the_log(Kind::Delete(peer::Delete::default())), Err(DecodeError::Damaged(_))));
+    let hold = Some(peer::replace::Hold::Keep(peer::replace::Keep {}));
+    let replace = peer::Replace { hold, ..Default::default() };
+    assert!(matches!(through_the_log(Kind::Replace(replace)), Err(DecodeError::Damaged(_))));
+}
+
+#[test]
+fn replace_with_an_unknown_change_of_the_hold_is_refused() {
+    let replace = peer::Replace { key: wire_key(), ..Default::default() };
+    let problem = through_the_log(peer::command::Kind::Replace(replace));
+    assert!(matches!(problem, Err(DecodeError::UnknownCommand(0))), "{problem:?}");
 }
 
 #[test]
@@ -281,8 +296,21 @@ fn senders_are_in_the_log_beside_their_commands_and_only_then_does_the_format_ch
 }
 
 #[test]
+fn only_entries_that_replace_leases_or_compare_renewals_have_the_newest_format() {
+    use peer::command::Kind;
+    let version = |kind: Kind| {
+        let commands = [peer::Command::from(Kind::Renew(peer::Renew::default())), kind.into()];
+        let bytes = encode_entry(PROPOSER, LeaseTime(42), UnixMillis(1), commands.iter(), 0);
+        peer::Entry::decode(bytes).expect("an entry").version
+    };
+    let delete = |if_renew_revision| Kind::Delete(peer::Delete { if_renew_revision, ..Default::default() });
+    assert_eq!((version(delete(0)), version(delete(9))), (2, 4));
+    assert_eq!(version(Kind::Replace(peer::Replace::default())), 4);
+}
+
+#[test]
 fn no_truncation_of_an_entry_panics() {
-    let delete = peer::Delete { key: wire_key(), if_revision: 3, force: true };
+    let delete = peer::Delete { key: wire_key(), if_revision: 3, if_renew_revision: 4, force: true };
     let command = peer::Command::from(peer::command::Kind::Delete(delete));
     let bytes = encode_entry(PROPOSER, LeaseTime(42), UnixMillis(1), [&command, &command].into_iter(), 0);
     for end in 0..bytes.len() {
@@ -314,6 +342,8 @@ fn sample_lease() -> Arc<Lease> {
         revision: 77,
         renew_revision: 80,
         create_revision: 70,
+        attachment: None,
+        attachment_revision: 0,
     })
 }
 
@@ -336,7 +366,8 @@ fn lease_shows_every_field_and_expires_in_only_when_asked() {
 
 #[test]
 fn denied_outcome_shows_the_remaining_time_of_the_holder() {
-    let outcome = outcome_to_wire(Outcome::Denied { lease: sample_lease() }, LeaseTime(19_000));
+    let outcome =
+        outcome_to_wire(Outcome::Denied { lease: sample_lease() }, LeaseTime(19_000), &peer::Command::default());
     let Some(peer::outcome::Kind::Denied(lease)) = outcome.kind else { panic!("{outcome:?}") };
     assert_eq!(lease.expires_in, Some(prost_types::Duration { seconds: 1, nanos: 0 }));
 }
@@ -346,7 +377,7 @@ fn lost_renewals_are_zeros_with_details_in_order() {
     let lost =
         |token| RenewResult::Lost(Box::new(Lost { reason: EndReason::Expired, holder: Some("b".into()), token }));
     let results = vec![lost(1), RenewResult::Renewed { duration_ms: 500 }, lost(3)];
-    let outcome = outcome_to_wire(Outcome::Renewed(results), LeaseTime(0));
+    let outcome = outcome_to_wire(Outcome::Renewed(results), LeaseTime(0), &peer::Command::default());
     let Some(peer::outcome::Kind::Renewed(renewed)) = outcome.kind else { panic!("{outcome:?}") };
     assert_eq!(renewed.durations_ms, [0, 500, 0]);
     assert_eq!(renewed.lost.iter().map(|lost| lost.token).collect::<Vec<_>>(), [1, 3]);
@@ -381,6 +412,7 @@ fn refusals_survive_the_wire() {
         Refusal::NotFound,
         Refusal::AlreadyExists,
         Refusal::RevisionMismatch { current: 1 },
+        Refusal::Changed { current: 0 },
         Refusal::InUse { until: None },
         Refusal::InUse { until: Some(LeaseTime(0)) },
         Refusal::RequestMismatch,

@@ -66,6 +66,7 @@ impl Sender {
         let namespace = match &command.kind {
             Some(Kind::Acquire(acquire)) => acquire.key.as_ref(),
             Some(Kind::Put(put)) => put.key.as_ref(),
+            Some(Kind::Replace(replace)) => replace.key.as_ref(),
             // Nothing else can exceed a quota.
             _ => return,
         };
@@ -224,7 +225,7 @@ fn may_repeat(command: &Command) -> bool {
         Some(Kind::Acquire(acquire)) => !acquire.request_id.is_empty(),
         // bug_write_retried: every command without an answer is sent again, edits and deletes too (Jepsen's
         // indeterminate operations; etcd's client retries).
-        Some(Kind::Put(_) | Kind::Delete(_)) => tenure_lease::bug!("bug_write_retried"),
+        Some(Kind::Put(_) | Kind::Replace(_) | Kind::Delete(_)) => tenure_lease::bug!("bug_write_retried"),
         Some(Kind::Bootstrap(_)) | None => false,
     }
 }

@@ -348,7 +348,7 @@ impl Shared {
                     let result = match outcomes.next() {
                         // The entry was committed under another raft leader, so it had no effect.
                         Some(Outcome::Refused(Refusal::Inert)) => Err(SubmitFailure::NotLeader),
-                        Some(outcome) => Ok(outcome_to_wire(outcome, stamp)),
+                        Some(outcome) => Ok(outcome_to_wire(outcome, stamp, &job.command)),
                         None => Err(SubmitFailure::Unknown),
                     };
                     replies.send(job.reply, result);

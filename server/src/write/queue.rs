@@ -13,7 +13,7 @@ use std::{
 
 use parking_lot::Mutex;
 use prost::Message;
-use tenure_proto::peer::v1::{Command, Outcome, command::Kind};
+use tenure_proto::peer::v1::{Command, Outcome, command::Kind, replace::Hold};
 use tokio::{
     runtime::Handle,
     sync::{Notify, mpsc, oneshot},
@@ -168,6 +168,8 @@ impl Class {
         match &command.kind {
             Some(Kind::Renew(_) | Kind::KeepSession(_)) => Self::Priority,
             Some(Kind::Release(release)) if release.token != 0 => Self::Priority,
+            // A replace that releases has no priority, because it is also a way to edit a free lease.
+            Some(Kind::Replace(replace)) if matches!(replace.hold, Some(Hold::Renew(_))) => Self::Priority,
             _ => Self::Ordinary,
         }
     }
@@ -377,7 +379,10 @@ fn weight(command: &Command) -> usize {
 mod tests {
     use std::sync::atomic::{AtomicU32, Ordering};
 
-    use tenure_proto::peer::v1::{Acquire, Delete, KeepSession, Release, Renew};
+    use tenure_proto::peer::v1::{
+        Acquire, Delete, KeepSession, Release, Renew, Replace,
+        replace::{self, Keep, Renewal},
+    };
 
     use super::*;
 
@@ -502,6 +507,14 @@ mod tests {
         };
         assert_eq!(Class::of(&release(7, "")), Class::Priority);
         assert_eq!(Class::of(&release(0, "r")), Class::Ordinary);
+    }
+
+    #[test]
+    fn replace_has_priority_only_if_it_renews() {
+        let replace = |hold| Command::from(Kind::Replace(Replace { hold: Some(hold), ..Replace::default() }));
+        assert_eq!(Class::of(&replace(Hold::Renew(Renewal { duration_ms: 15_000 }))), Class::Priority);
+        assert_eq!(Class::of(&replace(Hold::Release(replace::Release {}))), Class::Ordinary);
+        assert_eq!(Class::of(&replace(Hold::Keep(Keep {}))), Class::Ordinary);
     }
 
     #[test]

@@ -17,6 +17,10 @@ const MAX_REQUEST_ID: usize = 128;
 pub(crate) const MAX_PRINCIPAL: usize = 300;
 const MAX_HOLDER_DATA: usize = 4_096;
 const MAX_RENEW_ITEMS: usize = 10_000;
+/// The largest size of both parts of an attachment together.
+const MAX_ATTACHMENT: usize = 64 << 10;
+/// The shortest duration of a hold that a replace grants or renews. Those who send it know only whole seconds.
+const MIN_REPLACE_DURATION: Duration = Duration::from_secs(1);
 /// The longest retention of a lease that Acquire creates. Only Put can create a lease that is kept for ever.
 const MAX_RETENTION: Duration = Duration::from_secs(10 * 365 * 24 * 3600);
 const MAX_WAIT: Duration = Duration::from_secs(24 * 3600);
@@ -171,6 +175,7 @@ pub(crate) fn check(command: &Command, limits: &ServiceLimits) -> Result<(), Vec
         Some(Kind::Renew(it)) => renew(&mut violations, it, limits),
         Some(Kind::Release(it)) => release(&mut violations, it),
         Some(Kind::Put(it)) => put(&mut violations, it, limits),
+        Some(Kind::Replace(it)) => replace(&mut violations, it),
         Some(Kind::Delete(it)) => delete(&mut violations, it),
         Some(Kind::Detach(it)) => violations.key("", it.key.as_ref()),
         Some(Kind::KeepSession(_)) => {}
@@ -250,6 +255,26 @@ pub(crate) fn put(violations: &mut Violations, put: &peer::Put, limits: &Service
         violations.holder_data("hold.", &hold.holder_data);
         violations.request_id("hold.", &hold.request_id);
     }
+}
+
+/// Checks the replacement of a lease. The largest duration of the configuration does not count here, because Kubernetes
+/// knows none.
+pub(crate) fn replace(violations: &mut Violations, replace: &peer::Replace) {
+    use peer::replace::Hold;
+    violations.key("", replace.key.as_ref());
+    violations.labels(&replace.labels);
+    violations.annotations(&replace.annotations);
+    let attachment = replace.attachment.as_ref().map_or(0, |attachment| attachment.shared.len() + attachment.own.len());
+    violations.at_most("attachment", attachment, MAX_ATTACHMENT);
+    let duration_ms = match &replace.hold {
+        Some(Hold::Grant(grant)) => {
+            violations.holder("", &grant.holder);
+            grant.duration_ms
+        }
+        Some(Hold::Renew(renewal)) => renewal.duration_ms,
+        Some(Hold::Keep(_) | Hold::Release(_)) | None => return,
+    };
+    violations.span("duration", duration_ms.into(), MIN_REPLACE_DURATION, Duration::from_millis(u32::MAX.into()));
 }
 
 pub(crate) fn delete(violations: &mut Violations, delete: &peer::Delete) {

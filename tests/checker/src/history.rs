@@ -42,7 +42,7 @@ mod jsonl;
 mod record;
 mod recorder;
 
-pub use calls::{Call, Invoke, LeaseState, LeaseView, Outcome, ReleaseOutcome, Return};
+pub use calls::{Call, HoldChange, Invoke, LeaseState, LeaseView, Outcome, ReleaseOutcome, Return};
 pub use jsonl::{ReadError, json_line};
 pub use record::{
     Belief, Bounds, Change, ChangeKind, Committed, EndReason, FencedWrite, HistoryEvent, Meta, Record, Replica,

@@ -124,6 +124,7 @@ impl Op<'_> {
             | Call::Release { lease, .. }
             | Call::Get { lease, .. }
             | Call::Put { lease, .. }
+            | Call::Replace { lease, .. }
             | Call::Delete { lease, .. } => Some(lease),
             Call::List { .. } => None,
         }

@@ -1,7 +1,7 @@
 //! The properties. Each has a file of its own, with the claim, the reason for it, and histories written by hand: some
 //! that the property must refuse, and some that look alike and are correct.
 //!
-//! - P1 to P12 are about leases, holders and tokens, W1 to W12 about watches. They must hold at every moment.
+//! - P1 to P13 are about leases, holders and tokens, W1 to W12 about watches. They must hold at every moment.
 //! - L1 to L6 demand progress within a bound, which each history sets itself.
 
 mod l1_progress;
@@ -25,6 +25,7 @@ mod p09_expiry;
 mod p10_waiters;
 mod p11_election;
 mod p12_edits;
+mod p13_replace;
 mod w01_filter;
 mod w02_ordered;
 mod w03_unique;
@@ -57,6 +58,7 @@ pub const ALL: &[Property] = &[
     p10_waiters::PROPERTY,
     p11_election::PROPERTY,
     p12_edits::PROPERTY,
+    p13_replace::PROPERTY,
     w01_filter::PROPERTY,
     w02_ordered::PROPERTY,
     w03_unique::PROPERTY,

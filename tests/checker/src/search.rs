@@ -8,7 +8,7 @@
 use std::collections::{HashMap, HashSet};
 
 use crate::{
-    history::{Call, EndReason, LeaseState, LeaseView, Outcome, ReleaseOutcome},
+    history::{Call, EndReason, HoldChange, LeaseState, LeaseView, Outcome, ReleaseOutcome},
     joined_history::{JoinedHistory, Op},
 };
 
@@ -313,6 +313,19 @@ fn transition<'h>(op: &Op<'h>) -> Option<Transition<'h>> {
             held(state).or(Some(Transition::Nobody))
         }
         (Call::Get { stale: false, .. }, Some(Outcome::Got { lease: None, .. })) => Some(Transition::Nobody),
+        (Call::Replace { hold, .. }, Some(Outcome::Put { lease, .. })) => match hold {
+            // The holder of the same name may take the lease over from itself.
+            HoldChange::Grant { .. } => Some(Transition::Grant { token: lease.token, repeat: false, by_force: true }),
+            HoldChange::Renew { token, .. } => Some(Transition::Held { token: *token, holder: "" }),
+            HoldChange::Release { token } => Some(Transition::Release { token: *token }),
+            HoldChange::Keep => held(lease),
+        },
+        (Call::Replace { hold: HoldChange::Grant { holder, .. }, .. }, _) if unknown => {
+            Some(Transition::MaybeGrant { holder, token: None })
+        }
+        (Call::Replace { hold: HoldChange::Release { token }, .. }, _) if unknown => {
+            Some(Transition::MaybeRelease { token: *token })
+        }
         (Call::Delete { force: true, .. }, Some(Outcome::Deleted { .. })) => Some(Transition::End),
         (Call::Delete { force: true, .. }, _) if unknown => Some(Transition::End),
         (Call::Delete { force: false, .. }, Some(Outcome::Deleted { .. })) => Some(Transition::Nobody),

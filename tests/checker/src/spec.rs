@@ -228,7 +228,7 @@ impl Lease {
                 });
                 hold.holder.clone_from(&change.holder);
                 hold.token = change.token;
-                if change.kind == ChangeKind::Renewed {
+                if committed.renews() {
                     hold.unclaimed = false;
                     let promised = committed.clock_ms.map(|clock| clock.saturating_add(change.duration_ms));
                     hold.deadline_ms = hold.deadline_ms.max(promised);

@@ -30,13 +30,19 @@ pub struct Bounds {
     pub releases: bool,
     /// True if clocks may drift.
     pub drift: bool,
+    /// True if the second holder reads the lease and replaces it, as clients of Kubernetes do. It never waits.
+    pub replaces: bool,
 }
 
 impl Bounds {
     /// Bounds that explore clocks: they drift, raft leaders fail, and a holder waits in the queue.
-    pub const CLOCKS: Self = Self { horizon: 5, terms: 2, attempts: 1, renewals: 0, releases: false, drift: true };
+    pub const CLOCKS: Self =
+        Self { horizon: 5, terms: 2, attempts: 1, renewals: 0, releases: false, drift: true, replaces: false };
     /// Bounds that explore responses: holders renew, release and repeat requests, while all clocks are exact.
-    pub const ANSWERS: Self = Self { horizon: 4, terms: 2, attempts: 1, renewals: 1, releases: true, drift: false };
+    pub const ANSWERS: Self =
+        Self { horizon: 4, terms: 2, attempts: 1, renewals: 1, releases: true, drift: false, replaces: false };
+    /// Bounds that explore replaces, which may find another lease than the one that the holder has read.
+    pub const REPLACES: Self = Self { replaces: true, ..Self::ANSWERS };
 }
 
 /// A deliberate mistake, which shows that the exploration would notice a real one.

@@ -9,7 +9,7 @@ use tenure_model::{Bounds, Bug, Protocol};
 
 fn main() -> ExitCode {
     let (mut states, mut violations, mut missing) = (0, 0, 0);
-    for bounds in [Bounds::CLOCKS, Bounds::ANSWERS] {
+    for bounds in [Bounds::CLOCKS, Bounds::ANSWERS, Bounds::REPLACES] {
         println!("exploring {bounds:?}");
         let protocol = Protocol { bounds, bug: None };
         let checker = protocol.checker().threads(2).spawn_bfs().report(&mut WriteReporter::new(&mut std::io::stderr()));

@@ -3,16 +3,36 @@
 use std::sync::Arc;
 
 use tenure_lease::{
-    Acquire, Command, Notice, NoticeKind, Outcome, Release, ReleaseBy, Renew, RenewItem, RenewResult, SessionId,
+    Acquire, Command, HoldChange, Notice, NoticeKind, Outcome, Release, ReleaseBy, Renew, RenewItem, RenewResult,
+    Replace, SessionId,
 };
 
 use crate::{holder::DURATION, replicated::key};
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub(crate) enum Request {
-    Acquire { request: u8 },
+    Acquire {
+        request: u8,
+    },
+    Renew {
+        token: u64,
+    },
+    Release {
+        token: u64,
+    },
+    /// Replaces the lease as it was after the change `read`.
+    Replace {
+        read: u64,
+        wish: Wish,
+    },
+}
+
+/// The change of the hold that a holder wants from a replace.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
+pub(crate) enum Wish {
+    Grant,
     Renew { token: u64 },
-    Release { token: u64 },
+    Release,
 }
 
 /// A request that is on its way or waits at the raft leader.
@@ -52,11 +72,12 @@ pub(crate) struct ResponseMessage {
 impl RequestMessage {
     pub(crate) fn command(&self) -> Command {
         let holder: Arc<str> = if self.from == 0 { "a" } else { "b" }.into();
+        let duration_ms = u32::try_from(DURATION).expect("the duration is small");
         match self.request {
             Request::Acquire { request } => Command::Acquire(Box::new(Acquire {
                 key: key(),
                 holder,
-                duration_ms: u32::try_from(DURATION).expect("the duration is small"),
+                duration_ms,
                 request_id: request.to_string().into(),
                 wait_ms: 1_000,
                 reclaim: false,
@@ -72,6 +93,18 @@ impl RequestMessage {
             Request::Release { token } => {
                 Command::Release(Box::new(Release { key: key(), by: ReleaseBy::Token(token) }))
             }
+            Request::Replace { read, wish } => Command::Replace(Box::new(Replace {
+                key: key(),
+                if_renew_revision: read,
+                labels: Arc::default(),
+                annotations: Arc::default(),
+                attachment: None,
+                hold: match wish {
+                    Wish::Grant => HoldChange::Grant { holder, duration_ms },
+                    Wish::Renew { .. } => HoldChange::Renew { duration_ms },
+                    Wish::Release => HoldChange::Release,
+                },
+            })),
         }
     }
 
@@ -86,6 +119,14 @@ impl RequestMessage {
                 _ => Response::Lost { token },
             },
             (Outcome::Ended { .. } | Outcome::Denied { .. }, _) => Response::Denied,
+            (outcome, Request::Replace { wish, .. }) => match (wish, outcome) {
+                (Wish::Grant, Outcome::Put { lease }) => Response::Granted { token: lease.token, must_renew: false },
+                (Wish::Renew { token }, Outcome::Put { .. }) => Response::Renewed { token },
+                // A holder that has to read the lease again gives it up first.
+                (Wish::Grant, _) => Response::Denied,
+                (Wish::Renew { token }, _) => Response::Lost { token },
+                (Wish::Release, _) => return None,
+            },
             _ => return None,
         };
         Some(ResponseMessage { to: self.from, sent: self.sent, response })

@@ -6,7 +6,7 @@ use tenure_lease::{Applied, EndReason, Entry, EventKind, LeaseTime, Outcome, Ren
 use crate::{
     Bug, Protocol,
     holder::{Holder, HolderState},
-    messages::{Request, RequestMessage, Response, ResponseMessage, holder_number},
+    messages::{Request, RequestMessage, Response, ResponseMessage, Wish, holder_number},
     replicated::{ReplicatedTable, key, raft_leader},
 };
 
@@ -143,15 +143,20 @@ impl ModelState {
             violations: Violations::default(),
             coverage: Coverage::default(),
         };
-        state.acquire(0);
+        state.acquire(0, false);
         state
     }
 
-    fn acquire(&mut self, holder: usize) {
+    fn acquire(&mut self, holder: usize, replaces: bool) {
         self.holders[holder].attempts += 1;
         self.holders[holder].state = HolderState::Acquiring;
         let request = self.holders[holder].attempts;
-        self.send(holder, Request::Acquire { request });
+        self.send(holder, if replaces { self.replace(Wish::Grant) } else { Request::Acquire { request } });
+    }
+
+    /// Returns the request to replace the lease as it is now.
+    fn replace(&self, wish: Wish) -> Request {
+        Request::Replace { read: self.table.table().get(&key()).map_or(0, |lease| lease.renew_revision), wish }
     }
 
     fn holder_clock(&self, holder: usize) -> u64 {
@@ -217,21 +222,24 @@ impl ModelState {
     pub(crate) fn after(&self, protocol: &Protocol, action: Action) -> Self {
         let mut state = self.clone();
         state.coverage = Coverage::default();
+        let replaces = |holder| protocol.bounds.replaces && holder == 1;
         match action {
             Action::Tick(deviating) => state.tick(protocol.bug, deviating),
-            Action::Acquire(holder) => state.acquire(holder),
+            Action::Acquire(holder) => state.acquire(holder, replaces(holder)),
             Action::Renew(holder) => {
                 state.holders[holder].renewals += 1;
                 if let HolderState::Holding { token, renewing, .. } = &mut state.holders[holder].state {
                     *renewing = true;
                     let token = *token;
-                    state.send(holder, Request::Renew { token });
+                    let renewal = Request::Renew { token };
+                    state.send(holder, if replaces(holder) { self.replace(Wish::Renew { token }) } else { renewal });
                 }
             }
             Action::Release(holder) => {
                 if let Some(token) = state.holders[holder].believed_token(state.holder_clock(holder)) {
                     state.holders[holder].state = HolderState::Idle;
-                    state.send(holder, Request::Release { token });
+                    let release = Request::Release { token };
+                    state.send(holder, if replaces(holder) { self.replace(Wish::Release) } else { release });
                 }
             }
             Action::Propose(chosen) => state.propose(chosen),

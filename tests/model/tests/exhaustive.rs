@@ -21,6 +21,14 @@ fn renewals_releases_and_repeated_requests_end_no_other_hold() {
 }
 
 #[test]
+fn holder_that_replaces_what_it_has_read_takes_the_lease_from_nobody() {
+    let bounds = Bounds { horizon: 3, ..Bounds::REPLACES };
+    let checker = Protocol { bounds, bug: None }.checker().threads(2).spawn_bfs().join();
+    checker.assert_properties();
+    println!("{} states", checker.unique_state_count());
+}
+
+#[test]
 fn each_deliberate_mistake_is_noticed() {
     for bug in Bug::ALL {
         let checker = Protocol { bounds: CLOCKS, bug: Some(bug) }

@@ -100,7 +100,7 @@ impl Cluster {
     pub fn configure(&self, replica: &Replica, members: &[(u64, String)], bootstrap: bool) -> anyhow::Result<()> {
         let Settings { min_duration, max_duration, snapshot_log_bytes, top, .. } = &self.settings;
         let mut text = format!(
-            "node_id = {}\ndata_dir = {:?}\nbootstrap = {bootstrap}\ninsecure = true\n{top}\n[listen]\nclient = \"{}\"\npeer = \"{}\"\nhttp = \"{}\"\n",
+            "node_id = {}\ndata_dir = {:?}\nbootstrap = {bootstrap}\ninsecure = true\n{top}\n[listen]\nclient = \"{}\"\npeer = \"{}\"\nhttp = \"{}\"\nkube = \"off\"\n",
             replica.id,
             replica.data_dir,
             replica.client.addr(),

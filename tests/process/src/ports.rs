@@ -56,14 +56,14 @@ pub fn find() -> anyhow::Result<Port> {
     None.context("no free port")
 }
 
-/// Finds the base port for `tenured dev --base-port`: three ports in a row, and the same ports plus 10 and plus 20.
+/// Finds the base port for `tenured dev --base-port`: four ports in a row, and the same ports plus 10 and plus 20.
 pub fn block() -> anyhow::Result<Port> {
     for _ in 0..1000 {
         let base = find()?;
         let free = |offset: u16| TcpListener::bind(("127.0.0.1", base.number + offset)).is_ok();
-        if [0, 1, 2, 10, 11, 12, 20, 21, 22].into_iter().all(free) {
+        if [0, 1, 2, 3, 10, 11, 12, 13, 20, 21, 22, 23].into_iter().all(free) {
             return Ok(base);
         }
     }
-    None.context("no nine free ports in a row")
+    None.context("no twelve free ports in rows of four")
 }

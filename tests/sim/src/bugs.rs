@@ -60,6 +60,8 @@ bugs! {
     "bug_gives_back_renewed" "a broken stream gives back a hold that was renewed" Seeds(60);
     "bug_any_principal" "whoever knows a token may use it" Seeds(60);
     "bug_write_retried" "an edit without an answer is sent again" Seeds(60);
+    "bug_replaces_changed" "a replace overwrites what its sender has not read" Seeds(60);
+    "bug_replace_takes_over" "a replace takes a lease from its holder" Seeds(60);
     "bug_read_local" "a replica answers reads from its own state, however old" Seeds(60);
     "bug_read_deposed" "a raft leader answers reads without asking a quorum" Seeds(60);
     "bug_watch_drops" "events that do not fit into a watcher's queue are left out" Seeds(60);

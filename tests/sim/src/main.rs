@@ -13,6 +13,7 @@ mod entry_rules;
 mod faults;
 mod find_bugs;
 mod from_table;
+mod front_end;
 mod intruder;
 mod net;
 mod observer;

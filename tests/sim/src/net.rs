@@ -75,12 +75,13 @@ async fn incoming(node: &str, port: u16, authenticates: bool, trace: &Arc<Trace>
     })))
 }
 
-/// Opens the three ports of a simulated replica. Must run on its host.
+/// Opens the ports of a simulated replica. Must run on its host.
 pub(crate) async fn listeners(node: &str, authenticates: bool, trace: &Arc<Trace>) -> io::Result<Listeners> {
     Ok(Listeners {
         client: incoming(node, CLIENT_PORT, authenticates, trace).await?,
         peer: incoming(node, PEER_PORT, false, trace).await?,
         http: incoming(node, HTTP_PORT, false, trace).await?,
+        kube: None,
     })
 }
 
@@ -92,7 +93,12 @@ pub(crate) fn address(node: &str, port: u16) -> String {
 /// Returns the addresses that a replica advertises.
 pub(crate) fn addresses(node: &str) -> tenure_server::config::Addresses {
     let at = |port| address(node, port);
-    tenure_server::config::Addresses { client: at(CLIENT_PORT), peer: at(PEER_PORT), http: at(HTTP_PORT) }
+    tenure_server::config::Addresses {
+        client: at(CLIENT_PORT),
+        peer: at(PEER_PORT),
+        http: at(HTTP_PORT),
+        kube: String::new(),
+    }
 }
 
 /// The way from one simulated host to others.

@@ -15,7 +15,7 @@ use tenure_checker::history::{Committed, HistoryEvent};
 use tenure_lease::{Applied, EndReason, Event, EventKind, LeaseTable, NoticeKind, RaftLeaderId, Scope, Selector};
 use tenure_server::ApplyObserver;
 
-use crate::{clock::now, direct_calls::EDIT, entry_rules::Before, from_table, panics, run_state::RunState};
+use crate::{clock::now, direct_calls::EDIT, entry_rules::Before, from_table, front_end, panics, run_state::RunState};
 
 /// The committed part of the log, as the observers of all replicas know it.
 pub(crate) struct CommittedLog {
@@ -139,6 +139,7 @@ impl CommittedLog {
             deadline_ms: if held { lease.deadline.map(|deadline| deadline.0) } else { None },
             unclaimed: lease.unclaimed,
             term: Some(leader.term),
+            by_renewing_replace: front_end::asked_for_renewal(event),
             edit: if edited {
                 lease.labels.get(EDIT).map(ToString::to_string).unwrap_or_default()
             } else {

@@ -70,6 +70,12 @@ impl Plan {
         }
     }
 
+    /// Tells whether users also replace whole leases, as the Kubernetes API does. The tables of the other runs never have
+    /// an attachment, and write their snapshots in an older format.
+    pub(crate) fn has_front_ends(&self) -> bool {
+        self.derived("front ends") >> 32 & 1 == 0
+    }
+
     /// Returns a generator for one part of the run. Its choices do not depend on those of other parts.
     pub(crate) fn rng(&self, part: &str) -> StdRng {
         StdRng::seed_from_u64(self.derived(part))

@@ -102,6 +102,7 @@ impl Machine {
             history: false,
             server_identity: None,
             host_name: self.name.clone(),
+            expired_holder: Default::default(),
             security: Security { client: plan.authenticated.then(client_security), ..Security::default() },
         }
     }

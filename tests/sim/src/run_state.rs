@@ -42,7 +42,7 @@ pub(crate) struct Broken {
 }
 
 /// The things that a campaign must have seen.
-pub(crate) const COVERED: [&str; 19] = [
+pub(crate) const COVERED: [&str; 21] = [
     "expiry by a new raft leader",
     "renewal during a change of raft leader",
     "snapshot installed with live leases",
@@ -62,6 +62,8 @@ pub(crate) const COVERED: [&str; 19] = [
     "edit without an answer",
     "token of another principal tried",
     "grant taken up at another replica",
+    "replace came too late",
+    "replace refused for another holder",
 ];
 
 impl RunState {

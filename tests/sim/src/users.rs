@@ -11,7 +11,7 @@ use tokio::time::sleep;
 
 use crate::{
     clock::{MachineClock, now},
-    direct_calls,
+    direct_calls, front_end,
     net::{self, CLIENT_PORT, Dialer},
     reads, replica,
     run_state::RunState,
@@ -144,7 +144,7 @@ impl UserMachine {
             let seed = plan.derived(&name);
             User::new(self.machine.clone(), client.clone(), name, &habits, seed)
         };
-        let tasks = [
+        let mut tasks = vec![
             tokio::task::spawn_local(user("hold").hold()),
             tokio::task::spawn_local(user("more").hold()),
             tokio::task::spawn_local(user("elect").elect()),
@@ -154,6 +154,9 @@ impl UserMachine {
             tokio::task::spawn_local(direct_calls::change_replica(user("turn"))),
             tokio::task::spawn_local(user("watch").watch()),
         ];
+        if plan.has_front_ends() {
+            tasks.push(tokio::task::spawn_local(front_end::replace(user("whole"))));
+        }
         for task in tasks {
             task.await?;
         }

@@ -28,12 +28,13 @@ impl NaiveTable {
                 OutcomeSummary::Done
             }
             Command::Put(put) => self.put(put),
+            Command::Replace(replace) => self.replace(replace),
             Command::Delete(delete) => self.delete(delete),
             Command::Bootstrap { .. } => OutcomeSummary::Done,
         }
     }
 
-    fn renew(
+    pub(super) fn renew(
         &mut self,
         token: u64,
         duration: Option<u32>,
@@ -221,6 +222,9 @@ impl NaiveTable {
         };
         if delete.if_revision.is_some_and(|revision| revision != lease.revision) {
             return OutcomeSummary::Refused(Refusal::RevisionMismatch { current: lease.revision });
+        }
+        if delete.if_renew_revision.is_some_and(|revision| revision != lease.renew_revision) {
+            return OutcomeSummary::Refused(Refusal::Changed { current: lease.renew_revision });
         }
         if !delete.force && (lease.hold.is_some() || !lease.waiters.is_empty()) {
             let until = lease.hold.map(|hold| LeaseTime(hold.deadline));

@@ -4,11 +4,12 @@
 mod acquire;
 mod commands;
 mod holds;
+mod replace;
 mod timers;
 
-use std::collections::BTreeMap;
+use std::{collections::BTreeMap, sync::Arc};
 
-use tenure_lease::{Command, EndReason, Limits, Refusal, ReleaseOutcome, Sender};
+use tenure_lease::{Attachment, Command, EndReason, HoldChange, Limits, Refusal, ReleaseOutcome, Sender};
 
 use super::fixture::namespace;
 
@@ -57,6 +58,8 @@ pub(crate) struct LeaseSummary {
     pub(crate) revision: u64,
     pub(crate) renew_revision: u64,
     pub(crate) create_revision: u64,
+    pub(crate) attachment: Option<Arc<Attachment>>,
+    pub(crate) attachment_revision: u64,
 }
 
 /// The parameters of an acquire.
@@ -125,6 +128,8 @@ struct Lease {
     revision: u64,
     renew_revision: u64,
     create_revision: u64,
+    attachment: Option<Arc<Attachment>>,
+    attachment_revision: u64,
 }
 
 /// An ended hold, or a bar if its token is 0.
@@ -185,8 +190,9 @@ impl NaiveTable {
         senders: &[Sender],
     ) -> (Vec<OutcomeSummary>, Vec<NoticeSummary>, Vec<EventSummary>) {
         self.clock = self.clock.max(stamp);
-        let runs_first = |command: &Command| {
-            matches!(command, Command::Renew(_) | Command::Release(_) | Command::KeepSession { .. })
+        let runs_first = |command: &Command| match command {
+            Command::Replace(replace) => matches!(replace.hold, HoldChange::Renew { .. } | HoldChange::Release),
+            _ => matches!(command, Command::Renew(_) | Command::Release(_) | Command::KeepSession { .. }),
         };
         let mut outcomes: Vec<(usize, OutcomeSummary)> = Vec::new();
         for (at, command) in commands.iter().enumerate().filter(|(_, command)| runs_first(command)) {
@@ -222,6 +228,8 @@ impl NaiveTable {
             revision: lease.revision,
             renew_revision: lease.renew_revision,
             create_revision: lease.create_revision,
+            attachment: lease.attachment.clone(),
+            attachment_revision: lease.attachment_revision,
         };
         self.leases.iter().map(summary).collect()
     }

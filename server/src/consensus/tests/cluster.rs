@@ -211,6 +211,7 @@ impl Replica {
             history: false,
             server_identity: None,
             host_name: String::new(),
+            expired_holder: Default::default(),
             security: Security::default(),
         }
     }

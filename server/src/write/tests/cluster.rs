@@ -87,6 +87,7 @@ impl Replica {
             history: false,
             server_identity: None,
             host_name: String::new(),
+            expired_holder: Default::default(),
             security: Security::default(),
         };
         let fresh = Uuid::from_u64_pair(self.id, self.wiped);

@@ -98,6 +98,15 @@ pub enum Call {
         #[serde(default, skip_serializing_if = "String::is_empty")]
         edit: String,
     },
+    /// Replaces a lease as a whole, if nothing has changed it since the client has read it.
+    Replace {
+        /// The lease to replace or to create.
+        lease: String,
+        /// The `renew_revision` that the client has read; 0 if the lease did not exist.
+        read: u64,
+        /// The requested change of the hold.
+        hold: HoldChange,
+    },
     /// Deletes a lease.
     Delete {
         /// The lease to delete.
@@ -105,6 +114,33 @@ pub enum Call {
         /// True if the call also deletes a lease that is held.
         #[serde(default)]
         force: bool,
+    },
+}
+
+/// The change of the hold that a [`Call::Replace`] requests.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum HoldChange {
+    /// Leaves the hold as it is.
+    Keep,
+    /// Grants the lease, unless another holder has it.
+    Grant {
+        /// The name of the future holder.
+        holder: String,
+        /// The requested duration.
+        duration_ms: u64,
+    },
+    /// Renews the present hold.
+    Renew {
+        /// The token that the client has read.
+        token: u64,
+        /// The new duration.
+        duration_ms: u64,
+    },
+    /// Ends the present hold.
+    Release {
+        /// The token that the client has read.
+        token: u64,
     },
 }
 
@@ -192,9 +228,9 @@ pub enum Outcome {
         #[serde(default)]
         revision: u64,
     },
-    /// The put took effect.
+    /// The put or the replace took effect.
     Put {
-        /// The lease after the put.
+        /// The lease after the call.
         lease: LeaseView,
         /// The revision in the header.
         #[serde(default)]

@@ -356,6 +356,17 @@ pub struct Committed {
     /// The `edit` text of the put that made the change, as the lease shows it.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub edit: String,
+    /// True if a replace that asked for a renewal made the change. It is an update if the replace edits the lease, too.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub by_renewing_replace: bool,
+}
+
+impl Committed {
+    /// Tells whether the change renews the hold.
+    #[must_use]
+    pub fn renews(&self) -> bool {
+        self.change.kind == ChangeKind::Renewed || self.by_renewing_replace
+    }
 }
 
 /// The range of changes that the witness covers: it has every change in `(after, upto]` of these namespaces.

@@ -4,7 +4,7 @@
 use std::collections::{BTreeMap, HashMap};
 
 use super::{JoinedHistory, Op, WatchMessage};
-use crate::history::{Call, Change, ChangeKind, EndReason, LeaseState, LeaseView, Outcome, ReleaseOutcome};
+use crate::history::{Call, Change, ChangeKind, EndReason, HoldChange, LeaseState, LeaseView, Outcome, ReleaseOutcome};
 
 /// One token of one lease. All times are true time in nanoseconds.
 #[derive(Clone, Debug, Default)]
@@ -68,7 +68,7 @@ pub(super) fn of<'h>(joined: &JoinedHistory<'h>) -> Holds<'h> {
     let mut holds = Holds::new();
     for (at, committed) in &joined.witness.changes {
         learn_from_change(&mut holds, *at, &committed.change);
-        if matches!(committed.change.kind, ChangeKind::Acquired | ChangeKind::Renewed) {
+        if committed.change.kind == ChangeKind::Acquired || committed.renews() {
             let this = hold(&mut holds, &committed.change.lease, committed.change.token);
             let deadline = at.saturating_add(committed.change.duration_ms.saturating_mul(1_000_000));
             this.latest_deadline = this.latest_deadline.max(deadline);
@@ -84,6 +84,7 @@ pub(super) fn of<'h>(joined: &JoinedHistory<'h>) -> Holds<'h> {
     let mut granted = Requests::new();
     for op in &joined.ops {
         learn_from_answer(&mut holds, &mut granted, op);
+        learn_from_replace(&mut holds, op);
     }
     for op in &joined.ops {
         learn_requested_end(&mut holds, &granted, op);
@@ -180,6 +181,27 @@ fn learn_from_answer<'h>(holds: &mut Holds<'h>, granted: &mut Requests<'h>, op: 
     }
 }
 
+/// Learns from the answer to a replace, which grants and renews like the calls for that.
+fn learn_from_replace<'h>(holds: &mut Holds<'h>, op: &Op<'h>) {
+    let Call::Replace { lease, hold: change, .. } = &op.invoke.call else { return };
+    let (token, duration_ms) = match (change, op.outcome) {
+        (HoldChange::Grant { duration_ms, .. }, Some(Outcome::Put { lease: view, .. })) => (view.token, *duration_ms),
+        (HoldChange::Renew { token, duration_ms }, Some(Outcome::Put { .. })) => (*token, *duration_ms),
+        (HoldChange::Renew { token, duration_ms }, None | Some(Outcome::Unknown { .. })) => {
+            return hold(holds, lease, *token).unknown_renewals.push((op.sent, *duration_ms));
+        }
+        _ => return,
+    };
+    let this = hold(holds, lease, token);
+    if let HoldChange::Grant { holder, .. } = change {
+        this.holder = holder;
+    }
+    this.granted_by(op.answered);
+    let deadline = op.answered.saturating_add(duration_ms.saturating_mul(1_000_000));
+    this.latest_deadline = this.latest_deadline.max(deadline);
+    this.promises.push((op.sent, duration_ms));
+}
+
 fn learn_requested_end<'h>(holds: &mut Holds<'h>, granted: &Requests<'h>, op: &Op<'h>) {
     let mut request_end = |lease: &'h str, token: u64| {
         let this = hold(holds, lease, token);
@@ -207,6 +229,15 @@ fn learn_requested_end<'h>(holds: &mut Holds<'h>, granted: &Requests<'h>, op: &O
         }
         Call::Acquire { lease, holder, reclaim: true, .. } => {
             request_end_of_all(holds, lease, op.sent, |hold| hold.holder == holder);
+        }
+        Call::Replace { lease, hold: HoldChange::Grant { holder, .. }, .. } => {
+            request_end_of_all(holds, lease, op.sent, |hold| hold.holder == holder);
+        }
+        Call::Replace { lease, hold: HoldChange::Release { token }, .. } => {
+            request_end(lease, *token);
+            if let Some(Outcome::Put { .. }) = op.outcome {
+                hold(holds, lease, *token).ended_by(op.answered, Some(EndReason::Released));
+            }
         }
         Call::Delete { lease, force: true } => request_end_of_all(holds, lease, op.sent, |_| true),
         _ => {}

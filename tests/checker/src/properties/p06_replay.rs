@@ -60,7 +60,9 @@ fn check_requested(history: &JoinedHistory<'_>, findings: &mut Findings) {
             Call::Put { lease, must_not_exist: false, edit } if may_take_effect && edit.is_empty() => {
                 sent_again.insert(lease);
             }
-            Call::Put { lease, .. } if may_take_effect => *left.entry((lease, false)).or_default() += 1,
+            Call::Put { lease, .. } | Call::Replace { lease, .. } if may_take_effect => {
+                *left.entry((lease, false)).or_default() += 1
+            }
             Call::Delete { lease, .. } if may_take_effect => *left.entry((lease, true)).or_default() += 1,
             _ => {}
         }

@@ -1,5 +1,6 @@
 //! Entries of the Raft log. They are decoded, and applied to a lease table that is not empty.
 
+use tenure_proto::peer::v1 as peer;
 use tenure_server::fuzzing as server;
 
 use super::{LEASE_WORDS, Shape, Target, table};
@@ -26,7 +27,7 @@ fn run(input: &[u8]) -> bool {
     );
     assert_eq!(one.state_hash(), other.state_hash(), "two equal tables must stay equal after the same entry");
     for outcome in first.outcomes {
-        let _encoded = server::outcome(outcome, stamp);
+        let _encoded = server::outcome(outcome, stamp, &peer::Command::default());
     }
     table::check(&one);
     table::check_aging(one);

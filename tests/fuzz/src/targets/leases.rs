@@ -10,6 +10,8 @@ mod naive;
 #[allow(dead_code, reason = "the tests of the table use the rest")]
 mod random_commands;
 
+use tenure_lease::HoldChange;
+
 use self::random_commands::{CAPACITIES, NAMES, RandomCommand, Round};
 use super::{Shape, Target};
 
@@ -72,7 +74,7 @@ impl Bytes<'_> {
 
     fn command(&mut self) -> RandomCommand {
         let name = self.below(NAMES.len());
-        match self.below(12) {
+        match self.below(14) {
             0 | 1 => {
                 let named = self.one_in(5).then_some(name);
                 RandomCommand::Renew {
@@ -90,6 +92,17 @@ impl Bytes<'_> {
                 RandomCommand::Put { name, retention, must_not_exist: self.one_in(5), stale: self.one_in(5) }
             }
             7 => RandomCommand::Delete { name, force: self.one_in(2), stale: self.one_in(5) },
+            8 | 9 => {
+                let duration_ms = self.of(&[300, 1_500, 4_000]);
+                let hold = match self.below(5) {
+                    0 => HoldChange::Keep,
+                    1 => HoldChange::Release,
+                    2 => HoldChange::Renew { duration_ms },
+                    _ => HoldChange::Grant { holder: format!("h{}", self.below(3)).into(), duration_ms },
+                };
+                let attachment = self.of(&[None, Some(0), Some(1), Some(2)]);
+                RandomCommand::Replace { name, attachment, hold, stale: self.one_in(8) }
+            }
             _ => RandomCommand::Acquire {
                 name,
                 holder: self.below(3),

@@ -33,6 +33,7 @@ pub fn of(target: &Target) -> NamedInputs {
             vec![
                 ("some-of-everything", with_kind(0, &entry_with_every_command())),
                 ("tick", with_kind(0, &entry(9_000, &[]))),
+                ("replaces", with_kind(0, &entry(3_000, &replaces()))),
             ]
         }
         "leases" => vec![
@@ -44,6 +45,7 @@ pub fn of(target: &Target) -> NamedInputs {
         "table" => vec![
             ("some-of-everything", table::bytes(&table::sample())),
             ("empty", table::bytes(&tenure_lease::LeaseTable::new())),
+            ("attachments", table::bytes(&with_attachments())),
         ],
         "answers" => answers(),
         "files" => vec![
@@ -89,7 +91,7 @@ fn entry_with_every_command() -> Vec<u8> {
             acquire("job", "worker-3", "r-3", 60_000),
             acquire("other", "worker-1", "r-4", 0),
             acquire("gone", "worker-1", "r-5", 0),
-            Kind::Delete(peer::Delete { key: key("gone"), if_revision: 0, force: true }),
+            Kind::Delete(peer::Delete { key: key("gone"), force: true, ..Default::default() }),
             Kind::Release(peer::Release {
                 key: key("late"),
                 holder: "worker-9".into(),
@@ -110,6 +112,36 @@ fn entry_with_every_command() -> Vec<u8> {
             keep(8),
         ],
     )
+}
+
+/// Returns commands that replace leases as a whole.
+fn replaces() -> Vec<Kind> {
+    use peer::replace::{Grant, Hold, Keep, Release, Renewal};
+    let replace = |name, if_renew_revision, hold| {
+        Kind::Replace(peer::Replace {
+            key: key(name),
+            if_renew_revision,
+            labels: [("app".into(), "web".into())].into(),
+            annotations: [("example.com/note".into(), "any text".into())].into(),
+            attachment: Some(peer::Attachment { shared: "managers".into(), own: "times".into() }),
+            hold: Some(hold),
+        })
+    };
+    vec![
+        replace("node", 0, Hold::Grant(Grant { holder: "node".into(), duration_ms: 40_000 })),
+        replace("edited", 0, Hold::Keep(Keep {})),
+        replace("other", START + 4, Hold::Renew(Renewal { duration_ms: 40_000 })),
+        replace("job", START + 1, Hold::Release(Release {})),
+        Kind::Delete(peer::Delete { key: key("put"), if_renew_revision: START + 9, ..Default::default() }),
+    ]
+}
+
+/// Returns the sample table after these commands.
+fn with_attachments() -> tenure_lease::LeaseTable {
+    let mut table = table::sample();
+    let entry = server::entry(&entry(3_000, &replaces())).expect("a written entry can be read");
+    table.apply(entry.proposer, entry, false);
+    table
 }
 
 fn key(name: &str) -> Option<peer::Key> {
@@ -340,7 +372,7 @@ fn answers() -> NamedInputs {
         .into_iter()
         .find(|lease| &*lease.name == "job")
         .expect("the sample table has this lease");
-    let outcome = server::outcome(tenure_lease::Outcome::Denied { lease }, table.clock());
+    let outcome = server::outcome(tenure_lease::Outcome::Denied { lease }, table.clock(), &peer::Command::default());
     let Some(peer::outcome::Kind::Denied(mut lease)) = outcome.kind else { unreachable!("the outcome is a denial") };
     let ended = v1::Hold { holder: "worker-0".into(), token: 9, end_reason: 2, end_revision: 10, ..Default::default() };
     lease.recent_holds = vec![ended, v1::Hold { acquire_time: lease.acquire_time, ..Default::default() }];

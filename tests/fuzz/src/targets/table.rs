@@ -70,8 +70,8 @@ pub(super) fn check_commands(commands: &[peer::Command]) {
     assert_eq!(entry.commands.len(), commands.len());
     let applied = table.apply(RAFT_LEADER, entry, true);
     assert_eq!(applied.outcomes.len(), commands.len(), "each command has its outcome");
-    for outcome in applied.outcomes {
-        let _encoded = server::outcome(outcome, stamp);
+    for (outcome, command) in applied.outcomes.into_iter().zip(commands) {
+        let _encoded = server::outcome(outcome, stamp, command);
     }
     check(&table);
     check_aging(table);

@@ -50,6 +50,11 @@ impl AttackedCluster {
         let mut cluster = Cluster::prepare("abuse", settings)?;
         for replica in &mut cluster.replicas {
             replica.program = plan.bin_dir.as_ref().map(|dir| dir.join("tenured"));
+            if plan.bin_dir.is_some() {
+                // An earlier build does not know this key.
+                let text = std::fs::read_to_string(&replica.config)?;
+                std::fs::write(&replica.config, text.replace("kube = \"off\"\n", ""))?;
+            }
             if let Some(limit) = setup.descriptors {
                 replica.wrapper = vec!["prlimit".into(), format!("--nofile={limit}:{limit}")];
             }

@@ -87,6 +87,15 @@ fn bad() -> Vec<(&'static str, Kind)> {
         Some(peer::PutHold { holder: "member".into(), duration_ms, request_id: "p".into(), ..Default::default() })
     };
     let put = peer::Put { key: key("default", "bad"), ..Default::default() };
+    let grant = |holder: &str, duration_ms| {
+        Some(peer::replace::Hold::Grant(peer::replace::Grant { holder: holder.into(), duration_ms }))
+    };
+    let replace = |change: &dyn Fn(&mut peer::Replace)| {
+        let mut replace =
+            peer::Replace { key: key("default", "bad"), hold: grant("member", 5_000), ..Default::default() };
+        change(&mut replace);
+        Kind::Replace(replace)
+    };
     vec![
         ("namespace", acquire(|it| it.key = key("Not A Namespace", "bad"))),
         ("name", acquire(|it| it.key = key("default", "\u{1b}[2J"))),
@@ -115,6 +124,17 @@ fn bad() -> Vec<(&'static str, Kind)> {
             "holder",
             Kind::Release(peer::Release { key: key("default", "bad"), request_id: "r".into(), ..Default::default() }),
         ),
+        ("name", replace(&|it| it.key = key("default", "A"))),
+        ("holder", replace(&|it| it.hold = grant("", 5_000))),
+        ("duration", replace(&|it| it.hold = grant("member", 999))),
+        ("annotations", replace(&|it| it.annotations = [("a".to_owned(), "x".repeat(17 << 10))].into())),
+        (
+            "attachment",
+            replace(&|it| {
+                it.attachment = Some(peer::Attachment { own: vec![7; 65 << 10].into(), ..Default::default() })
+            }),
+        ),
+        ("command", replace(&|it| it.hold = None)),
         ("name", Kind::Delete(peer::Delete { key: key("default", "A"), force: true, ..Default::default() })),
         ("name", Kind::Detach(peer::Detach { key: key("default", "A"), session: 1, waiter: 1 })),
         (

@@ -1,0 +1,129 @@
+//! DELETE of one lease, and of all leases that selectors match.
+
+use futures::{StreamExt as _, stream::FuturesOrdered};
+use serde_json::{Value, json};
+use tenure_lease::LeaseKey;
+
+use super::{answer::Answer, call::Call};
+use crate::{
+    Failure,
+    errors::{self, GROUP, Options},
+    media,
+    object::{self, API_VERSION, FieldValidation},
+    selection::Found,
+    store::{Freshness, Need, Store, Verb},
+    write::{Deletion, State, Written},
+};
+
+/// The number of leases that the deletion of a collection reads at a time, and of those that it deletes at a time.
+const KEYS_AT_A_TIME: usize = 1_000;
+const DELETIONS_AT_A_TIME: usize = 64;
+
+/// The size of the deleted leases in an answer. Those beyond it are deleted, too, but not shown.
+const MAX_BYTES: usize = 16 << 20;
+
+/// The wishes of a client that deletes leases.
+struct DeleteOptions {
+    conditions: Deletion,
+    dry_run: bool,
+}
+
+impl<S: Store> Call<S> {
+    /// Reads the options, which are in the body, or else in the query.
+    ///
+    /// `propagationPolicy` is accepted and means nothing: no object depends on another one here, so a deletion in the
+    /// foreground is done at once.
+    fn delete_options(&self) -> Result<DeleteOptions, Failure> {
+        let format = media::body_format(self.header("content-type"))?;
+        let options = object::parse_delete_options(&self.body, format, FieldValidation::Ignore)?.object;
+        let condition = |name: &str| options["preconditions"][name].as_str().map(str::to_owned);
+        let tries: Vec<&str> = options["dryRun"].as_array().into_iter().flatten().filter_map(Value::as_str).collect();
+        Ok(DeleteOptions {
+            conditions: Deletion { uid: condition("uid"), resource_version: condition("resourceVersion") },
+            dry_run: errors::dry_run(Options::Delete, &tries)? | self.query.dry_run(Options::Delete)?,
+        })
+    }
+
+    /// Deletes a lease. A lease with finalizers is only marked, and answered as it is then.
+    pub(super) async fn delete(&self, key: &LeaseKey) -> Result<Answer, Failure> {
+        let options = self.delete_options()?;
+        let written = self.write("delete", key, options.dry_run).delete(&options.conditions, &self.now()).await?;
+        Ok(match written {
+            Written::Deleted(state) => Answer::ok(json!({
+                "kind": "Status",
+                "apiVersion": "v1",
+                "metadata": {},
+                "status": "Success",
+                "details": { "name": &*key.name, "group": GROUP, "kind": "leases", "uid": self.object(state)["metadata"]["uid"] },
+            })),
+            written => Answer::written(written),
+        })
+    }
+
+    /// Deletes all selected leases of a namespace, and returns their last states.
+    pub(super) async fn delete_collection(&self, namespace: &str) -> Result<Answer, Failure> {
+        let options = self.delete_options()?;
+        let needs = [Verb::Delete, Verb::Revoke].map(|verb| Need {
+            verb,
+            namespace: Some(namespace),
+            name: None,
+            holder: None,
+        });
+        self.rights("deletecollection").check_any(&needs)?;
+        let selection = self.selection(Some(namespace))?;
+        self.store.caught_up(Freshness::Linearizable).await?;
+        let mut leases = Found::new(&*self.store, &self.caller, &selection, 0);
+        let (mut deleted, mut bytes, now) = (Vec::new(), 0, self.now());
+        loop {
+            let (at, keys) = leases
+                .visit(|at, leases| {
+                    let keys = leases
+                        .take(KEYS_AT_A_TIME)
+                        .map(|lease| LeaseKey { namespace: lease.namespace.clone(), name: lease.name.clone() });
+                    (at, keys.collect::<Vec<_>>())
+                })
+                .await?;
+            for keys in keys.chunks(DELETIONS_AT_A_TIME) {
+                let mut deletions = FuturesOrdered::new();
+                for key in keys {
+                    deletions.push_back(self.delete_one(key, &options, &now));
+                }
+                while let Some(lease) = deletions.next().await {
+                    let Some(lease) = lease? else { continue };
+                    bytes += lease.to_string().len();
+                    if bytes <= MAX_BYTES {
+                        deleted.push(lease);
+                    }
+                }
+            }
+            if leases.rest().is_none() {
+                return Ok(Answer::ok(json!({
+                    "kind": "LeaseList",
+                    "apiVersion": API_VERSION,
+                    "metadata": { "resourceVersion": at.revision.to_string() },
+                    "items": deleted,
+                })));
+            }
+        }
+    }
+
+    /// Deletes one lease of a collection, and returns its last state. `None`: somebody else has deleted it before.
+    async fn delete_one(&self, key: &LeaseKey, options: &DeleteOptions, now: &str) -> Result<Option<Value>, Failure> {
+        let write = self.write("deletecollection", key, options.dry_run);
+        match write.delete(&options.conditions, now).await {
+            Ok(Written::Deleted(state) | Written::Changed(state) | Written::Created(state)) => {
+                Ok(Some(self.object(state)))
+            }
+            Err(failure) if failure.code == 404 => Ok(None),
+            Err(failure) => Err(failure),
+        }
+    }
+
+    /// Returns the state of a lease as an object.
+    fn object(&self, state: State) -> Value {
+        match state {
+            State::Real(lease) => object::from_lease(&lease, self.wishes.view.expired_holder),
+            State::Tried(object) => object,
+        }
+    }
+}

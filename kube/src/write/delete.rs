@@ -1,0 +1,102 @@
+//! Deletions, with their preconditions and with finalizers, which delay them.
+
+use std::sync::Arc;
+
+use serde_json::Value;
+use tenure_lease::{Command, Delete, HoldChange, Lease};
+
+use super::{State, Step, Write, Written};
+use crate::{
+    Failure,
+    errors::{self, GROUP},
+    rights::of_lease,
+    store::{Store, Verb},
+};
+
+/// The conditions of a deletion.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub(crate) struct Deletion {
+    /// The UID that the lease must have.
+    pub(crate) uid: Option<String>,
+    /// The resource version that the lease must have.
+    pub(crate) resource_version: Option<String>,
+}
+
+impl<S: Store> Write<'_, S> {
+    /// Deletes the lease, or marks it as being deleted if it has finalizers. `now` is the time to write down then.
+    pub(crate) async fn delete(&self, deletion: &Deletion, now: &str) -> Result<Written, Failure> {
+        let verbs = [Verb::Delete, Verb::Revoke].map(|verb| of_lease(verb, self.key));
+        self.rights.check_any(&verbs)?;
+        self.attempt(|read| {
+            let lease = read.lease.as_ref().ok_or_else(|| errors::not_found(&self.key.name))?;
+            let present = self.shown(lease);
+            deletion.check(&self.key.name, &present)?;
+            if !has_finalizers(&present) {
+                let is_in_use = lease.holder.is_some() || lease.waiters > 0;
+                let [delete, revoke] = &verbs;
+                let may_revoke = self.rights.may(revoke);
+                self.rights.check(if is_in_use || (may_revoke && !self.rights.may(delete)) {
+                    revoke
+                } else {
+                    delete
+                })?;
+                return Ok(self.deletion(lease, may_revoke));
+            }
+            if present["metadata"]["deletionTimestamp"].is_string() {
+                return Ok(Step::Done(Written::Changed(State::Real(Arc::clone(lease)))));
+            }
+            let mut marked = present;
+            marked["metadata"]["deletionTimestamp"] = now.into();
+            marked["metadata"]["deletionGracePeriodSeconds"] = 0.into();
+            Ok(if self.dry_run {
+                Step::Done(Written::Changed(State::Tried(marked)))
+            } else {
+                Step::Send(self.command(read, &marked, HoldChange::Keep))
+            })
+        })
+        .await
+    }
+
+    /// Returns the step that deletes the lease. With `force`, its hold ends, and its waiters are denied.
+    pub(super) fn deletion(&self, lease: &Arc<Lease>, force: bool) -> Step {
+        if self.dry_run {
+            return Step::Done(Written::Deleted(State::Real(Arc::clone(lease))));
+        }
+        Step::Send(Command::Delete(Box::new(Delete {
+            key: self.key.clone(),
+            if_revision: None,
+            if_renew_revision: Some(lease.renew_revision),
+            force,
+        })))
+    }
+}
+
+impl Deletion {
+    /// Checks the conditions against the present object.
+    fn check(&self, name: &str, present: &Value) -> Result<(), Failure> {
+        let conditions = [
+            ("UID", "uid", &self.uid, "deleted and then recreated"),
+            ("ResourceVersion", "resourceVersion", &self.resource_version, "modified"),
+        ];
+        for (what, field, wanted, why) in conditions {
+            let found = present["metadata"][field].as_str().unwrap_or_default();
+            if let Some(wanted) = wanted.as_deref().filter(|wanted| *wanted != found) {
+                let message = format!(
+                    "Operation cannot be fulfilled on Lease.{GROUP} \"{name}\": the {what} in the precondition \
+                     ({wanted}) does not match the {what} in record ({found}). The object might have been {why}"
+                );
+                return Err(Failure { message, ..errors::modified(name) }.with("kind", "Lease"));
+            }
+        }
+        Ok(())
+    }
+}
+
+fn has_finalizers(object: &Value) -> bool {
+    object["metadata"]["finalizers"].as_array().is_some_and(|finalizers| !finalizers.is_empty())
+}
+
+/// Tells whether the deletion of an object was only waiting for finalizers, of which none are left.
+pub(super) fn is_final(object: &Value) -> bool {
+    object["metadata"]["deletionTimestamp"].is_string() && !has_finalizers(object)
+}

@@ -1,0 +1,51 @@
+//! The short way of a renewal, which is nearly every write: nothing is compared but texts.
+
+use std::{borrow::Cow, sync::Arc};
+
+use tenure_lease::{Command, HoldChange, Outcome, Replace};
+
+use super::{State, Write, Written, hold::hold_ms};
+use crate::{
+    Failure,
+    media::BodyFormat,
+    object, protobuf,
+    rights::of_lease,
+    store::{Need, Store, Verb},
+};
+
+impl<S: Store> Write<'_, S> {
+    /// Renews the lease, if `body` is the lease as it is with another `renewTime`. Returns `None` if it is not, or if the
+    /// lease changes in the meantime. Then nothing was written, and the caller goes the long way.
+    pub(crate) async fn renew(
+        &self,
+        body: &[u8],
+        format: BodyFormat,
+        manager: &str,
+    ) -> Result<Option<Written>, Failure> {
+        let text = match format {
+            BodyFormat::Json => Some(Cow::Borrowed(body)),
+            BodyFormat::Protobuf => protobuf::text(body).map(Cow::Owned),
+            BodyFormat::Yaml => None,
+        };
+        let (store, read) = (self.rights.store, self.rights.store.read(self.key));
+        let is_live =
+            read.lease.as_ref().and_then(|lease| lease.deadline).is_some_and(|deadline| deadline >= read.clock);
+        let (Some(text), Some(lease), true) = (text, read.lease, is_live && !self.dry_run) else { return Ok(None) };
+        let now = i64::try_from(store.now().wall_clock.0 / 1000).unwrap_or(i64::MAX);
+        let Some(renewal) = object::renewal(&lease, &text, manager, now, self.expired_holder) else { return Ok(None) };
+
+        self.rights.check(&Need { holder: lease.holder.as_deref(), ..of_lease(Verb::Acquire, self.key) })?;
+        let command = Command::Replace(Box::new(Replace {
+            key: self.key.clone(),
+            if_renew_revision: lease.renew_revision,
+            labels: Arc::clone(&lease.labels),
+            annotations: Arc::clone(&lease.annotations),
+            attachment: Some(Arc::new(renewal.attachment)),
+            hold: HoldChange::Renew { duration_ms: hold_ms(renewal.duration_seconds.into()) },
+        }));
+        Ok(match store.submit(self.rights.caller, command).await? {
+            Outcome::Put { lease } => Some(Written::Changed(State::Real(lease))),
+            _ => None,
+        })
+    }
+}

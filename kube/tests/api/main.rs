@@ -1,0 +1,13 @@
+//! The Kubernetes API over a real lease table: what each request is answered with. The expected values are those that a
+//! kube-apiserver 1.36 gives, except where Tenure differs on purpose; the test then says so.
+
+mod access;
+mod client;
+mod deletes;
+mod holds;
+mod negotiation;
+mod patches;
+mod reads;
+mod table;
+mod watches;
+mod writes;
