@@ -1,14 +1,19 @@
-//! Label selectors in the syntax of Kubernetes: `a=b`, `a==b`, `a!=b`, `a in (b,c)`, `a notin (b,c)`, `a` and `!a`,
-//! joined by commas.
+//! Label selectors in the syntax of Kubernetes: `a=b`, `a==b`, `a!=b`, `a in (b,c)`, `a notin (b,c)`, `a>1`, `a<1`, `a`
+//! and `!a`, joined by commas.
 
-use std::{collections::BTreeSet, str::FromStr, sync::Arc};
+use std::{cmp::Ordering, collections::BTreeSet, str::FromStr, sync::Arc};
 
 use crate::{
     Labels,
     key::{check_label_key, check_label_value, quoted},
 };
 
-/// A parsed label selector. The default selector matches every lease.
+/// The greatest length of a selector. Every watch keeps its selector, and applies it to every change.
+const MAX_BYTES: usize = 4096;
+/// The greatest number of keys, values and words such as `in` in a selector.
+const MAX_WORDS: usize = 128;
+
+/// A parsed label selector, of up to 4 KiB and 128 words. The default selector matches every lease.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
 pub struct Selector {
     /// The conditions that the labels must all meet.
@@ -26,6 +31,8 @@ enum Test {
     In(BTreeSet<Arc<str>>),
     /// The label has none of these values. A missing label meets this condition too, as in Kubernetes.
     NotIn(BTreeSet<Arc<str>>),
+    /// The label is an integer that compares in this way with the number.
+    Compare(Ordering, i64),
     Exists,
     Absent,
 }
@@ -49,6 +56,9 @@ impl Selector {
             match &requirement.test {
                 Test::In(values) => value.is_some_and(|value| values.contains(value)),
                 Test::NotIn(values) => value.is_none_or(|value| !values.contains(value)),
+                Test::Compare(order, number) => {
+                    value.and_then(|value| value.parse::<i64>().ok()).is_some_and(|value| value.cmp(number) == *order)
+                }
                 Test::Exists => value.is_some(),
                 Test::Absent => value.is_none(),
             }
@@ -67,6 +77,9 @@ impl FromStr for Selector {
 
     fn from_str(text: &str) -> Result<Self, InvalidSelector> {
         let mut parser = Parser { text, at: 0 };
+        if text.len() > MAX_BYTES || text.split(ends_word).filter(|word| !word.is_empty()).count() > MAX_WORDS {
+            return Err(parser.error(0, format!("a selector may have at most {MAX_BYTES} bytes and {MAX_WORDS} words")));
+        }
         let mut requirements = Vec::new();
         if parser.peek() == Token::End {
             return Ok(Self::default());
@@ -91,7 +104,13 @@ enum Token<'a> {
     Not,
     Equal,
     NotEqual,
+    Less,
+    Greater,
     End,
+}
+
+fn ends_word(c: char) -> bool {
+    c.is_whitespace() || ",()=!<>".contains(c)
 }
 
 struct Parser<'a> {
@@ -124,9 +143,11 @@ impl<'a> Parser<'a> {
             [b'=', b'=', ..] => (Token::Equal, 2),
             [b'=', ..] => (Token::Equal, 1),
             [b'!', b'=', ..] => (Token::NotEqual, 2),
+            [b'<', ..] => (Token::Less, 1),
+            [b'>', ..] => (Token::Greater, 1),
             [b'!', ..] => (Token::Not, 1),
             _ => {
-                let length = rest.find(|c: char| c.is_whitespace() || ",()=!".contains(c)).unwrap_or(rest.len());
+                let length = rest.find(ends_word).unwrap_or(rest.len());
                 (Token::Word(&rest[..length]), length)
             }
         };
@@ -149,6 +170,10 @@ impl<'a> Parser<'a> {
                 self.next();
                 Test::NotIn([self.value()?].into())
             }
+            sign @ (Token::Less | Token::Greater) => {
+                self.next();
+                Test::Compare(if sign == Token::Less { Ordering::Less } else { Ordering::Greater }, self.number()?)
+            }
             Token::Word("in") => {
                 self.next();
                 Test::In(self.values()?)
@@ -159,7 +184,7 @@ impl<'a> Parser<'a> {
             }
             found => {
                 let (at, _) = self.next();
-                return Err(self.expected(at, "'=', '==', '!=', 'in', 'notin', ',' or the end", found));
+                return Err(self.expected(at, "'=', '==', '!=', '<', '>', 'in', 'notin', ',' or the end", found));
             }
         };
         Ok(Requirement { key, test })
@@ -190,6 +215,12 @@ impl<'a> Parser<'a> {
         }
     }
 
+    fn number(&mut self) -> Result<i64, InvalidSelector> {
+        let (at, found) = self.next();
+        let number = if let Token::Word(word) = found { word.parse().ok() } else { None };
+        number.ok_or_else(|| self.expected(at, "an integer", found))
+    }
+
     fn values(&mut self) -> Result<BTreeSet<Arc<str>>, InvalidSelector> {
         match self.next() {
             (_, Token::Open) => {}
@@ -215,6 +246,8 @@ impl<'a> Parser<'a> {
             Token::Not => "'!'".into(),
             Token::Equal => "'='".into(),
             Token::NotEqual => "'!='".into(),
+            Token::Less => "'<'".into(),
+            Token::Greater => "'>'".into(),
             Token::End => "the end".into(),
         };
         self.error(at, format!("expected {what}, found {found}"))
@@ -284,6 +317,24 @@ mod tests {
     }
 
     #[test]
+    fn only_integers_are_less_or_greater() {
+        let labels = &[("n", "10"), ("app", "web")];
+        assert!(matches("n>9, n < 11", labels));
+        for no in ["n>10", "n<10", "app>0", "other<1"] {
+            assert!(!matches(no, labels), "{no}");
+        }
+    }
+
+    #[test]
+    fn selector_is_bounded_in_bytes_and_words() {
+        let absent = |count| vec!["!a"; count].join(",");
+        assert!(matches(&absent(MAX_WORDS), &[]));
+        for long in [absent(MAX_WORDS + 1), format!("a in ({})", ",".repeat(MAX_BYTES))] {
+            assert!(long.parse::<Selector>().is_err_and(|error| error.message.contains("at most")));
+        }
+    }
+
+    #[test]
     fn keywords_are_labels_where_a_key_stands() {
         assert!(matches("in in (in)", &[("in", "in")]));
         assert!(matches("notin", &[("notin", "")]));
@@ -312,6 +363,7 @@ mod tests {
             ("a=-b", 3, "value \"-b\""),
             ("ä=b", 1, "label key"),
             ("a=b,ö", 5, "label key"),
+            ("a>b", 3, "expected an integer"),
             ("a=b)", 4, "expected ',' or the end, found ')'"),
         ] {
             let problem = selector.parse::<Selector>().expect_err(selector);

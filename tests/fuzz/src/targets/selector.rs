@@ -20,6 +20,7 @@ pub(super) const TARGET: Target = Target {
         "=",
         "==",
         "!=",
+        ">1",
         ",",
         " ",
         "app",
@@ -47,6 +48,10 @@ fn run(input: &[u8]) -> bool {
         }
     };
     assert_eq!(selector.is_empty(), text.trim().is_empty(), "{text:?}");
+    if text.len() > 250 {
+        // A longer one may exceed the limits when something is added.
+        return true;
+    }
     for padded in [format!(" {text}\t"), text.replace(',', " , "), text.replace('(', "( ")] {
         assert_eq!(padded.parse().as_ref(), Ok(&selector), "{padded:?}");
     }
