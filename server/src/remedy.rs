@@ -17,7 +17,7 @@ pub(crate) fn with_remedy(error: anyhow::Error, data_dir: &Path) -> anyhow::Erro
 
 /// Returns the code of the first error of the operating system in a text. Some libraries pass on only the text, and the
 /// standard library always words it the same way.
-fn os_error_code(text: &str) -> Option<i32> {
+pub(crate) fn os_error_code(text: &str) -> Option<i32> {
     text.split_once("(os error ")?.1.split_once(')')?.0.parse().ok()
 }
 

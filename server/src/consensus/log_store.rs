@@ -46,6 +46,8 @@ pub(crate) trait LogControl: Send + Sync + 'static {
     fn meter(&self) -> Arc<LogMeter>;
     /// Returns the number of syncs since the log was opened.
     fn syncs(&self) -> u64;
+    /// See [`Log::writer_failure`].
+    fn writer_failure(&self) -> Option<io::Error>;
     /// Writes out pending data and closes the files. Later calls fail.
     fn close(&self) -> BoxFuture<'static, ()>;
 }
@@ -162,6 +164,10 @@ impl LogControl for LogStore {
 
     fn syncs(&self) -> u64 {
         self.syncs.load(Ordering::Relaxed)
+    }
+
+    fn writer_failure(&self) -> Option<io::Error> {
+        self.log.lock().as_ref()?.writer_failure()
     }
 
     fn close(&self) -> BoxFuture<'static, ()> {

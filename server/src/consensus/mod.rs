@@ -53,7 +53,7 @@ use self::{
     terms::TermGuard,
     types::{Blob, LeaderId, LogId, StoredMembership, Vote},
 };
-use crate::{failpoint, identity::Identity};
+use crate::{failpoint, identity::Identity, remedy::os_error_code};
 
 #[derive(Clone, Debug, thiserror::Error)]
 pub(crate) enum ProposeError {
@@ -215,7 +215,11 @@ impl Consensus {
             return std::future::pending().await;
         }
         let state = self.inner.raft.metrics().borrow_watched().running_state.clone();
-        state.err().map_or_else(|| "Raft has stopped".to_owned(), |fatal| root_cause(&fatal.to_string()))
+        let why = state.err().map_or_else(|| "Raft has stopped".to_owned(), |fatal| root_cause(&fatal.to_string()));
+        if os_error_code(&why).is_some() {
+            return why;
+        }
+        self.inner.log.writer_failure().map_or(why, |cause| format!("cannot write the Raft log: {cause}"))
     }
 }
 

@@ -54,6 +54,10 @@ pub trait Journal: Send {
     fn purge(&mut self, upto: LogPosition) -> io::Result<u64>;
     /// See [`Log::flush`].
     fn flush(&mut self, done: Flushed) -> io::Result<()>;
+    /// See [`Log::writer_failure`]. A journal without a thread of its own has none.
+    fn writer_failure(&self) -> Option<io::Error> {
+        None
+    }
 }
 
 /// A place where marks are kept.
@@ -148,6 +152,10 @@ impl<J: Journal> Log for MarkedLog<J> {
 
     fn purge(&mut self, upto: LogPosition) -> io::Result<()> {
         self.write(|journal| journal.purge(upto))
+    }
+
+    fn writer_failure(&self) -> Option<io::Error> {
+        self.journal.writer_failure()
     }
 
     fn flush(&mut self, done: Flushed) -> io::Result<()> {

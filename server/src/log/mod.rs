@@ -106,6 +106,9 @@ pub trait Log: Send {
     fn purge(&mut self, upto: LogPosition) -> io::Result<()>;
     /// Syncs everything that was written before, and then calls `done`.
     fn flush(&mut self, done: Flushed) -> io::Result<()>;
+    /// Returns the error that has ended the thread that writes the log, if there is one. If no caller waited for the
+    /// write that failed, later calls only say that the thread is gone. Blocks while the thread has work.
+    fn writer_failure(&self) -> Option<io::Error>;
 }
 
 /// Checks every record of the log in a data directory and changes nothing. Blocks the thread.

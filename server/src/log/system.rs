@@ -110,6 +110,10 @@ impl Journal for SystemLog {
         self.log.purge(to_disk(upto)).map(end)
     }
 
+    fn writer_failure(&self) -> Option<io::Error> {
+        self.log.wait_worker_idle().err()
+    }
+
     fn flush(&mut self, done: Flushed) -> io::Result<()> {
         self.log.flush(true, Some(Synced(Some(done))))
     }

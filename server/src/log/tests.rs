@@ -266,3 +266,22 @@ fn another_log_of_the_same_length_is_refused() {
     let why = check::inspect(&logs[1], expected()).expect_err("damage").to_string();
     assert!(why.contains("it is another log"), "{why}");
 }
+
+#[test]
+fn failure_for_which_nobody_waited_keeps_its_cause() {
+    let data = tempfile::tempdir().expect("a directory");
+    let dir = data.path().join("raft-log");
+    let mut log = open(&dir, Expected { member: false, snapshot_index: None, ..expected() }).expect("a new log");
+    log.append(&mut (0..100).map(|index| (at(index), record()))).expect("appended");
+    synced(&mut *log).expect("synced");
+    assert!(log.writer_failure().is_none());
+
+    // The writer removes purged files in the background, and cannot remove a directory.
+    let files = fs::read_dir(&dir).expect("it exists").map(|file| file.expect("a file").path());
+    let oldest = files.filter(|file| file.extension().is_some_and(|it| it == "wal")).min().expect("there are several");
+    fs::remove_file(&oldest).and_then(|()| fs::create_dir(&oldest)).expect("replaced");
+    log.purge(at(90)).expect("purged");
+    assert!((0..3).any(|_| synced(&mut *log).is_err()));
+    let cause = log.writer_failure().expect("the writer has failed").to_string();
+    assert!(cause.contains("(os error "), "{cause}");
+}
