@@ -122,6 +122,8 @@ fn sign(
     params.subject_alt_names = names;
     params.key_usages = vec![KeyUsagePurpose::DigitalSignature];
     params.extended_key_usages = usages;
+    // RFC 5280 demands it, and Python 3.13 refuses certificates without it.
+    params.use_authority_key_identifier_extension = true;
     let key = KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256)?;
     let certificate = params.signed_by(&key, &issuer)?;
     let (cert, secret) = (dir.join(format!("{file}.pem")), dir.join(format!("{file}.key")));

@@ -169,6 +169,17 @@ through "$follower" acquire docker-test --holder tester --duration 60s -o json >
 token=$(json token <"$scratch/acquired")
 [ "$token" -gt 0 ] 2>/dev/null || { cat "$scratch/acquired" >&2; fail "no token came back"; }
 say "acquired through container $follower, token $token"
+python3 - "$scratch/certificates" "$TENURE_KUBE_PORT_1" "$token" <<'PYTHON' || fail "the Kubernetes API does not show the lease"
+import http.client, json, ssl, sys
+files, port, token = sys.argv[1:]
+tls = ssl.create_default_context(cafile=f"{files}/ca.pem")
+tls.verify_flags |= ssl.VERIFY_X509_STRICT  # The default from Python 3.13 on.
+tls.load_cert_chain(f"{files}/user-admin.pem", f"{files}/user-admin.key")
+connection = http.client.HTTPSConnection("127.0.0.1", int(port), context=tls, timeout=20)
+connection.request("GET", "/apis/coordination.k8s.io/v1/namespaces/default/leases/docker-test")
+assert json.load(connection.getresponse())["metadata"]["annotations"]["tenure.dev/token"] == token
+PYTHON
+say "the Kubernetes API shows the same token"
 
 dead=$(container "$leader")
 docker kill "$dead" >/dev/null
