@@ -47,6 +47,8 @@ struct StatusView {
     /// A hexadecimal text, because JSON numbers do not keep all 64 bits.
     state_hash: String,
     version: String,
+    #[serde(skip_serializing_if = "String::is_empty")]
+    policy_digest: String,
     /// True if the raft leader has said which members are reachable and how far they are.
     progress_known: bool,
     members: Vec<MemberView>,
@@ -154,6 +156,7 @@ fn status(printer: Printer, status: &StatusResponse) -> Result<(), Failed> {
             watches: status.watches,
             state_hash: format!("{:016x}", status.state_hash),
             version: status.version.clone(),
+            policy_digest: status.policy_digest.clone(),
             progress_known: status.progress_known,
             members: status.members.iter().map(MemberView::from).collect(),
         }),
@@ -170,9 +173,11 @@ fn summary(status: &StatusResponse) -> String {
     let header = status.header.clone().unwrap_or_default();
     let clock = short(Duration::from_millis(status.lease_clock_ms));
     let StatusResponse { term, applied_index, last_log_index, leases, held, waiters, watches, version, .. } = status;
+    let policy =
+        if status.policy_digest.is_empty() { String::new() } else { format!(", policy {}", status.policy_digest) };
     format!(
         "cluster {}, raft leader {}, term {term}\n{leases} leases, {held} held, {waiters} waiting; lease clock {clock}, revision {}\n\
-         seen by node {}: applied {applied_index} of {last_log_index}, {watches} watches, version {version}\n",
+         seen by node {}: applied {applied_index} of {last_log_index}, {watches} watches, version {version}{policy}\n",
         or_dash(&header.cluster_id),
         or_dash(&header.raft_leader_address),
         header.revision,

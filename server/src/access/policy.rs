@@ -441,6 +441,25 @@ mod tests {
         assert!(!may(&principal("eve", &[]), &need(Verb::Get, "payments", Some("app-1"))));
     }
 
+    /// With `--nocapture` this also prints the times that docs/performance.md quotes.
+    #[test]
+    fn each_of_ten_thousand_rules_allows_its_own_leases() {
+        use crate::clock::{Clock as _, SystemClock};
+        let rule = |n| format!("{{ namespaces = ['team-{}'], names = ['app-{n}-*'], verbs = ['acquire'] }},", n % 100);
+        let rules: String = (0..10_000).map(rule).collect();
+        let text = format!("role = [{{ name = 'r', allow = [{rules}] }}]\ngrant = [{{ role = 'r', to = ['*'] }}]");
+        let policy = policy(&text).expect("a policy");
+        let keys: Vec<_> = (0..20_000).map(|n| (format!("team-{}", n % 100), format!("app-{n}-leader"))).collect();
+        let begun = SystemClock.readings();
+        let rights = policy.rights_of(&principal("alice", &[]));
+        let compiled = SystemClock.readings();
+        for (n, (namespace, name)) in keys.iter().enumerate() {
+            assert_eq!(rights.allowing(&need(Verb::Acquire, namespace, Some(name))).is_some(), n < 10_000, "{name}");
+        }
+        let each = SystemClock.readings().elapsed_min(compiled) / 20_000;
+        println!("{} µs for the rights of a caller, {each} ns for a decision", compiled.elapsed_min(begun) / 1_000);
+    }
+
     #[test]
     fn closest_quota_counts() {
         let policy = policy(POLICY).expect("a policy");

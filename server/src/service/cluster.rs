@@ -8,7 +8,7 @@ use tonic::{Request, Response, Status};
 
 use super::{ReplicaParts, Service, access::permissions_of, status, validate};
 use crate::{
-    access::{Need, Verb},
+    access::{Access, Need, Verb},
     applied::{AppliedState, Progress},
     disk::{BlockingWorkLost, run_blocking},
 };
@@ -99,6 +99,7 @@ impl ClusterService for Cluster {
             state_hash,
             version: env!("CARGO_PKG_VERSION").to_owned(),
             progress_known,
+            policy_digest: self.0.parts.access.as_ref().map(Access::policy_digest).unwrap_or_default(),
         }))
     }
 

@@ -2,6 +2,8 @@
 
 use std::{
     fs,
+    io::Write as _,
+    net::TcpStream,
     path::{Path, PathBuf},
     time::Duration,
 };
@@ -73,6 +75,7 @@ async fn secured(test: &str, more: &str) -> anyhow::Result<(Cluster, Certificate
         fs::write(&replica.config, text.replace("insecure = true\n", ""))?;
     }
     for replica in &mut cluster.replicas {
+        replica.env.push(("RUST_LOG".into(), "info,tenure_server=trace".into()));
         replica.spawn()?;
     }
     let client = Client::builder().endpoints(cluster.endpoints().split(',')).tls(certificates.tls());
@@ -120,6 +123,53 @@ async fn command_line_says_what_a_secured_cluster_wants_and_works_with_it() -> a
     ensure!(added.status.success(), "{added:?}");
     let got = tool(&["get", "nightly"]).await?;
     ensure!(got.status.success() && String::from_utf8_lossy(&got.stdout).contains("web"), "{got:?}");
+    cluster.passed()
+}
+
+/// etcd had passwords in its write-ahead log (GHSA-528j-9r78-wffx) and in its debug log (CVE-2021-28235).
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn no_secret_gets_into_logs_data_audit_answers_or_metrics() -> anyhow::Result<()> {
+    let (secrets, outputs) = (tempfile::tempdir()?, tempfile::tempdir()?);
+    let [tokens, policy, sent] = ["tokens.toml", "policy.toml", "token"].map(|name| secrets.path().join(name));
+    let made = Command::new(binaries::tenured()?).args(["token", "robot"]).output().await?;
+    let (known, advice) = (String::from_utf8(made.stdout)?, String::from_utf8(made.stderr)?);
+    fs::write(&tokens, &advice[advice.find("[[token]]").context("a section")?..])?;
+    let role = "{ name = 'all', allow = [{ namespaces = ['*'], verbs = ['*'] }, { cluster = ['*'] }] }";
+    fs::write(&policy, format!("role = [{role}]\ngrant = [{{ role = 'all', to = ['*'] }}]"))?;
+    let audit = outputs.path().join("audit.json");
+    let more = format!(
+        "client = {{ tokens = {tokens:?}, policy = {policy:?} }}\naudit = {{ file = {audit:?}, level = 'all' }}"
+    );
+    let (mut cluster, certificates) = secured("secrets", &more).await?;
+
+    let ([ca, ca_file, ..], mut said) = (certificates.flags(), String::new());
+    let planted = [known.trim(), "tnr_planted", "eyJhbGciOiJFUzI1NiJ9.cGxhbnRlZA.cGxhbnRlZA"];
+    for token in planted {
+        fs::write(&sent, token)?;
+        let flags = [&ca, &ca_file, "--token-file", sent.to_str().context("is UTF-8")?];
+        for command in [["acquire", "job"], ["history", "job"], ["cluster", "status"]] {
+            let output = run(&cluster, &[&command[..], &flags].concat()).await?;
+            ensure!(output.status.success() == (token == planted[0]), "{output:?}");
+            said += &(output.out + &output.err);
+        }
+    }
+    let digest = said.split_once(", policy ").and_then(|(_, rest)| rest.get(..16)).context("no digest")?.to_owned();
+    for replica in &mut cluster.replicas {
+        let mut metrics = TcpStream::connect(replica.http.addr())?;
+        metrics.write_all(b"GET /metrics HTTP/1.0\r\n\r\n")?;
+        let metrics = std::io::read_to_string(metrics)?;
+        ensure!(metrics.contains(&digest), "status and metrics name different policies: {digest}, {metrics}");
+        said += &metrics;
+        replica.terminate().await?;
+    }
+    fs::write(outputs.path().join("said"), said)?;
+    let key = fs::read_to_string(certificates.0.join("member-1.key"))?;
+    for secret in planted.into_iter().chain(key.lines().nth(2)) {
+        let mut grep = Command::new("grep");
+        let found =
+            grep.args(["-rlF", "--exclude-dir=ca", secret]).args([cluster.dir(), outputs.path()]).output().await?;
+        ensure!(found.status.code() == Some(1), "{secret} is in a file: {found:?}");
+    }
     cluster.passed()
 }
 
@@ -188,9 +238,9 @@ async fn running_cluster_changes_to_certificates_renews_them_and_goes_back_witho
     restart_with(&mut cluster, &certificates, "require").await?;
     ensure!(plain()?.get("edited").await.is_err(), "a client without TLS was served");
 
-    // New keys ten times, and twice a new authority, which is trusted beside the old one first.
-    for round in 0..10 {
-        if round % 5 == 2 {
+    // New keys twenty times, and ten times a new authority, which is trusted beside the old one first.
+    for round in 0..20 {
+        if round % 2 == 0 {
             let next = Certificates::new(cluster.dir().join(format!("ca-{round}"))).await?;
             let ca = fs::read_to_string(certificates.0.join("ca.pem"))? + &fs::read_to_string(next.0.join("ca.pem"))?;
             fs::write(certificates.0.join("ca.pem"), ca)?;
