@@ -21,10 +21,10 @@ MAX_QUESTIONS = 0.02  # Share of doc comments that begin with a question word.
 MAX_FILE_LINES = 600
 MAX_LONG_FUNCTIONS = 20  # Functions over LONG_FUNCTION lines, in the crates that are shipped.
 LONG_FUNCTION = 60
-SHIPPED = ["proto", "lease", "server", "client", "cli"]
+SHIPPED = ["proto", "lease", "kube", "server", "client", "cli"]
 
 ROOT = Path(__file__).resolve().parent.parent
-CRATES = ["proto", "lease", "server", "client", "cli", "bench", "tests/checker", "tests/fuzz", "tests/model", "tests/process", "tests/sim", "tests/users"]
+CRATES = ["proto", "lease", "kube", "server", "client", "cli", "bench", "tests/checker", "tests/fuzz", "tests/model", "tests/process", "tests/sim", "tests/users"]
 
 PREPOSITIONS = set(
     "about above across after against along also although among and around as at because before behind below beneath beside besides between beyond but by "
@@ -89,6 +89,8 @@ def functions(text):
             if lines[end].startswith(head.group(1) + "}"):
                 yield head.group(2), end - start + 1
                 break
+            if lines[end].startswith(head.group(1) + ")") and lines[end].endswith(";"):
+                break  # A method of a trait has no body.
             if end == start and line.rstrip().endswith((";", "}")):
                 break
 

@@ -16,6 +16,7 @@ mod rights;
 mod routes;
 mod schema;
 mod selection;
+mod size;
 pub mod store;
 pub mod table;
 mod time;

@@ -25,7 +25,21 @@ pub trait Store: Send + Sync + 'static {
     ///
     /// # Errors
     /// Returns [`StoreError::Unauthenticated`], or [`StoreError::Overloaded`] if the caller sends too many requests.
-    fn authenticate(&self, request: &Parts) -> Result<Self::Caller, StoreError>;
+    fn authenticate(&self, request: &Parts, kind: RequestKind) -> Result<Self::Caller, StoreError>;
+
+    /// Counts memory that a request takes. The count ends when the last clone of its caller is dropped, which is when the
+    /// client has read the answer.
+    ///
+    /// # Errors
+    /// Returns [`StoreError::Overloaded`] if the caller has more than its share now. The bytes are counted all the same.
+    fn count_memory(&self, caller: &Self::Caller, bytes: usize) -> Result<(), StoreError>;
+
+    /// Calls `work` on a thread where it may take long.
+    fn compute<T: Send + 'static>(
+        &self,
+        caller: &Self::Caller,
+        work: impl FnOnce() -> T + Send + 'static,
+    ) -> impl Future<Output = Result<T, StoreError>> + Send;
 
     /// Returns the names of a caller, for people to read.
     fn user(&self, caller: &Self::Caller) -> User;
@@ -96,6 +110,17 @@ pub trait Store: Send + Sync + 'static {
 
     /// Returns a random number, for generated names and request ids.
     fn random(&self) -> u64;
+}
+
+/// The kinds of requests that a server limits apart, as far as the head of a request shows them.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum RequestKind {
+    /// A PUT or a PATCH of a lease. Clients renew by these.
+    Update,
+    /// A watch.
+    Watch,
+    /// Any other request.
+    Other,
 }
 
 /// A list of leases in the order of namespace and name, all at one revision.

@@ -6,19 +6,24 @@ use std::collections::HashMap;
 use saphyr_parser::{Event, Parser, ScalarStyle, StrInput};
 use serde_json::{Map, Value};
 
+use crate::size::Size;
+
 /// The greatest depth of a document, which is that of serde_json for JSON.
 const MAX_DEPTH: usize = 128;
 
-/// The greatest number of values in a document. Aliases can make a small text very large.
-const MAX_VALUES: usize = 100_000;
+/// The greatest length of a text. The parser may read all of it before it returns the first value.
+const MAX_BYTES: usize = 256 << 10;
 
 /// Reads the first document of a text.
 ///
 /// # Errors
 /// Returns what is wrong with the text.
 pub(crate) fn read(text: &[u8]) -> Result<Value, String> {
+    if text.len() > MAX_BYTES {
+        return Err(format!("yaml: the text has more than {MAX_BYTES} bytes; send JSON instead"));
+    }
     let text = std::str::from_utf8(text).map_err(|error| format!("yaml: {error}"))?;
-    let mut reader = Reader { parser: Parser::new_from_str(text), anchors: HashMap::new(), values: 0 };
+    let mut reader = Reader { parser: Parser::new_from_str(text), anchors: HashMap::new(), size: Size::default() };
     loop {
         match reader.event()? {
             Event::StreamEnd => return Ok(Value::Null),
@@ -33,9 +38,9 @@ pub(crate) fn read(text: &[u8]) -> Result<Value, String> {
 
 struct Reader<'a> {
     parser: Parser<'a, StrInput<'a>>,
-    /// The values that aliases can repeat, with the number of values in each.
-    anchors: HashMap<usize, (Value, usize)>,
-    values: usize,
+    /// The values that aliases can repeat, with their sizes.
+    anchors: HashMap<usize, (Value, Size)>,
+    size: Size,
 }
 
 impl<'a> Reader<'a> {
@@ -47,20 +52,16 @@ impl<'a> Reader<'a> {
         }
     }
 
-    fn count(&mut self, values: usize) -> Result<(), String> {
-        self.values += values;
-        if self.values > MAX_VALUES {
-            return Err(format!("yaml: the document has more than {MAX_VALUES} values"));
-        }
-        Ok(())
+    fn count(&mut self, part: Size) -> Result<(), String> {
+        self.size.grow(part).map_err(|limit| format!("yaml: {limit}"))
     }
 
     fn value(&mut self, event: Event<'a>, depth: usize) -> Result<Value, String> {
         if depth > MAX_DEPTH {
             return Err(format!("yaml: the document has more than {MAX_DEPTH} levels"));
         }
-        let before = self.values;
-        self.count(1)?;
+        let before = self.size;
+        self.count(Size { values: 1, bytes: if let Event::Scalar(text, ..) = &event { text.len() } else { 0 } })?;
         let (anchor, value) = match event {
             Event::Scalar(text, ScalarStyle::Plain, anchor, None) => (anchor, plain(&text)),
             Event::Scalar(text, _, anchor, _) => (anchor, text.into()),
@@ -82,7 +83,9 @@ impl<'a> Reader<'a> {
             _ => return Err("yaml: a value is missing".to_owned()),
         };
         if anchor > 0 {
-            self.anchors.insert(anchor, (value.clone(), self.values - before));
+            let size = Size { values: self.size.values - before.values, bytes: self.size.bytes - before.bytes };
+            self.count(size)?;
+            self.anchors.insert(anchor, (value.clone(), size));
         }
         Ok(value)
     }
@@ -99,6 +102,7 @@ impl<'a> Reader<'a> {
                 Event::Scalar(text, ..) => text.into_owned(),
                 _ => return Err("yaml: a key is not a text".to_owned()),
             };
+            self.count(Size { values: 0, bytes: key.len() })?;
             let event = self.event()?;
             let value = self.value(event, depth + 1)?;
             if fields.contains_key(&key) {
@@ -240,7 +244,7 @@ mod tests {
             let alias = format!("*a{}", level - 1);
             bomb.push_str(&format!("a{level}: &a{level} [{}]\n", [alias.as_str(); 10].join(", ")));
         }
-        assert_eq!(read(bomb.as_bytes()), Err("yaml: the document has more than 100000 values".to_owned()));
+        assert_eq!(read(bomb.as_bytes()), Err("yaml: the document has more than 16384 values".to_owned()));
         for text in ["a: 1\na: 2", "a: &a [*a]", "[", "a: b: c", "? [x]\n: 1", &"[".repeat(5000)] {
             assert!(read(text.as_bytes()).is_err(), "{:.20}", text);
         }

@@ -34,7 +34,9 @@ use self::{
     tokens::Tokens,
     usage::Callers,
 };
-pub(crate) use self::{audit::Record, layer::AccessLayer, permissions::Permissions, policy::Need, verb::Verb};
+pub(crate) use self::{
+    audit::Record, layer::AccessLayer, permissions::Permissions, policy::Need, usage::CallKind, verb::Verb,
+};
 pub use self::{permissions::explain_policy, tokens::PREFIX as TOKEN_PREFIX};
 use crate::{
     admission::{Caller, LogThrottle},

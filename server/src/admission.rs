@@ -23,6 +23,7 @@ mod scheduler;
 mod source;
 #[cfg(test)]
 mod tests;
+mod time_share;
 
 use std::time::Duration;
 

@@ -4,6 +4,7 @@ use serde::de::{DeserializeSeed, Deserializer, Error, MapAccess, SeqAccess, Visi
 use serde_json::{Map, Value, map::Entry};
 
 use super::path::{Findings, Path};
+use crate::size::Size;
 
 /// A document with the problems that Kubernetes only warns of.
 #[derive(Clone, Debug, Default, PartialEq)]
@@ -14,14 +15,14 @@ pub struct Document {
     pub warnings: Vec<String>,
 }
 
-/// Reads a JSON text.
+/// Reads a JSON text, and adds its values to the size of the document that it belongs to.
 ///
 /// # Errors
 /// Returns what is wrong with the text.
-pub(super) fn read(text: &[u8]) -> Result<Document, serde_json::Error> {
+pub(crate) fn read(text: &[u8], size: &mut Size) -> Result<Document, serde_json::Error> {
     let mut findings = Findings::default();
     let mut deserializer = serde_json::Deserializer::from_slice(text);
-    let value = Reader { path: Path::Root, findings: &mut findings }.deserialize(&mut deserializer)?;
+    let value = Reader { path: Path::Root, findings: &mut findings, size }.deserialize(&mut deserializer)?;
     deserializer.end()?;
     Ok(Document { value, warnings: findings.into_texts() })
 }
@@ -30,12 +31,14 @@ pub(super) fn read(text: &[u8]) -> Result<Document, serde_json::Error> {
 struct Reader<'a> {
     path: Path<'a>,
     findings: &'a mut Findings,
+    size: &'a mut Size,
 }
 
 impl<'de> DeserializeSeed<'de> for Reader<'_> {
     type Value = Value;
 
     fn deserialize<D: Deserializer<'de>>(self, deserializer: D) -> Result<Value, D::Error> {
+        self.size.grow(Size::VALUE).map_err(D::Error::custom)?;
         deserializer.deserialize_any(self)
     }
 }
@@ -77,9 +80,11 @@ impl<'de> Visitor<'de> for Reader<'_> {
 
     fn visit_seq<A: SeqAccess<'de>>(self, mut items: A) -> Result<Value, A::Error> {
         let mut list = Vec::new();
-        while let Some(item) =
-            items.next_element_seed(Reader { path: Path::Item(&self.path, list.len()), findings: self.findings })?
-        {
+        while let Some(item) = items.next_element_seed(Reader {
+            path: Path::Item(&self.path, list.len()),
+            findings: self.findings,
+            size: self.size,
+        })? {
             list.push(item);
         }
         Ok(Value::Array(list))
@@ -89,7 +94,7 @@ impl<'de> Visitor<'de> for Reader<'_> {
         let mut map = Map::new();
         while let Some(name) = fields.next_key::<String>()? {
             let path = Path::Field(&self.path, &name);
-            let value = fields.next_value_seed(Reader { path, findings: self.findings })?;
+            let value = fields.next_value_seed(Reader { path, findings: self.findings, size: self.size })?;
             match map.entry(name) {
                 Entry::Vacant(field) => drop(field.insert(value)),
                 Entry::Occupied(mut field) => {
@@ -112,7 +117,7 @@ mod tests {
     #[test]
     fn duplicate_fields_are_named_once_and_the_last_one_counts() {
         let text = br#"{"spec":{"a":1,"a":2,"a":3},"list":[{"b":null},{"c":[],"c":"x"}],"t":1.5,"f":false,"n":-1}"#;
-        let document = read(text).expect("it is JSON");
+        let document = read(text, &mut Size::default()).expect("it is JSON");
         assert_eq!(
             document.value,
             json!({"spec": {"a": 3}, "list": [{"b": null}, {"c": "x"}], "t": 1.5, "f": false, "n": -1})
@@ -123,7 +128,7 @@ mod tests {
     #[test]
     fn other_texts_are_refused() {
         for text in ["", "{", "{} {}", "{a: 1}", "[1,]", "\u{1}", &"[".repeat(100_000)] {
-            assert!(read(text.as_bytes()).is_err(), "{:.20}", text);
+            assert!(read(text.as_bytes(), &mut Size::default()).is_err(), "{:.20}", text);
         }
     }
 }

@@ -3,7 +3,7 @@
 
 mod attachment;
 mod decode;
-mod json;
+pub(crate) mod json;
 mod path;
 mod read;
 mod renewal;
@@ -27,6 +27,7 @@ use crate::{
     media::BodyFormat,
     protobuf,
     schema::{self, Message},
+    size::Size,
     yaml,
 };
 
@@ -121,7 +122,7 @@ fn parse_as(
 /// Returns the reason for which the body cannot be read.
 pub fn read(body: &[u8], format: BodyFormat) -> Result<Document, String> {
     match format {
-        BodyFormat::Json => json::read(body).map_err(|error| json_error(&error)),
+        BodyFormat::Json => json::read(body, &mut Size::default()).map_err(|error| json_error(&error)),
         BodyFormat::Yaml => yaml::read(body).map(|value| Document { value, warnings: Vec::new() }),
         BodyFormat::Protobuf => protobuf::decode(body).map(|value| Document { value, warnings: Vec::new() }),
     }

@@ -4,7 +4,7 @@ use json_patch::{AddOperation, PatchOperation, jsonptr::Pointer};
 use serde_json::{Map, Value};
 
 use super::malformed;
-use crate::{Failure, Reason};
+use crate::{Failure, Reason, size::VALUE_BYTES};
 
 /// The number of operations in one patch, as in Kubernetes.
 const MAX_OPERATIONS: usize = 10_000;
@@ -104,14 +104,15 @@ impl Patched {
     }
 }
 
-/// Returns the number of values in a value, with the bytes of all texts.
+/// Returns the memory of a value, roughly.
 fn weight(value: &Value) -> usize {
-    match value {
-        Value::String(text) => 1 + text.len(),
-        Value::Array(items) => 1 + items.iter().map(weight).sum::<usize>(),
-        Value::Object(fields) => 1 + fields.iter().map(|(name, value)| name.len() + weight(value)).sum::<usize>(),
-        _ => 1,
-    }
+    VALUE_BYTES
+        + match value {
+            Value::String(text) => text.len(),
+            Value::Array(items) => items.iter().map(weight).sum(),
+            Value::Object(fields) => fields.iter().map(|(name, value)| name.len() + weight(value)).sum(),
+            _ => 0,
+        }
 }
 
 /// Returns the number of levels in a value.

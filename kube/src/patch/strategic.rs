@@ -126,8 +126,13 @@ fn merge_owners(message: &'static Message, present: Vec<Value>, patch: Vec<Value
             directive => return Err(unknown_directive(&directive.unwrap_or_default())),
         }
     }
+    let mut seen = HashSet::new();
     for owner in &changed {
         let uid = uid(owner)?;
+        // Merging thousands of times into one large owner would take seconds.
+        if !seen.insert(uid) {
+            return Err(bad_request(format!("the patch has the owner with the uid {} twice", quoted(uid))));
+        }
         let present = object(owners.remove(uid));
         let merged = merge_objects(Some(message), present, object(Some(owner.clone())))?;
         owners.insert(uid.to_owned(), merged.into());

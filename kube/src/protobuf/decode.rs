@@ -4,7 +4,9 @@ use serde_json::{Map, Value};
 
 use super::{BYTES, MAGIC, VARINT, message_of};
 use crate::{
+    object::json,
     schema::{Kind, Message},
+    size::Size,
     time, varint,
 };
 
@@ -38,7 +40,7 @@ pub fn decode(body: &[u8]) -> Result<Value, String> {
     object.insert("apiVersion".to_owned(), version.into());
     let message =
         message_of(kind).ok_or_else(|| format!("no kind \"{kind}\" is registered for version \"{version}\""))?;
-    read_fields(message, raw, &mut object)?;
+    read_fields(message, raw, &mut object, &mut Size::default())?;
     Ok(Value::Object(object))
 }
 
@@ -91,9 +93,15 @@ fn text(bytes: &[u8]) -> Result<&str, String> {
     std::str::from_utf8(bytes).map_err(|_| "proto: a text is not UTF-8".to_owned())
 }
 
-fn read_fields(message: &'static Message, bytes: &[u8], object: &mut Map<String, Value>) -> Result<(), String> {
+fn read_fields(
+    message: &'static Message,
+    bytes: &[u8],
+    object: &mut Map<String, Value>,
+    size: &mut Size,
+) -> Result<(), String> {
     for field in fields(bytes) {
         let (number, content) = field?;
+        size.grow(Size::VALUE)?;
         let Some(field) = message.fields.iter().find(|field| field.number == number) else { continue };
         match (field.kind, content) {
             (Kind::Int32 | Kind::Int64, Content::Integer(number)) => {
@@ -102,7 +110,9 @@ fn read_fields(message: &'static Message, bytes: &[u8], object: &mut Map<String,
             (Kind::Bool, Content::Integer(number)) => {
                 object.insert(field.name.to_owned(), (number != 0).into());
             }
-            (kind, Content::Bytes(bytes)) => read_value(kind, bytes, object.entry(field.name).or_insert(Value::Null))?,
+            (kind, Content::Bytes(bytes)) => {
+                read_value(kind, bytes, object.entry(field.name).or_insert(Value::Null), size)?
+            }
             _ => return Err(format!("proto: wrong wireType for field {}", field.name)),
         }
     }
@@ -110,7 +120,7 @@ fn read_fields(message: &'static Message, bytes: &[u8], object: &mut Map<String,
 }
 
 /// Reads the content of a field into its value. A list or a map gets one more item.
-fn read_value(kind: Kind, bytes: &[u8], value: &mut Value) -> Result<(), String> {
+fn read_value(kind: Kind, bytes: &[u8], value: &mut Value, size: &mut Size) -> Result<(), String> {
     match kind {
         Kind::Text => *value = text(bytes)?.into(),
         Kind::Time | Kind::MicroTime => *value = read_time(bytes)?,
@@ -126,16 +136,16 @@ fn read_value(kind: Kind, bytes: &[u8], value: &mut Value) -> Result<(), String>
             }
             fields_of(value).insert(key.to_owned(), content.into());
         }
-        Kind::Message(message) => read_fields(message, bytes, fields_of(value))?,
+        Kind::Message(message) => read_fields(message, bytes, fields_of(value), size)?,
         Kind::Messages(message) => {
             let mut item = Map::new();
-            read_fields(message, bytes, &mut item)?;
+            read_fields(message, bytes, &mut item, size)?;
             push(value, Value::Object(item));
         }
         Kind::FieldSet => {
             for field in fields(bytes) {
                 if let (1, Content::Bytes(json)) = field? {
-                    *value = serde_json::from_slice(json).map_err(|error| format!("proto: fieldsV1: {error}"))?;
+                    *value = json::read(json, size).map_err(|error| format!("proto: fieldsV1: {error}"))?.value;
                 }
             }
         }

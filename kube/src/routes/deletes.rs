@@ -11,6 +11,7 @@ use crate::{
     media,
     object::{self, API_VERSION, FieldValidation},
     selection::Found,
+    size::memory_of_request,
     store::{Freshness, Need, Store, Verb},
     write::{Deletion, State, Written},
 };
@@ -20,7 +21,7 @@ const KEYS_AT_A_TIME: usize = 1_000;
 const DELETIONS_AT_A_TIME: usize = 64;
 
 /// The size of the deleted leases in an answer. Those beyond it are deleted, too, but not shown.
-const MAX_BYTES: usize = 16 << 20;
+const MAX_BYTES: usize = 4 << 20;
 
 /// The wishes of a client that deletes leases.
 struct DeleteOptions {
@@ -73,7 +74,7 @@ impl<S: Store> Call<S> {
         let selection = self.selection(Some(namespace))?;
         self.store.caught_up(Freshness::Linearizable).await?;
         let mut leases = Found::new(&*self.store, &self.caller, &selection, 0);
-        let (mut deleted, mut bytes, now) = (Vec::new(), 0, self.now());
+        let (mut deleted, mut bytes, mut has_room, now) = (Vec::new(), 0, true, self.now());
         loop {
             let (at, keys) = leases
                 .visit(|at, leases| {
@@ -90,19 +91,24 @@ impl<S: Store> Call<S> {
                 }
                 while let Some(lease) = deletions.next().await {
                     let Some(lease) = lease? else { continue };
-                    bytes += lease.to_string().len();
-                    if bytes <= MAX_BYTES {
+                    let length = lease.to_string().len();
+                    bytes += length;
+                    has_room = has_room && bytes <= MAX_BYTES && self.count_memory(memory_of_request(length)).is_ok();
+                    if has_room {
                         deleted.push(lease);
                     }
                 }
             }
             if leases.rest().is_none() {
-                return Ok(Answer::ok(json!({
-                    "kind": "LeaseList",
-                    "apiVersion": API_VERSION,
-                    "metadata": { "resourceVersion": at.revision.to_string() },
-                    "items": deleted,
-                })));
+                let list = move || {
+                    json!({
+                        "kind": "LeaseList",
+                        "apiVersion": API_VERSION,
+                        "metadata": { "resourceVersion": at.revision.to_string() },
+                        "items": deleted,
+                    })
+                };
+                return self.large(move || Answer::ok(list())).await;
             }
         }
     }

@@ -9,6 +9,7 @@ use tenure_lease::Lease;
 use super::{
     answer::{Answer, Wishes, with_type},
     body::{Body, BodyError, Gzip, streamed},
+    call::Call,
 };
 use crate::{
     Failure, errors,
@@ -24,11 +25,14 @@ use crate::{
 /// The size at which a list is sent piece by piece, and at which each piece is sent.
 const PIECE_BYTES: usize = 256 << 10;
 
+/// The memory of a list that is being sent, beside its first piece: the next piece, and the state of the compression.
+const SENDING_BYTES: usize = 3 * PIECE_BYTES;
+
 /// The size at which a page ends, whatever its limit.
 const PAGE_BYTES: usize = 1 << 20;
 
 /// The greatest size of a list in protobuf, which has its length in front and thus cannot be sent piece by piece.
-const PROTOBUF_BYTES: usize = 64 << 20;
+const PROTOBUF_BYTES: usize = 32 << 20;
 
 /// The encoded items of a list.
 struct Items {
@@ -113,12 +117,13 @@ impl Items {
             return list.finish(metadata);
         }
         let whole = [head.as_bytes(), &self.text, tail.as_bytes()].concat();
-        match serde_json::from_slice::<Value>(&whole) {
-            Ok(list) if self.wishes.pretty && self.wishes.view.media.format == BodyFormat::Json => {
-                BodyFormat::Json.encode(&list, true)
-            }
-            _ => whole,
+        if self.wishes.pretty
+            && self.wishes.view.media.format == BodyFormat::Json
+            && let Ok(list) = serde_json::from_slice(&whole)
+        {
+            return BodyFormat::Json.encode(&list, true);
         }
+        whole
     }
 }
 
@@ -135,22 +140,24 @@ pub(super) struct ListOptions {
 
 /// Answers with the leases that were found. With a `limit`, the answer is a page, which says where the next one begins.
 pub(super) async fn answer<S: Store>(
+    call: &Call<S>,
     mut leases: Found<S>,
     options: ListOptions,
-    wishes: Wishes,
-    now: Now,
 ) -> Result<Answer, Failure> {
-    let (media, limit) = (wishes.view.media, options.limit);
+    let (media, limit) = (call.wishes.view.media, options.limit);
     let is_whole = limit.is_some() || media.format == BodyFormat::Protobuf;
     let max_bytes = match limit {
         Some(_) => PAGE_BYTES,
         None if media.format == BodyFormat::Protobuf => PROTOBUF_BYTES,
         None => PIECE_BYTES,
     };
-    let mut items = Items::new(wishes, now);
+    let mut items = Items::new(call.wishes, call.store.now());
     loop {
-        let (at, full);
-        (items, at, full) = next(&mut leases, items, limit.unwrap_or(usize::MAX), max_bytes, false).await?;
+        let (before, max_count) = (items.len(), limit.unwrap_or(usize::MAX));
+        let at;
+        (items, at) = next(&mut leases, items, max_count, max_bytes.min(before + PIECE_BYTES), false).await?;
+        call.count_memory(items.len() - before)?;
+        let full = items.count >= max_count || items.len() >= max_bytes;
         if options.revision.is_some_and(|revision| revision != at.revision) {
             return Err(errors::expired(format!("only the leases at resource version {} are kept", at.revision)));
         }
@@ -160,7 +167,10 @@ pub(super) async fn answer<S: Store>(
         }
         let mut metadata = json!({ "resourceVersion": at.revision.to_string() });
         match rest {
-            Some(_) if !is_whole => return Ok(Answer::response(in_pieces(leases, items, &metadata))),
+            Some(_) if !is_whole => {
+                call.count_memory(SENDING_BYTES)?;
+                return call.large(move || Answer::response(in_pieces(leases, items, &metadata))).await;
+            }
             Some(_) if limit.is_none() => {
                 return Err(errors::too_large(
                     "the list is too long for protobuf: ask for application/json, or for pages",
@@ -174,19 +184,20 @@ pub(super) async fn answer<S: Store>(
             }
             None => {}
         }
-        return Ok(Answer::bytes(items.finish(&metadata), media.content_type()));
+        let is_short = items.count <= 1;
+        let finish = move || Answer::bytes(items.finish(&metadata), media.content_type());
+        return if is_short { Ok(finish()) } else { call.large(finish).await };
     }
 }
 
-/// Encodes the next leases. Returns the items, the point at which they are listed, and whether one of the limits is
-/// reached.
+/// Encodes the next leases. Returns the items, and the point at which they are listed.
 async fn next<S: Store>(
     leases: &mut Found<S>,
     mut items: Items,
     limit: usize,
     max_bytes: usize,
     is_in_pieces: bool,
-) -> Result<(Items, ListedAt, bool), StoreError> {
+) -> Result<(Items, ListedAt), StoreError> {
     leases
         .visit(move |at, leases| {
             while items.count < limit
@@ -195,11 +206,10 @@ async fn next<S: Store>(
             {
                 items.push(&lease);
             }
-            let full = items.count >= limit || items.len() >= max_bytes;
             if is_in_pieces {
                 items.pack();
             }
-            (items, at, full)
+            (items, at)
         })
         .await
 }

@@ -41,7 +41,8 @@ use crate::{
     media::{self, Offer},
     object::ExpiredHolder,
     selection::Selection,
-    store::{Freshness, Store},
+    size,
+    store::{Freshness, RequestKind, Store},
     table::IncludeObject,
     view::View,
 };
@@ -83,10 +84,7 @@ impl<S: Store> Api<S> {
         B::Error: Into<BodyError>,
     {
         let (head, body) = request.into_parts();
-        let mut response = self.respond(&head, body).await.unwrap_or_else(|failure| {
-            let accept = text(&head.headers, &ACCEPT);
-            failed(&failure, media::error_format(accept), is_pretty(&head, &Query::parse(head.uri.query())))
-        });
+        let mut response = self.respond(&head, body).await.unwrap_or_else(|failure| refusal(&head, &failure));
         let headers = response.headers_mut();
         headers.entry(CACHE_CONTROL).or_insert(HeaderValue::from_static("no-cache, private"));
         headers.insert(HeaderName::from_static("audit-id"), self.audit_id(&head.headers));
@@ -114,22 +112,42 @@ impl<S: Store> Api<S> {
         let query = Query::parse(head.uri.query());
         let target = path::parse(head.uri.path()).ok_or_else(errors::unknown_resource)?;
         if let Target::Health { readiness } = target {
-            return Ok(self.health(readiness).await);
+            let verbose = query.is_on("verbose").then(|| head.uri.path().split('/').nth(1)).flatten();
+            return Ok(self.health(readiness, verbose).await);
         }
-        let caller = self.store.authenticate(head)?;
+        let caller = self.store.authenticate(head, kind(head, &query, &target))?;
+        let served = self.serve(head, query, target, caller.clone(), body).await;
+        let response = served.unwrap_or_else(|failure| refusal(head, &failure));
+        let bytes = http_body::Body::size_hint(response.body()).lower();
+        let counted = self.store.count_memory(&caller, usize::try_from(bytes).unwrap_or_default());
+        // A write may have taken effect, and its client must learn that.
+        if head.method == Method::GET {
+            counted?;
+        }
+        Ok(response.map(|body| body::keeping(body, caller)))
+    }
+
+    /// Answers the request of an authenticated caller.
+    async fn serve<B>(
+        &self,
+        head: &Parts,
+        query: Query,
+        target: Target,
+        caller: S::Caller,
+        body: B,
+    ) -> Result<Response<Body>, Failure>
+    where
+        B: http_body::Body,
+        B::Error: Into<BodyError>,
+    {
+        let body = body::read(body).await?;
+        self.store.count_memory(&caller, size::memory_of_request(body.len()))?;
         if target == Target::Document {
             let document = documents::document(head, &query)?;
             return if head.method == Method::GET { Ok(document) } else { Err(errors::method_not_allowed()) };
         }
         let wishes = self.wishes(head, &query, &target)?;
-        let call = Call {
-            store: Arc::clone(&self.store),
-            caller,
-            headers: head.headers.clone(),
-            query,
-            wishes,
-            body: body::read(body).await?,
-        };
+        let call = Call { store: Arc::clone(&self.store), caller, headers: head.headers.clone(), query, wishes, body };
         Ok(call.dispatch(&head.method, target).await?.into_response(&wishes, self.store.now()))
     }
 
@@ -137,8 +155,7 @@ impl<S: Store> Api<S> {
     /// has any effect.
     fn wishes(&self, head: &Parts, query: &Query, target: &Target) -> Result<Wishes, Failure> {
         let offer = match target {
-            Target::Leases { watch: true, .. } | Target::Lease { watch: true, .. } => Offer::Watch,
-            Target::Leases { .. } if head.method == Method::GET && query.is_on("watch") => Offer::Watch,
+            _ if kind(head, query, target) == RequestKind::Watch => Offer::Watch,
             Target::Review(_) => Offer::Document,
             _ => Offer::Objects,
         };
@@ -152,10 +169,15 @@ impl<S: Store> Api<S> {
         })
     }
 
-    /// Tells whether the server runs, or whether it can also serve clients.
-    async fn health(&self, readiness: bool) -> Response<Body> {
+    /// Tells whether the server runs, or whether it can also serve clients. `verbose` is the name of the check, if
+    /// the client wants its parts.
+    async fn health(&self, readiness: bool, verbose: Option<&str>) -> Response<Body> {
         let problem = if readiness { self.store.caught_up(Freshness::Linearizable).await.err() } else { None };
-        let text = problem.as_ref().map_or_else(|| "ok".to_owned(), |problem| format!("not ready: {problem}\n"));
+        let text = match (&problem, verbose) {
+            (Some(problem), _) => format!("not ready: {problem}\n"),
+            (None, Some(check)) => format!("[+]{} ok\n{check} check passed\n", if readiness { "raft" } else { "ping" }),
+            (None, None) => "ok".to_owned(),
+        };
         let mut response = with_type(body::whole(text), "text/plain; charset=utf-8", false);
         if problem.is_some() {
             *response.status_mut() = StatusCode::INTERNAL_SERVER_ERROR;
@@ -193,6 +215,21 @@ impl<S: Store> Call<S> {
             _ => Err(errors::method_not_allowed()),
         }
     }
+}
+
+fn kind(head: &Parts, query: &Query, target: &Target) -> RequestKind {
+    match (head.method.as_str(), target) {
+        (_, Target::Leases { watch: true, .. } | Target::Lease { watch: true, .. }) => RequestKind::Watch,
+        ("GET", Target::Leases { .. }) if query.is_on("watch") => RequestKind::Watch,
+        ("PUT" | "PATCH", Target::Lease { .. }) => RequestKind::Update,
+        _ => RequestKind::Other,
+    }
+}
+
+/// Returns the answer to a request that failed, in a format that its client accepts.
+fn refusal(head: &Parts, failure: &Failure) -> Response<Body> {
+    let format = media::error_format(text(&head.headers, &ACCEPT));
+    failed(failure, format, is_pretty(head, &Query::parse(head.uri.query())))
 }
 
 fn text<'a>(headers: &'a HeaderMap, name: &HeaderName) -> Option<&'a str> {

@@ -13,30 +13,42 @@ use crate::{
 /// The namespaces that exist without leases.
 const ALWAYS: [&str; 3] = ["default", "kube-node-lease", "kube-system"];
 
+/// The greatest number of namespaces in one answer. The others are on further pages.
+const MAX_PAGE: usize = 10_000;
+
 impl<S: Store> Call<S> {
     /// Lists the namespaces whose leases the caller may list.
     pub(super) async fn namespaces(&self) -> Result<Answer, Failure> {
         self.store.caught_up(Freshness::Linearizable).await?;
         let (used, revision) = self.store.namespaces(&self.caller).await?;
-        let all: BTreeSet<Arc<str>> = used.into_iter().chain(ALWAYS.map(Arc::from)).collect();
-        let may_list = |namespace: &&Arc<str>| {
-            self.rights("list").may(&Need { verb: Verb::List, namespace: Some(namespace), name: None, holder: None })
-        };
-        let items: Vec<Value> = all.iter().filter(may_list).map(|name| namespace(name)).collect();
-        Ok(Answer::ok(json!({
-            "kind": "NamespaceList",
-            "apiVersion": "v1",
-            "metadata": { "resourceVersion": revision.to_string() },
-            "items": items,
-        })))
+        let limit = self.query.limit()?.unwrap_or(usize::MAX).min(MAX_PAGE);
+        let after = self.query.get("continue").unwrap_or_default();
+        let rest = used.into_iter().skip_while(|name| **name <= *after).filter(|name| self.may_list(name));
+        let always = ALWAYS.into_iter().filter(|name| *name > after && self.may_list(name));
+        let names: BTreeSet<Arc<str>> = rest.take(limit + 1).chain(always.map(Arc::from)).collect();
+        self.large(move || {
+            let mut metadata = json!({ "resourceVersion": revision.to_string() });
+            let items: Vec<Value> = names.iter().take(limit).map(|name| namespace(name)).collect();
+            if let Some(last) = items.last().filter(|_| names.len() > limit) {
+                metadata["continue"] = last["metadata"]["name"].clone();
+            }
+            Answer::ok(json!({ "kind": "NamespaceList", "apiVersion": "v1", "metadata": metadata, "items": items }))
+        })
+        .await
     }
 
-    /// Returns one namespace.
+    fn may_list(&self, namespace: &str) -> bool {
+        self.rights("list").may(&Need { verb: Verb::List, namespace: Some(namespace), name: None, holder: None })
+    }
+
+    /// Returns one namespace. For a caller who may not list its leases it always exists, which tells nothing.
     pub(super) async fn namespace(&self, name: &str) -> Result<Answer, Failure> {
-        self.store.caught_up(Freshness::Linearizable).await?;
-        let (used, _) = self.store.namespaces(&self.caller).await?;
-        if !ALWAYS.contains(&name) && !used.iter().any(|namespace| **namespace == *name) {
-            return Err(errors::namespace_not_found(name));
+        if !ALWAYS.contains(&name) && self.may_list(name) {
+            self.store.caught_up(Freshness::Linearizable).await?;
+            let (used, _) = self.store.namespaces(&self.caller).await?;
+            if !used.iter().any(|namespace| **namespace == *name) {
+                return Err(errors::namespace_not_found(name));
+            }
         }
         let mut object = json!({ "kind": "Namespace", "apiVersion": "v1" });
         for field in ["metadata", "spec", "status"] {

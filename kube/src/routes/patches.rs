@@ -63,8 +63,9 @@ impl<S: Store> Call<S> {
         options: &WriteOptions,
     ) -> Result<Answer, Failure> {
         // A JSON text is YAML, too, and is read faster.
-        let format = if self.body.first() == Some(&b'{') { BodyFormat::Json } else { BodyFormat::Yaml };
-        let document = object::read(&self.body, format).map_err(errors::bad_request)?;
+        let document = object::read(&self.body, BodyFormat::Json)
+            .or_else(|_| object::read(&self.body, BodyFormat::Yaml))
+            .map_err(errors::bad_request)?;
         let configuration = &document.value;
         let write = self.write("patch", key, options.dry_run);
         let written = write.replace(|present| {

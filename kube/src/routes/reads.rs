@@ -48,8 +48,8 @@ impl<S: Store> Call<S> {
 
     /// Lists leases, all or a page of them.
     pub(super) async fn list(&self, namespace: Option<&str>) -> Result<Answer, Failure> {
-        self.rights("list").check(&Need { verb: Verb::List, namespace, name: None, holder: None })?;
         let selection = self.selection(namespace)?;
+        self.rights("list").check(&Need { verb: Verb::List, ..watch::need(&selection) })?;
         let (mut limit, version) = (self.query.limit()?, self.query.version_of_list()?);
         let leases = match (self.query.get("continue"), version) {
             (None, version) => {
@@ -69,7 +69,7 @@ impl<S: Store> Call<S> {
         };
         let revision = if let Version::Exactly(revision) = version { Some(revision) } else { None };
         let options = ListOptions { revision, limit, counts_rest: selection.is_whole_scope() };
-        lists::answer(leases, options, self.wishes, self.store.now()).await
+        lists::answer(self, leases, options).await
     }
 
     /// Opens a watch.

@@ -12,7 +12,7 @@ use std::{collections::VecDeque, pin::Pin, sync::Arc, time::Duration};
 
 use bytes::Bytes;
 use futures::{Stream, stream};
-use tenure_lease::{Lease, Scope};
+use tenure_lease::{Event, EventKind, Lease, Scope};
 use tokio::time::{Sleep, sleep};
 
 use self::{
@@ -28,6 +28,9 @@ pub(crate) use frames::Frames;
 
 /// The size at which a piece of a watch is sent. A client that reads nothing makes the server keep one such piece.
 const PIECE_BYTES: usize = 32 << 10;
+
+/// The greatest number of missed renewals that a watch keeps in order to sort them by their revisions.
+const MAX_SORTED: usize = 512;
 
 /// The first thing that a watch shows.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -171,13 +174,52 @@ impl<S: Store> Watch<S> {
             }
             tokio::select! {
                 biased;
-                news = self.subscription.next() => self.news = news?.into(),
+                news = self.subscription.next() => {
+                    self.news = news?.into();
+                    self.sort_in_renewals().await?;
+                }
                 () = Bookmarks::due(&mut self.bookmarks) => {
                     let revision = self.subscription.shown().max(self.shown);
                     return Ok(self.frames.bookmark(revision, false));
                 }
             }
         }
+    }
+
+    /// Puts missed renewals among the other news, so that revisions only grow and a client can resume after any of them.
+    /// If there are too many to keep, they stay behind the other changes and are read piece by piece.
+    async fn sort_in_renewals(&mut self) -> Result<(), StoreError> {
+        let missed = self.news.iter().enumerate().find_map(|(place, news)| match *news {
+            News::RenewalsMissed { after, through } if through > self.shown => {
+                Some((place, after.max(self.shown), through))
+            }
+            _ => None,
+        });
+        let Some((place, after, through)) = missed else { return Ok(()) };
+        let mut leases = Found::new(&*self.store, &self.caller, &self.options.selection, after);
+        let mut renewed = Vec::new();
+        loop {
+            let found = leases.visit(move |_, leases| {
+                leases.filter(|lease| was_renewed(lease, after, through)).take(MAX_SORTED + 1).collect::<Vec<_>>()
+            });
+            renewed.extend(found.await?);
+            if renewed.len() > MAX_SORTED {
+                return Ok(());
+            }
+            if leases.rest().is_none() {
+                break;
+            }
+        }
+        self.news.remove(place);
+        self.news.extend(renewed.into_iter().map(|lease| {
+            let (revision, kind) = (lease.renew_revision, EventKind::Renewed);
+            News::Event(Arc::new(Event { revision, kind, lease, ended: None, previous_labels: None }))
+        }));
+        self.news.make_contiguous().sort_by_key(|news| match news {
+            News::Event(event) => event.revision,
+            News::RenewalsMissed { through, .. } => *through,
+        });
+        Ok(())
     }
 
     /// Appends the frame of one change, or begins to read the leases whose renewals are missing.

@@ -31,15 +31,10 @@ impl<S: Store> Write<'_, S> {
             let lease = read.lease.as_ref().ok_or_else(|| errors::not_found(&self.key.name))?;
             let present = self.shown(lease);
             deletion.check(&self.key.name, &present)?;
+            let [delete, revoke] = &verbs;
+            let may_revoke = self.rights.may(revoke);
+            self.rights.check(if is_in_use(lease) || !self.rights.may(delete) { revoke } else { delete })?;
             if !has_finalizers(&present) {
-                let is_in_use = lease.holder.is_some() || lease.waiters > 0;
-                let [delete, revoke] = &verbs;
-                let may_revoke = self.rights.may(revoke);
-                self.rights.check(if is_in_use || (may_revoke && !self.rights.may(delete)) {
-                    revoke
-                } else {
-                    delete
-                })?;
                 return Ok(self.deletion(lease, may_revoke));
             }
             if present["metadata"]["deletionTimestamp"].is_string() {
@@ -57,8 +52,17 @@ impl<S: Store> Write<'_, S> {
         .await
     }
 
+    /// Returns the step that deletes a lease whose last finalizer is removed. It may have got a holder since it was
+    /// marked, and only the right to revoke ends the hold of another.
+    pub(super) fn final_deletion(&self, lease: &Arc<Lease>) -> Result<Step, Failure> {
+        if is_in_use(lease) {
+            self.rights.check(&of_lease(Verb::Revoke, self.key))?;
+        }
+        Ok(self.deletion(lease, is_in_use(lease)))
+    }
+
     /// Returns the step that deletes the lease. With `force`, its hold ends, and its waiters are denied.
-    pub(super) fn deletion(&self, lease: &Arc<Lease>, force: bool) -> Step {
+    fn deletion(&self, lease: &Arc<Lease>, force: bool) -> Step {
         if self.dry_run {
             return Step::Done(Written::Deleted(State::Real(Arc::clone(lease))));
         }
@@ -90,6 +94,10 @@ impl Deletion {
         }
         Ok(())
     }
+}
+
+fn is_in_use(lease: &Lease) -> bool {
+    lease.holder.is_some() || lease.waiters > 0
 }
 
 fn has_finalizers(object: &Value) -> bool {

@@ -16,7 +16,8 @@ pub const MAX_HOLD_SECONDS: u32 = 49 * 24 * 60 * 60;
 /// shows of it, or `None` if the write creates it. `now` is the lease clock.
 ///
 /// # Errors
-/// Returns 409 if the write would take the lease from a holder whose deadline has not passed.
+/// Returns 409 if the write would take the lease from a holder whose deadline has not passed, or if it renews an
+/// expired hold without naming a holder.
 pub(super) fn change(present: Option<(&Lease, &Value)>, after: &Value, now: LeaseTime) -> Result<HoldChange, Failure> {
     let after = &after["spec"];
     let holder = after["holderIdentity"].as_str().unwrap_or_default();
@@ -35,6 +36,14 @@ pub(super) fn change(present: Option<(&Lease, &Value)>, after: &Value, now: Leas
             Some(duration_ms) if changed("renewTime") => HoldChange::Renew { duration_ms },
             _ => HoldChange::Keep,
         });
+    }
+    // Some clients renew by a patch of `renewTime` alone, and take its success for proof that they still lead.
+    if let Some((lease, _)) = present.filter(|(lease, _)| lease.state == LeaseState::Expired)
+        && before["holderIdentity"] == ""
+        && changed("renewTime")
+        && ["holderIdentity", "acquireTime", "leaseDurationSeconds"].iter().all(|field| after[field] == before[field])
+    {
+        return Err(errors::conflict(&lease.name, "the hold has expired; set holderIdentity to take the lease anew"));
     }
     let is_wanted = present.is_none() || ["holderIdentity", "acquireTime", "renewTime"].into_iter().any(changed);
     Ok(match duration_ms {
@@ -143,6 +152,13 @@ mod tests {
         let mut labelled = object("a", 0, 0);
         labelled["metadata"]["labels"] = json!({ "a": "b" });
         assert_eq!(write(LeaseState::Expired, &object("a", 0, 0), &labelled), Ok(HoldChange::Keep));
+    }
+
+    #[test]
+    fn late_renewal_that_names_no_holder_is_refused_and_a_late_release_is_not() {
+        let late = |after| write(LeaseState::Expired, &object("", 0, 0), &after).map_err(|refused| refused.code);
+        assert_eq!(late(object("", 0, 1)), Err(409));
+        assert_eq!(late(object("", 1, 1)), Ok(HoldChange::Keep));
     }
 
     #[test]

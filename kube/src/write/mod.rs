@@ -8,7 +8,10 @@ mod delete;
 mod hold;
 mod renewal;
 
-use std::sync::Arc;
+use std::sync::{
+    Arc,
+    atomic::{AtomicUsize, Ordering},
+};
 
 use serde_json::Value;
 use tenure_lease::{Command, HoldChange, Lease, LeaseKey, Outcome, Refusal, Replace, UnixMillis};
@@ -22,6 +25,7 @@ use crate::{
     ownership,
     rights::Rights,
     routes::names,
+    size,
     store::{Freshness, LeaseRead, Store},
     time,
 };
@@ -74,7 +78,14 @@ impl<S: Store> Write<'_, S> {
         propose: impl Fn(Option<&Value>) -> Result<Value, Failure> + Send + Sync,
     ) -> Result<Written, Failure> {
         self.rights.check_may_write(self.key)?;
-        self.attempt(|read| self.replacement(read, &propose)).await
+        let counted = AtomicUsize::new(0);
+        self.attempt(|read| {
+            let memory = read.lease.as_deref().map_or(0, size::memory_of_write);
+            let more = memory.saturating_sub(counted.fetch_max(memory, Ordering::Relaxed));
+            self.rights.store.count_memory(self.rights.caller, more)?;
+            self.replacement(read, &propose)
+        })
+        .await
     }
 
     fn replacement(
@@ -96,7 +107,7 @@ impl<S: Store> Write<'_, S> {
         let hold = hold::change(present.as_ref().map(|(lease, object)| (&***lease, object)), &after, read.clock)?;
         self.rights.check_write(self.key, before, &after, &hold)?;
         Ok(match present {
-            Some((lease, _)) if delete::is_final(&after) => self.deletion(lease, true),
+            Some((lease, _)) if delete::is_final(&after) => self.final_deletion(lease)?,
             Some(_) if self.dry_run => Step::Done(Written::Changed(State::Tried(after))),
             None if self.dry_run => Step::Done(Written::Created(State::Tried(self.as_if_created(after)?))),
             _ => Step::Send(self.command(read, &after, hold)),
@@ -138,7 +149,7 @@ impl<S: Store> Write<'_, S> {
         for _ in 0..MAX_ATTEMPTS {
             let read = store.read(self.key);
             let next = step(&read);
-            if !is_new_enough && !matches!(next, Ok(Step::Send(_))) {
+            if !is_new_enough && !matches!(next, Ok(Step::Send(_)) | Err(Failure { code: 429, .. })) {
                 store.caught_up(Freshness::Linearizable).await?;
                 is_new_enough = true;
                 continue;

@@ -10,8 +10,17 @@ use crate::{
     media::BodyFormat,
     object, protobuf,
     rights::of_lease,
-    store::{Need, Store, Verb},
+    store::{Freshness, Need, Store, StoreError, Verb},
 };
+
+/// The greatest size of a body that is looked at. No lease is larger.
+const MAX_BYTES: usize = 128 << 10;
+
+/// Returns the resource version in the text of a lease as this server writes it.
+fn version(text: &[u8]) -> Option<u64> {
+    let (_, rest) = std::str::from_utf8(text).ok()?.split_once(r#""resourceVersion":""#)?;
+    rest.split_once('"')?.0.parse().ok()
+}
 
 impl<S: Store> Write<'_, S> {
     /// Renews the lease, if `body` is the lease as it is with another `renewTime`. Returns `None` if it is not, or if the
@@ -23,11 +32,20 @@ impl<S: Store> Write<'_, S> {
         manager: &str,
     ) -> Result<Option<Written>, Failure> {
         let text = match format {
+            _ if body.len() > MAX_BYTES => None,
             BodyFormat::Json => Some(Cow::Borrowed(body)),
             BodyFormat::Protobuf => protobuf::text(body).map(Cow::Owned),
             BodyFormat::Yaml => None,
         };
-        let (store, read) = (self.rights.store, self.rights.store.read(self.key));
+        let (store, mut read) = (self.rights.store, self.rights.store.read(self.key));
+        // A follower may answer a write before it has applied it, so the next write can be ahead of its table.
+        if let Some(version) = text.as_deref().and_then(version).filter(|version| *version > read.revision) {
+            match store.caught_up(Freshness::AtLeast(version)).await {
+                Err(StoreError::Ahead { .. }) => return Ok(None),
+                caught_up => caught_up?,
+            }
+            read = store.read(self.key);
+        }
         let is_live =
             read.lease.as_ref().and_then(|lease| lease.deadline).is_some_and(|deadline| deadline >= read.clock);
         let (Some(text), Some(lease), true) = (text, read.lease, is_live && !self.dry_run) else { return Ok(None) };

@@ -121,3 +121,15 @@ async fn server_without_a_raft_leader_says_when_to_try_again() {
     let answer = client.send("POST leases", r#"{"metadata":{"name":"job"}}"#).await;
     assert_eq!((answer.code, answer.header("retry-after")), (504, ""));
 }
+
+#[tokio::test]
+async fn finalizer_is_no_way_around_the_right_to_revoke() {
+    let (client, patch) = (Client::new(), "PATCH leases/job\ncontent-type: application/merge-patch+json");
+    client.table.deny(&[Verb::Revoke]);
+    client.expect(201, "POST leases", r#"{"metadata":{"name":"job","finalizers":["a"]}}"#).await;
+    client.expect(200, "DELETE leases/job", "").await;
+    client.expect(200, patch, r#"{"spec":{"holderIdentity":"a","leaseDurationSeconds":9}}"#).await;
+    client.expect(403, "DELETE leases/job", "").await;
+    client.expect(403, patch, r#"{"metadata":{"finalizers":null}}"#).await;
+    assert!(client.table.lease("job").is_some_and(|lease| lease.holder.is_some()));
+}

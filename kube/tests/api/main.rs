@@ -5,6 +5,7 @@ mod access;
 mod client;
 mod deletes;
 mod holds;
+mod limits;
 mod negotiation;
 mod patches;
 mod reads;

@@ -116,6 +116,7 @@ async fn clients_find_out_what_the_api_has() {
 #[tokio::test]
 async fn health_is_text() {
     let client = Client::new();
+    assert_eq!(client.send("GET /readyz?verbose", "").await.text(), "[+]raft ok\nreadyz check passed\n");
     for path in ["/healthz", "/livez", "/readyz", "/readyz/raft"] {
         let answer = client.send(&format!("GET {path}"), "").await;
         assert_eq!(

@@ -12,8 +12,8 @@ use http::request::Parts;
 use parking_lot::Mutex;
 use tenure_kube::{
     store::{
-        Filter, Freshness, LeaseRead, ListedAt, Listing, Need, News, Query, Rest, Store, StoreError, Subscription,
-        User, Verb,
+        Filter, Freshness, LeaseRead, ListedAt, Listing, Need, News, Query, RequestKind, Rest, Store, StoreError,
+        Subscription, User, Verb,
     },
     table::Now,
 };
@@ -58,6 +58,8 @@ struct State {
     behind: Option<LeaseRead>,
     /// Everything that somebody has waited for.
     awaited: Vec<Freshness>,
+    /// The memory that a request may take in one step.
+    max_memory: usize,
 }
 
 impl Table {
@@ -71,6 +73,7 @@ impl Table {
             interfering: Vec::new(),
             behind: None,
             awaited: Vec::new(),
+            max_memory: usize::MAX,
         };
         let shared = Shared { state: Mutex::new(state), changed: Notify::new(), random: AtomicU64::new(0) };
         let table = Self(Arc::new(shared));
@@ -111,6 +114,10 @@ impl Table {
     /// Makes every call fail until it is called with `None`.
     pub(crate) fn fail_with(&self, fault: Option<StoreError>) {
         self.0.state.lock().fault = fault;
+    }
+
+    pub(crate) fn limit_memory(&self, bytes: usize) {
+        self.0.state.lock().max_memory = bytes;
     }
 
     /// Takes rights from everybody.
@@ -160,12 +167,27 @@ impl Store for Table {
     type Listing = TableListing;
     type Subscription = TableSubscription;
 
-    fn authenticate(&self, request: &Parts) -> Result<User, StoreError> {
+    fn authenticate(&self, request: &Parts, _: RequestKind) -> Result<User, StoreError> {
         match request.headers.get("authorization").map(|value| value.as_bytes()) {
             None => Ok(User::default()),
             Some(b"Bearer alice") => Ok(User { name: "user:alice".to_owned(), groups: vec!["group:staff".to_owned()] }),
             Some(_) => Err(StoreError::Unauthenticated("the token is not known".to_owned())),
         }
+    }
+
+    fn count_memory(&self, _: &User, bytes: usize) -> Result<(), StoreError> {
+        if bytes > self.0.state.lock().max_memory {
+            return Err(StoreError::Overloaded { message: "too much".to_owned(), retry_after: Duration::from_secs(1) });
+        }
+        Ok(())
+    }
+
+    async fn compute<T: Send + 'static>(
+        &self,
+        _: &User,
+        work: impl FnOnce() -> T + Send + 'static,
+    ) -> Result<T, StoreError> {
+        Ok(work())
     }
 
     fn user(&self, caller: &User) -> User {

@@ -98,7 +98,7 @@ async fn watch_from_a_version_shows_every_change_after_it_and_the_last_renewal()
     renew(&client, "a", 2).await;
     client.expect(200, "DELETE leases/c", "").await;
     let mut watch = Watch::open(&client, "resourceVersion=1002").await;
-    assert_eq!(watch.ready(), ["ADDED c 1003", "ADDED d 1005", "DELETED c 1007", "MODIFIED a 1006"]);
+    assert_eq!(watch.ready(), ["ADDED c 1003", "ADDED d 1005", "MODIFIED a 1006", "DELETED c 1007"]);
     renew(&client, "a", 3).await;
     assert_eq!(watch.ready(), ["MODIFIED a 1008"]);
 }
@@ -231,4 +231,21 @@ async fn watch_can_be_protobuf_or_a_table() {
         assert_eq!((&event["type"], &table["rows"][0]["cells"][0]), (&json!("ADDED"), &json!(name)));
         assert_eq!(table["columnDefinitions"].is_array(), has_columns, "only the first table has columns");
     }
+}
+
+#[tokio::test]
+async fn watch_shows_each_missed_renewal_once_even_if_there_are_too_many_to_sort() {
+    let (client, names) = (Client::new(), (0..600).map(|number| format!("n{number:03}")));
+    for name in names.clone() {
+        create(&client, &name, "web").await;
+    }
+    let before = client.table.revision();
+    for name in names.clone() {
+        renew(&client, &name, 1).await;
+    }
+    let mut watch = Watch::open(&client, &format!("resourceVersion={before}")).await;
+    for name in names {
+        assert_eq!(watch.next().await.expect("a renewal")["object"]["metadata"]["name"], name);
+    }
+    assert!(watch.ready().is_empty());
 }

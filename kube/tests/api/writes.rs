@@ -182,7 +182,7 @@ async fn create_with_wrong_options_or_at_a_wrong_place_is_refused() {
 }
 
 #[tokio::test]
-async fn large_body_is_refused_without_reading_it() {
+async fn large_body_is_refused() {
     let client = Client::new();
     let answer = client.send("POST leases", vec![b' '; (3 << 20) + 1]).await;
     assert_eq!(answer.code, 413);

@@ -73,6 +73,17 @@ impl Access {
         headers: &HeaderMap,
         caller: Option<&Caller>,
     ) -> Result<Permissions, Status> {
+        self.admit_as(CallKind::of(path), path, headers, caller)
+    }
+
+    /// Does the same as [`Self::admit`] for a call whose path does not tell its kind.
+    pub(crate) fn admit_as(
+        &self,
+        kind: CallKind,
+        path: &str,
+        headers: &HeaderMap,
+        caller: Option<&Caller>,
+    ) -> Result<Permissions, Status> {
         let entry = entry(path);
         if entry == Entry::Open {
             return Ok(Permissions::default());
@@ -111,7 +122,7 @@ impl Access {
         let rights = loaded.policy.rights_of(&principal);
         let usage = self.0.callers.usage_of(&principal.name);
         let now = self.0.clock.readings().monotonic_raw_ns;
-        let call = usage.begin_call(&principal.name, caller, CallKind::of(path), &rights.quota, now)?;
+        let call = usage.begin_call(&principal.name, caller, kind, &rights.quota, now)?;
         let began_at = self.now();
         let caller =
             Authenticated { access: self.clone(), principal, source, began_at, loaded, rights, usage, _call: call };

@@ -223,6 +223,16 @@ impl Permissions {
         self.check(need)
     }
 
+    /// Counts a call against the caller's calls a second, if it was admitted as a renewal and is none.
+    ///
+    /// # Errors
+    /// The status with which to refuse the call.
+    pub(crate) fn count_request(&self) -> Result<(), Status> {
+        let Some(caller) = &self.0 else { return Ok(()) };
+        let now = caller.access.0.clock.readings().monotonic_raw_ns;
+        caller.usage.check_rate(&caller.principal.name, &caller.rights.quota, now)
+    }
+
     /// Checks that the audit has room for a change, if it must be complete.
     ///
     /// # Errors

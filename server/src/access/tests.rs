@@ -48,7 +48,7 @@ const POLICY: &str = r#"
 
     [[grant]]
     role = "admin"
-    to = ["user:admin", "user:other-admin"]
+    to = ["user:admin", "user:other-admin", "user:limited"]
 
     [[grant]]
     role = "team"
@@ -56,6 +56,10 @@ const POLICY: &str = r#"
 
     [quota."user:busy"]
     requests_per_second = 3
+
+    [quota."user:limited"]
+    requests_per_second = 3
+    watches = 1
 
     [quota."user:few"]
     connections = 2
@@ -356,6 +360,7 @@ fn methods() -> Vec<String> {
     paths.collect()
 }
 
+/// etcd served some methods without authentication (GHSA-q8m4-xhhv-38mg), and once its watches, too.
 #[tokio::test]
 async fn every_method_knows_its_callers() {
     let replica = Secured::start().await;

@@ -47,7 +47,7 @@ pub(super) struct Usage {
 
 /// The kinds of calls that are counted apart.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum CallKind {
+pub(crate) enum CallKind {
     /// It renews or releases leases, so it is refused last.
     Renewal,
     Watch,
@@ -145,16 +145,8 @@ impl Usage {
                 return Err(exceeded(status::TOO_MANY_CALLS, "connections", limit, "connections"));
             }
         }
-        if kind != CallKind::Renewal
-            && let Some(per_second) = quota.requests_per_second
-        {
-            self.count_request(now, per_second).map_err(|wait| {
-                status::TOO_MANY_REQUESTS.retried_after(
-                    format!("not applied: {name} may send {per_second} calls a second to this replica"),
-                    [("scope", "principal".to_owned()), ("limit", per_second.to_string())],
-                    Some(wait),
-                )
-            })?;
+        if kind != CallKind::Renewal {
+            self.check_rate(name, quota, now)?;
         }
         let call = CountedCall { usage: Arc::clone(self), kind };
         let limits = [
@@ -170,6 +162,18 @@ impl Usage {
             }
         }
         refusal.map_or(Ok(call), Err)
+    }
+
+    /// Counts a call against the calls a second that a quota allows, and returns the refusal if it is one too many.
+    pub(super) fn check_rate(&self, name: &str, quota: &Quota, now: u64) -> Result<(), Status> {
+        let Some(per_second) = quota.requests_per_second else { return Ok(()) };
+        self.count_request(now, per_second).map_err(|wait| {
+            status::TOO_MANY_REQUESTS.retried_after(
+                format!("not applied: {name} may send {per_second} calls a second to this replica"),
+                [("scope", "principal".to_owned()), ("limit", per_second.to_string())],
+                Some(wait),
+            )
+        })
     }
 
     /// Takes one call from a budget that fills up within a second. The error is the time until there is one.

@@ -2,7 +2,8 @@
 //! have arrived in part.
 //!
 //! gRPC frames its messages (a byte of flags, four bytes of length), so the end of a message is known without decoding
-//! it. Other requests are one message without a frame. A message that arrives whole in one piece, as renewals do, is never counted: clients that send many large
+//! it. Other requests are one message without a frame. A message that arrives whole in one piece, as renewals do, is
+//! never counted: clients that send many large
 //! messages slowly cannot take the room of those that send small ones.
 
 use std::{
@@ -321,6 +322,18 @@ mod tests {
             assert_eq!(body.frame().await.expect("a frame").is_ok(), fits, "{from}");
             held.push((conn, sender, body));
         }
+    }
+
+    #[tokio::test]
+    async fn memory_of_calls_is_shared_by_source_and_counted_until_they_end() {
+        let port = port(Budget { connection: 60, source: 100, port: 150 });
+        let ((_one, greedy), (_other, modest)) = (caller(&port, "10.0.0.1:1").await, caller(&port, "10.0.0.2:1").await);
+        let begin = |caller: &Caller| caller.begin_call(false).expect("few calls");
+        let large = begin(&greedy);
+        assert!(large.count_memory(250, 1_000) && !large.count_memory(10, 1_000));
+        assert!(begin(&modest).count_memory(100, 1_000));
+        drop(large);
+        assert!(begin(&greedy).count_memory(1_000, 1_000));
     }
 
     #[tokio::test(start_paused = true)]

@@ -63,9 +63,9 @@ impl Admitted {
         &self.conn.peer
     }
 
-    /// Makes the connection read no more than its turn allows, from now on. Returns the budget of its turns.
-    pub(super) fn read_in_turns(&mut self) -> Arc<TurnBudget> {
-        Arc::clone(self.budget.get_or_insert_default())
+    /// Makes the connection read no more than its turn allows, from now on.
+    pub(super) fn read_in_turns(&mut self, budget: Arc<TurnBudget>) {
+        self.budget = Some(budget);
     }
 
     fn poll_bytes(&mut self, cx: &mut Context<'_>, buf: &mut ReadBuf<'_>) -> Poll<io::Result<()>> {

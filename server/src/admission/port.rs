@@ -14,6 +14,7 @@ use parking_lot::Mutex;
 use super::{
     Admitted, Busy, LogThrottle, Rules,
     source::{Source, may_have},
+    time_share::SourceTime,
 };
 use crate::{
     certificate_owner::{CertificateOwner, VerifiedOwner},
@@ -33,6 +34,8 @@ pub(crate) struct Port {
     unfinished: AtomicUsize,
     /// The number of calls under way.
     calls: AtomicUsize,
+    /// The memory that calls under way have counted.
+    memory: AtomicUsize,
     log_throttle: LogThrottle,
 }
 
@@ -60,6 +63,9 @@ pub(crate) struct Totals {
     unfinished: AtomicUsize,
     /// The number of calls under way.
     pub(crate) calls: AtomicUsize,
+    /// The memory that calls under way have counted.
+    memory: AtomicUsize,
+    time: Arc<SourceTime>,
 }
 
 /// The user for whom a connection is counted. Dropping it ends the count.
@@ -122,7 +128,24 @@ pub(crate) struct Caller {
 
 /// A call under way. Dropping it ends the count.
 #[derive(Debug)]
-pub(crate) struct CallUnderWay(Caller);
+pub(crate) struct CallUnderWay {
+    caller: Caller,
+    memory: AtomicUsize,
+}
+
+impl CallUnderWay {
+    /// Counts memory that the call takes until it ends. Returns false if its source address now has more than its share
+    /// of `limit`, which holds for the whole port.
+    pub(crate) fn count_memory(&self, bytes: usize, limit: usize) -> bool {
+        self.memory.fetch_add(bytes, Ordering::Relaxed);
+        let [own, all] = self.memory_counters().map(|counter| counter.fetch_add(bytes, Ordering::Relaxed));
+        may_have(own, all, bytes, limit)
+    }
+
+    fn memory_counters(&self) -> [&AtomicUsize; 2] {
+        [&self.caller.connection.of_source.memory, &self.caller.port.memory]
+    }
+}
 
 impl Caller {
     /// Returns the owner of the certificate that the other side has shown, or the reason why the certificate names none.
@@ -161,6 +184,10 @@ impl Caller {
         self.connection.of_source.connections.load(Ordering::Relaxed)
     }
 
+    pub(super) fn time_of_source(&self) -> Arc<SourceTime> {
+        Arc::clone(&self.connection.of_source.time)
+    }
+
     /// Counts a call under way, until the returned value is dropped. Returns `None` if too many calls of this source
     /// address are under way. A quarter of the room is reserved for priority calls.
     pub(crate) fn begin_call(&self, is_priority: bool) -> Option<CallUnderWay> {
@@ -173,7 +200,7 @@ impl Caller {
         for counter in self.call_counters() {
             counter.fetch_add(1, Ordering::Relaxed);
         }
-        Some(CallUnderWay(self.clone()))
+        Some(CallUnderWay { caller: self.clone(), memory: AtomicUsize::new(0) })
     }
 
     fn call_counters(&self) -> [&AtomicUsize; 3] {
@@ -239,8 +266,11 @@ impl Drop for UnfinishedBytes {
 
 impl Drop for CallUnderWay {
     fn drop(&mut self) {
-        self.0.port.mark_busy(&self.0.connection);
-        for counter in self.0.call_counters() {
+        self.caller.port.mark_busy(&self.caller.connection);
+        for counter in self.memory_counters() {
+            counter.fetch_sub(self.memory.load(Ordering::Relaxed), Ordering::Relaxed);
+        }
+        for counter in self.caller.call_counters() {
             counter.fetch_sub(1, Ordering::Relaxed);
         }
     }
@@ -314,6 +344,7 @@ impl Port {
             events: AtomicU64::new(1),
             unfinished: AtomicUsize::new(0),
             calls: AtomicUsize::new(0),
+            memory: AtomicUsize::new(0),
             log_throttle: LogThrottle::default(),
         })
     }

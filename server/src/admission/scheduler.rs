@@ -15,7 +15,7 @@ use std::{
         Arc,
         atomic::{AtomicUsize, Ordering},
     },
-    task::{Context, Poll},
+    task::{Context, Poll, ready},
     time::Duration,
 };
 
@@ -32,7 +32,8 @@ use tokio_util::{sync::CancellationToken, task::TaskTracker};
 use tonic::{body::Body, transport::server::Connected as _};
 use tower::{Service, ServiceExt as _};
 
-use super::{Admitted, Caller};
+use super::{Admitted, Caller, time_share::TimeShare};
+use crate::clock::Clock;
 
 /// The greatest amount of work of one connection in its turn.
 const MAX_OF_CONNECTION: Work = Work { calls: 64, bytes: 16 << 10 };
@@ -66,6 +67,8 @@ impl Work {
 pub(super) struct TurnBudget {
     calls: AtomicUsize,
     bytes: AtomicUsize,
+    /// The time of the connection, on a port whose turns are timed.
+    time: Option<TimeShare>,
 }
 
 impl TurnBudget {
@@ -84,7 +87,14 @@ impl TurnBudget {
     }
 
     fn calls_left(&self) -> usize {
-        self.calls.load(Ordering::Relaxed)
+        if self.time.as_ref().is_some_and(TimeShare::is_used_up) { 0 } else { self.calls.load(Ordering::Relaxed) }
+    }
+
+    fn spend<T>(&self, step: impl FnOnce() -> T) -> T {
+        match &self.time {
+            Some(time) => time.spend(step),
+            None => step(),
+        }
     }
 }
 
@@ -115,7 +125,8 @@ impl Future for BudgetedCall {
         }
         self.budget.calls.store(left - 1, Ordering::Relaxed);
         // A call that panics ends alone, as if it had a task of its own.
-        let polled = std::panic::catch_unwind(AssertUnwindSafe(|| self.call.poll_unpin(cx)));
+        let Self { call, budget } = &mut *self;
+        let polled = budget.spend(|| std::panic::catch_unwind(AssertUnwindSafe(|| call.poll_unpin(cx))));
         polled.unwrap_or(Poll::Ready(()))
     }
 }
@@ -134,7 +145,12 @@ where
     let mut connection = pin!(connection);
     let mut shutting_down = pin!(shutting_down.cancelled_owned().fuse());
     let mut under_way = FuturesUnordered::new();
+    let mut waiting = None;
     poll_fn(|cx| {
+        if let Some(time) = budget.time.as_ref().filter(|time| waiting.is_some() || time.is_used_up()) {
+            ready!(waiting.get_or_insert_with(|| time.regained().boxed()).poll_unpin(cx));
+            waiting = None;
+        }
         budget.refill(allowance());
         if shutting_down.as_mut().poll(cx).is_ready() {
             connection.as_mut().graceful_shutdown();
@@ -142,7 +158,7 @@ where
         loop {
             // Calls come first, so that their answers are written in the same turn.
             while budget.calls_left() > 0 && matches!(Pin::new(&mut under_way).poll_next(cx), Poll::Ready(Some(()))) {}
-            if let Poll::Ready(ended) = connection.as_mut().poll(cx) {
+            if let Poll::Ready(ended) = budget.spend(|| connection.as_mut().poll(cx)) {
                 return Poll::Ready(ended);
             }
             let new = std::mem::take(&mut *calls.0.lock());
@@ -217,14 +233,16 @@ pub(crate) async fn serve<S>(
         let service = TowerToHyperService::new(for_connection(&service, connection.connect_info()));
         http2(calls).serve_connection(TokioIo::new(connection), service)
     };
-    serve_connections(incoming, connect, max_age, shutting_down).await;
+    serve_connections(incoming, connect, None, max_age, shutting_down).await;
 }
 
-/// Serves HTTP/1.1 and HTTP/2 in the same way as [`serve`]. `http` returns the limits of a connection.
+/// Serves HTTP/1.1 and HTTP/2 in the same way as [`serve`], and times the turns by `clock`. `http` returns the limits
+/// of a connection.
 pub(crate) async fn serve_both_versions<S>(
     incoming: impl Stream<Item = std::io::Result<Admitted>> + Unpin,
     http: impl Fn(NewCalls) -> auto::Builder<NewCalls>,
     service: S,
+    clock: Arc<dyn Clock>,
     max_age: Option<Duration>,
     shutting_down: CancellationToken,
 ) where
@@ -235,7 +253,7 @@ pub(crate) async fn serve_both_versions<S>(
         let service = TowerToHyperService::new(for_connection(&service, connection.connect_info()));
         http(calls).serve_connection(TokioIo::new(connection), service).into_owned()
     };
-    serve_connections(incoming, connect, max_age, shutting_down).await;
+    serve_connections(incoming, connect, Some(clock), max_age, shutting_down).await;
 }
 
 /// Returns the service for one connection, whose requests say who their caller is.
@@ -260,6 +278,7 @@ where
 async fn serve_connections<C, E>(
     mut incoming: impl Stream<Item = std::io::Result<Admitted>> + Unpin,
     connect: impl Fn(Admitted, NewCalls) -> C,
+    clock: Option<Arc<dyn Clock>>,
     max_age: Option<Duration>,
     shutting_down: CancellationToken,
 ) where
@@ -280,7 +299,10 @@ async fn serve_connections<C, E>(
             Some(Err(_)) => continue,
             None => break,
         };
-        let (caller, budget, calls) = (connection.connect_info(), connection.read_in_turns(), NewCalls::default());
+        let (caller, calls) = (connection.connect_info(), NewCalls::default());
+        let time = clock.clone().map(|clock| TimeShare { source: caller.time_of_source(), clock });
+        let budget = Arc::new(TurnBudget { time, ..TurnBudget::default() });
+        connection.read_in_turns(Arc::clone(&budget));
         let connection = connect(connection, calls.clone());
         // Connections that began together must not end together.
         accepted_so_far = accepted_so_far.wrapping_add(1);
@@ -328,7 +350,7 @@ mod tests {
 
     /// Serves connections with the given numbers of calls. Returns the connections of the calls, in the order in which
     /// the calls were done.
-    async fn order(connections: &[usize]) -> Vec<usize> {
+    async fn order(connections: &[usize], time: impl Fn(usize) -> Option<TimeShare>) -> Vec<usize> {
         let done = Arc::new(Mutex::new(Vec::new()));
         let shutting_down = CancellationToken::new();
         let served = TaskTracker::new();
@@ -342,7 +364,7 @@ mod tests {
             served.spawn(serve_connection(
                 all,
                 calls,
-                Arc::default(),
+                Arc::new(TurnBudget { time: time(connection), ..TurnBudget::default() }),
                 || Work::per_connection(1),
                 shutting_down.clone(),
             ));
@@ -358,10 +380,36 @@ mod tests {
 
     #[tokio::test]
     async fn call_waits_for_only_one_turn_of_a_connection_with_thousands() {
-        let order = order(&[5_000, 1, 5_000]).await;
+        let order = order(&[5_000, 1, 5_000], |_| None).await;
         assert_eq!(order.len(), 10_001);
         let place = order.iter().position(|connection| *connection == 1).expect("it was done");
         assert!(place <= MAX_OF_CONNECTION.calls, "{place} calls of others came first");
+    }
+
+    /// A clock on which every step takes 10 ms.
+    #[derive(Debug, Default)]
+    struct SlowSteps(std::sync::atomic::AtomicU64);
+
+    impl Clock for SlowSteps {
+        fn readings(&self) -> crate::clock::Readings {
+            let now = self.0.fetch_add(10_000_000, Ordering::Relaxed);
+            crate::clock::Readings { boottime_ns: now, monotonic_raw_ns: now }
+        }
+
+        fn wall_unix_ms(&self) -> u64 {
+            0
+        }
+    }
+
+    #[tokio::test]
+    async fn call_does_not_wait_for_the_slow_calls_on_all_connections_of_another_source() {
+        let mut connections = [50; 21];
+        connections[20] = 1;
+        let slow = Arc::default();
+        let time = |at| (at < 20).then(|| TimeShare { source: Arc::clone(&slow), clock: Arc::<SlowSteps>::default() });
+        let order = order(&connections, time).await;
+        assert_eq!(order.len(), 1_001);
+        assert!(order[..2].contains(&20), "{order:?}");
     }
 
     #[tokio::test]

@@ -2,8 +2,8 @@
 
 use std::sync::Arc;
 
-use tenure_kube::store::StoreError;
-use tenure_lease::{Command, HoldChange, Lease, LeaseKey, Outcome};
+use tenure_kube::store::{RequestKind, StoreError};
+use tenure_lease::{Command, HoldChange, Lease, LeaseKey, Outcome, Replace};
 
 use super::{errors, replica::Caller};
 use crate::{
@@ -16,9 +16,13 @@ use crate::{
 /// Has a command replicated, and records what it has changed.
 pub(super) async fn submit(service: &Arc<Service>, caller: &Caller, command: Command) -> Result<Outcome, StoreError> {
     let call = &caller.0;
-    let renews = matches!(&command, Command::Replace(replace) if matches!(replace.hold, HoldChange::Renew { .. }));
+    let renews = matches!(&command, Command::Replace(replace) if only_renews(service, replace));
     if !renews {
         call.permissions.check_audit().map_err(|status| errors::refusal(&status))?;
+        // An update was admitted as a renewal, because only its body tells what it is.
+        if call.kind == RequestKind::Update {
+            call.permissions.count_request().map_err(|status| errors::refusal(&status))?;
+        }
     }
     let wire = command_to_wire(&command).ok_or_else(|| StoreError::Invalid("no such command".to_owned()))?;
     rules::check(&wire, &service.parts.config.limits).map_err(|violations| {
@@ -29,12 +33,21 @@ pub(super) async fn submit(service: &Arc<Service>, caller: &Caller, command: Com
     let outcome = outcome_from_wire(outcome).ok_or_else(|| {
         StoreError::Unknown("the raft leader answered something that this replica does not understand".to_owned())
     })?;
-    if let Outcome::Put { lease } | Outcome::Deleted { lease } = &outcome
-        && !renews
-    {
-        record(&call.permissions, &command, lease);
+    if let Outcome::Put { lease } | Outcome::Deleted { lease } = &outcome {
+        if renews {
+            call.permissions.count_renewals(1);
+        } else {
+            record(&call.permissions, &command, lease);
+        }
     }
     Ok(outcome)
+}
+
+/// Tells whether a write renews a hold and leaves the labels and the annotations as they are.
+fn only_renews(service: &Service, replace: &Replace) -> bool {
+    let is_unedited = |lease: Arc<Lease>| lease.labels == replace.labels && lease.annotations == replace.annotations;
+    matches!(replace.hold, HoldChange::Renew { .. })
+        && service.parts.applied_state.table.read().get(&replace.key).is_some_and(is_unedited)
 }
 
 /// Writes a change into the audit, in the words of the gRPC API.

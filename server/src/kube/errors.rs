@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use tenure_kube::store::StoreError;
+use tenure_kube::{BodyError, store::StoreError};
 use tonic::{Code, Status};
 use tonic_types::StatusExt as _;
 
@@ -36,6 +36,11 @@ pub(super) fn refusal(status: &Status) -> StoreError {
         Code::DeadlineExceeded | Code::Internal => StoreError::Unknown(message),
         _ => unavailable(message, retry_after),
     }
+}
+
+/// Returns the error of a request whose body did not arrive. It may be sent again if the port had no room for it.
+pub(super) fn of_body(status: Status) -> BodyError {
+    if status.code() == Code::ResourceExhausted { refusal(&status).into() } else { status.message().into() }
 }
 
 fn unavailable(message: String, retry_after: Duration) -> StoreError {

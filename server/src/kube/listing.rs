@@ -48,7 +48,7 @@ fn expired(service: &Service) -> StoreError {
     StoreError::Expired { floor: service.parts.applied_state.progress().revision }
 }
 
-fn failed(service: &Service, error: ListingError) -> StoreError {
+pub(super) fn failed(service: &Service, error: ListingError) -> StoreError {
     match error {
         ListingError::TableGone => expired(service),
         ListingError::TooMany(error) => errors::refusal(&status::too_many_lists(error)),

@@ -2,13 +2,14 @@
 
 use std::{sync::Arc, time::Duration};
 
+use http_body_util::BodyExt as _;
 use hyper_util::{rt::TokioTimer, server::conn::auto};
 use tenure_kube::{Api, Settings};
 use tokio_util::sync::CancellationToken;
 use tonic::body::Body;
 use tower::ServiceExt as _;
 
-use super::replica::Replica;
+use super::{errors, replica::Replica};
 use crate::{
     access::Access,
     admission::{self, BodyRule, Budget, Busy, NewCalls, Port, Rules},
@@ -23,7 +24,7 @@ const WRITE_TIMEOUT: Duration = Duration::from_secs(30);
 /// The time after which a connection without a request is closed. Clients renew their leases more often.
 const IDLE_TIMEOUT: Duration = Duration::from_secs(300);
 /// The greatest number of requests under way on all connections, watches included.
-const MAX_CALLS: usize = 65_536;
+const MAX_CALLS: usize = 32_768;
 /// The memory for requests that have arrived in part. One request may have 3 MiB.
 const UNFINISHED_BYTES: Budget = Budget { connection: 16 << 20, source: 32 << 20, port: 64 << 20 };
 /// The limits of request bodies. The API limits their length itself.
@@ -38,6 +39,8 @@ const MAX_STREAMS: u32 = 250;
 const MAX_CANCELLED_STREAMS: usize = 1_024;
 const STREAM_WINDOW: u32 = 256 << 10;
 const CONNECTION_WINDOW: u32 = 1 << 20;
+/// The bytes of one answer that may wait for the connection before more of it is made.
+const SEND_BUFFER: usize = 64 << 10;
 const KEEPALIVE_INTERVAL: Duration = Duration::from_secs(15);
 const KEEPALIVE_TIMEOUT: Duration = Duration::from_secs(5);
 /// The time that requests under way have to finish after a shutdown has begun.
@@ -75,6 +78,7 @@ fn http(calls: NewCalls) -> auto::Builder<NewCalls> {
         .max_header_list_size(u32::try_from(MAX_HEADER_BYTES).unwrap_or(u32::MAX))
         .keep_alive_interval(KEEPALIVE_INTERVAL)
         .keep_alive_timeout(KEEPALIVE_TIMEOUT)
+        .max_send_buf_size(SEND_BUFFER)
         .initial_stream_window_size(STREAM_WINDOW)
         .initial_connection_window_size(CONNECTION_WINDOW);
     http
@@ -84,10 +88,11 @@ fn http(calls: NewCalls) -> auto::Builder<NewCalls> {
 pub(crate) async fn serve(incoming: Incoming, port: Arc<Port>, service: Arc<Service>, stopping: CancellationToken) {
     let settings = Settings { expired_holder: service.parts.config.expired_holder };
     let max_age = service.parts.access.as_ref().map(Access::max_connection_age);
+    let clock = Arc::clone(&service.parts.clock);
     let api = Api::new(Replica(service), settings)
-        .map_request(|request| admission::limited(request, BODY))
+        .map_request(|request| admission::limited(request, BODY).map(|body| body.map_err(errors::of_body)))
         .map_response(|response: http::Response<tenure_kube::Body>| response.map(Body::new));
-    let served = admission::serve_both_versions(port.guard(incoming), http, api, max_age, stopping.clone());
+    let served = admission::serve_both_versions(port.guard(incoming), http, api, clock, max_age, stopping.clone());
     let deadline = async {
         stopping.cancelled().await;
         tokio::time::sleep(DRAIN_TIMEOUT).await;

@@ -4,14 +4,14 @@ use std::{future::Future, sync::Arc};
 
 use http::request::Parts;
 use tenure_kube::{
-    store::{Filter, Freshness, LeaseRead, Need, Query, Store, StoreError, User, Verb},
+    store::{Filter, Freshness, LeaseRead, Need, Query, RequestKind, Store, StoreError, User, Verb},
     table::Now,
 };
 use tenure_lease::{Command, LeaseKey, Outcome, UnixMillis};
 
 use super::{errors, listing::Leases, watching::Changes};
 use crate::{
-    access::{self, Permissions},
+    access::{self, CallKind, Permissions},
     admission::{self, CallUnderWay, Source},
     service::{DEFAULT_TIMEOUT, Service, status},
     write::Router,
@@ -19,6 +19,10 @@ use crate::{
 
 /// The name of this API in the audit. It is no path of a request, because some paths of the gRPC API need no credentials.
 const API: &str = "/kubernetes";
+
+/// The memory for requests under way and for answers that are not read yet. One source address may have a quarter of it,
+/// and the last quarter is for updates, by which clients renew.
+const MAX_MEMORY: usize = 384 << 20;
 
 /// The state of this replica, which it shares with the gRPC API.
 pub(super) struct Replica(pub(super) Arc<Service>);
@@ -35,7 +39,8 @@ pub(super) struct Call {
     /// The router for commands in the caller's name.
     pub(super) router: Router,
     /// Keeps the connection from being idle. `None` in tests without a port.
-    _under_way: Option<CallUnderWay>,
+    under_way: Option<CallUnderWay>,
+    pub(super) kind: RequestKind,
 }
 
 /// Returns the right of Tenure's own that a request needs.
@@ -57,7 +62,7 @@ impl Store for Replica {
     type Listing = Leases;
     type Subscription = Changes;
 
-    fn authenticate(&self, request: &Parts) -> Result<Caller, StoreError> {
+    fn authenticate(&self, request: &Parts, kind: RequestKind) -> Result<Caller, StoreError> {
         let parts = &self.0.parts;
         if parts.consensus.leadership().borrow().removed {
             return Err(errors::refusal(&status::removed()));
@@ -66,18 +71,42 @@ impl Store for Replica {
         let under_way = match connection {
             None => None,
             // Most updates renew a lease, and must not fail because others do much.
-            Some(connection) => Some(connection.begin_call(request.method == http::Method::PUT).ok_or_else(|| {
+            Some(connection) => Some(connection.begin_call(kind == RequestKind::Update).ok_or_else(|| {
                 errors::refusal(&status::TOO_MANY_CALLS.status("too many requests from your address are under way"))
             })?),
         };
         let permissions = match &parts.access {
             None => Permissions::default(),
             Some(access) => {
-                access.admit(API, &request.headers, connection).map_err(|status| errors::refusal(&status))?
+                let kind = match kind {
+                    RequestKind::Update => CallKind::Renewal,
+                    RequestKind::Watch => CallKind::Watch,
+                    RequestKind::Other => CallKind::Other,
+                };
+                access.admit_as(kind, API, &request.headers, connection).map_err(|status| errors::refusal(&status))?
             }
         };
         let (router, source) = self.0.router_for(&permissions, connection);
-        Ok(Caller(Arc::new(Call { permissions, source, router, _under_way: under_way })))
+        Ok(Caller(Arc::new(Call { permissions, source, router, under_way, kind })))
+    }
+
+    fn count_memory(&self, caller: &Caller, bytes: usize) -> Result<(), StoreError> {
+        let limit = if caller.0.kind == RequestKind::Update { MAX_MEMORY } else { MAX_MEMORY / 4 * 3 };
+        if caller.0.under_way.as_ref().is_none_or(|call| call.count_memory(bytes, limit)) {
+            return Ok(());
+        }
+        Err(errors::refusal(&status::TOO_MANY_CALLS.status(
+            "requests from your address and their answers take too much memory; send fewer at a time, or ask for pages",
+        )))
+    }
+
+    async fn compute<T: Send + 'static>(
+        &self,
+        caller: &Caller,
+        work: impl FnOnce() -> T + Send + 'static,
+    ) -> Result<T, StoreError> {
+        let done = self.0.in_list_slot(caller.0.source.as_ref(), true, work).await;
+        done.map_err(|error| super::listing::failed(&self.0, error))
     }
 
     fn user(&self, caller: &Caller) -> User {

@@ -36,6 +36,15 @@ impl Client {
         Self::new(TcpStream::connect(address).await.expect("it listens")).await
     }
 
+    async fn secured(replica: &Secured, credentials: Credentials<'_>) -> Self {
+        let mut config = replica.client_config(credentials);
+        config.alpn_protocols = vec![b"http/1.1".to_vec()];
+        let stream = TcpStream::connect(&replica.addresses.kube).await.expect("it listens");
+        let name = ServerName::try_from("localhost").expect("a name");
+        let stream = TlsConnector::from(Arc::new(config)).connect(name, stream).await.expect("a handshake");
+        Self::new(stream).await
+    }
+
     /// Sends a request. `to` is a method and the path behind that of the leases; `kind` is the type of the body.
     async fn open(&mut self, to: &str, kind: &str, token: &str, body: &Value) -> http::Response<Incoming> {
         let (method, path) = to.split_once(' ').expect("a method and a path");
@@ -175,14 +184,7 @@ async fn list_in_pages_shows_one_revision() {
 async fn caller_needs_credentials_and_a_role() {
     within(async {
         let replica = Secured::start().await;
-        let connect = async |credentials: Credentials<'_>| {
-            let mut config = replica.client_config(credentials);
-            config.alpn_protocols = vec![b"http/1.1".to_vec()];
-            let stream = TcpStream::connect(&replica.addresses.kube).await.expect("it listens");
-            let name = ServerName::try_from("localhost").expect("a name");
-            let stream = TlsConnector::from(Arc::new(config)).connect(name, stream).await.expect("a handshake");
-            Client::new(stream).await
-        };
+        let connect = |credentials| Client::secured(&replica, credentials);
         let mut nobody = connect(Credentials::Nothing).await;
         assert_eq!(nobody.json("GET ", &Value::Null).await.0, StatusCode::UNAUTHORIZED);
         // This path needs no credentials on the port for clients.
@@ -197,6 +199,30 @@ async fn caller_needs_credentials_and_a_role() {
         assert!(message.contains("user:alice") && message.contains("default"), "{message}");
         let (code, _) = nobody.send("GET /db", "", "tnr_ci", &Value::Null).await;
         assert_eq!(code, StatusCode::FORBIDDEN, "the token is known, and has no right");
+        replica.stop().await;
+    })
+    .await;
+}
+
+#[tokio::test]
+async fn quotas_limit_watches_and_edits_but_no_renewals() {
+    within(async {
+        let replica = Secured::start().await;
+        let connect = || Client::secured(&replica, Credentials::Certificate("user/limited"));
+        let mut client = connect().await;
+        assert_eq!(client.json("POST ", &lease("a", 0)).await.0, StatusCode::CREATED);
+        let watch = connect().await.open("GET ?watch=1", "", "", &Value::Null).await;
+        let (_, refused) = client.json("GET ?watch=1", &Value::Null).await;
+        assert!(refused["code"] == 429 && refused.to_string().contains("may have 1 watches"), "{refused}");
+        let mut patch =
+            async |patch: Value| client.send("PATCH /db", "application/merge-patch+json", "", &patch).await.0;
+        let mut edits = Vec::new();
+        for second in 1..30 {
+            assert_eq!(patch(lease("a", second)).await, StatusCode::OK);
+            edits.push(patch(json!({ "metadata": { "labels": { "n": second.to_string() } } })).await);
+        }
+        assert!(edits.contains(&StatusCode::TOO_MANY_REQUESTS), "{edits:?}");
+        drop(watch);
         replica.stop().await;
     })
     .await;

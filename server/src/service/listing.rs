@@ -178,15 +178,29 @@ impl Listing {
         work: impl FnOnce(&Service, &Query, Option<&Source>, Cursor) -> Result<T, ListingError> + Send + 'static,
     ) -> Result<T, ListingError> {
         let begun = !matches!(self.cursor, Cursor::Start(_));
-        let slot = self.service.list_slots.acquire(self.source.as_ref(), begun).await.map_err(ListingError::TooMany)?;
         let (service, query, source, cursor) =
             (Arc::clone(&self.service), Arc::clone(&self.query), self.source.clone(), self.cursor);
+        let work = move || work(&service, &query, source.as_ref(), cursor);
+        self.service.in_list_slot(self.source.as_ref(), begun, work).await?
+    }
+}
+
+impl Service {
+    /// Does some work on the pool of threads, when its source has a slot. Work for a list that has `begun` is never
+    /// refused.
+    pub(crate) async fn in_list_slot<T: Send + 'static>(
+        &self,
+        source: Option<&Source>,
+        begun: bool,
+        work: impl FnOnce() -> T + Send + 'static,
+    ) -> Result<T, ListingError> {
+        let slot = self.list_slots.acquire(source, begun).await.map_err(ListingError::TooMany)?;
         let work = move || {
-            let done = work(&service, &query, source.as_ref(), cursor);
+            let done = work();
             drop(slot);
             done
         };
-        run_blocking(&*self.service.parts.disk, work).await.map_err(|_| ListingError::ShuttingDown)?
+        run_blocking(&*self.parts.disk, work).await.map_err(|_| ListingError::ShuttingDown)
     }
 }
 
