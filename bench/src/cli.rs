@@ -35,6 +35,9 @@ pub(crate) struct Setup {
     /// Start three new replicas for each measurement instead of using --endpoints. For etcd this is always so.
     #[arg(long, global = true)]
     pub(crate) start: bool,
+    /// Give the replicas that are started mutual TLS and a policy. This implies --start, and works for Tenure only.
+    #[arg(long, global = true, conflicts_with_all = ["ca", "etcd_bin"])]
+    pub(crate) secure: bool,
     /// The tenured binary for --start [default: the one beside this program].
     #[arg(long, global = true, value_name = "FILE")]
     pub(crate) tenured_bin: Option<PathBuf>,
@@ -174,6 +177,19 @@ pub(crate) enum Command {
     Reads {
         /// Numbers of leases to read from, each measured separately.
         #[arg(long, value_delimiter = ',', default_value = "10000,100000,1000000")]
+        leases: Vec<usize>,
+    },
+    /// Measure the Kubernetes API: renewals by PUT beside those over gRPC, watches, lists and memory. This implies
+    /// --start.
+    Kube {
+        /// Numbers of clients that renew, each measured separately.
+        #[arg(long, value_delimiter = ',', num_args = 0..=1, default_value = "1,64,256")]
+        clients: Vec<usize>,
+        /// Numbers of clients that watch one lease, each measured separately.
+        #[arg(long, value_delimiter = ',', num_args = 0..=1, default_value = "1,100")]
+        watchers: Vec<usize>,
+        /// Numbers of leases to list, each measured separately.
+        #[arg(long, value_delimiter = ',', num_args = 0..=1, default_value = "20000")]
         leases: Vec<usize>,
     },
     /// Let the elected leader resign, and measure the time until the next one leads. Uses the SDK.

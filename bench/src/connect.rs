@@ -13,7 +13,8 @@ use rustls::{
     pki_types::{CertificateDer, PrivateKeyDer, ServerName, pem::PemObject as _},
 };
 use tokio::net::TcpStream;
-use tokio_rustls::TlsConnector;
+use tokio_rustls::{TlsConnector, client::TlsStream};
+use tokio_util::either::Either;
 use tonic::{
     codegen::http::Uri,
     transport::{Channel, Endpoint},
@@ -61,6 +62,26 @@ impl TlsFiles {
     }
 }
 
+/// Opens a connection, which is encrypted if there are files for that.
+async fn stream(uri: &Uri) -> std::io::Result<Either<TcpStream, TlsStream<TcpStream>>> {
+    let host = uri.host().unwrap_or_default().to_owned();
+    let stream = TcpStream::connect((host.as_str(), uri.port_u16().unwrap_or_default())).await?;
+    stream.set_nodelay(true)?;
+    let Some(tls) = TLS.get() else { return Ok(Either::Left(stream)) };
+    let name = ServerName::try_from(host).map_err(std::io::Error::other)?;
+    TlsConnector::from(Arc::clone(tls)).connect(name, stream).await.map(Either::Right)
+}
+
+/// Connects to `host:port` for requests that are not gRPC.
+pub(crate) async fn http2(address: &str) -> anyhow::Result<h2::client::SendRequest<bytes::Bytes>> {
+    let stream = stream(&address.parse()?).await.with_context(|| format!("cannot connect to {address}"))?;
+    let mut settings = h2::client::Builder::new();
+    settings.initial_window_size(STREAM_WINDOW).initial_connection_window_size(CONNECTION_WINDOW);
+    let (requests, connection) = settings.handshake(stream).await?;
+    tokio::spawn(connection);
+    Ok(requests)
+}
+
 /// Connects to `host:port`.
 pub(crate) async fn channel(address: &str) -> anyhow::Result<Channel> {
     let endpoint = Endpoint::from_shared(format!("http://{address}"))
@@ -69,22 +90,11 @@ pub(crate) async fn channel(address: &str) -> anyhow::Result<Channel> {
         .connect_timeout(Duration::from_secs(2))
         .initial_stream_window_size(STREAM_WINDOW)
         .initial_connection_window_size(CONNECTION_WINDOW);
-    let connected = match TLS.get() {
-        None => endpoint.connect().await,
-        Some(tls) => {
-            let connector = TlsConnector::from(Arc::clone(tls));
-            let connect = move |uri: Uri| {
-                let connector = connector.clone();
-                async move {
-                    let host = uri.host().unwrap_or_default().to_owned();
-                    let stream = TcpStream::connect((host.as_str(), uri.port_u16().unwrap_or_default())).await?;
-                    stream.set_nodelay(true)?;
-                    let name = ServerName::try_from(host).map_err(std::io::Error::other)?;
-                    connector.connect(name, stream).await.map(TokioIo::new)
-                }
-            };
-            endpoint.connect_with_connector(tower::service_fn(connect)).await
-        }
+    let connected = if TLS.get().is_none() {
+        endpoint.connect().await
+    } else {
+        let connect = async |uri: Uri| stream(&uri).await.map(TokioIo::new);
+        endpoint.connect_with_connector(tower::service_fn(connect)).await
     };
     connected.with_context(|| format!("cannot connect to {address} (--endpoints)"))
 }

@@ -29,11 +29,15 @@ use tokio::{
 
 use crate::{
     cli::{Args, Command, Setup},
-    cluster::{Binaries, Target},
+    cluster::{Binaries, Certificates, Target},
     cluster_factory::ClusterFactory,
     load::Plan,
     report::Figure,
-    scenario::{Case, Fanout, Size},
+    scenario::{
+        Case, Fanout, Size,
+        kube::{self, Kube},
+    },
+    tenure::kube::Format,
 };
 
 #[global_allocator]
@@ -59,14 +63,18 @@ fn main() -> anyhow::Result<()> {
 }
 
 async fn run(Args { setup, command }: Args) -> anyhow::Result<()> {
-    setup.tls.use_for_all()?;
+    let certificates = setup.secure.then(|| Certificates::make(setup.tenured_bin.as_deref())).transpose()?;
+    certificates.as_ref().map_or_else(|| setup.tls.clone(), Certificates::of_user).use_for_all()?;
+    let kube = matches!(command, Command::Kube { .. });
     let factory = ClusterFactory {
-        start: setup.start,
+        start: setup.start || setup.secure || kube,
         endpoints: setup.endpoints.clone(),
         binaries: Binaries {
             tenured: setup.tenured_bin.clone(),
             etcd: setup.etcd_bin.clone(),
             dir: setup.data_dir.clone(),
+            certificates,
+            kube,
         },
     };
     match command {
@@ -154,6 +162,19 @@ fn cases(command: Command) -> anyhow::Result<Vec<Case>> {
             leases.iter().try_for_each(|leases| within("--leases", *leases, 10_000_000))?;
             Ok(leases.into_iter().map(|leases| Case::Reads { leases }).collect())
         }
+        Command::Kube { clients, watchers, leases } => {
+            all_within("--clients", &clients, 4_000)?;
+            all_within("--watchers", &watchers, 1_000)?;
+            all_within("--leases", &leases, 1_000_000)?;
+            let renewals = clients.into_iter().flat_map(|clients| {
+                let put = |format| Case::Kube(Kube::Renew { clients, format });
+                let grpc = Case::Renew { streams: clients, connections: kube::CONNECTIONS, leases: 1 };
+                [put(Format::Json), put(Format::Protobuf), grpc]
+            });
+            let watches = watchers.into_iter().map(|watchers| Case::Kube(Kube::Watch { watchers }));
+            let lists = leases.into_iter().map(|leases| Case::Kube(Kube::List { leases }));
+            Ok(renewals.chain(watches).chain(lists).collect())
+        }
         other => unreachable!("not a case: {other:?}"),
     }
 }
@@ -171,6 +192,7 @@ fn one_by_one(command: Command) -> Vec<Command> {
 
 async fn through_sdk(command: Command, factory: &ClusterFactory, setup: &Setup) -> anyhow::Result<()> {
     ensure!(setup.target == [Target::Tenure], "this command measures the SDK of Tenure, so --target must be tenure");
+    ensure!(!setup.secure, "this command measures the SDK without TLS, so leave out --secure");
     let cluster = factory.cluster(Target::Tenure).await?;
     let endpoints = cluster.endpoints();
     match command {

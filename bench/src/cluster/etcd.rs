@@ -39,7 +39,7 @@ pub(super) fn members(named: Option<&Path>, dir: &Path) -> anyhow::Result<Vec<Me
         flag("initial-cluster", founding.join(","));
         flag("initial-cluster-state", "new".to_owned());
         let launch = Launch { binary: binary.to_owned(), arguments, log: log_file(dir, id) };
-        Ok(Member { client: ports[0].clone(), http: ports[0].clone(), launch: Some(launch), child: None })
+        Ok(Member { client: ports[0].clone(), http: ports[0].clone(), kube: None, launch: Some(launch), child: None })
     };
     ports.iter().enumerate().map(member).collect()
 }

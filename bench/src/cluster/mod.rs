@@ -1,6 +1,7 @@
 //! The cluster that is measured. It either runs already, or consists of three new processes with their data in a
 //! temporary folder. The new processes are killed and the folder is removed when the cluster is dropped.
 
+mod certificates;
 mod counters;
 mod etcd;
 mod http;
@@ -20,7 +21,7 @@ use clap::ValueEnum;
 use rustix::process::{Pid, Signal, kill_process};
 use tempfile::TempDir;
 
-pub(crate) use self::counters::Usage;
+pub(crate) use self::{certificates::Certificates, counters::Usage};
 use crate::{clock, usage};
 
 /// The number of members of a new cluster.
@@ -50,6 +51,10 @@ pub(crate) struct Binaries {
     pub(crate) etcd: Option<PathBuf>,
     /// The parent of the data folders; `None` for the system's temporary folder.
     pub(crate) dir: Option<PathBuf>,
+    /// The certificates of Tenure's replicas. `None`: they speak no TLS.
+    pub(crate) certificates: Option<Certificates>,
+    /// True if each replica needs a port for Kubernetes clients. Builds without that API refuse the setting.
+    pub(crate) kube: bool,
 }
 
 impl Binaries {
@@ -89,6 +94,8 @@ struct Member {
     client: String,
     /// The address of its metrics.
     http: String,
+    /// The address of its Kubernetes API, if it has one.
+    kube: Option<String>,
     launch: Option<Launch>,
     child: Option<Child>,
 }
@@ -113,8 +120,13 @@ struct Status {
 impl Cluster {
     /// Returns a cluster that runs already, by its client addresses.
     pub(crate) fn running(target: Target, endpoints: &[String]) -> Self {
-        let member =
-            |client: &String| Member { client: client.clone(), http: String::new(), launch: None, child: None };
+        let member = |client: &String| Member {
+            client: client.clone(),
+            http: String::new(),
+            kube: None,
+            launch: None,
+            child: None,
+        };
         Self { target, members: endpoints.iter().map(member).collect(), dir: None }
     }
 
@@ -128,7 +140,7 @@ impl Cluster {
             .map_or_else(|| builder.tempdir(), |dir| builder.tempdir_in(dir))
             .context("no folder for data")?;
         let members = match target {
-            Target::Tenure => tenure::members(binaries.tenured.as_deref(), dir.path())?,
+            Target::Tenure => tenure::members(binaries, dir.path())?,
             Target::Etcd => etcd::members(binaries.etcd.as_deref(), dir.path())?,
         };
         let mut cluster = Self { target, members, dir: Some(dir) };
@@ -146,6 +158,11 @@ impl Cluster {
     /// Returns the client addresses. In a new cluster, the first one is that of the raft leader at the start.
     pub(crate) fn endpoints(&self) -> Vec<String> {
         self.members.iter().map(|member| member.client.clone()).collect()
+    }
+
+    /// Returns the addresses for Kubernetes clients, in the order of [`Self::endpoints`].
+    pub(crate) fn kube_endpoints(&self) -> Vec<String> {
+        self.members.iter().filter_map(|member| member.kube.clone()).collect()
     }
 
     /// Returns the processes of a new cluster.

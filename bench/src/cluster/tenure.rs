@@ -9,7 +9,7 @@ use std::{
 use anyhow::{Context as _, ensure};
 use tenure_proto::v1::{TransferLeaderRequest, cluster_service_client::ClusterServiceClient};
 
-use super::{Launch, MEMBERS, Member, Status, http::Metrics, log_file, ports};
+use super::{Binaries, Launch, MEMBERS, Member, Status, http::Metrics, log_file, ports};
 use crate::connect;
 
 /// Returns the path of the tenured binary. The default is the one beside this program.
@@ -27,10 +27,10 @@ pub(super) fn binary(named: Option<&Path>) -> anyhow::Result<PathBuf> {
 }
 
 /// Returns the members, which are not started yet.
-pub(super) fn members(named: Option<&Path>, dir: &Path) -> anyhow::Result<Vec<Member>> {
-    let binary = binary(named)?;
-    let addresses = ports::free(3 * MEMBERS)?;
-    let ports: Vec<&[String]> = addresses.chunks(3).collect();
+pub(super) fn members(binaries: &Binaries, dir: &Path) -> anyhow::Result<Vec<Member>> {
+    let binary = binary(binaries.tenured.as_deref())?;
+    let addresses = ports::free(4 * MEMBERS)?;
+    let ports: Vec<&[String]> = addresses.chunks(4).collect();
     let mut founding = String::new();
     for (at, ports) in ports.iter().enumerate() {
         write!(founding, "\n[[members]]\nnode_id = {}\npeer = \"{}\"\n", at + 1, ports[1])?;
@@ -39,12 +39,25 @@ pub(super) fn members(named: Option<&Path>, dir: &Path) -> anyhow::Result<Vec<Me
     for (at, ports) in ports.iter().enumerate() {
         let id = at + 1;
         let (data, config) = (dir.join(format!("data-{id}")), dir.join(format!("node-{id}.toml")));
-        let listen = format!("[listen]\nclient = \"{}\"\npeer = \"{}\"\nhttp = \"{}\"\n", ports[0], ports[1], ports[2]);
-        fs::write(&config, format!("node_id = {id}\ndata_dir = {data:?}\nbootstrap = true\n\n{listen}{founding}"))?;
+        let mut listen =
+            format!("[listen]\nclient = \"{}\"\npeer = \"{}\"\nhttp = \"{}\"\n", ports[0], ports[1], ports[2]);
+        let kube = binaries.kube.then(|| ports[3].clone());
+        listen.extend(kube.as_ref().map(|kube| format!("kube = \"{kube}\"\n")));
+        let security = binaries.certificates.as_ref().map(|all| all.section(id)).unwrap_or_default();
+        fs::write(
+            &config,
+            format!("node_id = {id}\ndata_dir = {data:?}\nbootstrap = true\n\n{listen}{founding}{security}"),
+        )?;
         let arguments =
             vec!["serve".to_owned(), "--config".to_owned(), config.to_str().context("a path in UTF-8")?.to_owned()];
         let launch = Launch { binary: binary.clone(), arguments, log: log_file(dir, id) };
-        members.push(Member { client: ports[0].clone(), http: ports[2].clone(), launch: Some(launch), child: None });
+        members.push(Member {
+            client: ports[0].clone(),
+            http: ports[2].clone(),
+            kube,
+            launch: Some(launch),
+            child: None,
+        });
     }
     Ok(members)
 }

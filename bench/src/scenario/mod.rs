@@ -3,6 +3,7 @@
 mod expiry;
 mod failover;
 mod fanout;
+pub(crate) mod kube;
 mod mass;
 mod million;
 mod node_leases;
@@ -55,6 +56,8 @@ pub(crate) enum Case {
     Fanout(Fanout),
     /// Reads of one lease, of all with a label, and of all leases.
     Reads { leases: usize },
+    /// A load on the Kubernetes API.
+    Kube(kube::Kube),
 }
 
 impl Case {
@@ -64,7 +67,9 @@ impl Case {
             Self::KeepAlive { .. } => target == Target::Etcd,
             // By default, etcd allows 128 operations in a transaction.
             Self::Renew { leases, .. } => target == Target::Tenure || *leases <= 128,
-            Self::RenewUnary { .. } | Self::Million(_) | Self::Restart { .. } => target == Target::Tenure,
+            Self::RenewUnary { .. } | Self::Million(_) | Self::Restart { .. } | Self::Kube(_) => {
+                target == Target::Tenure
+            }
             Self::Contend { claim, .. } => target == Target::Tenure || *claim,
             _ => true,
         }
@@ -137,6 +142,7 @@ impl Case {
                     "{watchers} watchers of a namespace each, {of_everything} of all, {rate} changes a second; latency is of the news"
                 )
             }
+            Self::Kube(case) => case.what(),
             Self::Reads { leases } => format!(
                 "get, 64 clients on 16 connections, among {leases} leases; select and list are whole lists in pages of 1,000"
             ),
@@ -183,6 +189,7 @@ impl Case {
             Self::Million(size) => million::run(what, cluster, size, plan).await,
             Self::Restart { leases } => restart::run(what, cluster, leases).await,
             Self::Fanout(size) => fanout::run(what, cluster, size, plan).await,
+            Self::Kube(case) => case.run(cluster, plan).await,
             Self::Reads { leases } => reads::run(what, cluster, leases, plan).await,
         }
     }

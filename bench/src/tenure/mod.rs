@@ -1,7 +1,8 @@
-//! The load for Tenure, sent as plain gRPC calls without the SDK.
+//! The load for Tenure, sent as plain calls without the SDK.
 
 pub(crate) mod agent;
 pub(crate) mod contend;
+pub(crate) mod kube;
 pub(crate) mod pair;
 pub(crate) mod renew;
 pub(crate) mod storm;

@@ -52,6 +52,16 @@ fn keep_measures_client_and_replicas() -> anyhow::Result<()> {
     Ok(())
 }
 
+#[test]
+fn kube_measures_both_formats_beside_grpc_and_watches_and_lists() -> anyhow::Result<()> {
+    let lines = measured(&["--secure", "kube", "--clients", "2", "--watchers", "3", "--leases", "100"])?;
+    ensure!(lines.len() == 5 && lines[4]["rss_bytes_per_lease"].is_number(), "{lines:?}");
+    for line in &lines {
+        ensure!(times(line)?.0 > 0, "{line}");
+    }
+    Ok(())
+}
+
 /// Runs every measurement of `compare` at a size that says nothing about speed. The command checks every answer and
 /// every count itself. etcd is not available here.
 #[test]

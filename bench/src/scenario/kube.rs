@@ -1,0 +1,85 @@
+//! Measures the Kubernetes API: renewals, watches, lists and memory.
+
+use anyhow::ensure;
+use serde_json::Value;
+use tokio::task::JoinSet;
+
+use crate::{
+    clock,
+    cluster::Cluster,
+    load::{self, Plan},
+    report::Figure,
+    tenure::kube::{Connection, Format, Heartbeat},
+};
+
+/// The greatest number of connections that the clients share.
+pub(crate) const CONNECTIONS: usize = 16;
+/// The number of leases that are created at a time.
+const CREATORS: usize = 64;
+const LISTS: usize = 5;
+
+/// A measurement of the Kubernetes API.
+#[derive(Clone, Copy, Debug, PartialEq)]
+pub(crate) enum Kube {
+    /// Renewals by PUT, each client with a lease of its own.
+    Renew { clients: usize, format: Format },
+    /// The time from a PUT until all watches have shown it.
+    Watch { watchers: usize },
+    /// Lists of all leases, and the memory for each lease.
+    List { leases: usize },
+}
+
+impl Kube {
+    pub(super) fn what(self) -> String {
+        match self {
+            Self::Renew { clients, format } => format!("Kubernetes PUT of {}, clients: {clients}", format.name()),
+            Self::Watch { watchers } => format!("Kubernetes PUT to its event at the last watch, watches: {watchers}"),
+            Self::List { leases } => format!("Kubernetes list of {leases} leases of nodes"),
+        }
+    }
+
+    pub(super) async fn run(self, cluster: &Cluster, plan: Plan) -> anyhow::Result<Figure> {
+        let connections = Connection::open(&cluster.kube_endpoints(), CONNECTIONS).await?;
+        let (clients, format, watchers) = match self {
+            Self::Renew { clients, format } => (clients, format, 0),
+            Self::Watch { watchers } => (1, Format::Json, watchers),
+            Self::List { leases } => return self.list(cluster, &connections, leases).await,
+        };
+        let mut nodes = Vec::new();
+        for (number, connection) in connections.iter().cycle().take(clients).enumerate() {
+            nodes.push(Heartbeat::create(connection.clone(), format, number).await?);
+        }
+        for connection in connections.iter().cycle().take(watchers) {
+            let mut watch = connection.get("?watch=1").await?;
+            watch.event().await?;
+            nodes[0].watches.push(watch);
+        }
+        Ok(Figure::of_load(self.what(), cluster.target, &load::run(nodes, plan, cluster).await?, 1))
+    }
+
+    async fn list(self, cluster: &Cluster, connections: &[Connection], leases: usize) -> anyhow::Result<Figure> {
+        let (before, mut creators) = (cluster.rss()?, JoinSet::new());
+        for (first, connection) in connections.iter().cycle().take(CREATORS).cloned().enumerate() {
+            creators.spawn_local(async move {
+                for number in (first..leases).step_by(CREATORS) {
+                    Heartbeat::create(connection.clone(), Format::Json, number).await?;
+                }
+                anyhow::Ok(())
+            });
+        }
+        creators.join_all().await.into_iter().collect::<anyhow::Result<()>>()?;
+        let grown = cluster.rss()?.into_iter().zip(before).map(|(now, before)| now.saturating_sub(before)).max();
+        let (mut latency, mut list) = (load::histogram()?, Vec::new());
+        for _ in 0..LISTS {
+            let begun = clock::now();
+            list = connections[0].get("").await?.whole().await?;
+            latency.record(load::nanos(begun.passed())?)?;
+        }
+        let listed = serde_json::from_slice::<Value>(&list)?["items"].as_array().map_or(0, Vec::len);
+        ensure!(listed == leases, "{listed} of {leases} leases were listed");
+        let mut figure = Figure::of_times(self.what(), cluster.target, latency);
+        figure.values.push(("list_mb", list.len() as f64 / 1e6));
+        figure.values.extend(grown.map(|grown| ("rss_bytes_per_lease", grown as f64 / leases as f64)));
+        Ok(figure)
+    }
+}
