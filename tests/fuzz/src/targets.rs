@@ -6,6 +6,7 @@ mod config;
 mod entries;
 mod files;
 mod history;
+mod kube;
 mod leases;
 mod log;
 mod manifest;
@@ -49,6 +50,7 @@ pub struct Target {
 /// All targets.
 pub const ALL: &[Target] = &[
     requests::TARGET,
+    kube::TARGET,
     peers::TARGET,
     entries::TARGET,
     leases::TARGET,

@@ -78,6 +78,8 @@ pub struct Setup {
     pub disk_is_bounded: bool,
     /// The duration of the bystander's leases in seconds.
     pub lease_seconds: u64,
+    /// Tells whether the bystander keeps three more leases, through the Kubernetes API.
+    pub kube_bystander: bool,
 }
 
 /// The shipped configuration.
@@ -90,6 +92,7 @@ pub const SHIPPED: Setup = Setup {
     memory_mib: None,
     disk_is_bounded: false,
     lease_seconds: 3,
+    kube_bystander: false,
 };
 
 /// The claim of a scenario.

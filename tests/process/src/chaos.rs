@@ -36,6 +36,8 @@ pub enum Need {
     Strace,
     /// The library libfaketime.
     Faketime,
+    /// These libraries of Kubernetes clients, which are installed from their registries.
+    Libraries(&'static [&'static str]),
 }
 
 /// A kind of fault and the claim that must hold.

@@ -100,12 +100,13 @@ impl Cluster {
     pub fn configure(&self, replica: &Replica, members: &[(u64, String)], bootstrap: bool) -> anyhow::Result<()> {
         let Settings { min_duration, max_duration, snapshot_log_bytes, top, .. } = &self.settings;
         let mut text = format!(
-            "node_id = {}\ndata_dir = {:?}\nbootstrap = {bootstrap}\ninsecure = true\n{top}\n[listen]\nclient = \"{}\"\npeer = \"{}\"\nhttp = \"{}\"\nkube = \"off\"\n",
+            "node_id = {}\ndata_dir = {:?}\nbootstrap = {bootstrap}\ninsecure = true\n{top}\n[listen]\nclient = \"{}\"\npeer = \"{}\"\nhttp = \"{}\"\nkube = \"{}\"\n",
             replica.id,
             replica.data_dir,
             replica.client.addr(),
             replica.peer.addr(),
             replica.http.addr(),
+            replica.kube.addr(),
         );
         if let Some(peer) = &replica.advertised_peer {
             write!(text, "\n[advertise]\npeer = \"{peer}\"\n")?;

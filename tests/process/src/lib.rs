@@ -11,6 +11,8 @@ pub mod cluster;
 pub mod disk;
 pub mod faketime;
 pub mod history;
+pub mod installed;
+pub mod kube;
 pub mod netns;
 pub mod ports;
 pub mod probe;

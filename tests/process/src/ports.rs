@@ -17,14 +17,14 @@ pub struct Port {
     /// The number of the port.
     pub number: u16,
     host: IpAddr,
-    _lock: Option<File>,
+    _locks: Vec<File>,
 }
 
 impl Port {
     /// Returns a port of a host that nobody else uses.
     #[must_use]
     pub const fn of(host: IpAddr, number: u16) -> Self {
-        Self { number, host, _lock: None }
+        Self { number, host, _locks: Vec::new() }
     }
 
     /// Returns the address, such as `127.0.0.1:12000`.
@@ -40,30 +40,29 @@ static NEXT: AtomicU64 = AtomicU64::new(0);
 
 /// Finds a free port.
 pub fn find() -> anyhow::Result<Port> {
-    let dir = std::env::temp_dir().join(format!("tenure-test-ports-{}", rustix::process::geteuid()));
-    std::fs::create_dir_all(&dir)?;
-    let start = u64::from(std::process::id()).wrapping_mul(7919);
-    for _ in 0..COUNT {
-        let number = u16::try_from(FIRST + (start + NEXT.fetch_add(1, Ordering::Relaxed)) % COUNT)?;
-        let lock = OpenOptions::new().create(true).truncate(false).write(true).open(dir.join(number.to_string()))?;
-        if flock(&lock, FlockOperation::NonBlockingLockExclusive).is_err() {
-            continue;
-        }
-        if TcpListener::bind(("127.0.0.1", number)).is_ok() {
-            return Ok(Port { number, host: Ipv4Addr::LOCALHOST.into(), _lock: Some(lock) });
-        }
-    }
-    None.context("no free port")
+    find_with(&[0])
 }
 
 /// Finds the base port for `tenured dev --base-port`: four ports in a row, and the same ports plus 10 and plus 20.
 pub fn block() -> anyhow::Result<Port> {
-    for _ in 0..1000 {
-        let base = find()?;
-        let free = |offset: u16| TcpListener::bind(("127.0.0.1", base.number + offset)).is_ok();
-        if [0, 1, 2, 3, 10, 11, 12, 13, 20, 21, 22, 23].into_iter().all(free) {
-            return Ok(base);
+    find_with(&[0, 1, 2, 3, 10, 11, 12, 13, 20, 21, 22, 23])
+}
+
+/// Finds a port, and keeps all ports at these distances from it.
+fn find_with(offsets: &[u16]) -> anyhow::Result<Port> {
+    let dir = std::env::temp_dir().join(format!("tenure-test-ports-{}", rustix::process::geteuid()));
+    std::fs::create_dir_all(&dir)?;
+    let keep = |number: u16| -> anyhow::Result<Option<File>> {
+        let lock = OpenOptions::new().create(true).truncate(false).write(true).open(dir.join(number.to_string()))?;
+        let is_ours = flock(&lock, FlockOperation::NonBlockingLockExclusive).is_ok();
+        Ok((is_ours && TcpListener::bind(("127.0.0.1", number)).is_ok()).then_some(lock))
+    };
+    let start = u64::from(std::process::id()).wrapping_mul(7919);
+    for _ in 0..COUNT {
+        let number = u16::try_from(FIRST + (start + NEXT.fetch_add(1, Ordering::Relaxed)) % COUNT)?;
+        if let Some(locks) = offsets.iter().map(|offset| keep(number + offset)).collect::<anyhow::Result<_>>()? {
+            return Ok(Port { number, host: Ipv4Addr::LOCALHOST.into(), _locks: locks });
         }
     }
-    None.context("no twelve free ports in rows of four")
+    None.context("no free port")
 }

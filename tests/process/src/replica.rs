@@ -33,6 +33,8 @@ pub struct Replica {
     pub peer: Port,
     /// The port for health and metrics.
     pub http: Port,
+    /// The port for Kubernetes clients.
+    pub kube: Port,
     /// The data directory.
     pub data_dir: PathBuf,
     /// The path of the configuration.
@@ -63,7 +65,7 @@ impl Replica {
     /// Prepares a replica on another host, with the default ports.
     pub fn at(id: u64, dir: &Path, data_dir: PathBuf, place: Place) -> anyhow::Result<Self> {
         let port = |number| if place.is_local() { ports::find() } else { Ok(Port::of(place.ip, number)) };
-        let (client, peer, http) = (port(7400)?, port(7401)?, port(7402)?);
+        let (client, peer, http, kube) = (port(7400)?, port(7401)?, port(7402)?, port(7403)?);
         let api = Api::new(&client.addr());
         let config = dir.join(format!("node-{id}.toml"));
         let log = dir.join(format!("node-{id}.log"));
@@ -72,6 +74,7 @@ impl Replica {
             client,
             peer,
             http,
+            kube,
             data_dir,
             config,
             log,

@@ -8,15 +8,18 @@ use tempfile::TempDir;
 use tokio::task::JoinSet;
 
 use super::{
-    AttackReport, DiskFault, Orders, Plan,
-    certificates::{self, ATTACKER, Certificates, OPERATOR, UserFiles},
+    AttackReport, DiskFault, Orders, Plan, Setup,
+    bystander::Bystander,
+    certificates::{self, ATTACKER, BYSTANDER, Certificates, OPERATOR, UserFiles},
     disk_faults::Disks,
     memory::{self, Watched},
 };
 use crate::{
     Cluster, Settings,
     api::{self, Api},
-    binaries, clock, v1,
+    binaries, clock,
+    kube::KubeApi,
+    v1,
 };
 
 /// The time after the end of an attack at which an attacking process is killed.
@@ -50,11 +53,6 @@ impl AttackedCluster {
         let mut cluster = Cluster::prepare("abuse", settings)?;
         for replica in &mut cluster.replicas {
             replica.program = plan.bin_dir.as_ref().map(|dir| dir.join("tenured"));
-            if plan.bin_dir.is_some() {
-                // An earlier build does not know this key.
-                let text = std::fs::read_to_string(&replica.config)?;
-                std::fs::write(&replica.config, text.replace("kube = \"off\"\n", ""))?;
-            }
             if let Some(limit) = setup.descriptors {
                 replica.wrapper = vec!["prlimit".into(), format!("--nofile={limit}:{limit}")];
             }
@@ -79,6 +77,18 @@ impl AttackedCluster {
     /// Returns the client addresses of the replicas in order.
     pub(super) fn client_addrs(&self) -> Vec<String> {
         self.cluster.replicas.iter().map(|replica| replica.client.addr()).collect()
+    }
+
+    /// Starts the bystander. If the attack is on the Kubernetes API, it keeps leases through that API as well.
+    pub(super) async fn bystander(&self, setup: &Setup) -> anyhow::Result<Bystander> {
+        let (user, mut apis, mut kube) = (self.user(BYSTANDER), Vec::new(), Vec::new());
+        for replica in &self.cluster.replicas {
+            apis.push(certificates::api(&replica.client.addr(), user.as_ref())?);
+            if setup.kube_bystander {
+                kube.push(KubeApi(certificates::api(&replica.kube.addr(), user.as_ref())?.channel));
+            }
+        }
+        Bystander::spawn(apis, kube, Duration::from_secs(setup.lease_seconds)).await
     }
 
     /// Starts all replicas. Returns the last log lines of those that ended instead of serving, or `None`.
@@ -171,6 +181,7 @@ impl AttackedCluster {
             client: self.client_addrs(),
             peer: addrs(|replica| replica.peer.addr()),
             http: addrs(|replica| replica.http.addr()),
+            kube: addrs(|replica| replica.kube.addr()),
             leader,
             filled: FILLED.into(),
             certificate: self.user(ATTACKER),

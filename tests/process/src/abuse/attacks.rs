@@ -11,6 +11,7 @@ pub(super) mod connections;
 mod encryption;
 pub(super) mod frames;
 pub(super) mod handshakes;
+pub(super) mod kube;
 pub(super) mod peers;
 mod raw_connection;
 pub(super) mod streams;
@@ -38,6 +39,8 @@ pub struct Orders {
     pub peer: Vec<String>,
     /// The HTTP addresses of the replicas in order.
     pub http: Vec<String>,
+    /// The addresses for Kubernetes clients of the replicas in order.
+    pub kube: Vec<String>,
     /// The index of the raft leader at the beginning of the attack.
     pub leader: usize,
     /// The namespace of the leases that exist before the attack.

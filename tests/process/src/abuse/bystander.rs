@@ -10,6 +10,7 @@ use std::{
 };
 
 use anyhow::Context as _;
+use serde_json::{Value, json};
 use tokio::{task::JoinSet, time::MissedTickBehavior};
 use tonic::Request;
 
@@ -17,6 +18,7 @@ use super::certificates::BYSTANDER;
 use crate::{
     api::{self, Api},
     clock,
+    kube::{self, KubeApi},
     v1::{AcquireRequest, RenewRequest, renew_result},
 };
 
@@ -62,6 +64,14 @@ struct Book {
     held: Mutex<Vec<u64>>,
 }
 
+impl Book {
+    /// Records a call that has just ended.
+    fn record(&self, begun: u64, through: usize, fine: bool) {
+        let call = Call { begun, took: clock::since(begun), through, fine };
+        self.calls.lock().unwrap_or_else(PoisonError::into_inner).push(call);
+    }
+}
+
 /// A running bystander.
 #[derive(Debug)]
 pub(super) struct Bystander {
@@ -71,7 +81,8 @@ pub(super) struct Bystander {
 
 impl Bystander {
     /// Acquires the three leases. This uses each connection once, so that all of them are open before the attack.
-    pub(super) async fn spawn(apis: Vec<Api>, duration: Duration) -> anyhow::Result<Self> {
+    /// It keeps one more lease through each connection in `kube`.
+    pub(super) async fn spawn(apis: Vec<Api>, kube: Vec<KubeApi>, duration: Duration) -> anyhow::Result<Self> {
         let book = Arc::new(Book { duration, held: Mutex::new(vec![clock::now(); apis.len()]), ..Book::default() });
         let mut tasks = JoinSet::new();
         for home in 0..apis.len() {
@@ -80,6 +91,9 @@ impl Bystander {
             let lease = lease.with_context(|| format!("the bystander acquires {name}"))?;
             let mut keeper = Keeper { apis: apis.clone(), home, name, token: lease.token, book: Arc::clone(&book) };
             tasks.spawn(async move { keeper.keep().await });
+        }
+        for (through, api) in kube.into_iter().enumerate() {
+            tasks.spawn(keep_like_a_kubelet(api, through, Arc::clone(&book)));
         }
         Ok(Self { book, _tasks: tasks })
     }
@@ -132,6 +146,27 @@ fn request(name: &str, duration: Duration) -> AcquireRequest {
     AcquireRequest { reclaim: true, ..api::acquire(BYSTANDER, name, BYSTANDER, duration) }
 }
 
+/// Keeps a lease through the Kubernetes API of one replica. Another token in an answer means that the lease was lost.
+async fn keep_like_a_kubelet(api: KubeApi, through: usize, book: Arc<Book>) {
+    let name = format!("kube-{through}");
+    let path = format!("{}/{name}", kube::leases(BYSTANDER));
+    let spec = json!({ "holderIdentity": BYSTANDER, "leaseDurationSeconds": book.duration.as_secs() });
+    let mut lease = json!({ "metadata": { "name": name }, "spec": spec });
+    let token = |lease: &Value| lease["metadata"]["annotations"]["tenure.dev/token"].clone();
+    for renewal in 0..1_000_000 {
+        lease["spec"]["renewTime"] = format!("2026-01-01T00:00:00.{renewal:06}Z").into();
+        let begun = clock::now();
+        let answer = tokio::time::timeout(CALL_TIMEOUT, api.send("PUT", &path, &lease)).await;
+        let renewed = answer.ok().and_then(Result::ok).filter(|(code, _)| code.is_success());
+        book.record(begun, through, renewed.is_some());
+        if let Some((_, renewed)) = renewed {
+            book.lost.fetch_add(u64::from(renewal > 0 && token(&renewed) != token(&lease)), Ordering::Relaxed);
+            lease = renewed;
+        }
+        tokio::time::sleep(RENEW_EVERY).await;
+    }
+}
+
 /// The answer to a renewal.
 enum Word {
     Renewed,
@@ -175,13 +210,7 @@ impl Keeper {
             Ok(Ok(word)) => word,
             Ok(Err(_)) | Err(_) => Word::Nothing,
         };
-        let fine = !matches!(word, Word::Nothing);
-        self.book.calls.lock().unwrap_or_else(PoisonError::into_inner).push(Call {
-            begun,
-            took: clock::since(begun),
-            through,
-            fine,
-        });
+        self.book.record(begun, through, !matches!(word, Word::Nothing));
         if matches!(word, Word::Renewed) {
             self.held_now();
         }

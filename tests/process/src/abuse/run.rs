@@ -7,8 +7,7 @@ use anyhow::Context as _;
 use super::{
     AttackReport, DiskFault, Expect, Row, Scenario, Secured,
     attacked_cluster::{self, AttackedCluster},
-    bystander::Bystander,
-    certificates::{self, BYSTANDER},
+    certificates::BYSTANDER,
     memory::Watcher,
     newcomers::Newcomers,
 };
@@ -90,8 +89,7 @@ async fn attempt(plan: &Plan, row: &mut Row) -> Result<(), Stop> {
     let victims = target.victims(scenario.setup.disk_fault, leader);
 
     let (addrs, user) = (target.client_addrs(), target.user(BYSTANDER));
-    let apis = addrs.iter().map(|addr| certificates::api(addr, user.as_ref())).collect::<anyhow::Result<_>>()?;
-    let bystander = Bystander::spawn(apis, Duration::from_secs(scenario.setup.lease_seconds)).await?;
+    let bystander = target.bystander(&scenario.setup).await?;
     let begun = clock::now();
     tokio::time::sleep(QUIET_TIME).await;
     let quiet = bystander.since(begun, &[]);

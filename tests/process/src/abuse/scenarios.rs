@@ -2,12 +2,15 @@
 
 use super::{
     DiskFault, Expect, SHIPPED, Scenario, Secured, Setup,
-    attacks::{bodies, calls, connections, frames, handshakes, peers, streams, writes},
+    attacks::{bodies, calls, connections, frames, handshakes, kube, peers, streams, writes},
 };
 
 /// The number of leases for attacks that ask for all of them.
 const MANY_LEASES: u32 = 100_000;
 const FULL: Setup = Setup { leases: MANY_LEASES, ..SHIPPED };
+/// The setup for attacks on the Kubernetes API. A replica that they overwhelm is killed before it harms the machine.
+const KUBE: Setup = Setup { kube_bystander: true, memory_mib: Some(4_096), ..SHIPPED };
+const FULL_KUBE: Setup = Setup { leases: MANY_LEASES, ..KUBE };
 const SMALL_DISKS: Setup = Setup { disk_mib: Some(192), snapshot_log_bytes: "4MiB", ..SHIPPED };
 
 /// A scenario with the shipped configuration and the whole yardstick.
@@ -286,6 +289,54 @@ pub const ALL: &[Scenario] = &[
         expect: Expect::YardstickForMost,
         secured: Secured::Only,
         attack: |orders| Box::pin(handshakes::reconnecting_clients(orders)),
+    },
+    Scenario {
+        row: "40",
+        name: "kube-watches",
+        what: "100,000 watches of the Kubernetes API that ask for all of 100,000 leases first, and are never read",
+        setup: FULL_KUBE,
+        attack: |orders| Box::pin(kube::watches(orders)),
+        ..USUAL
+    },
+    Scenario {
+        row: "41",
+        name: "kube-lists-unread",
+        what: "10,000 requests for lists of 100,000 leases in every format, and for the descriptions of the API, whose answers are never read",
+        setup: FULL_KUBE,
+        attack: |orders| Box::pin(kube::lists_unread(orders)),
+        ..USUAL
+    },
+    Scenario {
+        row: "42",
+        name: "kube-lists",
+        what: "the same requests, 200 at a time, whose answers are compressed and read",
+        setup: FULL_KUBE,
+        attack: |orders| Box::pin(kube::lists(orders)),
+        ..USUAL
+    },
+    Scenario {
+        row: "43",
+        name: "kube-costly-bodies",
+        what: "bodies over the limit, with a million values, with YAML aliases that repeat a long text, and patches that double a lease 40 times",
+        setup: KUBE,
+        attack: |orders| Box::pin(kube::costly_bodies(orders)),
+        ..USUAL
+    },
+    Scenario {
+        row: "44",
+        name: "kube-patches",
+        what: "16,000 small patches at a time of one lease with 3,000 annotations",
+        setup: KUBE,
+        attack: |orders| Box::pin(kube::patches(orders)),
+        ..USUAL
+    },
+    Scenario {
+        row: "45",
+        name: "kube-half-closed",
+        what: "2,000 connections of HTTP/1.1 that stop in a head, in a body or after a request, and never read; half of them close their sending side",
+        setup: FULL_KUBE,
+        attack: |orders| Box::pin(kube::half_closed(orders)),
+        ..USUAL
     },
 ];
 

@@ -11,7 +11,9 @@ use anyhow::Context as _;
 use clap::{Parser, Subcommand};
 use tenure_tests::{
     chaos::{self, Need, Plan, Scenario, campaign, user},
-    clock, faketime, netns,
+    clock, faketime,
+    kube::Library,
+    netns,
 };
 
 /// Runs real clusters and real users with one kind of fault.
@@ -192,6 +194,9 @@ fn missing(scenario: &Scenario, no_hosts: Option<&anyhow::Error>) -> Option<Stri
         }
         Need::Mounts => lacks("losetup", &["--find"]),
         Need::Strace => lacks("strace", &["-e", "trace=none", "true"]),
+        Need::Libraries(names) => {
+            names.iter().find_map(|name| Library::install(name).err()).map(|why| format!("{why:#}"))
+        }
         Need::Faketime => faketime::library().err().map(|why| format!("{why:#}")),
     })
 }

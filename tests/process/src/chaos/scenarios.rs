@@ -3,6 +3,7 @@
 mod clocks;
 mod crashes;
 mod disks;
+mod kube;
 mod links;
 mod network;
 mod operations;
@@ -12,5 +13,14 @@ mod work;
 use super::Scenario;
 
 /// All scenarios.
-pub const ALL: &[&[Scenario]] =
-    &[crashes::ALL, disks::ALL, network::ALL, links::ALL, pauses::ALL, clocks::ALL, operations::ALL, work::ALL];
+pub const ALL: &[&[Scenario]] = &[
+    crashes::ALL,
+    disks::ALL,
+    network::ALL,
+    links::ALL,
+    pauses::ALL,
+    clocks::ALL,
+    operations::ALL,
+    work::ALL,
+    kube::ALL,
+];

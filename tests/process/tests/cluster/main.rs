@@ -5,7 +5,6 @@ mod bad_input;
 mod durability;
 mod failover;
 mod heartbeat_fleet;
-mod kubectl;
 mod member_tls;
 mod membership;
 mod pauses;

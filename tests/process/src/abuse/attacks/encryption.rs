@@ -70,6 +70,12 @@ pub(super) async fn encrypt(stream: TcpStream) -> anyhow::Result<Stream> {
     tokio::time::timeout(HANDSHAKE_TIMEOUT, shaking).await.context("no handshake in time")?
 }
 
+/// Encrypts a connection if the cluster is secured, for a port on which the client speaks first.
+pub(super) async fn encrypt_without_waiting(stream: TcpStream) -> anyhow::Result<Stream> {
+    let Some(Encryption { connector, .. }) = ENCRYPTION.get() else { return Ok(Box::new(stream)) };
+    Ok(Box::new(connector.connect(server_name(), stream).await?))
+}
+
 /// Returns the first message of a handshake.
 pub(super) fn client_hello(files: &UserFiles) -> anyhow::Result<Vec<u8>> {
     let mut hello = Vec::new();

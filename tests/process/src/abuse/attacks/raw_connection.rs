@@ -140,8 +140,16 @@ impl RawConnection {
         for (key, value) in metadata {
             request = request.header(*key, value);
         }
-        let mut ready = self.send.clone().ready().await?;
-        Ok(ready.send_request(request.body(())?, end)?)
+        self.request(request.body(())?, end).await
+    }
+
+    /// Begins any request as soon as the other side allows one more.
+    pub(super) async fn request(
+        &self,
+        head: Request<()>,
+        end: bool,
+    ) -> anyhow::Result<(ResponseFuture, SendStream<Bytes>)> {
+        Ok(self.send.clone().ready().await?.send_request(head, end)?)
     }
 
     /// Sends a whole call with one message. Dropping the answer resets the call.
@@ -196,7 +204,7 @@ impl Answer {
 }
 
 /// Returns the next bytes of an answer, and makes room for more.
-async fn next(body: &mut RecvStream) -> anyhow::Result<Option<Bytes>> {
+pub(super) async fn next(body: &mut RecvStream) -> anyhow::Result<Option<Bytes>> {
     let Some(data) = body.data().await else { return Ok(None) };
     let data = data?;
     body.flow_control().release_capacity(data.len())?;

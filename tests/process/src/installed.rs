@@ -1,0 +1,55 @@
+//! Programs of other projects that tests use. Each is installed once, below the target folder.
+
+use std::{
+    fs::{self, File},
+    path::{Path, PathBuf},
+    process::Command,
+};
+
+use anyhow::{Context as _, ensure};
+
+use crate::binaries;
+
+/// Returns the `bin` folder of a virtual environment of Python with these packages from PyPI.
+pub fn from_pypi(packages: &[&str]) -> anyhow::Result<PathBuf> {
+    once(&packages.join("+"), |dir| {
+        run(Command::new("python3").args(["-m", "venv", "--clear"]).arg(dir))?;
+        run(Command::new(dir.join("bin/python")).args(["-m", "pip", "install", "--quiet"]).args(packages))
+    })
+}
+
+/// Returns the `bin` folder of a package from conda-forge. It needs micromamba.
+pub fn from_conda_forge(package: &str) -> anyhow::Result<PathBuf> {
+    once(package, |dir| {
+        let create = ["create", "--yes", "--quiet", "--channel", "conda-forge", package, "--prefix"];
+        run(Command::new("micromamba").args(create).arg(dir))
+    })
+}
+
+/// Builds the workspace in a folder of `tests/`, and returns the folder of its programs.
+pub fn from_workspace(name: &str) -> anyhow::Result<PathBuf> {
+    let target = binaries::profile_dir().with_file_name(name);
+    let mut cargo = Command::new(std::env::var_os("CARGO").unwrap_or_else(|| "cargo".into()));
+    cargo.current_dir(binaries::repository().join("tests").join(name)).env("RUSTFLAGS", "");
+    run(cargo.args(["build", "--quiet", "--locked", "--target-dir"]).arg(&target))?;
+    Ok(target.join("debug"))
+}
+
+/// Calls `install` with a folder, unless an earlier call has succeeded. Tests that need the same folder wait meanwhile.
+fn once(name: &str, install: impl FnOnce(&Path) -> anyhow::Result<()>) -> anyhow::Result<PathBuf> {
+    let dir = binaries::scratch().join(name.replace(|c: char| !c.is_ascii_alphanumeric(), "-"));
+    let lock = File::create(dir.with_extension("lock"))?;
+    lock.lock()?;
+    let mark = dir.join("installed");
+    if !mark.exists() {
+        install(&dir).with_context(|| format!("cannot install {name}"))?;
+        fs::write(mark, "")?;
+    }
+    Ok(dir.join("bin"))
+}
+
+fn run(command: &mut Command) -> anyhow::Result<()> {
+    let output = command.output().with_context(|| format!("cannot run {:?}", command.get_program()))?;
+    ensure!(output.status.success(), "{command:?}: {}", String::from_utf8_lossy(&output.stderr));
+    Ok(())
+}

@@ -1,0 +1,5 @@
+//! The clients of Kubernetes, unmodified, with real `tenured` processes.
+
+mod dev;
+mod elections;
+mod kubectl;
