@@ -155,6 +155,14 @@ impl Election {
                 let token = lease["metadata"]["annotations"]["tenure.dev/token"].as_str().unwrap_or("0");
                 shown.push((revision, token.parse()?));
             }
+            ensure!(shown.is_sorted(), "a watch at replica {} is out of order: {shown:?}", replica.id);
+            // The lease is shown once more if its last change is a renewal. The last event is that of the witness.
+            if let [.., (_, granted), renewal @ (_, renewed), _] = shown[..]
+                && granted == renewed
+                && !committed.contains(&renewal)
+            {
+                shown.remove(shown.len() - 2);
+            }
             ensure!(shown == committed, "a watch at replica {} shows {shown:?} instead of {committed:?}", replica.id);
         }
         let changes = beliefs.windows(2).filter(|pair| pair[0].candidate != pair[1].candidate).count();
