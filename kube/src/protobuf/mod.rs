@@ -1,7 +1,7 @@
 //! The protobuf form of Kubernetes objects, which client-go sends and prefers to get.
 //!
 //! An object is a message in an envelope: the bytes `k8s\0`, and an `Unknown` with the type of the object and its bytes.
-//! The messages follow [`schema`].
+//! The messages follow the module `schema`.
 
 mod decode;
 mod encode;

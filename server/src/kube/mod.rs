@@ -1,6 +1,6 @@
 //! The port for Kubernetes clients: kubectl, client-go and others use the leases of this replica through it.
 //!
-//! The crate `tenure-kube` knows the API. This module gives it what a replica has ([`Replica`]), which is the same as the
+//! The crate `tenure-kube` knows the API. This module gives it what a replica has (`replica.rs`), which is the same as the
 //! gRPC API uses: one table, one list of rights, one limit for each caller.
 
 mod commands;

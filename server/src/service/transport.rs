@@ -161,7 +161,7 @@ fn http2(calls: NewCalls) -> http2::Builder<NewCalls> {
 }
 
 /// Serves clients until `shutdown`, then waits for the calls under way, for a few seconds at most. Cancel
-/// [`ReplicaParts::serving`] first, because streams do not end by themselves.
+/// [`super::ReplicaParts::serving`] first, because streams do not end by themselves.
 pub(crate) async fn serve_clients(
     incoming: Incoming,
     port: Arc<Port>,
