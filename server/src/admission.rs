@@ -32,7 +32,7 @@ pub(crate) use calls::{CallsLayer, grpc_timeout};
 pub(crate) use connection::Admitted;
 pub(crate) use connection_limits::ConnectionLimits;
 pub(crate) use log_throttle::LogThrottle;
-pub(crate) use port::{CallUnderWay, Caller, Port, Totals};
+pub(crate) use port::{CallUnderWay, Caller, CountedMemory, Port, Totals};
 pub(crate) use scheduler::{NewCalls, serve, serve_both_versions};
 pub(crate) use source::{Source, SourceKey, may_have};
 

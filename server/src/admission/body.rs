@@ -328,12 +328,12 @@ mod tests {
     async fn memory_of_calls_is_shared_by_source_and_counted_until_they_end() {
         let port = port(Budget { connection: 60, source: 100, port: 150 });
         let ((_one, greedy), (_other, modest)) = (caller(&port, "10.0.0.1:1").await, caller(&port, "10.0.0.2:1").await);
-        let begin = |caller: &Caller| caller.begin_call(false).expect("few calls");
+        let begin = |caller: &Caller| crate::admission::CountedMemory::new(caller.clone());
         let large = begin(&greedy);
-        assert!(large.count_memory(250, 1_000) && !large.count_memory(10, 1_000));
-        assert!(begin(&modest).count_memory(100, 1_000));
+        assert!(large.add(250, 1_000) && !large.add(10, 1_000));
+        assert!(begin(&modest).add(100, 1_000));
         drop(large);
-        assert!(begin(&greedy).count_memory(1_000, 1_000));
+        assert!(begin(&greedy).add(1_000, 1_000));
     }
 
     #[tokio::test(start_paused = true)]

@@ -128,22 +128,38 @@ pub(crate) struct Caller {
 
 /// A call under way. Dropping it ends the count.
 #[derive(Debug)]
-pub(crate) struct CallUnderWay {
+pub(crate) struct CallUnderWay(Caller);
+
+/// Memory that is counted for a source address. Dropping it ends the count.
+#[derive(Debug)]
+pub(crate) struct CountedMemory {
     caller: Caller,
-    memory: AtomicUsize,
+    bytes: AtomicUsize,
 }
 
-impl CallUnderWay {
-    /// Counts memory that the call takes until it ends. Returns false if its source address now has more than its share
-    /// of `limit`, which holds for the whole port.
-    pub(crate) fn count_memory(&self, bytes: usize, limit: usize) -> bool {
-        self.memory.fetch_add(bytes, Ordering::Relaxed);
-        let [own, all] = self.memory_counters().map(|counter| counter.fetch_add(bytes, Ordering::Relaxed));
+impl CountedMemory {
+    pub(crate) const fn new(caller: Caller) -> Self {
+        Self { caller, bytes: AtomicUsize::new(0) }
+    }
+
+    /// Counts more bytes. Returns false if the source address now has more than its share of `limit`, which holds for the
+    /// whole port.
+    pub(crate) fn add(&self, bytes: usize, limit: usize) -> bool {
+        self.bytes.fetch_add(bytes, Ordering::Relaxed);
+        let [own, all] = self.counters().map(|counter| counter.fetch_add(bytes, Ordering::Relaxed));
         may_have(own, all, bytes, limit)
     }
 
-    fn memory_counters(&self) -> [&AtomicUsize; 2] {
+    fn counters(&self) -> [&AtomicUsize; 2] {
         [&self.caller.connection.of_source.memory, &self.caller.port.memory]
+    }
+}
+
+impl Drop for CountedMemory {
+    fn drop(&mut self) {
+        for counter in self.counters() {
+            counter.fetch_sub(self.bytes.load(Ordering::Relaxed), Ordering::Relaxed);
+        }
     }
 }
 
@@ -200,7 +216,7 @@ impl Caller {
         for counter in self.call_counters() {
             counter.fetch_add(1, Ordering::Relaxed);
         }
-        Some(CallUnderWay { caller: self.clone(), memory: AtomicUsize::new(0) })
+        Some(CallUnderWay(self.clone()))
     }
 
     fn call_counters(&self) -> [&AtomicUsize; 3] {
@@ -266,11 +282,8 @@ impl Drop for UnfinishedBytes {
 
 impl Drop for CallUnderWay {
     fn drop(&mut self) {
-        self.caller.port.mark_busy(&self.caller.connection);
-        for counter in self.memory_counters() {
-            counter.fetch_sub(self.memory.load(Ordering::Relaxed), Ordering::Relaxed);
-        }
-        for counter in self.caller.call_counters() {
+        self.0.port.mark_busy(&self.0.connection);
+        for counter in self.0.call_counters() {
             counter.fetch_sub(1, Ordering::Relaxed);
         }
     }

@@ -12,7 +12,7 @@ use tenure_lease::{Command, LeaseKey, Outcome, UnixMillis};
 use super::{errors, listing::Leases, watching::Changes};
 use crate::{
     access::{self, CallKind, Permissions},
-    admission::{self, CallUnderWay, Source},
+    admission::{self, CallUnderWay, CountedMemory, Source},
     service::{DEFAULT_TIMEOUT, Service, status},
     write::Router,
 };
@@ -39,7 +39,8 @@ pub(super) struct Call {
     /// The router for commands in the caller's name.
     pub(super) router: Router,
     /// Keeps the connection from being idle. `None` in tests without a port.
-    under_way: Option<CallUnderWay>,
+    _under_way: Option<CallUnderWay>,
+    memory: Option<CountedMemory>,
     pub(super) kind: RequestKind,
 }
 
@@ -87,12 +88,13 @@ impl Store for Replica {
             }
         };
         let (router, source) = self.0.router_for(&permissions, connection);
-        Ok(Caller(Arc::new(Call { permissions, source, router, under_way, kind })))
+        let memory = connection.cloned().map(CountedMemory::new);
+        Ok(Caller(Arc::new(Call { permissions, source, router, _under_way: under_way, memory, kind })))
     }
 
     fn count_memory(&self, caller: &Caller, bytes: usize) -> Result<(), StoreError> {
         let limit = if caller.0.kind == RequestKind::Update { MAX_MEMORY } else { MAX_MEMORY / 4 * 3 };
-        if caller.0.under_way.as_ref().is_none_or(|call| call.count_memory(bytes, limit)) {
+        if caller.0.memory.as_ref().is_none_or(|memory| memory.add(bytes, limit)) {
             return Ok(());
         }
         Err(errors::refusal(&status::TOO_MANY_CALLS.status(

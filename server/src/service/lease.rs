@@ -26,7 +26,8 @@ impl LeaseService for Leases {
         &self,
         request: Request<Streaming<v1::RenewRequest>>,
     ) -> Result<Response<Self::RenewStream>, Status> {
-        Ok(Response::new(renew::renew(&self.0, self.0.begin(request)?)))
+        let caller = request.extensions().get().cloned();
+        Ok(Response::new(renew::renew(&self.0, self.0.begin(request)?, caller)))
     }
 
     async fn release(&self, request: Request<v1::ReleaseRequest>) -> Result<Response<v1::ReleaseResponse>, Status> {

@@ -5,6 +5,7 @@
 //! lease, because its holder can renew through another stream.
 
 use std::{
+    collections::VecDeque,
     pin::Pin,
     sync::Arc,
     task::{Context, Poll, ready},
@@ -23,15 +24,30 @@ use tenure_proto::{
 use tonic::{Status, Streaming};
 
 use super::{DEFAULT_TIMEOUT, Service, call::Call, lost, status, submit, validate};
-use crate::{access::Permissions, wire::public::duration_to_wire, write::Router};
+use crate::{
+    access::Permissions,
+    admission::{Caller, CountedMemory},
+    wire::public::duration_to_wire,
+    write::Router,
+};
 
 /// The number of messages of one stream that may be under way; with so many, no more are read.
 const MAX_IN_FLIGHT: usize = 256;
+/// The memory for the messages that all streams have read behind their first. A stream whose source address has more than
+/// its share of it reads on only when all of its messages are answered.
+const MAX_AHEAD_BYTES: usize = 256 << 20;
+/// The memory of a message under way, and of each of its items, roughly.
+const MESSAGE_BYTES: usize = 2 << 10;
+const ITEM_BYTES: usize = 128;
 
 type Response = Result<v1::RenewResponse, Status>;
 
 /// Returns the response stream. The timeout of the call holds for each message.
-pub(super) fn renew(service: &Arc<Service>, call: Call<Streaming<v1::RenewRequest>>) -> BoxStream<'static, Response> {
+pub(super) fn renew(
+    service: &Arc<Service>,
+    call: Call<Streaming<v1::RenewRequest>>,
+    caller: Option<Caller>,
+) -> BoxStream<'static, Response> {
     let Call { request: messages, timeout, router, permissions, .. } = call;
     let ended = {
         let (service, permissions) = (service.clone(), permissions.clone());
@@ -41,7 +57,8 @@ pub(super) fn renew(service: &Arc<Service>, call: Call<Streaming<v1::RenewReques
         let (service, timeout) = (service.clone(), timeout.min(DEFAULT_TIMEOUT));
         move |message| answer(&service, &router, &permissions, message, timeout)
     };
-    Pipeline { messages: Some(messages), answers: FuturesOrdered::new(), answer, ended }.boxed()
+    let ahead = ReadAhead { caller, ..ReadAhead::default() };
+    Pipeline { messages: Some(messages), answers: FuturesOrdered::new(), answer, ended, ahead }.boxed()
 }
 
 fn answer(
@@ -104,12 +121,36 @@ fn results(
     (results, shortest.map(|ms| duration_to_wire(u64::from(ms) / 3)))
 }
 
+/// The messages of a stream that are under way behind the first.
+#[derive(Default)]
+struct ReadAhead {
+    /// The connection. `None` in tests without a port.
+    caller: Option<Caller>,
+    messages: VecDeque<CountedMemory>,
+    /// True if the last of them took its source address over its share.
+    is_over_share: bool,
+}
+
+impl ReadAhead {
+    fn count(&mut self, message: &v1::RenewRequest) {
+        let Some(memory) = self.caller.clone().map(CountedMemory::new) else { return };
+        self.is_over_share = !memory.add(MESSAGE_BYTES + ITEM_BYTES * message.items.len(), MAX_AHEAD_BYTES);
+        self.messages.push_back(memory);
+    }
+
+    /// Notes that the first message is answered.
+    fn advance(&mut self) {
+        self.is_over_share &= self.messages.pop_front().is_some();
+    }
+}
+
 /// The stream of responses to a stream of messages.
 struct Pipeline<S, F> {
     /// `None` once no more messages are read.
     messages: Option<S>,
     answers: FuturesOrdered<BoxFuture<'static, Response>>,
     answer: F,
+    ahead: ReadAhead,
     /// Has one future, which resolves with the status that ends the stream. This collection polls it only when it was
     /// woken, and not with every message.
     ended: FuturesUnordered<BoxFuture<'static, Status>>,
@@ -132,10 +173,16 @@ where
             this.answers.push_back(future::ready(Err(why)).boxed());
         }
         while this.answers.len() < MAX_IN_FLIGHT
+            && !this.ahead.is_over_share
             && let Some(messages) = &mut this.messages
         {
             match messages.poll_next_unpin(cx) {
-                Poll::Ready(Some(Ok(message))) => this.answers.push_back((this.answer)(message)),
+                Poll::Ready(Some(Ok(message))) => {
+                    if !this.answers.is_empty() {
+                        this.ahead.count(&message);
+                    }
+                    this.answers.push_back((this.answer)(message));
+                }
                 Poll::Ready(Some(Err(error))) => {
                     this.messages = None;
                     this.answers.push_back(future::ready(Err(error)).boxed());
@@ -150,7 +197,10 @@ where
                 this.answers = FuturesOrdered::new();
                 Poll::Ready(Some(Err(error)))
             }
-            Some(answer) => Poll::Ready(Some(answer)),
+            Some(answer) => {
+                this.ahead.advance();
+                Poll::Ready(Some(answer))
+            }
             None if this.messages.is_none() => Poll::Ready(None),
             // The next message wakes this stream.
             None => Poll::Pending,
@@ -169,6 +219,7 @@ mod tests {
     /// Returns a pipeline whose answers the test sends itself.
     fn pipeline(
         stopping: &CancellationToken,
+        caller: Option<Caller>,
     ) -> (
         futures::channel::mpsc::UnboundedSender<Result<v1::RenewRequest, Status>>,
         mpsc::UnboundedReceiver<ResponseSender>,
@@ -186,10 +237,10 @@ mod tests {
             }
             .boxed()
         };
-        let messages = Some(messages);
+        let (messages, ahead) = (Some(messages), ReadAhead { caller, ..ReadAhead::default() });
         let ended = stopping.clone().cancelled_owned().map(|()| status::shutting_down()).boxed();
         let ended = FuturesUnordered::from_iter([ended]);
-        (send, replies, Pipeline { messages, answers: FuturesOrdered::new(), answer, ended }.boxed())
+        (send, replies, Pipeline { messages, answers: FuturesOrdered::new(), answer, ended, ahead }.boxed())
     }
 
     fn numbered(n: u64) -> Response {
@@ -205,7 +256,7 @@ mod tests {
 
     #[tokio::test]
     async fn messages_are_submitted_before_earlier_ones_are_answered_and_answers_keep_their_order() {
-        let (send, mut asked, mut answers) = pipeline(&CancellationToken::new());
+        let (send, mut asked, mut answers) = pipeline(&CancellationToken::new(), None);
         for _ in 0..3 {
             send.unbounded_send(Ok(v1::RenewRequest::default())).unwrap();
         }
@@ -227,7 +278,7 @@ mod tests {
 
     #[tokio::test]
     async fn reading_pauses_when_too_much_is_in_flight() {
-        let (send, mut asked, mut answers) = pipeline(&CancellationToken::new());
+        let (send, mut asked, mut answers) = pipeline(&CancellationToken::new(), None);
         for _ in 0..MAX_IN_FLIGHT + 10 {
             send.unbounded_send(Ok(v1::RenewRequest::default())).unwrap();
         }
@@ -240,8 +291,30 @@ mod tests {
     }
 
     #[tokio::test]
+    async fn stream_of_a_source_with_too_much_under_way_goes_on_with_two_messages_at_a_time() {
+        let port = crate::admission::Port::new(crate::service::rules(8, None));
+        let connection = port.admit(crate::net::Conn::new(tokio::io::duplex(1).1, "10.0.0.1:1")).await.unwrap();
+        let caller = tonic::transport::server::Connected::connect_info(&connection);
+        let other_streams = CountedMemory::new(caller.clone());
+        other_streams.add(MAX_AHEAD_BYTES / 2, MAX_AHEAD_BYTES);
+        let (send, mut asked, mut answers) = pipeline(&CancellationToken::new(), Some(caller));
+        for _ in 0..10 {
+            send.unbounded_send(Ok(v1::RenewRequest::default())).unwrap();
+        }
+        for n in 0..4 {
+            assert!(futures::poll!(answers.next()).is_pending());
+            assert_eq!(asked.len() as u64, 2 - n % 2);
+            asked.recv().await.unwrap().send(numbered(n)).unwrap();
+            assert_eq!(number(answers.next().await), n);
+        }
+        drop(other_streams);
+        assert!(futures::poll!(answers.next()).is_pending());
+        assert_eq!(asked.len(), 6);
+    }
+
+    #[tokio::test]
     async fn error_comes_after_the_answers_before_it_and_ends_the_stream() {
-        let (send, mut asked, mut answers) = pipeline(&CancellationToken::new());
+        let (send, mut asked, mut answers) = pipeline(&CancellationToken::new(), None);
         send.unbounded_send(Ok(v1::RenewRequest::default())).unwrap();
         send.unbounded_send(Err(Status::out_of_range("too large"))).unwrap();
         assert!(futures::poll!(answers.next()).is_pending());
@@ -254,7 +327,7 @@ mod tests {
     #[tokio::test]
     async fn shutdown_ends_the_stream_after_the_messages_in_flight() {
         let stopping = CancellationToken::new();
-        let (send, mut asked, mut answers) = pipeline(&stopping);
+        let (send, mut asked, mut answers) = pipeline(&stopping, None);
         send.unbounded_send(Ok(v1::RenewRequest::default())).unwrap();
         assert!(futures::poll!(answers.next()).is_pending());
         stopping.cancel();
