@@ -72,7 +72,8 @@ fn queues(table: &LeaseTable) -> BTreeMap<LeaseKey, Vec<(WaiterId, bool)>> {
     keys.map(|key| (key.clone(), table.queue(&key))).collect()
 }
 
-/// Checks that no hold expires in the entry that renews it.
+/// Checks that no hold expires in the entry that renews it. The renewal of another principal is lost for another reason,
+/// and prevents nothing.
 fn renewals_come_first(applied: &Applied, wrong: &mut Vec<(&'static str, String)>) {
     let ran_out = |token: u64| {
         let ended = applied.events.iter().filter_map(|event| event.ended.as_ref());
@@ -85,6 +86,7 @@ fn renewals_come_first(applied: &Applied, wrong: &mut Vec<(&'static str, String)
         .flatten()
     {
         if let RenewResult::Lost(lost) = result
+            && lost.reason == EndReason::Expired
             && ran_out(lost.token)
         {
             wrong.push(("order", format!("token {} ran out in the entry that brought its renewal", lost.token)));
