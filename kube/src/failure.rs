@@ -45,7 +45,7 @@ pub enum Reason {
 pub struct Cause {
     /// The kind of mistake, for example `FieldValueInvalid`.
     pub reason: &'static str,
-    /// What is wrong, without the name of the field.
+    /// The description of the mistake, without the name of the field.
     pub message: String,
     /// The path of the field, for example `spec.leaseDurationSeconds`.
     pub field: String,
