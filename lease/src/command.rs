@@ -89,12 +89,19 @@ pub enum Command {
     Replace(Box<Replace>),
     /// Deletes a lease.
     Delete(Box<Delete>),
+    /// Changes the limits. Leases and waiters beyond a lower limit stay, and new ones are refused.
+    SetLimits {
+        /// The new [`Limits::leases_per_namespace`]. `None` keeps the present one.
+        leases_per_namespace: Option<u64>,
+        /// The new [`Limits::waiters_per_lease`]. `None` keeps the present one.
+        waiters_per_lease: Option<u32>,
+    },
     /// Initialises the cluster. It is the first command; later ones change nothing.
     Bootstrap {
         /// The number at which the counter of changes starts: `unix_ms << 10`. Tokens therefore keep growing even if
         /// the cluster is wiped and bootstrapped again (promise G2).
         counter_start: u64,
-        /// The limits that are in force for the life of the cluster.
+        /// The limits that are in force until [`Command::SetLimits`] changes them.
         limits: Limits,
     },
 }

@@ -17,6 +17,8 @@ pub struct Applied {
     pub notices: Vec<Notice>,
     /// True if more timers are due than one entry may run. The raft leader should then propose another tick at once.
     pub more_expiries: bool,
+    /// The deadline of the first hold that expired in this entry, if one did.
+    pub first_expired: Option<crate::LeaseTime>,
 }
 
 /// One change of one lease.

@@ -30,7 +30,7 @@ pub use outcome::{EndReason, Lost, Outcome, QuotaKind, QuotaScope, Refusal, Rele
 pub use record::{Hold, Lease, LeaseState};
 pub use selector::{InvalidSelector, Selector};
 pub use snapshot::{Frozen, RestoreError};
-pub use table::{COUNTER_END, Compacted, LeaseTable, Scope, Totals, Usage};
+pub use table::{COUNTER_END, Compacted, LeaseTable, QUARANTINE_HOLDER, Quarantined, Scope, Totals, Usage};
 pub use time::{LeaseTime, MAX_AHEAD_MS, UnixMillis};
 
 #[cfg(doctest)]

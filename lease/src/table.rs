@@ -13,6 +13,7 @@ mod hold;
 mod invariants;
 mod put;
 mod queue;
+mod refound;
 mod release;
 mod renew;
 mod replace;
@@ -32,6 +33,7 @@ use attachments::SharedParts;
 use ended::EndedRequests;
 use expiries::Expiries;
 pub(crate) use queue::{Presence, Queue, Waiter};
+pub use refound::{QUARANTINE_HOLDER, Quarantined};
 use requests::{NumberMap, RequestKey};
 use sessions::Session;
 use slots::{RECENT_HOLDS, Slot, Slots};
@@ -235,6 +237,13 @@ impl LeaseTable {
             Command::Put(put) => self.put(put, context),
             Command::Replace(replace) => self.replace(replace, context),
             Command::Delete(delete) => self.delete(delete, context),
+            Command::SetLimits { leases_per_namespace, waiters_per_lease } => {
+                self.limits = Limits {
+                    leases_per_namespace: leases_per_namespace.unwrap_or(self.limits.leases_per_namespace),
+                    waiters_per_lease: waiters_per_lease.unwrap_or(self.limits.waiters_per_lease),
+                };
+                Outcome::Done
+            }
             Command::Bootstrap { .. } => unreachable!("the bootstrap is handled above"),
         }
     }
@@ -343,7 +352,7 @@ impl LeaseTable {
         queue.iter().map(|(id, waiter)| (*id, waiter.presence == Presence::Attached)).collect()
     }
 
-    /// Returns the limits with which the cluster was bootstrapped.
+    /// Returns the limits that are in force.
     #[must_use]
     pub const fn limits(&self) -> Limits {
         self.limits

@@ -115,6 +115,7 @@ impl LeaseTable {
 
     /// Ends a hold whose deadline has passed.
     pub(super) fn expire(&mut self, slot: Slot, context: &mut ApplyContext) {
+        context.applied.first_expired.get_or_insert(self.slots.hot(slot).deadline);
         let reason = if self.slots.hot(slot).unclaimed { EndReason::Unclaimed } else { EndReason::Expired };
         self.end_hold(slot, reason, true, context);
     }

@@ -10,6 +10,7 @@ mod proptests;
 mod put_delete;
 mod queues;
 mod random_commands;
+mod refound;
 mod releases;
 mod replace;
 mod requests;

@@ -10,7 +10,7 @@ use super::{
     },
 };
 use proptest::{collection::vec, prelude::*, sample::Index};
-use tenure_lease::HoldChange;
+use tenure_lease::{HoldChange, LeaseTable, UnixMillis};
 
 fn random_command() -> impl Strategy<Value = RandomCommand> {
     let name = 0..NAMES.len();
@@ -46,6 +46,8 @@ fn random_command() -> impl Strategy<Value = RandomCommand> {
         ),
         4 => (name.clone(), proptest::option::weighted(0.8, 0..4_u8), hold, prop::bool::weighted(0.1))
             .prop_map(|(name, attachment, hold, stale)| RandomCommand::Replace { name, attachment, hold, stale }),
+        1 => (proptest::option::of(1..5_u64), proptest::option::of(1..5_u32))
+            .prop_map(|(leases, waiters)| RandomCommand::SetLimits { leases, waiters }),
         1 => (name, any::<bool>(), prop::bool::weighted(0.2))
             .prop_map(|(name, force, stale)| RandomCommand::Delete { name, force, stale }),
     ]
@@ -70,6 +72,20 @@ fn round() -> impl Strategy<Value = Round> {
         })
 }
 
+fn table_after(rounds: &[Round]) -> LeaseTable {
+    let mut table = bootstrapped(CAPACITIES[0]);
+    let naive = NaiveTable::new(START, LIMITS, CAPACITIES[0]);
+    let mut now = 0;
+    for round in rounds {
+        now += round.elapsed_ms;
+        for tick in ticks_before(table.clock(), now) {
+            table.apply(LEADER, entry(tick, []), false);
+        }
+        table.apply(LEADER, entry(now, round.commands.iter().map(|random| command(random, &naive))), false);
+    }
+    table
+}
+
 proptest! {
     #![proptest_config(ProptestConfig { cases: 400, failure_persistence: None, ..ProptestConfig::default() })]
 
@@ -86,6 +102,17 @@ proptest! {
     #![proptest_config(ProptestConfig { cases: 400, failure_persistence: None, ..ProptestConfig::default() })]
 
     #[test]
+    fn any_table_can_be_the_first_of_a_new_cluster(rounds in vec(round(), 1..20), quarantine in any::<bool>()) {
+        let mut table = table_after(&rounds);
+        let before = table.totals();
+        table.refound(1 << 40, UnixMillis(0), |_| quarantine);
+        table.check_invariants();
+        let (after, held) = (table.totals(), if quarantine { before.held } else { 0 });
+        prop_assert_eq!((after.leases, after.held, after.waiters), (before.leases, held, 0));
+        prop_assert_eq!(restore(&bytes(&table)).expect("it is sound").state_hash(), table.state_hash());
+    }
+
+    #[test]
     fn no_bytes_make_the_snapshot_reader_panic(bytes in vec(any::<u8>(), 0..400), good_version in any::<bool>()) {
         let mut bytes = bytes;
         if good_version && bytes.len() >= 5 {
@@ -100,16 +127,7 @@ proptest! {
         rounds in vec(round(), 1..20),
         damage in vec((any::<Index>(), any::<u8>()), 1..4),
     ) {
-        let mut table = bootstrapped(CAPACITIES[0]);
-        let naive = NaiveTable::new(START, LIMITS, CAPACITIES[0]);
-        let mut now = 0;
-        for round in &rounds {
-            now += round.elapsed_ms;
-            for tick in ticks_before(table.clock(), now) {
-                table.apply(LEADER, entry(tick, []), false);
-            }
-            table.apply(LEADER, entry(now, round.commands.iter().map(|random| command(random, &naive))), false);
-        }
+        let table = table_after(&rounds);
         let mut written = bytes(&table);
         for (at, byte) in damage {
             let at = at.index(written.len());

@@ -32,6 +32,7 @@ pub(crate) enum RandomCommand {
     Put { name: usize, retention: Option<Option<u64>>, must_not_exist: bool, stale: bool },
     Delete { name: usize, force: bool, stale: bool },
     Replace { name: usize, attachment: Option<u8>, hold: HoldChange, stale: bool },
+    SetLimits { leases: Option<u64>, waiters: Option<u32> },
 }
 
 /// One entry of a comparison.
@@ -84,6 +85,9 @@ pub(crate) fn command(random: &RandomCommand, naive: &NaiveTable) -> Command {
         RandomCommand::ReleaseRequest { name, holder, id } => {
             let by = ReleaseBy::Request { holder: format!("h{holder}").into(), request_id: format!("r{id}").into() };
             Command::Release(Box::new(Release { key: key(NAMES[name]), by }))
+        }
+        RandomCommand::SetLimits { leases, waiters } => {
+            Command::SetLimits { leases_per_namespace: leases, waiters_per_lease: waiters }
         }
         RandomCommand::Keep { session, close: false } => keep(session),
         RandomCommand::Keep { session, close: true } => close(session),

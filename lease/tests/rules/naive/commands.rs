@@ -30,6 +30,15 @@ impl NaiveTable {
             Command::Put(put) => self.put(put),
             Command::Replace(replace) => self.replace(replace),
             Command::Delete(delete) => self.delete(delete),
+            Command::SetLimits { leases_per_namespace, waiters_per_lease } => {
+                if let Some(limit) = leases_per_namespace {
+                    self.limits.leases_per_namespace = *limit;
+                }
+                if let Some(limit) = waiters_per_lease {
+                    self.limits.waiters_per_lease = *limit;
+                }
+                OutcomeSummary::Done
+            }
             Command::Bootstrap { .. } => OutcomeSummary::Done,
         }
     }

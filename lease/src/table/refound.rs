@@ -1,0 +1,90 @@
+//! The changes by which an outdated table, for example that of a backup, becomes the first table of a new cluster.
+//!
+//! The old cluster went on after the table was copied. So a lease that the table shows as held may have had another
+//! holder by then, who still relies on it, and the old cluster has used numbers that the table has not reached.
+
+use std::sync::Arc;
+
+use super::{
+    ApplyContext, COUNTER_END, LeaseTable,
+    hold::Grant,
+    requests::{ANY_FINGERPRINT, RequestKey},
+    slots::Slot,
+    tail::Tail,
+};
+use crate::{Applied, EndReason, Sender, UnixMillis};
+
+/// The holder of a lease in quarantine. It never renews, so its hold expires like any other.
+pub const QUARANTINE_HOLDER: &str = "tenure.dev/quarantine";
+/// The principal of such a hold. No caller can have this name, so no authenticated one can release the hold.
+const QUARANTINE_PRINCIPAL: &str = "cluster:quarantine";
+
+/// The leases that [`LeaseTable::refound`] has put in quarantine.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct Quarantined {
+    /// The number of these leases.
+    pub leases: u64,
+    /// The longest quarantine, in milliseconds.
+    pub longest_ms: u32,
+}
+
+impl LeaseTable {
+    /// Makes this table the first one of a new cluster.
+    ///
+    /// - The counter goes on from `counter_start`, which must be beyond every number that the old cluster has used.
+    /// - All waiters are dropped, and all holds are revoked, so that no old token renews or releases anything.
+    /// - Each lease that was held goes to [`QUARANTINE_HOLDER`], if `quarantines` returns true for its namespace. That
+    ///   hold is as long as the longest one that the holder or a waiter had asked for.
+    /// - All events are forgotten, so that no watch of the old cluster can resume.
+    ///
+    /// # Panics
+    /// Panics unless `counter_start` is beyond the counter and below [`COUNTER_END`].
+    pub fn refound(&mut self, counter_start: u64, wall: UnixMillis, quarantines: impl Fn(&str) -> bool) -> Quarantined {
+        assert!((self.counter + 1..COUNTER_END).contains(&counter_start), "the counter goes forward");
+        self.counter = counter_start;
+        let (sender, applied) = (Sender::default(), Applied::default());
+        let mut context = ApplyContext { wall, want_renewals: false, sender, previous_labels: None, applied };
+        let (holder, principal) = (Arc::<str>::from(QUARANTINE_HOLDER), Arc::<str>::from(QUARANTINE_PRINCIPAL));
+        let mut quarantined = Quarantined::default();
+        let slots: Vec<Slot> = self.names.values().flat_map(|names| names.values().copied()).collect();
+        for slot in slots {
+            let longest_of_waiters = self.drop_all_waiters(slot);
+            let hot = *self.slots.hot(slot);
+            if hot.held && quarantines(&self.slots.cold(slot).namespace) {
+                // A renewal with a shorter duration has left the deadline where it was.
+                let left = u32::try_from(hot.deadline.remaining_at(self.clock)).unwrap_or(u32::MAX);
+                let duration_ms = hot.duration_ms.max(left).max(longest_of_waiters);
+                let revision = self.next_revision();
+                let ended = self.close_hold(slot, EndReason::Revoked, revision, &context);
+                let grant = Grant {
+                    principal: Some(principal.clone()),
+                    holder: holder.clone(),
+                    holder_data: Arc::default(),
+                    duration_ms,
+                    request: RequestKey::of_token(revision),
+                    fingerprint: ANY_FINGERPRINT,
+                    claim: None,
+                };
+                self.has_principals = true;
+                self.grant(slot, grant, revision, Some(ended), &mut context);
+                quarantined.leases += 1;
+                quarantined.longest_ms = quarantined.longest_ms.max(duration_ms);
+            } else if hot.held {
+                self.end_hold(slot, EndReason::Revoked, false, &mut context);
+            }
+            context.applied.events.clear();
+        }
+        for session in self.sessions.keys().copied().collect::<Vec<_>>() {
+            self.close_session(session);
+        }
+        self.tail = Tail::starting_at(self.counter);
+        quarantined
+    }
+
+    /// Empties the queue of a lease. Returns the longest duration that a waiter had asked for, in milliseconds.
+    fn drop_all_waiters(&mut self, slot: Slot) -> u32 {
+        let queue = self.queues.get(&slot).into_iter().flat_map(|queue| queue.iter());
+        let waiters: Vec<_> = queue.map(|(id, _)| *id).collect();
+        waiters.into_iter().map(|id| self.drop_waiter(slot, id).duration_ms).max().unwrap_or(0)
+    }
+}
