@@ -9,6 +9,7 @@ use clap::{
 };
 use tenure_client::v1::check_access_request::Verb;
 
+pub(crate) use crate::cluster_args::Cluster;
 use crate::{
     global::Global,
     help,
@@ -429,7 +430,7 @@ pub(crate) struct Kubeconfig {
 /// Parses a verb. Its name is that of the API in lower case.
 fn verbs() -> impl TypedValueParser<Value = Verb> {
     let leases = ["acquire", "get", "list", "watch", "history", "put", "delete", "revoke"];
-    let cluster = ["status", "members", "metrics", "reflection"];
+    let cluster = ["status", "members", "metrics", "reflection", "backup", "configure"];
     PossibleValuesParser::new(leases.into_iter().chain(cluster))
         .map(|name| Verb::from_str_name(&name.to_ascii_uppercase()).expect("the API has these verbs"))
 }
@@ -457,33 +458,6 @@ pub(crate) enum Context {
     Remove {
         /// Name of the context
         name: String,
-    },
-}
-
-#[derive(Debug, Subcommand)]
-pub(crate) enum Cluster {
-    /// Show the members, the raft leader and how far each replica is
-    Status,
-    /// Hand raft leadership over to another voter
-    TransferLeader {
-        /// Node id of the next raft leader [default: the voter that is furthest along]
-        node: Option<u64>,
-    },
-    /// Add a new, empty replica; it gets a vote when it has caught up
-    AddMember {
-        /// Node id of the new replica
-        node: u64,
-        /// Address at which the new replica listens for other replicas
-        #[arg(value_name = "HOST:PORT")]
-        peer_address: String,
-        /// Do not give the replica a vote
-        #[arg(long)]
-        learner_only: bool,
-    },
-    /// Remove a replica for ever; its data directory cannot be used again
-    RemoveMember {
-        /// Node id of the replica
-        node: u64,
     },
 }
 

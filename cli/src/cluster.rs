@@ -1,4 +1,9 @@
-//! The `cluster` commands: show the replicas, add and remove them, and transfer raft leadership.
+//! The `cluster` commands: show the replicas, add and remove them, and transfer raft leadership. The modules have the
+//! other commands.
+
+mod backup;
+mod health;
+mod settings;
 
 use std::time::Duration;
 
@@ -93,8 +98,18 @@ pub(crate) async fn run(client: &Client, printer: Printer, command: Cluster) -> 
     match command {
         Cluster::Status => status(
             printer,
-            &client.raw().cluster_status(StatusRequest { include_state_hash: printer.is_document() }).await?,
+            &client
+                .raw()
+                .cluster_status(StatusRequest { include_state_hash: printer.is_document(), include_health: false })
+                .await?,
         ),
+        Cluster::Health => health::health(client, printer).await,
+        Cluster::Upgrade { .. } => health::upgrade(client, printer).await,
+        Cluster::Backup { file, stale } => backup::backup(client, printer, &file, stale).await,
+        Cluster::Limits { leases_per_namespace, waiters_per_lease } => {
+            settings::limits(client, printer, leases_per_namespace, waiters_per_lease).await
+        }
+        Cluster::LogLevel { level, duration } => settings::log_level(client, printer, level, duration).await,
         Cluster::TransferLeader { node } => {
             let answer =
                 client.raw().transfer_leader(TransferLeaderRequest { node_id: node.unwrap_or_default() }).await?;

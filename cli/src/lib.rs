@@ -7,6 +7,7 @@ mod args;
 mod child;
 mod clock;
 mod cluster;
+mod cluster_args;
 mod context;
 mod elect;
 mod exec;

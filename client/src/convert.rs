@@ -221,6 +221,8 @@ pub(crate) fn verb(verb: Verb) -> v1::check_access_request::Verb {
         Verb::Members => v1::check_access_request::Verb::Members,
         Verb::Metrics => v1::check_access_request::Verb::Metrics,
         Verb::Reflection => v1::check_access_request::Verb::Reflection,
+        Verb::Backup => v1::check_access_request::Verb::Backup,
+        Verb::Configure => v1::check_access_request::Verb::Configure,
     }
 }
 

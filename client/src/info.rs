@@ -271,6 +271,10 @@ pub enum Verb {
     Metrics,
     /// Read the descriptions of the API by reflection.
     Reflection,
+    /// Take a backup, which has all leases of all namespaces.
+    Backup,
+    /// Change the limits of the cluster and the log level of its replicas.
+    Configure,
 }
 
 /// The answer to the question whether this client may do something.

@@ -168,7 +168,7 @@ pub use tenure_proto::v1;
 #[cfg(feature = "raw")]
 pub use {
     acquire::AcquireStream,
-    raw::RawClient,
+    raw::{BackupStream, RawClient},
     renew::{RenewStream, Renewal},
     watch::WatchStream,
 };

@@ -1,9 +1,9 @@
 //! The calls of the API with their generated messages. All other calls of this crate are made of them.
 
-use std::{future::Future, sync::Arc};
+use std::{future::Future, sync::Arc, time::Duration};
 
 use tenure_proto::v1::{self, RenewItem, RenewRequest, RenewResponse};
-use tonic::{Request, Response, Status};
+use tonic::{Request, Response, Status, Streaming};
 
 use crate::{
     channel::AttemptChannel,
@@ -184,6 +184,43 @@ impl RawClient {
         self.unary(call, request, async |channel, request| cluster_service(channel).status(request).await).await
     }
 
+    /// Begins a backup of all leases, whose pieces the returned value reads.
+    ///
+    /// # Errors
+    /// The errors of every read.
+    pub async fn backup(&self, request: v1::BackupRequest) -> Result<BackupStream, Error> {
+        let call = Call::new("cluster backup", "", "", Effect::Read);
+        let mut retry = Retry::new(&self.transport, call, self.transport.request_timeout);
+        loop {
+            // The call has no deadline, because a large backup takes long.
+            let (channel, timeout) = retry.attempt();
+            match retry.answer(timeout, cluster_service(channel).backup(request)).await {
+                Ok(answer) => return Ok(BackupStream { pieces: answer.into_inner(), retry }),
+                Err(failure) => retry.after(failure).await?,
+            }
+        }
+    }
+
+    /// Changes the limits of the cluster.
+    ///
+    /// # Errors
+    /// [`Error::Refused`] with the reason `CLUSTER_VERSION_TOO_OLD` unless every member runs and supports this. The
+    /// request is not sent twice: after [`Error::OutcomeUnknown`] look at [`RawClient::cluster_status`].
+    pub async fn set_limits(&self, request: v1::SetLimitsRequest) -> Result<v1::SetLimitsResponse, Error> {
+        let call = Call::new("cluster limits", "", "", Effect::Once);
+        self.unary(call, request, async |channel, request| cluster_service(channel).set_limits(request).await).await
+    }
+
+    /// Changes the log level of all replicas for a while. The answer names those that were not reached.
+    ///
+    /// # Errors
+    /// The call is repeated until the request timeout, and then fails with [`Error::NotApplied`] or
+    /// [`Error::OutcomeUnknown`].
+    pub async fn set_log_level(&self, request: v1::SetLogLevelRequest) -> Result<v1::SetLogLevelResponse, Error> {
+        let call = Call::new("cluster log-level", "", "", Effect::Idempotent);
+        self.unary(call, request, async |channel, request| cluster_service(channel).set_log_level(request).await).await
+    }
+
     /// Adds an empty replica to the cluster. The answer comes when the replica has caught up, so the client needs a
     /// long request timeout.
     ///
@@ -214,5 +251,24 @@ impl RawClient {
         let call = Call::new("cluster transfer-leader", "", "", Effect::Once);
         self.unary(call, request, async |channel, request| cluster_service(channel).transfer_leader(request).await)
             .await
+    }
+}
+
+/// The pieces of a backup; made by [`RawClient::backup`].
+#[derive(Debug)]
+pub struct BackupStream {
+    pieces: Streaming<v1::BackupResponse>,
+    retry: Retry,
+}
+
+impl BackupStream {
+    /// Returns the next piece. The one with a summary is the last.
+    ///
+    /// # Errors
+    /// [`Error::NotApplied`] if the replica has failed, or was silent for a minute. A backup cannot go on at another
+    /// replica: discard the pieces, and begin anew.
+    pub async fn next(&mut self) -> Result<v1::BackupResponse, Error> {
+        let piece = self.retry.answer(Duration::from_secs(60), next_message(&mut self.pieces)).await;
+        piece.map_err(|failure| Error::NotApplied(Box::new(failure)))
     }
 }

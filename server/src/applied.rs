@@ -2,18 +2,21 @@
 //! hear of each change.
 
 use std::{
+    collections::BTreeMap,
     io::{self, Read},
     sync::Arc,
 };
 
 use bytes::Bytes;
-use parking_lot::RwLock;
+use parking_lot::{Mutex, RwLock};
 use tenure_lease::{Applied, Entry, LeaseTable, LeaseTime, RaftLeaderId};
 use tokio::sync::watch;
 
 use crate::{
+    clock::Moment,
     consensus::{Effects, Recovered, Replicated, SnapshotError, SnapshotFile, SnapshotWriter},
-    wire::entry::decode_entry,
+    telemetry::Durations,
+    wire::entry::{COMMON_VERSION, decode_with_version},
 };
 
 /// The applied state of this replica. Only consensus writes to it, through [`Replicated`]; every other part reads it.
@@ -23,6 +26,12 @@ pub(crate) struct AppliedState {
     progress: watch::Sender<Progress>,
     listeners: Vec<Box<dyn OnApplied>>,
     observer: Option<Arc<dyn ApplyObserver>>,
+    /// The time that each entry with a stamp took to apply.
+    pub(crate) applies: Durations,
+    /// The deadline of the first hold that the last such entry has expired.
+    first_expired: Mutex<Option<LeaseTime>>,
+    /// The index of the last entry of each format that the previous release does not read.
+    newer_formats: Mutex<BTreeMap<u32, u64>>,
 }
 
 /// The progress of this replica in applying the log.
@@ -68,7 +77,15 @@ impl AppliedState {
         listeners: Vec<Box<dyn OnApplied>>,
         observer: Option<Arc<dyn ApplyObserver>>,
     ) -> Arc<Self> {
-        Arc::new(Self { table: RwLock::new(table), progress: watch::Sender::new(progress), listeners, observer })
+        Arc::new(Self {
+            table: RwLock::new(table),
+            progress: watch::Sender::new(progress),
+            listeners,
+            observer,
+            applies: Durations::default(),
+            first_expired: Mutex::default(),
+            newer_formats: Mutex::default(),
+        })
     }
 
     /// Applies one committed entry and tells every listener.
@@ -82,6 +99,7 @@ impl AppliedState {
             if let Some(observer) = &self.observer {
                 observer.applied(index, committed_by, &table, &applied);
             }
+            *self.first_expired.lock() = applied.first_expired;
             let unasked = applied.outcomes.is_empty() && !applied.events.is_empty();
             effects = Effects {
                 outcomes: std::mem::take(&mut applied.outcomes),
@@ -116,6 +134,17 @@ impl AppliedState {
         *self.progress.borrow()
     }
 
+    /// Returns the deadline of the first hold that the last entry with a stamp has expired, if it has expired one.
+    pub(crate) fn first_expired(&self) -> Option<LeaseTime> {
+        *self.first_expired.lock()
+    }
+
+    /// Returns the format that a program must read to apply the entries after a snapshot again.
+    pub(crate) fn version_needed_after(&self, snapshot_index: u64) -> u32 {
+        let formats = self.newer_formats.lock();
+        formats.iter().rfind(|(_, index)| **index > snapshot_index).map_or(COMMON_VERSION, |(format, _)| *format)
+    }
+
     pub(crate) fn watch_progress(&self) -> watch::Receiver<Progress> {
         self.progress.subscribe()
     }
@@ -123,14 +152,20 @@ impl AppliedState {
 
 impl Replicated for AppliedState {
     fn apply(&self, index: u64, committed_by: RaftLeaderId, entry: Option<&Bytes>) -> io::Result<Effects> {
-        let entry = match entry {
-            None => None,
-            Some(bytes) => Some(decode_entry(bytes).map_err(|error| {
-                let why = format!("entry {index} of the log cannot be decoded ({error}): it was written by a newer tenured, or is damaged");
-                io::Error::new(io::ErrorKind::InvalidData, why)
-            })?),
-        };
-        Ok(Self::apply(self, index, committed_by, entry))
+        let Some(bytes) = entry else { return Ok(Self::apply(self, index, committed_by, None)) };
+        let begun = Moment::now();
+        let (entry, version) = decode_with_version(bytes).map_err(|error| {
+            let why = format!(
+                "entry {index} of the log cannot be decoded ({error}): it was written by a newer tenured, or is damaged"
+            );
+            io::Error::new(io::ErrorKind::InvalidData, why)
+        })?;
+        if version > COMMON_VERSION {
+            self.newer_formats.lock().insert(version, index);
+        }
+        let effects = Self::apply(self, index, committed_by, Some(entry));
+        self.applies.ended(begun);
+        Ok(effects)
     }
 
     fn freeze(&self) -> SnapshotWriter {

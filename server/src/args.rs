@@ -1,11 +1,19 @@
 //! The command line of `tenured`, and the logging that its commands start.
 
-use std::{io, path::PathBuf, str::FromStr, time::Duration};
+use std::{
+    io::{self, IsTerminal as _},
+    path::PathBuf,
+    str::FromStr,
+    time::Duration,
+};
 
 use anyhow::Context as _;
 use clap::{Parser, Subcommand};
-use tenure_server::config::LogFormat;
-use tracing_subscriber::{EnvFilter, fmt::format::FmtSpan};
+use tenure_server::{
+    config::LogFormat,
+    log_level::{self, LogLevel},
+};
+use tracing_subscriber::{EnvFilter, fmt, layer::SubscriberExt as _, util::SubscriberInitExt as _};
 
 /// Run replicas of Tenure, a service that grants leases and replicates them with Raft.
 ///
@@ -23,15 +31,33 @@ pub(crate) enum Command {
     Dev(Dev),
     /// Run one replica with the settings of a configuration file.
     Serve(Serve),
-    /// Verify a data directory that no replica is using, and change nothing in it.
+    /// Verify a data directory that no replica is using, or a backup, and change nothing in it.
     ///
     /// It verifies the identity, the log, the snapshots and the history. The exit code is 0 if all of them are sound, 1
     /// if one is damaged, and 2 if there is nothing to verify: no replica has kept data there, or one is running on it.
     Check {
         /// Verify this directory.
-        #[arg(long, value_name = "DIR")]
-        data_dir: PathBuf,
+        #[arg(long, value_name = "DIR", required_unless_present = "backup")]
+        data_dir: Option<PathBuf>,
+        /// Verify this backup, and say what it has.
+        #[arg(long, value_name = "FILE", conflicts_with = "data_dir")]
+        backup: Option<PathBuf>,
     },
+    /// Verify a configuration, with the certificates and the policy that it names, and start nothing.
+    CheckConfig {
+        /// Verify this TOML file.
+        #[arg(long, value_name = "FILE")]
+        config: PathBuf,
+    },
+    /// Prepare an empty data directory, so that its replica founds a new cluster with the leases of a backup.
+    ///
+    /// Stop all replicas of the old cluster first. Run this for one member, or for several, and then start all members
+    /// of [[members]] with bootstrap = true. The others need empty data directories.
+    Restore(Restore),
+    /// Make a new cluster of the members that are left, when a majority is lost for good.
+    ///
+    /// Stop the replicas that are left, look at the preview, run this for each of them, and start them again.
+    Recover(Recover),
     /// Make certificates for members, servers and users, with an authority of your own in a directory.
     #[command(subcommand)]
     Cert(Cert),
@@ -144,10 +170,48 @@ pub(crate) struct CheckPolicy {
     /// Decide for this holder name. Without it, one that is allowed is assumed.
     #[arg(long)]
     pub(crate) holder: Option<String>,
-    /// The verb: acquire, get, list, watch, history, put, delete, revoke, status, members, metrics or reflection.
+    /// The verb: acquire, get, list, watch, history, put, delete, revoke, status, members, metrics, reflection,
+    /// backup or configure.
     pub(crate) verb: String,
     /// The lease, as NAMESPACE/NAME. NAMESPACE/* stands for every lease of a namespace, and nothing for all.
     pub(crate) lease: Option<String>,
+}
+
+#[derive(Debug, clap::Args)]
+pub(crate) struct Restore {
+    /// The backup, from `tenure cluster backup` or from the schedule.
+    pub(crate) file: PathBuf,
+    /// Prepare this directory.
+    #[arg(long, value_name = "DIR", required_unless_present = "config")]
+    pub(crate) data_dir: Option<PathBuf>,
+    /// Prepare the data directory that this configuration names.
+    #[arg(long, value_name = "FILE")]
+    pub(crate) config: Option<PathBuf>,
+    #[command(flatten)]
+    pub(crate) quarantine: Quarantine,
+}
+
+#[derive(Debug, clap::Args)]
+pub(crate) struct Recover {
+    /// Recover this data directory. Repeat it for those of other members, if they are on this machine.
+    #[arg(long = "data-dir", value_name = "DIR", required = true, num_args = 1..)]
+    pub(crate) data_dirs: Vec<PathBuf>,
+    /// Show how far each directory is and what may be missing, and change nothing.
+    #[arg(long)]
+    pub(crate) preview: bool,
+    /// Make the cluster of these members, for example 1,4. The default is the members whose directories are given.
+    #[arg(long, value_name = "NODE-ID,...", value_delimiter = ',')]
+    pub(crate) survivors: Vec<u64>,
+    #[command(flatten)]
+    pub(crate) quarantine: Quarantine,
+}
+
+#[derive(Debug, clap::Args)]
+pub(crate) struct Quarantine {
+    /// Free the leases that were held at once, and not after their full duration. This is safe only if no holder of the
+    /// old cluster still relies on a lease.
+    #[arg(long)]
+    pub(crate) no_quarantine: bool,
 }
 
 #[derive(Debug, clap::Args)]
@@ -181,7 +245,8 @@ pub(crate) struct Serve {
 #[derive(Debug, clap::Args)]
 pub(crate) struct Logging {
     /// Log messages of this level and above: error, warn, info, debug or trace. Directives such as
-    /// "info,tenure_server::write=debug" work as well. The default is RUST_LOG, or else info.
+    /// "info,tenure_server::write=debug" work as well. The default is RUST_LOG, or else `log_level` of the
+    /// configuration, or else info.
     #[arg(long, global = true, value_name = "LEVEL")]
     pub(crate) log_level: Option<String>,
     /// Write log lines in this format. The default is `log` of the configuration, or else text.
@@ -189,27 +254,27 @@ pub(crate) struct Logging {
     pub(crate) log: Option<LogFormat>,
 }
 
-/// The log levels of dependencies. Below these levels they repeat what the replica itself logs better, or are noise.
-const DEPENDENCY_LEVELS: &str = "openraft=error,raft_log=warn,chunked_wal=warn,sled=warn,h2=warn,hyper=warn,tonic=warn";
-
 impl Logging {
-    /// Starts logging to standard error.
-    pub(crate) fn start(&self, configured: LogFormat) -> anyhow::Result<()> {
-        let directives = match (&self.log_level, std::env::var("RUST_LOG")) {
-            (Some(level), _) => format!("{DEPENDENCY_LEVELS},{level}"),
-            (None, Ok(directives)) if !directives.is_empty() => directives,
-            _ => format!("{DEPENDENCY_LEVELS},info"),
+    /// Returns the filter for log lines. `configured` is the level in the configuration file.
+    pub(crate) fn filter(&self, configured: Option<&str>) -> anyhow::Result<EnvFilter> {
+        let filter = match (self.log_level.as_deref(), std::env::var("RUST_LOG")) {
+            (None, Ok(directives)) if !directives.is_empty() => {
+                EnvFilter::builder().parse(directives).map_err(|error| error.to_string())
+            }
+            (flag, _) => log_level::parse(flag.or(configured).unwrap_or("info")),
         };
-        let filter = EnvFilter::builder()
-            .parse(&directives)
-            .with_context(|| format!("cannot understand the log level \"{directives}\" (--log-level or RUST_LOG)"))?;
-        let lines =
-            tracing_subscriber::fmt().with_env_filter(filter).with_writer(io::stderr).with_span_events(FmtSpan::NONE);
-        match self.log.unwrap_or(configured) {
-            LogFormat::Text => lines.with_ansi(io::IsTerminal::is_terminal(&io::stderr())).with_target(false).init(),
-            LogFormat::Json => lines.json().flatten_event(true).with_span_list(false).init(),
+        filter.map_err(anyhow::Error::msg).context("cannot understand the log level (--log-level or RUST_LOG)")
+    }
+
+    /// Starts logging to standard error. The arguments are the settings in the configuration file.
+    pub(crate) fn start(&self, format: LogFormat, level: Option<&str>) -> anyhow::Result<LogLevel> {
+        let (log_level, filter) = LogLevel::new(self.filter(level)?);
+        let (filtered, lines) = (tracing_subscriber::registry().with(filter), fmt::layer().with_writer(io::stderr));
+        match self.log.unwrap_or(format) {
+            LogFormat::Text => filtered.with(lines.with_ansi(io::stderr().is_terminal()).with_target(false)).init(),
+            LogFormat::Json => filtered.with(lines.json().flatten_event(true).with_span_list(false)).init(),
         }
-        Ok(())
+        Ok(log_level)
     }
 }
 

@@ -6,7 +6,7 @@ use std::{
     path::{Path, PathBuf},
 };
 
-use crate::{applied, consensus, history, identity};
+use crate::{applied, backup_file::RESTORED, consensus, history, identity, recovery};
 
 /// The findings about a data directory, part by part.
 #[derive(Clone, Debug, Default)]
@@ -111,6 +111,10 @@ pub fn data_dir(data_dir: &Path) -> Report {
     if state != State::Sound {
         return report;
     }
+    let restored = data_dir.join(RESTORED);
+    if restored.exists() {
+        report.add("restored", recovery::check_backup(&restored));
+    }
     let identity = identity::inspect(data_dir);
     // Without a readable identity the log is verified as strictly as that of a member.
     let member = identity.as_ref().map_or(true, |(_, member)| *member);
@@ -175,7 +179,7 @@ fn directory(data_dir: &Path) -> (State, String) {
 
 /// Tells whether a replica has kept data there. The history is no sign of that, because it is never there alone.
 fn has_replica_data(dir: &Path) -> bool {
-    ["identity.json", "raft-log", "raft-log.synced", "snapshots"].iter().any(|name| dir.join(name).exists())
+    ["identity.json", "raft-log", "raft-log.synced", "snapshots", RESTORED].iter().any(|name| dir.join(name).exists())
 }
 
 fn log(data_dir: &Path, member: bool, snapshot_index: Option<u64>) -> anyhow::Result<String> {

@@ -1,6 +1,10 @@
 //! The only file of this crate that reads a clock. All other code takes a [`Clock`].
 
-use std::{fmt, sync::Arc, time::SystemTime};
+use std::{
+    fmt,
+    sync::Arc,
+    time::{Duration, SystemTime},
+};
 
 use rustix::time::{ClockId, clock_gettime};
 
@@ -60,5 +64,25 @@ impl Clock for SystemClock {
     fn wall_unix_ms(&self) -> u64 {
         let since = SystemTime::now().duration_since(SystemTime::UNIX_EPOCH).unwrap_or_default();
         u64::try_from(since.as_millis()).unwrap_or(0)
+    }
+}
+
+/// A moment of the machine's clock, for metrics and traces. No decision may depend on it, because a simulation does not
+/// control it.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) struct Moment(u64);
+
+impl Moment {
+    pub(crate) fn now() -> Self {
+        Self(nanoseconds(ClockId::Monotonic))
+    }
+
+    pub(crate) fn since(self, earlier: Self) -> Duration {
+        Duration::from_nanos(self.0.saturating_sub(earlier.0))
+    }
+
+    /// Returns what the wall clock showed at this moment.
+    pub(crate) fn wall(self) -> SystemTime {
+        SystemTime::UNIX_EPOCH + Duration::from_nanos(nanoseconds(ClockId::Realtime)) - Self::now().since(self)
     }
 }

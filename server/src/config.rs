@@ -5,13 +5,16 @@
 
 pub(crate) mod file;
 mod issuer;
+mod operations;
 mod security;
+mod timing;
 mod units;
 
-use std::{path::PathBuf, time::Duration};
+use std::{collections::BTreeSet, path::PathBuf, time::Duration};
 
 pub use file::ConfigError;
 pub use issuer::{JwtIssuer, KeySetSource, KeySetUrl};
+pub use operations::{AutopilotSettings, BackupSettings, BackupTarget, Operations};
 pub use security::{
     AuditLevel, AuditOnFull, AuditSettings, ClientSecurity, DEFAULT_MAX_CONNECTION_AGE, Security, TlsMode, TlsSettings,
 };
@@ -29,7 +32,24 @@ pub struct Settings {
     pub may_lack_kube: bool,
     /// The format of log lines.
     pub log: LogFormat,
+    /// The level of log lines. `None`: the file names none.
+    pub log_level: Option<String>,
+    /// The file as it was written, to tell what a later one changes.
+    document: toml::Table,
 }
+
+impl Settings {
+    /// Returns the keys and sections that differ in `new`, and that a running replica cannot change.
+    #[must_use]
+    pub fn changes_that_need_a_restart(&self, new: &Self) -> Vec<String> {
+        let keys: BTreeSet<&String> = self.document.keys().chain(new.document.keys()).collect();
+        let changed = keys.into_iter().filter(|key| self.document.get(*key) != new.document.get(*key));
+        changed.filter(|key| !["log_level", "backup", "autopilot"].contains(&key.as_str())).cloned().collect()
+    }
+}
+
+/// The namespace that belongs to the cluster itself.
+pub(crate) const SYSTEM_NAMESPACE: &str = "tenure-system";
 
 /// The format of log lines.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, serde::Deserialize, clap::ValueEnum)]
@@ -74,6 +94,8 @@ pub struct Config {
     pub expired_holder: ExpiredHolder,
     /// The certificates of the ports, and the rights of clients.
     pub security: Security,
+    /// Scheduled backups, the autopilot and traces. All of them are off by default.
+    pub operations: Operations,
 }
 
 /// Parses a duration as configuration files write it, such as "50ms" or "1.5s".
@@ -114,6 +136,20 @@ pub struct RaftTiming {
 }
 
 impl RaftTiming {
+    /// Returns the timing for replicas with up to this round trip. A vote may need a connection first, and time to be
+    /// written to disk, so an election waits for three round trips. The timing is never faster than the default.
+    #[must_use]
+    pub fn for_round_trip(round_trip: Duration) -> Self {
+        let default = Self::default();
+        let election_min = (3 * round_trip).max(default.election_min);
+        Self { heartbeat: (round_trip / 2).max(default.heartbeat), election_min, election_max: 2 * election_min }
+    }
+
+    /// Returns the longest round trip for which this timing is made.
+    pub(crate) fn max_round_trip(&self) -> Duration {
+        self.election_min / 3
+    }
+
     /// Returns the timeout for a request to another replica, where `usual` is right for replicas that are near each
     /// other. Clusters with longer elections have slow networks, so no request is given up before an election would
     /// start.
@@ -152,6 +188,11 @@ pub struct ServiceLimits {
     /// The number of events that may wait for one watch before it has to catch up from the remembered ones. 1,024;
     /// simulations have less.
     pub watch_queue: usize,
+}
+
+impl ServiceLimits {
+    pub(crate) const MAX_LEASES_PER_NAMESPACE: u64 = 1 << 40;
+    pub(crate) const MAX_WAITERS_PER_LEASE: u64 = 10_000;
 }
 
 impl Default for ServiceLimits {

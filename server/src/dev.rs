@@ -1,35 +1,32 @@
 //! `tenured dev`: runs three replicas in one process, each on threads of its own, on loopback. It is for development:
 //! however many replicas it runs, one machine is one point of failure.
 
-use std::{
-    path::{Path, PathBuf},
-    sync::Arc,
-    thread,
-    time::Duration,
-};
+use std::path::{Path, PathBuf};
 
-use anyhow::{Context as _, anyhow};
+use anyhow::Context as _;
+use futures::future::{join_all, try_join_all};
 use tenure_server::{
+    Embedded, Supervision,
     config::{
         Addresses, ClientSecurity, Config, DEFAULT_MAX_CONNECTION_AGE, DEFAULT_SERVER_IDENTITY,
         DEFAULT_SNAPSHOT_LOG_BYTES, LogFormat, RaftTiming, Security, ServiceLimits, TlsMode, TlsSettings,
     },
     descriptors::Descriptors,
+    machine::{Sockets, runtime},
 };
-use tokio::sync::{mpsc, watch};
 
 use super::{
     args::{Dev, Signing},
     cert,
     kubeconfig::{self, Credentials},
-    permissions, probe,
-    serve::{ClientThread, Sockets, kernel_host_name, runtime, seed, stop_signal},
+    permissions,
+    serve::stop_signal,
 };
 
 const REPLICAS: u16 = 3;
 
 pub(crate) fn run(args: &Dev) -> anyhow::Result<()> {
-    args.logging.start(LogFormat::Text)?;
+    let log_level = args.logging.start(LogFormat::Text, None)?;
     // All ports are bound first, so that a port in use stops everything before any replica starts.
     let mut sockets = Vec::new();
     for k in 0..REPLICAS {
@@ -48,70 +45,29 @@ pub(crate) fn run(args: &Dev) -> anyhow::Result<()> {
         make_certificates(&certificates)?;
     }
     let kubeconfig = write_kubeconfig(args, &certificates)?;
-    let handshakes = ClientThread::start("handshakes", tracing::Span::none())?;
     let descriptors = Descriptors::raised().shared_by(REPLICAS.into());
-    let (stop, stopping) = watch::channel(false);
-    let (ended, mut endings) = mpsc::unbounded_channel();
-    let mut replicas = Vec::new();
-    for (k, sockets) in sockets {
-        let (mut config, handshakes) = (config(&args.data_dir, args.base_port, k), handshakes.handle());
-        if args.secure {
-            config.security = security(&certificates, config.node_id);
-        }
-        let (mut stopping, ended, seed) = (stopping.clone(), ended.clone(), seed()?);
-        let replica = thread::Builder::new().name(format!("replica-{}", config.node_id)).spawn(move || {
-            // All work of a replica happens on its threads, so one span marks all of its log lines.
-            let span = tracing::info_span!("replica", node = config.node_id);
-            let node_id = config.node_id;
-            let clients = ClientThread::start(format!("clients-{node_id}"), span.clone());
-            let _span = span.entered();
-            let result = clients.and_then(|clients| {
-                runtime()?.block_on(async {
-                    let stop = async move {
-                        // An error means that the main thread is gone, and then the replica stops as well.
-                        let _ = stopping.wait_for(|stop| *stop).await;
-                    };
-                    tenure_server::run(
-                        config,
-                        sockets.environment(seed, descriptors, clients.handle(), handshakes, Arc::default())?,
-                        stop,
-                    )
-                    .await
-                })
-            });
-            let _ = ended.send((node_id, result));
-        })?;
-        replicas.push(replica);
-    }
-    drop(ended);
-    let outcome = runtime()?.block_on(async {
-        let signal = stop_signal()?;
-        let announcing = async {
-            all_ready(args.base_port).await;
-            announce(args, &kubeconfig);
-            std::future::pending::<()>().await;
-        };
-        let early = tokio::select! {
-            () = signal => None,
-            () = announcing => None,
-            ending = endings.recv() => ending,
-        };
-        stop.send_replace(true);
-        let mut failure = early.map(|(node_id, result)| match result {
-            Ok(()) => anyhow!("replica {node_id} stopped by itself"),
-            Err(error) => error.context(format!("replica {node_id}")),
-        });
-        while let Some((node_id, result)) = endings.recv().await {
-            if let Err(error) = result {
-                failure.get_or_insert(error.context(format!("replica {node_id}")));
+    let running = runtime()?.block_on(async {
+        let (signal, mut replicas) = (stop_signal()?, Vec::new());
+        for (k, sockets) in sockets {
+            let mut config = config(&args.data_dir, args.base_port, k);
+            if args.secure {
+                config.security = security(&certificates, config.node_id);
             }
+            let supervision = Supervision { log_level: Some(log_level.clone()), ..Supervision::default() };
+            replicas.push(Embedded::start_on(sockets, config, descriptors, supervision)?);
         }
-        failure.map_or(Ok(()), Err)
+        let serving = async {
+            try_join_all(replicas.iter().map(Embedded::ready)).await?;
+            announce(args, &kubeconfig);
+            try_join_all(replicas.iter().map(Embedded::ended)).await.map(drop)
+        };
+        let served = tokio::select! {
+            () = signal => Ok(()),
+            failed = serving => failed,
+        };
+        served.and(join_all(replicas.iter().map(Embedded::stop)).await.into_iter().collect::<anyhow::Result<()>>())
     });
-    for replica in replicas {
-        replica.join().map_err(|_| anyhow!("a replica's thread panicked"))?;
-    }
-    outcome.context("the cluster has stopped")
+    running.context("the cluster has stopped")
 }
 
 fn addresses(base_port: u16, k: u16) -> Addresses {
@@ -131,8 +87,9 @@ fn config(data_dir: &Path, base_port: u16, k: u16) -> Config {
         snapshot_log_bytes: DEFAULT_SNAPSHOT_LOG_BYTES,
         history: true,
         server_identity: Some(DEFAULT_SERVER_IDENTITY),
-        host_name: kernel_host_name(),
+        host_name: String::new(),
         expired_holder: Default::default(),
+        operations: Default::default(),
         security: Security::default(),
     }
 }
@@ -182,21 +139,6 @@ fn write_kubeconfig(args: &Dev, certificates: &Path) -> anyhow::Result<PathBuf> 
         key: file(&format!("user-{USER}.key")),
     });
     kubeconfig::write(&args.data_dir, &addresses(args.base_port, 0).kube, credentials.as_ref())
-}
-
-/// Waits until every replica reports on its HTTP port that it is ready.
-async fn all_ready(base_port: u16) {
-    for k in 0..REPLICAS {
-        let http = addresses(base_port, k).http;
-        loop {
-            let addr = http.clone();
-            let asked = tokio::task::spawn_blocking(move || probe::ready(&addr, Duration::from_secs(1))).await;
-            if matches!(asked, Ok(Ok(()))) {
-                break;
-            }
-            tokio::time::sleep(Duration::from_millis(20)).await;
-        }
-    }
 }
 
 fn announce(args: &Dev, kubeconfig: &Path) {

@@ -155,18 +155,29 @@ impl Identity {
 
 /// Describes the identity file for people, and tells whether the replica belongs to a cluster. Changes nothing.
 pub(crate) fn inspect(data_dir: &Path) -> anyhow::Result<(String, bool)> {
+    let Some(IdentityFile { node_id, replica_id, cluster_id, .. }) = of_any_node(data_dir)? else {
+        return Ok(("none yet: the next start makes this a new replica".to_owned(), false));
+    };
+    let cluster = cluster_id.as_deref().unwrap_or("(none yet)");
+    Ok((format!("node {node_id}, replica {replica_id}, cluster {cluster}"), cluster_id.is_some()))
+}
+
+/// Returns the node id and the cluster id of a data directory, if it belongs to a cluster. Changes nothing.
+pub(crate) fn membership(data_dir: &Path) -> anyhow::Result<Option<(u64, String)>> {
+    Ok(of_any_node(data_dir)?.and_then(|known| Some((known.node_id, known.cluster_id?))))
+}
+
+fn of_any_node(data_dir: &Path) -> anyhow::Result<Option<IdentityFile>> {
     let path = data_dir.join(FILE);
     let bytes = match fs::read(&path) {
         Err(error) if error.kind() == io::ErrorKind::NotFound => {
             refuse_leftovers(&SystemDisk, data_dir)?;
-            return Ok(("none yet: the next start makes this a new replica".to_owned(), false));
+            return Ok(None);
         }
         bytes => bytes.with_context(|| format!("cannot read {}", path.display()))?,
     };
     let node_id = serde_json::from_slice::<IdentityFile>(&bytes).map_or(0, |known| known.node_id);
-    let known = read(&path, &bytes, node_id)?;
-    let cluster = known.cluster_id.as_deref().unwrap_or("(none yet)");
-    Ok((format!("node {node_id}, replica {}, cluster {cluster}", known.replica_id), known.cluster_id.is_some()))
+    read(&path, &bytes, node_id).map(Some)
 }
 
 /// Tells whether a replica uses the directory now.
@@ -187,7 +198,8 @@ fn content(disk: &dyn Disk, path: &Path) -> io::Result<Vec<u8>> {
     Ok(bytes)
 }
 
-fn lock(disk: &dyn Disk, data_dir: &Path) -> anyhow::Result<Box<dyn Any + Send>> {
+/// Keeps other processes out of a data directory until the returned value is dropped.
+pub(crate) fn lock(disk: &dyn Disk, data_dir: &Path) -> anyhow::Result<Box<dyn Any + Send>> {
     let path = data_dir.join("LOCK");
     match disk.lock(&path) {
         Ok(lock) => Ok(lock),

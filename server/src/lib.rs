@@ -1,4 +1,5 @@
-//! `tenured`: one replica of Tenure. [`run()`] gets everything environmental from outside.
+//! `tenured`: one replica of Tenure. [`run()`] gets everything environmental from outside, and [`Embedded`] runs a
+//! replica inside another program.
 //!
 //! The path of a write: `service` checks it, `write` brings it to the raft leader and into an entry, `consensus`
 //! replicates the entry, and `applied` applies it to the [`tenure_lease::LeaseTable`] and informs `watch`, `waiting`
@@ -8,6 +9,8 @@ mod access;
 mod admission;
 mod applied;
 mod backoff;
+mod backup;
+mod backup_file;
 mod batcher;
 #[cfg(tenure_bugs)]
 mod bugs;
@@ -18,6 +21,7 @@ pub mod config;
 mod consensus;
 pub mod descriptors;
 pub mod disk;
+mod embedded;
 mod failpoint;
 #[cfg(feature = "fuzzing")]
 #[doc(hidden)]
@@ -27,6 +31,8 @@ mod http;
 mod identity;
 mod kube;
 mod log;
+pub mod log_level;
+pub mod machine;
 mod members;
 mod metrics;
 pub mod net;
@@ -34,10 +40,12 @@ mod peer;
 mod peer_port;
 mod read;
 mod readiness;
+pub mod recovery;
 mod remedy;
 mod run;
 mod server_identity;
 mod service;
+mod telemetry;
 mod tls;
 mod waiting;
 mod watch;
@@ -46,4 +54,5 @@ mod write;
 
 pub use access::{TOKEN_PREFIX, explain_policy};
 pub use applied::ApplyObserver;
-pub use run::{Environment, run};
+pub use embedded::Embedded;
+pub use run::{Environment, Supervision, check_security_files, run};

@@ -6,6 +6,7 @@ mod dev;
 mod kubeconfig;
 mod permissions;
 mod probe;
+mod restore;
 mod serve;
 
 use std::process::ExitCode;
@@ -34,8 +35,12 @@ pub(crate) fn main() -> ExitCode {
         Command::Token(command) => cert::token(&command),
         Command::CheckPolicy(command) => return check_policy(&command),
         Command::Dev(dev) => dev::run(&dev),
-        Command::Serve(serve) => serve::run(&serve),
-        Command::Check { data_dir } => return check(&data_dir),
+        Command::Serve(serve) => serve::run(serve),
+        Command::Check { backup: Some(file), .. } => return restore::check(&file),
+        Command::Check { data_dir, .. } => return check(&data_dir.expect("the command line has it without --backup")),
+        Command::CheckConfig { config } => serve::check_config(&config),
+        Command::Restore(command) => restore::restore(command),
+        Command::Recover(command) => restore::recover(&command),
         Command::Health { addr, timeout } => probe::ready(&addr, timeout.into()),
     };
     match result {

@@ -2,24 +2,29 @@
 //!
 //! Every replica takes such a change and brings it to the raft leader, which alone can make it (`changes.rs`).
 //! `founding.rs` begins a cluster, and `own_membership.rs` keeps what the cluster and this replica know of each other
-//! true.
+//! true. `progress.rs` and `survey.rs` tell the health and the versions of the members, and `autopilot.rs` acts on the
+//! health.
 
+mod autopilot;
 mod changes;
 mod error;
 mod founding;
 mod own_membership;
 mod progress;
+mod survey;
 
 use std::{sync::Arc, time::Duration};
 
 use parking_lot::Mutex;
 use tenure_proto::peer::v1::{
-    ChangeMembersRequest, ChangeMembersResponse, HelloResponse, MemberNode, change_members_request::Change,
+    ChangeMembersRequest, ChangeMembersResponse, HelloResponse, MemberNode, SetLogLevelRequest,
+    change_members_request::Change,
 };
 
-pub(crate) use self::{error::MembershipError, founding::found_or_join};
+pub(crate) use self::{error::MembershipError, founding::found_or_join, survey::Survey};
 use crate::{
     backoff::{Backoff, RETRY_DELAY},
+    clock::Clock,
     config::{Addresses, Config},
     consensus::{Consensus, RaftLeadership},
     identity::Identity,
@@ -30,6 +35,11 @@ use crate::{
 const RAFT_LEADER_TIMEOUT: Duration = Duration::from_secs(5);
 /// The time that another replica has to become raft leader.
 const TRANSFER_TIMEOUT: Duration = Duration::from_secs(3);
+/// The pause before a replica connects to all members for a client. Clients take turns, so this bounds the rate of
+/// connections, which would otherwise use up the ports that Raft needs.
+const PAUSE_BEFORE_CALLING_ALL: Duration = Duration::from_millis(50);
+/// The time that a replica has to confirm its log level.
+const LOG_LEVEL_TIMEOUT: Duration = Duration::from_secs(1);
 /// The longest time between two looks at something that does not announce its changes, such as another replica.
 const POLL_INTERVAL: Duration = Duration::from_millis(500);
 /// The number of polls between two log lines that say the same.
@@ -44,6 +54,8 @@ pub(crate) struct Members {
     advertise: Addresses,
     /// The connection for questions that come often.
     raft_leader: Arc<Mutex<Kept>>,
+    clock: Arc<dyn Clock>,
+    health: Arc<Mutex<progress::HealthRecord>>,
 }
 
 /// Makes a change for another replica, if this one is the raft leader: the answer to `PeerService.ChangeMembers`.
@@ -58,8 +70,45 @@ pub(crate) async fn serve(members: &Members, request: ChangeMembersRequest) -> C
 }
 
 impl Members {
-    pub(crate) fn new(config: &Config, identity: Identity, consensus: Consensus, peers: Peers) -> Self {
-        Self { identity, consensus, peers, advertise: config.advertise.clone(), raft_leader: Arc::default() }
+    pub(crate) fn new(
+        config: &Config,
+        identity: Identity,
+        consensus: Consensus,
+        peers: Peers,
+        clock: Arc<dyn Clock>,
+    ) -> Self {
+        Self {
+            identity,
+            consensus,
+            peers,
+            advertise: config.advertise.clone(),
+            raft_leader: Arc::default(),
+            clock,
+            health: Arc::default(),
+        }
+    }
+
+    /// Asks all members for their versions.
+    pub(crate) async fn survey(&self) -> Survey {
+        Survey::take(&self.consensus, &self.peers).await
+    }
+
+    /// Changes the log level of all members, this one included. Returns the result of each, with its node id.
+    pub(crate) async fn set_log_level(&self, request: &SetLogLevelRequest) -> Vec<(u64, Result<(), String>)> {
+        tokio::time::sleep(PAUSE_BEFORE_CALLING_ALL).await;
+        let nodes = self.consensus.leadership().borrow().nodes.clone();
+        let results = nodes.iter().map(|(id, member)| async move {
+            let mut peer = self.peers.dial(*id, &member.node);
+            let answer = peer.set_log_level(request.clone());
+            let result = match tokio::time::timeout(self.peers.patience(LOG_LEVEL_TIMEOUT), answer).await {
+                Ok(Ok(_)) => Ok(()),
+                Ok(Err(status)) if status.code() == tonic::Code::Unimplemented => Err("its version is too old".into()),
+                Ok(Err(status)) => Err(PeerError::from(status).to_string()),
+                Err(_) => Err("it did not answer in time".to_owned()),
+            };
+            (*id, result)
+        });
+        futures::future::join_all(results).await
     }
 
     /// Adds the empty replica at `peer_address` as a learner and waits until it has caught up with the log. Then makes

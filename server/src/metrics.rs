@@ -1,221 +1,210 @@
-//! Writes the metrics page in Prometheus's text format. A page of numbers needs no library, and almost nothing is
-//! counted on the hot path for it.
+//! The metrics page, in the text format of Prometheus. Most numbers are read from the parts of the replica when the page
+//! is requested, so they cost nothing in between. No label has a name that a client chose.
 
-use std::{fmt::Write as _, sync::Arc};
+mod process;
 
-use crate::{
-    access::Access, admission::Port, applied::AppliedState, consensus::Consensus, tls::PortTls, watch::WatchHub,
+use std::sync::{Arc, atomic::AtomicU64};
+
+use prometheus_client::{
+    encoding::prometheus_text,
+    metrics::{
+        counter::ConstCounter,
+        family::Family,
+        gauge::{ConstGauge, Gauge},
+    },
+    registry::Registry,
 };
 
-/// The sources of the numbers. They are read when the page is requested.
+use crate::{
+    access::Access,
+    admission::Port,
+    applied::AppliedState,
+    backup::BackupMetrics,
+    consensus::Consensus,
+    telemetry::{CallMetrics, Durations},
+    tls::PortTls,
+    watch::WatchHub,
+    wire::entry::VERSION,
+    write::Proposer,
+};
+
+/// The sources of the numbers.
 pub(crate) struct Sources {
     pub(crate) applied_state: Arc<AppliedState>,
     pub(crate) consensus: Consensus,
+    pub(crate) proposer: Proposer,
     pub(crate) watches: WatchHub,
     pub(crate) ports: Vec<Arc<Port>>,
+    pub(crate) calls: Arc<CallMetrics>,
+    pub(crate) backups: BackupMetrics,
     /// The certificates of the ports that have some.
     pub(crate) certificates: Vec<PortTls>,
     pub(crate) access: Option<Access>,
     /// Returns the number of files that the process has open, or `None` if that is not known.
     pub(crate) open_files: fn() -> Option<u64>,
-    /// Returns the lengths of the queue of renewals and of the queue of all other commands.
-    pub(crate) queue_depth: Box<dyn Fn() -> [usize; 2] + Send + Sync>,
 }
 
 impl Sources {
     /// Returns the metrics page.
     pub(crate) fn text(&self, ready: bool) -> String {
-        let (totals, floor) = {
+        let mut registry = Registry::default();
+        let open_files = (self.open_files)();
+        self.calls.register(&mut registry);
+        process::register(&mut registry, open_files);
+        let mut page = Page(registry.sub_registry_with_prefix("tenure"));
+        page.by("build_info", "Always 1; the label has the version", "version", [(env!("CARGO_PKG_VERSION"), 1)]);
+        page.gauge("supported_cluster_version", "The newest cluster version that this replica supports", VERSION);
+        page.gauge("ready", "1 while clients may use this replica", ready);
+        if let Some(open) = open_files {
+            page.gauge("open_files", "Number of file descriptors that this process has open", open);
+        }
+        self.raft(&mut page);
+        self.writes(&mut page);
+        self.leases(&mut page);
+        self.ports(&mut page);
+        self.security(&mut page);
+        self.backups.register(page.0);
+        let mut text = String::new();
+        // Writing to a String cannot fail.
+        let _ = prometheus_text::encode(&mut text, &registry);
+        text
+    }
+
+    fn raft(&self, page: &mut Page<'_>) {
+        let (raft, known) = (self.consensus.progress(), self.consensus.leadership().borrow().clone());
+        let leads = known.raft_leader == Some(self.consensus.node_id());
+        page.gauge("is_raft_leader", "1 if this replica is the raft leader", leads);
+        page.gauge("has_raft_leader", "1 while this replica knows of a raft leader", known.raft_leader.is_some());
+        page.counter("raft_leader_changes", "Number of times that this replica has found a raft leader", known.changes);
+        page.gauge("raft_term", "The present Raft term", known.term);
+        let voters = known.nodes.values().filter(|member| member.voter).count();
+        page.gauge("voters", "Number of members that vote", voters as u64);
+        page.gauge("log_last_index", "Index of the last entry in this replica's log", raft.last_log_index);
+        page.gauge("snapshot_index", "Index of the last entry in this replica's newest snapshot", raft.snapshot_index);
+        let syncs = self.consensus.log_syncs();
+        page.counter("log_syncs", "Number of times that this replica has synced its log", syncs.count.get());
+        page.durations("log_sync_duration_seconds", "Time that the disk took to write and sync the log", syncs);
+        if leads {
+            let lags = raft.peers.iter().map(|(id, peer)| (id, raft.last_log_index.saturating_sub(peer.matched_index)));
+            page.by(
+                "peer_lag_entries",
+                "Number of log entries that a peer lacks; only on the raft leader",
+                "node",
+                lags,
+            );
+            let contacts = Family::<[(&str, u64); 1], Gauge<f64, AtomicU64>>::default();
+            for (id, ms) in raft.peers.iter().filter_map(|(id, peer)| Some((*id, peer.last_contact_ms?))) {
+                contacts.get_or_create(&[("node", id)]).set(seconds(ms));
+            }
+            let help = "Seconds since a peer last answered; only on the raft leader, and absent if the peer never did";
+            page.0.register("peer_last_contact_seconds", help, contacts);
+        }
+    }
+
+    fn writes(&self, page: &mut Page<'_>) {
+        let depths = ["renewals", "rest"].into_iter().zip(self.proposer.queued().map(|depth| depth as u64));
+        page.by("write_queue_depth", "Number of commands that wait to be proposed by this replica", "queue", depths);
+        let entries = self.proposer.metrics();
+        page.durations(
+            "write_queue_duration_seconds",
+            "Time that the oldest command of an entry waited",
+            &entries.queue,
+        );
+        page.durations("commit_duration_seconds", "Time from proposing an entry to having applied it", &entries.commit);
+        page.durations("apply_duration_seconds", "Time that it took to apply an entry", &self.applied_state.applies);
+        let help =
+            "Time from the earliest deadline that an entry ends to the moment at which the raft leader applied it";
+        page.durations("lease_expiry_lateness_seconds", help, &entries.lateness);
+        page.counter("proposals_failed", "Number of proposed entries that were not confirmed", entries.failed.get());
+    }
+
+    fn leases(&self, page: &mut Page<'_>) {
+        let (totals, floor, limits) = {
             let table = self.applied_state.table.read();
-            (table.totals(), table.watch_floor())
+            (table.totals(), table.watch_floor(), table.limits())
         };
         let progress = self.applied_state.progress();
-        let raft = self.consensus.progress();
-        let leadership = self.consensus.leadership().borrow().clone();
-        let leads = leadership.raft_leader == Some(self.consensus.node_id());
-        let mut page = Page::default();
-        page.gauge("build_info", "Always 1; the label has the version.", &[("version", env!("CARGO_PKG_VERSION"))], 1);
-        page.plain("ready", "1 while clients may use this replica.", ready.into());
-        page.plain("is_raft_leader", "1 if this replica is the raft leader.", leads.into());
-        page.plain(
-            "has_raft_leader",
-            "1 while this replica knows of a raft leader.",
-            leadership.raft_leader.is_some().into(),
+        page.gauge("applied_index", "Index of the last entry that this replica has applied", progress.index);
+        page.gauge("revision", "Number of the newest change that this replica has applied", progress.revision);
+        page.gauge("watch_floor_revision", "The oldest revision after which a watch can resume", floor);
+        let clock = ConstGauge::new(seconds(progress.clock.0));
+        page.0.register("lease_clock_seconds", "The lease clock, which advances with the log", clock);
+        page.gauge("leases", "Number of leases, held or not", totals.leases);
+        page.gauge("leases_held", "Number of leases that are held", totals.held);
+        page.gauge(
+            "leases_per_namespace_limit",
+            "Greatest number of leases in a namespace",
+            limits.leases_per_namespace,
         );
-        page.plain("raft_term", "The present Raft term.", leadership.term);
-        page.plain("log_last_index", "Index of the last entry in this replica's log.", raft.last_log_index);
-        page.counter(
-            "log_syncs_total",
-            "Number of times that this replica has synced its log to disk since it was started.",
-            raft.log_syncs,
-        );
-        page.plain("applied_index", "Index of the last entry that this replica has applied.", progress.index);
-        page.plain("snapshot_index", "Index of the last entry in this replica's newest snapshot.", raft.snapshot_index);
-        page.plain("revision", "Number of the newest change that this replica has applied.", progress.revision);
-        page.plain("watch_floor_revision", "The oldest revision after which a watch can resume.", floor);
-        page.number(
-            "lease_clock_seconds",
-            "The lease clock, which advances with the log.",
-            &format!("{}.{:03}", progress.clock.0 / 1000, progress.clock.0 % 1000),
-        );
-        page.plain("leases", "Number of leases, held or not.", totals.leases);
-        page.plain("leases_held", "Number of leases that are held.", totals.held);
-        page.plain("waiters", "Number of waiters in all queues.", totals.waiters);
-        page.plain(
-            "requests_remembered",
-            "Number of ended requests that are remembered, so that a repeat is not granted again.",
-            totals.ended,
-        );
-        page.plain("watches", "Number of watches open on this replica.", self.watches.open_watches() as u64);
-        page.head(
-            "write_queue_depth",
-            "Number of commands that wait to be proposed by this replica, by queue; 0 unless it is the raft leader.",
-        );
-        for (queue, depth) in ["renewals", "rest"].into_iter().zip((self.queue_depth)()) {
-            page.line("write_queue_depth", &[("queue", queue)], &depth.to_string());
+        page.gauge("waiters", "Number of waiters in all queues", totals.waiters);
+        page.gauge("requests_remembered", "Number of ended requests that a repeat cannot bring back", totals.ended);
+        page.gauge("watches", "Number of watches open on this replica", self.watches.open_watches() as u64);
+    }
+
+    fn ports(&self, page: &mut Page<'_>) {
+        let mut by_port = |name, help, value: fn(&Port) -> usize| {
+            page.by(name, help, "port", self.ports.iter().map(|port| (port.rules.port, value(port) as u64)));
+        };
+        by_port("connections", "Number of connections open on a port", Port::open);
+        by_port("connections_limit", "Greatest number of connections of a port", |port| port.rules.connections);
+        by_port("unfinished_request_bytes", "Bytes of requests that have arrived only in part", Port::unfinished);
+    }
+
+    fn security(&self, page: &mut Page<'_>) {
+        let mut by_port = |name, help, time: fn(&PortTls) -> Option<u64>| {
+            let port = |tls: &PortTls| tls.section().trim_start_matches("security.");
+            page.by(name, help, "port", self.certificates.iter().filter_map(|tls| Some((port(tls), time(tls)?))));
+        };
+        // The second name is the earlier one, which alerts of users may still have.
+        for name in ["certificate_expiry_timestamp_seconds", "certificate_expiry_seconds"] {
+            by_port(name, "Time at which the certificate of a port ends, in seconds since 1970", PortTls::expires_at);
         }
-        page.head("connections", "Number of connections open on a port.");
-        for port in &self.ports {
-            page.line("connections", &[("port", port.rules.port)], &port.open().to_string());
-        }
-        page.head("connections_limit", "Greatest number of connections of a port.");
-        for port in &self.ports {
-            page.line("connections_limit", &[("port", port.rules.port)], &port.rules.connections.to_string());
-        }
-        page.head("unfinished_request_bytes", "Bytes of requests that have arrived at a port only in part.");
-        for port in &self.ports {
-            page.line("unfinished_request_bytes", &[("port", port.rules.port)], &port.unfinished().to_string());
-        }
-        if !self.certificates.is_empty() {
-            page.head(
-                "certificate_expiry_seconds",
-                "Time at which the certificate of a port ends, in seconds since 1970.",
-            );
-            for (tls, at) in self.certificates.iter().filter_map(|tls| Some((tls, tls.expires_at()?))) {
-                let port = tls.section().trim_start_matches("security.");
-                page.line("certificate_expiry_seconds", &[("port", port)], &at.to_string());
-            }
-            page.head(
-                "revocation_list_expiry_seconds",
-                "Time at which the revocation list of a port is to be replaced, in seconds since 1970.",
-            );
-            for (tls, at) in self.certificates.iter().filter_map(|tls| Some((tls, tls.next_revocation_list_at()?))) {
-                let port = tls.section().trim_start_matches("security.");
-                page.line("revocation_list_expiry_seconds", &[("port", port)], &at.to_string());
-            }
-        }
-        page.plain(
-            "clients_authenticated",
-            "1 if this replica authenticates its clients.",
-            self.access.is_some().into(),
-        );
+        let help = "Time at which the revocation list of a port is to be replaced, in seconds since 1970";
+        by_port("revocation_list_expiry_seconds", help, PortTls::next_revocation_list_at);
+        page.gauge("clients_authenticated", "1 if this replica authenticates its clients", self.access.is_some());
         if let Some(access) = &self.access {
-            let digest = access.policy_digest();
-            page.gauge("policy_info", "Always 1; the label has the digest of the policy.", &[("digest", &digest)], 1);
-            page.plain(
-                "key_sets_failing",
-                "Number of issuers whose keys this replica could not fetch at its last attempt.",
-                access.failing_key_sets() as u64,
-            );
-            page.counter(
-                "audit_lost_total",
-                "Number of records that the audit had no room for since this replica was started.",
-                access.audit_lost(),
-            );
+            let digest = [(access.policy_digest(), 1)];
+            page.by("policy_info", "Always 1; the label has the digest of the policy", "digest", digest);
+            let failing = access.failing_key_sets() as u64;
+            page.gauge("key_sets_failing", "Number of issuers whose keys the last attempt did not fetch", failing);
+            page.counter("audit_lost", "Number of records that the audit had no room for", access.audit_lost());
         }
-        if let Some(open) = (self.open_files)() {
-            page.plain("open_files", "Number of file descriptors that this process has open.", open);
-        }
-        if leads {
-            page.head(
-                "peer_lag_entries",
-                "Number of log entries that a peer is not known to have; only on the raft leader.",
-            );
-            for (id, peer) in &raft.peers {
-                page.line(
-                    "peer_lag_entries",
-                    &[("node", &id.to_string())],
-                    &raft.last_log_index.saturating_sub(peer.matched_index).to_string(),
-                );
-            }
-            page.head(
-                "peer_last_contact_seconds",
-                "Seconds since a peer last answered; only on the raft leader, and absent if the peer never did.",
-            );
-            for (id, peer) in &raft.peers {
-                if let Some(ms) = peer.last_contact_ms {
-                    page.line(
-                        "peer_last_contact_seconds",
-                        &[("node", &id.to_string())],
-                        &format!("{}.{:03}", ms / 1000, ms % 1000),
-                    );
-                }
-            }
-        }
-        page.text
     }
 }
 
-#[derive(Default)]
-struct Page {
-    text: String,
+fn seconds(ms: u64) -> f64 {
+    ms as f64 / 1_000.0
 }
 
-impl Page {
-    fn head(&mut self, name: &str, help: &str) {
-        self.head_of("gauge", name, help);
+/// The part of the page whose names begin with `tenure_`.
+struct Page<'a>(&'a mut Registry);
+
+impl Page<'_> {
+    fn gauge(&mut self, name: &str, help: &str, value: impl Into<u64>) {
+        self.0.register(name, help, ConstGauge::new(value.into()));
     }
 
-    fn head_of(&mut self, kind: &str, name: &str, help: &str) {
-        // Writing to a String cannot fail.
-        let _ = write!(self.text, "# HELP tenure_{name} {help}\n# TYPE tenure_{name} {kind}\n");
+    /// Adds a gauge with one series for each value of a label.
+    fn by(
+        &mut self,
+        name: &str,
+        help: &str,
+        label: &'static str,
+        series: impl IntoIterator<Item = (impl ToString, u64)>,
+    ) {
+        let family = Family::<[(&str, String); 1], Gauge<u64, AtomicU64>>::default();
+        for (text, value) in series {
+            family.get_or_create(&[(label, text.to_string())]).set(value);
+        }
+        self.0.register(name, help, family);
     }
 
-    /// Label values are numbers and versions, so nothing in them needs escaping.
-    fn line(&mut self, name: &str, labels: &[(&str, &str)], value: &str) {
-        let labels: Vec<String> = labels.iter().map(|(label, value)| format!("{label}=\"{value}\"")).collect();
-        let labels = if labels.is_empty() { String::new() } else { format!("{{{}}}", labels.join(",")) };
-        let _ = writeln!(self.text, "tenure_{name}{labels} {value}");
-    }
-
-    fn gauge(&mut self, name: &str, help: &str, labels: &[(&str, &str)], value: u64) {
-        self.head(name, help);
-        self.line(name, labels, &value.to_string());
-    }
-
-    fn plain(&mut self, name: &str, help: &str, value: u64) {
-        self.gauge(name, help, &[], value);
-    }
-
-    /// Adds a counter, which only grows while the process lives.
+    /// Adds a number that only grows while the process lives. Its name gets the ending `_total`.
     fn counter(&mut self, name: &str, help: &str, value: u64) {
-        self.head_of("counter", name, help);
-        self.line(name, &[], &value.to_string());
+        self.0.register(name, help, ConstCounter::new(value));
     }
 
-    fn number(&mut self, name: &str, help: &str, value: &str) {
-        self.head(name, help);
-        self.line(name, &[], value);
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn every_sample_has_help_and_type_and_labels_are_quoted() {
-        let mut page = Page::default();
-        page.plain("leases", "Leases.", 3);
-        page.gauge("build_info", "Build.", &[("version", "1.2.3")], 1);
-        page.number("lease_clock_seconds", "Clock.", "1.500");
-        page.counter("log_syncs_total", "Syncs.", 9);
-        assert_eq!(
-            page.text,
-            "# HELP tenure_leases Leases.\n# TYPE tenure_leases gauge\ntenure_leases 3\n\
-             # HELP tenure_build_info Build.\n# TYPE tenure_build_info gauge\ntenure_build_info{version=\"1.2.3\"} 1\n\
-             # HELP tenure_lease_clock_seconds Clock.\n# TYPE tenure_lease_clock_seconds gauge\ntenure_lease_clock_seconds 1.500\n\
-             # HELP tenure_log_syncs_total Syncs.\n# TYPE tenure_log_syncs_total counter\ntenure_log_syncs_total 9\n"
-        );
+    fn durations(&mut self, name: &str, help: &str, durations: &Durations) {
+        self.0.register(name, help, durations.histogram.clone());
     }
 }

@@ -3,7 +3,9 @@
 //! Nothing here decides anything about leases. A replica ends at a request from outside, or at a failure that makes it
 //! useless.
 
+mod data_dir;
 mod ports;
+mod supervision;
 
 use std::{future::Future, sync::Arc, time::Duration};
 
@@ -20,14 +22,20 @@ use tokio::{
 };
 use tokio_util::{sync::CancellationToken, task::TaskTracker};
 
-use self::ports::{Certificates, Ports, secured};
+use self::{
+    data_dir::OpenedDataDir,
+    ports::{Certificates, Ports, secured},
+};
+pub use self::{ports::check_security_files, supervision::Supervision};
 use crate::{
     access::Access,
     admission::{Port, SourceKey},
-    applied::{self, AppliedState, ApplyObserver, OnApplied},
+    applied::{AppliedState, ApplyObserver, OnApplied},
+    backup::BackupMetrics,
+    backup_file::Restored,
     clock::Clock,
     config::Config,
-    consensus::{self, Consensus, ProposeError, RaftLeadership, Recovered},
+    consensus::{Consensus, ProposeError, RaftLeadership},
     descriptors::Descriptors,
     disk::{SharedDisk, run_blocking},
     history::History,
@@ -38,12 +46,13 @@ use crate::{
     metrics,
     net::{Incoming, Listeners, SharedConnector},
     peer::Peers,
-    peer_port::{self, PeerService},
+    peer_port::{self, OwnState, PeerService},
     read::LinearizableReader,
     readiness::Readiness,
     remedy::with_remedy,
     server_identity::ServerIdentity,
     service::{self, ReplicaParts, Service},
+    telemetry::{CallMetrics, MeasureLayer, Tracer},
     waiting::WaiterRegistry,
     watch::WatchHub,
     write::{Proposer, Router, Sender},
@@ -82,6 +91,8 @@ pub struct Environment {
     /// Makes the replica look at once whether the files of its certificates and policy have changed. It looks every few
     /// seconds anyway.
     pub reload: Arc<Notify>,
+    /// The means by which the program watches the replica, and changes its settings.
+    pub supervision: Supervision,
 }
 
 /// Runs one replica until `shutdown` resolves and everything acknowledged is on disk.
@@ -109,11 +120,13 @@ async fn run_to_its_end(config: Config, environment: Environment, shutdown: BoxF
     let mut rng = StdRng::seed_from_u64(environment.seed);
     let [fresh_replica_id, fresh_cluster_id] = [uuid(&mut rng), uuid(&mut rng)];
     tracing::info!(node = config.node_id, version = env!("CARGO_PKG_VERSION"), data_dir = %config.data_dir.display(), "starting");
+    environment.supervision.operations.send_replace(config.operations.clone());
     let descriptors = environment.descriptors;
     let ports = Ports::share_out(&config, environment.listeners.kube.is_some(), descriptors)?;
     let (replica, listeners) = Replica::construct(config, environment, fresh_replica_id, &mut rng).await?;
     replica.spawn_tasks();
     let serving = replica.open_ports(listeners, ports, descriptors, &mut rng);
+    replica.spawn_operations();
     let outcome = replica.serve(serving, fresh_cluster_id, shutdown).await;
     replica.shut_down(outcome.is_ok()).await?;
     outcome
@@ -129,6 +142,10 @@ struct Replica {
     certificates: Certificates,
     access: Option<Access>,
     reload: Arc<Notify>,
+    supervision: Supervision,
+    restored: Option<Restored>,
+    calls: Arc<CallMetrics>,
+    backups: BackupMetrics,
     proposer: Proposer,
     router: Router,
     reads: LinearizableReader,
@@ -170,8 +187,8 @@ impl Replica {
     ) -> anyhow::Result<(Self, Listeners)> {
         let Environment { listeners: sockets, clients, connector, clock, disk, observer, handshakes, reload, .. } =
             environment;
-        let data_dir = OpenedDataDir::open(&config, &disk, fresh_replica_id).await?;
-        let OpenedDataDir { identity, history, table, progress, recovered, log } = data_dir;
+        let data_dir = OpenedDataDir::open(&config, &disk, Arc::clone(&clock), fresh_replica_id).await?;
+        let OpenedDataDir { identity, history, table, progress, recovered, log, restored } = data_dir;
         let watches = WatchHub::new(config.limits.watch_queue);
         let waiting = WaiterRegistry::new(SessionId(rng.random()));
         let mut listeners: Vec<Box<dyn OnApplied>> = vec![Box::new(watches.clone()), Box::new(waiting.clone())];
@@ -193,16 +210,24 @@ impl Replica {
             }
             None => None,
         };
+        let tracer =
+            Tracer::start(config.operations.traces_url.as_deref(), config.node_id).context("tracing.endpoint")?;
         let peers = Peers::new(connector, identity.clone(), config.raft).secured_by(certificates.peer.clone());
         let state = Arc::clone(&applied) as _;
         let consensus = Consensus::start(&config, identity.clone(), peers.clone(), state, recovered, log).await?;
-        let proposer =
-            Proposer::new(consensus.clone(), Arc::clone(&applied), Arc::clone(&clock), &config.limits, clients.clone());
+        let proposer = Proposer::new(
+            consensus.clone(),
+            Arc::clone(&applied),
+            Arc::clone(&clock),
+            &config.limits,
+            clients.clone(),
+            tracer,
+        );
         let (to_raft_leader, seed) = (peers.clone(), rng.random());
         let router =
             Router::new(consensus.clone(), proposer.clone(), to_raft_leader, &config.limits, clients.clone(), seed);
         let reads = LinearizableReader::new(consensus.clone(), Arc::clone(&applied), peers.clone());
-        let members = Members::new(&config, identity.clone(), consensus.clone(), peers.clone());
+        let members = Members::new(&config, identity.clone(), consensus.clone(), peers.clone(), Arc::clone(&clock));
         let stopping = CancellationToken::new();
         let replica = Self {
             config,
@@ -213,6 +238,10 @@ impl Replica {
             certificates,
             access,
             reload,
+            supervision: environment.supervision,
+            restored,
+            calls: CallMetrics::new(),
+            backups: BackupMetrics::default(),
             proposer,
             router,
             reads,
@@ -322,6 +351,7 @@ impl Replica {
             clock: Arc::clone(&self.clock),
             disk: Arc::clone(&self.disk),
             access: self.access.clone(),
+            measure: MeasureLayer { metrics: Arc::clone(&self.calls), tracer: self.proposer.tracer().clone() },
             seed: rng.random(),
             serving: self.serving.clone(),
         };
@@ -351,13 +381,17 @@ impl Replica {
             self.proposer.clone(),
             self.members.clone(),
             self.config.advertise.clone(),
-        );
+        )
+        .with(OwnState {
+            applied: Some(Arc::clone(&self.applied)),
+            restored: self.restored.as_ref().map(|restored| restored.head.clone()),
+            log_level: self.supervision.log_level.clone(),
+        });
         let incoming = secured(incoming, &self.certificates.peer);
         self.inner_tasks.spawn(peer_port::serve(incoming, port, service, self.closing.clone().cancelled_owned()))
     }
 
     fn open_http_port(&self, incoming: Incoming, ports: &Ports, descriptors: Descriptors) {
-        let proposer = self.proposer.clone();
         let sources = metrics::Sources {
             applied_state: Arc::clone(&self.applied),
             consensus: self.consensus.clone(),
@@ -366,7 +400,9 @@ impl Replica {
             certificates: self.certificates.different().collect(),
             access: self.access.clone(),
             open_files: descriptors.open,
-            queue_depth: Box::new(move || proposer.queued()),
+            proposer: self.proposer.clone(),
+            calls: Arc::clone(&self.calls),
+            backups: self.backups.clone(),
         };
         // Probes and scrapers without certificates keep working until the port has some.
         let access = self.access.clone().filter(|_| self.certificates.http.is_some());
@@ -401,9 +437,13 @@ impl Replica {
     /// Founds or joins the cluster, catches up, and is then ready whenever there is a raft leader. Returns only errors.
     async fn take_part(&self, fresh_cluster_id: uuid::Uuid) -> anyhow::Result<()> {
         let Self { config, identity, consensus, peers, stopping, .. } = self;
-        members::found_or_join(config, identity, consensus, peers, fresh_cluster_id, stopping).await?;
+        members::found_or_join(config, identity, consensus, peers, self.restored.as_ref(), fresh_cluster_id, stopping)
+            .await?;
         consensus.recovered().await.context("recovering")?;
         tracing::info!(node = config.node_id, "recovered");
+        if let Some(restored) = &self.restored {
+            restored.discard().await;
+        }
         warn_of_limits_without_effect(config, self.applied.table.read().limits());
         self.readiness.follow(consensus.leadership()).await;
         std::future::pending().await
@@ -430,41 +470,14 @@ impl Replica {
             let _ = run_blocking(&*self.disk, move || access.flush_audit()).await;
         }
         self.consensus.shutdown().await;
+        if let Some(last_spans) = self.proposer.tracer().clone().shutdown() {
+            let _ = run_blocking(&*self.disk, last_spans).await;
+        }
         if let Some(history) = self.history {
             run_blocking(&*self.disk, move || history.close()).await.context("closing the history")?;
         }
         tracing::info!(node = self.config.node_id, "stopped");
         Ok(())
-    }
-}
-
-/// The content of a data directory, read and verified.
-struct OpenedDataDir {
-    identity: Identity,
-    history: Option<History>,
-    table: tenure_lease::LeaseTable,
-    progress: applied::Progress,
-    recovered: Recovered,
-    log: consensus::DiskLog,
-}
-
-impl OpenedDataDir {
-    async fn open(config: &Config, disk: &SharedDisk, fresh_replica_id: uuid::Uuid) -> anyhow::Result<Self> {
-        let (data_dir, node_id, keep_history, snapshot_log_bytes) =
-            (config.data_dir.clone(), config.node_id, config.history, config.snapshot_log_bytes);
-        let its_disk = Arc::clone(disk);
-        let opening = run_blocking(&**disk, move || {
-            let identity = Identity::open(Arc::clone(&its_disk), &data_dir, node_id, fresh_replica_id)?;
-            let recovered = Recovered::open(&its_disk, &data_dir)?;
-            let (table, progress) = applied::restore(&recovered)?;
-            let log = consensus::open_log(&its_disk, &data_dir, &identity, &recovered, snapshot_log_bytes)?;
-            let history = keep_history.then(|| History::open(&data_dir)).transpose()?;
-            anyhow::Ok(Self { identity, history, table, progress, recovered, log })
-        });
-        opening
-            .await
-            .context("reading the data directory")?
-            .with_context(|| format!("data directory {}", config.data_dir.display()))
     }
 }
 
@@ -480,7 +493,7 @@ fn warn_of_limits_without_effect(config: &Config, limits: tenure_lease::Limits) 
                 key,
                 configured,
                 in_force,
-                "the cluster was founded with another limit, which stays in force: what is configured changes nothing"
+                "the cluster has another limit, which stays in force: what is configured changes nothing (see `tenure cluster limits`)"
             );
         }
     }

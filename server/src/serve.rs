@@ -1,127 +1,77 @@
-//! `tenured serve`: runs one replica with the machine's sockets and clock, until SIGTERM or SIGINT.
+//! `tenured serve`: runs one replica until SIGTERM or SIGINT, reads its configuration again at SIGHUP, and tells systemd
+//! how it is.
 
-use std::{future::Future, io, sync::Arc, thread};
+use std::{future::Future, path::Path, sync::Arc};
 
 use anyhow::Context as _;
-use rand::TryRngCore as _;
+use sd_notify::NotifyState;
 use tenure_server::{
-    Environment,
-    clock::SystemClock,
-    config::{Addresses, Settings},
+    Supervision,
+    config::Settings,
     descriptors::Descriptors,
-    disk::SystemDisk,
-    net::{Listeners, TcpConnector, accept},
+    machine::{Sockets, runtime},
 };
 use tokio::{
-    net::TcpListener,
-    runtime::Handle,
-    sync::{Notify, oneshot},
+    signal::unix::{SignalKind, signal},
+    sync::{Notify, watch},
 };
 
 use super::{args::Serve, permissions};
 
-pub(crate) fn run(args: &Serve) -> anyhow::Result<()> {
-    let Settings { mut config, listen, may_lack_kube, log } = Settings::load(&args.config)?;
-    args.logging.start(log)?;
+pub(crate) fn run(args: Serve) -> anyhow::Result<()> {
+    let settings = Settings::load(&args.config)?;
+    let log_level = args.logging.start(settings.log, settings.log_level.as_deref())?;
+    let mut config = settings.config.clone();
     if let Some(data_dir) = &args.data_dir {
         config.data_dir.clone_from(data_dir);
     }
     permissions::warn_if_accessible_to_others(&config.data_dir);
-    if config.host_name.is_empty() {
-        config.host_name = kernel_host_name();
-    }
-    let source = |key: &str| format!("listen.{key} in {}", args.config.display());
-    let sockets = if may_lack_kube {
-        Sockets::bind_without_kube(&listen, source)?.with_kube_if_free(&listen.kube)
-    } else {
-        Sockets::bind(&listen, source)?
-    };
-    if sockets.kube.is_none() {
-        config.advertise.kube.clear();
-    }
-    let seed = seed()?;
-    let clients = ClientThread::start("clients", tracing::Span::none())?;
-    let handshakes = ClientThread::start("handshakes", tracing::Span::none())?;
+    let sockets = Sockets::of(&settings, |key| format!("listen.{key} in {}", args.config.display()))?;
     runtime()?.block_on(async {
-        let reload = reload_signal()?;
-        let environment =
-            sockets.environment(seed, Descriptors::raised(), clients.handle(), handshakes.handle(), reload)?;
-        let stop = stop_signal()?;
-        tenure_server::run(config, environment, stop).await
+        let ready = std::env::var_os("NOTIFY_SOCKET").map(|_| report_to_systemd());
+        let supervision = Supervision { ready, log_level: Some(log_level), ..Supervision::default() };
+        let (reload, signalled) = (reload_signal(args, settings, supervision.clone())?, stop_signal()?);
+        let stop = async {
+            signalled.await;
+            notify_systemd(&[NotifyState::Stopping]);
+        };
+        sockets.run(config, Descriptors::raised(), reload, supervision, stop).await
     })
 }
 
-/// Creates a runtime for one thread. A replica has two of them, one for Raft and one for its clients, which is faster
-/// than a pool (docs/decisions/0005 and 0012). Disks have threads of their own.
-pub(crate) fn runtime() -> anyhow::Result<tokio::runtime::Runtime> {
-    let mut builder = tokio::runtime::Builder::new_current_thread();
-    builder.global_queue_interval(REMOTE_WAKEUP_INTERVAL).event_interval(EVENT_INTERVAL);
-    builder.enable_all().build().context("cannot start the async runtime")
+/// `tenured check-config`: reads a configuration and the files that it names, and starts nothing.
+pub(crate) fn check_config(file: &Path) -> anyhow::Result<()> {
+    let config = Settings::load(file)?.config;
+    runtime()?.block_on(tenure_server::check_security_files(&config))?;
+    println!("{} is valid: node {}, data in {}", file.display(), config.node_id, config.data_dir.display());
+    Ok(())
 }
 
-/// The interval, in tasks, at which tasks woken by the other thread run: every second one. tokio's default of 31 let
-/// the answer of one client's renewal wait for up to 2 s behind connections with thousands of calls.
-const REMOTE_WAKEUP_INTERVAL: u32 = 2;
-/// The number of tasks that run before sockets and timers are polled again. tokio's default is 61, but here one task
-/// may be the turn of a whole connection.
-const EVENT_INTERVAL: u32 = 16;
-
-/// A thread that works for clients, so that no number of them delays Raft's heartbeats. One reads requests and writes
-/// answers, and another one does TLS handshakes. Dropping this ends the thread, and everything that still runs on it.
-pub(crate) struct ClientThread {
-    handle: Handle,
-    /// The thread runs until this sender is dropped. Both fields are `None` only while this value is dropped.
-    keep_running: Option<oneshot::Sender<()>>,
-    thread: Option<thread::JoinHandle<()>>,
-}
-
-impl ClientThread {
-    /// Starts the thread. `span` marks all of its log lines.
-    pub(crate) fn start(name: impl Into<String>, span: tracing::Span) -> anyhow::Result<Self> {
-        let runtime = runtime()?;
-        let handle = runtime.handle().clone();
-        let (keep_running, ended) = oneshot::channel();
-        let thread = thread::Builder::new().name(name.into()).spawn(move || {
-            let _span = span.entered();
-            // The sender is only ever dropped, and that error ends the runtime.
-            let _ = runtime.block_on(ended);
-        });
-        let thread = thread.context("cannot start the thread that serves clients")?;
-        Ok(Self { handle, keep_running: Some(keep_running), thread: Some(thread) })
-    }
-
-    /// Returns the handle of the runtime on which to serve clients.
-    pub(crate) fn handle(&self) -> Handle {
-        self.handle.clone()
-    }
-}
-
-impl Drop for ClientThread {
-    fn drop(&mut self) {
-        self.keep_running = None;
-        if let Some(Err(_)) = self.thread.take().map(thread::JoinHandle::join) {
-            tracing::error!("the thread that serves clients has panicked");
+/// Passes the replica's signs of life on to systemd. The unit counts as started with the first one, although there may
+/// be no majority yet: units that are started in order would otherwise wait for each other.
+fn report_to_systemd() -> watch::Sender<bool> {
+    let (sender, mut ready) = watch::channel(false);
+    tokio::spawn(async move {
+        let mut state = NotifyState::Ready;
+        while ready.changed().await.is_ok() {
+            let status = if *ready.borrow() { "serving clients" } else { "not ready for clients" };
+            let message = [std::mem::replace(&mut state, NotifyState::Watchdog), NotifyState::Status(status)];
+            // Sending blocks while systemd does not read, and this is the thread of Raft.
+            let _ = tokio::task::spawn_blocking(move || notify_systemd(&message)).await;
         }
+    });
+    sender
+}
+
+fn notify_systemd(message: &[NotifyState<'_>]) {
+    if let Err(error) = sd_notify::notify(message) {
+        tracing::debug!(%error, "systemd was not notified");
     }
-}
-
-/// Returns the host name that the kernel reports, as `uname -n` prints it. Nothing is cut or replaced (except bytes
-/// that are not UTF-8), because the name of this replica's identity lease is a digest of all of it. `host_name` in the
-/// configuration takes precedence.
-pub(crate) fn kernel_host_name() -> String {
-    rustix::system::uname().nodename().to_string_lossy().into_owned()
-}
-
-/// Returns a random seed from the operating system. This is the only source of randomness in the process; all other
-/// random numbers derive from it.
-pub(crate) fn seed() -> anyhow::Result<u64> {
-    rand::rngs::OsRng.try_next_u64().context("the operating system returned no random numbers")
 }
 
 /// Returns a future that resolves at the first SIGTERM or SIGINT. A second signal ends the process at once, because
 /// whoever sends two does not want to wait.
 pub(crate) fn stop_signal() -> anyhow::Result<impl Future<Output = ()>> {
-    use tokio::signal::unix::{SignalKind, signal};
     let mut terminate = signal(SignalKind::terminate()).context("cannot listen for SIGTERM")?;
     let mut interrupt = signal(SignalKind::interrupt()).context("cannot listen for SIGINT")?;
     let (stop_tx, stop_rx) = tokio::sync::oneshot::channel();
@@ -140,154 +90,35 @@ pub(crate) fn stop_signal() -> anyhow::Result<impl Future<Output = ()>> {
     })
 }
 
-/// Returns a notification for each SIGHUP, at which a replica reads its certificates and its policy again.
-pub(crate) fn reload_signal() -> anyhow::Result<Arc<Notify>> {
-    use tokio::signal::unix::{SignalKind, signal};
+/// Reads the configuration again at each SIGHUP. Returns the notification at which the replica then reads its
+/// certificates and its policy.
+fn reload_signal(args: Serve, started_with: Settings, supervision: Supervision) -> anyhow::Result<Arc<Notify>> {
     let mut hangup = signal(SignalKind::hangup()).context("cannot listen for SIGHUP")?;
     let reload = Arc::new(Notify::new());
     let notified = Arc::clone(&reload);
     tokio::spawn(async move {
         while hangup.recv().await.is_some() {
-            tracing::info!("received SIGHUP: looking for new certificates and policies");
+            tracing::info!("received SIGHUP: reading the configuration, the certificates and the policy again");
             notified.notify_waiters();
+            if let Err(error) = reconfigure(&args, &started_with, &supervision).await {
+                tracing::error!("the configuration stays as it was: {error:#}");
+            }
         }
     });
     Ok(reload)
 }
 
-/// Binds a socket. The standard library sets SO_REUSEADDR, so a restart does not wait until the kernel has forgotten old
-/// connections.
-fn listen(addr: &str) -> io::Result<std::net::TcpListener> {
-    let listener = std::net::TcpListener::bind(addr)?;
-    listener.set_nonblocking(true)?;
-    Ok(listener)
-}
-
-/// The listening sockets of a replica. They are bound, and not yet part of a runtime.
-pub(crate) struct Sockets {
-    client: std::net::TcpListener,
-    peer: std::net::TcpListener,
-    http: std::net::TcpListener,
-    /// `None`: the replica has no port for Kubernetes clients.
-    kube: Option<std::net::TcpListener>,
-}
-
-impl Sockets {
-    /// Binds the sockets. `source` returns the setting that an address came from, given its key, so that an error names
-    /// what to change.
-    pub(crate) fn bind(addresses: &Addresses, source: impl Fn(&str) -> String) -> anyhow::Result<Self> {
-        let kube = match addresses.kube.as_str() {
-            "" => None,
-            addr => Some(listen(addr).with_context(|| format!("cannot listen on {addr} ({})", source("kube")))?),
-        };
-        Ok(Self { kube, ..Self::bind_without_kube(addresses, source)? })
+async fn reconfigure(args: &Serve, started_with: &Settings, supervision: &Supervision) -> anyhow::Result<()> {
+    let file = args.config.clone();
+    let new = tokio::task::spawn_blocking(move || Settings::load(&file)).await??;
+    if let Some(log_level) = &supervision.log_level {
+        log_level.configure(args.logging.filter(new.log_level.as_deref())?);
     }
-
-    /// Binds all sockets but the one for Kubernetes clients.
-    fn bind_without_kube(addresses: &Addresses, source: impl Fn(&str) -> String) -> anyhow::Result<Self> {
-        let bind =
-            |key: &str, addr: &str| listen(addr).with_context(|| format!("cannot listen on {addr} ({})", source(key)));
-        Ok(Self {
-            client: bind("client", &addresses.client)?,
-            peer: bind("peer", &addresses.peer)?,
-            http: bind("http", &addresses.http)?,
-            kube: None,
-        })
+    let later = started_with.changes_that_need_a_restart(&new);
+    if !later.is_empty() {
+        tracing::warn!("these settings have changed, and take effect at the next start: {}", later.join(", "));
     }
-
-    /// Binds the socket for Kubernetes clients, unless its address is in use. A configuration that says nothing of it
-    /// must keep working, also for several replicas on one machine.
-    fn with_kube_if_free(mut self, addr: &str) -> Self {
-        match listen(addr) {
-            Ok(listener) => self.kube = Some(listener),
-            Err(error) => tracing::warn!(
-                addr,
-                %error,
-                "this replica serves no Kubernetes clients: set listen.kube to another address, or to \"off\""
-            ),
-        }
-        self
-    }
-
-    /// Returns these sockets, with the machine's clock, disk and network for the rest. Call this within the runtime
-    /// that Raft runs on; `clients` and `handshakes` are the handles of others.
-    pub(crate) fn environment(
-        self,
-        seed: u64,
-        descriptors: Descriptors,
-        clients: Handle,
-        handshakes: Handle,
-        reload: Arc<Notify>,
-    ) -> anyhow::Result<Environment> {
-        let (client, kube) = {
-            let _entered = clients.enter();
-            (accept(TcpListener::from_std(self.client)?), self.kube.map(TcpListener::from_std).transpose()?.map(accept))
-        };
-        let listeners = Listeners {
-            client,
-            peer: accept(TcpListener::from_std(self.peer)?),
-            http: accept(TcpListener::from_std(self.http)?),
-            kube,
-        };
-        let (clock, disk) = (SystemClock::shared(), SystemDisk::shared());
-        Ok(Environment {
-            listeners,
-            clients: Some(clients),
-            connector: Arc::new(TcpConnector),
-            clock,
-            disk,
-            descriptors,
-            seed,
-            observer: None,
-            handshakes: Some(handshakes),
-            reload,
-        })
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use std::{
-        sync::{
-            Arc,
-            atomic::{AtomicUsize, Ordering},
-        },
-        thread,
-    };
-
-    use tokio::{
-        sync::oneshot,
-        task::{JoinSet, yield_now},
-    };
-
-    use super::*;
-
-    #[test]
-    fn task_woken_by_another_thread_does_not_wait_for_many_turns_of_busy_tasks() {
-        const WOKEN: usize = 64;
-        let turns = Arc::new(AtomicUsize::new(0));
-        let taken = runtime().expect("a runtime").block_on(async {
-            let (senders, receivers): (Vec<_>, Vec<_>) = (0..WOKEN).map(|_| oneshot::channel::<()>()).unzip();
-            let mut answered: JoinSet<_> = receivers.into_iter().collect();
-            for _ in 0..WOKEN {
-                // All of them wait after this.
-                yield_now().await;
-            }
-            for _ in 0..100 {
-                let turns = Arc::clone(&turns);
-                tokio::spawn(async move {
-                    loop {
-                        turns.fetch_add(1, Ordering::Relaxed);
-                        yield_now().await;
-                    }
-                });
-            }
-            let elsewhere =
-                thread::spawn(move || senders.into_iter().for_each(|sender| sender.send(()).expect("somebody waits")));
-            elsewhere.join().expect("it only sends");
-            while answered.join_next().await.is_some() {}
-            turns.load(Ordering::Relaxed)
-        });
-        assert!(taken <= WOKEN * 3, "{taken} turns of busy tasks came before {WOKEN} answers");
-    }
+    supervision.operations.send_replace(new.config.operations);
+    tracing::info!("the configuration was read again");
+    Ok(())
 }

@@ -31,7 +31,7 @@ use crate::{
 };
 
 /// The namespace of the cluster itself.
-pub(crate) const NAMESPACE: &str = "tenure-system";
+pub(crate) const NAMESPACE: &str = crate::config::SYSTEM_NAMESPACE;
 const RETENTION_MS: u64 = 3_600_000;
 /// The greatest random addition to an interval, as a share of it. Without it, replicas that were started together would
 /// renew together for ever.

@@ -185,7 +185,16 @@ impl Permissions {
         let Some(caller) = &self.0 else { return Ok(()) };
         let audit = caller.access.0.audit.as_ref();
         let Err(missing) = caller.decide(need) else {
-            let reads = !matches!(need.verb, Verb::Acquire | Verb::Put | Verb::Delete | Verb::Revoke | Verb::Members);
+            let reads = !matches!(
+                need.verb,
+                Verb::Acquire
+                    | Verb::Put
+                    | Verb::Delete
+                    | Verb::Revoke
+                    | Verb::Members
+                    | Verb::Backup
+                    | Verb::Configure
+            );
             if reads && let Some(audit) = audit.filter(|audit| audit.has_reads()) {
                 audit.record(&caller.record(need));
             }

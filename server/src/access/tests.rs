@@ -145,6 +145,7 @@ impl Secured {
             server_identity: Some(Duration::from_secs(30)),
             host_name: "host".into(),
             expired_holder: Default::default(),
+            operations: Default::default(),
             security,
         };
         let [client, peer, http, kube] = <[TcpListener; 4]>::try_from(ports).expect("four");
@@ -165,6 +166,7 @@ impl Secured {
             seed: 42,
             observer: None,
             handshakes: None,
+            supervision: Default::default(),
             reload: Arc::clone(&reload),
         };
         let running = tokio::spawn(crate::run(config, environment, async move { drop(stopped.await) }));

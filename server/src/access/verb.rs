@@ -32,12 +32,17 @@ pub(crate) enum Verb {
     Metrics,
     /// Read the descriptions of the API.
     Reflection,
+    /// Take backups.
+    Backup,
+    /// Change the limits of the cluster, and the log level.
+    Configure,
 }
 
 impl Verb {
     pub(super) const OF_LEASES: [Self; 8] =
         [Self::Acquire, Self::Get, Self::List, Self::Watch, Self::History, Self::Put, Self::Delete, Self::Revoke];
-    pub(super) const OF_CLUSTER: [Self; 4] = [Self::Status, Self::Members, Self::Metrics, Self::Reflection];
+    pub(super) const OF_CLUSTER: [Self; 6] =
+        [Self::Status, Self::Members, Self::Metrics, Self::Reflection, Self::Backup, Self::Configure];
 
     pub(super) fn is_of_cluster(self) -> bool {
         Self::OF_CLUSTER.contains(&self)
@@ -59,6 +64,8 @@ impl Verb {
             WireVerb::Members => Self::Members,
             WireVerb::Metrics => Self::Metrics,
             WireVerb::Reflection => Self::Reflection,
+            WireVerb::Backup => Self::Backup,
+            WireVerb::Configure => Self::Configure,
         })
     }
 }
@@ -118,6 +125,8 @@ pub(super) fn entry(path: &str) -> Entry {
         Some(Method::ClusterAddMember | Method::ClusterRemoveMember | Method::ClusterTransferLeader) => {
             Entry::Needs(Verb::Members)
         }
+        Some(Method::ClusterBackup) => Entry::Needs(Verb::Backup),
+        Some(Method::ClusterSetLimits | Method::ClusterSetLogLevel) => Entry::Needs(Verb::Configure),
         Some(Method::AccessWhoAmI | Method::AccessCheckAccess) => Entry::Authenticated,
         // Health says one bit about each service, and load balancers ask for it without credentials.
         None if path.starts_with("/grpc.health.v1.Health/") => Entry::Open,

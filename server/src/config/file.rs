@@ -15,9 +15,11 @@ use serde::Deserialize;
 use toml::Spanned;
 
 use super::{
-    Addresses, Config, DEFAULT_SERVER_IDENTITY, DEFAULT_SNAPSHOT_LOG_BYTES, ExpiredHolder, LogFormat, RaftTiming,
-    ServiceLimits, Settings,
+    Addresses, Config, DEFAULT_SERVER_IDENTITY, DEFAULT_SNAPSHOT_LOG_BYTES, ExpiredHolder, LogFormat, ServiceLimits,
+    Settings,
+    operations::{self, AutopilotSection, BackupSection, TracingSection},
     security::{Security, SecuritySection, check_exposure},
+    timing::{RaftSection, raft},
     units::{ByteSizeText, DurationText},
 };
 
@@ -64,6 +66,7 @@ struct Document {
     host_name: Option<Spanned<String>>,
     #[serde(default)]
     log: LogFormat,
+    log_level: Option<Spanned<String>>,
     listen: Option<AddressSection>,
     advertise: Option<AddressSection>,
     #[serde(default)]
@@ -76,6 +79,9 @@ struct Document {
     snapshot: SnapshotSection,
     #[serde(default)]
     kube: KubeSection,
+    backup: Option<BackupSection>,
+    autopilot: Option<AutopilotSection>,
+    tracing: Option<TracingSection>,
     security: Option<SecuritySection>,
     #[serde(default)]
     insecure: bool,
@@ -95,14 +101,6 @@ struct AddressSection {
 struct MemberSection {
     node_id: Spanned<u64>,
     peer: Spanned<String>,
-}
-
-#[derive(Default, Deserialize)]
-#[serde(deny_unknown_fields)]
-struct RaftSection {
-    heartbeat: Option<Spanned<DurationText>>,
-    election_min: Option<Spanned<DurationText>>,
-    election_max: Option<Spanned<DurationText>>,
 }
 
 #[derive(Default, Deserialize)]
@@ -219,10 +217,13 @@ fn check(source: &Source<'_>, document: Document) -> Result<Settings, ConfigErro
             host_name,
             expired_holder: expired_holder(source, document.kube.expired_holder.as_ref())?,
             security,
+            operations: operations::check(source, document.backup, document.autopilot, document.tracing)?,
         },
         listen,
         may_lack_kube,
         log: document.log,
+        log_level: document.log_level.map(|level| operations::log_level(source, level)).transpose()?,
+        document: toml::from_str(source.text).map_err(|error| source.reword(&error))?,
     })
 }
 
@@ -333,61 +334,6 @@ fn members(source: &Source<'_>, sections: &[Spanned<MemberSection>]) -> Result<V
     Ok(members)
 }
 
-fn raft(source: &Source<'_>, section: &RaftSection) -> Result<RaftTiming, ConfigError> {
-    let default = RaftTiming::default();
-    let ms = Duration::from_millis;
-    let timing = RaftTiming {
-        heartbeat: source.duration(
-            "raft.heartbeat",
-            section.heartbeat.as_ref(),
-            default.heartbeat,
-            ms(5)..=ms(10_000),
-        )?,
-        election_min: source.duration(
-            "raft.election_min",
-            section.election_min.as_ref(),
-            default.election_min,
-            ms(20)..=ms(60_000),
-        )?,
-        election_max: source.duration(
-            "raft.election_max",
-            section.election_max.as_ref(),
-            default.election_max,
-            ms(30)..=ms(120_000),
-        )?,
-    };
-    // The error names a key that the file has, because the defaults agree with each other.
-    if timing.heartbeat * 2 >= timing.election_min {
-        let message = format!(
-            "twice the heartbeat ({:?}) must be less than election_min ({:?}), so that one lost heartbeat starts no election",
-            timing.heartbeat, timing.election_min
-        );
-        let (key, at) = match (&section.heartbeat, &section.election_min) {
-            (Some(at), _) => ("raft.heartbeat", Some(at)),
-            (None, at) => ("raft.election_min", at.as_ref()),
-        };
-        return Err(at.map_or_else(
-            || source.error_for_file(key, message.clone()),
-            |at| source.error_at(at, key, message.clone()),
-        ));
-    }
-    if timing.election_min >= timing.election_max {
-        let message = format!(
-            "election_min ({:?}) must be less than election_max ({:?})",
-            timing.election_min, timing.election_max
-        );
-        let (key, at) = match (&section.election_max, &section.election_min) {
-            (Some(at), _) => ("raft.election_max", Some(at)),
-            (None, at) => ("raft.election_min", at.as_ref()),
-        };
-        return Err(at.map_or_else(
-            || source.error_for_file(key, message.clone()),
-            |at| source.error_at(at, key, message.clone()),
-        ));
-    }
-    Ok(timing)
-}
-
 fn limits(source: &Source<'_>, section: &LimitsSection) -> Result<ServiceLimits, ConfigError> {
     let default = ServiceLimits::default();
     let day = Duration::from_secs(24 * 3600);
@@ -413,7 +359,7 @@ fn limits(source: &Source<'_>, section: &LimitsSection) -> Result<ServiceLimits,
         "limits.waiters_per_lease",
         section.waiters_per_lease.as_ref(),
         default.waiters_per_lease.into(),
-        1..=10_000,
+        1..=ServiceLimits::MAX_WAITERS_PER_LEASE,
     )?;
     if let Some(most) = &section.connections_per_source {
         source.within("limits.connections_per_source", most, 1..=1_000_000)?;
@@ -426,7 +372,7 @@ fn limits(source: &Source<'_>, section: &LimitsSection) -> Result<ServiceLimits,
             "limits.leases_per_namespace",
             section.leases_per_namespace.as_ref(),
             default.leases_per_namespace,
-            1..=1 << 40,
+            1..=ServiceLimits::MAX_LEASES_PER_NAMESPACE,
         )?,
         waiters_per_lease: u32::try_from(waiters).expect("at most ten thousand"),
         connections_per_source: section
@@ -456,7 +402,12 @@ impl Source<'_> {
         ConfigError { line: Some(self.line_of(value.span().start)), ..self.error_for_file(key, message) }
     }
 
-    fn within(&self, key: &str, value: &Spanned<u64>, range: RangeInclusive<u64>) -> Result<(), ConfigError> {
+    pub(super) fn within(
+        &self,
+        key: &str,
+        value: &Spanned<u64>,
+        range: RangeInclusive<u64>,
+    ) -> Result<(), ConfigError> {
         if range.contains(value.get_ref()) {
             return Ok(());
         }

@@ -1,6 +1,7 @@
 //! Configuration files: which are refused, and with what error.
 
 use super::*;
+use crate::config::RaftTiming;
 
 const GOOD: &str = r#"
 node_id = 1
@@ -123,7 +124,9 @@ fn typo_is_named_with_its_line_and_the_nearest_key() {
         "x.toml, line 2, `nodeid`: unknown key; did you mean `node_id`?"
     );
     assert_eq!(refusal("[limits]", "[limit]"), "x.toml, line 24, `limit`: unknown key; did you mean `limits`?");
-    assert!(refusal("heartbeat = ", "zebra = ").contains("known here are heartbeat, election_min, election_max"));
+    assert!(
+        refusal("heartbeat = ", "zebra = ").contains("known here are profile, round_trip, heartbeat, election_min")
+    );
 }
 
 #[test]

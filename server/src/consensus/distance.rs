@@ -51,18 +51,13 @@ impl DistanceCheck {
     }
 }
 
-/// Returns a timing for replicas with this round trip: a vote may need a connection first, and time to be written to
-/// disk. `None`: the default is good.
+/// Returns a timing for replicas with about this round trip. `None`: the default is good.
 fn timing_for(round_trip: Duration) -> Option<RaftTiming> {
     const STEP_MS: u128 = 50;
     let default = RaftTiming::default();
     let round_trip =
         Duration::from_millis(u64::try_from((round_trip.as_millis() + STEP_MS / 2) / STEP_MS * STEP_MS).ok()?);
-    let timing = RaftTiming {
-        heartbeat: (round_trip / 2).max(default.heartbeat),
-        election_min: 3 * round_trip,
-        election_max: 6 * round_trip,
-    };
+    let timing = RaftTiming::for_round_trip(round_trip);
     (timing.election_min > default.election_min).then_some(timing)
 }
 

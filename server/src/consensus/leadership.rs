@@ -35,6 +35,8 @@ pub(crate) struct RaftLeadership {
     /// True if this replica was a member and is none any more, for good. It then has nothing to say about the
     /// cluster.
     pub(crate) removed: bool,
+    /// The number of times that this replica has found a raft leader, after another one or after none.
+    pub(crate) changes: u64,
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -101,8 +103,9 @@ impl LeadershipMonitor {
     }
 
     fn publish(&mut self) {
-        let new = self.observe();
+        let mut new = self.observe();
         self.leadership_tx.send_if_modified(|known| {
+            new.changes = known.changes + u64::from(new.raft_leader.is_some() && new.raft_leader != known.raft_leader);
             let changed = *known != new;
             if new.removed && !known.removed {
                 // A removed replica cannot win an election, and would only disturb the members.
@@ -127,7 +130,8 @@ impl LeadershipMonitor {
             if *known.nodes == now { Arc::clone(&known.nodes) } else { Arc::new(now) }
         };
         let removed = self.leadership_tx.borrow().removed || self.is_removed(&server.membership_config);
-        let mut leadership = RaftLeadership { term: leader_id.term, raft_leader: None, leading: None, nodes, removed };
+        let mut leadership =
+            RaftLeadership { term: leader_id.term, raft_leader: None, leading: None, nodes, removed, changes: 0 };
         if removed {
             return leadership;
         }
@@ -156,7 +160,7 @@ impl LeadershipMonitor {
     }
 }
 
-fn nodes(membership: &StoredMembership) -> BTreeMap<u64, Member> {
+pub(super) fn nodes(membership: &StoredMembership) -> BTreeMap<u64, Member> {
     let voters: Vec<u64> = membership.voter_ids().collect();
     membership.nodes().map(|(id, node)| (*id, Member { node: node.clone(), voter: voters.contains(id) })).collect()
 }

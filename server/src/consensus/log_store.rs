@@ -32,9 +32,11 @@ use super::{
     wire,
 };
 use crate::{
+    clock::Moment,
     disk::{SharedDisk, run_blocking},
     failpoint,
     log::{Log, LogPosition, OpenedLog, Record, RecordKind, SavedVote},
+    telemetry::Durations,
 };
 
 /// The approximate size in bytes of the entries that one read returns for replication or apply.
@@ -44,8 +46,8 @@ const READ_BYTES: usize = 1 << 20;
 pub(crate) trait LogControl: Send + Sync + 'static {
     /// Returns the meter that counts the appended bytes.
     fn meter(&self) -> Arc<LogMeter>;
-    /// Returns the number of syncs since the log was opened.
-    fn syncs(&self) -> u64;
+    /// Returns the durations of the syncs since the log was opened.
+    fn syncs(&self) -> &Durations;
     /// See [`Log::writer_failure`].
     fn writer_failure(&self) -> Option<io::Error>;
     /// Writes out pending data and closes the files. Later calls fail.
@@ -88,7 +90,7 @@ fn log_id_at(at: LogPosition) -> LogId {
     log_id(at.term, at.node, at.index)
 }
 
-fn entry_at(at: LogPosition, record: Record) -> io::Result<Entry> {
+pub(super) fn entry_at(at: LogPosition, record: Record) -> io::Result<Entry> {
     Ok(Entry::new(log_id_at(at), payload_of(record)?))
 }
 
@@ -119,7 +121,7 @@ pub(crate) struct LogStore {
     /// The log, or `None` once it is closed.
     log: Arc<Mutex<Option<Box<dyn Log>>>>,
     meter: Arc<LogMeter>,
-    syncs: Arc<AtomicU64>,
+    syncs: Durations,
     disk: SharedDisk,
 }
 
@@ -129,7 +131,7 @@ impl LogStore {
     pub(crate) fn new(disk: SharedDisk, opened: OpenedLog, snapshot_log_bytes: u64, counted: u64) -> Self {
         let meter = LogMeter::new(snapshot_log_bytes);
         meter.add(opened.bytes_after_snapshot + counted);
-        Self { log: Arc::new(Mutex::new(Some(opened.log))), meter, syncs: Arc::default(), disk }
+        Self { log: Arc::new(Mutex::new(Some(opened.log))), meter, syncs: Durations::default(), disk }
     }
 
     fn with<T>(&self, f: impl FnOnce(&mut dyn Log) -> io::Result<T>) -> io::Result<T> {
@@ -138,9 +140,9 @@ impl LogStore {
 
     /// Syncs everything written so far, and then calls `done`.
     fn flush(&self, log: &mut dyn Log, done: impl FnOnce(io::Result<()>) + Send + 'static) -> io::Result<()> {
-        let syncs = Arc::clone(&self.syncs);
+        let (syncs, begun) = (self.syncs.clone(), Moment::now());
         log.flush(Box::new(move |result| {
-            syncs.fetch_add(1, Ordering::Relaxed);
+            syncs.ended(begun);
             done(result);
         }))
     }
@@ -162,8 +164,8 @@ impl LogControl for LogStore {
         Arc::clone(&self.meter)
     }
 
-    fn syncs(&self) -> u64 {
-        self.syncs.load(Ordering::Relaxed)
+    fn syncs(&self) -> &Durations {
+        &self.syncs
     }
 
     fn writer_failure(&self) -> Option<io::Error> {

@@ -13,11 +13,12 @@ use openraft::{
 use tenure_proto::peer::v1 as pb;
 
 use super::{
-    ChangeMembersError, Consensus, RaftProgress,
-    types::TypeConfig,
+    ChangeMembersError, Consensus, RaftProgress, SnapshotWriter,
+    snapshot::Snapshot,
+    types::{Membership, SnapshotMeta, StoredMembership, TypeConfig, Vote, log_id},
     wire::{self, WireError},
 };
-use crate::{failpoint, peer::Node};
+use crate::{disk::run_blocking, failpoint, peer::Node};
 
 /// The number of entries that a learner may lack and still count as caught up. Under load it always lacks some, and it
 /// will have them before its promotion is committed.
@@ -25,7 +26,7 @@ const MAX_LEARNER_LAG: u64 = 200;
 
 impl RaftProgress {
     /// Returns how many entries a member lacks. `None`: this replica does not lead, or has no such follower.
-    fn lag(&self, id: u64) -> Option<u64> {
+    pub(crate) fn lag(&self, id: u64) -> Option<u64> {
         self.peers.get(&id).map(|peer| self.last_log_index.saturating_sub(peer.matched_index))
     }
 
@@ -50,6 +51,26 @@ impl Consensus {
             RaftError::Fatal(fatal) => super::stopped(&fatal).into(),
             RaftError::APIError(error) => error.into(),
         })
+    }
+
+    /// Founds the cluster with a state. Every replica in it must be empty. The state becomes a snapshot, which the others
+    /// receive like any replica that is behind.
+    pub(crate) async fn initialize_with(
+        &self,
+        members: BTreeMap<u64, Node>,
+        state: SnapshotWriter,
+    ) -> anyhow::Result<()> {
+        // No replica has the node id 0, so every raft leader of the new cluster comes after this one.
+        let (first, vote) = (log_id(1, 0, 1), Vote::new_committed(1, 0));
+        let membership = Membership::new(vec![members.keys().copied().collect()], members)?;
+        let meta =
+            SnapshotMeta { last_log_id: Some(first), last_membership: StoredMembership::new(Some(first), membership) };
+        let snapshots = self.inner.snapshots.clone();
+        let file = run_blocking(&**self.inner.snapshots.disk(), move || snapshots.write(&meta, state)).await??;
+        let installed =
+            self.inner.raft.install_full_snapshot(vote, Snapshot { meta: file.meta.clone(), snapshot: file });
+        // This replica stands for election when it misses a raft leader, as after any start.
+        installed.await.map(drop).map_err(|fatal| super::stopped(&fatal).into())
     }
 
     /// Adds a learner. Returns when the membership contains it, which is before the learner has caught up.

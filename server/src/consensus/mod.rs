@@ -16,6 +16,7 @@ mod outgoing;
 mod read_index;
 mod receive;
 mod removal;
+mod replay;
 mod snapshot;
 mod start;
 mod state_machine;
@@ -40,6 +41,7 @@ use tokio_util::{sync::CancellationToken, task::TaskTracker};
 
 pub(crate) use leadership::{Member, RaftLeadership};
 pub(crate) use log_store::{LogControl, LogStore as DiskLog};
+pub(crate) use replay::replay;
 pub(crate) use snapshot::{SnapshotError, SnapshotFile};
 pub(crate) use start::{Recovered, inspect_snapshots, open_log};
 pub(crate) use state_machine::{Effects, Replicated, SnapshotWriter};
@@ -53,7 +55,7 @@ use self::{
     terms::TermGuard,
     types::{Blob, LeaderId, LogId, StoredMembership, Vote},
 };
-use crate::{failpoint, identity::Identity, remedy::os_error_code};
+use crate::{failpoint, identity::Identity, remedy::os_error_code, telemetry::Durations};
 
 #[derive(Clone, Debug, thiserror::Error)]
 pub(crate) enum ProposeError {
@@ -157,6 +159,16 @@ impl Consensus {
         }
     }
 
+    /// Returns the durations of the log's syncs.
+    pub(crate) fn log_syncs(&self) -> &Durations {
+        self.inner.log.syncs()
+    }
+
+    /// Resolves when the loop of Raft has answered a question, and so is not stuck. Returns false if it has stopped.
+    pub(crate) async fn answers(&self) -> bool {
+        self.inner.raft.with_raft_state(|_| ()).await.is_ok()
+    }
+
     pub(crate) fn progress(&self) -> RaftProgress {
         let metrics = self.inner.raft.metrics().borrow_watched().clone();
         let matched = metrics.replication.unwrap_or_default();
@@ -168,7 +180,6 @@ impl Consensus {
         });
         RaftProgress {
             last_log_index: metrics.last_log_index.unwrap_or(0),
-            log_syncs: self.inner.log.syncs(),
             snapshot_index: metrics.snapshot.map_or(0, |id| id.index()),
             peers: peers.collect(),
         }
@@ -227,8 +238,6 @@ impl Consensus {
 #[derive(Clone, Debug, Default)]
 pub(crate) struct RaftProgress {
     pub(crate) last_log_index: u64,
-    /// The number of log syncs since the start.
-    pub(crate) log_syncs: u64,
     pub(crate) snapshot_index: u64,
     pub(crate) peers: BTreeMap<u64, PeerProgress>,
 }

@@ -53,6 +53,12 @@ impl Recovered {
         Ok(Self { snapshots, newest })
     }
 
+    /// Finds and verifies the newest snapshot on the machine's disk, and changes nothing there.
+    pub(crate) fn inspect(data_dir: &Path) -> anyhow::Result<Self> {
+        let snapshots = Snapshots::existing(SystemDisk::shared(), data_dir);
+        Ok(Self { newest: snapshots.newest()?, snapshots })
+    }
+
     /// Returns the snapshot from which the state has to be restored. `None`: the state is empty.
     pub(crate) fn newest(&self) -> Option<&SnapshotFile> {
         self.newest.as_ref()

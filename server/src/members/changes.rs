@@ -4,8 +4,11 @@ use std::{collections::BTreeMap, time::Duration};
 
 use tenure_proto::peer::v1::change_members_request::Change;
 
-use super::{Members, MembershipError, TRANSFER_TIMEOUT, node_of};
-use crate::consensus::{ChangeMembersError, Member};
+use super::{Members, MembershipError, TRANSFER_TIMEOUT, node_of, survey::supported_by};
+use crate::{
+    consensus::{ChangeMembersError, Member},
+    wire::entry::VERSION,
+};
 
 /// The time that a learner has to catch up, which may need a whole snapshot.
 const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(120);
@@ -78,6 +81,12 @@ impl Members {
                     "the data directory of the replica at {address} is that of {owner}: stop it, move the directory away, start it empty, and try again"
                 )));
             }
+        }
+        let supported = supported_by(&hello);
+        if supported < VERSION && supported < self.survey().await.needed_version() {
+            return Err(MembershipError::Refused(format!(
+                "the replica at {address} supports only cluster version {supported}, and could not read the log: upgrade it first"
+            )));
         }
         tracing::info!(node = id, address, replica = node.replica_id, "adding a member");
         committed(self.consensus.add_learner(id, node)).await?;

@@ -17,7 +17,7 @@ use tonic::{
 
 pub(crate) use error::PeerError;
 
-use crate::{config::RaftTiming, identity::Identity, net::SharedConnector, tls::PortTls};
+use crate::{clock::Moment, config::RaftTiming, identity::Identity, net::SharedConnector, tls::PortTls};
 
 /// The metadata key of the caller's cluster id. Only Hello goes without it.
 pub(crate) const CLUSTER: &str = "tenure-cluster";
@@ -137,8 +137,21 @@ impl Peers {
 
     /// Asks the replica at an address for its identity.
     pub(crate) async fn hello(&self, addr: &str) -> Result<HelloResponse, PeerError> {
-        let mut client =
-            PeerServiceClient::new(self.channel(addr, None, HELLO_TIMEOUT)).max_decoding_message_size(64 << 10);
+        Self::hello_on(self.channel(addr, None, HELLO_TIMEOUT), addr).await
+    }
+
+    /// Asks a member for its identity, and measures the round trip to it.
+    pub(crate) async fn measure(&self, id: u64, node: &Node) -> Result<(HelloResponse, Duration), PeerError> {
+        let (addr, channel) = (&node.peer_address, self.channel(&node.peer_address, Some(id), HELLO_TIMEOUT));
+        // The first call also connects, so the second one is measured.
+        Self::hello_on(channel.clone(), addr).await?;
+        let begun = Moment::now();
+        let hello = Self::hello_on(channel, addr).await?;
+        Ok((hello, Moment::now().since(begun)))
+    }
+
+    async fn hello_on(channel: Channel, addr: &str) -> Result<HelloResponse, PeerError> {
+        let mut client = PeerServiceClient::new(channel).max_decoding_message_size(64 << 10);
         let answer = tokio::time::timeout(HELLO_TIMEOUT, client.hello(HelloRequest {})).await;
         Ok(answer
             .map_err(|_| PeerError::NoAnswer(format!("{addr} did not answer within {HELLO_TIMEOUT:?}")))??

@@ -16,10 +16,10 @@ use std::{
 
 use futures::{StreamExt as _, future::BoxFuture, stream::BoxStream};
 use tenure_proto::peer::v1::{
-    AppendRequest, AppendResponse, ChangeMembersRequest, ChangeMembersResponse, CommittedMembers, ForwardRequest,
-    ForwardResponse, HelloRequest, HelloResponse, InstallSnapshotRequest, InstallSnapshotResponse, MemberProgress,
-    ProgressRequest, ProgressResponse, ReadIndexRequest, ReadIndexResponse, TransferLeaderRequest,
-    TransferLeaderResponse, VoteRequest, VoteResponse,
+    AppendRequest, AppendResponse, BackupHead, ChangeMembersRequest, ChangeMembersResponse, CommittedMembers,
+    ForwardRequest, ForwardResponse, HelloRequest, HelloResponse, InstallSnapshotRequest, InstallSnapshotResponse,
+    MemberProgress, ProgressRequest, ProgressResponse, ReadIndexRequest, ReadIndexResponse, SetLogLevelRequest,
+    SetLogLevelResponse, TransferLeaderRequest, TransferLeaderResponse, VoteRequest, VoteResponse,
     peer_service_server::{self, PeerServiceServer},
 };
 use tokio_util::sync::CancellationToken;
@@ -28,12 +28,15 @@ use tonic::{Extensions, Request, Response, Status, Streaming, metadata::Metadata
 use self::check::{CallKind, CertifiedSender};
 use crate::{
     admission::{BodyRule, Budget, Busy, Caller, CallsLayer, HTTP2_PREFACE_BYTES, Port, Rules},
+    applied::AppliedState,
     config::Addresses,
     consensus::{Consensus, ProposeError},
     identity::Identity,
+    log_level::LogLevel,
     members::{self, Members},
     net::Incoming,
     peer::{KEEP_ALIVE, MAX_MESSAGE},
+    wire::entry::VERSION,
     write::{Proposer, forward},
 };
 
@@ -99,6 +102,16 @@ pub(crate) struct PeerService {
     progress: Arc<dyn Fn() -> Option<Vec<MemberProgress>> + Send + Sync>,
     advertise: Addresses,
     refusal_logged: Arc<AtomicBool>,
+    own: OwnState,
+}
+
+/// The parts of this replica that other replicas ask about, beside Raft.
+#[derive(Clone, Default)]
+pub(crate) struct OwnState {
+    pub(crate) applied: Option<Arc<AppliedState>>,
+    /// The state from which this replica may found a cluster.
+    pub(crate) restored: Option<BackupHead>,
+    pub(crate) log_level: Option<LogLevel>,
 }
 
 type ForwardResponses = BoxStream<'static, Result<ForwardResponse, Status>>;
@@ -129,7 +142,13 @@ impl PeerService {
             progress: Arc::new(progress),
             advertise,
             refusal_logged: Arc::default(),
+            own: OwnState::default(),
         }
+    }
+
+    /// Returns the same service, which also answers about these parts.
+    pub(crate) fn with(self, own: OwnState) -> Self {
+        Self { own, ..self }
     }
 
     /// Creates a service that has only Raft's calls.
@@ -147,6 +166,7 @@ impl PeerService {
             progress: Arc::new(|| None),
             advertise,
             refusal_logged: Arc::default(),
+            own: OwnState::default(),
         }
     }
 
@@ -311,8 +331,21 @@ impl peer_service_server::PeerService for PeerService {
         Ok(Response::new(self.consensus.committed_members()))
     }
 
+    async fn set_log_level(
+        &self,
+        request: Request<SetLogLevelRequest>,
+    ) -> Result<Response<SetLogLevelResponse>, Status> {
+        self.check(request.metadata(), request.extensions(), CallKind::Other).await?;
+        let SetLogLevelRequest { level, duration_ms } = request.into_inner();
+        let embedded = || Status::failed_precondition("it is part of another program, which decides what is logged");
+        let log_level = self.own.log_level.as_ref().ok_or_else(embedded)?;
+        log_level.set_for(&level, Duration::from_millis(duration_ms)).map_err(Status::invalid_argument)?;
+        Ok(Response::new(SetLogLevelResponse {}))
+    }
+
     async fn hello(&self, _: Request<HelloRequest>) -> Result<Response<HelloResponse>, Status> {
         let Addresses { client, peer, http, .. } = self.advertise.clone();
+        let snapshot_index = self.consensus.progress().snapshot_index;
         Ok(Response::new(HelloResponse {
             node_id: self.identity.node_id(),
             replica_id: self.identity.replica_id().to_owned(),
@@ -321,6 +354,9 @@ impl peer_service_server::PeerService for PeerService {
             client_address: client,
             http_address: http,
             version: env!("CARGO_PKG_VERSION").to_owned(),
+            supported_version: VERSION,
+            needed_version: self.own.applied.as_ref().map_or(0, |state| state.version_needed_after(snapshot_index)),
+            restored: self.own.restored.clone(),
         }))
     }
 }

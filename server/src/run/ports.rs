@@ -7,13 +7,14 @@ use futures::StreamExt as _;
 use tokio::runtime::Handle;
 
 use crate::{
+    access::Access,
     admission::{ConnectionLimits, Port},
-    clock::Clock,
-    config::{Config, TlsSettings},
+    clock::{Clock, SystemClock},
+    config::{ClientSecurity, Config, TlsSettings},
     descriptors::Descriptors,
-    disk::SharedDisk,
+    disk::{SharedDisk, SystemDisk},
     http, kube,
-    net::Incoming,
+    net::{Incoming, TcpConnector},
     peer_port, service,
     tls::{PortTls, TlsRole},
 };
@@ -59,6 +60,21 @@ impl Certificates {
     pub(super) fn different(&self) -> impl Iterator<Item = PortTls> {
         [&self.client, &self.peer, &self.http].into_iter().flatten().cloned()
     }
+}
+
+/// Reads the certificates, the policy and the tokens that a configuration names, as a replica does at its start.
+///
+/// # Errors
+/// The error with which a replica would refuse to start.
+pub async fn check_security_files(config: &Config) -> anyhow::Result<()> {
+    let (clock, disk) = (SystemClock::shared(), SystemDisk::shared());
+    Certificates::load(config, false, &clock, &disk, None).await?;
+    if let Some(client) = config.security.client.clone() {
+        // Opening the audit would create its file.
+        let client = ClientSecurity { audit: None, ..client };
+        Access::load(client, config.node_id, clock, &disk, Arc::new(TcpConnector)).await.context("security.client")?;
+    }
+    Ok(())
 }
 
 /// Encrypts the connections of a port, if it has certificates.

@@ -46,6 +46,7 @@ impl Service {
         };
         request.get_ref().check(&permissions)?;
         let (router, source) = self.router_for(&permissions, request.extensions().get::<Caller>());
+        let router = router.within(request.extensions().get().cloned());
         let timeout = call_timeout(request.metadata());
         Ok(Call { request: request.into_inner(), timeout, router, source, permissions })
     }

@@ -1,23 +1,27 @@
 //! `ClusterService`: the cluster as operators see and change it.
 
-use std::sync::Arc;
+use std::{sync::Arc, time::Duration};
 
-use tenure_lease::{LeaseTable, Totals};
-use tenure_proto::v1::{self, cluster_service_server::ClusterService};
+use tenure_lease::{LeaseTable, Limits, Totals};
+use tenure_proto::{
+    peer::v1::{MemberProgress, outcome},
+    v1::{self, cluster_service_server::ClusterService},
+};
 use tonic::{Request, Response, Status};
 
-use super::{ReplicaParts, Service, access::permissions_of, status, validate};
+use super::{ReplicaParts, Service, access::permissions_of, backup, call_timeout, status, submit, validate};
 use crate::{
     access::{Access, Need, Verb},
     applied::{AppliedState, Progress},
     disk::{BlockingWorkLost, run_blocking},
+    members::Survey,
 };
 
 pub(super) struct Cluster(pub(super) Arc<Service>);
 
 impl Cluster {
-    /// Returns the members, and whether a raft leader told how far they are.
-    async fn members(&self) -> (Vec<v1::Member>, bool) {
+    /// Returns the members, and whether a raft leader told how far they are. With a survey, they have their health.
+    async fn members(&self, survey: Option<&Survey>) -> (Vec<v1::Member>, bool) {
         let members = self.0.parts.members.clone();
         // Any replica but the raft leader asks that one, once for all callers.
         let progress = self.0.progress.get(async move { members.progress().await }).await.flatten();
@@ -35,14 +39,40 @@ impl Cluster {
                 is_raft_leader: known.raft_leader == Some(*id),
                 matched_index: reported.map_or(0, |member| member.matched_index),
                 reachable: *id == own_id || reported.is_some_and(|member| member.reachable),
+                health: survey.map(|survey| health(*id, reported, survey)),
             }
         });
         (members.collect(), progress.is_some())
     }
 }
 
-/// The need of a call that changes the members. The layer in front of this service has checked it.
-const CHANGE_MEMBERS: Need<'static> = Need { verb: Verb::Members, namespace: None, name: None, holder: None };
+/// Combines what the raft leader has reported of a member with what the member itself has answered.
+fn health(id: u64, reported: Option<&MemberProgress>, survey: &Survey) -> v1::MemberHealth {
+    let answer = survey.0.get(&id).cloned().unwrap_or(Err("was added just now"));
+    let (problem, unchanged_ms) = match (reported, &answer) {
+        (Some(reported), _) if !reported.problem.is_empty() => (reported.problem.as_str(), reported.unchanged_ms),
+        (_, Err(why)) => (*why, 0),
+        (None, _) => ("runs, but there is no raft leader", 0),
+        // A raft leader of the previous release reports no problems.
+        (Some(reported), _) if !reported.reachable => ("does not answer the raft leader", 0),
+        (Some(reported), _) => ("", reported.unchanged_ms),
+    };
+    let unchanged_for = Duration::from_millis(unchanged_ms).try_into().ok().filter(|_| unchanged_ms != 0);
+    let health = v1::MemberHealth { problem: problem.to_owned(), unchanged_for, ..Default::default() };
+    let Ok(answer) = answer else { return health };
+    v1::MemberHealth {
+        round_trip: answer.round_trip.try_into().ok(),
+        version: answer.version,
+        supported_version: answer.supported,
+        needed_version: answer.needed,
+        ..health
+    }
+}
+
+/// Returns the need of a call about the cluster. The layer in front of this service has checked it.
+pub(super) const fn of_cluster(verb: Verb) -> Need<'static> {
+    Need { verb, namespace: None, name: None, holder: None }
+}
 
 /// A summary of the lease table at one applied index.
 #[derive(Clone, Copy, Debug)]
@@ -82,7 +112,13 @@ impl ClusterService for Cluster {
         } else {
             TableSummary::now(&self.0.parts.applied_state.table.read(), &self.0.parts.applied_state)
         };
-        let (members, progress_known) = self.members().await;
+        let asking = self.0.parts.members.clone();
+        let survey = match request.get_ref().include_health {
+            true => self.0.surveys.get(async move { asking.survey().await }).await,
+            false => None,
+        };
+        let (members, progress_known) = self.members(survey.as_ref()).await;
+        let Limits { leases_per_namespace, waiters_per_lease } = self.0.parts.applied_state.table.read().limits();
         let raft = self.0.parts.consensus.progress();
         Ok(Response::new(v1::StatusResponse {
             header: self.0.headers.at(progress.revision),
@@ -100,7 +136,47 @@ impl ClusterService for Cluster {
             version: env!("CARGO_PKG_VERSION").to_owned(),
             progress_known,
             policy_digest: self.0.parts.access.as_ref().map(Access::policy_digest).unwrap_or_default(),
+            cluster_version: survey.and_then(|survey| survey.cluster_version()).unwrap_or(0),
+            limits: Some(v1::ClusterLimits { leases_per_namespace, waiters_per_lease }),
+            max_round_trip: self.0.parts.config.raft.max_round_trip().try_into().ok(),
         }))
+    }
+
+    type BackupStream = backup::Responses;
+    async fn backup(&self, request: Request<v1::BackupRequest>) -> Result<Response<Self::BackupStream>, Status> {
+        backup::backup(Arc::clone(&self.0), request).await.map(Response::new)
+    }
+
+    async fn set_limits(
+        &self,
+        request: Request<v1::SetLimitsRequest>,
+    ) -> Result<Response<v1::SetLimitsResponse>, Status> {
+        let (command, permissions) = (validate::set_limits(request.get_ref())?, permissions_of(&request));
+        let (router, _) = self.0.router_for(&permissions, request.extensions().get());
+        let (timeout, _turn) = (call_timeout(request.metadata()), self.0.configuring.lock().await);
+        if let Some(outcome::Kind::Refused(refusal)) = submit(&router, command, timeout).await?.kind {
+            return Err(status::refused(refusal, ""));
+        }
+        permissions.record_change(&of_cluster(Verb::Configure), "LIMITS_CHANGED", |_| {});
+        // The next status of this replica shall show the limits. They are in force even if this fails.
+        let _ = self.0.parts.reads.barrier(timeout).await;
+        Ok(Response::new(v1::SetLimitsResponse { header: self.0.header() }))
+    }
+
+    async fn set_log_level(
+        &self,
+        request: Request<v1::SetLogLevelRequest>,
+    ) -> Result<Response<v1::SetLogLevelResponse>, Status> {
+        let (wanted, _turn) = (validate::set_log_level(request.get_ref())?, self.0.configuring.lock().await);
+        permissions_of(&request).record_change(&of_cluster(Verb::Configure), "LOG_LEVEL_CHANGED", |_| {});
+        let mut answer = v1::SetLogLevelResponse { header: self.0.header(), ..Default::default() };
+        for (id, result) in self.0.parts.members.set_log_level(&wanted).await {
+            match result {
+                Ok(()) => answer.changed.push(id),
+                Err(why) => drop(answer.failed.insert(id, why)),
+            }
+        }
+        Ok(Response::new(answer))
     }
 
     async fn add_member(
@@ -115,8 +191,8 @@ impl ClusterService for Cluster {
             .add(request.node_id, request.peer_address, request.learner_only)
             .await
             .map_err(|error| status::membership(&error))?;
-        permissions.record_change(&CHANGE_MEMBERS, "MEMBER_ADDED", |_| {});
-        Ok(Response::new(v1::AddMemberResponse { header: self.0.header(), members: self.members().await.0 }))
+        permissions.record_change(&of_cluster(Verb::Members), "MEMBER_ADDED", |_| {});
+        Ok(Response::new(v1::AddMemberResponse { header: self.0.header(), members: self.members(None).await.0 }))
     }
 
     async fn remove_member(
@@ -125,9 +201,9 @@ impl ClusterService for Cluster {
     ) -> Result<Response<v1::RemoveMemberResponse>, Status> {
         let node_id = validate::remove_member(request.get_ref())?;
         self.0.parts.members.remove(node_id).await.map_err(|error| status::membership(&error))?;
-        permissions_of(&request).record_change(&CHANGE_MEMBERS, "MEMBER_REMOVED", |_| {});
+        permissions_of(&request).record_change(&of_cluster(Verb::Members), "MEMBER_REMOVED", |_| {});
         // This replica may not have applied the change yet. If it is the removed one, it never does.
-        let members = self.members().await.0.into_iter().filter(|member| member.node_id != node_id).collect();
+        let members = self.members(None).await.0.into_iter().filter(|member| member.node_id != node_id).collect();
         Ok(Response::new(v1::RemoveMemberResponse { header: self.0.header(), members }))
     }
 
@@ -142,7 +218,7 @@ impl ClusterService for Cluster {
             .transfer_leader(request.get_ref().node_id)
             .await
             .map_err(|error| status::membership(&error))?;
-        permissions_of(&request).record_change(&CHANGE_MEMBERS, "RAFT_LEADER_CHANGED", |_| {});
+        permissions_of(&request).record_change(&of_cluster(Verb::Members), "RAFT_LEADER_CHANGED", |_| {});
         Ok(Response::new(v1::TransferLeaderResponse { header: self.0.header(), raft_leader_id }))
     }
 }

@@ -3,6 +3,7 @@
 
 mod access;
 mod acquire;
+mod backup;
 mod call;
 mod cluster;
 mod fields;
@@ -42,9 +43,22 @@ pub(crate) use self::{
 };
 
 use crate::{
-    access::Access, admission::grpc_timeout, applied::AppliedState, clock::Clock, config::Config, consensus::Consensus,
-    disk::SharedDisk, history::History, identity::Identity, members::Members, read::LinearizableReader,
-    readiness::Readiness, waiting::WaiterRegistry, watch::WatchHub, write::Router,
+    access::Access,
+    admission::grpc_timeout,
+    applied::AppliedState,
+    clock::Clock,
+    config::Config,
+    consensus::Consensus,
+    disk::SharedDisk,
+    history::History,
+    identity::Identity,
+    members::{Members, Survey},
+    read::LinearizableReader,
+    readiness::Readiness,
+    telemetry::MeasureLayer,
+    waiting::WaiterRegistry,
+    watch::WatchHub,
+    write::Router,
 };
 
 /// The components of one replica that its ports for clients use. [`crate::run()`] builds them; the handlers share them.
@@ -64,6 +78,7 @@ pub(crate) struct ReplicaParts {
     pub(crate) disk: SharedDisk,
     /// The access control of clients. `None`: everybody may do everything.
     pub(crate) access: Option<Access>,
+    pub(crate) measure: MeasureLayer,
     /// The seed of the request ids and page tokens that this replica generates.
     pub(crate) seed: u64,
     /// A token that is cancelled when the replica shuts down or was removed from the cluster. Every stream then ends
@@ -84,6 +99,12 @@ pub(crate) struct Service {
     progress: single_flight::SingleFlight<Option<Arc<[tenure_proto::peer::v1::MemberProgress]>>>,
     /// Hashes of the lease table, for `Status`.
     hashes: single_flight::SingleFlight<Result<cluster::TableSummary, crate::disk::BlockingWorkLost>>,
+    /// The versions of the members, for `Status`.
+    surveys: single_flight::SingleFlight<Survey>,
+    /// The backups that may be sent now.
+    backups: Arc<tokio::sync::Semaphore>,
+    /// The lock of calls that change settings. Each of them connects to every member, so they take turns.
+    configuring: tokio::sync::Mutex<()>,
     ids: Arc<random_ids::RandomIds>,
 }
 
@@ -100,6 +121,9 @@ impl Service {
             list_slots: list_slots::ListSlots::new(),
             progress: single_flight::SingleFlight::default(),
             hashes: single_flight::SingleFlight::default(),
+            surveys: single_flight::SingleFlight::default(),
+            backups: Arc::new(tokio::sync::Semaphore::new(backup::MAX_BACKUPS)),
+            configuring: tokio::sync::Mutex::default(),
             ids,
         })
     }

@@ -95,8 +95,10 @@ pub(super) async fn history(
     let (holds, complete_since) =
         match recorded(service, HistoryQuery { key: key.clone(), as_of: revision, limit }).await {
             Some(recorded) => {
-                let present = recent.into_iter().find(|hold| hold.end_reason.is_none());
-                (present.into_iter().chain(recorded.holds).collect(), recorded.complete_since)
+                // The table also knows the last holds from before a snapshot or a restore, which were not recorded here.
+                let oldest = recent.last().map_or(u64::MAX, |hold| hold.token);
+                let earlier = recorded.holds.into_iter().filter(|hold| hold.token < oldest);
+                (recent.into_iter().chain(earlier).collect(), recorded.complete_since)
             }
             None => {
                 let complete_since = recent_is_complete_since(&recent, created, revision);

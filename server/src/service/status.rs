@@ -132,6 +132,10 @@ reasons! {
     MEMBER_NOT_FOUND: NotFound, retry None, "Ask for the cluster's status: it lists the members.";
     /// No replica answers at the address of the one to add.
     NEW_REPLICA_UNREACHABLE: Unavailable, retry ms(500), "Not applied. Start it there, then send the same again.";
+    /// The call needs a cluster version that a member does not support, or a member did not answer.
+    CLUSTER_VERSION_TOO_OLD: FailedPrecondition, retry None, "Not applied. Upgrade or start the member that the text names.";
+    /// The client took no piece of a backup for 30 s.
+    BACKUP_NOT_READ: Aborted, retry None, "Discard what has arrived, and take another backup.";
     /// There is no such call, or not in that encoding.
     UNKNOWN_CALL: Unimplemented, retry None, "Correct the name of the call, or ask a newer replica.";
     /// Health or reflection does not know that service.
@@ -225,6 +229,7 @@ pub(crate) fn submit(error: &SubmitError) -> Status {
         }
         SubmitError::Stopping => shutting_down(),
         SubmitError::Removed => removed(),
+        SubmitError::TooNew { .. } => CLUSTER_VERSION_TOO_OLD.status(format!("not applied: {error}")),
         SubmitError::Invalid(violations) => {
             let violation = |violation: &Violation| {
                 tonic_types::FieldViolation::new(violation.field.clone(), violation.description.clone())

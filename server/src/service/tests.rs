@@ -54,6 +54,7 @@ impl Replica {
             server_identity: None,
             host_name: String::new(),
             expired_holder: Default::default(),
+            operations: Default::default(),
             security: Security::default(),
         };
         let (client, kube) = (addr(0), addr(3));
@@ -76,6 +77,7 @@ impl Replica {
             seed: 42,
             observer: None,
             handshakes: None,
+            supervision: Default::default(),
             reload: std::sync::Arc::default(),
         };
         let running = tokio::spawn(crate::run(config, environment, async move { drop(stopped.await) }));
@@ -543,7 +545,11 @@ async fn status_shows_the_members_and_the_state() {
         replica.hold("db", "a").await;
         let channel = Channel::from_shared(format!("http://{}", replica.addr)).unwrap().connect().await.unwrap();
         let mut cluster = ClusterServiceClient::new(channel);
-        let status = cluster.status(v1::StatusRequest { include_state_hash: true }).await.unwrap().into_inner();
+        let status = cluster
+            .status(v1::StatusRequest { include_state_hash: true, include_health: false })
+            .await
+            .unwrap()
+            .into_inner();
         assert_eq!((status.leases, status.held, status.members.len()), (1, 1, 1));
         let member = &status.members[0];
         assert!(member.is_raft_leader && member.reachable && member.client_address == replica.addr);

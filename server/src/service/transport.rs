@@ -170,6 +170,7 @@ pub(crate) async fn serve_clients(
 ) -> anyhow::Result<()> {
     let access = AccessLayer(service.parts.access.clone());
     let max_age = service.parts.access.as_ref().map(Access::max_connection_age);
+    let measure = service.parts.measure.clone();
     let (routes, work) = client_router(service).await;
     let shutting_down = tokio_util::sync::CancellationToken::new();
     let calls = CallsLayer {
@@ -177,7 +178,7 @@ pub(crate) async fn serve_clients(
         is_priority: |path| PRIORITY_CALLS.contains(&path),
         add_reason: Some(super::status::reasoned),
     };
-    let service = calls.layer(access.layer(routes.prepare()));
+    let service = measure.layer(calls.layer(access.layer(routes.prepare())));
     let served = admission::serve(port.guard(incoming), http2, service, max_age, shutting_down.clone());
     let deadline = async {
         shutdown.await;

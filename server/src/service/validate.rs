@@ -213,6 +213,25 @@ pub(super) fn remove_member(request: &v1::RemoveMemberRequest) -> Result<u64, St
     violations.into_result(request.node_id)
 }
 
+pub(super) fn set_limits(request: &v1::SetLimitsRequest) -> Result<Command, Status> {
+    let v1::SetLimitsRequest { leases_per_namespace, waiters_per_lease } = *request;
+    let (mut violations, limits) = (Violations::default(), peer::SetLimits { leases_per_namespace, waiters_per_lease });
+    rules::set_limits(&mut violations, &limits);
+    violations.into_result(command(Kind::SetLimits(limits)))
+}
+
+pub(super) fn set_log_level(request: &v1::SetLogLevelRequest) -> Result<peer::SetLogLevelRequest, Status> {
+    const DEFAULT_MS: u64 = 10 * 60 * 1_000;
+    let mut violations = Violations::default();
+    let duration_ms = violations.ms("duration", request.duration).unwrap_or(DEFAULT_MS);
+    if let Err((field, rule)) =
+        crate::log_level::check_request(&request.level, std::time::Duration::from_millis(duration_ms))
+    {
+        violations.add(field, rule);
+    }
+    violations.into_result(peer::SetLogLevelRequest { level: request.level.clone(), duration_ms })
+}
+
 fn scope(violations: &mut Violations, all_namespaces: bool, namespace: String) -> Scope {
     if all_namespaces {
         return Scope::All;

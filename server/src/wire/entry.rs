@@ -16,7 +16,12 @@ use tenure_lease::{
 use tenure_proto::peer::v1 as peer;
 
 /// The format of [`peer::Entry`] that this build writes. It reads no newer one.
-pub(super) const VERSION: u32 = 4;
+pub(crate) const VERSION: u32 = 5;
+/// The format that the previous release reads, and so every member with which this build may share a cluster. A command
+/// of a newer format is submitted only if all members say that they read it. Users know a format as a cluster version.
+pub(crate) const COMMON_VERSION: u32 = 4;
+/// The format of an entry that changes no limits.
+const VERSION_WITHOUT_SET_LIMITS: u32 = 4;
 /// The format of an entry that neither replaces a lease nor compares a `renew_revision`.
 const VERSION_WITHOUT_REPLACE: u32 = 3;
 /// The format of an entry whose commands have neither principals nor quotas, either. Builds before 0.2 read no newer
@@ -69,6 +74,11 @@ pub(crate) fn encode_entry<'a>(
 
 /// Decodes one entry.
 pub(crate) fn decode_entry(bytes: &[u8]) -> Result<Entry, DecodeError> {
+    decode_with_version(bytes).map(|(entry, _)| entry)
+}
+
+/// Decodes one entry, and returns it with its format.
+pub(crate) fn decode_with_version(bytes: &[u8]) -> Result<(Entry, u32), DecodeError> {
     let entry = peer::Entry::decode(bytes)?;
     if !(OLDEST_VERSION..=VERSION).contains(&entry.version) {
         return Err(DecodeError::Version(entry.version));
@@ -82,21 +92,23 @@ pub(crate) fn decode_entry(bytes: &[u8]) -> Result<Entry, DecodeError> {
         }
         commands.push(command_from_wire(n, command)?);
     }
-    Ok(Entry {
+    let decoded = Entry {
         proposer: RaftLeaderId { term: entry.proposer_term, node: entry.proposer_node },
         stamp: LeaseTime(entry.stamp_ms),
         wall: UnixMillis(entry.wall_unix_ms),
         commands,
         senders,
-    })
+    };
+    Ok((decoded, entry.version))
 }
 
 /// Returns the oldest format, but at least 2, that has everything that the command says.
-const fn oldest_version(command: &peer::Command) -> u32 {
+pub(crate) const fn oldest_version(command: &peer::Command) -> u32 {
     use peer::command::Kind;
     match &command.kind {
-        Some(Kind::Replace(_)) => VERSION,
-        Some(Kind::Delete(delete)) if delete.if_renew_revision != 0 => VERSION,
+        Some(Kind::SetLimits(_)) => VERSION,
+        Some(Kind::Replace(_)) => VERSION_WITHOUT_SET_LIMITS,
+        Some(Kind::Delete(delete)) if delete.if_renew_revision != 0 => VERSION_WITHOUT_SET_LIMITS,
         _ if has_sender(command) => VERSION_WITHOUT_REPLACE,
         _ => VERSION_WITHOUT_PRINCIPALS,
     }
@@ -182,6 +194,10 @@ fn command_from_wire(n: usize, command: peer::Command) -> Result<Command, Decode
             if_renew_revision: nonzero(delete.if_renew_revision),
             force: delete.force,
         })),
+        Kind::SetLimits(limits) => Command::SetLimits {
+            leases_per_namespace: Some(limits.leases_per_namespace).filter(|limit| *limit != 0),
+            waiters_per_lease: Some(limits.waiters_per_lease).filter(|limit| *limit != 0),
+        },
         Kind::Bootstrap(bootstrap) if bootstrap.counter_start >= COUNTER_END => {
             return Err(DecodeError::Damaged("a cluster begins beyond 2^53"));
         }
@@ -207,7 +223,7 @@ pub(crate) fn can_be_logged(command: &peer::Command) -> bool {
         None => false,
         Some(Kind::Renew(renew)) => has_even_columns(renew),
         Some(Kind::Release(release)) => release.key.is_some(),
-        Some(Kind::KeepSession(_)) => true,
+        Some(Kind::KeepSession(_) | Kind::SetLimits(_)) => true,
         Some(Kind::Acquire(acquire)) => acquire.key.is_some(),
         Some(Kind::Detach(detach)) => detach.key.is_some(),
         Some(Kind::Put(put)) => put.key.is_some(),

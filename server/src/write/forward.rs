@@ -27,6 +27,7 @@ use crate::{
     backoff::{Backoff, RETRY_DELAY},
     consensus::RaftLeadership,
     peer::{Node, Peers},
+    telemetry::Span,
 };
 
 /// The largest number of commands in a message. The limit on its bytes is below every limit on a message between
@@ -132,7 +133,12 @@ impl Forwarder {
                         Room::PriorityOnly => self.queue.drain_priority(MAX_MESSAGE_JOBS, MAX_MESSAGE_BYTES),
                     };
                     if !jobs.is_empty() {
-                        let jobs = jobs.into_iter().map(|job| WireJob { command: Some((*job.command).clone()), source: job.source.0, id: unanswered.add(job) });
+                        let jobs = jobs.into_iter().map(|job| WireJob {
+                            command: Some((*job.command).clone()),
+                            source: job.source.0,
+                            traceparent: job.reply.span.as_ref().map(Span::traceparent).unwrap_or_default(),
+                            id: unanswered.add(job),
+                        });
                         permit.send(ForwardRequest { jobs: jobs.collect() });
                     }
                 }
@@ -299,7 +305,8 @@ impl<S: Stream<Item = Result<ForwardRequest, Status>> + Send + Unpin> ForwardRes
     fn enqueue(&mut self, request: ForwardRequest) {
         for job in request.jobs {
             self.unanswered += 1;
-            let reply = Reply::to_stream(job.id, self.tx.clone());
+            let mut reply = Reply::to_stream(job.id, self.tx.clone());
+            reply.span = self.proposer.tracer().remote(&job.traceparent);
             let command = job.command.unwrap_or_default();
             // A command that no client may send, or that no replica can apply, must never reach the log.
             match rules::check(&command, self.proposer.limits()) {

@@ -5,10 +5,12 @@
 //! - `proposer.rs`: drains the queue into one entry at a time, and proposes ticks
 //! - `lease_clock.rs`: the stamps of entries
 //! - `forward.rs`: brings the commands of followers to the raft leader, in batches over one long-lived stream
+//! - `metrics.rs`: the metrics and the spans of entries
 //! - `rules.rs`: the rules that a command must obey to get into the log
 
 pub(crate) mod forward;
 mod lease_clock;
+mod metrics;
 mod proposer;
 mod queue;
 pub(crate) mod rules;
@@ -30,7 +32,16 @@ use self::{
     forward::Forwarder,
     queue::{Reply, SubmitFailure},
 };
-use crate::{admission::SourceKey, backoff::Backoff, config::ServiceLimits, consensus::Consensus, peer::Peers};
+use crate::{
+    admission::SourceKey,
+    backoff::Backoff,
+    config::ServiceLimits,
+    consensus::Consensus,
+    members::Survey,
+    peer::Peers,
+    telemetry::Span,
+    wire::entry::{COMMON_VERSION, oldest_version},
+};
 
 /// The delay after a first failed attempt. It is short because a replica may know the raft leader a moment before the
 /// queue to that one is open.
@@ -46,6 +57,8 @@ pub(crate) struct Router {
     source: SourceKey,
     /// The sender that every command carries into the log.
     sender: Sender,
+    /// The span of the call from which the commands come, if that call is traced.
+    span: Option<Span>,
 }
 
 /// The sender of commands: its authenticated name, and its quotas. The default is a sender that nobody authenticated.
@@ -81,6 +94,7 @@ struct Shared {
     consensus: Consensus,
     proposer: Proposer,
     forwarder: Forwarder,
+    peers: Peers,
     rng: Mutex<SmallRng>,
     /// The token that the end of [`Router::run`] cancels.
     stopped: CancellationToken,
@@ -108,6 +122,9 @@ pub(crate) enum SubmitError {
     /// this replica's.
     #[error("the raft leader refuses it: {}", rules::describe(.0))]
     Invalid(Vec<rules::Violation>),
+    /// The command was not applied, because it needs a cluster version that not all members are known to support.
+    #[error("this call needs cluster version {needed}, but {obstacle}")]
+    TooNew { needed: u32, obstacle: String },
 }
 
 impl Router {
@@ -121,16 +138,21 @@ impl Router {
         clients: Option<Handle>,
         seed: u64,
     ) -> Self {
-        let forwarder = Forwarder::new(peers, limits.queue, clients);
+        let forwarder = Forwarder::new(peers.clone(), limits.queue, clients);
         let rng = Mutex::new(SmallRng::seed_from_u64(seed));
-        let shared = Shared { consensus, proposer, forwarder, rng, stopped: CancellationToken::new() };
-        Self { shared: Arc::new(shared), source: SourceKey::default(), sender: Sender::default() }
+        let shared = Shared { consensus, proposer, forwarder, peers, rng, stopped: CancellationToken::new() };
+        Self { shared: Arc::new(shared), source: SourceKey::default(), sender: Sender::default(), span: None }
     }
 
     /// Returns the same router for the commands of one sender. They use the share of `source` in the queues, and no
     /// other.
     pub(crate) fn for_sender(&self, source: SourceKey, sender: Sender) -> Self {
-        Self { shared: Arc::clone(&self.shared), source, sender }
+        Self { shared: Arc::clone(&self.shared), source, sender, span: None }
+    }
+
+    /// Returns the same router for a call that may be traced.
+    pub(crate) fn within(self, span: Option<Span>) -> Self {
+        Self { span, ..self }
     }
 
     /// Carries commands to other raft leaders until `stopping` is cancelled. Must be spawned once.
@@ -145,10 +167,18 @@ impl Router {
     /// acquires with a request id, and sessions.
     pub(crate) async fn submit(&self, mut command: Command, patience: Duration) -> Result<Outcome, SubmitError> {
         self.sender.stamp(&mut command);
+        let needed = oldest_version(&command);
+        if needed > COMMON_VERSION {
+            // A member would stop at an entry that it cannot read. The box keeps the future of every other command small.
+            Box::pin(self.shared.check_version(needed, patience)).await?;
+        }
         // An earlier attempt may have been applied, or may yet be.
         let mut in_doubt = false;
-        let outcome =
-            tokio::time::timeout(patience, self.shared.follow(Arc::new(command), self.source, &mut in_doubt)).await;
+        let outcome = tokio::time::timeout(
+            patience,
+            self.shared.follow(Arc::new(command), self.source, &self.span, &mut in_doubt),
+        )
+        .await;
         match outcome {
             Ok(outcome) => outcome,
             Err(_) if in_doubt => Err(SubmitError::Unknown),
@@ -158,10 +188,18 @@ impl Router {
 }
 
 impl Shared {
+    /// Asks every member whether it supports a cluster version.
+    async fn check_version(&self, needed: u32, patience: Duration) -> Result<(), SubmitError> {
+        let survey = tokio::time::timeout(patience, Survey::take(&self.consensus, &self.peers)).await;
+        let obstacle = survey.map_or(Some("a member does not answer".into()), |survey| survey.obstacle_to(needed));
+        obstacle.map_or(Ok(()), |obstacle| Err(SubmitError::TooNew { needed, obstacle }))
+    }
+
     async fn follow(
         &self,
         command: Arc<Command>,
         source: SourceKey,
+        span: &Option<Span>,
         in_doubt: &mut bool,
     ) -> Result<Outcome, SubmitError> {
         let mut leadership = self.consensus.leadership();
@@ -175,7 +213,8 @@ impl Shared {
                 }
                 now.raft_leader
             };
-            let (reply, result) = Reply::to_call();
+            let (mut reply, result) = Reply::to_call();
+            reply.span.clone_from(span);
             match raft_leader {
                 Some(id) if id == self.consensus.node_id() => {
                     self.proposer.enqueue(Arc::clone(&command), source, reply)
@@ -226,6 +265,6 @@ fn may_repeat(command: &Command) -> bool {
         // bug_write_retried: every command without an answer is sent again, edits and deletes too (Jepsen's
         // indeterminate operations; etcd's client retries).
         Some(Kind::Put(_) | Kind::Replace(_) | Kind::Delete(_)) => tenure_lease::bug!("bug_write_retried"),
-        Some(Kind::Bootstrap(_)) | None => false,
+        Some(Kind::SetLimits(_) | Kind::Bootstrap(_)) | None => false,
     }
 }

@@ -17,16 +17,18 @@ use tokio_util::sync::CancellationToken;
 
 use super::{
     lease_clock::LeaseClock,
+    metrics::EntryMetrics,
     queue::{Class, CommandQueue, Job, Reply, ReplyBatch, SubmitFailure},
 };
 use crate::{
     admission::SourceKey,
     applied::AppliedState,
     backoff::RETRY_DELAY,
-    clock::Clock,
+    clock::{Clock, Moment},
     config::ServiceLimits,
     consensus::{Consensus, ProposeError},
     failpoint,
+    telemetry::Tracer,
     wire::{entry::encode_entry, outcome::outcome_to_wire},
 };
 
@@ -68,6 +70,8 @@ struct Shared {
     queue: CommandQueue,
     /// The runtime that serves the calls of this replica, if that is on another thread.
     clients: Option<Handle>,
+    metrics: EntryMetrics,
+    tracer: Tracer,
 }
 
 impl Proposer {
@@ -78,6 +82,7 @@ impl Proposer {
         clock: Arc<dyn Clock>,
         limits: &ServiceLimits,
         clients: Option<Handle>,
+        tracer: Tracer,
     ) -> Self {
         Self(Arc::new(Shared {
             consensus,
@@ -86,7 +91,17 @@ impl Proposer {
             limits: *limits,
             queue: CommandQueue::new(limits.queue),
             clients,
+            metrics: EntryMetrics::default(),
+            tracer,
         }))
+    }
+
+    pub(crate) fn metrics(&self) -> &EntryMetrics {
+        &self.0.metrics
+    }
+
+    pub(crate) fn tracer(&self) -> &Tracer {
+        &self.0.tracer
     }
 
     /// Returns the numbers of priority and of ordinary commands that wait for an entry, for metrics. Renewals count by
@@ -337,12 +352,13 @@ impl Shared {
         let Proposal { leader_term, id, stamp, entry, jobs } = proposal;
         failpoint::pass("propose_before");
         let mut replies = ReplyBatch::new(self.clients.as_ref());
-        let begun = self.clock.readings();
+        let (begun, proposed_at) = (self.clock.readings(), Moment::now());
         let proposed = self.consensus.propose(id, entry).await;
         let took = Duration::from_nanos(self.clock.readings().elapsed_min(begun));
         match proposed {
             Ok(outcomes) => {
                 failpoint::pass("propose_before_answers");
+                self.metrics.applied(proposed_at, stamp, &jobs, &self.applied, &self.consensus);
                 let mut outcomes = outcomes.into_iter();
                 for job in jobs {
                     let result = match outcomes.next() {
@@ -356,6 +372,7 @@ impl Shared {
                 Report { leader_term, committed: true, took }
             }
             Err(error) => {
+                self.metrics.failed.inc();
                 let failure = match error {
                     ProposeError::NotLeader => SubmitFailure::NotLeader,
                     // The entry was handed over before consensus stopped.

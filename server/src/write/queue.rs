@@ -20,7 +20,11 @@ use tokio::{
 };
 
 use super::rules::Violation;
-use crate::admission::{SourceKey, may_have};
+use crate::{
+    admission::{SourceKey, may_have},
+    clock::Moment,
+    telemetry::Span,
+};
 
 /// The reason for a missing outcome.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -41,7 +45,11 @@ pub(super) type SubmitResult = Result<Outcome, SubmitFailure>;
 
 /// The obligation to answer one command. A reply that is dropped without a result says that the outcome is unknown.
 #[derive(Debug)]
-pub(super) struct Reply(Option<ReplySender>);
+pub(super) struct Reply {
+    sender: Option<ReplySender>,
+    /// The span of the call that waits for the reply, if that call is traced.
+    pub(super) span: Option<Span>,
+}
 
 #[derive(Debug)]
 enum ReplySender {
@@ -55,13 +63,13 @@ impl Reply {
     /// Creates a reply for a call at this replica.
     pub(super) fn to_call() -> (Self, oneshot::Receiver<SubmitResult>) {
         let (tx, rx) = oneshot::channel();
-        (Self(Some(ReplySender::Call(tx))), rx)
+        (Self { sender: Some(ReplySender::Call(tx)), span: None }, rx)
     }
 
     /// Creates a reply for one command of a stream. The channel needs no bound of its own, because it holds no more
     /// than the queue admits.
     pub(super) fn to_stream(id: u64, tx: mpsc::UnboundedSender<(u64, SubmitResult)>) -> Self {
-        Self(Some(ReplySender::Stream { id, tx }))
+        Self { sender: Some(ReplySender::Stream { id, tx }), span: None }
     }
 
     pub(super) fn send(mut self, result: SubmitResult) {
@@ -70,7 +78,7 @@ impl Reply {
 
     /// Tells whether the receiver is gone.
     fn is_unwanted(&self) -> bool {
-        match &self.0 {
+        match &self.sender {
             Some(ReplySender::Call(tx)) => tx.is_closed(),
             Some(ReplySender::Stream { tx, .. }) => tx.is_closed(),
             None => true,
@@ -79,7 +87,7 @@ impl Reply {
 
     fn deliver(&mut self, result: SubmitResult) {
         // The receiver may be gone, and then nobody needs the result.
-        match self.0.take() {
+        match self.sender.take() {
             Some(ReplySender::Call(tx)) => drop(tx.send(result)),
             Some(ReplySender::Stream { id, tx }) => drop(tx.send((id, result))),
             None => {}
@@ -110,7 +118,7 @@ impl<'a> ReplyBatch<'a> {
     }
 
     pub(super) fn send(&mut self, reply: Reply, result: SubmitResult) {
-        if self.clients.is_some() && matches!(reply.0, Some(ReplySender::Call(_))) {
+        if self.clients.is_some() && matches!(reply.sender, Some(ReplySender::Call(_))) {
             self.for_clients.push((reply, result));
         } else {
             reply.send(result);
@@ -140,6 +148,7 @@ pub(super) struct Job {
     /// The source of clients that sent the command.
     pub(super) source: SourceKey,
     pub(super) reply: Reply,
+    pub(super) queued_at: Moment,
     weight: usize,
 }
 
@@ -271,7 +280,7 @@ impl CommandQueue {
     /// Queues a command, or replies at once that it is refused.
     pub(super) fn push(&self, command: Arc<Command>, source: SourceKey, reply: Reply) {
         let (weight, size) = (weight(&command), command.encoded_len());
-        let job = Job { command, size, source, reply, weight };
+        let job = Job { command, size, source, reply, queued_at: Moment::now(), weight };
         let mut queues = self.queues.lock();
         let closed = queues.closed.clone();
         let queue = match job.class() {

@@ -178,6 +178,7 @@ pub(crate) fn check(command: &Command, limits: &ServiceLimits) -> Result<(), Vec
         Some(Kind::Replace(it)) => replace(&mut violations, it),
         Some(Kind::Delete(it)) => delete(&mut violations, it),
         Some(Kind::Detach(it)) => violations.key("", it.key.as_ref()),
+        Some(Kind::SetLimits(it)) => set_limits(&mut violations, it),
         Some(Kind::KeepSession(_)) => {}
         Some(Kind::Bootstrap(_)) => {
             violations.add("command", "command begins a cluster, which only the raft leader itself does")
@@ -185,6 +186,20 @@ pub(crate) fn check(command: &Command, limits: &ServiceLimits) -> Result<(), Vec
         None => unreachable!("was found unfit for the log"),
     }
     if violations.found.is_empty() { Ok(()) } else { Err(violations.found) }
+}
+
+pub(crate) fn set_limits(violations: &mut Violations, limits: &peer::SetLimits) {
+    if *limits == peer::SetLimits::default() {
+        violations.add("leases_per_namespace", "leases_per_namespace or waiters_per_lease must be given");
+    }
+    for (field, given, max) in [
+        ("leases_per_namespace", limits.leases_per_namespace, ServiceLimits::MAX_LEASES_PER_NAMESPACE),
+        ("waiters_per_lease", limits.waiters_per_lease.into(), ServiceLimits::MAX_WAITERS_PER_LEASE),
+    ] {
+        if given > max {
+            violations.add(field, format!("{field} is {given}, at most {max} are allowed"));
+        }
+    }
 }
 
 pub(crate) fn acquire(violations: &mut Violations, acquire: &peer::Acquire, limits: &ServiceLimits) {

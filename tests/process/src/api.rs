@@ -5,6 +5,7 @@ use std::time::Duration;
 use anyhow::Context as _;
 use tenure_proto::v1::{self, cluster_service_client::ClusterServiceClient, lease_service_client::LeaseServiceClient};
 pub use tenure_users::from_wire::milliseconds;
+use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tonic::{
     Code, Status,
     transport::{Channel, Endpoint},
@@ -121,7 +122,12 @@ impl Api {
 
     /// Returns the status of the cluster as the replica knows it.
     pub async fn status(&self) -> Result<v1::StatusResponse, Status> {
-        Ok(self.cluster.clone().status(v1::StatusRequest { include_state_hash: true }).await?.into_inner())
+        Ok(self
+            .cluster
+            .clone()
+            .status(v1::StatusRequest { include_state_hash: true, include_health: false })
+            .await?
+            .into_inner())
     }
 }
 
@@ -141,4 +147,13 @@ pub fn acquire(namespace: &str, name: &str, holder: &str, duration_ms: u64) -> v
 #[must_use]
 pub fn renewal(token: u64) -> v1::RenewItem {
     v1::RenewItem { token, ..Default::default() }
+}
+
+/// Returns the whole answer to a GET over HTTP, with its status line and headers.
+pub async fn page(addr: &str, path: &str) -> anyhow::Result<String> {
+    let mut connection = tokio::net::TcpStream::connect(addr).await?;
+    connection.write_all(format!("GET {path} HTTP/1.1\r\nhost: x\r\nconnection: close\r\n\r\n").as_bytes()).await?;
+    let mut answer = String::new();
+    connection.read_to_string(&mut answer).await?;
+    Ok(answer)
 }

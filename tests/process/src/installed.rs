@@ -29,10 +29,43 @@ pub fn from_conda_forge(package: &str) -> anyhow::Result<PathBuf> {
 /// Builds the workspace in a folder of `tests/`, and returns the folder of its programs.
 pub fn from_workspace(name: &str) -> anyhow::Result<PathBuf> {
     let target = binaries::profile_dir().with_file_name(name);
-    let mut cargo = Command::new(std::env::var_os("CARGO").unwrap_or_else(|| "cargo".into()));
-    cargo.current_dir(binaries::repository().join("tests").join(name)).env("RUSTFLAGS", "");
+    let mut cargo = cargo_in(&binaries::repository().join("tests").join(name));
     run(cargo.args(["build", "--quiet", "--locked", "--target-dir"]).arg(&target))?;
     Ok(target.join("debug"))
+}
+
+/// Builds the `tenured` of the previous release, whose commit or tag is in `tests/previous-release`. `None`: this copy of
+/// the sources has no such history.
+pub fn previous_release() -> anyhow::Result<Option<PathBuf>> {
+    let release = fs::read_to_string(binaries::repository().join("tests/previous-release"))?.trim().to_owned();
+    let git = |args: &[&str]| run(Command::new("git").current_dir(binaries::repository()).args(args));
+    if git(&["cat-file", "-e", &release]).is_err() {
+        return Ok(None);
+    }
+    let bin = once(&format!("tenured-{release}"), |dir| {
+        // A folder below this workspace would have its settings for cargo, too.
+        let sources = tempfile::tempdir()?;
+        git(&["archive", "--output", &sources.path().join("sources.tar").to_string_lossy(), &release])?;
+        run(Command::new("tar").current_dir(&sources).args(["-xf", "sources.tar"]))?;
+        let mut cargo = cargo_in(sources.path());
+        // Without optimisation the build takes a third of the time.
+        cargo.envs([
+            ("CARGO_PROFILE_DEV_OPT_LEVEL", "0"),
+            ("CARGO_PROFILE_DEV_DEBUG", "false"),
+            ("CARGO_INCREMENTAL", "0"),
+        ]);
+        run(cargo.args(["build", "--quiet", "--locked", "-p", "tenure-server", "--target-dir", "target"]))?;
+        fs::create_dir_all(dir.join("bin"))?;
+        Ok(fs::copy(sources.path().join("target/debug/tenured"), dir.join("bin/tenured")).map(drop)?)
+    })?;
+    Ok(Some(bin.join("tenured")))
+}
+
+/// Returns the command for cargo in another workspace, which is built without the flags of this one.
+fn cargo_in(workspace: &Path) -> Command {
+    let mut cargo = Command::new(std::env::var_os("CARGO").unwrap_or_else(|| "cargo".into()));
+    cargo.current_dir(workspace).env("RUSTFLAGS", "");
+    cargo
 }
 
 /// Calls `install` with a folder, unless an earlier call has succeeded. Tests that need the same folder wait meanwhile.

@@ -23,12 +23,6 @@ const ADVICE_AFTER: Duration = Duration::from_secs(20);
 /// The number of leases that are granted and released before a step counts as done.
 const SERVED: u32 = 3;
 
-/// Returns the timing that docs/operations.md recommends for this distance.
-fn fitting(one_way: Duration) -> RaftTiming {
-    let election_min = (6 * one_way).max(Duration::from_millis(150));
-    RaftTiming { heartbeat: one_way.max(Duration::from_millis(50)), election_min, election_max: 2 * election_min }
-}
-
 /// Runs the cluster, once in a process. `fits`: the timing is made for the distance. Otherwise it is the default, and
 /// the run only shows what the replicas log.
 ///
@@ -38,7 +32,7 @@ pub(crate) fn run(one_way: Duration, fits: bool) -> anyhow::Result<()> {
     let seed = 1;
     mad_turmoil::rand::set_rng(rand_010::SeedableRng::seed_from_u64(seed));
     let _clocks = mad_turmoil::time::SimClocksGuard::init();
-    let raft = if fits { fitting(one_way) } else { RaftTiming::default() };
+    let raft = if fits { RaftTiming::for_round_trip(2 * one_way) } else { RaftTiming::default() };
     let plan = Plan { replicas: 3, clocks: Clocks::Promised, latency: (one_way, one_way), raft, ..Plan::of(seed) };
     println!("{one_way:?} one way, {raft:?}");
     let run = RunState::new(plan.clone(), Arc::new(Trace::default()));

@@ -169,7 +169,7 @@ async fn forward(
     metadata: [(&'static str, String); 3],
     command: peer::Command,
 ) -> Result<Option<job_result::Result>, Status> {
-    let job = peer::Job { id: 1, command: Some(command), source: 0 };
+    let job = peer::Job { id: 1, command: Some(command), ..Default::default() };
     let mut request = Request::new(stream::iter([peer::ForwardRequest { jobs: vec![job] }]));
     for (key, value) in metadata {
         let value = value.parse().map_err(|_| Status::internal("an identity is no header"))?;

@@ -103,6 +103,7 @@ impl Machine {
             server_identity: None,
             host_name: self.name.clone(),
             expired_holder: Default::default(),
+            operations: Default::default(),
             security: Security { client: plan.authenticated.then(client_security), ..Security::default() },
         }
     }
@@ -137,6 +138,7 @@ impl Machine {
             seed: self.run.plan.derived(&format!("{} boot {boot}", self.name)),
             observer: Some(Arc::new(observer)),
             handshakes: None,
+            supervision: Default::default(),
             reload: Arc::default(),
         };
         self.run.record(HistoryEvent::Boot { node: self.name.clone() });

@@ -40,7 +40,7 @@ fn the_same_seed_is_the_same_run_to_the_byte() {
 
 #[test]
 fn replicas_far_from_each_other_elect_serve_and_survive_the_loss_of_one() {
-    for one_way_ms in ["50", "100", "250"] {
+    for one_way_ms in ["25", "50", "100", "200", "250"] {
         let mut command = sim();
         command.args(["--far", one_way_ms]);
         run(command);

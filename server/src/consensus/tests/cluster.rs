@@ -212,6 +212,7 @@ impl Replica {
             server_identity: None,
             host_name: String::new(),
             expired_holder: Default::default(),
+            operations: Default::default(),
             security: Security::default(),
         }
     }

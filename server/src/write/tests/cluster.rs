@@ -88,6 +88,7 @@ impl Replica {
             server_identity: None,
             host_name: String::new(),
             expired_holder: Default::default(),
+            operations: Default::default(),
             security: Security::default(),
         };
         let fresh = Uuid::from_u64_pair(self.id, self.wiped);
@@ -101,11 +102,17 @@ impl Replica {
         let state = Arc::clone(&applied) as _;
         let consensus =
             Consensus::start(&config, identity.clone(), peers.clone(), state, recovered, log).await.unwrap();
-        let proposer =
-            Proposer::new(consensus.clone(), Arc::clone(&applied), SystemClock::shared(), &config.limits, None);
+        let proposer = Proposer::new(
+            consensus.clone(),
+            Arc::clone(&applied),
+            SystemClock::shared(),
+            &config.limits,
+            None,
+            Default::default(),
+        );
         let router = Router::new(consensus.clone(), proposer.clone(), peers.clone(), &config.limits, None, self.id);
         let reads = LinearizableReader::new(consensus.clone(), Arc::clone(&applied), peers.clone());
-        let members = Members::new(&config, identity.clone(), consensus.clone(), peers.clone());
+        let members = Members::new(&config, identity.clone(), consensus.clone(), peers.clone(), SystemClock::shared());
         let service = PeerService::new(
             identity.clone(),
             consensus.clone(),
@@ -137,7 +144,7 @@ impl Replica {
         tasks.spawn(async move { it.keep_addresses_current(stop).await });
         let (its_identity, its_consensus, stop) = (identity.clone(), consensus.clone(), stopping.clone());
         tasks.spawn(async move {
-            members::found_or_join(&config, &its_identity, &its_consensus, &peers, Uuid::from_u128(42), &stop)
+            members::found_or_join(&config, &its_identity, &its_consensus, &peers, None, Uuid::from_u128(42), &stop)
                 .await
                 .unwrap();
         });

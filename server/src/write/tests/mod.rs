@@ -210,7 +210,7 @@ async fn command_of_a_peer_that_no_replica_could_apply_never_reaches_the_log() {
     let jobs = kinds.into_iter().zip(0..).map(|(kind, id)| peer::Job {
         id,
         command: Some(peer::Command { kind, ..Default::default() }),
-        source: 0,
+        ..Default::default()
     });
     let requests = futures::stream::iter([Ok(peer::ForwardRequest { jobs: jobs.collect() })]);
     let answers: Vec<_> = forward::serve(&running.proposer, requests).collect().await;

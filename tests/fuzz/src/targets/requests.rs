@@ -96,7 +96,7 @@ fn check_limits(command: &Command) {
             assert!(!(*must_not_exist && *if_revision != 0));
         }
         Kind::Delete(delete) => check_name(delete.key.as_ref()),
-        Kind::KeepSession(_) | Kind::Detach(_) | Kind::Replace(_) | Kind::Bootstrap(_) => {
+        Kind::KeepSession(_) | Kind::Detach(_) | Kind::Replace(_) | Kind::SetLimits(_) | Kind::Bootstrap(_) => {
             panic!("no request of a client may become this command: {command:?}")
         }
     }

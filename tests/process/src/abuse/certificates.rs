@@ -55,7 +55,7 @@ allow = [{ namespaces = ["bystander"], verbs = ["acquire"] }]
 
 [[role]]
 name = "attacker"
-allow = [{ namespaces = ["*"], verbs = ["acquire", "get", "list", "watch", "put"] }, { cluster = ["status"] }]
+allow = [{ namespaces = ["*"], verbs = ["acquire", "get", "list", "watch", "put"] }, { cluster = ["status", "backup"] }]
 
 [[grant]]
 role = "operator"

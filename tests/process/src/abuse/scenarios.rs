@@ -338,6 +338,14 @@ pub const ALL: &[Scenario] = &[
         attack: |orders| Box::pin(kube::half_closed(orders)),
         ..USUAL
     },
+    Scenario {
+        row: "46",
+        name: "backups-and-health",
+        what: "at each replica 16 backups of 100,000 leases at a time, half of them cancelled, and 200 calls for the health of the members",
+        setup: FULL,
+        attack: |orders| Box::pin(calls::backups_and_health(orders)),
+        ..USUAL
+    },
 ];
 
 #[cfg(test)]

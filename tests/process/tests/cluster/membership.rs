@@ -6,14 +6,13 @@ use anyhow::{Context as _, ensure};
 use tenure_client::Client;
 use tenure_tests::{
     Cluster, History, Tool,
-    api::{self, Api},
+    api::{self, Api, page},
     clock,
     probe::Probe,
     replica::HANG_TIMEOUT,
     v1::{self, AddMemberRequest, RemoveMemberRequest, TransferLeaderRequest, member},
     workload::{Ending, Holder, Outcome, Plan},
 };
-use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tonic::{Status, Streaming};
 use tonic_types::StatusExt as _;
 
@@ -187,14 +186,6 @@ async fn refusal_of_all(api: &Api) -> Option<String> {
     ];
     let reasons: Vec<Option<String>> = refused.iter().map(|error| reason(error.as_ref()?)).collect();
     reasons.iter().all(|reason| *reason == reasons[0]).then(|| reasons[0].clone()).flatten()
-}
-
-async fn page(addr: &str, path: &str) -> anyhow::Result<String> {
-    let mut connection = tokio::net::TcpStream::connect(addr).await?;
-    connection.write_all(format!("GET {path} HTTP/1.1\r\nhost: x\r\nconnection: close\r\n\r\n").as_bytes()).await?;
-    let mut answer = String::new();
-    connection.read_to_string(&mut answer).await?;
-    Ok(answer)
 }
 
 const REMOVED: Option<&str> = Some("REMOVED_FROM_CLUSTER");

@@ -47,7 +47,7 @@ impl Impostor {
         let jobs = commands.into_iter().zip(0..).map(|(kind, id)| peer::Job {
             id,
             command: Some(peer::Command::from(kind)),
-            source: 0,
+            ..Default::default()
         });
         let message = peer::ForwardRequest { jobs: jobs.collect() };
         let mut answers = self.client.clone().forward(self.request(tokio_stream::once(message))?).await?.into_inner();

@@ -112,7 +112,7 @@ async fn limit_that_the_cluster_was_not_founded_with_is_said_at_the_start() -> a
     let mut cluster =
         Cluster::start("other-limits", tenure_tests::Settings { replicas: 1, ..Default::default() }).await?;
     let replica = cluster.replica(1)?;
-    ensure!(!replica.log_text()?.contains("founded with another limit"), "nothing differs: {}", replica.log_text()?);
+    ensure!(!replica.log_text()?.contains("has another limit"), "nothing differs: {}", replica.log_text()?);
     replica.terminate().await?;
     let config = std::fs::read_to_string(&replica.config)?;
     std::fs::write(

@@ -15,6 +15,7 @@ const ACQUIRE: &str = "/tenure.v1.LeaseService/Acquire";
 const RELEASE: &str = "/tenure.v1.LeaseService/Release";
 const PUT: &str = "/tenure.v1.LeaseService/Put";
 const LIST: &str = "/tenure.v1.LeaseService/List";
+const BACKUP: &str = "/tenure.v1.ClusterService/Backup";
 const STATUS: &str = "/tenure.v1.ClusterService/Status";
 
 fn flood(addrs: &[String], path: &'static str, connections: usize, in_flight: usize) -> CallFlood {
@@ -61,10 +62,24 @@ pub(crate) async fn lists_of_one(orders: Orders) -> anyhow::Result<AttackReport>
 
 /// Asks for the status with the hash of all leases, 200 calls at once on one connection.
 pub(crate) async fn statuses(orders: Orders) -> anyhow::Result<AttackReport> {
-    let message = framed(&v1::StatusRequest { include_state_hash: true });
+    let message = framed(&v1::StatusRequest { include_state_hash: true, include_health: false });
     let counts =
         flood(&[orders.leader_client().to_owned()], STATUS, 1, 200).run(&orders, move |_| message.clone()).await;
     Ok(AttackReport::of(counts.to_string()))
+}
+
+/// Asks for backups, reads some and cancels others, and asks for the health of the members.
+pub(crate) async fn backups_and_health(orders: Orders) -> anyhow::Result<AttackReport> {
+    let backup = |_| framed(&v1::BackupRequest { stale: true });
+    let cancelling =
+        CallFlood { cancel_after: Some(Duration::from_millis(120)), ..flood(&orders.client, BACKUP, 3, 8) };
+    let (read, cancelled, health) = tokio::join!(
+        flood(&orders.client, BACKUP, 3, 8).run(&orders, backup),
+        cancelling.run(&orders, backup),
+        flood(&orders.client, STATUS, 3, 200)
+            .run(&orders, |_| framed(&v1::StatusRequest { include_health: true, ..Default::default() })),
+    );
+    Ok(AttackReport::of(format!("backups: {read}; backups to cancel: {cancelled}; health: {health}")))
 }
 
 /// Returns labels whose values all contain the number, so that each edit changes all of them.

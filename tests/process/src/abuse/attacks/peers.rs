@@ -215,7 +215,7 @@ fn message(rng: &mut Rng, known: &Known) -> (String, Bytes) {
         5 => (
             "Forward",
             framed(&peer::ForwardRequest {
-                jobs: (0..3).map(|id| peer::Job { id, command: command(rng), source: 0 }).collect(),
+                jobs: (0..3).map(|id| peer::Job { id, command: command(rng), ..Default::default() }).collect(),
             }),
         ),
         _ => {

@@ -1,0 +1,99 @@
+//! The section `[raft]`: a profile or a round trip gives the timing, and single keys change it.
+
+use std::time::Duration;
+
+use serde::Deserialize;
+use toml::Spanned;
+
+use super::{ConfigError, RaftTiming, file::Source, units::DurationText};
+
+#[derive(Default, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub(super) struct RaftSection {
+    profile: Option<Profile>,
+    round_trip: Option<Spanned<DurationText>>,
+    heartbeat: Option<Spanned<DurationText>>,
+    election_min: Option<Spanned<DurationText>>,
+    election_max: Option<Spanned<DurationText>>,
+}
+
+/// A name for the distance between replicas.
+#[derive(Clone, Copy, Deserialize)]
+#[serde(rename_all = "lowercase")]
+enum Profile {
+    Lan,
+    Wan,
+}
+
+/// Returns the timing that the profile or the round trip stands for.
+fn by_distance(source: &Source<'_>, section: &RaftSection) -> Result<RaftTiming, ConfigError> {
+    let ms = Duration::from_millis;
+    let of_profile = match (section.profile, &section.round_trip) {
+        (Some(_), Some(both)) => {
+            return Err(source.error_at(
+                both,
+                "raft.round_trip",
+                "says the same as raft.profile: set only one of them",
+            ));
+        }
+        (Some(Profile::Wan), None) => ms(200),
+        _ => ms(50),
+    };
+    let given = section.round_trip.as_ref();
+    source.duration("raft.round_trip", given, of_profile, ms(1)..=ms(500)).map(RaftTiming::for_round_trip)
+}
+
+pub(super) fn raft(source: &Source<'_>, section: &RaftSection) -> Result<RaftTiming, ConfigError> {
+    let default = by_distance(source, section)?;
+    let ms = Duration::from_millis;
+    let timing = RaftTiming {
+        heartbeat: source.duration(
+            "raft.heartbeat",
+            section.heartbeat.as_ref(),
+            default.heartbeat,
+            ms(5)..=ms(10_000),
+        )?,
+        election_min: source.duration(
+            "raft.election_min",
+            section.election_min.as_ref(),
+            default.election_min,
+            ms(20)..=ms(60_000),
+        )?,
+        election_max: source.duration(
+            "raft.election_max",
+            section.election_max.as_ref(),
+            default.election_max,
+            ms(30)..=ms(120_000),
+        )?,
+    };
+    // The error names a key that the file has, because the defaults agree with each other.
+    if timing.heartbeat * 2 >= timing.election_min {
+        let message = format!(
+            "twice the heartbeat ({:?}) must be less than election_min ({:?}), so that one lost heartbeat starts no election",
+            timing.heartbeat, timing.election_min
+        );
+        let (key, at) = match (&section.heartbeat, &section.election_min) {
+            (Some(at), _) => ("raft.heartbeat", Some(at)),
+            (None, at) => ("raft.election_min", at.as_ref()),
+        };
+        return Err(at.map_or_else(
+            || source.error_for_file(key, message.clone()),
+            |at| source.error_at(at, key, message.clone()),
+        ));
+    }
+    if timing.election_min >= timing.election_max {
+        let message = format!(
+            "election_min ({:?}) must be less than election_max ({:?})",
+            timing.election_min, timing.election_max
+        );
+        let (key, at) = match (&section.election_max, &section.election_min) {
+            (Some(at), _) => ("raft.election_max", Some(at)),
+            (None, at) => ("raft.election_min", at.as_ref()),
+        };
+        return Err(at.map_or_else(
+            || source.error_for_file(key, message.clone()),
+            |at| source.error_at(at, key, message.clone()),
+        ));
+    }
+    Ok(timing)
+}

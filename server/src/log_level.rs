@@ -1,0 +1,97 @@
+//! The log level of the process, which can change while it runs.
+
+use std::{sync::Arc, time::Duration};
+
+use parking_lot::Mutex;
+use tokio::task::AbortHandle;
+use tracing_subscriber::{EnvFilter, Registry, reload};
+
+/// The log levels of dependencies. Below these levels they repeat what the replica itself logs better, or are noise.
+const DEPENDENCY_LEVELS: &str = "openraft=error,raft_log=warn,chunked_wal=warn,sled=warn,h2=warn,hyper=warn,tonic=warn,\
+                                 tower=warn,reqwest=warn,object_store=warn";
+/// The levels that a caller may ask for. It may not name modules, because some dependencies would log credentials.
+const LEVELS: [&str; 5] = ["error", "warn", "info", "debug", "trace"];
+/// The longest time for which a caller may change the level.
+const MAX_DURATION: Duration = Duration::from_secs(24 * 3_600);
+
+/// Returns the filter for a level, or for directives such as `info,tenure_server::write=debug`.
+///
+/// # Errors
+/// A sentence that says what is wrong with them.
+pub fn parse(directives: &str) -> Result<EnvFilter, String> {
+    // The parser would take a misspelt level for the name of a module, and nothing would be logged.
+    let is_level = |word: &str| word.parse::<tracing::level_filters::LevelFilter>().is_ok() && !word.is_empty();
+    if let Some(wrong) = directives.split(',').find(|word| !word.contains('=') && !is_level(word)) {
+        return Err(format!("\"{wrong}\" is no log level: use one of {}, or MODULE=LEVEL", LEVELS.join(", ")));
+    }
+    EnvFilter::builder().parse(format!("{DEPENDENCY_LEVELS},{directives}")).map_err(|error| error.to_string())
+}
+
+/// Checks a level and a duration that a caller asks for. The error has the name of the field and its rule.
+pub(crate) fn check_request(level: &str, duration: Duration) -> Result<(), (&'static str, String)> {
+    if !LEVELS.contains(&level) {
+        return Err(("level", format!("level must be one of {}", LEVELS.join(", "))));
+    }
+    if duration > MAX_DURATION {
+        return Err(("duration", "duration must be at most 24h".to_owned()));
+    }
+    Ok(())
+}
+
+/// Changes the log level of the process. Cheap to clone.
+#[derive(Clone, Debug)]
+pub struct LogLevel(Arc<Mutex<State>>);
+
+#[derive(Debug)]
+struct State {
+    handle: reload::Handle<EnvFilter, Registry>,
+    configured: EnvFilter,
+    /// The task that goes back to the configured level, while another one holds.
+    going_back: Option<AbortHandle>,
+}
+
+impl State {
+    fn put_in_force(&self, filter: EnvFilter) {
+        // This fails only if the subscriber is gone, and then nothing is logged at any level.
+        let _ = self.handle.reload(filter);
+    }
+}
+
+impl LogLevel {
+    /// Returns the means to change the level, and the layer that filters by it.
+    #[must_use]
+    pub fn new(configured: EnvFilter) -> (Self, reload::Layer<EnvFilter, Registry>) {
+        let (layer, handle) = reload::Layer::new(configured.clone());
+        (Self(Arc::new(Mutex::new(State { handle, configured, going_back: None }))), layer)
+    }
+
+    /// Replaces the configured level. A level that a caller has asked for holds until its time is over.
+    pub fn configure(&self, configured: EnvFilter) {
+        let mut state = self.0.lock();
+        if state.going_back.is_none() {
+            state.put_in_force(configured.clone());
+        }
+        state.configured = configured;
+    }
+
+    /// Logs at `level` for a while, and then at the configured level again.
+    pub(crate) fn set_for(&self, level: &str, duration: Duration) -> Result<(), String> {
+        check_request(level, duration).map_err(|(_, rule)| rule)?;
+        tracing::warn!(new_level = level, ?duration, "a caller has changed the log level");
+        let mut state = self.0.lock();
+        state.put_in_force(parse(level)?);
+        let this = self.clone();
+        let going_back = tokio::spawn(async move {
+            tokio::time::sleep(duration).await;
+            let mut state = this.0.lock();
+            if state.going_back.take_if(|newest| newest.id() == tokio::task::id()).is_some() {
+                state.put_in_force(state.configured.clone());
+                tracing::info!("the configured log level holds again");
+            }
+        });
+        if let Some(earlier) = state.going_back.replace(going_back.abort_handle()) {
+            earlier.abort();
+        }
+        Ok(())
+    }
+}

@@ -1,0 +1,62 @@
+//! `tenured restore`, `tenured recover` and `tenured check --backup`: their output.
+
+use std::{path::Path, process::ExitCode};
+
+use tenure_server::{
+    config::Settings,
+    recovery::{self, Survivors},
+};
+
+use super::args::{Quarantine, Recover, Restore};
+
+/// Verifies a backup. The exit code is 1 if it is damaged, and 2 if there is no such file.
+pub(crate) fn check(file: &Path) -> ExitCode {
+    match recovery::check_backup(file) {
+        Ok(content) => {
+            println!("{} is sound: {content}", file.display());
+            ExitCode::SUCCESS
+        }
+        Err(error) => {
+            eprintln!("tenured: {error:#}");
+            ExitCode::from(if file.is_file() { 1 } else { 2 })
+        }
+    }
+}
+
+pub(crate) fn restore(args: Restore) -> anyhow::Result<()> {
+    let configured = args.config.as_deref().map(Settings::load).transpose()?.map(|settings| settings.config.data_dir);
+    let data_dir = args.data_dir.or(configured).expect("the command line has one of them");
+    let content = recovery::restore(&args.file, &data_dir, args.quarantine.no_quarantine)?;
+    println!("restored to {}: {content}\n", data_dir.display());
+    println!("Start this replica, and the other members with empty data directories. They found a new cluster.");
+    explain_holds(&args.quarantine);
+    Ok(())
+}
+
+pub(crate) fn recover(args: &Recover) -> anyhow::Result<()> {
+    let survivors = Survivors::read(&args.data_dirs)?;
+    println!("{survivors}");
+    if args.preview {
+        println!("This is a preview: nothing was changed.");
+        return Ok(());
+    }
+    let members = Vec::from_iter(survivors.recover(&args.survivors, args.quarantine.no_quarantine)?);
+    println!("recovered: nodes {members:?} found a new cluster, once each of them is recovered and started.");
+    println!(
+        "Empty the data directories of all other members before they start again: together they would be the old cluster."
+    );
+    explain_holds(&args.quarantine);
+    Ok(())
+}
+
+fn explain_holds(quarantine: &Quarantine) {
+    if quarantine.no_quarantine {
+        println!("All holds end, and their leases are free at once.");
+    } else {
+        println!("All holds end, and each of their leases is granted to nobody for its full duration.");
+    }
+    println!(
+        "Holds that the old cluster granted later are not known. If their holders use no fencing tokens, start only when the\n\
+         longest duration in use has passed since the old cluster stopped."
+    );
+}
