@@ -1,0 +1,57 @@
+//! The health of members, and the autopilot.
+
+use anyhow::{Context as _, ensure};
+use rustix::process::Signal;
+use serde_json::Value;
+use tenure_tests::{Cluster, Settings};
+
+use crate::operator::{configure, eventually, says, tenure};
+
+/// Waits until the health of a member has stayed the same for three seconds. Returns the whole report.
+async fn health_settles(cluster: &Cluster, at: usize, healthy: bool, code: i32) -> anyhow::Result<Value> {
+    eventually(async || {
+        let report: Value = serde_json::from_str(&tenure(cluster, "cluster health -o json", code).await?.out)?;
+        let member = &report["members"][at];
+        let seconds: f64 = member["unchangedFor"].as_str().context("no time")?.trim_end_matches('s').parse()?;
+        ensure!(member["healthy"] == healthy && seconds >= 3.0, "{report}");
+        Ok(report)
+    })
+    .await
+}
+
+async fn add_learner(cluster: &mut Cluster) -> anyhow::Result<()> {
+    let learner = cluster.add_replica(4)?;
+    learner.spawn()?;
+    let add = format!("cluster add-member 4 {} --learner-only", learner.peer_addr());
+    tenure(cluster, &add, 0).await.map(drop)
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn dead_voter_stays_a_member_until_a_learner_can_replace_it() -> anyhow::Result<()> {
+    let top = "autopilot = { enabled = true, stable_for = '1s', dead_after = '1s' }";
+    let mut cluster = Cluster::start("autopilot", Settings { top, ..Settings::default() }).await?;
+    cluster.replica(3)?.kill()?;
+    let report = health_settles(&cluster, 2, false, 1).await?;
+    ensure!(
+        report["failureTolerance"] == 0 && report["problem"] == "node 3 does not answer the raft leader",
+        "{report}"
+    );
+    add_learner(&mut cluster).await?;
+    says(&eventually(async || tenure(&cluster, "cluster health", 0).await).await?, "survives the failure of 1")?;
+    ensure!(tenure(&cluster, "cluster status -o name", 0).await?.out == "node/1\nnode/2\nnode/4\n");
+    cluster.passed()
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn learner_is_promoted_only_once_the_autopilot_is_turned_on() -> anyhow::Result<()> {
+    let mut cluster = Cluster::three("autopilot-off").await?;
+    add_learner(&mut cluster).await?;
+    ensure!(health_settles(&cluster, 3, true, 0).await?["members"][3]["role"] == "LEARNER");
+    configure(&cluster, "[autopilot]\nenabled = true\nstable_for = '1s'\n")?;
+    cluster.replicas.iter().try_for_each(|replica| replica.signal(Signal::HUP))?;
+    let promoted = async || {
+        (!tenure(&cluster, "cluster status", 0).await?.out.contains("LEARNER")).then_some(()).context("a learner")
+    };
+    eventually(promoted).await?;
+    cluster.passed()
+}

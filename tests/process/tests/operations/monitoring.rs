@@ -1,0 +1,152 @@
+//! The metrics, the alerts and the dashboard, judged by a real Prometheus.
+
+use std::{collections::BTreeSet, fs, path::PathBuf};
+
+use anyhow::{Context as _, ensure};
+use serde_json::Value;
+use tempfile::TempDir;
+use tenure_tests::{
+    Api, Cluster, Settings, Tool, api, binaries,
+    ports::{self, Port},
+};
+use tokio::process::Command;
+
+use crate::operator::{configure, eventually, run, tenure};
+
+fn files() -> PathBuf {
+    binaries::repository().join("packaging/monitoring")
+}
+
+async fn is_installed() -> bool {
+    run("promtool", &files(), "--version")
+        .await
+        .inspect_err(|_| println!("skipped: Prometheus is not installed"))
+        .is_ok()
+}
+
+/// A Prometheus that scrapes some replicas and evaluates the alerts.
+struct Prometheus {
+    _process: Tool,
+    port: Port,
+    dir: TempDir,
+}
+
+impl Prometheus {
+    fn scraping(targets: &[String]) -> anyhow::Result<Self> {
+        let (dir, port) = (tempfile::tempdir_in(binaries::scratch())?, ports::find()?);
+        let configuration = serde_json::json!({
+            "global": { "scrape_interval": "1s", "evaluation_interval": "1s" },
+            "rule_files": [files().join("alerts.yaml")],
+            "scrape_configs": [{ "job_name": "tenure", "static_configs": [{ "targets": targets }] }],
+        });
+        fs::write(dir.path().join("config"), configuration.to_string())?;
+        let mut command = Command::new("prometheus");
+        command.current_dir(&dir).args([
+            "--config.file=config",
+            "--storage.tsdb.path=data",
+            "--web.listen-address",
+            &port.addr(),
+        ]);
+        Ok(Self { _process: Tool::spawn(command)?, port, dir })
+    }
+
+    /// Returns the series of an expression that have a number.
+    async fn query(&self, expression: &str) -> anyhow::Result<Vec<Value>> {
+        let mut command = Command::new("promtool");
+        command.args(["query", "instant", "-o", "json", &format!("http://{}", self.port.addr()), expression]);
+        let series: Vec<Value> = serde_json::from_str(&Tool::spawn(command)?.ended().await?.exited(0)?.out)?;
+        Ok(series.into_iter().filter(|one| one["value"][1] != "NaN").collect())
+    }
+
+    /// Returns the alerts whose conditions hold, without the word Tenure. They fire when that has lasted some minutes.
+    async fn alerts(&self) -> anyhow::Result<BTreeSet<String>> {
+        let name = |one: &Value| Some(one["metric"]["alertname"].as_str()?.strip_prefix("Tenure")?.to_owned());
+        Ok(self.query("ALERTS").await?.iter().filter_map(name).collect())
+    }
+
+    /// Repeats a fault until the conditions of these alerts hold.
+    async fn notices(&self, wanted: &[&str], fault: impl AsyncFn()) -> anyhow::Result<()> {
+        eventually(async || {
+            fault().await;
+            let alerts = self.alerts().await?;
+            ensure!(wanted.iter().all(|name| alerts.contains(*name)), "{wanted:?} are not among {alerts:?}");
+            Ok(())
+        })
+        .await
+    }
+}
+
+#[tokio::test]
+async fn every_alert_has_a_test_that_promtool_passes() -> anyhow::Result<()> {
+    let (rules, tests) =
+        (fs::read_to_string(files().join("alerts.yaml"))?, fs::read_to_string(files().join("alerts-test.yaml"))?);
+    for name in rules.lines().filter_map(|line| line.trim().strip_prefix("- alert: ")) {
+        ensure!(tests.contains(&format!("{name:?}")), "{name} has no test");
+    }
+    if is_installed().await {
+        run("promtool", &files(), "test rules alerts-test.yaml").await?.exited(0)?;
+    }
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn promtool_accepts_the_metrics_and_every_panel_of_the_dashboard_has_data() -> anyhow::Result<()> {
+    if !is_installed().await {
+        return Ok(());
+    }
+    let (mut dev, base) = (Command::new(binaries::tenured()?), ports::block()?);
+    let targets = [2, 12, 22].map(|offset| format!("127.0.0.1:{}", base.number + offset));
+    let prometheus = Prometheus::scraping(&targets)?;
+    dev.current_dir(&prometheus.dir).args(["dev", "--base-port", &base.number.to_string()]);
+    let (_dev, api) = (Tool::spawn(dev)?, Api::new(&base.addr()));
+
+    let dashboard: Value = serde_json::from_str(&fs::read_to_string(files().join("dashboard.json"))?)?;
+    let panels = dashboard["panels"].as_array().filter(|panels| panels.len() > 20).context("too few panels")?;
+    for target in panels.iter().flat_map(|panel| panel["targets"].as_array().expect("a panel has queries")) {
+        let expression = target["expr"].as_str().context("no query")?.replace("$job", "tenure");
+        let expression = expression.replace("$__rate_interval", "1m").replace("$__range", "1h");
+        eventually(async || {
+            api.acquire(api::acquire("default", "expires", "me", 1_000)).await?;
+            api.get("default", "expires").await?;
+            prometheus.query(&expression).await?.pop().with_context(|| format!("{expression} has no data"))
+        })
+        .await?;
+    }
+    for target in &targets {
+        let mut command = Command::new("promtool");
+        command.args(["check", "metrics"]);
+        let (mut lint, page) = (Tool::spawn(command)?, api::page(target, "/metrics").await?);
+        lint.type_in(page.split_once("\r\n\r\n").context("no body")?.1).await?;
+        let said = lint.ended().await?.exited(0)?;
+        ensure!(said.out.is_empty() && said.err.is_empty(), "{said:?}");
+    }
+    println!("{} panels have data, and promtool has no remark on the metrics", panels.len());
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn alerts_notice_real_faults() -> anyhow::Result<()> {
+    if !is_installed().await {
+        return Ok(());
+    }
+    let mut cluster = Cluster::prepare("alerts", Settings::default())?;
+    configure(&cluster, "[backup]\nto = '/dev/null/nowhere'\n")?;
+    cluster.start_all().await?;
+    let prometheus = Prometheus::scraping(&Vec::from_iter(cluster.replicas.iter().map(|replica| replica.http.addr())))?;
+    prometheus.notices(&["BackupOld"], async || ()).await?;
+    let early = prometheus.alerts().await?;
+    ensure!(!["MemberDown", "ManyLeases", "CallsFailing"].iter().any(|name| early.contains(*name)), "{early:?}");
+
+    let run = async |cluster: &Cluster, line| drop(tenure(cluster, line, 0).await);
+    prometheus
+        .notices(&["ManyLeases"], async || run(&cluster, "cluster limits --leases-per-namespace 3").await)
+        .await?;
+    prometheus.notices(&["FrequentElections"], async || run(&cluster, "cluster transfer-leader").await).await?;
+    let raft_leader = cluster.raft_leader().await?;
+    cluster.replica(raft_leader % 3 + 1)?.kill()?;
+    prometheus.notices(&["MemberDown"], async || ()).await?;
+    cluster.replica(raft_leader)?.kill()?;
+    let stopped = ["NoMajority", "NoRaftLeader", "LeaseClockSlow", "CallsFailing", "CallsSlow"];
+    prometheus.notices(&stopped, async || run(&cluster, "get any --timeout 1s").await).await?;
+    cluster.passed()
+}

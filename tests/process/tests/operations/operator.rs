@@ -1,0 +1,71 @@
+//! The commands and the waits that all tests here share.
+
+use std::{fs, path::Path, time::Duration};
+
+use anyhow::{Context as _, ensure};
+use tenure_tests::{
+    Cluster, Tool, binaries, clock,
+    replica::{HANG_TIMEOUT, Replica},
+    tool::Output,
+};
+use tokio::process::Command;
+
+/// Runs a program in a folder. `line` has its arguments, separated by spaces.
+pub(crate) async fn run(program: impl AsRef<Path>, dir: &Path, line: &str) -> anyhow::Result<Output> {
+    let mut command = Command::new(program.as_ref());
+    command.current_dir(dir).args(line.split(' '));
+    Tool::spawn(command)?.ended().await
+}
+
+/// Runs `tenure` in the folder of the cluster, and expects an exit code.
+pub(crate) async fn tenure(cluster: &Cluster, line: &str, code: i32) -> anyhow::Result<Output> {
+    let endpoints =
+        if line.contains("--endpoints") { String::new() } else { format!(" --endpoints {}", cluster.endpoints()) };
+    run(binaries::tenure()?, cluster.dir(), &format!("{line}{endpoints}")).await?.exited(code)
+}
+
+/// Runs `tenured` in the folder of the cluster, and expects an exit code.
+pub(crate) async fn tenured(cluster: &Cluster, line: &str, code: i32) -> anyhow::Result<Output> {
+    run(binaries::tenured()?, cluster.dir(), line).await?.exited(code)
+}
+
+/// Fails unless a program has printed these words.
+pub(crate) fn says(output: &Output, words: &str) -> anyhow::Result<()> {
+    ensure!(output.out.contains(words) || output.err.contains(words), "{words:?} is not in {output:?}");
+    Ok(())
+}
+
+/// Repeats a check until it passes. Files, logs and other programs announce no changes.
+pub(crate) async fn eventually<T>(mut check: impl AsyncFnMut() -> anyhow::Result<T>) -> anyhow::Result<T> {
+    let begun = clock::now();
+    loop {
+        match check().await {
+            Err(_) if clock::since(begun) < 2 * HANG_TIMEOUT => tokio::time::sleep(Duration::from_millis(100)).await,
+            result => return result,
+        }
+    }
+}
+
+/// Waits until a replica has logged these words.
+pub(crate) async fn logged(replica: &Replica, words: &str) -> anyhow::Result<()> {
+    eventually(async || {
+        replica.log_text()?.contains(words).then_some(()).with_context(|| format!("{words:?} is not logged"))
+    })
+    .await
+}
+
+/// Adds a section to the configuration of every replica.
+pub(crate) fn configure(cluster: &Cluster, section: &str) -> anyhow::Result<()> {
+    let append = |replica: &Replica| fs::write(&replica.config, fs::read_to_string(&replica.config)? + section);
+    Ok(cluster.replicas.iter().try_for_each(append)?)
+}
+
+/// Returns the value of a metric without labels.
+pub(crate) async fn metric(replica: &Replica, name: &str) -> anyhow::Result<f64> {
+    let page = tenure_tests::api::page(&replica.http.addr(), "/metrics").await?;
+    Ok(page.lines().find_map(|line| line.strip_prefix(name)?.strip_prefix(' ')).context("no such metric")?.parse()?)
+}
+
+pub(crate) async fn cluster_id(replica: &Replica) -> anyhow::Result<String> {
+    Ok(replica.api.status().await?.header.context("an answer has a header")?.cluster_id)
+}

@@ -1,0 +1,85 @@
+//! `tenured recover`, after a majority is lost.
+
+use std::fs;
+
+use anyhow::ensure;
+use tenure_tests::{Cluster, Settings, api};
+
+use crate::operator::{cluster_id, run, says, tenure, tenured};
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn last_of_three_becomes_a_new_cluster_that_the_dead_cannot_rejoin() -> anyhow::Result<()> {
+    let mut cluster =
+        Cluster::start("recover-3", Settings { snapshot_log_bytes: "64KiB", ..Settings::default() }).await?;
+    let (api, mut last) = (cluster.replicas[2].api.clone(), 0);
+    // Some of the leases are in a snapshot, and the others only in the log.
+    for n in 0..600 {
+        last = api.grant(api::acquire("default", &format!("lease-{n}"), "old", 600_000)).await?.token;
+    }
+    ensure!(cluster.settled().await?[2].snapshot_index > 0);
+    let old_id = cluster_id(&cluster.replicas[2]).await?;
+    says(&tenured(&cluster, "recover --data-dir data-3", 1).await?, "in use")?;
+    [1, 3].into_iter().try_for_each(|id| cluster.replica(id)?.kill())?;
+
+    let dir = cluster.dir().to_owned();
+    let digests = async || anyhow::Ok(run("find", &dir, "data-3 -type f -exec sha256sum {} +").await?.exited(0)?.out);
+    let before = digests().await?;
+    says(&tenured(&cluster, "recover --data-dir data-3", 1).await?, "needs no recovery")?;
+    cluster.kill_all()?;
+    says(&tenured(&cluster, "recover --preview --data-dir data-3", 0).await?, "acknowledged entries may be missing")?;
+    says(
+        &tenured(&cluster, "recover --preview --data-dir data-3 --data-dir data-1", 0).await?,
+        "has every acknowledged",
+    )?;
+    ensure!(digests().await? == before, "a preview or a refusal has changed the directory");
+
+    tenured(&cluster, "recover --data-dir data-3", 0).await?;
+    says(&tenured(&cluster, "recover --data-dir data-3", 1).await?, "prepared already")?;
+    tenured(&cluster, &format!("check --data-dir data-3/before-recovery-{old_id}"), 0).await?;
+    // This is the directory as a crash in the middle of the recovery leaves it.
+    fs::rename(dir.join("data-3/restored.backup"), dir.join("data-3/restored.pending"))?;
+    fs::rename(dir.join(format!("data-3/before-recovery-{old_id}/identity.json")), dir.join("data-3/identity.json"))?;
+    [3, 1].into_iter().try_for_each(|id| cluster.replica(id)?.spawn())?;
+    cluster.replica(3)?.ready().await?;
+    let leases = api.list("default", "").await?;
+    ensure!(
+        leases.len() == 600 && leases.iter().all(|lease| lease.holder == "tenure.dev/quarantine" && lease.token > last)
+    );
+    ensure!(cluster_id(&cluster.replicas[2]).await? != old_id);
+
+    let add = format!("cluster add-member 1 {} --endpoints {}", cluster.replicas[0].peer_addr(), api.addr);
+    says(&tenure(&cluster, &add, 1).await?, "another cluster")?;
+    let dead = cluster.replica(1)?;
+    dead.kill().and_then(|()| dead.wipe()).and_then(|()| dead.spawn())?;
+    tenure(&cluster, &add, 0).await?;
+    ensure!(cluster.api().list("default", "").await?.len() == 600);
+    cluster.passed()
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn two_of_five_become_one_cluster_with_the_newer_of_their_states() -> anyhow::Result<()> {
+    let mut cluster = Cluster::start("recover-5", Settings { replicas: 5, ..Settings::default() }).await?;
+    cluster.api().grant(api::acquire("default", "early", "old", 600_000)).await?;
+    cluster.settled().await?;
+    cluster.replica(2)?.kill()?;
+    let late = cluster.api().grant(api::acquire("default", "late", "old", 600_000)).await?;
+    cluster.settled().await?;
+    cluster.kill_all()?;
+
+    let preview = tenured(&cluster, "recover --preview --data-dir data-2 --data-dir data-4", 0).await?;
+    let newest: Vec<_> = preview.out.lines().filter(|line| line.contains(" yes ")).collect();
+    ensure!(newest.len() == 1 && newest[0].ends_with("data-4"), "{preview:?}");
+    says(&tenured(&cluster, "recover --data-dir data-2", 1).await?, "--survivors")?;
+    says(&tenured(&cluster, "recover --data-dir data-2 --survivors 2,9", 1).await?, "node 9 is no member")?;
+    for id in [2, 4] {
+        tenured(&cluster, &format!("recover --data-dir data-{id} --survivors 2,4"), 0).await?;
+        cluster.replica(id)?.spawn()?;
+    }
+    for id in [2, 4] {
+        let survivor = cluster.replica(id)?;
+        survivor.ready().await?;
+        let found = survivor.api.get("default", "late").await?;
+        ensure!(found.uid == late.uid && found.token > late.token && survivor.api.status().await?.members.len() == 2);
+    }
+    cluster.passed()
+}
