@@ -1,11 +1,12 @@
 //! Keeps very many leases. Measures the memory of a lease, the CPU of a renewal, the latency of renewals while
-//! snapshots are taken and members are killed, and a restart.
+//! snapshots and backups are taken and members are killed, and a restart.
 //!
 //! A lost lease is an error.
 
 use std::{rc::Rc, time::Duration};
 
 use anyhow::{Context as _, ensure};
+use tenure_proto::v1::{BackupRequest, cluster_service_client::ClusterServiceClient};
 use tokio::task::JoinSet;
 
 use super::{node_leases::request, restart};
@@ -70,6 +71,7 @@ pub(super) async fn run(what: String, cluster: &mut Cluster, size: Size, plan: P
         agents.spawn_local(agent::keep(endpoints.clone(), at, batches, at as f64 / count as f64, Rc::clone(&round)));
     }
     let steady = steady(cluster, size, &round, &mut agents).await?;
+    let backups_p99_ms = backups(cluster, size, &round).await?;
     let faults = faults(cluster, size, &round, &mut agents).await?;
     round.end();
     while let Some(ended) = agents.join_next().await {
@@ -90,6 +92,7 @@ pub(super) async fn run(what: String, cluster: &mut Cluster, size: Size, plan: P
         ("elections", steady.elections as f64),
         ("retried", steady.retried as f64),
         ("seconds", steady.time.as_secs_f64()),
+        ("backups_p99_ms", backups_p99_ms),
         ("faults_p99_ms", ms(faults.latency.value_at_quantile(0.99))),
         ("faults_max_ms", ms(faults.latency.max())),
         ("faults_retried", faults.retried as f64),
@@ -215,6 +218,26 @@ async fn steady(cluster: &Cluster, size: Size, round: &Round, agents: &mut Agent
         retried: lap.retried,
         time,
     })
+}
+
+/// Takes a backup from each member in turn. Returns the p99 of the renewals meanwhile, in milliseconds.
+async fn backups(cluster: &Cluster, size: Size, round: &Round) -> anyhow::Result<f64> {
+    round.lap()?;
+    let (begun, mut bytes) = (clock::now(), 0);
+    for channel in connect::channels(&cluster.endpoints(), MEMBERS).await? {
+        let mut pieces = ClusterServiceClient::new(channel).backup(BackupRequest::default()).await?.into_inner();
+        while let Some(piece) = pieces.message().await? {
+            bytes += piece.data.len();
+            ensure!(piece.summary.is_none_or(|summary| summary.held >= size.leases as u64), "a backup lacks leases");
+        }
+    }
+    let (lap, seconds) = (round.lap()?, begun.passed().as_secs_f64());
+    let (p99, rate) = (lap.latency.value_at_quantile(0.99) as f64 / 1e6, lap.renewed as f64 / seconds);
+    let megabytes = bytes / MEMBERS / 1_000_000;
+    eprintln!(
+        "  {MEMBERS} backups of {megabytes} MB in {seconds:.1} s beside {rate:.0} renewals a second: p99 {p99:.1} ms"
+    );
+    Ok(p99)
 }
 
 /// Kills and restarts a follower, and then the raft leader.
