@@ -11,10 +11,15 @@ RUN cargo build --profile dist --config profile.dist.strip=\"debuginfo\" --locke
 
 FROM ${RUNTIME_IMAGE}
 # The directories get their owner before volumes are mounted on them, because a new named volume takes over that owner.
-RUN useradd --system --uid 7400 --user-group --no-create-home --shell /usr/sbin/nologin tenure \
-    && install -d -o tenure -g tenure -m 0700 /var/lib/tenure /authority /certificates
+RUN groupadd --system --gid 7400 tenure \
+    && useradd --system --uid 7400 --gid tenure --no-create-home --shell /usr/sbin/nologin tenure \
+    && install -d -o tenure -g tenure -m 0700 /var/lib/tenure /var/backups/tenure /authority /certificates
 COPY --from=build /src/target/dist/tenured /src/target/dist/tenure /usr/local/bin/
-USER tenure
+# Backups to S3 and the keys of identity providers need the public authorities, which the small Debian lacks.
+# This COPY is the last one: if it changes nothing in another base, the classic builder of Docker fails at the next.
+COPY --from=build /etc/ssl/certs/ca-certificates.crt /etc/ssl/certs/
+# Kubernetes can verify that a user is not root only if it is a number.
+USER 7400:7400
 WORKDIR /var/lib/tenure
 VOLUME /var/lib/tenure
 # The ports for clients, peers, HTTP and Kubernetes clients.

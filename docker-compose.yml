@@ -21,8 +21,15 @@ x-replica: &replica
   depends_on:
     certificates:
       condition: service_completed_successfully
+  # There is no limit of processor time, because a throttled raft leader misses its heartbeats.
+  mem_limit: ${TENURE_MEMORY:-2g}
+  memswap_limit: ${TENURE_MEMORY:-2g}
+  pids_limit: 1024
+  ulimits:
+    nofile: 16384
   # A replica needs less than 10 s to hand over raft leadership and to finish its calls.
   stop_grace_period: 15s
+  # A replica is healthy only with a majority, so no replica may depend on the health of another.
   healthcheck:
     test: ["CMD", "tenured", "health"]
     interval: 10s

@@ -9,19 +9,9 @@
 # TENURE_BIN_DIR: where tenured and tenure are (default: built here, target/debug).
 set -euo pipefail
 
-root=$(cd "$(dirname "$0")/../.." && pwd)
-cd "$root"
+. "$(dirname "$0")/common.sh"
 
-skip() {
-    printf '\n%s\n' "##################################################################" >&2
-    printf '## SKIPPED: the docker test did not run: %s\n' "$1" >&2
-    printf '%s\n\n' "##################################################################" >&2
-    echo "SKIPPED"
-    exit 0
-}
-
-command -v docker >/dev/null || skip "there is no docker command"
-timeout 20 docker info >/dev/null 2>&1 || skip "no Docker engine answers"
+need_docker
 if docker compose version >/dev/null 2>&1; then
     compose=(docker compose)
 elif command -v docker-compose >/dev/null; then
@@ -30,49 +20,21 @@ else
     skip "there is neither 'docker compose' nor docker-compose"
 fi
 
-scratch=$(mktemp -d)
 project="tenuretest$$"
 export TENURE_TAG="test-$$"
-# Left in the engine between runs: building it takes most of a minute.
-base_image="tenure-test-base:$(. /etc/os-release && echo "${VERSION_CODENAME:-unknown}")"
 rust_stand_in="tenure-test-rust:$$"
 compose+=(-p "$project" --project-directory "$root" -f "$root/docker-compose.yml")
 
-clean_up() {
-    status=$?
-    trap - EXIT INT TERM
-    if [ "$status" -ne 0 ]; then
+clean_up_test() {
+    if [ "$1" -ne 0 ]; then
         echo "--- the containers' last words" >&2
         timeout 30 "${compose[@]}" logs --no-color --tail=40 >&2 || true
     fi
     timeout 90 "${compose[@]}" down -v --remove-orphans >/dev/null 2>&1 || true
     docker image rm -f "tenure:$TENURE_TAG" "$rust_stand_in" >/dev/null 2>&1 || true
-    rm -rf "$scratch"
-    exit "$status"
-}
-trap clean_up EXIT
-trap 'exit 130' INT TERM
-
-say() { printf '[%3ds] %s\n' "$SECONDS" "$*"; }
-fail() {
-    say "FAILED: $*" >&2
-    exit 1
-}
-# within SECONDS WHAT COMMAND...: repeats the command until it succeeds.
-within() {
-    local end=$((SECONDS + $1)) what=$2
-    shift 2
-    until "$@" >"$scratch/last" 2>&1; do
-        [ "$SECONDS" -lt "$end" ] || { cat "$scratch/last" >&2; fail "$what"; }
-        sleep 0.2
-    done
 }
 
-# The binaries of this machine.
-if [ -z "${TENURE_BIN_DIR:-}" ]; then
-    cargo build --locked --bin tenured --bin tenure
-    TENURE_BIN_DIR=${CARGO_TARGET_DIR:-$root/target}/debug
-fi
+need_programs
 tenure=$TENURE_BIN_DIR/tenure
 
 # Base images.
@@ -80,22 +42,7 @@ pullable() { timeout 60 docker pull -q "$1" >/dev/null 2>&1; }
 if [ "${TENURE_DOCKER_PULL:-}" = 1 ] && pullable rust:1.95-bookworm && pullable debian:bookworm-slim; then
     say "the usual base images can be pulled: compiling in the container"
 else
-    if ! docker image inspect "$base_image" >/dev/null 2>&1; then
-        say "making $base_image by debootstrap"
-        [ "$(id -u)" = 0 ] || skip "no image can be pulled, and debootstrap needs root"
-        command -v debootstrap >/dev/null || { apt-get update -q && apt-get install -y -q debootstrap; } >/dev/null 2>&1 || skip "debootstrap cannot be installed"
-        codename=$(. /etc/os-release && echo "$VERSION_CODENAME")
-        # The mirror that this machine itself installs from, in either format of sources; a file that is not there is no failure.
-        mirror=$(cat /etc/apt/sources.list /etc/apt/sources.list.d/*.list 2>/dev/null | sed -nE 's/^deb +(\[[^]]*\] +)?([^ ]+) +'"$codename"' .*/\2/p' | head -n 1) || true
-        [ -n "$mirror" ] || mirror=$(cat /etc/apt/sources.list.d/*.sources 2>/dev/null | sed -nE 's/^URIs: *([^ ]+).*/\1/p' | head -n 1) || true
-        [ -n "$mirror" ] || skip "this machine's package mirror is not known"
-        timeout 300 debootstrap --variant=minbase "$codename" "$scratch/root" "$mirror" >"$scratch/debootstrap.log" 2>&1 || {
-            tail -n 5 "$scratch/debootstrap.log" >&2
-            skip "debootstrap failed"
-        }
-        tar -C "$scratch/root" -c . | docker import - "$base_image" >/dev/null
-        rm -rf "$scratch/root"
-    fi
+    need_base_image
     mkdir "$scratch/stand-in"
     # Without debug information they are a tenth of the size.
     strip -o "$scratch/stand-in/tenured" "$TENURE_BIN_DIR/tenured"
@@ -143,6 +90,14 @@ PYTHON
 for n in 1 2 3; do within 60 "container $n is not healthy" healthy "$n"; done
 say "three healthy containers"
 [ "$(docker exec "$(container 1)" id -u)" != 0 ] || fail "the container runs as root"
+inside() { docker exec "$(container 1)" "$@"; }
+inside grep -Eq '^CapBnd:\s0+$' /proc/1/status || fail "the replica can have capabilities"
+inside grep -Eq '^NoNewPrivs:\s1$' /proc/1/status || fail "the replica can gain privileges"
+inside grep -Eq '^\S+ / \S+ ro,' /proc/1/mounts || fail "the root file system is writable"
+inside grep -Eq '^Max open files +16384 ' /proc/1/limits || fail "the limit of open files is not in force"
+limits=$(docker inspect -f '{{.HostConfig.Memory}} {{.HostConfig.PidsLimit}}' "$(container 1)")
+[ "$limits" = "$((2 << 30)) 1024" ] || fail "the limits of memory and threads are $limits"
+say "the replica runs read-only, without capabilities, and within limits"
 
 "${compose[@]}" cp tenure-1:/certificates "$scratch/certificates" >/dev/null 2>&1 ||
     docker cp "$(container 1):/certificates" "$scratch/certificates" >/dev/null || fail "the certificates cannot be copied"

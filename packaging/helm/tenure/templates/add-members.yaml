@@ -1,0 +1,68 @@
+{{/* Returns a container that runs `tenure cluster`. It takes a list of the root context and the arguments. */}}
+{{- define "tenure.clusterCommand" -}}
+{{- $root := first . -}}
+{{- $endpoints := list }}
+{{- range until (int $root.Values.founders) }}
+{{- $endpoints = append $endpoints (print (include "tenure.host" (list $root (add1 .))) ":7400") }}
+{{- end -}}
+{{ include "tenure.container" $root }}
+resources:
+  requests: {cpu: 10m, memory: 32Mi}
+  limits: {memory: 128Mi}
+command:
+  - tenure
+  - cluster
+  {{- range rest . }}
+  - {{ quote . }}
+  {{- end }}
+  - --endpoints={{ join "," $endpoints }}
+{{- if not $root.Values.security.insecure }}
+  - --ca=/etc/tenure/secret/ca.pem
+  - --cert=/etc/tenure/secret/user-admin.pem
+  - --key=/etc/tenure/secret/user-admin.key
+volumeMounts:
+  - {name: secret, mountPath: /etc/tenure/secret, readOnly: true}
+{{- end }}
+{{- end }}
+
+{{- if gt (int .Values.replicas) (int .Values.founders) }}
+# This Job adds the pods beyond the founders as members. Adding a member again changes nothing.
+# It is no hook of Helm: with --wait, hooks run when all pods are ready, and a pod is ready only after it was added.
+apiVersion: batch/v1
+kind: Job
+metadata:
+  # A Job cannot be changed, so every upgrade makes one with a new name.
+  name: {{ include "tenure.name" . }}-add-{{ list .Values .Chart.Version .Release.Revision | toJson | sha256sum | trunc 8 }}
+  namespace: {{ quote .Release.Namespace }}
+  labels: {{- include "tenure.labels" . | nindent 4 }}
+spec:
+  # The command fails until the new pod runs, which may have to wait for a node and a volume.
+  backoffLimit: 20
+  template:
+    metadata:
+      labels: {{- include "tenure.labels" . | nindent 8 }}
+    spec:
+      {{- include "tenure.pod" . | nindent 6 }}
+      automountServiceAccountToken: false
+      restartPolicy: OnFailure
+      # Members change one at a time, and so these containers run one after the other.
+      initContainers:
+        {{- range untilStep (int .Values.founders) (int .Values.replicas) 1 }}
+        {{- $id := add1 . }}
+        {{- $peer := print (include "tenure.host" (list $ $id)) ":7401" }}
+        - name: add-member-{{ $id }}
+          {{- include "tenure.clusterCommand" (list $ "add-member" $id $peer) | nindent 10 }}
+        {{- end }}
+      containers:
+        - name: status
+          {{- include "tenure.clusterCommand" (list . "status") | nindent 10 }}
+      {{- if not .Values.security.insecure }}
+      {{- $missing := "security.adminSecret must name a Secret with the certificate of a user who may add members" }}
+      volumes:
+        - name: secret
+          secret:
+            secretName: {{ required $missing .Values.security.adminSecret | quote }}
+            # This is 0440 in octal.
+            defaultMode: 288
+      {{- end }}
+{{- end }}

@@ -1,0 +1,10 @@
+apiVersion: policy/v1
+kind: PodDisruptionBudget
+metadata:
+  name: {{ include "tenure.name" . }}
+  namespace: {{ quote .Release.Namespace }}
+  labels: {{- include "tenure.labels" . | nindent 4 }}
+spec:
+  maxUnavailable: 1
+  selector:
+    matchLabels: {{- include "tenure.selector" . | nindent 6 }}

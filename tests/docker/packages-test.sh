@@ -1,0 +1,232 @@
+#!/usr/bin/env bash
+# Tests what is in packaging/. Arguments name the parts to run in place of all:
+#
+#   unit     systemd rates the exposure of the unit at 2.5 or less.
+#   chart    The chart passes helm lint, its objects are valid, and tenured accepts its configurations.
+#   lintian  lintian finds no error and no warning in the package.
+#   systemd  The package is installed, run, upgraded and purged in a container with systemd.
+#   pods     The configurations and command lines of the chart make a cluster of containers. No kubelet is involved.
+#
+# TENURE_BIN_DIR names the folder of tenured and tenure. Without a Docker engine, the test says so loudly after the first
+# three parts, and succeeds.
+set -euo pipefail
+. "$(dirname "$0")/common.sh"
+
+# refused TEXT COMMAND... demands that the command fails, and that its output has the text.
+refused() {
+    ! "${@:2}" >"$scratch/last" 2>&1 || fail "this should have failed: ${*:2}"
+    grep -qF -- "$1" "$scratch/last" || { cat "$scratch/last" >&2; fail "the error does not say: $1"; }
+}
+
+test_unit() {
+    need_command systemd-analyze systemd
+    must "the unit is exposed too much" \
+        systemd-analyze security --offline=true --threshold=25 packaging/systemd/tenured.service
+    say "$(grep -o 'Overall exposure.*[0-9]' "$scratch/last")"
+}
+
+test_lintian() {
+    need_command lintian
+    need_debs
+    must "lintian objects to the package" lintian --allow-root --fail-on error,warning "$debs/tenure.deb"
+    say "lintian finds no error and no warning"
+}
+
+chart=packaging/helm/tenure
+secure=image.repository=tenure,security.existingSecret=members
+grown=$secure,replicas=5,security.adminSecret=admin
+# This folder stands for /etc/tenure of a pod.
+mounts=$scratch/mounts
+parse=$target/kube-clients/debug/parse-objects
+
+need_chart_tools() {
+    [ ! -d "$mounts" ] || return 0
+    need_command jq
+    PATH=$PATH:$target/tools-helm/bin
+    command -v helm >/dev/null ||
+        micromamba create --yes --quiet --channel conda-forge --prefix "$target/tools-helm" kubernetes-helm >/dev/null ||
+        skip "there is no helm, and micromamba cannot install it"
+    # The tests of Kubernetes clients build the same, so this takes no time after them.
+    (cd tests/kube-clients && RUSTFLAGS="" cargo build --quiet --locked --target-dir "$target/kube-clients")
+    mkdir -p "$mounts/config"
+    cert() { must "tenured makes no certificate" "$TENURE_BIN_DIR/tenured" cert "$@" --dir "$mounts/secret"; }
+    cert init
+    cert member --cluster prod --name 'tenure-{id}.tenure-members.tenure.svc' 1 2 3 4 5
+    cert user --cluster prod admin
+}
+
+template() { helm template tenure "$chart" --namespace tenure "$@"; }
+# field KIND FILTER applies a filter of jq to the objects of a kind that were rendered last.
+field() { jq -r "select(.kind == \"$1\") | $2" "$scratch/objects"; }
+holds() { [ "$(field "$@")" = true ] || fail "this is not true of the $1: $2"; }
+
+# Renders the chart with these options of helm, parses the objects, and writes the files of the ConfigMap.
+render() {
+    local name
+    template "$@" | "$parse" >"$scratch/objects" || fail "the chart has no valid objects with: $*"
+    rm -f "$mounts"/config/*
+    for name in $(field ConfigMap '.data | keys[]'); do
+        field ConfigMap ".data[\"$name\"]" >"$mounts/config/$name"
+    done
+}
+
+check_chart() {
+    local file
+    must "helm lint objects to the chart with: $*" helm lint --strict "$chart" "$@"
+    render "$@"
+    for file in "$mounts"/config/*; do
+        sed -i "s|/etc/tenure|$mounts|" "$file"
+        must "tenured refuses ${file##*/} with: $*" "$TENURE_BIN_DIR/tenured" check-config --config "$file"
+    done
+}
+
+test_chart() {
+    local pod version
+    need_chart_tools
+    refused security.existingSecret template --set image.repository=tenure
+    refused security.adminSecret template --set "$secure,replicas=5"
+    refused founders template --set "$secure,replicas=1"
+    template --set "$secure" | sed s/readinessProbe/readyProbe/ | refused "readyProbe is unknown" "$parse"
+
+    check_chart --set "$secure"
+    version=$("$TENURE_BIN_DIR/tenured" --version | cut -d ' ' -f 2)
+    holds StatefulSet ".spec.template.spec.containers[0].image == \"tenure:$version\""
+    holds StatefulSet '.spec.podManagementPolicy == "Parallel"'
+    holds StatefulSet '.spec.template.spec.containers[0]
+        | [.startupProbe, .livenessProbe, .readinessProbe | .httpGet.path] == ["/healthz", "/healthz", "/readyz"]'
+    holds Service 'select(.spec.clusterIP == "None") | .spec.publishNotReadyAddresses'
+    holds PodDisruptionBudget '.spec.maxUnavailable == 1'
+    pod=$(field StatefulSet .spec.template)
+
+    check_chart --set "$grown"
+    [ "$pod" = "$(field StatefulSet .spec.template)" ] || fail "adding replicas would restart the others"
+    check_chart --set "$secure,bootstrap=false"
+    check_chart --set image.repository=tenure,security.insecure=true,founders=1,antiAffinity.required=false \
+        --set storage.className=fast,priorityClassName=high,podAnnotations.scrape=true,nodeSelector.disk=fast \
+        --set 'envFrom[0].secretRef.name=s3,tolerations[0].operator=Exists,image.pullSecrets[0].name=registry' \
+        --set extraConfig=$'[limits]\nmax_duration = "1h"'
+    say "the chart, its objects and its configurations are valid with four sets of values"
+}
+
+test_pods() {
+    local id line command program user
+    need_docker
+    need_base_image
+    need_chart_tools
+    render --set "$grown"
+    chmod -R a+rX "$mounts"
+    user=$(field StatefulSet '.spec.template.spec.securityContext | "\(.runAsUser):\(.runAsGroup)"')
+    local options=(--read-only --cap-drop ALL --security-opt no-new-privileges --user "$user"
+        --tmpfs /var/lib/tenure:mode=1777 --volume "$mounts:/etc/tenure:ro")
+    for program in tenured tenure; do options+=(--volume "$TENURE_BIN_DIR/$program:/usr/bin/$program:ro"); done
+    line=$(field StatefulSet '.spec.template.spec.containers[0].command | join(" ")')
+    for id in 1 2 3 4 5; do
+        read -ra command <<<"${line/'$(POD_NAME)'/tenure-$id}"
+        start_container "tenure-$id" --network-alias "tenure-$id.$(field StatefulSet .spec.serviceName).tenure.svc" \
+            "${options[@]}" "$base_image" "${command[@]}"
+    done
+    for id in 1 2 3; do within 120 "founder $id does not become ready" on "tenure-$id" tenured health; done
+    within 120 "a pod that is no member yet is not alive" on tenure-4 curl -fsS 127.0.0.1:7402/healthz
+    refused "not ready" on tenure-4 tenured health --timeout 30s
+    # The Job runs twice, as it does after an upgrade.
+    for _ in 1 2; do
+        while read -ra command; do
+            within 120 "the Job fails at: ${command[*]}" on tenure-1 "${command[@]}"
+        done < <(field Job '.spec.template.spec | .initContainers[], .containers[] | .command | join(" ")')
+    done
+    [ "$(grep -c VOTER "$scratch/last")" = 5 ] || { cat "$scratch/last" >&2; fail "there are not five voters"; }
+    for id in 4 5; do within 120 "pod $id does not become ready" on "tenure-$id" tenured health; done
+    say "three pods of the chart founded a cluster, and its Job added two"
+    remove_containers
+}
+
+property() { on machine systemctl show --value --property "$1" tenured; }
+is() { [ "$(property "$1")" = "$2" ]; }
+logged() { on machine journalctl --quiet --unit tenured --grep "$1"; }
+apt_get() { must "apt-get $* fails" on machine apt-get -y "$@"; }
+
+test_systemd() {
+    local config=/etc/tenure/tenured.toml pid fed left
+    need_docker
+    need_base_image
+    need_debs
+    start_machines machine
+    give_debs machine
+
+    apt_get install ./tenure.deb
+    is ActiveState inactive && is UnitFileState disabled || fail "installing has started or enabled the replica"
+    must "systemd cannot load the unit" on machine systemd-analyze verify --man=no tenured.service
+    [ ! -s "$scratch/last" ] || fail "systemd warns of the unit: $(cat "$scratch/last")"
+    say "installing started nothing"
+
+    # The replica of the packaged configuration belongs to no cluster. A shorter watchdog makes the test quicker.
+    on machine grep -q '^WatchdogSec=[1-9]' /lib/systemd/system/tenured.service || fail "the unit has no watchdog"
+    on machine sh -ec 'mkdir /etc/systemd/system/tenured.service.d
+        printf "[Service]\nWatchdogSec=10s\nTimeoutStartSec=60s\n" >/etc/systemd/system/tenured.service.d/override.conf
+        umask 077; echo AWS_REGION=test >/etc/tenure/tenured.env'
+    must "the replica does not report its start" on machine systemctl enable --now tenured
+    refused "not ready" on machine tenured health --timeout 30s
+    pid=$(property MainPID)
+    # systemd silently leaves out the confinement in containers that do not allow it.
+    on machine grep -Eq '^\S+ / \S+ ro,' "/proc/$pid/mounts" || fail "the replica is not confined"
+    on machine runuser -u tenure -- grep -qz AWS_REGION=test "/proc/$pid/environ" || fail "tenured.env was not read"
+    fed=$(property WatchdogTimestampMonotonic)
+    is_fed() { [ "$(property WatchdogTimestampMonotonic)" -gt $((fed + 1000000)) ]; }
+    within 60 "the replica does not feed the watchdog" is_fed
+    is NRestarts 0 || fail "a replica without a majority was restarted"
+    say "without a majority, the replica reported its start and fed the watchdog"
+
+    # The next start founds a cluster of one that makes backups.
+    on machine sed -i -e 's/^#bootstrap/bootstrap/; s/^#members/members/' \
+        -e '$a [backup]\nevery = "1h"\nkeep = 24\nto = "/var/backups/tenure"' "$config"
+    on machine kill -STOP "$pid"
+    within 120 "the watchdog does not notice a stopped process" logged "Watchdog timeout"
+    within 120 "the replica does not come back" on machine tenured health
+    within 60 "the replica does not report its restart" is SubState running
+    is NRestarts 1 || fail "the replica was restarted $(property NRestarts) times"
+    pid=$(property MainPID)
+    say "the watchdog restarted a stopped process"
+
+    must "the replica grants no lease" on machine tenure acquire kept --holder tester --duration 1h --timeout 60s
+    within 90 "the replica writes no backup" on machine sh -c 'ls /var/backups/tenure/*'
+    must "the replica has no metrics of its process" \
+        on machine sh -c 'curl -fsS 127.0.0.1:7402/metrics | grep "^process_open_fds [1-9]"'
+    say "the confined replica granted a lease, wrote a backup and measured its process"
+
+    on machine sed -i '1i mistake = 1' "$config"
+    refused tenured.service on machine systemctl reload tenured
+    within 60 "the journal does not name the mistake" logged mistake
+    on machine sed -i 1d "$config"
+    must "the reload fails" on machine systemctl reload tenured
+    within 60 "the replica does not read its configuration" logged "the configuration was read again"
+    is MainPID "$pid" || fail "a reload has ended the replica"
+    say "a reload refused a wrong configuration and took a right one"
+
+    on machine cp "$config" edited
+    apt_get install ./tenure-new.deb
+    [[ $(on machine dpkg-query --show tenure) == *+new ]] || fail "the package was not upgraded"
+    on machine cmp "$config" edited || fail "the upgrade has changed the configuration"
+    is MainPID "$pid" && is UnitFileState enabled || fail "the upgrade has restarted or disabled the replica"
+    on machine systemctl stop tenured
+    is Result success || fail "stopping ends with the result $(property Result)"
+    must "the new version does not start" on machine systemctl start tenured
+    within 60 "the lease is gone" on machine tenure get lease kept
+    say "an upgrade kept the configuration, the process and the data"
+
+    apt_get remove tenure
+    ! on machine pgrep -x tenured || fail "the replica outlives its package"
+    must "removing has deleted files of the replica" on machine ls "$config" /var/lib/tenure/data/identity.json
+    apt_get purge tenure
+    must "the purge has deleted the backups" on machine sh -c 'rm -r /var/backups/tenure/*'
+    apt_get install ./tenure.deb
+    apt_get purge tenure
+    left=$(on machine sh -c 'find /etc /usr /var -name "*tenure*"; grep tenure /etc/passwd /etc/group; true')
+    [ -z "$left" ] || fail "the purge has left: $left"
+    say "a purge left the backups, and without backups it left nothing"
+    remove_containers
+}
+
+[ "$#" -gt 0 ] || set -- unit chart lintian systemd pods
+need_programs
+for part; do "test_$part"; done
+echo "$# passed, 0 failed"
