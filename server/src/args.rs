@@ -52,7 +52,7 @@ pub(crate) enum Command {
     /// Prepare an empty data directory, so that its replica founds a new cluster with the leases of a backup.
     ///
     /// Stop all replicas of the old cluster first. Run this for one member, or for several, and then start all members
-    /// of [[members]] with bootstrap = true. The others need empty data directories.
+    /// of `[[members]]` with `bootstrap = true`. The others need empty data directories.
     Restore(Restore),
     /// Make a new cluster of the members that are left, when a majority is lost for good.
     ///
