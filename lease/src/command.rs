@@ -89,6 +89,12 @@ pub enum Command {
     Replace(Box<Replace>),
     /// Deletes a lease.
     Delete(Box<Delete>),
+    /// Ends a hold as REVOKED, whoever it belongs to, and keeps the lease. The outcome is [`crate::Outcome::Released`]:
+    /// it says "released" if this command or an earlier one has revoked the hold, and "not holder" otherwise.
+    Revoke(Box<Revoke>),
+    /// Replaces the data of a hold, and keeps its token and its deadline. The outcome is [`crate::Outcome::Done`], or
+    /// [`crate::Outcome::Ended`] if a renewal by the same sender would be lost.
+    SetData(Box<SetData>),
     /// Changes the limits. Leases and waiters beyond a lower limit stay, and new ones are refused.
     SetLimits {
         /// The new [`Limits::leases_per_namespace`]. `None` keeps the present one.
@@ -173,6 +179,26 @@ pub enum ReleaseBy {
         /// The id of the request.
         request_id: Arc<str>,
     },
+}
+
+/// The hold that a [`Command::Revoke`] ends.
+#[derive(Clone, Debug)]
+pub struct Revoke {
+    /// The lease.
+    pub key: LeaseKey,
+    /// The fencing token of the hold.
+    pub token: u64,
+}
+
+/// The parameters of a [`Command::SetData`].
+#[derive(Clone, Debug)]
+pub struct SetData {
+    /// The lease.
+    pub key: LeaseKey,
+    /// The fencing token of the hold.
+    pub token: u64,
+    /// The new `holder_data` of the lease.
+    pub holder_data: Arc<[u8]>,
 }
 
 /// The parameters of a [`Command::Acquire`].

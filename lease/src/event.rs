@@ -52,7 +52,8 @@ pub enum EventKind {
     Released = 4,
     /// The hold expired, and the lease has no holder now.
     Expired = 5,
-    /// The labels, the annotations, the retention or the attachment changed. A replace may have renewed the hold, too.
+    /// The labels, the annotations, the retention, the attachment or the holder data changed. A replace may have
+    /// renewed the hold, too.
     Updated = 6,
     /// The lease was deleted.
     Deleted = 7,

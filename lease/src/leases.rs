@@ -3,9 +3,9 @@
 use std::{collections::BTreeMap, ops::Range, sync::Arc};
 
 use crate::{
-    Lease, LeaseTable, LeaseTime, Scope, Selector,
+    Labels, Lease, LeaseState, LeaseTable, LeaseTime, Scope, Selector,
     table::{
-        slots::{Slot, Slots},
+        slots::{Cold, Hot, Slot, Slots},
         view,
     },
 };
@@ -62,11 +62,69 @@ impl Leases {
         })
     }
 
+    /// Returns all leases in no particular order. Nothing is sorted or copied.
+    pub fn iter(&self) -> impl Iterator<Item = LeaseRef<'_>> {
+        self.slots.iter().map(|(slot, hot, cold)| LeaseRef { leases: self, slot, hot, cold })
+    }
+
     /// Returns approximately how many bytes this copy keeps in memory that a newer one does not share: the blocks that
     /// have changed in between.
     #[must_use]
     pub fn bytes_not_shared_with(&self, newer: &Self) -> usize {
         self.slots.bytes_not_shared_with(&newer.slots)
+    }
+}
+
+/// One lease of [`Leases`]. It has the fields by which leases are searched, and costs nothing to make.
+#[derive(Clone, Copy, Debug)]
+pub struct LeaseRef<'a> {
+    leases: &'a Leases,
+    slot: Slot,
+    hot: &'a Hot,
+    cold: &'a Cold,
+}
+
+impl<'a> LeaseRef<'a> {
+    /// Returns the namespace and the name.
+    #[must_use]
+    pub fn key(&self) -> (&'a str, &'a str) {
+        (&self.cold.namespace, &self.cold.name)
+    }
+
+    /// Returns the labels.
+    #[must_use]
+    pub fn labels(&self) -> &'a Labels {
+        &self.cold.labels
+    }
+
+    /// Returns the present holder, or else the last one.
+    #[must_use]
+    pub fn newest_holder(&self) -> Option<&'a str> {
+        self.cold.holder.as_deref()
+    }
+
+    /// Returns whether the lease is held, free or expired.
+    #[must_use]
+    pub const fn state(&self) -> LeaseState {
+        view::state(self.hot)
+    }
+
+    /// Returns the milliseconds until the hold expires, and those of its whole duration. `None`: nobody holds the lease.
+    #[must_use]
+    pub fn time_left(&self) -> Option<(u64, u32)> {
+        self.hot.held.then(|| (self.hot.deadline.remaining_at(self.leases.clock), self.hot.duration_ms))
+    }
+
+    /// Returns the number of waiters, detached ones included.
+    #[must_use]
+    pub fn waiters(&self) -> usize {
+        self.leases.waiters.get(&self.slot).copied().unwrap_or(0)
+    }
+
+    /// Returns a copy with all fields.
+    #[must_use]
+    pub fn to_lease(&self) -> Arc<Lease> {
+        view::lease(self.hot, self.cold, self.waiters())
     }
 }
 

@@ -21,13 +21,13 @@ mod time;
 
 pub use command::{
     Acquire, Attachment, Command, Delete, Detach, Entry, HoldChange, Limits, Put, PutHold, Quota, Quotas, RaftLeaderId,
-    Release, ReleaseBy, Renew, RenewItem, Replace, Sender, SessionId, WaiterId,
+    Release, ReleaseBy, Renew, RenewItem, Replace, Revoke, Sender, SessionId, SetData, WaiterId,
 };
 pub use event::{Applied, Event, EventKind, Notice, NoticeKind};
 pub use key::{InvalidName, Labels, LeaseKey, check_annotations, check_labels, quoted};
-pub use leases::Leases;
+pub use leases::{LeaseRef, Leases};
 pub use outcome::{EndReason, Lost, Outcome, QuotaKind, QuotaScope, Refusal, ReleaseOutcome, RenewResult};
-pub use record::{Hold, Lease, LeaseState};
+pub use record::{Hold, Lease, LeaseState, QueuePlace};
 pub use selector::{InvalidSelector, Selector};
 pub use snapshot::{Frozen, RestoreError};
 pub use table::{COUNTER_END, Compacted, LeaseTable, QUARANTINE_HOLDER, Quarantined, Scope, Totals, Usage};

@@ -90,3 +90,14 @@ pub struct Hold {
     /// The number of the change that ended the hold; 0 while it lasts.
     pub end_revision: u64,
 }
+
+/// One place in the queue of a lease.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct QueuePlace {
+    /// The holder name with which the waiter has asked.
+    pub holder: Arc<str>,
+    /// The milliseconds of lease clock that it has waited. `None` if it came before [`crate::LeaseTable::use_version`].
+    pub waited_ms: Option<u64>,
+    /// True if a grant could be delivered to the waiter. Otherwise it is skipped.
+    pub is_attached: bool,
+}

@@ -26,8 +26,10 @@ use crate::{
 const FORMAT_WITHOUT_PRINCIPALS: u32 = 1;
 /// The format of tables in which a principal has ever done anything, but no lease has had an attachment.
 const FORMAT_WITHOUT_ATTACHMENTS: u32 = 2;
-/// The format of tables in which a lease has ever had an attachment.
-const FORMAT: u32 = 3;
+/// The format of tables in which a lease has ever had an attachment, but that know no cluster version.
+const FORMAT_WITHOUT_VERSION: u32 = 3;
+/// The format of tables that know their cluster version, and since when each waiter waits.
+const FORMAT: u32 = 4;
 /// The mark that follows the table, and again the additions. Without it, a file that lost its end could be read as a
 /// smaller table.
 const END: u32 = 0x454e_4454;
@@ -41,6 +43,7 @@ pub struct Frozen {
     /// The version of the format in which this table is written. It follows from the table, so that equal tables have
     /// equal hashes whatever build they are in.
     format: u32,
+    version: u32,
     bootstrapped: bool,
     clock: LeaseTime,
     counter: u64,
@@ -109,10 +112,12 @@ impl LeaseTable {
     pub fn freeze(&self) -> Frozen {
         Frozen {
             format: match (self.has_attachments, self.has_principals) {
-                (true, _) => FORMAT,
+                _ if self.version != 0 => FORMAT,
+                (true, _) => FORMAT_WITHOUT_VERSION,
                 (false, true) => FORMAT_WITHOUT_ATTACHMENTS,
                 (false, false) => FORMAT_WITHOUT_PRINCIPALS,
             },
+            version: self.version,
             bootstrapped: self.bootstrapped,
             clock: self.clock,
             counter: self.counter,

@@ -45,7 +45,7 @@ use usage::UsageTable;
 
 use crate::{
     Applied, Command, Entry, Event, EventKind, Hold, Labels, Lease, LeaseKey, LeaseTime, Limits, MAX_AHEAD_MS, Notice,
-    NoticeKind, Outcome, RaftLeaderId, Refusal, Selector, Sender, SessionId, UnixMillis, WaiterId,
+    NoticeKind, Outcome, QueuePlace, RaftLeaderId, Refusal, Selector, Sender, SessionId, UnixMillis, WaiterId,
 };
 
 /// The upper bound of the counter of changes. Every token and revision is below it, so that JSON and JavaScript can
@@ -81,6 +81,8 @@ pub struct LeaseTable {
     pub(crate) has_principals: bool,
     /// True once a lease has had an attachment. Snapshots then have the format that can tell attachments.
     pub(crate) has_attachments: bool,
+    /// The newest cluster version in use, or 0. With one, snapshots have the format that can tell it.
+    pub(crate) version: u32,
     pub(crate) shared_parts: SharedParts,
     /// The empty map that all leases without labels or without annotations share.
     no_labels: Arc<Labels>,
@@ -237,6 +239,8 @@ impl LeaseTable {
             Command::Put(put) => self.put(put, context),
             Command::Replace(replace) => self.replace(replace, context),
             Command::Delete(delete) => self.delete(delete, context),
+            Command::Revoke(revoke) => self.revoke(revoke, context),
+            Command::SetData(set) => self.set_data(set, context),
             Command::SetLimits { leases_per_namespace, waiters_per_lease } => {
                 self.limits = Limits {
                     leases_per_namespace: leases_per_namespace.unwrap_or(self.limits.leases_per_namespace),
@@ -350,6 +354,30 @@ impl LeaseTable {
     pub fn queue(&self, key: &LeaseKey) -> Vec<(WaiterId, bool)> {
         let Some(queue) = self.slot(key).and_then(|slot| self.queues.get(&slot)) else { return Vec::new() };
         queue.iter().map(|(id, waiter)| (*id, waiter.presence == Presence::Attached)).collect()
+    }
+
+    /// Returns the first waiters of a lease, in the order of the queue.
+    #[must_use]
+    pub fn first_waiters(&self, key: &LeaseKey, limit: usize) -> Vec<QueuePlace> {
+        let queue = self.slot(key).and_then(|slot| self.queues.get(&slot));
+        let place = |(_, waiter): (_, &Waiter)| QueuePlace {
+            holder: waiter.holder.clone(),
+            waited_ms: waiter.since.map(|since| self.clock.since(since)),
+            is_attached: waiter.presence == Presence::Attached,
+        };
+        queue.into_iter().flat_map(|queue| queue.iter()).take(limit).map(place).collect()
+    }
+
+    /// Remembers for ever that the cluster uses this version. All replicas must call it at the same place of the log.
+    /// Builds that do not have this method cannot read the snapshots of the table afterwards.
+    pub fn use_version(&mut self, version: u32) {
+        self.version = self.version.max(version);
+    }
+
+    /// Returns the newest version that [`Self::use_version`] was given, or 0.
+    #[must_use]
+    pub const fn version(&self) -> u32 {
+        self.version
     }
 
     /// Returns the limits that are in force.

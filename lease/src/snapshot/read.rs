@@ -7,7 +7,7 @@ use std::{
     sync::Arc,
 };
 
-use super::{ADDITIONS, END, FORMAT, FORMAT_WITHOUT_PRINCIPALS, RestoreError};
+use super::{ADDITIONS, END, FORMAT, FORMAT_WITHOUT_PRINCIPALS, FORMAT_WITHOUT_VERSION, RestoreError};
 use crate::{
     Attachment, EndReason, Event, EventKind, Hold, Labels, Lease, LeaseState, LeaseTable, LeaseTime, Limits, SessionId,
     UnixMillis, WaiterId,
@@ -46,7 +46,11 @@ pub(super) fn table(r: &mut dyn Read) -> Result<LeaseTable> {
     }
     let mut table = LeaseTable::new();
     table.has_principals = r.format != FORMAT_WITHOUT_PRINCIPALS;
-    table.has_attachments = r.format == FORMAT;
+    table.has_attachments = r.format >= FORMAT_WITHOUT_VERSION;
+    if r.format == FORMAT {
+        table.version = r.u32()?;
+        check(table.version != 0, "the cluster version is missing")?;
+    }
     table.bootstrapped = r.flag()?;
     table.clock = LeaseTime(r.u64()?);
     table.counter = r.u64()?;
@@ -230,6 +234,7 @@ impl Reader<'_> {
             holder_data: self.bytes()?.into(),
             duration_ms: self.u32()?,
             session: SessionId(self.u64()?),
+            since: if self.format == FORMAT { self.optional(|r| r.past(clock))? } else { None },
             until: LeaseTime(self.u64()?),
             presence: match (self.u8()?, self.past(clock)?) {
                 (0, _) => Presence::Attached,
@@ -356,7 +361,7 @@ impl Reader<'_> {
 
     /// Reads an attachment and the number of the change that wrote it.
     fn attachment(&mut self) -> Result<Option<(Arc<Attachment>, u64)>> {
-        if self.format < FORMAT || !self.flag()? {
+        if self.format < FORMAT_WITHOUT_VERSION || !self.flag()? {
             return Ok(None);
         }
         let attachment = Attachment { shared: self.bytes()?.into(), own: self.bytes()?.into() };

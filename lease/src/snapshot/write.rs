@@ -5,7 +5,7 @@ use std::{
     sync::Arc,
 };
 
-use super::{ADDITIONS, END, FORMAT, FORMAT_WITHOUT_PRINCIPALS, Frozen};
+use super::{ADDITIONS, END, FORMAT, FORMAT_WITHOUT_PRINCIPALS, FORMAT_WITHOUT_VERSION, Frozen};
 use crate::{
     Attachment, Event, Hold, Labels, Lease, LeaseState, UnixMillis,
     table::{
@@ -19,6 +19,9 @@ use crate::{
 pub(super) fn table(frozen: &Frozen, w: &mut impl Write) -> Result<()> {
     let format = frozen.format;
     u32(w, format)?;
+    if format == FORMAT {
+        u32(w, frozen.version)?;
+    }
     flag(w, frozen.bootstrapped)?;
     u64(w, frozen.clock.0)?;
     u64(w, frozen.counter)?;
@@ -102,7 +105,7 @@ fn slot_of_lease(w: &mut impl Write, format: u32, hot: &Hot, cold: &Cold) -> Res
 
 /// Writes an attachment and the number of the change that wrote it.
 fn attachment(w: &mut impl Write, format: u32, attachment: Option<(&Attachment, u64)>) -> Result<()> {
-    if format < FORMAT {
+    if format < FORMAT_WITHOUT_VERSION {
         return Ok(());
     }
     optional(w, attachment.as_ref(), |w, (attachment, revision)| {
@@ -129,6 +132,9 @@ fn waiter(w: &mut impl Write, format: u32, waiter: &Waiter) -> Result<()> {
     bytes(w, &waiter.holder_data)?;
     u32(w, waiter.duration_ms)?;
     u64(w, waiter.session.0)?;
+    if format == FORMAT {
+        optional(w, waiter.since.as_ref(), |w, since| u64(w, since.0))?;
+    }
     u64(w, waiter.until.0)?;
     let (kind, since) = match waiter.presence {
         Presence::Attached => (0, 0),

@@ -174,6 +174,7 @@ impl LeaseTable {
             holder_data: grant.holder_data,
             duration_ms: grant.duration_ms,
             session: acquire.session,
+            since: (self.version != 0).then_some(self.clock),
             until: self.clock.after(acquire.wait_ms),
             presence: Presence::Attached,
         };

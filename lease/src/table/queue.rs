@@ -27,6 +27,8 @@ pub(crate) struct Waiter {
     pub(crate) holder_data: Arc<[u8]>,
     pub(crate) duration_ms: u32,
     pub(crate) session: SessionId,
+    /// The beginning of the wait. `None` if the snapshots of that time could not tell it.
+    pub(crate) since: Option<LeaseTime>,
     /// The end of the wait.
     pub(crate) until: LeaseTime,
     pub(crate) presence: Presence,

@@ -1,5 +1,5 @@
 //! The release command. It names a hold by its token, or by its request if the token never arrived. Releases are
-//! idempotent, and grant the lease to the next waiter in the same change.
+//! idempotent, and grant the lease to the next waiter in the same change. The same holds for the revoke command.
 
 use super::{
     ApplyContext, LeaseTable,
@@ -7,7 +7,7 @@ use super::{
     requests::{ANY_FINGERPRINT, NamespaceKey, RequestKey},
     slots::Slot,
 };
-use crate::{EndReason, LeaseKey, NoticeKind, Outcome, Release, ReleaseBy, ReleaseOutcome};
+use crate::{EndReason, LeaseKey, NoticeKind, Outcome, Refusal, Release, ReleaseBy, ReleaseOutcome, Revoke};
 
 impl LeaseTable {
     pub(super) fn release(&mut self, release: &Release, context: &mut ApplyContext) -> Outcome {
@@ -24,6 +24,17 @@ impl LeaseTable {
             }
         };
         Outcome::Released { outcome, lease: self.get(&release.key) }
+    }
+
+    pub(super) fn revoke(&mut self, revoke: &Revoke, context: &mut ApplyContext) -> Outcome {
+        let Some(slot) = self.slot(&revoke.key) else { return Outcome::Refused(Refusal::NotFound) };
+        self.expire_on_touch(slot, context);
+        if self.tokens.get(revoke.token, &self.slots) == Some(slot) {
+            self.end_hold(slot, EndReason::Revoked, false, context);
+        }
+        let was_revoked = self.ended.by_token(revoke.token).is_some_and(|ended| ended.reason == EndReason::Revoked);
+        let outcome = if was_revoked { ReleaseOutcome::Released } else { ReleaseOutcome::NotHolder };
+        Outcome::Released { outcome, lease: Some(self.view(slot)) }
     }
 
     /// Tells whether the token holds a lease and was renewed since the grant.

@@ -2,8 +2,8 @@
 
 use std::sync::Arc;
 
-use super::{ApplyContext, LeaseTable, slots::Slot};
-use crate::{EndReason, LeaseKey, Lost, Outcome, Renew, RenewItem, RenewResult};
+use super::{ApplyContext, LeaseTable, Usage, slots::Slot};
+use crate::{EndReason, EventKind, LeaseKey, Lost, Outcome, Renew, RenewItem, RenewResult, SetData};
 
 /// The number of slots that are looked up before the first of them is changed. With a million leases, each lookup
 /// misses the cache. The processor overlaps these misses only if no atomic write comes between them, such as a change
@@ -25,6 +25,33 @@ impl LeaseTable {
             results.extend(items.iter().zip(found).map(|(item, slot)| self.renew_one(item, slot, context)));
         }
         Outcome::Renewed(results)
+    }
+
+    pub(super) fn set_data(&mut self, set: &SetData, context: &mut ApplyContext) -> Outcome {
+        if let Some(slot) = self.slot(&set.key) {
+            self.expire_on_touch(slot, context);
+        }
+        let held = self.tokens.get(set.token, &self.slots);
+        let slot = match self.renewable(set.token, Some(&set.key), held, context.sender.principal.as_ref()) {
+            Ok(slot) => slot,
+            Err(reason) => return Outcome::Ended { token: set.token, reason },
+        };
+        let present = &self.slots.cold(slot).holder_data;
+        if *present == set.holder_data {
+            return Outcome::Done;
+        }
+        let growth = Usage { bytes: set.holder_data.len().saturating_sub(present.len()) as u64, ..Usage::default() };
+        if let Some(refusal) = self.over_quota(&set.key, growth, growth, context) {
+            return Outcome::Refused(refusal);
+        }
+        let revision = self.next_revision();
+        self.discharge(slot);
+        let cold = self.slots.cold_mut(slot);
+        (cold.holder_data, cold.revision) = (set.holder_data.clone(), revision);
+        self.slots.hot_mut(slot).renew_revision = revision;
+        self.charge(slot);
+        self.record(context, EventKind::Updated, self.view(slot), None);
+        Outcome::Done
     }
 
     /// Returns the answer that a renewal of this token by `principal` would get now if the hold is lost, or `None` if

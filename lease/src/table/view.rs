@@ -8,12 +8,15 @@ use super::{
 };
 use crate::{Hold, Lease, LeaseState};
 
-pub(crate) fn lease(hot: &Hot, cold: &Cold, waiters: usize) -> Arc<Lease> {
-    let state = match (hot.held, hot.expired) {
+pub(crate) const fn state(hot: &Hot) -> LeaseState {
+    match (hot.held, hot.expired) {
         (true, _) => LeaseState::Held,
         (false, true) => LeaseState::Expired,
         (false, false) => LeaseState::Free,
-    };
+    }
+}
+
+pub(crate) fn lease(hot: &Hot, cold: &Cold, waiters: usize) -> Arc<Lease> {
     let (holder, last_holder) = if hot.held { (cold.holder.clone(), None) } else { (None, cold.holder.clone()) };
     let granted = hot.token != 0;
     Arc::new(Lease {
@@ -22,7 +25,7 @@ pub(crate) fn lease(hot: &Hot, cold: &Cold, waiters: usize) -> Arc<Lease> {
         uid: uid(cold.create_revision, &cold.namespace, &cold.name),
         labels: cold.labels.clone(),
         annotations: cold.annotations.clone(),
-        state,
+        state: state(hot),
         holder,
         last_holder,
         holder_data: cold.holder_data.clone(),

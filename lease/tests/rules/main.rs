@@ -14,5 +14,6 @@ mod refound;
 mod releases;
 mod replace;
 mod requests;
+mod revoke_and_data;
 mod sessions;
 mod snapshots;

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use tenure_lease::{
     Acquire, Applied, Attachment, Command, Delete, Detach, Entry, HoldChange, LeaseState, LeaseTable, Limits,
     NoticeKind, Outcome, Put, RaftLeaderId, Refusal, Release, ReleaseBy, Renew, RenewItem, RenewResult, Replace,
-    RestoreError, Scope, Selector, Sender, SessionId, WaiterId,
+    RestoreError, Revoke, Scope, Selector, Sender, SessionId, SetData, WaiterId,
 };
 
 use super::{
@@ -32,6 +32,8 @@ pub(crate) enum RandomCommand {
     Put { name: usize, retention: Option<Option<u64>>, must_not_exist: bool, stale: bool },
     Delete { name: usize, force: bool, stale: bool },
     Replace { name: usize, attachment: Option<u8>, hold: HoldChange, stale: bool },
+    Revoke { name: usize, token: u16 },
+    SetData { name: usize, token: u16, bytes: usize },
     SetLimits { leases: Option<u64>, waiters: Option<u32> },
 }
 
@@ -86,6 +88,15 @@ pub(crate) fn command(random: &RandomCommand, naive: &NaiveTable) -> Command {
             let by = ReleaseBy::Request { holder: format!("h{holder}").into(), request_id: format!("r{id}").into() };
             Command::Release(Box::new(Release { key: key(NAMES[name]), by }))
         }
+        RandomCommand::Revoke { name, token } => Command::Revoke(Box::new(Revoke {
+            key: key(NAMES[name]),
+            token: recent(&naive.tokens, token).unwrap_or(0),
+        })),
+        RandomCommand::SetData { name, token, bytes } => Command::SetData(Box::new(SetData {
+            key: key(NAMES[name]),
+            token: recent(&naive.tokens, token).unwrap_or(0),
+            holder_data: vec![b'x'; bytes].into(),
+        })),
         RandomCommand::SetLimits { leases, waiters } => {
             Command::SetLimits { leases_per_namespace: leases, waiters_per_lease: waiters }
         }
@@ -238,6 +249,11 @@ pub(crate) fn compare_with_naive_table(rounds: &[Round], capacity: (usize, usize
     for round in rounds {
         now += round.elapsed_ms;
         let commands: Vec<Command> = round.commands.iter().map(|random| command(random, &naive)).collect();
+        // The format of snapshots changes in the middle of a run, as it does in a cluster that was upgraded.
+        if commands.iter().any(|command| matches!(command, Command::Revoke(_))) {
+            table.use_version(6);
+            twin.use_version(6);
+        }
         if round.inert {
             let hash = table.state_hash();
             let applied = table.apply(RaftLeaderId { term: 9, node: 9 }, entry(now + 1_000_000, commands), false);

@@ -1,6 +1,8 @@
 //! All commands of the naive table except acquire.
 
-use tenure_lease::{Command, Delete, Detach, EndReason, LeaseTime, Put, Refusal, Release, ReleaseBy, ReleaseOutcome};
+use tenure_lease::{
+    Command, Delete, Detach, EndReason, LeaseTime, Put, Refusal, Release, ReleaseBy, ReleaseOutcome, Revoke, SetData,
+};
 
 use super::{CREATED, DELETED, Ended, Lease, NaiveTable, NoticeSummary, OutcomeSummary, Request, UPDATED};
 
@@ -30,6 +32,8 @@ impl NaiveTable {
             Command::Put(put) => self.put(put),
             Command::Replace(replace) => self.replace(replace),
             Command::Delete(delete) => self.delete(delete),
+            Command::Revoke(revoke) => self.revoke(revoke),
+            Command::SetData(set) => self.set_data(set),
             Command::SetLimits { leases_per_namespace, waiters_per_lease } => {
                 if let Some(limit) = leases_per_namespace {
                     self.limits.leases_per_namespace = *limit;
@@ -80,6 +84,32 @@ impl NaiveTable {
             ReleaseBy::Request { holder, request_id } => self.release_request(name, holder, request_id),
         };
         OutcomeSummary::Released { outcome, token: self.leases.get(name).map(|lease| lease.token) }
+    }
+
+    fn revoke(&mut self, revoke: &Revoke) -> OutcomeSummary {
+        let (name, token) = (&*revoke.key.name, revoke.token);
+        let Some(lease) = self.leases.get(name) else { return OutcomeSummary::Refused(Refusal::NotFound) };
+        if lease.hold.is_some() && lease.token == token {
+            self.end_hold(name, EndReason::Revoked, false);
+        }
+        let is_revoked = self.ended.iter().any(|ended| ended.token == token && ended.reason == EndReason::Revoked);
+        let outcome = if is_revoked { ReleaseOutcome::Released } else { ReleaseOutcome::NotHolder };
+        OutcomeSummary::Released { outcome, token: Some(self.lease(name).token) }
+    }
+
+    fn set_data(&mut self, set: &SetData) -> OutcomeSummary {
+        let (name, token) = (&*set.key.name, set.token);
+        if !self.leases.get(name).is_some_and(|it| it.hold.is_some() && it.token == token && self.may_use(it)) {
+            let (reason, _) = self.renew(token, None, Some(name)).expect_err("the token does not hold the lease");
+            return OutcomeSummary::Ended { token, reason };
+        }
+        if self.lease(name).data != *set.holder_data {
+            let revision = self.next_revision();
+            let lease = self.lease(name);
+            (lease.data, lease.revision, lease.renew_revision) = (set.holder_data.to_vec(), revision, revision);
+            self.events.push((revision, UPDATED, name.into(), None));
+        }
+        OutcomeSummary::Done
     }
 
     fn was_renewed(&self, token: u64) -> bool {

@@ -29,6 +29,7 @@ impl NaiveTable {
         lease.revision = revision;
         lease.renew_revision = revision;
         lease.expired = false;
+        lease.data.clear();
         lease.hold = Some(Hold { request, deadline: now + u64::from(initial), claim });
         self.tokens.push(revision);
         self.events.push((revision, ACQUIRED, name.into(), ended));

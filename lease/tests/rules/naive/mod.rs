@@ -114,6 +114,7 @@ struct Hold {
 
 #[derive(Clone, Debug, Default)]
 struct Lease {
+    data: Vec<u8>,
     hold: Option<Hold>,
     token: u64,
     duration: u32,
