@@ -9,6 +9,9 @@ lint:
   except:
     # Enums stand inside their message, which is the prefix already (AIP-126). So JSON and grpcurl show "state": "HELD", not "STATE_HELD".
     - ENUM_VALUE_PREFIX
+  # These files declare an option of another project, under its names.
+  ignore:
+    - proto/google
   ignore_only:
     # Replicas alone use these calls. A pre-vote asks what a vote asks, and CompareMembers says the same in both directions.
     RPC_REQUEST_RESPONSE_UNIQUE:

@@ -3,7 +3,6 @@
 
 use std::{env, error::Error, fmt::Write as _, fs, path::PathBuf};
 
-use prost::Message;
 use protox::prost_reflect::prost_types::FileDescriptorSet;
 
 const PUBLIC: &[&str] = &["tenure/v1/lease.proto", "tenure/v1/cluster.proto", "tenure/v1/access.proto"];
@@ -13,12 +12,15 @@ fn main() -> Result<(), Box<dyn Error>> {
     println!("cargo::rerun-if-changed=proto");
     let out = PathBuf::from(env::var("OUT_DIR")?);
     // Reflection shows the public package only: the messages between replicas are no API.
-    let public = protox::compile(PUBLIC, ["proto"])?;
-    fs::write(out.join("tenure_v1.bin"), public.encode_to_vec())?;
-    fs::write(out.join("methods.rs"), methods(&public)?)?;
+    let mut public = protox::Compiler::new(["proto"])?;
+    public.include_imports(true).include_source_info(true).open_files(PUBLIC)?;
+    // The compiler encodes the set itself, because the types of prost would drop the options with the HTTP routes.
+    fs::write(out.join("tenure_v1.bin"), public.encode_file_descriptor_set())?;
+    fs::write(out.join("methods.rs"), methods(&public.file_descriptor_set())?)?;
     tonic_prost_build::configure()
         .bytes(".tenure.v1.Lease.holder_data")
         .bytes(".tenure.v1.AcquireRequest.holder_data")
+        .boxed(".tenure.v1.Renewed.data_error")
         .bytes(".tenure.peer.v1")
         .compile_fds(protox::compile([PUBLIC, PEER].concat(), ["proto"])?)?;
     Ok(())

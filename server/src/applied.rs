@@ -16,7 +16,7 @@ use crate::{
     clock::Moment,
     consensus::{Effects, Recovered, Replicated, SnapshotError, SnapshotFile, SnapshotWriter},
     telemetry::Durations,
-    wire::entry::{COMMON_VERSION, decode_with_version},
+    wire::entry::{COMMON_VERSION, FIRST_REMEMBERED_VERSION, decode_with_version},
 };
 
 /// The applied state of this replica. Only consensus writes to it, through [`Replicated`]; every other part reads it.
@@ -30,7 +30,7 @@ pub(crate) struct AppliedState {
     pub(crate) applies: Durations,
     /// The deadline of the first hold that the last such entry has expired.
     first_expired: Mutex<Option<LeaseTime>>,
-    /// The index of the last entry of each format that the previous release does not read.
+    /// The index of the last entry of each format that the previous release does not read, and the table forgets.
     newer_formats: Mutex<BTreeMap<u32, u64>>,
 }
 
@@ -139,10 +139,11 @@ impl AppliedState {
         *self.first_expired.lock()
     }
 
-    /// Returns the format that a program must read to apply the entries after a snapshot again.
+    /// Returns the format that a program must read to load a snapshot, and to apply the entries after it again.
     pub(crate) fn version_needed_after(&self, snapshot_index: u64) -> u32 {
         let formats = self.newer_formats.lock();
-        formats.iter().rfind(|(_, index)| **index > snapshot_index).map_or(COMMON_VERSION, |(format, _)| *format)
+        let of_entries = formats.iter().rfind(|(_, index)| **index > snapshot_index).map(|(format, _)| *format);
+        of_entries.unwrap_or(COMMON_VERSION).max(self.table.read().version())
     }
 
     pub(crate) fn watch_progress(&self) -> watch::Receiver<Progress> {
@@ -160,7 +161,9 @@ impl Replicated for AppliedState {
             );
             io::Error::new(io::ErrorKind::InvalidData, why)
         })?;
-        if version > COMMON_VERSION {
+        if version >= FIRST_REMEMBERED_VERSION {
+            self.table.write().use_version(version);
+        } else if version > COMMON_VERSION {
             self.newer_formats.lock().insert(version, index);
         }
         let effects = Self::apply(self, index, committed_by, Some(entry));

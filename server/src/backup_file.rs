@@ -21,6 +21,7 @@ use crate::{
     clock::Clock,
     config::SYSTEM_NAMESPACE,
     disk::{Disk, SharedDisk, run_blocking},
+    wire::entry,
 };
 
 const MAGIC: [u8; 8] = *b"TNRBACK\n";
@@ -142,6 +143,7 @@ impl Restored {
                 longest_quarantine_ms = held.longest_ms,
                 "the new cluster begins with the leases of an earlier one"
             );
+            table.use_version(entry::VERSION);
             Ok(table.freeze())
         };
         run_blocking(&*self.disk, refound).await?

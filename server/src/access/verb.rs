@@ -22,7 +22,7 @@ pub(crate) enum Verb {
     Put,
     /// Delete leases that nobody holds.
     Delete,
-    /// Delete leases that somebody holds.
+    /// End the holds of others, also by deleting their leases.
     Revoke,
     /// See the members of the cluster.
     Status,
@@ -114,6 +114,7 @@ pub(super) fn entry(path: &str) -> Entry {
             Method::LeaseAcquire
             | Method::LeaseRenew
             | Method::LeaseRelease
+            | Method::LeaseRevoke
             | Method::LeaseGet
             | Method::LeaseList
             | Method::LeaseWatch

@@ -1,9 +1,12 @@
-//! The HTTP side of the port for Kubernetes clients, and every limit of its connections.
+//! The HTTP side of the port for Kubernetes clients, and every limit of its connections. Requests below `/v1` are calls
+//! of Tenure's own API, and go to the gateway.
 
 use std::{sync::Arc, time::Duration};
 
+use futures::{FutureExt as _, TryFutureExt as _};
 use http_body_util::BodyExt as _;
 use hyper_util::{rt::TokioTimer, server::conn::auto};
+use tenure_gateway::Gateway;
 use tenure_kube::{Api, Settings};
 use tokio_util::sync::CancellationToken;
 use tonic::body::Body;
@@ -14,7 +17,7 @@ use crate::{
     access::Access,
     admission::{self, BodyRule, Budget, Busy, NewCalls, Port, Rules},
     net::Incoming,
-    service::Service,
+    service::{Service, own_services, status},
 };
 
 /// The time in which the first bytes must arrive. The shortest request has 18, and HTTP/2 begins with more.
@@ -89,9 +92,16 @@ pub(crate) async fn serve(incoming: Incoming, port: Arc<Port>, service: Arc<Serv
     let settings = Settings { expired_holder: service.parts.config.expired_holder };
     let max_age = service.parts.access.as_ref().map(Access::max_connection_age);
     let clock = Arc::clone(&service.parts.clock);
-    let api = Api::new(Replica(service), settings)
-        .map_request(|request| admission::limited(request, BODY).map(|body| body.map_err(errors::of_body)))
-        .map_response(|response: http::Response<tenure_kube::Body>| response.map(Body::new));
+    let gateway = Gateway::new(own_services(&service), status::of_gateway);
+    let kubernetes = Api::new(Replica(service), settings);
+    let api = tower::service_fn(move |request| {
+        let request = admission::limited(request, BODY);
+        if Gateway::serves(request.uri().path()) {
+            return gateway.answer(request).map(Ok).left_future();
+        }
+        let answering = kubernetes.clone().oneshot(request.map(|body| body.map_err(errors::of_body)));
+        answering.map_ok(|response: http::Response<tenure_kube::Body>| response.map(Body::new)).right_future()
+    });
     let served = admission::serve_both_versions(port.guard(incoming), http, api, clock, max_age, stopping.clone());
     let deadline = async {
         stopping.cancelled().await;

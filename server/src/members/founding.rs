@@ -23,6 +23,7 @@ use crate::{
     failpoint,
     identity::Identity,
     peer::{Node, Peers},
+    wire::entry::VERSION,
 };
 
 /// The number of polls after which an empty replica beside a cluster reports an error. Before that, the cluster may
@@ -167,6 +168,10 @@ impl Founder<'_> {
                 Err(error) => roll_call.missing.push(format!("node {id} at {address} ({error})")),
                 Ok(hello) if hello.node_id != id => {
                     roll_call.missing.push(format!("node {id} at {address} (node {} answers there)", hello.node_id))
+                }
+                // A new cluster begins with the newest cluster version.
+                Ok(hello) if hello.cluster_id.is_empty() && hello.supported_version < VERSION => {
+                    roll_call.missing.push(format!("node {id} at {address} (it runs an older tenured: upgrade it)"))
                 }
                 Ok(hello) if hello.cluster_id.is_empty() => {
                     roll_call.empty.insert(id, node_of(&hello, address));

@@ -103,6 +103,12 @@ impl Guarded for v1::ReleaseRequest {
     }
 }
 
+impl Guarded for v1::RevokeRequest {
+    fn check(&self, permissions: &Permissions) -> Result<(), Status> {
+        permissions.check_change(&of_lease(Verb::Revoke, &self.namespace, &self.name))
+    }
+}
+
 impl Guarded for v1::GetRequest {
     fn check(&self, permissions: &Permissions) -> Result<(), Status> {
         permissions.check(&of_lease(Verb::Get, &self.namespace, &self.name))

@@ -34,6 +34,10 @@ impl LeaseService for Leases {
         write::release(&self.0, request).await.map(Response::new)
     }
 
+    async fn revoke(&self, request: Request<v1::RevokeRequest>) -> Result<Response<v1::RevokeResponse>, Status> {
+        write::revoke(&self.0, request).await.map(Response::new)
+    }
+
     async fn get(&self, request: Request<v1::GetRequest>) -> Result<Response<v1::GetResponse>, Status> {
         read::get(&self.0, request).await.map(Response::new)
     }

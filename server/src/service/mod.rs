@@ -11,6 +11,7 @@ mod fields;
 pub(crate) mod fuzzing;
 mod header;
 mod health;
+mod holder_data;
 mod lease;
 mod list_slots;
 mod listing;
@@ -38,7 +39,7 @@ use tonic::{Status, metadata::MetadataMap};
 pub(crate) use self::{
     listing::{Listing, ListingError, Visit},
     pages::PageToken,
-    transport::{rules, serve_clients},
+    transport::{own_services, rules, serve_clients},
     validate::Query,
 };
 

@@ -16,7 +16,7 @@ use super::{
 };
 use crate::{
     history::{HistoryQuery, RecordedHolds},
-    wire::public::lease_to_wire,
+    wire::public::{duration_to_wire, lease_to_wire},
 };
 
 /// The greatest number of leases in a scope that is listed on the thread of the clients. Larger scopes are listed on
@@ -24,6 +24,8 @@ use crate::{
 const MAX_LISTED_AT_ONCE: u64 = 100;
 /// The size at which a page ends, whatever its `page_size`: most gRPC clients accept messages of up to 4 MiB.
 const MAX_PAGE_BYTES: usize = 3 << 20;
+/// The greatest number of waiters that `Get` shows.
+const MAX_WAITERS_SHOWN: usize = 100;
 
 /// Waits until the table of this replica shows what the client asked for: everything committed before the call, unless
 /// it accepts a stale answer, and at least `min_revision`.
@@ -41,14 +43,20 @@ pub(super) async fn get(service: &Service, request: Request<v1::GetRequest>) -> 
     let Call { request, timeout, .. } = service.begin(request)?;
     let key = validate::get(&request)?;
     caught_up(service, request.min_revision, request.stale, timeout).await?;
-    let (found, holds, now, revision) = {
+    let (found, holds, queue, now, revision) = {
         let table = service.parts.applied_state.table.read();
-        (table.get(&key), table.recent_holds(&key), table.clock(), table.revision())
+        let queue = if request.include_queue { table.first_waiters(&key, MAX_WAITERS_SHOWN) } else { Vec::new() };
+        (table.get(&key), table.recent_holds(&key), queue, table.clock(), table.revision())
     };
     let found = found.ok_or_else(|| status::not_found(&format!("{}/{}", key.namespace, key.name)))?;
     let mut lease = lease_to_wire(&found, Some(now));
     lease.recent_holds = holds.iter().map(hold_to_wire).collect();
-    Ok(v1::GetResponse { header: service.headers.at(revision), lease: Some(lease) })
+    let queue = queue.into_iter().map(|place| v1::Waiter {
+        holder: place.holder.to_string(),
+        waited: place.waited_ms.map(duration_to_wire),
+        detached: !place.is_attached,
+    });
+    Ok(v1::GetResponse { header: service.headers.at(revision), lease: Some(lease), queue: queue.collect() })
 }
 
 pub(super) async fn list(

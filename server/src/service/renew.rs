@@ -23,7 +23,7 @@ use tenure_proto::{
 };
 use tonic::{Status, Streaming};
 
-use super::{DEFAULT_TIMEOUT, Service, call::Call, lost, status, submit, validate};
+use super::{DEFAULT_TIMEOUT, Service, call::Call, holder_data, lost, status, submit, validate};
 use crate::{
     access::Permissions,
     admission::{Caller, CountedMemory},
@@ -65,13 +65,14 @@ fn answer(
     service: &Arc<Service>,
     router: &Router,
     permissions: &Permissions,
-    message: v1::RenewRequest,
+    mut message: v1::RenewRequest,
     timeout: Duration,
 ) -> BoxFuture<'static, Response> {
-    let mut renew = match validate::renew(message, &service.parts.config.limits) {
-        Ok(renew) => renew,
-        Err(error) => return future::ready(Err(error)).boxed(),
-    };
+    let (data, mut renew) =
+        match (holder_data::take(&mut message), validate::renew(message, &service.parts.config.limits)) {
+            (Ok(data), Ok(renew)) => (data, renew),
+            (_, Err(error)) | (Err(error), _) => return future::ready(Err(error)).boxed(),
+        };
     let (service, router, permissions) = (service.clone(), router.clone(), permissions.clone());
     async move {
         if renew.tokens.is_empty() {
@@ -91,7 +92,13 @@ fn answer(
             _ => return Err(status::unknown_answer()),
         };
         permissions.count_renewals(outcome.durations_ms.iter().filter(|ms| **ms > 0).count() as u64);
-        let (results, renew_within) = results(outcome, lost);
+        let (mut results, renew_within) = results(outcome, lost);
+        if !data.is_empty() {
+            let publisher =
+                holder_data::Publisher { service: &service, router: &router, permissions: &permissions, timeout };
+            // The box keeps the future of every other renewal small.
+            Box::pin(publisher.publish_all(data, &mut results)).await;
+        }
         Ok(v1::RenewResponse { header: service.header(), results, renew_within })
     }
     .boxed()
@@ -107,7 +114,7 @@ fn results(
     let shortest = outcome.durations_ms.iter().filter(|ms| **ms > 0).min().copied();
     let result = |ms: u32| match ms {
         0 => Renewed::Lost(lost.next().unwrap_or_default()),
-        ms => Renewed::Renewed(v1::Renewed { duration: Some(duration_to_wire(ms.into())) }),
+        ms => Renewed::Renewed(v1::Renewed { duration: Some(duration_to_wire(ms.into())), data_error: None }),
     };
     let mut results: Vec<Renewed> = outcome.durations_ms.into_iter().map(result).collect();
     if !known.is_empty() {
@@ -134,7 +141,10 @@ struct ReadAhead {
 impl ReadAhead {
     fn count(&mut self, message: &v1::RenewRequest) {
         let Some(memory) = self.caller.clone().map(CountedMemory::new) else { return };
-        self.is_over_share = !memory.add(MESSAGE_BYTES + ITEM_BYTES * message.items.len(), MAX_AHEAD_BYTES);
+        let bytes =
+            |item: &v1::RenewItem| ITEM_BYTES + item.holder_data.as_ref().map_or(0, |data| MESSAGE_BYTES + data.len());
+        self.is_over_share =
+            !memory.add(MESSAGE_BYTES + message.items.iter().map(bytes).sum::<usize>(), MAX_AHEAD_BYTES);
         self.messages.push_back(memory);
     }
 

@@ -104,6 +104,8 @@ reasons! {
     ISSUER_KEYS_MISSING: Unavailable, retry ms(500), "Not applied. Send the same again, to another replica first.";
     /// No role of the caller allows this.
     RIGHT_MISSING: PermissionDenied, retry None, "Ask the operator for a role that allows it (metadata: verb, namespace, name).";
+    /// A browser has sent an HTTP request for a page of another origin.
+    FOREIGN_ORIGIN: PermissionDenied, retry None, "Serve the page and the API through one reverse proxy.";
     /// No raft leader was reached in time.
     NO_RAFT_LEADER: Unavailable, retry ms(200), "Not applied. Send the same again, to another replica first.";
     /// The replica has not applied in time what it was asked to show.
@@ -205,6 +207,17 @@ pub(crate) fn reasoned(bare: Status) -> Status {
     };
     let message = if bare.message().is_empty() { reason.advice } else { bare.message() };
     reason.status(message)
+}
+
+/// Makes the status of an HTTP request that is no call.
+pub(crate) fn of_gateway(refusal: tenure_gateway::Refusal) -> Status {
+    use tenure_gateway::Refusal;
+    match refusal {
+        Refusal::Invalid { field, description } => invalid(vec![tonic_types::FieldViolation::new(field, description)]),
+        Refusal::UnknownRoute(message) => UNKNOWN_CALL.status(message),
+        Refusal::ForeignOrigin => FOREIGN_ORIGIN.status("the pages of another origin may not call this API"),
+        Refusal::BrokenAnswer => unknown_answer(),
+    }
 }
 
 /// Refuses a call, or ends a stream, because this replica is shutting down.

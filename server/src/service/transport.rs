@@ -8,6 +8,7 @@ use std::{future::Future, sync::Arc, time::Duration};
 use futures::future;
 use hyper::server::conn::http2;
 use hyper_util::rt::TokioTimer;
+use tenure_gateway::Grpc;
 use tenure_proto::v1::{
     self, access_service_server::AccessServiceServer, cluster_service_server::ClusterServiceServer,
     lease_service_server::LeaseServiceServer,
@@ -99,12 +100,8 @@ fn body_rule(path: &str) -> BodyRule {
     }
 }
 
-/// Builds the services of the client port. Also returns the background work that they need for as long as they are
-/// served.
-async fn client_router(service: Arc<Service>) -> (Routes, impl Future<Output = ()> + Send + 'static) {
-    let parts = Arc::clone(&service.parts);
-    let (reporter, health_service) = tonic_health::server::health_reporter();
-    health::begin(&reporter, &parts.readiness).await;
+/// Builds Tenure's own services.
+fn own_routes(service: &Arc<Service>) -> Routes {
     let leases = LeaseServiceServer::new(Leases(service.clone()))
         .max_decoding_message_size(MAX_REQUEST_BYTES)
         .max_encoding_message_size(MAX_RESPONSE_BYTES);
@@ -114,7 +111,7 @@ async fn client_router(service: Arc<Service>) -> (Routes, impl Future<Output = (
     let access = AccessServiceServer::new(AccessInfo(service.clone())).max_decoding_message_size(MAX_REQUEST_BYTES);
     // Every call of Tenure's own services passes this check. The state of a removed replica is not the cluster's any
     // more, not even as a stale answer.
-    let leadership = parts.consensus.leadership();
+    let leadership = service.parts.consensus.leadership();
     let refuse_if_removed = move |request: Request<()>| -> Result<Request<()>, Status> {
         if leadership.borrow().removed { Err(super::status::removed()) } else { Ok(request) }
     };
@@ -123,6 +120,31 @@ async fn client_router(service: Arc<Service>) -> (Routes, impl Future<Output = (
         InterceptedService::new(cluster, refuse_if_removed.clone()),
         InterceptedService::new(access, refuse_if_removed),
     );
+    Routes::new(leases).add_service(cluster).add_service(access)
+}
+
+/// Puts the metrics, the limits and the access control of calls in front of services.
+fn guarded(service: &Service, routes: Routes) -> Grpc {
+    let calls = CallsLayer {
+        rule: body_rule,
+        is_priority: |path| PRIORITY_CALLS.contains(&path),
+        add_reason: Some(super::status::reasoned),
+    };
+    let access = AccessLayer(service.parts.access.clone());
+    Grpc::new(service.parts.measure.layer(calls.layer(access.layer(routes.prepare()))))
+}
+
+/// Returns Tenure's own services as the client port has them, for calls that have come as HTTP and JSON.
+pub(crate) fn own_services(service: &Arc<Service>) -> Grpc {
+    guarded(service, own_routes(service))
+}
+
+/// Builds the services of the client port. Also returns the background work that they need for as long as they are
+/// served.
+async fn client_router(service: Arc<Service>) -> (Routes, impl Future<Output = ()> + Send + 'static) {
+    let parts = Arc::clone(&service.parts);
+    let (reporter, health_service) = tonic_health::server::health_reporter();
+    health::begin(&reporter, &parts.readiness).await;
     let reflected = || {
         tonic_reflection::server::Builder::configure()
             .register_encoded_file_descriptor_set(v1::FILE_DESCRIPTOR_SET)
@@ -130,9 +152,7 @@ async fn client_router(service: Arc<Service>) -> (Routes, impl Future<Output = (
             // With the types of error details, grpcurl shows them as text, and not as base64.
             .register_encoded_file_descriptor_set(tonic_types::pb::FILE_DESCRIPTOR_SET)
     };
-    let routes = Routes::new(leases)
-        .add_service(cluster)
-        .add_service(access)
+    let routes = own_routes(&service)
         .add_service(health_service)
         .add_service(reflected().build_v1().expect("the build has checked our own descriptors"))
         .add_service(reflected().build_v1alpha().expect("the build has checked our own descriptors"));
@@ -168,17 +188,10 @@ pub(crate) async fn serve_clients(
     service: Arc<Service>,
     shutdown: impl Future<Output = ()> + Send,
 ) -> anyhow::Result<()> {
-    let access = AccessLayer(service.parts.access.clone());
     let max_age = service.parts.access.as_ref().map(Access::max_connection_age);
-    let measure = service.parts.measure.clone();
-    let (routes, work) = client_router(service).await;
+    let (routes, work) = client_router(Arc::clone(&service)).await;
     let shutting_down = tokio_util::sync::CancellationToken::new();
-    let calls = CallsLayer {
-        rule: body_rule,
-        is_priority: |path| PRIORITY_CALLS.contains(&path),
-        add_reason: Some(super::status::reasoned),
-    };
-    let service = measure.layer(calls.layer(access.layer(routes.prepare())));
+    let service = guarded(&service, routes);
     let served = admission::serve(port.guard(incoming), http2, service, max_age, shutting_down.clone());
     let deadline = async {
         shutdown.await;

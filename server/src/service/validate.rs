@@ -79,6 +79,13 @@ pub(super) fn release(request: v1::ReleaseRequest) -> Result<peer::Release, Stat
     violations.into_result(release)
 }
 
+/// Converts the request to a `peer::Revoke`. If its token is 0, the caller sets that of the present hold.
+pub(super) fn revoke(request: v1::RevokeRequest) -> Result<peer::Revoke, Status> {
+    let (mut violations, key) = (Violations::default(), fields::key(request.namespace, request.name));
+    violations.key("", Some(&key));
+    violations.into_result(peer::Revoke { key: Some(key), token: request.token })
+}
+
 /// The fields that `Put` can set, as `update_mask` names them.
 const PUT_PATHS: [&str; 3] = ["labels", "annotations", "retention"];
 

@@ -1,4 +1,4 @@
-//! `Release`, `Put` and `Delete`: each submits one command and returns its outcome.
+//! `Release`, `Revoke`, `Put` and `Delete`: each submits one command and returns its outcome.
 
 use tenure_proto::{
     peer::v1::{Key, Outcome, command::Kind as CommandKind, outcome::Kind as OutcomeKind},
@@ -37,6 +37,33 @@ pub(super) async fn release(
             })
         }
         Some(OutcomeKind::Refused(refusal)) => Err(status::refused(refusal, &lease)),
+        _ => Err(status::unknown_answer()),
+    }
+}
+
+pub(super) async fn revoke(
+    service: &Service,
+    request: Request<v1::RevokeRequest>,
+) -> Result<v1::RevokeResponse, Status> {
+    let Call { request, timeout, router, permissions, .. } = service.begin(request)?;
+    let mut revoke = validate::revoke(request)?;
+    let key = revoke.key.clone().unwrap_or_default();
+    if revoke.token == 0 {
+        // The command always names a token, so that sending it twice cannot end the next hold.
+        service.parts.reads.barrier(timeout).await.map_err(|error| status::read(&error))?;
+        let lease = service.parts.applied_state.table.read().get(&validate::trusted(key.clone()));
+        revoke.token = lease.filter(|lease| lease.holder.is_some()).map_or(0, |lease| lease.token);
+    }
+    let token = revoke.token;
+    match submit(&router, validate::command(CommandKind::Revoke(revoke)), timeout).await?.kind {
+        Some(OutcomeKind::Released(answer)) => {
+            let revoked = (answer.outcome() == v1::release_response::Outcome::Released).then_some(token);
+            let outcome = if revoked.is_some() { "REVOKED" } else { "NOT_HOLDER" };
+            permissions.record_change(&of_key(Verb::Revoke, &key), outcome, |record| record.token = revoked);
+            let header = service.header_showing(answer.lease.as_ref());
+            Ok(v1::RevokeResponse { header, revoked_token: revoked.unwrap_or(0), lease: answer.lease })
+        }
+        Some(OutcomeKind::Refused(refusal)) => Err(status::refused(refusal, &lease_name(Some(&key)))),
         _ => Err(status::unknown_answer()),
     }
 }

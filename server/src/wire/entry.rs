@@ -10,16 +10,21 @@ use bytes::{Bytes, BytesMut};
 use prost::Message;
 use tenure_lease::{
     Acquire, Attachment, COUNTER_END, Command, Delete, Detach, Entry, HoldChange, Labels, LeaseKey, LeaseTime, Limits,
-    Put, PutHold, Quota, Quotas, RaftLeaderId, Release, ReleaseBy, Renew, RenewItem, Replace, Sender, SessionId,
-    UnixMillis, WaiterId,
+    Put, PutHold, Quota, Quotas, RaftLeaderId, Release, ReleaseBy, Renew, RenewItem, Replace, Revoke, Sender,
+    SessionId, SetData, UnixMillis, WaiterId,
 };
 use tenure_proto::peer::v1 as peer;
 
 /// The format of [`peer::Entry`] that this build writes. It reads no newer one.
-pub(crate) const VERSION: u32 = 5;
+pub(crate) const VERSION: u32 = 6;
+/// The first format whose use the lease table remembers.
+pub(crate) const FIRST_REMEMBERED_VERSION: u32 = 6;
 /// The format that the previous release reads, and so every member with which this build may share a cluster. A command
-/// of a newer format is submitted only if all members say that they read it. Users know a format as a cluster version.
+/// of a newer format is submitted only if the cluster uses that already, or if all members say that they read it. Users
+/// know a format as a cluster version.
 pub(crate) const COMMON_VERSION: u32 = 4;
+/// The format of an entry that neither revokes a hold nor replaces its data.
+const VERSION_WITHOUT_REVOKE: u32 = 5;
 /// The format of an entry that changes no limits.
 const VERSION_WITHOUT_SET_LIMITS: u32 = 4;
 /// The format of an entry that neither replaces a lease nor compares a `renew_revision`.
@@ -106,7 +111,9 @@ pub(crate) fn decode_with_version(bytes: &[u8]) -> Result<(Entry, u32), DecodeEr
 pub(crate) const fn oldest_version(command: &peer::Command) -> u32 {
     use peer::command::Kind;
     match &command.kind {
-        Some(Kind::SetLimits(_)) => VERSION,
+        // A new cluster has no earlier version to go back to.
+        Some(Kind::Bootstrap(_) | Kind::Revoke(_) | Kind::SetData(_)) => VERSION,
+        Some(Kind::SetLimits(_)) => VERSION_WITHOUT_REVOKE,
         Some(Kind::Replace(_)) => VERSION_WITHOUT_SET_LIMITS,
         Some(Kind::Delete(delete)) if delete.if_renew_revision != 0 => VERSION_WITHOUT_SET_LIMITS,
         _ if has_sender(command) => VERSION_WITHOUT_REPLACE,
@@ -194,6 +201,12 @@ fn command_from_wire(n: usize, command: peer::Command) -> Result<Command, Decode
             if_renew_revision: nonzero(delete.if_renew_revision),
             force: delete.force,
         })),
+        Kind::Revoke(revoke) => Command::Revoke(Box::new(Revoke { key: key(revoke.key)?, token: revoke.token })),
+        Kind::SetData(set) => Command::SetData(Box::new(SetData {
+            key: key(set.key)?,
+            token: set.token,
+            holder_data: Arc::from(&set.holder_data[..]),
+        })),
         Kind::SetLimits(limits) => Command::SetLimits {
             leases_per_namespace: Some(limits.leases_per_namespace).filter(|limit| *limit != 0),
             waiters_per_lease: Some(limits.waiters_per_lease).filter(|limit| *limit != 0),
@@ -229,6 +242,8 @@ pub(crate) fn can_be_logged(command: &peer::Command) -> bool {
         Some(Kind::Put(put)) => put.key.is_some(),
         Some(Kind::Replace(replace)) => replace.key.is_some() && replace.hold.is_some(),
         Some(Kind::Delete(delete)) => delete.key.is_some(),
+        Some(Kind::Revoke(revoke)) => revoke.key.is_some(),
+        Some(Kind::SetData(set)) => set.key.is_some(),
         Some(Kind::Bootstrap(bootstrap)) => bootstrap.counter_start < COUNTER_END,
     }
 }

@@ -80,6 +80,7 @@ impl Sender {
             Some(Kind::Acquire(acquire)) => acquire.key.as_ref(),
             Some(Kind::Put(put)) => put.key.as_ref(),
             Some(Kind::Replace(replace)) => replace.key.as_ref(),
+            Some(Kind::SetData(set)) => set.key.as_ref(),
             // Nothing else can exceed a quota.
             _ => return,
         };
@@ -168,7 +169,7 @@ impl Router {
     pub(crate) async fn submit(&self, mut command: Command, patience: Duration) -> Result<Outcome, SubmitError> {
         self.sender.stamp(&mut command);
         let needed = oldest_version(&command);
-        if needed > COMMON_VERSION {
+        if needed > COMMON_VERSION && needed > self.shared.proposer.version_in_use() {
             // A member would stop at an entry that it cannot read. The box keeps the future of every other command small.
             Box::pin(self.shared.check_version(needed, patience)).await?;
         }
@@ -192,6 +193,8 @@ impl Shared {
     async fn check_version(&self, needed: u32, patience: Duration) -> Result<(), SubmitError> {
         let survey = tokio::time::timeout(patience, Survey::take(&self.consensus, &self.peers)).await;
         let obstacle = survey.map_or(Some("a member does not answer".into()), |survey| survey.obstacle_to(needed));
+        // A replica that has just started may have learnt meanwhile that the version is in use.
+        let obstacle = obstacle.filter(|_| needed > self.proposer.version_in_use());
         obstacle.map_or(Ok(()), |obstacle| Err(SubmitError::TooNew { needed, obstacle }))
     }
 
@@ -260,11 +263,11 @@ impl Shared {
 /// Tells whether applying a command twice is as good as once, and applying it late is harmless.
 fn may_repeat(command: &Command) -> bool {
     match &command.kind {
-        Some(Kind::Renew(_) | Kind::Release(_) | Kind::KeepSession(_) | Kind::Detach(_)) => true,
+        Some(Kind::Renew(_) | Kind::Release(_) | Kind::Revoke(_) | Kind::KeepSession(_) | Kind::Detach(_)) => true,
         Some(Kind::Acquire(acquire)) => !acquire.request_id.is_empty(),
         // bug_write_retried: every command without an answer is sent again, edits and deletes too (Jepsen's
         // indeterminate operations; etcd's client retries).
         Some(Kind::Put(_) | Kind::Replace(_) | Kind::Delete(_)) => tenure_lease::bug!("bug_write_retried"),
-        Some(Kind::SetLimits(_) | Kind::Bootstrap(_)) | None => false,
+        Some(Kind::SetData(_) | Kind::SetLimits(_) | Kind::Bootstrap(_)) | None => false,
     }
 }

@@ -100,6 +100,11 @@ impl Proposer {
         &self.0.metrics
     }
 
+    /// Returns the newest cluster version that this replica knows to be in use.
+    pub(super) fn version_in_use(&self) -> u32 {
+        self.0.applied.table.read().version()
+    }
+
     pub(crate) fn tracer(&self) -> &Tracer {
         &self.0.tracer
     }

@@ -100,7 +100,7 @@ impl Violations {
         self.at_most(format_args!("{at}request_id"), request_id.len(), MAX_REQUEST_ID);
     }
 
-    fn holder_data(&mut self, at: &str, data: &[u8]) {
+    pub(crate) fn holder_data(&mut self, at: &str, data: &[u8]) {
         self.at_most(format_args!("{at}holder_data"), data.len(), MAX_HOLDER_DATA);
     }
 
@@ -178,6 +178,11 @@ pub(crate) fn check(command: &Command, limits: &ServiceLimits) -> Result<(), Vec
         Some(Kind::Replace(it)) => replace(&mut violations, it),
         Some(Kind::Delete(it)) => delete(&mut violations, it),
         Some(Kind::Detach(it)) => violations.key("", it.key.as_ref()),
+        Some(Kind::Revoke(it)) => violations.key("", it.key.as_ref()),
+        Some(Kind::SetData(it)) => {
+            violations.key("", it.key.as_ref());
+            violations.holder_data("", &it.holder_data);
+        }
         Some(Kind::SetLimits(it)) => set_limits(&mut violations, it),
         Some(Kind::KeepSession(_)) => {}
         Some(Kind::Bootstrap(_)) => {
