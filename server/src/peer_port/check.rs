@@ -43,7 +43,8 @@ pub(super) enum CallKind {
 
 /// Checks the metadata of a call.
 pub(super) fn check(metadata: &MetadataMap, identity: &Identity, known: &RaftLeadership, kind: CallKind) -> Verdict {
-    let text = |key| metadata.get(key).and_then(|value| value.to_str().ok());
+    // A replica that joined a cluster without an id would call itself empty, and yet refuse its own cluster for ever.
+    let text = |key| metadata.get(key).and_then(|value| value.to_str().ok()).filter(|text| !text.is_empty());
     let (Some(cluster), Some(from), Some(to)) = (text(CLUSTER), text(FROM).and_then(parse), text(TO).and_then(parse))
     else {
         return Verdict::Refuse(format!("this is a peer port: calls to it must carry {CLUSTER}, {FROM} and {TO}"));
@@ -195,6 +196,16 @@ mod tests {
             "but gives it no vote"
         );
         assert_eq!(check(&call("4/any", &me), &identity, &known(false, "old"), CallKind::Other), Verdict::Serve);
+    }
+
+    #[test]
+    fn empty_replica_joins_no_cluster_without_an_id() {
+        let dir = tempfile::tempdir().expect("a temporary directory");
+        let identity = Identity::open(SystemDisk::shared(), dir.path(), 1, OWN).expect("an empty directory");
+        let (mut call, known) = (call("3/new", &format!("1/{OWN}")), known(false, "new"));
+        assert_eq!(check(&call, &identity, &known, CallKind::Other), Verdict::Join("cluster".into()));
+        call.insert(CLUSTER, "".parse().expect("ASCII"));
+        assert!(matches!(check(&call, &identity, &known, CallKind::Other), Verdict::Refuse(_)));
     }
 
     #[tokio::test]
