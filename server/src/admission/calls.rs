@@ -15,8 +15,15 @@ use http_body::{Frame, SizeHint};
 use tonic::{Code, Status, body::Body};
 use tower::{Layer, Service};
 
-use super::{BodyRule, Caller, body::LimitedBody, port::CallUnderWay};
-use crate::service::status::TOO_MANY_CALLS;
+use super::{BodyRule, Caller, CountedMemory, body::LimitedBody, port::CallUnderWay};
+use crate::service::status::{TOO_MANY_CALLS, TOO_MANY_LISTS};
+
+/// The call whose answers have megabytes, which stay in memory until the client has read them.
+const LIST_PATH: &str = "/tenure.v1.LeaseService/List";
+/// The memory for pages that are not read yet. A source address that has more than its share of it gets no more.
+const MAX_UNREAD_BYTES: usize = 256 << 20;
+/// The size of a page that takes no more memory than any call, and is never refused.
+const SMALL_PAGE_BYTES: usize = 8 << 10;
 
 /// Wraps the services of a port that [`super::Port::guard`] guards.
 #[derive(Clone, Copy, Debug)]
@@ -66,6 +73,7 @@ where
                 .status("not applied: too many calls from this source address are under way at this replica");
             return Box::pin(std::future::ready(Ok(refused.into_http())));
         }
+        let reader = caller.as_ref().filter(|_| request.uri().path() == LIST_PATH).cloned();
         let rule = rule(request.uri().path());
         let deadline =
             request.headers().get("grpc-timeout").and_then(|value| value.to_str().ok()).and_then(grpc_timeout);
@@ -81,7 +89,7 @@ where
             if let Some(add_reason) = add_reason {
                 give_reason(answer.headers_mut(), add_reason);
             }
-            Ok(answer.map(|body| Body::new(ResponseBody { body, add_reason, _call: call })))
+            Ok(answer.map(|body| Body::new(ResponseBody { body, add_reason, reader, _call: call })))
         })
     }
 }
@@ -120,7 +128,21 @@ fn give_reason(headers: &mut HeaderMap, add_reason: fn(Status) -> Status) {
 struct ResponseBody {
     body: Body,
     add_reason: Option<fn(Status) -> Status>,
+    /// The connection for which the memory of the answer is counted, if it is a page of a list.
+    reader: Option<Caller>,
     _call: Option<CallUnderWay>,
+}
+
+/// A page whose memory is counted until its last byte is dropped.
+struct CountedPage {
+    bytes: Bytes,
+    _memory: CountedMemory,
+}
+
+impl AsRef<[u8]> for CountedPage {
+    fn as_ref(&self) -> &[u8] {
+        &self.bytes
+    }
 }
 
 impl http_body::Body for ResponseBody {
@@ -133,6 +155,18 @@ impl http_body::Body for ResponseBody {
             && let Some(trailers) = frame.trailers_mut()
         {
             give_reason(trailers, add_reason);
+        }
+        if let (Poll::Ready(Some(Ok(frame))), Some(reader)) = (&mut polled, &self.reader)
+            && let Some(page) = frame.data_mut().filter(|page| page.len() > SMALL_PAGE_BYTES)
+        {
+            let memory = CountedMemory::new(reader.clone());
+            if memory.add(page.len(), MAX_UNREAD_BYTES) {
+                *page = Bytes::from_owner(CountedPage { bytes: std::mem::take(page), _memory: memory });
+            } else {
+                let (mut trailers, message) = (HeaderMap::new(), "this source address has not read its earlier pages");
+                TOO_MANY_LISTS.status(message).add_header(&mut trailers)?;
+                (*frame, self.body) = (Frame::trailers(trailers), Body::empty());
+            }
         }
         polled
     }
