@@ -9,7 +9,7 @@ use crate::{
     code::Code,
     info::{
         Access, ClusterMember, ClusterStatus, Credential, EndReason, EventKind, HoldInfo, Identity, LeaseEvent,
-        LeaseHistory, LeaseInfo, LeaseList, LeaseState, ReleaseOutcome, Verb,
+        LeaseHistory, LeaseInfo, LeaseList, LeaseState, ReleaseOutcome, Verb, Waiter,
     },
 };
 
@@ -76,7 +76,13 @@ pub(crate) fn lease(wire: v1::Lease) -> LeaseInfo {
         renew_revision: wire.renew_revision,
         create_revision: wire.create_revision,
         recent_holds: wire.recent_holds.into_iter().map(hold).collect(),
+        queue: Vec::new(),
     }
+}
+
+pub(crate) fn lease_with_queue(wire: v1::GetResponse) -> LeaseInfo {
+    let waiter = |v1::Waiter { holder, waited, detached }| Waiter { holder, waited: duration(waited), detached };
+    LeaseInfo { queue: wire.queue.into_iter().map(waiter).collect(), ..lease(wire.lease.unwrap_or_default()) }
 }
 
 fn hold(wire: v1::Hold) -> HoldInfo {

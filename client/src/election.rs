@@ -6,7 +6,7 @@
 use std::{future::Future, panic::AssertUnwindSafe, pin::Pin, time::Duration};
 
 use crate::{
-    attempt::{Step, refused},
+    attempt::Step,
     cancellation::Cancellation,
     client::Client,
     clock::Readings,
@@ -40,7 +40,7 @@ pub struct ElectionBuilder {
 
 impl Client {
     /// Prepares a candidate in the election of this name. The election is the lease of the same name, and its holder is
-    /// the elected leader.
+    /// the elected leader. A campaign that creates the lease gives it the label `tenure.dev/kind=election`.
     ///
     /// End with [`campaign`](ElectionBuilder::campaign) to wait until this process leads, or with
     /// [`build`](ElectionBuilder::build) to campaign again and again, to run callbacks or to watch who leads.
@@ -167,10 +167,10 @@ impl LeaderElection {
     /// # Errors
     /// [`Error::Misuse`], and [`Error::Refused`] for a reason that waiting does not cure, such as a full namespace.
     pub async fn campaign(&self) -> Result<Leadership, Error> {
-        let mut attempt = self.lease(&self.data).wait_forever().begin()?;
+        let mut attempt = self.lease().wait_forever().begin()?;
         loop {
             match attempt.next().await {
-                Ok(Step::Held(lease)) => return Ok(Leadership { election: self.clone(), lease }),
+                Ok(Step::Held(lease)) => return Ok(Leadership { lease }),
                 Ok(Step::Queued { position, .. }) => tracing::debug!(election = self.name, position, "in the queue"),
                 // An attempt that waits for ever is not denied.
                 Ok(Step::Denied(_)) => {}
@@ -184,13 +184,14 @@ impl LeaderElection {
         }
     }
 
-    fn lease(&self, data: &[u8]) -> LeaseBuilder {
+    fn lease(&self) -> LeaseBuilder {
         self.client
             .lease(&self.name)
             .namespace(&self.namespace)
             .holder(&self.holder)
             .duration(self.duration)
-            .data(data)
+            .data(self.data.as_slice())
+            .label("tenure.dev/kind", "election")
             .stop_before(self.duration - self.renew_deadline)
             .renew_every(self.retry_period)
     }
@@ -234,7 +235,7 @@ impl LeaderElection {
         Work: Future<Output = ()> + Send + 'static,
     {
         let mut cancel = std::pin::pin!(cancel);
-        let mut leaders = NewLeaders { election: self, watch: None };
+        let mut leaders = NewLeaders { election: self, watch: None, token: 0 };
         let mut campaign = std::pin::pin!(self.campaign());
         let leadership = loop {
             tokio::select! {
@@ -335,6 +336,8 @@ impl Drop for WorkTask {
 struct NewLeaders<'a> {
     election: &'a LeaderElection,
     watch: Option<LeaderWatch>,
+    /// The token that was returned last. New data under it makes no new elected leader.
+    token: u64,
 }
 
 impl NewLeaders<'_> {
@@ -351,8 +354,11 @@ impl NewLeaders<'_> {
                 },
             };
             match change {
-                Ok(Some(leader)) => return leader,
-                Ok(None) => {}
+                Ok(Some(leader)) if leader.token != self.token => {
+                    self.token = leader.token;
+                    return leader;
+                }
+                Ok(_) => {}
                 Err(error) => {
                     tracing::debug!(%error, "cannot watch the election; trying again");
                     tokio::time::sleep(self.election.retry_period).await;
@@ -406,7 +412,6 @@ pub enum RunError {
 #[derive(Debug)]
 #[must_use = "dropping a leadership ends it"]
 pub struct Leadership {
-    election: LeaderElection,
     lease: Lease,
 }
 
@@ -440,35 +445,13 @@ impl Leadership {
         &self.lease
     }
 
-    /// Publishes other data, at most 4 KiB, and leads on under a new token. Do this rarely.
-    ///
-    /// The cluster takes data with a grant only, so this process acquires the lease anew, ahead of the queue. First the
-    /// present leadership ends on this side: its cancellation fires, and [`Leadership::is_leader`] is false. Then the
-    /// cluster grants a larger token, which fences the old one. Take token and cancellation anew afterwards, and start
-    /// the work again with them.
-    ///
-    /// After `Ok` this process leads with the new data, and nobody else has led in between. After an error, or if the
-    /// future is dropped, it does not lead: campaign again. Do not assume that the old leadership survived: a replica
-    /// releases a token that it could not deliver, so another candidate may lead already.
+    /// Publishes other data, at most 4 KiB, which observers see under the same token. The leadership goes on, also
+    /// after a failure. A later campaign begins with the data of [`ElectionBuilder::data`] again.
     ///
     /// # Errors
-    /// [`Error::Refused`] if this process does not lead any more; otherwise the errors of
-    /// [`LeaseAttempt::next`](crate::LeaseAttempt::next). [`Leadership::resign`] then hands over at once whatever is
-    /// left of the old lease; without it, that runs out within the duration.
-    pub async fn proclaim(&mut self, data: &[u8]) -> Result<(), Error> {
-        let not_leading = || refused("proclaim".into(), "it does not lead".into());
-        if !self.is_leader() {
-            return Err(not_leading());
-        }
-        let mut attempt = self.election.lease(data).reclaim(true).begin()?;
-        // The old hold ends before anything is sent: from then on somebody else may be granted the lease without this
-        // process hearing of it.
-        self.lease.supersede();
-        match attempt.next().await? {
-            Step::Held(lease) => self.lease = lease,
-            Step::Queued { .. } | Step::Denied(_) => return Err(not_leading()),
-        }
-        Ok(())
+    /// The errors of [`Lease::set_data`].
+    pub async fn proclaim(&self, data: &[u8]) -> Result<(), Error> {
+        self.lease.set_data(data).await
     }
 
     /// Hands over to the first candidate in the queue, in one change. Stop the work before. The call may be repeated

@@ -6,8 +6,9 @@
 
 use std::{collections::BTreeMap, error::Error as _, fmt, io, time::Duration};
 
+use tenure_proto::v1::DataError;
 use tonic::{ConnectError, Status};
-use tonic_types::StatusExt as _;
+use tonic_types::{ErrorDetails, StatusExt as _};
 
 use crate::{code::Code, convert};
 
@@ -196,6 +197,13 @@ impl Failure {
     }
 }
 
+/// Returns the error of the data of a renewal as the error of a call, whose parts it has.
+pub(crate) fn data_status(error: DataError) -> Status {
+    let mut details = ErrorDetails::with_retry_info(convert::duration(error.retry_delay));
+    details.set_error_info(error.reason, DOMAIN, std::collections::HashMap::new());
+    Status::with_error_details(tonic::Code::from_i32(error.code), error.message, details)
+}
+
 fn innermost(error: &(dyn std::error::Error + 'static)) -> String {
     let mut last = error;
     while let Some(source) = last.source() {
@@ -242,7 +250,6 @@ impl fmt::Display for Failure {
 mod tests {
     use super::*;
     use tonic::Code;
-    use tonic_types::ErrorDetails;
 
     fn answer(code: tonic::Code, reason: &str) -> Failure {
         let details = ErrorDetails::with_error_info(reason, "tenure.dev", [("held_by".to_owned(), "a".to_owned())]);
@@ -283,6 +290,18 @@ mod tests {
         );
         assert_eq!(full.conclusion(), Conclusion::NotApplied);
         assert_eq!(full.retry_after, Some(Duration::from_millis(20)));
+    }
+
+    #[test]
+    fn error_of_data_is_judged_as_that_of_a_call() {
+        let judged = |code: Code, reason: &str, retry_delay| {
+            let error = DataError { code: code.into(), reason: reason.into(), message: "no".into(), retry_delay };
+            Failure::from_status("x".into(), "y".into(), &data_status(error)).conclusion()
+        };
+        let soon = Some(prost_types::Duration { seconds: 1, nanos: 0 });
+        assert_eq!(judged(Code::ResourceExhausted, "QUOTA_EXCEEDED", None), Conclusion::Refused);
+        assert_eq!(judged(Code::ResourceExhausted, "OVERLOADED", soon), Conclusion::NotApplied);
+        assert_eq!(judged(Code::DeadlineExceeded, "OUTCOME_UNKNOWN", None), Conclusion::Unknown);
     }
 
     #[test]

@@ -18,7 +18,10 @@ pub fn failure(code: i32, message: &str, details: &[u8]) -> (String, String) {
 /// Returns the tokens of the elected leaders that an observer of these states sees; `None` where nobody leads.
 #[must_use]
 pub fn observed(states: &[(Lease, bool)]) -> Vec<Option<u64>> {
-    leader_watch::changes(states).into_iter().map(|leader| leader.map(|leader| leader.token)).collect()
+    let mut changes = leader_watch::changes(states);
+    // New data makes no new elected leader.
+    changes.dedup_by_key(|leader| leader.as_ref().map(|leader| leader.token));
+    changes.into_iter().map(|leader| leader.map(|leader| leader.token)).collect()
 }
 
 /// Returns the condition of the node with this lease.

@@ -34,9 +34,6 @@ pub enum LostReason {
     Released,
     /// This process dropped the guard. The cluster ends the hold when it runs out.
     Dropped,
-    /// This process called [`Leadership::proclaim`](crate::Leadership::proclaim), which asks for another token in place
-    /// of this one.
-    Superseded,
 }
 
 impl fmt::Display for LostReason {
@@ -48,7 +45,6 @@ impl fmt::Display for LostReason {
             Self::Ended { reason } => write!(f, "the cluster ended it: {reason}"),
             Self::Released => f.write_str("it was released"),
             Self::Dropped => f.write_str("its guard was dropped"),
-            Self::Superseded => f.write_str("another token was asked for in its place"),
         }
     }
 }
@@ -127,7 +123,7 @@ impl Hold {
         let state = self.state();
         match state.lost {
             None | Some(LostReason::NotRenewed(_) | LostReason::Dropped) => self.clock.readings().until(state.deadline),
-            Some(LostReason::Ended { .. } | LostReason::Released | LostReason::Superseded) => Duration::ZERO,
+            Some(LostReason::Ended { .. } | LostReason::Released) => Duration::ZERO,
         }
     }
 
@@ -192,30 +188,12 @@ impl Hold {
 #[cfg(test)]
 mod tests {
     use super::*;
-
-    #[derive(Debug, Default)]
-    struct ManualClock(Mutex<Readings>);
-
-    impl ManualClock {
-        fn advance(&self, by: Duration) {
-            let mut now = self.0.lock().unwrap();
-            *now = now.plus(by);
-        }
-    }
-
-    impl Clock for ManualClock {
-        fn readings(&self) -> Readings {
-            *self.0.lock().unwrap()
-        }
-    }
+    use crate::vectors::ManualClock;
 
     const SECOND: Duration = Duration::from_secs(1);
 
     fn hold(clock: &Arc<ManualClock>, stop_before: Duration) -> Hold {
-        let key = HoldKey { namespace: "default".into(), name: "a".into(), holder: "me".into(), token: 7 };
-        let terms = Terms { stop_before, renew_every: SECOND, jitter: 0.0 };
-        let shared: Arc<dyn Clock> = Arc::clone(clock) as _;
-        Hold::new(key, terms, shared, clock.readings(), 10 * SECOND)
+        clock.hold(7, Terms { stop_before, renew_every: SECOND, jitter: 0.0 }, 10 * SECOND)
     }
 
     #[test]

@@ -57,6 +57,20 @@ pub struct LeaseInfo {
     pub create_revision: u64,
     /// The last 8 holds, the newest first. Set by [`Client::get`](crate::Client::get) only.
     pub recent_holds: Vec<HoldInfo>,
+    /// The first 100 waiters, in order. Set with [`GetLease::include_queue`](crate::GetLease::include_queue) only.
+    pub queue: Vec<Waiter>,
+}
+
+/// One place in the queue of a lease.
+#[non_exhaustive]
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Waiter {
+    /// The holder name with which the waiter has asked.
+    pub holder: String,
+    /// The time that it has waited so far. `None` if it began to wait before the cluster used version 6.
+    pub waited: Option<Duration>,
+    /// Set if its stream is gone. It keeps its place for 10 s, and is skipped until it comes back.
+    pub detached: bool,
 }
 
 /// The state of a lease.
@@ -103,7 +117,7 @@ pub enum EndReason {
     Expired,
     /// The same holder name acquired the lease again, with `reclaim`.
     Reclaimed,
-    /// An operator deleted the lease by force.
+    /// An operator revoked the hold, or deleted the lease by force.
     Revoked,
     /// A waiter was granted the lease, and did not renew it in time.
     Unclaimed,
@@ -169,7 +183,7 @@ pub enum EventKind {
     Released,
     /// The hold ran out, and nobody waited for the lease.
     Expired,
-    /// Labels, annotations or retention were edited.
+    /// Labels, annotations, retention or the data of the holder were edited.
     Updated,
     /// The lease was deleted, or its labels do not match the selector any more.
     Deleted,
@@ -261,7 +275,7 @@ pub enum Verb {
     Put,
     /// Delete leases that nobody holds.
     Delete,
-    /// Delete leases that somebody holds, which ends the hold.
+    /// End the holds of others, by revoking them or by deleting their leases.
     Revoke,
     /// See the members of the cluster.
     Status,

@@ -63,16 +63,7 @@ impl SharedKeepalive {
         }
         let (commands, received) = mpsc::unbounded_channel();
         let stream = raw.renew_stream();
-        let task = Task {
-            transport: Arc::clone(raw.transport()),
-            stream: stream.clone(),
-            commands: received,
-            kept: HashMap::new(),
-            timers: BinaryHeap::new(),
-            answers: JoinSet::new(),
-            base: raw.transport().clock.readings(),
-        };
-        tokio::spawn(task.run());
+        tokio::spawn(Task::new(raw.transport(), stream.clone(), received).run());
         let keepalive = Arc::new(Keepalive { commands, stream });
         *running = Arc::downgrade(&keepalive);
         keepalive
@@ -123,6 +114,18 @@ struct Task {
 }
 
 impl Task {
+    fn new(transport: &Arc<Transport>, stream: RenewStream, commands: mpsc::UnboundedReceiver<Command>) -> Self {
+        Self {
+            transport: Arc::clone(transport),
+            stream,
+            commands,
+            kept: HashMap::new(),
+            timers: BinaryHeap::new(),
+            answers: JoinSet::new(),
+            base: transport.clock.readings(),
+        }
+    }
+
     async fn run(mut self) {
         loop {
             let pause = self.timers.peek().map(|Reverse((at, _))| at.saturating_sub(self.now()).min(MAX_SLEEP));
@@ -228,7 +231,7 @@ impl Task {
         for (at, token) in tokens.into_iter().enumerate() {
             let Some(kept) = self.kept.get_mut(&token) else { continue };
             match results.as_ref().map(|results| results.get(at).and_then(|result| result.result.as_ref())) {
-                Ok(Some(Answer::Renewed(Renewed { duration }))) => {
+                Ok(Some(Answer::Renewed(Renewed { duration, .. }))) => {
                     let duration = convert::duration(*duration).unwrap_or_default();
                     kept.hold.renewed(sent, duration);
                     // The field renew_within is a third of the shortest duration in the message; this lease may have
@@ -280,6 +283,46 @@ impl Drop for Task {
             if let Command::Keep(hold, _) = command {
                 hold.not_renewed();
             }
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::{
+        Client,
+        hold::{Terms, safe_duration},
+        vectors::{ManualClock, cases, millis},
+    };
+
+    #[test]
+    fn batches_are_those_of_the_vectors() {
+        const HOUR: Duration = Duration::from_secs(3_600);
+        let runtime = || tokio::runtime::Builder::new_current_thread().build().unwrap();
+        let clock = Arc::new(ManualClock::default());
+        let client = Client::builder().endpoints(["a:1"]).clock(Arc::<ManualClock>::clone(&clock)).build().unwrap();
+        // The runtime of this stream is gone, so each message comes back at once with its tokens.
+        let stream = runtime().block_on(async { client.raw_calls().renew_stream() });
+        for case in cases("batching.json", "cases") {
+            let mut task = Task::new(client.transport(), stream.clone(), mpsc::unbounded_channel().1);
+            clock.advance(HOUR);
+            let groups = case["holds"].as_array().unwrap().iter();
+            let holds = groups.flat_map(|group| (0..group["count"].as_u64().unwrap()).map(move |_| group));
+            for (token, group) in (1..).zip(holds) {
+                let stop_before = safe_duration(HOUR) - millis(&group["remaining_ms"]);
+                let terms = Terms { stop_before, renew_every: millis(&group["renew_every_ms"]), jitter: 0.0 };
+                let due = group["due_in_ms"].as_i64().map(|ms| Duration::from_millis((3_600_000 + ms).unsigned_abs()));
+                let hold = Arc::new(clock.hold(token, terms, HOUR));
+                task.kept.insert(token, Kept { hold, due, next: Duration::ZERO });
+                task.set_timer(token);
+            }
+            let answers = runtime().block_on(async {
+                task.run_timers();
+                std::mem::take(&mut task.answers).join_all().await
+            });
+            let sizes: serde_json::Value = answers.iter().map(|answer| answer.tokens.len()).collect();
+            assert_eq!(sizes, case["messages"], "{}", case["name"]);
         }
     }
 }

@@ -38,9 +38,9 @@ impl LeaderWatch {
         Ok(Self { raw, request, stream, last: LastSeen::default(), ready: VecDeque::new() })
     }
 
-    /// Returns the present elected leader at first, and then each change; `None` while nobody leads. Tokens only grow.
-    /// A change that was undone while the connection was gone may be left out. If the future is dropped, nothing is
-    /// lost.
+    /// Returns the present elected leader at first, and then each change; `None` while nobody leads. Tokens never go
+    /// back, and one comes again only with [other data](crate::Leadership::proclaim). A change that was undone while
+    /// the connection was gone may be left out. If the future is dropped, nothing is lost.
     ///
     /// # Errors
     /// [`Error::NotApplied`] if no replica answered within the request timeout. Who leads is then not known, and the
@@ -92,17 +92,20 @@ struct LastSeen {
     known: bool,
     token: u64,
     led: bool,
+    data: Vec<u8>,
+    revision: u64,
     duration: Option<Duration>,
 }
 
 impl LastSeen {
-    /// Takes a newer state of the lease, and returns the elected leader if that has changed.
+    /// Takes a newer state of the lease, and returns the elected leader if that or its data has changed.
     fn update(&mut self, lease: &Lease, deleted: bool) -> Option<Option<Leader>> {
         if lease.token < self.token {
             return None;
         }
         let leads = !deleted && lease.state() == State::Held;
-        if self.known && leads == self.led && (!leads || lease.token == self.token) {
+        let new_data = lease.revision > self.revision && lease.holder_data != self.data;
+        if self.known && leads == self.led && (!leads || (lease.token == self.token && !new_data)) {
             return None;
         }
         // A leadership that has ended does not begin again under the same token.
@@ -110,6 +113,7 @@ impl LastSeen {
             return None;
         }
         (self.known, self.led, self.token) = (true, leads, lease.token);
+        (self.data, self.revision) = (lease.holder_data.to_vec(), lease.revision);
         self.duration = convert::duration(lease.duration);
         Some(leads.then(|| Leader {
             holder: lease.holder.clone(),
@@ -125,6 +129,15 @@ mod tests {
 
     fn lease(token: u64, state: State) -> Lease {
         Lease { token, state: state.into(), holder: format!("h{token}"), ..Lease::default() }
+    }
+
+    #[test]
+    fn newer_data_is_a_change_and_older_data_is_not() {
+        let mut last = LastSeen::default();
+        let seen = [(5, "a"), (6, "a"), (7, "b"), (6, "a")].map(|(revision, data)| {
+            last.update(&Lease { revision, holder_data: data.into(), ..lease(5, State::Held) }, false).is_some()
+        });
+        assert_eq!(seen, [true, false, true, false]);
     }
 
     #[test]

@@ -5,13 +5,17 @@
 
 use std::{sync::Arc, time::Duration};
 
-use tenure_proto::v1::ReleaseRequest;
+use tenure_proto::v1::{ReleaseRequest, RenewItem, renew_result::Result as Answer};
+use tokio::sync::Mutex;
 
 use crate::{
+    attempt::refused,
     cancellation::Cancellation,
     clock::Readings,
+    convert,
     error::Error,
     hold::{Hold, LostReason},
+    info::EndReason,
     keepalive::Keepalive,
     raw::RawClient,
 };
@@ -29,13 +33,15 @@ pub struct Lease {
     raw: RawClient,
     keepalive: Arc<Keepalive>,
     hold: Arc<Hold>,
+    /// The lock that makes newer data wait for the answer to older data.
+    publishing: Mutex<()>,
 }
 
 impl Lease {
     pub(crate) fn keep(raw: RawClient, keepalive: Arc<Keepalive>, hold: Hold, sent: Readings) -> Self {
         let hold = Arc::new(hold);
         keepalive.keep(&hold, sent);
-        Self { raw, keepalive, hold }
+        Self { raw, keepalive, hold, publishing: Mutex::new(()) }
     }
 
     /// Returns the namespace of the lease.
@@ -99,9 +105,9 @@ impl Lease {
     /// Returns the reading of the client's clock before which nobody else is granted the lease. Renewals move it
     /// forward.
     ///
-    /// There are two exceptions: an operator deletes the lease by force, or another process acquires it under the same
-    /// holder name with `reclaim`. The deadline counts from before the request was sent, and is 0.2 % and 1 ms short,
-    /// to allow for clocks that disagree.
+    /// There are two exceptions: an operator revokes the hold or deletes the lease by force, or another process
+    /// acquires it under the same holder name with `reclaim`. The deadline counts from before the request was sent, and
+    /// is 0.2 % and 1 ms short, to allow for clocks that disagree.
     #[must_use]
     pub fn deadline(&self) -> Readings {
         self.hold.deadline()
@@ -112,6 +118,37 @@ impl Lease {
     #[must_use]
     pub fn remaining(&self) -> Duration {
         self.hold.until_deadline()
+    }
+
+    /// Publishes other data, at most 4 KiB, under the same token. Watches get an event if the data differs. A failure
+    /// does not end the hold, and neither does dropping the future.
+    ///
+    /// Calls are sent one after the other. An attempt that a replica has not answered may still arrive after a later
+    /// one, so put a counter into data whose order matters. All replicas must support cluster version 6.
+    ///
+    /// # Errors
+    /// [`Error::Refused`] if the lease is not held any more, or if a quota or the cluster version forbids the data.
+    /// [`Error::Misuse`] if it is too large. [`Error::NotApplied`] or [`Error::OutcomeUnknown`] if no replica confirmed
+    /// it within the request timeout.
+    pub async fn set_data(&self, data: impl Into<Vec<u8>>) -> Result<(), Error> {
+        let (namespace, name) = (self.hold.namespace.clone(), self.hold.name.clone());
+        let call = format!("set the data of {namespace}/{name}");
+        let item = RenewItem { token: self.token(), duration: None, namespace, name, holder_data: Some(data.into()) };
+        let _turn = self.publishing.lock().await;
+        if self.is_held() {
+            // Each attempt is a renewal, and a lease that was given up must not be renewed.
+            match self.hold.ended().run_until_cancelled(self.raw.publish(item)).await.transpose()? {
+                Some(Answer::Renewed(_)) => return Ok(()),
+                Some(Answer::Lost(lost)) => {
+                    self.end(LostReason::Ended {
+                        reason: convert::end_reason(lost.reason).unwrap_or(EndReason::Other),
+                    });
+                }
+                None => {}
+            }
+        }
+        let reason = self.lost_reason().unwrap_or(LostReason::NotRenewed(None));
+        Err(refused(call, format!("the lease is not held any more: {reason}")))
     }
 
     /// Hands the lease over to the first waiter, in one change. The cancellation fires before anything is sent, so stop
@@ -128,11 +165,6 @@ impl Lease {
         let (namespace, name) = (self.hold.namespace.clone(), self.hold.name.clone());
         let request = ReleaseRequest { namespace, name, token: self.hold.token, ..ReleaseRequest::default() };
         self.raw.release(request).await.map(drop)
-    }
-
-    /// Ends the hold on this side because this process is about to ask for another token in place of this one.
-    pub(crate) fn supersede(&self) {
-        self.end(LostReason::Superseded);
     }
 
     fn end(&self, reason: LostReason) {

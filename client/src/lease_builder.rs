@@ -204,6 +204,16 @@ impl LeaseBuilder {
     /// # Errors
     /// [`Error::Misuse`] if the durations do not fit together.
     pub fn begin(self) -> Result<LeaseAttempt, Error> {
+        let terms = self.terms()?;
+        let mut request = self.request;
+        request.duration =
+            Some(self.duration.try_into().map_err(|_| Error::misuse("acquire", "the duration is too long"))?);
+        let (raw, keepalive) = (self.client.raw_calls().clone(), self.client.keepalive());
+        Ok(LeaseAttempt::new(raw, keepalive, request, self.duration, terms, self.wait))
+    }
+
+    /// Returns the settings of the hold, with defaults for those that are not set.
+    pub(crate) fn terms(&self) -> Result<Terms, Error> {
         let safe_duration = safe_duration(self.duration);
         let stop_before = self.stop_before.unwrap_or_else(|| (self.duration / 20).min(MAX_DEFAULT_STOP_BEFORE));
         if stop_before >= safe_duration {
@@ -218,11 +228,6 @@ impl LeaseBuilder {
         // Two renewals fit into the time until the lease is given up, whatever interval is set.
         let max_interval = (self.duration / 3).min((safe_duration - stop_before) / 2);
         let renew_every = self.renew_every.unwrap_or(max_interval).min(max_interval);
-        let terms = Terms { stop_before, renew_every, jitter: self.jitter };
-        let mut request = self.request;
-        request.duration =
-            Some(self.duration.try_into().map_err(|_| Error::misuse("acquire", "the duration is too long"))?);
-        let (raw, keepalive) = (self.client.raw_calls().clone(), self.client.keepalive());
-        Ok(LeaseAttempt::new(raw, keepalive, request, self.duration, terms, self.wait))
+        Ok(Terms { stop_before, renew_every, jitter: self.jitter })
     }
 }

@@ -67,8 +67,9 @@
 //!
 //! # Single calls
 //! [`Client::get`], [`list`](Client::list), [`watch`](Client::watch), [`put`](Client::put),
-//! [`delete`](Client::delete), [`release`](Client::release) and [`history`](Client::history) are sent when they are
-//! awaited. [`Client::cluster`] shows and changes the members of the cluster.
+//! [`delete`](Client::delete), [`release`](Client::release), [`revoke`](Client::revoke) and
+//! [`history`](Client::history) are sent when they are awaited. [`Client::cluster`] shows and changes the members of
+//! the cluster. [`safe_name`] makes a lease name of any string.
 //!
 //! # Security
 //! [`ClientBuilder::tls`] encrypts connections, and shows the certificate of this client to servers.
@@ -133,10 +134,14 @@ mod raw;
 mod renew;
 mod requests;
 mod retry;
+mod revoke;
+mod safe_name;
 mod silence;
 mod tls;
 mod token;
 mod transport;
+#[cfg(test)]
+mod vectors;
 mod watch;
 
 pub use access::CheckAccess;
@@ -152,13 +157,15 @@ pub use heartbeat::{Heartbeat, HeartbeatBuilder, HeartbeatStatus};
 pub use hold::LostReason;
 pub use info::{
     Access, ClusterMember, ClusterStatus, Credential, EndReason, EventKind, HoldInfo, Identity, LeaseEvent,
-    LeaseHistory, LeaseInfo, LeaseList, LeaseState, ReleaseOutcome, Verb,
+    LeaseHistory, LeaseInfo, LeaseList, LeaseState, ReleaseOutcome, Verb, Waiter,
 };
 pub use leader_watch::{Leader, LeaderWatch};
 pub use lease::Lease;
 pub use lease_builder::{Acquired, LeaseBuilder};
 pub use nodes::{NODES_NAMESPACE, Node, NodeCondition, Nodes, NodesBuilder, NodesView};
 pub use requests::{DeleteLease, GetHistory, GetLease, ListLeases, PutLease, ReleaseLease, Watch, WatchLeases};
+pub use revoke::RevokeLease;
+pub use safe_name::safe_name;
 pub use silence::Silence;
 pub use tls::Tls;
 

@@ -2,12 +2,12 @@
 
 use std::{future::Future, sync::Arc, time::Duration};
 
-use tenure_proto::v1::{self, RenewItem, RenewRequest, RenewResponse};
+use tenure_proto::v1::{self, RenewItem, RenewRequest, RenewResponse, renew_result};
 use tonic::{Request, Response, Status, Streaming};
 
 use crate::{
     channel::AttemptChannel,
-    error::Error,
+    error::{Error, data_status},
     retry::{Call, Effect, Retry, next_message},
     transport::{Transport, access_service, cluster_service, lease_service, with_timeout},
 };
@@ -34,7 +34,7 @@ impl RawClient {
     }
 
     /// Sends a call with one answer, again and again as its effect allows.
-    async fn unary<Q, A, F>(
+    pub(crate) async fn unary<Q, A, F>(
         &self,
         call: Call,
         request: Q,
@@ -153,6 +153,27 @@ impl RawClient {
         let answer = retry.send(|channel, timeout| {
             let request = with_timeout(tokio_stream::once(request.clone()), timeout);
             async move { next_message(&mut lease_service(channel).renew(request).await?.into_inner()).await }
+        });
+        answer.await
+    }
+
+    /// Renews one hold with new data. An error of the data is judged as that of a call, and so may be tried again.
+    pub(crate) async fn publish(&self, item: RenewItem) -> Result<renew_result::Result, Error> {
+        let call = Call::new("set the data of", &item.namespace, &item.name, Effect::Idempotent);
+        let request = RenewRequest { items: vec![item] };
+        let retry = Retry::new(&self.transport, call, self.transport.request_timeout);
+        let answer = retry.send(|channel, timeout| {
+            let request = with_timeout(tokio_stream::once(request.clone()), timeout);
+            async move {
+                let mut answers = lease_service(channel).renew(request).await?.into_inner();
+                match next_message(&mut answers).await?.results.pop().and_then(|result| result.result) {
+                    Some(renew_result::Result::Renewed(v1::Renewed { data_error: Some(error), .. })) => {
+                        Err(data_status(*error))
+                    }
+                    Some(result) => Ok(result),
+                    None => Err(Status::unknown("the answer has no result")),
+                }
+            }
         });
         answer.await
     }

@@ -156,6 +156,12 @@ impl GetLease {
         self.request.stale = stale;
         self
     }
+
+    /// Returns who waits for the lease as well, in [`LeaseInfo::queue`]. Default: no.
+    pub fn include_queue(mut self, include: bool) -> Self {
+        self.request.include_queue = include;
+        self
+    }
 }
 
 impl IntoFuture for GetLease {
@@ -163,7 +169,7 @@ impl IntoFuture for GetLease {
     type IntoFuture = Response<LeaseInfo>;
 
     fn into_future(self) -> Self::IntoFuture {
-        Box::pin(async move { Ok(convert::lease(self.raw.get(self.request).await?.lease.unwrap_or_default())) })
+        Box::pin(async move { Ok(convert::lease_with_queue(self.raw.get(self.request).await?)) })
     }
 }
 

@@ -42,8 +42,7 @@ fn exports(lib: &str) -> BTreeMap<String, String> {
     for pair in parts.windows(2) {
         let gate = pair[0].lines().last().filter(|line| line.starts_with("#[cfg")).unwrap_or_default();
         let list = pair[1].split(';').next().unwrap_or_default();
-        for name in list.split(|c: char| !c.is_alphanumeric() && c != '_').filter(|n| n.starts_with(char::is_uppercase))
-        {
+        for name in list.split(|c: char| !c.is_alphanumeric() && c != '_').filter(|name| !name.is_empty()) {
             exports.insert(name.to_owned(), gate.to_owned());
         }
     }

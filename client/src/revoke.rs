@@ -1,0 +1,92 @@
+//! The end of a hold without the consent of its holder.
+//!
+//! **Invariant**: one call ends at most one hold, however often it is sent.
+
+use std::future::IntoFuture;
+
+use tenure_proto::v1::{GetRequest, GetResponse, RevokeRequest, RevokeResponse, lease::State};
+
+use crate::{
+    client::Client,
+    error::Error,
+    raw::RawClient,
+    requests::Response,
+    retry::{Call, Effect},
+    transport::lease_service,
+};
+
+impl RawClient {
+    /// Ends a hold without the consent of its holder. If the request has no token, the present one is read first, so
+    /// that a repeat cannot end the next hold.
+    ///
+    /// # Errors
+    /// The errors of [`Client::revoke`].
+    pub async fn revoke(&self, mut request: RevokeRequest) -> Result<RevokeResponse, Error> {
+        if request.token == 0 {
+            let (namespace, name) = (request.namespace.clone(), request.name.clone());
+            match self.get(GetRequest { namespace, name, ..GetRequest::default() }).await {
+                Ok(GetResponse { lease: Some(lease), .. }) if lease.state() == State::Held => {
+                    request.token = lease.token
+                }
+                Ok(GetResponse { header, lease, .. }) => return Ok(RevokeResponse { header, revoked_token: 0, lease }),
+                // A caller may have the right to revoke without the right to read.
+                Err(error) if error.reason() == Some("RIGHT_MISSING") => {}
+                Err(error) => return Err(error),
+            }
+        }
+        let effect = if request.token == 0 { Effect::Once } else { Effect::Idempotent };
+        let call = Call::new("revoke", &request.namespace, &request.name, effect);
+        self.unary(call, request, async |channel, request| lease_service(channel).revoke(request).await).await
+    }
+}
+
+impl Client {
+    /// Ends a hold without the consent of its holder. The lease stays, and goes to the next waiter in the same change.
+    /// The future returns the token that was revoked, or `None` if there was no such hold or it had ended otherwise.
+    ///
+    /// **The old holder may go on until its next renewal**, or until its deadline if it cannot reach the cluster. In
+    /// that time only the fencing token protects a resource.
+    ///
+    /// # Errors
+    /// [`Error::Refused`] if there is no such lease, or if the cluster version is below 6. The request is repeated
+    /// until the request timeout, and then fails with [`Error::NotApplied`] or [`Error::OutcomeUnknown`]. It is sent
+    /// only once if it has no token and this client may not read the lease.
+    pub fn revoke(&self, name: impl Into<String>) -> RevokeLease {
+        let request = RevokeRequest { name: name.into(), ..RevokeRequest::default() };
+        RevokeLease { raw: self.raw_calls().clone(), request }
+    }
+}
+
+/// A request to end the hold of somebody else; made by [`Client::revoke`].
+#[derive(Clone, Debug)]
+#[must_use = "a request is sent when it is awaited"]
+pub struct RevokeLease {
+    raw: RawClient,
+    request: RevokeRequest,
+}
+
+impl RevokeLease {
+    /// Sets the namespace. Default: `default`.
+    pub fn namespace(mut self, namespace: impl Into<String>) -> Self {
+        self.request.namespace = namespace.into();
+        self
+    }
+
+    /// Names the hold by its fencing token. Default: the hold that the lease has when the request is awaited.
+    pub fn token(mut self, token: u64) -> Self {
+        self.request.token = token;
+        self
+    }
+}
+
+impl IntoFuture for RevokeLease {
+    type Output = Result<Option<u64>, Error>;
+    type IntoFuture = Response<Option<u64>>;
+
+    fn into_future(self) -> Self::IntoFuture {
+        Box::pin(async move {
+            let token = self.raw.revoke(self.request).await?.revoked_token;
+            Ok((token != 0).then_some(token))
+        })
+    }
+}

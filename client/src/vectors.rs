@@ -1,0 +1,121 @@
+//! Runs the vectors that all SDKs share. Those for batches are run in `keepalive`, whose task they need.
+
+use std::{
+    collections::HashMap,
+    sync::{Arc, Mutex},
+    time::Duration,
+};
+
+use serde_json::Value;
+use tonic::Status;
+use tonic_types::{ErrorDetails, StatusExt as _};
+
+use crate::{
+    Client, EndReason,
+    clock::{Clock, Readings},
+    convert,
+    error::{Conclusion, Failure},
+    hold::{Hold, HoldKey, LostReason, Terms, safe_duration},
+    safe_name,
+};
+
+/// A clock that only a test moves.
+#[derive(Debug, Default)]
+pub(crate) struct ManualClock(Mutex<Readings>);
+
+impl ManualClock {
+    pub(crate) fn advance(&self, by: Duration) {
+        let mut now = self.0.lock().unwrap();
+        *now = now.plus(by);
+    }
+
+    /// Begins a hold whose request is sent now.
+    pub(crate) fn hold(self: &Arc<Self>, token: u64, terms: Terms, duration: Duration) -> Hold {
+        let key = HoldKey { namespace: "default".into(), name: "a".into(), holder: "me".into(), token };
+        Hold::new(key, terms, Arc::clone(self) as _, self.readings(), duration)
+    }
+}
+
+impl Clock for ManualClock {
+    fn readings(&self) -> Readings {
+        *self.0.lock().unwrap()
+    }
+}
+
+/// Returns one list of cases of a file.
+pub(crate) fn cases(file: &str, list: &str) -> Vec<Value> {
+    let text = std::fs::read_to_string(format!("{}/../sdk-tests/{file}", env!("CARGO_MANIFEST_DIR"))).unwrap();
+    let cases: Vec<Value> = serde_json::from_value(text.parse::<Value>().unwrap()[list].take()).unwrap();
+    assert!(!cases.is_empty());
+    cases
+}
+
+pub(crate) fn millis(number: &Value) -> Duration {
+    Duration::from_millis(number.as_u64().unwrap())
+}
+
+fn micros(number: &Value) -> Duration {
+    Duration::from_micros(number.as_u64().unwrap())
+}
+
+#[test]
+fn safe_names_are_those_of_the_vectors() {
+    for case in cases("safe-names.json", "cases") {
+        let hex = case["hex"].as_str().unwrap();
+        let bytes = (0..hex.len()).step_by(2).map(|at| u8::from_str_radix(&hex[at..at + 2], 16).unwrap());
+        assert_eq!(case["name"], safe_name(bytes.collect::<Vec<_>>()));
+    }
+}
+
+#[test]
+fn default_terms_are_those_of_the_vectors() {
+    let client = Client::builder().endpoints(["a:1"]).build().unwrap();
+    for case in cases("deadlines.json", "terms") {
+        let duration = millis(&case["duration_ms"]);
+        let terms = client.lease("a").duration(duration).terms().unwrap();
+        assert_eq!(
+            [safe_duration(duration), terms.stop_before, terms.renew_every].map(|time| time.as_micros()),
+            ["safe_us", "stop_before_us", "renew_every_us"].map(|field| micros(&case[field]).as_micros()),
+        );
+    }
+}
+
+#[test]
+fn deadlines_are_those_of_the_vectors() {
+    let at = |time: &Value| Readings::default().plus(micros(time));
+    for case in cases("deadlines.json", "holds") {
+        let clock = Arc::new(ManualClock::default());
+        let terms = Terms { stop_before: micros(&case["stop_before_us"]), renew_every: Duration::MAX, jitter: 0.0 };
+        let hold = clock.hold(7, terms, millis(&case["duration_ms"]));
+        for step in case["steps"].as_array().unwrap() {
+            clock.advance(clock.readings().until(at(&step["at_us"])));
+            if let Some(renewed) = step.get("renewed") {
+                hold.renewed(at(&renewed["sent_us"]), millis(&renewed["duration_ms"]));
+            }
+            if step["lost"] == true {
+                hold.lose(LostReason::Ended { reason: EndReason::Revoked });
+            }
+            assert_eq!(hold.until_give_up(), micros(&step["remaining_us"]), "{}: {step}", case["name"]);
+        }
+    }
+}
+
+#[test]
+fn classes_of_errors_are_those_of_the_vectors() {
+    for case in cases("retries.json", "cases") {
+        let name = case["status"].as_str().unwrap();
+        let code = (1..=16).map(tonic::Code::from_i32).find(|code| convert::code(*code).to_string() == name).unwrap();
+        let mut details = ErrorDetails::with_retry_info(case["retry_after_ms"].as_u64().map(Duration::from_millis));
+        if let Some(reason) = case["reason"].as_str() {
+            details.set_error_info(reason, "tenure.dev", HashMap::new());
+        }
+        let status = Status::with_error_details(code, "no", details);
+        let class = match Failure::from_status("get".into(), "a:1".into(), &status).conclusion() {
+            Conclusion::Refused => "refused",
+            Conclusion::NotApplied => "not_applied",
+            Conclusion::Unknown => "outcome_unknown",
+            Conclusion::Misuse => "misuse",
+        };
+        assert_eq!(case["class"], class, "{case}");
+    }
+}
