@@ -111,6 +111,9 @@ pub(crate) enum Command {
     /// Give back a lease that you hold
     #[command(after_help = help::RELEASE)]
     Release(Release),
+    /// End a hold without the consent of its holder, and grant the lease to the next waiter
+    #[command(after_help = help::REVOKE)]
+    Revoke(Revoke),
     /// Print changes of leases as they happen
     #[command(after_help = help::WATCH)]
     Watch(Watch),
@@ -132,6 +135,12 @@ pub(crate) enum Command {
     Heartbeat(Heartbeat),
     /// Show which nodes are alive
     Nodes(Nodes),
+    /// Show leases changing hands, heartbeats and the health of the replicas, live
+    #[command(after_help = help::TOP)]
+    Top(Top),
+    /// Let an AI agent claim resources, as an MCP server on stdin and stdout
+    #[command(after_help = help::MCP)]
+    Mcp(Mcp),
     /// Show who you are to the cluster
     Whoami,
     /// Tell whether you may do something
@@ -237,6 +246,18 @@ pub(crate) struct Renew {
     /// New time until the lease expires [default: the same as before]
     #[arg(long, value_parser = parse_duration)]
     pub(crate) duration: Option<Duration>,
+    /// New text that others can read, under the same token (up to 4 KiB) [default: the same as before]
+    #[arg(long, value_name = "TEXT")]
+    pub(crate) data: Option<String>,
+}
+
+#[derive(Args, Debug)]
+pub(crate) struct Revoke {
+    /// Lease name
+    pub(crate) name: String,
+    /// Token of the hold to end, so that no later hold is hit [default: that of the present hold]
+    #[arg(long, value_parser = parse_token)]
+    pub(crate) token: Option<u64>,
 }
 
 #[derive(Args, Debug)]
@@ -403,6 +424,25 @@ pub(crate) struct Nodes {
     /// Keep watching: print changes after the present state
     #[arg(short, long)]
     pub(crate) watch: bool,
+}
+
+#[derive(Args, Debug)]
+pub(crate) struct Top {
+    #[command(flatten)]
+    pub(crate) scope: Scope,
+    /// Namespace whose leases are shown as heartbeats
+    #[arg(long, default_value = tenure_client::NODES_NAMESPACE, value_name = "NAMESPACE")]
+    pub(crate) nodes: String,
+}
+
+#[derive(Args, Debug)]
+pub(crate) struct Mcp {
+    /// Name under which others see the claims of this agent [default: host name and process id]
+    #[arg(long)]
+    pub(crate) holder: Option<String>,
+    /// Time until others can have the claims if this process dies
+    #[arg(long, value_parser = parse_duration, default_value = "30s")]
+    pub(crate) duration: Duration,
 }
 
 #[derive(Args, Debug)]

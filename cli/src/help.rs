@@ -28,8 +28,22 @@ Examples:
   tenure acquire report-job --wait 30s                 Wait for it if somebody else holds it
 `tenure exec` does all of this around a command.";
 pub(crate) const RENEW: &str = "\
+Examples:
+  tenure renew report-job --token $TOKEN --duration 5m
+  tenure renew report-job --token $TOKEN --data 'step 2 of 5'";
+pub(crate) const REVOKE: &str = "\
 Example:
-  tenure renew report-job --token $TOKEN --duration 5m";
+  tenure revoke report-job
+The old holder may go on until its next renewal, or until its deadline if it cannot reach the cluster.
+Until then only the fencing token protects a resource.";
+pub(crate) const TOP: &str = "\
+Examples:
+  tenure top -A                                 Show the leases of every namespace
+  tenure top -l tenure.dev/kind=election        Show elections only
+Tab gives the whole screen to one part after the other, and q quits.";
+pub(crate) const MCP: &str = r#"Example, for the configuration of the program that runs the agent:
+  {"mcpServers": {"tenure": {"command": "tenure", "args": ["mcp", "-n", "agents"]}}}
+The tools are claim, renew, release, who, wait and list. Claims are released when stdin closes, and on TERM."#;
 pub(crate) const RELEASE: &str = "\
 Examples:
   tenure release report-job --token $TOKEN

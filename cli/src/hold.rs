@@ -244,6 +244,7 @@ async fn renewed(client: &Client, place: &str, item: RenewItem) -> Result<Renewe
     let answer = client.raw().renew(vec![item]).await?;
     let renew_within = duration(answer.renew_within.as_ref());
     match answer.results.into_iter().next().and_then(|result| result.result) {
+        Some(Renewal::Renewed(v1::Renewed { data_error: Some(error), .. })) => Err(unpublished(place, &error)),
         Some(Renewal::Renewed(renewed)) => {
             Ok(Renewed { token, duration: duration(renewed.duration.as_ref()), renew_within })
         }
@@ -269,12 +270,24 @@ async fn renewed(client: &Client, place: &str, item: RenewItem) -> Result<Renewe
     }
 }
 
+/// Returns the error of a renewal that has succeeded without its data. It is never a refusal, which scripts would take
+/// for the loss of the lease.
+fn unpublished(place: &str, error: &v1::DataError) -> Failed {
+    let text = |data: &str| format!("{place} is renewed, but its data {data}: {} [{}]", error.message, error.reason);
+    match error.reason.as_str() {
+        "OUTCOME_UNKNOWN" | "UNKNOWN_ANSWER" => Failed::Unknown(text("may or may not be published")),
+        _ if error.retry_delay.is_some() => Failed::NotDone(text("is not published") + "\n  run the command again"),
+        _ => Failed::Usage(text("is not published") + "\n  change --data, or leave it out"),
+    }
+}
+
 pub(crate) async fn renew(client: &Client, printer: Printer, namespace: &str, args: args::Renew) -> Result<(), Failed> {
     let place =
         args.name.as_ref().map_or_else(|| format!("token {}", args.token), |name| format!("{namespace}/{name}"));
     // Without NAME the namespace is only a default, and the cluster must not check it.
     let (namespace, name) = args.name.map_or_else(Default::default, |name| (namespace.to_owned(), name));
-    let item = RenewItem { token: args.token, duration: args.duration.map(wire), namespace, name };
+    let holder_data = args.data.map(String::into_bytes);
+    let item = RenewItem { token: args.token, duration: args.duration.map(wire), namespace, name, holder_data };
     let renewed = renewed(client, &place, item).await?;
     match printer.output {
         Some(Output::Json | Output::Yaml) => printer.document(&renewed),

@@ -23,13 +23,16 @@ mod hold;
 mod kubeconfig;
 mod leave;
 mod manifest;
+mod mcp;
 mod nodes;
 mod print;
 mod read;
+mod revoke;
 mod rows;
 mod signals;
 mod table;
 mod text;
+mod top;
 mod tree;
 mod unanswered;
 mod view;
@@ -79,10 +82,25 @@ fn start(mut cli: Cli) -> Result<(), Failed> {
     context::complete(&mut cli)?;
     // Must run while there is only one thread.
     let inherited = Inherited::set_aside()?;
-    if !matches!(cli.command, Command::Exec(_) | Command::Acquire(_) | Command::Elect(_) | Command::Heartbeat(_)) {
+    if !matches!(
+        cli.command,
+        Command::Exec(_)
+            | Command::Acquire(_)
+            | Command::Elect(_)
+            | Command::Heartbeat(_)
+            | Command::Top(_)
+            | Command::Mcp(_)
+    ) {
         signals::handle_as_init()?;
     }
-    tokio::runtime::Builder::new_current_thread().enable_all().build()?.block_on(run(cli, inherited))
+    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
+    let reads_stdin = matches!(cli.command, Command::Mcp(_));
+    let done = runtime.block_on(run(cli, inherited));
+    if reads_stdin {
+        // A read of stdin cannot be cancelled, and a runtime that is dropped would wait for it.
+        runtime.shutdown_background();
+    }
+    done
 }
 
 async fn run(cli: Cli, inherited: Inherited) -> Result<(), Failed> {
@@ -128,6 +146,7 @@ async fn dispatch(
         Command::Acquire(args) => hold::acquire(client, printer, namespace, args).await,
         Command::Renew(args) => hold::renew(client, printer, namespace, args).await,
         Command::Release(args) => hold::release(client, printer, namespace, args).await,
+        Command::Revoke(args) => revoke::revoke(client, printer, namespace, args).await,
         Command::Watch(args) => read::watch(client, printer, namespace, args).await,
         Command::Apply(args) => apply::apply(client, printer, namespace, args).await,
         Command::Delete(args) => hold::delete(client, printer, namespace, args).await,
@@ -136,6 +155,8 @@ async fn dispatch(
         Command::Elect(args) => elect::elect(client, printer, namespace, args).await,
         Command::Heartbeat(args) => heartbeat::heartbeat(client, printer, namespace, args).await,
         Command::Nodes(args) => nodes::nodes(client, printer, namespace, args).await,
+        Command::Top(args) => top::top(client, namespace, args).await,
+        Command::Mcp(args) => mcp::serve(client, namespace, args).await,
         Command::Whoami => access::whoami(client, printer).await,
         Command::Can(args) => access::can(client, printer, namespace, args).await,
         Command::Cluster(command) => cluster::run(client, printer, command).await,

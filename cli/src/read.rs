@@ -54,19 +54,35 @@ pub(crate) async fn get(client: &Client, printer: Printer, namespace: &str, args
         return follow_one(client, printer, namespace, name, args.stale).await;
     }
     let mut tally = Tally::default();
-    let mut found = Vec::new();
+    let (mut found, mut queue) = (Vec::new(), Vec::new());
     for name in &names {
-        let request =
-            GetRequest { namespace: namespace.into(), name: name.clone(), stale: args.stale, ..Default::default() };
-        tally.add(client.raw().get(request).await.map(|answer| found.extend(answer.lease)).map_err(Failed::from))?;
+        let request = GetRequest {
+            namespace: namespace.into(),
+            name: name.clone(),
+            stale: args.stale,
+            include_queue: names.len() == 1,
+            ..Default::default()
+        };
+        match client.raw().get(request).await {
+            Ok(answer) => {
+                found.extend(answer.lease);
+                queue = answer.queue;
+            }
+            Err(error) => tally.add(Err(error.into()))?,
+        }
     }
     if printer.is_document() && names.len() == 1 {
         for lease in &found {
-            printer.document(&view::Lease::from(lease))?;
+            printer.document(&view::Lease::from(lease).with_queue(&queue))?;
         }
     } else if !found.is_empty() {
         let revision = found.iter().map(|lease| lease.renew_revision).max().unwrap_or_default();
         print_leases(printer, &found, revision)?;
+        // Scripts that read the table expect one row for a lease.
+        if printer.watched && printer.output != Some(Output::Name) && !queue.is_empty() {
+            let rows: Vec<_> = (1..).zip(&queue).map(|(position, waiter)| rows::waiter(position, waiter)).collect();
+            printer.text(&format!("\n{}", printer.table(rows::WAITER).print(&rows)))?;
+        }
     }
     tally.end()
 }

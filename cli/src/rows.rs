@@ -40,6 +40,7 @@ pub(crate) const EVENT_WIDE: &[&str] = &[
 ];
 pub(crate) const HOLD: &[&str] = &["HOLDER", "TOKEN", "ACQUIRED", "ENDED", "HELD-FOR", "REASON"];
 pub(crate) const HOLD_WIDE: &[&str] = &["HOLDER", "TOKEN", "ACQUIRED", "ENDED", "HELD-FOR", "REASON", "PRINCIPAL"];
+pub(crate) const WAITER: &[&str] = &["POSITION", "WAITER", "WAITED", "STATE"];
 
 /// Formats a lease. `deleted` marks the last state of a lease that was deleted.
 pub(crate) fn lease(lease: &v1::Lease, wide: bool, now: Timestamp, deleted: bool) -> Vec<Cell> {
@@ -127,6 +128,15 @@ pub(crate) fn hold(hold: &v1::Hold, wide: bool, now: Timestamp) -> Vec<Cell> {
         row.push(or_dash(&hold.principal).into());
     }
     row
+}
+
+pub(crate) fn waiter(position: usize, waiter: &v1::Waiter) -> Vec<Cell> {
+    vec![
+        position.to_string().into(),
+        waiter.holder.as_str().into(),
+        duration(waiter.waited.as_ref()).map_or_else(dash, short).into(),
+        if waiter.detached { Cell("DETACHED".into(), Paint::Dim) } else { "WAITING".into() },
+    ]
 }
 
 pub(crate) fn dash() -> String {

@@ -16,7 +16,7 @@ use crate::{
 pub(crate) fn notice(command: &Command) -> Option<impl Fn(&Silence) + Send + Sync + use<>> {
     let quiet = match command {
         Command::Exec(exec) => exec.quiet,
-        Command::Cluster(Cluster::AddMember { .. }) => true,
+        Command::Cluster(Cluster::AddMember { .. }) | Command::Top(_) => true,
         _ => false,
     };
     let for_ever = match command {

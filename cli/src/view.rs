@@ -69,6 +69,8 @@ struct Status {
     create_time: Option<String>,
     transitions: u64,
     waiters: u32,
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    queue: Vec<Waiter>,
     #[serde(skip_serializing_if = "String::is_empty")]
     uid: String,
     revision: u64,
@@ -76,6 +78,27 @@ struct Status {
     create_revision: u64,
     #[serde(skip_serializing_if = "Vec::is_empty")]
     recent_holds: Vec<Hold>,
+}
+
+/// One place in the queue of a lease.
+#[derive(Debug, Serialize)]
+struct Waiter {
+    holder: String,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    waited: Option<String>,
+    detached: bool,
+}
+
+impl Lease {
+    pub(crate) fn with_queue(mut self, queue: &[v1::Waiter]) -> Self {
+        let waiter = |waiter: &v1::Waiter| Waiter {
+            holder: waiter.holder.clone(),
+            waited: duration(waiter.waited.as_ref()).map(json_duration),
+            detached: waiter.detached,
+        };
+        self.status.queue = queue.iter().map(waiter).collect();
+        self
+    }
 }
 
 impl From<&v1::Lease> for Lease {
@@ -112,6 +135,7 @@ impl From<&v1::Lease> for Lease {
                 create_time: time(lease.create_time.as_ref()),
                 transitions: lease.transitions,
                 waiters: lease.waiters,
+                queue: Vec::new(),
                 uid: lease.uid.clone(),
                 revision: lease.revision,
                 renew_revision: lease.renew_revision,

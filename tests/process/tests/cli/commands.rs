@@ -4,11 +4,11 @@ use anyhow::{Context as _, ensure};
 use tenure_tests::{Cluster, Settings, Tool, binaries, ports, tool::Output};
 use tokio::{net::TcpListener, process::Command};
 
-async fn alone(test: &str) -> anyhow::Result<Cluster> {
+pub(crate) async fn alone(test: &str) -> anyhow::Result<Cluster> {
     Cluster::start(test, Settings { replicas: 1, ..Settings::default() }).await
 }
 
-async fn run(cluster: &Cluster, args: &[&str]) -> anyhow::Result<Output> {
+pub(crate) async fn run(cluster: &Cluster, args: &[&str]) -> anyhow::Result<Output> {
     Tool::start(cluster, args)?.ended().await
 }
 
@@ -145,4 +145,28 @@ async fn silence_of_the_cluster_is_told_long_before_a_command_gives_up() -> anyh
     get.says(&format!("{}: cannot connect", closed.addr())).await?;
     tool(&deaf, &["delete", "job"])?.says(&format!("no answer yet ({deaf}: ")).await?;
     tool(&closed.addr(), &["exec", "job", "--", "true"])?.says("trying until a replica answers").await
+}
+
+#[tokio::test]
+async fn revoke_hands_over_to_the_waiter_that_get_shows() -> anyhow::Result<()> {
+    let cluster = alone("cli-revoke").await?;
+    let token = run(&cluster, &["acquire", "job", "--holder", "a", "--duration", "10m"]).await?.exited(0)?.out;
+    let token = token.trim();
+    run(&cluster, &["renew", "--token", token, "--data", "step 2"]).await?.exited(0)?;
+    let next = Tool::start(&cluster, &["acquire", "job", "--holder", "bob", "--wait", "5m", "--duration", "10m"])?;
+    next.says("position 1").await?;
+    let lease: serde_json::Value = run(&cluster, &["get", "job", "-o", "json"]).await?.out.parse()?;
+    ensure!(lease["status"]["holderData"] == "step 2" && lease["status"]["queue"][0]["holder"] == "bob", "{lease}");
+    let table = crate::exec::at_a_terminal(&cluster, "tenure get job")?;
+    table.line("the waiter", |line| (line.contains("bob") && line.contains("WAITING")).then_some(())).await?;
+
+    let revoked = run(&cluster, &["revoke", "job"]).await?.exited(0)?;
+    ensure!(revoked.out.contains("bob holds it now") && revoked.err.contains("may go on"), "{revoked:?}");
+    let next = next.ended().await?.exited(0)?.out;
+    run(&cluster, &["revoke", "job", "--token", token]).await?.exited(0)?;
+    ensure!(run(&cluster, &["renew", "--token", token]).await?.exited(1)?.err.contains("REVOKED"));
+    run(&cluster, &["renew", "--token", next.trim()]).await?.exited(0)?;
+    run(&cluster, &["revoke", "job"]).await?.exited(0)?;
+    run(&cluster, &["revoke", "job"]).await?.exited(1)?;
+    cluster.passed()
 }

@@ -347,7 +347,7 @@ async fn cron_job_on_five_hosts_runs_once_a_round_while_replicas_are_killed() ->
 }
 
 /// Runs a shell command at a terminal, which `script` provides.
-fn at_a_terminal(cluster: &Cluster, line: &str) -> anyhow::Result<Tool> {
+pub(crate) fn at_a_terminal(cluster: &Cluster, line: &str) -> anyhow::Result<Tool> {
     // This test may run where SIGINT is ignored (in the background of a script, for example), and children inherit
     // that.
     let mut command = tokio::process::Command::new("env");

@@ -6,3 +6,5 @@ mod commands;
 mod elections_and_nodes;
 mod exec;
 mod exec_environment;
+mod mcp;
+mod top;

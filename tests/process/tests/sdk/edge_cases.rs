@@ -10,9 +10,7 @@ use std::{
 };
 
 use anyhow::{bail, ensure};
-use tenure_client::{
-    Acquired, Cancellation, Client, EndReason, Error, LeaderElection, Leadership, LostReason, RunError,
-};
+use tenure_client::{Acquired, Cancellation, Client, EndReason, Error, LeaderElection, LostReason, RunError};
 use tenure_tests::{Cluster, clock, proxy::Proxy, replica::HANG_TIMEOUT};
 use tokio_util::sync::CancellationToken;
 
@@ -272,79 +270,53 @@ async fn replicas_that_come_back_at_new_addresses_cost_no_lease_while_one_is_whe
     cluster.passed()
 }
 
-async fn watched(leadership: &Leadership) -> u64 {
-    let mut last = clock::now();
-    while leadership.is_leader() {
-        last = clock::now();
-        tokio::time::sleep(Duration::from_millis(1)).await;
-    }
-    last
+/// Waits until this many wait for the lease `main`.
+async fn queued(client: &Client, waiters: u32) -> anyhow::Result<()> {
+    soon("queued", async {
+        while client.get("main").await?.waiters != waiters {
+            tokio::time::sleep(Duration::from_millis(5)).await;
+        }
+        Ok(())
+    })
+    .await?
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test]
 async fn proclaim_whose_answer_is_lost_never_makes_two_that_believe() -> anyhow::Result<()> {
     let cluster = Cluster::three("sdk-proclaim-lost").await?;
     let proxy = Proxy::start(&cluster.replicas[0].client.addr()).await?;
     let far = Client::builder().endpoints([&proxy.addr]).request_timeout(SECOND).build()?;
     let near = client(&cluster)?;
-    for dropped in [false, true] {
-        let candidate = election(&near, "main", 20 * SECOND)?;
-        let mut leading = soon("elected", election(&far, "main", 20 * SECOND)?.campaign()).await??;
-        let stop = leading.cancellation();
-        let next = tokio::spawn(async move { (candidate.campaign().await, clock::now()) });
-        soon("queued", async {
-            while near.get("main").await?.waiters == 0 {
-                tokio::time::sleep(Duration::from_millis(5)).await;
-            }
-            anyhow::Ok(())
-        })
-        .await??;
-        // The call takes effect, but its answer is lost. A grant of that kind is released, and the next candidate is
-        // elected.
-        proxy.cut_answers(true);
-        if dropped {
-            ensure!(
-                tokio::time::timeout(SECOND / 2, leading.proclaim(b"moved")).await.is_err(),
-                "answered through a cut"
-            );
-        } else {
-            let error = soon("given up", leading.proclaim(b"moved")).await?.unwrap_err();
-            ensure!(error.outcome_unknown(), "{error}");
-        }
-        let believed = watched(&leading).await;
-        let (elected, at) = soon("elected", next).await??;
-        let elected = elected?;
-        ensure!(
-            believed < at && stop.is_cancelled(),
-            "both believed for {:?}",
-            Duration::from_nanos(believed.saturating_sub(at))
-        );
-        ensure!(elected.token() > leading.token());
-        proxy.cut_answers(false);
-        elected.resign().await?;
-    }
+    let leading = soon("elected", election(&far, "main", 60 * SECOND)?.campaign()).await??;
+    let next = tokio::spawn(near.election("main").campaign());
+    queued(&near, 1).await?;
+    proxy.cut_answers(true);
+    let error = soon("given up", leading.proclaim(b"moved")).await?.unwrap_err();
+    ensure!(error.outcome_unknown(), "{error}");
+    ensure!(leading.is_leader() && near.get("main").await?.token == leading.token() && !next.is_finished());
+    proxy.cut_answers(false);
+    soon("resigned", async { while leading.resign().await.is_err() {} }).await?;
+    ensure!(soon("elected", next).await???.token() > leading.token());
     cluster.passed()
 }
 
 #[tokio::test]
-async fn proclaim_that_fails_ends_the_leadership_and_resign_hands_over() -> anyhow::Result<()> {
-    let mut cluster = Cluster::three("sdk-proclaim-none").await?;
-    let client =
-        Client::builder().endpoints([cluster.replicas[0].client.addr()]).request_timeout(SECOND / 2).build()?;
-    let mut leading = soon("elected", election(&client, "main", 20 * SECOND)?.campaign()).await??;
-    let (token, stop) = (leading.token(), leading.cancellation());
-    cluster.replica(1)?.kill()?;
-    let error = soon("given up", leading.proclaim(b"moved")).await?.unwrap_err();
-    ensure!(matches!(error, Error::NotApplied(_) | Error::OutcomeUnknown(_)), "{error}");
-    let reason = leading.lost().await;
-    ensure!(!leading.is_leader() && stop.is_cancelled() && matches!(reason, LostReason::Superseded), "{reason}");
-    cluster.start_all().await?;
-    soon("resigned", async { while leading.resign().await.is_err() {} }).await?;
-    let begun = clock::now();
-    let next = soon("elected", election(&client, "main", 20 * SECOND)?.campaign()).await??;
-    ensure!(
-        next.is_leader() && next.token() > token && clock::since(begun) < 10 * SECOND,
-        "what was left of the lease was not handed over"
-    );
+async fn revoke_hands_over_and_its_repeat_spares_the_next_hold() -> anyhow::Result<()> {
+    let cluster = Cluster::three("sdk-revoke").await?;
+    let client = client(&cluster)?;
+    let first = client.lease("main").duration(600 * SECOND).acquire().await?;
+    let next = tokio::spawn(client.lease("main").holder("next").acquire());
+    queued(&client, 1).await?;
+    let queue = client.get("main").include_queue(true).await?.queue;
+    ensure!(matches!(&queue[..], [waiter] if waiter.holder == "next" && !waiter.detached), "{queue:?}");
+    ensure!(client.revoke("main").await? == Some(first.token()));
+    let next = soon("granted", next).await???;
+    ensure!(client.revoke("main").token(first.token()).await? == Some(first.token()));
+    next.set_data("mine").await?;
+    ensure!(matches!(first.set_data("late").await, Err(Error::Refused(_))));
+    ensure!(matches!(first.lost_reason(), Some(LostReason::Ended { reason: EndReason::Revoked })));
+    ensure!(client.get("main").await?.data == b"mine");
+    next.release().await?;
+    ensure!(client.revoke("main").await?.is_none());
     cluster.passed()
 }

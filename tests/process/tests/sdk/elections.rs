@@ -203,20 +203,19 @@ async fn observers_see_each_elected_leader_with_its_data() -> anyhow::Result<()>
 }
 
 #[tokio::test]
-async fn proclaimed_data_comes_with_a_larger_token() -> anyhow::Result<()> {
+async fn observers_see_proclaimed_data_under_the_same_token() -> anyhow::Result<()> {
     let cluster = Cluster::three("sdk-proclaim").await?;
-    let election = election(&cluster, "proclaim")?;
-    let mut leadership = election.campaign().await?;
-    let (before, old) = (leadership.token(), leadership.cancellation());
-    leadership.proclaim(b"moved").await?;
-    ensure!(leadership.is_leader() && leadership.token() > before && old.is_cancelled());
-    let leader = election.observe().await?.next().await?;
-    ensure!(
-        leader.as_ref().is_some_and(|leader| leader.data == b"moved" && leader.token == leadership.token()),
-        "{leader:?}"
-    );
-    // The leadership goes on under the new token, and the end of the old one does not disturb it.
-    tokio::time::sleep(2 * LEASE).await;
+    let client = Client::builder().endpoints(endpoints(&cluster)).build()?;
+    let election = client.election("main").data("here").build()?;
+    let leadership = election.campaign().await?;
+    ensure!(client.list().selector("tenure.dev/kind=election").await?.leases.len() == 1);
+    let mut observed = election.observe().await?;
+    for data in ["here", "moved", ""] {
+        leadership.proclaim(data.as_bytes()).await?;
+        let seen = tokio::time::timeout(HANG_TIMEOUT, observed.next()).await??.map(|seen| (seen.token, seen.data));
+        ensure!(seen == Some((leadership.token(), data.into())), "{seen:?}");
+    }
+    ensure!(leadership.proclaim(&[0; 5_000]).await.is_err());
     ensure!(leadership.is_leader(), "{:?}", leadership.lease().lost_reason());
     leadership.resign().await?;
     ensure!(leadership.proclaim(b"too late").await.is_err());

@@ -1,0 +1,67 @@
+//! `tenure top` at a real terminal.
+
+use std::{fs, path::Path, time::Duration};
+
+use anyhow::{Context as _, ensure};
+use rustix::process::{Pid, Signal, kill_process};
+use tenure_tests::{Cluster, Tool, binaries, replica::HANG_TIMEOUT};
+use tokio::process::Command;
+
+use crate::commands::run;
+
+/// Starts the command between two lines with the modes of its terminal. A screen has no line breaks, so tests read it
+/// from the file `record`.
+fn start(cluster: &Cluster, record: &Path) -> anyhow::Result<Tool> {
+    let line = r#"stty cols 80 rows 24; stty -g; sh -c 'echo pid $$; exec "$TENURE" top'; echo "exit $?"; stty -g"#;
+    let mut command = Command::new("script");
+    command.args(["-qfec", line]).arg(record).envs([("SHELL", "/bin/sh"), ("TERM", "xterm")]);
+    command.env("TENURE", binaries::tenure()?).env("TENURE_ENDPOINTS", cluster.endpoints());
+    Tool::spawn(command)
+}
+
+async fn shows(record: &Path, word: &str) -> anyhow::Result<()> {
+    let read = || String::from_utf8_lossy(&fs::read(record).unwrap_or_default()).into_owned();
+    let appears = async {
+        while !read().contains(word) {
+            tokio::time::sleep(Duration::from_millis(20)).await;
+        }
+    };
+    tokio::time::timeout(HANG_TIMEOUT, appears).await.with_context(|| format!("no {word} in {:?}", read()))
+}
+
+async fn restores_the_terminal(top: Tool) -> anyhow::Result<()> {
+    top.line("the exit", |line| line.contains("exit ").then_some(())).await?;
+    let out = top.ended().await?.out;
+    ensure!(out.contains("\u{1b}[?1049l\u{1b}[?25hexit 0"), "the screen or the cursor is not back: {out:?}");
+    ensure!(out.lines().next() == out.lines().last(), "the modes differ: {out:?}");
+    Ok(())
+}
+
+#[tokio::test]
+async fn top_is_live_and_honest_and_restores_the_terminal() -> anyhow::Result<()> {
+    let mut cluster = Cluster::three("cli-top").await?;
+    ensure!(run(&cluster, &["top"]).await?.exited(2)?.err.contains("needs a terminal"));
+    run(&cluster, &["acquire", "job", "--holder", "worker", "--duration", "10m"]).await?.exited(0)?;
+    let [live, interrupted, alone] = ["live", "interrupted", "alone"].map(|name| cluster.dir().join(name));
+
+    let mut top = start(&cluster, &live)?;
+    shows(&live, "worker").await?;
+    run(&cluster, &["revoke", "job"]).await?.exited(0)?;
+    shows(&live, "REVOKED").await?;
+    top.type_in("q").await?;
+    restores_the_terminal(top).await?;
+
+    let mut top = start(&cluster, &interrupted)?;
+    shows(&interrupted, "quit").await?;
+    top.type_in("\u{3}").await?;
+    restores_the_terminal(top).await?;
+
+    cluster.replica(1)?.kill()?;
+    cluster.replica(2)?.kill()?;
+    let top = start(&cluster, &alone)?;
+    shows(&alone, "MAJORITY").await?;
+    let pid = top.line("the pid", |line| Pid::from_raw(line.strip_prefix("pid ")?.trim().parse().ok()?)).await?;
+    kill_process(pid, Signal::TERM)?;
+    restores_the_terminal(top).await?;
+    cluster.passed()
+}
