@@ -122,6 +122,8 @@ impl Op<'_> {
             Call::Acquire { lease, .. }
             | Call::Renew { lease, .. }
             | Call::Release { lease, .. }
+            | Call::Revoke { lease, .. }
+            | Call::SetData { lease }
             | Call::Get { lease, .. }
             | Call::Put { lease, .. }
             | Call::Replace { lease, .. }

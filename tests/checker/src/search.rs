@@ -308,7 +308,12 @@ fn transition<'h>(op: &Op<'h>) -> Option<Transition<'h>> {
             ReleaseOutcome::Released => Transition::Release { token: *token },
             _ => Transition::ReleaseOrOver { token: *token },
         }),
-        (Call::Release { token, .. }, _) if unknown => Some(Transition::MaybeRelease { token: *token }),
+        (Call::Revoke { token, .. }, Some(Outcome::Released { .. })) => {
+            Some(Transition::ReleaseOrOver { token: *token })
+        }
+        (Call::Release { token, .. } | Call::Revoke { token, .. }, _) if unknown => {
+            Some(Transition::MaybeRelease { token: *token })
+        }
         (Call::Get { stale: false, .. }, Some(Outcome::Got { lease: Some(state), .. })) => {
             held(state).or(Some(Transition::Nobody))
         }

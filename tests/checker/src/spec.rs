@@ -162,14 +162,21 @@ impl Lease {
                     "It ended a hold as unclaimed, but {}, which did not come from the queue or had been renewed.",
                     present()
                 )),
-                Some(EndReason::Released | EndReason::Expired | EndReason::Reclaimed | EndReason::Unclaimed) => Ok(()),
+                Some(
+                    EndReason::Released
+                    | EndReason::Expired
+                    | EndReason::Reclaimed
+                    | EndReason::Unclaimed
+                    | EndReason::Revoked,
+                ) => Ok(()),
                 Some(reason) => Err(format!(
                     "It handed the lease over for the reason {:?}, which hands nothing over.",
                     text::reason(Some(reason))
                 )),
             },
             ChangeKind::Released
-                if matches!(reason, Some(EndReason::Released | EndReason::Unclaimed)) && change.token == hold.token =>
+                if matches!(reason, Some(EndReason::Released | EndReason::Unclaimed | EndReason::Revoked))
+                    && change.token == hold.token =>
             {
                 Ok(())
             }

@@ -117,6 +117,7 @@ mod tests {
     #[test]
     fn message_of_prost_is_read_and_written_back_unchanged() {
         let item = RenewItem {
+            holder_data: None,
             token: u64::MAX,
             duration: Some(prost_types::Duration { seconds: -1, nanos: 5 }),
             namespace: "n".into(),

@@ -191,7 +191,7 @@ async fn acquire(user: &User, asked: &AcquireCall, (node, channel): &Replica, gi
 
 async fn renew(user: &User, name: &str, token: u64, (node, channel): &Replica) -> Outcome {
     let op = user.begin(Some(node), Call::Renew { lease: user.full_name(name), token, duration_ms: None });
-    let item = v1::RenewItem { token, namespace: NAMESPACE.into(), name: name.into(), duration: None };
+    let item = v1::RenewItem { token, namespace: NAMESPACE.into(), name: name.into(), ..Default::default() };
     let request = futures::stream::iter([v1::RenewRequest { items: vec![item] }]);
     let mut client = LeaseServiceClient::new(channel.clone());
     let answered =

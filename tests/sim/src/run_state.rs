@@ -42,7 +42,7 @@ pub(crate) struct Broken {
 }
 
 /// The things that a campaign must have seen.
-pub(crate) const COVERED: [&str; 21] = [
+pub(crate) const COVERED: [&str; 22] = [
     "expiry by a new raft leader",
     "renewal during a change of raft leader",
     "snapshot installed with live leases",
@@ -50,6 +50,7 @@ pub(crate) const COVERED: [&str; 21] = [
     "watch resumed",
     "watch resumed by hand",
     "stale release refused",
+    "hold revoked",
     "hand-over to a waiter",
     "grant unclaimed",
     "request id repeated",

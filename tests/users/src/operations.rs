@@ -107,11 +107,44 @@ impl<E: Environment> User<E> {
 
     /// Renews a hold. `duration` is `None` to keep the duration that it has.
     pub async fn renew(&self, name: &str, token: u64, duration: Option<Duration>) -> Outcome {
+        self.send_renewal(name, token, duration, None).await
+    }
+
+    /// Renews a hold, and replaces its data.
+    pub async fn set_data(&self, name: &str, token: u64, data: String) -> Outcome {
+        let op = self.begin(None, Call::SetData { lease: self.full_name(name) });
+        let outcome = self.send_renewal(name, token, None, Some(data.into())).await;
+        self.end(op, outcome)
+    }
+
+    /// Revokes a hold.
+    pub async fn revoke(&self, name: String, token: u64) -> Outcome {
+        let op = self.begin(None, Call::Revoke { lease: self.full_name(&name), token });
+        let request = v1::RevokeRequest { namespace: self.habits.namespace.clone(), name, token };
+        let outcome = match self.client.raw().revoke(request).await {
+            Ok(v1::RevokeResponse { header, revoked_token, lease }) => {
+                use v1::release_response::Outcome::{NotHolder, Released};
+                let outcome = if revoked_token == token { Released } else { NotHolder }.into();
+                from_wire::released(&v1::ReleaseResponse { header, outcome, lease })
+            }
+            // The lease may have been deleted after an earlier attempt.
+            Err(error) => from_wire::unknown(error),
+        };
+        self.end(op, outcome)
+    }
+
+    async fn send_renewal(
+        &self,
+        name: &str,
+        token: u64,
+        duration: Option<Duration>,
+        holder_data: Option<Vec<u8>>,
+    ) -> Outcome {
         let duration_ms = duration.map(|duration| from_wire::milliseconds(Some(duration)));
         let op = self.begin(None, Call::Renew { lease: self.full_name(name), token, duration_ms });
         let namespace = self.habits.namespace.clone();
         let duration = duration.and_then(|duration| duration.try_into().ok());
-        let item = v1::RenewItem { token, namespace, name: name.into(), duration };
+        let item = v1::RenewItem { token, namespace, name: name.into(), duration, holder_data };
         let outcome = match self.client.raw().renew(vec![item]).await {
             Ok(answer) => from_wire::renewed(&answer, 0),
             Err(error) => from_wire::failed(&error),

@@ -35,6 +35,7 @@ impl<E: Environment> User<E> {
                     let (name, force) = (self.lease(), self.rng.random_bool(0.2));
                     self.delete(name, force).await;
                 }
+                19 => self.revoke_present_hold().await,
                 _ => {}
             }
         }
@@ -57,6 +58,10 @@ impl<E: Environment> User<E> {
             self.environment.rest(pause).await;
             let is_over = match self.rng.random_range(0..8) {
                 0 => self.repeat(&asked).await,
+                1 => {
+                    let data = self.fresh();
+                    matches!(self.set_data(&asked.name, token, data).await, Outcome::Lost { .. })
+                }
                 _ => {
                     // Most renewals keep the duration; some ask for a shorter or a longer one.
                     let factor = [None, None, None, Some(0.3), Some(1.4)][self.rng.random_range(0..5)];
@@ -73,6 +78,17 @@ impl<E: Environment> User<E> {
         }
         if self.rng.random_bool(0.2) {
             self.repeat(&asked).await;
+        }
+    }
+
+    /// Reads a lease and revokes its newest hold, which may be over by then.
+    async fn revoke_present_hold(&mut self) {
+        let name = self.lease();
+        if let Outcome::Got { lease: Some(lease), .. } = self.get(name.clone(), false).await
+            && lease.token != 0
+            && let Outcome::Released { did: ReleaseOutcome::Released, .. } = self.revoke(name, lease.token).await
+        {
+            self.environment.covered("hold revoked");
         }
     }
 

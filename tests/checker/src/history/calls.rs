@@ -66,6 +66,18 @@ pub enum Call {
         #[serde(default, skip_serializing_if = "String::is_empty")]
         request_id: String,
     },
+    /// Ends a hold without the consent of its holder. [`Outcome::Released`] answers it.
+    Revoke {
+        /// The lease.
+        lease: String,
+        /// The token of the hold.
+        token: u64,
+    },
+    /// Replaces the data of a hold. The renewal that carries the data is an operation of its own, with the same answer.
+    SetData {
+        /// The lease.
+        lease: String,
+    },
     /// Reads one lease.
     Get {
         /// The lease to read.

@@ -321,7 +321,7 @@ pub enum EndReason {
     Expired,
     /// A holder of the same name took the lease over.
     Reclaimed,
-    /// The lease was deleted by force.
+    /// The hold was revoked, or the lease was deleted by force.
     Revoked,
     /// The lease was granted from the queue, and the grant was not delivered or not renewed in time.
     Unclaimed,

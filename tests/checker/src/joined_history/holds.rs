@@ -239,6 +239,13 @@ fn learn_requested_end<'h>(holds: &mut Holds<'h>, granted: &Requests<'h>, op: &O
                 hold(holds, lease, *token).ended_by(op.answered, Some(EndReason::Released));
             }
         }
+        Call::Revoke { lease, token } => {
+            request_end(lease, *token);
+            if let Some(Outcome::Released { did, .. }) = op.outcome {
+                let reason = (*did == ReleaseOutcome::Released).then_some(EndReason::Revoked);
+                hold(holds, lease, *token).ended_by(op.answered, reason);
+            }
+        }
         Call::Delete { lease, force: true } => request_end_of_all(holds, lease, op.sent, |_| true),
         _ => {}
     }

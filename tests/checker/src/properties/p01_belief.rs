@@ -67,6 +67,7 @@ fn taken_by_force(history: &JoinedHistory<'_>, earlier: &BeliefInterval<'_>, lat
         Call::Acquire { lease, holder, reclaim: true, .. } => {
             *lease == later.belief.lease && *holder == later.belief.holder && *holder == earlier.belief.holder
         }
+        Call::Revoke { token, .. } => *token == earlier.belief.token,
         Call::Delete { lease, force: true } => *lease == later.belief.lease && op.answered >= earlier.from,
         _ => false,
     })

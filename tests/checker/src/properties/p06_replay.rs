@@ -45,6 +45,34 @@ fn check(history: &JoinedHistory<'_>, findings: &mut Findings) {
     if history.meta.all_edits_recorded {
         check_requested(history, findings);
     }
+    check_revocations(history, findings, &ends);
+}
+
+/// Checks that the answer to each revocation is true and, if all calls are known, that no other hold was revoked.
+fn check_revocations(history: &JoinedHistory<'_>, findings: &mut Findings, ends: &Ends<'_>) {
+    let (witness, mut named) = (&history.witness, HashSet::new());
+    for op in &history.ops {
+        let Call::Revoke { lease, token } = &op.invoke.call else { continue };
+        named.insert(*token);
+        if let Some(Outcome::Released { did, .. }) = op.outcome
+            && witness.covers(lease, *token)
+            && witness.covers_until(lease, op.answered)
+        {
+            let fits = |(_, reason): &(u64, _)| *did != ReleaseOutcome::Released || *reason == Some(EndReason::Revoked);
+            findings.check(ends.get(&(lease, *token)).is_some_and(fits), op.answered, lease, || {
+                format!("An acknowledged revocation was never committed ({}).", history.describe(op))
+            });
+        }
+    }
+    for ((lease, token), (revision, reason)) in ends.iter().filter(|_| history.meta.all_edits_recorded) {
+        if *reason == Some(EndReason::Revoked)
+            && let Some((at, committed)) = witness.change(*revision)
+        {
+            findings.check(named.contains(token) || committed.change.kind == ChangeKind::Deleted, at, lease, || {
+                format!("The hold of {lease} with token {token} was revoked, but nobody had asked for that.")
+            });
+        }
+    }
 }
 
 /// Checks that no lease was edited or deleted more often than clients requested, refused calls aside.
@@ -58,6 +86,9 @@ fn check_requested(history: &JoinedHistory<'_>, findings: &mut Findings) {
         let may_take_effect = !matches!(op.outcome, Some(Outcome::Refused { .. }));
         match &op.invoke.call {
             Call::Put { lease, must_not_exist: false, edit } if may_take_effect && edit.is_empty() => {
+                sent_again.insert(lease);
+            }
+            Call::SetData { lease } => {
                 sent_again.insert(lease);
             }
             Call::Put { lease, .. } | Call::Replace { lease, .. } if may_take_effect => {

@@ -103,6 +103,8 @@ impl Bytes<'_> {
                 let attachment = self.of(&[None, Some(0), Some(1), Some(2)]);
                 RandomCommand::Replace { name, attachment, hold, stale: self.one_in(8) }
             }
+            10 if self.one_in(2) => RandomCommand::Revoke { name, token: self.next().into() },
+            10 => RandomCommand::SetData { name, token: self.next().into(), bytes: self.below(3) },
             _ => RandomCommand::Acquire {
                 name,
                 holder: self.below(3),

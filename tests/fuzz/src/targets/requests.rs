@@ -96,6 +96,8 @@ fn check_limits(command: &Command) {
             assert!(!(*must_not_exist && *if_revision != 0));
         }
         Kind::Delete(delete) => check_name(delete.key.as_ref()),
+        Kind::Revoke(revoke) => check_name(revoke.key.as_ref()),
+        Kind::SetData(set) => check_name(set.key.as_ref()),
         Kind::KeepSession(_) | Kind::Detach(_) | Kind::Replace(_) | Kind::SetLimits(_) | Kind::Bootstrap(_) => {
             panic!("no request of a client may become this command: {command:?}")
         }

@@ -191,8 +191,13 @@ fn requests() -> NamedInputs {
         labels: [("app".into(), "web".into())].into(),
         annotations: [("example.com/note".into(), "any text".into())].into(),
     };
-    let item =
-        v1::RenewItem { token: START + 1, duration: seconds(20), namespace: namespace.clone(), name: name.clone() };
+    let item = v1::RenewItem {
+        holder_data: None,
+        token: START + 1,
+        duration: seconds(20),
+        namespace: namespace.clone(),
+        name: name.clone(),
+    };
     let put = v1::PutRequest {
         namespace: namespace.clone(),
         name: name.clone(),
@@ -258,8 +263,14 @@ fn requests() -> NamedInputs {
             "get",
             with_kind(
                 5,
-                &v1::GetRequest { namespace: namespace.clone(), name: name.clone(), min_revision: 7, stale: true }
-                    .encode_to_vec(),
+                &v1::GetRequest {
+                    include_queue: false,
+                    namespace: namespace.clone(),
+                    name: name.clone(),
+                    min_revision: 7,
+                    stale: true,
+                }
+                .encode_to_vec(),
             ),
         ),
         ("list", with_kind(6, &list.encode_to_vec())),

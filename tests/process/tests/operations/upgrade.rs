@@ -59,7 +59,7 @@ async fn cluster_rolls_from_the_previous_release_and_back_and_loses_no_lease() -
     replace(&mut cluster, 3, None).await?;
     says(
         &eventually(async || tenure(&cluster, "cluster upgrade --check", 0).await).await?,
-        "is 5. Every program that supports 4",
+        "is 6. Every program that supports 4",
     )?;
     for id in 1..=3 {
         replace(&mut cluster, id, Some(&previous)).await?;
@@ -77,12 +77,32 @@ async fn cluster_rolls_from_the_previous_release_and_back_and_loses_no_lease() -
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn limits_change_only_while_every_member_is_known_to_understand_that() -> anyhow::Result<()> {
+async fn upgraded_cluster_needs_all_members_only_for_its_first_new_command() -> anyhow::Result<()> {
+    let Some(previous) = installed::previous_release()? else { return Ok(()) };
+    let mut cluster = Cluster::prepare("first-use", Settings::default())?;
+    for program in [Some(previous), None] {
+        cluster.kill_all()?;
+        cluster.replicas.iter_mut().for_each(|replica| replica.program.clone_from(&program));
+        cluster.start_all().await?;
+        cluster.settled().await?;
+    }
+    for name in ["first", "second"] {
+        cluster.api().grant(api::acquire("default", name, "me", 600_000)).await?;
+    }
+    cluster.replica(3)?.kill()?;
+    says(&tenure(&cluster, "revoke first", 1).await?, "node 3 does not answer")?;
+    cluster.start_all().await?;
+    eventually(async || tenure(&cluster, "revoke first", 0).await).await?;
+    cluster.replica(3)?.kill()?;
+    tenure(&cluster, "revoke second", 0).await?;
+    cluster.passed()
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn new_cluster_uses_the_newest_version_and_keeps_changed_limits() -> anyhow::Result<()> {
     let mut cluster = Cluster::three("limits").await?;
     says(&tenure(&cluster, "cluster limits --waiters-per-lease 10001", 2).await?, "at most 10000")?;
     cluster.replica(3)?.kill()?;
-    says(&tenure(&cluster, "cluster limits --leases-per-namespace 1", 1).await?, "node 3 does not answer")?;
-    cluster.start_all().await?;
     eventually(async || tenure(&cluster, "cluster limits --leases-per-namespace 1", 0).await).await?;
     cluster.kill_all()?;
     cluster.start_all().await?;
@@ -91,7 +111,7 @@ async fn limits_change_only_while_every_member_is_known_to_understand_that() -> 
     says(&tenure(&cluster, "cluster limits", 0).await?, "1 leases, and a lease 10000 waiters")?;
     says(
         &eventually(async || tenure(&cluster, "cluster upgrade --check", 0).await).await?,
-        "Every program that supports 5",
+        "Every program that supports 6",
     )?;
 
     if let Some(previous) = installed::previous_release()? {
