@@ -1,0 +1,51 @@
+"""Leases, locks, elections and heartbeats on a Tenure cluster. Begin with `Client`, or with `aio.Client`."""
+
+from . import aio
+from ._base import BaseLease
+from ._core.acquire import LeaseOptions
+from ._core.calls import PutOptions
+from ._core.settings import ClientOptions
+from ._core.watch import WatchOptions
+from ._current import current_lease
+from ._errors import LeaseLost, Misuse, NotAcquired, NotApplied, OutcomeUnknown, Refused, Relist, TenureError
+from ._info import Event, HoldInfo, Leader, LeaseInfo, Listing, Node, Waiter
+from ._names import safe_name
+from ._sync.client import Client
+from ._sync.lease import Lease, Lock, Lost
+from ._sync.recipes import Election, Heartbeat, Members, Nodes, Shards, Watch
+
+__all__ = [
+    "BaseLease",
+    "Client",
+    "ClientOptions",
+    "Election",
+    "Event",
+    "Heartbeat",
+    "HoldInfo",
+    "Leader",
+    "Lease",
+    "LeaseInfo",
+    "LeaseLost",
+    "LeaseOptions",
+    "Listing",
+    "Lock",
+    "Lost",
+    "Members",
+    "Misuse",
+    "Node",
+    "Nodes",
+    "NotAcquired",
+    "NotApplied",
+    "OutcomeUnknown",
+    "PutOptions",
+    "Refused",
+    "Relist",
+    "Shards",
+    "TenureError",
+    "Waiter",
+    "Watch",
+    "WatchOptions",
+    "aio",
+    "current_lease",
+    "safe_name",
+]

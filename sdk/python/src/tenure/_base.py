@@ -1,0 +1,271 @@
+"""The parts of the public classes that do not wait, and so are the same for threads and for asyncio."""
+
+from __future__ import annotations
+
+import math
+import threading
+import weakref
+from collections.abc import Callable, Iterable, Iterator, Sequence
+from contextlib import contextmanager
+from typing import TYPE_CHECKING, Generic, TypeVar
+
+from ._core import calls
+from ._core.acquire import Spec, acquire, campaign
+from ._core.hold import Hold
+from ._core.keepalive import lost_error
+from ._core.runtime import Coro, T, log, process
+from ._core.session import Job, Session
+from ._core.settings import ClientOptions, Settings
+from ._core.standing import Sharding, Standing
+from ._core.transport import lease_path
+from ._core.watch import Feed, Source, Views
+from ._errors import LeaseLost, Misuse, NotAcquired, TenureError
+from ._info import Leader, LeaseInfo, leader_of
+from ._names import as_bytes
+
+if TYPE_CHECKING:
+    from typing_extensions import Concatenate, ParamSpec, Unpack
+
+    P = ParamSpec("P")
+
+L = TypeVar("L", bound="BaseLease")
+
+
+class BaseClient:
+    """The settings of a client, and its session in each process."""
+
+    def __init__(self, urls: str | Sequence[str] | None = None, **options: Unpack[ClientOptions]) -> None:
+        """Makes a client, and sends nothing. Raises Misuse for wrong `ClientOptions`.
+
+        `urls` are the HTTP APIs of some replicas, as a list or with commas. The default is TENURE_URLS, or else the
+        addresses of `tenured dev`.
+        """
+        self._settings = Settings(urls, options)
+        self._sessions: dict[tuple[int, int], Session] = {}
+
+    @property
+    def namespace(self) -> str:
+        """Returns the namespace of calls that name none."""
+        return self._settings.namespace
+
+    @property
+    def urls(self) -> list[str]:
+        """Returns the replicas that were given or discovered, beginning with the one in use."""
+        return [endpoint.url for endpoint in self._session.endpoints]
+
+    @property
+    def _session(self) -> Session:
+        return self._sessions.get(process()) or self._sessions.setdefault(process(), Session(self._settings))
+
+    def _path(self, name: str, namespace: str) -> str:
+        return lease_path(namespace or self.namespace, name)
+
+    def _call(self, call: Callable[Concatenate[Session, P], Coro[T]], *args: P.args, **kwargs: P.kwargs) -> Job[T]:
+        return Job.call(self._session, call(self._session, *args, **kwargs))
+
+
+class BaseLease:
+    """One hold of the lease `namespace`/`name` by `holder`, with its fencing `token`."""
+
+    def __init__(self, session: Session, hold: Hold) -> None:
+        self.namespace, self.name, self.holder, self.token = hold.namespace, hold.name, hold.holder, hold.token
+        self._session, self._hold = session, hold
+
+    def __repr__(self) -> str:
+        return f"<Lease {self.namespace}/{self.name} token={self.token} {self.lost_reason or 'HELD'}>"
+
+    def remaining(self) -> float:
+        """Returns the seconds for which you may rely on the lease without a renewal. 0 is final."""
+        return self._hold.remaining()
+
+    @property
+    def valid(self) -> bool:
+        """Tells whether you may rely on the lease now, by the clock."""
+        return self.remaining() > 0
+
+    @property
+    def lost_reason(self) -> str | None:
+        """Returns why the hold is over, or None. The README lists the reasons."""
+        return self._hold.reason()
+
+    def check(self) -> None:
+        """Raises LeaseLost unless you may rely on the lease now."""
+        if not self.valid:
+            raise lost_error(self._hold)
+
+    def on_lost(self, callback: Callable[[], object]) -> None:
+        """Calls a function on a thread of its own once the lease is lost. Your own release is no loss."""
+
+        def start() -> None:
+            if self._was_lost():
+                threading.Thread(target=callback, name="tenure-lost", daemon=True).start()
+
+        self._hold.listen(start)
+
+    def _was_lost(self) -> bool:
+        return not self.valid and not self._hold.resigned
+
+    def _publish(self, data: str | bytes) -> Job[None]:
+        self.check()
+        return Job.call(self._session, self._session.keepalive.publish(self._hold, as_bytes(data)))
+
+    @contextmanager
+    def _leaving(self, raise_on_loss: bool) -> Iterator[Job[bool]]:
+        """Releases at the end of a block. The caller waits for the job in its own way."""
+        job = self._session.release(self._hold)
+        try:
+            yield job
+        except TenureError as error:
+            log.warning("The release of %s has failed, so the lease runs out by itself: %s", self.name, error)
+        if raise_on_loss and self._was_lost():
+            raise lost_error(self._hold)
+
+
+class BaseLost:
+    """The signal that a hold is over, by a loss or by its release."""
+
+    def __init__(self, hold: Hold) -> None:
+        self._hold = hold
+
+    def is_set(self) -> bool:
+        """Tells whether the hold is over, by the clock."""
+        return not self._hold.remaining()
+
+    __bool__ = is_set
+
+
+class Owned(Generic[L]):
+    """The leases that threads or tasks have from one lock. A thread that has lost must not release its successor."""
+
+    def __init__(self) -> None:
+        self._entries: dict[L, object] = {}
+
+    def add(self, owner: object, lease: L) -> L:
+        """Notes a lease until `take` returns it."""
+        self._entries[lease] = owner
+        return lease
+
+    def prune(self, owner: object) -> None:
+        """Forgets the earlier leases of an owner, and those that were released without the lock."""
+        for lease, other in self._entries.copy().items():
+            if other is owner or lease._hold.given_back:
+                self._entries.pop(lease, None)
+
+    def find(self, owner: object) -> L | None:
+        """Returns the lease of this owner, or else the oldest: frameworks may end a block on another thread."""
+        entries = self._entries.copy()
+        return next((lease for lease in reversed(entries) if entries[lease] is owner), next(iter(entries), None))
+
+    def take(self, owner: object) -> L:
+        """Returns the same as `find`, and forgets it."""
+        while lease := self.find(owner):
+            if self._entries.pop(lease, None) is not None:
+                return lease
+        raise Misuse("the lock is not acquired; call release once for each acquire")
+
+
+class BaseLock(Generic[L]):
+    """The settings of a lock, and the leases that it has handed out."""
+
+    def __init__(self, client: BaseClient, spec: Spec, timeout: float | None, raise_on_loss: bool) -> None:
+        self._client, self._spec, self._timeout, self._raise_on_loss = client, spec, timeout, raise_on_loss
+        self._acquired: Owned[L] = Owned()
+        self._entered: Owned[L] = Owned()
+
+    def _acquire(self, blocking: bool = True, timeout: float | None = None) -> Job[Hold | None]:
+        session, timeout = self._client._session, self._timeout if timeout is None else timeout
+        wait = 0 if not blocking else math.inf if timeout is None or timeout == -1 else max(timeout, 0)
+        return Job.call(session, acquire(session, self._spec, wait), lambda hold: hold and session.release(hold))
+
+    def _granted(self, hold: Hold | None) -> Hold:
+        if hold is None:
+            raise NotAcquired(f"somebody else holds {self._spec.name}; try again later, or use a longer timeout")
+        return hold
+
+
+class BaseElection:
+    """The settings of an election."""
+
+    def __init__(self, client: BaseClient, spec: Spec) -> None:
+        self._client, self._spec = client, spec
+
+    def _campaign(self) -> Job[Hold]:
+        session = self._client._session
+        return Job.call(session, campaign(session, self._spec), session.release)
+
+    def _get(self) -> Job[LeaseInfo | None]:
+        return self._client._call(calls.get, self._spec.path, False, False)
+
+    def _leaders(self) -> Source[Leader | None]:
+        def view(leases: Iterable[LeaseInfo]) -> Leader | None:
+            return leader_of(next(iter(leases), None))
+
+        return Views(self._client._session, self._spec.name, {"namespace": self._spec.namespace}, view)
+
+    @contextmanager
+    def _until_lost(self, lease: BaseLease) -> Iterator[None]:
+        try:
+            yield
+        except LeaseLost as error:
+            # The work may have lost some other lease.
+            if not lease._was_lost():
+                raise
+            log.warning("The elected leader of %s campaigns again: %s", lease.name, error)
+
+
+class BaseWatch(Generic[T]):
+    """The connection of a watch, which is closed at the latest when the watch is collected."""
+
+    def __init__(self, client: BaseClient, source: Source[T]) -> None:
+        self._feed = Feed(client._session, source)
+        self._close = weakref.finalize(self, self._feed.session.soon, self._feed.close)
+
+    def close(self) -> None:
+        """Ends the watch and its iteration. Any thread may call it."""
+        self._close()
+
+    def _open(self) -> Job[None]:
+        return Job.call(self._feed.session, self._feed.open())
+
+    def _fill(self, timeout: float | None) -> Job[None]:
+        return Job.done(None) if self._feed.items else Job.call(self._feed.session, self._feed.fill(timeout))
+
+
+class BaseHeartbeat(Generic[L]):
+    """The state of a heartbeat, which runs in the process that has started it."""
+
+    _lease_type: type[L]
+
+    def __init__(self, client: BaseClient, make: Callable[[Session], Standing]) -> None:
+        self._client, self._make = client, make
+        self._running: dict[tuple[int, int], Standing] = {}
+
+    @property
+    def lease(self) -> L | None:
+        """Returns the present hold, or None while there is none. Data that you publish on it outlives a loss."""
+        return self._lease_of(self._running.get(process()))
+
+    def _lease_of(self, standing: Standing | None) -> L | None:
+        if standing and (hold := standing.hold) and hold.remaining():
+            return self._lease_type(standing.session, hold)
+        return None
+
+    def _owned(self) -> dict[int, L]:
+        standing = self._running.get(process())
+        shards = standing.shards.copy() if isinstance(standing, Sharding) else {}
+        return {shard: lease for shard in sorted(shards) if (lease := self._lease_of(shards[shard]))}
+
+    @contextmanager
+    def _starting(self) -> Iterator[Job[None]]:
+        standing = self._make(self._client._session)
+        if self._running.setdefault(process(), standing) is not standing:
+            raise Misuse("the heartbeat runs already; stop it first")
+        try:
+            yield Job.call(standing.session, standing.start())
+        except BaseException:
+            self._stop()
+            raise
+
+    def _stop(self) -> Job[None]:
+        standing = self._running.pop(process(), None)
+        return Job.cleanup(standing.session, standing.stop()) if standing else Job.done(None)

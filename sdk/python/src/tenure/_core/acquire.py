@@ -1,0 +1,213 @@
+"""The way from a request to a hold, through queues, broken streams and dead replicas.
+
+Invariant: all attempts of a request have one request id, and whatever the caller does not get is released by that id.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import math
+import uuid
+from base64 import b64encode
+from collections.abc import Callable, Mapping
+from typing import TypedDict
+
+from .._errors import NotApplied, OutcomeUnknown
+from .._info import Json, LeaseInfo, duration_of, lease_of
+from .._names import as_bytes, unique_holder
+from . import clock
+from .clock import Instant
+from .hold import Hold, Terms
+from .http import Request
+from .keepalive import renew
+from .runtime import in_thread, log
+from .session import Session
+from .settings import check_keys
+from .transport import Call, lease_path
+
+# All durations are seconds. A waiter hears from its replica every 2 s, and keeps its place for 10 s without it.
+MAX_SILENCE = 4.0
+# The longest wait of one request. Longer waits are made of several.
+MAX_WAIT = 86_400.0
+CLAIM_TIMEOUT = 2.0
+RETRY_DELAY = 0.5
+DEFAULT_DURATION = 15.0
+
+
+class LeaseOptions(TypedDict, total=False):
+    """The keyword arguments of everything that holds a lease."""
+
+    namespace: str
+    """The namespace of the lease. Default: that of the client."""
+    holder: str
+    """The name that others see. Default: the host, the process id and a random part."""
+    duration: float
+    """The seconds for which the lease outlives its last renewal. Default: 15."""
+    stop_before: float
+    """The seconds that work has between `lost` and the deadline. Default: 5 % of the duration, at most 0.25."""
+    renew_every: float
+    """The seconds between renewals. Default and maximum: a third of the duration, or less with a long stop_before."""
+    data: str | bytes
+    """The data that is published with the grant, at most 4 KiB."""
+    reclaim: bool
+    """True to take the lease from a holder of the same name, which only learns of it at its next renewal."""
+    labels: Mapping[str, str]
+    """The labels of the lease, if this creates it."""
+    annotations: Mapping[str, str]
+    """The annotations of the lease, if this creates it."""
+    retention: float
+    """The seconds for which the lease is kept without a holder, if this creates it. Default: 3600."""
+    on_queued: Callable[[int, LeaseInfo], object]
+    """A function that gets each new position in the queue (1 is next) and the lease, on another thread."""
+
+
+class Spec:
+    """The checked description of a lease to acquire."""
+
+    def __init__(self, namespace: str, name: str, options: LeaseOptions) -> None:
+        check_keys(options, LeaseOptions)
+        self.namespace, self.name, self.options = options.get("namespace") or namespace, name, options
+        self.path = lease_path(self.namespace, name)
+        duration = options.get("duration", DEFAULT_DURATION)
+        self.terms = Terms.of(duration, options.get("stop_before"), options.get("renew_every"))
+
+    def but(self, options: LeaseOptions) -> Spec:
+        """Returns a copy in which these options are replaced."""
+        return Spec(self.namespace, self.name, {**self.options, **options})
+
+    def fields(self) -> Json:
+        """Returns the fields of a new request."""
+        fields = {
+            "holder": self.options.get("holder") or unique_holder(),
+            "requestId": uuid.uuid4().hex,
+            "duration": duration_of(self.terms.duration),
+            "reclaim": self.options.get("reclaim", False),
+            "holderData": b64encode(as_bytes(self.options.get("data", b""))).decode(),
+            "labels": dict(self.options.get("labels", {})),
+            "annotations": dict(self.options.get("annotations", {})),
+        }
+        if "retention" in self.options:
+            fields["retention"] = duration_of(self.options["retention"])
+        return fields
+
+
+async def acquire(session: Session, spec: Spec, wait: float) -> Hold | None:
+    """Returns a hold that is being renewed, or None if somebody else had the lease for `wait` seconds."""
+    begun = clock.now()
+
+    def rest_of_wait() -> float:
+        return wait - clock.since(begun)
+
+    while True:
+        request = _Acquire(session, spec, rest_of_wait)
+        try:
+            if hold := await request.run():
+                return hold
+        except (Exception, asyncio.CancelledError):
+            request.give_up()
+            raise
+        request.give_up()
+        if request.denied and rest_of_wait() <= 0:
+            return None
+        if rest_of_wait() < -session.settings.request_timeout:
+            raise NotApplied(f"each grant of {spec.name} had ended before it arrived; use a longer duration")
+
+
+async def campaign(session: Session, spec: Spec) -> Hold:
+    """Waits for a lease through outages of any length."""
+    while True:
+        try:
+            if hold := await acquire(session, spec, math.inf):
+                return hold
+        except (NotApplied, OutcomeUnknown) as error:
+            log.warning("The request for %s has failed, and is sent again: %s", spec.name, error)
+            await asyncio.sleep(RETRY_DELAY)
+
+
+class _Acquire:
+    """One request id."""
+
+    def __init__(self, session: Session, spec: Spec, rest_of_wait: Callable[[], float]) -> None:
+        self.denied = False
+        self._session, self._spec, self._rest_of_wait = session, spec, rest_of_wait
+        self._fields = spec.fields()
+        self._call = Call(session)
+        self._answered = False
+        self._position = 0
+        self._report: asyncio.Task[None] | None = None
+
+    async def run(self) -> Hold | None:
+        spec, sent = self._spec, clock.now()
+        decision = await self._decision()
+        self.denied = "denied" in decision
+        if not (granted := decision.get("granted")):
+            return None
+        token = int(granted["lease"]["token"])
+        if granted.get("mustRenew") or self._position or self._is_late(sent):
+            if not (claimed := await self._claim(token)):
+                return None
+            sent = claimed
+        hold = Hold(spec.namespace, spec.name, self._fields["holder"], token, spec.terms, sent)
+        self._session.keepalive.plan(hold, sent.plus(spec.terms.renew_every))
+        return hold
+
+    def give_up(self) -> None:
+        # An attempt that was cut off may still arrive and be granted, even after a denial.
+        if self._call.in_doubt or (self._answered and not self.denied):
+            fields = {key: self._fields[key] for key in ("holder", "requestId")}
+            self._session.clean_up(Call(self._session).unary(Request("POST", self._spec.path + "/release", fields)))
+
+    def _is_late(self, sent: Instant) -> bool:
+        return clock.since(sent) > (self._spec.terms.duration - self._spec.terms.stop_before) / 2
+
+    async def _decision(self) -> Json:
+        waits = self._rest_of_wait() > 0
+        message: Json | None
+        while True:
+            if waits:
+                self._fields["waitFor"] = duration_of(max(0.001, min(self._rest_of_wait(), MAX_WAIT)))
+            if not (opened := await self._call.attempt(Request("POST", self._spec.path + "/acquire", self._fields))):
+                continue
+            exchange, message = opened
+            self._answered = True
+            try:
+                while message and "queued" in message:
+                    self._queued(message["queued"])
+                    message = await self._call.receive(exchange, MAX_SILENCE)
+                if message:
+                    await exchange.finish()
+                    return message
+            finally:
+                exchange.close()
+
+    def _queued(self, queued: Json) -> None:
+        changed, self._position = queued["position"] != self._position, queued["position"]
+        if not changed or not (on_queued := self._spec.options.get("on_queued")):
+            return
+
+        async def report(earlier: asyncio.Task[None] | None) -> None:
+            if earlier:
+                await earlier
+            try:
+                await in_thread(lambda: on_queued(queued["position"], lease_of(queued["lease"])))
+            except Exception:
+                log.exception("The function on_queued of %s has failed.", self._spec.name)
+
+        self._report = self._session.spawn(report(self._report))
+
+    async def _claim(self, token: int) -> Instant | None:
+        # The lease clock stands still during an outage, so the grant may be claimed until the cluster says otherwise.
+        begun, useful_for = clock.now(), min(self._spec.terms.duration, CLAIM_TIMEOUT)
+        while clock.since(begun) < self._session.settings.request_timeout:
+            sent = clock.now()
+            try:
+                [result] = await renew(Call(self._session, useful_for=useful_for), [{"token": token}])
+            except (NotApplied, OutcomeUnknown):
+                # The round trip may be longer than the attempts were.
+                useful_for *= 2
+                continue
+            if "lost" in result:
+                return None
+            if not self._is_late(sent):
+                return sent
+        raise OutcomeUnknown(f"no replica has confirmed the grant of {self._spec.name} in time; acquire it again")

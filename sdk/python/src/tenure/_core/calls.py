@@ -1,0 +1,106 @@
+"""The calls that read and edit leases without holding them."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from typing import TypedDict
+
+from .._errors import OutcomeUnknown, Refused, Relist
+from .._info import HoldInfo, Json, LeaseInfo, Listing, duration_of, hold_of, lease_of
+from .http import Request
+from .settings import check_keys
+from .transport import Call, Transport, namespace_path
+
+PAGE_SIZE = 1_000
+MAX_LIST_RESTARTS = 3
+
+
+class PutOptions(TypedDict, total=False):
+    """The keyword arguments of `put`. Labels, annotations and retention stay as they are unless they are given."""
+
+    labels: Mapping[str, str]
+    """The labels that replace all old ones."""
+    annotations: Mapping[str, str]
+    """The annotations that replace all old ones."""
+    retention: float | None
+    """The seconds for which the lease is kept without a holder. None means for ever."""
+    if_revision: int
+    """The revision that the lease must have."""
+    must_not_exist: bool
+    """True if the lease must be new."""
+
+
+async def get(transport: Transport, path: str, queue: bool, stale: bool) -> LeaseInfo | None:
+    """Returns a lease, or None if there is none."""
+    answer = await _if_found(Call(transport), Request("GET", path, {"includeQueue": queue, "stale": stale}))
+    return lease_of(answer["lease"], answer.get("queue")) if answer else None
+
+
+async def listing(transport: Transport, namespace: str, selector: str, stale: bool) -> Listing:
+    """Returns all pages. Only one replica has them, so the list begins again if that one fails."""
+    path, leases, page_token, restarts = namespace_path(namespace) + "/leases", Listing(), "", 0
+    fields = {"allNamespaces": namespace == "*", "labelSelector": selector, "stale": stale, "pageSize": PAGE_SIZE}
+    while True:
+        try:
+            page = await Call(transport).unary(Request("GET", path, {**fields, "pageToken": page_token}))
+        except Relist:
+            if restarts == MAX_LIST_RESTARTS:
+                raise
+            leases, page_token, restarts = Listing(), "", restarts + 1
+            continue
+        leases.extend(map(lease_of, page.get("leases", [])))
+        leases.revision = int(page["header"].get("revision", 0))
+        if not (page_token := page.get("nextPageToken", "")):
+            return leases
+
+
+async def put(transport: Transport, path: str, options: PutOptions) -> LeaseInfo:
+    """Creates or edits a lease."""
+    check_keys(options, PutOptions)
+    mask = [key for key in ("labels", "annotations", "retention") if key in options]
+    fields = {
+        "labels": dict(options.get("labels", {})),
+        "annotations": dict(options.get("annotations", {})),
+        "ifRevision": options.get("if_revision", 0),
+        # An empty mask would erase all three fields of a lease that exists.
+        "mustNotExist": options.get("must_not_exist", False) or not mask,
+    }
+    if mask:
+        fields["updateMask"] = ",".join(mask)
+    if (retention := options.get("retention")) is not None:
+        fields["retention"] = duration_of(retention)
+    return lease_of((await Call(transport, repeatable=False).unary(Request("PUT", path, fields)))["lease"])
+
+
+async def delete(transport: Transport, path: str, if_revision: int, force: bool) -> bool:
+    """Deletes a lease, and tells whether there was one."""
+    call = Call(transport, repeatable=bool(if_revision))
+    try:
+        answer = await _if_found(call, Request("DELETE", path, {"ifRevision": if_revision, "force": force}))
+    except Refused as error:
+        if call.in_doubt:
+            raise OutcomeUnknown(f"an earlier attempt may have deleted the lease; the last one got: {error}") from error
+        raise
+    return bool(answer) or call.in_doubt
+
+
+async def revoke(transport: Transport, path: str, token: int) -> int | None:
+    """Ends a hold, and returns its token. A repeat without a token could end the next hold, too."""
+    call = Call(transport, repeatable=bool(token))
+    answer = await _if_found(call, Request("POST", path + "/revoke", {"token": token}))
+    return int(answer.get("revokedToken", 0)) or None
+
+
+async def history(transport: Transport, path: str, limit: int) -> list[HoldInfo]:
+    """Returns the last holds of a lease."""
+    answer = await _if_found(Call(transport), Request("GET", path + "/history", {"limit": limit}))
+    return [hold_of(hold) for hold in answer.get("holds", [])]
+
+
+async def _if_found(call: Call, request: Request) -> Json:
+    try:
+        return await call.unary(request)
+    except Refused as error:
+        if error.reason != "LEASE_NOT_FOUND":
+            raise
+        return {}

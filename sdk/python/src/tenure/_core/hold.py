@@ -1,0 +1,156 @@
+"""The belief of a holder. Any thread may ask.
+
+Invariant: every answer comes from the clock, and a hold that has once had no time left never has any again.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import math
+import threading
+from collections.abc import Callable
+from contextlib import suppress
+from typing import NamedTuple
+
+from .._errors import Misuse
+from . import clock
+from .clock import MAX_SLEEP, Instant
+from .runtime import process
+
+
+def safe_duration(duration: float) -> float:
+    """Returns the part of a duration that is certain although the clocks of two machines differ."""
+    return duration * 0.998 - 0.001
+
+
+class Terms(NamedTuple):
+    """The timing of a hold, in seconds."""
+
+    duration: float
+    stop_before: float
+    renew_every: float
+
+    @staticmethod
+    def of(duration: float, stop_before: float | None = None, renew_every: float | None = None) -> Terms:
+        """Fills in the defaults. Raises Misuse if the times do not fit together."""
+        if not 0.1 <= duration <= 86_400:
+            raise Misuse(f"duration must be 0.1 to 86400 seconds, not {duration}")
+        duration = round(duration, 3)
+        if stop_before is None:
+            stop_before = min(duration / 20, 0.25)
+        if not 0 <= stop_before <= duration / 2:
+            raise Misuse(f"stop_before must be 0 to {duration / 2} seconds, which is half the duration")
+        longest = min(duration / 3, (safe_duration(duration) - stop_before) / 2)
+        if renew_every is not None and not 0 < renew_every <= longest:
+            raise Misuse(f"renew_every must be above 0 and at most {longest:.3f} seconds, to leave time for retries")
+        return Terms(duration, stop_before, renew_every or longest)
+
+
+class Hold:
+    """One hold. `sent` is the time before the first send of the request that has granted or claimed it."""
+
+    def __init__(self, namespace: str, name: str, holder: str, token: int, terms: Terms, sent: Instant) -> None:
+        self.namespace, self.name, self.holder, self.token, self.terms = namespace, name, holder, token, terms
+        # The first flag is set if the holder itself has ended the hold in time, the second once a release is sent.
+        self.resigned = self.given_back = False
+        self.last_error: Exception | None = None
+        self.published: bytes | None = None
+        self.publishing: asyncio.Lock | None = None
+        self._give_up = sent.plus(safe_duration(terms.duration) - terms.stop_before)
+        self._reason: str | None = None
+        self._process = process()
+        # The lock is reentrant, so that a signal handler may ask as well.
+        self._lock = threading.RLock()
+        self._listeners: list[Callable[[], object]] = []
+
+    @property
+    def inherited(self) -> bool:
+        """Tells whether this process is a forked child of the holder."""
+        return self._process != process()
+
+    def remaining(self) -> float:
+        """Returns the seconds for which the hold may be relied on."""
+        if self.inherited:
+            return 0.0
+        with self._lock:
+            left = clock.now().until(self._give_up)
+            if left <= 0:
+                self._end("NOT_RENEWED")
+            return 0.0 if self._reason else left
+
+    def reason(self) -> str | None:
+        """Returns why the hold is over, or None while it lasts."""
+        return "FORKED" if self.inherited else None if self.remaining() else self._reason
+
+    def renewed(self, sent: Instant, duration: float) -> None:
+        """Extends the hold, unless the answer comes too late."""
+        with self._lock:
+            if self.remaining():
+                self._give_up = max(self._give_up, sent.plus(safe_duration(duration) - self.terms.stop_before))
+                self.last_error = None
+
+    def end(self, reason: str, *, resigned: bool = False) -> bool:
+        """Ends the hold, and tells whether it lasted until now."""
+        if self.inherited:
+            return False
+        with self._lock:
+            lasted = self.remaining() > 0
+            self.resigned |= resigned and lasted
+            self._end(reason)
+            return lasted
+
+    def ended_unnoticed(self) -> None:
+        """Notes that the release has found the hold ended by somebody else."""
+        if self.resigned:
+            self.resigned, self._reason = False, "NOT_HOLDER"
+
+    def listen(self, listener: Callable[[], object]) -> None:
+        """Calls a function, which must not block, once the hold is over."""
+        if not self.inherited:
+            with self._lock:
+                if self.remaining():
+                    self._listeners.append(listener)
+                    return
+        listener()
+
+    def wait(self, timeout: float | None) -> bool:
+        """Blocks until the hold is over or the timeout has passed, and tells whether it is over."""
+        begun, over = clock.now(), threading.Event()
+        self.listen(over.set)
+        try:
+            while (pause := self._pause(begun, timeout)) > 0:
+                over.wait(pause)
+        finally:
+            self._forget(over.set)
+        return not self.remaining()
+
+    async def ended(self, timeout: float | None = None) -> bool:
+        """Does the same as `wait` on any event loop."""
+        begun, loop = clock.now(), asyncio.get_running_loop()
+        over = loop.create_future()
+
+        def wake() -> None:
+            loop.call_soon_threadsafe(over.set_result, None)
+
+        self.listen(wake)
+        try:
+            while (pause := self._pause(begun, timeout)) > 0:
+                await asyncio.wait([over], timeout=pause)
+        finally:
+            self._forget(wake)
+        return not self.remaining()
+
+    def _pause(self, begun: Instant, timeout: float | None) -> float:
+        return min(self.remaining(), MAX_SLEEP, math.inf if timeout is None else timeout - clock.since(begun))
+
+    def _forget(self, listener: Callable[[], object]) -> None:
+        with suppress(ValueError):
+            self._listeners.remove(listener)
+
+    def _end(self, reason: str) -> None:
+        self._reason = self._reason or reason
+        listeners, self._listeners = self._listeners, []
+        for listener in tuple(listeners):
+            # The event loop of a listener may be closed.
+            with suppress(RuntimeError):
+                listener()

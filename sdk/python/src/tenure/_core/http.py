@@ -1,0 +1,190 @@
+"""The part of HTTP/1.1 that the API needs. The standard library has no client whose calls can be cancelled."""
+
+from __future__ import annotations
+
+import asyncio
+import json
+from contextlib import suppress
+from typing import NamedTuple
+from urllib.parse import urlencode, urlsplit
+
+from .._errors import NotApplied, OutcomeUnknown, error_of
+from .._info import Json, duration_of
+from .runtime import Coro, Runtime, within
+from .settings import Settings
+
+# The seconds for which an unused connection is kept, and the number of such connections to one replica.
+IDLE_TIMEOUT = 20.0
+MAX_IDLE = 16
+MAX_MESSAGE_BYTES = 128 << 20
+READ_BYTES = 1 << 16
+
+Connection = tuple[asyncio.StreamReader, asyncio.StreamWriter]
+
+
+class Request(NamedTuple):
+    """A request. Its fields go into the query or the body, as the method demands."""
+
+    method: str
+    path: str
+    fields: Json
+
+
+class Endpoint:
+    """A replica, and the unused connections to it."""
+
+    def __init__(self, url: str, settings: Settings) -> None:
+        self.url = url
+        self.parts = urlsplit(url)
+        self.settings = settings
+        self._idle: dict[Connection, asyncio.TimerHandle] = {}
+
+    async def connect(self) -> Connection:
+        """Returns an unused connection, or a new one."""
+        while self._idle:
+            (reader, writer), timer = self._idle.popitem()
+            timer.cancel()
+            if not reader.at_eof() and not writer.is_closing():
+                return reader, writer
+            _abort(writer)
+        tls = self.settings.tls() if self.parts.scheme == "https" else None
+        port = self.parts.port or (443 if tls else 80)
+        reader, writer = await asyncio.open_connection(self.parts.hostname, port, ssl=tls)
+        Runtime.current().streams.add(writer)
+        return reader, writer
+
+    def give_back(self, connection: Connection) -> None:
+        """Keeps a connection whose response was read to its end."""
+        self._idle[connection] = asyncio.get_running_loop().call_later(IDLE_TIMEOUT, self._drop, connection)
+        if len(self._idle) > MAX_IDLE:
+            self._drop(next(iter(self._idle)))
+
+    def disconnect(self) -> None:
+        """Closes all unused connections."""
+        for connection in list(self._idle):
+            self._drop(connection)
+
+    def _drop(self, connection: Connection) -> None:
+        self._idle.pop(connection).cancel()
+        _abort(connection[1])
+
+
+class Exchange:
+    """One request and its response, which has a message on each line. Its owner must close it."""
+
+    def __init__(self, endpoint: Endpoint) -> None:
+        self.endpoint = endpoint
+        self.sent = False
+        self._connection: Connection | None = None
+        self._status = 0
+        self._buffer = bytearray()
+        self._chunked = self._complete = self._reusable = False
+        # The bytes that are left of the chunk or the body. None means that the body ends with the connection.
+        self._left: int | None = None
+
+    async def send(self, request: Request, timeout: float) -> Json:
+        """Sends the request, and returns the first message."""
+        return await self._guarded(timeout, self._send(request, timeout))
+
+    async def receive(self, timeout: float) -> Json:
+        """Returns the next message. The end of the stream is an error."""
+        return await self._guarded(timeout, self._message())
+
+    async def finish(self) -> None:
+        """Closes the exchange after its last message. Waits briefly for the end, which makes it reusable."""
+        try:
+            if not self._complete:
+                with suppress(OSError, EOFError, ValueError):
+                    await within(0.02, self._read())
+        finally:
+            self.close()
+
+    def close(self) -> None:
+        """Gives the connection back, or closes it if the response has not ended."""
+        connection, self._connection = self._connection, None
+        if connection and self._complete and self._reusable:
+            self.endpoint.give_back(connection)
+        elif connection:
+            _abort(connection[1])
+
+    async def _guarded(self, timeout: float, work: Coro[Json]) -> Json:
+        try:
+            return await within(timeout, work)
+        except (OSError, EOFError, ValueError, asyncio.LimitOverrunError) as error:
+            text = "the replica has closed the connection" if isinstance(error, EOFError) else str(error)
+            raise (OutcomeUnknown if self.sent else NotApplied)(f"{self.endpoint.url}: {text}") from error
+
+    async def _send(self, request: Request, timeout: float) -> Json:
+        target, body = self.endpoint.parts.path + request.path, b""
+        if request.method in ("POST", "PUT"):
+            body = json.dumps(request.fields, separators=(",", ":")).encode()
+        elif query := {key: "true" if value is True else value for key, value in request.fields.items() if value}:
+            target += "?" + urlencode(query)
+        lines = [
+            f"{request.method} {target} HTTP/1.1",
+            f"Host: {self.endpoint.parts.netloc}",
+            "Content-Type: application/json",
+            f"Content-Length: {len(body)}",
+            f"Tenure-Timeout: {duration_of(timeout)}",
+        ]
+        if token := await self.endpoint.settings.token():
+            lines.append(f"Authorization: Bearer {token}")
+        reader, writer = self._connection = await self.endpoint.connect()
+        self.sent = True
+        writer.write("\r\n".join([*lines, "", ""]).encode() + body)
+        first, *lines = (await reader.readuntil(b"\r\n\r\n")).decode("latin-1").lower().split("\r\n")
+        headers = {name: value.strip() for name, _, value in (line.partition(":") for line in lines)}
+        self._status = int(first[9:12])
+        self._chunked = headers.get("transfer-encoding") == "chunked"
+        self._reusable = first.startswith("http/1.1") and headers.get("connection") != "close"
+        if "content-length" in headers and not self._chunked:
+            self._left = int(headers["content-length"])
+            self._complete = self._left == 0
+        return await self._message()
+
+    async def _message(self) -> Json:
+        searched = 0
+        while self._buffer.find(b"\n", searched) < 0 and not self._complete:
+            searched = len(self._buffer)
+            if searched > MAX_MESSAGE_BYTES:
+                raise ValueError(f"a message has more than {MAX_MESSAGE_BYTES} bytes")
+            await self._read()
+        line, _, self._buffer = self._buffer.partition(b"\n")
+        if not line and self._status == 200:
+            raise EOFError
+        try:
+            message = json.loads(line)
+        except ValueError:
+            message = None
+        if self._status != 200 or not isinstance(message, dict) or "header" not in message:
+            raise error_of(self._status, message)
+        return message
+
+    async def _read(self) -> None:
+        if self._connection is None:
+            raise EOFError
+        reader = self._connection[0]
+        if self._chunked and not self._left:
+            if not (line := await reader.readline()):
+                raise EOFError
+            self._left = int(line.partition(b";")[0], 16)
+            if self._left == 0:
+                self._reusable &= await reader.readline() == b"\r\n"
+                self._complete = True
+                return
+        piece = await reader.read(min(self._left or READ_BYTES, READ_BYTES))
+        self._buffer += piece
+        if self._left is None:
+            self._complete, self._reusable = not piece, False
+            return
+        if not piece:
+            raise EOFError
+        self._left -= len(piece)
+        if self._left == 0 and self._chunked:
+            await reader.readexactly(2)
+        self._complete = self._left == 0 and not self._chunked
+
+
+def _abort(writer: asyncio.StreamWriter) -> None:
+    if not writer.is_closing():
+        writer.transport.abort()

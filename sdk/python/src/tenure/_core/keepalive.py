@@ -1,0 +1,134 @@
+"""The renewal of all holds of a client.
+
+Invariant: a hold that is over is never renewed, and no hold waits for the answer about another.
+"""
+
+from __future__ import annotations
+
+import asyncio
+from base64 import b64encode
+
+from .._errors import LeaseLost, NotApplied, OutcomeUnknown, Refused
+from .._info import Json, seconds_of
+from . import clock
+from .clock import MAX_SLEEP, Instant
+from .hold import Hold
+from .http import Request
+from .runtime import log
+from .transport import Call, Transport
+
+# The seconds by which a renewal may be early, to share a message with others.
+BATCH_WINDOW = 0.1
+MAX_BATCH = 5_000
+# The numbers of the canonical codes UNKNOWN, DEADLINE_EXCEEDED and INTERNAL.
+_UNKNOWN_CODES = (2, 4, 13)
+
+
+def batches(due: dict[Hold, Instant | None]) -> list[list[Hold]]:
+    """Returns the messages to send now. A hold whose renewal is unanswered is due at None."""
+    now = clock.now()
+    waits = {hold: now.until(at) for hold, at in due.items() if at and hold.remaining()}
+    if all(wait > 0 for wait in waits.values()):
+        return []
+    holds = [hold for hold, wait in waits.items() if wait <= min(BATCH_WINDOW, hold.terms.renew_every / 10)]
+    return [holds[at : at + MAX_BATCH] for at in range(0, len(holds), MAX_BATCH)]
+
+
+async def renew(call: Call, items: list[Json]) -> list[Json]:
+    """Sends one message, and returns the result of each item."""
+    results: list[Json] = (await call.unary(Request("POST", "/v1/renew", {"items": items}))).get("results", [])
+    if len(results) != len(items) or not all("renewed" in result or "lost" in result for result in results):
+        raise OutcomeUnknown("the answer to a renewal does not have a result for each hold")
+    return results
+
+
+def lost_error(hold: Hold) -> LeaseLost:
+    """Returns the error that tells why a hold is over."""
+    reason = hold.reason() or ""
+    cause = f"; the last renewal failed: {hold.last_error}" if hold.last_error else ""
+    return LeaseLost(f"this process does not hold {hold.namespace}/{hold.name} any more ({reason}){cause}", reason)
+
+
+class Keepalive:
+    """The holds of a client, each with the time of its next renewal."""
+
+    def __init__(self, transport: Transport) -> None:
+        self.due: dict[Hold, Instant | None] = {}
+        self._transport = transport
+        self._timer: asyncio.TimerHandle | None = None
+
+    def plan(self, hold: Hold, due: Instant) -> None:
+        """Renews a hold at that time, and from then on until it is over."""
+        self.due[hold] = due
+        self._wake_in(min(clock.now().until(due), hold.remaining()))
+
+    async def publish(self, hold: Hold, data: bytes) -> None:
+        """Replaces the data of a hold, after all earlier data has been answered."""
+        hold.publishing = hold.publishing or asyncio.Lock()
+        item = {"token": hold.token, "holderData": b64encode(data).decode()}
+        async with hold.publishing:
+            begun, in_doubt = clock.now(), False
+            while hold.remaining():
+                sent, call = clock.now(), Call(self._transport)
+                [result] = await renew(call, [item])
+                _apply(hold, sent, result)
+                if "lost" in result:
+                    break
+                if not (error := result["renewed"].get("dataError")):
+                    hold.published = data
+                    return
+                unknown, delay = error.get("code") in _UNKNOWN_CODES, seconds_of(error.get("retryDelay"))
+                in_doubt |= unknown or call.in_doubt
+                if not unknown and delay is None:
+                    raise Refused(error["message"], error["reason"])
+                if clock.since(begun) > self._transport.settings.request_timeout:
+                    raise (OutcomeUnknown if in_doubt else NotApplied)(error["message"], error["reason"], delay)
+                await asyncio.sleep(delay or BATCH_WINDOW)
+        raise lost_error(hold)
+
+    def _wake_in(self, seconds: float) -> None:
+        loop = asyncio.get_running_loop()
+        at = loop.time() + min(seconds, MAX_SLEEP)
+        if self._timer is None or at < self._timer.when():
+            if self._timer:
+                self._timer.cancel()
+            self._timer = loop.call_at(at, self._tick)
+
+    def _tick(self) -> None:
+        self._timer = None
+        for batch in batches(self.due):
+            self.due.update(dict.fromkeys(batch))
+            self._transport.spawn(self._renew(batch))
+        now, pause = clock.now(), MAX_SLEEP
+        for hold, due in list(self.due.items()):
+            # The question also signals the loss of a hold whose renewal hangs.
+            if left := hold.remaining():
+                pause = min(pause, left, now.until(due) if due else left)
+            else:
+                del self.due[hold]
+        if self.due:
+            self._wake_in(pause)
+
+    async def _renew(self, holds: list[Hold]) -> None:
+        if not (holds := [hold for hold in holds if hold.remaining()]):
+            return
+        sent = clock.now()
+        call = Call(self._transport, useful_for=min(hold.remaining() for hold in holds))
+        try:
+            results = await renew(call, [{"token": hold.token} for hold in holds])
+        except Exception as error:
+            log.warning("The renewal of %d leases has failed: %s", len(holds), error)
+            for hold in holds:
+                hold.last_error = error
+                self.plan(hold, clock.now().plus(min(hold.terms.renew_every / 10, MAX_SLEEP)))
+            return
+        for hold, result in zip(holds, results):
+            _apply(hold, sent, result)
+            self.plan(hold, sent.plus(hold.terms.renew_every))
+
+
+def _apply(hold: Hold, sent: Instant, result: Json) -> None:
+    if "renewed" in result:
+        hold.renewed(sent, seconds_of(result["renewed"].get("duration")) or 0)
+    else:
+        hold.end(result["lost"].get("reason", "UNKNOWN_TOKEN"))

@@ -1,0 +1,149 @@
+"""The state of one client in one process, and the way of a call to the background thread and back."""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Callable
+from concurrent.futures import Future
+from typing import Any, Generic
+
+from .._errors import Misuse
+from .hold import Hold
+from .http import Request
+from .keepalive import Keepalive
+from .runtime import Coro, Runtime, T, drain, keep, process, settle
+from .settings import Settings
+from .transport import Call, Transport, lease_path
+
+
+class Session(Transport):
+    """The connections, the holds and the tasks of a client. A forked child makes a session of its own."""
+
+    def __init__(self, settings: Settings) -> None:
+        super().__init__(settings)
+        self.runtime = Runtime.current()
+        self.keepalive = Keepalive(self)
+        self.cleanups: set[asyncio.Task[Any]] = set()
+        self._process = process()
+
+    @property
+    def inherited(self) -> bool:
+        """Tells whether the session belongs to an ancestor of this process."""
+        return self._process != process()
+
+    def soon(self, function: Callable[[], object]) -> None:
+        """Calls a function on the background thread. Does nothing in a forked child."""
+        if not self.inherited:
+            self.runtime.loop.call_soon_threadsafe(function)
+
+    def clean_up(self, work: Coro[T]) -> asyncio.Task[T]:
+        """Runs a task for which `close` waits, and briefly also the end of the process."""
+        return keep(keep(asyncio.create_task(work), self.cleanups), self.runtime.cleanups)
+
+    def release(self, hold: Hold) -> Job[bool]:
+        """Ends the belief at once, and then the hold. The job tells whether the hold lasted until now."""
+        lasted = hold.end("RELEASED", resigned=True)
+        if hold.inherited or hold.given_back:
+            return Job.done(False)
+        hold.given_back = True
+        job = Job.cleanup(self, self.give_back(hold))
+        # A hold is mostly lost because no replica answers, so nobody waits for its release.
+        return job if lasted else Job.done(False)
+
+    async def close(self) -> None:
+        """Cancels all calls, and releases all holds."""
+        self.closed = True
+        for task in self.tasks:
+            task.cancel()
+        for hold in self.keepalive.due:
+            if hold.end("CLOSED"):
+                self.clean_up(self.give_back(hold, hold.terms.stop_before))
+        await drain(self.tasks)
+        await drain(self.cleanups)
+        for endpoint in self.endpoints:
+            endpoint.disconnect()
+
+    async def give_back(self, hold: Hold, delay: float = 0) -> bool:
+        """Releases a hold in which nobody believes after `delay` seconds, and tells whether it was still held."""
+        hold.given_back = True
+        await asyncio.sleep(delay)
+        call, path = Call(self), lease_path(hold.namespace, hold.name) + "/release"
+        outcome = (await call.unary(Request("POST", path, {"token": hold.token}))).get("outcome")
+        if outcome == "RELEASED" or (outcome == "ALREADY_RELEASED" and call.in_doubt):
+            return True
+        hold.ended_unnoticed()
+        return False
+
+
+class Job(Generic[T]):
+    """A coroutine on the background thread. A thread blocks for it with `wait`, and a task awaits `result`."""
+
+    def __init__(self) -> None:
+        self._future: Future[T] = Future()
+        self._future.set_running_or_notify_cancel()
+        self._abandon: Callable[[], None] = lambda: None
+        self._task: asyncio.Task[T]
+
+    @staticmethod
+    def done(value: T) -> Job[T]:
+        """Returns a job that has its result already."""
+        job: Job[T] = Job()
+        job._future.set_result(value)
+        return job
+
+    @staticmethod
+    def call(session: Session, work: Coro[T], undo: Callable[[T], object] | None = None) -> Job[T]:
+        """Starts work that is cancelled with its caller. `undo` gets a result that the caller has not taken."""
+        if session.inherited:
+            work.close()
+            raise Misuse("this object belongs to the parent of a forked process; get a new one from the client")
+        job: Job[T] = Job()
+
+        async def take_back() -> None:
+            job._task.cancel()
+            result = await job._task
+            if undo:
+                undo(result)
+
+        job._abandon = lambda: session.soon(lambda: session.clean_up(take_back()))
+        session.soon(lambda: job._follow(session.spawn(work)))
+        return job
+
+    @staticmethod
+    def cleanup(session: Session, work: Coro[T]) -> Job[T]:
+        """Starts work that goes on although its caller is cancelled or the client closes."""
+        job: Job[T] = Job()
+        session.soon(lambda: job._follow(session.clean_up(work)))
+        return job
+
+    @staticmethod
+    def closing(session: Session) -> Job[None]:
+        """Starts to close a session."""
+        job: Job[None] = Job()
+        session.soon(lambda: job._follow(keep(asyncio.create_task(session.close()), session.runtime.cleanups)))
+        return job
+
+    def wait(self) -> T:
+        """Blocks until the result is there."""
+        try:
+            return self._future.result()
+        except BaseException:
+            self._abandon()
+            raise
+
+    async def result(self) -> T:
+        """Waits for the result on the event loop of the caller."""
+        try:
+            return self._future.result() if self._future.done() else await asyncio.wrap_future(self._future)
+        except BaseException:
+            self._abandon()
+            raise
+
+    def _follow(self, task: asyncio.Task[T]) -> None:
+        def outcome() -> T:
+            if task.cancelled():
+                raise Misuse("the call has ended, because its client was closed or its heartbeat was stopped")
+            return task.result()
+
+        self._task = task
+        task.add_done_callback(lambda _: settle(self._future, outcome))

@@ -1,0 +1,177 @@
+"""The choice of a replica, the repetition of calls, and the discovery of replicas."""
+
+from __future__ import annotations
+
+import asyncio
+import json
+import math
+import random
+from contextlib import suppress
+from typing import Any
+from urllib.parse import quote
+
+from .._errors import Misuse, NotApplied, OutcomeUnknown, TenureError
+from .._info import Json, lease_of
+from . import clock
+from .http import Endpoint, Exchange, Request
+from .runtime import Coro, T, keep
+from .settings import Settings
+
+# All durations are seconds.
+MIN_BACKOFF = 0.01
+MAX_BACKOFF = 0.5
+MIN_ATTEMPT_TIMEOUT = 0.05
+DISCOVERY_INTERVAL = 30.0
+# The interval after a failure: a replica that fails may be moving to another address.
+MIN_DISCOVERY_INTERVAL = 1.0
+
+_IDENTITIES = Request(
+    "GET",
+    "/v1/namespaces/tenure-system/leases",
+    {"labelSelector": "tenure.dev/identity=tenured", "stale": True, "pageSize": 64},
+)
+
+
+def namespace_path(namespace: str) -> str:
+    """Returns the beginning of the routes of a namespace. `*` stands for all of them."""
+    return "/v1" if namespace == "*" else f"/v1/namespaces/{quote(namespace, safe='')}"
+
+
+def lease_path(namespace: str, name: str) -> str:
+    """Returns the route of a lease."""
+    if not name:
+        raise Misuse("the name of a lease must not be empty")
+    return f"{namespace_path(namespace)}/leases/{quote(name, safe='')}"
+
+
+class Transport:
+    """The replicas of a client. Calls go to the first one, and a replica that fails goes to the end."""
+
+    def __init__(self, settings: Settings) -> None:
+        self.settings = settings
+        self.endpoints = [Endpoint(url, settings) for url in settings.urls]
+        self.tasks: set[asyncio.Task[Any]] = set()
+        self.closed = False
+        self._discovered = clock.now()
+        self._discovery_interval = 0.0
+
+    def spawn(self, work: Coro[T]) -> asyncio.Task[T]:
+        """Starts a task that is cancelled when the client closes."""
+        task = keep(asyncio.create_task(work), self.tasks)
+        if self.closed:
+            task.cancel()
+        return task
+
+    def failed(self, endpoint: Endpoint) -> None:
+        """Prefers all other replicas to this one."""
+        endpoint.disconnect()
+        self.endpoints = sorted(self.endpoints, key=lambda other: other is endpoint)
+        self._discovery_interval = min(self._discovery_interval, MIN_DISCOVERY_INTERVAL)
+
+    def answered(self, endpoint: Endpoint) -> None:
+        """Asks a replica that works for the others, if that is due. An idle client thus sends nothing."""
+        if self.settings.discovery and clock.since(self._discovered) >= self._discovery_interval:
+            self._discovered, self._discovery_interval = clock.now(), DISCOVERY_INTERVAL
+            self.spawn(self._discover(endpoint))
+
+    async def _discover(self, source: Endpoint) -> None:
+        answer = await self._identities(source)
+        advertised = set()
+        for lease in map(lease_of, answer.get("leases", [])):
+            with suppress(ValueError, KeyError, TypeError, Misuse):
+                if lease.held:
+                    url = source.parts.scheme + "://" + json.loads(lease.data)["kube"]
+                    advertised.add(self.settings.checked_url(url))
+        wanted = {*advertised, *self.settings.urls, source.url}
+        if advertised:
+            self.endpoints = [endpoint for endpoint in self.endpoints if endpoint.url in wanted]
+        for url in advertised - {endpoint.url for endpoint in self.endpoints}:
+            self.spawn(self._probe(Endpoint(url, self.settings), answer["header"]["clusterId"]))
+
+    async def _probe(self, endpoint: Endpoint, cluster_id: str) -> None:
+        # Behind NAT an advertised address may lead nowhere, or to another cluster.
+        same = (await self._identities(endpoint))["header"]["clusterId"] == cluster_id
+        if same and all(known.url != endpoint.url for known in self.endpoints):
+            self.endpoints.append(endpoint)
+
+    async def _identities(self, endpoint: Endpoint) -> Json:
+        exchange = Exchange(endpoint)
+        try:
+            return await exchange.send(_IDENTITIES, self.settings.attempt_timeout)
+        finally:
+            exchange.close()
+
+
+class Call:
+    """The attempts of one call. `in_doubt` tells whether an attempt without an answer may have taken effect.
+
+    `useful_for` is the number of seconds for which an answer helps. One replica gets a quarter of them, so that a
+    frozen one leaves time for the others.
+    """
+
+    def __init__(self, transport: Transport, *, repeatable: bool = True, useful_for: float = math.inf) -> None:
+        self.in_doubt = False
+        self._transport = transport
+        self._repeatable = repeatable
+        self._limit = min(transport.settings.request_timeout, useful_for)
+        self._attempt_timeout = min(transport.settings.attempt_timeout, useful_for / 4, self._limit / 3)
+        self._reads = False
+        self.restart()
+
+    def restart(self) -> None:
+        """Gives the call all its time again, because its stream has worked until now."""
+        self._begun = clock.now()
+        self._backoff = MIN_BACKOFF
+
+    async def unary(self, request: Request) -> Json:
+        """Returns the only message of a response."""
+        while (opened := await self.attempt(request)) is None:
+            pass
+        await opened[0].finish()
+        return opened[1]
+
+    async def attempt(self, request: Request) -> tuple[Exchange, Json] | None:
+        """Returns an open exchange with its first message, or None if the caller is to try again."""
+        self._reads = request.method == "GET"
+        exchange = Exchange(self._transport.endpoints[0])
+        timeout = max(MIN_ATTEMPT_TIMEOUT, min(self._attempt_timeout, self._limit - clock.since(self._begun)))
+        try:
+            message = await exchange.send(request, timeout)
+        except TenureError as error:
+            await self._after(exchange, error)
+            return None
+        except BaseException:
+            self.in_doubt |= exchange.sent
+            exchange.close()
+            raise
+        self._transport.answered(exchange.endpoint)
+        return exchange, message
+
+    async def receive(self, exchange: Exchange, max_silence: float) -> Json | None:
+        """Returns the next message of a stream, or None if the caller is to open it again."""
+        try:
+            message = await exchange.receive(max_silence)
+        except TenureError as error:
+            self.restart()
+            await self._after(exchange, error)
+            return None
+        self._transport.answered(exchange.endpoint)
+        return message
+
+    async def _after(self, exchange: Exchange, error: TenureError) -> None:
+        exchange.close()
+        # WAIT_MOVED means that a late attempt of this very call took the place, although nobody reads its stream.
+        if not isinstance(error, (NotApplied, OutcomeUnknown)) and error.reason != "WAIT_MOVED":
+            self._transport.answered(exchange.endpoint)
+            raise error
+        self._transport.failed(exchange.endpoint)
+        self.in_doubt |= not isinstance(error, NotApplied) and not self._reads
+        if self.in_doubt and not self._repeatable:
+            raise error
+        pause = max(error.retry_after or 0, self._backoff * random.SystemRandom().uniform(0.5, 1))
+        self._backoff = min(self._backoff * 2, MAX_BACKOFF)
+        await asyncio.sleep(min(pause, self._limit / 10))
+        if clock.since(self._begun) >= self._limit:
+            text = f"no replica has confirmed the call within {self._limit:.1f} s; the last error was: {error}"
+            kind = OutcomeUnknown if self.in_doubt else NotApplied
+            raise kind(text, error.reason, error.retry_after, error.metadata) from error

@@ -1,0 +1,182 @@
+"""Watches that resume on another replica, and the views that are made of them.
+
+Invariant: no change is left out or repeated without an error, also if the caller is cancelled or times out.
+"""
+
+from __future__ import annotations
+
+import asyncio
+from collections import deque
+from collections.abc import Callable, Iterable
+from copy import copy
+from typing import Generic, Protocol, TypedDict
+
+from .._errors import Relist
+from .._info import Event, Json, LeaseInfo, event_of
+from .http import Exchange, Request
+from .runtime import T, within
+from .session import Session
+from .settings import check_keys
+from .transport import Call, namespace_path
+
+# The seconds of silence after which a stream is dead. A replica sends a bookmark at least every 5 s.
+MAX_SILENCE = 8.0
+
+
+class WatchOptions(TypedDict, total=False):
+    """The keyword arguments of `watch`."""
+
+    namespace: str
+    """The namespace, or `*` for all. Default: that of the client."""
+    selector: str
+    """The labels to match, in the syntax of Kubernetes: `app=web,tier in (a,b)`."""
+    after_revision: int
+    """The revision after which the watch begins. Default: the present one."""
+    initial: bool
+    """True to begin with a CREATED event for each lease that exists."""
+    renewals: bool
+    """True to get RENEWED events as well. Those during a reconnect are left out."""
+
+
+class Source(Protocol[T]):
+    """A stream of items that goes on after an error."""
+
+    async def next(self) -> list[T]:
+        """Returns the items of the next message, which may be none."""
+
+    def close(self) -> None:
+        """Closes the connection."""
+
+
+class Events:
+    """The source of the events of a watch. `revision` is the one up to which everything was returned."""
+
+    def __init__(self, session: Session, name: str, options: WatchOptions) -> None:
+        check_keys(options, WatchOptions)
+        self.revision = options.get("after_revision", 0)
+        self._session, self._name, self._options = session, name, options
+        self._exchange: Exchange | None = None
+        self._call = Call(session)
+
+    async def next(self) -> list[Event]:
+        """Returns the next events. The initial ones come as a whole, because a watch cannot resume among them."""
+        events: list[Event] = []
+        self._call.restart()
+        while True:
+            if (message := await self._receive()) is None:
+                events.clear()
+                continue
+            events += [event for event in map(event_of, message.get("events", [])) if event.revision > self.revision]
+            bookmark = int(message.get("bookmark", 0))
+            if bookmark or self.revision or not self._options.get("initial"):
+                self.revision = max(self.revision, bookmark or (events[-1].revision if events else 0))
+                return events
+
+    def close(self) -> None:
+        """Closes the connection."""
+        if self._exchange:
+            self._exchange.close()
+            self._exchange = None
+
+    async def _receive(self) -> Json | None:
+        message = None
+        try:
+            if self._exchange:
+                message = await self._call.receive(self._exchange, MAX_SILENCE)
+            elif opened := await self._call.attempt(self._request()):
+                self._exchange, message = opened
+            return message
+        finally:
+            if message is None:
+                self.close()
+
+    def _request(self) -> Request:
+        namespace = self._options.get("namespace") or self._session.settings.namespace
+        fields = {
+            "allNamespaces": namespace == "*",
+            "name": self._name,
+            "labelSelector": self._options.get("selector"),
+            "afterRevision": self.revision,
+            "sendInitial": self._options.get("initial") and not self.revision,
+            "includeRenewals": self._options.get("renewals"),
+        }
+        return Request("GET", namespace_path(namespace) + "/watch", fields)
+
+
+class Views(Generic[T]):
+    """The source of a value that is computed from some leases: the present one, and then each that differs."""
+
+    def __init__(
+        self, session: Session, name: str, options: WatchOptions, view: Callable[[Iterable[LeaseInfo]], T]
+    ) -> None:
+        self._events = Events(session, name, {**options, "initial": True})
+        self._view = view
+        self._leases: dict[tuple[str, str], LeaseInfo] = {}
+        self._last: list[T] = []
+
+    async def next(self) -> list[T]:
+        """Returns the new value, if there is one."""
+        if not self._events.revision:
+            self._leases.clear()
+        try:
+            events = await self._events.next()
+        except Relist:
+            self._events.revision = 0
+            return []
+        for event in events:
+            key = event.lease.namespace, event.lease.name
+            self._leases[key] = event.lease
+            if event.type == "DELETED":
+                del self._leases[key]
+        earlier, self._last = self._last, [self._view(self._leases.values())]
+        return [] if earlier == self._last else [copy(self._last[0])]
+
+    def close(self) -> None:
+        """Closes the connection."""
+        self._events.close()
+
+
+class Feed(Generic[T]):
+    """The buffer between a source and a caller, who takes `items` on its own thread."""
+
+    def __init__(self, session: Session, source: Source[T]) -> None:
+        self.session = session
+        self.items: deque[T] = deque()
+        self.closed = False
+        self._source = source
+        self._reader: asyncio.Task[None] | None = None
+        self._lifetime: asyncio.Task[bool] | None = None
+
+    async def open(self) -> None:
+        """Waits for the first message, which fixes the revision at which the watch begins."""
+        if self._lifetime is None:
+            await self._advance()
+
+    async def fill(self, timeout: float | None) -> None:
+        """Waits until there is an item or the feed is closed. Raises TimeoutError."""
+        if timeout is not None:
+            return await within(timeout, self.fill(None))
+        while not self.items and not self.closed:
+            await self._advance()
+
+    def close(self) -> None:
+        """Ends the watch."""
+        self.closed = True
+        for task in filter(None, (self._reader, self._lifetime)):
+            task.cancel()
+        self._source.close()
+
+    async def _advance(self) -> None:
+        if self._lifetime is None:
+            # The client cancels this task when it closes, which also ends a watch that nobody is reading.
+            self._lifetime = self.session.spawn(asyncio.Event().wait())
+            self._lifetime.add_done_callback(lambda _: self.close())
+        reader = self._reader = self._reader or self.session.spawn(self._read())
+        await asyncio.wait([reader])
+        if self._reader is reader:
+            self._reader = None
+        if not reader.cancelled():
+            reader.result()
+
+    async def _read(self) -> None:
+        self.items.extend(await self._source.next())

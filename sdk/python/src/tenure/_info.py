@@ -1,0 +1,161 @@
+"""The values that reads and watches return. Durations are seconds, and times are only for people to read."""
+
+from __future__ import annotations
+
+from base64 import b64decode
+from dataclasses import dataclass
+from datetime import datetime, timedelta
+from typing import Any
+
+Json = dict[str, Any]
+
+
+@dataclass(frozen=True)
+class Waiter:
+    """A place in a queue. A detached waiter has lost its connection, and is skipped until it comes back."""
+
+    holder: str
+    waited: float | None
+    detached: bool
+
+
+@dataclass(frozen=True)
+class LeaseInfo:
+    """A lease as the cluster saw it. `state` is FREE, HELD or EXPIRED, and `data` is what its holder has published.
+
+    It may be out of date when it arrives, so only a `Lease` tells whether you hold the lease.
+    """
+
+    namespace: str
+    name: str
+    uid: str
+    state: str
+    holder: str
+    last_holder: str
+    data: bytes
+    token: int
+    labels: dict[str, str]
+    annotations: dict[str, str]
+    duration: float | None
+    expires_in: float | None
+    retention: float | None
+    acquire_time: datetime | None
+    renew_time: datetime | None
+    transitions: int
+    revision: int
+    waiters: int
+    queue: tuple[Waiter, ...]
+
+    @property
+    def held(self) -> bool:
+        """Tells whether somebody held the lease."""
+        return self.state == "HELD"
+
+
+class Listing(list[LeaseInfo]):
+    """A list of leases at one `revision`. A watch after that revision misses nothing."""
+
+    revision = 0
+
+
+@dataclass(frozen=True)
+class HoldInfo:
+    """A hold in the history of a lease. `end_reason` is empty while it lasts."""
+
+    holder: str
+    token: int
+    acquire_time: datetime | None
+    end_time: datetime | None
+    end_reason: str
+    principal: str
+
+
+@dataclass(frozen=True)
+class Event:
+    """A change of a lease. `type` is CREATED, ACQUIRED, RENEWED, RELEASED, EXPIRED, UPDATED or DELETED.
+
+    `reason` tells why the hold of `previous_holder` ended.
+    """
+
+    type: str
+    lease: LeaseInfo
+    previous_holder: str
+    reason: str
+    revision: int
+
+
+@dataclass(frozen=True)
+class Leader:
+    """An elected leader, with the data that it has published and its fencing token."""
+
+    holder: str
+    data: bytes
+    token: int
+
+
+@dataclass(frozen=True)
+class Node:
+    """A node. `condition` is READY while heartbeats arrive, UNKNOWN if they have stopped, and LEFT if it has left."""
+
+    name: str
+    condition: str
+    lease: LeaseInfo
+
+
+def lease_of(lease: Json, queue: list[Json] | None = None) -> LeaseInfo:
+    """Reads a Lease message, and the waiters that came with it."""
+    return LeaseInfo(
+        namespace=lease["namespace"],
+        name=lease["name"],
+        uid=lease.get("uid", ""),
+        state=lease.get("state", "FREE"),
+        holder=lease.get("holder", ""),
+        last_holder=lease.get("lastHolder", ""),
+        data=b64decode(lease.get("holderData", "")),
+        token=int(lease.get("token", 0)),
+        labels=lease.get("labels", {}),
+        annotations=lease.get("annotations", {}),
+        duration=seconds_of(lease.get("duration")),
+        expires_in=seconds_of(lease.get("expiresIn")),
+        retention=seconds_of(lease.get("retention")),
+        acquire_time=_time_of(lease.get("acquireTime")),
+        renew_time=_time_of(lease.get("renewTime")),
+        transitions=int(lease.get("transitions", 0)),
+        revision=int(lease.get("revision", 0)),
+        waiters=lease.get("waiters", 0),
+        queue=tuple(Waiter(w["holder"], seconds_of(w.get("waited")), w.get("detached", False)) for w in queue or ()),
+    )
+
+
+def hold_of(hold: Json) -> HoldInfo:
+    """Reads a Hold message."""
+    times = _time_of(hold.get("acquireTime")), _time_of(hold.get("endTime"))
+    return HoldInfo(hold["holder"], int(hold["token"]), *times, hold.get("endReason", ""), hold.get("principal", ""))
+
+
+def event_of(event: Json) -> Event:
+    """Reads an Event message."""
+    ended = event.get("previousHolder", ""), event.get("reason", "")
+    return Event(event["type"], lease_of(event["lease"]), *ended, int(event.get("revision", 0)))
+
+
+def leader_of(lease: LeaseInfo | None) -> Leader | None:
+    """Returns the elected leader that the lease of an election shows."""
+    return Leader(lease.holder, lease.data, lease.token) if lease and lease.held else None
+
+
+def seconds_of(duration: str | None) -> float | None:
+    """Reads a duration such as `1.5s`."""
+    return None if duration is None else float(duration[:-1])
+
+
+def duration_of(seconds: float) -> str:
+    """Writes a duration in whole milliseconds, in which the cluster counts."""
+    return f"{seconds:.3f}s"
+
+
+def _time_of(text: str | None) -> datetime | None:
+    if text is None:
+        return None
+    # Python 3.9 reads neither the Z nor nine decimals.
+    return datetime.fromisoformat(text[:19] + "+00:00") + timedelta(seconds=float("0" + text[19:-1]))

@@ -1,0 +1,1 @@
+"""The classes for threads. `tenure.aio` has their twins."""

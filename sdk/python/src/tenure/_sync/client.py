@@ -1,0 +1,134 @@
+"""The client for threads."""
+
+from __future__ import annotations
+
+import builtins
+import functools
+import inspect
+from collections.abc import Callable
+from typing import TYPE_CHECKING
+
+from .._base import BaseClient
+from .._core import calls
+from .._core.acquire import LeaseOptions, Spec
+from .._core.calls import PutOptions
+from .._core.runtime import T
+from .._core.session import Job
+from .._core.standing import NODES_NAMESPACE, Sharding, Standing, election_spec, heartbeat_spec
+from .._core.watch import Events, WatchOptions
+from .._current import running_under
+from .._errors import Misuse
+from .._info import Event, HoldInfo, LeaseInfo, Listing
+from .lease import Lock
+from .recipes import Election, Heartbeat, Members, Nodes, Shards, Watch
+
+if TYPE_CHECKING:
+    from typing_extensions import ParamSpec, Self, Unpack
+
+    P = ParamSpec("P")
+
+
+class Client(BaseClient):
+    """A client of a cluster. Threads may share it, and a forked child may use it but inherits no lease.
+
+    Durations are seconds. Every call may raise Misuse, Refused or NotApplied, and a change also OutcomeUnknown.
+    """
+
+    def lease(
+        self, name: str, *, timeout: float | None = None, raise_on_loss: bool = True, **options: Unpack[LeaseOptions]
+    ) -> Lock:
+        """Returns a lock whose block holds the lease.
+
+        The block waits for `timeout` seconds (default: for ever), and then raises NotAcquired. Its end raises
+        LeaseLost if the lease was lost meanwhile, unless `raise_on_loss` is false.
+        """
+        return Lock(self, Spec(self.namespace, name, options), timeout, raise_on_loss)
+
+    def singleton(
+        self, name: str, *, timeout: float | None = 0, **options: Unpack[LeaseOptions]
+    ) -> Callable[[Callable[P, T]], Callable[P, T | None]]:
+        """Makes a function run under a lease, which `tenure.current_lease` returns to it.
+
+        A call returns None without running if somebody else holds the lease for `timeout` seconds. It raises LeaseLost
+        if the lease was lost while it ran.
+        """
+        lock = self.lease(name, timeout=timeout, **options)
+
+        def decorate(function: Callable[P, T]) -> Callable[P, T | None]:
+            lazy = inspect.iscoroutinefunction, inspect.isgeneratorfunction, inspect.isasyncgenfunction
+            if any(is_lazy(function) for is_lazy in lazy):
+                raise Misuse("a coroutine or generator would run after the release; use tenure.aio or a with block")
+
+            @functools.wraps(function)
+            def guarded(*args: P.args, **kwargs: P.kwargs) -> T | None:
+                if not (lease := lock.acquire()):
+                    return None
+                with running_under(lease):
+                    with lease:
+                        return function(*args, **kwargs)
+
+            return guarded
+
+        return decorate
+
+    def election(self, name: str, **options: Unpack[LeaseOptions]) -> Election:
+        """Returns an election. By default `stop_before` is a third of the duration, and `renew_every` 2/15 of it."""
+        return Election(self, election_spec(self.namespace, name, options))
+
+    def heartbeat(self, node: str = "", **options: Unpack[LeaseOptions]) -> Heartbeat:
+        """Returns the heartbeat of a node. The defaults are the host name, the namespace `nodes` and 40 s."""
+        spec = heartbeat_spec(node, options)
+        return Heartbeat(self, lambda session: Standing(session, spec))
+
+    def nodes(self, *, namespace: str = NODES_NAMESPACE, selector: str = "") -> Nodes:
+        """Returns the nodes of a namespace whose labels match."""
+        return Nodes(self, namespace, selector)
+
+    def members(self, group: str, *, namespace: str = "") -> Members:
+        """Returns the members of a group."""
+        return Members(self, namespace or self.namespace, group)
+
+    def shards(self, group: str, count: int, **options: Unpack[LeaseOptions]) -> Shards:
+        """Returns a share of the shards 0 to `count` - 1. A `holder` that comes back gets the same shards again."""
+        return Shards(self, lambda session: Sharding(session, group, count, options))
+
+    def get(self, name: str, *, namespace: str = "", queue: bool = False, stale: bool = False) -> LeaseInfo | None:
+        """Returns a lease, or None. `queue` adds its first 100 waiters, and a `stale` read needs no raft leader."""
+        return self._call(calls.get, self._path(name, namespace), queue, stale).wait()
+
+    def list(self, *, namespace: str = "", selector: str = "", stale: bool = False) -> Listing:
+        """Returns the leases whose labels match a selector such as `app=web`. The namespace `*` means all."""
+        return self._call(calls.listing, namespace or self.namespace, selector, stale).wait()
+
+    def watch(self, name: str = "", **options: Unpack[WatchOptions]) -> Watch[Event]:
+        """Watches the changes of one lease, or of all in a namespace, in order and without gaps."""
+        return Watch(self, Events(self._session, name, options))
+
+    def put(self, name: str, *, namespace: str = "", **options: Unpack[PutOptions]) -> LeaseInfo:
+        """Creates or edits a lease. Without a field to edit it only creates. After OutcomeUnknown, get the lease."""
+        return self._call(calls.put, self._path(name, namespace), options).wait()
+
+    def delete(self, name: str, *, namespace: str = "", if_revision: int = 0, force: bool = False) -> bool:
+        """Deletes a lease, and tells whether there was one. Raises Refused for one in use, unless `force` is set."""
+        return self._call(calls.delete, self._path(name, namespace), if_revision, force).wait()
+
+    def revoke(self, name: str, *, namespace: str = "", token: int = 0) -> int | None:
+        """Ends the hold with this token, or else the present one. Returns its token, or None if there was none.
+
+        The holder believes in its lease until its next renewal, so only the fencing token protects a resource.
+        """
+        return self._call(calls.revoke, self._path(name, namespace), token).wait()
+
+    def history(self, name: str, *, namespace: str = "", limit: int = 100) -> builtins.list[HoldInfo]:
+        """Returns up to `limit` holds of a lease (at most 1,000), the newest first."""
+        return self._call(calls.history, self._path(name, namespace), limit).wait()
+
+    def close(self) -> None:
+        """Ends all calls. Leases that are still held are lost at once, and released after their `stop_before`."""
+        Job.closing(self._session).wait()
+
+    def __enter__(self) -> Self:
+        return self
+
+    def __exit__(self, *_: object) -> None:
+        self.close()

@@ -1,0 +1,72 @@
+"""Leases and locks for threads."""
+
+from __future__ import annotations
+
+import threading
+
+from .._base import BaseLease, BaseLock, BaseLost
+
+
+class Lost(BaseLost):
+    """An event that is set once a hold is over, by a loss or by its release."""
+
+    def wait(self, timeout: float | None = None) -> bool:
+        """Waits for at most `timeout` seconds, and tells whether the hold is over."""
+        return self._hold.wait(timeout)
+
+
+class Lease(BaseLease):
+    """One hold of a lease with its fencing `token`. It is renewed until it is released or lost, and never comes back.
+
+    The end of its `with` block releases it, and raises LeaseLost if it was lost before.
+    """
+
+    @property
+    def lost(self) -> Lost:
+        """Returns the event that is set `stop_before` seconds before the deadline at the latest."""
+        return Lost(self._hold)
+
+    def publish(self, data: str | bytes) -> None:
+        """Replaces the data that others see, at most 4 KiB, and keeps the token. Raises LeaseLost after a loss."""
+        self._publish(data).wait()
+
+    def release(self) -> bool:
+        """Ends the hold, and tells whether it lasted until now. After an error the lease runs out by itself."""
+        return self._session.release(self._hold).wait()
+
+    def __enter__(self) -> Lease:
+        self.check()
+        return self
+
+    def __exit__(self, kind: type[BaseException] | None, *_: object) -> None:
+        self._leave(kind, True)
+
+    def _leave(self, kind: type[BaseException] | None, raise_on_loss: bool) -> None:
+        with self._leaving(raise_on_loss and kind is None) as release:
+            release.wait()
+
+
+class Lock(BaseLock[Lease]):
+    """A lock over all processes, which gives a new `Lease` each time. Threads may share it. It is not reentrant."""
+
+    def acquire(self, blocking: bool = True, timeout: float | None = None) -> Lease | None:
+        """Returns the lease, or None if somebody else holds it for `timeout` seconds (default: that of the lock).
+
+        Raises NotApplied or OutcomeUnknown if no replica answers for the request timeout, which comes on top of
+        `timeout`. Whatever a failed or interrupted call may have been granted is released.
+        """
+        if not (hold := self._acquire(blocking, timeout).wait()):
+            return None
+        self._acquired.prune(threading.current_thread())
+        return self._acquired.add(threading.current_thread(), Lease(self._client._session, hold))
+
+    def release(self) -> bool:
+        """Releases what `acquire` has returned, and tells whether it lasted until now. Raises Misuse without one."""
+        return self._acquired.take(threading.current_thread()).release()
+
+    def __enter__(self) -> Lease:
+        lease = Lease(self._client._session, self._granted(self._acquire().wait()))
+        return self._entered.add(threading.current_thread(), lease.__enter__())
+
+    def __exit__(self, kind: type[BaseException] | None, *_: object) -> None:
+        self._entered.take(threading.current_thread())._leave(kind, self._raise_on_loss)

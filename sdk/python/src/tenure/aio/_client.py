@@ -1,0 +1,130 @@
+"""The client for asyncio."""
+
+from __future__ import annotations
+
+import builtins
+import functools
+from collections.abc import Awaitable, Callable
+from typing import TYPE_CHECKING
+
+from .._base import BaseClient
+from .._core import calls
+from .._core.acquire import LeaseOptions, Spec
+from .._core.calls import PutOptions
+from .._core.runtime import Coro, T
+from .._core.session import Job
+from .._core.standing import NODES_NAMESPACE, Sharding, Standing, election_spec, heartbeat_spec
+from .._core.watch import Events, WatchOptions
+from .._current import running_under
+from .._info import Event, HoldInfo, LeaseInfo, Listing
+from ._lease import Lock
+from ._recipes import Election, Heartbeat, Members, Nodes, Shards, Watch
+
+if TYPE_CHECKING:
+    from typing_extensions import ParamSpec, Self, Unpack
+
+    P = ParamSpec("P")
+
+
+class Client(BaseClient):
+    """A client of a cluster. Tasks may share it, and a forked child may use it but inherits no lease.
+
+    Durations are seconds. Every call may raise Misuse, Refused or NotApplied, and a change also OutcomeUnknown.
+    """
+
+    def lease(
+        self, name: str, *, timeout: float | None = None, raise_on_loss: bool = True, **options: Unpack[LeaseOptions]
+    ) -> Lock:
+        """Returns a lock whose block holds the lease.
+
+        The block waits for `timeout` seconds (default: for ever), and then raises NotAcquired. A loss cancels the
+        block, which then raises LeaseLost, unless `raise_on_loss` is false.
+        """
+        return Lock(self, Spec(self.namespace, name, options), timeout, raise_on_loss)
+
+    def singleton(
+        self, name: str, *, timeout: float | None = 0, **options: Unpack[LeaseOptions]
+    ) -> Callable[[Callable[P, Awaitable[T]]], Callable[P, Coro[T | None]]]:
+        """Makes a function run under a lease, which `tenure.current_lease` returns to it.
+
+        A call returns None without running if somebody else holds the lease for `timeout` seconds. A loss cancels the
+        function, and the call raises LeaseLost.
+        """
+        lock = self.lease(name, timeout=timeout, **options)
+
+        def decorate(function: Callable[P, Awaitable[T]]) -> Callable[P, Coro[T | None]]:
+            @functools.wraps(function)
+            async def guarded(*args: P.args, **kwargs: P.kwargs) -> T | None:
+                if not (lease := await lock.acquire()):
+                    return None
+                with running_under(lease):
+                    async with lease:
+                        return await function(*args, **kwargs)
+
+            return guarded
+
+        return decorate
+
+    def election(self, name: str, **options: Unpack[LeaseOptions]) -> Election:
+        """Returns an election. By default `stop_before` is a third of the duration, and `renew_every` 2/15 of it."""
+        return Election(self, election_spec(self.namespace, name, options))
+
+    def heartbeat(self, node: str = "", **options: Unpack[LeaseOptions]) -> Heartbeat:
+        """Returns the heartbeat of a node. The defaults are the host name, the namespace `nodes` and 40 s."""
+        spec = heartbeat_spec(node, options)
+        return Heartbeat(self, lambda session: Standing(session, spec))
+
+    def nodes(self, *, namespace: str = NODES_NAMESPACE, selector: str = "") -> Nodes:
+        """Returns the nodes of a namespace whose labels match."""
+        return Nodes(self, namespace, selector)
+
+    def members(self, group: str, *, namespace: str = "") -> Members:
+        """Returns the members of a group."""
+        return Members(self, namespace or self.namespace, group)
+
+    def shards(self, group: str, count: int, **options: Unpack[LeaseOptions]) -> Shards:
+        """Returns a share of the shards 0 to `count` - 1. A `holder` that comes back gets the same shards again."""
+        return Shards(self, lambda session: Sharding(session, group, count, options))
+
+    async def get(
+        self, name: str, *, namespace: str = "", queue: bool = False, stale: bool = False
+    ) -> LeaseInfo | None:
+        """Returns a lease, or None. `queue` adds its first 100 waiters, and a `stale` read needs no raft leader."""
+        return await self._call(calls.get, self._path(name, namespace), queue, stale).result()
+
+    async def list(self, *, namespace: str = "", selector: str = "", stale: bool = False) -> Listing:
+        """Returns the leases whose labels match a selector such as `app=web`. The namespace `*` means all."""
+        return await self._call(calls.listing, namespace or self.namespace, selector, stale).result()
+
+    def watch(self, name: str = "", **options: Unpack[WatchOptions]) -> Watch[Event]:
+        """Watches the changes of one lease, or of all in a namespace, in order and without gaps."""
+        return Watch(self, Events(self._session, name, options))
+
+    async def put(self, name: str, *, namespace: str = "", **options: Unpack[PutOptions]) -> LeaseInfo:
+        """Creates or edits a lease. Without a field to edit it only creates. After OutcomeUnknown, get the lease."""
+        return await self._call(calls.put, self._path(name, namespace), options).result()
+
+    async def delete(self, name: str, *, namespace: str = "", if_revision: int = 0, force: bool = False) -> bool:
+        """Deletes a lease, and tells whether there was one. Raises Refused for one in use, unless `force` is set."""
+        return await self._call(calls.delete, self._path(name, namespace), if_revision, force).result()
+
+    async def revoke(self, name: str, *, namespace: str = "", token: int = 0) -> int | None:
+        """Ends the hold with this token, or else the present one. Returns its token, or None if there was none.
+
+        The holder believes in its lease until its next renewal, so only the fencing token protects a resource.
+        """
+        return await self._call(calls.revoke, self._path(name, namespace), token).result()
+
+    async def history(self, name: str, *, namespace: str = "", limit: int = 100) -> builtins.list[HoldInfo]:
+        """Returns up to `limit` holds of a lease (at most 1,000), the newest first."""
+        return await self._call(calls.history, self._path(name, namespace), limit).result()
+
+    async def close(self) -> None:
+        """Ends all calls. Leases that are still held are lost at once, and released after their `stop_before`."""
+        await Job.closing(self._session).result()
+
+    async def __aenter__(self) -> Self:
+        return self
+
+    async def __aexit__(self, *_: object) -> None:
+        await self.close()

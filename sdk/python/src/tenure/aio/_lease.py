@@ -1,0 +1,103 @@
+"""Leases and locks for asyncio."""
+
+from __future__ import annotations
+
+import asyncio
+import sys
+
+from .._base import BaseLease, BaseLock, BaseLost
+
+
+class Lost(BaseLost):
+    """An event that is set once a hold is over, by a loss or by its release."""
+
+    async def wait(self, timeout: float | None = None) -> bool:
+        """Waits for at most `timeout` seconds, and tells whether the hold is over."""
+        return await self._hold.ended(timeout)
+
+
+class Lease(BaseLease):
+    """One hold of a lease with its fencing `token`. It is renewed until it is released or lost, and never comes back.
+
+    The end of its `async with` block releases it. A loss cancels the block, which then raises LeaseLost.
+    """
+
+    _guard: _Guard
+
+    @property
+    def lost(self) -> Lost:
+        """Returns the event that is set `stop_before` seconds before the deadline at the latest."""
+        return Lost(self._hold)
+
+    async def publish(self, data: str | bytes) -> None:
+        """Replaces the data that others see, at most 4 KiB, and keeps the token. Raises LeaseLost after a loss."""
+        await self._publish(data).result()
+
+    async def release(self) -> bool:
+        """Ends the hold, and tells whether it lasted until now. After an error the lease runs out by itself."""
+        return await self._session.release(self._hold).result()
+
+    async def __aenter__(self) -> Lease:
+        self.check()
+        self._guard = _Guard(self)
+        return self
+
+    async def __aexit__(self, kind: type[BaseException] | None, *_: object) -> None:
+        await self._leave(kind, True)
+
+    async def _leave(self, kind: type[BaseException] | None, raise_on_loss: bool) -> bool:
+        interrupted = self._guard.stop() and kind is asyncio.CancelledError
+        with self._leaving(raise_on_loss and (kind is None or interrupted)) as release:
+            await release.result()
+        return interrupted
+
+
+class _Guard:
+    """The task that cancels a block when its lease is lost."""
+
+    def __init__(self, lease: Lease) -> None:
+        body = asyncio.current_task()
+        assert body is not None
+        self._body = body
+        self._cancelled = False
+        if sys.version_info >= (3, 11):
+            self._earlier_cancellations = body.cancelling()
+        self._task = asyncio.create_task(self._run(lease))
+
+    def stop(self) -> bool:
+        """Tells whether only the loss has cancelled the block. Python counts cancellations since 3.11."""
+        self._task.cancel()
+        if sys.version_info >= (3, 11):
+            return self._cancelled and self._body.uncancel() <= self._earlier_cancellations
+        return self._cancelled
+
+    async def _run(self, lease: Lease) -> None:
+        await lease.lost.wait()
+        if lease._was_lost():
+            self._cancelled = self._body.cancel()
+
+
+class Lock(BaseLock[Lease]):
+    """A lock over all processes, which gives a new `Lease` each time. Tasks may share it. It is not reentrant."""
+
+    async def acquire(self, blocking: bool = True, timeout: float | None = None) -> Lease | None:
+        """Returns the lease, or None if somebody else holds it for `timeout` seconds (default: that of the lock).
+
+        Raises NotApplied or OutcomeUnknown if no replica answers for the request timeout, which comes on top of
+        `timeout`. Whatever a failed or cancelled call may have been granted is released.
+        """
+        if not (hold := await self._acquire(blocking, timeout).result()):
+            return None
+        self._acquired.prune(asyncio.current_task())
+        return self._acquired.add(asyncio.current_task(), Lease(self._client._session, hold))
+
+    async def release(self) -> bool:
+        """Releases what `acquire` has returned, and tells whether it lasted until now. Raises Misuse without one."""
+        return await self._acquired.take(asyncio.current_task()).release()
+
+    async def __aenter__(self) -> Lease:
+        lease = Lease(self._client._session, self._granted(await self._acquire().result()))
+        return self._entered.add(asyncio.current_task(), await lease.__aenter__())
+
+    async def __aexit__(self, kind: type[BaseException] | None, *_: object) -> bool:
+        return await self._entered.take(asyncio.current_task())._leave(kind, self._raise_on_loss)

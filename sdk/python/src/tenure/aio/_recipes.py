@@ -1,0 +1,139 @@
+"""Watches, elections, heartbeats, groups and shards for asyncio."""
+
+from __future__ import annotations
+
+from collections.abc import Awaitable, Callable
+from typing import TYPE_CHECKING
+
+from .._base import BaseClient, BaseElection, BaseHeartbeat, BaseWatch
+from .._core import calls
+from .._core.acquire import LeaseOptions
+from .._core.runtime import T
+from .._core.standing import Standing, group_selector, member_spec, members_of, nodes_of
+from .._core.watch import Views, WatchOptions
+from .._info import Leader, Node, leader_of
+from ._lease import Lease
+
+if TYPE_CHECKING:
+    from typing_extensions import Self, Unpack
+
+
+class Watch(BaseWatch[T]):
+    """An iterator for one reader that resumes on another replica. It begins with its block, or else its first item."""
+
+    async def next(self, timeout: float | None = None) -> T:
+        """Returns the next item. Raises TimeoutError after `timeout` seconds, and NotApplied if no replica answers.
+
+        The next call goes on without a gap after both. Relist means that changes were missed.
+        """
+        await self._fill(timeout).result()
+        if not self._feed.items:
+            raise StopAsyncIteration
+        return self._feed.items.popleft()
+
+    def __aiter__(self) -> Self:
+        return self
+
+    async def __anext__(self) -> T:
+        return await self.next()
+
+    async def __aenter__(self) -> Self:
+        await self._open().result()
+        return self
+
+    async def __aexit__(self, *_: object) -> None:
+        self.close()
+
+
+class Election(BaseElection):
+    """An election, in which one candidate leads and the others wait in the order of their arrival."""
+
+    async def campaign(self) -> Lease:
+        """Waits until this candidate leads, through any outage. Release the lease to resign. Raises Refused."""
+        return Lease(self._client._session, await self._campaign().result())
+
+    async def run(self, work: Callable[[Lease], Awaitable[T]]) -> T:
+        """Calls `work` whenever this candidate leads. The work is cancelled when the lease is lost.
+
+        Campaigns again after a loss. If the work ends while it leads, resigns and passes on its result or its error.
+        """
+        while True:
+            lease = await self.campaign()
+            with self._until_lost(lease):
+                async with lease:
+                    return await work(lease)
+
+    async def leader(self) -> Leader | None:
+        """Returns the elected leader, or None if nobody leads."""
+        return leader_of(await self._get().result())
+
+    def observe(self) -> Watch[Leader | None]:
+        """Watches the elected leader and its data, beginning with the present one. Quick changes may come as one."""
+        return Watch(self._client, self._leaders())
+
+
+class Heartbeat(BaseHeartbeat[Lease]):
+    """A lease that shows that a process is alive, and is acquired again after each loss. Its block starts it."""
+
+    _lease_type = Lease
+
+    async def start(self) -> Self:
+        """Waits for the first heartbeat, through any outage, and goes on in the background. Raises Refused."""
+        with self._starting() as started:
+            await started.result()
+        return self
+
+    async def stop(self) -> None:
+        """Releases the lease, so that others see at once that this process has left."""
+        await self._stop().result()
+
+    async def __aenter__(self) -> Self:
+        return await self.start()
+
+    async def __aexit__(self, *_: object) -> None:
+        await self.stop()
+
+
+class Shards(Heartbeat):
+    """A membership in a group that divides numbered shards among its live members."""
+
+    def owned(self) -> dict[int, Lease]:
+        """Returns the lease of each shard that this process owns now. A shard that moves loses its lease first."""
+        return self._owned()
+
+
+class Nodes:
+    """The nodes that send heartbeats, or have sent some."""
+
+    def __init__(self, client: BaseClient, namespace: str, selector: str) -> None:
+        self._client, self._namespace, self._selector = client, namespace, selector
+
+    async def view(self) -> list[Node]:
+        """Returns the nodes, in the order of their names."""
+        return nodes_of(await self._client._call(calls.listing, self._namespace, self._selector, False).result())
+
+    def watch(self) -> Watch[list[Node]]:
+        """Watches the view, beginning with the present one."""
+        options: WatchOptions = {"namespace": self._namespace, "selector": self._selector}
+        return Watch(self._client, Views(self._client._session, "", options, nodes_of))
+
+
+class Members:
+    """The live members of a group."""
+
+    def __init__(self, client: BaseClient, namespace: str, group: str) -> None:
+        self._client, self._namespace, self._group, self._selector = client, namespace, group, group_selector(group)
+
+    def member(self, name: str = "", **options: Unpack[LeaseOptions]) -> Heartbeat:
+        """Returns a heartbeat that makes this process a member while it runs. The default name is unique."""
+        group = self._namespace, self._group
+        return Heartbeat(self._client, lambda session: Standing(session, member_spec(*group, name, options)))
+
+    async def view(self) -> dict[str, bytes]:
+        """Returns the data of each live member, by name."""
+        return members_of(await self._client._call(calls.listing, self._namespace, self._selector, False).result())
+
+    def watch(self) -> Watch[dict[str, bytes]]:
+        """Watches the view, beginning with the present one."""
+        options: WatchOptions = {"namespace": self._namespace, "selector": self._selector}
+        return Watch(self._client, Views(self._client._session, "", options, members_of))

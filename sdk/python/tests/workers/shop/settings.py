@@ -1,0 +1,4 @@
+from journal import CLIENT
+
+INSTALLED_APPS = ["shop"]
+TENURE = CLIENT
