@@ -1,0 +1,140 @@
+package tenure
+
+import (
+	"cmp"
+	"context"
+	"crypto/rand"
+	"fmt"
+	"os"
+	"time"
+)
+
+const (
+	// maxWait is the longest wait of one request. Longer waits are made of several.
+	maxWait = 24 * time.Hour
+	// maxQueueSilence is more than two of the intervals at which a replica repeats the position.
+	maxQueueSilence = 5 * time.Second
+	// claimTimeout lets three replicas be asked within the 2 s for which a grant from the queue lasts.
+	claimTimeout = 600 * time.Millisecond
+)
+
+// LeaseOptions has the settings of a hold. Its zero value is valid.
+type LeaseOptions struct {
+	// Holder is the name that others see. The default is made of the host name, the process id and a random part.
+	Holder string
+	// Duration is the time for which others wait when this process dies. The default is 15 s.
+	Duration time.Duration
+	// StopBefore is the time that work has to stop: a hold that is not renewed counts as lost so long before its
+	// deadline. It is at most a third of Duration. The default is a twentieth, and at most 250 ms.
+	StopBefore time.Duration
+	// Data is published with the grant, and has at most 4 KiB.
+	Data []byte
+	// Labels are given to the lease if this call creates it.
+	Labels map[string]string
+	// OnQueued is told each new position in the queue, where 1 is next. It must not block.
+	OnQueued func(position int)
+}
+
+// Acquire waits in the queue until this process holds the lease. If ctx ends or the call fails, the place or the grant
+// is given up in the background. After the call, ctx has no effect on the lease.
+func (c *Client) Acquire(ctx context.Context, name string, options LeaseOptions) (*Lease, error) {
+	return c.acquire(ctx, name, options, true)
+}
+
+// TryAcquire acquires a lease without waiting. It fails with a [*HeldError] if somebody else holds it.
+func (c *Client) TryAcquire(ctx context.Context, name string, options LeaseOptions) (*Lease, error) {
+	return c.acquire(ctx, name, options, false)
+}
+
+func uniqueHolder() string {
+	host, _ := os.Hostname()
+	return fmt.Sprintf("%.200s-%d-%.8s", host, os.Getpid(), rand.Text())
+}
+
+func (c *Client) acquire(ctx context.Context, name string, options LeaseOptions, wait bool) (*Lease, error) {
+	options.Holder = cmp.Or(options.Holder, uniqueHolder())
+	options.Duration = cmp.Or(options.Duration, 15*time.Second).Truncate(time.Millisecond)
+	if options.Duration <= 0 || options.StopBefore < 0 || options.StopBefore > options.Duration/3 {
+		return nil, errorf(Misuse, "Duration must be positive, and StopBefore between 0 and a third of it")
+	}
+	if !c.beginTask() {
+		return nil, ErrClosed
+	}
+	defer c.tasks.Done()
+	ctx, cancel := c.whileOpen(ctx)
+	defer cancel()
+	for {
+		if lease, err := c.request(ctx, name, options, wait); lease != nil || err != nil {
+			return lease, err
+		}
+	}
+}
+
+// request follows one request id to its end. It returns neither a lease nor an error if a new id is needed.
+func (c *Client) request(ctx context.Context, name string, o LeaseOptions, wait bool) (lease *Lease, err error) {
+	id, sent, position, answer := rand.Text(), now(), 0, &message{}
+	body := object{"holder": o.Holder, "requestId": id, "duration": seconds(o.Duration).String()}
+	body["holderData"], body["labels"] = o.Data, o.Labels
+	stream := &call{maxSilence: maxQueueSilence}
+	if wait {
+		body["waitFor"], stream.retryUntil = seconds(maxWait).String(), sent+maxWait
+	}
+	stream.request = func() (string, object) { return c.path(name) + "/acquire", body }
+	stream.read = func(m *message) (bool, *Error) {
+		if cmp.Or(m.Granted, m.Queued, m.Denied, m.Ended) == nil {
+			return false, errorf(OutcomeUnknown, "the answer is neither a grant nor a denial")
+		}
+		if answer = m; m.Queued != nil && m.Queued.Position != position && o.OnQueued != nil {
+			position = m.Queued.Position
+			o.OnQueued(position)
+		}
+		return m.Queued == nil, nil
+	}
+	defer func() {
+		// Even after a denial, an attempt that was cut off may still arrive and be granted.
+		if lease == nil && (stream.inDoubt || answer.Granted != nil || answer.Queued != nil) {
+			c.giveUp(name, o.Holder, id)
+		}
+	}()
+	if err := c.transport.run(ctx, stream); err != nil {
+		return nil, err
+	}
+	if answer.Denied != nil && !wait {
+		return nil, &HeldError{answer.Denied.Lease.info()}
+	} else if answer.Granted == nil {
+		return nil, nil
+	}
+	token := answer.Granted.Lease.Token
+	h, err := c.claim(ctx, token, o, sent, answer.Granted.MustRenew)
+	if h == nil {
+		return nil, err
+	}
+	lease = &Lease{client: c, name: name, holder: o.Holder, token: token, hold: h, publishing: make(chan struct{}, 1)}
+	c.keeper.keep(lease)
+	return lease, nil
+}
+
+// claim renews a grant if the cluster demands it, or if little of it is left. It returns nil if the grant is over.
+func (c *Client) claim(ctx context.Context, token uint64, o LeaseOptions, sent time.Duration, due bool) (*hold, error) {
+	terms, duration := newTerms(o.Duration, o.StopBefore), o.Duration
+	for ; due || now()-sent > duration/2; due = false {
+		var results []renewResult
+		renewal := renewCall([]object{{"token": token}}, &results)
+		renewal.attemptTimeout, sent = min(claimTimeout, terms.renewTimeout()), now()
+		if err := c.transport.run(ctx, renewal); err != nil || results[0].Lost != nil {
+			return nil, err
+		}
+		duration = time.Duration(results[0].Renewed.Duration)
+	}
+	return newHold(terms, sent, duration), nil
+}
+
+// giveUp releases a request id in the background. If that fails, its place or its grant runs out.
+func (c *Client) giveUp(name, holder, id string) {
+	c.tasks.Add(1)
+	go func() {
+		defer c.tasks.Done()
+		body := object{"holder": holder, "requestId": id}
+		_, _ = c.transport.unary(context.Background(), c.path(name)+"/release", body)
+	}()
+}

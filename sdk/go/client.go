@@ -1,0 +1,137 @@
+// Package tenure is a client of the Tenure lease service. It acquires and renews leases, runs elections and watches
+// changes, through the HTTP API of any replica.
+//
+// A call fails with an [*Error], or with the cause of its context. Clients and leases are safe for concurrent use.
+package tenure
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"net/url"
+	"sync"
+)
+
+const maxListRestarts = 3
+
+// Client reaches one namespace of a cluster.
+type Client struct {
+	transport *transport
+	keeper    *keeper
+	// prefix is the path of the namespace.
+	prefix string
+	// mutex orders the beginning of a task and the end of open.
+	mutex sync.Mutex
+	open  context.Context
+	close context.CancelFunc
+	// tasks counts acquires, and the releases of requests that were given up.
+	tasks sync.WaitGroup
+}
+
+// New makes a client, and sends nothing. It fails with [Misuse] if a URL or a file is wrong.
+func New(config Config) (*Client, error) {
+	t, err := config.transport()
+	if err != nil {
+		return nil, err
+	}
+	prefix := "/v1/namespaces/" + url.PathEscape(cmp.Or(config.Namespace, "default"))
+	c := &Client{transport: t, keeper: &keeper{transport: t, holds: map[*hold]*Lease{}}, prefix: prefix}
+	c.open, c.close = context.WithCancel(context.Background())
+	return c, nil
+}
+
+// Close ends all waits and watches, and releases all leases. Stop the work under them first. If a release fails, Close
+// returns its error, and the remaining leases run out by themselves.
+func (c *Client) Close() error {
+	defer c.transport.http.CloseIdleConnections()
+	c.mutex.Lock()
+	c.close()
+	c.mutex.Unlock()
+	c.tasks.Wait()
+	for _, lease := range c.keeper.endAll() {
+		if err := lease.Release(context.Background()); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// Get shows a lease. It fails with the reason LEASE_NOT_FOUND if there is none.
+func (c *Client) Get(ctx context.Context, name string) (LeaseInfo, error) {
+	answer, err := c.transport.unary(ctx, c.path(name), nil)
+	if err != nil {
+		return LeaseInfo{}, err
+	}
+	return answer.Lease.info(), nil
+}
+
+// ListOptions selects leases.
+type ListOptions struct {
+	// LabelSelector has the syntax of Kubernetes: "app=web,tier in (a,b)".
+	LabelSelector string
+	AllNamespaces bool
+	// PageSize is the number of leases in one response. The default is 1,000.
+	PageSize int
+}
+
+// List returns the leases of all pages, and the revision after which a watch misses nothing.
+func (c *Client) List(ctx context.Context, options ListOptions) (leases []LeaseInfo, revision uint64, err error) {
+	query := object{"labelSelector": options.LabelSelector, "pageSize": options.PageSize}
+	for restarts := 0; ; {
+		page, err := c.transport.unary(ctx, c.queryPath("leases", options.AllNamespaces, query), nil)
+		// Only the replica that served the first page has the others.
+		if details(err).Reason == "PAGE_TOKEN_EXPIRED" && restarts < maxListRestarts {
+			leases, query["pageToken"], restarts = nil, "", restarts+1
+			continue
+		} else if err != nil {
+			return nil, 0, err
+		}
+		for _, lease := range page.Leases {
+			leases = append(leases, lease.info())
+		}
+		if query["pageToken"] = page.NextPageToken; page.NextPageToken == "" {
+			return leases, page.Header.Revision, nil
+		}
+	}
+}
+
+// Revoke ends the hold with this fencing token, and returns false if it had ended in another way. The holder goes on
+// until its next renewal or its deadline. In that time only the fencing token protects a resource.
+func (c *Client) Revoke(ctx context.Context, name string, token uint64) (bool, error) {
+	if token == 0 {
+		return false, errorf(Misuse, "token must name the hold to revoke: Get shows it")
+	}
+	answer, err := c.transport.unary(ctx, c.path(name)+"/revoke", object{"token": token})
+	return err == nil && answer.RevokedToken != 0, err
+}
+
+func (c *Client) path(name string) string { return c.prefix + "/leases/" + url.PathEscape(name) }
+
+func (c *Client) queryPath(route string, allNamespaces bool, fields object) string {
+	prefix, query := c.prefix, url.Values{}
+	if allNamespaces {
+		prefix, query["allNamespaces"] = "/v1", []string{"true"}
+	}
+	for field, value := range fields {
+		query.Set(field, fmt.Sprint(value))
+	}
+	return prefix + "/" + route + "?" + query.Encode()
+}
+
+// whileOpen returns a context that also ends when the client is closed.
+func (c *Client) whileOpen(ctx context.Context) (context.Context, func()) {
+	ctx, cancel := context.WithCancelCause(ctx)
+	stop := context.AfterFunc(c.open, func() { cancel(ErrClosed) })
+	return ctx, func() { stop(); cancel(nil) }
+}
+
+// beginTask counts a task for which Close waits, unless the client is closed.
+func (c *Client) beginTask() bool {
+	c.mutex.Lock()
+	defer c.mutex.Unlock()
+	if c.open.Err() != nil {
+		return false
+	}
+	c.tasks.Add(1)
+	return true
+}

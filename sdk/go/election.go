@@ -1,0 +1,122 @@
+package tenure
+
+import (
+	"bytes"
+	"cmp"
+	"context"
+	"errors"
+	"iter"
+	"maps"
+	"time"
+)
+
+const (
+	campaignRetryDelay = 500 * time.Millisecond
+	// lostReleaseTimeout is short, because a lost lease is about to run out anyway.
+	lostReleaseTimeout = time.Second
+)
+
+// Election is one candidate in an election. The holder of the lease of the same name is the elected leader.
+type Election struct {
+	client  *Client
+	name    string
+	options LeaseOptions
+}
+
+// Leader is an elected leader. Its zero value means that nobody leads.
+type Leader struct {
+	Holder string
+	Token  uint64
+	Data   []byte
+}
+
+// Election prepares a candidate, and sends nothing. No two candidates may have the same holder name.
+func (c *Client) Election(name string, options LeaseOptions) *Election {
+	labels := map[string]string{"tenure.dev/kind": "election"}
+	maps.Copy(labels, options.Labels)
+	options.Labels, options.Holder = labels, cmp.Or(options.Holder, uniqueHolder())
+	return &Election{c, name, options}
+}
+
+// Campaign waits until this candidate leads. Releasing the lease resigns. It goes on while no replica answers, and
+// fails only with [Refused], [Misuse], [ErrClosed] or the cause of ctx.
+func (e *Election) Campaign(ctx context.Context) (*Lease, error) {
+	for {
+		lease, err := e.client.Acquire(ctx, e.name, e.options)
+		if !details(err).temporary() || ctx.Err() != nil {
+			return lease, err
+		}
+		sleep(ctx, campaignRetryDelay)
+	}
+}
+
+// Run campaigns, calls work once, and resigns when work has returned. The context of work ends with ctx and with the
+// hold, and work must then return. After the end of ctx, the lease is renewed until it has done so.
+//
+// Run returns the error of the campaign or of work, joined with a [*LostError] if the hold ended first.
+func (e *Election) Run(ctx context.Context, work func(context.Context, *Lease) error) error {
+	lease, err := e.Campaign(ctx)
+	if err != nil {
+		return err
+	}
+	defer e.resign(lease)
+	ctx, cancel := lease.whileHeld(ctx)
+	defer cancel()
+	err = work(ctx, lease)
+	if lost := lease.Err(); lost != nil && !errors.Is(err, lost) {
+		return errors.Join(lost, err)
+	}
+	return err
+}
+
+// resign releases the lease. If that fails, the lease runs out, which does not undo the work.
+func (e *Election) resign(lease *Lease) {
+	timeout := e.client.transport.timeout
+	if lease.Err() != nil {
+		timeout = lostReleaseTimeout
+	}
+	ctx, cancel := context.WithTimeout(context.Background(), timeout)
+	defer cancel()
+	_ = lease.Release(ctx)
+}
+
+// Observe yields the present elected leader, and then each change of it or of its data. An error ends the sequence.
+// [NotApplied] means that no replica served it within the timeout, so that the elected leader is not known.
+func (e *Election) Observe(ctx context.Context) iter.Seq2[Leader, error] {
+	return func(yield func(Leader, error) bool) {
+		if e.name == "" {
+			yield(Leader{}, errorf(Misuse, "the name of an election must not be empty"))
+			return
+		}
+		var last *Leader
+		for {
+			first := true
+			for update, err := range e.client.Watch(ctx, WatchOptions{Name: e.name, SendInitial: true}) {
+				if details(err).Status == "OUT_OF_RANGE" && ctx.Err() == nil {
+					break
+				} else if err != nil {
+					yield(Leader{}, err)
+					return
+				}
+				if first && len(update.Events) == 0 {
+					update.Events = []Event{{Type: "DELETED"}}
+				}
+				first = false
+				for _, event := range update.Events {
+					next := leaderAfter(event)
+					changed := last == nil || last.Token != next.Token || !bytes.Equal(last.Data, next.Data)
+					if last = &next; changed && !yield(next, nil) {
+						return
+					}
+				}
+			}
+		}
+	}
+}
+
+func leaderAfter(event Event) Leader {
+	if event.Type == "DELETED" || event.Lease.State != "HELD" {
+		return Leader{}
+	}
+	return Leader{event.Lease.Holder, event.Lease.Token, event.Lease.HolderData}
+}

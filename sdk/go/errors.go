@@ -1,0 +1,124 @@
+package tenure
+
+import (
+	"encoding/json"
+	"errors"
+	"fmt"
+	"time"
+)
+
+// Kind says what an [Error] lets the caller conclude.
+type Kind string
+
+const (
+	// Refused means that nothing was changed, and that the same call would be refused again.
+	Refused Kind = "refused"
+	// Misuse means that the call or the configuration is wrong.
+	Misuse Kind = "misuse"
+	// NotApplied means that nothing was changed, and that the same call may succeed later.
+	NotApplied Kind = "not_applied"
+	// OutcomeUnknown means that the call may have taken effect.
+	OutcomeUnknown Kind = "outcome_unknown"
+)
+
+// ErrClosed is the error of an acquire or a watch whose client was closed.
+var ErrClosed = errors.New("tenure: the client is closed")
+
+// Error is the failure of a call, after all retries.
+type Error struct {
+	Kind Kind
+	// Reason is one of the reasons in docs/errors.md. It is empty if no replica gave one.
+	Reason string
+	// Status is the canonical code, such as "NOT_FOUND". It is empty if no replica gave one.
+	Status  string
+	Message string
+	// RetryAfter is the time after which the same call may succeed, or 0.
+	RetryAfter time.Duration
+	cause      error
+}
+
+func (e *Error) Error() string { return fmt.Sprintf("tenure: %s (%s)", e.Message, e.Kind) }
+
+// Unwrap returns the error of the network or the file system, if there was one.
+func (e *Error) Unwrap() error { return e.cause }
+
+func (e *Error) temporary() bool { return e.Kind == NotApplied || e.Kind == OutcomeUnknown }
+
+// HeldError says that somebody else holds the lease.
+type HeldError struct{ Lease LeaseInfo }
+
+func (e *HeldError) Error() string {
+	return fmt.Sprintf("tenure: %s is held by %q", e.Lease.Name, e.Lease.Holder)
+}
+
+// LostError says that a hold is over, which is final.
+type LostError struct {
+	// Reason is "NOT_RENEWED" if the time ran out here, or else a reason of the cluster, such as "REVOKED".
+	Reason string
+	// Cause is the failure of the last renewal, or nil.
+	Cause error
+}
+
+func (e *LostError) Error() string {
+	if e.Cause != nil {
+		return fmt.Sprintf("tenure: the hold is over: %s: %v", e.Reason, e.Cause)
+	}
+	return "tenure: the hold is over: " + e.Reason
+}
+
+func errorf(kind Kind, format string, args ...any) *Error {
+	err := fmt.Errorf(format, args...)
+	return &Error{Kind: kind, Message: err.Error(), cause: errors.Unwrap(err)}
+}
+
+// details returns the *Error in err, or an empty one.
+func details(err error) *Error {
+	found := &Error{}
+	errors.As(err, &found)
+	return found
+}
+
+func replicaError(status, reason, message string, retryAfter time.Duration) *Error {
+	kind := OutcomeUnknown
+	switch status {
+	case "INVALID_ARGUMENT", "UNIMPLEMENTED":
+		kind = Misuse
+	case "OUT_OF_RANGE", "NOT_FOUND", "ALREADY_EXISTS", "FAILED_PRECONDITION", "PERMISSION_DENIED":
+		kind = Refused
+	case "RESOURCE_EXHAUSTED", "ABORTED", "UNAUTHENTICATED":
+		kind = Refused
+		if retryAfter > 0 {
+			kind = NotApplied
+		}
+	case "UNAVAILABLE", "DEADLINE_EXCEEDED":
+		if reason != "OUTCOME_UNKNOWN" {
+			kind = NotApplied
+		}
+	}
+	return &Error{Kind: kind, Reason: reason, Status: status, Message: message, RetryAfter: retryAfter}
+}
+
+// parseError reads an error answer. One without an ErrorInfo of Tenure comes from a proxy, and proves nothing.
+func parseError(httpStatus int, body []byte) *Error {
+	var answer struct {
+		Error struct {
+			Status, Message string
+			Details         []struct {
+				Domain, Reason string
+				RetryDelay     seconds
+			}
+		}
+	}
+	err := json.Unmarshal(body, &answer)
+	reason, retryAfter := "", time.Duration(0)
+	for _, detail := range answer.Error.Details {
+		if detail.Domain == "tenure.dev" {
+			reason = detail.Reason
+		}
+		retryAfter = max(retryAfter, time.Duration(detail.RetryDelay))
+	}
+	if err != nil || reason == "" {
+		return errorf(OutcomeUnknown, "the answer with HTTP status %d is not from a replica", httpStatus)
+	}
+	return replicaError(answer.Error.Status, reason, answer.Error.Message, retryAfter)
+}

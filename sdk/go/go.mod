@@ -1,0 +1,3 @@
+module tenure.dev/sdk/go
+
+go 1.24

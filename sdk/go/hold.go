@@ -1,0 +1,81 @@
+package tenure
+
+import (
+	"cmp"
+	"context"
+	"math"
+	"sync"
+	"time"
+)
+
+// unanswered is the due time of a hold whose renewal is on its way.
+const unanswered = time.Duration(math.MaxInt64)
+
+// safeDuration returns the part of a duration that a holder may count on, although clocks run at different rates.
+func safeDuration(duration time.Duration) time.Duration {
+	return duration - duration/500 - time.Millisecond
+}
+
+type terms struct{ stopBefore, renewEvery time.Duration }
+
+func newTerms(duration, stopBefore time.Duration) terms {
+	stopBefore = cmp.Or(stopBefore, min(duration/20, 250*time.Millisecond))
+	return terms{stopBefore, min(duration/3, (safeDuration(duration)-stopBefore)/2)}
+}
+
+// renewTimeout returns the time for one replica, so that at least two can be asked before a hold runs out.
+func (t terms) renewTimeout() time.Duration { return min(t.renewEvery/2, attemptTimeout) }
+
+// hold is the deadline of one grant. Its times are readings of the clock, and its end is final.
+type hold struct {
+	terms
+	ctx    context.Context
+	cancel context.CancelCauseFunc
+	// due is the time of the next renewal. The mutex of the keeper guards it.
+	due time.Duration
+
+	mutex    sync.Mutex
+	deadline time.Duration
+	failure  error
+}
+
+func newHold(terms terms, sent, duration time.Duration) *hold {
+	h := &hold{terms: terms, deadline: sent + safeDuration(duration), due: sent + terms.renewEvery}
+	h.ctx, h.cancel = context.WithCancelCause(context.Background())
+	return h
+}
+
+// remaining returns the time for which the holder may go on, and ends the hold if there is none.
+func (h *hold) remaining(at time.Duration) time.Duration {
+	h.mutex.Lock()
+	defer h.mutex.Unlock()
+	if left := h.deadline - h.stopBefore - at; left > 0 && h.ctx.Err() == nil {
+		return left
+	}
+	h.cancel(&LostError{Reason: "NOT_RENEWED", Cause: h.failure})
+	return 0
+}
+
+func (h *hold) renewed(at, sent, duration time.Duration) {
+	if h.remaining(at) > 0 {
+		h.mutex.Lock()
+		defer h.mutex.Unlock()
+		h.deadline, h.failure = max(h.deadline, sent+safeDuration(duration)), nil
+	}
+}
+
+func (h *hold) failed(failure error) {
+	h.mutex.Lock()
+	defer h.mutex.Unlock()
+	h.failure = failure
+}
+
+func (h *hold) end(reason string) { h.cancel(&LostError{Reason: reason}) }
+
+func (h *hold) apply(result renewResult, sent time.Duration) {
+	if result.Lost != nil {
+		h.end(result.Lost.Reason)
+	} else {
+		h.renewed(now(), sent, time.Duration(result.Renewed.Duration))
+	}
+}

@@ -1,0 +1,111 @@
+package tenure
+
+import (
+	"context"
+	"maps"
+	"math"
+	"slices"
+	"sync"
+	"time"
+)
+
+const (
+	// batchWindow is the time by which a renewal may be early, to share a message with others.
+	batchWindow = 100 * time.Millisecond
+	maxBatch    = 5000
+	// maxSleep bounds each timer, because timers stand still while the machine is suspended.
+	maxSleep = 250 * time.Millisecond
+)
+
+// keeper renews the holds of a client, and ends those that run out. Its timer never waits for the network.
+type keeper struct {
+	transport *transport
+	mutex     sync.Mutex
+	holds     map[*hold]*Lease
+	timer     *time.Timer
+	wakeAt    time.Duration
+}
+
+// batches returns the messages to send at this time.
+func batches(holds []*hold, at time.Duration) [][]*hold {
+	var soon []*hold
+	for _, h := range holds {
+		if h.due <= at+min(batchWindow, h.renewEvery/10) && h.remaining(at) > 0 {
+			soon = append(soon, h)
+		}
+	}
+	if !slices.ContainsFunc(soon, func(h *hold) bool { return h.due <= at }) {
+		return nil
+	}
+	return slices.Collect(slices.Chunk(soon, maxBatch))
+}
+
+func (k *keeper) keep(lease *Lease) {
+	k.mutex.Lock()
+	defer k.mutex.Unlock()
+	k.holds[lease.hold] = lease
+	k.wakeBy(min(lease.hold.due, now()+maxSleep))
+}
+
+// endAll ends the holds that still last, and returns their leases.
+func (k *keeper) endAll() (leases []*Lease) {
+	k.mutex.Lock()
+	defer k.mutex.Unlock()
+	for h, lease := range k.holds {
+		if h.remaining(now()) > 0 {
+			h.end("RELEASED")
+			leases = append(leases, lease)
+		}
+	}
+	return leases
+}
+
+// wakeBy makes sure that tick runs by that time. The caller has the mutex.
+func (k *keeper) wakeBy(at time.Duration) {
+	if k.timer == nil {
+		k.wakeAt, k.timer = at, time.AfterFunc(at-now(), k.tick)
+	} else if at < k.wakeAt {
+		k.wakeAt = at
+		k.timer.Reset(at - now())
+	}
+}
+
+func (k *keeper) tick() {
+	k.mutex.Lock()
+	defer k.mutex.Unlock()
+	at := now()
+	for _, batch := range batches(slices.Collect(maps.Keys(k.holds)), at) {
+		items, timeout := make([]object, len(batch)), attemptTimeout
+		for i, h := range batch {
+			h.due, items[i], timeout = unanswered, object{"token": k.holds[h].token}, min(timeout, h.renewTimeout())
+		}
+		go k.renew(batch, items, timeout)
+	}
+	k.wakeAt = math.MaxInt64
+	for h := range k.holds {
+		if left := h.remaining(at); left > 0 {
+			k.wakeBy(min(h.due, at+left, at+maxSleep))
+		} else {
+			delete(k.holds, h)
+		}
+	}
+}
+
+// renew makes one attempt. The next tick repeats it for the holds that still last.
+func (k *keeper) renew(batch []*hold, items []object, timeout time.Duration) {
+	var results []renewResult
+	sent := now()
+	_, failure := k.transport.attempt(context.Background(), renewCall(items, &results), timeout)
+	k.mutex.Lock()
+	defer k.mutex.Unlock()
+	for i, h := range batch {
+		if failure != nil {
+			h.failed(failure)
+			h.due = sent + min(h.renewEvery/10, maxSleep)
+		} else {
+			h.apply(results[i], sent)
+			h.due = sent + h.renewEvery
+		}
+		k.wakeBy(min(h.due, sent+maxSleep))
+	}
+}

@@ -1,0 +1,84 @@
+package tenure
+
+import (
+	"context"
+	"encoding/base64"
+	"time"
+)
+
+// Lease is a hold of this process. It is renewed in the background until it is released or lost.
+type Lease struct {
+	client       *Client
+	name, holder string
+	token        uint64
+	hold         *hold
+	// publishing has an element while data is on its way, because newer data must wait for the answer.
+	publishing chan struct{}
+}
+
+// Name returns the name of the lease.
+func (l *Lease) Name() string { return l.name }
+
+// Holder returns the name under which this process holds the lease.
+func (l *Lease) Holder() string { return l.holder }
+
+// Token returns the fencing token, which is larger than those of all earlier grants.
+func (l *Lease) Token() uint64 { return l.token }
+
+// Remaining reads the clock, and returns the time for which this process may rely on the lease. A result of 0 is final.
+func (l *Lease) Remaining() time.Duration { return l.hold.remaining(now()) }
+
+// Err reads the clock, and returns a [*LostError] if the hold is over.
+func (l *Lease) Err() error {
+	l.Remaining()
+	return context.Cause(l.hold.ctx)
+}
+
+// Context returns a context that ends with the hold. Its cause is a [*LostError]. A timer ends it, which may be late
+// after a pause of the process, so ask [Lease.Err] before each step that needs the lease.
+func (l *Lease) Context() context.Context {
+	l.Remaining()
+	return l.hold.ctx
+}
+
+// Lost returns the Done channel of [Lease.Context].
+func (l *Lease) Lost() <-chan struct{} { return l.Context().Done() }
+
+// Publish replaces the holder data (at most 4 KiB), and keeps the token. It fails with a [*LostError] if the hold is
+// over. Other errors do not end the hold.
+func (l *Lease) Publish(ctx context.Context, data []byte) error {
+	ctx, cancel := l.whileHeld(ctx)
+	defer cancel()
+	select {
+	case l.publishing <- struct{}{}:
+		defer func() { <-l.publishing }()
+	case <-ctx.Done():
+		return context.Cause(ctx)
+	}
+	if err := l.Err(); err != nil {
+		return err
+	}
+	var results []renewResult
+	sent, item := now(), object{"token": l.token, "holderData": base64.StdEncoding.EncodeToString(data)}
+	if err := l.client.transport.run(ctx, renewCall([]object{item}, &results)); err != nil {
+		return err
+	}
+	l.hold.apply(results[0], sent)
+	return l.Err()
+}
+
+// Release ends the hold here, and then tells the cluster, which grants the lease to the next waiter. A repeat is
+// harmless. After an error the lease runs out by itself.
+func (l *Lease) Release(ctx context.Context) error {
+	l.Remaining()
+	l.hold.end("RELEASED")
+	_, err := l.client.transport.unary(ctx, l.client.path(l.name)+"/release", object{"token": l.token})
+	return err
+}
+
+// whileHeld returns a context that also ends with the hold.
+func (l *Lease) whileHeld(ctx context.Context) (context.Context, func()) {
+	ctx, cancel := context.WithCancelCause(ctx)
+	stop := context.AfterFunc(l.hold.ctx, func() { cancel(l.Err()) })
+	return ctx, func() { stop(); cancel(nil) }
+}

@@ -1,0 +1,10 @@
+#!/bin/sh
+# Runs all tests beside real replicas. Arguments go to `go test`. TENURE_BIN_DIR names the folder of `tenured`.
+set -eu
+here=$(cd "$(dirname "$0")" && pwd)
+. "$here/toolchain.sh"
+if gofmt -l "$here" | grep .; then
+    echo "These files are not formatted: run gofmt -w on them." >&2
+    exit 1
+fi
+exec python3 "$here/../../sdk-tests/replicas.py" go -C "$here" test -vet=off -count=1 -timeout=5m "$@" ./...

@@ -1,0 +1,78 @@
+package tenure
+
+import (
+	"context"
+	"iter"
+	"time"
+)
+
+// maxWatchSilence is more than two of the intervals at which a replica sends bookmarks.
+const maxWatchSilence = 12 * time.Second
+
+// WatchOptions selects leases, and the beginning of a watch.
+type WatchOptions struct {
+	// Name selects one lease.
+	Name string
+	// LabelSelector has the syntax of Kubernetes: "app=web,tier in (a,b)".
+	LabelSelector string
+	AllNamespaces bool
+	// AfterRevision is the revision after which the watch begins. The default is the present one.
+	AfterRevision uint64
+	// SendInitial puts all leases that exist into the first update, as CREATED. It is ignored with AfterRevision.
+	SendInitial bool
+}
+
+// Event is one change of one lease.
+type Event struct {
+	// Type is "CREATED", "ACQUIRED", "RELEASED", "EXPIRED", "UPDATED" or "DELETED".
+	Type string
+	// Lease is the lease after the change, or before its deletion.
+	Lease          LeaseInfo
+	PreviousHolder string
+	// Reason says why the hold before the change ended, if one did.
+	Reason   string
+	Revision uint64 `json:",string"`
+}
+
+// Update has the next changes of a watch. It has none if it only tells that the watch has begun or is alive.
+type Update struct {
+	Events []Event
+	// Revision is the AfterRevision with which another watch would go on from here.
+	Revision uint64
+}
+
+// Watch yields changes in their order, without gaps or repeats, and resumes at another replica when one fails.
+//
+// An error ends the sequence. [NotApplied] means that no replica served it within the timeout. The status OUT_OF_RANGE
+// means that changes are forgotten: begin again with SendInitial.
+func (c *Client) Watch(ctx context.Context, options WatchOptions) iter.Seq2[Update, error] {
+	return func(yield func(Update, error) bool) {
+		ctx, cancel := c.whileOpen(ctx)
+		defer cancel()
+		seen, events := options.AfterRevision, []Event(nil)
+		stream := &call{maxSilence: maxWatchSilence}
+		stream.request = func() (string, object) {
+			events = nil
+			return c.queryPath("watch", options.AllNamespaces, object{
+				"name": options.Name, "labelSelector": options.LabelSelector,
+				"afterRevision": seen, "sendInitial": options.SendInitial && seen == 0,
+			}), nil
+		}
+		stream.read = func(answer *message) (bool, *Error) {
+			for _, event := range answer.Events {
+				event.Event.Lease = event.Lease.info()
+				events = append(events, event.Event)
+			}
+			// The initial state has no bookmark until it is complete, and a watch cannot resume in the middle of it.
+			if answer.Bookmark == 0 {
+				return false, nil
+			}
+			update := Update{events, max(seen, answer.Bookmark)}
+			events, seen = nil, update.Revision
+			return !yield(update, nil), nil
+		}
+		if err := c.transport.run(ctx, stream); err != nil {
+			yield(Update{Revision: seen}, err)
+		}
+	}
+}

@@ -1,0 +1,116 @@
+package dev.tenure;
+
+import java.time.Duration;
+import java.util.HashMap;
+import java.util.List;
+import java.util.Map;
+import java.util.Optional;
+import java.util.UUID;
+import java.util.function.IntConsumer;
+import java.util.stream.Stream;
+
+/** The way to a lease: the queue, the claim of the grant, and the release of whatever no {@link Lease} takes over. */
+record Acquire(
+        Client client, String name, String holder, Duration duration, Hold.Terms terms, byte[] data,
+        Map<String, String> labels, IntConsumer onQueued) {
+
+    /** The longest wait of one request. Longer waits are made of several. */
+    private static final long MAX_WAIT = 24 * 3600 * Clock.SECOND;
+    /** More than two of the intervals at which a replica repeats the position. */
+    private static final long MAX_QUEUE_SILENCE = 5 * Clock.SECOND;
+    /** The time that lets three replicas be asked within the 2 s for which a grant from the queue lasts. */
+    private static final long CLAIM_TIMEOUT = 600 * Clock.MILLISECOND;
+
+    /** Returns the lease, or nothing after the wait. Each turn of the loop follows one request id to its end. */
+    Optional<Lease> run(long wait) throws InterruptedException {
+        long begun = Clock.now();
+        while (true) {
+            String id = UUID.randomUUID().toString();
+            long sent = Clock.now();
+            Call call = prepare(id, Math.min(wait - (sent - begun), MAX_WAIT));
+            boolean mustGiveUp = false;
+            client.beginAcquire(call);
+            try (call) {
+                Json answer = call.next();
+                mustGiveUp = true;
+                answer = decision(call, answer);
+                Hold hold = answer.has("granted") ? claim(call, answer.get("granted"), sent) : null;
+                if (hold != null) {
+                    var lease = new Lease(client, name, holder, hold);
+                    client.keeper.keep(hold, lease);
+                    mustGiveUp = call.inDoubt = false;
+                    return Optional.of(lease);
+                }
+                mustGiveUp = false;
+                if (answer.has("denied") && Clock.now() - begun >= wait) {
+                    return Optional.empty();
+                }
+            } finally {
+                // Even after a denial, an attempt that was cut off may still arrive and be granted.
+                if (mustGiveUp || call.inDoubt) {
+                    Transport.THREADS.execute(() -> giveUp(call, id));
+                } else {
+                    client.end(call);
+                }
+            }
+        }
+    }
+
+    private Call prepare(String id, long wait) {
+        long until = Clock.now() + wait;
+        var body = new HashMap<String, Object>(
+                Map.of("holder", holder, "requestId", id, "duration", duration, "holderData", data, "labels", labels));
+        var call = new Call(client.transport, () -> {
+            if (wait > 0) {
+                body.put("waitFor", Duration.ofNanos(Math.max(until - Clock.now(), Clock.MILLISECOND)));
+            }
+            return client.path(name) + "/acquire";
+        }, body);
+        call.maxSilence = MAX_QUEUE_SILENCE;
+        call.retryUntil = until;
+        call.check = answer -> {
+            if (Stream.of("granted", "queued", "denied", "ended").noneMatch(answer::has)) {
+                throw TenureException.unknown("the answer is neither a grant nor a denial");
+            }
+        };
+        return call;
+    }
+
+    private Json decision(Call call, Json answer) throws InterruptedException {
+        for (int told = 0; answer.has("queued"); answer = call.next()) {
+            int position = (int) answer.get("queued").number("position");
+            if (position != told) {
+                onQueued.accept(position);
+            }
+            told = position;
+        }
+        return answer;
+    }
+
+    /** Renews a grant if the cluster demands it, or if little of it is left. Returns null if the grant is over. */
+    private Hold claim(Call call, Json granted, long sent) throws InterruptedException {
+        long token = granted.get("lease").number("token");
+        long lasts = duration.toNanos();
+        for (boolean due = granted.has("mustRenew"); due || Clock.now() - sent > lasts / 2; due = false) {
+            sent = Clock.now();
+            Call renewal = Call.renew(client.transport, List.of(Map.of("token", token)), call::checkOpen);
+            renewal.attemptTimeout = Math.min(CLAIM_TIMEOUT, terms.renewTimeout());
+            Json result = renewal.only().list("results").get(0);
+            if (result.has("lost")) {
+                return null;
+            }
+            lasts = result.get("renewed").duration("duration").toNanos();
+        }
+        return new Hold(token, terms, sent, lasts);
+    }
+
+    private void giveUp(Call call, String id) {
+        try {
+            client.transport.unary(client.path(name) + "/release", Map.of("holder", holder, "requestId", id));
+        } catch (TenureException | InterruptedException failure) {
+            // The place or the grant runs out by itself.
+        } finally {
+            client.end(call);
+        }
+    }
+}

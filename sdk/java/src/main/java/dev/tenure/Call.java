@@ -1,0 +1,128 @@
+package dev.tenure;
+
+import dev.tenure.TenureException.Kind;
+import java.util.List;
+import java.util.Map;
+import java.util.concurrent.TimeUnit;
+import java.util.function.Consumer;
+import java.util.function.Supplier;
+
+/** A request that is harmless to repeat. One thread reads its messages, and any thread may close it. */
+final class Call implements AutoCloseable {
+    final Transport transport;
+    /** The source of the path of each attempt. */
+    final Supplier<String> path;
+    /** The body of a POST, or null. The next attempt sends its changes. */
+    final Object body;
+    /** A test that throws if a message counts as a failed attempt. */
+    Consumer<Json> check = message -> {};
+    /** The time for which the call is repeated without an answer. */
+    long timeout;
+    /** The time for one replica in the first round. */
+    long attemptTimeout;
+    /** The longest time between two messages. Only streams have one. */
+    long maxSilence;
+    /** The time before which a call that has had an answer is not given up. */
+    long retryUntil;
+    /** A flag that is set once an attempt without a result may have taken effect. */
+    boolean inDoubt;
+
+    private volatile Attempt attempt;
+    private volatile boolean closed;
+
+    Call(Transport transport, Supplier<String> path, Object body) {
+        this.transport = transport;
+        this.path = path;
+        this.body = body;
+        timeout = transport.timeout;
+        attemptTimeout = timeout / 3;
+    }
+
+    /** Prepares a renewal, whose results are one for each item. */
+    static Call renew(Transport transport, List<?> items, Runnable beforeAttempt) {
+        var call = new Call(transport, () -> {
+            beforeAttempt.run();
+            return "/v1/renew";
+        }, Map.of("items", items));
+        call.check = answer -> {
+            List<Json> results = answer.list("results");
+            if (results.size() != items.size() || !results.stream().allMatch(r -> r.has("renewed") || r.has("lost"))) {
+                throw TenureException.unknown("the answer does not have one result for each renewal");
+            }
+            if (results.get(0).get("renewed").has("dataError")) {
+                throw TenureException.ofData(results.get(0).get("renewed").get("dataError"));
+            }
+        };
+        return call;
+    }
+
+    /** Returns the first message, and ends the call. */
+    Json only() throws InterruptedException {
+        try (this) {
+            return next();
+        }
+    }
+
+    /** Returns the next message, and repeats the request until it is refused or has had no answer for the timeout. */
+    Json next() throws InterruptedException {
+        long deadline = Clock.now() + timeout;
+        for (int failures = 0; ; failures++) {
+            checkOpen();
+            boolean heard = attempt != null;
+            try {
+                return heard ? attempt.next(maxSilence) : begin(failures, deadline);
+            } catch (InterruptedException interrupted) {
+                // A caller whose deadlines are shorter than an attempt must get away from a frozen replica, too.
+                if (!heard) {
+                    attempt.avoidReplica();
+                }
+                endAttempt(true);
+                throw interrupted;
+            } catch (TenureException failure) {
+                endAttempt(heard || closed || failure.kind() == Kind.OUTCOME_UNKNOWN);
+                // WAIT_MOVED means that a late attempt of this very call has taken the place in the queue.
+                if (!failure.isTemporary() && !failure.reason().equals("WAIT_MOVED")) {
+                    throw failure;
+                }
+                deadline = heard ? Math.max(Clock.now() + timeout, retryUntil) : deadline;
+                long backoff = 10 * Clock.MILLISECOND << Math.min(failures, 5);
+                long delay = Math.max(failure.retryAfter().toNanos(), backoff) + (long) (Math.random() * backoff);
+                if (Clock.now() + delay >= deadline) {
+                    throw failure.conclude(body != null && inDoubt);
+                }
+                TimeUnit.NANOSECONDS.sleep(delay);
+            }
+        }
+    }
+
+    private Json begin(int failures, long deadline) throws InterruptedException {
+        // Each round through the replicas allows more time, so that a slow cluster is still of use.
+        long allowed = Math.min(attemptTimeout * (1 + failures / transport.urls.size()), Transport.ATTEMPT_TIMEOUT);
+        long limit = Math.max(Math.min(allowed, deadline - Clock.now()), Clock.MILLISECOND);
+        attempt = new Attempt(this, limit);
+        checkOpen();
+        return attempt.next(limit);
+    }
+
+    private synchronized void endAttempt(boolean mayHaveEffect) {
+        inDoubt |= mayHaveEffect;
+        if (attempt != null) {
+            attempt.close();
+            attempt = null;
+        }
+    }
+
+    void checkOpen() {
+        if (closed) {
+            throw TenureException.misuse("the client or the watch is closed");
+        }
+    }
+
+    @Override
+    public synchronized void close() {
+        closed = true;
+        if (attempt != null) {
+            attempt.close();
+        }
+    }
+}

@@ -1,0 +1,158 @@
+package dev.tenure;
+
+import java.util.ArrayList;
+import java.util.HashSet;
+import java.util.List;
+import java.util.Map;
+import java.util.Optional;
+import java.util.Set;
+
+/**
+ * A client for one namespace of a Tenure cluster. Threads may share it. Calls block, end when their thread is
+ * interrupted, and throw a {@link TenureException} if they fail.
+ */
+public final class Client implements AutoCloseable {
+    /** The leases of all pages, and the revision after which a watch misses nothing. */
+    public record Listing(List<LeaseInfo> leases, long revision) {}
+
+    private static final int MAX_LIST_RESTARTS = 3;
+
+    final Transport transport;
+    final Keeper keeper;
+    /** The path of the namespace. */
+    private final String prefix;
+    /** The acquires and watches that closing ends. */
+    private final Set<Call> calls = new HashSet<>();
+    /** The acquires that are neither decided nor given up. Closing waits for them. */
+    private final Set<Call> acquires = new HashSet<>();
+    private boolean closed;
+
+    Client(Transport transport, String namespace) {
+        this.transport = transport;
+        keeper = new Keeper(transport);
+        prefix = "/v1/namespaces/" + Selection.encode(namespace);
+    }
+
+    /** Returns the settings of a new client, with the defaults of the environment. */
+    public static ClientBuilder builder() {
+        return new ClientBuilder();
+    }
+
+    /** Prepares an acquire or an election, and sends nothing. */
+    public LeaseBuilder lease(String name) {
+        if (name.isEmpty()) {
+            throw TenureException.misuse("the name of a lease must not be empty");
+        }
+        return new LeaseBuilder(this, name);
+    }
+
+    /** Shows a lease, or returns nothing if there is none. */
+    public Optional<LeaseInfo> get(String name) throws InterruptedException {
+        try {
+            return Optional.of(LeaseInfo.of(transport.unary(path(name), null).get("lease")));
+        } catch (TenureException failure) {
+            if (failure.reason().equals("LEASE_NOT_FOUND")) {
+                return Optional.empty();
+            }
+            throw failure;
+        }
+    }
+
+    /** Shows leases, ordered by namespace and name. The selection must not name one lease. */
+    public Listing list(Selection selection) throws InterruptedException {
+        return list(selection, 0);
+    }
+
+    Listing list(Selection selection, int pageSize) throws InterruptedException {
+        String path = selection.path(prefix, "leases") + "&pageSize=" + pageSize + "&pageToken=";
+        for (int restarts = 0; ; restarts++) {
+            var leases = new ArrayList<LeaseInfo>();
+            var page = new Json(null);
+            try {
+                do {
+                    page = transport.unary(path + Selection.encode(page.text("nextPageToken")), null);
+                    page.list("leases").forEach(lease -> leases.add(LeaseInfo.of(lease)));
+                } while (page.has("nextPageToken"));
+                return new Listing(List.copyOf(leases), page.get("header").number("revision"));
+            } catch (TenureException failure) {
+                // Only the replica that served the first page has the others.
+                if (!failure.reason().equals("PAGE_TOKEN_EXPIRED") || restarts == MAX_LIST_RESTARTS) {
+                    throw failure;
+                }
+            }
+        }
+    }
+
+    /** Prepares a watch whose first update has all leases that exist, as events of the type CREATED. */
+    public Watch watch(Selection selection) {
+        return new Watch(this, selection.path(prefix, "watch"), 0, true);
+    }
+
+    /** Prepares a watch of the changes after a revision. 0 means the revision at the first {@link Watch#next}. */
+    public Watch watch(Selection selection, long afterRevision) {
+        return new Watch(this, selection.path(prefix, "watch"), afterRevision, false);
+    }
+
+    /**
+     * Ends the hold with this fencing token, and returns false if it had ended in another way. The holder goes on until
+     * its next renewal or its deadline. In that time only the fencing token protects a resource.
+     */
+    public boolean revoke(String name, long token) throws InterruptedException {
+        if (token <= 0) {
+            throw TenureException.misuse("token must name the hold to revoke: get shows it");
+        }
+        return transport.unary(path(name) + "/revoke", Map.of("token", token)).has("revokedToken");
+    }
+
+    /**
+     * Ends all waits and watches, and releases all leases. Stop the work under them first. If a release fails, the
+     * remaining leases run out by themselves.
+     */
+    @Override
+    public void close() {
+        endCalls();
+        for (Lease lease : keeper.endAll()) {
+            if (!lease.releaseQuietly(transport.timeout)) {
+                break;
+            }
+        }
+    }
+
+    private synchronized void endCalls() {
+        closed = true;
+        calls.forEach(Call::close);
+        boolean interrupted = false;
+        while (!acquires.isEmpty()) {
+            try {
+                wait();
+            } catch (InterruptedException postponed) {
+                interrupted = true;
+            }
+        }
+        if (interrupted) {
+            Thread.currentThread().interrupt();
+        }
+    }
+
+    synchronized void begin(Call call) {
+        if (closed) {
+            throw TenureException.misuse("the client is closed");
+        }
+        calls.add(call);
+    }
+
+    synchronized void beginAcquire(Call call) {
+        begin(call);
+        acquires.add(call);
+    }
+
+    synchronized void end(Call call) {
+        calls.remove(call);
+        acquires.remove(call);
+        notifyAll();
+    }
+
+    String path(String name) {
+        return prefix + "/leases/" + Selection.encode(name);
+    }
+}

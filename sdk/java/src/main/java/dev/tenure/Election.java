@@ -1,0 +1,129 @@
+package dev.tenure;
+
+import java.util.Arrays;
+import java.util.List;
+import java.util.Optional;
+import java.util.concurrent.TimeUnit;
+import java.util.function.Consumer;
+
+/** One candidate, made by {@link LeaseBuilder#election}. The holder of the lease is the elected leader. */
+public final class Election {
+    /** An elected leader, with its fencing token and the data that it has published. */
+    public record Leader(String holder, long token, byte[] data) {
+        @Override
+        public boolean equals(Object other) {
+            return other instanceof Leader that
+                    && token == that.token && holder.equals(that.holder) && Arrays.equals(data, that.data);
+        }
+
+        @Override
+        public int hashCode() {
+            return Long.hashCode(token);
+        }
+    }
+
+    /** The work of an elected leader. */
+    @FunctionalInterface
+    public interface Work<E extends Exception> {
+        /** Does the work, and ends when its thread is interrupted. */
+        void run(Lease lease) throws E, InterruptedException;
+    }
+
+    private static final long CAMPAIGN_RETRY_DELAY = 500 * Clock.MILLISECOND;
+    private final Acquire acquire;
+
+    Election(Acquire acquire) {
+        this.acquire = acquire;
+    }
+
+    /**
+     * Waits until this candidate leads, also while no replica answers. Releasing the lease resigns.
+     *
+     * @throws TenureException of the kind REFUSED or MISUSE
+     */
+    public Lease campaign() throws InterruptedException {
+        while (true) {
+            try {
+                return acquire.run(Long.MAX_VALUE).orElseThrow();
+            } catch (TenureException failure) {
+                if (!failure.isTemporary()) {
+                    throw failure;
+                }
+            }
+            TimeUnit.NANOSECONDS.sleep(CAMPAIGN_RETRY_DELAY);
+        }
+    }
+
+    /**
+     * Campaigns, runs the work once on this thread, and resigns when it has ended.
+     *
+     * @throws LeaseLostException if the hold ended first. The work was interrupted, and the interrupt is cleared.
+     */
+    public <E extends Exception> void run(Work<E> work) throws E, InterruptedException {
+        try (Lease lease = campaign(); var interrupter = new Interrupter()) {
+            lease.lost().thenRun(interrupter::interrupt);
+            try {
+                lease.check();
+                work.run(lease);
+            } catch (InterruptedException interrupted) {
+                lease.check();
+                throw interrupted;
+            }
+            lease.check();
+        }
+    }
+
+    /**
+     * Tells the present elected leader, and then each change of it or of its data, until this thread is interrupted.
+     * An empty value means that nobody leads.
+     *
+     * @throws TenureException of the kind NOT_APPLIED if no replica served it within the timeout
+     */
+    public void observe(Consumer<Optional<Leader>> observer) throws InterruptedException {
+        Optional<Leader> last = null;
+        while (true) {
+            try (Watch watch = acquire.client().watch(Selection.named(acquire.name()))) {
+                for (boolean first = true; ; first = false) {
+                    var changes = watch.next().events().stream().map(Election::leaderAfter).toList();
+                    for (var next : first && changes.isEmpty() ? List.of(Optional.<Leader>empty()) : changes) {
+                        if (!next.equals(last)) {
+                            observer.accept(next);
+                        }
+                        last = next;
+                    }
+                }
+            } catch (TenureException failure) {
+                if (!failure.status().equals("OUT_OF_RANGE")) {
+                    throw failure;
+                }
+            }
+        }
+    }
+
+    private static Optional<Leader> leaderAfter(Watch.Event event) {
+        LeaseInfo lease = event.lease();
+        boolean leads = !event.type().equals("DELETED") && lease.state().equals("HELD");
+        return leads ? Optional.of(new Leader(lease.holder(), lease.token(), lease.holderData())) : Optional.empty();
+    }
+
+    /** Interrupts the work, and never the code that runs on its thread afterwards. */
+    private static final class Interrupter implements AutoCloseable {
+        private Thread worker = Thread.currentThread();
+        private boolean fired;
+
+        synchronized void interrupt() {
+            if (worker != null && !worker.isInterrupted()) {
+                fired = true;
+                worker.interrupt();
+            }
+        }
+
+        @Override
+        public synchronized void close() {
+            worker = null;
+            if (fired) {
+                Thread.interrupted();
+            }
+        }
+    }
+}

@@ -1,0 +1,74 @@
+package dev.tenure;
+
+import java.time.Duration;
+import java.util.concurrent.CompletableFuture;
+
+/** The deadline of one grant. Its end is final. */
+final class Hold {
+    /** The due time of a hold whose renewal is on its way. */
+    static final long UNANSWERED = Long.MAX_VALUE;
+
+    record Terms(long stopBefore, long renewEvery) {
+        /** Returns the terms for a duration. A stopBefore of null means the default. */
+        static Terms of(long duration, Duration stopBefore) {
+            long stop = stopBefore == null ? Math.min(duration / 20, 250 * Clock.MILLISECOND) : stopBefore.toNanos();
+            return new Terms(stop, Math.min(duration / 3, (safeDuration(duration) - stop) / 2));
+        }
+
+        /** Returns the time for one replica, so that at least two can be asked before a hold runs out. */
+        long renewTimeout() {
+            return Math.min(renewEvery / 2, Transport.ATTEMPT_TIMEOUT);
+        }
+    }
+
+    final long token;
+    final Terms terms;
+    /** The reason of the end. Code of the program must depend on it asynchronously, or it would block the keeper. */
+    final CompletableFuture<String> ended = new CompletableFuture<>();
+    /** The time of the next renewal. The monitor of the keeper guards it. */
+    long due;
+    /** The error of the last renewal, or null. */
+    volatile Exception failure;
+    private long deadline;
+
+    Hold(long token, Terms terms, long sent, long duration) {
+        this.token = token;
+        this.terms = terms;
+        deadline = sent + safeDuration(duration);
+        due = sent + terms.renewEvery;
+    }
+
+    /** Returns the part of a duration that a holder may count on, although clocks run at different rates. */
+    static long safeDuration(long duration) {
+        return duration - duration / 500 - Clock.MILLISECOND;
+    }
+
+    /** Returns the time for which the holder may go on, and ends the hold if there is none. */
+    synchronized long remaining(long at) {
+        long left = deadline - terms.stopBefore - at;
+        if (left <= 0) {
+            ended.complete("NOT_RENEWED");
+        }
+        return ended.isDone() ? 0 : left;
+    }
+
+    synchronized void renewed(long at, long sent, long duration) {
+        if (remaining(at) > 0) {
+            deadline = Math.max(deadline, sent + safeDuration(duration));
+            failure = null;
+        }
+    }
+
+    /** Ends the hold, and tells whether it lasted until now. */
+    boolean release() {
+        return remaining(Clock.now()) > 0 && ended.complete("RELEASED");
+    }
+
+    void apply(Json result, long sent) {
+        if (result.has("lost")) {
+            ended.complete(result.get("lost").text("reason"));
+        } else {
+            renewed(Clock.now(), sent, result.get("renewed").duration("duration").toNanos());
+        }
+    }
+}

@@ -1,0 +1,104 @@
+package dev.tenure;
+
+import java.util.ArrayList;
+import java.util.Collection;
+import java.util.HashMap;
+import java.util.List;
+import java.util.Map;
+import java.util.concurrent.TimeUnit;
+
+/** Renews the holds of a client, and ends those that run out. Its thread never waits for the network. */
+final class Keeper {
+    /** The time by which a renewal may be early, to share a message with others. */
+    private static final long BATCH_WINDOW = 100 * Clock.MILLISECOND;
+    private static final int MAX_BATCH = 5000;
+    /** The bound of each wait, because timers stand still while the machine is suspended. */
+    private static final long MAX_SLEEP = 250 * Clock.MILLISECOND;
+
+    private final Transport transport;
+    /** The leases by their holds. The thread runs while there are any. */
+    private final Map<Hold, Lease> leases = new HashMap<>();
+    private long wakeAt;
+
+    Keeper(Transport transport) {
+        this.transport = transport;
+    }
+
+    /** Returns the messages to send at this time. */
+    static List<List<Hold>> batches(Collection<Hold> holds, long at) {
+        List<Hold> soon = holds.stream()
+                .filter(hold -> hold.due <= at + Math.min(BATCH_WINDOW, hold.terms.renewEvery() / 10))
+                .filter(hold -> hold.remaining(at) > 0).toList();
+        var batches = new ArrayList<List<Hold>>();
+        if (soon.stream().anyMatch(hold -> hold.due <= at)) {
+            for (int start = 0; start < soon.size(); start += MAX_BATCH) {
+                batches.add(soon.subList(start, Math.min(start + MAX_BATCH, soon.size())));
+            }
+        }
+        return batches;
+    }
+
+    synchronized void keep(Hold hold, Lease lease) {
+        if (leases.isEmpty()) {
+            Transport.THREADS.execute(this::run);
+        }
+        leases.put(hold, lease);
+        wakeBy(hold.due);
+    }
+
+    /** Ends the holds that still last, and returns their leases. */
+    synchronized List<Lease> endAll() {
+        return leases.keySet().stream().filter(Hold::release).map(leases::get).toList();
+    }
+
+    private void wakeBy(long at) {
+        if (at < wakeAt) {
+            notifyAll();
+        }
+    }
+
+    private synchronized void run() {
+        try {
+            while (tick(Clock.now())) {
+                TimeUnit.NANOSECONDS.timedWait(this, Math.max(wakeAt - Clock.now(), 1));
+            }
+        } catch (InterruptedException interrupted) {
+            Thread.currentThread().interrupt();
+        } finally {
+            // Holds are left only if this thread fails. Nothing would signal their loss later.
+            leases.keySet().forEach(hold -> hold.ended.complete("NOT_RENEWED"));
+            leases.clear();
+        }
+    }
+
+    /** Sends the renewals that are due, and tells whether any hold is left. */
+    private boolean tick(long at) {
+        leases.keySet().removeIf(hold -> hold.remaining(at) == 0);
+        for (List<Hold> batch : batches(leases.keySet(), at)) {
+            batch.forEach(hold -> hold.due = Hold.UNANSWERED);
+            Transport.THREADS.execute(() -> renew(batch, at));
+        }
+        wakeAt = at + MAX_SLEEP;
+        leases.keySet().forEach(hold -> wakeAt = Math.min(wakeAt, Math.min(hold.due, at + hold.remaining(at))));
+        return !leases.isEmpty();
+    }
+
+    /** Makes one attempt. The next tick repeats it for the holds that still last. */
+    private void renew(List<Hold> batch, long sent) {
+        long timeout = batch.stream().mapToLong(hold -> hold.terms.renewTimeout()).min().orElseThrow();
+        var items = batch.stream().map(hold -> Map.of("token", hold.token)).toList();
+        try (var attempt = new Attempt(Call.renew(transport, items, () -> {}), timeout)) {
+            var results = attempt.next(timeout).list("results").iterator();
+            batch.forEach(hold -> hold.apply(results.next(), sent));
+        } catch (RuntimeException | InterruptedException failure) {
+            batch.forEach(hold -> hold.failure = failure);
+        }
+        synchronized (this) {
+            for (Hold hold : batch) {
+                long interval = hold.terms.renewEvery();
+                hold.due = sent + (hold.failure == null ? interval : Math.min(interval / 10, MAX_SLEEP));
+                wakeBy(hold.due);
+            }
+        }
+    }
+}

@@ -1,0 +1,17 @@
+package dev.tenure;
+
+/** The end of a hold, which is final. Its cause is the failure of the last renewal, if there was one. */
+public final class LeaseLostException extends RuntimeException {
+    private static final long serialVersionUID = 1;
+    private final String reason;
+
+    LeaseLostException(String reason, Throwable cause) {
+        super("the hold is over: " + reason, cause);
+        this.reason = reason;
+    }
+
+    /** Returns "NOT_RENEWED" if the time ran out here, or else a reason of the cluster, such as "REVOKED". */
+    public String reason() {
+        return reason;
+    }
+}

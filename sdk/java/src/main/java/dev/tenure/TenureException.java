@@ -1,0 +1,109 @@
+package dev.tenure;
+
+import java.time.Duration;
+import java.util.List;
+
+/** The failure of a call, after all retries. */
+public final class TenureException extends RuntimeException {
+    /** The conclusion that a failure allows. */
+    public enum Kind {
+        /** Nothing was changed, and the same call would be refused again. */
+        REFUSED,
+        /** The call or the configuration is wrong, or the client or the watch is closed. */
+        MISUSE,
+        /** Nothing was changed, and the same call may succeed later. */
+        NOT_APPLIED,
+        /** The call may have taken effect. */
+        OUTCOME_UNKNOWN
+    }
+
+    private static final long serialVersionUID = 1;
+    private static final List<String> STATUS_NAMES = List.of(
+            "OK", "CANCELLED", "UNKNOWN", "INVALID_ARGUMENT", "DEADLINE_EXCEEDED", "NOT_FOUND", "ALREADY_EXISTS",
+            "PERMISSION_DENIED", "RESOURCE_EXHAUSTED", "FAILED_PRECONDITION", "ABORTED", "OUT_OF_RANGE",
+            "UNIMPLEMENTED", "INTERNAL", "UNAVAILABLE", "DATA_LOSS", "UNAUTHENTICATED");
+
+    private Kind kind;
+    private String status = "";
+    private String reason = "";
+    private Duration retryAfter = Duration.ZERO;
+
+    TenureException(Kind kind, String message, Throwable cause) {
+        super(message, cause);
+        this.kind = kind;
+    }
+
+    private TenureException(String status, String reason, String message, Duration retryAfter) {
+        super(message);
+        this.status = status;
+        this.reason = reason;
+        this.retryAfter = retryAfter;
+        this.kind = switch (status) {
+            case "INVALID_ARGUMENT", "UNIMPLEMENTED" -> Kind.MISUSE;
+            case "OUT_OF_RANGE", "NOT_FOUND", "ALREADY_EXISTS", "FAILED_PRECONDITION", "PERMISSION_DENIED" ->
+                    Kind.REFUSED;
+            case "RESOURCE_EXHAUSTED", "ABORTED", "UNAUTHENTICATED" ->
+                    retryAfter.isZero() ? Kind.REFUSED : Kind.NOT_APPLIED;
+            case "UNAVAILABLE", "DEADLINE_EXCEEDED" ->
+                    reason.equals("OUTCOME_UNKNOWN") ? Kind.OUTCOME_UNKNOWN : Kind.NOT_APPLIED;
+            default -> Kind.OUTCOME_UNKNOWN;
+        };
+    }
+
+    /** Returns the conclusion that this failure allows. */
+    public Kind kind() {
+        return kind;
+    }
+
+    /** Returns one of the reasons in docs/errors.md, or "" if no replica gave one. */
+    public String reason() {
+        return reason;
+    }
+
+    /** Returns the canonical code, such as "NOT_FOUND", or "" if no replica gave one. */
+    public String status() {
+        return status;
+    }
+
+    /** Returns the time after which the same call may succeed, or zero. */
+    public Duration retryAfter() {
+        return retryAfter;
+    }
+
+    boolean isTemporary() {
+        return kind == Kind.NOT_APPLIED || kind == Kind.OUTCOME_UNKNOWN;
+    }
+
+    /** Makes the failure of the last attempt that of the whole call. */
+    TenureException conclude(boolean inDoubt) {
+        kind = inDoubt ? Kind.OUTCOME_UNKNOWN : Kind.NOT_APPLIED;
+        return this;
+    }
+
+    static TenureException misuse(String message) {
+        return new TenureException(Kind.MISUSE, message, null);
+    }
+
+    static TenureException unknown(String message) {
+        return new TenureException(Kind.OUTCOME_UNKNOWN, message, null);
+    }
+
+    /** Reads an error answer. One without an ErrorInfo of Tenure comes from a proxy, and proves nothing. */
+    static TenureException ofAnswer(String url, int httpStatus, Json error) {
+        String reason = "";
+        Duration delay = Duration.ZERO;
+        for (Json detail : error.list("details")) {
+            reason = detail.text("domain").equals("tenure.dev") ? detail.text("reason") : reason;
+            delay = detail.has("retryDelay") ? detail.duration("retryDelay") : delay;
+        }
+        if (reason.isEmpty()) {
+            return unknown(url + ": the answer with HTTP status " + httpStatus + " is not from a replica");
+        }
+        return new TenureException(error.text("status"), reason, url + ": " + error.text("message"), delay);
+    }
+
+    static TenureException ofData(Json error) {
+        String status = STATUS_NAMES.get((int) error.number("code"));
+        return new TenureException(status, error.text("reason"), error.text("message"), error.duration("retryDelay"));
+    }
+}

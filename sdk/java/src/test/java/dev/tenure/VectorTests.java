@@ -1,0 +1,92 @@
+package dev.tenure;
+
+import static dev.tenure.Runner.equal;
+import static dev.tenure.Runner.fails;
+
+import java.io.IOException;
+import java.nio.file.Files;
+import java.nio.file.Path;
+import java.util.ArrayList;
+import java.util.Collections;
+import java.util.HexFormat;
+import java.util.List;
+import java.util.Locale;
+import java.util.Map;
+
+/** Runs the vectors that all SDKs share. */
+final class VectorTests {
+    public static void safeNamesAreThoseOfTheVectors() throws Exception {
+        for (Json each : cases("safe-names.json", "cases")) {
+            equal(SafeName.of(HexFormat.of().parseHex(each.text("hex"))), each.text("name"));
+        }
+    }
+
+    public static void deadlinesAreThoseOfTheVectors() throws Exception {
+        for (Json each : cases("deadlines.json", "terms")) {
+            var terms = Hold.Terms.of(nanos(each, "duration_ms"), null);
+            equal(Hold.safeDuration(nanos(each, "duration_ms")), nanos(each, "safe_us"));
+            equal(terms.stopBefore(), nanos(each, "stop_before_us"));
+            equal(terms.renewEvery() / 1000, each.number("renew_every_us"));
+        }
+        for (Json each : cases("deadlines.json", "holds")) {
+            var hold = new Hold(1, new Hold.Terms(nanos(each, "stop_before_us"), 0), 0, nanos(each, "duration_ms"));
+            for (Json step : each.list("steps")) {
+                if (step.has("renewed")) {
+                    Json renewed = step.get("renewed");
+                    hold.renewed(nanos(step, "at_us"), nanos(renewed, "sent_us"), nanos(renewed, "duration_ms"));
+                } else if (step.has("lost")) {
+                    hold.apply(step, 0);
+                }
+                equal(hold.remaining(nanos(step, "at_us")), nanos(step, "remaining_us"));
+            }
+        }
+    }
+
+    public static void kindsOfErrorsAreThoseOfTheVectors() throws Exception {
+        for (Json each : cases("retries.json", "cases")) {
+            var details = new ArrayList<Object>();
+            if (each.has("reason")) {
+                details.add(Map.of("domain", "tenure.dev", "reason", each.text("reason")));
+            }
+            if (each.has("retry_after_ms")) {
+                details.add(Map.of("retryDelay", Json.seconds(nanos(each, "retry_after_ms"))));
+            }
+            var error = new Json(Map.of("status", each.text("status"), "details", details));
+            var kind = TenureException.ofAnswer("", (int) each.number("http"), error).kind();
+            equal(kind.name().toLowerCase(Locale.ROOT), each.text("class"));
+        }
+    }
+
+    public static void batchesAreThoseOfTheVectors() throws Exception {
+        for (Json each : cases("batching.json", "cases")) {
+            var holds = new ArrayList<Hold>();
+            for (Json group : each.list("holds")) {
+                long sent = nanos(group, "remaining_ms") - Hold.safeDuration(60 * Clock.SECOND);
+                var hold = new Hold(1, new Hold.Terms(0, nanos(group, "renew_every_ms")), sent, 60 * Clock.SECOND);
+                hold.due = group.has("due_in_ms") ? nanos(group, "due_in_ms") : Hold.UNANSWERED;
+                holds.addAll(Collections.nCopies((int) group.number("count"), hold));
+            }
+            equal(Keeper.batches(holds, 0).stream().map(List::size).toList().toString(), each.text("messages"));
+        }
+    }
+
+    public static void jsonThatIsCutOffIsRefused() throws Exception {
+        String text = Json.write(Map.of("a", List.of(12, true, "\"\\\n", Map.of())));
+        equal(Json.write(Json.parse(text).value()), text);
+        for (int length = 0; length < text.length(); length++) {
+            String part = text.substring(0, length);
+            fails(RuntimeException.class, () -> Json.parse(part));
+        }
+    }
+
+    private static List<Json> cases(String file, String list) throws IOException {
+        var path = Path.of(System.getProperty("sdk.dir"), "../../sdk-tests", file);
+        List<Json> cases = Json.parse(Files.readString(path)).list(list);
+        equal(cases.isEmpty(), false);
+        return cases;
+    }
+
+    private static long nanos(Json object, String field) {
+        return object.number(field) * (field.endsWith("_ms") ? Clock.MILLISECOND : 1000);
+    }
+}

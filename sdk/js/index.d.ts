@@ -1,0 +1,205 @@
+/** The settings of a client. Tokens and certificates need `https://` URLs. */
+export interface ClientOptions {
+  /** The HTTP addresses of the replicas. The default is TENURE_URLS, or else the replicas of `tenured dev`. */
+  urls?: string[];
+  /** The namespace of all calls. The default is "default". */
+  namespace?: string;
+  /** The time for which a call is repeated while no replica serves it. The default is 10,000. */
+  timeoutMs?: number;
+  /** The certificates of the cluster's authority. The default is TENURE_CA, or else those of Node. */
+  caFile?: string;
+  /** The certificate of the caller, which is read once. The default is TENURE_CERT. */
+  certFile?: string;
+  /** The key of that certificate. The default is TENURE_KEY. */
+  keyFile?: string;
+  /** The token of the caller, which comes before `tokenFile`. */
+  bearerToken?: string;
+  /** A file with a bearer token, which is read for each request. The default is TENURE_TOKEN_FILE. */
+  tokenFile?: string;
+}
+
+/** The option that every call has. */
+export interface Abortable {
+  /** A signal that makes the call reject with its reason. It has no effect on a lease that was returned. */
+  signal?: AbortSignal;
+}
+
+/** The settings of a hold. */
+export interface LeaseOptions {
+  /** The name that others see. The default is made of the host name, the process id and a random part. */
+  holder?: string;
+  /** The time for which others wait when this process dies. The default is 15,000. */
+  durationMs?: number;
+  /**
+   * The time that work has to stop: a hold that is not renewed counts as lost so long before its deadline. It is at
+   * most a third of the duration. The default is a twentieth, and at most 250.
+   */
+  stopBeforeMs?: number;
+  /** The data to publish with the grant, at most 4 KiB. A string is sent as UTF-8. */
+  data?: string | Uint8Array;
+  /** The labels of the lease, if this call creates it. */
+  labels?: Record<string, string>;
+  /** Takes each new position in the queue, where 1 is next. */
+  onQueued?: (position: number) => void;
+}
+
+/** A selection of leases. */
+export interface Selection extends Abortable {
+  /** A selector in the syntax of Kubernetes: "app=web,tier in (a,b)". */
+  labelSelector?: string;
+  allNamespaces?: boolean;
+}
+
+/** The leases and the beginning of a watch. */
+export interface WatchOptions extends Selection {
+  /** The name of the only lease to watch. */
+  name?: string;
+  /** The revision after which the watch begins. The default is the one at the first `next()`. */
+  afterRevision?: number;
+  /** Puts all leases that exist into the first update, as CREATED. It is ignored with `afterRevision`. */
+  sendInitial?: boolean;
+}
+
+/** A lease as the cluster saw it. Only a {@link Lease} proves that this process holds one. */
+export interface LeaseInfo {
+  namespace: string;
+  name: string;
+  state: 'FREE' | 'HELD' | 'EXPIRED';
+  /** The holder, which is empty unless the lease is held. */
+  holder: string;
+  holderData: Uint8Array;
+  /** The fencing token of the newest grant. */
+  token: number;
+  labels: Record<string, string>;
+  annotations: Record<string, string>;
+  durationMs: number;
+  /** The rest of the present hold. It is 0 in events. */
+  expiresInMs: number;
+  /** The number of places in the queue. */
+  waiters: number;
+  /** The last change other than a renewal. */
+  revision: number;
+}
+
+/** One change of one lease. */
+export interface LeaseEvent {
+  type: 'CREATED' | 'ACQUIRED' | 'RELEASED' | 'EXPIRED' | 'UPDATED' | 'DELETED';
+  /** The lease after the change, or before its deletion. */
+  lease: LeaseInfo;
+  previousHolder?: string;
+  /** The reason why the hold before the change ended. */
+  reason?: string;
+  revision: number;
+}
+
+/** The next changes of a watch. There are none if it only tells that the watch has begun or is alive. */
+export interface Update {
+  events: LeaseEvent[];
+  /** The `afterRevision` with which another watch would go on from here. */
+  revision: number;
+}
+
+/** A client for one namespace of a cluster. Its calls reject with a {@link TenureError}. */
+export class Client {
+  /** Makes a client, and sends nothing. Throws the kind "misuse" if a URL or a file is wrong. */
+  constructor(options?: ClientOptions);
+  /** Waits in the queue for a lease. If the call rejects, the place or the grant is given up in the background. */
+  acquire(name: string, options?: LeaseOptions & Abortable): Promise<Lease>;
+  /** Acquires a lease without waiting. Rejects with a {@link LeaseHeldError} if somebody else holds it. */
+  tryAcquire(name: string, options?: LeaseOptions & Abortable): Promise<Lease>;
+  /** Prepares a candidate, and sends nothing. No two candidates may have the same holder name. */
+  election(name: string, options?: LeaseOptions): Election;
+  /** Shows a lease, or returns null if there is none. */
+  get(name: string, options?: Abortable): Promise<LeaseInfo | null>;
+  /** Returns the leases of all pages, and the revision after which a watch misses nothing. */
+  list(options?: Selection & { pageSize?: number }): Promise<{ leases: LeaseInfo[]; revision: number }>;
+  /**
+   * Yields changes in their order, without gaps or repeats, and resumes at another replica when one fails. Throws the
+   * kind "not_applied" if no replica served it within the timeout. The status OUT_OF_RANGE means that changes are
+   * forgotten: begin again with `sendInitial`.
+   */
+  watch(options?: WatchOptions): AsyncGenerator<Update, void>;
+  /**
+   * Ends the hold with this fencing token, and returns false if it had ended in another way. The holder goes on until
+   * its next renewal or its deadline. In that time only the fencing token protects a resource.
+   */
+  revoke(name: string, token: number, options?: Abortable): Promise<boolean>;
+  /**
+   * Ends all waits and watches, and releases all leases. Stop the work under them first. If a release fails, the call
+   * rejects, and the remaining leases run out by themselves.
+   */
+  close(): Promise<void>;
+}
+
+/** A hold of this process. It is renewed, and keeps the process alive, until it is released or lost. */
+export interface Lease {
+  readonly name: string;
+  readonly holder: string;
+  /** The fencing token, which is larger than those of all earlier grants, and below 2^53. */
+  readonly token: number;
+  /** A signal that is aborted with a {@link LeaseLostError} when the hold ends. A blocked event loop delays it. */
+  readonly signal: AbortSignal;
+  /** A promise that is fulfilled when the hold ends, also by a release. It never rejects. */
+  readonly lost: Promise<LeaseLostError>;
+  /** Reads the clock, and returns the time for which this process may rely on the lease. A result of 0 is final. */
+  remainingMs(): number;
+  /** Reads the clock, and throws a {@link LeaseLostError} if the hold is over. */
+  check(): void;
+  /** Replaces the holder data (at most 4 KiB). Rejects with a {@link LeaseLostError} if the hold is over. */
+  publish(data: string | Uint8Array, options?: Abortable): Promise<void>;
+  /** Ends the hold here, and then tells the cluster. A repeat is harmless. After an error the lease runs out. */
+  release(options?: Abortable): Promise<void>;
+}
+
+/** An elected leader. */
+export interface Leader {
+  holder: string;
+  token: number;
+  data: Uint8Array;
+}
+
+/** One candidate in an election. The holder of the lease of the same name is the elected leader. */
+export interface Election {
+  /** Waits until this candidate leads, also while no replica answers. Releasing the lease resigns. */
+  campaign(options?: Abortable): Promise<Lease>;
+  /**
+   * Campaigns, calls `work` once, and resigns when it has settled. It must stop when its signal is aborted, which
+   * happens with the signal of the call and with the end of the hold. Rejects with a {@link LeaseLostError} if the hold
+   * ended first.
+   */
+  run<T>(work: (signal: AbortSignal, lease: Lease) => T | Promise<T>, options?: Abortable): Promise<T>;
+  /**
+   * Yields the present elected leader, and then each change of it or of its data. Null means that nobody leads. Throws
+   * the kind "not_applied" if no replica served it within the timeout.
+   */
+  observe(options?: Abortable): AsyncGenerator<Leader | null, void>;
+}
+
+/** The failure of a call, after all retries. */
+export class TenureError extends Error {
+  private constructor();
+  /** The conclusion. Only "outcome_unknown" may have taken effect, and "not_applied" may succeed later. */
+  readonly kind: 'refused' | 'misuse' | 'not_applied' | 'outcome_unknown';
+  /** One of the reasons in docs/errors.md, if a replica gave one. */
+  readonly reason?: string;
+  /** The canonical code, such as "NOT_FOUND", if a replica gave one. */
+  readonly status?: string;
+  /** The time after which the same call may succeed, or 0. */
+  readonly retryAfterMs: number;
+}
+
+/** The answer that somebody else holds the lease. */
+export class LeaseHeldError extends Error {
+  private constructor();
+  readonly lease: LeaseInfo;
+}
+
+/** The end of a hold, which is final. Its `cause` is the failure of the last renewal, if there was one. */
+export class LeaseLostError extends Error {
+  private constructor();
+  /** The reason: "NOT_RENEWED" if the time ran out here, or else one of the cluster, such as "REVOKED". */
+  readonly reason: string;
+}
+
+/** Returns a valid lease name for any text or bytes. Different bytes get different names, the same in all SDKs. */
+export function safeName(input: string | Uint8Array): string;

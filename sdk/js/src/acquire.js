@@ -1,0 +1,76 @@
+import { randomUUID } from 'node:crypto';
+import { hostname } from 'node:os';
+import { now } from './clock.js';
+import { LeaseHeldError, misuse } from './errors.js';
+import { Hold, termsOf } from './hold.js';
+import { renewCall } from './keeper.js';
+import { Lease } from './lease.js';
+import { first } from './transport.js';
+import { base64, leaseInfo, millis, seconds } from './wire.js';
+
+/** The longest wait of one request. Longer waits are made of several. */
+const MAX_WAIT_MS = 24 * 3600 * 1000;
+/** More than two of the intervals at which a replica repeats the position. */
+const MAX_QUEUE_SILENCE_MS = 5000;
+/** The time that lets three replicas be asked within the 2 s for which a grant from the queue lasts. */
+const CLAIM_TIMEOUT_MS = 600;
+
+export const uniqueHolder = () => `${hostname().slice(0, 200)}-${process.pid}-${randomUUID().slice(0, 8)}`;
+
+/** Returns a lease that is being renewed. `target` has the lease, the signal and the parts of the client. */
+export async function acquire(target, options) {
+  const { holder = uniqueHolder(), durationMs = 15_000, stopBeforeMs, data = '', labels, onQueued } = options;
+  const terms = termsOf(Math.floor(durationMs), stopBeforeMs);
+  if (!(terms.duration > 0 && terms.stopBefore >= 0 && terms.stopBefore <= durationMs / 3)) {
+    throw misuse('durationMs must be positive, and stopBeforeMs between 0 and a third of it');
+  }
+  const body = { holder, labels: { ...labels }, duration: seconds(terms.duration), holderData: base64(data) };
+  if (target.wait) body.waitFor = seconds(MAX_WAIT_MS);
+  let hold;
+  while (!hold) hold = await request(target, { ...body, requestId: randomUUID() }, terms, onQueued);
+  const lease = new Lease({ ...target, holder }, hold);
+  target.keeper.keep(hold, lease);
+  return lease;
+}
+
+/** Follows one request id to its end. Returns nothing if a new id is needed. */
+async function request(target, body, terms, onQueued) {
+  const { transport, path, signal, wait, track } = target;
+  const sent = now();
+  const call = { path: () => `${path}/acquire`, body, signal, check, maxSilenceMs: MAX_QUEUE_SILENCE_MS };
+  if (wait) call.retryUntil = sent + MAX_WAIT_MS;
+  let answer, position, hold;
+  try {
+    for await (answer of transport.run(call)) {
+      if (!answer.queued) break;
+      if (answer.queued.position !== position) onQueued?.(answer.queued.position);
+      position = answer.queued.position;
+    }
+    if (answer.denied && !wait) throw new LeaseHeldError(leaseInfo(answer.denied.lease));
+    if (answer.granted) hold = await claim(target, answer.granted, terms, sent);
+    return hold;
+  } finally {
+    // Even after a denial, an attempt that was cut off may still arrive and be granted.
+    if (!hold && (call.inDoubt || answer?.granted || answer?.queued)) {
+      track(transport.unary(`${path}/release`, { holder: body.holder, requestId: body.requestId }));
+    }
+  }
+}
+
+function check({ granted, queued, denied, ended }) {
+  if (!(granted || queued || denied || ended)) throw new Error('the answer is neither a grant nor a denial');
+}
+
+/** Renews a grant if the cluster demands it, or if little of it is left. Returns nothing if the grant is over. */
+async function claim({ transport, signal }, granted, terms, sent) {
+  const token = Number(granted.lease.token);
+  const attemptTimeoutMs = Math.min(CLAIM_TIMEOUT_MS, terms.renewTimeout);
+  let { duration } = terms;
+  for (let due = granted.mustRenew; due || now() - sent > duration / 2; due = false) {
+    sent = now();
+    const { results } = await first(transport.run(renewCall([{ token }], { signal, attemptTimeoutMs })));
+    if (results[0].lost) return undefined;
+    duration = millis(results[0].renewed.duration);
+  }
+  return new Hold(token, terms, sent, duration);
+}

@@ -1,0 +1,72 @@
+import { isDeepStrictEqual } from 'node:util';
+import { uniqueHolder } from './acquire.js';
+import { isTemporary } from './errors.js';
+import { link, sleep } from './signals.js';
+
+const CAMPAIGN_RETRY_DELAY_MS = 500;
+/** A short time, because a lost lease is about to run out anyway. */
+const LOST_RELEASE_TIMEOUT_MS = 1000;
+
+export class Election {
+  #client;
+  #name;
+  #options;
+
+  constructor(client, name, { holder = uniqueHolder(), labels, ...options }) {
+    this.#client = client;
+    this.#name = name;
+    this.#options = { ...options, holder, labels: { 'tenure.dev/kind': 'election', ...labels } };
+  }
+
+  async campaign({ signal } = {}) {
+    for (;;) {
+      try {
+        return await this.#client.acquire(this.#name, { ...this.#options, signal });
+      } catch (error) {
+        if (!isTemporary(error)) throw error;
+      }
+      await sleep(CAMPAIGN_RETRY_DELAY_MS, signal);
+    }
+  }
+
+  async run(work, options = {}) {
+    const lease = await this.campaign(options);
+    const { signal, unlink } = link(options.signal, lease.signal);
+    try {
+      signal.throwIfAborted();
+      const result = await work(signal, lease);
+      lease.check();
+      return result;
+    } catch (error) {
+      lease.check();
+      throw error;
+    } finally {
+      const limit = lease.signal.aborted ? AbortSignal.timeout(LOST_RELEASE_TIMEOUT_MS) : undefined;
+      // If the release fails, the lease runs out, which does not undo the work.
+      await lease.release({ signal: limit }).catch(() => {});
+      unlink();
+    }
+  }
+
+  async *observe({ signal } = {}) {
+    let last;
+    for (;;) {
+      let isFirst = true;
+      try {
+        for await (const { events } of this.#client.watch({ name: this.#name, sendInitial: true, signal })) {
+          for (const next of isFirst && events.length === 0 ? [null] : events.map(leaderAfter)) {
+            if (!isDeepStrictEqual(next, last)) yield next;
+            last = next;
+          }
+          isFirst = false;
+        }
+      } catch (error) {
+        if (error?.status !== 'OUT_OF_RANGE' || signal?.aborted) throw error;
+      }
+    }
+  }
+}
+
+function leaderAfter({ type, lease: { state, holder, token, holderData } }) {
+  return type !== 'DELETED' && state === 'HELD' ? { holder, token, data: holderData } : null;
+}

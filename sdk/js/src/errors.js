@@ -1,0 +1,69 @@
+import { millis } from './wire.js';
+
+const STATUS_NAMES = [
+  'OK', 'CANCELLED', 'UNKNOWN', 'INVALID_ARGUMENT', 'DEADLINE_EXCEEDED', 'NOT_FOUND', 'ALREADY_EXISTS',
+  'PERMISSION_DENIED', 'RESOURCE_EXHAUSTED', 'FAILED_PRECONDITION', 'ABORTED', 'OUT_OF_RANGE', 'UNIMPLEMENTED',
+  'INTERNAL', 'UNAVAILABLE', 'DATA_LOSS', 'UNAUTHENTICATED',
+];
+
+export class TenureError extends Error {
+  name = 'TenureError';
+
+  constructor(kind, message, { status, reason, retryAfterMs = 0, cause } = {}) {
+    super(message, cause && { cause });
+    Object.assign(this, { kind, status, reason, retryAfterMs });
+  }
+}
+
+export class LeaseHeldError extends Error {
+  name = 'LeaseHeldError';
+
+  constructor(lease) {
+    super(`${lease.name} is held by "${lease.holder}"`);
+    this.lease = lease;
+  }
+}
+
+export class LeaseLostError extends Error {
+  name = 'LeaseLostError';
+
+  constructor(reason, cause) {
+    super(`the hold is over: ${reason}`, cause && { cause });
+    this.reason = reason;
+  }
+}
+
+export const misuse = (message, cause) => new TenureError('misuse', message, { cause });
+export const isTemporary = (error) => error?.kind === 'not_applied' || error?.kind === 'outcome_unknown';
+
+function kindOf(status, reason, retryAfterMs) {
+  switch (status) {
+    case 'INVALID_ARGUMENT': case 'UNIMPLEMENTED':
+      return 'misuse';
+    case 'OUT_OF_RANGE': case 'NOT_FOUND': case 'ALREADY_EXISTS': case 'FAILED_PRECONDITION': case 'PERMISSION_DENIED':
+      return 'refused';
+    case 'RESOURCE_EXHAUSTED': case 'ABORTED': case 'UNAUTHENTICATED':
+      return retryAfterMs > 0 ? 'not_applied' : 'refused';
+    case 'UNAVAILABLE': case 'DEADLINE_EXCEEDED':
+      return reason === 'OUTCOME_UNKNOWN' ? 'outcome_unknown' : 'not_applied';
+    default:
+      return 'outcome_unknown';
+  }
+}
+
+/** Makes the error that a replica has described, for a call or for the data of a renewal. */
+export function replicaError({ code, status = STATUS_NAMES[code], reason, message, retryDelay }) {
+  const retryAfterMs = millis(retryDelay);
+  return new TenureError(kindOf(status, reason, retryAfterMs), message, { status, reason, retryAfterMs });
+}
+
+/** Returns a message, or throws its error. One without an ErrorInfo of Tenure is from a proxy, and proves nothing. */
+export function parseMessage(httpStatus, text) {
+  const message = text.startsWith('{') ? JSON.parse(text) : {};
+  if (httpStatus === 200 && message.header) return message;
+  const details = message.error?.details ?? [];
+  const reason = details.find((detail) => detail.domain === 'tenure.dev')?.reason;
+  const retryDelay = details.find((detail) => detail.retryDelay)?.retryDelay;
+  if (reason) throw replicaError({ ...message.error, reason, retryDelay });
+  throw new TenureError('outcome_unknown', `the answer with HTTP status ${httpStatus} is not from a replica`);
+}

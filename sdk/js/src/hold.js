@@ -1,0 +1,49 @@
+import { now } from './clock.js';
+import { LeaseLostError } from './errors.js';
+import { millis } from './wire.js';
+
+/** Returns the part of a duration that a holder may count on, although clocks run at different rates. */
+export const safeDuration = (duration) => duration - duration / 500 - 1;
+
+/** Returns the times of a hold. `renewTimeout` lets at least two replicas be asked before the hold runs out. */
+export function termsOf(duration, stopBefore = Math.min(duration / 20, 250)) {
+  const renewEvery = Math.min(duration / 3, (safeDuration(duration) - stopBefore) / 2);
+  return { duration, stopBefore, renewEvery, renewTimeout: renewEvery / 2 };
+}
+
+/** The deadline of one grant. Its times are milliseconds of the clock, and its end is final. */
+export class Hold {
+  #ended = new AbortController();
+  signal = this.#ended.signal;
+  /** The error of the last renewal, if that failed. */
+  failure;
+
+  constructor(token, terms, sent, duration) {
+    this.token = token;
+    this.terms = terms;
+    this.deadline = sent + safeDuration(duration);
+    /** The time of the next renewal, or Infinity while one is unanswered. */
+    this.due = sent + terms.renewEvery;
+  }
+
+  /** Returns the time for which the holder may go on, and ends the hold if there is none. */
+  remaining(at) {
+    const left = this.deadline - this.terms.stopBefore - at;
+    if (!(left > 0)) this.end('NOT_RENEWED', this.failure);
+    return this.signal.aborted ? 0 : left;
+  }
+
+  renewed(at, sent, duration) {
+    if (this.remaining(at) > 0) this.deadline = Math.max(this.deadline, sent + safeDuration(duration));
+    this.failure = undefined;
+  }
+
+  end(reason, cause) {
+    if (!this.signal.aborted) this.#ended.abort(new LeaseLostError(reason, cause));
+  }
+
+  apply({ renewed, lost }, sent) {
+    if (lost) this.end(lost.reason);
+    else this.renewed(now(), sent, millis(renewed.duration));
+  }
+}

@@ -1,0 +1,87 @@
+import { now } from './clock.js';
+import { replicaError } from './errors.js';
+import { ATTEMPT_TIMEOUT_MS, first } from './transport.js';
+
+/** The time by which a renewal may be early, to share a message with others. */
+const BATCH_WINDOW_MS = 100;
+const MAX_BATCH = 5000;
+/** The bound of each timer, because timers stand still while the machine is suspended. */
+const MAX_SLEEP_MS = 250;
+
+/** Returns the messages to send at this time. */
+export function batches(holds, at) {
+  const isSoon = (hold) => hold.due <= at + Math.min(BATCH_WINDOW_MS, hold.terms.renewEvery / 10);
+  const soon = holds.filter((hold) => isSoon(hold) && hold.remaining(at) > 0);
+  if (!soon.some((hold) => hold.due <= at)) return [];
+  return Array.from({ length: Math.ceil(soon.length / MAX_BATCH) }, () => soon.splice(0, MAX_BATCH));
+}
+
+/** Prepares a renewal, whose results are one for each item. */
+export function renewCall(items, options) {
+  const check = ({ results = [] }) => {
+    if (results.length !== items.length) throw new Error(`${items.length} renewals got ${results.length} results`);
+    for (const { renewed, lost } of results) {
+      if (!renewed && !lost) throw new Error('a result says neither renewed nor lost');
+      if (renewed?.dataError) throw replicaError(renewed.dataError);
+    }
+  };
+  return { path: () => '/v1/renew', body: { items }, check, ...options };
+}
+
+/** Renews the holds of a client, and ends those that run out. Its timer never waits for the network. */
+export class Keeper {
+  #transport;
+  #leases = new Map();
+  #timer;
+  #wakeAt = Infinity;
+
+  constructor(transport) {
+    this.#transport = transport;
+  }
+
+  keep(hold, lease) {
+    this.#leases.set(hold, lease);
+    this.#wakeBy(Math.min(hold.due, now() + MAX_SLEEP_MS));
+  }
+
+  /** Ends the holds that still last, and returns their leases. */
+  endAll() {
+    const holds = [...this.#leases.keys()].filter((hold) => hold.remaining(now()) > 0);
+    holds.forEach((hold) => hold.end('RELEASED'));
+    this.#wakeBy(now());
+    return holds.map((hold) => this.#leases.get(hold));
+  }
+
+  #wakeBy(at) {
+    if (at >= this.#wakeAt) return;
+    clearTimeout(this.#timer);
+    this.#wakeAt = at;
+    this.#timer = setTimeout(() => this.#tick(), Math.max(Math.ceil(at - now()), 1));
+  }
+
+  #tick() {
+    const at = now();
+    this.#wakeAt = Infinity;
+    for (const batch of batches([...this.#leases.keys()], at)) this.#renew(batch);
+    for (const hold of this.#leases.keys()) {
+      const left = hold.remaining(at);
+      if (left > 0) this.#wakeBy(Math.min(hold.due, at + left, at + MAX_SLEEP_MS));
+      else this.#leases.delete(hold);
+    }
+  }
+
+  /** Makes one attempt. The next tick repeats it for the holds that still last. */
+  async #renew(batch) {
+    for (const hold of batch) hold.due = Infinity;
+    const timeout = Math.min(ATTEMPT_TIMEOUT_MS, ...batch.map((hold) => hold.terms.renewTimeout));
+    const call = renewCall(batch.map(({ token }) => ({ token })));
+    const sent = now();
+    const { results, error } = await first(this.#transport.attempt(call, timeout)).catch((error) => ({ error }));
+    for (const [index, hold] of batch.entries()) {
+      if (error) hold.failure = error;
+      else hold.apply(results[index], sent);
+      hold.due = sent + (error ? Math.min(hold.terms.renewEvery / 10, MAX_SLEEP_MS) : hold.terms.renewEvery);
+      this.#wakeBy(Math.min(hold.due, sent + MAX_SLEEP_MS));
+    }
+  }
+}

@@ -1,0 +1,21 @@
+// These functions convert between the JSON of the API and the values of index.d.ts.
+
+export const seconds = (ms) => `${(ms / 1000).toFixed(3)}s`;
+export const millis = (text = '0s') => Math.round(parseFloat(text) * 1e6) / 1000;
+export const base64 = (data) => Buffer.from(data).toString('base64');
+
+export function leaseInfo(lease = {}) {
+  const { namespace, name, state, holder = '', labels = {}, annotations = {}, waiters = 0 } = lease;
+  return {
+    namespace, name, state, holder, labels, annotations, waiters,
+    holderData: Buffer.from(lease.holderData ?? '', 'base64'),
+    token: Number(lease.token ?? 0),
+    revision: Number(lease.revision ?? 0),
+    durationMs: millis(lease.duration),
+    expiresInMs: millis(lease.expiresIn),
+  };
+}
+
+export function leaseEvent({ type, lease, previousHolder, reason, revision = 0 }) {
+  return { type, lease: leaseInfo(lease), previousHolder, reason, revision: Number(revision) };
+}

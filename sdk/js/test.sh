@@ -1,0 +1,6 @@
+#!/bin/sh
+# Runs all tests beside real replicas. Arguments go to `node --test`. TENURE_BIN_DIR names the folder of `tenured`.
+set -eu
+here=$(cd "$(dirname "$0")" && pwd)
+exec python3 "$here/../../sdk-tests/replicas.py" \
+    node --test --test-reporter=spec --test-timeout=300000 "$@" "$here"/test/*.test.js

@@ -1,0 +1,168 @@
+// These tests need the replicas that ../test.sh starts.
+import assert from 'node:assert/strict';
+import { execFileSync } from 'node:child_process';
+import { readFileSync } from 'node:fs';
+import { test } from 'node:test';
+import { setTimeout } from 'node:timers/promises';
+import { Client } from '../index.js';
+
+const { TENURE_URLS, TEST_FAULTS_URL, TEST_SECRETS, TEST_SECURE_URLS, TEST_SILENT_URL } = process.env;
+/** A hold that no test outlasts. */
+const LONG = { durationMs: 60_000 };
+
+const fault = async (name) => (await (await fetch(`${TEST_FAULTS_URL}/${name}`)).text()).split(',');
+const next = async (generator) => (await generator.next()).value;
+
+function choose(t, replica) {
+  t.after(() => fault('heal'));
+  return fault(`choose_${replica}`);
+}
+
+function connect(t, urls, options) {
+  const client = new Client({ urls, timeoutMs: 30_000, ...options });
+  t.after(() => client.close());
+  return client;
+}
+
+/** Returns once a new waiter is the first in the queue. */
+async function enqueue(client, name, signal) {
+  let granted;
+  const position = await new Promise((onQueued, reject) => {
+    granted = client.acquire(name, { ...LONG, onQueued, signal });
+    granted.then(reject, reject);
+  });
+  assert.equal(position, 1);
+  return { granted };
+}
+
+test('a lease has one holder, who publishes and releases', async (t) => {
+  const client = connect(t);
+  assert.equal(await client.get('one'), null);
+  for (const name of ['No/name', '..', undefined]) await assert.rejects(client.tryAcquire(name), { kind: 'misuse' });
+  const lease = await client.tryAcquire('one', { data: 'first' });
+  await assert.rejects(client.tryAcquire('one'), (error) => String(error.lease.holderData) === 'first');
+  for (const data of [Buffer.of(255, 254), Buffer.of()]) {
+    await Promise.all([lease.publish('older'), lease.publish(data)]);
+    const { holderData, token } = await client.get('one');
+    assert.deepEqual([holderData, token], [data, lease.token]);
+  }
+  await lease.release();
+  assert.equal((await lease.lost).reason, 'RELEASED');
+  await assert.rejects(lease.publish('late'), { name: 'LeaseLostError' });
+  assert.equal((await client.get('one')).state, 'FREE');
+});
+
+test('a list has all pages, and closing releases', async (t) => {
+  const client = connect(t);
+  for (const name of 'abc') await client.tryAcquire(name, { labels: { app: 'list' } });
+  await client.close();
+  await assert.rejects(client.tryAcquire('a'), /closed/);
+  const { leases } = await connect(t).list({ labelSelector: 'app in (list)', pageSize: 2, allNamespaces: true });
+  assert.deepEqual(leases.map((lease) => lease.state), ['FREE', 'FREE', 'FREE']);
+});
+
+test('a grant from the queue is renewed before it is returned', async (t) => {
+  const client = connect(t);
+  const first = await client.tryAcquire('claim', LONG);
+  const { granted } = await enqueue(client, 'claim');
+  await first.release();
+  assert.ok((await granted).token > first.token);
+  assert.ok((await client.get('claim')).expiresInMs > 10_000);
+});
+
+test('an aborted waiter leaves the queue', async (t) => {
+  const [client, waiter, controller] = [connect(t), connect(t), new AbortController()];
+  await client.tryAcquire('cancel', LONG);
+  const { granted } = await enqueue(waiter, 'cancel', controller.signal);
+  controller.abort();
+  await assert.rejects(granted, { name: 'AbortError' });
+  await waiter.close();
+  assert.equal((await client.get('cancel')).waiters, 0);
+});
+
+test('a holder that blocks the event loop sees its loss before any timer runs', async (t) => {
+  const lease = await connect(t).tryAcquire('blocked', { durationMs: 1000 });
+  Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, 1000);
+  assert.throws(() => lease.check(), { reason: 'NOT_RENEWED' });
+});
+
+test('an elected leader is observed, and stops when revoked', async (t) => {
+  const client = connect(t);
+  const election = client.election('vote', { holder: 'me', durationMs: 5000 });
+  const observed = election.observe();
+  assert.equal(await next(observed), null);
+  let revoked, stopped;
+  const run = election.run(async (signal, lease) => {
+    assert.equal((await next(observed)).holder, 'me');
+    await lease.publish('here');
+    assert.deepEqual(await next(observed), { holder: 'me', token: lease.token, data: Buffer.from('here') });
+    revoked = await client.revoke('vote', lease.token);
+    stopped = await setTimeout(30_000, false, { signal }).catch(() => true);
+  });
+  await assert.rejects(run, { reason: 'REVOKED' });
+  assert.deepEqual([revoked, stopped, await next(observed)], [true, true, null]);
+  await observed.return();
+  assert.equal(await election.run(() => 7), 7);
+  const { state, labels } = await client.get('vote');
+  assert.deepEqual([state, labels], ['FREE', { 'tenure.dev/kind': 'election' }]);
+});
+
+test('a silent endpoint is skipped, and proves nothing', async (t) => {
+  const lease = await connect(t, [TEST_SILENT_URL, TENURE_URLS]).tryAcquire('silent', LONG);
+  assert.ok(lease.remainingMs() < 57_000, 'The duration counts from the send to the silent endpoint.');
+  const alone = new Client({ urls: [TEST_SILENT_URL], timeoutMs: 1000 });
+  await assert.rejects(alone.tryAcquire('silent'), { kind: 'outcome_unknown' });
+});
+
+test('short holds and waiters outlive a frozen replica', async (t) => {
+  const urls = await choose(t, 'follower');
+  const client = connect(t, urls);
+  const held = await Promise.all(['frozen', 'frozen-too'].map((name) => client.acquire(name, { durationMs: 3000 })));
+  const { granted } = await enqueue(connect(t, urls), 'frozen');
+  await fault('freeze');
+  await setTimeout(4000);
+  held.forEach((lease) => lease.check());
+  await held[0].release();
+  (await granted).check();
+});
+
+test('a cut-off holder is told before another is granted', async (t) => {
+  const [url, ...others] = await choose(t, 'follower');
+  const { signal } = await connect(t, [url]).tryAcquire('cut', { durationMs: 3000, stopBeforeMs: 1000 });
+  await fault('freeze');
+  await connect(t, others).acquire('cut', LONG);
+  assert.equal(signal.reason?.reason, 'NOT_RENEWED');
+});
+
+test('holds, queues and watches outlive the raft leader', async (t) => {
+  const client = connect(t, await choose(t, 'raft_leader'));
+  const first = await client.tryAcquire('kill', LONG);
+  const watch = client.watch({ name: 'kill', sendInitial: true });
+  assert.equal((await next(watch)).events.length, 1);
+  const { granted } = await enqueue(client, 'kill');
+  await fault('kill');
+  await first.publish('alive');
+  assert.equal((await client.get('kill')).waiters, 1);
+  await first.release();
+  const [second, events] = [await granted, []];
+  while (events.at(-1)?.lease.token !== second.token) events.push(...(await next(watch)).events);
+  assert.deepEqual([events[0].type, events[1].reason], ['UPDATED', 'RELEASED']);
+});
+
+test('TLS checks both sides', async (t) => {
+  const files = ['ca.pem', 'user-alice.pem', 'user-alice.key', 'token'];
+  const [caFile, certFile, keyFile, tokenFile] = files.map((file) => `${TEST_SECRETS}/${file}`);
+  const use = async (options) => (await connect(t, [TEST_SECURE_URLS], options).tryAcquire('secure')).release();
+  await use({ caFile, tokenFile });
+  await use({ caFile, certFile, keyFile });
+  await assert.rejects(use({ caFile, bearerToken: 'wrong' }), { reason: 'CREDENTIALS_INVALID' });
+  await assert.rejects(use({ tokenFile, timeoutMs: 300 }), { kind: 'not_applied' });
+  assert.throws(() => new Client({ bearerToken: 'without-tls' }), { kind: 'misuse' });
+});
+
+test('the example of the README runs, and its process ends', () => {
+  const cwd = new URL('..', import.meta.url);
+  const [, input] = readFileSync(new URL('README.md', cwd), 'utf8').match(/```js\n(.*?)```/s);
+  const output = execFileSync(process.execPath, ['--input-type=module'], { cwd, input, timeout: 25_000 });
+  assert.match(String(output), /step 3 with token/);
+});
