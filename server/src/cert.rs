@@ -210,24 +210,30 @@ fn serial_number(ca: &Path, file: &Path, now: UnixTime) -> anyhow::Result<Vec<u8
 
 /// Makes a token, and prints it with the section that makes replicas accept it.
 pub(crate) fn token(command: &Token) -> anyhow::Result<()> {
+    let (token, section) = new_token(command)?;
+    // The token alone is the output, so that a script can keep it in a file.
+    println!("{token}");
+    eprintln!("\nAdd this to the file that security.client.tokens names, on every replica:\n\n{section}");
+    Ok(())
+}
+
+/// Makes a token, and returns it with its section for the file of tokens.
+pub(crate) fn new_token(command: &Token) -> anyhow::Result<(String, String)> {
     let mut bytes = [0; 32];
     rand::rngs::OsRng.try_fill_bytes(&mut bytes).context("the operating system returned no random numbers")?;
     let hex = |bytes: &[u8]| bytes.iter().map(|byte| format!("{byte:02x}")).collect::<String>();
     let token = format!("{}{}", tenure_server::TOKEN_PREFIX, hex(&bytes));
-    println!("{token}");
     let quoted = |text: &str| toml::Value::from(text).to_string();
     let groups = command.groups.iter().map(|group| quoted(group)).collect::<Vec<_>>().join(", ");
     let now = SystemClock::shared().wall_unix_ms() / 1_000;
     let seconds = i64::try_from(now + u64::from(command.days) * 24 * 3600)?;
     let expires = prost_types::Timestamp { seconds, nanos: 0 };
-    // The token alone is the output, so that a script can keep it in a file.
-    eprintln!(
-        "\nAdd this to the file that security.client.tokens names, on every replica:\n\n\
-         [[token]]\nuser = {}\ngroups = [{groups}]\nsha256 = \"{}\"\nexpires = \"{expires}\"",
+    let section = format!(
+        "[[token]]\nuser = {}\ngroups = [{groups}]\nsha256 = \"{}\"\nexpires = \"{expires}\"",
         quoted(&command.user),
         hex(&Sha256::digest(&token)),
     );
-    Ok(())
+    Ok((token, section))
 }
 
 /// Returns the parameters of the authority. Those that certificates repeat are always the same, so its key alone can

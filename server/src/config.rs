@@ -3,6 +3,7 @@
 //!
 //! This module reads neither the environment nor a clock: the file alone decides.
 
+mod console;
 pub(crate) mod file;
 mod issuer;
 mod operations;
@@ -12,6 +13,7 @@ mod units;
 
 use std::{collections::BTreeSet, path::PathBuf, time::Duration};
 
+pub use console::{ConsoleMode, ConsoleSettings};
 pub use file::ConfigError;
 pub use issuer::{JwtIssuer, KeySetSource, KeySetUrl};
 pub use operations::{AutopilotSettings, BackupSettings, BackupTarget, Operations};
@@ -94,7 +96,7 @@ pub struct Config {
     pub expired_holder: ExpiredHolder,
     /// The certificates of the ports, and the rights of clients.
     pub security: Security,
-    /// Scheduled backups, the autopilot and traces. All of them are off by default.
+    /// Scheduled backups, the autopilot, traces and the console. All of them are off by default.
     pub operations: Operations,
 }
 

@@ -8,15 +8,16 @@ use futures::future::{join_all, try_join_all};
 use tenure_server::{
     Embedded, Supervision,
     config::{
-        Addresses, ClientSecurity, Config, DEFAULT_MAX_CONNECTION_AGE, DEFAULT_SERVER_IDENTITY,
-        DEFAULT_SNAPSHOT_LOG_BYTES, LogFormat, RaftTiming, Security, ServiceLimits, TlsMode, TlsSettings,
+        Addresses, ClientSecurity, Config, ConsoleMode, ConsoleSettings, DEFAULT_MAX_CONNECTION_AGE,
+        DEFAULT_SERVER_IDENTITY, DEFAULT_SNAPSHOT_LOG_BYTES, LogFormat, Operations, RaftTiming, Security,
+        ServiceLimits, TlsMode, TlsSettings,
     },
     descriptors::Descriptors,
     machine::{Sockets, runtime},
 };
 
 use super::{
-    args::{Dev, Signing},
+    args::{Dev, Signing, Token},
     cert,
     kubeconfig::{self, Credentials},
     permissions,
@@ -89,7 +90,10 @@ fn config(data_dir: &Path, base_port: u16, k: u16) -> Config {
         server_identity: Some(DEFAULT_SERVER_IDENTITY),
         host_name: String::new(),
         expired_holder: Default::default(),
-        operations: Default::default(),
+        operations: Operations {
+            console: ConsoleSettings { mode: ConsoleMode::Write, urls: Vec::new() },
+            ..Operations::default()
+        },
         security: Security::default(),
     }
 }
@@ -108,6 +112,10 @@ fn make_certificates(dir: &Path) -> anyhow::Result<()> {
     for k in 0..REPLICAS {
         cert::member(&signing, CLUSTER, &[], u64::from(k) + 1)?;
     }
+    let (token, section) = cert::new_token(&Token { user: USER.to_owned(), groups: Vec::new(), days: signing.days })?;
+    for (file, text) in [(format!("user-{USER}.token"), token), ("tokens.toml".to_owned(), section)] {
+        std::fs::write(dir.join(&file), text + "\n").with_context(|| format!("cannot write {file}"))?;
+    }
     cert::user(&signing, CLUSTER, USER).map(drop)
 }
 
@@ -123,7 +131,7 @@ fn security(dir: &Path, node_id: u64) -> Security {
     let client = ClientSecurity {
         tls: Some(tls.clone()),
         policy: None,
-        tokens: None,
+        tokens: Some(dir.join("tokens.toml")),
         jwt: Vec::new(),
         max_connection_age: DEFAULT_MAX_CONNECTION_AGE,
         audit: None,
@@ -154,11 +162,13 @@ fn announce(args: &Dev, kubeconfig: &Path) {
             "\nClients need a certificate. Store that of user {USER} for the command line:\n  \
              tenure context add dev{flags} --ca {dir}/ca.pem --cert {dir}/user-{USER}.pem --key {dir}/user-{USER}.key"
         );
+        println!("The console asks for the token in {dir}/user-{USER}.token.");
         flags = " --context dev".to_owned();
     }
     println!(
         "\nTenure is ready: three replicas in this process, data in {}\n\
-         \n  gRPC   {}\n  HTTP   {}   (/healthz /readyz /metrics)\n  kube   {}   (the Kubernetes API for leases)\n\
+         \n  gRPC   {}\n  HTTP   {}   (/healthz /readyz /metrics)\n  kube   {}   (the Kubernetes API for leases, and JSON under /v1)\n\
+         \nConsole: http://{}/ui\n\
          \nTry:\n  tenure{flags} acquire my-lease --holder me --duration 60s\n  tenure{flags} get lease my-lease\n  tenure{flags} cluster status\n  \
          kubectl --kubeconfig {} get leases -A\n\
          \nPress Ctrl-C to stop it.",
@@ -166,6 +176,7 @@ fn announce(args: &Dev, kubeconfig: &Path) {
         clients.join("  "),
         https.join("  "),
         kubes.join("  "),
+        https[0],
         kubeconfig.display(),
     );
 }

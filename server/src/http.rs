@@ -1,4 +1,5 @@
-//! The HTTP port: `/healthz`, `/readyz` and `/metrics`. It decides nothing, and only shows the state of other parts.
+//! The HTTP port: `/healthz`, `/readyz`, `/metrics` and the console. It decides nothing, and only shows the state of
+//! other parts.
 //!
 //! Clients here are not trusted to be browsers or probers. Request heads are limited in size, number and time, and
 //! connections in number and age, so that garbage and slow senders cost one connection at worst and never disturb
@@ -10,7 +11,7 @@ use axum::{
     Extension, Router,
     extract::State,
     http::{HeaderMap, StatusCode, header},
-    response::{IntoResponse, Response},
+    response::{IntoResponse, Redirect, Response},
     routing::get,
 };
 use futures::StreamExt as _;
@@ -40,9 +41,12 @@ const MAX_HEAD_BYTES: usize = 16 << 10;
 /// not keep its place.
 const MAX_AGE: Duration = Duration::from_secs(120);
 
-/// Returns the rules for connections to the HTTP port. No answer takes long, so a new connection is always accepted: it
-/// replaces the one that has moved no byte for longest, of the source address with most connections. A quarter for each
-/// source address leaves room for several probers behind one.
+const NOT_FOUND: &str =
+    "not found; this port serves /healthz, /readyz and /metrics, and /ui unless console.mode is off\n";
+
+/// Returns the rules for connections to the HTTP port. No answer takes long but the streams of consoles, which connect
+/// again. So a new connection is always accepted: it replaces the one that has moved no byte for longest, of the source
+/// address with most connections. A quarter for each source address leaves room for several probers behind one.
 pub(crate) fn rules(connections: usize) -> Rules {
     Rules {
         port: "http",
@@ -52,7 +56,7 @@ pub(crate) fn rules(connections: usize) -> Rules {
         write_timeout: WRITE_TIMEOUT,
         idle: None,
         busy: Busy::WithBytes,
-        // No page accepts a body.
+        // Only the console accepts bodies, which are small.
         unfinished: Budget { connection: 0, source: 0, port: 0 },
         calls: usize::MAX,
     }
@@ -65,6 +69,8 @@ pub(crate) struct Pages {
     pub(crate) access: Option<Access>,
     /// Returns the metrics page, given whether this replica is ready.
     pub(crate) metrics: Box<dyn Fn(bool) -> String + Send + Sync>,
+    /// The routes of the console, if it is on.
+    pub(crate) console: Router,
 }
 
 struct HttpState {
@@ -76,12 +82,16 @@ struct HttpState {
 
 /// Serves until `closing` is cancelled. Every connection then ends after its present answer.
 pub(crate) async fn serve(incoming: Incoming, port: Arc<Port>, pages: Pages, closing: CancellationToken) {
-    let router = Router::new()
+    let console = pages.console.clone();
+    let root =
+        if console.has_routes() { Router::new().route("/", get(async || Redirect::to("/ui"))) } else { Router::new() };
+    let router = root
         .route("/healthz", get(async || (CLOSE, "ok\n")))
         .route("/readyz", get(readyz))
         .route("/metrics", get(metrics))
-        .fallback(async || (StatusCode::NOT_FOUND, "not found; this port serves /healthz, /readyz and /metrics\n"))
-        .with_state(Arc::new(HttpState { pages, metrics_lock: Mutex::default() }));
+        .fallback(async || (StatusCode::NOT_FOUND, NOT_FOUND))
+        .with_state(Arc::new(HttpState { pages, metrics_lock: Mutex::default() }))
+        .merge(console);
     let mut incoming = port.guard(incoming);
     let connections = TaskTracker::new();
     loop {

@@ -16,7 +16,7 @@ impl Port {
         let (connections, incoming) = mpsc::channel(8);
         let closing = CancellationToken::new();
         let metrics = Box::new(|ready| format!("ready={ready}\n"));
-        let pages = Pages { readiness: Readiness::new(), access: None, metrics };
+        let pages = Pages { readiness: Readiness::new(), access: None, metrics, console: Router::new() };
         let served = tokio::spawn(serve(Box::pin(incoming), super::Port::new(rules(8)), pages, closing.clone()));
         Self { connections, closing, served }
     }

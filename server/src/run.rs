@@ -327,7 +327,6 @@ impl Replica {
     /// Opens the ports, and publishes the lease that says that this replica lives.
     fn open_ports(&self, listeners: Listeners, ports: Ports, descriptors: Descriptors, rng: &mut StdRng) -> Servers {
         let peer = self.open_peer_port(listeners.peer, Arc::clone(&ports.peer));
-        self.open_http_port(listeners.http, &ports, descriptors);
         if let Some(server_identity) = ServerIdentity::of(&self.config, &self.identity) {
             // The lease belongs to the member, so that no client can release it.
             let principal = self.access.as_ref().map(|_| Bytes::from(format!("member:{}", self.config.node_id)));
@@ -356,6 +355,7 @@ impl Replica {
             serving: self.serving.clone(),
         };
         let service = Service::new(parts);
+        self.open_http_port(listeners.http, &ports, descriptors, &service);
         if let (Some(incoming), Some(port)) = (listeners.kube, ports.kube) {
             let incoming = secured(incoming, &self.certificates.kube);
             self.outer_tasks
@@ -391,8 +391,8 @@ impl Replica {
         self.inner_tasks.spawn(peer_port::serve(incoming, port, service, self.closing.clone().cancelled_owned()))
     }
 
-    fn open_http_port(&self, incoming: Incoming, ports: &Ports, descriptors: Descriptors) {
-        let sources = metrics::Sources {
+    fn open_http_port(&self, incoming: Incoming, ports: &Ports, descriptors: Descriptors, service: &Arc<Service>) {
+        let sources = Arc::new(metrics::Sources {
             applied_state: Arc::clone(&self.applied),
             consensus: self.consensus.clone(),
             watches: self.watches.clone(),
@@ -403,11 +403,13 @@ impl Replica {
             proposer: self.proposer.clone(),
             calls: Arc::clone(&self.calls),
             backups: self.backups.clone(),
-        };
+        });
+        let (for_console, readiness) = (Arc::clone(&sources), self.readiness.clone());
+        let console = service::console(service, Box::new(move || for_console.text(readiness.is_ready())));
         // Probes and scrapers without certificates keep working until the port has some.
         let access = self.access.clone().filter(|_| self.certificates.http.is_some());
         let metrics = Box::new(move |ready| sources.text(ready));
-        let pages = http::Pages { readiness: self.readiness.clone(), access, metrics };
+        let pages = http::Pages { readiness: self.readiness.clone(), access, metrics, console };
         let incoming = secured(incoming, &self.certificates.http);
         self.inner_tasks.spawn(http::serve(incoming, Arc::clone(&ports.http), pages, self.closing.clone()));
     }

@@ -11,7 +11,8 @@ const MIN_DESCRIPTORS: u64 = 256;
 const MAX_CLIENTS: u64 = 10_000;
 /// The greatest number of peer connections. One peer opens fewer than ten.
 const MAX_PEERS: u64 = 256;
-const MAX_HTTP: u64 = 256;
+/// The greatest number of connections of probes, scrapers and consoles. An open console has one or two.
+const MAX_HTTP: u64 = 1_024;
 /// The greatest number of connections of Kubernetes clients. Each of them has its own, or two.
 const MAX_KUBE: u64 = 10_000;
 
@@ -62,7 +63,7 @@ mod tests {
         }
         assert_eq!(
             ConnectionLimits::for_descriptors(65_536, true).expect("enough"),
-            ConnectionLimits { clients: 10_000, peers: 256, http: 256, kube: 10_000 }
+            ConnectionLimits { clients: 10_000, peers: 256, http: 1_024, kube: 10_000 }
         );
     }
 

@@ -17,8 +17,9 @@ use toml::Spanned;
 use super::{
     Addresses, Config, DEFAULT_SERVER_IDENTITY, DEFAULT_SNAPSHOT_LOG_BYTES, ExpiredHolder, LogFormat, ServiceLimits,
     Settings,
+    console::ConsoleSection,
     operations::{self, AutopilotSection, BackupSection, TracingSection},
-    security::{Security, SecuritySection, check_exposure},
+    security::{Security, SecuritySection, check_exposure, is_loopback},
     timing::{RaftSection, raft},
     units::{ByteSizeText, DurationText},
 };
@@ -79,6 +80,8 @@ struct Document {
     snapshot: SnapshotSection,
     #[serde(default)]
     kube: KubeSection,
+    #[serde(default)]
+    console: ConsoleSection,
     backup: Option<BackupSection>,
     autopilot: Option<AutopilotSection>,
     tracing: Option<TracingSection>,
@@ -196,6 +199,8 @@ fn check(source: &Source<'_>, document: Document) -> Result<Settings, ConfigErro
     };
     let security = document.security.map_or(Ok(Security::default()), |section| section.check(source))?;
     check_exposure(source, &listen, &security, document.insecure)?;
+    let is_exposed = security.client.is_none() && !document.insecure && !is_loopback(&listen.http);
+    let console = document.console.check(source, is_exposed)?;
     Ok(Settings {
         config: Config {
             node_id,
@@ -217,7 +222,7 @@ fn check(source: &Source<'_>, document: Document) -> Result<Settings, ConfigErro
             host_name,
             expired_holder: expired_holder(source, document.kube.expired_holder.as_ref())?,
             security,
-            operations: operations::check(source, document.backup, document.autopilot, document.tracing)?,
+            operations: operations::check(source, document.backup, document.autopilot, document.tracing, console)?,
         },
         listen,
         may_lack_kube,

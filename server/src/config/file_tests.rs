@@ -189,3 +189,14 @@ fn missing_file_is_named() {
     let error = Settings::load(Path::new("/no/such/file.toml")).expect_err("a missing file").to_string();
     assert!(error.starts_with("/no/such/file.toml: cannot read"), "{error}");
 }
+
+#[test]
+fn console_only_reads_by_default_and_is_off_on_an_unprotected_port() {
+    use crate::config::ConsoleMode;
+    let mode = |text: &str| parse(text).map(|settings| settings.config.operations.console.mode);
+    assert_eq!(mode(GOOD).unwrap(), ConsoleMode::Read);
+    let exposed = GOOD.replace("127.0.0.1:7402", "10.0.0.1:7402");
+    assert_eq!(mode(&exposed).unwrap(), ConsoleMode::Off);
+    assert!(mode(&format!("console.mode = 'read'{exposed}")).unwrap_err().to_string().contains("insecure = true"));
+    assert!(mode(&format!("console.urls = ['http://a; b']{GOOD}")).unwrap_err().to_string().contains("console.urls"));
+}

@@ -19,6 +19,8 @@ pub struct Operations {
     pub autopilot: Option<AutopilotSettings>,
     /// The URL to which spans are sent by OTLP over HTTP, with its path. `None`: the replica records no spans.
     pub traces_url: Option<String>,
+    /// The web console.
+    pub console: super::ConsoleSettings,
 }
 
 /// The schedule by which the raft leader takes backups.
@@ -94,8 +96,10 @@ pub(super) fn check(
     backup: Option<BackupSection>,
     autopilot: Option<AutopilotSection>,
     tracing: Option<TracingSection>,
+    console: super::ConsoleSettings,
 ) -> Result<Operations, ConfigError> {
     Ok(Operations {
+        console,
         backup: backup.map(|section| section.check(source)).transpose()?,
         autopilot: autopilot.map(|section| section.check(source)).transpose()?.flatten(),
         traces_url: tracing.map(|section| section.check(source)).transpose()?,

@@ -6,6 +6,7 @@ mod acquire;
 mod backup;
 mod call;
 mod cluster;
+mod console;
 mod fields;
 #[cfg(feature = "fuzzing")]
 pub(crate) mod fuzzing;
@@ -37,6 +38,7 @@ use tenure_proto::peer::v1::{Command, Outcome};
 use tonic::{Status, metadata::MetadataMap};
 
 pub(crate) use self::{
+    console::console,
     listing::{Listing, ListingError, Visit},
     pages::PageToken,
     transport::{own_services, rules, serve_clients},

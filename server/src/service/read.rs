@@ -2,7 +2,7 @@
 
 use std::{sync::Arc, time::Duration};
 
-use tenure_lease::Hold;
+use tenure_lease::{Hold, LeaseKey};
 use tenure_proto::v1;
 use tonic::{Request, Status};
 
@@ -95,9 +95,25 @@ pub(super) async fn history(
     let Call { request, timeout, .. } = service.begin(request)?;
     let (key, limit) = validate::history(request)?;
     caught_up(service, 0, false, timeout).await?;
+    let Some(KnownHolds { holds, complete_since, revision }) = known_holds(service, &key, limit).await else {
+        return Err(status::not_found(&format!("{}/{}", key.namespace, key.name)));
+    };
+    let holds = holds.iter().map(hold_to_wire).collect();
+    Ok(v1::HistoryResponse { header: service.headers.at(revision), holds, complete_since })
+}
+
+/// The holds of a lease as this replica knows them at one revision, the newest first.
+pub(super) struct KnownHolds {
+    pub(super) holds: Vec<Hold>,
+    complete_since: u64,
+    revision: u64,
+}
+
+/// Returns the holds of a lease. `None`: it neither exists nor has a history.
+pub(super) async fn known_holds(service: &Service, key: &LeaseKey, limit: usize) -> Option<KnownHolds> {
     let (recent, created, revision) = {
         let table = service.parts.applied_state.table.read();
-        (table.recent_holds(&key), table.get(&key).map(|lease| lease.create_revision), table.revision())
+        (table.recent_holds(key), table.get(key).map(|lease| lease.create_revision), table.revision())
     };
     // Both stores answer as of that revision, whatever is applied in between.
     let (holds, complete_since) =
@@ -113,12 +129,9 @@ pub(super) async fn history(
                 (recent, complete_since)
             }
         };
-    let holds: Vec<Hold> = holds;
-    if holds.is_empty() && created.is_none() {
-        return Err(status::not_found(&format!("{}/{}", key.namespace, key.name)));
-    }
-    let holds = holds.iter().take(limit).map(hold_to_wire).collect();
-    Ok(v1::HistoryResponse { header: service.headers.at(revision), holds, complete_since })
+    let mut holds: Vec<Hold> = holds;
+    holds.truncate(limit);
+    (!holds.is_empty() || created.is_some()).then_some(KnownHolds { holds, complete_since, revision })
 }
 
 /// Returns the recorded holds, or `None` if the history is off or cannot be read.

@@ -1,0 +1,198 @@
+//! The frame around every screen: navigation, filters, and the commands that show the same.
+
+use std::sync::Arc;
+
+use axum::response::{Html, IntoResponse as _, Response};
+use http::{StatusCode, request::Parts};
+use maud::{DOCTYPE, Markup, PreEscaped, html};
+use tenure_lease::LeaseKey;
+use tonic::{Code, Status};
+
+use crate::{
+    Console, Viewer,
+    screen::{Filter, STATES, Screen},
+    screens::elections,
+    session, text,
+    views::View,
+};
+
+/// A request that is answered with a page.
+pub(crate) struct Page<'a> {
+    pub(crate) console: &'a Arc<Console>,
+    pub(crate) head: &'a Parts,
+    /// `None` until the request is authenticated.
+    pub(crate) viewer: Option<Arc<dyn Viewer>>,
+    /// The consoles of the cluster. Only viewers learn of them.
+    pub(crate) origins: Vec<String>,
+}
+
+impl Page<'_> {
+    /// Returns a screen, which the script then keeps current.
+    pub(crate) fn screen(&self, screen: &Screen, view: &View, viewer: &dyn Viewer) -> Response {
+        let content = html! {
+            div #parts data-origins=(self.origins.join(" ")) {
+                @for part in &view.parts {
+                    div class=(part.class) { (PreEscaped(self.console.visible(part, screen, viewer))) }
+                }
+            }
+            p #silence .banner role="alert" hidden {
+                strong { "This replica does not answer." } " The page is out of date, and looks for another replica."
+            }
+        };
+        self.frame(StatusCode::OK, &title(screen), Some(screen), &content)
+    }
+
+    /// Returns the refusal of a screen with its filter, which the viewer can then correct.
+    pub(crate) fn refused_screen(&self, screen: &Screen, refusal: &Status) -> Response {
+        let content = html! {
+            (problem(refusal))
+            @if refusal.code() == Code::PermissionDenied && screen.filter().is_some() {
+                p { "Enter a namespace that you may read." }
+            }
+        };
+        self.frame(code(refusal), &title(screen), Some(screen), &content)
+    }
+
+    pub(crate) fn refusal(&self, refusal: &Status) -> Response {
+        self.plain(code(refusal), code(refusal).canonical_reason().unwrap_or_default(), &problem(refusal))
+    }
+
+    pub(crate) fn plain(&self, code: StatusCode, title: &str, content: &Markup) -> Response {
+        self.frame(code, title, None, content)
+    }
+
+    fn frame(&self, code: StatusCode, title: &str, screen: Option<&Screen>, content: &Markup) -> Response {
+        let commands = screen.filter(|_| code.is_success()).map(|screen| self.commands(screen)).unwrap_or_default();
+        let page = html! {
+            (DOCTYPE)
+            html lang="en" {
+                head {
+                    meta charset="utf-8";
+                    meta name="viewport" content="width=device-width, initial-scale=1";
+                    title { (title) " · Tenure" }
+                    link rel="icon" href="/ui/icon.svg";
+                    link rel="stylesheet" href="/ui/console.css";
+                    script src="/ui/console.js" defer {}
+                }
+                body {
+                    (self.navigation(screen))
+                    main #main {
+                        div.heading {
+                            h1 { (title) }
+                            div.copy {
+                                @for (tool, command) in &commands {
+                                    button data-copy=(command) title=(command) { "Copy as " (tool) }
+                                }
+                            }
+                        }
+                        @if let Some(filter) = screen.and_then(Screen::filter) { (filter_form(filter)) }
+                        (content)
+                        p #toast role="status" {}
+                    }
+                }
+            }
+        };
+        (code, Html(page.into_string())).into_response()
+    }
+
+    fn navigation(&self, screen: Option<&Screen>) -> Markup {
+        html! {
+            header {
+                a.skip href="#main" { "Skip to the content" }
+                a.brand href="/ui" { img src="/ui/icon.svg" alt="" width="22" height="22"; "Tenure" }
+                nav {
+                    @for (key, section) in (1..).zip(["Leases", "Elections", "Heartbeats", "Cluster"]) {
+                        a href={ "/ui/" (section.to_lowercase()) } aria-keyshortcuts=(key) title={ "Key " (key) }
+                            aria-current=[screen.filter(|screen| screen.section() == section).map(|_| "page")] {
+                            (section)
+                        }
+                    }
+                }
+                @if let Some(viewer) = &self.viewer {
+                    span.muted {
+                        "Replica " (self.console.settings.node_id)
+                        @if let Some(name) = viewer.name() { " · " (text::shown(name)) }
+                    }
+                }
+                @if session::token(self.head).is_some() {
+                    form method="post" action="/ui/sign-out" { button { "Sign out" } }
+                }
+            }
+        }
+    }
+
+    /// Returns the commands that show a screen's leases, each with the name of its tool. They filter by namespace and by
+    /// labels only.
+    fn commands(&self, screen: &Screen) -> Vec<(&'static str, String)> {
+        let (cli, path, kubectl) = match screen {
+            Screen::Cluster => ("cluster health".to_owned(), "cluster?includeHealth=true".to_owned(), None),
+            Screen::Lease(LeaseKey { namespace, name }) => {
+                let get = format!("get lease {name} -n {namespace}");
+                (get.clone(), format!("namespaces/{namespace}/leases/{name}?includeQueue=true"), Some(get))
+            }
+            Screen::Leases(filter) | Screen::Elections(filter) | Screen::Heartbeats(filter) => {
+                let (mut flags, mut path) = match &*filter.namespace {
+                    "" => ("-A".to_owned(), "leases?allNamespaces=true".to_owned()),
+                    namespace => (format!("-n {namespace}"), format!("leases?namespace={namespace}")),
+                };
+                let own = matches!(screen, Screen::Elections(_)).then_some(elections::SELECTOR);
+                let given = Some(&*filter.labels).filter(|labels| !labels.is_empty());
+                let selector = own.into_iter().chain(given).collect::<Vec<_>>().join(",");
+                if !selector.is_empty() {
+                    // The selector was checked, so it has no quote.
+                    flags.push_str(&format!(" -l '{selector}'"));
+                    path.push_str("&labelSelector=");
+                    path.extend(form_urlencoded::byte_serialize(selector.as_bytes()));
+                }
+                let verb = if matches!(screen, Screen::Heartbeats(_)) { "nodes" } else { "list" };
+                (format!("{verb} {flags}"), path, Some(format!("get leases {flags}")))
+            }
+        };
+        let mut commands = vec![("CLI", format!("tenure {cli}"))];
+        if let Some(api) = &self.console.settings.api_url {
+            commands.push(("curl", format!("curl '{api}/v1/{path}'")));
+            commands.extend(kubectl.map(|arguments| ("kubectl", format!("kubectl {arguments} -o wide"))));
+        }
+        commands
+    }
+}
+
+fn title(screen: &Screen) -> String {
+    match screen {
+        Screen::Lease(key) => format!("{}/{}", key.namespace, key.name),
+        _ => screen.section().to_owned(),
+    }
+}
+
+fn problem(refusal: &Status) -> Markup {
+    html! { p.problem role="alert" { (text::sentence(refusal.message())) } }
+}
+
+fn code(refusal: &Status) -> StatusCode {
+    match refusal.code() {
+        Code::InvalidArgument => StatusCode::BAD_REQUEST,
+        Code::PermissionDenied => StatusCode::FORBIDDEN,
+        Code::NotFound => StatusCode::NOT_FOUND,
+        Code::Aborted | Code::FailedPrecondition => StatusCode::CONFLICT,
+        Code::ResourceExhausted => StatusCode::TOO_MANY_REQUESTS,
+        _ => StatusCode::SERVICE_UNAVAILABLE,
+    }
+}
+
+fn filter_form(filter: &Filter) -> Markup {
+    html! {
+        form.filter role="search" {
+            label { "Name or holder"
+                input name="search" value=(filter.search) aria-keyshortcuts="/" placeholder="Press / to search"; }
+            label { "Namespace" input name="namespace" value=(filter.namespace) placeholder="all"; }
+            label { "Labels" input name="labels" value=(filter.labels) placeholder="app=web,tier in (a,b)"; }
+            label { "State"
+                select name="state" {
+                    option value="" { "any" }
+                    @for state in STATES { option selected[filter.state == state] { (state) } }
+                }
+            }
+            button.primary { "Filter" }
+        }
+    }
+}

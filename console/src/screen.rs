@@ -1,0 +1,160 @@
+//! The screens, their addresses, and the rights that they need.
+
+use tenure_lease::{InvalidName, LeaseKey, LeaseRef, LeaseState, Selector};
+use tonic::Status;
+
+use crate::{Right, Viewer, text};
+
+/// The namespace in which the SDKs keep heartbeats, unless they are told another.
+const NODES_NAMESPACE: &str = "nodes";
+/// The greatest length of a filter. Each is compared with every lease.
+const MAX_FILTER_BYTES: usize = 320;
+
+/// Everything that an address says about what to show.
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
+pub(crate) enum Screen {
+    Leases(Filter),
+    Elections(Filter),
+    Heartbeats(Filter),
+    Lease(LeaseKey),
+    Cluster,
+}
+
+/// The choice of leases on a screen with many. An empty field chooses all.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
+pub(crate) struct Filter {
+    pub(crate) namespace: String,
+    /// A part of the name or of the holder.
+    pub(crate) search: String,
+    /// A label selector.
+    pub(crate) labels: String,
+    pub(crate) state: String,
+    /// The `namespace/name` after which the page begins.
+    pub(crate) after: String,
+}
+
+/// The values of [`Filter::state`].
+pub(crate) const STATES: [&str; 4] = ["held", "contended", "free", "expired"];
+
+/// Returns a field of a query or of a form, or an empty text.
+pub(crate) fn field(form: &[u8], name: &str) -> String {
+    form_urlencoded::parse(form).find(|(key, _)| key == name).map(|(_, it)| it.trim().to_owned()).unwrap_or_default()
+}
+
+pub(crate) fn key(namespace: &str, name: &str) -> Result<LeaseKey, Status> {
+    LeaseKey::new(namespace, name).map_err(invalid)
+}
+
+fn invalid(error: InvalidName) -> Status {
+    Status::invalid_argument(error.0)
+}
+
+impl Screen {
+    /// Reads the segments of a path after `/ui`, and a query.
+    pub(crate) fn parse(segments: &[&str], query: &str) -> Result<Self, Status> {
+        let [namespace, search, labels, state, after] = Filter::FIELDS.map(|name| field(query.as_bytes(), name));
+        let filter = Filter { namespace, search, labels, state, after };
+        Ok(match segments {
+            [] | ["leases"] => Self::Leases(filter),
+            ["elections"] => Self::Elections(filter),
+            ["heartbeats"] if filter.namespace.is_empty() => {
+                Self::Heartbeats(Filter { namespace: NODES_NAMESPACE.to_owned(), ..filter })
+            }
+            ["heartbeats"] => Self::Heartbeats(filter),
+            ["leases", namespace, name] => Self::Lease(key(namespace, name)?),
+            ["cluster"] => Self::Cluster,
+            _ => return Err(Status::not_found("the console has no such page")),
+        })
+    }
+
+    /// Returns the name of the screen's entry in the navigation.
+    pub(crate) const fn section(&self) -> &'static str {
+        match self {
+            Self::Leases(_) | Self::Lease(_) => "Leases",
+            Self::Elections(_) => "Elections",
+            Self::Heartbeats(_) => "Heartbeats",
+            Self::Cluster => "Cluster",
+        }
+    }
+
+    pub(crate) const fn filter(&self) -> Option<&Filter> {
+        match self {
+            Self::Leases(filter) | Self::Elections(filter) | Self::Heartbeats(filter) => Some(filter),
+            Self::Lease(_) | Self::Cluster => None,
+        }
+    }
+
+    /// Returns the namespace and the name for which rights are needed.
+    fn scope(&self) -> (Option<&str>, Option<&str>) {
+        match self {
+            Self::Lease(key) => (Some(&key.namespace), Some(&key.name)),
+            _ => (self.filter().map(|filter| filter.namespace.as_str()).filter(|it| !it.is_empty()), None),
+        }
+    }
+
+    /// Returns the rights with which the API would show the same.
+    pub(crate) const fn rights(&self) -> &'static [Right] {
+        match self {
+            Self::Leases(_) | Self::Heartbeats(_) => &[Right::List],
+            Self::Elections(_) => &[Right::List, Right::Get],
+            Self::Lease(_) => &[Right::Get],
+            Self::Cluster => &[Right::Status],
+        }
+    }
+
+    pub(crate) fn allows(&self, viewer: &dyn Viewer, right: Right) -> bool {
+        let (namespace, name) = self.scope();
+        viewer.may(right, namespace, name)
+    }
+
+    /// Checks the filter, and that the viewer may see the screen.
+    pub(crate) fn check(&self, viewer: &dyn Viewer) -> Result<(), Status> {
+        self.filter().map_or(Ok(()), Filter::check)?;
+        let (namespace, name) = self.scope();
+        self.rights().iter().try_for_each(|right| viewer.check(*right, namespace, name))
+    }
+}
+
+impl Filter {
+    const FIELDS: [&str; 5] = ["namespace", "search", "labels", "state", "after"];
+
+    fn fields<'a>(&'a self, after: &'a str) -> impl Iterator<Item = (&'static str, &'a str)> {
+        Self::FIELDS.into_iter().zip([&*self.namespace, &self.search, &self.labels, &self.state, after])
+    }
+
+    fn check(&self) -> Result<(), Status> {
+        if let Some((name, _)) = self.fields(&self.after).find(|(_, value)| value.len() > MAX_FILTER_BYTES) {
+            return Err(Status::invalid_argument(format!("{name} may have at most {MAX_FILTER_BYTES} bytes")));
+        }
+        if !self.namespace.is_empty() {
+            LeaseKey::check_namespace(&self.namespace).map_err(invalid)?;
+        }
+        if !self.state.is_empty() && !STATES.contains(&&*self.state) {
+            return Err(Status::invalid_argument(format!("state must be one of {}", STATES.join(", "))));
+        }
+        self.labels.parse::<Selector>().map(drop).map_err(|error| Status::invalid_argument(error.to_string()))
+    }
+
+    /// Returns the link to the page of this filter that begins after a lease.
+    pub(crate) fn link(&self, after: &str) -> String {
+        let given = self.fields(after).filter(|(_, value)| !value.is_empty());
+        format!("?{}", form_urlencoded::Serializer::new(String::new()).extend_pairs(given).finish())
+    }
+
+    /// Returns the test of whether a lease is chosen, on whichever page.
+    pub(crate) fn matcher(&self) -> impl Fn(&LeaseRef<'_>) -> bool {
+        let selector: Selector = self.labels.parse().unwrap_or_default();
+        move |lease| {
+            let (namespace, name) = lease.key();
+            let has_text = |text: &str| text.contains(&self.search);
+            (self.namespace.is_empty() || self.namespace == namespace)
+                && (self.search.is_empty() || has_text(name) || lease.newest_holder().is_some_and(has_text))
+                && selector.matches(lease.labels())
+                && match &*self.state {
+                    "" => true,
+                    "contended" => lease.state() == LeaseState::Held && lease.waiters() > 0,
+                    state => state == text::state(lease.state()),
+                }
+        }
+    }
+}

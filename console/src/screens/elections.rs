@@ -1,0 +1,64 @@
+//! The elections: who leads each, who is next, and why the one before lost it.
+
+use maud::{Markup, html};
+use tenure_lease::{LeaseKey, Selector, UnixMillis};
+
+use super::{Selection, badge, holder, last_end, link, nothing, table, time_without_holder};
+use crate::{LeaseReport, Replica, part::Part, screen::Filter, text};
+
+/// The label that the SDKs give the leases of elections.
+pub(crate) const SELECTOR: &str = "tenure.dev/kind=election";
+const PAGE_SIZE: usize = 50;
+/// The number of waiters among which the next one is looked for. Disconnected ones are skipped.
+const MAX_WAITERS: usize = 32;
+const COLUMNS: [(&str, &str); 6] = [
+    ("Election", ""),
+    ("Elected leader", ""),
+    ("Next in line", ""),
+    ("Previous leader", "wide"),
+    ("Changes", "medium"),
+    ("Nobody led for", "medium"),
+];
+
+pub(crate) fn render(replica: &dyn Replica, filter: &Filter) -> Vec<Part> {
+    let (leases, now, label) =
+        (replica.leases(), replica.wall_time(), SELECTOR.parse::<Selector>().unwrap_or_default());
+    let elections = leases.iter().filter(|lease| label.matches(lease.labels()) || lease.waiters() > 0);
+    let selection = Selection::of(elections.filter(filter.matcher()), filter, PAGE_SIZE);
+    let keys = selection.page.iter().map(|lease| LeaseKey::trusted(lease.key().0, lease.key().1));
+    let rows = html! { @for report in keys.filter_map(|key| replica.lease(&key, MAX_WAITERS)) { (row(&report, now)) } };
+    let list = match selection.total {
+        0 => nothing("election", "tenure elect my-service"),
+        _ => table("Elections", &COLUMNS, &rows),
+    };
+    let about = html! {
+        p.muted { "These leases have the label " code { (SELECTOR) } ", or somebody waits for them." }
+    };
+    vec![Part::new("", about), Part::new("pager", selection.pager(filter)), Part::new("", list)]
+}
+
+fn row(LeaseReport { lease, queue, holds, .. }: &LeaseReport, now: UnixMillis) -> Markup {
+    html! {
+        tr {
+            td { (link(lease)) }
+            td {
+                @if let Some((name, since)) = lease.holder.as_ref().zip(lease.acquire_time) {
+                    strong { (holder(name)) } small { "for " (text::between(since, now)) }
+                } @else { (badge("nobody")) }
+            }
+            td {
+                @if let Some(next) = queue.iter().find(|place| place.is_attached) { (holder(&next.holder)) }
+                @else { span.muted { "nobody" } }
+                small { (lease.waiters) " waiting" }
+            }
+            td { (last_end(holds, now)) }
+            td { (text::count(lease.transitions)) small { "in " (text::between(lease.create_time, now)) } }
+            td {
+                @if let Some(oldest) = holds.last() {
+                    (text::span(time_without_holder(holds, now)))
+                    small { "of " (text::between(oldest.acquire_time, now)) }
+                }
+            }
+        }
+    }
+}

@@ -1,0 +1,76 @@
+//! The grid of nodes, and the table of those whose heartbeats are late or gone.
+
+use maud::{Markup, html};
+use tenure_lease::{LeaseRef, LeaseState, UnixMillis};
+
+use super::{Selection, badge, figures, link, nothing, table};
+use crate::{Replica, part::Part, screen::Filter, text};
+
+const PAGE_SIZE: usize = 5_000;
+/// The number of tiles in one part. A node that changes costs only its part.
+const TILES_PER_PART: usize = 100;
+const MAX_TROUBLED: usize = 50;
+const CONDITIONS: [&str; 4] = ["ready", "late", "gone", "left"];
+const COLUMNS: [(&str, &str); 3] = [("Node", ""), ("Condition", "medium"), ("Last heartbeat", "")];
+
+/// Returns the place of a node's condition in [`CONDITIONS`]. Nodes renew after a third of their duration at the latest,
+/// so one that has used half of it is late.
+fn condition(node: &LeaseRef<'_>) -> usize {
+    match node.time_left() {
+        Some((left, duration)) => usize::from(2 * left < duration.into()),
+        None if node.state() == LeaseState::Expired => 2,
+        None => 3,
+    }
+}
+
+pub(crate) fn render(replica: &dyn Replica, filter: &Filter) -> Vec<Part> {
+    let (leases, mut counts) = (replica.leases(), [0; CONDITIONS.len()]);
+    let nodes = leases.iter().filter(filter.matcher()).inspect(|node| counts[condition(node)] += 1);
+    let selection = Selection::of(nodes, filter, PAGE_SIZE);
+    let mut parts = vec![
+        Part::new("", figures(CONDITIONS.map(badge).into_iter().zip(counts.map(text::count)))),
+        Part::new("pager", selection.pager(filter)),
+    ];
+    let (mut groups, prefix) = (selection.page.chunks(TILES_PER_PART), text::path(&filter.namespace, ""));
+    for _ in 0..PAGE_SIZE / TILES_PER_PART {
+        parts.push(Part::new("tiles", tiles(groups.next().unwrap_or_default(), &prefix)));
+    }
+    let list = match selection.total {
+        0 => nothing("heartbeat", "tenure heartbeat"),
+        _ => troubled(&selection.page, replica.wall_time()),
+    };
+    parts.push(Part::new("", list));
+    parts
+}
+
+/// Returns tiles. Keyboards and screen readers skip them, and use the table and the filter.
+fn tiles(nodes: &[LeaseRef<'_>], prefix: &str) -> Markup {
+    html! {
+        div aria-hidden="true" {
+            @for node in nodes {
+                @let name = node.key().1;
+                a class=(CONDITIONS[condition(node)]) href={ (prefix) (name) } title=(name) tabindex="-1" {}
+            }
+        }
+    }
+}
+
+fn troubled(nodes: &[LeaseRef<'_>], now: UnixMillis) -> Markup {
+    let nodes = nodes.iter().map(|node| (node, CONDITIONS[condition(node)]));
+    let nodes: Vec<_> = nodes.filter(|(_, condition)| matches!(*condition, "late" | "gone")).collect();
+    let rows = html! {
+        @for (node, condition) in nodes.iter().take(MAX_TROUBLED) {
+            @let lease = node.to_lease();
+            tr {
+                td { (link(&lease)) }
+                td { (badge(condition)) }
+                td { @if let Some(time) = lease.renew_time { (text::date(time)) ", " (text::between(time, now)) " ago" } }
+            }
+        }
+    };
+    html! {
+        h2 { "Late or gone" @if nodes.len() > MAX_TROUBLED { ": the first " (MAX_TROUBLED) " of " (nodes.len()) } }
+        @if nodes.is_empty() { p.muted { "No node of this page is late or gone." } }
+        @else { (table("Nodes that are late or gone", &COLUMNS, &rows)) }
+    }
+}

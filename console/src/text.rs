@@ -1,0 +1,92 @@
+//! Writes times, numbers and reasons for people.
+
+use tenure_lease::{EndReason, LeaseState, UnixMillis};
+
+/// Returns the address of the screen of a lease. Names need no escaping.
+pub(crate) fn path(namespace: &str, name: &str) -> String {
+    format!("/ui/leases/{namespace}/{name}")
+}
+
+/// Spells out the characters of a client's text that are invisible, or that would reorder the text around them.
+pub(crate) fn shown(text: &str) -> String {
+    let mut shown = String::with_capacity(text.len());
+    for c in text.chars() {
+        if c.is_control() || matches!(c, '\u{200b}'..='\u{200f}' | '\u{2028}'..='\u{202e}' | '\u{2060}'..='\u{2069}') {
+            shown.extend(c.escape_default());
+        } else {
+            shown.push(c);
+        }
+    }
+    shown
+}
+
+/// Makes a sentence of the message of an error.
+pub(crate) fn sentence(message: &str) -> String {
+    let mut characters = message.chars();
+    characters.next().into_iter().flat_map(char::to_uppercase).chain(characters).chain(['.']).collect()
+}
+
+/// Writes milliseconds in their two largest units.
+pub(crate) fn span(ms: u64) -> String {
+    match ms / 1_000 {
+        0 => format!("{ms} ms"),
+        s @ ..10 => format!("{s}.{} s", ms % 1_000 / 100),
+        s @ ..60 => format!("{s} s"),
+        s @ ..3_600 => format!("{} min {} s", s / 60, s % 60),
+        s @ ..86_400 => format!("{} h {} min", s / 3_600, s % 3_600 / 60),
+        s => format!("{} d {} h", s / 86_400, s % 86_400 / 3_600),
+    }
+}
+
+/// Writes the time between two readings of wall clocks, which may disagree.
+pub(crate) fn between(from: UnixMillis, to: UnixMillis) -> String {
+    span(to.0.saturating_sub(from.0))
+}
+
+pub(crate) fn date(time: UnixMillis) -> String {
+    let time = i64::try_from(time.0).ok().and_then(|ms| jiff::Timestamp::from_millisecond(ms).ok());
+    time.map(|time| time.strftime("%F %T UTC").to_string()).unwrap_or_default()
+}
+
+/// Writes a number with commas between its thousands.
+pub(crate) fn count(n: u64) -> String {
+    if n < 1_000 { n.to_string() } else { format!("{},{:03}", count(n / 1_000), n % 1_000) }
+}
+
+pub(crate) const fn state(state: LeaseState) -> &'static str {
+    match state {
+        LeaseState::Held => "held",
+        LeaseState::Free => "free",
+        LeaseState::Expired => "expired",
+    }
+}
+
+/// Returns the word for the end of a hold, which is also the class of its colour, and a sentence about it.
+pub(crate) const fn ending(reason: Option<EndReason>) -> (&'static str, &'static str) {
+    match reason {
+        None => ("held", "The hold lasts."),
+        Some(EndReason::Released) => ("released", "It gave the lease up."),
+        Some(EndReason::Expired) => ("expired", "It did not renew in time."),
+        Some(EndReason::Reclaimed) => ("reclaimed", "A process of the same name took over."),
+        Some(EndReason::Revoked) => ("revoked", "An operator ended the hold."),
+        Some(EndReason::Unclaimed) => ("unclaimed", "It did not answer when its turn came."),
+        Some(_) => ("ended", "The hold is over."),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn times_and_numbers_are_short() {
+        let spans = [999, 1_250, 59_999, 61_000, 3_660_000, 90_000_000].map(span);
+        assert_eq!(spans, ["999 ms", "1.2 s", "59 s", "1 min 1 s", "1 h 1 min", "1 d 1 h"]);
+        assert_eq!(count(1_002_003), "1,002,003");
+    }
+
+    #[test]
+    fn invisible_characters_are_spelt_out() {
+        assert_eq!(shown("é\n\u{202e}b"), "é\\n\\u{202e}b");
+    }
+}

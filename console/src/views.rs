@@ -1,0 +1,121 @@
+//! Renders each screen once for all who look at it, on another thread, and with a bounded share of one core.
+
+use std::{collections::HashMap, sync::Arc, time::Duration};
+
+use maud::{Markup, html};
+use parking_lot::Mutex;
+use tonic::Status;
+
+use crate::{
+    Console, Replica, Right, Viewer,
+    pace::Pace,
+    part::Part,
+    screen::Screen,
+    screens::{cluster, elections, heartbeats, lease, leases},
+};
+
+/// The time for which a view is used. A change is visible within a second.
+const INTERVAL: Duration = Duration::from_millis(750);
+/// The same for the cluster, whose view connects to every member.
+const CLUSTER_INTERVAL: Duration = Duration::from_secs(2);
+/// The factor by which the time of rendering counts. All consoles together render for a twentieth of the time.
+const RENDERING_WEIGHT: u32 = 20;
+
+/// A screen at one moment.
+pub(crate) struct View {
+    pub(crate) parts: Vec<Part>,
+    /// The moment from which on a newer view is made.
+    pub(crate) expires_at: Duration,
+}
+
+impl Console {
+    /// Returns what a viewer may see of a part.
+    pub(crate) fn visible<'a>(&self, part: &'a Part, screen: &Screen, viewer: &dyn Viewer) -> &'a str {
+        match part.right {
+            Some(Right::Acquire | Right::Revoke) if !self.settings.is_writable => "",
+            Some(right) if !screen.allows(viewer, right) => "",
+            _ => &part.html,
+        }
+    }
+}
+
+type Newest = Arc<tokio::sync::Mutex<Option<Arc<View>>>>;
+type Render = Box<dyn FnOnce(&dyn Replica) -> Vec<Part> + Send>;
+
+/// The newest views of the screens that somebody looks at.
+pub(crate) struct Views {
+    replica: Arc<dyn Replica>,
+    newest: Mutex<HashMap<Screen, Newest>>,
+    rendering: Pace,
+}
+
+impl Views {
+    pub(crate) fn new(replica: &Arc<dyn Replica>) -> Self {
+        Self { replica: Arc::clone(replica), newest: Mutex::default(), rendering: Pace::new(replica) }
+    }
+
+    /// Returns a recent view of a screen.
+    pub(crate) async fn of(&self, screen: &Screen) -> Result<Arc<View>, Status> {
+        let mut newest = self.place_of(screen).lock_owned().await;
+        if let Some(view) = newest.as_ref().filter(|view| self.replica.elapsed() < view.expires_at) {
+            return Ok(Arc::clone(view));
+        }
+        Ok(Arc::clone(newest.insert(Arc::new(self.render(screen.clone()).await?))))
+    }
+
+    /// Makes the next view of a screen show what was changed just now.
+    pub(crate) fn forget(&self, screen: &Screen) {
+        self.newest.lock().remove(screen);
+    }
+
+    /// Returns the place of a screen's view. Views that are old and unused go when another comes, so there are never more
+    /// than connections, and than can be rendered in one interval.
+    fn place_of(&self, screen: &Screen) -> Newest {
+        let (mut all, now) = (self.newest.lock(), self.replica.elapsed());
+        if !all.contains_key(screen) {
+            let is_recent = |view: &Option<Arc<View>>| view.as_ref().is_some_and(|view| now < view.expires_at);
+            all.retain(|_, place| Arc::strong_count(place) > 1 || place.try_lock().is_ok_and(|view| is_recent(&view)));
+        }
+        Arc::clone(all.entry(screen.clone()).or_default())
+    }
+
+    async fn render(&self, screen: Screen) -> Result<View, Status> {
+        let replica = Arc::clone(&self.replica);
+        let is_current = replica.is_current().await;
+        let interval = if screen == Screen::Cluster { CLUSTER_INTERVAL } else { INTERVAL };
+        let render: Render = match screen {
+            Screen::Leases(filter) => Box::new(move |replica| leases::render(replica, &filter)),
+            Screen::Elections(filter) => Box::new(move |replica| elections::render(replica, &filter)),
+            Screen::Heartbeats(filter) => Box::new(move |replica| heartbeats::render(replica, &filter)),
+            Screen::Lease(key) => {
+                let history = replica.history(&key, lease::MAX_HOLDS).await;
+                Box::new(move |replica| lease::render(replica, &key, &history))
+            }
+            Screen::Cluster => {
+                let report = replica.cluster().await;
+                Box::new(move |replica| cluster::render(&report, replica.wall_time()))
+            }
+        };
+        let turn = self.rendering.turn().await;
+        let rendering = tokio::task::spawn_blocking(move || {
+            let begun = replica.elapsed();
+            let mut parts = render(&*replica);
+            parts.push(Part::new("doubt", doubt(is_current)));
+            let now = replica.elapsed();
+            turn.charge(now.saturating_sub(begun) * RENDERING_WEIGHT);
+            View { parts, expires_at: now + interval }
+        });
+        rendering.await.map_err(|_| Status::unavailable("this replica could not render the page"))
+    }
+}
+
+fn doubt(is_current: bool) -> Markup {
+    html! {
+        @if !is_current {
+            p.banner role="alert" {
+                strong { "This replica reaches no majority." }
+                " The page shows what it knew last. Leases may have other holders by now."
+            }
+        }
+    }
+}
