@@ -192,6 +192,12 @@ pub(crate) enum Command {
         #[arg(long, value_delimiter = ',', num_args = 0..=1, default_value = "20000")]
         leases: Vec<usize>,
     },
+    /// Measure renewals by JSON over HTTP/1.1 beside those on gRPC streams, without TLS. This implies --start.
+    Http {
+        /// Numbers of clients, each with a connection of its own.
+        #[arg(long, value_delimiter = ',', default_value = "256")]
+        clients: Vec<usize>,
+    },
     /// Let the elected leader resign, and measure the time until the next one leads. Uses the SDK.
     Handover {
         /// Numbers of waiting candidates, each measured separately.

@@ -65,7 +65,7 @@ fn main() -> anyhow::Result<()> {
 async fn run(Args { setup, command }: Args) -> anyhow::Result<()> {
     let certificates = setup.secure.then(|| Certificates::make(setup.tenured_bin.as_deref())).transpose()?;
     certificates.as_ref().map_or_else(|| setup.tls.clone(), Certificates::of_user).use_for_all()?;
-    let kube = matches!(command, Command::Kube { .. });
+    let kube = matches!(command, Command::Kube { .. } | Command::Http { .. });
     let factory = ClusterFactory {
         start: setup.start || setup.secure || kube,
         endpoints: setup.endpoints.clone(),
@@ -174,6 +174,11 @@ fn cases(command: Command) -> anyhow::Result<Vec<Case>> {
             let watches = watchers.into_iter().map(|watchers| Case::Kube(Kube::Watch { watchers }));
             let lists = leases.into_iter().map(|leases| Case::Kube(Kube::List { leases }));
             Ok(renewals.chain(watches).chain(lists).collect())
+        }
+        Command::Http { clients } => {
+            all_within("--clients", &clients, 4_000)?;
+            let grpc = |streams| Case::Renew { streams, connections: streams, leases: 1 };
+            Ok(clients.into_iter().flat_map(|clients| [Case::Kube(Kube::Http { clients }), grpc(clients)]).collect())
         }
         other => unreachable!("not a case: {other:?}"),
     }

@@ -1,4 +1,4 @@
-//! Tests of the translation alone. Those with real replicas are in `tests/process/tests/http/`.
+//! Tests of the translation alone. Those with real replicas are in `tests/web/`.
 
 use std::sync::atomic::{AtomicBool, Ordering};
 
@@ -41,7 +41,7 @@ fn bad_input_is_named_by_its_field() {
         (ACQUIRE, r#"{"holdr": "c"}"#, "body", "holdr"),
         (ACQUIRE, r#"{"holder": "c"} x"#, "body", "trailing"),
         (ACQUIRE, "holder=c", "body", "line 1"),
-        ("/v1/renew", r#"{"items": [{}, {"token": -1}]}"#, "items[1].token", "-1"),
+        ("/v1/renew", r#"{"items": [{}, {"token": -1}]}"#, "items[1].token", "out of range"),
         ("/v1/renew", &many, "body", "at most"),
         ("/v1/renew?token=1", "", "query", "in the body"),
         ("/v1/leases", r#"{"stale": true}"#, "body", "in the query"),

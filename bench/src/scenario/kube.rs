@@ -1,4 +1,5 @@
-//! Measures the Kubernetes API: renewals, watches, lists and memory.
+//! Measures the Kubernetes API: renewals, watches, lists and memory. Also measures the HTTP API, which has the same
+//! port.
 
 use anyhow::ensure;
 use serde_json::Value;
@@ -7,9 +8,14 @@ use tokio::task::JoinSet;
 use crate::{
     clock,
     cluster::Cluster,
+    connect,
     load::{self, Plan},
     report::Figure,
-    tenure::kube::{Connection, Format, Heartbeat},
+    tenure::{
+        http,
+        kube::{Connection, Format, Heartbeat},
+        renew,
+    },
 };
 
 /// The greatest number of connections that the clients share.
@@ -27,6 +33,8 @@ pub(crate) enum Kube {
     Watch { watchers: usize },
     /// Lists of all leases, and the memory for each lease.
     List { leases: usize },
+    /// Renewals through the HTTP API, each client with a connection of its own.
+    Http { clients: usize },
 }
 
 impl Kube {
@@ -35,6 +43,7 @@ impl Kube {
             Self::Renew { clients, format } => format!("Kubernetes PUT of {}, clients: {clients}", format.name()),
             Self::Watch { watchers } => format!("Kubernetes PUT to its event at the last watch, watches: {watchers}"),
             Self::List { leases } => format!("Kubernetes list of {leases} leases of nodes"),
+            Self::Http { clients } => format!("renew by JSON over HTTP/1.1, connections: {clients}"),
         }
     }
 
@@ -44,6 +53,7 @@ impl Kube {
             Self::Renew { clients, format } => (clients, format, 0),
             Self::Watch { watchers } => (1, Format::Json, watchers),
             Self::List { leases } => return self.list(cluster, &connections, leases).await,
+            Self::Http { clients } => return self.http(cluster, plan, clients).await,
         };
         let mut nodes = Vec::new();
         for (number, connection) in connections.iter().cycle().take(clients).enumerate() {
@@ -55,6 +65,15 @@ impl Kube {
             nodes[0].watches.push(watch);
         }
         Ok(Figure::of_load(self.what(), cluster.target, &load::run(nodes, plan, cluster).await?, 1))
+    }
+
+    async fn http(self, cluster: &Cluster, plan: Plan, clients: usize) -> anyhow::Result<Figure> {
+        let channels = connect::channels(&cluster.endpoints(), CONNECTIONS).await?;
+        let (holders, mut ops) = (renew::tokens(&channels, clients, 1, super::LONG).await?, Vec::new());
+        for ((_, tokens), address) in holders.iter().zip(cluster.kube_endpoints().iter().cycle()) {
+            ops.push(http::Renewals::open(address, tokens[0]).await?);
+        }
+        Ok(Figure::of_load(self.what(), cluster.target, &load::run(ops, plan, cluster).await?, 1))
     }
 
     async fn list(self, cluster: &Cluster, connections: &[Connection], leases: usize) -> anyhow::Result<Figure> {

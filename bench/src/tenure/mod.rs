@@ -2,6 +2,7 @@
 
 pub(crate) mod agent;
 pub(crate) mod contend;
+pub(crate) mod http;
 pub(crate) mod kube;
 pub(crate) mod pair;
 pub(crate) mod renew;

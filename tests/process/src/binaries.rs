@@ -105,3 +105,8 @@ pub fn tenure() -> anyhow::Result<PathBuf> {
 pub fn bench() -> anyhow::Result<PathBuf> {
     Ok(bin_dir()?.join("tenure-bench"))
 }
+
+/// Builds the candidate of the Rust SDK, and returns its path.
+pub fn sdk_candidate() -> anyhow::Result<PathBuf> {
+    Ok(build(&["--bin", "sdk-candidate"])?.join("sdk-candidate"))
+}

@@ -36,7 +36,7 @@ pub enum Need {
     Strace,
     /// The library libfaketime.
     Faketime,
-    /// These libraries of Kubernetes clients, which are installed from their registries.
+    /// These libraries for elections, which are installed from their registries or built.
     Libraries(&'static [&'static str]),
 }
 

@@ -18,6 +18,13 @@ pub fn wall_seconds() -> i64 {
     clock_gettime(ClockId::Realtime).tv_sec
 }
 
+/// Returns the microseconds since 1970 by this machine's wall clock.
+#[must_use]
+pub fn wall_micros() -> u64 {
+    let t = clock_gettime(ClockId::Realtime);
+    u64::try_from(t.tv_sec * 1_000_000 + t.tv_nsec / 1_000).unwrap_or(0)
+}
+
 /// Returns a duration in nanoseconds.
 #[must_use]
 pub fn nanos(duration: Duration) -> u64 {

@@ -34,6 +34,14 @@ pub fn from_workspace(name: &str) -> anyhow::Result<PathBuf> {
     Ok(target.join("debug"))
 }
 
+/// Builds the candidate of an SDK in `sdk/`, and returns the program.
+pub fn sdk_candidate(language: &str) -> anyhow::Result<PathBuf> {
+    let dir = binaries::scratch().join(format!("candidate-{language}"));
+    fs::create_dir_all(&dir)?;
+    run(Command::new(binaries::repository().join("sdk").join(language).join("build-candidate.sh")).arg(&dir))?;
+    Ok(dir.join("candidate"))
+}
+
 /// Builds the `tenured` of the previous release, whose commit or tag is in `tests/previous-release`. `None`: this copy of
 /// the sources has no such history.
 pub fn previous_release() -> anyhow::Result<Option<PathBuf>> {

@@ -346,6 +346,22 @@ pub const ALL: &[Scenario] = &[
         attack: |orders| Box::pin(calls::backups_and_health(orders)),
         ..USUAL
     },
+    Scenario {
+        row: "47",
+        name: "json-unread",
+        what: "10,000 requests of the HTTP API for pages and watches of 100,000 leases, whose answers are never read",
+        setup: FULL_KUBE,
+        attack: |orders| Box::pin(kube::json_unread(orders)),
+        ..USUAL
+    },
+    Scenario {
+        row: "48",
+        name: "json-costly",
+        what: "bodies of the HTTP API that are over the limit or have 50,000 values, and pages of 10,000 leases, 32 at a time",
+        setup: FULL_KUBE,
+        attack: |orders| Box::pin(kube::json_costly(orders)),
+        ..USUAL
+    },
 ];
 
 #[cfg(test)]

@@ -8,6 +8,7 @@ mod links;
 mod network;
 mod operations;
 mod pauses;
+mod sdks;
 mod work;
 
 use super::Scenario;
@@ -23,4 +24,5 @@ pub const ALL: &[&[Scenario]] = &[
     operations::ALL,
     work::ALL,
     kube::ALL,
+    sdks::ALL,
 ];

@@ -1,14 +1,16 @@
 //! Elections among processes that use the libraries of other projects. The programs are in `tests/kube-clients/`.
+//! Candidates of our own SDKs take part in the same way.
 
 use std::path::PathBuf;
 
 use anyhow::{Context as _, ensure};
 use futures::future::select_ok;
 use serde_json::json;
+use tenure_checker::history::{self, HistoryEvent};
 
 use super::{KubeApi, leases};
 use crate::{
-    Cluster, History, Tool, binaries, installed,
+    Cluster, History, Tool, binaries, clock, installed,
     netns::Place,
     replica::{HANG_TIMEOUT, Replica},
     v1,
@@ -30,17 +32,25 @@ pub fn python() -> anyhow::Result<PathBuf> {
 pub struct Library {
     name: &'static str,
     program: PathBuf,
-    argument: PathBuf,
+    /// The first argument of a client of Kubernetes. `None`: the library is one of our SDKs.
+    argument: Option<PathBuf>,
 }
 
 impl Library {
-    /// Installs `python`, or the crate with this name. The first call takes minutes.
+    /// Installs `python`, one of our SDKs such as `sdk-go`, or the crate with this name. The first call takes minutes.
     pub fn install(name: &'static str) -> anyhow::Result<Self> {
+        if let Some(language) = name.strip_prefix("sdk-") {
+            let program = match language {
+                "rust" => binaries::sdk_candidate()?,
+                _ => installed::sdk_candidate(language)?,
+            };
+            return Ok(Self { name, program, argument: None });
+        }
         let (program, argument) = match name {
             "python" => (python()?, binaries::repository().join("tests/kube-clients/candidate.py")),
             _ => (installed::from_workspace("kube-clients")?.join("kube-candidate"), name.into()),
         };
-        Ok(Self { name, program, argument })
+        Ok(Self { name, program, argument: Some(argument) })
     }
 }
 
@@ -50,12 +60,14 @@ struct Belief {
     from: u64,
     until: u64,
     candidate: usize,
+    /// The fencing token. Clients of Kubernetes know none.
+    token: Option<u64>,
 }
 
 impl Belief {
     fn parse(candidate: usize, line: &str) -> Option<Self> {
-        let (from, until) = line.strip_prefix("LEADS ")?.split_once(' ')?;
-        Some(Self { from: from.parse().ok()?, until: until.parse().ok()?, candidate })
+        let mut numbers = line.strip_prefix("LEADS ")?.split(' ').map_while(|number| number.parse().ok());
+        Some(Self { from: numbers.next()?, until: numbers.next()?, candidate, token: numbers.next() })
     }
 }
 
@@ -64,6 +76,8 @@ impl Belief {
 pub struct Election {
     /// The processes, in the order in which they joined. Those that were killed stay here with their output.
     pub candidates: Vec<Tool>,
+    /// The holder name of each candidate.
+    holders: Vec<String>,
     namespace: String,
     /// A revision before the first change of the lease.
     start: u64,
@@ -73,7 +87,7 @@ impl Election {
     /// Prepares an election in a namespace that has no leases.
     pub async fn new(cluster: &Cluster, namespace: &str) -> anyhow::Result<Self> {
         let start = cluster.api().status().await?.header.context("an answer has a header")?.revision;
-        Ok(Self { candidates: Vec::new(), namespace: namespace.to_owned(), start })
+        Ok(Self { candidates: Vec::new(), holders: Vec::new(), namespace: namespace.to_owned(), start })
     }
 
     /// Creates the lease without a holder, for libraries that do not create it.
@@ -89,11 +103,21 @@ impl Election {
 
     /// Starts a candidate on a host. It talks to one replica only.
     pub fn join(&mut self, library: &Library, host: &Place, replica: &Replica) -> anyhow::Result<()> {
+        self.join_through(library, host, std::slice::from_ref(replica))
+    }
+
+    /// Starts a candidate on a host. Only our SDKs can be given more than one replica.
+    pub fn join_through(&mut self, library: &Library, host: &Place, replicas: &[Replica]) -> anyhow::Result<()> {
+        let address = |replica: &Replica| match library.name {
+            "sdk-rust" => replica.api.addr.to_string(),
+            _ => format!("http://{}", replica.kube.addr()),
+        };
         let holder = format!("{}-{}", library.name, self.candidates.len());
         let mut command = host.command(&library.program);
-        command.arg(&library.argument).arg(format!("http://{}", replica.kube.addr()));
+        command.args(&library.argument).arg(replicas.iter().map(address).collect::<Vec<_>>().join(","));
         command.args([&self.namespace, LEASE, &holder, &LEASE_SECONDS.to_string()]);
         self.candidates.push(Tool::spawn(command.into())?);
+        self.holders.push(holder);
         Ok(())
     }
 
@@ -134,6 +158,17 @@ impl Election {
         beliefs
     }
 
+    /// Gives the checker the beliefs that have a token, with their times by its clock.
+    fn record(&self, beliefs: &[Belief], history: &History) {
+        let boot = clock::wall_micros() * 1_000 - clock::now();
+        for Belief { from, until, candidate, token } in beliefs.iter().copied() {
+            let Some(token) = token else { continue };
+            let (lease, holder) = (format!("{}/{LEASE}", self.namespace), self.holders[candidate].clone());
+            let belief = history::Belief { belief: token, lease, holder, token, deadline: until * 1_000 - boot };
+            history.record_at(from * 1_000 - boot, HistoryEvent::Believe(belief));
+        }
+    }
+
     /// Ends the election and judges it. No two candidates may have led at once, the checker must accept all changes of
     /// the lease, and a watch from the beginning must show these changes at every replica.
     pub async fn judge(mut self, cluster: &Cluster) -> anyhow::Result<()> {
@@ -143,6 +178,7 @@ impl Election {
         ensure!(both.is_none(), "two candidates in {namespace} led at once: {both:?}");
 
         let history = History::of(&format!("election-{namespace}"));
+        self.record(&beliefs, &history);
         let end = history.witness(&cluster.api(), namespace, self.start).await?;
         history.judged()?;
         let events = replay(&cluster.api(), namespace, self.start, end).await?;
@@ -185,7 +221,7 @@ mod tests {
 
     #[test]
     fn beliefs_of_different_candidates_must_not_overlap() {
-        let belief = |from, until, candidate| Belief { from, until, candidate };
+        let belief = |from, until, candidate| Belief { from, until, candidate, token: None };
         assert_eq!(overlap(&[belief(0, 9, 0), belief(1, 5, 0), belief(9, 12, 1)]), None);
         assert!(overlap(&[belief(0, 9, 0), belief(1, 5, 0), belief(8, 12, 1)]).is_some());
     }

@@ -196,3 +196,25 @@ pub(crate) async fn half_closed(orders: Orders) -> anyhow::Result<AttackReport> 
     let sent = std::iter::from_fn(|| tasks.try_join_next()).filter(|ended| matches!(ended, Ok(Ok(_)))).count();
     Ok(AttackReport::of(format!("{sent} connections sent their part")))
 }
+
+/// Returns the requests of the HTTP API with the largest answers.
+fn large_json_reads() -> Vec<Repeated> {
+    let paths =
+        ["leases?allNamespaces=true&pageSize=10000", "watch?allNamespaces=true&sendInitial=true", "openapi.json"];
+    paths.map(|path| Repeated::get(format!("/v1/{path}"), JSON)).into()
+}
+
+/// Asks the HTTP API for 10,000 large answers, and reads none of them.
+pub(crate) async fn json_unread(orders: Orders) -> anyhow::Result<AttackReport> {
+    flood(&orders, (40, STREAMS), Windows::NONE, large_json_reads()).await
+}
+
+/// Sends the HTTP API bodies that take much time to read, and reads large pages.
+pub(crate) async fn json_costly(orders: Orders) -> anyhow::Result<AttackReport> {
+    let items = |item: &str, count| format!("{{\"items\":[{}{item}]}}", format!("{item},").repeat(count));
+    let bodies = [items("{}", 49_000), items("{}", 300_000), items("{\"token\":1}", 9_999), "[".repeat(2 << 20)];
+    let post =
+        |body: String| Repeated { method: "POST", path: "/v1/renew".into(), media_type: JSON, body: body.into() };
+    let requests = bodies.map(post).into_iter().chain(large_json_reads().into_iter().take(1));
+    flood(&orders, (8, 4), Windows::USUAL, requests.collect()).await
+}

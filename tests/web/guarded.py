@@ -1,0 +1,88 @@
+"""A cluster with TLS on every port, a policy and an audit."""
+
+import json
+import signal
+import ssl
+from contextlib import suppress
+
+from api import Api, until
+from cluster import Cluster
+from replicas import SecureCluster
+
+# Alice has a certificate, and ci has a token.
+OPERATOR_POLICY = """
+[[role]]
+name = "operator"
+allow = [{ namespaces = ["*"], verbs = ["*"] }, { cluster = ["*"] }]
+
+[[grant]]
+role = "operator"
+to = ["user:alice"]
+"""
+POLICY = f"""{OPERATOR_POLICY}
+[[role]]
+name = "builder"
+allow = [{{ namespaces = ["builds", "small"], verbs = ["acquire", "get", "list"] }}]
+
+[[grant]]
+role = "builder"
+to = ["user:ci"]
+
+[quota."namespace:small"]
+lease_bytes = 500
+"""
+
+
+class GuardedCluster(SecureCluster):
+    def __init__(self):
+        super().__init__()
+        self.token = (self.secrets / "token").read_text().strip()
+        self.set_policy(POLICY)
+
+    def start(self, node):
+        self._more_config = f"""
+            [console]
+            mode = "write"
+            [security]
+            cluster = "test"
+            ca = "{self.secrets}/ca.pem"
+            cert = "{self.secrets}/member-{node}.pem"
+            key = "{self.secrets}/member-{node}.key"
+            [security.client]
+            tokens = "{self.secrets}/tokens.toml"
+            policy = "{self.dir}/policy.toml"
+            [security.audit]
+            file = "{self.dir}/audit-{node}.json"
+            [security.http]
+        """
+        Cluster.start(self, node)
+
+    def wait_until_ready(self):
+        def is_ready():
+            assert self.processes[1].poll() is None, (self.dir / "1.log").read_text()
+            with suppress(OSError):
+                return all(self.client(None, "http", node).send("GET", "/readyz").status == 200 for node in (1, 2, 3))
+
+        until(is_ready)
+
+    def set_policy(self, policy):
+        (self.dir / "new.toml").write_text(policy)
+        (self.dir / "new.toml").rename(self.dir / "policy.toml")
+        for process in self.processes.values():
+            process.send_signal(signal.SIGHUP)
+
+    def client(self, user, port="kube", node=1):
+        """Returns a client with the credentials of "alice", of "ci" or of nobody."""
+        tls = ssl.create_default_context(cafile=self.secrets / "ca.pem")
+        if user == "alice":
+            tls.load_cert_chain(self.secrets / "user-alice.pem", self.secrets / "user-alice.key")
+        return Api(f"https://{self.address(node, port)}", tls, self.token if user == "ci" else None)
+
+    def wait_for_audit(self, **fields):
+        """Waits until replica 1 has written a record with these fields."""
+
+        def is_written():
+            whole_lines = (self.dir / "audit-1.json").read_text().split("\n")[:-1]
+            return any(fields.items() <= json.loads(line).items() for line in whole_lines)
+
+        until(is_written)

@@ -1,0 +1,18 @@
+#!/usr/bin/env bash
+# Tests the HTTP API and the web console against real replicas. Arguments go to pytest.
+# It needs chromium, curl, jq and a built tenured. RENEW_SCREENSHOTS=1 also writes the pictures in docs/console.
+set -euo pipefail
+cd "$(dirname "$0")/../.."
+
+target=$(realpath -m "${CARGO_TARGET_DIR:-target}")
+venv=$target/web/venv
+if ! cmp -s tests/web/requirements.txt "$venv/requirements.txt"; then
+    python3 -m venv --clear "$venv"
+    "$venv/bin/pip" install --quiet --no-compile --requirement tests/web/requirements.txt
+    cp tests/web/requirements.txt "$venv/"
+fi
+
+TENURE_BIN_DIR=$(realpath "${TENURE_BIN_DIR:-$target/debug}")
+export TENURE_BIN_DIR CARGO_TARGET_DIR=$target HYPOTHESIS_STORAGE_DIRECTORY=$target/web/hypothesis no_proxy='*'
+cd tests/web
+exec "$venv/bin/python" -m pytest "$@"

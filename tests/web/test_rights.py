@@ -1,0 +1,97 @@
+"""The HTTP API and the console obey the policy."""
+
+import pytest
+from api import encoded, events, path, until
+from guarded import OPERATOR_POLICY, POLICY
+from playwright.sync_api import expect
+
+STREAM = {"Accept": "text/event-stream"}
+
+
+def test_the_api_needs_credentials(guarded):
+    nobody, lease = guarded.client(None), path("builds/any")
+    assert nobody.send("GET", lease).refusal == (401, "CREDENTIALS_MISSING")
+    assert nobody.send("GET", lease, headers={"Authorization": "Bearer wrong"}).refusal == (401, "CREDENTIALS_INVALID")
+
+
+def test_a_revoke_needs_its_right_and_is_audited(guarded):
+    ci, revoke = guarded.client("ci"), path("builds/stuck") + "/revoke"
+    token = ci.acquire("builds/stuck", "runner")
+    assert ci.send("POST", revoke).refusal == (403, "RIGHT_MISSING")
+    assert "renewed" in ci.renew(token)
+    guarded.client("alice").call("POST", revoke)
+    assert ci.renew(token)["lost"]["reason"] == "REVOKED"
+    guarded.wait_for_audit(verb="revoke", name="stuck", principal="user:ci", allowed=False)
+    guarded.wait_for_audit(verb="revoke", name="stuck", principal="user:alice", allowed=True, token=int(token))
+
+
+def test_data_beyond_the_quota_is_refused_while_the_renewal_succeeds(guarded):
+    ci = guarded.client("ci")
+    token = ci.acquire("small/data", "runner")
+    until(lambda: "dataError" not in ci.renew(token, holderData=encoded("fits"))["renewed"])
+    assert ci.renew(token, holderData=encoded("x" * 1000))["renewed"]["dataError"]["reason"] == "QUOTA_EXCEEDED"
+    assert ci.lease("small/data")["holderData"] == encoded("fits")
+
+
+@pytest.mark.parametrize(("user", "status"), [(None, 401), ("ci", 403)])
+def test_pages_and_streams_show_nothing_without_the_right(guarded, user, status):
+    key = f"nodes/node-{status}"
+    token = guarded.client("alice").acquire(key, "secret-holder", labels={"tenure.dev/kind": "election"})
+    screens = ["leases", "elections", "heartbeats", f"leases/{key}", f"leases/{key}/revoke?token={token}"]
+    for screen, secret in {**dict.fromkeys(screens, "secret-holder"), "heartbeats": key, "cluster": "voter"}.items():
+        # Alice looks first, so the replica has the rendered screen in its cache.
+        until(lambda: secret in guarded.client("alice", "http").send("GET", f"/ui/{screen}").text)
+        for headers in ({}, STREAM):
+            with guarded.client(user, "http").open("GET", f"/ui/{screen}", headers=headers) as response:
+                assert response.status == status, screen
+                assert secret not in response.read().decode(), screen
+
+
+def test_a_token_signs_in_and_shows_only_what_it_allows(guarded, new_page):
+    alice, console, key = guarded.client("alice"), guarded.client("ci", "http"), "builds/shared"
+    for holder in ("secret-holder", "previous"):
+        alice.release(key, alice.acquire(key, holder))
+    token = alice.acquire(key, "present")
+
+    page = new_page(console.url, ignore_https_errors=True)
+    for attempt, text in (("wrong", "token"), (guarded.token, "present")):
+        page.goto(f"/ui/leases/{key}")
+        page.get_by_label("Token").fill(attempt)
+        page.get_by_role("button", name="Sign in").click()
+        expect(page.locator(".problem, #parts")).to_contain_text(text)
+    [cookie] = page.context.cookies()
+    assert cookie["httpOnly"] and cookie["secure"]
+    with console.open("GET", f"/ui/leases/{key}", headers=STREAM) as response:
+        event = next(event["data"] for event in events(response) if "present" in event["data"])
+    for html in (page.content(), event):
+        assert "secret-holder" not in html and "Revoke" not in html
+
+    for verb, status in (("revoke", 403), ("release", 409)):
+        answer = console.send("POST", f"/ui/leases/{key}/{verb}?token={token}", "name=shared", {"Origin": console.url})
+        assert answer.status == status
+    assert "renewed" in alice.renew(token)
+    page.get_by_role("button", name="Sign out").click()
+    expect(page.locator("h1")).to_have_text("Sign in")
+
+
+def test_a_client_certificate_signs_in(guarded, new_page):
+    origin, files = guarded.client(None, "http").url, guarded.secrets
+    certificate = {"origin": origin, "certPath": files / "user-alice.pem", "keyPath": files / "user-alice.key"}
+    page = new_page(origin, ignore_https_errors=True, client_certificates=[certificate])
+    page.goto("/ui/cluster")
+    expect(page.locator("header")).to_contain_text("user:alice")
+    expect(page.locator("main")).to_contain_text("That of the client port has")
+
+
+def test_a_stream_ends_when_its_right_is_taken_away(guarded):
+    console, screen = guarded.client("ci", "http"), "/ui/leases?namespace=builds"
+    try:
+        with console.open("GET", screen, headers=STREAM) as response:
+            assert response.status == 200
+            guarded.set_policy(OPERATOR_POLICY)
+            until(lambda: console.send("GET", screen).status == 403)
+            guarded.client("alice").acquire("builds/later", "later-holder")
+            assert not any("later-holder" in event["data"] for event in events(response))
+    finally:
+        guarded.set_policy(POLICY)
+        until(lambda: console.send("GET", screen).status == 200)

@@ -1,0 +1,109 @@
+"""Every screen of the console is accessible and fits its window. These tests also take the screenshots."""
+
+import os
+import re
+import threading
+from contextlib import suppress
+from http.client import HTTPException
+
+import pytest
+from api import ROOT, acquire_request, encoded, path, until
+from axe_playwright_python.sync_playwright import Axe
+from playwright.sync_api import expect
+
+SCREENSHOTS = ROOT / os.environ.get("CARGO_TARGET_DIR", "target") / "web/screenshots"
+WINDOWS = {"wide": {"width": 1280, "height": 820}, "narrow": {"width": 375, "height": 720}}
+ELECTION = {"tenure.dev/kind": "election"}
+SCHEDULER = "billing/scheduler"
+# The address of each screen, and texts that it must show.
+SCREENS = {
+    "leases": ("leases", ["scheduler-4", "was backup-1"]),
+    "lease": (f"leases/{SCHEDULER}", ["10.0.3.14:8080", "scheduler-6 has waited", "expired", "released", "revoked"]),
+    "elections": ("elections", ["scheduler-4", "scheduler-5", "expired scheduler-3", "It did not renew in time."]),
+    "heartbeats": ("heartbeats", ["of 5,000", "nodes/node-0137"]),
+    "cluster": ("cluster", ["3 of 3", "raft leader", re.compile(r"in the last [\d.]+ (s|min)")]),
+}
+
+
+def enqueue(api, key, holder):
+    """Adds a waiter that stays until the cluster ends."""
+
+    def wait():
+        with suppress(OSError, HTTPException, ValueError):
+            list(api.wait(key, acquire_request(holder)))
+
+    threading.Thread(target=wait, daemon=True).start()
+    until(lambda: holder in [waiter["holder"] for waiter in api.queue(key)])
+
+
+@pytest.fixture(scope="module", autouse=True)
+def scene(api):
+    """Fills the cluster. The nodes come in between the holds of the scheduler, which gives those their length."""
+    nodes = [f"nodes/node-{number:04}" for number in range(5000)]
+    gone, left = nodes[137::811] + nodes[2240:2252], nodes[3410:3430]
+    ready = sorted(set(nodes) - set(gone + left))
+
+    token = api.acquire(SCHEDULER, "scheduler-1", labels={**ELECTION, "app": "billing"})
+    api.acquire_many(ready[:3000])
+    api.release(SCHEDULER, token)
+    api.acquire(SCHEDULER, "scheduler-2")
+    api.acquire_many(ready[3000:])
+    api.call("POST", f"{path(SCHEDULER)}/revoke")
+    for key in gone:
+        api.abandon(key, key.split("/")[1])
+    api.abandon("batch/nightly-backup", "backup-1")
+    api.abandon("mail/digest-sender", "mailer-2", labels=ELECTION)
+    api.abandon(SCHEDULER, "scheduler-3")
+    for key in left:
+        api.release(key, api.acquire(key, key.split("/")[1]))
+    api.release("ci/deploy-staging", api.acquire("ci/deploy-staging", "pipeline-8812"))
+    for key in ("ingress/controller", "kafka/rebalancer", "metrics/compactor", "search/indexer"):
+        name = key.split("/")[1]
+        api.release(key, api.acquire(key, f"{name}-1", labels=ELECTION))
+        api.acquire(key, f"{name}-2", duration="1800s")
+        enqueue(api, key, f"{name}-3")
+    api.acquire("ci/deploy-production", "pipeline-8807", duration="600s")
+    api.acquire("db/schema-migration", "api-7d9f4-x2k8q", duration="120s")
+    until(lambda: api.lease(SCHEDULER)["state"] == "EXPIRED")
+    api.acquire(SCHEDULER, "scheduler-4", holderData=encoded("10.0.3.14:8080"))
+    for holder in ("scheduler-5", "scheduler-6", "scheduler-1"):
+        enqueue(api, SCHEDULER, holder)
+
+
+@pytest.mark.parametrize("name", SCREENS)
+def test_a_screen_is_accessible_and_fits(page, name):
+    address, texts = SCREENS[name]
+    failed = []
+    page.on("response", lambda response: response.ok or failed.append(response.url))
+    policy = page.goto(f"/ui/{address}").headers["content-security-policy"]
+    assert "default-src 'self'" in policy and "unsafe" not in policy
+    for text in texts:
+        expect(page.locator("#parts")).to_contain_text(text)
+    expect(page.locator(".tiles a")).to_have_count(5000 if name == "heartbeats" else 0)
+    # The page stops its updates when it is hidden, so they cannot change what axe is examining.
+    page.evaluate("""() => {
+        Object.defineProperty(document, "hidden", { value: true });
+        document.dispatchEvent(new Event("visibilitychange"));
+    }""")
+
+    for window, scheme in looks(page):
+        assert page.evaluate("document.documentElement.scrollWidth <= document.documentElement.clientWidth"), window
+        picture = page.screenshot(path=SCREENSHOTS / f"{name}-{scheme}-{window}.png", caret="initial")
+        if window == "wide" and os.environ.get("RENEW_SCREENSHOTS") == "1":
+            (ROOT / f"docs/console/{name}-{scheme}.png").write_bytes(picture)
+
+    # Axe takes seconds for each thousand elements, and further tiles and rows only repeat the first ones.
+    page.locator(".tiles:nth-child(n+5), tr:nth-child(n+9)").evaluate_all("all => all.forEach(it => it.remove())")
+    for look in looks(page):
+        results = Axe().run(page, options={"resultTypes": ["violations"], "preload": False})
+        assert results.violations_count == 0, f"{look}: {results.generate_report()}"
+    assert not failed
+
+
+def looks(page):
+    """Gives the page each size and each colour scheme in turn."""
+    for window, size in WINDOWS.items():
+        page.set_viewport_size(size)
+        for scheme in ("light", "dark"):
+            page.emulate_media(color_scheme=scheme)
+            yield window, scheme
