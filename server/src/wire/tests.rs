@@ -263,8 +263,8 @@ fn bootstrap_beyond_the_last_number_is_refused() {
 fn unknown_kinds_and_versions_are_errors_not_gaps() {
     let mut bytes = peer::Entry { version: VERSION, ..peer::Entry::default() }.encode_to_vec();
     assert!(decode_entry(&bytes).unwrap().commands.is_empty());
-    // This is a command whose only field has number 15, as a later build might write it.
-    bytes.extend_from_slice(&[0x32, 0x02, 0x7a, 0x00]);
+    // This is a command whose only field has number 100, as a later build might write it.
+    bytes.extend_from_slice(&[0x32, 0x03, 0xa2, 0x06, 0x00]);
     assert!(matches!(decode_entry(&bytes), Err(DecodeError::UnknownCommand(0))));
     for version in [0, VERSION + 1] {
         let bytes = peer::Entry { version, ..peer::Entry::default() }.encode_to_vec();
