@@ -69,7 +69,7 @@
 //! [`Client::get`], [`list`](Client::list), [`watch`](Client::watch), [`put`](Client::put),
 //! [`delete`](Client::delete), [`release`](Client::release), [`revoke`](Client::revoke) and
 //! [`history`](Client::history) are sent when they are awaited. [`Client::cluster`] shows and changes the members of
-//! the cluster. [`safe_name`] makes a lease name of any string.
+//! the cluster. [`safe_name()`] makes a lease name of any string.
 //!
 //! # Security
 //! [`ClientBuilder::tls`] encrypts connections, and shows the certificate of this client to servers.

@@ -14,7 +14,7 @@ const MAX_NAME_BYTES: usize = 253;
 ///
 /// ```
 /// assert_eq!(tenure_client::safe_name("nightly"), "nightly");
-/// assert_eq!(tenure_client::safe_name("src/main.rs"), "x--src-2fmain-2ers");
+/// assert_eq!(tenure_client::safe_name("src/main"), "x--src-2fmain");
 /// ```
 #[must_use]
 pub fn safe_name(input: impl AsRef<[u8]>) -> String {
