@@ -87,13 +87,13 @@ async fn members_show_who_is_ready_who_fell_silent_and_who_left() -> anyhow::Res
 async fn restarted_node_has_its_lease_back_at_once_and_two_of_one_name_do_not_fight() -> anyhow::Result<()> {
     let cluster = Cluster::three("sdk-heartbeat").await?;
     let client = client(&cluster);
-    let mut old = heartbeat(&client, "a").start()?;
+    let mut old = heartbeat(&client, "a").duration(Duration::from_secs(3)).start()?;
     let HeartbeatStatus::Beating { token } =
         pulse(&mut old, |pulse| matches!(pulse, HeartbeatStatus::Beating { .. })).await?
     else {
         anyhow::bail!("not beating")
     };
-    let mut new = heartbeat(&client, "a").start()?;
+    let mut new = heartbeat(&client, "a").duration(Duration::from_secs(3)).start()?;
     let HeartbeatStatus::Beating { token: newer } =
         pulse(&mut new, |pulse| matches!(pulse, HeartbeatStatus::Beating { .. })).await?
     else {
