@@ -10,6 +10,28 @@ use tenure_tests::{
 
 use crate::operator::{eventually, says, tenure};
 
+/// Writes until the raft leader tries to send a snapshot to a stopped replica. No number of writes ensures that, because
+/// the raft leader keeps the entries that it is trying to send.
+async fn write_until_snapshot_is_needed(cluster: &mut Cluster, id: u64) -> anyhow::Result<()> {
+    let other = cluster.replica(id % 3 + 1)?.api.clone();
+    let words = format!("sending a snapshot peer={id}");
+    let attempts = || -> anyhow::Result<usize> {
+        cluster.replicas.iter().map(|replica| Ok(replica.log_text()?.matches(&words).count())).sum()
+    };
+    let before = attempts()?;
+    // A put that changes nothing fills the log, and not the snapshots.
+    let annotations = [("text".to_owned(), "x".repeat(1_000))].into();
+    let put = v1::PutRequest { name: "filler".into(), annotations, ..Default::default() };
+    eventually(async || {
+        for _ in 0..200 {
+            other.lease.clone().put(put.clone()).await?;
+        }
+        ensure!(attempts()? > before, "the raft leader still has the entries that replica {id} lacks");
+        Ok(())
+    })
+    .await
+}
+
 /// Restarts a replica with another program, after so many writes that it needs a snapshot from a raft leader. `None`
 /// stands for this build. Then compares the states of all replicas.
 async fn replace(cluster: &mut Cluster, id: u64, program: Option<&Path>) -> anyhow::Result<()> {
@@ -18,13 +40,7 @@ async fn replace(cluster: &mut Cluster, id: u64, program: Option<&Path>) -> anyh
         |cluster: &mut Cluster| anyhow::Ok(cluster.replica(id)?.log_text()?.matches("snapshot received").count());
     let before = received(cluster)?;
     ensure!(cluster.replica(id)?.terminate().await?.success());
-    let other = cluster.replica(id % 3 + 1)?.api.clone();
-    for _ in 0..200 {
-        // A put that changes nothing fills the log, and not the snapshots.
-        let annotations = [("text".to_owned(), "x".repeat(1_000))].into();
-        let put = v1::PutRequest { name: "filler".into(), annotations, ..Default::default() };
-        eventually(async || Ok(other.lease.clone().put(put.clone()).await?)).await?;
-    }
+    write_until_snapshot_is_needed(cluster, id).await?;
     eventually(async || tenure(cluster, "cluster upgrade --check", 1).await).await?;
     cluster.replica(id)?.program = program.map(Path::to_owned);
     cluster.start_all().await?;
