@@ -15,7 +15,8 @@ const TIME_PER_BYTE: Duration = Duration::from_nanos(62);
 
 /// A queue in which work waits until the time that earlier work has counted for is over.
 pub(crate) struct Pace {
-    replica: Arc<dyn Replica>,
+    /// Returns the time since some fixed moment.
+    clock: Box<dyn Fn() -> Duration + Send + Sync>,
     /// The moment at which nothing is owed any more.
     free_at: Arc<Mutex<Duration>>,
 }
@@ -27,13 +28,14 @@ pub(crate) struct Turn {
 
 impl Pace {
     pub(crate) fn new(replica: &Arc<dyn Replica>) -> Self {
-        Self { replica: Arc::clone(replica), free_at: Arc::default() }
+        let replica = Arc::clone(replica);
+        Self { clock: Box::new(move || replica.elapsed()), free_at: Arc::default() }
     }
 
     /// Waits for a turn. Callers get theirs in the order in which they came.
     pub(crate) async fn turn(&self) -> Turn {
         let mut free_at = Arc::clone(&self.free_at).lock_owned().await;
-        let now = self.replica.elapsed();
+        let now = (self.clock)();
         *free_at = now.max(*free_at);
         if let Some(wait) = free_at.checked_sub(now + BURST) {
             tokio::time::sleep(wait).await;
@@ -51,5 +53,34 @@ impl Turn {
     /// Ends the turn, and counts its work for this time.
     pub(crate) fn charge(mut self, time: Duration) {
         *self.free_at += time.min(MAX_CHARGE);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use futures::future::join_all;
+
+    use super::*;
+
+    #[expect(clippy::disallowed_methods, reason = "these tests read tokio's paused clock")]
+    fn pace() -> Pace {
+        let begun = tokio::time::Instant::now();
+        Pace { clock: Box::new(move || begun.elapsed()), free_at: Arc::default() }
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn all_senders_share_16_megabytes_a_second_and_save_nothing_while_idle() {
+        let pace = pace();
+        tokio::time::sleep(Duration::from_secs(60)).await;
+        join_all((0..165).map(|_| pace.send(1_000_000))).await;
+        assert_eq!((pace.clock)().as_secs(), 70);
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn one_slow_rendering_delays_the_next_by_less_than_half_a_second() {
+        let pace = pace();
+        pace.turn().await.charge(Duration::from_secs(60));
+        pace.turn().await;
+        assert_eq!((pace.clock)().as_millis() / 10, 40);
     }
 }

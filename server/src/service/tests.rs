@@ -20,6 +20,7 @@ use crate::{
 };
 
 mod bad_input;
+mod bounds;
 mod reads;
 
 pub(crate) struct Replica {

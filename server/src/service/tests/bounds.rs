@@ -1,0 +1,67 @@
+//! The limits on data in renewals, and on pages that a client does not read.
+
+use futures::StreamExt as _;
+
+use super::*;
+
+#[tokio::test]
+async fn renewal_with_too_much_data_is_refused_as_a_whole() {
+    within(async {
+        let mut replica = Replica::start().await;
+        let token = replica.hold("db", "a").await.token;
+        for (items, bytes, refusal) in
+            [(16, 4_096, None), (17, 1, Some("at most 16 items")), (1, 4_097, Some("items[0].holder_data"))]
+        {
+            let item = v1::RenewItem { token, holder_data: Some(vec![b'x'; bytes]), ..Default::default() };
+            let messages = futures::stream::iter([v1::RenewRequest { items: vec![item; items] }]);
+            let answer = async { replica.leases.renew(messages).await?.into_inner().message().await }.await;
+            match (answer, refusal) {
+                (Ok(Some(answer)), None) => assert_eq!(answer.results.len(), items),
+                (Err(error), Some(words)) => assert!(error.message().contains(words), "{error}"),
+                other => panic!("{other:?}"),
+            }
+            assert_eq!(replica.get("db").await.holder_data.len(), 4_096);
+        }
+        replica.stop().await;
+    })
+    .await;
+}
+
+#[tokio::test]
+async fn source_gets_no_large_page_while_many_are_unread() {
+    within(async {
+        let mut replica = Replica::start().await;
+        for n in 0..300 {
+            let annotations = [("text".to_owned(), "x".repeat(8_000))].into();
+            replica
+                .leases
+                .put(v1::PutRequest { name: format!("l{n}"), annotations, ..Default::default() })
+                .await
+                .unwrap();
+        }
+        let list = || v1::ListRequest { page_size: 300, ..Default::default() };
+        let endpoint = Channel::from_shared(format!("http://{}", replica.addr)).unwrap();
+        let mut careless =
+            tonic::client::Grpc::new(endpoint.initial_stream_window_size(65_535).connect().await.unwrap());
+        let mut unread = Vec::new();
+        let refusal = loop {
+            assert!(unread.len() < 40, "a source address may have 64 MiB of unread pages");
+            careless.ready().await.unwrap();
+            let path = http::uri::PathAndQuery::from_static("/tenure.v1.LeaseService/List");
+            let codec = tonic_prost::ProstCodec::<v1::ListRequest, v1::ListResponse>::default();
+            unread.push(careless.server_streaming(tonic::Request::new(list()), path, codec).await.unwrap());
+            if let Err(error) = replica.leases.list(list()).await {
+                break error;
+            }
+        };
+        assert_eq!(reason(&refusal), "TOO_MANY_LISTS");
+        assert!(unread.len() > 20, "refused after {} pages", unread.len());
+        replica.get("l0").await;
+
+        assert_eq!(unread.remove(0).into_inner().next().await.unwrap().unwrap().leases.len(), 300);
+        drop((unread, careless));
+        while replica.leases.list(list()).await.is_err() {}
+        replica.stop().await;
+    })
+    .await;
+}
