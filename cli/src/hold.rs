@@ -287,7 +287,14 @@ pub(crate) async fn renew(client: &Client, printer: Printer, namespace: &str, ar
     // Without NAME the namespace is only a default, and the cluster must not check it.
     let (namespace, name) = args.name.map_or_else(Default::default, |name| (namespace.to_owned(), name));
     let holder_data = args.data.map(String::into_bytes);
-    let item = RenewItem { token: args.token, duration: args.duration.map(wire), namespace, name, holder_data };
+    let item = RenewItem {
+        token: args.token,
+        duration: args.duration.map(wire),
+        namespace,
+        name,
+        holder_data,
+        data_sequence: 0,
+    };
     let renewed = renewed(client, &place, item).await?;
     match printer.output {
         Some(Output::Json | Output::Yaml) => printer.document(&renewed),

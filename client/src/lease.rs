@@ -33,15 +33,15 @@ pub struct Lease {
     raw: RawClient,
     keepalive: Arc<Keepalive>,
     hold: Arc<Hold>,
-    /// The lock that makes newer data wait for the answer to older data.
-    publishing: Mutex<()>,
+    /// The number of the newest data. Its lock makes newer data wait for the answer to older data.
+    data_sequence: Mutex<u64>,
 }
 
 impl Lease {
     pub(crate) fn keep(raw: RawClient, keepalive: Arc<Keepalive>, hold: Hold, sent: Readings) -> Self {
         let hold = Arc::new(hold);
         keepalive.keep(&hold, sent);
-        Self { raw, keepalive, hold, publishing: Mutex::new(()) }
+        Self { raw, keepalive, hold, data_sequence: Mutex::new(0) }
     }
 
     /// Returns the namespace of the lease.
@@ -123,8 +123,8 @@ impl Lease {
     /// Publishes other data, at most 4 KiB, under the same token. Watches get an event if the data differs. A failure
     /// does not end the hold, and neither does dropping the future.
     ///
-    /// Calls are sent one after the other. An attempt that a replica has not answered may still arrive after a later
-    /// one, so put a counter into data whose order matters. All replicas must support cluster version 6.
+    /// Calls take effect in their order: an attempt that arrives late never replaces the data of a later call.
+    /// All replicas must support cluster version 6.
     ///
     /// # Errors
     /// [`Error::Refused`] if the lease is not held any more, or if a quota or the cluster version forbids the data.
@@ -133,8 +133,10 @@ impl Lease {
     pub async fn set_data(&self, data: impl Into<Vec<u8>>) -> Result<(), Error> {
         let (namespace, name) = (self.hold.namespace.clone(), self.hold.name.clone());
         let call = format!("set the data of {namespace}/{name}");
-        let item = RenewItem { token: self.token(), duration: None, namespace, name, holder_data: Some(data.into()) };
-        let _turn = self.publishing.lock().await;
+        let (token, holder_data) = (self.token(), Some(data.into()));
+        let mut sequence = self.data_sequence.lock().await;
+        *sequence += 1;
+        let item = RenewItem { token, duration: None, namespace, name, holder_data, data_sequence: *sequence };
         if self.is_held() {
             // Each attempt is a renewal, and a lease that was given up must not be renewed.
             match self.hold.ended().run_until_cancelled(self.raw.publish(item)).await.transpose()? {

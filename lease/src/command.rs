@@ -199,6 +199,9 @@ pub struct SetData {
     pub token: u64,
     /// The new `holder_data` of the lease.
     pub holder_data: Arc<[u8]>,
+    /// The holder's number for this data. The data is ignored if the hold has had a higher one since
+    /// [`crate::LeaseTable::use_version`]. With 0 it never is.
+    pub sequence: u64,
 }
 
 /// The parameters of a [`Command::Acquire`].

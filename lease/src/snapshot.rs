@@ -28,7 +28,7 @@ const FORMAT_WITHOUT_PRINCIPALS: u32 = 1;
 const FORMAT_WITHOUT_ATTACHMENTS: u32 = 2;
 /// The format of tables in which a lease has ever had an attachment, but that know no cluster version.
 const FORMAT_WITHOUT_VERSION: u32 = 3;
-/// The format of tables that know their cluster version, and since when each waiter waits.
+/// The format of tables that know their cluster version, since when each waiter waits, and the order of holder data.
 const FORMAT: u32 = 4;
 /// The mark that follows the table, and again the additions. Without it, a file that lost its end could be read as a
 /// smaller table.

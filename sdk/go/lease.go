@@ -14,6 +14,8 @@ type Lease struct {
 	hold         *hold
 	// publishing has an element while data is on its way, because newer data must wait for the answer.
 	publishing chan struct{}
+	// dataSequence is the number of the newest data, by which the cluster ignores late attempts.
+	dataSequence uint64
 }
 
 // Name returns the name of the lease.
@@ -60,6 +62,8 @@ func (l *Lease) Publish(ctx context.Context, data []byte) error {
 	}
 	var results []renewResult
 	sent, item := now(), object{"token": l.token, "holderData": base64.StdEncoding.EncodeToString(data)}
+	l.dataSequence++
+	item["dataSequence"] = l.dataSequence
 	if err := l.client.transport.run(ctx, renewCall([]object{item}, &results)); err != nil {
 		return err
 	}

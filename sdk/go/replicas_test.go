@@ -21,6 +21,9 @@ func TestALeaseHasOneHolderWhoPublishesAndReleases(t *testing.T) {
 		info := must(client.Get(ctx, "one"))
 		equal(t, []any{string(info.HolderData), info.Token}, []any{data, lease.Token()})
 	}
+	late := object{"token": lease.Token(), "holderData": "late", "dataSequence": 1}
+	check(client.transport.run(ctx, renewCall([]object{late}, new([]renewResult))))
+	equal(t, len(must(client.Get(ctx, "one")).HolderData), 0)
 	check(lease.Release(ctx))
 	equal(t, lease.Remaining(), 0)
 	equal(t, lease.Publish(ctx, nil).(*LostError).Reason, "RELEASED")

@@ -157,7 +157,8 @@ impl Session {
             return Ok(lost(reason));
         }
         let (namespace, name) = (self.namespace.clone(), resource.lease.clone());
-        let item = RenewItem { token, duration: None, namespace, name, holder_data: note.map(String::into_bytes) };
+        let item =
+            RenewItem { token, namespace, name, holder_data: note.map(String::into_bytes), ..RenewItem::default() };
         match self.client.raw().renew(vec![item]).await?.results.pop().and_then(|result| result.result) {
             Some(Renewal::Renewed(renewed)) => {
                 let mut answer = json!({"held": true, "resource": resource.text, "token": token});

@@ -156,6 +156,7 @@ impl Reader<'_> {
             owner: self.principal()?,
             holder: self.optional(Self::text)?,
             holder_data: self.bytes()?.into(),
+            data_sequence: self.data_sequence()?,
             acquire_time: self.wall()?,
             request: RequestKey::default(),
             fingerprint: 0,
@@ -357,6 +358,12 @@ impl Reader<'_> {
             end_reason: self.reason()?,
             end_revision: self.u64()?,
         })
+    }
+
+    fn data_sequence(&mut self) -> Result<u64> {
+        let sequence = if self.format == FORMAT { self.optional(Self::u64)? } else { None };
+        check(sequence != Some(0), "the sequence number of holder data is 0")?;
+        Ok(sequence.unwrap_or(0))
     }
 
     /// Reads an attachment and the number of the change that wrote it.

@@ -81,6 +81,9 @@ fn slot_of_lease(w: &mut impl Write, format: u32, hot: &Hot, cold: &Cold) -> Res
     principal(w, format, cold.owner.as_ref())?;
     optional(w, cold.holder.as_ref(), |w, holder| text(w, holder))?;
     bytes(w, &cold.holder_data)?;
+    if format == FORMAT {
+        optional(w, Some(&cold.data_sequence).filter(|sequence| **sequence != 0), |w, sequence| u64(w, *sequence))?;
+    }
     u64(w, cold.acquire_time.0)?;
     u64(w, hot.token)?;
     u32(w, hot.duration_ms)?;

@@ -55,6 +55,7 @@ impl LeaseTable {
             owner: context.sender.principal.clone(),
             holder: None,
             holder_data: Arc::default(),
+            data_sequence: 0,
             acquire_time: context.wall,
             request: RequestKey::default(),
             fingerprint: 0,
@@ -106,7 +107,7 @@ impl LeaseTable {
         cold.transitions += u64::from(holder_changes);
         cold.owner = grant.principal;
         cold.holder = Some(grant.holder);
-        cold.holder_data = grant.holder_data;
+        (cold.holder_data, cold.data_sequence) = (grant.holder_data, 0);
         cold.acquire_time = context.wall;
         cold.request = grant.request;
         cold.fingerprint = grant.fingerprint;

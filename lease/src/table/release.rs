@@ -29,7 +29,9 @@ impl LeaseTable {
     pub(super) fn revoke(&mut self, revoke: &Revoke, context: &mut ApplyContext) -> Outcome {
         let Some(slot) = self.slot(&revoke.key) else { return Outcome::Refused(Refusal::NotFound) };
         self.expire_on_touch(slot, context);
-        if self.tokens.get(revoke.token, &self.slots) == Some(slot) {
+        // bug_stale_revoke: a revocation that is sent again ends the hold of the next holder.
+        let token = if crate::bug!("bug_stale_revoke") { self.slots.hot(slot).token } else { revoke.token };
+        if self.tokens.get(token, &self.slots) == Some(slot) {
             self.end_hold(slot, EndReason::Revoked, false, context);
         }
         let was_revoked = self.ended.by_token(revoke.token).is_some_and(|ended| ended.reason == EndReason::Revoked);

@@ -2,7 +2,10 @@
 
 use std::sync::Arc;
 
-use super::{ApplyContext, LeaseTable, Usage, slots::Slot};
+use super::{
+    ApplyContext, LeaseTable, Usage,
+    slots::{Cold, Slot},
+};
 use crate::{EndReason, EventKind, LeaseKey, Lost, Outcome, Renew, RenewItem, RenewResult, SetData};
 
 /// The number of slots that are looked up before the first of them is changed. With a million leases, each lookup
@@ -36,8 +39,15 @@ impl LeaseTable {
             Ok(slot) => slot,
             Err(reason) => return Outcome::Ended { token: set.token, reason },
         };
-        let present = &self.slots.cold(slot).holder_data;
+        let Cold { holder_data: present, data_sequence, .. } = self.slots.cold(slot);
+        // bug_late_data: an attempt that its client has given up replaces data that was acknowledged since.
+        if (1..*data_sequence).contains(&set.sequence) && !crate::bug!("bug_late_data") {
+            return Outcome::Done;
+        }
+        // The snapshots of a table without a version have no room for the number.
+        let sequence = if self.version == 0 { 0 } else { set.sequence.max(*data_sequence) };
         if *present == set.holder_data {
+            self.slots.cold_mut(slot).data_sequence = sequence;
             return Outcome::Done;
         }
         let growth = Usage { bytes: set.holder_data.len().saturating_sub(present.len()) as u64, ..Usage::default() };
@@ -47,7 +57,7 @@ impl LeaseTable {
         let revision = self.next_revision();
         self.discharge(slot);
         let cold = self.slots.cold_mut(slot);
-        (cold.holder_data, cold.revision) = (set.holder_data.clone(), revision);
+        (cold.holder_data, cold.data_sequence, cold.revision) = (set.holder_data.clone(), sequence, revision);
         self.slots.hot_mut(slot).renew_revision = revision;
         self.charge(slot);
         self.record(context, EventKind::Updated, self.view(slot), None);

@@ -14,7 +14,7 @@ use crate::{Attachment, Hold, Labels, LeaseTime, SessionId, UnixMillis, WaiterId
 const HOT_CHUNK: usize = 85;
 /// The number of cold parts in a chunk, which fills 20 KiB. The parts are stored in place; an `Arc` for each would cost
 /// 24 bytes more a lease.
-const COLD_CHUNK: usize = 102;
+const COLD_CHUNK: usize = 98;
 
 /// The number of holds that a lease remembers, the present one included.
 pub(crate) const RECENT_HOLDS: usize = 8;
@@ -58,6 +58,8 @@ pub(crate) struct Cold {
     /// The holder of the newest grant.
     pub(crate) holder: Option<Arc<str>>,
     pub(crate) holder_data: Arc<[u8]>,
+    /// The highest [`crate::SetData::sequence`] since the newest grant.
+    pub(crate) data_sequence: u64,
     pub(crate) acquire_time: UnixMillis,
     /// The request that was granted; zero if the lease is not held.
     pub(crate) request: RequestKey,
@@ -102,7 +104,7 @@ impl Cold {
     }
 }
 
-const _: () = assert!(size_of::<Hot>() == 48 && size_of::<Cold>() == 200, "a million leases fit into 500 MB");
+const _: () = assert!(size_of::<Hot>() == 48 && size_of::<Cold>() == 208, "a million leases fit into 500 MB");
 
 /// The waiter that was granted the lease, and its session. It exists until the holder renews for the first time.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -49,8 +49,8 @@ fn random_command() -> impl Strategy<Value = RandomCommand> {
         1 => (proptest::option::of(1..5_u64), proptest::option::of(1..5_u32))
             .prop_map(|(leases, waiters)| RandomCommand::SetLimits { leases, waiters }),
         2 => (name.clone(), any::<u16>()).prop_map(|(name, token)| RandomCommand::Revoke { name, token }),
-        2 => (name.clone(), any::<u16>(), 0..3_usize)
-            .prop_map(|(name, token, bytes)| RandomCommand::SetData { name, token, bytes }),
+        2 => (name.clone(), any::<u16>(), 0..3_usize, 0..4_u64)
+            .prop_map(|(name, token, bytes, sequence)| RandomCommand::SetData { name, token, bytes, sequence }),
         1 => (name, any::<bool>(), prop::bool::weighted(0.2))
             .prop_map(|(name, force, stale)| RandomCommand::Delete { name, force, stale }),
     ]

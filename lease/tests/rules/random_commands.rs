@@ -33,7 +33,7 @@ pub(crate) enum RandomCommand {
     Delete { name: usize, force: bool, stale: bool },
     Replace { name: usize, attachment: Option<u8>, hold: HoldChange, stale: bool },
     Revoke { name: usize, token: u16 },
-    SetData { name: usize, token: u16, bytes: usize },
+    SetData { name: usize, token: u16, bytes: usize, sequence: u64 },
     SetLimits { leases: Option<u64>, waiters: Option<u32> },
 }
 
@@ -92,10 +92,11 @@ pub(crate) fn command(random: &RandomCommand, naive: &NaiveTable) -> Command {
             key: key(NAMES[name]),
             token: recent(&naive.tokens, token).unwrap_or(0),
         })),
-        RandomCommand::SetData { name, token, bytes } => Command::SetData(Box::new(SetData {
+        RandomCommand::SetData { name, token, bytes, sequence } => Command::SetData(Box::new(SetData {
             key: key(NAMES[name]),
             token: recent(&naive.tokens, token).unwrap_or(0),
             holder_data: vec![b'x'; bytes].into(),
+            sequence,
         })),
         RandomCommand::SetLimits { leases, waiters } => {
             Command::SetLimits { leases_per_namespace: leases, waiters_per_lease: waiters }
@@ -253,6 +254,7 @@ pub(crate) fn compare_with_naive_table(rounds: &[Round], capacity: (usize, usize
         if commands.iter().any(|command| matches!(command, Command::Revoke(_))) {
             table.use_version(6);
             twin.use_version(6);
+            naive.has_version = true;
         }
         if round.inert {
             let hash = table.state_hash();

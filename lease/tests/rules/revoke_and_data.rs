@@ -14,7 +14,11 @@ fn revoke(name: &str, token: u64) -> Command {
 }
 
 fn set_data(token: u64, data: &str) -> Command {
-    Command::SetData(Box::new(SetData { key: key("a"), token, holder_data: data.as_bytes().into() }))
+    numbered_data(token, data, 0)
+}
+
+fn numbered_data(token: u64, data: &str, sequence: u64) -> Command {
+    Command::SetData(Box::new(SetData { key: key("a"), token, holder_data: data.as_bytes().into(), sequence }))
 }
 
 #[test]
@@ -47,6 +51,32 @@ fn new_data_keeps_token_and_deadline_and_counts_against_quotas() {
     let both = Entry { senders, ..entry(6, [set_data(token, "there"), set_data(token, "")]) };
     let outcomes = fixture.table.apply(LEADER, both, false).outcomes;
     assert!(matches!(outcomes[..], [Outcome::Refused(Refusal::QuotaExceeded { .. }), Outcome::Done]), "{outcomes:?}");
+}
+
+#[test]
+fn late_data_never_replaces_newer_data_of_its_hold() {
+    let mut fixture = Fixture::new();
+    fixture.table.use_version(6);
+    let token = fixture.grant(0, "a", "first");
+    let steps = [
+        (2, "second", "second"),
+        (1, "late", "second"),
+        // Data that changes nothing counts, too.
+        (4, "second", "second"),
+        (3, "late", "second"),
+        // Data without a number takes effect, and the hold keeps its highest number.
+        (0, "by hand", "by hand"),
+        (3, "late", "by hand"),
+    ];
+    for (sequence, sent, expected) in steps {
+        assert_eq!(fixture.one(1, numbered_data(token, sent, sequence)), Outcome::Done);
+        assert_eq!(&*fixture.lease("a").holder_data, expected.as_bytes(), "after number {sequence}");
+        fixture.table = restore(&bytes(&fixture.table)).expect("a written snapshot can be restored");
+    }
+    fixture.one(2, revoke("a", token));
+    let next = fixture.grant(2, "a", "next");
+    fixture.one(3, numbered_data(next, "anew", 1));
+    assert_eq!(&*fixture.lease("a").holder_data, b"anew");
 }
 
 #[test]

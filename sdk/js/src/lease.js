@@ -11,6 +11,8 @@ export class Lease {
   #hold;
   /** The end of the last publication, because newer data must wait for the answer to older data. */
   #published = Promise.resolve();
+  /** The number of the newest data, by which the cluster ignores late attempts. */
+  #dataSequence = 0;
 
   constructor({ transport, path, name, holder }, hold) {
     this.#transport = transport;
@@ -37,7 +39,7 @@ export class Lease {
   }
 
   async publish(data, options = {}) {
-    const items = [{ token: this.token, holderData: base64(data) }];
+    const items = [{ token: this.token, holderData: base64(data), dataSequence: ++this.#dataSequence }];
     const published = this.#published.then(async () => {
       const { signal, unlink } = link(options.signal, this.signal);
       const sent = now();

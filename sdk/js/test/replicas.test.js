@@ -46,6 +46,9 @@ test('a lease has one holder, who publishes and releases', async (t) => {
     const { holderData, token } = await client.get('one');
     assert.deepEqual([holderData, token], [data, lease.token]);
   }
+  const body = JSON.stringify({ items: [{ token: lease.token, holderData: 'late', dataSequence: 3 }] });
+  assert.ok((await fetch(`${TENURE_URLS.split(',')[0]}/v1/renew`, { method: 'POST', body })).ok);
+  assert.equal((await client.get('one')).holderData.length, 0);
   await lease.release();
   assert.equal((await lease.lost).reason, 'RELEASED');
   await assert.rejects(lease.publish('late'), { name: 'LeaseLostError' });

@@ -1,8 +1,10 @@
 """Locks, reads and recipes on a healthy cluster."""
 
+import json
 import queue
 import threading
 import time
+import urllib.request
 
 import pytest
 from support import TIMEOUT, until
@@ -75,6 +77,16 @@ def test_published_data_keeps_the_token(client):
             event = next(events)
             assert (event.type, event.lease.data, event.lease.token) == ("UPDATED", data, lease.token)
     assert list(events) == []
+
+
+def test_a_late_attempt_does_not_replace_newer_data(client, cluster):
+    with client.lease("a") as lease:
+        lease.publish("old")
+        lease.publish("new")
+        late = json.dumps({"items": [{"token": lease.token, "holderData": "b2xk", "dataSequence": 1}]})
+        direct = urllib.request.build_opener(urllib.request.ProxyHandler({}))
+        direct.open(f"{cluster.urls[0]}/v1/renew", late.encode(), TIMEOUT).close()
+        assert client.get("a").data == b"new"
 
 
 def test_closing_a_client_ends_its_holds_and_waits(client, connect, pool):

@@ -28,6 +28,7 @@ pub(super) struct Item {
     index: usize,
     token: u64,
     data: Vec<u8>,
+    sequence: u64,
 }
 
 /// Takes the data out of a message, and checks it.
@@ -40,7 +41,7 @@ pub(super) fn take(message: &mut v1::RenewRequest) -> Result<Vec<Item>, Status> 
             break;
         }
         violations.holder_data(&format!("items[{index}]."), &data);
-        items.push(Item { index, token: item.token, data });
+        items.push(Item { index, token: item.token, data, sequence: item.data_sequence });
     }
     violations.into_result(items)
 }
@@ -68,7 +69,7 @@ impl Publisher<'_> {
         join_all(publishing).await;
     }
 
-    async fn publish(&self, Item { token, data, .. }: Item) -> Result<(), Status> {
+    async fn publish(&self, Item { token, data, sequence, .. }: Item) -> Result<(), Status> {
         self.permissions.count_request()?;
         let parts = &self.service.parts;
         let held_lease = || parts.applied_state.table.read().key_of_token(token);
@@ -80,7 +81,7 @@ impl Publisher<'_> {
         let need = of_lease(Verb::Acquire, &lease.namespace, &lease.name);
         self.permissions.check_change(&need)?;
         let key = peer::Key { namespace: lease.namespace.to_string(), name: lease.name.to_string() };
-        let set = peer::SetData { key: Some(key.clone()), token, holder_data: data.into() };
+        let set = peer::SetData { key: Some(key.clone()), token, holder_data: data.into(), sequence };
         match submit(self.router, validate::command(CommandKind::SetData(set)), self.timeout).await?.kind {
             Some(OutcomeKind::Done(_)) => {
                 self.permissions.record_change(&need, "DATA_SET", |record| record.token = Some(token));

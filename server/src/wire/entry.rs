@@ -206,6 +206,7 @@ fn command_from_wire(n: usize, command: peer::Command) -> Result<Command, Decode
             key: key(set.key)?,
             token: set.token,
             holder_data: Arc::from(&set.holder_data[..]),
+            sequence: set.sequence,
         })),
         Kind::SetLimits(limits) => Command::SetLimits {
             leases_per_namespace: Some(limits.leases_per_namespace).filter(|limit| *limit != 0),

@@ -118,6 +118,7 @@ mod tests {
     fn message_of_prost_is_read_and_written_back_unchanged() {
         let item = RenewItem {
             holder_data: None,
+            data_sequence: 0,
             token: u64::MAX,
             duration: Some(prost_types::Duration { seconds: -1, nanos: 5 }),
             namespace: "n".into(),

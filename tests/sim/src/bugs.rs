@@ -23,7 +23,7 @@ pub(crate) struct Bug {
 pub(crate) enum FoundBy {
     /// The simulation, within this number of seeds.
     Seeds(u64),
-    /// A test of the lease table, which must fail. Some mistakes cannot show in a whole cluster.
+    /// A test of the lease table, which must fail. Some mistakes show rarely or never in a whole cluster.
     LeaseTest(&'static str),
 }
 
@@ -57,6 +57,8 @@ bugs! {
     "bug_last_first" "the last waiter is granted first" Seeds(60);
     "bug_wait_never_ends" "a lease is granted to a waiter whose wait is over" Seeds(60);
     "bug_stale_release" "an old token releases the present hold" Seeds(60);
+    "bug_stale_revoke" "an old token revokes the present hold" LeaseTest("revoke_and_data::revocation_hands_over_and_its_repeat_spares_the_next_holder");
+    "bug_late_data" "holder data that arrives late replaces newer data" LeaseTest("revoke_and_data::late_data_never_replaces_newer_data_of_its_hold");
     "bug_gives_back_renewed" "a broken stream gives back a hold that was renewed" Seeds(60);
     "bug_any_principal" "whoever knows a token may use it" Seeds(60);
     "bug_write_retried" "an edit without an answer is sent again" Seeds(60);

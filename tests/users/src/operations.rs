@@ -144,7 +144,9 @@ impl<E: Environment> User<E> {
         let op = self.begin(None, Call::Renew { lease: self.full_name(name), token, duration_ms });
         let namespace = self.habits.namespace.clone();
         let duration = duration.and_then(|duration| duration.try_into().ok());
-        let item = v1::RenewItem { token, namespace, name: name.into(), duration, holder_data };
+        // The numbers of operations grow.
+        let data_sequence = if holder_data.is_some() { op } else { 0 };
+        let item = v1::RenewItem { token, namespace, name: name.into(), duration, holder_data, data_sequence };
         let outcome = match self.client.raw().renew(vec![item]).await {
             Ok(answer) => from_wire::renewed(&answer, 0),
             Err(error) => from_wire::failed(&error),

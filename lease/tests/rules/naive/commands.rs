@@ -103,7 +103,11 @@ impl NaiveTable {
             let (reason, _) = self.renew(token, None, Some(name)).expect_err("the token does not hold the lease");
             return OutcomeSummary::Ended { token, reason };
         }
-        if self.lease(name).data != *set.holder_data {
+        let is_late = set.sequence != 0 && self.lease(name).data_sequences.iter().any(|seen| *seen > set.sequence);
+        if self.has_version {
+            self.lease(name).data_sequences.push(set.sequence);
+        }
+        if !is_late && self.lease(name).data != *set.holder_data {
             let revision = self.next_revision();
             let lease = self.lease(name);
             (lease.data, lease.revision, lease.renew_revision) = (set.holder_data.to_vec(), revision, revision);

@@ -30,6 +30,7 @@ impl NaiveTable {
         lease.renew_revision = revision;
         lease.expired = false;
         lease.data.clear();
+        lease.data_sequences.clear();
         lease.hold = Some(Hold { request, deadline: now + u64::from(initial), claim });
         self.tokens.push(revision);
         self.events.push((revision, ACQUIRED, name.into(), ended));

@@ -115,6 +115,7 @@ struct Hold {
 #[derive(Clone, Debug, Default)]
 struct Lease {
     data: Vec<u8>,
+    data_sequences: Vec<u64>,
     hold: Option<Hold>,
     token: u64,
     duration: u32,
@@ -156,6 +157,8 @@ pub(crate) struct NaiveTable {
     /// The principal that sent the present command.
     sender: Option<String>,
     pub(crate) counter: u64,
+    /// True once the real table knows its cluster version.
+    pub(crate) has_version: bool,
     leases: BTreeMap<String, Lease>,
     /// The time at which each session was last kept alive, and whether it has lapsed.
     sessions: BTreeMap<u64, (u64, bool)>,

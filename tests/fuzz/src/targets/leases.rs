@@ -104,7 +104,12 @@ impl Bytes<'_> {
                 RandomCommand::Replace { name, attachment, hold, stale: self.one_in(8) }
             }
             10 if self.one_in(2) => RandomCommand::Revoke { name, token: self.next().into() },
-            10 => RandomCommand::SetData { name, token: self.next().into(), bytes: self.below(3) },
+            10 => RandomCommand::SetData {
+                name,
+                token: self.next().into(),
+                bytes: self.below(3),
+                sequence: self.below(4) as u64,
+            },
             _ => RandomCommand::Acquire {
                 name,
                 holder: self.below(3),

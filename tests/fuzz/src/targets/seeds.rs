@@ -193,6 +193,7 @@ fn requests() -> NamedInputs {
     };
     let item = v1::RenewItem {
         holder_data: None,
+        data_sequence: 0,
         token: START + 1,
         duration: seconds(20),
         namespace: namespace.clone(),

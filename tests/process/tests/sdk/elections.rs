@@ -215,6 +215,11 @@ async fn observers_see_proclaimed_data_under_the_same_token() -> anyhow::Result<
         let seen = tokio::time::timeout(HANG_TIMEOUT, observed.next()).await??.map(|seen| (seen.token, seen.data));
         ensure!(seen == Some((leadership.token(), data.into())), "{seen:?}");
     }
+    // A replica that was frozen delivers an attempt of the second call.
+    let mut late = tenure_tests::api::renewal(leadership.token());
+    (late.holder_data, late.data_sequence) = (Some("moved".into()), 2);
+    cluster.api().renew(vec![late]).await?;
+    ensure!(client.get("main").await?.data.is_empty());
     ensure!(leadership.proclaim(&[0; 5_000]).await.is_err());
     ensure!(leadership.is_leader(), "{:?}", leadership.lease().lost_reason());
     leadership.resign().await?;

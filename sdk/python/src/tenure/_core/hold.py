@@ -55,6 +55,8 @@ class Hold:
         self.resigned = self.given_back = False
         self.last_error: Exception | None = None
         self.published: bytes | None = None
+        # The number of the newest data, by which the cluster ignores late attempts.
+        self.data_sequence = 0
         self.publishing: asyncio.Lock | None = None
         self._give_up = sent.plus(safe_duration(terms.duration) - terms.stop_before)
         self._reason: str | None = None

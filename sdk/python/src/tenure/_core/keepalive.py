@@ -65,7 +65,8 @@ class Keepalive:
     async def publish(self, hold: Hold, data: bytes) -> None:
         """Replaces the data of a hold, after all earlier data has been answered."""
         hold.publishing = hold.publishing or asyncio.Lock()
-        item = {"token": hold.token, "holderData": b64encode(data).decode()}
+        hold.data_sequence += 1
+        item = {"token": hold.token, "holderData": b64encode(data).decode(), "dataSequence": hold.data_sequence}
         async with hold.publishing:
             begun, in_doubt = clock.now(), False
             while hold.remaining():

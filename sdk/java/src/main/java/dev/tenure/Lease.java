@@ -14,6 +14,8 @@ public final class Lease implements AutoCloseable {
     private final Hold hold;
     /** The lock that makes newer data wait for the answer to older data. */
     private final ReentrantLock publishing = new ReentrantLock(true);
+    /** The number of the newest data, by which the cluster ignores late attempts. */
+    private long dataSequence;
 
     Lease(Client client, String name, String holder, Hold hold) {
         this.client = client;
@@ -67,7 +69,7 @@ public final class Lease implements AutoCloseable {
         publishing.lockInterruptibly();
         try {
             long sent = Clock.now();
-            var items = List.of(Map.of("token", hold.token, "holderData", data));
+            var items = List.of(Map.of("token", hold.token, "holderData", data, "dataSequence", ++dataSequence));
             hold.apply(Call.renew(client.transport, items, this::check).only().list("results").get(0), sent);
             check();
         } finally {

@@ -39,7 +39,10 @@ final class ReplicaTests {
         equal(info(client, "one").holderData(), DATA);
         equal(client.lease("one").tryAcquire(), Optional.empty());
         equal(client.lease("one").tryAcquire(Duration.ofMillis(100)), Optional.empty());
+        lease.publish(DATA);
         lease.publish(new byte[0]);
+        var late = List.of(Map.of("token", lease.token(), "holderData", DATA, "dataSequence", 1));
+        Call.renew(client.transport, late, lease::check).only();
         equal(info(client, "one").holderData().length, 0);
         equal(info(client, "one").token(), lease.token());
         Thread.currentThread().interrupt();
