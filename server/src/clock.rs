@@ -34,6 +34,14 @@ impl Readings {
         let boottime = self.boottime_ns.saturating_sub(earlier.boottime_ns);
         boottime.min(self.monotonic_raw_ns.saturating_sub(earlier.monotonic_raw_ns))
     }
+
+    /// Returns the later reading of each clock.
+    pub(crate) fn latest(self, other: Self) -> Self {
+        Self {
+            boottime_ns: self.boottime_ns.max(other.boottime_ns),
+            monotonic_raw_ns: self.monotonic_raw_ns.max(other.monotonic_raw_ns),
+        }
+    }
 }
 
 /// The machine's clocks.

@@ -4,6 +4,8 @@
 //! **Invariant**: stamps never decrease, and none runs more than [`MAX_AHEAD_MS`] milliseconds ahead of the lease clock
 //! last applied. So the clock pauses while nothing can be committed, and neither an outage nor a suspended machine ends
 //! every lease at once.
+//!
+//! **Invariant**: between two stamps, the lease clock gains less than 1 ms on either clock of the raft leader.
 
 use std::time::Duration;
 
@@ -25,9 +27,9 @@ const NS_PER_MS: u64 = 1_000_000;
 /// The clock of one raft leader for one term.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct LeaseClock {
-    /// The time that the clock showed at the readings `at`.
-    anchor: LeaseTime,
-    /// The readings that belong to `anchor`.
+    /// The nanoseconds that the clock showed at the readings `at`.
+    time_ns: u128,
+    /// The readings that belong to `time_ns`.
     at: Readings,
     /// The newest stamp.
     last: LeaseTime,
@@ -39,7 +41,7 @@ impl LeaseClock {
         // bug_leader_clock: deadlines are instants of the raft leader's own clock, which differs from the next raft
         // leader's (hiqlite's node clock).
         let applied = if bug!("bug_leader_clock") { LeaseTime(now.boottime_ns / NS_PER_MS) } else { applied };
-        Self { anchor: applied, at: now, last: applied }
+        Self { time_ns: nanoseconds(applied), at: now, last: applied }
     }
 
     /// Starts again from the clock last applied, in the same term after a loss of the quorum. Earlier stamps may still
@@ -50,20 +52,26 @@ impl LeaseClock {
             // leases, k8s#65497's kind).
             return;
         }
-        self.anchor = applied;
+        self.time_ns = nanoseconds(applied);
         self.at = now;
         self.last = self.last.max(applied);
     }
 
     /// Returns the stamp for an entry that is complete.
     pub(super) fn stamp(&mut self, now: Readings, applied: LeaseTime) -> LeaseTime {
-        let mut time = self.anchor.after(now.elapsed_min(self.at) / NS_PER_MS);
-        let ceiling = applied.after(MAX_AHEAD_MS);
-        if time > ceiling && !bug!("bug_clock_in_outage") && !bug!("bug_leader_clock") {
-            time = ceiling;
-            self.anchor = ceiling;
-            self.at = now;
+        // Each step adds the smaller progress of the two clocks. The smaller progress over many steps would not do: a
+        // clock that has fallen behind during the term would count while NTP slews it forward, by up to 8.3 %.
+        let mut time_ns = self.time_ns + u128::from(now.elapsed_min(self.at));
+        let ceiling = nanoseconds(applied.after(MAX_AHEAD_MS));
+        let pauses = time_ns > ceiling && !bug!("bug_clock_in_outage") && !bug!("bug_leader_clock");
+        if pauses {
+            time_ns = ceiling;
         }
+        // bug_clock_catches_up: the smaller progress is taken since the beginning of the term.
+        if pauses || !bug!("bug_clock_catches_up") {
+            (self.time_ns, self.at) = (time_ns, self.at.latest(now));
+        }
+        let time = LeaseTime(u64::try_from(time_ns / u128::from(NS_PER_MS)).unwrap_or(u64::MAX));
         self.last = time.max(applied).max(self.last);
         self.last
     }
@@ -78,9 +86,13 @@ impl LeaseClock {
         if when <= self.last {
             return Duration::ZERO;
         }
-        let ahead = when.since(self.anchor).saturating_mul(NS_PER_MS);
+        let ahead = u64::try_from(nanoseconds(when).saturating_sub(self.time_ns)).unwrap_or(u64::MAX);
         Duration::from_nanos(ahead.saturating_sub(now.elapsed_min(self.at)))
     }
+}
+
+fn nanoseconds(time: LeaseTime) -> u128 {
+    u128::from(time.0) * u128::from(NS_PER_MS)
 }
 
 #[cfg(test)]
@@ -115,6 +127,37 @@ mod tests {
         let mut clock = LeaseClock::anchored(LeaseTime(0), at_ms(0));
         let now = Readings { boottime_ns: 900 * NS_PER_MS, monotonic_raw_ns: 100 * NS_PER_MS };
         assert_eq!(clock.stamp(now, LeaseTime(0)), LeaseTime(100));
+    }
+
+    /// Stamps every 500 ms of true time, while the two clocks run at these rates in millionths. Returns the last stamp.
+    fn run(clock: &mut LeaseClock, now: &mut Readings, seconds: u64, rates: [u64; 2]) -> u64 {
+        for _ in 0..2 * seconds {
+            now.boottime_ns += 500 * rates[0];
+            now.monotonic_raw_ns += 500 * rates[1];
+            clock.stamp(*now, clock.last());
+        }
+        clock.last().0
+    }
+
+    #[test]
+    fn clock_that_is_slewed_forward_after_a_long_term_ends_no_hold_early() {
+        // The quartz is 0.005 % fast for a day, and chrony then slews by one twelfth, which is its limit.
+        for (term, slew) in
+            [([1_000_000, 1_000_050], [1_083_333, 1_000_000]), ([1_000_050, 1_000_000], [1_000_000, 1_083_333])]
+        {
+            let mut now = Readings::default();
+            let mut clock = LeaseClock::anchored(LeaseTime(0), now);
+            let granted = run(&mut clock, &mut now, 24 * 3600, term);
+            assert_eq!(run(&mut clock, &mut now, 15, slew) - granted, 15_000);
+        }
+    }
+
+    #[test]
+    fn older_readings_count_no_time_twice() {
+        let mut clock = LeaseClock::anchored(LeaseTime(0), at_ms(0));
+        for (ms, stamp) in [(300, 300), (100, 300), (400, 400)] {
+            assert_eq!(clock.stamp(at_ms(ms), LeaseTime(0)), LeaseTime(stamp));
+        }
     }
 
     #[test]

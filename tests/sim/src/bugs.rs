@@ -45,6 +45,7 @@ bugs! {
     "bug_expiry_without_term" "a deposed raft leader ends a hold that its successor renewed" Seeds(60);
     "bug_leader_clock" "deadlines are instants of the raft leader's own clock" Seeds(60);
     "bug_clock_in_outage" "the lease clock runs while nothing can be committed" Seeds(60);
+    "bug_clock_catches_up" "the lease clock follows a clock that is slewed forward after it has fallen behind" Seeds(60);
     "bug_deadlines_reset" "a new raft leader gives every hold its full time again" Seeds(60);
     "bug_expiry_first" "an entry expires holds before it applies its renewals" Seeds(60);
     "bug_expiry_at_deadline" "a hold ends at its deadline, not after it" Seeds(60);

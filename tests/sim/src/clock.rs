@@ -1,4 +1,4 @@
-//! The clocks of simulated machines, which drift and jump. True time is turmoil's.
+//! The clocks of simulated machines, which drift, jump and are slewed. True time is turmoil's.
 
 use std::{fmt, sync::Arc, time::Duration};
 
@@ -37,10 +37,34 @@ struct Line {
     reading: u64,
     /// The rate by which it runs too fast, in parts per billion.
     drift: i64,
+    slew: Option<Slew>,
+}
+
+/// A time daemon that makes a clock gain for a while, then lose as much, and so on.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Slew {
+    /// The clock that is slewed: 0 or 1. The other one keeps the promise about clocks.
+    pub(crate) clock: usize,
+    /// The nanoseconds for which it gains.
+    pub(crate) length: u64,
+    /// The nanoseconds of its cycle that have passed when the run begins.
+    pub(crate) phase: u64,
+}
+
+impl Slew {
+    /// Returns the nanoseconds by which the clock is ahead. The rate is one twelfth, the default limit of chrony.
+    fn ahead(self, now: u64) -> u64 {
+        let in_cycle = now.wrapping_add(self.phase) % (2 * self.length);
+        in_cycle.min(2 * self.length - in_cycle) / 12
+    }
 }
 
 impl Line {
     fn at(&self, now: u64) -> u64 {
+        self.unslewed(now).saturating_add(self.slew.map_or(0, |slew| slew.ahead(now)))
+    }
+
+    fn unslewed(&self, now: u64) -> u64 {
         let elapsed = i128::from(now.saturating_sub(self.since));
         let own = elapsed + elapsed * i128::from(self.drift) / 1_000_000_000;
         self.reading.saturating_add(u64::try_from(own.max(0)).unwrap_or(u64::MAX))
@@ -48,6 +72,17 @@ impl Line {
 
     /// Returns the true time at which the clock shows a reading, unless it is changed before.
     fn when(&self, reading: u64) -> u64 {
+        let most_ahead = self.slew.map_or(0, |slew| slew.length / 12);
+        let (mut early, mut late) =
+            (self.when_unslewed(reading.saturating_sub(most_ahead)), self.when_unslewed(reading));
+        while early < late {
+            let middle = early.midpoint(late);
+            if self.at(middle) < reading { early = middle + 1 } else { late = middle }
+        }
+        late
+    }
+
+    fn when_unslewed(&self, reading: u64) -> u64 {
         let own = i128::from(reading.saturating_sub(self.reading));
         self.since.saturating_add(
             u64::try_from(own * 1_000_000_000 / (1_000_000_000 + i128::from(self.drift))).unwrap_or(u64::MAX),
@@ -55,7 +90,7 @@ impl Line {
     }
 
     fn touch(&mut self, now: u64) {
-        self.reading = self.at(now);
+        self.reading = self.unslewed(now);
         self.since = now;
     }
 }
@@ -63,9 +98,10 @@ impl Line {
 impl MachineClock {
     /// Creates clocks. `drifts` are the rates by which the two clocks run too fast, in parts per billion; `origin` is
     /// their first reading.
-    pub(crate) fn new(drifts: [i64; 2], origin: u64, wall_offset: i64) -> Self {
-        let line = |drift, reading| Line { since: 0, reading, drift };
-        let both = [line(drifts[0], origin), line(drifts[1], origin / 2)];
+    pub(crate) fn new(drifts: [i64; 2], origin: u64, wall_offset: i64, slew: Option<Slew>) -> Self {
+        let line =
+            |at: usize, reading| Line { since: 0, reading, drift: drifts[at], slew: slew.filter(|it| it.clock == at) };
+        let both = [line(0, origin), line(1, origin / 2)];
         Self { inner: Arc::new(Mutex::new(Clocks { both, wall_offset })) }
     }
 

@@ -5,10 +5,12 @@ use std::time::Duration;
 use rand::{Rng as _, SeedableRng as _, rngs::StdRng};
 use tenure_server::config::RaftTiming;
 
+use crate::clock::Slew;
+
 /// The behaviour of the clocks of a run.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Clocks {
-    /// Clocks drift within the promise: by at most 0.1 % between any two.
+    /// Clocks drift within the promise: by at most 0.1 % between any two that are not slewed.
     Promised,
     /// Clocks drift beyond the promise, and jump. Tokens must still be right, but holders may believe too long.
     Wild,
@@ -74,6 +76,14 @@ impl Plan {
     /// an attachment, and write their snapshots in an older format.
     pub(crate) fn has_front_ends(&self) -> bool {
         self.derived("front ends") >> 32 & 1 == 0
+    }
+
+    /// Returns the slew of a machine. In a third of the runs, every machine has one clock that is slewed.
+    pub(crate) fn slew(&self, machine: &str) -> Option<Slew> {
+        let mut rng = self.rng(&format!("slew of {machine}"));
+        let length = rng.random_range(2_000_000_000..8_000_000_000);
+        let slew = Slew { clock: rng.random_range(0..2), length, phase: rng.random_range(0..2 * length) };
+        self.rng("slews").random_ratio(1, 3).then_some(slew)
     }
 
     /// Returns a generator for one part of the run. Its choices do not depend on those of other parts.

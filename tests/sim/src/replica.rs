@@ -65,6 +65,7 @@ impl Machine {
             drifts(&run.plan, &mut rng),
             rng.random_range(0..1 << 40),
             rng.random_range(-100_000..100_000),
+            run.plan.slew(&name),
         );
         let disk = SimDisk::new(id, rng.random(), run.plan.slowest_sync);
         Self {

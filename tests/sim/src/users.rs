@@ -89,7 +89,12 @@ pub(crate) struct UserMachine {
 impl UserMachine {
     pub(crate) fn new(name: String, run: &Arc<RunState>, replicas: &[String]) -> Self {
         let mut rng = run.plan.rng(&name);
-        let clock = MachineClock::new(replica::drifts(&run.plan, &mut rng), rng.random_range(0..1 << 40), 0);
+        let clock = MachineClock::new(
+            replica::drifts(&run.plan, &mut rng),
+            rng.random_range(0..1 << 40),
+            0,
+            run.plan.slew(&name),
+        );
         let endpoints = replicas.iter().map(|replica| net::address(replica, CLIENT_PORT)).collect();
         Self { machine: SimulatedMachine { name, clock, run: Arc::clone(run) }, boots: Rc::default(), endpoints }
     }
