@@ -175,7 +175,8 @@ impl Default for RaftTiming {
 pub struct ServiceLimits {
     /// The shortest duration that a lease may have. Default 1 s, at least 100 ms.
     pub min_duration: Duration,
-    /// The longest duration that a lease may have. Default and maximum 24 h.
+    /// The longest duration that a lease may have. Default and maximum 24 h. The default does not bind Kubernetes
+    /// clients, and every other value does.
     pub max_duration: Duration,
     /// The number of commands that may wait to be proposed in each of two queues: one for renewals and similar
     /// commands, one for the rest. More are refused with RESOURCE_EXHAUSTED. Default 65,536.
@@ -195,6 +196,23 @@ pub struct ServiceLimits {
 impl ServiceLimits {
     pub(crate) const MAX_LEASES_PER_NAMESPACE: u64 = 1 << 40;
     pub(crate) const MAX_WAITERS_PER_LEASE: u64 = 10_000;
+
+    /// Returns the `max_duration` for a limit that an operator has set. A limit equal to the default gets one more
+    /// nanosecond, which tells the two apart and allows nothing more. Programs build this struct by all of its fields,
+    /// so it cannot have a new one for that.
+    pub(crate) fn chosen_max_duration(limit: Duration) -> Duration {
+        limit + Duration::from_nanos((limit == Self::default().max_duration).into())
+    }
+
+    /// Returns the longest duration of a lease, in whole milliseconds.
+    pub(crate) fn longest(&self) -> Duration {
+        self.max_duration - Duration::from_nanos((self.max_duration.subsec_nanos() % 1_000_000).into())
+    }
+
+    /// Returns the same if an operator has set it.
+    pub(crate) fn longest_if_set(&self) -> Option<Duration> {
+        (self.max_duration != Self::default().max_duration).then(|| self.longest())
+    }
 }
 
 impl Default for ServiceLimits {

@@ -164,10 +164,14 @@ fn check(source: &Source<'_>, document: Document) -> Result<Settings, ConfigErro
     }
     let listen = document.listen.unwrap_or_default();
     let may_lack_kube = listen.kube.is_none();
-    let listen = addresses(source, "listen", listen, &default_listen(), AddressUse::Bind)?;
-    let advertise =
+    let mut listen = addresses(source, "listen", listen, &default_listen(), AddressUse::Bind)?;
+    let mut advertise =
         addresses(source, "advertise", document.advertise.unwrap_or_default(), &listen, AddressUse::Connect)?;
     let initial_members = members(source, &document.members)?;
+    if may_lack_kube && is_of_a_neighbour(&listen.kube, &advertise.peer, &initial_members) {
+        listen.kube.clear();
+        advertise.kube.clear();
+    }
     if document.bootstrap && !initial_members.iter().any(|(id, _)| *id == node_id) {
         return Err(source.error_at(
             &document.node_id,
@@ -235,6 +239,18 @@ fn check(source: &Source<'_>, document: Document) -> Result<Settings, ConfigErro
 fn default_listen() -> Addresses {
     let at = |port| format!("127.0.0.1:{port}");
     Addresses { client: at(7400), peer: at(7401), http: at(7402), kube: at(7403) }
+}
+
+/// Tells whether another member on this machine has the port of an address. It could not start if this replica took the
+/// port first.
+fn is_of_a_neighbour(address: &str, own_peer: &str, members: &[(u64, String)]) -> bool {
+    let (Some((_, port)), Some((own_host, _))) = (address.rsplit_once(':'), own_peer.rsplit_once(':')) else {
+        return false;
+    };
+    members.iter().any(|(_, peer)| {
+        let is_here = |host| host == own_host || is_loopback(peer);
+        peer != own_peer && peer.rsplit_once(':').is_some_and(|(host, its)| its == port && is_here(host))
+    })
 }
 
 fn expired_holder(source: &Source<'_>, given: Option<&Spanned<String>>) -> Result<ExpiredHolder, ConfigError> {
@@ -371,7 +387,10 @@ fn limits(source: &Source<'_>, section: &LimitsSection) -> Result<ServiceLimits,
     }
     Ok(ServiceLimits {
         min_duration,
-        max_duration,
+        max_duration: match section.max_duration {
+            Some(_) => ServiceLimits::chosen_max_duration(max_duration),
+            None => max_duration,
+        },
         queue: usize::try_from(queue).expect("at most a million"),
         leases_per_namespace: number(
             "limits.leases_per_namespace",

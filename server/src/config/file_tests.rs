@@ -70,6 +70,19 @@ fn missing_keys_have_their_defaults() {
 }
 
 #[test]
+fn longest_duration_binds_kubernetes_clients_only_if_it_is_set() {
+    let day = Duration::from_secs(24 * 3600);
+    for (line, longest, if_set) in [
+        ("", day, None),
+        ("max_duration = \"24h\"", day, Some(day)),
+        ("max_duration = \"60s\"", Duration::from_secs(60), Some(Duration::from_secs(60))),
+    ] {
+        let limits = parse(&format!("node_id = 7\ndata_dir = \"d\"\n[limits]\n{line}\n")).expect(line).config.limits;
+        assert_eq!((limits.longest(), limits.longest_if_set()), (longest, if_set), "{line}");
+    }
+}
+
+#[test]
 fn port_for_kubernetes_is_on_unless_it_is_turned_off() {
     let with = |lines: &str| parse(&format!("node_id = 7\ndata_dir = \"d\"\n{lines}\n"));
     for (lines, listen, advertise, may_lack) in [
@@ -77,6 +90,8 @@ fn port_for_kubernetes_is_on_unless_it_is_turned_off() {
         ("[listen]\nclient = \"127.0.0.1:1\"", "127.0.0.1:7403", "127.0.0.1:7403", true),
         ("[listen]\nkube = \"127.0.0.1:2\"", "127.0.0.1:2", "127.0.0.1:2", false),
         ("[listen]\nkube = \"off\"", "", "", false),
+        ("[[members]]\nnode_id = 8\npeer = \"localhost:7403\"", "", "", true),
+        ("[[members]]\nnode_id = 8\npeer = \"10.0.0.8:7403\"", "127.0.0.1:7403", "127.0.0.1:7403", true),
         ("[listen]\nkube = \"\"\n[advertise]\nkube = \"h:1\"", "", "", false),
         ("insecure = true\n[listen]\nkube = \"[::]:2\"\n[advertise]\nkube = \"h:1\"", "[::]:2", "h:1", false),
     ] {

@@ -112,7 +112,7 @@ impl Violations {
 
     /// Checks the duration of a lease.
     pub(crate) fn duration(&mut self, field: impl Display, ms: u64, limits: &ServiceLimits) {
-        let (min, max) = (limits.min_duration, limits.max_duration);
+        let (min, max) = (limits.min_duration, limits.longest());
         if ms == 0 {
             let rule = format!("{field} must be given, {} to {}", HumanDuration(min), HumanDuration(max));
             return self.add(
@@ -175,7 +175,7 @@ pub(crate) fn check(command: &Command, limits: &ServiceLimits) -> Result<(), Vec
         Some(Kind::Renew(it)) => renew(&mut violations, it, limits),
         Some(Kind::Release(it)) => release(&mut violations, it),
         Some(Kind::Put(it)) => put(&mut violations, it, limits),
-        Some(Kind::Replace(it)) => replace(&mut violations, it),
+        Some(Kind::Replace(it)) => replace(&mut violations, it, limits),
         Some(Kind::Delete(it)) => delete(&mut violations, it),
         Some(Kind::Detach(it)) => violations.key("", it.key.as_ref()),
         Some(Kind::Revoke(it)) => violations.key("", it.key.as_ref()),
@@ -277,9 +277,8 @@ pub(crate) fn put(violations: &mut Violations, put: &peer::Put, limits: &Service
     }
 }
 
-/// Checks the replacement of a lease. The largest duration of the configuration does not count here, because Kubernetes
-/// knows none.
-pub(crate) fn replace(violations: &mut Violations, replace: &peer::Replace) {
+/// Checks the replacement of a lease. Kubernetes knows no largest duration, so only one that an operator has set counts.
+pub(crate) fn replace(violations: &mut Violations, replace: &peer::Replace, limits: &ServiceLimits) {
     use peer::replace::Hold;
     violations.key("", replace.key.as_ref());
     violations.labels(&replace.labels);
@@ -294,7 +293,8 @@ pub(crate) fn replace(violations: &mut Violations, replace: &peer::Replace) {
         Some(Hold::Renew(renewal)) => renewal.duration_ms,
         Some(Hold::Keep(_) | Hold::Release(_)) | None => return,
     };
-    violations.span("duration", duration_ms.into(), MIN_REPLACE_DURATION, Duration::from_millis(u32::MAX.into()));
+    let max = limits.longest_if_set().unwrap_or(Duration::from_millis(u32::MAX.into()));
+    violations.span("duration", duration_ms.into(), limits.min_duration.max(MIN_REPLACE_DURATION), max);
 }
 
 pub(crate) fn delete(violations: &mut Violations, delete: &peer::Delete) {

@@ -82,7 +82,7 @@ fn run(input: &[u8]) -> bool {
     assert!(
         ms(100) <= limits.min_duration
             && limits.min_duration <= limits.max_duration
-            && limits.max_duration <= ms(86_400_000),
+            && limits.max_duration.as_millis() <= 86_400_000,
         "{limits:?}"
     );
     assert!(limits.queue >= 1 && limits.waiters_per_lease <= 10_000);
