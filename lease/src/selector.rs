@@ -1,7 +1,7 @@
 //! Label selectors in the syntax of Kubernetes: `a=b`, `a==b`, `a!=b`, `a in (b,c)`, `a notin (b,c)`, `a>1`, `a<1`, `a`
 //! and `!a`, joined by commas.
 
-use std::{cmp::Ordering, collections::BTreeSet, str::FromStr, sync::Arc};
+use std::{cmp::Ordering, collections::BTreeSet, fmt, str::FromStr, sync::Arc};
 
 use crate::{
     Labels,
@@ -69,6 +69,27 @@ impl Selector {
     #[must_use]
     pub const fn is_empty(&self) -> bool {
         self.requirements.is_empty()
+    }
+}
+
+/// Writes the selector in its shortest form, which is parsed to an equal selector.
+impl fmt::Display for Selector {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        for (n, Requirement { key, test }) in self.requirements.iter().enumerate() {
+            f.write_str(if n == 0 { "" } else { "," })?;
+            let among = |values: &BTreeSet<Arc<str>>, sign: &str, word: &str| {
+                let text = values.iter().map(|value| &**value).collect::<Vec<_>>().join(",");
+                if values.len() == 1 { format!("{sign}{text}") } else { format!(" {word}({text})") }
+            };
+            match test {
+                Test::In(values) => write!(f, "{key}{}", among(values, "=", "in")),
+                Test::NotIn(values) => write!(f, "{key}{}", among(values, "!=", "notin")),
+                Test::Compare(order, number) => write!(f, "{key}{}{number}", if order.is_lt() { '<' } else { '>' }),
+                Test::Exists => write!(f, "{key}"),
+                Test::Absent => write!(f, "!{key}"),
+            }?;
+        }
+        Ok(())
     }
 }
 
@@ -261,6 +282,15 @@ impl<'a> Parser<'a> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn written_selector_is_parsed_to_the_same_and_is_not_longer() {
+        for text in ["", "a", "!a, b == c", "a=", "a != b", "a in (b, c),d notin (,e)", "a in ()", "in>-3,a.b/c < 07"] {
+            let selector: Selector = text.parse().expect(text);
+            assert_eq!(selector.to_string().parse(), Ok(selector.clone()), "{text}");
+            assert!(selector.to_string().len() <= text.len(), "{selector}");
+        }
+    }
 
     fn matches(selector: &str, pairs: &[(&str, &str)]) -> bool {
         let labels: Labels = pairs.iter().map(|(key, value)| (Arc::from(*key), Arc::from(*value))).collect();
