@@ -6,7 +6,7 @@ use std::{env, error::Error, fmt::Write as _, fs, path::PathBuf};
 use protox::prost_reflect::prost_types::FileDescriptorSet;
 
 const PUBLIC: &[&str] = &["tenure/v1/lease.proto", "tenure/v1/cluster.proto", "tenure/v1/access.proto"];
-const PEER: &[&str] = &["tenure/peer/v1/peer.proto", "tenure/peer/v1/log.proto"];
+const PEER: &[&str] = &["tenure/peer/v1/peer.proto", "tenure/peer/v1/log.proto", "tenure/peer/v1/pages.proto"];
 
 fn main() -> Result<(), Box<dyn Error>> {
     println!("cargo::rerun-if-changed=proto");

@@ -51,7 +51,8 @@ pub(crate) fn json(status: &Status) -> Value {
 }
 
 /// Returns the response for an error.
-pub(crate) fn response(status: &Status) -> Response<Body> {
+#[must_use]
+pub fn response(status: &Status) -> Response<Body> {
     let mut response = answer::whole(format!("{}\n", json(status)));
     *response.status_mut() = of_code(status.code()).0;
     if let Some(delay) = status.get_details_retry_info().and_then(|info| info.retry_delay) {

@@ -25,6 +25,8 @@ use http::{HeaderValue, Method, Request, Response, StatusCode, header};
 use tonic::{Status, body::Body};
 use tower::{ServiceExt as _, util::BoxCloneSyncService};
 
+pub use self::{error::response as error_response, request::is_of_foreign_origin};
+
 /// The gRPC services of `tenure.v1`. A call has the extensions of the request from which it was made.
 pub type Grpc = BoxCloneSyncService<Request<Body>, Response<Body>, Infallible>;
 

@@ -3,7 +3,7 @@
 use std::{fmt::Display, time::Duration};
 
 use bytes::{BufMut as _, Bytes};
-use http::{HeaderMap, HeaderValue, Method, Request, Uri, header, request::Parts};
+use http::{HeaderMap, HeaderValue, Method, Request, Uri, header};
 use http_body::Frame;
 use http_body_util::{BodyExt as _, StreamBody};
 use percent_encoding::percent_decode_str;
@@ -35,10 +35,10 @@ pub(crate) fn to_call(
     request: Request<Body>,
     explain: Explain,
 ) -> Result<Request<Body>, Refusal> {
-    let (mut head, body) = request.into_parts();
-    if is_of_foreign_origin(&head) {
+    if is_of_foreign_origin(&request) {
         return Err(Refusal::ForeignOrigin);
     }
+    let (mut head, body) = request.into_parts();
     let resume_after = head.headers.remove("last-event-id").filter(|_| route.call == v1::Method::LeaseWatch);
     translate_timeout(&mut head.headers)?;
     let uri = std::mem::replace(&mut head.uri, route.grpc_path.clone());
@@ -55,13 +55,15 @@ pub(crate) fn to_call(
 }
 
 /// Tells whether a page of another origin has made a browser send the request. Only browsers send these headers.
-fn is_of_foreign_origin(head: &Parts) -> bool {
-    if let Some(site) = head.headers.get("sec-fetch-site") {
+#[must_use]
+pub fn is_of_foreign_origin<B>(request: &Request<B>) -> bool {
+    let headers = request.headers();
+    if let Some(site) = headers.get("sec-fetch-site") {
         return site != "same-origin" && site != "none";
     }
-    let Some(origin) = head.headers.get(header::ORIGIN) else { return false };
-    let host = head.headers.get(header::HOST).and_then(|host| host.to_str().ok());
-    let host = host.or_else(|| Some(head.uri.authority()?.as_str()));
+    let Some(origin) = headers.get(header::ORIGIN) else { return false };
+    let host = headers.get(header::HOST).and_then(|host| host.to_str().ok());
+    let host = host.or_else(|| Some(request.uri().authority()?.as_str()));
     origin.to_str().ok().and_then(|origin| origin.split_once("://")).is_none_or(|(_, origin)| Some(origin) != host)
 }
 

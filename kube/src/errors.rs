@@ -156,6 +156,12 @@ pub(crate) fn forbidden(name: &str, why: &str) -> Failure {
     if name.is_empty() { failure.with("group", GROUP).with("kind", "leases") } else { about(failure, name) }
 }
 
+/// Returns the same error without what it says about leases that the caller may not see. `right` would show them.
+pub(crate) fn without_details(failure: Failure, right: &str) -> Failure {
+    let message = format!("the request fails for a lease, and only a user with the right to {right} it is told why");
+    Failure { message, details: None, ..failure }
+}
+
 fn about(failure: Failure, name: &str) -> Failure {
     failure.with("name", name).with("group", GROUP).with("kind", "leases")
 }

@@ -28,5 +28,5 @@ mod write;
 mod yaml;
 
 pub use failure::{Cause, Failure, Reason};
-pub use routes::{Api, Body, BodyError, Settings};
+pub use routes::{Api, Body, BodyError, Settings, refusal};
 pub use write::MAX_HOLD_SECONDS;

@@ -1,13 +1,19 @@
 //! The rights of a caller: which right of Tenure each request of Kubernetes needs, and the errors for missing ones.
 
 use serde_json::Value;
-use tenure_lease::{HoldChange, LeaseKey};
+use tenure_lease::{Command, HoldChange, LeaseKey};
 
 use crate::{
     Failure,
     errors::{self, GROUP},
-    store::{Need, Store, Verb},
+    store::{Change, Need, Store, Verb},
 };
+
+/// The fields of `metadata` that clients set.
+const EDITED: [&str; 4] = ["labels", "annotations", "ownerReferences", "finalizers"];
+
+/// The fields of `spec` that are the terms of a hold. Its holder's next write means what it does because of them.
+const TERMS: [&str; 5] = ["holderIdentity", "leaseDurationSeconds", "acquireTime", "renewTime", "leaseTransitions"];
 
 /// An authenticated caller with what it wants to do.
 pub(crate) struct Rights<'a, S: Store> {
@@ -23,10 +29,17 @@ impl<S: Store> Rights<'_, S> {
         self.store.check(self.caller, need).map_err(|missing| self.refusal(need, &missing))
     }
 
-    /// Checks that the caller has one of several rights.
+    /// Checks that the caller has one of several rights. The one that is used is checked again with its change.
     pub(crate) fn check_any(&self, needs: &[Need<'_>]) -> Result<(), Failure> {
-        let found = needs.iter().find(|need| self.may(need)).or(needs.first());
-        found.map_or(Ok(()), |need| self.check(need))
+        if needs.iter().any(|need| self.may(need)) {
+            return Ok(());
+        }
+        needs.first().map_or(Ok(()), |need| self.check(need))
+    }
+
+    /// Tells whether the caller may see all leases of a namespace.
+    pub(crate) fn may_list(&self, namespace: &str) -> bool {
+        self.may(&Need { verb: Verb::List, namespace: Some(namespace), name: None, holder: None })
     }
 
     /// Tells whether the caller has a right.
@@ -34,7 +47,8 @@ impl<S: Store> Rights<'_, S> {
         self.store.explain(self.caller, need).is_ok()
     }
 
-    fn refusal(&self, need: &Need<'_>, missing: &str) -> Failure {
+    /// Returns the error for a missing right.
+    pub(crate) fn refusal(&self, need: &Need<'_>, missing: &str) -> Failure {
         let (user, action) = (self.store.user(self.caller).name, self.action);
         let place = need
             .namespace
@@ -51,27 +65,31 @@ impl<S: Store> Rights<'_, S> {
         self.check_any(&writes)
     }
 
-    /// Checks that the caller may write `after` in the place of `before`, which changes the hold as `hold` says.
+    /// Returns the change that writes `after` in the place of `before`, with the rights that it needs.
     ///
     /// Whoever may acquire a lease may also create it by that, as over gRPC. Everything that is not about the hold needs
     /// the right to put leases.
-    pub(crate) fn check_write(
+    pub(crate) fn of_write<'k>(
         &self,
-        key: &LeaseKey,
+        key: &'k LeaseKey,
         before: Option<&Value>,
-        after: &Value,
+        after: &'k Value,
         hold: &HoldChange,
-    ) -> Result<(), Failure> {
+        command: Command,
+    ) -> Change<'k> {
         let holder = after["spec"]["holderIdentity"].as_str().filter(|holder| !holder.is_empty());
         let (acquire, put) = (Need { holder, ..of_lease(Verb::Acquire, key) }, of_lease(Verb::Put, key));
-        if before.is_some_and(|before| edits_metadata(before, after)) {
-            self.check(&put)?;
-        }
-        match (hold, before) {
-            (HoldChange::Keep, None) => self.check(&put),
-            (HoldChange::Keep, Some(_)) => self.check_any(&[put, acquire]),
-            _ => self.check(&acquire),
-        }
+        let is_edit = before.is_some_and(|before| differ(before, after, "metadata", &EDITED));
+        let needs = match hold {
+            HoldChange::Keep if before.is_none() || is_edit || self.may(&put) || !self.may(&acquire) => vec![put],
+            HoldChange::Renew { .. } if is_edit => vec![put, acquire],
+            _ if is_edit => vec![acquire, put],
+            _ => vec![acquire],
+        };
+        // The right to acquire is no right to edit what somebody else holds, and no right allows to edit the terms.
+        let edits_hold = *hold == HoldChange::Keep
+            && before.is_some_and(|before| needs == [acquire] || differ(before, after, "spec", &TERMS));
+        Change { edits_hold, ..Change::new(command, needs) }
     }
 }
 
@@ -80,9 +98,7 @@ pub(crate) fn of_lease(verb: Verb, key: &LeaseKey) -> Need<'_> {
     Need { verb, namespace: Some(&key.namespace), name: Some(&key.name), holder: None }
 }
 
-/// Tells whether a write changes metadata that clients set.
-fn edits_metadata(before: &Value, after: &Value) -> bool {
-    ["labels", "annotations", "ownerReferences", "finalizers"]
-        .into_iter()
-        .any(|field| before["metadata"][field] != after["metadata"][field])
+/// Tells whether a write changes one of these fields in a part of the object.
+fn differ(before: &Value, after: &Value, part: &str, fields: &[&str]) -> bool {
+    fields.iter().any(|field| before[part][field] != after[part][field])
 }

@@ -88,6 +88,28 @@ pub trait Store: Send + Sync + 'static {
         command: Command,
     ) -> impl Future<Output = Result<Outcome, StoreError>> + Send;
 
+    /// Decides on a change, and has it replicated unless it is a dry run. This API makes every change by this.
+    ///
+    /// The default checks the rights and calls [`Self::submit`]. A server whose holds belong to users, or that has limits
+    /// of its own, decides these here too.
+    fn change(
+        &self,
+        caller: &Self::Caller,
+        change: Change<'_>,
+    ) -> impl Future<Output = Result<Decision, StoreError>> + Send {
+        async move {
+            for (need, right) in change.needs.iter().enumerate() {
+                if let Err(missing) = self.check(caller, right) {
+                    return Ok(Decision::RightMissing { need, missing });
+                }
+            }
+            if change.dry_run {
+                return Ok(Decision::OnlyTried);
+            }
+            self.submit(caller, change.command).await.map(Decision::Outcome)
+        }
+    }
+
     /// Opens a watch that shows every change after this revision. `None` stands for the revision at this moment.
     ///
     /// # Errors
@@ -110,6 +132,44 @@ pub trait Store: Send + Sync + 'static {
 
     /// Returns a random number, for generated names and request ids.
     fn random(&self) -> u64;
+}
+
+/// A change of one lease that a caller asks for.
+#[derive(Clone, Debug)]
+#[non_exhaustive]
+pub struct Change<'a> {
+    /// The command, which has no effect unless the lease is still as it was read.
+    pub command: Command,
+    /// The rights that it needs. The first one says best what it is.
+    pub needs: Vec<Need<'a>>,
+    /// True if only the user to whom the present hold belongs may make it, although the command keeps the hold.
+    pub edits_hold: bool,
+    /// True if it is only checked.
+    pub dry_run: bool,
+}
+
+impl<'a> Change<'a> {
+    /// Creates a change that anybody with these rights may make.
+    #[must_use]
+    pub const fn new(command: Command, needs: Vec<Need<'a>>) -> Self {
+        Self { command, needs, edits_hold: false, dry_run: false }
+    }
+}
+
+/// The answer of a server to a [`Change`].
+#[derive(Clone, Debug)]
+pub enum Decision {
+    /// The command was applied or refused.
+    Outcome(Outcome),
+    /// The change is a dry run, and nothing stands in its way.
+    OnlyTried,
+    /// The caller lacks a right.
+    RightMissing {
+        /// The place of that right in [`Change::needs`].
+        need: usize,
+        /// The description for people.
+        missing: String,
+    },
 }
 
 /// The kinds of requests that a server limits apart, as far as the head of a request shows them.

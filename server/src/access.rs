@@ -289,12 +289,18 @@ impl Access {
         self.0.audit.as_ref().map_or(0, Audit::lost)
     }
 
-    /// Records how many leases each caller has renewed since the last time.
+    /// Records how many leases each caller has renewed since the last time, and how many of its refusals got no record.
     pub(crate) fn record_renewals(&self) {
         let Some(audit) = &self.0.audit else { return };
-        for (principal, renewals) in self.0.callers.take_renewed() {
-            let (verb, renewals) = ("renew".to_owned(), Some(renewals));
-            audit.record(&Record { principal: &principal, verb, allowed: true, renewals, ..Record::default() });
+        for (principal, [renewals, refusals]) in self.0.callers.take_counts() {
+            let of_caller = |verb: &str| Record { principal: &principal, verb: verb.to_owned(), ..Record::default() };
+            if renewals > 0 {
+                audit.record(&Record { allowed: true, renewals: Some(renewals), ..of_caller("renew") });
+            }
+            if refusals > 0 {
+                let missing = Some("these refusals came too fast to get records of their own".to_owned());
+                audit.record(&Record { missing, refusals: Some(refusals), ..of_caller("any") });
+            }
         }
     }
 

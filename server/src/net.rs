@@ -27,24 +27,26 @@ pub struct Conn {
     pub peer: String,
     /// The owner of the other side's certificate. Empty until it is verified, and for ever if there is none.
     pub(crate) owner: VerifiedOwner,
+    /// The port on this side, if [`accept`] has accepted the connection.
+    pub(crate) local_port: Option<u16>,
 }
 
 impl Conn {
     /// Wraps a stream; `peer` is the address of the other side.
     pub fn new(io: impl Io, peer: impl Into<String>) -> Self {
-        Self { io: Box::new(io), peer: peer.into(), owner: Arc::default() }
+        Self { io: Box::new(io), peer: peer.into(), owner: Arc::default(), local_port: None }
     }
 
     /// Wraps a stream whose other side is known to be this user, without a certificate. It is for simulations, which
     /// have no TLS.
     pub fn authenticated(io: impl Io, peer: impl Into<String>, user: &str) -> Self {
         let owner = Arc::new(OnceLock::from(Ok(CertificateOwner::User(user.to_owned()))));
-        Self { io: Box::new(io), peer: peer.into(), owner }
+        Self { io: Box::new(io), peer: peer.into(), owner, local_port: None }
     }
 
     /// Wraps an encrypted stream, which sets `owner` when it has verified the other side's certificate.
     pub(crate) fn encrypted(io: impl Io, peer: String, owner: VerifiedOwner) -> Self {
-        Self { io: Box::new(io), peer, owner }
+        Self { io: Box::new(io), peer, owner, local_port: None }
     }
 }
 
@@ -122,9 +124,12 @@ impl Connector for TcpConnector {
 
 /// Accepts connections for as long as the stream is polled, even after the process ran out of file descriptors.
 pub fn accept(listener: tokio::net::TcpListener) -> Incoming {
-    Box::pin(futures::stream::unfold((listener, LogThrottle::default()), |(listener, failures)| async move {
+    let local_port = listener.local_addr().ok().map(|address| address.port());
+    Box::pin(futures::stream::unfold((listener, LogThrottle::default()), move |(listener, failures)| async move {
         let conn = match listener.accept().await {
-            Ok((stream, peer)) => stream.set_nodelay(true).map(|()| Conn::new(stream, peer.to_string())),
+            Ok((stream, peer)) => {
+                stream.set_nodelay(true).map(|()| Conn { local_port, ..Conn::new(stream, peer.to_string()) })
+            }
             Err(error) => {
                 if let Some(times) = failures.record() {
                     tracing::warn!(%error, times, addr = ?listener.local_addr(), "cannot accept a connection");

@@ -27,6 +27,15 @@ impl Readiness {
         self.obstacle.borrow().is_none()
     }
 
+    pub(crate) fn is_shutting_down(&self) -> bool {
+        self.obstacle() == Some(SHUTTING_DOWN)
+    }
+
+    /// Tells whether the replica will never be ready again.
+    pub(crate) fn has_ended(&self) -> bool {
+        self.is_shutting_down() || self.obstacle() == Some(REMOVED)
+    }
+
     /// Returns a few words on what keeps the replica from being ready. `None`: it is ready.
     pub(crate) fn obstacle(&self) -> Option<&'static str> {
         *self.obstacle.borrow()

@@ -326,7 +326,6 @@ impl Replica {
 
     /// Opens the ports, and publishes the lease that says that this replica lives.
     fn open_ports(&self, listeners: Listeners, ports: Ports, descriptors: Descriptors, rng: &mut StdRng) -> Servers {
-        let peer = self.open_peer_port(listeners.peer, Arc::clone(&ports.peer));
         if let Some(server_identity) = ServerIdentity::of(&self.config, &self.identity) {
             // The lease belongs to the member, so that no client can release it.
             let principal = self.access.as_ref().map(|_| Bytes::from(format!("member:{}", self.config.node_id)));
@@ -341,6 +340,7 @@ impl Replica {
             applied_state: Arc::clone(&self.applied),
             consensus: self.consensus.clone(),
             router: self.router.clone(),
+            peers: self.peers.clone(),
             reads: self.reads.clone(),
             members: self.members.clone(),
             watches: self.watches.clone(),
@@ -355,11 +355,13 @@ impl Replica {
             serving: self.serving.clone(),
         };
         let service = Service::new(parts);
+        let peer = self.open_peer_port(listeners.peer, Arc::clone(&ports.peer), Arc::clone(&service));
         self.open_http_port(listeners.http, &ports, descriptors, &service);
         if let (Some(incoming), Some(port)) = (listeners.kube, ports.kube) {
-            let incoming = secured(incoming, &self.certificates.kube);
-            self.outer_tasks
-                .spawn_on(kube::serve(incoming, port, Arc::clone(&service), self.stopping.clone()), &self.clients);
+            let browsers = kube::BrowserGuard::new(&self.config);
+            let incoming = secured(browsers.watching(incoming), &self.certificates.kube);
+            let serving = kube::serve(incoming, port, Arc::clone(&service), browsers, self.stopping.clone());
+            self.outer_tasks.spawn_on(serving, &self.clients);
         }
         let stopping = self.stopping.clone().cancelled_owned();
         let client = self.outer_tasks.spawn_on(
@@ -374,7 +376,12 @@ impl Replica {
         Servers { client, peer }
     }
 
-    fn open_peer_port(&self, incoming: Incoming, port: Arc<Port>) -> JoinHandle<Result<(), tonic::transport::Error>> {
+    fn open_peer_port(
+        &self,
+        incoming: Incoming,
+        port: Arc<Port>,
+        lists: Arc<Service>,
+    ) -> JoinHandle<Result<(), tonic::transport::Error>> {
         let service = PeerService::new(
             self.identity.clone(),
             self.consensus.clone(),
@@ -386,6 +393,7 @@ impl Replica {
             applied: Some(Arc::clone(&self.applied)),
             restored: self.restored.as_ref().map(|restored| restored.head.clone()),
             log_level: self.supervision.log_level.clone(),
+            read_page: Some(Arc::new(move |request| Box::pin(Arc::clone(&lists).read_page(request)))),
         });
         let incoming = secured(incoming, &self.certificates.peer);
         self.inner_tasks.spawn(peer_port::serve(incoming, port, service, self.closing.clone().cancelled_owned()))

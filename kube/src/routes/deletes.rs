@@ -61,7 +61,7 @@ impl<S: Store> Call<S> {
         })
     }
 
-    /// Deletes all selected leases of a namespace, and returns their last states.
+    /// Deletes all selected leases of a namespace, and returns their last states if the caller may list them.
     pub(super) async fn delete_collection(&self, namespace: &str) -> Result<Answer, Failure> {
         let options = self.delete_options()?;
         let needs = [Verb::Delete, Verb::Revoke].map(|verb| Need {
@@ -70,11 +70,20 @@ impl<S: Store> Call<S> {
             name: None,
             holder: None,
         });
-        self.rights("deletecollection").check_any(&needs)?;
-        let selection = self.selection(Some(namespace))?;
+        let rights = self.rights("deletecollection");
+        rights.check_any(&needs)?;
+        let (selection, may_list) = (self.selection(Some(namespace))?, rights.may_list(namespace));
         self.store.caught_up(Freshness::Linearizable).await?;
         let mut leases = Found::new(&*self.store, &self.caller, &selection, 0);
-        let (mut deleted, mut bytes, mut has_room, now) = (Vec::new(), 0, true, self.now());
+        if options.dry_run && !may_list {
+            // Even a refusal would tell that the selectors match something.
+            return Ok(Answer::ok(list(leases.visit(|at, _| at.revision).await?, Vec::new())));
+        }
+        let hide = |failure: Failure| match failure.code {
+            403 | 409 if !may_list => errors::without_details(failure, "list"),
+            _ => failure,
+        };
+        let (mut deleted, mut bytes, mut has_room, now) = (Vec::new(), 0, may_list, self.now());
         loop {
             let (at, keys) = leases
                 .visit(|at, leases| {
@@ -90,7 +99,7 @@ impl<S: Store> Call<S> {
                     deletions.push_back(self.delete_one(key, &options, &now));
                 }
                 while let Some(lease) = deletions.next().await {
-                    let Some(lease) = lease? else { continue };
+                    let Some(lease) = lease.map_err(hide)? else { continue };
                     let length = lease.to_string().len();
                     bytes += length;
                     has_room = has_room && bytes <= MAX_BYTES && self.count_memory(memory_of_request(length)).is_ok();
@@ -100,15 +109,7 @@ impl<S: Store> Call<S> {
                 }
             }
             if leases.rest().is_none() {
-                let list = move || {
-                    json!({
-                        "kind": "LeaseList",
-                        "apiVersion": API_VERSION,
-                        "metadata": { "resourceVersion": at.revision.to_string() },
-                        "items": deleted,
-                    })
-                };
-                return self.large(move || Answer::ok(list())).await;
+                return self.large(move || Answer::ok(list(at.revision, deleted))).await;
             }
         }
     }
@@ -132,4 +133,10 @@ impl<S: Store> Call<S> {
             State::Tried(object) => object,
         }
     }
+}
+
+/// Returns the answer to the deletion of a collection.
+fn list(revision: u64, items: Vec<Value>) -> Value {
+    let metadata = json!({ "resourceVersion": revision.to_string() });
+    json!({ "kind": "LeaseList", "apiVersion": API_VERSION, "metadata": metadata, "items": Value::Array(items) })
 }

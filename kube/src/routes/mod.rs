@@ -84,7 +84,7 @@ impl<S: Store> Api<S> {
         B::Error: Into<BodyError>,
     {
         let (head, body) = request.into_parts();
-        let mut response = self.respond(&head, body).await.unwrap_or_else(|failure| refusal(&head, &failure));
+        let mut response = self.respond(&head, body).await.unwrap_or_else(|failure| failed_request(&head, &failure));
         let headers = response.headers_mut();
         headers.entry(CACHE_CONTROL).or_insert(HeaderValue::from_static("no-cache, private"));
         headers.insert(HeaderName::from_static("audit-id"), self.audit_id(&head.headers));
@@ -117,7 +117,7 @@ impl<S: Store> Api<S> {
         }
         let caller = self.store.authenticate(head, kind(head, &query, &target))?;
         let served = self.serve(head, query, target, caller.clone(), body).await;
-        let response = served.unwrap_or_else(|failure| refusal(head, &failure));
+        let response = served.unwrap_or_else(|failure| failed_request(head, &failure));
         let bytes = http_body::Body::size_hint(response.body()).lower();
         let counted = self.store.count_memory(&caller, usize::try_from(bytes).unwrap_or_default());
         // A write may have taken effect, and its client must learn that.
@@ -227,9 +227,15 @@ fn kind(head: &Parts, query: &Query, target: &Target) -> RequestKind {
 }
 
 /// Returns the answer to a request that failed, in a format that its client accepts.
-fn refusal(head: &Parts, failure: &Failure) -> Response<Body> {
+fn failed_request(head: &Parts, failure: &Failure) -> Response<Body> {
     let format = media::error_format(text(&head.headers, &ACCEPT));
     failed(failure, format, is_pretty(head, &Query::parse(head.uri.query())))
+}
+
+/// Returns the answer to a request with these headers that a server refuses before this API gets it.
+#[must_use]
+pub fn refusal(headers: &HeaderMap, failure: &Failure) -> Response<Body> {
+    failed(failure, media::error_format(text(headers, &ACCEPT)), false)
 }
 
 fn text<'a>(headers: &'a HeaderMap, name: &HeaderName) -> Option<&'a str> {

@@ -7,7 +7,7 @@ use serde_json::{Value, json};
 use super::{answer::Answer, call::Call};
 use crate::{
     Failure, errors,
-    store::{Freshness, Need, Store, Verb},
+    store::{Freshness, Store},
 };
 
 /// The namespaces that exist without leases.
@@ -38,7 +38,7 @@ impl<S: Store> Call<S> {
     }
 
     fn may_list(&self, namespace: &str) -> bool {
-        self.rights("list").may(&Need { verb: Verb::List, namespace: Some(namespace), name: None, holder: None })
+        self.rights("list").may_list(namespace)
     }
 
     /// Returns one namespace. For a caller who may not list its leases it always exists, which tells nothing.

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use futures::StreamExt as _;
-use http::Response;
+use http::{HeaderValue, Response};
 use tenure_lease::LeaseKey;
 
 use super::{
@@ -104,7 +104,10 @@ impl<S: Store> Call<S> {
     }
 
     fn watching(&self, body: Body) -> Response<Body> {
-        with_type(body, self.wishes.view.media.format.content_type_of_watch(), false)
+        let mut response = with_type(body, self.wishes.view.media.format.content_type_of_watch(), false);
+        // nginx would keep the events back until its buffer is full.
+        response.headers_mut().insert("x-accel-buffering", HeaderValue::from_static("no"));
+        response
     }
 }
 

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use serde_json::Value;
-use tenure_lease::{Command, Delete, HoldChange, Lease};
+use tenure_lease::Lease;
 
 use super::{State, Step, Write, Written};
 use crate::{
@@ -33,46 +33,28 @@ impl<S: Store> Write<'_, S> {
             deletion.check(&self.key.name, &present)?;
             let [delete, revoke] = &verbs;
             let may_revoke = self.rights.may(revoke);
-            self.rights.check(if is_in_use(lease) || !self.rights.may(delete) { revoke } else { delete })?;
+            let verb = if is_in_use(lease) || !self.rights.may(delete) { Verb::Revoke } else { Verb::Delete };
             if !has_finalizers(&present) {
-                return Ok(self.deletion(lease, may_revoke));
+                return Ok(Step::Delete { lease: Arc::clone(lease), force: may_revoke, verbs: vec![verb] });
             }
             if present["metadata"]["deletionTimestamp"].is_string() {
-                return Ok(Step::Done(Written::Changed(State::Real(Arc::clone(lease)))));
+                return Ok(Step::Done(Written::Changed(State::Real(Arc::clone(lease))), Some(verb)));
             }
             let mut marked = present;
             marked["metadata"]["deletionTimestamp"] = now.into();
             marked["metadata"]["deletionGracePeriodSeconds"] = 0.into();
-            Ok(if self.dry_run {
-                Step::Done(Written::Changed(State::Tried(marked)))
-            } else {
-                Step::Send(self.command(read, &marked, HoldChange::Keep))
-            })
+            Ok(Step::Mark(marked, verb))
         })
         .await
     }
+}
 
-    /// Returns the step that deletes a lease whose last finalizer is removed. It may have got a holder since it was
-    /// marked, and only the right to revoke ends the hold of another.
-    pub(super) fn final_deletion(&self, lease: &Arc<Lease>) -> Result<Step, Failure> {
-        if is_in_use(lease) {
-            self.rights.check(&of_lease(Verb::Revoke, self.key))?;
-        }
-        Ok(self.deletion(lease, is_in_use(lease)))
-    }
-
-    /// Returns the step that deletes the lease. With `force`, its hold ends, and its waiters are denied.
-    fn deletion(&self, lease: &Arc<Lease>, force: bool) -> Step {
-        if self.dry_run {
-            return Step::Done(Written::Deleted(State::Real(Arc::clone(lease))));
-        }
-        Step::Send(Command::Delete(Box::new(Delete {
-            key: self.key.clone(),
-            if_revision: None,
-            if_renew_revision: Some(lease.renew_revision),
-            force,
-        })))
-    }
+/// Returns the step that deletes a lease whose last finalizer is removed, which is an edit. The lease may have got a
+/// holder since it was marked, and only the right to revoke ends the hold of another.
+pub(super) fn last_step(lease: &Arc<Lease>) -> Step {
+    let force = is_in_use(lease);
+    let verbs = if force { vec![Verb::Revoke, Verb::Put] } else { vec![Verb::Put] };
+    Step::Delete { lease: Arc::clone(lease), force, verbs }
 }
 
 impl Deletion {

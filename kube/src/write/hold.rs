@@ -24,6 +24,9 @@ pub(super) fn change(present: Option<(&Lease, &Value)>, after: &Value, now: Leas
     let duration_ms = after["leaseDurationSeconds"].as_u64().filter(|seconds| *seconds > 0).map(hold_ms);
     let before = present.map_or(&Value::Null, |(_, object)| &object["spec"]);
     let changed = |field: &str| after[field].is_string() && after[field] != before[field];
+    // A write that is meant to renew must not succeed without renewing, so it gets the duration of the newest hold.
+    let newest_ms = present.map(|(lease, _)| lease.duration_ms.div_ceil(1000)).filter(|seconds| *seconds > 0);
+    let newest_ms = newest_ms.map(|seconds| hold_ms(seconds.into()));
     if let Some((lease, live_holder, left_ms)) = present.and_then(|(lease, _)| live_hold(lease, now)) {
         if holder.is_empty() {
             return Ok(HoldChange::Release);
@@ -31,7 +34,7 @@ pub(super) fn change(present: Option<(&Lease, &Value)>, after: &Value, now: Leas
         if holder != live_holder {
             return Err(errors::held_by_another(&lease.name, live_holder, left_ms));
         }
-        return Ok(match duration_ms {
+        return Ok(match duration_ms.or(newest_ms) {
             Some(duration_ms) if changed("acquireTime") => HoldChange::Grant { holder: holder.into(), duration_ms },
             Some(duration_ms) if changed("renewTime") => HoldChange::Renew { duration_ms },
             _ => HoldChange::Keep,
@@ -46,7 +49,8 @@ pub(super) fn change(present: Option<(&Lease, &Value)>, after: &Value, now: Leas
         return Err(errors::conflict(&lease.name, "the hold has expired; set holderIdentity to take the lease anew"));
     }
     let is_wanted = present.is_none() || ["holderIdentity", "acquireTime", "renewTime"].into_iter().any(changed);
-    Ok(match duration_ms {
+    let renews = changed("renewTime") && before["leaseDurationSeconds"].is_null();
+    Ok(match duration_ms.or(newest_ms.filter(|_| renews)) {
         Some(duration_ms) if !holder.is_empty() && is_wanted => {
             HoldChange::Grant { holder: holder.into(), duration_ms }
         }
@@ -170,6 +174,15 @@ mod tests {
     }
 
     #[test]
+    fn renewal_of_an_object_that_has_lost_its_duration_has_that_of_the_newest_hold() {
+        let (mut before, mut after) = (object("a", 0, 0), object("a", 0, 1));
+        before["spec"]["leaseDurationSeconds"] = Value::Null;
+        after["spec"]["leaseDurationSeconds"] = Value::Null;
+        assert_eq!(write(LeaseState::Held, &before, &after), Ok(HoldChange::Renew { duration_ms: 15_000 }));
+        assert_eq!(write(LeaseState::Expired, &before, &after), Ok(grant("a")));
+    }
+
+    #[test]
     fn holder_renews_by_another_renew_time() {
         let renewed = write(LeaseState::Held, &object("a", 0, 0), &object("a", 0, 1));
         assert_eq!(renewed, Ok(HoldChange::Renew { duration_ms: 15_000 }));
@@ -181,7 +194,7 @@ mod tests {
     }
 
     #[test]
-    fn edit_by_anybody_leaves_the_hold_as_it_is() {
+    fn edit_of_the_duration_alone_leaves_the_hold_as_it_is() {
         let mut after = object("a", 0, 0);
         after["spec"]["leaseDurationSeconds"] = json!(3600);
         assert_eq!(write(LeaseState::Held, &object("a", 0, 0), &after), Ok(HoldChange::Keep));

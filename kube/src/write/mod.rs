@@ -10,11 +10,11 @@ mod renewal;
 
 use std::sync::{
     Arc,
-    atomic::{AtomicUsize, Ordering},
+    atomic::{AtomicBool, AtomicUsize, Ordering},
 };
 
-use serde_json::Value;
-use tenure_lease::{Command, HoldChange, Lease, LeaseKey, Outcome, Refusal, Replace, UnixMillis};
+use serde_json::{Value, json};
+use tenure_lease::{Command, Delete, HoldChange, Lease, LeaseKey, Outcome, Refusal, Replace, UnixMillis};
 
 pub(crate) use delete::Deletion;
 pub use hold::MAX_HOLD_SECONDS;
@@ -23,10 +23,10 @@ use crate::{
     Failure, errors,
     object::{self, ExpiredHolder},
     ownership,
-    rights::Rights,
+    rights::{Rights, of_lease},
     routes::names,
     size,
-    store::{Freshness, LeaseRead, Store},
+    store::{Change, Decision, Freshness, LeaseRead, Need, Store, Verb},
     time,
 };
 
@@ -64,10 +64,14 @@ pub(crate) enum State {
 
 /// The next step of a write, after a read.
 enum Step {
-    /// Nothing is left to do.
-    Done(Written),
-    /// A command has to take effect.
-    Send(Command),
+    /// Nothing is left to do, if the caller has this right.
+    Done(Written, Option<Verb>),
+    /// The lease becomes this object. The other one is the lease as it was read, if it exists.
+    Replace { before: Option<Value>, after: Value, hold: HoldChange },
+    /// The lease has finalizers, and becomes this object, which is marked as being deleted. That needs this right.
+    Mark(Value, Verb),
+    /// The lease is deleted, which needs these rights. With `force`, its hold ends, and its waiters are denied.
+    Delete { lease: Arc<Lease>, force: bool, verbs: Vec<Verb> },
 }
 
 impl<S: Store> Write<'_, S> {
@@ -99,19 +103,66 @@ impl<S: Store> Write<'_, S> {
         if let Some((lease, before)) = &present
             && ownership::unchanged(before, &after)
         {
-            return Ok(Step::Done(Written::Changed(State::Real(Arc::clone(lease)))));
+            return Ok(Step::Done(Written::Changed(State::Real(Arc::clone(lease))), None));
         }
         if before.is_none() && LeaseKey::check_namespace(&self.key.namespace).is_err() {
             return Err(errors::namespace_not_found(&self.key.namespace));
         }
         let hold = hold::change(present.as_ref().map(|(lease, object)| (&***lease, object)), &after, read.clock)?;
-        self.rights.check_write(self.key, before, &after, &hold)?;
         Ok(match present {
-            Some((lease, _)) if delete::is_final(&after) => self.final_deletion(lease)?,
-            Some(_) if self.dry_run => Step::Done(Written::Changed(State::Tried(after))),
-            None if self.dry_run => Step::Done(Written::Created(State::Tried(self.as_if_created(after)?))),
-            _ => Step::Send(self.command(read, &after, hold)),
+            Some((lease, _)) if delete::is_final(&after) => delete::last_step(lease),
+            present => Step::Replace { before: present.map(|(_, object)| object), after, hold },
         })
+    }
+
+    /// Returns the change that a step asks the server for. `None`: the step needs none.
+    fn change<'s>(&'s self, read: &LeaseRead, step: &'s Step) -> Option<Change<'s>> {
+        let need = |verb: &Verb| of_lease(*verb, self.key);
+        let change = match step {
+            Step::Done(..) => return None,
+            Step::Replace { before, after, hold } => {
+                self.rights.of_write(self.key, before.as_ref(), after, hold, self.command(read, after, hold.clone()))
+            }
+            Step::Mark(marked, verb) => Change::new(self.command(read, marked, HoldChange::Keep), vec![need(verb)]),
+            Step::Delete { lease, force, verbs } => {
+                let (key, if_renew_revision) = (self.key.clone(), Some(lease.renew_revision));
+                let delete = Delete { key, if_revision: None, if_renew_revision, force: *force };
+                Change::new(Command::Delete(Box::new(delete)), verbs.iter().map(need).collect())
+            }
+        };
+        Some(Change { dry_run: self.dry_run, ..change })
+    }
+
+    /// Returns the result of a step that has changed nothing, because it need not or because it is a dry run.
+    fn without_effect(&self, step: Step) -> Result<Written, Failure> {
+        Ok(match step {
+            Step::Done(written, verb) => {
+                verb.map_or(Ok(()), |verb| self.rights.check(&of_lease(verb, self.key)))?;
+                written
+            }
+            Step::Replace { before: None, after, .. } => Written::Created(State::Tried(self.as_if_created(after)?)),
+            Step::Replace { after, .. } | Step::Mark(after, _) => Written::Changed(State::Tried(after)),
+            Step::Delete { lease, .. } => Written::Deleted(State::Real(lease)),
+        })
+    }
+
+    /// Takes out of the result of a dry run what its caller may not read. A real write shows the lease that it has
+    /// written, as over gRPC, but a dry run leaves no trace.
+    fn readable(&self, result: Result<Written, Failure>, exists: bool) -> Result<Written, Failure> {
+        let may_read = || self.rights.may(&of_lease(Verb::Get, self.key)) || self.rights.may_list(&self.key.namespace);
+        if !self.dry_run || !exists || may_read() {
+            return result;
+        }
+        let metadata = json!({ "name": &*self.key.name, "namespace": &*self.key.namespace });
+        let only_name = State::Tried(
+            json!({ "kind": "Lease", "apiVersion": object::API_VERSION, "metadata": metadata, "spec": {} }),
+        );
+        match result {
+            Ok(Written::Deleted(_)) => Ok(Written::Deleted(only_name)),
+            Ok(Written::Created(_) | Written::Changed(_)) => Ok(Written::Changed(only_name)),
+            Err(failure) if [400, 409, 422].contains(&failure.code) => Err(errors::without_details(failure, "get")),
+            Err(failure) => Err(failure),
+        }
     }
 
     /// Gives an object the metadata that a lease gets when it is created.
@@ -139,26 +190,42 @@ impl<S: Store> Write<'_, S> {
         object::from_lease(lease, self.expired_holder)
     }
 
-    /// Takes steps until one succeeds or is refused for good.
+    /// Makes the write, and returns as much of the result as the caller may see.
     async fn attempt(
         &self,
         step: impl Fn(&LeaseRead) -> Result<Step, Failure> + Send + Sync,
     ) -> Result<Written, Failure> {
-        let (store, caller) = (self.rights.store, self.rights.caller);
+        let exists = AtomicBool::new(false);
+        let result = self.take_steps(|read| {
+            exists.store(read.lease.is_some(), Ordering::Relaxed);
+            step(read)
+        });
+        let result = result.await;
+        self.readable(result, exists.into_inner())
+    }
+
+    /// Takes steps until one succeeds or is refused for good.
+    async fn take_steps(
+        &self,
+        step: impl Fn(&LeaseRead) -> Result<Step, Failure> + Send + Sync,
+    ) -> Result<Written, Failure> {
+        let store = self.rights.store;
         let mut is_new_enough = false;
         for _ in 0..MAX_ATTEMPTS {
             let read = store.read(self.key);
             let next = step(&read);
-            if !is_new_enough && !matches!(next, Ok(Step::Send(_)) | Err(Failure { code: 429, .. })) {
+            let change = next.as_ref().ok().and_then(|next| self.change(&read, next));
+            let reaches_the_table = change.as_ref().is_some_and(|change| {
+                !change.dry_run && !change.edits_hold && change.needs.iter().all(|need| self.rights.may(need))
+            });
+            if !is_new_enough && !reaches_the_table && !matches!(next, Err(Failure { code: 429, .. })) {
                 store.caught_up(Freshness::Linearizable).await?;
                 is_new_enough = true;
                 continue;
             }
-            let command = match next? {
-                Step::Done(written) => return Ok(written),
-                Step::Send(command) => command,
-            };
-            match store.submit(caller, command).await? {
+            let Some(change) = change else { return self.without_effect(next?) };
+            let Some(outcome) = self.send(change).await? else { return self.without_effect(next?) };
+            match outcome {
                 Outcome::Put { lease } if read.lease.is_none() => return Ok(Written::Created(State::Real(lease))),
                 Outcome::Put { lease } => return Ok(Written::Changed(State::Real(lease))),
                 Outcome::Deleted { lease } => return Ok(Written::Deleted(State::Real(lease))),
@@ -174,6 +241,19 @@ impl<S: Store> Write<'_, S> {
             is_new_enough = true;
         }
         Err(errors::modified(&self.key.name))
+    }
+
+    /// Has the server decide on a change. Returns `None` for a dry run that nothing stands in the way of.
+    async fn send(&self, change: Change<'_>) -> Result<Option<Outcome>, Failure> {
+        let needs: Vec<Need<'_>> = change.needs.clone();
+        match self.rights.store.change(self.rights.caller, change).await? {
+            Decision::Outcome(outcome) => Ok(Some(outcome)),
+            Decision::OnlyTried => Ok(None),
+            Decision::RightMissing { need, missing } => Err(match needs.get(need) {
+                Some(need) => self.rights.refusal(need, &missing),
+                None => errors::forbidden(&self.key.name, &missing),
+            }),
+        }
     }
 }
 

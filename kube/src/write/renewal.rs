@@ -2,15 +2,15 @@
 
 use std::{borrow::Cow, sync::Arc};
 
-use tenure_lease::{Command, HoldChange, Outcome, Replace};
+use tenure_lease::{Command, HoldChange, Outcome, Refusal, Replace};
 
 use super::{State, Write, Written, hold::hold_ms};
 use crate::{
-    Failure,
+    Failure, errors,
     media::BodyFormat,
     object, protobuf,
     rights::of_lease,
-    store::{Freshness, Need, Store, StoreError, Verb},
+    store::{Change, Freshness, Need, Store, StoreError, Verb},
 };
 
 /// The greatest size of a body that is looked at. No lease is larger.
@@ -52,7 +52,7 @@ impl<S: Store> Write<'_, S> {
         let now = i64::try_from(store.now().wall_clock.0 / 1000).unwrap_or(i64::MAX);
         let Some(renewal) = object::renewal(&lease, &text, manager, now, self.expired_holder) else { return Ok(None) };
 
-        self.rights.check(&Need { holder: lease.holder.as_deref(), ..of_lease(Verb::Acquire, self.key) })?;
+        let need = Need { holder: lease.holder.as_deref(), ..of_lease(Verb::Acquire, self.key) };
         let command = Command::Replace(Box::new(Replace {
             key: self.key.clone(),
             if_renew_revision: lease.renew_revision,
@@ -61,8 +61,11 @@ impl<S: Store> Write<'_, S> {
             attachment: Some(Arc::new(renewal.attachment)),
             hold: HoldChange::Renew { duration_ms: hold_ms(renewal.duration_seconds.into()) },
         }));
-        Ok(match store.submit(self.rights.caller, command).await? {
-            Outcome::Put { lease } => Some(Written::Changed(State::Real(lease))),
+        Ok(match self.send(Change::new(command, vec![need])).await? {
+            Some(Outcome::Put { lease }) => Some(Written::Changed(State::Real(lease))),
+            Some(Outcome::Refused(refusal @ Refusal::HeldByAnother { .. })) => {
+                return Err(errors::refused(&refusal, &self.key.name));
+            }
             _ => None,
         })
     }

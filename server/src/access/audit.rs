@@ -99,6 +99,9 @@ pub(crate) struct Record<'a> {
     /// The number of renewals since the last record of them.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(super) renewals: Option<u64>,
+    /// The number of refusals since the last such record that came too fast to get records of their own.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(super) refusals: Option<u64>,
 }
 
 #[derive(Serialize)]

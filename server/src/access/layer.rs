@@ -14,7 +14,7 @@ use tower::{Layer, Service};
 use super::{
     Access, Need, Permissions, Record,
     permissions::Authenticated,
-    usage::CallKind,
+    usage::{CallKind, Usage},
     verb::{Entry, entry},
 };
 use crate::{admission::Caller, service::status};
@@ -88,7 +88,7 @@ impl Access {
         if entry == Entry::Open {
             return Ok(Permissions::default());
         }
-        let source = caller.and_then(Caller::source).map(|source| source.to_string()).unwrap_or_default();
+        let source = source_of(caller);
         let authenticated = bearer(headers).and_then(|token| match self.authenticate(caller, token)? {
             Some(principal) => Ok(Some(principal)),
             None if self.accepts_all() => Ok(None),
@@ -110,11 +110,7 @@ impl Access {
                 return Ok(Permissions::default());
             }
             Err(refusal) => {
-                if let Some(audit) = &self.0.audit {
-                    let missing = Some(refusal.message().to_owned());
-                    let verb = path.rsplit('/').next().unwrap_or_default().to_owned();
-                    audit.record(&Record { source: &source, verb, missing, ..Record::default() });
-                }
+                self.record_refused_stranger(path, caller, &refusal);
                 return Err(refusal);
             }
         };
@@ -122,10 +118,15 @@ impl Access {
         let rights = loaded.policy.rights_of(&principal);
         let usage = self.0.callers.usage_of(&principal.name);
         let now = self.0.clock.readings().monotonic_raw_ns;
-        let call = usage.begin_call(&principal.name, caller, kind, &rights.quota, now)?;
+        let call = usage.begin_call(&principal.name, caller, kind, &rights.quota, now).inspect_err(|refusal| {
+            self.record_refusal(&usage, || Record {
+                principal: &principal.name,
+                credential: principal.credential.as_str(),
+                ..refused_call(path, &source, refusal)
+            });
+        })?;
         let began_at = self.now();
-        let caller =
-            Authenticated { access: self.clone(), principal, source, began_at, loaded, rights, usage, _call: call };
+        let caller = Authenticated { access: self.clone(), principal, source, began_at, loaded, rights, usage, call };
         let permissions = Permissions(Some(Arc::new(caller)));
         if let Entry::Needs(verb) = entry {
             let need = Need { verb, namespace: None, name: None, holder: None };
@@ -133,6 +134,32 @@ impl Access {
         }
         Ok(permissions)
     }
+
+    /// Records the refusal of a call that is not authenticated.
+    pub(crate) fn record_refused_stranger(&self, path: &str, caller: Option<&Caller>, refusal: &Status) {
+        if let Some(audit) = &self.0.audit {
+            audit.record(&refused_call(path, &source_of(caller), refusal));
+        }
+    }
+
+    /// Records a refusal of the caller with this usage.
+    pub(super) fn record_refusal<'a>(&self, usage: &Usage, record: impl FnOnce() -> Record<'a>) {
+        if let Some(audit) = &self.0.audit
+            && usage.may_record_refusal(self.0.clock.readings().monotonic_raw_ns)
+        {
+            audit.record(&record());
+        }
+    }
+}
+
+fn source_of(caller: Option<&Caller>) -> String {
+    caller.and_then(Caller::source).map(|source| source.to_string()).unwrap_or_default()
+}
+
+/// Returns the record of a call that is refused before its message is read.
+fn refused_call<'a>(path: &str, source: &'a str, refusal: &Status) -> Record<'a> {
+    let verb = path.rsplit('/').next().unwrap_or_default().to_owned();
+    Record { source, verb, missing: Some(refusal.message().to_owned()), ..Record::default() }
 }
 
 /// Returns the token of a call, if it has one.

@@ -10,7 +10,7 @@ use super::{
     Access, Credential, EXPIRY_GRACE, Loaded, Need, Principal, Record, Verb,
     audit::Audit,
     policy::{Policy, Rights},
-    usage::{CountedCall, Usage},
+    usage::{CallKind, CountedCall, Usage},
 };
 use crate::{admission::Source, server_identity, service::status, write::Sender};
 
@@ -32,7 +32,7 @@ pub(super) struct Authenticated {
     pub(super) rights: Arc<Rights>,
     pub(super) usage: Arc<Usage>,
     /// Counts the call for as long as its handler or stream has the permissions.
-    pub(super) _call: CountedCall,
+    pub(super) call: CountedCall,
 }
 
 impl Authenticated {
@@ -58,9 +58,9 @@ impl Authenticated {
             credential: self.principal.credential.as_str(),
             source: &self.source,
             verb: need.verb.to_string(),
-            namespace: need.namespace,
-            name: need.name,
-            holder: need.holder,
+            namespace: need.namespace.map(shortened),
+            name: need.name.map(shortened),
+            holder: need.holder.map(shortened),
             allowed: true,
             ..Record::default()
         }
@@ -70,6 +70,11 @@ impl Authenticated {
     fn decide(&self, need: &Need<'_>) -> Result<String, String> {
         decide(&self.principal, &self.rights(), need)
     }
+}
+
+/// Returns as much of a text as a record has room for. The names in a refused request can have any length.
+fn shortened(text: &str) -> &str {
+    &text[..text.floor_char_boundary(1_024)]
 }
 
 /// Returns the role that allows something, which is empty if it needs none. The error says what is missing.
@@ -201,9 +206,8 @@ impl Permissions {
             return Ok(());
         };
         let allowed = caller.access.accepts_all();
-        if let Some(audit) = audit {
-            audit.record(&Record { allowed, missing: Some(missing.clone()), ..caller.record(need) });
-        }
+        let record = || Record { allowed, missing: Some(shortened(&missing).to_owned()), ..caller.record(need) };
+        caller.access.record_refusal(&caller.usage, record);
         if allowed {
             if let Some(times) = caller.access.0.refusals.record() {
                 tracing::warn!(missing, times, "a call would be refused if security.client.mode were \"require\"");
@@ -218,18 +222,22 @@ impl Permissions {
         Err(status::RIGHT_MISSING.with(missing, metadata))
     }
 
-    /// Tells whether there is anything that the caller may not do with leases.
-    pub(crate) fn are_limited(&self) -> bool {
-        self.0.as_ref().is_some_and(|caller| !caller.access.accepts_all() && !caller.rights().has_no_limit())
-    }
-
-    /// Checks that the caller may make a change, and that the audit has room for it if it must be complete.
+    /// Refuses early what a later [`Self::check`] would refuse. What is allowed leaves no record yet.
     ///
     /// # Errors
     /// The status with which to refuse the call.
-    pub(crate) fn check_change(&self, need: &Need<'_>) -> Result<(), Status> {
-        self.check_audit()?;
-        self.check(need)
+    pub(crate) fn refuse_early(&self, need: &Need<'_>) -> Result<(), Status> {
+        if self.allow(need) { Ok(()) } else { self.check(need) }
+    }
+
+    /// Tells whether the caller's changes and refusals are recorded.
+    pub(crate) fn are_audited(&self) -> bool {
+        self.0.as_ref().is_some_and(|caller| caller.access.0.audit.is_some())
+    }
+
+    /// Tells whether there is anything that the caller may not do with leases.
+    pub(crate) fn are_limited(&self) -> bool {
+        self.0.as_ref().is_some_and(|caller| !caller.access.accepts_all() && !caller.rights().has_no_limit())
     }
 
     /// Counts a call against the caller's calls a second, if it was admitted as a renewal and is none.
@@ -237,7 +245,9 @@ impl Permissions {
     /// # Errors
     /// The status with which to refuse the call.
     pub(crate) fn count_request(&self) -> Result<(), Status> {
-        let Some(caller) = &self.0 else { return Ok(()) };
+        let Some(caller) = self.0.as_ref().filter(|caller| caller.call.kind == CallKind::Renewal) else {
+            return Ok(());
+        };
         let now = caller.access.0.clock.readings().monotonic_raw_ns;
         caller.usage.check_rate(&caller.principal.name, &caller.rights.quota, now)
     }
@@ -264,6 +274,14 @@ impl Permissions {
             let mut record = Record { outcome: Some(outcome), ..caller.record(need) };
             fill(&mut record);
             audit.record(&record);
+        }
+    }
+
+    /// Records that the caller was refused for another reason than a missing right.
+    pub(crate) fn record_refusal(&self, need: &Need<'_>, why: &str) {
+        if let Some(caller) = &self.0 {
+            let record = || Record { allowed: false, missing: Some(shortened(why).to_owned()), ..caller.record(need) };
+            caller.access.record_refusal(&caller.usage, record);
         }
     }
 
@@ -298,8 +316,7 @@ impl Permissions {
                         .status("the tokens that this replica accepts have changed: begin the stream anew");
                 }
                 if let Some(need) = &need
-                    && !self.allow(need)
-                    && let Err(refusal) = self.check(need)
+                    && let Err(refusal) = self.refuse_early(need)
                 {
                     return refusal;
                 }

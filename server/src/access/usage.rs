@@ -20,6 +20,9 @@ use crate::{
 
 /// The number of callers from which on those that use nothing are looked for and forgotten.
 const MANY_CALLERS: usize = 10_000;
+/// The number of refusals of one caller in a second that get records of their own. More would crowd out the records of
+/// other callers, so they are only counted.
+const RECORDED_REFUSALS: u32 = 100;
 
 /// The usage of all callers, by their names.
 #[derive(Debug, Default)]
@@ -39,10 +42,33 @@ pub(super) struct Usage {
     /// The number of calls that renew or release leases. They are not in the totals.
     renewing: AtomicUsize,
     watches: AtomicUsize,
-    /// The time at which the budget for calls is full again, in nanoseconds.
-    full_at: Mutex<u64>,
+    requests: Budget,
+    recorded_refusals: Budget,
     /// The number of renewals that the audit does not have yet.
     renewed: AtomicU64,
+    /// The same for refusals.
+    refused: AtomicU64,
+}
+
+/// A number of things that may happen in a second.
+#[derive(Debug, Default)]
+struct Budget {
+    /// The time at which the budget is full again, in nanoseconds.
+    full_at: Mutex<u64>,
+}
+
+impl Budget {
+    /// Takes one from a budget that fills up within a second. The error is the time until there is one.
+    fn take(&self, now: u64, per_second: u32) -> Result<(), Duration> {
+        const SECOND: u64 = 1_000_000_000;
+        let mut full_at = self.full_at.lock();
+        let after = full_at.max(now) + SECOND / u64::from(per_second.max(1));
+        if after > now + SECOND {
+            return Err(Duration::from_nanos(after - now - SECOND));
+        }
+        *full_at = after;
+        Ok(())
+    }
 }
 
 /// The kinds of calls that are counted apart.
@@ -68,7 +94,7 @@ impl CallKind {
 #[derive(Debug)]
 pub(super) struct CountedCall {
     usage: Arc<Usage>,
-    kind: CallKind,
+    pub(super) kind: CallKind,
 }
 
 impl Drop for CountedCall {
@@ -93,17 +119,20 @@ impl Callers {
         Arc::clone(table.callers.entry(Arc::clone(name)).or_default())
     }
 
-    /// Returns the callers that have renewed leases since the last call of this method, with the number of renewals.
-    pub(super) fn take_renewed(&self) -> Vec<(Arc<str>, u64)> {
+    /// Returns the callers with their numbers of renewals and of refusals without a record, since the last call of this
+    /// method.
+    pub(super) fn take_counts(&self) -> Vec<(Arc<str>, [u64; 2])> {
         let table = self.0.lock();
-        let renewed = table.callers.iter().map(|(name, usage)| (name, usage.renewed.swap(0, Ordering::Relaxed)));
-        renewed.filter(|(_, n)| *n > 0).map(|(name, n)| (Arc::clone(name), n)).collect()
+        let take = |usage: &Usage| [&usage.renewed, &usage.refused].map(|counter| counter.swap(0, Ordering::Relaxed));
+        let counts = table.callers.iter().map(|(name, usage)| (name, take(usage)));
+        counts.filter(|(_, counts)| *counts != [0, 0]).map(|(name, counts)| (Arc::clone(name), counts)).collect()
     }
 }
 
 impl Usage {
     fn is_in_use(&self) -> bool {
-        self.totals.connections.load(Ordering::Relaxed) > 0 || self.renewed.load(Ordering::Relaxed) > 0
+        self.totals.connections.load(Ordering::Relaxed) > 0
+            || [&self.renewed, &self.refused].iter().any(|counter| counter.load(Ordering::Relaxed) > 0)
     }
 
     fn counters(&self, kind: CallKind) -> impl Iterator<Item = &AtomicUsize> {
@@ -118,6 +147,13 @@ impl Usage {
     /// Counts renewals for the audit.
     pub(super) fn count_renewals(&self, n: u64) {
         self.renewed.fetch_add(n, Ordering::Relaxed);
+    }
+
+    /// Tells whether a refusal gets a record of its own, and counts it otherwise.
+    pub(super) fn may_record_refusal(&self, now: u64) -> bool {
+        let has_room = self.recorded_refusals.take(now, RECORDED_REFUSALS).is_ok();
+        self.refused.fetch_add((!has_room).into(), Ordering::Relaxed);
+        has_room
     }
 
     /// Counts a call, and its connection if that is new, until both have ended. `name` is the caller, and `now` is in
@@ -167,25 +203,13 @@ impl Usage {
     /// Counts a call against the calls a second that a quota allows, and returns the refusal if it is one too many.
     pub(super) fn check_rate(&self, name: &str, quota: &Quota, now: u64) -> Result<(), Status> {
         let Some(per_second) = quota.requests_per_second else { return Ok(()) };
-        self.count_request(now, per_second).map_err(|wait| {
+        self.requests.take(now, per_second).map_err(|wait| {
             status::TOO_MANY_REQUESTS.retried_after(
                 format!("not applied: {name} may send {per_second} calls a second to this replica"),
                 [("scope", "principal".to_owned()), ("limit", per_second.to_string())],
                 Some(wait),
             )
         })
-    }
-
-    /// Takes one call from a budget that fills up within a second. The error is the time until there is one.
-    fn count_request(&self, now: u64, per_second: u32) -> Result<(), Duration> {
-        const SECOND: u64 = 1_000_000_000;
-        let mut full_at = self.full_at.lock();
-        let after = full_at.max(now) + SECOND / u64::from(per_second.max(1));
-        if after > now + SECOND {
-            return Err(Duration::from_nanos(after - now - SECOND));
-        }
-        *full_at = after;
-        Ok(())
     }
 }
 

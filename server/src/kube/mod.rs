@@ -3,6 +3,7 @@
 //! The crate `tenure-kube` knows the API. This module gives it what a replica has (`replica.rs`), which is the same as the
 //! gRPC API uses: one table, one list of rights, one limit for each caller.
 
+mod browsers;
 mod commands;
 mod errors;
 mod listing;
@@ -12,4 +13,5 @@ mod replica;
 mod tests;
 mod watching;
 
+pub(crate) use browsers::BrowserGuard;
 pub(crate) use port::{rules, serve};

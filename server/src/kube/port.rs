@@ -7,12 +7,15 @@ use futures::{FutureExt as _, TryFutureExt as _};
 use http_body_util::BodyExt as _;
 use hyper_util::{rt::TokioTimer, server::conn::auto};
 use tenure_gateway::Gateway;
-use tenure_kube::{Api, Settings};
+use tenure_kube::{Api, Failure, Reason, Settings};
 use tokio_util::sync::CancellationToken;
-use tonic::body::Body;
+use tonic::{Status, body::Body};
 use tower::ServiceExt as _;
 
-use super::{errors, replica::Replica};
+use super::{
+    BrowserGuard, errors,
+    replica::{API, Replica},
+};
 use crate::{
     access::Access,
     admission::{self, BodyRule, Budget, Busy, NewCalls, Port, Rules},
@@ -87,20 +90,44 @@ fn http(calls: NewCalls) -> auto::Builder<NewCalls> {
     http
 }
 
+/// Records that a web page was refused, and returns the answer in the form of the API that it has called.
+fn refuse_page<B>(service: &Service, request: &http::Request<B>, refusal: &Status) -> http::Response<Body> {
+    let is_json_api = Gateway::serves(request.uri().path());
+    if let Some(access) = &service.parts.access {
+        access.record_refused_stranger(if is_json_api { "/json" } else { API }, request.extensions().get(), refusal);
+    }
+    if is_json_api {
+        return tenure_gateway::error_response(refusal);
+    }
+    tenure_kube::refusal(request.headers(), &Failure::new(403, Reason::Forbidden, refusal.message())).map(Body::new)
+}
+
 /// Serves Kubernetes clients until `stopping`, and then waits for the requests under way, for a few seconds at most.
-pub(crate) async fn serve(incoming: Incoming, port: Arc<Port>, service: Arc<Service>, stopping: CancellationToken) {
+pub(crate) async fn serve(
+    incoming: Incoming,
+    port: Arc<Port>,
+    service: Arc<Service>,
+    browsers: Arc<BrowserGuard>,
+    stopping: CancellationToken,
+) {
     let settings = Settings { expired_holder: service.parts.config.expired_holder };
     let max_age = service.parts.access.as_ref().map(Access::max_connection_age);
     let clock = Arc::clone(&service.parts.clock);
     let gateway = Gateway::new(own_services(&service), status::of_gateway);
-    let kubernetes = Api::new(Replica(service), settings);
+    let kubernetes = Api::new(Replica(Arc::clone(&service)), settings);
     let api = tower::service_fn(move |request| {
+        if let Err(refusal) = browsers.check(&request) {
+            return std::future::ready(Ok(refuse_page(&service, &request, &refusal))).left_future();
+        }
         let request = admission::limited(request, BODY);
         if Gateway::serves(request.uri().path()) {
-            return gateway.answer(request).map(Ok).left_future();
+            return gateway.answer(request).map(Ok).left_future().right_future();
         }
         let answering = kubernetes.clone().oneshot(request.map(|body| body.map_err(errors::of_body)));
-        answering.map_ok(|response: http::Response<tenure_kube::Body>| response.map(Body::new)).right_future()
+        answering
+            .map_ok(|response: http::Response<tenure_kube::Body>| response.map(Body::new))
+            .right_future()
+            .right_future()
     });
     let served = admission::serve_both_versions(port.guard(incoming), http, api, clock, max_age, stopping.clone());
     let deadline = async {

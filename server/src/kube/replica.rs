@@ -4,7 +4,7 @@ use std::{future::Future, sync::Arc};
 
 use http::request::Parts;
 use tenure_kube::{
-    store::{Filter, Freshness, LeaseRead, Need, Query, RequestKind, Store, StoreError, User, Verb},
+    store::{Change, Decision, Filter, Freshness, LeaseRead, Need, Query, RequestKind, Store, StoreError, User, Verb},
     table::Now,
 };
 use tenure_lease::{Command, LeaseKey, Outcome, UnixMillis};
@@ -13,12 +13,11 @@ use super::{errors, listing::Leases, watching::Changes};
 use crate::{
     access::{self, CallKind, Permissions},
     admission::{self, CallUnderWay, CountedMemory, Source},
-    service::{DEFAULT_TIMEOUT, Service, status},
-    write::Router,
+    service::{Author, DEFAULT_TIMEOUT, Service, status},
 };
 
 /// The name of this API in the audit. It is no path of a request, because some paths of the gRPC API need no credentials.
-const API: &str = "/kubernetes";
+pub(super) const API: &str = "/kubernetes";
 
 /// The memory for requests under way and for answers that are not read yet. One source address may have a quarter of it,
 /// and the last quarter is for updates, by which clients renew.
@@ -33,15 +32,13 @@ pub(super) struct Caller(pub(super) Arc<Call>);
 
 /// A request under way, and the watch or list that it began.
 pub(super) struct Call {
-    pub(super) permissions: Permissions,
+    pub(super) by: Author,
     /// The source by which the caller's work is counted.
     pub(super) source: Option<Source>,
-    /// The router for commands in the caller's name.
-    pub(super) router: Router,
     /// Keeps the connection from being idle. `None` in tests without a port.
     _under_way: Option<CallUnderWay>,
     memory: Option<CountedMemory>,
-    pub(super) kind: RequestKind,
+    kind: RequestKind,
 }
 
 /// Returns the right of Tenure's own that a request needs.
@@ -89,7 +86,7 @@ impl Store for Replica {
         };
         let (router, source) = self.0.router_for(&permissions, connection);
         let memory = connection.cloned().map(CountedMemory::new);
-        Ok(Caller(Arc::new(Call { permissions, source, router, _under_way: under_way, memory, kind })))
+        Ok(Caller(Arc::new(Call { by: Author { permissions, router }, source, _under_way: under_way, memory, kind })))
     }
 
     fn count_memory(&self, caller: &Caller, bytes: usize) -> Result<(), StoreError> {
@@ -112,14 +109,14 @@ impl Store for Replica {
     }
 
     fn user(&self, caller: &Caller) -> User {
-        caller.0.permissions.principal().map_or_else(User::default, |principal| User {
+        caller.0.by.permissions.principal().map_or_else(User::default, |principal| User {
             name: principal.name.as_ref().to_owned(),
             groups: principal.groups.iter().map(|group| group.as_ref().to_owned()).collect(),
         })
     }
 
     fn explain(&self, caller: &Caller, need: &Need<'_>) -> Result<String, String> {
-        let (permissions, need) = (&caller.0.permissions, right(need));
+        let (permissions, need) = (&caller.0.by.permissions, right(need));
         match permissions.explain(&need) {
             Err(missing) if permissions.allow(&need) => Ok(format!("{missing}, but this replica refuses nobody yet")),
             explained => explained,
@@ -127,7 +124,7 @@ impl Store for Replica {
     }
 
     fn check(&self, caller: &Caller, need: &Need<'_>) -> Result<(), String> {
-        caller.0.permissions.check(&right(need)).map_err(|status| status.message().to_owned())
+        caller.0.by.permissions.check(&right(need)).map_err(|status| status.message().to_owned())
     }
 
     async fn caught_up(&self, freshness: Freshness) -> Result<(), StoreError> {
@@ -156,8 +153,15 @@ impl Store for Replica {
         super::listing::namespaces(&self.0, caller).await
     }
 
-    fn submit(&self, caller: &Caller, command: Command) -> impl Future<Output = Result<Outcome, StoreError>> + Send {
-        super::commands::submit(&self.0, caller, command)
+    async fn submit(&self, caller: &Caller, command: Command) -> Result<Outcome, StoreError> {
+        match self.change(caller, Change::new(command, Vec::new())).await? {
+            Decision::Outcome(outcome) => Ok(outcome),
+            other => Err(StoreError::Invalid(format!("the command was not sent: {other:?}"))),
+        }
+    }
+
+    fn change(&self, caller: &Caller, change: Change<'_>) -> impl Future<Output = Result<Decision, StoreError>> + Send {
+        super::commands::change(&self.0, caller, change)
     }
 
     fn watch(&self, caller: &Caller, filter: Filter, after: Option<u64>) -> Result<Changes, StoreError> {
@@ -166,7 +170,7 @@ impl Store for Replica {
 
     async fn stream_ended(&self, caller: &Caller, need: &Need<'_>) {
         // The next request of the client gets the reason.
-        let _ = self.0.stream_ended(&caller.0.permissions, Some(right(need))).await;
+        let _ = self.0.stream_ended(&caller.0.by.permissions, Some(right(need))).await;
     }
 
     fn now(&self) -> Now {

@@ -7,7 +7,9 @@ use std::{str::FromStr as _, time::Duration};
 
 use futures::FutureExt as _;
 use hyper_util::rt::TokioIo;
-use tenure_proto::peer::v1::{HelloRequest, HelloResponse, peer_service_client::PeerServiceClient};
+use tenure_proto::peer::v1::{
+    HelloRequest, HelloResponse, page_service_client::PageServiceClient, peer_service_client::PeerServiceClient,
+};
 use tonic::{
     Status,
     metadata::{MetadataMap, MetadataValue},
@@ -50,6 +52,9 @@ pub(crate) struct Node {
 
 /// A client on a connection of its own, whose every call carries [`CLUSTER`], [`FROM`] and [`TO`].
 pub(crate) type PeerClient = PeerServiceClient<InterceptedService<Channel, CallMetadata>>;
+
+/// The same for the frozen tables of a replica.
+pub(crate) type PageClient = PageServiceClient<InterceptedService<Channel, CallMetadata>>;
 
 /// Dials other replicas.
 #[derive(Clone, Debug)]
@@ -122,17 +127,23 @@ impl Peers {
 
     /// Creates a client with a connection of its own, which is opened at the first call.
     pub(crate) fn dial(&self, id: u64, node: &Node) -> PeerClient {
+        PeerServiceClient::new(self.connection(id, node))
+            .max_decoding_message_size(MAX_MESSAGE)
+            .max_encoding_message_size(MAX_MESSAGE)
+    }
+
+    /// Does the same for the frozen tables of a replica.
+    pub(crate) fn dial_pages(&self, id: u64, node: &Node) -> PageClient {
+        PageServiceClient::new(self.connection(id, node))
+    }
+
+    fn connection(&self, id: u64, node: &Node) -> InterceptedService<Channel, CallMetadata> {
         let from = format!("{}/{}", self.identity.node_id(), self.identity.replica_id());
         let metadata = CallMetadata {
             identity: self.identity.clone(),
             metadata: caller_and_callee(&from, &format!("{id}/{}", node.replica_id)),
         };
-        PeerServiceClient::with_interceptor(
-            self.channel(&node.peer_address, Some(id), self.patience(CONNECT_TIMEOUT)),
-            metadata,
-        )
-        .max_decoding_message_size(MAX_MESSAGE)
-        .max_encoding_message_size(MAX_MESSAGE)
+        InterceptedService::new(self.channel(&node.peer_address, Some(id), self.patience(CONNECT_TIMEOUT)), metadata)
     }
 
     /// Asks the replica at an address for its identity.

@@ -4,6 +4,7 @@
 //! Every call except Hello is checked first ([`check`]). Clients have a port of their own.
 
 mod check;
+mod pages;
 
 use std::{
     future::Future,
@@ -20,12 +21,14 @@ use tenure_proto::peer::v1::{
     ForwardRequest, ForwardResponse, HelloRequest, HelloResponse, InstallSnapshotRequest, InstallSnapshotResponse,
     MemberProgress, ProgressRequest, ProgressResponse, ReadIndexRequest, ReadIndexResponse, SetLogLevelRequest,
     SetLogLevelResponse, TransferLeaderRequest, TransferLeaderResponse, VoteRequest, VoteResponse,
+    page_service_server::PageServiceServer,
     peer_service_server::{self, PeerServiceServer},
 };
 use tokio_util::sync::CancellationToken;
 use tonic::{Extensions, Request, Response, Status, Streaming, metadata::MetadataMap};
 
 use self::check::{CallKind, CertifiedSender};
+pub(crate) use self::pages::ReadPage;
 use crate::{
     admission::{BodyRule, Budget, Busy, Caller, CallsLayer, HTTP2_PREFACE_BYTES, Port, Rules},
     applied::AppliedState,
@@ -112,6 +115,7 @@ pub(crate) struct OwnState {
     /// The state from which this replica may found a cluster.
     pub(crate) restored: Option<BackupHead>,
     pub(crate) log_level: Option<LogLevel>,
+    pub(crate) read_page: Option<ReadPage>,
 }
 
 type ForwardResponses = BoxStream<'static, Result<ForwardResponse, Status>>;
@@ -204,6 +208,7 @@ pub(crate) async fn serve(
     service: PeerService,
     shutdown: impl Future<Output = ()> + Send,
 ) -> Result<(), tonic::transport::Error> {
+    let pages = PageServiceServer::new(service.clone());
     let service =
         PeerServiceServer::new(service).max_decoding_message_size(MAX_MESSAGE).max_encoding_message_size(MAX_MESSAGE);
     let draining = CancellationToken::new();
@@ -220,6 +225,7 @@ pub(crate) async fn serve(
         .initial_connection_window_size(8 << 20)
         .layer(CallsLayer { rule: body_rule, is_priority: |_| true, add_reason: None })
         .add_service(service)
+        .add_service(pages)
         .serve_with_incoming_shutdown(port.guard(incoming), draining.clone().cancelled_owned());
     let mut server = std::pin::pin!(server);
     tokio::select! {

@@ -24,16 +24,17 @@ use tenure_proto::{
 use tonic::{Request, Status};
 
 use super::{
-    DEFAULT_TIMEOUT, Service,
-    call::{Call, of_lease},
-    lease_name, status, submit, validate,
+    Author, DEFAULT_TIMEOUT, NoOutcome, Service,
+    call::{ChangeCall, of_lease},
+    change::record_grant,
+    lease_name, status, validate,
 };
 use crate::{
     access::{Need, Permissions, Verb},
     clock::Readings,
     waiting::{QueueTicket, WaiterUpdate, WaiterUpdates},
     wire::public::{lease_to_wire, reason_to_wire},
-    write::{Router, SubmitError},
+    write::SubmitError,
 };
 
 type ResponseStream = BoxStream<'static, Result<v1::AcquireResponse, Status>>;
@@ -42,8 +43,9 @@ pub(super) async fn acquire(
     service: &Arc<Service>,
     request: Request<v1::AcquireRequest>,
 ) -> Result<ResponseStream, Status> {
-    let Call { request, timeout, router, permissions, .. } = service.begin(request)?;
-    let mut acquire = validate::acquire(request, &service.parts.config.limits)?;
+    let convert = |request| validate::acquire(request, &service.parts.config.limits);
+    let ChangeCall { command: mut acquire, by, timeout } = service.begin_change(request, convert)?;
+    let permissions = by.permissions.clone();
     let minted = acquire.request_id.is_empty();
     if minted {
         acquire.request_id = service.mint_request_id();
@@ -53,11 +55,11 @@ pub(super) async fn acquire(
         acquire.session = service.parts.waiting.session().0;
     }
     let received_at = service.parts.clock.readings();
-    let cleanup = Cleanup { service: service.clone(), router, key: acquire.key.clone() };
-    let request_id = acquire.request_id.clone();
-    let outcome = CancelSafeSubmit::new(&cleanup, &acquire, minted, timeout)
-        .await
-        .map_err(|error| status::acquire(&error, request_id, minted))?;
+    let cleanup = Cleanup { service: service.clone(), by, key: acquire.key.clone() };
+    let outcome = CancelSafeSubmit::new(&cleanup, &acquire, minted, timeout).await.map_err(|none| match none {
+        NoOutcome::Submit(error) => status::acquire(&error, acquire.request_id.clone(), minted),
+        none => none.into_status(&lease_name(acquire.key.as_ref())),
+    })?;
     let call = AcquireCall { service: service.clone(), permissions, acquire, received_at };
     match (call.interpret(outcome)?, ticket) {
         (AcquireOutcome::Queued { waiter, position, lease }, Some(ticket)) => {
@@ -116,12 +118,6 @@ impl AcquireCall {
     }
 
     fn response(&self, result: AcquireResult) -> v1::AcquireResponse {
-        if let AcquireResult::Granted(v1::Granted { lease: Some(lease), .. }) = &result {
-            self.permissions.record_change(&self.need(), "GRANTED", |record| {
-                record.token = Some(lease.token);
-                record.request_id = Some(&self.acquire.request_id);
-            });
-        }
         let lease = match &result {
             AcquireResult::Granted(granted) => granted.lease.as_ref(),
             AcquireResult::Queued(queued) => queued.lease.as_ref(),
@@ -154,7 +150,7 @@ impl AcquireCall {
 /// stays unknown, a client that chose the request id can repeat the request; a request whose id was minted here is
 /// barred, or its grant released.
 struct CancelSafeSubmit {
-    outcome: Option<BoxFuture<'static, Result<Outcome, SubmitError>>>,
+    outcome: Option<BoxFuture<'static, Result<Outcome, NoOutcome>>>,
     cleanup: Cleanup,
     /// Holder and request id, if the id was minted here, so that only this call could repeat the request.
     unrepeatable: Option<(String, String)>,
@@ -162,11 +158,11 @@ struct CancelSafeSubmit {
 
 impl CancelSafeSubmit {
     fn new(cleanup: &Cleanup, acquire: &peer::Acquire, minted: bool, timeout: Duration) -> Self {
-        let router = cleanup.router.clone();
-        let command = validate::command(CommandKind::Acquire(acquire.clone()));
+        let (service, by, command) =
+            (cleanup.service.clone(), cleanup.by.clone(), CommandKind::Acquire(acquire.clone()));
         let unrepeatable = minted.then(|| (acquire.holder.clone(), acquire.request_id.clone()));
         Self {
-            outcome: Some(Box::pin(async move { router.submit(command, timeout).await })),
+            outcome: Some(Box::pin(async move { service.change(&by, command.into(), timeout).await })),
             cleanup: cleanup.clone(),
             unrepeatable,
         }
@@ -174,14 +170,14 @@ impl CancelSafeSubmit {
 }
 
 impl Future for CancelSafeSubmit {
-    type Output = Result<Outcome, SubmitError>;
+    type Output = Result<Outcome, NoOutcome>;
 
     fn poll(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Self::Output> {
         let polled = self.outcome.as_mut().expect("is not polled after its end").as_mut().poll(cx);
         if polled.is_ready() {
             self.outcome = None;
         }
-        if matches!(polled, Poll::Ready(Err(SubmitError::Unknown)))
+        if matches!(polled, Poll::Ready(Err(NoOutcome::Submit(SubmitError::Unknown))))
             && let Some((holder, request_id)) = self.unrepeatable.take()
         {
             in_background(self.cleanup.clone().bar_request(holder, request_id));
@@ -201,7 +197,7 @@ impl Drop for CancelSafeSubmit {
                         _,
                     ) => cleanup.release_grant(lease.token).await,
                     (Ok(Some(OutcomeKind::Queued(queued))), _) => cleanup.leave_queue(WaiterId(queued.waiter)).await,
-                    (Err(SubmitError::Unknown), Some((holder, request_id))) => {
+                    (Err(NoOutcome::Submit(SubmitError::Unknown)), Some((holder, request_id))) => {
                         cleanup.bar_request(holder, request_id).await
                     }
                     _ => {}
@@ -215,8 +211,8 @@ impl Drop for CancelSafeSubmit {
 #[derive(Clone)]
 struct Cleanup {
     service: Arc<Service>,
-    /// The router of the caller, so that its commands count towards the caller's share of the queue.
-    router: Router,
+    /// The caller, towards whose share of the queue these commands count.
+    by: Author,
     key: Option<peer::Key>,
 }
 
@@ -247,7 +243,7 @@ impl Cleanup {
     }
 
     async fn submit(&self, command: CommandKind) {
-        if let Err(error) = self.router.submit(validate::command(command), DEFAULT_TIMEOUT).await {
+        if let Err(error) = self.by.router.submit(validate::command(command), DEFAULT_TIMEOUT).await {
             tracing::debug!(
                 %error,
                 lease = lease_name(self.key.as_ref()),
@@ -381,6 +377,7 @@ impl QueuedCall {
             Some(WaiterUpdate::Position(position)) => return Ok((self.moved_up(position), StreamState::Waiting(self))),
             Some(WaiterUpdate::Resubmit) => return self.submit_again().await,
             Some(WaiterUpdate::Notice(NoticeKind::Granted(lease))) => {
+                record_grant(&self.call.permissions, &self.call.need(), lease.token, &self.call.acquire.request_id);
                 AcquireResult::Granted(v1::Granted { lease: Some(lease_to_wire(&lease, None)), must_renew: true })
             }
             Some(WaiterUpdate::Notice(NoticeKind::Denied(lease))) => {
@@ -414,8 +411,9 @@ impl QueuedCall {
     /// Submits the request again, because notices may have been missed. Its request id makes that harmless.
     async fn submit_again(mut self: Box<Self>) -> Result<(v1::AcquireResponse, StreamState), Status> {
         let again = peer::Acquire { wait_ms: self.call.remaining_wait_ms(), ..self.call.acquire.clone() };
-        let command = validate::command(CommandKind::Acquire(again));
-        let outcome = submit(&self.undelivered.cleanup.router, command, DEFAULT_TIMEOUT).await?;
+        let Cleanup { service, by, key } = &self.undelivered.cleanup;
+        let outcome = service.change(by, CommandKind::Acquire(again).into(), DEFAULT_TIMEOUT).await;
+        let outcome = outcome.map_err(|none| none.into_status(&lease_name(key.as_ref())))?;
         match self.call.interpret(outcome)? {
             AcquireOutcome::Finished(result) => Ok(self.finish(result)),
             AcquireOutcome::Queued { waiter, position, lease } => {

@@ -1,14 +1,14 @@
 //! The beginning of every call about leases: who calls, what the message needs, and how long there is.
 //!
 //! A handler gets its message from a [`Call`], and only [`Service::begin`] makes one. So no message reaches a handler
-//! before its caller's rights were checked.
+//! before its caller's rights were checked. A change is decided again, and for good, by its command (`change.rs`).
 
 use std::time::Duration;
 
 use tenure_proto::v1;
 use tonic::{Request, Status, Streaming};
 
-use super::{Service, call_timeout, fields, status};
+use super::{Author, Service, call_timeout, fields, status};
 use crate::{
     access::{Need, Permissions, Verb},
     admission::{Caller, Source, SourceKey},
@@ -25,6 +25,26 @@ pub(super) struct Call<T> {
     /// The source by which the caller's work is counted.
     pub(super) source: Option<Source>,
     pub(super) permissions: Permissions,
+}
+
+/// A call that changes a lease, with its command.
+pub(super) struct ChangeCall<C> {
+    pub(super) command: C,
+    pub(super) by: Author,
+    /// The time that the replica may work on it.
+    pub(super) timeout: Duration,
+}
+
+/// A message that changes one lease.
+pub(super) trait Changing {
+    /// Returns the right that it needs in any case.
+    fn need(&self) -> Need<'_>;
+}
+
+impl<T: Changing> Guarded for T {
+    fn check(&self, permissions: &Permissions) -> Result<(), Status> {
+        permissions.refuse_early(&self.need())
+    }
 }
 
 /// A message that says which leases a call is about.
@@ -49,6 +69,27 @@ impl Service {
         let router = router.within(request.extensions().get().cloned());
         let timeout = call_timeout(request.metadata());
         Ok(Call { request: request.into_inner(), timeout, router, source, permissions })
+    }
+
+    /// Begins a call that changes a lease, and converts its message. A message that breaks a rule is a refusal in the
+    /// audit.
+    pub(super) fn begin_change<T: Changing, C>(
+        &self,
+        request: Request<T>,
+        convert: impl FnOnce(T) -> Result<C, Status>,
+    ) -> Result<ChangeCall<C>, Status> {
+        let Call { request, timeout, router, permissions, .. } = self.begin(request)?;
+        let audited = permissions.are_audited().then(|| {
+            let Need { verb, namespace, name, .. } = request.need();
+            (verb, namespace.map(str::to_owned), name.map(str::to_owned))
+        });
+        let command = convert(request).inspect_err(|invalid| {
+            if let Some((verb, namespace, name)) = &audited {
+                let need = Need { verb: *verb, namespace: namespace.as_deref(), name: name.as_deref(), holder: None };
+                permissions.record_refusal(&need, invalid.message());
+            }
+        })?;
+        Ok(ChangeCall { command, by: Author { permissions, router }, timeout })
     }
 
     /// Returns the router for the commands of a caller, and the source by which the caller's work is counted.
@@ -83,10 +124,9 @@ fn namespace_of(given: &str) -> &str {
     if given.is_empty() { fields::DEFAULT_NAMESPACE } else { given }
 }
 
-impl Guarded for v1::AcquireRequest {
-    fn check(&self, permissions: &Permissions) -> Result<(), Status> {
-        let need = Need { holder: Some(&self.holder), ..of_lease(Verb::Acquire, &self.namespace, &self.name) };
-        permissions.check_change(&need)
+impl Changing for v1::AcquireRequest {
+    fn need(&self) -> Need<'_> {
+        Need { holder: Some(&self.holder), ..of_lease(Verb::Acquire, &self.namespace, &self.name) }
     }
 }
 
@@ -97,15 +137,27 @@ impl<T> Guarded for Streaming<T> {
     }
 }
 
-impl Guarded for v1::ReleaseRequest {
-    fn check(&self, permissions: &Permissions) -> Result<(), Status> {
-        permissions.check(&of_lease(Verb::Acquire, &self.namespace, &self.name))
+impl Changing for v1::ReleaseRequest {
+    fn need(&self) -> Need<'_> {
+        of_lease(Verb::Acquire, &self.namespace, &self.name)
     }
 }
 
-impl Guarded for v1::RevokeRequest {
-    fn check(&self, permissions: &Permissions) -> Result<(), Status> {
-        permissions.check_change(&of_lease(Verb::Revoke, &self.namespace, &self.name))
+impl Changing for v1::RevokeRequest {
+    fn need(&self) -> Need<'_> {
+        of_lease(Verb::Revoke, &self.namespace, &self.name)
+    }
+}
+
+impl Changing for v1::PutRequest {
+    fn need(&self) -> Need<'_> {
+        of_lease(Verb::Put, &self.namespace, &self.name)
+    }
+}
+
+impl Changing for v1::DeleteRequest {
+    fn need(&self) -> Need<'_> {
+        of_lease(if self.force { Verb::Revoke } else { Verb::Delete }, &self.namespace, &self.name)
     }
 }
 
@@ -124,22 +176,6 @@ impl Guarded for v1::ListRequest {
 impl Guarded for v1::WatchRequest {
     fn check(&self, permissions: &Permissions) -> Result<(), Status> {
         permissions.check(&of_scope(Verb::Watch, self.all_namespaces, &self.namespace, &self.name))
-    }
-}
-
-impl Guarded for v1::PutRequest {
-    fn check(&self, permissions: &Permissions) -> Result<(), Status> {
-        permissions.check_change(&of_lease(Verb::Put, &self.namespace, &self.name))?;
-        let Some(hold) = &self.hold else { return Ok(()) };
-        let need = Need { holder: Some(&hold.holder), ..of_lease(Verb::Acquire, &self.namespace, &self.name) };
-        permissions.check(&need)
-    }
-}
-
-impl Guarded for v1::DeleteRequest {
-    fn check(&self, permissions: &Permissions) -> Result<(), Status> {
-        let verb = if self.force { Verb::Revoke } else { Verb::Delete };
-        permissions.check_change(&of_lease(verb, &self.namespace, &self.name))
     }
 }
 

@@ -13,11 +13,7 @@ use tenure_proto::{
 use tonic::Status;
 use tonic_types::StatusExt as _;
 
-use super::{Service, call::of_lease, fields::Violations, lease_name, status, submit, validate};
-use crate::{
-    access::{Permissions, Verb},
-    write::Router,
-};
+use super::{Author, Service, fields::Violations, lease_name, status, write::accepted};
 
 /// The greatest number of items with data in one message.
 const MAX_ITEMS: usize = 16;
@@ -49,8 +45,7 @@ pub(super) fn take(message: &mut v1::RenewRequest) -> Result<Vec<Item>, Status> 
 /// The caller in whose name data is published.
 pub(super) struct Publisher<'a> {
     pub(super) service: &'a Service,
-    pub(super) router: &'a Router,
-    pub(super) permissions: &'a Permissions,
+    pub(super) by: &'a Author,
     pub(super) timeout: Duration,
 }
 
@@ -70,7 +65,6 @@ impl Publisher<'_> {
     }
 
     async fn publish(&self, Item { token, data, sequence, .. }: Item) -> Result<(), Status> {
-        self.permissions.count_request()?;
         let parts = &self.service.parts;
         let held_lease = || parts.applied_state.table.read().key_of_token(token);
         if held_lease().is_none() {
@@ -78,17 +72,12 @@ impl Publisher<'_> {
         }
         let ended = || status::HOLD_ENDED.status("the hold has ended since its renewal");
         let lease = held_lease().ok_or_else(ended)?;
-        let need = of_lease(Verb::Acquire, &lease.namespace, &lease.name);
-        self.permissions.check_change(&need)?;
         let key = peer::Key { namespace: lease.namespace.to_string(), name: lease.name.to_string() };
-        let set = peer::SetData { key: Some(key.clone()), token, holder_data: data.into(), sequence };
-        match submit(self.router, validate::command(CommandKind::SetData(set)), self.timeout).await?.kind {
-            Some(OutcomeKind::Done(_)) => {
-                self.permissions.record_change(&need, "DATA_SET", |record| record.token = Some(token));
-                Ok(())
-            }
-            Some(OutcomeKind::Ended(_)) => Err(ended()),
-            Some(OutcomeKind::Refused(refusal)) => Err(status::refused(refusal, &lease_name(Some(&key)))),
+        let lease = lease_name(Some(&key));
+        let set = CommandKind::SetData(peer::SetData { key: Some(key), token, holder_data: data.into(), sequence });
+        match accepted(self.service.change(self.by, set.into(), self.timeout).await, &lease)? {
+            OutcomeKind::Done(_) => Ok(()),
+            OutcomeKind::Ended(_) => Err(ended()),
             _ => Err(status::unknown_answer()),
         }
     }

@@ -65,7 +65,12 @@ struct QueuePlace {
 
 impl ListSlots {
     pub(super) fn new() -> Arc<Self> {
-        Arc::new(Self { free: Arc::new(Semaphore::new(SLOTS)), queues: Mutex::default() })
+        Self::with(SLOTS)
+    }
+
+    /// Creates another number of slots.
+    pub(super) fn with(slots: usize) -> Arc<Self> {
+        Arc::new(Self { free: Arc::new(Semaphore::new(slots)), queues: Mutex::default() })
     }
 
     /// Waits for a slot. A list that has `begun`, of which the client has a page already, is never refused.

@@ -2,7 +2,7 @@
 //!
 //! Each piece is made on the pool of threads, in a slot of [`super::list_slots`], and looks at a bounded number of
 //! leases. Only that piece is collected. Between two pieces a list keeps nothing but a place in a frozen table, which
-//! many lists share.
+//! many lists share. That table may be at another replica (`remote_pages.rs`).
 
 use std::sync::Arc;
 
@@ -14,6 +14,7 @@ use super::{
     Service,
     list_slots::TooManyLists,
     pages::{Arrival, PageId, PageToken},
+    remote_pages::Fetched,
     validate::Query,
 };
 use crate::{admission::Source, disk::run_blocking, wire::public::lease_to_wire};
@@ -22,7 +23,10 @@ use crate::{admission::Source, disk::run_blocking, wire::public::lease_to_wire};
 /// For larger scopes the whole table is frozen and sorted.
 const MAX_LISTED_AT_ONCE: u64 = 5_000;
 /// The greatest number of leases that one piece looks at.
-const LEASES_PER_PIECE: usize = 20_000;
+pub(super) const LEASES_PER_PIECE: usize = 20_000;
+
+/// The number of leases that a visit fetches from another replica. Kubernetes clients ask for pages of 500.
+const FETCHED_PER_VISIT: usize = 512;
 
 /// A list that is read piece by piece.
 pub(crate) struct Listing {
@@ -47,7 +51,8 @@ pub(crate) struct Visit<'a> {
 enum Cursor {
     /// The first lease, in a table that is frozen after this arrival.
     Start(Arrival),
-    Place(PageId, usize),
+    /// A place in a table that the replica with this node id keeps.
+    Place(u64, PageId, usize),
     End,
 }
 
@@ -66,6 +71,24 @@ pub(crate) enum ListingError {
     TableGone,
     TooMany(TooManyLists),
     ShuttingDown,
+}
+
+/// Everything that one step of a list works with.
+struct Reading<'a> {
+    service: &'a Service,
+    query: &'a Query,
+    source: Option<&'a Source>,
+    cursor: Cursor,
+    /// The leases at the cursor, if another replica keeps the table.
+    fetched: Option<Fetched>,
+}
+
+/// The leases that one step of a list looks at.
+struct Stretch<'a> {
+    revision: u64,
+    clock: LeaseTime,
+    /// The leases that match, each with its place.
+    leases: &'a mut dyn Iterator<Item = (usize, Arc<Lease>)>,
 }
 
 struct Piece {
@@ -95,7 +118,7 @@ impl Listing {
             service: Arc::clone(service),
             query: Arc::new(query),
             source,
-            cursor: Cursor::Place(token.id, token.place),
+            cursor: Cursor::Place(token.node, token.id, token.place),
             revision: 0,
             left: 0,
         }
@@ -109,7 +132,7 @@ impl Listing {
     /// Returns the token of the next piece, or `None` if the list is complete.
     pub(crate) fn rest(&self) -> Option<PageToken> {
         match self.cursor {
-            Cursor::Place(id, place) => Some(PageToken::new(id, place, &self.query)),
+            Cursor::Place(node, id, place) => Some(PageToken::new(node, id, place, &self.query)),
             Cursor::Start(_) | Cursor::End => None,
         }
     }
@@ -132,7 +155,8 @@ impl Listing {
     }
 
     async fn piece(&self, limits: PieceLimits) -> Result<Piece, ListingError> {
-        self.in_slot(move |service, query, source, cursor| piece(service, query, source, cursor, limits)).await
+        // One more lease tells whether the piece is full.
+        self.in_slot(limits.leases + 1, move |reading| piece(reading, limits)).await
     }
 
     /// Calls `work` with the next leases that match and have changed after a revision. It takes as many as it wants, and
@@ -143,11 +167,9 @@ impl Listing {
         changed_after: u64,
         work: impl FnOnce(Visit<'_>) -> T + Send + 'static,
     ) -> Result<T, ListingError> {
-        let visit = move |service: &Service, query: &Query, source: Option<&Source>, cursor| {
-            visit(service, query, source, cursor, changed_after, work)
-        };
         let result;
-        (result, self.cursor, self.left) = self.in_slot(visit).await?;
+        (result, self.cursor, self.left) =
+            self.in_slot(FETCHED_PER_VISIT, move |reading| visit(reading, changed_after, work)).await?;
         Ok(result)
     }
 
@@ -156,7 +178,7 @@ impl Listing {
         &self,
         work: impl FnOnce(&Leases) -> T + Send + 'static,
     ) -> Result<T, ListingError> {
-        let in_slot = self.in_slot(|service, _, _, cursor| match cursor {
+        let in_slot = self.in_slot(0, |Reading { service, cursor, .. }| match cursor {
             Cursor::Start(arrival) => Ok(work(&service.pages.frozen_after(arrival, &service.parts.applied_state))),
             Cursor::Place(..) | Cursor::End => Err(ListingError::TableGone),
         });
@@ -172,15 +194,24 @@ impl Listing {
         self.left
     }
 
-    /// Does some work on the pool of threads, when the list has a slot.
+    /// Does some work on the pool of threads, when the list has a slot. If another replica keeps the table, the work gets
+    /// up to `max_fetched` leases from there.
     async fn in_slot<T: Send + 'static>(
         &self,
-        work: impl FnOnce(&Service, &Query, Option<&Source>, Cursor) -> Result<T, ListingError> + Send + 'static,
+        max_fetched: usize,
+        work: impl FnOnce(Reading<'_>) -> Result<T, ListingError> + Send + 'static,
     ) -> Result<T, ListingError> {
         let begun = !matches!(self.cursor, Cursor::Start(_));
         let (service, query, source, cursor) =
             (Arc::clone(&self.service), Arc::clone(&self.query), self.source.clone(), self.cursor);
-        let work = move || work(&service, &query, source.as_ref(), cursor);
+        let (_turn, fetched) = match cursor {
+            Cursor::Place(node, id, place) if node != service.parts.config.node_id => {
+                let turn = self.service.remote_pages.turn(self.source.as_ref()).await?;
+                (Some(turn), Some(service.fetch_page((node, id, place), &query, max_fetched).await?))
+            }
+            _ => (None, None),
+        };
+        let work = move || work(Reading { service: &service, query: &query, source: source.as_ref(), cursor, fetched });
         self.service.in_list_slot(self.source.as_ref(), begun, work).await?
     }
 }
@@ -226,88 +257,93 @@ pub(super) fn list_at_once(
     (leases.iter().map(v1::Lease::encoded_len).sum::<usize>() <= limits.bytes).then_some((leases, revision))
 }
 
-fn piece(
-    service: &Service,
-    query: &Query,
-    source: Option<&Source>,
-    cursor: Cursor,
-    limits: PieceLimits,
-) -> Result<Piece, ListingError> {
-    let pages = &service.pages;
-    let (table, from) = match cursor {
-        Cursor::Start(arrival) => {
-            if let Some((leases, revision)) = list_at_once(service, query, limits, MAX_LISTED_AT_ONCE) {
-                return Ok(Piece { leases, cursor: Cursor::End, full: false, revision });
+impl Reading<'_> {
+    /// Shows the leases at the cursor to `work`, which returns its result and the place of the first lease that it has not
+    /// taken. Returns that result, the next cursor, and the number of leases behind that.
+    fn stretch<T>(
+        self,
+        work: impl FnOnce(Stretch<'_>) -> (T, Option<usize>),
+    ) -> Result<(T, Cursor, usize), ListingError> {
+        let Self { service, query, .. } = self;
+        let (table, from) = match (self.cursor, &self.fetched) {
+            (Cursor::Place(node, id, _), Some(fetched)) => {
+                let leases = &mut fetched.leases().ok_or(ListingError::TableGone)?.into_iter();
+                let (result, next) = work(Stretch { revision: fetched.revision(), clock: fetched.clock(), leases });
+                let (to, end) = fetched.ends();
+                let next = next.unwrap_or(to);
+                let cursor = if next < end { Cursor::Place(node, id, next) } else { Cursor::End };
+                return Ok((result, cursor, end.saturating_sub(next)));
             }
-            (pages.frozen_after(arrival, &service.parts.applied_state), 0)
-        }
-        Cursor::Place(id, place) => (pages.find(id, source).ok_or(ListingError::TableGone)?, place),
-        Cursor::End => unreachable!("a list that has ended is not continued"),
-    };
-    let places = table.places(&query.scope);
-    let from = places.start.max(from);
-    let to = places.end.min(from + LEASES_PER_PIECE);
-    let (mut leases, mut bytes, mut next, mut full) = (Vec::new(), 0, to, false);
-    for (place, lease) in table.matching(from..to, &query.selector) {
-        let lease = (leases.len() < limits.leases).then(|| lease_to_wire(&lease, Some(table.clock())));
-        let lease = lease.filter(|lease| {
-            bytes += lease.encoded_len();
-            bytes <= limits.bytes || leases.is_empty()
-        });
-        let Some(lease) = lease else {
-            (next, full) = (place, true);
-            break;
+            (Cursor::Place(_, id, place), None) => (service.pages.find(id).ok_or(ListingError::TableGone)?, place),
+            (Cursor::Start(arrival), _) => (service.pages.frozen_after(arrival, &service.parts.applied_state), 0),
+            (Cursor::End, _) => return Err(ListingError::TableGone),
         };
-        leases.push(lease);
+        let places = table.places(&query.scope);
+        let from = from.clamp(places.start, places.end);
+        let to = places.end.min(from + LEASES_PER_PIECE);
+        let leases = &mut table.matching(from..to, &query.selector);
+        let (result, next) = work(Stretch { revision: table.revision(), clock: table.clock(), leases });
+        let next = next.unwrap_or(to);
+        Ok((result, if next < places.end { self.keep(&table, next) } else { Cursor::End }, places.end - next))
     }
-    let cursor = if next < places.end { Cursor::Place(pages.keep(&table, source), next) } else { Cursor::End };
-    Ok(Piece { leases, cursor, full, revision: table.revision() })
+
+    /// Keeps a table of this replica for the next piece, and returns the cursor for a place in it.
+    fn keep(&self, table: &Arc<Leases>, place: usize) -> Cursor {
+        Cursor::Place(self.service.parts.config.node_id, self.service.pages.keep(table, self.source), place)
+    }
+}
+
+fn piece(reading: Reading<'_>, limits: PieceLimits) -> Result<Piece, ListingError> {
+    if matches!(reading.cursor, Cursor::Start(_))
+        && let Some((leases, revision)) = list_at_once(reading.service, reading.query, limits, MAX_LISTED_AT_ONCE)
+    {
+        return Ok(Piece { leases, cursor: Cursor::End, full: false, revision });
+    }
+    let (piece, cursor, _) = reading.stretch(|Stretch { revision, clock, leases: matching }| {
+        let (mut leases, mut bytes, mut next) = (Vec::new(), 0, None);
+        for (place, lease) in matching {
+            let lease = (leases.len() < limits.leases).then(|| lease_to_wire(&lease, Some(clock)));
+            let lease = lease.filter(|lease| {
+                bytes += lease.encoded_len();
+                bytes <= limits.bytes || leases.is_empty()
+            });
+            let Some(lease) = lease else {
+                next = Some(place);
+                break;
+            };
+            leases.push(lease);
+        }
+        (Piece { leases, cursor: Cursor::End, full: next.is_some(), revision }, next)
+    })?;
+    Ok(Piece { cursor, ..piece })
 }
 
 /// Shows the leases at a cursor to `work`. Returns its result, the next cursor, and the number of leases behind that.
 fn visit<T>(
-    service: &Service,
-    query: &Query,
-    source: Option<&Source>,
-    cursor: Cursor,
+    reading: Reading<'_>,
     changed_after: u64,
     work: impl FnOnce(Visit<'_>) -> T,
 ) -> Result<(T, Cursor, usize), ListingError> {
-    let pages = &service.pages;
     let has_changed = |lease: &Arc<Lease>| lease.renew_revision > changed_after;
-    let (table, from) = match cursor {
-        Cursor::Start(arrival) => match few(service, query) {
-            Some((leases, table)) => {
-                let mut leases = leases.into_iter().filter(has_changed);
-                let (revision, clock) = (table.revision(), table.clock());
-                let result = work(Visit { revision, clock, leases: &mut leases });
-                let Some(next) = leases.next() else { return Ok((result, Cursor::End, 0)) };
-                // Only a list that goes on needs the order of all leases, which may take long.
-                let places = table.places(&query.scope);
-                let mut there = table.matching(places.clone(), &query.selector);
-                let place = there.find(|(_, lease)| lease.uid == next.uid).map_or(places.end, |(place, _)| place);
-                drop(there);
-                let cursor = Cursor::Place(pages.keep(&Arc::new(table), source), place);
-                return Ok((result, cursor, places.end - place));
-            }
-            None => (pages.frozen_after(arrival, &service.parts.applied_state), 0),
-        },
-        Cursor::Place(id, place) => (pages.find(id, source).ok_or(ListingError::TableGone)?, place),
-        Cursor::End => return Err(ListingError::TableGone),
-    };
-    let places = table.places(&query.scope);
-    let from = places.start.max(from);
-    let to = places.end.min(from + LEASES_PER_PIECE);
-    let mut next = to;
-    let matching = table.matching(from..to, &query.selector).filter(|(_, lease)| has_changed(lease));
-    let mut matching = matching.peekable();
-    let (revision, clock) = (table.revision(), table.clock());
-    let result = work(Visit { revision, clock, leases: &mut matching.by_ref().map(|(_, lease)| lease) });
-    if let Some((place, _)) = matching.peek() {
-        next = *place;
+    if matches!(reading.cursor, Cursor::Start(_))
+        && let Some((leases, table)) = few(reading.service, reading.query)
+    {
+        let mut leases = leases.into_iter().filter(has_changed);
+        let (revision, clock) = (table.revision(), table.clock());
+        let result = work(Visit { revision, clock, leases: &mut leases });
+        let Some(next) = leases.next() else { return Ok((result, Cursor::End, 0)) };
+        // Only a list that goes on needs the order of all leases, which may take long.
+        let places = table.places(&reading.query.scope);
+        let mut there = table.matching(places.clone(), &reading.query.selector);
+        let place = there.find(|(_, lease)| lease.uid == next.uid).map_or(places.end, |(place, _)| place);
+        drop(there);
+        return Ok((result, reading.keep(&Arc::new(table), place), places.end - place));
     }
-    let cursor = if next < places.end { Cursor::Place(pages.keep(&table, source), next) } else { Cursor::End };
-    Ok((result, cursor, places.end - next))
+    reading.stretch(|Stretch { revision, clock, leases }| {
+        let mut matching = leases.filter(|(_, lease)| has_changed(lease)).peekable();
+        let result = work(Visit { revision, clock, leases: &mut matching.by_ref().map(|(_, lease)| lease) });
+        (result, matching.peek().map(|(place, _)| *place))
+    })
 }
 
 /// Returns the leases that match, with the whole table at that revision, if the scope is small.

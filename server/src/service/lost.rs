@@ -6,7 +6,7 @@ use std::time::Duration;
 use tenure_lease::{EndReason, LeaseKey, LeaseTable, Lost};
 use tenure_proto::{peer::v1 as peer, v1};
 
-use super::{ReplicaParts, call::of_lease};
+use super::{ReplicaParts, call::of_lease, change::HOLD_OF_ANOTHER};
 use crate::{
     access::{Permissions, Verb},
     wire::public::lost_to_wire,
@@ -49,6 +49,10 @@ pub(super) async fn take_lost(
             table.lost(*token, key.as_ref(), principal).map(|lost| (index, lost_to_wire(lost)))
         });
         let found: Vec<_> = found.collect();
+        drop(table);
+        if permissions.are_audited() {
+            record_holds_of_others(parts, permissions, found.iter().map(|(_, lost)| lost));
+        }
         lost.extend(found);
         lost.sort_unstable_by_key(|(index, _)| *index);
     }
@@ -58,11 +62,26 @@ pub(super) async fn take_lost(
     lost
 }
 
+/// Records the refusals among lost items: those whose token lives, and belongs to another user.
+pub(super) fn record_holds_of_others<'a>(
+    parts: &ReplicaParts,
+    permissions: &Permissions,
+    lost: impl IntoIterator<Item = &'a v1::Lost>,
+) {
+    for lost in lost.into_iter().filter(|lost| lost.reason() == v1::hold::EndReason::UnknownToken) {
+        let key = parts.applied_state.table.read().key_of_token(lost.token);
+        if let Some(key) = key {
+            permissions.record_refusal(&of_lease(Verb::Acquire, &key.namespace, &key.name), HOLD_OF_ANOTHER);
+        }
+    }
+}
+
 /// Returns the items that the caller may not renew, because it may not acquire the lease that they name or hold. The
 /// holder of such a lease is not shown. An entry that is being applied is waited for here: nobody renews without a right
 /// because the replica is busy.
 fn forbidden(parts: &ReplicaParts, permissions: &Permissions, renew: &peer::Renew) -> Vec<(usize, v1::Lost)> {
-    let may_acquire = |namespace: &str, name: &str| permissions.allow(&of_lease(Verb::Acquire, namespace, name));
+    let may_acquire =
+        |namespace: &str, name: &str| permissions.refuse_early(&of_lease(Verb::Acquire, namespace, name)).is_ok();
     let table = parts.applied_state.table.read();
     let reason = |index: usize, token: u64| {
         let named = renew.keys.get(index).filter(|key| !key.name.is_empty());

@@ -5,6 +5,7 @@ mod access;
 mod acquire;
 mod backup;
 mod call;
+mod change;
 mod cluster;
 mod console;
 mod fields;
@@ -20,6 +21,7 @@ mod lost;
 mod pages;
 mod random_ids;
 mod read;
+mod remote_pages;
 mod renew;
 mod single_flight;
 pub(crate) mod status;
@@ -38,6 +40,7 @@ use tenure_proto::peer::v1::{Command, Outcome};
 use tonic::{Status, metadata::MetadataMap};
 
 pub(crate) use self::{
+    change::{Author, Change, NoOutcome},
     console::console,
     listing::{Listing, ListingError, Visit},
     pages::PageToken,
@@ -56,6 +59,7 @@ use crate::{
     history::History,
     identity::Identity,
     members::{Members, Survey},
+    peer::Peers,
     read::LinearizableReader,
     readiness::Readiness,
     telemetry::MeasureLayer,
@@ -71,6 +75,7 @@ pub(crate) struct ReplicaParts {
     pub(crate) applied_state: Arc<AppliedState>,
     pub(crate) consensus: Consensus,
     pub(crate) router: Router,
+    pub(crate) peers: Peers,
     pub(crate) reads: LinearizableReader,
     pub(crate) members: Members,
     pub(crate) watches: WatchHub,
@@ -97,6 +102,7 @@ pub(crate) struct Service {
     pub(crate) parts: Arc<ReplicaParts>,
     headers: header::Headers,
     pages: Arc<pages::Pages>,
+    remote_pages: remote_pages::RemotePages,
     list_slots: Arc<list_slots::ListSlots>,
     /// The members' progress as the raft leader reports it.
     progress: single_flight::SingleFlight<Option<Arc<[tenure_proto::peer::v1::MemberProgress]>>>,
@@ -121,6 +127,7 @@ impl Service {
             parts,
             headers,
             pages,
+            remote_pages: remote_pages::RemotePages::new(),
             list_slots: list_slots::ListSlots::new(),
             progress: single_flight::SingleFlight::default(),
             hashes: single_flight::SingleFlight::default(),

@@ -5,13 +5,12 @@
 //! tables is limited, in all and for each source address, and so is the memory that they hold. Beyond a limit the
 //! tables that have not been used for longest go, and their lists have to begin anew.
 //!
-//! A page token names a table, a place in it, and the query. It is valid only for the source address that listed. Its
-//! first part is 128 random bits, so a client can neither guess the token of another nor learn from its own which other
-//! random numbers this replica has generated.
+//! A page token names a replica, a table there, a place in it, and the query. The name of the table is 128 random bits,
+//! so a client can neither guess the token of another nor learn from its own which other random numbers this replica has
+//! generated. It is valid from every address, because a balancer has several. Rights are checked for each page.
 
 use std::{
     fmt,
-    hash::{DefaultHasher, Hash as _, Hasher as _},
     ops::Range,
     sync::{
         Arc, Weak,
@@ -21,7 +20,7 @@ use std::{
 };
 
 use parking_lot::Mutex;
-use tenure_lease::Leases;
+use tenure_lease::{Leases, Scope};
 use tokio::sync::Notify;
 use tonic::Status;
 
@@ -41,9 +40,9 @@ const MAX_TABLES_OF_SOURCE: usize = MAX_TABLES / 4;
 /// The greatest amount of memory that all of them hold and the live table does not. It is checked once a second.
 const MAX_BYTES: usize = 256 << 20;
 
-/// The name of a table, valid for one source address.
+/// The name under which a table is kept for one source address.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) struct PageId(u128);
+pub(super) struct PageId(pub(super) u128);
 
 /// The number of tables that had been frozen when a list arrived. A table with a higher number shows everything that
 /// was applied before.
@@ -170,13 +169,13 @@ impl Pages {
         id
     }
 
-    /// Returns the table with this id, if it is still kept and the id belongs to this source.
-    pub(super) fn find(&self, id: PageId, source: Option<&Source>) -> Option<Arc<Leases>> {
+    /// Returns the table with this id, if it is still kept.
+    pub(super) fn find(&self, id: PageId) -> Option<Arc<Leases>> {
         let mut kept = self.kept.lock();
         kept.uses += 1;
         let (used, second) = (kept.uses, kept.seconds);
         kept.tables.iter_mut().find_map(|table| {
-            let reader = table.readers.iter_mut().find(|reader| reader.id == id && reader.source.as_ref() == source)?;
+            let reader = table.readers.iter_mut().find(|reader| reader.id == id)?;
             (reader.used, reader.second) = (used, second);
             Some(Arc::clone(&table.leases))
         })
@@ -223,28 +222,31 @@ impl Pages {
 /// The token with which a client asks for the next page. Clients treat it as opaque.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct PageToken {
+    /// The node id of the replica that keeps the table.
+    pub(super) node: u64,
     pub(super) id: PageId,
     /// The place of the next lease in the table.
     pub(super) place: usize,
     /// A digest of the query, which has to be the same for each page. It is no secret.
-    query: u64,
+    query: u32,
 }
 
 impl PageToken {
-    pub(super) fn new(id: PageId, place: usize, query: &Query) -> Self {
-        let mut hasher = DefaultHasher::new();
-        query.hash(&mut hasher);
-        Self { id, place, query: hasher.finish() }
+    pub(super) fn new(node: u64, id: PageId, place: usize, query: &Query) -> Self {
+        // Replicas of other builds must compute the same.
+        let query = crc32c::crc32c(format!("{} {}", namespace_of(&query.scope), query.selector).as_bytes());
+        Self { node, id, place, query }
     }
 
     /// Parses a token in exactly the form in which it was written: a sign or a capital letter makes it invalid.
     pub(super) fn parse(token: &str) -> Option<Self> {
-        let whole = token.len() == 56 && is_lower_hex(token);
+        let whole = token.len() == 64 && is_lower_hex(token);
         let part = |range: Range<usize>| token.get(range).filter(|_| whole);
         Some(Self {
             id: PageId(u128::from_str_radix(part(0..32)?, 16).ok()?),
             place: usize::from_str_radix(part(32..40)?, 16).ok()?,
-            query: u64::from_str_radix(part(40..56)?, 16).ok()?,
+            query: u32::from_str_radix(part(40..48)?, 16).ok()?,
+            node: u64::from_str_radix(part(48..64)?, 16).ok()?,
         })
     }
 
@@ -257,7 +259,7 @@ impl PageToken {
             None if is_lower_hex(token) => return Err(expired()),
             None => return Err(invalid("page_token must be a next_page_token, unchanged")),
         };
-        if read != Self::new(read.id, read.place, query) {
+        if read != Self::new(read.node, read.id, read.place, query) {
             return Err(invalid(
                 "page_token belongs to a list with another namespace or label_selector; every field but page_size must be as in the first call",
             ));
@@ -268,7 +270,15 @@ impl PageToken {
 
 impl fmt::Display for PageToken {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{:032x}{:08x}{:016x}", self.id.0, self.place, self.query)
+        write!(f, "{:032x}{:08x}{:08x}{:016x}", self.id.0, self.place, self.query, self.node)
+    }
+}
+
+/// Returns the namespace of a scope, which is empty for all namespaces.
+pub(super) fn namespace_of(scope: &Scope) -> &str {
+    match scope {
+        Scope::All => "",
+        Scope::Namespace(namespace) => namespace,
     }
 }
 
@@ -278,7 +288,7 @@ fn is_lower_hex(token: &str) -> bool {
 
 pub(super) fn expired() -> Status {
     status::PAGE_TOKEN_EXPIRED.status(
-        "the pages of this list are not kept any more, or are kept by another replica; list again from the first page",
+        "the pages of this list are not kept any more, or the replica that keeps them does not answer; list again from the first page",
     )
 }
 

@@ -48,8 +48,8 @@ impl Fixture {
         self.pages.keep(&self.pages.frozen_after(self.pages.arrival(), &self.applied_state), Some(source))
     }
 
-    fn revision(&self, id: PageId, source: &Source) -> Option<u64> {
-        self.pages.find(id, Some(source)).map(|leases| leases.revision())
+    fn revision(&self, id: PageId) -> Option<u64> {
+        self.pages.find(id).map(|leases| leases.revision())
     }
 
     fn drop_unused_once(&self, max_bytes: usize) {
@@ -90,18 +90,18 @@ fn lists_that_arrive_before_a_table_is_frozen_share_it() {
 #[test]
 fn table_is_kept_until_it_has_been_idle_for_a_minute() {
     let mut fixture = Fixture::new();
-    let (id, source) = (fixture.list(&source(1)), source(1));
-    let revision = fixture.revision(id, &source).expect("kept");
+    let id = fixture.list(&source(1));
+    let revision = fixture.revision(id).expect("kept");
     for _ in 0..5 {
         for _ in 0..MAX_IDLE_SECONDS {
             fixture.drop_unused_once(MAX_BYTES);
         }
-        assert_eq!(fixture.revision(id, &source), Some(revision), "a page can be asked for again");
+        assert_eq!(fixture.revision(id), Some(revision), "a page can be asked for again");
     }
     for _ in 0..=MAX_IDLE_SECONDS {
         fixture.drop_unused_once(MAX_BYTES);
     }
-    assert_eq!(fixture.revision(id, &source), None);
+    assert_eq!(fixture.revision(id), None);
     assert!(fixture.pages.kept.lock().tables.is_empty());
 }
 
@@ -111,21 +111,21 @@ fn source_with_many_lists_evicts_only_its_own_tables() {
     let (busy, quiet) = (source(1), source(2));
     let of_quiet = fixture.list(&quiet);
     let of_busy: Vec<PageId> = (0..2 * MAX_TABLES).map(|_| fixture.list(&busy)).collect();
-    assert!(fixture.revision(of_quiet, &quiet).is_some());
-    let kept = of_busy.iter().filter(|id| fixture.revision(**id, &busy).is_some()).count();
+    assert!(fixture.revision(of_quiet).is_some());
+    let kept = of_busy.iter().filter(|id| fixture.revision(**id).is_some()).count();
     assert_eq!(kept, MAX_TABLES_OF_SOURCE);
-    assert!(fixture.revision(of_busy[of_busy.len() - MAX_TABLES_OF_SOURCE], &busy).is_some(), "the newest are kept");
+    assert!(fixture.revision(of_busy[of_busy.len() - MAX_TABLES_OF_SOURCE]).is_some(), "the newest are kept");
 }
 
 #[test]
 fn tables_are_bounded_in_all_and_the_one_longest_unused_goes() {
     let mut fixture = Fixture::new();
     let ids: Vec<PageId> = (0..MAX_TABLES).map(|n| fixture.list(&source(n))).collect();
-    assert!(fixture.revision(ids[0], &source(0)).is_some());
+    assert!(fixture.revision(ids[0]).is_some());
     fixture.list(&source(MAX_TABLES));
     assert_eq!(fixture.pages.kept.lock().tables.len(), MAX_TABLES);
-    assert!(fixture.revision(ids[0], &source(0)).is_some(), "it was just used");
-    assert_eq!(fixture.revision(ids[1], &source(1)), None);
+    assert!(fixture.revision(ids[0]).is_some(), "it was just used");
+    assert_eq!(fixture.revision(ids[1]), None);
 }
 
 #[test]
@@ -139,23 +139,20 @@ fn tables_are_bounded_by_the_memory_that_only_they_hold() {
         })
         .collect();
     fixture.drop_unused_once(1 << 20);
-    assert!(ids.iter().all(|id| fixture.revision(*id, &source).is_some()));
+    assert!(ids.iter().all(|id| fixture.revision(*id).is_some()));
     fixture.drop_unused_once(50_000);
-    assert_eq!(ids.iter().map(|id| fixture.revision(*id, &source).is_some()).collect::<Vec<_>>(), [false, true, true]);
+    assert_eq!(ids.iter().map(|id| fixture.revision(*id).is_some()).collect::<Vec<_>>(), [false, true, true]);
 }
 
 #[test]
-fn token_is_invalid_for_another_source_or_replica() {
-    let mut fixture = Fixture::new();
-    let id = fixture.list(&source(1));
-    assert_eq!(fixture.revision(id, &source(2)), None);
-    assert!(fixture.pages.find(id, None).is_none());
-    assert_eq!(Fixture::new().revision(id, &source(1)), None);
+fn table_is_not_found_after_a_restart() {
+    let id = Fixture::new().list(&source(1));
+    assert_eq!(Fixture::new().revision(id), None);
 }
 
 #[test]
 fn token_for_another_list_or_nonsense_is_invalid() {
-    let token = PageToken::new(PageId(7), 5, &query());
+    let token = PageToken::new(2, PageId(7), 5, &query());
     assert_eq!(PageToken::for_call(&token.to_string(), &query()).expect("its own"), token);
     let other = Query { scope: Scope::Namespace("x".into()), selector: Selector::default() };
     let refused = |text: &str, query: &Query| reason(&PageToken::for_call(text, query).expect_err("not its own"));
@@ -164,10 +161,10 @@ fn token_for_another_list_or_nonsense_is_invalid() {
         "x",
         &token.to_string().replacen('0', "+", 1),
         &token.to_string().to_uppercase(),
-        &"é".repeat(28),
-        &"z".repeat(56),
+        &"é".repeat(32),
+        &"z".repeat(64),
     ] {
         assert_eq!(refused(nonsense, &query()), "INVALID_REQUEST", "{nonsense}");
     }
-    assert_eq!(refused(&"0".repeat(40), &query()), "PAGE_TOKEN_EXPIRED", "a token of an earlier version has expired");
+    assert_eq!(refused(&"0".repeat(56), &query()), "PAGE_TOKEN_EXPIRED", "a token of an earlier version has expired");
 }

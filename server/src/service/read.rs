@@ -8,13 +8,14 @@ use tonic::{Request, Status};
 
 use super::{
     Service,
-    call::Call,
+    call::{Call, of_lease},
     header::hold_to_wire,
     listing::{self, Listing, ListingError, PieceLimits},
     pages::{self, PageToken},
     status, validate,
 };
 use crate::{
+    access::Verb,
     history::{HistoryQuery, RecordedHolds},
     wire::public::{duration_to_wire, lease_to_wire},
 };
@@ -40,7 +41,7 @@ async fn caught_up(service: &Service, min_revision: u64, stale: bool, timeout: D
 }
 
 pub(super) async fn get(service: &Service, request: Request<v1::GetRequest>) -> Result<v1::GetResponse, Status> {
-    let Call { request, timeout, .. } = service.begin(request)?;
+    let Call { request, timeout, permissions, .. } = service.begin(request)?;
     let key = validate::get(&request)?;
     caught_up(service, request.min_revision, request.stale, timeout).await?;
     let (found, holds, queue, now, revision) = {
@@ -51,6 +52,9 @@ pub(super) async fn get(service: &Service, request: Request<v1::GetRequest>) -> 
     let found = found.ok_or_else(|| status::not_found(&format!("{}/{}", key.namespace, key.name)))?;
     let mut lease = lease_to_wire(&found, Some(now));
     lease.recent_holds = holds.iter().map(hold_to_wire).collect();
+    if !permissions.allow(&of_lease(Verb::History, &key.namespace, &key.name)) {
+        lease.recent_holds.iter_mut().filter(|hold| hold.end_revision != 0).for_each(|hold| hold.principal.clear());
+    }
     let queue = queue.into_iter().map(|place| v1::Waiter {
         holder: place.holder.to_string(),
         waited: place.waited_ms.map(duration_to_wire),

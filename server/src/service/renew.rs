@@ -23,7 +23,7 @@ use tenure_proto::{
 };
 use tonic::{Status, Streaming};
 
-use super::{DEFAULT_TIMEOUT, Service, call::Call, holder_data, lost, status, submit, validate};
+use super::{Author, DEFAULT_TIMEOUT, Service, call::Call, holder_data, lost, status, submit, validate};
 use crate::{
     access::Permissions,
     admission::{Caller, CountedMemory},
@@ -92,10 +92,12 @@ fn answer(
             _ => return Err(status::unknown_answer()),
         };
         permissions.count_renewals(outcome.durations_ms.iter().filter(|ms| **ms > 0).count() as u64);
+        if permissions.are_audited() {
+            lost::record_holds_of_others(&service.parts, &permissions, &outcome.lost);
+        }
         let (mut results, renew_within) = results(outcome, lost);
         if !data.is_empty() {
-            let publisher =
-                holder_data::Publisher { service: &service, router: &router, permissions: &permissions, timeout };
+            let publisher = holder_data::Publisher { service: &service, by: &Author { permissions, router }, timeout };
             // The box keeps the future of every other renewal small.
             Box::pin(publisher.publish_all(data, &mut results)).await;
         }

@@ -104,8 +104,8 @@ reasons! {
     ISSUER_KEYS_MISSING: Unavailable, retry ms(500), "Not applied. Send the same again, to another replica first.";
     /// No role of the caller allows this.
     RIGHT_MISSING: PermissionDenied, retry None, "Ask the operator for a role that allows it (metadata: verb, namespace, name).";
-    /// A browser has sent an HTTP request for a page of another origin.
-    FOREIGN_ORIGIN: PermissionDenied, retry None, "Serve the page and the API through one reverse proxy.";
+    /// A browser has sent an HTTP request for a page of another origin, or under a host name that the replica does not know.
+    FOREIGN_ORIGIN: PermissionDenied, retry None, "Serve the page and the API through one reverse proxy, or add the name to console.urls.";
     /// No raft leader was reached in time.
     NO_RAFT_LEADER: Unavailable, retry ms(200), "Not applied. Send the same again, to another replica first.";
     /// The replica has not applied in time what it was asked to show.
@@ -126,7 +126,7 @@ reasons! {
     REVISION_COMPACTED: OutOfRange, retry None, "List again and watch after the revision of that answer (metadata: floor).";
     /// The cluster has never had that revision, which is of another cluster, or of one that was founded anew.
     REVISION_UNKNOWN: OutOfRange, retry None, "List again and watch after the revision of that answer (metadata: reached).";
-    /// This replica no longer keeps the pages of this list, or another replica has them.
+    /// The pages of this list are not kept any more, or the replica that keeps them does not answer.
     PAGE_TOKEN_EXPIRED: OutOfRange, retry None, "List again from the first page.";
     /// The members do not allow the change, or the new replica does not fit; the text says which.
     MEMBERSHIP_REFUSED: FailedPrecondition, retry None, "Do what the text says, then repeat the call.";
@@ -330,7 +330,7 @@ pub(crate) fn refused(refusal: peer::Refusal, lease: &str) -> Status {
     }
 }
 
-fn refusal_status(refusal: Refusal, lease: &str) -> Status {
+pub(super) fn refusal_status(refusal: Refusal, lease: &str) -> Status {
     match refusal {
         Refusal::Inert => RAFT_LEADER_CHANGED.status("not applied: the raft leader changed"),
         Refusal::NotBootstrapped => NOT_BOOTSTRAPPED.status("the cluster has not been founded yet"),

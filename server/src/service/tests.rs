@@ -21,6 +21,7 @@ use crate::{
 
 mod bad_input;
 mod bounds;
+mod health;
 mod reads;
 
 pub(crate) struct Replica {

@@ -5,7 +5,8 @@
 
 use std::{future::Future, sync::Arc, time::Duration};
 
-use futures::future;
+use futures::StreamExt as _;
+use http_body_util::{BodyStream, StreamBody};
 use hyper::server::conn::http2;
 use hyper_util::rt::TokioTimer;
 use tenure_gateway::Grpc;
@@ -13,13 +14,16 @@ use tenure_proto::v1::{
     self, access_service_server::AccessServiceServer, cluster_service_server::ClusterServiceServer,
     lease_service_server::LeaseServiceServer,
 };
+use tokio_util::sync::CancellationToken;
 use tonic::{
     Request, Status,
+    body::Body,
     service::{Routes, interceptor::InterceptedService},
 };
-use tower::Layer as _;
+use tonic_health::pb::health_server::HealthServer;
+use tower::{Layer as _, ServiceExt as _};
 
-use super::{Service, access::AccessInfo, cluster::Cluster, health, lease::Leases};
+use super::{Service, access::AccessInfo, cluster::Cluster, health::Health, lease::Leases};
 use crate::{
     access::{Access, AccessLayer},
     admission::{self, BodyRule, Budget, Busy, CallsLayer, HTTP2_PREFACE_BYTES, NewCalls, Port, Rules},
@@ -139,12 +143,9 @@ pub(crate) fn own_services(service: &Arc<Service>) -> Grpc {
     guarded(service, own_routes(service))
 }
 
-/// Builds the services of the client port. Also returns the background work that they need for as long as they are
-/// served.
-async fn client_router(service: Arc<Service>) -> (Routes, impl Future<Output = ()> + Send + 'static) {
-    let parts = Arc::clone(&service.parts);
-    let (reporter, health_service) = tonic_health::server::health_reporter();
-    health::begin(&reporter, &parts.readiness).await;
+/// Builds the services of the client port. Their streams end with `stopping` at the latest.
+fn client_routes(service: &Arc<Service>, stopping: &CancellationToken) -> Routes {
+    let health = Health { readiness: service.parts.readiness.clone(), stopping: stopping.clone() };
     let reflected = || {
         tonic_reflection::server::Builder::configure()
             .register_encoded_file_descriptor_set(v1::FILE_DESCRIPTOR_SET)
@@ -152,16 +153,18 @@ async fn client_router(service: Arc<Service>) -> (Routes, impl Future<Output = (
             // With the types of error details, grpcurl shows them as text, and not as base64.
             .register_encoded_file_descriptor_set(tonic_types::pb::FILE_DESCRIPTOR_SET)
     };
-    let routes = own_routes(&service)
-        .add_service(health_service)
+    own_routes(service)
+        .add_service(HealthServer::new(health))
         .add_service(reflected().build_v1().expect("the build has checked our own descriptors"))
-        .add_service(reflected().build_v1alpha().expect("the build has checked our own descriptors"));
-    let work = async move {
-        let dropping_tables = service.pages.drop_unused(&parts.applied_state, &*parts.disk);
-        let health = health::follow(reporter, parts.readiness.clone(), parts.serving.clone());
-        let _ = future::join(dropping_tables, health).await;
-    };
-    (routes, work)
+        .add_service(reflected().build_v1alpha().expect("the build has checked our own descriptors"))
+}
+
+/// Ends the requests of a reflection stream with `stopping`. Tools keep such a stream open for as long as they run.
+fn end_reflection(request: http::Request<Body>, stopping: &CancellationToken) -> http::Request<Body> {
+    if !request.uri().path().starts_with("/grpc.reflection.") {
+        return request;
+    }
+    request.map(|body| Body::new(StreamBody::new(BodyStream::new(body).take_until(stopping.clone().cancelled_owned()))))
 }
 
 /// Returns the HTTP/2 settings of one connection.
@@ -189,10 +192,13 @@ pub(crate) async fn serve_clients(
     shutdown: impl Future<Output = ()> + Send,
 ) -> anyhow::Result<()> {
     let max_age = service.parts.access.as_ref().map(Access::max_connection_age);
-    let (routes, work) = client_router(Arc::clone(&service)).await;
-    let shutting_down = tokio_util::sync::CancellationToken::new();
-    let service = guarded(&service, routes);
-    let served = admission::serve(port.guard(incoming), http2, service, max_age, shutting_down.clone());
+    let shutting_down = CancellationToken::new();
+    let services = guarded(&service, client_routes(&service, &shutting_down)).map_request({
+        let shutting_down = shutting_down.clone();
+        move |request| end_reflection(request, &shutting_down)
+    });
+    let work = service.pages.drop_unused(&service.parts.applied_state, &*service.parts.disk);
+    let served = admission::serve(port.guard(incoming), http2, services, max_age, shutting_down.clone());
     let deadline = async {
         shutdown.await;
         shutting_down.cancel();

@@ -71,7 +71,7 @@ fn attachment_to_wire(attachment: &Attachment) -> peer::Attachment {
     }
 }
 
-pub(super) fn whole_lease_to_wire(lease: &Lease) -> peer::WholeLease {
+pub(crate) fn whole_lease_to_wire(lease: &Lease) -> peer::WholeLease {
     let state = match lease.state {
         LeaseState::Free => v1::lease::State::Free,
         LeaseState::Held => v1::lease::State::Held,
@@ -104,7 +104,7 @@ pub(super) fn whole_lease_to_wire(lease: &Lease) -> peer::WholeLease {
 }
 
 /// Reads a whole lease. Returns `None` if it has no key, no valid UID or no known state.
-fn whole_lease_from_wire(lease: peer::WholeLease) -> Option<Lease> {
+pub(crate) fn whole_lease_from_wire(lease: peer::WholeLease) -> Option<Lease> {
     let state = match lease.state() {
         v1::lease::State::Unspecified => return None,
         v1::lease::State::Free => LeaseState::Free,
