@@ -37,12 +37,15 @@ class GuardedCluster(SecureCluster):
     def __init__(self):
         super().__init__()
         self.token = (self.secrets / "token").read_text().strip()
+        self.limits = ""
         self.set_policy(POLICY)
 
     def start(self, node):
         self._more_config = f"""
             [console]
             mode = "write"
+            [limits]
+            {self.limits}
             [security]
             cluster = "test"
             ca = "{self.secrets}/ca.pem"

@@ -1,0 +1,153 @@
+"""The same operations on a lease through each API. Each tells whether the API has answered with success."""
+
+import json
+import subprocess
+from datetime import datetime, timezone
+
+from api import TIMEOUT, TRANSIENT, acquire_request, path, until
+from cluster import BIN_DIR
+
+LEASES = "/apis/coordination.k8s.io/v1/namespaces/{}/leases"
+MERGE_PATCH = {"Content-Type": "application/merge-patch+json"}
+HOLDER = "worker"
+
+
+def now():
+    return datetime.now(timezone.utc).strftime("%Y-%m-%dT%H:%M:%S.%fZ")
+
+
+def kube_path(key):
+    namespace, name = key.split("/")
+    return f"{LEASES.format(namespace)}/{name}"
+
+
+class Driver:
+    """One user's calls about the lease `key`, which `HOLDER` holds with `token`."""
+
+    def __init__(self, cluster, user, key, token=None):
+        self.cluster, self.user, self.key, self.token = cluster, user, key, token
+        self.namespace, self.name = key.split("/")
+        self.api = cluster.client(user)
+
+
+class Grpc(Driver):
+    def run(self, *arguments, stdin=None):
+        command = [BIN_DIR / "tenure", "--endpoints", self.cluster.address(1, "client"), "--timeout", f"{TIMEOUT}s"]
+        command += ["--ca", self.cluster.secrets / "ca.pem", "--token-file", self.cluster.secrets / self.user]
+        command += [*arguments, "-n", self.namespace]
+        return subprocess.run(command, input=stdin, text=True, timeout=2 * TIMEOUT, check=False).returncode == 0
+
+    def get(self):
+        return self.run("get", self.name)
+
+    def acquire(self, seconds):
+        return self.run("acquire", self.name, "--holder", HOLDER, "--duration", f"{seconds}s")
+
+    def renew(self):
+        return self.run("renew", self.name, "--token", self.token)
+
+    def change_duration(self, seconds):
+        return self.run("renew", self.name, "--token", self.token, "--duration", f"{seconds}s")
+
+    def reclaim(self):
+        return self.run("acquire", self.name, "--holder", HOLDER, "--duration", "600s", "--reclaim")
+
+    def release(self):
+        return self.run("release", self.name, "--token", self.token)
+
+    def label(self):
+        metadata = {"name": self.name, "namespace": self.namespace, "labels": {"a": "b"}}
+        manifest = {"apiVersion": "coordination.k8s.io/v1", "kind": "Lease", "metadata": metadata}
+        return self.run("apply", "-f", "-", stdin=json.dumps(manifest))
+
+    def revoke(self):
+        return self.run("revoke", self.name)
+
+
+class Json(Driver):
+    def answers(self, word, method, target, body=None):
+        def final_answer():
+            answer = self.api.send(method, target, body, retry=False)
+            return (answer.status not in TRANSIENT or "QUOTA_EXCEEDED" in answer.text) and answer
+
+        answer = until(final_answer)
+        return answer.status == 200 and word in answer.text
+
+    def get(self):
+        return self.answers(self.name, "GET", path(self.key))
+
+    def acquire(self, seconds, **fields):
+        request = acquire_request(HOLDER, duration=f"{seconds}s", **fields)
+        return self.answers('"granted"', "POST", f"{path(self.key)}/acquire", request)
+
+    def renew(self, **fields):
+        return self.answers('"renewed"', "POST", "/v1/renew", {"items": [{"token": self.token, **fields}]})
+
+    def change_duration(self, seconds):
+        return self.renew(duration=f"{seconds}s", namespace=self.namespace, name=self.name)
+
+    def reclaim(self):
+        return self.acquire(600, reclaim=True)
+
+    def release(self):
+        return self.answers('"RELEASED"', "POST", f"{path(self.key)}/release", {"token": self.token})
+
+    def label(self):
+        return self.answers(self.name, "PUT", path(self.key), {"labels": {"a": "b"}})
+
+    def revoke(self):
+        return self.answers("revokedToken", "POST", f"{path(self.key)}/revoke")
+
+
+class Kubernetes(Driver):
+    query = ""
+
+    def send(self, method, target, body=None, headers=None):
+        return self.api.send(method, target + self.query, body, headers).status in (200, 201)
+
+    def patch(self, **spec):
+        return self.send("PATCH", kube_path(self.key), {"spec": spec}, MERGE_PATCH)
+
+    def get(self):
+        return self.send("GET", kube_path(self.key))
+
+    def acquire(self, seconds):
+        spec = {"holderIdentity": HOLDER, "leaseDurationSeconds": seconds}
+        return self.send("POST", LEASES.format(self.namespace), {"metadata": {"name": self.name}, "spec": spec})
+
+    def renew(self):
+        return self.patch(renewTime=now())
+
+    def change_duration(self, seconds):
+        return self.patch(leaseDurationSeconds=seconds)
+
+    def reclaim(self):
+        return self.patch(acquireTime=now())
+
+    def release(self):
+        return self.patch(holderIdentity="")
+
+    def label(self):
+        return self.send("PATCH", kube_path(self.key), {"metadata": {"labels": {"a": "b"}}}, MERGE_PATCH)
+
+    def revoke(self):
+        return self.send("DELETE", kube_path(self.key))
+
+
+class KubernetesDryRun(Kubernetes):
+    query = "?dryRun=All"
+
+
+class Console(Driver):
+    def end(self, verb):
+        console, target = self.cluster.client(self.user, "http"), f"/ui/leases/{self.key}/{verb}?token={self.token}"
+        return console.send("POST", target, f"name={self.name}", {"Origin": console.url}).status == 303
+
+    def get(self):
+        return self.cluster.client(self.user, "http").send("GET", f"/ui/leases/{self.key}").status == 200
+
+    def release(self):
+        return self.end("release")
+
+    def revoke(self):
+        return self.end("revoke")
