@@ -50,7 +50,7 @@ def test_a_page_of_another_origin_creates_no_lease(cluster, api, visitor, called
     # A body without a type needs no permission of the server.
     page.evaluate(
         """requests => Promise.all(requests.map(([url, body]) =>
-            fetch(url, { method: "POST", mode: "no-cors", body: new Blob([JSON.stringify(body)]) }).catch(() => {})))""",
+            fetch(url, { method: "POST", mode: "no-cors", body: new Blob([JSON.stringify(body)]) }).catch(String)))""",
         [
             [url + LEASES.format("pages"), {"metadata": {"name": "a"}}],
             [f"{url}{path('pages/b')}/acquire", {"holder": "page", "duration": "600s"}],
