@@ -195,6 +195,9 @@ impl ClientBuilder {
     }
 
     /// Sets the time for making a connection. Default: 1 s.
+    ///
+    /// The first lookup of a host name gets as much time again. If it takes longer, it goes on while other endpoints
+    /// are tried. Later connections use the last good addresses of the name whenever the name server is slow or fails.
     pub fn connect_timeout(mut self, timeout: Duration) -> Self {
         self.connect_timeout = timeout;
         self

@@ -121,7 +121,7 @@ pub(crate) async fn discover(raw: &RawClient) -> Result<Vec<String>, Error> {
         advertised.into_iter().partition(|address| known.contains(address));
     let mut probes = JoinSet::new();
     for address in unknown {
-        let Some(channel) = endpoints.probe(&address) else { continue };
+        let Some(channel) = endpoints.probe(&address, transport.attempt_timeout) else { continue };
         let channel = AttemptChannel::new(channel, transport.token.clone(), SentFlag::default());
         let (timeout, cluster_id) = (transport.attempt_timeout, cluster_id.clone());
         probes.spawn(async move {

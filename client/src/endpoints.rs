@@ -7,7 +7,6 @@
 use std::{
     collections::VecDeque,
     fmt, io,
-    net::{IpAddr, SocketAddr},
     sync::{
         Arc, Mutex, MutexGuard, OnceLock, PoisonError,
         atomic::{AtomicUsize, Ordering},
@@ -16,6 +15,7 @@ use std::{
 };
 
 use hyper_util::rt::TokioIo;
+use tenure_names::{Names, Patience, first_to_open, name_in};
 use tokio::{net::TcpStream, sync::Notify};
 use tonic::{
     codegen::http::{Uri, uri::Scheme},
@@ -29,6 +29,9 @@ use crate::tls::{Connection, Tls};
 /// that may rightly be silent for long.
 const PING_INTERVAL: Duration = Duration::from_secs(2);
 const PING_TIMEOUT: Duration = Duration::from_secs(2);
+
+/// The longest time that one address of a name has before the next one is tried beside it.
+const NEXT_ADDRESS_DELAY: Duration = Duration::from_millis(250);
 
 /// The number of forgotten endpoints whose addresses are kept, for messages about calls that were sent there.
 const MAX_FORGOTTEN: usize = 32;
@@ -44,14 +47,24 @@ pub(crate) struct Dial {
     pub(crate) tls: Option<Tls>,
 }
 
+/// The times for the two steps of making a connection.
+#[derive(Clone, Copy, Debug)]
+struct Limits {
+    /// The time to wait for a name of which no address is known. The lookup goes on afterwards, for the next attempt.
+    lookup: Duration,
+    connect: Duration,
+}
+
 impl Dial {
     /// Makes a connection. `turn` chooses the address that is tried first, if a name has several.
-    fn channel(&self, endpoint: &Endpoint, turn: &Arc<AtomicUsize>, within: Duration) -> Channel {
+    fn channel(&self, endpoint: &Endpoint, turn: &Arc<AtomicUsize>, limits: Limits) -> Channel {
         if let Some(make) = &self.make {
             return make(endpoint);
         }
         let (turn, tls) = (Arc::clone(turn), self.tls.clone());
-        let mut endpoint = endpoint.clone();
+        // `connect` limits both of its steps itself, and says which one took too long. This limit is never reached.
+        let mut endpoint =
+            endpoint.clone().connect_timeout(limits.lookup.saturating_add(limits.connect).saturating_mul(2));
         if tls.is_some() {
             // Servers and proxies see this scheme. With `https` in the address itself, tonic might encrypt once more.
             let mut origin = endpoint.uri().clone().into_parts();
@@ -59,45 +72,32 @@ impl Dial {
             endpoint = endpoint.origin(Uri::from_parts(origin).expect("only the scheme of a valid URI has changed"));
         }
         endpoint.connect_with_connector_lazy(service_fn(move |uri: Uri| {
-            connect(uri, turn.load(Ordering::Relaxed), within, tls.clone())
+            connect(uri, turn.load(Ordering::Relaxed), limits, tls.clone())
         }))
     }
 }
 
-/// Tries the addresses of a name one after the other. A name may stand for all replicas (a headless service), and one
-/// of them may accept connections but never answer. So each failure of the endpoint makes another address the first.
-async fn connect(uri: Uri, turn: usize, within: Duration, tls: Option<Tls>) -> io::Result<TokioIo<Connection>> {
+/// Connects to one of the addresses of a name. A name may stand for all replicas (a headless service), and one of them
+/// may accept connections but never answer. So each failure of the endpoint makes another address the first.
+async fn connect(uri: Uri, turn: usize, limits: Limits, tls: Option<Tls>) -> io::Result<TokioIo<Connection>> {
     let host = uri.host().unwrap_or_default();
+    let address = format!("{host}:{}", uri.port_u16().unwrap_or_default());
     let host = host.strip_prefix('[').and_then(|host| host.strip_suffix(']')).unwrap_or(host);
-    let mut addresses: Vec<SocketAddr> = Vec::new();
-    for address in tokio::net::lookup_host((host, uri.port_u16().unwrap_or_default())).await? {
-        if !addresses.contains(&address) {
-            addresses.push(address);
-        }
-    }
-    let Some(first) = turn.checked_rem(addresses.len()) else {
-        return Err(io::Error::new(io::ErrorKind::NotFound, format!("{host} has no address")));
-    };
-    addresses.rotate_left(first);
+    let mut addresses = Names::shared().resolve(&address, Patience::up_to(limits.lookup)).await?;
+    let count = addresses.len();
+    addresses.rotate_left(turn % count);
     // An address that does not answer at all must leave time for the others.
-    let each = within / u32::try_from(addresses.len()).unwrap_or(u32::MAX);
-    let mut failed = io::Error::from(io::ErrorKind::TimedOut);
-    for address in addresses {
-        let opening = async {
-            let stream = TcpStream::connect(address).await?;
-            stream.set_nodelay(true)?;
-            match &tls {
-                Some(tls) => tls.encrypt(stream, host).await,
-                None => Ok(Connection::plain(stream)),
-            }
-        };
-        match tokio::time::timeout(each, opening).await {
-            Ok(Ok(connection)) => return Ok(TokioIo::new(connection)),
-            Ok(Err(error)) => failed = error,
-            Err(_) => failed = io::ErrorKind::TimedOut.into(),
+    let delay = NEXT_ADDRESS_DELAY.min(limits.connect / u32::try_from(count).unwrap_or(u32::MAX));
+    let tls = tls.as_ref();
+    let opening = first_to_open(addresses, delay, |address| async move {
+        let stream = TcpStream::connect(address).await?;
+        stream.set_nodelay(true)?;
+        match tls {
+            Some(tls) => tls.encrypt(stream, host).await,
+            None => Ok(Connection::plain(stream)),
         }
-    }
-    Err(failed)
+    });
+    tokio::time::timeout(limits.connect, opening).await.map_err(|_| io::ErrorKind::TimedOut)?.map(TokioIo::new)
 }
 
 impl fmt::Debug for Dial {
@@ -156,9 +156,7 @@ impl KnownEndpoint {
             .keep_alive_while_idle(true)
             .user_agent(concat!("tenure-client/", env!("CARGO_PKG_VERSION")))
             .map_err(|error| format!("endpoint {address:?}: {error}"))?;
-        let host = bare.rsplit_once(':').map_or(bare, |(host, _)| host);
-        let is_address = host.trim_start_matches('[').trim_end_matches(']').parse::<IpAddr>().is_ok();
-        let turn = (!is_address).then(Arc::default);
+        let turn = name_in(bare).map(|_| Arc::default());
         Ok(Self { id, address: bare.to_owned(), endpoint, channel: Arc::default(), turn, given, avoided: false })
     }
 
@@ -231,8 +229,24 @@ impl Endpoints {
             }
             (known.id, known.endpoint.clone(), known.turn.clone().unwrap_or_default(), Arc::clone(&known.channel))
         };
+        self.look_up_unknown_names();
+        let limits = Limits { lookup: self.connect_timeout, connect: self.connect_timeout };
         // The lock is released before, because the function that makes connections may be the program's.
-        (id, channel.get_or_init(|| self.dial.channel(&endpoint, &turn, self.connect_timeout)).clone())
+        (id, channel.get_or_init(|| self.dial.channel(&endpoint, &turn, limits)).clone())
+    }
+
+    /// Starts to look up all names without a known address. The name server may be gone when the client needs them.
+    fn look_up_unknown_names(&self) {
+        for address in self.addresses() {
+            if let Some(host) = self.unknown_name_in(&address) {
+                Names::shared().refresh(host);
+            }
+        }
+    }
+
+    /// Returns the host of an endpoint if this client must look it up and knows no address of it.
+    pub(crate) fn unknown_name_in<'a>(&self, address: &'a str) -> Option<&'a str> {
+        name_in(address).filter(|host| self.dial.make.is_none() && Names::shared().known(host).is_empty())
     }
 
     /// Moves on to the next endpoint that is not avoided, unless another call has done so already.
@@ -246,12 +260,13 @@ impl Endpoints {
         Arc::clone(&self.failures)
     }
 
-    /// Makes a separate connection to try an address with; `None` if it is no address. Must be called on a tokio
-    /// runtime.
-    pub(crate) fn probe(&self, address: &str) -> Option<Channel> {
+    /// Makes a separate connection to try an address with; `None` if it is no address. It waits up to `lookup` for the
+    /// name server. Must be called on a tokio runtime.
+    pub(crate) fn probe(&self, address: &str, lookup: Duration) -> Option<Channel> {
+        let limits = Limits { lookup, connect: self.connect_timeout };
         KnownEndpoint::new(0, address, self.connect_timeout, false)
             .ok()
-            .map(|known| self.dial.channel(&known.endpoint, &Arc::default(), self.connect_timeout))
+            .map(|known| self.dial.channel(&known.endpoint, &Arc::default(), limits))
     }
 
     /// Prefers the endpoints `live` from now on. Forgets all others that were learned, unless one is in use, and keeps

@@ -247,9 +247,12 @@ impl Retry {
     pub(crate) fn no_answer(&self, after: Duration) -> Failure {
         let after = Duration::from_millis(after.as_millis().try_into().unwrap_or(u64::MAX));
         let unsent = !self.sent.may_have_been_seen();
-        let message =
-            if unsent { format!("cannot connect within {after:?}") } else { format!("no answer within {after:?}") };
         let endpoint = self.transport.endpoints.address(self.endpoint);
+        let message = match self.transport.endpoints.unknown_name_in(&endpoint) {
+            _ if !unsent => format!("no answer within {after:?}"),
+            Some(host) => format!("cannot connect within {after:?}: the name server has not answered for {host}"),
+            None => format!("cannot connect within {after:?}"),
+        };
         let mut failure = Failure::new(self.call.text.clone(), endpoint, Code::DeadlineExceeded, message);
         failure.unsent = unsent;
         failure

@@ -1,6 +1,6 @@
 //! The sockets, threads and random numbers of this machine, with which a replica runs outside of a simulation.
 
-use std::{io, sync::Arc, thread};
+use std::{sync::Arc, thread};
 
 use anyhow::Context as _;
 use rand::TryRngCore as _;
@@ -15,7 +15,7 @@ use crate::{
     config::{Addresses, Config, Settings},
     descriptors::Descriptors,
     disk::SystemDisk,
-    net::{Listeners, TcpConnector, accept},
+    net::{Listeners, Network, accept},
     run::{Environment, Supervision},
 };
 
@@ -89,14 +89,6 @@ fn seed() -> anyhow::Result<u64> {
     rand::rngs::OsRng.try_next_u64().context("the operating system returned no random numbers")
 }
 
-/// Binds a socket. The standard library sets SO_REUSEADDR, so a restart does not wait until the kernel has forgotten old
-/// connections.
-fn listen(addr: &str) -> io::Result<std::net::TcpListener> {
-    let listener = std::net::TcpListener::bind(addr)?;
-    listener.set_nonblocking(true)?;
-    Ok(listener)
-}
-
 /// The listening sockets of a replica. They are bound, and not yet part of a runtime.
 #[derive(Debug)]
 pub struct Sockets {
@@ -105,6 +97,7 @@ pub struct Sockets {
     http: std::net::TcpListener,
     /// `None`: the replica has no port for Kubernetes clients.
     kube: Option<std::net::TcpListener>,
+    network: Network,
 }
 
 impl Sockets {
@@ -114,11 +107,7 @@ impl Sockets {
     /// # Errors
     /// An address is in use, or is not one of this machine.
     pub fn bind(addresses: &Addresses, source: impl Fn(&str) -> String) -> anyhow::Result<Self> {
-        let kube = match addresses.kube.as_str() {
-            "" => None,
-            addr => Some(listen(addr).with_context(|| format!("cannot listen on {addr} ({})", source("kube")))?),
-        };
-        Ok(Self { kube, ..Self::bind_without_kube(addresses, source)? })
+        Self::bind_without_kube(Network::default(), addresses, &source)?.with_kube(&addresses.kube, source)
     }
 
     /// Binds the sockets of a configuration, as [`Self::bind`] does. If it says nothing of the port for Kubernetes
@@ -127,29 +116,46 @@ impl Sockets {
     /// # Errors
     /// An address is in use, or is not one of this machine.
     pub fn of(settings: &Settings, source: impl Fn(&str) -> String) -> anyhow::Result<Self> {
+        let network = Network::default().remembering_in(&settings.config.data_dir);
+        let sockets = Self::bind_without_kube(network, &settings.listen, &source)?;
         if settings.may_lack_kube {
-            Ok(Self::bind_without_kube(&settings.listen, source)?.with_kube_if_free(&settings.listen.kube))
+            Ok(sockets.with_kube_if_free(&settings.listen.kube))
         } else {
-            Self::bind(&settings.listen, source)
+            sockets.with_kube(&settings.listen.kube, source)
         }
     }
 
     /// Binds all sockets but the one for Kubernetes clients.
-    fn bind_without_kube(addresses: &Addresses, source: impl Fn(&str) -> String) -> anyhow::Result<Self> {
-        let bind =
-            |key: &str, addr: &str| listen(addr).with_context(|| format!("cannot listen on {addr} ({})", source(key)));
+    fn bind_without_kube(
+        mut network: Network,
+        addresses: &Addresses,
+        source: impl Fn(&str) -> String,
+    ) -> anyhow::Result<Self> {
+        let mut bind = |key: &str, addr: &str| {
+            network.listen(addr).with_context(|| format!("cannot listen on {addr} ({})", source(key)))
+        };
         Ok(Self {
             client: bind("client", &addresses.client)?,
             peer: bind("peer", &addresses.peer)?,
             http: bind("http", &addresses.http)?,
             kube: None,
+            network,
         })
+    }
+
+    /// Binds the socket for Kubernetes clients, unless its address is empty.
+    fn with_kube(mut self, addr: &str, source: impl Fn(&str) -> String) -> anyhow::Result<Self> {
+        if !addr.is_empty() {
+            let listener = self.network.listen(addr);
+            self.kube = Some(listener.with_context(|| format!("cannot listen on {addr} ({})", source("kube")))?);
+        }
+        Ok(self)
     }
 
     /// Binds the socket for Kubernetes clients, unless its address is in use. A configuration that says nothing of it
     /// must keep working, also for several replicas on one machine.
     fn with_kube_if_free(mut self, addr: &str) -> Self {
-        match listen(addr) {
+        match self.network.listen(addr) {
             Ok(listener) => self.kube = Some(listener),
             Err(error) => tracing::warn!(
                 addr,
@@ -195,7 +201,7 @@ impl Sockets {
         let environment = Environment {
             listeners,
             clients: Some(clients.handle()),
-            connector: Arc::new(TcpConnector),
+            connector: Arc::new(self.network.remembering_in(&config.data_dir)),
             clock,
             disk,
             descriptors,

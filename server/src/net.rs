@@ -1,6 +1,10 @@
 //! The network of a replica. Listeners and connectors are passed in, so that the same replica runs on TCP and in a
 //! simulator.
 
+pub(crate) mod hints;
+mod stores;
+mod tcp;
+
 use std::{
     fmt, io,
     pin::Pin,
@@ -11,6 +15,8 @@ use std::{
 use futures::{future::BoxFuture, stream::BoxStream};
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 
+pub use self::tcp::TcpConnector;
+pub(crate) use self::{stores::StoreConnector, tcp::Network};
 use crate::{
     admission::LogThrottle,
     certificate_owner::{CertificateOwner, VerifiedOwner},
@@ -103,23 +109,29 @@ pub struct Listeners {
 pub trait Connector: Send + Sync + fmt::Debug + 'static {
     /// Opens a connection to `host:port`.
     fn connect(&self, addr: String) -> BoxFuture<'static, io::Result<Conn>>;
+
+    /// Waits until addresses of the host are known, so that [`Self::connect`] need not wait for a name server.
+    fn look_up(&self, _addr: String) -> BoxFuture<'static, io::Result<()>> {
+        Box::pin(std::future::ready(Ok(())))
+    }
+
+    /// Stays ready to connect to the members without a name server. The stream has their peer addresses after each
+    /// change. The future may end at once if there is nothing to do.
+    fn follow_members(&self, _members: BoxStream<'static, Vec<String>>) -> BoxFuture<'static, ()> {
+        Box::pin(std::future::ready(()))
+    }
 }
 
 /// The shared connector that [`crate::run()`] takes.
 pub type SharedConnector = Arc<dyn Connector>;
 
-/// Connects over the machine's TCP.
-#[derive(Clone, Copy, Debug, Default)]
-pub struct TcpConnector;
-
-impl Connector for TcpConnector {
-    fn connect(&self, addr: String) -> BoxFuture<'static, io::Result<Conn>> {
-        Box::pin(async move {
-            let stream = tokio::net::TcpStream::connect(&addr).await?;
-            stream.set_nodelay(true)?;
-            Ok(Conn::new(stream, addr))
-        })
-    }
+/// Runs a future for code that blocks. It gets a thread of its own, because the caller may be within a runtime.
+pub(crate) fn block_on<T: Send>(future: impl Future<Output = T> + Send) -> io::Result<T> {
+    let run = || Ok(tokio::runtime::Builder::new_current_thread().enable_all().build()?.block_on(future));
+    std::thread::scope(|scope| {
+        let thread = std::thread::Builder::new().spawn_scoped(scope, run)?;
+        thread.join().unwrap_or_else(|panic| std::panic::resume_unwind(panic))
+    })
 }
 
 /// Accepts connections for as long as the stream is polled, even after the process ran out of file descriptors.

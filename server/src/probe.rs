@@ -3,21 +3,23 @@
 
 use std::{
     io::{Read as _, Write as _},
-    net::{TcpStream, ToSocketAddrs as _},
     time::Duration,
 };
 
 use anyhow::{Context as _, bail};
+use tenure_names::{Names, Patience};
+use tenure_server::machine::runtime;
 
 /// Returns an error unless `/readyz` answers that the replica is ready.
 pub(crate) fn ready(addr: &str, timeout: Duration) -> anyhow::Result<()> {
-    let address = addr
-        .to_socket_addrs()
-        .with_context(|| format!("cannot resolve --addr {addr}"))?
-        .next()
-        .with_context(|| format!("--addr {addr} resolves to no address"))?;
-    let mut stream =
-        TcpStream::connect_timeout(&address, timeout).with_context(|| format!("cannot connect to {addr}"))?;
+    let connecting = async {
+        let names = Names::shared();
+        names.resolve(addr, Patience::up_to(timeout)).await.with_context(|| format!("cannot resolve --addr {addr}"))?;
+        let connected = tokio::time::timeout(timeout, names.connect(addr, Patience::up_to(Duration::ZERO))).await;
+        connected.unwrap_or_else(|late| Err(late.into())).with_context(|| format!("cannot connect to {addr}"))
+    };
+    let mut stream = runtime()?.block_on(async { anyhow::Ok(connecting.await?.into_std()?) })?;
+    stream.set_nonblocking(false)?;
     stream.set_read_timeout(Some(timeout))?;
     stream.set_write_timeout(Some(timeout))?;
     stream.write_all(format!("GET /readyz HTTP/1.1\r\nHost: {addr}\r\nConnection: close\r\n\r\n").as_bytes())?;

@@ -30,8 +30,10 @@ impl DistanceCheck {
         }
         let (this, addr) = (self.clone(), addr.to_owned());
         tokio::spawn(async move {
+            // A slow name server says nothing about the distance.
+            let is_known = this.peers.look_up(&addr).await.is_ok();
             let begun = TypeConfig::now();
-            let there = this.peers.hello(&addr).await.is_ok();
+            let there = is_known && this.peers.hello(&addr).await.is_ok();
             // The measured time covers connecting and asking.
             let round_trip = begun.elapsed() / 2;
             match timing_for(round_trip).filter(|_| there) {

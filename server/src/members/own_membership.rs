@@ -3,8 +3,12 @@
 
 use std::time::Duration;
 
-use futures::future::join_all;
+use futures::{
+    StreamExt as _,
+    future::{join, join_all},
+};
 use tenure_proto::peer::v1::{MemberNode, change_members_request::Change};
+use tokio_stream::wrappers::WatchStream;
 use tokio_util::sync::CancellationToken;
 
 use super::{Members, POLL_INTERVAL, POLLS_PER_LOG_LINE, RAFT_LEADER_TIMEOUT};
@@ -59,11 +63,13 @@ impl Members {
         }
     }
 
-    /// Puts this replica's addresses on the cluster's record, if it was restarted with others. Ends when that is done,
-    /// or at `stopping`; spawn it once.
+    /// Puts this replica's addresses on the cluster's record, if it was restarted with others, and keeps those of the
+    /// members' names at hand. Ends at `stopping` at the latest; spawn it once.
     pub(crate) async fn keep_addresses_current(&self, stopping: CancellationToken) {
+        let members = WatchStream::new(self.consensus.leadership())
+            .map(|now| now.nodes.values().map(|member| member.node.peer_address.clone()).collect());
         tokio::select! {
-            () = self.update_addresses() => {}
+            _ = join(self.update_addresses(), self.peers.follow_members(members.boxed())) => {}
             () = stopping.cancelled() => {}
         }
     }

@@ -5,7 +5,7 @@ mod error;
 
 use std::{str::FromStr as _, time::Duration};
 
-use futures::FutureExt as _;
+use futures::{FutureExt as _, stream::BoxStream};
 use hyper_util::rt::TokioIo;
 use tenure_proto::peer::v1::{
     HelloRequest, HelloResponse, page_service_client::PageServiceClient, peer_service_client::PeerServiceClient,
@@ -146,8 +146,19 @@ impl Peers {
         InterceptedService::new(self.channel(&node.peer_address, Some(id), self.patience(CONNECT_TIMEOUT)), metadata)
     }
 
+    /// Keeps the addresses of the members' names at hand. The stream has their peer addresses after each change.
+    pub(crate) async fn follow_members(&self, members: BoxStream<'static, Vec<String>>) {
+        self.connector.follow_members(members).await;
+    }
+
+    /// Waits until addresses of the host are known. This has a time limit of its own.
+    pub(crate) async fn look_up(&self, addr: &str) -> Result<(), PeerError> {
+        self.connector.look_up(addr.to_owned()).await.map_err(|error| PeerError::NoAnswer(error.to_string()))
+    }
+
     /// Asks the replica at an address for its identity.
     pub(crate) async fn hello(&self, addr: &str) -> Result<HelloResponse, PeerError> {
+        self.look_up(addr).await?;
         Self::hello_on(self.channel(addr, None, HELLO_TIMEOUT), addr).await
     }
 

@@ -4,13 +4,14 @@ use std::{
     any::Any,
     collections::{BTreeMap, BTreeSet},
     fmt, io,
-    net::{TcpStream, ToSocketAddrs as _},
     path::{Path, PathBuf},
     time::Duration,
 };
 
 use anyhow::{Context as _, ensure};
+use futures::future::join_all;
 use tenure_lease::RaftLeaderId;
+use tenure_names::{LOOKUP_TIMEOUT, Names, Patience};
 use tenure_proto::peer::v1::{Founding, MemberNode};
 
 use super::{PENDING, is_prepared, set_old_data_aside, write_durably};
@@ -22,6 +23,7 @@ use crate::{
     consensus::{self, Member, Recovered},
     disk::SystemDisk,
     identity,
+    net::{block_on, hints},
     wire::entry::decode_entry,
 };
 
@@ -34,6 +36,8 @@ pub struct Survivors {
     directories: Vec<Directory>,
     /// The other voters at whose peer addresses something accepts connections.
     answering: Vec<u64>,
+    /// The other voters whose peer addresses could not be looked up, each with the reason.
+    not_asked: Vec<(u64, io::Error)>,
 }
 
 /// One data directory, with every entry of its log applied.
@@ -83,11 +87,21 @@ impl Survivors {
         directories.sort_by_key(|directory| std::cmp::Reverse(directory.end()));
         let clusters: BTreeSet<_> = directories.iter().map(|directory| &directory.state.head.cluster_id).collect();
         ensure!(clusters.len() == 1, "the directories must be of one cluster, but they are of {clusters:?}");
-        let mut this = Self { directories, answering: Vec::new() };
+        let mut this = Self { directories, answering: Vec::new(), not_asked: Vec::new() };
         let given = this.given();
         ensure!(given.len() == data_dirs.len(), "two of the directories are copies of one member: name only one");
         let others = this.voters().filter(|(id, _)| !given.contains(id));
-        this.answering = others.filter(|(_, voter)| answers(&voter.node.peer_address)).map(|(id, _)| *id).collect();
+        let names = &Names::default();
+        for directory in &this.directories {
+            hints::load(&directory.path, names);
+        }
+        let asked = others.map(|(id, voter)| async move { (*id, answers(names, &voter.node.peer_address).await) });
+        for (id, answer) in block_on(join_all(asked))? {
+            match answer {
+                Ok(answers) => this.answering.extend(answers.then_some(id)),
+                Err(error) => this.not_asked.push((id, error)),
+            }
+        }
         Ok(this)
     }
 
@@ -147,9 +161,11 @@ impl Survivors {
 }
 
 /// Tells whether anything accepts a connection at an address. That needs no certificate, and errs towards yes.
-fn answers(address: &str) -> bool {
-    let mut resolved = address.to_socket_addrs().into_iter().flatten();
-    resolved.any(|address| TcpStream::connect_timeout(&address, CONNECT_TIMEOUT).is_ok())
+/// An error means that no address of the host is known.
+async fn answers(names: &Names, address: &str) -> io::Result<bool> {
+    names.resolve(address, Patience { known: LOOKUP_TIMEOUT, unknown: LOOKUP_TIMEOUT }).await?;
+    let connecting = names.connect(address, Patience::up_to(Duration::ZERO));
+    Ok(matches!(tokio::time::timeout(CONNECT_TIMEOUT, connecting).await, Ok(Ok(_))))
 }
 
 impl fmt::Display for Survivors {
@@ -168,6 +184,9 @@ impl fmt::Display for Survivors {
             writeln!(f, "\nThese are a majority of the voters, so the newest has every acknowledged entry.")?;
         } else {
             writeln!(f, "\nThese are no majority of the voters, so acknowledged entries may be missing.")?;
+        }
+        for (id, error) in &self.not_asked {
+            writeln!(f, "Node {id} could not be asked, so make sure that it does not run ({error}).")?;
         }
         match self.answering.as_slice() {
             [] => writeln!(f, "No other voter answers at its peer address."),

@@ -6,6 +6,7 @@ mod edge_cases;
 mod elections;
 mod examples;
 mod leases;
+mod names;
 mod nodes;
 mod partition;
 mod rolling_restart;
