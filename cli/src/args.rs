@@ -345,6 +345,9 @@ pub(crate) struct Exec {
     /// [default: never]
     #[arg(long, value_parser = parse_duration, value_name = "DURATION")]
     pub(crate) kill_after: Option<Duration>,
+    /// Hold the lease until the processes that the command leaves in the background have ended, too
+    #[arg(long)]
+    pub(crate) wait_for_all: bool,
     /// Take the lease over from a holder of the same name; its token becomes invalid, and its command is stopped
     #[arg(long, requires = "holder")]
     pub(crate) reclaim: bool,

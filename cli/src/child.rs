@@ -1,7 +1,8 @@
 //! Starts and signals the command that `tenure exec` runs. The command has a process group of its own, so that one
 //! signal reaches all of it, and it gets the terminal when it needs it. `tree.rs` finds processes that left the group.
 //!
-//! **Invariant**: the command does not outlive `tenure exec`. If `tenure exec` is killed, the kernel kills the command.
+//! **Invariant**: the command does not outlive `tenure exec`. If `tenure exec` is killed, the kernel kills the command,
+//! and the guard (`exec/guard.rs`) deals with the rest.
 //!
 //! Setting that up between fork and exec would need unsafe code. So the child process runs `tenure` first, which sets
 //! up its own process and then replaces itself by the command.
@@ -19,8 +20,8 @@ use rustix::{
     fs::{Access, access},
     io::Errno,
     process::{
-        Pid, Signal, WaitId, WaitIdOptions, getpgrp, getpid, getppid, getsid, kill_current_process_group, kill_process,
-        kill_process_group, set_parent_process_death_signal, setpgid, test_kill_process_group, waitid,
+        Pid, Signal, WaitId, WaitIdOptions, getpgid, getpgrp, getpid, getppid, getsid, kill_current_process_group,
+        kill_process, kill_process_group, set_parent_process_death_signal, setpgid, test_kill_process_group, waitid,
     },
     termios::{tcgetpgrp, tcsetpgrp},
 };
@@ -28,11 +29,13 @@ use rustix::{
 use crate::{
     fail::{Failed, exec_code},
     signals::Inherited,
-    tree::Tree,
+    tree::{Process, Tree, is_our_proc, only_zombies_in, pid_of, send},
 };
 
 /// The argument that makes `tenure` set up its process and replace itself by the command.
 pub(crate) const SHIM: &str = "__exec-child";
+/// The number of searches for processes that are started while the command is being stopped.
+const MAX_STOP_ROUNDS: usize = 10;
 
 /// Replaces this process by the command, given `PARENT_PID CMD...`. It returns only if that fails, with the exit code
 /// that shells use.
@@ -41,6 +44,9 @@ pub(crate) fn shim(mut words: impl Iterator<Item = OsString>) -> ExitCode {
     let Some(program) = words.next() else { return ExitCode::from(exec_code::NOT_RUN) };
     // This setting survives exec, except for set-user-id programs.
     let bound = set_parent_process_death_signal(Some(Signal::KILL));
+    if let Err(error) = bound {
+        Failed::Refused(format!("not run: the command cannot be made to end with tenure exec: {error}")).report();
+    }
     if bound.is_err() || parent.is_none() || getppid() != parent {
         return ExitCode::from(exec_code::NOT_RUN);
     }
@@ -89,7 +95,20 @@ pub(crate) struct Child {
     group: Pid,
     tree: Tree,
     terminal: Option<File>,
+    /// True once the command itself is reaped.
+    has_ended: bool,
+    /// True once the process group was found empty. Its number may be another group's from then on.
+    group_is_gone: bool,
+    /// True once the guard was dismissed for good.
+    is_unguarded: bool,
+    has_refused_kill: bool,
     suspended: bool,
+    /// The processes that were stopped together with this one.
+    stopped: Vec<Process>,
+    /// The processes that have kept this one from stopping, until the caller has taken them.
+    unstoppable: Option<Vec<Process>>,
+    /// True if the command is stopped because it needs the terminal, and this process could not stop with it.
+    waits_for_terminal: bool,
 }
 
 impl Child {
@@ -104,13 +123,64 @@ impl Child {
         shim.arg(SHIM).arg(process::id().to_string()).args(command);
         shim.envs(environment.iter().map(|(key, value)| (key, value))).process_group(0);
         let process = inherited.lend(|| shim.spawn())?;
-        let group = i32::try_from(process.id()).ok().and_then(Pid::from_raw).ok_or(io::ErrorKind::InvalidData)?;
-        Ok(Self { process, group, tree, terminal: None, suspended: false })
+        Ok(Self {
+            group: pid_of(&process)?,
+            process,
+            tree,
+            terminal: None,
+            has_ended: false,
+            group_is_gone: false,
+            is_unguarded: false,
+            has_refused_kill: false,
+            suspended: false,
+            stopped: Vec::new(),
+            unstoppable: None,
+            waits_for_terminal: false,
+        })
     }
 
-    /// Sends a signal to the process group. It is no error if the group is gone.
-    pub(crate) fn signal(&self, signal: Signal) {
-        let _ = kill_process_group(self.group, signal);
+    /// Returns the process group of the command, and then the descendants of this process that are no part of it.
+    pub(crate) fn group_and_foreign(&self) -> impl Iterator<Item = Pid> {
+        [self.group].into_iter().chain(self.tree.foreign())
+    }
+
+    pub(crate) fn needs_guard(&self) -> bool {
+        self.tree.guard.is_none() && !self.is_unguarded
+    }
+
+    /// Notes that a child of this process is the guard, and no part of the command.
+    pub(crate) fn set_guard(&mut self, guard: Pid) {
+        self.tree.guard = Some(guard);
+    }
+
+    pub(crate) fn dismiss_guard(&mut self) {
+        self.is_unguarded = true;
+        self.tree.dismiss_guard();
+    }
+
+    /// Sends a signal to the process group, and to the command if it has left that. Returns false if all of these
+    /// processes refuse it.
+    pub(crate) fn signal(&mut self, signal: Signal) -> bool {
+        let has_left = !self.has_ended && getpgid(Some(self.group)).is_ok_and(|group| group != self.group);
+        let reached_command = has_left && kill_process(self.group, signal).is_ok();
+        let refused = self.has_group() && kill_process_group(self.group, signal) == Err(Errno::PERM);
+        reached_command || !refused
+    }
+
+    /// Tells whether the process group of the command still exists.
+    fn has_group(&mut self) -> bool {
+        self.group_is_gone |= self.has_ended && test_kill_process_group(self.group) == Err(Errno::SRCH);
+        !self.group_is_gone
+    }
+
+    /// Returns the processes of the command that have not ended, as far as /proc tells.
+    pub(crate) fn processes(&self) -> Vec<Process> {
+        self.tree.processes()
+    }
+
+    /// Tells whether something of the command may run, given its [`Child::processes`].
+    pub(crate) fn may_run(&mut self, processes: &[Process]) -> bool {
+        !processes.is_empty() || if self.has_ended { self.leaves_something() } else { !is_our_proc() }
     }
 
     /// Sends TERM to the processes that the command started outside of its process group. Must be repeated, as
@@ -121,21 +191,38 @@ impl Child {
 
     /// Kills the command and everything that it started. Processes that are being started meanwhile are missed, so this
     /// must be repeated until [`Child::leaves_something`] is false.
-    pub(crate) fn kill(&self) {
-        self.signal(Signal::KILL);
-        self.tree.signal(Signal::KILL);
+    pub(crate) fn kill(&mut self) {
+        self.has_refused_kill |= !self.signal(Signal::KILL);
+        for process in self.processes() {
+            self.has_refused_kill |= !send(process, &[Signal::KILL]);
+        }
+    }
+
+    /// Tells whether a process of the command has ever refused KILL.
+    pub(crate) fn has_refused_kill(&self) -> bool {
+        self.has_refused_kill
     }
 
     /// Tells whether a process that the command started is left after the command itself has ended.
-    pub(crate) fn leaves_something(&self) -> bool {
-        self.tree.reap(self.group);
-        test_kill_process_group(self.group) != Err(Errno::SRCH) || !self.tree.is_empty()
+    pub(crate) fn leaves_something(&mut self) -> bool {
+        self.tree.reap(None);
+        if self.has_group() && !only_zombies_in(self.group) {
+            return true;
+        }
+        let was_guarded = self.tree.guard.is_some();
+        let is_empty = self.tree.is_empty();
+        self.is_unguarded |= was_guarded && self.tree.guard.is_none();
+        !is_empty
     }
 
     /// Returns the exit status if the command has ended. Must be called after each SIGCHLD until then. A command that
     /// has stopped because it needs the terminal gets the terminal.
     pub(crate) fn poll(&mut self) -> io::Result<Option<ExitStatus>> {
-        self.tree.reap(self.group);
+        self.tree.reap(Some(self.group));
+        if self.waits_for_terminal && self.lend_the_terminal() {
+            self.waits_for_terminal = false;
+            self.signal(Signal::CONT);
+        }
         let options = WaitIdOptions::EXITED | WaitIdOptions::STOPPED | WaitIdOptions::NOHANG;
         // NOWAIT leaves the zombie in place. It reserves the number of the group, which `take_the_terminal_back` joins.
         let Some(news) = waitid(WaitId::Pid(self.group), options | WaitIdOptions::NOWAIT)? else { return Ok(None) };
@@ -145,14 +232,13 @@ impl Child {
             return Ok(None);
         }
         self.take_the_terminal_back();
+        (self.has_ended, self.waits_for_terminal) = (true, false);
         self.process.wait().map(Some)
     }
 
     /// Stops the command and this process after Ctrl-Z. The command must not run while nobody renews its lease.
     pub(crate) fn suspend(&mut self) {
-        if under_job_control() {
-            self.signal(Signal::STOP);
-            self.suspended = true;
+        if under_job_control() && self.stop_everything() {
             suspend_ourselves();
         }
     }
@@ -160,12 +246,46 @@ impl Child {
     /// Stops this process and its process group after the command was stopped at its terminal. The terminal would have
     /// stopped them too if the command had no process group of its own.
     fn suspend_all(&mut self) {
-        if under_job_control() {
-            self.suspended = true;
-            let _ = kill_current_process_group(Signal::STOP);
-        } else {
+        if !under_job_control() {
             self.signal(Signal::CONT);
+        } else if self.stop_everything() {
+            let _ = kill_current_process_group(Signal::STOP);
+        } else if self.has_the_terminal() {
+            self.signal(Signal::CONT);
+        } else {
+            self.waits_for_terminal = true;
         }
+    }
+
+    /// Stops all processes of the command. Returns false, and stops none, if one that runs refuses signals.
+    fn stop_everything(&mut self) -> bool {
+        let running = || self.tree.processes().into_iter().filter(|process| !process.stopped);
+        let unstoppable: Vec<_> = running().filter(Process::refuses_signals).collect();
+        if !unstoppable.is_empty() {
+            self.unstoppable = Some(unstoppable);
+            return false;
+        }
+        // A process may start another one before the signal arrives.
+        for _ in 0..MAX_STOP_ROUNDS {
+            let new: Vec<_> = running().filter(|new| self.stopped.iter().all(|old| old.pid != new.pid)).collect();
+            if new.is_empty() {
+                break;
+            }
+            self.stopped.extend(new.into_iter().filter(|process| send(*process, &[Signal::STOP])));
+        }
+        self.signal(Signal::STOP);
+        self.suspended = true;
+        true
+    }
+
+    /// Returns the processes that have kept this one from stopping since the last call.
+    pub(crate) fn take_unstoppable(&mut self) -> Option<Vec<Process>> {
+        self.unstoppable.take()
+    }
+
+    /// Tells whether [`Child::poll`] must be called now and then, because no signal says when the terminal is free.
+    pub(crate) fn waits_for_terminal(&self) -> bool {
+        self.waits_for_terminal
     }
 
     /// Continues the command after this process was continued. The caller must check the lease first.
@@ -174,13 +294,19 @@ impl Child {
             if self.terminal.is_some() {
                 self.lend_the_terminal();
             }
+            // Children come first, so that a shell among the processes does not find its jobs stopped.
+            for process in self.stopped.drain(..).rev() {
+                send(process, &[Signal::CONT]);
+            }
             self.signal(Signal::CONT);
         }
     }
 
     fn stopped(&mut self, by: Option<Signal>) {
         match by {
-            Some(Signal::TTIN | Signal::TTOU) if self.lend_the_terminal() => self.signal(Signal::CONT),
+            Some(Signal::TTIN | Signal::TTOU) if self.lend_the_terminal() => {
+                self.signal(Signal::CONT);
+            }
             // Two cases stop this process, too: the command needs a terminal that this process cannot lend because it
             // runs in the background, or the command was stopped at the terminal that it has (Ctrl-Z).
             Some(Signal::TTIN | Signal::TTOU) if self.terminal.is_some() => self.suspend_all(),

@@ -1,21 +1,28 @@
 //! The `exec` command: runs a command while its lease is held.
 //!
 //! **Invariant**: as far as the clocks of this process can tell, the command does not run when somebody else can hold
-//! the lease. Whatever wakes the loop in `attend`, it checks the lease first. A process that is paused cannot check
+//! the lease. Whatever wakes the loop in `attend.rs`, it checks the lease first. A process that is paused cannot check
 //! anything; only TENURE_TOKEN protects then.
 //!
 //! **Invariant**: no code here blocks. A reader of stderr that does not read must not stop the renewals.
 
-use std::{process::ExitStatus, time::Duration};
+mod attend;
+mod guard;
+mod survivors;
+
+use std::time::Duration;
 
 use rustix::process::Signal;
 use tenure_client::{
-    Client, Error, Lease, LeaseAttempt, LostReason, Step,
-    clock::Readings,
+    Client, Error, Lease, LeaseAttempt, Step,
     v1::{self, RenewItem, renew_result::Result as Renewal},
 };
 use tokio::time::{sleep, timeout};
 
+use self::{
+    attend::{Attendant, Ended},
+    guard::Guarded,
+};
 use crate::{
     args,
     child::{Child, exit_code, find, suspend_ourselves},
@@ -28,11 +35,6 @@ use crate::{
     signals::{ENDING, Inherited, Signals},
     text::{short, wire},
 };
-
-/// The part of `--stop-before` (one fifth) that is left when KILL is sent, so that KILL takes effect before somebody
-/// else can hold the lease.
-const KILL_SHARE: u32 = 5;
-const MAX_KILL_TIME: Duration = Duration::from_millis(500);
 
 /// The signals that are passed on to the command. TSTP stops the command and this process, CONT continues both.
 const HANDLED: &[Signal] = &[
@@ -47,15 +49,6 @@ const HANDLED: &[Signal] = &[
     Signal::CHILD,
 ];
 
-/// The time between two looks at a process group that should end. The kernel does not report when a group is empty.
-const POLL_INTERVAL: Duration = Duration::from_millis(10);
-/// The time that processes which the command left behind have to clean up after TERM, with the lease still held.
-const CLEANUP_TIMEOUT: Duration = Duration::from_secs(10);
-/// The time after which a process group that got another signal gets TERM, too. Background processes of a shell ignore
-/// INT, for example.
-const TERM_DELAY: Duration = Duration::from_secs(2);
-/// The time to wait for killed processes. One that hangs in the kernel may never end.
-const KILL_TIMEOUT: Duration = Duration::from_secs(2);
 /// The longest timer. Timers stand still while the machine sleeps, so a long one would fire too late.
 const MAX_SLEEP: Duration = Duration::from_millis(100);
 /// The time between a failed request and the next attempt.
@@ -71,6 +64,10 @@ pub(crate) async fn exec(
     args: args::Exec,
     inherited: Inherited,
 ) -> Result<(), Failed> {
+    let place = format!("{namespace}/{}", args.name);
+    if let Some(guarded) = Guarded::from_environment() {
+        return guarded.run(client, &place, args.duration).await;
+    }
     let not_run = |failed: Failed| match failed {
         reported @ Failed::Reported(_) => reported,
         failed => failed.with_code(exec_code::NOT_RUN),
@@ -78,7 +75,6 @@ pub(crate) async fn exec(
     check(&args).map_err(not_run)?;
     find(&args.command[0])?;
     let mut signals = Signals::listen(HANDLED)?;
-    let place = format!("{namespace}/{}", args.name);
     let lease = acquire(client, namespace, &place, &args, &mut signals).await.map_err(not_run)?;
     // The grant came a little earlier, so the lease is held for slightly longer than `--min-hold`.
     let begun = clock::readings();
@@ -90,26 +86,25 @@ pub(crate) async fn exec(
     if let Some(hold) = args.min_hold.filter(|hold| *hold > args.duration)
         && let Err(failed) = may_hold(client, hold).await
     {
-        let _ = lease.release().await;
+        give_back(&lease, &place).await;
         return Err(not_run(failed));
     }
     if !lease.is_held() {
         return Err(not_run(Failed::NotDone(format!("{place} was lost before the command was started"))));
     }
-    let mut child = match Child::spawn(&args.command, &environment, inherited) {
+    let child = match Child::spawn(&args.command, &environment, inherited) {
         Ok(child) => child,
         Err(error) => {
-            let _ = lease.release().await;
+            give_back(&lease, &place).await;
             return Err(not_run(Failed::Usage(format!("cannot start a process: {error}"))));
         }
     };
-    let ended = attend(&lease, &mut child, &mut signals, kill_before(stop_before(&args)), args.kill_after).await?;
-    let status = match ended {
-        Ended::ByItself(status) => status,
-        Ended::Stopped { reason, killed } => {
-            let how = if killed { "killed" } else { "stopped with TERM" };
-            return Err(Failed::Refused(format!("{place} is lost ({reason}); the command was {how}"))
-                .with_code(exec_code::LOST));
+    let status = match Attendant::new(&lease, &place, &args, child).run(client, &mut signals).await {
+        Ended::Held(status) => status,
+        Ended::Lost { reason, how } => {
+            return Err(
+                Failed::Refused(format!("{place} is lost ({reason}); the command {how}")).with_code(exec_code::LOST)
+            );
         }
     };
     let left =
@@ -130,11 +125,6 @@ pub(crate) async fn exec(
 
 fn stop_before(args: &args::Exec) -> Duration {
     args.stop_before.unwrap_or(args.duration / 3)
-}
-
-/// Returns how long before the deadline KILL is sent. TERM is sent `stop_before` ahead of the deadline.
-fn kill_before(stop_before: Duration) -> Duration {
-    (stop_before / KILL_SHARE).min(MAX_KILL_TIME)
 }
 
 fn check(args: &args::Exec) -> Result<(), Failed> {
@@ -252,93 +242,10 @@ fn may_pass(error: &Error) -> bool {
     matches!(error, Error::NotApplied(_) | Error::OutcomeUnknown(_))
 }
 
-#[derive(Debug)]
-enum Ended {
-    ByItself(ExitStatus),
-    Stopped { reason: LostReason, killed: bool },
-}
-
-/// Watches over the lease and the command until the command has ended. If the command was made to end, this waits for
-/// the processes that it started, too.
-async fn attend(
-    lease: &Lease,
-    child: &mut Child,
-    signals: &mut Signals,
-    kill_before: Duration,
-    kill_after: Option<Duration>,
-) -> Result<Ended, Failed> {
-    let mut lost: Option<LostReason> = None;
-    // The first signal that this process passed on and that asks the command to end, with its time.
-    let mut asked: Option<(Signal, Readings)> = None;
-    let mut killed: Option<Readings> = None;
-    let mut ended: Option<(ExitStatus, Readings)> = None;
-    let mut term_sent = false;
-    let since = |then: Readings| clock::readings().elapsed_max(then);
-    loop {
-        // Must come first: this process may have been stopped for an hour.
-        if lost.is_none() && !lease.is_held() {
-            lost = Some(lease.lost_reason().unwrap_or(LostReason::NotRenewed(None)));
-            if lease.remaining() > kill_before {
-                child.signal(Signal::TERM);
-                // A stopped process handles TERM only after it is continued.
-                child.signal(Signal::CONT);
-            }
-        }
-        let too_late = lost.is_some() && lease.remaining() <= kill_before;
-        let too_long = asked.zip(kill_after).is_some_and(|((_, at), limit)| since(at) >= limit);
-        let never_ends = lost.is_none() && ended.is_some_and(|(_, at)| asked.is_some() && since(at) >= CLEANUP_TIMEOUT);
-        if killed.is_none() && (too_late || too_long || never_ends) {
-            killed = Some(clock::readings());
-        }
-        if killed.is_some() {
-            // Repeated, because processes that were being started were missed.
-            child.kill();
-        }
-        if ended.is_none() {
-            ended = child.poll()?.map(|status| (status, clock::readings()));
-        }
-        if let Some((status, at)) = ended {
-            // A command that ends by itself may leave processes in the background. After a command that was made to
-            // end, everything must be gone.
-            let made_to_end = lost.is_some() || asked.is_some() || killed.is_some();
-            if !made_to_end || !child.leaves_something() || killed.is_some_and(|at| since(at) >= KILL_TIMEOUT) {
-                return Ok(
-                    lost.map_or(Ended::ByItself(status), |reason| Ended::Stopped { reason, killed: killed.is_some() })
-                );
-            }
-            // This comes after the end of the command itself. A command that passes signals on, as `tenure exec` does,
-            // would otherwise signal its own processes a second time.
-            child.terminate_rest();
-            if asked.is_some_and(|(signal, _)| signal != Signal::TERM)
-                && since(at) >= TERM_DELAY
-                && !std::mem::replace(&mut term_sent, true)
-            {
-                child.signal(Signal::TERM);
-            }
-        }
-        let until_kill = lost.as_ref().map(|_| lease.remaining().saturating_sub(kill_before));
-        let until_late = asked.zip(kill_after).map(|((_, at), limit)| limit.saturating_sub(since(at)));
-        let pause = match (ended.is_some() || killed.is_some(), until_kill.into_iter().chain(until_late).min()) {
-            (true, _) => Some(POLL_INTERVAL),
-            (false, until) => until.map(|until| until.min(MAX_SLEEP)),
-        };
-        tokio::select! {
-            biased;
-            _ = lease.lost(), if lost.is_none() => {}
-            signal = signals.next() => match signal {
-                Signal::CHILD => {}
-                Signal::TSTP => child.suspend(),
-                Signal::CONT if lease.is_held() => child.resume(),
-                Signal::CONT => {}
-                signal => {
-                    if ENDING.contains(&signal) {
-                        asked.get_or_insert((signal, clock::readings()));
-                    }
-                    child.signal(signal);
-                }
-            },
-            () = sleep(pause.unwrap_or_default()), if pause.is_some() => {}
-        }
+/// Releases a lease whose command was not started.
+async fn give_back(lease: &Lease, place: &str) {
+    if let Err(error) = lease.release().await {
+        note(&format!("{place} could not be released, and runs out by itself: {error}"));
     }
 }
 

@@ -7,39 +7,83 @@
 //! **Invariant**: only descendants are signalled. The kernel reuses process numbers, so each process is checked again
 //! right before the signal.
 
-use std::{collections::HashSet, fs, path::Path};
+mod orphans;
+
+use std::{collections::HashSet, fs, io, path::Path};
 
 use nix::sys::wait::{Id, WaitPidFlag, waitid as waitid_of};
 use rustix::{
     io::Errno,
     process::{
         Pid, PidfdFlags, Signal, WaitId, WaitIdOptions, getpid, kill_process, pidfd_open, pidfd_send_signal,
-        set_child_subreaper, waitid,
+        set_child_subreaper, test_kill_process, test_kill_process_group, waitid,
     },
 };
+
+pub(crate) use self::orphans::Orphans;
 
 /// The descendants of this process.
 #[derive(Debug)]
 pub(crate) struct Tree {
-    /// The children that this process had before it started the command, for example those of a shell that replaced
+    /// The descendants that this process had before it started the command, for example those of a shell that replaced
     /// itself by `tenure`. They are left alone.
-    before: HashSet<Pid>,
+    before: Vec<Process>,
+    /// True if this process had children then, whether /proc shows them or not.
+    had_children: bool,
+    /// The child that guards the command, until it is reaped. It is no part of the command.
+    pub(crate) guard: Option<Pid>,
     /// The processes that got TERM from [`Tree::terminate`], by number, start time, and whether they had begun a program.
     terminated: HashSet<(Pid, u64, bool)>,
 }
 
 /// An entry of the process table.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-struct Process {
-    pid: Pid,
+pub(crate) struct Process {
+    pub(crate) pid: Pid,
     parent: Option<Pid>,
     group: Option<Pid>,
-    /// True if the process has ended and waits to be reaped.
+    /// True if the process has ended, with all of its threads, and waits to be reaped.
     zombie: bool,
+    /// True if a signal has stopped the process.
+    pub(crate) stopped: bool,
     /// True if the process has begun a program of its own since it was forked.
     has_program: bool,
-    /// The start time, in clock ticks since the machine booted.
-    started: u64,
+    /// The start time, in clock ticks since the machine booted. `None`: /proc hides the process.
+    started: Option<u64>,
+}
+
+impl Process {
+    /// Returns the entry of a child that /proc hides, as it does with those of other users under `hidepid`.
+    fn hidden(pid: Pid, parent: Pid) -> Self {
+        let group = nix::unistd::getpgid(Some(named(pid))).ok().and_then(|group| Pid::from_raw(group.as_raw()));
+        Self { pid, parent: Some(parent), group, zombie: false, stopped: false, has_program: true, started: None }
+    }
+
+    fn is(&self, other: &Self) -> bool {
+        self.pid == other.pid && self.started.zip(other.started).is_none_or(|(one, other)| one == other)
+    }
+
+    pub(crate) fn name(&self) -> Option<String> {
+        let name = fs::read(format!("/proc/{}/comm", self.pid.as_raw_nonzero())).ok()?;
+        Some(String::from_utf8_lossy(&name).trim_end().to_owned())
+    }
+
+    /// Tells whether this user may not signal the process, as is usual below `sudo`.
+    pub(crate) fn refuses_signals(&self) -> bool {
+        matches!(test_kill_process(self.pid), Err(Errno::PERM | Errno::ACCESS))
+    }
+
+    pub(crate) fn is_in_our_session(&self) -> bool {
+        nix::unistd::getsid(Some(named(self.pid))) == nix::unistd::getsid(None)
+    }
+}
+
+fn named(pid: Pid) -> nix::unistd::Pid {
+    nix::unistd::Pid::from_raw(pid.as_raw_nonzero().get())
+}
+
+pub(crate) fn pid_of(child: &std::process::Child) -> io::Result<Pid> {
+    Ok(i32::try_from(child.id()).ok().and_then(Pid::from_raw).ok_or(io::ErrorKind::InvalidData)?)
 }
 
 /// The flag of the kernel for a process that was forked and has not begun a program (PF_FORKNOEXEC).
@@ -50,38 +94,67 @@ impl Tree {
     pub(crate) fn adopt() -> Self {
         // If the kernel or a sandbox refuses, the process group of the command is still controlled.
         let _ = set_child_subreaper(Some(getpid()));
-        let own = Some(getpid());
-        let before = table().into_iter().filter(|process| process.parent == own).map(|process| process.pid).collect();
-        Self { before, terminated: HashSet::new() }
+        let had_children = has_children();
+        let before = if had_children { below(getpid(), &table(), |_| false) } else { Vec::new() };
+        Self { before, had_children, guard: None, terminated: HashSet::new() }
     }
 
     /// Reaps all children that have ended, except the command, whose exit status the caller needs.
-    pub(crate) fn reap(&self, command: Pid) {
+    pub(crate) fn reap(&mut self, command: Option<Pid>) {
         let ended = WaitPidFlag::WEXITED | WaitPidFlag::WNOHANG | WaitPidFlag::WNOWAIT;
         loop {
             match waitid_of(Id::All, ended).map(|status| status.pid().and_then(|pid| Pid::from_raw(pid.as_raw()))) {
                 // The kernel may return the command first for as long as it is not reaped. The others then wait for it.
-                Ok(Some(pid)) if pid != command => reap_one(pid),
+                Ok(Some(pid)) if Some(pid) != command => self.reap_one(pid),
                 // nix fails like this if the process was ended by a signal that nix has no name for.
                 Err(nix::Error::EINVAL) => {
-                    return zombies().into_iter().filter(|pid| *pid != command).for_each(reap_one);
+                    let children = table().into_iter().filter(|process| process.parent == Some(getpid()));
+                    return children
+                        .filter(|child| Some(child.pid) != command)
+                        .for_each(|child| self.reap_one(child.pid));
                 }
                 Ok(_) | Err(_) => return,
             }
         }
     }
 
-    /// Tells whether no descendant is left. Must be called after the command was reaped.
-    pub(crate) fn is_empty(&self) -> bool {
-        let any = waitid_of(Id::All, WaitPidFlag::WEXITED | WaitPidFlag::WNOHANG | WaitPidFlag::WNOWAIT);
-        any == Err(nix::Error::ECHILD) || (!self.before.is_empty() && self.below(|_| true).is_empty())
+    fn reap_one(&mut self, pid: Pid) {
+        if !matches!(waitid(WaitId::Pid(pid), WaitIdOptions::EXITED | WaitIdOptions::NOHANG), Ok(None)) {
+            self.guard.take_if(|guard| *guard == pid);
+            self.before.retain(|process| process.pid != pid);
+        }
     }
 
-    /// Sends a signal to all descendants.
-    pub(crate) fn signal(&self, signal: Signal) {
-        for process in self.below(|_| true) {
-            send(process, &[signal]);
+    /// Returns the descendants that are older than the command.
+    pub(crate) fn foreign(&self) -> impl Iterator<Item = Pid> {
+        self.before.iter().map(|process| process.pid)
+    }
+
+    /// Kills the guard, and waits until it is gone.
+    pub(crate) fn dismiss_guard(&mut self) {
+        if let Some(guard) = self.guard.take()
+            && kill_process(guard, Signal::KILL).is_ok()
+        {
+            while matches!(waitid(WaitId::Pid(guard), WaitIdOptions::EXITED), Err(Errno::INTR)) {}
         }
+    }
+
+    /// Tells whether no descendant is left. Must be called after the command was reaped. If /proc shows none, this
+    /// dismisses the guard, so that the kernel itself can say whether there are children.
+    ///
+    /// Children that have ended count until they are reaped: one may have started another while the table was read.
+    pub(crate) fn is_empty(&mut self) -> bool {
+        let is_ours = |pid: &Pid| Some(*pid) != self.guard && self.before.iter().all(|before| before.pid != *pid);
+        if is_our_proc() && children(getpid()).iter().any(is_ours) {
+            return false;
+        }
+        self.dismiss_guard();
+        !has_children() || (self.had_children && self.below().is_empty())
+    }
+
+    /// Returns the descendants that have not ended, parents before their children.
+    pub(crate) fn processes(&self) -> Vec<Process> {
+        self.below().into_iter().filter(|process| !process.zombie).collect()
     }
 
     /// Sends TERM to all descendants outside of the group `but`, and CONT in case they are stopped. Each process gets
@@ -94,74 +167,102 @@ impl Tree {
     pub(crate) fn terminate(&mut self, but: Pid) {
         let first = self.terminated.is_empty();
         let own = Some(getpid());
-        for process in self.below(|process| process.group != Some(but) && (first || process.parent == own)) {
-            if self.terminated.insert((process.pid, process.started, process.has_program)) {
+        for process in self.processes() {
+            let is_due = process.group != Some(but) && (first || process.parent == own);
+            if is_due && self.terminated.insert((process.pid, process.started.unwrap_or(0), process.has_program)) {
                 send(process, &[Signal::TERM, Signal::CONT]);
             }
         }
     }
 
-    fn below(&self, wanted: impl Fn(&Process) -> bool) -> Vec<Process> {
-        below(getpid(), &table(), &self.before)
-            .into_iter()
-            .filter(|process| !process.zombie && wanted(process))
-            .collect()
+    fn below(&self) -> Vec<Process> {
+        let is_foreign =
+            |process: &Process| Some(process.pid) == self.guard || self.before.iter().any(|before| before.is(process));
+        below(getpid(), &table(), is_foreign)
     }
 }
 
-/// Sends signals to this process, but not to a later one with the same number.
-fn send(process: Process, signals: &[Signal]) {
-    match pidfd_open(process.pid, PidfdFlags::empty()) {
-        Ok(handle) => {
-            if of(process.pid).is_some_and(|now| now.started == process.started) {
-                for signal in signals {
-                    let _ = pidfd_send_signal(&handle, *signal);
-                }
-            }
-        }
-        Err(Errno::SRCH) => {}
+fn has_children() -> bool {
+    waitid_of(Id::All, WaitPidFlag::WEXITED | WaitPidFlag::WNOHANG | WaitPidFlag::WNOWAIT) != Err(nix::Error::ECHILD)
+}
+
+/// Sends signals to this process, but not to a later one with the same number. Returns false if the process refuses.
+pub(crate) fn send(process: Process, signals: &[Signal]) -> bool {
+    let handle = pidfd_open(process.pid, PidfdFlags::empty());
+    let is_same = match process.started {
+        Some(_) => of(process.pid).is_some_and(|now| now.started == process.started),
+        // A child keeps its number until this process reaps it. Other hidden processes wait until they are orphans.
+        None => process.parent == Some(getpid()),
+    };
+    let sent = |signal: &Signal| match &handle {
+        Ok(handle) => pidfd_send_signal(handle, *signal),
+        Err(Errno::SRCH) => Ok(()),
         // Old kernels and some sandboxes have no process handles.
-        Err(_) => {
-            for signal in signals {
-                let _ = kill_process(process.pid, *signal);
-            }
-        }
+        Err(_) => kill_process(process.pid, *signal),
+    };
+    if is_same {
+        signals.iter().all(|signal| matches!(sent(signal), Ok(()) | Err(Errno::SRCH)))
+    } else {
+        !process.refuses_signals()
     }
 }
 
-fn reap_one(pid: Pid) {
-    let _ = waitid(WaitId::Pid(pid), WaitIdOptions::EXITED | WaitIdOptions::NOHANG);
-}
-
-fn zombies() -> Vec<Pid> {
-    let own = Some(getpid());
-    table().into_iter().filter(|process| process.zombie && process.parent == own).map(|process| process.pid).collect()
-}
-
-/// Returns the descendants of `root`, without the children in `but` and their descendants.
-fn below(root: Pid, table: &[Process], but: &HashSet<Pid>) -> Vec<Process> {
-    let (mut found, mut parents) = (Vec::new(), vec![root]);
+/// Returns the descendants of `root`, parents first, without those that are `left_out` and their descendants.
+fn below(root: Pid, table: &[Process], left_out: impl Fn(&Process) -> bool) -> Vec<Process> {
+    let (mut found, mut parents, mut seen) = (Vec::new(), vec![root], HashSet::from([root]));
     while let Some(parent) = parents.pop() {
-        for process in table
-            .iter()
-            .filter(|process| process.parent == Some(parent) && !(parent == root && but.contains(&process.pid)))
-        {
-            found.push(*process);
-            parents.push(process.pid);
+        for process in table.iter().filter(|process| process.parent == Some(parent) && !left_out(process)) {
+            if seen.insert(process.pid) {
+                found.push(*process);
+                parents.push(process.pid);
+            }
         }
     }
     found
 }
 
-/// Returns all processes. The result is empty if /proc is missing or belongs to another process namespace, where the
-/// numbers differ.
-fn table() -> Vec<Process> {
-    let own = fs::read_link("/proc/self").ok().and_then(|link| number(&link));
-    if own != Some(getpid()) {
-        return Vec::new();
-    }
-    let Ok(all) = fs::read_dir("/proc") else { return Vec::new() };
+/// Tells whether /proc is there and belongs to this process namespace. The numbers of another one differ.
+pub(crate) fn is_our_proc() -> bool {
+    fs::read_link("/proc/self").ok().and_then(|link| number(&link)) == Some(getpid())
+}
+
+/// Tells whether all processes of a group have ended, and only wait for a parent that does not reap them.
+pub(crate) fn only_zombies_in(group: Pid) -> bool {
+    let members: Vec<_> = visible().into_iter().filter(|process| process.group == Some(group)).collect();
+    !members.is_empty() && members.iter().all(|process| process.zombie) && test_kill_process_group(group).is_ok()
+}
+
+/// Returns the processes that /proc shows.
+fn visible() -> Vec<Process> {
+    let all = fs::read_dir("/proc").ok().filter(|_| is_our_proc()).into_iter().flatten();
     all.flatten().filter_map(|entry| of(number(Path::new(&entry.file_name()))?)).collect()
+}
+
+/// Returns the processes that /proc shows, and the hidden children of this process and of its descendants.
+fn table() -> Vec<Process> {
+    let mut table = visible();
+    if !table.is_empty() {
+        let parents = below(getpid(), &table, |_| false).into_iter().map(|process| process.pid);
+        for parent in parents.chain([getpid()]) {
+            let unlisted = children(parent).into_iter().filter(|pid| table.iter().all(|process| process.pid != *pid));
+            let unlisted: Vec<_> = unlisted.filter_map(|pid| child_of(parent, pid)).collect();
+            table.extend(unlisted);
+        }
+    }
+    table
+}
+
+/// Returns the children of a process, also those that /proc hides. Some kernels do not list children.
+fn children(parent: Pid) -> Vec<Pid> {
+    let threads = fs::read_dir(format!("/proc/{}/task", parent.as_raw_nonzero())).into_iter().flatten().flatten();
+    let lists: Vec<String> =
+        threads.filter_map(|thread| fs::read_to_string(thread.path().join("children")).ok()).collect();
+    lists.iter().flat_map(|list| list.split_ascii_whitespace()).filter_map(|pid| number(Path::new(pid))).collect()
+}
+
+/// Returns the entry of a child, or `None` if it is gone.
+fn child_of(parent: Pid, pid: Pid) -> Option<Process> {
+    of(pid).or_else(|| (test_kill_process(pid) != Err(Errno::SRCH)).then(|| Process::hidden(pid, parent)))
 }
 
 fn number(name: &Path) -> Option<Pid> {
@@ -173,17 +274,19 @@ fn of(pid: Pid) -> Option<Process> {
     parse(pid, &String::from_utf8_lossy(&stat))
 }
 
-/// Parses `pid (name) state parent group ...`. The name may contain any character. The flags are the 9th field, and the
-/// start time is the 22nd.
+/// Parses `pid (name) state parent group ...`. The name may contain any character. The flags are the 9th field, the
+/// number of threads is the 20th, and the start time is the 22nd.
 fn parse(pid: Pid, stat: &str) -> Option<Process> {
     let mut fields = stat.rsplit_once(')')?.1.split_ascii_whitespace();
     let state = fields.next()?;
-    let mut pid_of = || fields.next()?.parse().ok().map(Pid::from_raw);
-    let (parent, group) = (pid_of()?, pid_of()?);
+    let mut next_pid = || fields.next()?.parse().ok().map(Pid::from_raw);
+    let (parent, group) = (next_pid()?, next_pid()?);
     let flags: u64 = fields.nth(3)?.parse().ok()?;
-    let started = fields.nth(12)?.parse().ok()?;
-    let (zombie, has_program) = (matches!(state, "Z" | "X"), flags & FORKED_WITHOUT_PROGRAM == 0);
-    Some(Process { pid, parent, group, zombie, has_program, started })
+    let threads: u64 = fields.nth(10)?.parse().ok()?;
+    let started = Some(fields.nth(1)?.parse().ok()?);
+    // The state is that of the first thread, which may end before the others.
+    let (zombie, stopped) = (matches!(state, "Z" | "X") && threads <= 1, state == "T");
+    Some(Process { pid, parent, group, zombie, stopped, has_program: flags & FORKED_WITHOUT_PROGRAM == 0, started })
 }
 
 #[cfg(test)]
@@ -204,12 +307,19 @@ mod tests {
                 parent: Some(pid(3)),
                 group: Some(pid(5)),
                 zombie: true,
+                stopped: false,
                 has_program: false,
-                started: 41_234
+                started: Some(41_234)
             }
         );
         assert_eq!(parse(pid(1), "1 (init) S 0 1 1 0 -1 4194560 1 1 1 1 1 1 1 1 20 0 1 0 3 1 1").unwrap().parent, None);
         assert_eq!(parse(pid(1), "1 (init) S"), None);
+    }
+
+    #[test]
+    fn process_whose_first_thread_has_ended_still_runs() {
+        let read = parse(pid(7), "7 (a) Z 3 5 5 0 -1 4228164 83 0 0 0 0 0 0 0 20 0 2 0 41234 2375680 176").unwrap();
+        assert!(!read.zombie);
     }
 
     #[test]
@@ -219,12 +329,13 @@ mod tests {
             parent: Some(pid(parent)),
             group: None,
             zombie: false,
+            stopped: false,
             has_program: true,
-            started: 0,
+            started: Some(0),
         };
         let table = [of(2, 1), of(3, 2), of(4, 3), of(5, 2), of(6, 5), of(7, 1)];
         let mut found: Vec<_> =
-            below(pid(2), &table, &HashSet::from([pid(5)])).iter().map(|process| process.pid).collect();
+            below(pid(2), &table, |process| process.pid == pid(5)).iter().map(|process| process.pid).collect();
         found.sort_unstable_by_key(|pid| pid.as_raw_nonzero());
         assert_eq!(found, [pid(3), pid(4)]);
     }

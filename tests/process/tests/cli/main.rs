@@ -6,5 +6,6 @@ mod commands;
 mod elections_and_nodes;
 mod exec;
 mod exec_environment;
+mod exec_survivors;
 mod mcp;
 mod top;
