@@ -9,6 +9,7 @@ use tenure_client::{
     Client,
     v1::{Lease, ListRequest, lease::State},
 };
+use tenure_names::{LOOKUP_TIMEOUT, Names, Patience, name_in};
 
 use crate::{
     args::{self, Output},
@@ -96,8 +97,14 @@ async fn find(client: &Client, endpoints: &[String]) -> Result<String, Failed> {
     let advertised: BTreeSet<String> = leases.iter().filter_map(advertised).collect();
     let beside = endpoints.iter().filter_map(|endpoint| beside(endpoint));
     let tried: Vec<String> = advertised.into_iter().chain(beside).collect();
+    let (names, patience) = (Names::shared(), Patience::up_to(LOOKUP_TIMEOUT));
+    tried.iter().filter_map(|address| name_in(address)).for_each(|host| names.refresh(host));
     for address in &tried {
-        let connecting = tokio::net::TcpStream::connect(address.as_str());
+        if let Err(error) = names.resolve(address, patience).await {
+            crate::print::note(&error.to_string());
+            continue;
+        }
+        let connecting = names.connect(address, patience);
         if let Ok(Ok(_)) = tokio::time::timeout(CONNECT_TIMEOUT, connecting).await {
             return Ok(address.clone());
         }

@@ -26,7 +26,9 @@ pub(crate) fn run(args: Serve) -> anyhow::Result<()> {
         config.data_dir.clone_from(data_dir);
     }
     permissions::warn_if_accessible_to_others(&config.data_dir);
-    let sockets = Sockets::of(&settings, |key| format!("listen.{key} in {}", args.config.display()))?;
+    let mut effective = settings.clone();
+    effective.config.data_dir.clone_from(&config.data_dir);
+    let sockets = Sockets::of(&effective, |key| format!("listen.{key} in {}", args.config.display()))?;
     runtime()?.block_on(async {
         let ready = std::env::var_os("NOTIFY_SOCKET").map(|_| report_to_systemd());
         let supervision = Supervision { ready, log_level: Some(log_level), ..Supervision::default() };

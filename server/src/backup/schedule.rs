@@ -145,7 +145,11 @@ fn open(target: &BackupTarget) -> anyhow::Result<Arc<dyn ObjectStore>> {
         }
         BackupTarget::S3 { bucket, prefix } => {
             let retry = RetryConfig { max_retries: 3, ..RetryConfig::default() };
-            let store = AmazonS3Builder::from_env().with_bucket_name(bucket).with_retry(retry).build()?;
+            let store = AmazonS3Builder::from_env()
+                .with_http_connector(crate::net::StoreConnector)
+                .with_bucket_name(bucket)
+                .with_retry(retry)
+                .build()?;
             Arc::new(PrefixStore::new(store, prefix.as_str()))
         }
     })
