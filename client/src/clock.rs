@@ -1,8 +1,8 @@
 //! The clocks that leases are measured with. This is the only file of the crate that reads one; everything else is
 //! handed a [`Clock`].
 //!
-//! A holder must never rely on its lease for longer than the raft leader waits. So the holder takes the larger progress
-//! of two clocks, where the raft leader takes the smaller one.
+//! A holder must never rely on its lease for longer than the raft leader waits. So from each reading to the next, the
+//! holder adds up the larger progress of two clocks, where the raft leader adds up the smaller one.
 //!
 //! # Platforms
 //! On Linux the two clocks are `CLOCK_BOOTTIME` and `CLOCK_MONOTONIC_RAW`. macOS has one clock that counts suspend and
@@ -10,7 +10,11 @@
 //! only. On other platforms it does not compile: a clock that stands still during suspend would let a holder believe in
 //! a lease that is gone.
 
-use std::{fmt, sync::Arc, time::Duration};
+use std::{
+    fmt,
+    sync::{Arc, Mutex, MutexGuard, PoisonError},
+    time::Duration,
+};
 
 /// A source of elapsed time. Simulators and tests have their own.
 pub trait Clock: Send + Sync + fmt::Debug + 'static {
@@ -92,9 +96,77 @@ pub(crate) fn system_clock() -> Arc<dyn Clock> {
     Arc::new(SystemClock)
 }
 
+/// The time of a client. It adds to the unslewed clock whatever the other one gains on it from one reading to the next.
+/// With the larger total alone, an earlier lead of one clock would hide a later suspend or slew.
+#[derive(Debug)]
+pub(crate) struct HolderClock {
+    source: Arc<dyn Clock>,
+    drift: Mutex<Drift>,
+}
+
+/// The movement of the clock that counts suspend against the unslewed one.
+#[derive(Debug, Default)]
+struct Drift {
+    /// The lead of the clock that counts suspend. `None`: the clocks have not been read yet.
+    offset_ns: Option<i128>,
+    /// The sum of all rises of the offset.
+    gained_ns: u64,
+}
+
+impl HolderClock {
+    pub(crate) fn shared(source: Arc<dyn Clock>) -> Arc<Self> {
+        Arc::new(Self { source, drift: Mutex::default() })
+    }
+
+    fn drift(&self) -> MutexGuard<'_, Drift> {
+        self.drift.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Returns the time. Compare it only with other readings of this clock.
+    pub(crate) fn readings(&self) -> Readings {
+        let mut drift = self.drift();
+        // A thread can be paused between two clocks. Two readings bound the offset, which moves only as far as these
+        // bounds demand. Otherwise every pause would count twice, and a busy caller would make the time run fast.
+        let (first, second) = (self.source.readings(), self.source.readings());
+        let least = i128::from(first.boottime_ns) - i128::from(second.monotonic_raw_ns);
+        let most = i128::from(second.boottime_ns) - i128::from(first.monotonic_raw_ns);
+        let offset = drift.offset_ns.unwrap_or(least);
+        drift.gained_ns = drift.gained_ns.saturating_add(u64::try_from(least - offset).unwrap_or(0));
+        drift.offset_ns = Some(offset.min(most).max(least));
+        Readings { monotonic_raw_ns: second.monotonic_raw_ns.saturating_add(drift.gained_ns), ..second }
+    }
+
+    /// Returns what the source shows at a time of this clock, if its two clocks run alike from now on.
+    pub(crate) fn source_readings_at(&self, time: Readings) -> Readings {
+        Readings { monotonic_raw_ns: time.monotonic_raw_ns.saturating_sub(self.drift().gained_ns), ..time }
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    /// Two clocks that agree, read by a thread that is paused between them at every third reading.
+    #[derive(Debug, Default)]
+    struct PausedReader(Mutex<(u64, u64)>);
+
+    impl Clock for PausedReader {
+        fn readings(&self) -> Readings {
+            let (count, now) = &mut *self.0.lock().unwrap();
+            let boottime_ns = *now;
+            *count += 1;
+            *now += if *count % 3 == 0 { 1_000_000 } else { 0 };
+            Readings { boottime_ns, monotonic_raw_ns: *now }
+        }
+    }
+
+    #[test]
+    fn pauses_between_the_two_clocks_count_once() {
+        let clock = HolderClock::shared(Arc::new(PausedReader::default()));
+        let begun = clock.readings();
+        let ended = (0..1_500).map(|_| clock.readings()).fold(begun, |_, now| now);
+        assert_eq!(ended.elapsed_max(begun), Duration::from_secs(1));
+    }
 
     #[test]
     fn faster_clock_counts() {

@@ -13,7 +13,7 @@ use tokio_util::sync::CancellationToken;
 
 use crate::{
     bugs::bug,
-    clock::{Clock, Readings},
+    clock::{HolderClock, Readings},
     error::Error,
     info::EndReason,
 };
@@ -74,7 +74,7 @@ pub(crate) struct Hold {
     pub(crate) holder: String,
     pub(crate) token: u64,
     pub(crate) terms: Terms,
-    clock: Arc<dyn Clock>,
+    clock: Arc<HolderClock>,
     state: Mutex<State>,
     ended: CancellationToken,
 }
@@ -82,6 +82,8 @@ pub(crate) struct Hold {
 #[derive(Debug)]
 struct State {
     deadline: Readings,
+    /// The deadline on the clock that the user can read. Only renewals change it, so programs notice them by it.
+    shown_deadline: Readings,
     lost: Option<LostReason>,
     /// The last failure of a renewal, if none succeeded since.
     error: Option<Box<Error>>,
@@ -98,10 +100,12 @@ pub(crate) struct HoldKey {
 
 impl Hold {
     /// Begins a hold. `sent` is the time before the first send of the request that was answered with `duration`.
-    pub(crate) fn new(key: HoldKey, terms: Terms, clock: Arc<dyn Clock>, sent: Readings, duration: Duration) -> Self {
+    pub(crate) fn new(key: HoldKey, terms: Terms, clock: Arc<HolderClock>, sent: Readings, duration: Duration) -> Self {
         let HoldKey { namespace, name, holder, token } = key;
         let sent = if bug!("bug_counts_from_answer") { clock.readings() } else { sent };
-        let state = Mutex::new(State { deadline: sent.plus(safe_duration(duration)), lost: None, error: None });
+        let deadline = sent.plus(safe_duration(duration));
+        let shown_deadline = clock.source_readings_at(deadline);
+        let state = Mutex::new(State { deadline, shown_deadline, lost: None, error: None });
         Self { namespace, name, holder, token, terms, clock, state, ended: CancellationToken::new() }
     }
 
@@ -115,7 +119,7 @@ impl Hold {
     }
 
     pub(crate) fn deadline(&self) -> Readings {
-        self.state().deadline
+        self.state().shown_deadline
     }
 
     /// Returns the time until somebody else may be granted the lease; zero if that may have happened.
@@ -164,6 +168,7 @@ impl Hold {
         let deadline = sent.plus(safe_duration(duration));
         if now.until(deadline) > now.until(state.deadline) {
             state.deadline = deadline;
+            state.shown_deadline = self.clock.source_readings_at(deadline);
         }
     }
 
@@ -188,7 +193,7 @@ impl Hold {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::vectors::ManualClock;
+    use crate::{clock::Clock as _, vectors::ManualClock};
 
     const SECOND: Duration = Duration::from_secs(1);
 

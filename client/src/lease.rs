@@ -107,7 +107,8 @@ impl Lease {
     ///
     /// There are two exceptions: an operator revokes the hold or deletes the lease by force, or another process
     /// acquires it under the same holder name with `reclaim`. The deadline counts from before the request was sent, and
-    /// is 0.2 % and 1 ms short, to allow for clocks that disagree.
+    /// is 0.2 % and 1 ms short, to allow for clocks that disagree. If the clock is slewed back and the machine is
+    /// suspended as well before the next renewal, only [`Lease::remaining`] and [`Lease::is_held`] count both.
     #[must_use]
     pub fn deadline(&self) -> Readings {
         self.hold.deadline()

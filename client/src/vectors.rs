@@ -12,7 +12,7 @@ use tonic_types::{ErrorDetails, StatusExt as _};
 
 use crate::{
     Client, EndReason,
-    clock::{Clock, Readings},
+    clock::{Clock, HolderClock, Readings},
     convert,
     error::{Conclusion, Failure},
     hold::{Hold, HoldKey, LostReason, Terms, safe_duration},
@@ -32,7 +32,7 @@ impl ManualClock {
     /// Begins a hold whose request is sent now.
     pub(crate) fn hold(self: &Arc<Self>, token: u64, terms: Terms, duration: Duration) -> Hold {
         let key = HoldKey { namespace: "default".into(), name: "a".into(), holder: "me".into(), token };
-        Hold::new(key, terms, Arc::clone(self) as _, self.readings(), duration)
+        Hold::new(key, terms, HolderClock::shared(Arc::clone(self) as _), self.readings(), duration)
     }
 }
 
@@ -97,6 +97,40 @@ fn deadlines_are_those_of_the_vectors() {
             }
             assert_eq!(hold.until_give_up(), micros(&step["remaining_us"]), "{}: {step}", case["name"]);
         }
+    }
+}
+
+#[test]
+fn time_of_a_client_is_that_of_the_vectors() {
+    const DURATION: Duration = Duration::from_secs(15);
+    for case in cases("clocks.json", "cases") {
+        let origin = Readings { boottime_ns: 1 << 50, monotonic_raw_ns: 1 << 40 };
+        let source = Arc::new(ManualClock(Mutex::new(origin)));
+        let client = Client::builder().endpoints(["a:1"]).clock(Arc::clone(&source) as _).build().unwrap();
+        let clock = Arc::clone(&client.transport().clock);
+        let pass = |steps: &Value| {
+            for step in steps.as_array().unwrap() {
+                let moved = |ns: u64, field: &str| ns.saturating_add_signed(step[field].as_i64().unwrap() * 1_000_000);
+                let now = source.readings();
+                *source.0.lock().unwrap() = Readings {
+                    boottime_ns: moved(now.boottime_ns, "counting_ms"),
+                    monotonic_raw_ns: moved(now.monotonic_raw_ns, "awake_ms"),
+                };
+                clock.readings();
+            }
+        };
+        let begun = clock.readings();
+        pass(&case["before"]);
+        let (sent, shown) = (clock.readings(), source.readings());
+        let key = HoldKey { namespace: "default".into(), name: "a".into(), holder: "me".into(), token: 7 };
+        let terms = Terms { stop_before: Duration::ZERO, renew_every: Duration::MAX, jitter: 0.0 };
+        let hold = Hold::new(key, terms, Arc::clone(&clock), sent, DURATION);
+        pass(&case["after"]);
+        let (name, elapsed) = (&case["name"], millis(&case["elapsed_ms"]));
+        assert_eq!(hold.until_deadline() + elapsed, safe_duration(DURATION), "{name}");
+        // The timers of renewals count from the client's beginning.
+        assert_eq!(clock.readings().elapsed_max(begun), sent.elapsed_max(begun) + elapsed, "{name}");
+        assert_eq!(hold.deadline(), shown.plus(safe_duration(DURATION)), "{name}");
     }
 }
 

@@ -6,14 +6,34 @@ import (
 	"unsafe"
 )
 
-const clockBoottime = 7
+const (
+	clockMonotonicRaw = 4
+	clockBoottime     = 7
+)
 
-// now reads CLOCK_BOOTTIME. The monotonic clock of package time stands still while the machine is suspended.
-func now() time.Duration {
-	var reading syscall.Timespec
-	_, _, errno := syscall.RawSyscall(syscall.SYS_CLOCK_GETTIME, clockBoottime, uintptr(unsafe.Pointer(&reading)), 0)
-	if errno != 0 {
-		panic("tenure: leases cannot be measured without CLOCK_BOOTTIME: " + errno.Error())
+// machineClock asks the kernel, because the monotonic clock of package time is slewed and does not count suspend.
+func machineClock() *holderClock { return linuxClock(clockGettime) }
+
+// linuxClock combines CLOCK_MONOTONIC_RAW, which is never slewed, with CLOCK_BOOTTIME, which counts suspend.
+func linuxClock(gettime func(id uintptr) (time.Duration, syscall.Errno)) *holderClock {
+	reader := func(id uintptr) func() time.Duration {
+		return func() time.Duration {
+			reading, errno := gettime(id)
+			if errno != 0 {
+				panic("tenure: leases cannot be measured without the clocks of the kernel: " + errno.Error())
+			}
+			return reading
+		}
 	}
-	return time.Duration(reading.Nano())
+	// A sandbox that imitates Linux may lack the unslewed clock.
+	if _, errno := gettime(clockMonotonicRaw); errno != 0 {
+		return newHolderClock(reader(clockBoottime), reader(clockBoottime), 0)
+	}
+	return newHolderClock(reader(clockMonotonicRaw), reader(clockBoottime), 0)
+}
+
+func clockGettime(id uintptr) (time.Duration, syscall.Errno) {
+	var reading syscall.Timespec
+	_, _, errno := syscall.RawSyscall(syscall.SYS_CLOCK_GETTIME, id, uintptr(unsafe.Pointer(&reading)), 0)
+	return time.Duration(reading.Nano()), errno
 }

@@ -2,23 +2,15 @@
 
 package tenure
 
-import (
-	"sync"
-	"time"
-)
+import "time"
 
-var (
-	clockOrigin = time.Now()
-	clockMutex  sync.Mutex
-	suspended   time.Duration
-)
+// wallTick is the longest tick of a wall clock, which Windows has, with some room.
+const wallTick = 20 * time.Millisecond
 
-// now returns the monotonic time plus the largest lead that the wall clock has had over it, which counts as suspend.
-func now() time.Duration {
-	clockMutex.Lock()
-	defer clockMutex.Unlock()
-	wall := time.Now().Round(0).Sub(clockOrigin)
-	monotonic := time.Since(clockOrigin)
-	suspended = max(suspended, wall-monotonic)
-	return monotonic + suspended
+// machineClock combines the monotonic clock with the wall clock, whose steps forward count as suspend.
+func machineClock() *holderClock {
+	origin := time.Now()
+	monotonic := func() time.Duration { return time.Since(origin) }
+	wall := func() time.Duration { return time.Now().Round(0).Sub(origin) }
+	return newHolderClock(monotonic, wall, wallTick)
 }

@@ -1,7 +1,8 @@
 """The clocks that leases are measured with. No other file reads one to decide about a hold.
 
-A holder takes the larger progress of a clock that counts suspend and one that NTP does not slew. Linux has both, and
-macOS has one that does both. Elsewhere `time.monotonic` has to do, which may stand still during suspend.
+From each reading to the next, a holder adds up the larger progress of a clock that counts suspend and one that NTP
+does not slew. Linux has both, and macOS has one that does both. Elsewhere `time.monotonic` has to do, which may stand
+still during suspend.
 """
 
 from __future__ import annotations
@@ -14,6 +15,10 @@ _BOOT = getattr(time, "CLOCK_BOOTTIME", _RAW)
 
 # The longest sleep of whoever guards a deadline, in seconds. Timers stand still while a machine is suspended.
 MAX_SLEEP = 0.25
+
+# The lead of the clock that counts suspend, and the sum of all its rises. The pair is replaced whole and has no lock,
+# because signal handlers and forked children read the time as well. A lost update only makes one step of two.
+_drift: tuple[int, int] | None = None
 
 
 class Instant(NamedTuple):
@@ -33,8 +38,19 @@ class Instant(NamedTuple):
 
 
 def now() -> Instant:
-    """Reads both clocks."""
-    return Instant(_read(_BOOT), _read(_RAW))
+    """Reads both clocks, and adds to the unslewed one whatever the other has gained on it in any step.
+
+    With the larger total alone, an earlier lead of one clock would hide a later suspend or slew.
+    """
+    global _drift
+    drift = _drift
+    # The offset moves only as far as these bounds demand, so that a pause between two readings does not count twice.
+    before, boot, after = _read(_RAW), _read(_BOOT), _read(_RAW)
+    least, most = boot - after, boot - before
+    offset, gained = drift or (least, 0)
+    gained += max(0, least - offset)
+    _drift = max(least, min(offset, most)), gained
+    return Instant(boot, after + gained)
 
 
 def since(earlier: Instant) -> float:

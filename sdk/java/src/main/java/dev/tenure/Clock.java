@@ -4,6 +4,7 @@ import java.io.IOException;
 import java.io.RandomAccessFile;
 import java.math.BigDecimal;
 import java.nio.charset.StandardCharsets;
+import java.util.function.LongSupplier;
 
 /** The clock that leases are measured with. All times of type long in this package are its nanoseconds. */
 final class Clock {
@@ -13,19 +14,57 @@ final class Clock {
     /** The uptime of Linux, or null. The file stays open, so that a lack of descriptors cannot stop the clock. */
     private static final RandomAccessFile UPTIME = openUptime();
     private static final long ORIGIN = System.nanoTime();
-    private static long lead;
+    /** The longest tick of a wall clock, which Windows has, with some room. */
+    static final long WALL_TICK = 20 * MILLISECOND;
+    // Linux slews its uptime and its monotonic clock alike, so the uptime never falls behind.
+    private static final Clock MACHINE = UPTIME == null
+            ? new Clock(Clock::monotonic, () -> System.currentTimeMillis() * MILLISECOND, WALL_TICK)
+            : new Clock(Clock::monotonic, Clock::uptime, Long.MAX_VALUE);
 
-    private Clock() {}
+    private final LongSupplier awake;
+    private final LongSupplier counting;
+    private final long tolerance;
+    /** The lead of the clock that counts suspend. */
+    private long offset;
+    /** The sum of all rises of the offset. */
+    private long gained;
 
     /**
-     * Returns the time. The monotonic clock stands still while the machine is suspended, so the largest lead of a
-     * coarse clock that goes on is added. That one is read first, so that a pause here is not counted twice.
+     * Combines a clock that stands still during suspend with a coarse one that counts it. The coarse one may seem to
+     * fall behind by the tolerance without having done so.
      */
-    static synchronized long now() {
-        long coarse = UPTIME == null ? System.currentTimeMillis() * MILLISECOND : uptime();
-        long monotonic = System.nanoTime() - ORIGIN;
-        lead = Math.max(lead, coarse - monotonic);
-        return monotonic + lead;
+    Clock(LongSupplier awake, LongSupplier counting, long tolerance) {
+        this.awake = awake;
+        this.counting = counting;
+        this.tolerance = tolerance;
+        offset = counting.getAsLong() - awake.getAsLong();
+    }
+
+    /** Returns the time of this machine. */
+    static long now() {
+        return MACHINE.read();
+    }
+
+    /**
+     * Returns the sum of the larger progress of the two clocks from each reading to the next. With the larger total
+     * alone, an earlier lead of one clock would hide a later suspend.
+     */
+    synchronized long read() {
+        // The offset moves only as far as the readings around it demand, so that a pause here does not count twice.
+        long before = awake.getAsLong();
+        long counted = counting.getAsLong();
+        long after = awake.getAsLong();
+        if (counted - after > offset) {
+            gained += counted - after - offset;
+            offset = counted - after;
+        } else if (offset - (counted - before) > tolerance) {
+            offset = counted - before + tolerance;
+        }
+        return after + gained;
+    }
+
+    private static long monotonic() {
+        return System.nanoTime() - ORIGIN;
     }
 
     private static long uptime() {

@@ -6,6 +6,7 @@ import static dev.tenure.Runner.fails;
 import java.io.IOException;
 import java.nio.file.Files;
 import java.nio.file.Path;
+import java.time.Duration;
 import java.util.ArrayList;
 import java.util.Collections;
 import java.util.HexFormat;
@@ -40,6 +41,40 @@ final class VectorTests {
                 equal(hold.remaining(nanos(step, "at_us")), nanos(step, "remaining_us"));
             }
         }
+    }
+
+    public static void timeIsThatOfTheVectors() throws Exception {
+        for (Json each : cases("clocks.json", "cases")) {
+            long[] clocks = {0, 1L << 60};
+            var clock = new Clock(() -> clocks[0], () -> clocks[1], 0);
+            long sent = pass(clock, clocks, each.list("before"));
+            equal(pass(clock, clocks, each.list("after")) - sent, nanos(each, "elapsed_ms"));
+        }
+    }
+
+    private static long pass(Clock clock, long[] clocks, List<Json> steps) {
+        for (Json step : steps) {
+            clocks[0] += nanos(step, "awake_ms");
+            clocks[1] += nanos(step, "counting_ms");
+            clock.read();
+        }
+        return clock.read();
+    }
+
+    public static void ticksOfAWallClockAndPausesAddNoTime() {
+        long tick = 16 * Clock.MILLISECOND;
+        long[] time = {0, 0};
+        var clock = new Clock(() -> time[0] += ++time[1] % 7 == 0 ? Clock.SECOND : Clock.MILLISECOND,
+                () -> time[0] / tick * tick, Clock.WALL_TICK);
+        for (int reading = 0; reading < 1000; reading++) {
+            equal(clock.read() - time[0] <= Clock.WALL_TICK, true);
+        }
+    }
+
+    public static void aTenthOfTheDurationCoversTheFastestSlewOfChrony() {
+        long duration = 15 * Clock.SECOND;
+        var hold = new Hold(1, Hold.Terms.of(duration, Duration.ofNanos(duration / 10)), 0, duration);
+        equal(hold.remaining(duration * 11 / 12), 0L);
     }
 
     public static void kindsOfErrorsAreThoseOfTheVectors() throws Exception {
