@@ -8,7 +8,9 @@ tests:
     promql_expr_test:
       - expr: count by (alertname, job) (ALERTS{alertstate="firing"})
         eval_time: 30m
-        exp_samples: [{ labels: '{alertname="TenureMemberDown",job="tenure-faulty"}', value: 1 }]
+        exp_samples:
+          - { labels: '{alertname="TenureMemberDown",job="tenure-faulty"}', value: 1 }
+          - { labels: '{alertname="TenureNoMajority",job="tenure-faulty"}', value: 1 }
   - interval: 1m
     input_series:
       - { series: 'tenure_ready{job="tenure-faulty"}', values: 1x40 }
@@ -47,6 +49,8 @@ tests:
     input_series:
       - { series: 'tenure_peer_lag_entries{job="tenure-faulty"}', values: 5000x40 }
       - { series: 'tenure_peer_lag_entries{job="tenure-sound"}', values: 3x40 }
+      - { series: 'tenure_peer_last_contact_seconds{job="tenure-faulty"}', values: 0.05x40 }
+      - { series: 'tenure_peer_last_contact_seconds{job="tenure-sound"}', values: 0.05x40 }
     promql_expr_test:
       - expr: count by (alertname, job) (ALERTS{alertstate="firing"})
         eval_time: 30m
@@ -199,3 +203,144 @@ tests:
       - expr: count by (alertname, job) (ALERTS{alertstate="firing"})
         eval_time: 30m
         exp_samples: [{ labels: '{alertname="TenureAuditIncomplete",job="tenure-faulty"}', value: 1 }]
+  # All replicas stop answering after 10 minutes, and come back after 20.
+  - interval: 1m
+    input_series:
+      - { series: 'up{job="tenure-faulty",instance="1"}', values: 1x9 0x9 1x20 }
+      - { series: 'tenure_ready{job="tenure-faulty",instance="1"}', values: 1x9 stale _x9 1x20 }
+      - { series: 'tenure_voters{job="tenure-faulty",instance="1"}', values: 3x9 stale _x9 3x20 }
+      - { series: 'up{job="tenure-faulty",instance="2"}', values: 1x9 0x9 1x20 }
+      - { series: 'tenure_ready{job="tenure-faulty",instance="2"}', values: 1x9 stale _x9 1x20 }
+      - { series: 'tenure_voters{job="tenure-faulty",instance="2"}', values: 3x9 stale _x9 3x20 }
+      - { series: 'up{job="tenure-faulty",instance="3"}', values: 1x9 0x9 1x20 }
+      - { series: 'tenure_ready{job="tenure-faulty",instance="3"}', values: 1x9 stale _x9 1x20 }
+      - { series: 'tenure_voters{job="tenure-faulty",instance="3"}', values: 3x9 stale _x9 3x20 }
+    promql_expr_test:
+      - expr: count by (alertname, job, severity) (ALERTS{alertstate="firing"})
+        eval_time: 9m
+        exp_samples: []
+      - expr: count by (alertname, job, severity) (ALERTS{alertstate="firing"})
+        eval_time: 11m
+        exp_samples:
+          - { labels: '{alertname="TenureNoMajority",job="tenure-faulty",severity="critical"}', value: 1 }
+      - expr: count by (alertname, job, severity) (ALERTS{alertstate="firing"})
+        eval_time: 19m
+        exp_samples:
+          - { labels: '{alertname="TenureNoMajority",job="tenure-faulty",severity="critical"}', value: 1 }
+          - { labels: '{alertname="TenureMemberDown",job="tenure-faulty",severity="warning"}', value: 3 }
+      - expr: count by (alertname, job, severity) (ALERTS{alertstate="firing"})
+        eval_time: 20m
+        exp_samples: []
+  # All targets of one cluster vanish. The other cluster loses one, which leaves it a majority.
+  - interval: 1m
+    input_series:
+      - { series: 'up{job="tenure-faulty",instance="1"}', values: 1x9 stale }
+      - { series: 'tenure_ready{job="tenure-faulty",instance="1"}', values: 1x9 stale }
+      - { series: 'tenure_voters{job="tenure-faulty",instance="1"}', values: 3x9 stale }
+      - { series: 'up{job="tenure-faulty",instance="2"}', values: 1x9 stale }
+      - { series: 'tenure_ready{job="tenure-faulty",instance="2"}', values: 1x9 stale }
+      - { series: 'tenure_voters{job="tenure-faulty",instance="2"}', values: 3x9 stale }
+      - { series: 'up{job="tenure-faulty",instance="3"}', values: 1x9 stale }
+      - { series: 'tenure_ready{job="tenure-faulty",instance="3"}', values: 1x9 stale }
+      - { series: 'tenure_voters{job="tenure-faulty",instance="3"}', values: 3x9 stale }
+      - { series: 'up{job="tenure-short",instance="1"}', values: 1x40 }
+      - { series: 'tenure_ready{job="tenure-short",instance="1"}', values: 1x40 }
+      - { series: 'tenure_voters{job="tenure-short",instance="1"}', values: 3x40 }
+      - { series: 'up{job="tenure-short",instance="2"}', values: 1x40 }
+      - { series: 'tenure_ready{job="tenure-short",instance="2"}', values: 1x40 }
+      - { series: 'tenure_voters{job="tenure-short",instance="2"}', values: 3x40 }
+      - { series: 'up{job="tenure-short",instance="3"}', values: 1x9 stale }
+      - { series: 'tenure_ready{job="tenure-short",instance="3"}', values: 1x9 stale }
+      - { series: 'tenure_voters{job="tenure-short",instance="3"}', values: 3x9 stale }
+    promql_expr_test:
+      - expr: count by (alertname, job, severity) (ALERTS{alertstate="firing"})
+        eval_time: 11m
+        exp_samples:
+          - { labels: '{alertname="TenureNoMajority",job="tenure-faulty",severity="critical"}', value: 1 }
+      - expr: count by (alertname, job, severity) (ALERTS{alertstate="firing"})
+        eval_time: 30m
+        exp_samples:
+          - { labels: '{alertname="TenureNoMajority",job="tenure-faulty",severity="critical"}', value: 1 }
+          - { labels: '{alertname="TenureMemberDown",job="tenure-short",severity="warning"}', value: 1 }
+  # The only cluster vanishes.
+  - interval: 1m
+    input_series:
+      - { series: 'up{job="tenure-faulty",instance="1"}', values: 1x9 stale }
+      - { series: 'tenure_ready{job="tenure-faulty",instance="1"}', values: 1x9 stale }
+      - { series: 'tenure_voters{job="tenure-faulty",instance="1"}', values: 1x9 stale }
+    promql_expr_test:
+      - expr: count by (alertname, job, severity) (ALERTS{alertstate="firing"})
+        eval_time: 9m
+        exp_samples: []
+      - expr: count by (alertname, job, severity) (ALERTS{alertstate="firing"})
+        eval_time: 11m
+        exp_samples:
+          - { labels: '{alertname="TenureNoMajority",job="tenure-faulty",severity="critical"}', value: 1 }
+      - expr: count by (alertname, job, severity) (ALERTS{alertstate="firing"})
+        eval_time: 90m
+        exp_samples:
+          - { labels: '{alertname="TenureNoMajority",job="tenure-faulty",severity="critical"}', value: 1 }
+  # The targets of a cluster that is not remembered vanish, and another critical alert takes over.
+  - interval: 1m
+    input_series:
+      - { series: 'up{job="tenure-faulty",instance="1"}', values: 0x9 stale }
+    promql_expr_test:
+      - expr: count by (alertname, job, severity) (ALERTS{alertstate="firing"})
+        eval_time: 14m
+        exp_samples:
+          - { labels: '{alertname="TenureNoTargets",severity="critical"}', value: 1 }
+  # Prometheus has never had a target of Tenure.
+  - interval: 1m
+    input_series:
+      - { series: 'up{job="other"}', values: 1x40 }
+    promql_expr_test:
+      - expr: count by (alertname, job, severity) (ALERTS{alertstate="firing"})
+        eval_time: 6m
+        exp_samples:
+          - { labels: '{alertname="TenureNoTargets",severity="critical"}', value: 1 }
+  # A cluster shrinks from five voters to one, whose job has another name.
+  - interval: 1m
+    input_series:
+      - { series: 'tenure_ready{job="pods",instance="1"}', values: 1x40 }
+      - { series: 'tenure_voters{job="pods",instance="1"}', values: 5 4 3 2 1x36 }
+      - { series: 'tenure_voters{job="pods",instance="5"}', values: 5 stale }
+    promql_expr_test:
+      - expr: count by (alertname, job, severity) (ALERTS{alertstate="firing"})
+        eval_time: 30m
+        exp_samples: []
+  # A member has never answered the present raft leader.
+  - interval: 1m
+    input_series:
+      - { series: 'tenure_peer_lag_entries{job="tenure-faulty",node="2"}', values: 7x40 }
+      - { series: 'tenure_peer_lag_entries{job="tenure-sound",node="2"}', values: 0x40 }
+      - { series: 'tenure_peer_last_contact_seconds{job="tenure-sound",node="2"}', values: 0.05x40 }
+    promql_expr_test:
+      - expr: count by (alertname, job, severity) (ALERTS{alertstate="firing"})
+        eval_time: 30m
+        exp_samples:
+          - { labels: '{alertname="TenurePeerSilent",job="tenure-faulty",severity="warning"}', value: 1 }
+  # Certificates for a day have 7 and 5 hours left, those for 90 days 15 and 13 days, and that for ten years 300 days.
+  - interval: 1m
+    input_series:
+      - { series: 'tenure_certificate_expiry_timestamp_seconds{job="tenure-sound",instance="day",port="peer"}', values: 27000x40 }
+      - { series: 'tenure_certificate_start_timestamp_seconds{job="tenure-sound",instance="day",port="peer"}', values: '-59400x40' }
+      - { series: 'tenure_certificate_expiry_timestamp_seconds{job="tenure-faulty",instance="day",port="peer"}', values: 19800x40 }
+      - { series: 'tenure_certificate_start_timestamp_seconds{job="tenure-faulty",instance="day",port="peer"}', values: '-66600x40' }
+      - { series: 'tenure_certificate_expiry_timestamp_seconds{job="tenure-sound",instance="quarter",port="peer"}', values: 1297800x40 }
+      - { series: 'tenure_certificate_start_timestamp_seconds{job="tenure-sound",instance="quarter",port="peer"}', values: '-6478200x40' }
+      - { series: 'tenure_certificate_expiry_timestamp_seconds{job="tenure-faulty",instance="quarter",port="peer"}', values: 1125000x40 }
+      - { series: 'tenure_certificate_start_timestamp_seconds{job="tenure-faulty",instance="quarter",port="peer"}', values: '-6651000x40' }
+      - { series: 'tenure_certificate_expiry_timestamp_seconds{job="tenure-sound",instance="decade",port="peer"}', values: 25921800x40 }
+      - { series: 'tenure_certificate_start_timestamp_seconds{job="tenure-sound",instance="decade",port="peer"}', values: '-289438200x40' }
+      - { series: 'tenure_certificate_expiry_timestamp_seconds{job="tenure-faulty",instance="ended",port="peer"}', values: '-1800x40' }
+      - { series: 'tenure_certificate_start_timestamp_seconds{job="tenure-faulty",instance="ended",port="peer"}', values: '-88200x40' }
+      - { series: 'tenure_certificate_expiry_timestamp_seconds{job="tenure-sound",instance="no-start",port="peer"}', values: 1297800x40 }
+      - { series: 'tenure_certificate_expiry_timestamp_seconds{job="tenure-faulty",instance="no-start",port="peer"}', values: 1125000x40 }
+    promql_expr_test:
+      - expr: count by (alertname, job, instance) (ALERTS{alertstate="firing"})
+        eval_time: 30m
+        exp_samples:
+          - { labels: '{alertname="TenureCertificateExpiresSoon",job="tenure-faulty",instance="day"}', value: 1 }
+          - { labels: '{alertname="TenureCertificateExpiresSoon",job="tenure-faulty",instance="quarter"}', value: 1 }
+          - { labels: '{alertname="TenureCertificateExpiresSoon",job="tenure-faulty",instance="ended"}', value: 1 }
+          - { labels: '{alertname="TenureCertificateExpiresSoon",job="tenure-faulty",instance="no-start"}', value: 1 }

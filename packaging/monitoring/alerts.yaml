@@ -2,18 +2,33 @@
 groups:
   - name: tenure
     rules:
+      # The series of a replica end when it stops answering, and `up` ends too when discovery drops the target.
+      # The offset gives a Prometheus that has just started the time to try every target.
       - alert: TenureMemberDown
-        expr: up{job=~".*tenure.*"} == 0
+        expr: |
+          up{job=~".*tenure.*"} == 0
+          or count by (job) (up{job=~".*tenure.*"}) < max by (job) (tenure_voters offset 1m)
         for: 5m
         labels: { severity: warning }
         annotations:
-          summary: The replica does not answer. Start it, or replace it.
+          summary: A replica does not answer, or is missing among the targets. Start it, or replace it.
+      # The three lines are for too few replicas that are ready, for none that answers, and for targets that are gone.
       - alert: TenureNoMajority
-        expr: 2 * sum by (job) (tenure_ready) <= max by (job) (tenure_voters)
+        expr: |
+          2 * sum by (job) (tenure_ready) <= max by (job) (tenure_voters)
+          or max by (job) (up{job=~".*tenure.*"}) == 0
+          or (0 * max by (job) (last_over_time(tenure_voters[1d])) unless on (job) tenure_voters)
         for: 1m
         labels: { severity: critical }
         annotations:
-          summary: No majority of the replicas serves. Start the missing ones.
+          summary: No majority of the replicas serves, or Prometheus does not reach them. Start the missing ones.
+      # An alert is a series with the label of its job too, so this one begins only when TenureNoMajority has ended.
+      - alert: TenureNoTargets
+        expr: absent({job=~".*tenure.*"}) and absent(tenure_ready)
+        for: 2m
+        labels: { severity: critical }
+        annotations:
+          summary: Prometheus knows no replica at all. Start the cluster, or correct the discovery of its targets.
       - alert: TenureNoRaftLeader
         expr: tenure_has_raft_leader == 0
         for: 1m
@@ -26,8 +41,9 @@ groups:
         labels: { severity: warning }
         annotations:
           summary: The raft leader changes often. The disk or the network is too slow for the timing.
+      # A member that has never answered this raft leader has a lag, but no time of contact.
       - alert: TenurePeerSilent
-        expr: tenure_peer_last_contact_seconds > 1
+        expr: tenure_peer_last_contact_seconds > 1 or (tenure_peer_lag_entries unless tenure_peer_last_contact_seconds)
         for: 5m
         labels: { severity: warning }
         annotations:
@@ -98,12 +114,16 @@ groups:
         labels: { severity: warning }
         annotations:
           summary: The newest backup is older than twice its interval. Read the raft leader's log.
+      # Authorities renew when a third or more is left. For a replica that reports no start, the two weeks decide alone.
       - alert: TenureCertificateExpiresSoon
-        expr: tenure_certificate_expiry_timestamp_seconds - time() < 14 * 86400
+        expr: |
+          tenure_certificate_expiry_timestamp_seconds - time() < 14 * 86400
+          unless tenure_certificate_expiry_timestamp_seconds - time()
+            > (tenure_certificate_expiry_timestamp_seconds - tenure_certificate_start_timestamp_seconds) / 4
         for: 5m
         labels: { severity: warning }
         annotations:
-          summary: A certificate ends within two weeks. Replace it.
+          summary: A certificate is in the last quarter of its life, and ends within two weeks. Replace it.
       - alert: TenureRevocationListOutdated
         expr: tenure_revocation_list_expiry_seconds < time()
         for: 5m

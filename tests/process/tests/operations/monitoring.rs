@@ -148,5 +148,8 @@ async fn alerts_notice_real_faults() -> anyhow::Result<()> {
     cluster.replica(raft_leader)?.kill()?;
     let stopped = ["NoMajority", "NoRaftLeader", "LeaseClockSlow", "CallsFailing", "CallsSlow"];
     prometheus.notices(&stopped, async || run(&cluster, "get any --timeout 1s").await).await?;
+    cluster.replica((raft_leader + 1) % 3 + 1)?.kill()?;
+    let outage = r#"ALERTS{alertname="TenureNoMajority"} unless on () last_over_time(tenure_ready[3s])"#;
+    eventually(async || prometheus.query(outage).await?.pop().context("no alert outlasts the last replica")).await?;
     cluster.passed()
 }
