@@ -3,14 +3,16 @@
 #
 #   unit     systemd rates the exposure of the unit at 2.5 or less.
 #   chart    The chart passes helm lint, its objects are valid, and tenured accepts its configurations.
+#   networks The chart's pods make a cluster with IPv6, IPv4 and both, and its check passes only a whole cluster.
 #   lintian  lintian finds no error and no warning in the package.
 #   systemd  The package is installed, run, upgraded and purged in a container with systemd.
 #   pods     The configurations and command lines of the chart make a cluster of containers. No kubelet is involved.
 #
 # TENURE_BIN_DIR names the folder of tenured and tenure. Without a Docker engine, the test says so loudly after the first
-# three parts, and succeeds.
+# four parts, and succeeds.
 set -euo pipefail
 . "$(dirname "$0")/common.sh"
+. "$root/tests/docker/chart-pods.sh"
 
 # refused TEXT COMMAND... demands that the command fails, and that its output has the text.
 refused() {
@@ -80,6 +82,11 @@ check_chart() {
     done
 }
 
+# keeps_released FILTER WHAT demands that this part of the StatefulSet's spec is as the chart of 6c21122 rendered it.
+keeps_released() {
+    must "$2" diff <(jq -S "$1" tests/docker/released/statefulset.json) <(field StatefulSet .spec | jq -S "$1")
+}
+
 test_chart() {
     local pod version
     need_chart_tools
@@ -106,6 +113,29 @@ test_chart() {
         --set 'envFrom[0].secretRef.name=s3,tolerations[0].operator=Exists,image.pullSecrets[0].name=registry' \
         --set extraConfig=$'[limits]\nmax_duration = "1h"'
     say "the chart, its objects and its configurations are valid with four sets of values"
+
+    refused listenAddress template --set "$secure,listenAddress=0.0.0.0:7400"
+    refused updateStrategy template --set "$secure,updateStrategy=Never"
+    refused '{id}' template --set "$secure,security.memberTlsSecrets=member"
+    render --set "$secure,ipFamilyPolicy=PreferDualStack"
+    holds Service 'select(.metadata.name == "tenure") | .spec.ipFamilyPolicy == "PreferDualStack"'
+    render --set "$secure,upgradeCheck=false"
+    [ -z "$(field Job .)" ] || fail "upgradeCheck=false leaves the check in place"
+    # The null removes a default of Kubernetes from a running StatefulSet, and the parser takes none.
+    template --set "$secure,updateStrategy=OnDelete" >"$scratch/on-delete"
+    grep -q 'rollingUpdate: null' "$scratch/on-delete" || fail "a running release cannot change to OnDelete"
+    grep -v 'rollingUpdate: null' "$scratch/on-delete" | "$parse" >"$scratch/objects"
+    holds StatefulSet '.spec.updateStrategy.type == "OnDelete"'
+
+    # With --reuse-values, Helm puts the values of the installed chart in the place of values.yaml.
+    cp -r "$chart" "$scratch/reused"
+    cp tests/docker/released/values.yaml "$scratch/reused"
+    chart=$scratch/reused render --set "$secure"
+    holds Job '.metadata.annotations["helm.sh/hook"] == "pre-upgrade,pre-rollback"'
+    keeps_released '.template |= .metadata.annotations' "the values of the release change its configuration"
+    render --set "$secure"
+    keeps_released 'del(.template)' "an upgrade changes fields of the StatefulSet that cannot change"
+    say "the chart upgrades a release of 6c21122"
 }
 
 test_pods() {
@@ -132,7 +162,8 @@ test_pods() {
     for _ in 1 2; do
         while read -ra command; do
             within 120 "the Job fails at: ${command[*]}" on tenure-1 "${command[@]}"
-        done < <(field Job '.spec.template.spec | .initContainers[], .containers[] | .command | join(" ")')
+        done < <(field Job '.spec.template.spec | select(.initContainers) | .initContainers[], .containers[]
+            | .command | join(" ")')
     done
     [ "$(grep -c VOTER "$scratch/last")" = 5 ] || { cat "$scratch/last" >&2; fail "there are not five voters"; }
     for id in 4 5; do within 120 "pod $id does not become ready" on "tenure-$id" tenured health; done
@@ -226,7 +257,7 @@ test_systemd() {
     remove_containers
 }
 
-[ "$#" -gt 0 ] || set -- unit chart lintian systemd pods
+[ "$#" -gt 0 ] || set -- unit chart networks lintian systemd pods
 need_programs
 for part; do "test_$part"; done
 echo "$# passed, 0 failed"

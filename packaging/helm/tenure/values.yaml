@@ -15,14 +15,32 @@ founders: 3
 # cluster if all of them lose their volumes.
 bootstrap: true
 
+# This runs a Job before each upgrade and rollback, which stops it unless all replicas are healthy. To repair a cluster,
+# leave this as it is and give Helm --no-hooks.
+upgradeCheck: true
+# With RollingUpdate, Kubernetes restarts one pod after the other, even if another one fails meanwhile. With OnDelete,
+# a pod changes only when you delete it.
+updateStrategy: RollingUpdate
+
+# The address on which replicas listen. "::" takes IPv6 and IPv4, or IPv4 alone where the kernel has no IPv6.
+listenAddress: "::"
+# The ipFamilyPolicy of both Services. PreferDualStack gives them addresses of both families.
+ipFamilyPolicy: ""
+
 security:
   # The name of the cluster in the certificates.
   cluster: prod
-  # This Secret is required. It has ca.pem, and member-N.pem and member-N.key for each node id N. It is mounted at
-  # /etc/tenure/secret, and may have more files for extraConfig, such as a policy.
+  # This Secret has ca.pem, and member-N.pem and member-N.key for each node id N. It is mounted at /etc/tenure/secret,
+  # and may have more files for extraConfig, such as a policy. With memberTlsSecrets, it is only for such files.
   existingSecret: ""
-  # The Job that adds members needs this Secret. It has ca.pem, user-admin.pem and user-admin.key.
+  # The name of one Secret for each member, such as "tenure-member-{id}", in which {id} stands for the node id. Each has
+  # tls.crt, tls.key and ca.crt, as cert-manager writes them. Either this or existingSecret is required.
+  memberTlsSecrets: ""
+  # The Job that adds members needs this Secret, and the check before upgrades sees more with it. It has ca.pem,
+  # user-admin.pem and user-admin.key.
   adminSecret: ""
+  # This Secret takes the place of adminSecret, and has tls.crt, tls.key and ca.crt.
+  adminTlsSecret: ""
   # This runs the cluster without certificates. Every pod that reaches it then controls it.
   insecure: false
 

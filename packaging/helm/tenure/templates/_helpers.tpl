@@ -1,3 +1,5 @@
+{{/* `helm upgrade --reuse-values` brings the values of an earlier chart, so every newer value may be missing. */}}
+
 {{/* Returns the name of the objects. It leaves room for their suffixes within 63 characters. */}}
 {{- define "tenure.name" -}}
 {{ ternary .Release.Name (print .Release.Name "-tenure") (contains "tenure" .Release.Name) | trunc 45 | trimSuffix "-" }}
@@ -42,12 +44,57 @@ securityContext:
   capabilities: {drop: [ALL]}
 {{- end }}
 
+{{/* Returns the options with which `tenure` reaches the cluster, as a list in YAML. */}}
+{{- define "tenure.clientOptions" -}}
+{{- $endpoints := list }}
+{{- range until (int .Values.founders) }}
+{{- $endpoints = append $endpoints (print (include "tenure.host" (list $ (add1 .))) ":7400") }}
+{{- end -}}
+- --endpoints={{ join "," $endpoints }}
+{{- if not .Values.security.insecure }}
+- --ca=/etc/tenure/secret/ca.pem
+- --cert=/etc/tenure/secret/user-admin.pem
+- --key=/etc/tenure/secret/user-admin.key
+{{- end }}
+{{- end }}
+
+{{/* Returns the volume with the files that these options name. */}}
+{{- define "tenure.adminVolume" -}}
+{{- $security := .Values.security }}
+{{- $missing := "security.adminSecret or security.adminTlsSecret must name a Secret with the certificate of a user who may add members" -}}
+name: secret
+secret:
+  secretName: {{ $security.adminTlsSecret | default $security.adminSecret | required $missing | quote }}
+  # This is 0440 in octal.
+  defaultMode: 288
+  {{- if $security.adminTlsSecret }}
+  items:
+    - {key: ca.crt, path: ca.pem}
+    - {key: tls.crt, path: user-admin.pem}
+    - {key: tls.key, path: user-admin.key}
+  {{- end }}
+{{- end }}
+
+{{/* Returns the fields that the containers of all Jobs share. */}}
+{{- define "tenure.jobContainer" -}}
+{{ include "tenure.container" . }}
+resources:
+  requests: {cpu: 10m, memory: 32Mi}
+  limits: {memory: 128Mi}
+{{- end }}
+
 {{/* Returns the configuration of a replica. It takes a list of the root context and the node id. */}}
 {{- define "tenure.config" -}}
 {{- $root := first . }}
 {{- $id := last . }}
 {{- $values := $root.Values }}
 {{- $host := include "tenure.host" . }}
+{{- /* A release without this value keeps its configuration, so that its pods do not restart for it. */}}
+{{- $listen := $values.listenAddress | default "0.0.0.0" | toString | trimAll "[]" }}
+{{- if not (regexMatch "^([0-9]+(\\.[0-9]+){3}|[0-9a-fA-F]*:[0-9a-fA-F]*:[0-9a-fA-F:.]*)$" $listen) }}
+{{- fail (printf "listenAddress must be an IP address without a port, such as \"::\" or \"0.0.0.0\", not %q" $listen) }}
+{{- end }}
+{{- $listen = ternary (print "[" $listen "]") $listen (contains ":" $listen) }}
 {{- $founds := and $values.bootstrap (le $id (int $values.founders)) -}}
 node_id = {{ $id }}
 data_dir = "/var/lib/tenure/data"
@@ -59,16 +106,22 @@ insecure = true
 
 [security]
 cluster = {{ quote $values.security.cluster }}
+{{- if $values.security.memberTlsSecrets }}
+cert = "/etc/tenure/members/{{ $id }}/tls.crt"
+key = "/etc/tenure/members/{{ $id }}/tls.key"
+ca = "/etc/tenure/members/{{ $id }}/ca.crt"
+{{- else }}
 cert = "/etc/tenure/secret/member-{{ $id }}.pem"
 key = "/etc/tenure/secret/member-{{ $id }}.key"
 ca = "/etc/tenure/secret/ca.pem"
 {{- end }}
+{{- end }}
 
 [listen]
-client = "0.0.0.0:7400"
-peer = "0.0.0.0:7401"
-http = "0.0.0.0:7402"
-kube = "0.0.0.0:7403"
+client = "{{ $listen }}:7400"
+peer = "{{ $listen }}:7401"
+http = "{{ $listen }}:7402"
+kube = "{{ $listen }}:7403"
 
 [advertise]
 client = "{{ $host }}:7400"

@@ -1,25 +1,15 @@
 {{/* Returns a container that runs `tenure cluster`. It takes a list of the root context and the arguments. */}}
 {{- define "tenure.clusterCommand" -}}
 {{- $root := first . -}}
-{{- $endpoints := list }}
-{{- range until (int $root.Values.founders) }}
-{{- $endpoints = append $endpoints (print (include "tenure.host" (list $root (add1 .))) ":7400") }}
-{{- end -}}
-{{ include "tenure.container" $root }}
-resources:
-  requests: {cpu: 10m, memory: 32Mi}
-  limits: {memory: 128Mi}
+{{ include "tenure.jobContainer" $root }}
 command:
   - tenure
   - cluster
   {{- range rest . }}
   - {{ quote . }}
   {{- end }}
-  - --endpoints={{ join "," $endpoints }}
+  {{- include "tenure.clientOptions" $root | nindent 2 }}
 {{- if not $root.Values.security.insecure }}
-  - --ca=/etc/tenure/secret/ca.pem
-  - --cert=/etc/tenure/secret/user-admin.pem
-  - --key=/etc/tenure/secret/user-admin.key
 volumeMounts:
   - {name: secret, mountPath: /etc/tenure/secret, readOnly: true}
 {{- end }}
@@ -57,12 +47,7 @@ spec:
         - name: status
           {{- include "tenure.clusterCommand" (list . "status") | nindent 10 }}
       {{- if not .Values.security.insecure }}
-      {{- $missing := "security.adminSecret must name a Secret with the certificate of a user who may add members" }}
       volumes:
-        - name: secret
-          secret:
-            secretName: {{ required $missing .Values.security.adminSecret | quote }}
-            # This is 0440 in octal.
-            defaultMode: 288
+        - {{ include "tenure.adminVolume" . | indent 10 | trim }}
       {{- end }}
 {{- end }}

@@ -6,6 +6,9 @@ metadata:
   namespace: {{ quote .Release.Namespace }}
   labels: {{- include "tenure.labels" . | nindent 4 }}
 spec:
+  {{- with .Values.ipFamilyPolicy }}
+  ipFamilyPolicy: {{ quote . }}
+  {{- end }}
   selector: {{- include "tenure.selector" . | nindent 4 }}
   ports:
     - {name: client, port: 7400}
@@ -22,6 +25,9 @@ spec:
   clusterIP: None
   # Replicas become ready only after they have found each other.
   publishNotReadyAddresses: true
+  {{- with .Values.ipFamilyPolicy }}
+  ipFamilyPolicy: {{ quote . }}
+  {{- end }}
   selector: {{- include "tenure.selector" . | nindent 4 }}
   ports:
     - {name: client, port: 7400}

@@ -1,3 +1,16 @@
+{{- $security := .Values.security }}
+{{- $memberSecrets := and (not $security.insecure) $security.memberTlsSecrets }}
+{{- $sharedSecret := and (not $security.insecure) $security.existingSecret }}
+{{- if not (or $security.insecure $memberSecrets $sharedSecret) }}
+{{- fail "security.existingSecret or security.memberTlsSecrets must name the Secrets with the certificates of the members" }}
+{{- end }}
+{{- if and $memberSecrets (not (contains "{id}" (toString $memberSecrets))) }}
+{{- fail "security.memberTlsSecrets must contain {id}, which stands for the node id, as in \"tenure-member-{id}\"" }}
+{{- end }}
+{{- $strategy := .Values.updateStrategy | default "RollingUpdate" }}
+{{- if not (has $strategy (list "RollingUpdate" "OnDelete")) }}
+{{- fail (printf "updateStrategy must be RollingUpdate or OnDelete, not %s" (toJson $strategy)) }}
+{{- end -}}
 apiVersion: apps/v1
 kind: StatefulSet
 metadata:
@@ -11,13 +24,19 @@ spec:
   ordinals: {start: 1}
   # A pod is ready only with a majority. If pods started in order, the first would wait for the second for ever.
   podManagementPolicy: Parallel
+  {{- if eq $strategy "OnDelete" }}
+  updateStrategy:
+    type: OnDelete
+    # Kubernetes has filled this in for the default strategy, and refuses to keep it beside another one.
+    rollingUpdate: null
+  {{- end }}
   selector:
     matchLabels: {{- include "tenure.selector" . | nindent 6 }}
   template:
     metadata:
       labels: {{- include "tenure.selector" . | nindent 8 }}
       annotations:
-        # A new configuration restarts the pods, but a new number of replicas does not.
+        # A new configuration restarts the pods, but a new number of replicas alone does not change this sum.
         checksum/config: {{ include "tenure.config" (list . 1) | sha256sum | quote }}
         {{- range $key, $value := .Values.podAnnotations }}
         {{ $key }}: {{ quote $value }}
@@ -72,7 +91,10 @@ spec:
           volumeMounts:
             - {name: data, mountPath: /var/lib/tenure}
             - {name: config, mountPath: /etc/tenure/config, readOnly: true}
-            {{- if not .Values.security.insecure }}
+            {{- if $memberSecrets }}
+            - {name: members, mountPath: /etc/tenure/members, readOnly: true}
+            {{- end }}
+            {{- if $sharedSecret }}
             # The whole Secret is mounted, because Kubernetes never updates a file that is mounted by subPath.
             - {name: secret, mountPath: /etc/tenure/secret, readOnly: true}
             {{- end }}
@@ -80,11 +102,28 @@ spec:
         - name: config
           configMap:
             name: {{ include "tenure.name" . }}
-        {{- if not .Values.security.insecure }}
-        {{- $missing := "security.existingSecret must name a Secret with the certificates of the members" }}
+        {{- if $memberSecrets }}
+        # All pods of a StatefulSet have the same volumes, so each gets the Secrets of all members.
+        - name: members
+          projected:
+            defaultMode: 288
+            sources:
+              {{- range until (int .Values.replicas) }}
+              {{- $id := add1 . }}
+              - secret:
+                  name: {{ replace "{id}" (toString $id) $memberSecrets | quote }}
+                  # A new member whose certificate is not issued yet must not keep the others from starting.
+                  optional: {{ gt $id (int $.Values.founders) }}
+                  items:
+                    {{- range list "tls.crt" "tls.key" "ca.crt" }}
+                    - {key: {{ . }}, path: {{ $id }}/{{ . }}}
+                    {{- end }}
+              {{- end }}
+        {{- end }}
+        {{- if $sharedSecret }}
         - name: secret
           secret:
-            secretName: {{ required $missing .Values.security.existingSecret | quote }}
+            secretName: {{ quote $sharedSecret }}
             # This is 0440 in octal.
             defaultMode: 288
         {{- end }}
