@@ -5,7 +5,7 @@ use std::{path::PathBuf, sync::Arc, time::Duration};
 use tokio_util::task::TaskTracker;
 
 use crate::{
-    clock::{Clock, system_clock},
+    clock::{Clock, HolderClock, system_clock},
     discovery,
     endpoints::{Dial, Endpoints},
     error::Error,
@@ -304,7 +304,7 @@ impl ClientBuilder {
         let transport = Transport {
             endpoints,
             token: self.token.map(|source| Arc::new(Token::new(source, Arc::clone(&self.clock)))),
-            clock: self.clock,
+            clock: HolderClock::shared(self.clock),
             random,
             request_timeout: self.request_timeout,
             attempt_timeout: self.attempt_timeout,

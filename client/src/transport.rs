@@ -16,7 +16,8 @@ use tokio_util::task::TaskTracker;
 use tonic::Request;
 
 use crate::{
-    channel::AttemptChannel, clock::Clock, endpoints::Endpoints, random::Random, silence::SilenceListener, token::Token,
+    channel::AttemptChannel, clock::HolderClock, endpoints::Endpoints, random::Random, silence::SilenceListener,
+    token::Token,
 };
 
 /// The largest answer that is accepted. A page of a list may hold 10,000 leases with long annotations.
@@ -28,7 +29,7 @@ pub(crate) struct Transport {
     pub(crate) endpoints: Endpoints,
     /// The token that is sent with every call, if there is one.
     pub(crate) token: Option<Arc<Token>>,
-    pub(crate) clock: Arc<dyn Clock>,
+    pub(crate) clock: Arc<HolderClock>,
     pub(crate) random: Random,
     /// The time for one call, all attempts together.
     pub(crate) request_timeout: Duration,

@@ -140,7 +140,7 @@ pub fn accept(listener: tokio::net::TcpListener) -> Incoming {
     Box::pin(futures::stream::unfold((listener, LogThrottle::default()), move |(listener, failures)| async move {
         let conn = match listener.accept().await {
             Ok((stream, peer)) => {
-                stream.set_nodelay(true).map(|()| Conn { local_port, ..Conn::new(stream, peer.to_string()) })
+                stream.set_nodelay(true).map(|()| Conn { local_port, ..Conn::new(stream, dual_stack::caller(peer)) })
             }
             Err(error) => {
                 if let Some(times) = failures.record() {

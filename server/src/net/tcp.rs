@@ -75,7 +75,7 @@ impl Network {
     pub(crate) fn listen(&mut self, addr: &str) -> io::Result<TcpListener> {
         let bind = |patience| TcpListener::bind(block_on(self.names.resolve(addr, patience))??.as_slice());
         let listener = match name_in(addr) {
-            None => TcpListener::bind(addr)?,
+            None => super::dual_stack::bind(addr)?,
             Some(host) => {
                 let is_first = self.own_names.insert(host.to_owned());
                 match bind(if is_first { LISTEN_PATIENCE } else { Patience::up_to(LOOKUP_TIMEOUT) }) {
