@@ -1,6 +1,7 @@
 //! Takes backups of the lease table while the replica serves: for a caller, and by a schedule.
 
 mod schedule;
+mod store;
 
 use std::io::{self, Write};
 

@@ -11,22 +11,21 @@ use std::{
 
 use anyhow::Context as _;
 use jiff::{Timestamp, civil::DateTime, tz::Offset};
-use object_store::{
-    ObjectStore, ObjectStoreExt as _, RetryConfig, aws::AmazonS3Builder, buffered::BufWriter, local::LocalFileSystem,
-    path::Path, prefix::PrefixStore,
-};
 use prometheus_client::{
     metrics::{counter::Counter, gauge::Gauge},
     registry::Registry,
 };
-use tokio::{io::AsyncWriteExt as _, sync::watch, time::timeout};
+use tokio::{sync::watch, time::timeout};
 use tokio_util::sync::CancellationToken;
 
-use super::{Backup, Pieces};
+use super::{
+    Backup,
+    store::{BEGINNING, Folder, is_foreign_key, missing_region},
+};
 use crate::{
     applied::AppliedState,
     clock::Clock,
-    config::{BackupSettings, BackupTarget, Operations},
+    config::{BackupSettings, Operations},
     consensus::Consensus,
     disk::{SharedDisk, run_blocking},
     identity::Identity,
@@ -73,8 +72,16 @@ pub(crate) struct Schedule {
 impl Schedule {
     /// Follows the schedule of the newest settings, until their sender is dropped.
     pub(crate) async fn run(self, mut operations: watch::Receiver<Operations>) {
+        let mut known = None;
         loop {
             let settings = operations.borrow_and_update().backup.clone();
+            let target = settings.as_ref().map(|settings| settings.to.clone());
+            if known != target {
+                if let Some(advice) = target.as_ref().and_then(missing_region) {
+                    tracing::warn!("{advice}");
+                }
+                known = target;
+            }
             self.metrics.interval.set(settings.as_ref().map_or(0, |settings| settings.every.as_secs()));
             let leads = self.consensus.leadership().borrow().leading.is_some();
             let wait = match settings {
@@ -103,77 +110,108 @@ impl Schedule {
             let (error, cause) = (error.to_string(), error.root_cause().to_string());
             let error = if error.contains(&cause) { error } else { format!("{error}: {cause}") };
             let retry_in = settings.every.min(RETRY_DELAY);
-            tracing::error!(to = %settings.to, error, ?retry_in, "a scheduled backup has failed: check backup.to");
+            let (to, advice) = (&settings.to, missing_region(&settings.to));
+            tracing::error!(%to, error, advice, ?retry_in, "a scheduled backup has failed: check backup.to");
             self.metrics.failures.inc();
             retry_in
         })
     }
 
     async fn back_up_if_due(&self, settings: &BackupSettings) -> anyhow::Result<Duration> {
-        let (store, cluster_id) = (open(&settings.to)?, self.identity.cluster_id().context("there is no cluster")?);
-        let ending = format!("-{cluster_id}.backup");
-        let listed = store.list_with_delimiter(None).await?.objects;
-        let now_ms = self.clock.wall_unix_ms();
+        let (folder, escaped) = Folder::open(&settings.to)?;
+        let cluster_id = self.identity.cluster_id().context("there is no cluster")?;
+        let (ending, now_ms) = (format!("-{cluster_id}.backup"), self.clock.wall_unix_ms());
         let now = Timestamp::from_millisecond(now_ms.try_into()?)?;
-        let known = listed.into_iter().filter_map(|file| Some((time_of(&file.location, &ending)?, file.location)));
-        // A backup from a wrong clock's future would put off all others, and then outlive them.
-        let mut earlier: Vec<_> = known.filter(|(time, _)| *time <= now).collect();
-        earlier.sort();
-        if let Some((newest, _)) = earlier.last() {
+        let in_escaped = match &escaped {
+            // The right to list is usually only for the folder as it is written.
+            Some(escaped) => backups(escaped, &ending, now).await.unwrap_or_else(|error| {
+                let error = format!("{error:#}");
+                tracing::info!(folder = %escaped.path, error, "cannot look for backups of earlier versions");
+                Vec::new()
+            }),
+            None => Vec::new(),
+        };
+        let escaped = escaped.as_ref().filter(|_| !in_escaped.is_empty());
+        let (mut earlier, unlisted) = match backups(&folder, &ending, now).await {
+            Ok(listed) => (listed, None),
+            Err(error) if is_foreign_key(&error) || escaped.is_some() => (Vec::new(), Some(error)),
+            Err(error) => return Err(error),
+        };
+        earlier.extend(in_escaped);
+        earlier.sort_by_key(|(time, ..)| *time);
+        let own = Timestamp::from_second(self.metrics.last_success.get()).ok();
+        let own = own.filter(|time| unlisted.is_some() && *time <= now);
+        if let Some(newest) = earlier.last().map(|(time, ..)| *time).max(own) {
             self.metrics.last_success.set(newest.as_second());
-            if let Some(left) = settings.every.checked_sub(now.duration_since(*newest).unsigned_abs()) {
+            if let Some(left) = settings.every.checked_sub(now.duration_since(newest).unsigned_abs()) {
                 return Ok(left);
             }
         }
-        let backup = Backup::take(&self.state, &cluster_id, now_ms).context("the cluster is not founded yet")?;
-        let (name, leases) = (format!("tenure-{}{ending}", now.strftime(TIME_IN_NAME)), backup.totals.leases);
-        upload(&store, &name, backup.into_pieces(&*self.disk, None)).await?;
+        let name = format!("{BEGINNING}{}{ending}", now.strftime(TIME_IN_NAME));
+        let (written, leases) = self.write(&folder, escaped, &name, &cluster_id, now_ms).await?;
         self.metrics.last_success.set(now.as_second());
         tracing::info!(to = %settings.to, name, leases, "backup written");
-        for (_, old) in earlier.iter().rev().skip(settings.keep.saturating_sub(1)) {
-            store.delete(old).await.with_context(|| format!("the new backup is written, but the old {old} stays"))?;
+        let mut result = match unlisted {
+            Some(error) if written.path == folder.path => {
+                Err(anyhow::anyhow!("the new backup is written, but the old ones cannot be listed, and stay: {error}"))
+            }
+            _ => Ok(settings.every),
+        };
+        for (_, old, folder) in earlier.iter().rev().skip(settings.keep.saturating_sub(1)) {
+            // One that cannot be deleted does not keep the others.
+            let deleted = folder.delete(old).await;
+            let deleted =
+                deleted.with_context(|| format!("the new backup is written, but {}/{old} stays", folder.path));
+            result = result.and_then(|wait| deleted.map(|()| wait));
         }
-        Ok(settings.every)
+        result
+    }
+
+    /// Takes a backup. `escaped` is a folder that has backups of this cluster, and gets this one if `folder` refuses it.
+    /// Returns the folder that has it, and its number of leases.
+    async fn write<'a>(
+        &self,
+        folder: &'a Folder,
+        escaped: Option<&'a Folder>,
+        name: &str,
+        cluster_id: &str,
+        now_ms: u64,
+    ) -> anyhow::Result<(&'a Folder, u64)> {
+        let write = async |folder: &'a Folder| {
+            let backup = Backup::take(&self.state, cluster_id, now_ms).context("the cluster is not founded yet")?;
+            let leases = backup.totals.leases;
+            folder.upload(name, backup.into_pieces(&*self.disk, None)).await.map(|()| (folder, leases))
+        };
+        let Some(escaped) = escaped else { return write(folder).await };
+        tracing::warn!(
+            folder = %escaped.path,
+            "an earlier version has written backups to this folder with an escaped name: they count for backup.keep"
+        );
+        match write(folder).await {
+            Ok(written) => Ok(written),
+            Err(error) => {
+                let error = format!("{error:#}");
+                let folder = &folder.path;
+                tracing::warn!(%folder, error, "cannot write to this folder: trying the one with the escaped name");
+                write(escaped).await
+            }
+        }
     }
 }
 
-fn open(target: &BackupTarget) -> anyhow::Result<Arc<dyn ObjectStore>> {
-    Ok(match target {
-        BackupTarget::Directory(dir) => {
-            std::fs::create_dir_all(dir)?;
-            Arc::new(LocalFileSystem::new_with_prefix(dir)?.with_fsync(true))
-        }
-        BackupTarget::S3 { bucket, prefix } => {
-            let retry = RetryConfig { max_retries: 3, ..RetryConfig::default() };
-            let store = AmazonS3Builder::from_env()
-                .with_http_connector(crate::net::StoreConnector)
-                .with_bucket_name(bucket)
-                .with_retry(retry)
-                .build()?;
-            Arc::new(PrefixStore::new(store, prefix.as_str()))
-        }
-    })
+/// Returns the times and the names of the scheduled backups in a folder whose names have this ending.
+async fn backups<'a>(
+    folder: &'a Folder,
+    ending: &str,
+    now: Timestamp,
+) -> anyhow::Result<Vec<(Timestamp, String, &'a Folder)>> {
+    let known = folder.names().await?.into_iter().filter_map(|name| Some((time_of(&name, ending)?, name, folder)));
+    // A backup from a wrong clock's future would put off all others, and then outlive them.
+    Ok(known.filter(|(time, ..)| *time <= now).collect())
 }
 
 /// Returns the time in the name of a backup. `None`: the file is no scheduled backup of this cluster.
-fn time_of(file: &Path, ending: &str) -> Option<Timestamp> {
-    let time = file.filename()?.strip_prefix("tenure-")?.strip_suffix(ending)?;
+fn time_of(name: &str, ending: &str) -> Option<Timestamp> {
+    let time = name.strip_prefix(BEGINNING)?.strip_suffix(ending)?;
     Offset::UTC.to_timestamp(DateTime::strptime(TIME_IN_NAME, time).ok()?).ok()
-}
-
-/// Stores a file, which gets its name only when it is whole.
-async fn upload(store: &Arc<dyn ObjectStore>, name: &str, mut pieces: Pieces) -> anyhow::Result<()> {
-    let mut file = BufWriter::new(Arc::clone(store), name.into()).with_max_concurrency(2);
-    let written = async {
-        while let Some(piece) = pieces.next().await? {
-            file.put(piece.into()).await?;
-        }
-        anyhow::Ok(())
-    };
-    if let Err(error) = written.await {
-        // A store that cannot delete the parts either has the same cause, which is reported.
-        let _ = file.abort().await;
-        return Err(error);
-    }
-    Ok(file.shutdown().await?)
 }
