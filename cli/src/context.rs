@@ -41,6 +41,7 @@ struct Context {
     #[serde(skip_serializing_if = "Vec::is_empty")]
     endpoints: Vec<String>,
     ca: Option<PathBuf>,
+    server_id: Option<String>,
     cert: Option<PathBuf>,
     key: Option<PathBuf>,
     token_file: Option<PathBuf>,
@@ -56,6 +57,8 @@ struct View<'a> {
     endpoints: &'a [String],
     #[serde(skip_serializing_if = "Option::is_none")]
     ca: Option<&'a Path>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    server_id: Option<&'a str>,
     #[serde(skip_serializing_if = "Option::is_none")]
     cert: Option<&'a Path>,
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -98,6 +101,7 @@ fn complete_from(file: &Path, cli: &mut Cli) -> Result<(), Failed> {
         (global.cert, global.key) = (context.cert, context.key);
     }
     global.ca = global.ca.take().or(context.ca);
+    global.server_id = global.server_id.take().or(context.server_id);
     global.token_file = global.token_file.take().or(context.token_file);
     global.namespace = global.namespace.take().or(namespace);
     Ok(())
@@ -158,6 +162,7 @@ impl Context {
         let context = Self {
             endpoints: global.endpoints.clone(),
             ca: absolute(&global.ca)?,
+            server_id: global.server_id.clone(),
             cert: absolute(&global.cert)?,
             key: absolute(&global.key)?,
             token_file: absolute(&global.token_file)?,
@@ -218,6 +223,7 @@ fn list(printer: Printer, all: &Contexts) -> Result<(), Failed> {
         is_current: all.current.as_ref() == Some(name),
         endpoints: &context.endpoints,
         ca: context.ca.as_deref(),
+        server_id: context.server_id.as_deref(),
         cert: context.cert.as_deref(),
         key: context.key.as_deref(),
         token_file: context.token_file.as_deref(),
@@ -359,6 +365,7 @@ mod tests {
             is_current,
             endpoints: &context.endpoints,
             ca: None,
+            server_id: None,
             cert: None,
             key: None,
             token_file: None,

@@ -31,6 +31,9 @@ pub(crate) struct Global {
     /// Encrypt connections, and verify servers by the certificates of the authority in this file
     #[arg(long, global = true, env = "TENURE_CA", hide_env_values = true, value_parser = file(), value_name = "FILE")]
     pub(crate) ca: Option<PathBuf>,
+    /// Verify servers by this SPIFFE id, which may end in *, and not by their host names
+    #[arg(long, global = true, env = "TENURE_SERVER_ID", hide_env_values = true, value_name = "ID")]
+    pub(crate) server_id: Option<String>,
     /// Certificate that shows the cluster who you are
     #[arg(long, global = true, env = "TENURE_CERT", hide_env_values = true, value_parser = file(), value_name = "FILE")]
     pub(crate) cert: Option<PathBuf>,
@@ -77,6 +80,7 @@ impl Global {
         for file in [&mut self.ca, &mut self.cert, &mut self.key, &mut self.token_file] {
             *file = file.take().filter(|file| !file.as_os_str().is_empty());
         }
+        self.server_id = self.server_id.take().filter(|id| !id.is_empty());
         self.context = self.context.take().filter(|context| !context.is_empty());
     }
 
@@ -85,6 +89,9 @@ impl Global {
         let is_from_there = |option: &str| matches.value_source(option) == Some(ValueSource::EnvVariable);
         if is_from_there("endpoints") {
             self.endpoints.clear();
+        }
+        if is_from_there("server_id") {
+            self.server_id = None;
         }
         let files = [
             ("ca", &mut self.ca),
@@ -113,6 +120,7 @@ impl Global {
     /// # Errors
     /// The option that is missing.
     pub(crate) fn tls(&self) -> Result<Option<Tls>, String> {
+        let tls = |ca: &PathBuf| self.server_id.iter().fold(Tls::new(ca), Tls::server_id);
         match (&self.ca, &self.cert, &self.key) {
             (_, Some(_), None) => Err("--cert needs --key, the file with the private key of the certificate".into()),
             (_, None, Some(_)) => Err("--key needs --cert, the file with the certificate of the key".into()),
@@ -120,9 +128,12 @@ impl Global {
             (None, ..) if self.token_file.is_some() => {
                 Err("--token-file needs --ca, the certificates of the cluster's authority".into())
             }
+            (None, ..) if self.server_id.is_some() => {
+                Err("--server-id needs --ca, the certificates of the cluster's authority".into())
+            }
             (None, ..) => Ok(None),
-            (Some(ca), Some(cert), Some(key)) => Ok(Some(Tls::new(ca).certificate(cert, key))),
-            (Some(ca), ..) => Ok(Some(Tls::new(ca))),
+            (Some(ca), Some(cert), Some(key)) => Ok(Some(tls(ca).certificate(cert, key))),
+            (Some(ca), ..) => Ok(Some(tls(ca))),
         }
     }
 }

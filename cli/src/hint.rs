@@ -65,6 +65,8 @@ fn tls_hint(says: &impl Fn(&str) -> bool) -> Option<&'static str> {
         ("the server requires TLS", "give --ca FILE, the certificates of the cluster's authority"),
         ("the server does not use TLS", "leave out --ca, which TENURE_CA or a context may have set"),
         ("certificate of this client", "change --cert and --key"),
+        ("must have the one SPIFFE id", "change --server-id"),
+        ("spiffe://", "give --server-id, the SPIFFE id of the servers"),
         ("the server's certificate is not", "change --ca, or change --endpoints to names that the certificate has"),
     ];
     hints.into_iter().find(|(text, _)| says(text)).map(|(_, hint)| hint)
@@ -86,6 +88,7 @@ fn hints(error: &Error, flags: &Flags) -> Vec<String> {
     let (of_tls, of_access) = (tls_hint(&says), error.reason().and_then(access_hint));
     let more = match (error, error.reason()) {
         _ if of_access.is_some() => of_access.unwrap_or_default(),
+        (Error::Misuse(_), _) if failure.message.starts_with("the server id") => "change --server-id",
         (Error::Misuse(_), _) if failure.call == "tls" => "change --ca, --cert or --key",
         (Error::Misuse(_), _) if failure.message.starts_with("there is no token") => "change --token-file",
         (Error::NotApplied(_), Some("NO_RAFT_LEADER")) => {

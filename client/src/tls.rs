@@ -3,23 +3,28 @@
 //! **Invariant**: a failure is [`io::ErrorKind::ConnectionRefused`] only if the server has taken no call on that
 //! connection.
 
+mod pem;
+mod server_id;
+
 use std::{
-    fs, io,
-    path::{Path, PathBuf},
+    io,
+    path::PathBuf,
     pin::Pin,
     sync::Arc,
     task::{Context, Poll, ready},
 };
 
-use rustls::{
-    AlertDescription, CertificateError, ClientConfig, RootCertStore,
-    pki_types::{CertificateDer, PrivateKeyDer, ServerName, pem::PemObject as _},
-};
+use rustls::{AlertDescription, CertificateError, ClientConfig, RootCertStore, pki_types::ServerName};
 use tokio::{
     io::{AsyncRead, AsyncWrite, ReadBuf},
     net::TcpStream,
 };
 use tokio_rustls::TlsConnector;
+
+use self::{
+    pem::{certificates, private_key},
+    server_id::ServerId,
+};
 
 /// The first byte of a TLS alert. An HTTP/2 connection never begins with it: the first frame of a server is short, and
 /// its length comes first.
@@ -35,18 +40,27 @@ pub struct Tls {
     ca_file: PathBuf,
     /// The certificate of this client, and its key.
     identity: Option<(PathBuf, PathBuf)>,
+    /// The pattern for the SPIFFE ids of servers. `None`: their host names count.
+    server_id: Option<String>,
 }
 
 impl Tls {
     /// Names the file with the certificates of the authorities that may sign the certificates of servers.
     pub fn new(ca_file: impl Into<PathBuf>) -> Self {
-        Self { ca_file: ca_file.into(), identity: None }
+        Self { ca_file: ca_file.into(), identity: None, server_id: None }
     }
 
     /// Names the certificate that this client shows to servers, and the key that belongs to it. Authorities between it
     /// and those that servers know follow it in the same file. Default: none.
     pub fn certificate(mut self, cert_file: impl Into<PathBuf>, key_file: impl Into<PathBuf>) -> Self {
         self.identity = Some((cert_file.into(), key_file.into()));
+        self
+    }
+
+    /// Recognises servers by the SPIFFE id in their certificates, and not by their host names. An id that ends in `*`,
+    /// such as `spiffe://example.org/tenure/*`, stands for all that begin like it. Default: host names count.
+    pub fn server_id(mut self, id: impl Into<String>) -> Self {
+        self.server_id = Some(id.into());
         self
     }
 
@@ -60,10 +74,17 @@ impl Tls {
         if roots.is_empty() {
             return Err(format!("{} has no certificate of an authority", self.ca_file.display()));
         }
-        let builder = ClientConfig::builder_with_provider(Arc::new(rustls::crypto::aws_lc_rs::default_provider()))
+        let provider = Arc::new(rustls::crypto::aws_lc_rs::default_provider());
+        let algorithms = provider.signature_verification_algorithms;
+        let builder = ClientConfig::builder_with_provider(provider)
             .with_protocol_versions(&[&rustls::version::TLS13])
-            .expect("the provider has TLS 1.3")
-            .with_root_certificates(roots);
+            .expect("the provider has TLS 1.3");
+        let builder = match &self.server_id {
+            None => builder.with_root_certificates(roots),
+            Some(id) => {
+                builder.dangerous().with_custom_certificate_verifier(Arc::new(ServerId::new(id, roots, algorithms)?))
+            }
+        };
         let mut config = match &self.identity {
             None => builder.with_no_client_auth(),
             Some((cert, key)) => {
@@ -96,6 +117,7 @@ impl Tls {
     fn explain(&self, error: &io::Error, host: &str) -> String {
         let certificate = match error.get_ref().and_then(|cause| cause.downcast_ref::<rustls::Error>()) {
             Some(rustls::Error::InvalidCertificate(certificate)) => certificate,
+            Some(rustls::Error::General(why)) => return why.clone(),
             Some(rustls::Error::InvalidMessage(_)) => {
                 return "the server does not use TLS: connect without it, or ask the operator to switch it on".into();
             }
@@ -126,29 +148,16 @@ impl Tls {
             CertificateError::NotValidYet | CertificateError::NotValidYetContext { .. } => {
                 "the server's certificate is not valid yet, if the clock of this machine is right".into()
             }
+            CertificateError::Other(other)
+                if matches!(other.0.downcast_ref(), Some(webpki::Error::NameConstraintViolation)) =>
+            {
+                "the name constraints of an authority do not allow the server's certificate; constraints on URIs cannot \
+                 be checked, and allow nothing"
+                    .into()
+            }
             other => format!("the server's certificate cannot be used: {other}"),
         }
     }
-}
-
-fn read(file: &Path) -> Result<Vec<u8>, String> {
-    fs::read(file).map_err(|error| format!("cannot read {}: {error}", file.display()))
-}
-
-/// Reads the certificates in a file, which must have one at least.
-fn certificates(file: &Path) -> Result<Vec<CertificateDer<'static>>, String> {
-    let found: Result<Vec<_>, _> = CertificateDer::pem_slice_iter(&read(file)?).collect();
-    match found {
-        Ok(found) if found.is_empty() => Err(format!("{} has no certificate in PEM", file.display())),
-        Ok(found) => Ok(found),
-        Err(error) => Err(format!("{} is not a PEM file of certificates: {error}", file.display())),
-    }
-}
-
-fn private_key(file: &Path) -> Result<PrivateKeyDer<'static>, String> {
-    // The error might show a part of the key.
-    PrivateKeyDer::from_pem_slice(&read(file)?)
-        .map_err(|_| format!("{} has no private key in PEM, or one with a password", file.display()))
 }
 
 /// A stream of bytes in both directions.
@@ -241,9 +250,9 @@ impl AsyncWrite for Connection {
 
 #[cfg(test)]
 mod tests {
-    use std::{collections::HashMap, time::Duration};
+    use std::{collections::HashMap, fs, time::Duration};
 
-    use rcgen::{BasicConstraints, CertificateParams, IsCa, Issuer, KeyPair};
+    use rcgen::{BasicConstraints, CertificateParams, IsCa, Issuer, KeyPair, SanType};
     use rustls::{ServerConfig, server::WebPkiClientVerifier};
     use tempfile::TempDir;
     use tokio::{
@@ -365,6 +374,50 @@ mod tests {
         server.write_all(&[0, 0, 0, 4, 0, 0, 0, 0, 0]).await.unwrap();
         let error = tls.encrypt(stream, "127.0.0.1").await.err().expect("there is no handshake");
         assert!(error.to_string().contains("does not use TLS"), "{error}");
+    }
+
+    #[tokio::test]
+    async fn server_without_a_host_name_is_known_by_its_one_spiffe_id_and_its_authority() {
+        let (ours, other) = (Authority::new(), Authority::new());
+        let handshake = async |authority: &Authority, ids: &[&str], pattern: &str| {
+            let mut params = CertificateParams::default();
+            params.subject_alt_names = ids.iter().map(|id| SanType::URI((*id).try_into().unwrap())).collect();
+            authority.sign("server", &params);
+            let address = serve(authority.acceptor(false), |_| Status::ok(""), || ()).await;
+            let (stream, tls) = (TcpStream::connect(address).await.unwrap(), Tls::new(ours.file("ca.pem")));
+            tls.server_id(pattern).encrypt(stream, "127.0.0.1").await.map(drop).map_err(|error| error.to_string())
+        };
+        let id = "spiffe://a.org/tenure/1";
+        assert_eq!(handshake(&ours, &[id], id).await, Ok(()));
+        assert_eq!(handshake(&ours, &[id], "spiffe://a.org/tenure/*").await, Ok(()));
+        for (authority, ids, pattern, why) in [
+            (&other, &[id][..], id, "is not signed by an authority in"),
+            (&ours, &["spiffe://a.org/tenure/12"], id, "must have the one SPIFFE id"),
+            (&ours, &["spiffe://a.org/web"], "spiffe://a.org/tenure/*", "must have the one SPIFFE id"),
+            (&ours, &[id, "spiffe://a.org/web"], id, "must have the one SPIFFE id"),
+            (&ours, &[id], "spiffe://a.org*", "must be a SPIFFE id"),
+        ] {
+            let error = handshake(authority, ids, pattern).await.unwrap_err();
+            assert!(error.contains(why), "{error}");
+        }
+    }
+
+    #[test]
+    fn bundle_is_read_whole_however_it_was_saved() {
+        let authority = Authority::new();
+        let (file, one) = (authority.file("bundle"), fs::read_to_string(authority.file("ca.pem")).unwrap());
+        let der = certificates(&authority.file("ca.pem")).unwrap();
+        let utf16 = format!("\u{feff}{one}{one}").encode_utf16().flat_map(u16::to_le_bytes).collect();
+        for (bytes, count) in [
+            (format!("\u{feff}{one}\u{feff}{one}").into_bytes(), 2),
+            (format!("{}{one}", one.trim_end()).into_bytes(), 2),
+            (format!("{one}{one}").replace('\n', "\r\n  ").into_bytes(), 2),
+            (utf16, 2),
+            (der[0].to_vec(), 1),
+        ] {
+            fs::write(&file, bytes).unwrap();
+            assert_eq!(certificates(&file), Ok(vec![der[0].clone(); count]));
+        }
     }
 
     #[tokio::test]
