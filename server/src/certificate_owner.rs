@@ -7,8 +7,11 @@ use std::{
 
 use rustls::pki_types::CertificateDer;
 
-/// The owner that a certificate names, in exactly one URI: `tenure://CLUSTER/member/N` or `tenure://CLUSTER/user/NAME`.
-/// The common name is never read, because every certificate authority fills it differently.
+use crate::config::TlsSettings;
+
+/// The owner that a certificate names, in exactly one URI: `tenure://CLUSTER/member/N`, `tenure://CLUSTER/user/NAME`,
+/// or a SPIFFE id for which the settings have a rule. The common name is never read, because every certificate
+/// authority fills it differently.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum CertificateOwner {
     /// The member with this node id.
@@ -35,16 +38,23 @@ impl CertificateOwner {
     ///
     /// # Errors
     /// Returns what is wrong with the names in the certificate.
-    pub(crate) fn of(certificate: &CertificateDer<'_>, cluster: &str) -> Result<Self, String> {
+    pub(crate) fn of(certificate: &CertificateDer<'_>, settings: &TlsSettings) -> Result<Self, String> {
+        let cluster = settings.cluster_name();
         let certificate = webpki::EndEntityCert::try_from(certificate)
             .map_err(|error| format!("the certificate cannot be read: {error}"))?;
         let names: Vec<&str> = certificate.valid_uri_names().collect();
         let [name] = names[..] else {
             return Err(format!(
-                "the certificate has {} URIs, and must have one: tenure://{cluster}/user/NAME or tenure://{cluster}/member/N",
+                "the certificate has {} URIs, and must have one: tenure://{cluster}/user/NAME, \
+                 tenure://{cluster}/member/N or a SPIFFE id",
                 names.len()
             ));
         };
+        if name.starts_with("spiffe://") {
+            return Self::from_spiffe_id(name, settings).ok_or_else(|| {
+                format!("the certificate is for {name:?}, which no rule in [security.spiffe] makes a member or a user")
+            });
+        }
         Self::from_uri(name, cluster)
             .ok_or_else(|| format!("the certificate is for {name:?}, and not for cluster {cluster}"))
     }
@@ -52,11 +62,23 @@ impl CertificateOwner {
     fn from_uri(uri: &str, cluster: &str) -> Option<Self> {
         let (kind, name) = uri.strip_prefix("tenure://")?.strip_prefix(cluster)?.strip_prefix('/')?.split_once('/')?;
         match kind {
-            // Only the usual form of the number counts, so that no two names stand for the same member.
-            "member" => name.parse().ok().filter(|id: &u64| *id > 0 && id.to_string() == name).map(Self::Member),
+            "member" => Self::member(name),
             "user" if !name.is_empty() && !name.contains('/') => Some(Self::User(name.to_owned())),
             _ => None,
         }
+    }
+
+    fn from_spiffe_id(id: &str, settings: &TlsSettings) -> Option<Self> {
+        match settings.owner_of_spiffe_id(id)?.split_once(':')? {
+            ("member", node_id) => Self::member(node_id),
+            ("user", name) => Some(Self::User(name.to_owned())),
+            _ => None,
+        }
+    }
+
+    /// Reads a node id. Only the usual form of the number counts, so that no two names stand for the same member.
+    fn member(node_id: &str) -> Option<Self> {
+        node_id.parse().ok().filter(|id: &u64| *id > 0 && id.to_string() == node_id).map(Self::Member)
     }
 }
 

@@ -155,10 +155,13 @@ impl Sources {
             let port = |tls: &PortTls| tls.section().trim_start_matches("security.");
             page.by(name, help, "port", self.certificates.iter().filter_map(|tls| Some((port(tls), time(tls)?))));
         };
+        let help = "Time at which the certificate of a port or one of its authorities ends, in seconds since 1970";
         // The second name is the earlier one, which alerts of users may still have.
         for name in ["certificate_expiry_timestamp_seconds", "certificate_expiry_seconds"] {
-            by_port(name, "Time at which the certificate of a port ends, in seconds since 1970", PortTls::expires_at);
+            by_port(name, help, PortTls::expires_at);
         }
+        let help = "Time at which the certificate with that end has begun, in seconds since 1970";
+        by_port("certificate_start_timestamp_seconds", help, PortTls::begins_at);
         let help = "Time at which the revocation list of a port is to be replaced, in seconds since 1970";
         by_port("revocation_list_expiry_seconds", help, PortTls::next_revocation_list_at);
         page.gauge("clients_authenticated", "1 if this replica authenticates its clients", self.access.is_some());

@@ -12,17 +12,22 @@
 
 mod accept;
 mod dialed;
+mod explain;
+#[cfg(test)]
+mod issued_tests;
 mod material;
+pub(crate) mod pem;
 mod revocation;
 #[cfg(test)]
 pub(crate) mod tests;
 mod verifiers;
+mod x509;
 
 use std::{
     io,
     sync::{
         Arc,
-        atomic::{AtomicU64, Ordering},
+        atomic::{AtomicBool, AtomicU64, Ordering},
     },
     time::Duration,
 };
@@ -51,6 +56,9 @@ use crate::{
 
 /// The time between two looks at the files.
 pub(crate) const RELOAD_INTERVAL: Duration = Duration::from_secs(5);
+/// The longest time for which a start waits for its certificate to begin. Authorities begin a certificate at the second
+/// of signing, by a clock that may be ahead.
+const MAX_WAIT_FOR_BEGINNING: Duration = Duration::from_secs(15);
 /// The greatest number of new connections of one port whose handshakes are answered at a time.
 const MAX_HANDSHAKES: usize = 64;
 /// The number of new files that no connection has seen. So each connection is checked once after its handshake, during
@@ -98,6 +106,10 @@ struct Shared {
     handshakes: Option<Handle>,
     places: Arc<Semaphore>,
     refusals: LogThrottle,
+    /// Whether the cluster is known to have other members, which must accept the certificate of the peer port.
+    has_peers: AtomicBool,
+    /// The warnings about the present files, which were logged.
+    warned: Mutex<Vec<String>>,
 }
 
 impl PortTls {
@@ -116,89 +128,120 @@ impl PortTls {
         let clock = Arc::new(WallClock(clock));
         let paths = settings.clone();
         let files = run_blocking(&**disk, move || Files::read(&paths)).await??;
+        let early = Duration::from_secs(files.begins_at().unwrap_or_default().saturating_sub(clock.now().as_secs()));
+        if !early.is_zero() && early <= MAX_WAIT_FOR_BEGINNING {
+            tracing::info!(cert = %settings.cert.display(), ?early, "waiting for the certificate to begin");
+            tokio::time::sleep(early).await;
+        }
         let current = Mutex::new(Arc::new(Material::new(files, &settings, role, &clock)?));
         let (places, refusals) = (Arc::new(Semaphore::new(MAX_HANDSHAKES)), LogThrottle::default());
-        let replaced = AtomicU64::default();
-        Ok(Self(Arc::new(Shared { settings, role, clock, current, replaced, handshakes, places, refusals })))
+        let (replaced, has_peers, warned) = Default::default();
+        let shared =
+            Shared { settings, role, clock, current, replaced, handshakes, places, refusals, has_peers, warned };
+        Ok(Self(Arc::new(shared)))
+    }
+
+    /// Notes that the cluster has this member.
+    pub(crate) fn has_met(&self, member: u64) {
+        if self.0.role != TlsRole::Peer(member) {
+            self.0.has_peers.store(true, Ordering::Relaxed);
+        }
+    }
+
+    /// Checks the present files as if they came to replace good ones.
+    ///
+    /// # Errors
+    /// There are other members, and they would refuse the connections of this one.
+    pub(crate) fn check_for_peers(&self) -> anyhow::Result<()> {
+        self.check_material_for_peers(&self.current())
+    }
+
+    fn check_material_for_peers(&self, material: &Material) -> anyhow::Result<()> {
+        if self.0.has_peers.load(Ordering::Relaxed) { material.check_for_calls() } else { Ok(()) }
     }
 
     /// Looks at the files every few seconds until `closing`, and takes new ones when two looks have found the same. When
-    /// `reload` is notified, it takes them at once. Files that cannot be used are logged once, and change nothing.
+    /// `reload` is notified, it takes them at once. Files that cannot be used change nothing. They are tried again at
+    /// each look, because time can mend them, and each reason is logged once.
     pub(crate) async fn follow_files(&self, disk: SharedDisk, reload: Arc<Notify>, closing: CancellationToken) {
-        let (mut refused, mut seen, mut outdated) = (None, None, None);
+        let (mut seen, mut logged) = (None, None);
         loop {
-            self.warn_of_outdated_lists(&mut outdated);
+            self.warn();
             let asked = tokio::select! {
                 () = closing.cancelled() => return,
                 () = reload.notified() => true,
                 () = tokio::time::sleep(RELOAD_INTERVAL) => false,
             };
-            let (settings, before) = (self.0.settings.clone(), seen.take());
-            let Ok(read) = run_blocking(&*disk, move || Files::read(&settings)).await else { continue };
-            let read = read.map_err(|error| format!("{error:#}"));
-            if read.as_ref().is_ok_and(|files| *files == self.current().files) {
-                refused = None;
-            } else if refused.as_ref() != Some(&read) {
+            let (tls, before) = (self.clone(), seen.take());
+            // Long revocation lists take some time to read, so that happens beside Raft.
+            let looked = run_blocking(&*disk, move || {
+                let read = Files::read(&tls.0.settings).map_err(|error| format!("{error:#}"));
+                let is_new = !read.as_ref().is_ok_and(|files| *files == tls.current().files);
                 // A file that is being written may have some of its authorities or revocation lists already.
-                if asked || before.as_ref() == Some(&read) {
-                    refused = self.replace(read);
-                } else {
-                    seen = Some(read);
-                }
-            }
-        }
-    }
-
-    /// Logs once that a revocation list is older than its authority has meant it to become.
-    fn warn_of_outdated_lists(&self, warned: &mut Option<u64>) {
-        let next_update = self.current().revocations.next_update;
-        if *warned != next_update && next_update.is_some_and(|at| at <= self.0.clock.now().as_secs()) {
-            *warned = next_update;
-            let (section, crl) = (self.0.role.section(), self.0.settings.crl.as_deref());
-            tracing::warn!(
-                section,
-                ?crl,
-                "a revocation list has expired: what it revokes stays revoked, but certificates that were revoked later are accepted until there is a new list"
-            );
-        }
-    }
-
-    /// Takes new files. Returns them if they cannot be used.
-    fn replace(&self, read: Result<Files, String>) -> Option<Result<Files, String>> {
-        let section = self.0.role.section();
-        let take = |files: Files| {
-            let material = Material::new(files, &self.0.settings, self.0.role, &self.0.clock);
-            *self.0.current.lock() = Arc::new(material.map_err(|error| format!("{error:#}"))?);
-            self.0.replaced.fetch_add(1, Ordering::Relaxed);
-            Ok(())
-        };
-        match read.clone().and_then(take) {
-            Ok(()) => {
-                tracing::info!(section, cert = %self.0.settings.cert.display(), "took new certificates");
-                None
-            }
-            Err(error) => {
-                // A revocation must not wait until somebody has corrected a certificate.
-                let lists = read.as_ref().ok().and_then(|files| self.current().files.with_new_lists_of(files));
-                let took_lists = lists.is_some_and(|files| take(files).is_ok());
+                let is_whole = asked || before.as_ref() == Some(&read);
+                let refusal = if is_new && is_whole { tls.replace(&read).err() } else { None };
+                (read, refusal)
+            });
+            let Ok((read, refusal)) = looked.await else { continue };
+            let error = refusal.as_ref().map(|(error, _)| error.clone());
+            if let Some((error, took_lists)) = refusal.filter(|(_, took_lists)| asked || *took_lists || error != logged)
+            {
+                let section = self.0.role.section();
                 tracing::error!(
                     section,
                     %error,
                     took_lists,
                     "the new certificates cannot be used: going on with the old ones"
                 );
-                Some(read)
             }
+            (seen, logged) = (Some(read), error);
         }
+    }
+
+    /// Logs what is wrong with the present files, unless it was logged before.
+    pub(crate) fn warn(&self) {
+        let (warnings, mut warned) = (self.current().warnings(), self.0.warned.lock());
+        for warning in warnings.iter().filter(|warning| !warned.contains(warning)) {
+            tracing::warn!(section = self.0.role.section(), "{warning}");
+        }
+        *warned = warnings;
+    }
+
+    /// Takes new files. If they cannot be used, it returns the reason, and whether it has taken their revocation lists.
+    fn replace(&self, read: &Result<Files, String>) -> Result<(), (String, bool)> {
+        let files = read.as_ref().map_err(|error| (error.clone(), false))?;
+        let take = |files: Files| {
+            let material = Material::new(files, &self.0.settings, self.0.role, &self.0.clock)?;
+            // Open connections would hide the mistake until the next election. Only good files are worth keeping.
+            if self.current().check_for_calls().is_ok() {
+                self.check_material_for_peers(&material)?;
+            }
+            *self.0.current.lock() = Arc::new(material);
+            self.0.replaced.fetch_add(1, Ordering::Relaxed);
+            anyhow::Ok(())
+        };
+        if let Err(error) = take(files.clone()) {
+            // A revocation must not wait until somebody has corrected a certificate.
+            let lists = self.current().files.with_new_lists_of(files);
+            return Err((format!("{error:#}"), lists.is_some_and(|files| take(files).is_ok())));
+        }
+        let section = self.0.role.section();
+        tracing::info!(section, cert = %self.0.settings.cert.display(), "took new certificates");
+        Ok(())
     }
 
     fn current(&self) -> Arc<Material> {
         Arc::clone(&self.0.current.lock())
     }
 
-    /// Returns the time at which the present certificate ends, in seconds since 1970, if it is known.
+    /// Returns the first end of the present certificate and of its authorities, in seconds since 1970.
     pub(crate) fn expires_at(&self) -> Option<u64> {
-        self.0.current.lock().expires_at
+        self.0.current.lock().validity.map(|validity| validity.ends_at)
+    }
+
+    /// Returns the beginning of the certificate that has this first end, in seconds since 1970.
+    pub(crate) fn begins_at(&self) -> Option<u64> {
+        self.0.current.lock().validity.map(|validity| validity.begins_at)
     }
 
     /// Returns the time at which a revocation list is to be replaced, in seconds since 1970, if there is one.
@@ -225,6 +268,9 @@ impl PortTls {
         addr: String,
         expected: Option<u64>,
     ) -> io::Result<Conn> {
+        if let Some(member) = expected {
+            self.has_met(member);
+        }
         let conn = connector.connect(addr.clone()).await?;
         let config = self.current().client(expected);
         let name = ServerName::try_from("tenure.invalid").expect("is a host name");
@@ -235,6 +281,7 @@ impl PortTls {
             }
             Err(error) => {
                 if let Some(times) = self.0.refusals.record() {
+                    let error = explain::handshake(&error);
                     tracing::warn!(addr, %error, times, "cannot make a secure connection to another replica");
                 }
                 Err(error)

@@ -10,7 +10,7 @@ use super::{
     security::is_loopback,
 };
 
-/// An issuer of JSON Web Tokens.
+/// An issuer of JSON Web Tokens, with one audience. A section with several audiences makes one of these for each.
 #[derive(Clone, Debug, PartialEq, Eq, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct JwtIssuer {
@@ -25,15 +25,39 @@ pub struct JwtIssuer {
     pub jwks_ca: Option<PathBuf>,
     /// The file with the token that the server with the keys asks for. `None`: it asks for none.
     pub jwks_token_file: Option<PathBuf>,
-    /// The claim that names the user. Default `sub`.
+    /// The claim that names the user, or the path to it with dots. Default `sub`.
     #[serde(default = "default_user_claim")]
     pub user: String,
-    /// The claim that names the user's groups. Default `groups`.
+    /// The claim that names the user's groups, or the path to it with dots. Default `groups`.
     #[serde(default = "default_groups_claim")]
     pub groups: String,
     /// The text before the names of its users and groups, which tells them from those of others. Default: none.
     #[serde(default)]
     pub prefix: String,
+}
+
+/// A section as the file has it.
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields)]
+pub(super) struct IssuerSection {
+    issuer: String,
+    audience: Audiences,
+    jwks: KeySetSource,
+    jwks_ca: Option<PathBuf>,
+    jwks_token_file: Option<PathBuf>,
+    #[serde(default = "default_user_claim")]
+    user: String,
+    #[serde(default = "default_groups_claim")]
+    groups: String,
+    #[serde(default)]
+    prefix: String,
+}
+
+#[derive(Deserialize)]
+#[serde(untagged, expecting = "must be a text in quotes, or a list of such texts")]
+enum Audiences {
+    One(String),
+    Several(Vec<String>),
 }
 
 fn default_user_claim() -> String {
@@ -121,8 +145,9 @@ impl KeySetUrl {
     }
 }
 
-impl JwtIssuer {
-    pub(super) fn check(&self, source: &Source<'_>) -> Result<(), ConfigError> {
+impl IssuerSection {
+    /// Returns the issuer once for each of its audiences.
+    pub(super) fn check(&self, source: &Source<'_>) -> Result<Vec<JwtIssuer>, ConfigError> {
         let refuse = |key: &str, why: &str| {
             Err(source.error_for_file(&format!("security.client.jwt.{key}"), format!("{why} (issuer {})", self.issuer)))
         };
@@ -133,7 +158,24 @@ impl JwtIssuer {
         if self.jwks_token_file.is_some() && matches!(self.jwks, KeySetSource::File(_)) {
             return refuse("jwks_token_file", "has no effect, because jwks is a file");
         }
-        Ok(())
+        let audiences = match &self.audience {
+            Audiences::One(audience) => std::slice::from_ref(audience),
+            Audiences::Several(none) if none.is_empty() => {
+                return refuse("audience", "must name at least one audience");
+            }
+            Audiences::Several(audiences) => audiences,
+        };
+        let issuer = |audience: &String| JwtIssuer {
+            issuer: self.issuer.clone(),
+            audience: audience.clone(),
+            jwks: self.jwks.clone(),
+            jwks_ca: self.jwks_ca.clone(),
+            jwks_token_file: self.jwks_token_file.clone(),
+            user: self.user.clone(),
+            groups: self.groups.clone(),
+            prefix: self.prefix.clone(),
+        };
+        Ok(audiences.iter().map(issuer).collect())
     }
 }
 

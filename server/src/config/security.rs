@@ -1,6 +1,6 @@
 //! The section `[security]`: certificates for each port, and who may do what.
 
-use std::{path::PathBuf, time::Duration};
+use std::{collections::BTreeMap, path::PathBuf, time::Duration};
 
 use serde::Deserialize;
 use toml::Spanned;
@@ -8,7 +8,8 @@ use toml::Spanned;
 use super::{
     Addresses,
     file::{ConfigError, Source},
-    issuer::JwtIssuer,
+    issuer::{IssuerSection, JwtIssuer},
+    spiffe,
     units::DurationText,
 };
 
@@ -28,6 +29,7 @@ pub struct Security {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct TlsSettings {
     /// The name of the cluster in its certificates. It belongs to the operator, and exists before the cluster does.
+    /// The rules of `[security.spiffe]` follow it, each as a space and `ID=OWNER`.
     pub cluster: String,
     /// The treatment of connections without TLS.
     pub mode: TlsMode,
@@ -39,6 +41,18 @@ pub struct TlsSettings {
     pub ca: PathBuf,
     /// The PEM file with revocation lists of these authorities. `None`: no certificate is revoked.
     pub crl: Option<PathBuf>,
+}
+
+impl TlsSettings {
+    /// Returns the name of the cluster without the rules for SPIFFE ids.
+    pub(crate) fn cluster_name(&self) -> &str {
+        spiffe::name(&self.cluster)
+    }
+
+    /// Returns `member:N` or `user:NAME` by the closest rule for a SPIFFE id, if there is one.
+    pub(crate) fn owner_of_spiffe_id(&self, id: &str) -> Option<String> {
+        spiffe::owner(&self.cluster, id)
+    }
 }
 
 /// The authentication of clients, and their rights.
@@ -125,6 +139,8 @@ pub(super) struct SecuritySection {
     client: Option<ClientSection>,
     http: Option<PortSection>,
     audit: Option<AuditSettings>,
+    #[serde(default)]
+    spiffe: BTreeMap<String, Spanned<String>>,
 }
 
 #[derive(Clone, Default, Deserialize)]
@@ -148,7 +164,7 @@ struct ClientSection {
     policy: Option<PathBuf>,
     tokens: Option<PathBuf>,
     #[serde(default)]
-    jwt: Vec<JwtIssuer>,
+    jwt: Vec<IssuerSection>,
     max_connection_age: Option<Spanned<DurationText>>,
 }
 
@@ -162,8 +178,17 @@ fn check_cluster(source: &Source<'_>, cluster: &Spanned<String>) -> Result<(), C
 }
 
 impl SecuritySection {
+    /// Returns the name of the cluster with the rules for SPIFFE ids, as [`TlsSettings::cluster`] has them.
+    fn cluster_with_rules(&self, source: &Source<'_>) -> Result<String, ConfigError> {
+        self.spiffe.iter().try_fold(self.cluster.get_ref().clone(), |cluster, (id, owner)| {
+            spiffe::with_rule(&cluster, id, owner.get_ref())
+                .map_err(|why| source.error_at(owner, &format!("security.spiffe.{id:?}"), why))
+        })
+    }
+
     pub(super) fn check(self, source: &Source<'_>) -> Result<Security, ConfigError> {
         check_cluster(source, &self.cluster)?;
+        let cluster = self.cluster_with_rules(source)?;
         let for_all = PortSection { mode: self.mode, cert: self.cert, key: self.key, ca: self.ca, crl: self.crl };
         let port = |name: &str, own: Option<PortSection>| {
             // Certificates for all ports secure those that clients and replicas use. Health checks stay as they are
@@ -183,7 +208,7 @@ impl SecuritySection {
                 })
             };
             Ok(Some(TlsSettings {
-                cluster: self.cluster.get_ref().clone(),
+                cluster: cluster.clone(),
                 mode,
                 cert: file("cert", own.cert, &for_all.cert)?,
                 key: file("key", own.key, &for_all.key)?,
@@ -205,13 +230,13 @@ impl SecuritySection {
             DEFAULT_MAX_CONNECTION_AGE,
             Duration::from_secs(60)..=Duration::from_secs(365 * 24 * 3600),
         )?;
-        section.jwt.iter().try_for_each(|issuer| issuer.check(source))?;
+        let jwt = section.jwt.iter().map(|issuer| issuer.check(source)).collect::<Result<Vec<_>, _>>()?.concat();
         let has_audit = self.audit.is_some();
         let client = tls.map(|tls| ClientSecurity {
             tls: Some(tls),
             policy: section.policy,
             tokens: section.tokens,
-            jwt: section.jwt,
+            jwt,
             max_connection_age: age,
             audit: self.audit,
         });

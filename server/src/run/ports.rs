@@ -43,12 +43,16 @@ impl Certificates {
         };
         let security = &config.security;
         let client = security.client.as_ref().and_then(|client| client.tls.as_ref());
-        Ok(Self {
+        let certificates = Self {
             client: load(client, TlsRole::Client, handshakes.clone()).await?,
             peer: load(security.peer.as_ref(), TlsRole::Peer(config.node_id), None).await?,
             http: load(security.http.as_ref(), TlsRole::Http, None).await?,
             kube: load(client.filter(|_| has_kube), TlsRole::Kube, handshakes).await?,
-        })
+        };
+        if let Some(peer) = &certificates.peer {
+            config.initial_members.iter().for_each(|(member, _)| peer.has_met(*member));
+        }
+        Ok(certificates)
     }
 
     /// Returns the certificates of each port.
@@ -62,13 +66,17 @@ impl Certificates {
     }
 }
 
-/// Reads the certificates, the policy and the tokens that a configuration names, as a replica does at its start.
+/// Reads the certificates, the policy and the tokens that a configuration names, as a replica does at its start. It
+/// logs the warnings that a replica would log about them.
 ///
 /// # Errors
-/// The error with which a replica would refuse to start.
+/// The error with which a replica would refuse to start, or to take these files while it runs.
 pub async fn check_security_files(config: &Config) -> anyhow::Result<()> {
     let (clock, disk) = (SystemClock::shared(), SystemDisk::shared());
-    Certificates::load(config, false, &clock, &disk, None).await?;
+    for tls in Certificates::load(config, false, &clock, &disk, None).await?.different() {
+        tls.check_for_peers().context(tls.section())?;
+        tls.warn();
+    }
     if let Some(client) = config.security.client.clone() {
         // Opening the audit would create its file.
         let client = ClientSecurity { audit: None, ..client };

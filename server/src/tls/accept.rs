@@ -14,7 +14,7 @@ use tokio::io::{AsyncRead, AsyncReadExt as _, AsyncWrite, AsyncWriteExt as _, Re
 use tokio_rustls::{LazyConfigAcceptor, server::TlsStream};
 use tokio_util::task::AbortOnDropHandle;
 
-use super::{PortTls, TlsRole, UNCHECKED};
+use super::{PortTls, TlsRole, UNCHECKED, explain};
 use crate::{
     certificate_owner::{CertificateOwner, VerifiedOwner},
     config::TlsMode,
@@ -87,13 +87,16 @@ impl AcceptedStream {
                     self.state = State::Failed;
                     let stream = match done {
                         Ok(stream) => stream,
-                        Err(error) => return Poll::Ready(Err(self.tls.refuse(&self.peer, error.to_string()))),
+                        Err(error) => return Poll::Ready(Err(self.tls.refuse(&self.peer, explain::handshake(&error)))),
                     };
                     let certificate = stream.get_ref().1.peer_certificates().and_then(<[_]>::first);
-                    let cluster = &self.tls.0.settings.cluster;
-                    let owner = certificate.map(|certificate| CertificateOwner::of(certificate, cluster));
+                    let settings = &self.tls.0.settings;
+                    let owner = certificate.map(|certificate| CertificateOwner::of(certificate, settings));
                     let refusal = match (&owner, self.tls.0.role) {
-                        (Some(Ok(CertificateOwner::Member(_))), TlsRole::Peer(_)) => None,
+                        (Some(Ok(CertificateOwner::Member(id))), TlsRole::Peer(_)) => {
+                            self.tls.has_met(*id);
+                            None
+                        }
                         (Some(Ok(user)), TlsRole::Peer(_)) => {
                             Some(format!("its certificate is of {user}, not of a member"))
                         }

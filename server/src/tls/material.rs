@@ -3,20 +3,22 @@
 
 use std::{fs, path::Path, sync::Arc, time::Duration};
 
-use anyhow::{Context as _, ensure};
+use anyhow::{Context as _, bail, ensure};
 use rustls::{
     CertificateError, ClientConfig, Error, RootCertStore, ServerConfig,
     client::{Resumption, verify_server_cert_signed_by_trust_anchor},
     crypto::{CryptoProvider, WebPkiSupportedAlgorithms},
-    pki_types::{CertificateDer, PrivateKeyDer, UnixTime, pem::PemObject as _},
+    pki_types::{CertificateDer, PrivateKeyDer, UnixTime},
     server::{NoServerSessionStorage, ParsedCertificate},
     time_provider::TimeProvider,
 };
+use webpki::{EndEntityCert, KeyUsage};
 
 use super::{
-    TlsRole,
+    TlsRole, explain, pem,
     revocation::Revocations,
     verifiers::{CallerVerifier, MemberVerifier},
+    x509::{self, Certificate, Validity},
 };
 use crate::{certificate_owner::CertificateOwner, clock::Clock, config::TlsSettings};
 
@@ -47,6 +49,12 @@ impl Files {
         })
     }
 
+    /// Returns the time at which the certificate and all of its chain have begun, if they can be read.
+    pub(super) fn begins_at(&self) -> Option<u64> {
+        let chain: Vec<CertificateDer<'_>> = pem::objects(&self.cert).ok()?;
+        chain.iter().filter_map(Certificate::read).map(|certificate| certificate.validity.begins_at).max()
+    }
+
     /// Returns the same files with the revocation lists of others, if those differ.
     pub(super) fn with_new_lists_of(&self, others: &Self) -> Option<Self> {
         (self.crl != others.crl).then(|| Self { crl: others.crl.clone(), ..self.clone() })
@@ -59,15 +67,15 @@ pub(super) struct Material {
     /// The files that this was made from.
     pub(super) files: Files,
     pub(super) server: Arc<ServerConfig>,
-    /// The time at which the certificate ends, in seconds since 1970. `None`: it is signed by an authority that this
-    /// replica does not know.
-    pub(super) expires_at: Option<u64>,
+    /// The validity of the certificate, or of the one that ends first between it and its root, the root included.
+    pub(super) validity: Option<Validity>,
     pub(super) revocations: Arc<Revocations>,
     provider: Arc<CryptoProvider>,
     roots: Arc<RootCertStore>,
     chain: Vec<CertificateDer<'static>>,
     key: PrivateKeyDer<'static>,
-    cluster: Arc<str>,
+    role: TlsRole,
+    settings: Arc<TlsSettings>,
     clock: Arc<WallClock>,
 }
 
@@ -98,33 +106,29 @@ impl Material {
         let (cert, ca) = (settings.cert.display(), settings.ca.display());
         let provider = Arc::new(rustls::crypto::aws_lc_rs::default_provider());
         let algorithms = &provider.signature_verification_algorithms;
-        let authorities = certificates(&files.ca, &settings.ca)?;
+        let authorities = pem::certificates(&files.ca, &settings.ca)?;
         let mut roots = RootCertStore::empty();
         for authority in &authorities {
             let added = roots.add(authority.clone());
             added.with_context(|| format!("{ca} has a certificate that no authority can have"))?;
         }
-        let chain = certificates(&files.cert, &settings.cert)?;
-        let key = PrivateKeyDer::from_pem_slice(&files.key)
-            .with_context(|| format!("{} is not a PEM file with a private key", settings.key.display()))?;
+        let chain = pem::certificates(&files.cert, &settings.cert)?;
+        let key = pem::private_key(&files.key, &settings.key)?;
         if let TlsRole::Peer(node_id) = role {
-            let owner =
-                CertificateOwner::of(&chain[0], &settings.cluster).map_err(|why| anyhow::anyhow!("{cert}: {why}"))?;
+            let owner = CertificateOwner::of(&chain[0], settings).map_err(|why| anyhow::anyhow!("{cert}: {why}"))?;
             ensure!(
                 owner == CertificateOwner::Member(node_id),
                 "{cert} is the certificate of {owner}; this is member {node_id}"
             );
         }
-        let expires_at = match expiry(&chain, &roots, clock.now().as_secs(), algorithms) {
-            Ok(at) => Some(at),
+        match verify_for_servers(&chain, &roots, clock.now(), algorithms) {
+            Ok(()) => {}
             // Clients may know the server by another authority than the server knows them.
             Err(Error::InvalidCertificate(CertificateError::UnknownIssuer | CertificateError::BadSignature))
-                if !matches!(role, TlsRole::Peer(_)) =>
-            {
-                None
-            }
-            Err(error) => return Err(error).with_context(|| format!("{cert} is not valid now by {ca}")),
-        };
+                if !matches!(role, TlsRole::Peer(_)) => {}
+            Err(error) => bail!("{cert} is not valid now by {ca}: {}", explain::certificate(&error)),
+        }
+        let validity = x509::first_to_end(&chain, &authorities, algorithms);
         let revocations = match (&files.crl, &settings.crl) {
             (Some(pem), Some(file)) => {
                 // The authority that signs for users is often between them and the one in `ca`, as it is for replicas.
@@ -133,17 +137,56 @@ impl Material {
             }
             _ => Revocations::default(),
         };
-        if revocations.include_any(&chain) {
-            tracing::warn!(%cert, "the certificate of this replica is revoked, so others do not accept it");
-        }
 
         let (roots, revocations) = (Arc::new(roots), Arc::new(revocations));
         let verifier = CallerVerifier::new(role, &roots, &provider, &revocations)?;
         let server = server_config(role, &provider, verifier, clock, chain.clone(), key.clone_key())
             .with_context(|| format!("{cert} and {} do not belong together", settings.key.display()))?;
-        let cluster = settings.cluster.as_str().into();
+        let settings = Arc::new(settings.clone());
         let (server, clock) = (Arc::new(server), Arc::clone(clock));
-        Ok(Self { files, server, expires_at, revocations, provider, roots, chain, key, cluster, clock })
+        Ok(Self { files, server, validity, revocations, provider, roots, chain, key, role, settings, clock })
+    }
+
+    /// Checks that other members accept the certificate of a peer port now when this one connects to them.
+    pub(super) fn check_for_calls(&self) -> anyhow::Result<()> {
+        let verify = |own: EndEntityCert<'_>| {
+            let (algorithms, usage) = (self.provider.signature_verification_algorithms.all, KeyUsage::client_auth());
+            own.verify_for_usage(algorithms, &self.roots.roots, &self.chain[1..], self.clock.now(), usage, None, None)
+                .map(drop)
+        };
+        let (TlsRole::Peer(_), cert) = (self.role, self.settings.cert.display()) else { return Ok(()) };
+        match EndEntityCert::try_from(&self.chain[0]).and_then(verify) {
+            Ok(()) => Ok(()),
+            Err(webpki::Error::RequiredEkuNotFoundContext(_)) => bail!(
+                "{cert} or a certificate of its chain lacks the extended key usage clientAuth, so other members refuse \
+                 the connections of this one: get a certificate with both serverAuth and clientAuth"
+            ),
+            Err(_) => bail!("{cert} has expired or is not valid now, so other members refuse it: get a new one"),
+        }
+    }
+
+    /// Returns what is wrong with files that are in use all the same.
+    pub(super) fn warnings(&self) -> Vec<String> {
+        let (now, cert) = (self.clock.now().as_secs(), self.settings.cert.display());
+        let mut warnings = Vec::from_iter(self.check_for_calls().err().map(|error| error.to_string()));
+        if self.revocations.include_any(&self.chain) {
+            warnings.push(format!("{cert}: the certificate of this replica is revoked, so others do not accept it"));
+        }
+        if let Some(Validity { ends_at, .. }) = self.validity.filter(|validity| validity.ends_at < now) {
+            warnings.push(format!(
+                "{cert} or one of its authorities expired at {}, so clients may refuse this replica: renew it",
+                explain::date(ends_at)
+            ));
+        }
+        if let (Some(at), Some(crl)) = (self.revocations.next_update.filter(|at| *at <= now), &self.settings.crl) {
+            warnings.push(format!(
+                "{}: a revocation list has expired at {}: what it revokes stays revoked, but certificates that were \
+                 revoked later are accepted until there is a new list",
+                crl.display(),
+                explain::date(at)
+            ));
+        }
+        warnings
     }
 
     /// Returns the same settings with another certificate, which was not checked, as an attacker may have them.
@@ -152,13 +195,14 @@ impl Material {
         Self {
             files: files.clone(),
             server: Arc::clone(&self.server),
-            expires_at: self.expires_at,
+            validity: self.validity,
             revocations: Arc::clone(&self.revocations),
             provider: Arc::clone(&self.provider),
             roots: Arc::clone(&self.roots),
-            chain: CertificateDer::pem_slice_iter(&files.cert).map(Result::unwrap).collect(),
-            key: PrivateKeyDer::from_pem_slice(&files.key).unwrap(),
-            cluster: Arc::clone(&self.cluster),
+            chain: pem::objects(&files.cert).unwrap(),
+            key: pem::private_key(&files.key, &self.settings.key).unwrap(),
+            role: self.role,
+            settings: Arc::clone(&self.settings),
             clock: Arc::clone(&self.clock),
         }
     }
@@ -169,7 +213,7 @@ impl Material {
             provider: Arc::clone(&self.provider),
             roots: Arc::clone(&self.roots),
             revocations: Arc::clone(&self.revocations),
-            cluster: Arc::clone(&self.cluster),
+            settings: Arc::clone(&self.settings),
             expected,
         };
         let mut config = ClientConfig::builder_with_details(Arc::clone(&self.provider), Arc::clone(&self.clock) as _)
@@ -194,8 +238,9 @@ pub(super) fn public_client(
     let (usable, _) = roots.add_parsable_certificates(authorities);
     ensure!(usable > 0, "there are no certificates of authorities that could vouch for the server: set jwks_ca");
     let provider = Arc::new(rustls::crypto::aws_lc_rs::default_provider());
+    // The balancers in front of many issuers speak only TLS 1.2.
     let config = ClientConfig::builder_with_details(provider, Arc::new(WallClock(clock)))
-        .with_protocol_versions(&[&rustls::version::TLS13])?
+        .with_protocol_versions(&[&rustls::version::TLS13, &rustls::version::TLS12])?
         .with_root_certificates(roots)
         .with_no_client_auth();
     Ok(Arc::new(config))
@@ -226,36 +271,13 @@ fn server_config(
     Ok(server)
 }
 
-/// Reads the certificates of a file, which has at least one.
-fn certificates(pem: &[u8], file: &Path) -> anyhow::Result<Vec<CertificateDer<'static>>> {
-    let all = CertificateDer::pem_slice_iter(pem).collect::<Result<Vec<_>, _>>();
-    let all = all.with_context(|| format!("{} is not a PEM file of certificates", file.display()))?;
-    ensure!(!all.is_empty(), "{} has no certificate", file.display());
-    Ok(all)
-}
-
-/// Returns the time at which a certificate ends that is valid now. The others are between it and its authority.
-fn expiry(
+/// Verifies the certificate of a server. The others are between it and its authority.
+fn verify_for_servers(
     chain: &[CertificateDer<'_>],
     roots: &RootCertStore,
-    now: u64,
+    now: UnixTime,
     algorithms: &WebPkiSupportedAlgorithms,
-) -> Result<u64, Error> {
+) -> Result<(), Error> {
     let own = ParsedCertificate::try_from(&chain[0])?;
-    let is_valid = |at| {
-        let at = UnixTime::since_unix_epoch(Duration::from_secs(at));
-        verify_server_cert_signed_by_trust_anchor(&own, roots, &chain[1..], at, algorithms.all)
-    };
-    is_valid(now)?;
-    Ok(last(now, |at| is_valid(at).is_ok()))
-}
-
-/// Returns the last time at which something that is true now stays true, within a hundred years.
-fn last(now: u64, is_true: impl Fn(u64) -> bool) -> u64 {
-    let (mut yes, mut no) = (now, now + 100 * 365 * 24 * 3600);
-    while no - yes > 1 {
-        let middle = yes.midpoint(no);
-        *(if is_true(middle) { &mut yes } else { &mut no }) = middle;
-    }
-    yes
+    verify_server_cert_signed_by_trust_anchor(&own, roots, &chain[1..], now, algorithms.all)
 }

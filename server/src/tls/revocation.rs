@@ -2,66 +2,64 @@
 //!
 //! webpki finds the list for a certificate by the name of the authority alone, and accepts nothing of an authority whose
 //! name is on a list that another one has signed. A cluster trusts two authorities of the same name while it replaces
-//! one by the other. So the signatures of lists are verified here, once for each file.
+//! one by the other. So the signatures of lists are verified here, once for each file. webpki also reads no list of
+//! version 1 and none without extensions, which are what `openssl ca -gencrl` writes by default.
 
 use std::{
     collections::{HashMap, HashSet},
     path::Path,
 };
 
-use anyhow::{Context as _, ensure};
+use anyhow::{Context as _, bail, ensure};
 use rustls::{
     crypto::WebPkiSupportedAlgorithms,
-    pki_types::{CertificateDer, CertificateRevocationListDer, pem::PemObject as _},
+    pki_types::{CertificateDer, CertificateRevocationListDer},
 };
-use webpki::{BorrowedCertRevocationList, CertRevocationList, EndEntityCert};
-use yasna::{
-    ASN1Result,
-    models::{GeneralizedTime, UTCTime},
-    tags::TAG_UTCTIME,
+use webpki::EndEntityCert;
+
+use super::{
+    pem,
+    x509::{BOOLEAN, Certificate, Der, INTEGER, SEQUENCE, Signed, TAGGED_0},
 };
+
+const OBJECT_IDENTIFIER: u8 = 0x06;
 
 /// The certificates that the lists of a file revoke. The default revokes none.
 #[derive(Debug, Default)]
 pub(super) struct Revocations {
     /// The serial numbers, by the name of the authority.
     serials: HashMap<Vec<u8>, HashSet<Vec<u8>>>,
-    /// The first time at which an authority was to publish the successor of a list, in seconds since 1970. `None`: there
-    /// are no lists.
+    /// The first time at which an authority was to publish the successor of a list, in seconds since 1970. `None`: no
+    /// list names one.
     pub(super) next_update: Option<u64>,
 }
 
 impl Revocations {
-    /// Reads the lists of a PEM file, which these authorities must have signed. The paths are only named in errors.
+    /// Reads the lists of a file, which these authorities must have signed. The paths are only named in errors.
     pub(super) fn read(
-        pem: &[u8],
+        bytes: &[u8],
         file: &Path,
         authorities: &[CertificateDer<'_>],
         ca: &Path,
         algorithms: &WebPkiSupportedAlgorithms,
     ) -> anyhow::Result<Self> {
         let (file, mut all) = (file.display(), Self::default());
-        for list in CertificateRevocationListDer::pem_slice_iter(pem) {
-            let list = list.with_context(|| format!("{file} is not a PEM file of revocation lists"))?;
-            let parsed = BorrowedCertRevocationList::from_der(&list)
-                .map_err(|error| anyhow::anyhow!("{file} has a revocation list that cannot be used: {error}"))?;
-            let serials = parsed.into_iter().map(|revoked| Ok(revoked?.serial_number.to_vec()));
-            let serials: HashSet<_> = serials
-                .collect::<Result<_, webpki::Error>>()
-                .map_err(|error| anyhow::anyhow!("{file} has a revocation list that cannot be used: {error}"))?;
-            let parsed = CertRevocationList::from(parsed);
-            let signed = SignedList::read(&list)
-                .map_err(|error| anyhow::anyhow!("{file} has a revocation list that cannot be read: {error}"))?;
+        let lists: Vec<CertificateRevocationListDer<'_>> =
+            pem::objects(bytes).with_context(|| format!("{file} is not a PEM file of revocation lists"))?;
+        ensure!(!lists.is_empty(), "{file} has no revocation list in PEM format, and is none in DER format");
+        let authorities: Vec<_> = authorities.iter().filter_map(Certificate::read).collect();
+        for list in &lists {
+            let list = List::read(list).context("it is damaged, or no revocation list").and_then(List::checked);
+            let list = list.with_context(|| format!("{file} has a revocation list that cannot be used"))?;
             ensure!(
-                authorities.iter().any(|authority| signed.is_of(authority, parsed.issuer(), algorithms)),
-                "{file} has a revocation list that no authority in {} has signed",
+                authorities.iter().any(|it| it.subject == list.issuer && list.signed.is_by(it, algorithms)),
+                "{file} has a revocation list that no authority in {} has signed with SHA-256 or better",
                 ca.display()
             );
-            let next_update = signed.next_update.context("the revocation list has no time of the next one")?;
-            all.next_update = Some(all.next_update.map_or(next_update, |before| before.min(next_update)));
-            all.serials.entry(parsed.issuer().to_vec()).or_default().extend(serials);
+            all.next_update = all.next_update.into_iter().chain(list.next_update).min();
+            let serials = list.serials.into_iter().map(<[u8]>::to_vec);
+            all.serials.entry(list.issuer.to_vec()).or_default().extend(serials);
         }
-        ensure!(all.next_update.is_some(), "{file} has no revocation list in PEM format");
         Ok(all)
     }
 
@@ -75,46 +73,58 @@ impl Revocations {
     }
 }
 
-/// The parts of a revocation list that webpki does not show.
-struct SignedList {
-    text: Vec<u8>,
-    algorithm: Vec<u8>,
-    signature: Vec<u8>,
+/// A revocation list of version 1 or 2 (RFC 5280, 5.1).
+struct List<'a> {
+    signed: Signed<'a>,
+    issuer: &'a [u8],
     next_update: Option<u64>,
+    serials: Vec<&'a [u8]>,
+    /// The ids of the extensions of the list and of its entries, and whether they are critical.
+    extensions: HashSet<(&'a [u8], bool)>,
 }
 
-impl SignedList {
-    fn read(list: &[u8]) -> ASN1Result<Self> {
-        let (text, algorithm, signature) = yasna::parse_der(list, |list| {
-            list.read_sequence(|list| {
-                let (text, algorithm) = (list.next().read_der()?, list.next().read_tagged_der()?);
-                Ok((text, algorithm.value().to_vec(), list.next().read_bitvec_bytes()?.0))
-            })
-        })?;
-        let next_update = yasna::parse_der(&text, |text| {
-            text.read_sequence(|text| {
-                // The version, the algorithm, the authority and the time of this list come first.
-                for _ in 0..4 {
-                    text.next().read_der()?;
-                }
-                let time = text.next().read_tagged_der()?;
-                while text.read_optional(|rest| rest.read_der())?.is_some() {}
-                Ok(if time.tag() == TAG_UTCTIME {
-                    UTCTime::parse(time.value()).map(|time| time.datetime().unix_timestamp())
-                } else {
-                    GeneralizedTime::parse(time.value()).map(|time| time.datetime().unix_timestamp())
-                })
-            })
-        })?;
-        Ok(Self { text, algorithm, signature, next_update: next_update.and_then(|time| u64::try_from(time).ok()) })
+impl<'a> List<'a> {
+    fn read(der: &'a [u8]) -> Option<Self> {
+        let signed = Signed::read(der)?;
+        let mut fields = signed.fields;
+        matches!(fields.take(INTEGER), None | Some([0 | 1])).then_some(())?;
+        let (_algorithm, issuer, _time) = (fields.take(SEQUENCE)?, fields.take(SEQUENCE)?, fields.take_time()?);
+        let next_update = fields.take_time();
+        let mut list = Self { signed, issuer, next_update, serials: Vec::new(), extensions: HashSet::new() };
+        let mut entries = Der(fields.take(SEQUENCE).unwrap_or_default());
+        while !entries.0.is_empty() {
+            let mut entry = Der(entries.take(SEQUENCE)?);
+            list.serials.push(entry.take(INTEGER)?);
+            entry.take_time()?;
+            list.read_extensions(entry)?;
+        }
+        list.read_extensions(Der(fields.take(TAGGED_0).unwrap_or_default()))?;
+        fields.0.is_empty().then_some(list)
     }
 
-    /// Tells whether an authority has this name and has signed the list.
-    fn is_of(&self, authority: &CertificateDer<'_>, name: &[u8], algorithms: &WebPkiSupportedAlgorithms) -> bool {
-        let Ok(authority) = EndEntityCert::try_from(authority) else { return false };
-        let mut usable = algorithms.all.iter().filter(|known| known.signature_alg_id().as_ref() == self.algorithm);
-        authority.subject() == name
-            && usable.any(|known| authority.verify_signature(*known, &self.text, &self.signature).is_ok())
+    /// Reads the rest of a list or of an entry, which is a sequence of extensions or nothing.
+    fn read_extensions(&mut self, mut rest: Der<'a>) -> Option<()> {
+        let mut all = Der(rest.take(SEQUENCE).unwrap_or_default());
+        while !all.0.is_empty() {
+            let mut extension = Der(all.take(SEQUENCE)?);
+            let id = extension.take(OBJECT_IDENTIFIER)?;
+            self.extensions.insert((id, extension.take(BOOLEAN).is_some_and(|critical| critical != [0])));
+        }
+        rest.0.is_empty().then_some(())
+    }
+
+    /// Refuses a list whose serial numbers may mean anything else than revoked certificates of its issuer.
+    fn checked(self) -> anyhow::Result<Self> {
+        for extension in &self.extensions {
+            match extension {
+                ([0x55, 0x1d, 27], _) => bail!("it is a delta list: use the complete one"),
+                ([0x55, 0x1d, 29], _) => bail!("it is an indirect list: use a list of each authority"),
+                // These are its number, the reason and date of an entry, its scope, and the id of its authority's key.
+                ([0x55, 0x1d, 20 | 21 | 24 | 28 | 35], _) | (_, false) => {}
+                (_, true) => bail!("it has a critical extension that is not known here: get a list without it"),
+            }
+        }
+        Ok(self)
     }
 }
 

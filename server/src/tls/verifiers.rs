@@ -17,7 +17,7 @@ use rustls::{
 };
 
 use super::{TlsRole, revocation::Revocations};
-use crate::certificate_owner::CertificateOwner;
+use crate::{certificate_owner::CertificateOwner, config::TlsSettings};
 
 impl Revocations {
     /// Refuses a certificate if it is revoked, or one between it and its authority.
@@ -35,7 +35,7 @@ pub(super) struct MemberVerifier {
     pub(super) provider: Arc<CryptoProvider>,
     pub(super) roots: Arc<RootCertStore>,
     pub(super) revocations: Arc<Revocations>,
-    pub(super) cluster: Arc<str>,
+    pub(super) settings: Arc<TlsSettings>,
     pub(super) expected: Option<u64>,
 }
 
@@ -52,7 +52,7 @@ impl ServerCertVerifier for MemberVerifier {
         let certificate = ParsedCertificate::try_from(end_entity)?;
         verify_server_cert_signed_by_trust_anchor(&certificate, &self.roots, intermediates, now, algorithms)?;
         self.revocations.check(end_entity, intermediates)?;
-        match (CertificateOwner::of(end_entity, &self.cluster).map_err(Error::General)?, self.expected) {
+        match (CertificateOwner::of(end_entity, &self.settings).map_err(Error::General)?, self.expected) {
             (CertificateOwner::Member(id), Some(expected)) if id != expected => {
                 Err(Error::General(format!("this is member {id}, not member {expected}")))
             }
