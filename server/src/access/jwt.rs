@@ -3,26 +3,29 @@
 //! Only signatures with public keys count. A signature with a shared secret (HS256) is never accepted, because whoever
 //! can read the public key could make one.
 
-use std::{collections::HashMap, fmt, sync::Arc};
+mod claims;
+#[cfg(test)]
+mod issued_tests;
+mod keys;
+
+use std::{
+    collections::HashMap,
+    fmt,
+    sync::atomic::{AtomicBool, Ordering},
+};
 
 use jsonwebtoken::{
-    Algorithm, DecodingKey, Validation,
-    dangerous::insecure_decode,
-    decode, decode_header,
-    jwk::{Jwk, JwkSet},
+    AlgorithmFamily, Header, Validation, dangerous::insecure_decode_claims, decode, decode_header, errors::ErrorKind,
 };
 use parking_lot::Mutex;
-use serde::Deserialize;
-use serde_json::{Map, Value};
+use serde_json::Value;
 use sha2::{Digest as _, Sha256};
 
-use super::{Credential, Principal};
-use crate::{
-    config::{JwtIssuer, KeySetSource},
-    write::rules::MAX_PRINCIPAL,
-};
+pub(super) use self::keys::read_keys;
+use self::{claims::Claims, keys::Key};
+use super::Principal;
+use crate::config::JwtIssuer;
 
-const ALGORITHMS: [Algorithm; 3] = [Algorithm::ES256, Algorithm::EdDSA, Algorithm::RS256];
 /// The difference between the clocks of an issuer and a replica that is tolerated, in seconds.
 const LEEWAY: u64 = 30;
 /// The greatest number of tokens whose signatures are not checked again.
@@ -39,8 +42,10 @@ pub(super) struct Issuers {
 
 struct Issuer {
     settings: JwtIssuer,
-    /// The keys with their ids. There are none before they were fetched.
-    keys: Vec<(Option<String>, DecodingKey)>,
+    /// The keys. There are none before they were fetched.
+    keys: Vec<Key>,
+    /// Whether a token without the claim for groups was logged.
+    has_warned: AtomicBool,
 }
 
 impl fmt::Debug for Issuer {
@@ -55,14 +60,16 @@ pub(super) enum Refusal {
     Invalid(String),
     /// The token expired so many seconds ago.
     Expired(u64),
-    /// The token names a key that is not among those of its issuer, which has this place in the configuration.
-    UnknownKey(usize),
+    UnknownKey(UnknownKey),
 }
 
-#[derive(Deserialize)]
-struct IssuerClaim {
-    #[serde(default)]
-    iss: String,
+/// The key of a token, which is not among those of its issuer.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(super) struct UnknownKey {
+    /// The digest of its id, or of the token if that names none.
+    pub(super) digest: [u8; 32],
+    /// The places in the configuration of the sections that might accept the token with other keys.
+    pub(super) issuers: Vec<usize>,
 }
 
 impl Issuers {
@@ -73,8 +80,10 @@ impl Issuers {
     pub(super) fn new<'a>(issuers: impl Iterator<Item = (&'a JwtIssuer, Option<&'a str>)>) -> anyhow::Result<Self> {
         let issuer = |(settings, key_set): (&JwtIssuer, Option<&str>)| {
             let keys = key_set.map(|text| read_keys(text, &settings.jwks)).transpose()?.unwrap_or_default();
-            let settings = settings.clone();
-            anyhow::Ok(Issuer { settings, keys })
+            if keys.is_empty() && key_set.is_some() {
+                tracing::warn!("{} has no key that can verify a token: it needs {}", settings.jwks, keys::WANTED);
+            }
+            anyhow::Ok(Issuer { settings: settings.clone(), keys, has_warned: AtomicBool::default() })
         };
         Ok(Self { issuers: issuers.map(issuer).collect::<Result<_, _>>()?, verified: Mutex::default() })
     }
@@ -96,7 +105,7 @@ impl Issuers {
             }
         };
         let expires_at = principal.expires_at.unwrap_or_default();
-        if now >= expires_at + LEEWAY {
+        if now >= expires_at.saturating_add(LEEWAY) {
             return Err(Refusal::Expired(now - expires_at));
         }
         if now + LEEWAY < not_before {
@@ -111,72 +120,88 @@ impl Issuers {
         if self.issuers.is_empty() || token.len() > MAX_BYTES {
             return Err(invalid("the token is not known here"));
         }
-        let header = decode_header(token).map_err(|_| invalid("the token is neither listed here nor a JWT"))?;
-        if !ALGORITHMS.contains(&header.alg) {
-            return Err(invalid("the token is not signed with ES256, EdDSA or RS256"));
+        let claimed: Claims =
+            insecure_decode_claims(token).map_err(|_| invalid("the token is neither listed here nor a JWT"))?;
+        let header = decode_header(token).ok().filter(|header| header.alg.family() != AlgorithmFamily::Hmac);
+        let header = header.ok_or_else(|| {
+            invalid("the token is not signed with ES256, ES384, EdDSA, RS256, RS384, RS512, PS256, PS384 or PS512")
+        })?;
+        let name = claimed.get("iss").and_then(Value::as_str);
+        let mut sections =
+            self.issuers.iter().enumerate().filter(|(_, it)| Some(&*it.settings.issuer) == name).peekable();
+        sections.peek().ok_or_else(|| invalid("the token is of an issuer that is not accepted here"))?;
+        let audiences =
+            claims::texts(&claimed, "aud").ok_or_else(|| invalid("the token has no audience (claim aud)"))?;
+        let (mut refusal, mut issuers) = (None, Vec::new());
+        for (place, issuer) in sections.filter(|(_, it)| audiences.contains(&&*it.settings.audience)) {
+            match issuer.verify(token, &header) {
+                Some(Ok(verified)) => return Ok(verified),
+                Some(Err(why)) => refusal = refusal.or(Some(why)),
+                None => issuers.push(place),
+            }
         }
-        let claimed = insecure_decode::<IssuerClaim>(token).map_err(|_| invalid("the token has no readable claims"))?;
-        let place = self.issuers.iter().position(|issuer| issuer.settings.issuer == claimed.claims.iss);
-        let place = place.ok_or_else(|| invalid("the token is of an issuer that is not accepted here"))?;
-        let issuer = &self.issuers[place];
-        let JwtIssuer { issuer: name, audience, user, groups, prefix, .. } = &issuer.settings;
+        if issuers.is_empty() {
+            return Err(invalid(
+                refusal.as_deref().unwrap_or("the token is for an audience that is not accepted here"),
+            ));
+        }
+        let digest = Sha256::digest(header.kid.as_deref().unwrap_or(token)).into();
+        Err(Refusal::UnknownKey(UnknownKey { digest, issuers }))
+    }
+}
+
+impl Issuer {
+    /// Returns the owner of a token and the time from which it is valid, or why it is refused. `None`: its key is not
+    /// among those of the issuer.
+    fn verify(&self, token: &str, header: &Header) -> Option<Result<(Principal, u64), String>> {
         let mut validation = Validation::new(header.alg);
-        validation.set_issuer(&[name]);
-        validation.set_audience(&[audience]);
+        validation.set_issuer(&[&self.settings.issuer]);
+        validation.set_audience(&[&self.settings.audience]);
         validation.set_required_spec_claims(&["exp", "iss", "aud"]);
         // The caller compares the times with the replica's own clock.
         validation.validate_exp = false;
-        let keys = issuer.keys.iter().filter(|(id, _)| id.is_none() || header.kid.is_none() || *id == header.kid);
-        let mut refusal = Refusal::UnknownKey(place);
-        for (_, key) in keys {
-            match decode::<Map<String, Value>>(token, key, &validation) {
-                Ok(verified) => {
-                    return principal(&verified.claims, user, groups, prefix).map_err(Refusal::Invalid);
-                }
-                Err(error) => refusal = Refusal::Invalid(format!("the token is not accepted: {error}")),
+        let mut refusal = None;
+        for key in self.keys.iter().filter(|key| key.id.is_none() || header.kid.is_none() || key.id == header.kid) {
+            let decoded = key.algorithms.contains(&header.alg).then(|| decode(token, &key.public, &validation));
+            let why = match decoded {
+                Some(Ok(verified)) => return Some(self.principal(&verified.claims)),
+                Some(Err(error)) if *error.kind() == ErrorKind::InvalidSignature => "its signature is wrong".to_owned(),
+                Some(Err(error)) => return Some(Err(format!("the token is not accepted: {error}"))),
+                None => format!("its key is not for {:?}", header.alg),
+            };
+            // Without an id on both sides, a wrong signature is the only sign of a new key.
+            if key.id.is_some() && key.id == header.kid {
+                refusal = Some(Err(format!("the token is not accepted: {why}")));
             }
         }
-        Err(refusal)
+        refusal
     }
-}
 
-fn principal(claims: &Map<String, Value>, user: &str, groups: &str, prefix: &str) -> Result<(Principal, u64), String> {
-    let name = claims.get(user).and_then(Value::as_str).filter(|name| !name.is_empty());
-    let name = name.ok_or_else(|| format!("the token has no claim {user} that names its user"))?;
-    let name = format!("user:{prefix}{name}");
-    if name.len() > MAX_PRINCIPAL || name.chars().any(char::is_control) {
-        return Err(format!("the user of the token has more than {MAX_PRINCIPAL} bytes, or control characters"));
+    fn principal(&self, claims: &Claims) -> Result<(Principal, u64), String> {
+        let JwtIssuer { issuer, groups, .. } = &self.settings;
+        // Many issuers have no groups, so the default name may be missing. Entra ID refers to groups that are too many.
+        let is_expected = groups != "groups" || claims.contains_key("groups") || claims.contains_key("_claim_names");
+        if is_expected && claims::texts(claims, groups).is_none() && !self.has_warned.swap(true, Ordering::Relaxed) {
+            let has = claims.keys().collect::<Vec<_>>();
+            tracing::warn!(
+                issuer,
+                groups,
+                ?has,
+                "a token has no text or list in the claim for groups, and so no groups"
+            );
+        }
+        claims::principal(claims, &self.settings)
     }
-    let groups = match claims.get(groups) {
-        Some(Value::String(group)) => vec![group.as_str()],
-        Some(Value::Array(groups)) => groups.iter().filter_map(Value::as_str).collect(),
-        _ => Vec::new(),
-    };
-    let seconds = |claim: &str| claims.get(claim).and_then(Value::as_f64).map(|seconds| seconds as u64);
-    let expires_at = Some(seconds("exp").ok_or("the token has no claim exp")?);
-    let groups = groups.into_iter().map(|group| Arc::from(format!("group:{prefix}{group}"))).collect();
-    let principal = Principal { name: name.into(), groups, credential: Credential::Jwt, expires_at };
-    Ok((principal, seconds("nbf").unwrap_or_default()))
-}
-
-/// Reads a key set. The place that it came from is only named in errors.
-pub(super) fn read_keys(text: &str, from: &KeySetSource) -> anyhow::Result<Vec<(Option<String>, DecodingKey)>> {
-    let set: JwkSet =
-        serde_json::from_str(text).map_err(|error| anyhow::anyhow!("{from} is not a JSON Web Key Set: {error}"))?;
-    // A set may have keys for other purposes.
-    let key = |jwk: &Jwk| Some((jwk.common.key_id.clone(), DecodingKey::from_jwk(jwk).ok()?));
-    let keys: Vec<_> = set.keys.iter().filter(|jwk| jwk.is_supported()).filter_map(key).collect();
-    anyhow::ensure!(!keys.is_empty(), "{from} has no key that can verify a token");
-    Ok(keys)
 }
 
 #[cfg(test)]
 mod tests {
-    use jsonwebtoken::{EncodingKey, Header, encode};
+    use jsonwebtoken::{Algorithm, DecodingKey, EncodingKey, encode};
     use rcgen::{KeyPair, PublicKeyData as _};
     use serde_json::json;
 
     use super::*;
+    use crate::config::KeySetSource;
 
     const NOW: u64 = 1_800_000_000;
 
@@ -192,7 +217,8 @@ mod tests {
             groups: "groups".into(),
             prefix: "k8s:".into(),
         };
-        Issuers { issuers: vec![Issuer { settings, keys: vec![(Some("one".into()), decoding)] }], ..Issuers::default() }
+        let keys = vec![Key { id: Some("one".into()), algorithms: vec![Algorithm::ES256], public: decoding }];
+        Issuers { issuers: vec![Issuer { settings, keys, has_warned: AtomicBool::default() }], ..Issuers::default() }
     }
 
     fn signed(key: &KeyPair, kid: &str, change: impl Fn(&mut Value)) -> String {
@@ -240,7 +266,7 @@ mod tests {
         let issuers = issuer(&key);
         let refused = |token: &str| matches!(issuers.verify(token, NOW), Err(Refusal::Invalid(_)));
         assert!(refused(&signed(&other, "one", |_| {})), "the signature of somebody else");
-        assert_eq!(issuers.verify(&signed(&key, "two", |_| {}), NOW), Err(Refusal::UnknownKey(0)));
+        assert!(matches!(issuers.verify(&signed(&key, "two", |_| {}), NOW), Err(Refusal::UnknownKey(_))));
         assert!(refused(&signed(&key, "one", |claims| claims["aud"] = json!("vault"))), "for another service");
         assert!(refused(&signed(&key, "one", |claims| claims["iss"] = json!("https://evil"))), "another issuer");
         assert!(refused(&signed(&key, "one", |claims| drop(claims.as_object_mut().map(|all| all.remove("exp"))))));

@@ -6,7 +6,10 @@ use futures::future::BoxFuture;
 use http::HeaderMap;
 use jsonwebtoken::{Algorithm, EncodingKey, Header, encode, jwk::Jwk};
 use rcgen::KeyPair;
-use rustls::{ServerConfig, pki_types::PrivateKeyDer};
+use rustls::{
+    ServerConfig, SupportedProtocolVersion,
+    pki_types::{PrivateKeyDer, pem::PemObject as _},
+};
 use serde_json::json;
 use tokio::{
     io::{AsyncReadExt as _, AsyncWriteExt as _},
@@ -181,13 +184,22 @@ impl Replica {
 
 #[tokio::test]
 async fn keys_come_over_tls_from_a_server_of_the_named_authority() {
+    fetch_over(&rustls::version::TLS13).await;
+}
+
+#[tokio::test]
+async fn keys_come_from_a_server_that_speaks_only_tls_1_2() {
+    fetch_over(&rustls::version::TLS12).await;
+}
+
+async fn fetch_over(version: &'static SupportedProtocolVersion) {
     let (authority, key) = (Authority::new("issuer"), SigningKey::new("one"));
     let (cert, private) = authority.sign("tenure://prod/member/1", true);
     let chain = vec![CertificateDer::from_pem_slice(cert.as_bytes()).expect("a certificate")];
     let private = PrivateKeyDer::from_pem_slice(private.as_bytes()).expect("a key");
     let config = ServerConfig::builder_with_provider(Arc::new(rustls::crypto::aws_lc_rs::default_provider()))
-        .with_safe_default_protocol_versions()
-        .expect("TLS 1.3")
+        .with_protocol_versions(&[version])
+        .expect("the provider has it")
         .with_no_client_auth()
         .with_single_cert(chain, private)
         .expect("they belong together");
@@ -235,8 +247,6 @@ async fn unknown_key_is_fetched_once_however_many_calls_name_it() {
     let server = Server::new(key_set(&[&old]));
     let replica = Replica::start("http://127.0.0.1/keys", Arc::new(InProcess(Arc::clone(&server))), |_| {}).await;
     replica.accepted(&old.token()).await;
-    let refusal = replica.call(&foreign.token()).expect_err("no such key");
-    assert_eq!(refusal.code(), Code::Unauthenticated, "the keys are of this moment: {refusal}");
     tokio::time::sleep(REFRESH_INTERVAL / 2).await;
     let before = server.requests();
 
@@ -254,6 +264,37 @@ async fn unknown_key_is_fetched_once_however_many_calls_name_it() {
     }
     tokio::time::sleep(MIN_INTERVAL).await;
     assert_eq!(server.requests(), before + 2, "one more for all later ones");
+}
+
+#[tokio::test(start_paused = true)]
+async fn key_is_refused_for_good_only_after_a_fetch_that_began_when_it_was_known() {
+    let (old, new, foreign) = (SigningKey::new("old"), SigningKey::new("new"), SigningKey::new("foreign"));
+    let server = Server::new(key_set(&[&old]));
+    let replica = Replica::start("http://127.0.0.1/keys", Arc::new(InProcess(Arc::clone(&server))), |_| {}).await;
+    replica.accepted(&old.token()).await;
+    *server.answer.lock() = key_set(&[&old, &new]);
+    for key in [&new, &foreign] {
+        assert_eq!(replica.call(&key.token()).expect_err("not fetched yet").code(), Code::Unavailable);
+    }
+    tokio::time::sleep(MIN_INTERVAL).await;
+    assert_eq!(replica.accepted(&new.token()).await, "user:worker");
+    assert_eq!(replica.call(&foreign.token()).expect_err("no such key").code(), Code::Unauthenticated);
+    assert_eq!(server.requests(), 2);
+}
+
+#[test]
+fn audiences_share_one_key_set_and_invented_keys_take_bounded_memory() {
+    let section = "issuer = 'i'\naudience = 'a'\njwks = 'http://127.0.0.1/keys'";
+    let first: JwtIssuer = toml::from_str(section).expect("a section");
+    let sets = KeySets::new(&[first.clone(), JwtIssuer { audience: "b".into(), ..first }]);
+    assert_eq!(sets.different.len(), 1);
+    for number in 0..3 * MAX_UNKNOWN {
+        let mut digest = [0; 32];
+        digest[..size_of::<usize>()].copy_from_slice(&number.to_le_bytes());
+        let refusal = sets.refuse_unknown_key(&UnknownKey { digest, issuers: vec![0, 1] }, &[None, None]);
+        assert_eq!(refusal.code(), Code::Unavailable);
+        assert!(sets.different[0].state.lock().unknown.len() <= MAX_UNKNOWN);
+    }
 }
 
 #[tokio::test(start_paused = true)]
