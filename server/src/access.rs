@@ -107,7 +107,7 @@ impl Files {
     fn read(settings: &ClientSecurity, fetched: &KeySets) -> anyhow::Result<Self> {
         let read = |path: &PathBuf| fs::read_to_string(path).with_context(|| format!("cannot read {}", path.display()));
         let key_set = |(place, issuer): (usize, &JwtIssuer)| match &issuer.jwks {
-            KeySetSource::File(path) => read(path).map(|text| Some(text.into())),
+            KeySetSource::File(path) => key_sets::read_file(path).map(Some),
             KeySetSource::Url(_) => Ok(fetched.text(place)),
         };
         Ok(Self {
@@ -356,10 +356,7 @@ impl Access {
             return loaded.issuers.verify(token, now).map_err(|refusal| match refusal {
                 Refusal::Invalid(why) => status::CREDENTIALS_INVALID.status(why),
                 Refusal::Expired(ago) => expired(ago),
-                Refusal::UnknownKey(issuer) => {
-                    let searched = loaded.files.key_sets.get(issuer).and_then(Option::as_ref);
-                    self.0.key_sets.refuse_unknown_key(issuer, searched)
-                }
+                Refusal::UnknownKey(key) => self.0.key_sets.refuse_unknown_key(&key, &loaded.files.key_sets),
             });
         }
         let owner = loaded.tokens.find(token);

@@ -8,6 +8,7 @@ pub(crate) mod file;
 mod issuer;
 mod operations;
 mod security;
+mod spiffe;
 mod timing;
 mod units;
 

@@ -36,7 +36,7 @@ enum Listing {
 
 /// Returns advice if the region of a bucket is not known. Many stores take any region, so that is no error.
 pub(super) fn missing_region(target: &BackupTarget) -> Option<&'static str> {
-    let region = || AmazonS3Builder::from_env().with_http_connector(crate::net::StoreConnector).get_config_value(&AmazonS3ConfigKey::Region).unwrap_or_default();
+    let region = || AmazonS3Builder::from_env().get_config_value(&AmazonS3ConfigKey::Region).unwrap_or_default();
     (matches!(target, BackupTarget::S3 { .. }) && region().is_empty()).then_some(
         "AWS_REGION is not set, so requests are signed for us-east-1: set it to the region of the bucket, also if the \
          credentials come from a role",
