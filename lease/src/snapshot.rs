@@ -34,7 +34,7 @@ const FORMAT: u32 = 4;
 /// smaller table.
 const END: u32 = 0x454e_4454;
 /// The byte that begins the additions: the data after the first [`END`], which early versions of Tenure do not know.
-/// They stop reading at that mark, and their snapshots end there.
+/// They stop reading at that mark, and their snapshots end there. So do those of a table that follows their rules.
 const ADDITIONS: u8 = 1;
 
 /// A table at one revision. [`LeaseTable::freeze`] makes it cheaply; writing it is slow and meant for another thread.
@@ -44,6 +44,7 @@ pub struct Frozen {
     /// equal hashes whatever build they are in.
     format: u32,
     version: u32,
+    first_rules: bool,
     bootstrapped: bool,
     clock: LeaseTime,
     counter: u64,
@@ -86,7 +87,9 @@ impl Frozen {
         let mut w = io::BufWriter::with_capacity(64 * 1024, w);
         write::table(self, &mut w)?;
         write::tail(self, &mut w)?;
-        write::additions(self, &mut w)?;
+        if !self.first_rules {
+            write::additions(self, &mut w)?;
+        }
         w.flush()
     }
 }
@@ -118,6 +121,7 @@ impl LeaseTable {
                 (false, false) => FORMAT_WITHOUT_PRINCIPALS,
             },
             version: self.version,
+            first_rules: self.follows_first_rules(),
             bootstrapped: self.bootstrapped,
             clock: self.clock,
             counter: self.counter,

@@ -9,6 +9,7 @@ pub(crate) mod attachments;
 mod bugs;
 pub(crate) mod ended;
 mod expiries;
+mod first_rules;
 mod hold;
 mod invariants;
 mod put;
@@ -83,6 +84,8 @@ pub struct LeaseTable {
     pub(crate) has_attachments: bool,
     /// The newest cluster version in use, or 0. With one, snapshots have the format that can tell it.
     pub(crate) version: u32,
+    /// True if the last entry was one of the first release. See [`Self::follows_first_rules`].
+    pub(crate) first_rules: bool,
     pub(crate) shared_parts: SharedParts,
     /// The empty map that all leases without labels or without annotations share.
     no_labels: Arc<Labels>,
@@ -277,6 +280,9 @@ impl LeaseTable {
         assert!(self.tail.newest().is_none_or(|newest| newest < revision), "every change has one event");
         let event = Arc::new(Event { revision, kind, lease, ended, previous_labels });
         self.tail.push(event.clone());
+        if !self.follows_first_rules() {
+            self.tail.bound_bytes();
+        }
         context.applied.events.push(event);
     }
 

@@ -87,7 +87,10 @@ pub(super) fn table(r: &mut dyn Read) -> Result<LeaseTable> {
     }
     table.tail = r.tail(table.counter)?;
     check(r.u32()? == END, "the end mark is missing")?;
-    r.additions(&mut all_ended)?;
+    table.first_rules = !r.additions(&mut all_ended)?;
+    if !table.follows_first_rules() {
+        table.tail.bound_bytes();
+    }
     table.shared_parts = r.shared_parts;
     for ended in all_ended {
         check(table.ended.remember(ended), "an ended request appears twice")?;
@@ -257,18 +260,19 @@ impl Reader<'_> {
         })
     }
 
-    /// Reads the data that early versions of Tenure did not write, if the snapshot has it.
-    fn additions(&mut self, all_ended: &mut [Ended]) -> Result<()> {
+    /// Reads the data that early versions of Tenure did not write. Returns whether the snapshot has it.
+    fn additions(&mut self, all_ended: &mut [Ended]) -> Result<bool> {
         let mut first = [0];
         match self.r.read_exact(&mut first) {
-            Err(error) if error.kind() == ErrorKind::UnexpectedEof => return Ok(()),
+            Err(error) if error.kind() == ErrorKind::UnexpectedEof => return Ok(false),
             other => other?,
         }
         check(first == [ADDITIONS], "unknown data follows the end mark")?;
         for ended in all_ended {
             ended.namespace = NamespaceKey(self.u64()?);
         }
-        check(self.u32()? == END, "the end mark of the additions is missing")
+        check(self.u32()? == END, "the end mark of the additions is missing")?;
+        Ok(true)
     }
 
     fn tail(&mut self, counter: u64) -> Result<Tail> {

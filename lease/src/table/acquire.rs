@@ -2,7 +2,6 @@
 
 use super::{
     ApplyContext, LeaseTable, Presence, Waiter,
-    ended::REMEMBER_MS,
     hold::Grant,
     requests::{ANY_FINGERPRINT, NamespaceKey, RequestKey, fingerprint},
     slots::Slot,
@@ -185,6 +184,9 @@ impl LeaseTable {
     /// Returns the refusal for a new request if the namespace of this lease has too many ended holds. Every hold must
     /// be remembered after its end, so nothing more can be granted or queued until there is room.
     pub(super) fn too_many_ended(&mut self, key: &LeaseKey) -> Option<Refusal> {
+        if self.follows_first_rules() {
+            return self.too_many_ended_by_first_rules();
+        }
         let namespace = NamespaceKey::of(&key.namespace);
         if self.ended.has_room(namespace) {
             return None;
@@ -192,11 +194,6 @@ impl LeaseTable {
         // Holds that are due to be forgotten make room first, even if this entry has already forgotten as many as it
         // may.
         self.forget_ended();
-        if self.ended.has_room(namespace) {
-            return None;
-        }
-        let until = self.ended.oldest_hold().map_or(self.clock, |oldest| oldest.after(REMEMBER_MS));
-        // The hold is forgotten once the clock is past that time.
-        Some(Refusal::TooManyEnded { retry_ms: until.remaining_at(self.clock).saturating_add(1) })
+        (!self.ended.has_room(namespace)).then(|| self.wait_for_room())
     }
 }

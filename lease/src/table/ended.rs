@@ -40,8 +40,8 @@ pub(crate) struct Ended {
 }
 
 impl Ended {
-    /// Tells whether this is a bar. Requests from snapshots of early versions have no namespace and are kept with the
-    /// ended holds, as those versions did.
+    /// Tells whether this is a bar. Requests that ended by the rules of the first release have no namespace and are
+    /// kept with the ended holds, as that release does.
     fn is_bar(&self) -> bool {
         self.token == 0 && self.namespace != NO_NAMESPACE
     }
@@ -101,7 +101,7 @@ impl EndedRequests {
     /// namespace has none.
     pub(crate) fn bar(&mut self, bar: Ended) {
         let own = self.bars_of.get(&bar.namespace).map_or(0, EndedQueue::len);
-        if !has_room(own, self.bars, self.bar_capacity) {
+        if bar.is_bar() && !has_room(own, self.bars, self.bar_capacity) {
             let oldest = self.oldest_bars.first().map(|(_, namespace)| *namespace);
             if let Some(namespace) = if own > 0 { Some(bar.namespace) } else { oldest } {
                 self.forget_bar(namespace);

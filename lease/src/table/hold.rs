@@ -5,7 +5,7 @@ use std::sync::Arc;
 use super::{
     ApplyContext, LeaseTable,
     ended::Ended,
-    requests::{NamespaceKey, RequestKey},
+    requests::RequestKey,
     slots::{Claim, Cold, Hot, RECENT_HOLDS, Retention, Slot},
     timers::{Kind, Timer},
     view,
@@ -138,7 +138,7 @@ impl LeaseTable {
             ..hot
         };
 
-        let idle_since = self.clock;
+        let (idle_since, namespace) = (self.clock, self.counted_in(&self.slots.cold(slot).namespace));
         let cold = self.slots.cold_mut(slot);
         let past = Arc::make_mut(cold.past.get_or_insert_default());
         if past.len() == RECENT_HOLDS {
@@ -148,7 +148,7 @@ impl LeaseTable {
         past.reserve_exact(1);
         past.push(hold.clone());
         let ended = Ended {
-            namespace: NamespaceKey::of(&cold.namespace),
+            namespace,
             request: std::mem::take(&mut cold.request),
             token: hot.token,
             reason,

@@ -20,7 +20,10 @@ impl LeaseTable {
             }
             ReleaseBy::Undelivered(token) => self.release_token(&release.key, *token, context),
             ReleaseBy::Request { holder, request_id } => {
-                self.release_request(&release.key, holder, request_id, context)
+                match self.release_request(&release.key, holder, request_id, context) {
+                    Ok(outcome) => outcome,
+                    Err(refusal) => return Outcome::Refused(refusal),
+                }
             }
         };
         Outcome::Released { outcome, lease: self.get(&release.key) }
@@ -70,30 +73,33 @@ impl LeaseTable {
         holder: &str,
         request_id: &str,
         context: &mut ApplyContext,
-    ) -> ReleaseOutcome {
+    ) -> Result<ReleaseOutcome, Refusal> {
         let request = RequestKey::of(key, holder, request_id, context.sender.principal.as_ref());
         if let Some(slot) = self.slot(key)
             && self.slots.hot(slot).held
             && self.slots.cold(slot).request == request
         {
             self.end_hold(slot, EndReason::Released, false, context);
-            return ReleaseOutcome::Released;
+            return Ok(ReleaseOutcome::Released);
         }
-        let namespace = NamespaceKey::of(&key.namespace);
+        let namespace = self.counted_in(&key.namespace);
         let bar = |reason, fingerprint, ended_at| Ended { namespace, request, token: 0, reason, fingerprint, ended_at };
         if let Some((id, slot)) = self.requests.get(&request).copied() {
             let waiter = self.drop_waiter(slot, id);
             context.notify(waiter.session, id, NoticeKind::Ended(EndReason::Released));
             // A copy of the request that arrives later must not queue again.
             self.ended.bar(bar(EndReason::Released, waiter.fingerprint, self.clock));
-            return ReleaseOutcome::Released;
+            return Ok(ReleaseOutcome::Released);
         }
-        if let Some(ended) = self.ended.by_request(namespace, request) {
+        if let Some(ended) = self.ended.by_request(NamespaceKey::of(&key.namespace), request) {
             // A repeated release gets the same answer as the first.
             let barred = ended.reason == EndReason::Barred;
-            return if barred { ReleaseOutcome::Barred } else { ReleaseOutcome::AlreadyReleased };
+            return Ok(if barred { ReleaseOutcome::Barred } else { ReleaseOutcome::AlreadyReleased });
+        }
+        if let Some(refusal) = self.too_many_ended_by_first_rules() {
+            return Err(refusal);
         }
         self.ended.bar(bar(EndReason::Barred, ANY_FINGERPRINT, self.clock));
-        ReleaseOutcome::Barred
+        Ok(ReleaseOutcome::Barred)
     }
 }

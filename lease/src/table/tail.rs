@@ -8,8 +8,7 @@ use crate::Event;
 /// The largest number of events that are kept.
 pub(crate) const MAX_EVENTS: usize = 32_768;
 
-/// The largest total size of these events, as counted by [`size`]. A snapshot of a version without this bound may have
-/// more; the oldest events are then dropped while it is read.
+/// The largest total size of these events, as counted by [`size`]. The first release has no such bound.
 const MAX_BYTES: usize = 64 << 20;
 
 #[derive(Clone, Debug, Default)]
@@ -48,10 +47,20 @@ impl Tail {
         Self { events: VecDeque::new(), bytes: 0, floor }
     }
 
+    /// Appends an event, and drops the oldest one if there are too many.
     pub(crate) fn push(&mut self, event: Arc<Event>) {
         self.bytes += size(&event);
         self.events.push_back(event);
-        while (self.events.len() > MAX_EVENTS || self.bytes > MAX_BYTES)
+        self.drop_while(|tail| tail.events.len() > MAX_EVENTS);
+    }
+
+    /// Drops the oldest events while all together are too large.
+    pub(crate) fn bound_bytes(&mut self) {
+        self.drop_while(|tail| tail.bytes > MAX_BYTES);
+    }
+
+    fn drop_while(&mut self, is_too_much: impl Fn(&Self) -> bool) {
+        while is_too_much(self)
             && let Some(dropped) = self.events.pop_front()
         {
             self.bytes -= size(&dropped);

@@ -1,6 +1,7 @@
 //! The rules of leases, each as a test, and a naive table with which the real one must agree.
 
 mod entries;
+mod first_rules;
 mod fixture;
 mod holds;
 mod naive;
