@@ -16,7 +16,7 @@ use crate::{
     clock::Moment,
     consensus::{Effects, Recovered, Replicated, SnapshotError, SnapshotFile, SnapshotWriter},
     telemetry::Durations,
-    wire::entry::{COMMON_VERSION, FIRST_REMEMBERED_VERSION, decode_with_version},
+    wire::entry::{COMMON_VERSION, FIRST_REMEMBERED_VERSION, FIRST_VERSION, decode_with_version},
 };
 
 /// The applied state of this replica. Only consensus writes to it, through [`Replicated`]; every other part reads it.
@@ -30,7 +30,7 @@ pub(crate) struct AppliedState {
     pub(crate) applies: Durations,
     /// The deadline of the first hold that the last such entry has expired.
     first_expired: Mutex<Option<LeaseTime>>,
-    /// The index of the last entry of each format that the previous release does not read, and the table forgets.
+    /// The index of the last entry of each format after [`COMMON_VERSION`] that the table does not remember.
     newer_formats: Mutex<BTreeMap<u32, u64>>,
 }
 
@@ -143,7 +143,17 @@ impl AppliedState {
     pub(crate) fn version_needed_after(&self, snapshot_index: u64) -> u32 {
         let formats = self.newer_formats.lock();
         let of_entries = formats.iter().rfind(|(_, index)| **index > snapshot_index).map(|(format, _)| *format);
-        of_entries.unwrap_or(COMMON_VERSION).max(self.table.read().version())
+        of_entries.unwrap_or(FIRST_VERSION).max(self.version_in_use())
+    }
+
+    /// Returns the newest format that all members read, as far as the applied entries tell.
+    pub(crate) fn version_in_use(&self) -> u32 {
+        let table = self.table.read();
+        if table.follows_first_rules() || !table.is_bootstrapped() {
+            FIRST_VERSION
+        } else {
+            table.version().max(COMMON_VERSION)
+        }
     }
 
     pub(crate) fn watch_progress(&self) -> watch::Receiver<Progress> {
@@ -161,6 +171,11 @@ impl Replicated for AppliedState {
             );
             io::Error::new(io::ErrorKind::InvalidData, why)
         })?;
+        // An inert entry of a former raft leader must not bring the first rules back.
+        let is_first = version == FIRST_VERSION;
+        if !is_first || entry.proposer == committed_by {
+            self.table.write().follow_first_rules(is_first);
+        }
         if version >= FIRST_REMEMBERED_VERSION {
             self.table.write().use_version(version);
         } else if version > COMMON_VERSION {

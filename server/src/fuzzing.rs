@@ -26,7 +26,15 @@ pub fn entry(bytes: &[u8]) -> Result<Entry, String> {
 /// Encodes an entry of the log.
 #[must_use]
 pub fn entry_bytes(proposer: RaftLeaderId, stamp: LeaseTime, commands: &[peer::Command]) -> Vec<u8> {
-    entry::encode_entry(proposer, stamp, UnixMillis(1_800_000_000_000), commands.iter(), 0).to_vec()
+    entry::encode_entry(
+        entry::VERSION_WITHOUT_PRINCIPALS,
+        proposer,
+        stamp,
+        UnixMillis(1_800_000_000_000),
+        commands.iter(),
+        0,
+    )
+    .to_vec()
 }
 
 /// Tells whether a command from another replica would be accepted into the log.

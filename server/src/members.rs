@@ -8,6 +8,7 @@
 mod autopilot;
 mod changes;
 mod error;
+mod first_release;
 mod founding;
 mod own_membership;
 mod progress;
@@ -21,7 +22,7 @@ use tenure_proto::peer::v1::{
     change_members_request::Change,
 };
 
-pub(crate) use self::{error::MembershipError, founding::found_or_join, survey::Survey};
+pub(crate) use self::{error::MembershipError, first_release::answer_for, founding::found_or_join, survey::Survey};
 use crate::{
     backoff::{Backoff, RETRY_DELAY},
     clock::Clock,
@@ -184,8 +185,12 @@ impl Members {
 
     /// Has another replica make a change.
     async fn change_at(&self, id: u64, node: &Node, change: Change) -> Result<(), MembershipError> {
-        let request = ChangeMembersRequest { change: Some(change) };
-        let answer = self.peers.dial(id, node).change_members(request).await.map_err(PeerError::from)?;
+        let (Change::Add(MemberNode { id: concerned, .. })
+        | Change::Promote(concerned)
+        | Change::Remove(concerned)
+        | Change::TransferTo(concerned)) = change;
+        let answer = self.peers.dial(id, node).change_members(ChangeMembersRequest { change: Some(change) }).await;
+        let answer = answer.map_err(|status| first_release::error_of(status, concerned))?;
         answer.into_inner().error.map_or(Ok(()), |error| Err(error.into()))
     }
 }

@@ -11,7 +11,7 @@ use tenure_proto::peer::v1::HelloResponse;
 use crate::{
     consensus::Consensus,
     peer::{Node, Peers},
-    wire::entry::COMMON_VERSION,
+    wire::entry::{COMMON_VERSION, FIRST_VERSION},
 };
 
 /// The time that a member has to answer, where replicas are near each other.
@@ -33,9 +33,9 @@ pub(crate) struct Answer {
     pub(crate) needed: u32,
 }
 
-/// Returns the newest cluster version that a replica supports. Programs say it since version 5.
+/// Returns the newest cluster version that a replica supports. The first release does not say it.
 pub(super) fn supported_by(hello: &HelloResponse) -> u32 {
-    hello.supported_version.max(4)
+    hello.supported_version.max(FIRST_VERSION)
 }
 
 async fn ask(peers: &Peers, id: u64, node: &Node) -> Result<Answer, &'static str> {
@@ -44,16 +44,26 @@ async fn ask(peers: &Peers, id: u64, node: &Node) -> Result<Answer, &'static str
     if hello.replica_id != node.replica_id {
         return Err("runs with another data directory than the cluster knows");
     }
-    let (supported, needed) = (supported_by(&hello), hello.needed_version.max(COMMON_VERSION));
+    let (supported, needed) = (supported_by(&hello), hello.needed_version.max(FIRST_VERSION));
     Ok(Answer { round_trip, version: hello.version, supported, needed })
 }
 
 impl Survey {
     /// Asks all members at once, this replica included.
     pub(crate) async fn take(consensus: &Consensus, peers: &Peers) -> Self {
+        Self::without(None, consensus, peers).await
+    }
+
+    /// Asks all members but this replica.
+    pub(crate) async fn of_others(consensus: &Consensus, peers: &Peers) -> Self {
+        Self::without(Some(consensus.node_id()), consensus, peers).await
+    }
+
+    async fn without(left_out: Option<u64>, consensus: &Consensus, peers: &Peers) -> Self {
         tokio::time::sleep(super::PAUSE_BEFORE_CALLING_ALL).await;
         let nodes = consensus.leadership().borrow().nodes.clone();
-        let answers = nodes.iter().map(|(id, member)| async move { (*id, ask(peers, *id, &member.node).await) });
+        let asked = nodes.iter().filter(|(id, _)| Some(**id) != left_out);
+        let answers = asked.map(|(id, member)| async move { (*id, ask(peers, *id, &member.node).await) });
         Self(join_all(answers).await.into_iter().collect())
     }
 
@@ -62,16 +72,20 @@ impl Survey {
         self.0.values().map(|answer| answer.as_ref().ok().map(|answer| answer.supported)).min().flatten()
     }
 
-    /// Returns the newest cluster version that the log of a member needs.
+    /// Returns the cluster version that a new member must support. Unless a member of the first release holds the
+    /// cluster back, the raft leader may raise its version at any moment.
     pub(super) fn needed_version(&self) -> u32 {
-        self.0.values().flatten().map(|answer| answer.needed).max().unwrap_or(COMMON_VERSION)
+        let floor = if self.has_first_release() { FIRST_VERSION } else { COMMON_VERSION };
+        self.0.values().flatten().map(|answer| answer.needed).fold(floor, u32::max)
+    }
+
+    /// Tells whether a member has answered that runs the first release.
+    pub(crate) fn has_first_release(&self) -> bool {
+        self.0.values().flatten().any(|answer| answer.supported == FIRST_VERSION)
     }
 
     /// Names a member that is not known to support a cluster version, and says what to do. `None`: all support it.
     pub(crate) fn obstacle_to(&self, version: u32) -> Option<String> {
-        if self.0.is_empty() {
-            return Some("this replica knows no members yet".to_owned());
-        }
         self.0.iter().find_map(|(id, answer)| match answer {
             Ok(answer) if answer.supported >= version => None,
             Ok(answer) => Some(format!("node {id} supports only {}: upgrade it first", answer.supported)),

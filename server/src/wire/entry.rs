@@ -19,9 +19,9 @@ use tenure_proto::peer::v1 as peer;
 pub(crate) const VERSION: u32 = 6;
 /// The first format whose use the lease table remembers.
 pub(crate) const FIRST_REMEMBERED_VERSION: u32 = 6;
-/// The format that the previous release reads, and so every member with which this build may share a cluster. A command
-/// of a newer format is submitted only if the cluster uses that already, or if all members say that they read it. Users
-/// know a format as a cluster version.
+/// The format that every member reads once the cluster has left [`FIRST_VERSION`]: no release knows 2 and not this. A
+/// command of a newer format is submitted only if the cluster uses that already, or if all members say that they read
+/// it. Users know a format as a cluster version.
 pub(crate) const COMMON_VERSION: u32 = 4;
 /// The format of an entry that neither revokes a hold nor replaces its data.
 const VERSION_WITHOUT_REVOKE: u32 = 5;
@@ -29,11 +29,11 @@ const VERSION_WITHOUT_REVOKE: u32 = 5;
 const VERSION_WITHOUT_SET_LIMITS: u32 = 4;
 /// The format of an entry that neither replaces a lease nor compares a `renew_revision`.
 const VERSION_WITHOUT_REPLACE: u32 = 3;
-/// The format of an entry whose commands have neither principals nor quotas, either. Builds before 0.2 read no newer
-/// one.
-const VERSION_WITHOUT_PRINCIPALS: u32 = 2;
-/// The oldest format that this build reads. Entries of format 1 have no put with a hold.
-const OLDEST_VERSION: u32 = 1;
+/// The format of an entry whose commands have neither principals nor quotas, either.
+pub(crate) const VERSION_WITHOUT_PRINCIPALS: u32 = 2;
+/// The only format that the first release reads. Its entries have no put with a hold, and are applied by the rules of
+/// that release.
+pub(crate) const FIRST_VERSION: u32 = 1;
 
 /// The field number of `commands` in [`peer::Entry`].
 const COMMANDS_TAG: u32 = 6;
@@ -51,8 +51,10 @@ pub(crate) enum DecodeError {
     Damaged(&'static str),
 }
 
-/// Encodes one entry. `capacity` is a hint: the encoded size of the commands.
+/// Encodes one entry in the oldest format that its commands allow, but in none before `min_version`. `capacity` is a
+/// hint: the encoded size of the commands.
 pub(crate) fn encode_entry<'a>(
+    min_version: u32,
     proposer: RaftLeaderId,
     stamp: LeaseTime,
     wall: UnixMillis,
@@ -60,7 +62,7 @@ pub(crate) fn encode_entry<'a>(
     capacity: usize,
 ) -> Bytes {
     let head = peer::Entry {
-        version: commands.clone().map(oldest_version).max().unwrap_or(VERSION_WITHOUT_PRINCIPALS),
+        version: commands.clone().map(oldest_version).fold(min_version, u32::max),
         proposer_term: proposer.term,
         proposer_node: proposer.node,
         stamp_ms: stamp.0,
@@ -85,7 +87,7 @@ pub(crate) fn decode_entry(bytes: &[u8]) -> Result<Entry, DecodeError> {
 /// Decodes one entry, and returns it with its format.
 pub(crate) fn decode_with_version(bytes: &[u8]) -> Result<(Entry, u32), DecodeError> {
     let entry = peer::Entry::decode(bytes)?;
-    if !(OLDEST_VERSION..=VERSION).contains(&entry.version) {
+    if !(FIRST_VERSION..=VERSION).contains(&entry.version) {
         return Err(DecodeError::Version(entry.version));
     }
     let (mut commands, mut senders) = (Vec::with_capacity(entry.commands.len()), Vec::new());
@@ -107,7 +109,7 @@ pub(crate) fn decode_with_version(bytes: &[u8]) -> Result<(Entry, u32), DecodeEr
     Ok((decoded, entry.version))
 }
 
-/// Returns the oldest format, but at least 2, that has everything that the command says.
+/// Returns the oldest format that has everything that the command says.
 pub(crate) const fn oldest_version(command: &peer::Command) -> u32 {
     use peer::command::Kind;
     match &command.kind {
@@ -117,7 +119,8 @@ pub(crate) const fn oldest_version(command: &peer::Command) -> u32 {
         Some(Kind::Replace(_)) => VERSION_WITHOUT_SET_LIMITS,
         Some(Kind::Delete(delete)) if delete.if_renew_revision != 0 => VERSION_WITHOUT_SET_LIMITS,
         _ if has_sender(command) => VERSION_WITHOUT_REPLACE,
-        _ => VERSION_WITHOUT_PRINCIPALS,
+        Some(Kind::Put(put)) if put.hold.is_some() => VERSION_WITHOUT_PRINCIPALS,
+        _ => FIRST_VERSION,
     }
 }
 

@@ -5,6 +5,7 @@
 //! Log entries are on disk for ever: a build reads what every earlier build wrote.
 
 pub(crate) mod entry;
+mod first_release;
 pub(crate) mod outcome;
 pub(crate) mod public;
 #[cfg(test)]

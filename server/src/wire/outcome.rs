@@ -4,6 +4,7 @@ use tenure_lease::{LeaseTime, Outcome, QuotaKind, QuotaScope, Refusal, ReleaseOu
 use tenure_proto::{peer::v1 as peer, v1};
 
 use super::{
+    first_release::{refusal_from_numbers, refusal_to_numbers},
     public::{lease_to_wire, lost_to_wire, reason_to_wire},
     whole::whole_lease_to_wire,
 };
@@ -67,6 +68,7 @@ fn renewed_to_wire(results: Vec<RenewResult>) -> peer::RenewOutcome {
 
 pub(super) fn refusal_to_wire(refusal: Refusal) -> peer::Refusal {
     use peer::refusal::{HeldByAnother, InUse, QuotaExceeded, Reason, quota_exceeded::Kind};
+    let numbers = refusal_to_numbers(&refusal);
     let reason = match refusal {
         Refusal::Inert => Reason::Inert(true),
         Refusal::NotBootstrapped => Reason::NotBootstrapped(true),
@@ -93,13 +95,15 @@ pub(super) fn refusal_to_wire(refusal: Refusal) -> peer::Refusal {
             Reason::QuotaExceeded(QuotaExceeded { kind: kind.into(), of_namespace, limit })
         }
     };
-    peer::Refusal { reason: Some(reason) }
+    peer::Refusal { reason: Some(reason), ..numbers }
 }
 
 /// Reads a refusal. Returns `None` for a reason that only a newer raft leader knows.
 pub(crate) fn refusal_from_wire(refusal: peer::Refusal) -> Option<Refusal> {
     use peer::refusal::{Reason, quota_exceeded::Kind};
-    Some(match refusal.reason? {
+    let Some(reason) = refusal.reason else { return refusal_from_numbers(&refusal) };
+    Some(match reason {
+        Reason::BrokenRules(_) => return None,
         Reason::Inert(_) => Refusal::Inert,
         Reason::NotBootstrapped(_) => Refusal::NotBootstrapped,
         Reason::NotFound(_) => Refusal::NotFound,

@@ -5,6 +5,7 @@
 //! - `proposer.rs`: drains the queue into one entry at a time, and proposes ticks
 //! - `lease_clock.rs`: the stamps of entries
 //! - `forward.rs`: brings the commands of followers to the raft leader, in batches over one long-lived stream
+//! - `version.rs`: keeps commands from members that cannot read them
 //! - `metrics.rs`: the metrics and the spans of entries
 //! - `rules.rs`: the rules that a command must obey to get into the log
 
@@ -16,6 +17,7 @@ mod queue;
 pub(crate) mod rules;
 #[cfg(test)]
 mod tests;
+mod version;
 
 use std::{collections::HashMap, sync::Arc, time::Duration};
 
@@ -31,16 +33,11 @@ pub(crate) use proposer::Proposer;
 use self::{
     forward::Forwarder,
     queue::{Reply, SubmitFailure},
+    version::VersionGate,
 };
 use crate::{
-    admission::SourceKey,
-    backoff::Backoff,
-    config::ServiceLimits,
-    consensus::Consensus,
-    members::Survey,
-    peer::Peers,
-    telemetry::Span,
-    wire::entry::{COMMON_VERSION, oldest_version},
+    admission::SourceKey, backoff::Backoff, config::ServiceLimits, consensus::Consensus, peer::Peers, telemetry::Span,
+    wire::entry::oldest_version,
 };
 
 /// The delay after a first failed attempt. It is short because a replica may know the raft leader a moment before the
@@ -95,7 +92,7 @@ struct Shared {
     consensus: Consensus,
     proposer: Proposer,
     forwarder: Forwarder,
-    peers: Peers,
+    versions: VersionGate,
     rng: Mutex<SmallRng>,
     /// The token that the end of [`Router::run`] cancels.
     stopped: CancellationToken,
@@ -141,7 +138,8 @@ impl Router {
     ) -> Self {
         let forwarder = Forwarder::new(peers.clone(), limits.queue, clients);
         let rng = Mutex::new(SmallRng::seed_from_u64(seed));
-        let shared = Shared { consensus, proposer, forwarder, peers, rng, stopped: CancellationToken::new() };
+        let versions = VersionGate::new(consensus.clone(), proposer.clone(), peers);
+        let shared = Shared { consensus, proposer, forwarder, versions, rng, stopped: CancellationToken::new() };
         Self { shared: Arc::new(shared), source: SourceKey::default(), sender: Sender::default(), span: None }
     }
 
@@ -158,8 +156,9 @@ impl Router {
 
     /// Carries commands to other raft leaders until `stopping` is cancelled. Must be spawned once.
     pub(crate) async fn run(&self, stopping: CancellationToken) {
-        let Shared { consensus, forwarder, stopped, .. } = &*self.shared;
-        forwarder.run(consensus.node_id(), consensus.leadership(), &stopping).await;
+        let Shared { consensus, forwarder, versions, stopped, .. } = &*self.shared;
+        let asking = stopping.run_until_cancelled(versions.run());
+        futures::future::join(forwarder.run(consensus.node_id(), consensus.leadership(), &stopping), asking).await;
         stopped.cancel();
     }
 
@@ -169,9 +168,9 @@ impl Router {
     pub(crate) async fn submit(&self, mut command: Command, patience: Duration) -> Result<Outcome, SubmitError> {
         self.sender.stamp(&mut command);
         let needed = oldest_version(&command);
-        if needed > COMMON_VERSION && needed > self.shared.proposer.version_in_use() {
+        if !self.shared.versions.is_open(needed) {
             // A member would stop at an entry that it cannot read. The box keeps the future of every other command small.
-            Box::pin(self.shared.check_version(needed, patience)).await?;
+            Box::pin(self.shared.versions.check(needed, patience)).await?;
         }
         // An earlier attempt may have been applied, or may yet be.
         let mut in_doubt = false;
@@ -189,15 +188,6 @@ impl Router {
 }
 
 impl Shared {
-    /// Asks every member whether it supports a cluster version.
-    async fn check_version(&self, needed: u32, patience: Duration) -> Result<(), SubmitError> {
-        let survey = tokio::time::timeout(patience, Survey::take(&self.consensus, &self.peers)).await;
-        let obstacle = survey.map_or(Some("a member does not answer".into()), |survey| survey.obstacle_to(needed));
-        // A replica that has just started may have learnt meanwhile that the version is in use.
-        let obstacle = obstacle.filter(|_| needed > self.proposer.version_in_use());
-        obstacle.map_or(Ok(()), |obstacle| Err(SubmitError::TooNew { needed, obstacle }))
-    }
-
     async fn follow(
         &self,
         command: Arc<Command>,

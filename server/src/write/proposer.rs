@@ -10,9 +10,10 @@ use std::{iter, sync::Arc, time::Duration};
 
 use bytes::Bytes;
 use futures::{StreamExt, stream::FuturesUnordered};
+use parking_lot::Mutex;
 use tenure_lease::{LeaseTime, Outcome, RaftLeaderId, Refusal, UnixMillis};
 use tenure_proto::peer::v1::{Bootstrap, Command, command::Kind};
-use tokio::runtime::Handle;
+use tokio::{runtime::Handle, sync::Notify};
 use tokio_util::sync::CancellationToken;
 
 use super::{
@@ -29,7 +30,10 @@ use crate::{
     consensus::{Consensus, ProposeError},
     failpoint,
     telemetry::Tracer,
-    wire::{entry::encode_entry, outcome::outcome_to_wire},
+    wire::{
+        entry::{FIRST_VERSION, VERSION_WITHOUT_PRINCIPALS, encode_entry},
+        outcome::outcome_to_wire,
+    },
 };
 
 /// The number of entries that may be under way at once. More than one only adds work for each command, because an entry
@@ -72,6 +76,10 @@ struct Shared {
     clients: Option<Handle>,
     metrics: EntryMetrics,
     tracer: Tracer,
+    /// The leader id under which this replica has found that no member needs [`FIRST_VERSION`] any more.
+    upgraded_under: Mutex<Option<RaftLeaderId>>,
+    /// Asks for an entry, so that a cluster without commands and timers leaves that format too.
+    upgraded: Notify,
 }
 
 impl Proposer {
@@ -93,6 +101,8 @@ impl Proposer {
             clients,
             metrics: EntryMetrics::default(),
             tracer,
+            upgraded_under: Mutex::default(),
+            upgraded: Notify::new(),
         }))
     }
 
@@ -100,9 +110,14 @@ impl Proposer {
         &self.0.metrics
     }
 
-    /// Returns the newest cluster version that this replica knows to be in use.
-    pub(super) fn version_in_use(&self) -> u32 {
-        self.0.applied.table.read().version()
+    pub(super) fn applied(&self) -> &AppliedState {
+        &self.0.applied
+    }
+
+    /// Lets the entries under this leader id have a later format than [`FIRST_VERSION`], and proposes one.
+    pub(super) fn leave_first_format(&self, id: RaftLeaderId) {
+        *self.0.upgraded_under.lock() = Some(id);
+        self.0.upgraded.notify_one();
     }
 
     pub(crate) fn tracer(&self) -> &Tracer {
@@ -139,7 +154,7 @@ impl Proposer {
         queue.open();
         queue.push(Arc::clone(&command), SourceKey::default(), reply);
         let stamp = self.0.applied.progress().clock;
-        let entry = encode_entry(previous, stamp, UnixMillis(0), iter::once(&*command), 0);
+        let entry = encode_entry(VERSION_WITHOUT_PRINCIPALS, previous, stamp, UnixMillis(0), iter::once(&*command), 0);
         self.0.propose(Proposal { leader_term: u64::MAX, id, stamp, entry, jobs: queue.drain(1, 1) }).await;
     }
 
@@ -206,6 +221,7 @@ impl Proposer {
                         }
                     }
                     () = shared.queue.wait(), if for_work => {}
+                    () = shared.upgraded.notified(), if for_work && shared.follows_first_rules() => {}
                     () = tokio::time::sleep(wait.unwrap_or_default()), if wait.is_some() => term.pausing = false,
                 }
             }
@@ -311,6 +327,9 @@ impl Shared {
     /// Returns the time until the next tick. `None`: nothing is held or waited for, so the clock may stand still. The
     /// time is also zero while more leases have expired than one entry can end.
     fn until_tick(&self, term: &LeaderTerm) -> Option<Duration> {
+        if self.follows_first_rules() && self.min_version(term) != FIRST_VERSION {
+            return Some(Duration::ZERO);
+        }
         let (timer, clock) = {
             let table = self.applied.table.read();
             (table.next_timer()?, table.clock())
@@ -349,7 +368,20 @@ impl Shared {
     ) -> (LeaseTime, Bytes) {
         let stamp = term.lease_clock.stamp(self.clock.readings(), self.applied.progress().clock);
         let wall = UnixMillis(self.clock.wall_unix_ms());
-        (stamp, encode_entry(term.id, stamp, wall, commands, size))
+        (stamp, encode_entry(self.min_version(term), term.id, stamp, wall, commands, size))
+    }
+
+    fn follows_first_rules(&self) -> bool {
+        self.applied.table.read().follows_first_rules()
+    }
+
+    /// Returns the oldest format that the next entry may have.
+    fn min_version(&self, term: &LeaderTerm) -> u32 {
+        if self.follows_first_rules() && *self.upgraded_under.lock() != Some(term.id) {
+            FIRST_VERSION
+        } else {
+            VERSION_WITHOUT_PRINCIPALS
+        }
     }
 
     /// Proposes an entry, and replies to the senders of its commands.
