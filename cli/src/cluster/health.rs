@@ -1,5 +1,7 @@
 //! `tenure cluster health` and `tenure cluster upgrade --check`. Their exit code is the answer, so scripts can wait for it.
 
+mod first_release;
+
 use std::time::Duration;
 
 use serde_json::{Value, json};
@@ -33,16 +35,8 @@ impl Report {
                 "node {node} has answered, and belongs to no cluster yet: its log says why"
             )));
         }
-        // A replica of the previous release only knows whom the raft leader reaches.
-        let by_contact = |member: &Member| {
-            let reached = member.reachable && status.progress_known;
-            MemberHealth {
-                problem: if reached { "" } else { "is not reached by a raft leader" }.into(),
-                ..Default::default()
-            }
-        };
-        let with_health =
-            |member: &Member| (member.clone(), member.health.clone().unwrap_or_else(|| by_contact(member)));
+        let status = first_release::complete(client, status).await;
+        let with_health = |member: &Member| (member.clone(), member.health.clone().unwrap_or_default());
         Ok(Self { members: status.members.iter().map(with_health).collect(), status })
     }
 
@@ -136,7 +130,7 @@ pub(super) async fn upgrade(client: &Client, printer: Printer) -> Result<(), Fai
         printer.table(&["NODE", "ROLE", "HEALTHY", "VERSION", "SUPPORTS", "NEEDS"]).print(&rows.collect::<Vec<_>>());
     let needed = report.members.iter().map(|(_, health)| health.needed_version).max().unwrap_or(0);
     let versions = match report.status.cluster_version {
-        0 => "The cluster version is not known: a member is silent, or the answering replica is too old.".to_owned(),
+        0 => "The cluster version is not known: a member is silent.".to_owned(),
         version => {
             format!("The cluster version is {version}. Every program that supports {needed} can take a member's place.")
         }
