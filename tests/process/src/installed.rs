@@ -8,7 +8,7 @@ use std::{
 
 use anyhow::{Context as _, ensure};
 
-use crate::binaries;
+use crate::{binaries, releases::Release};
 
 /// Returns the `bin` folder of a virtual environment of Python with these packages from PyPI.
 pub fn from_pypi(packages: &[&str]) -> anyhow::Result<PathBuf> {
@@ -42,31 +42,42 @@ pub fn sdk_candidate(language: &str) -> anyhow::Result<PathBuf> {
     Ok(dir.join("candidate"))
 }
 
-/// Builds the `tenured` of the previous release, whose commit or tag is in `tests/previous-release`. `None`: this copy of
-/// the sources has no such history.
-pub fn previous_release() -> anyhow::Result<Option<PathBuf>> {
-    let release = fs::read_to_string(binaries::repository().join("tests/previous-release"))?.trim().to_owned();
-    let git = |args: &[&str]| run(Command::new("git").current_dir(binaries::repository()).args(args));
-    if git(&["cat-file", "-e", &release]).is_err() {
-        return Ok(None);
-    }
-    let bin = once(&format!("tenured-{release}"), |dir| {
-        // A folder below this workspace would have its settings for cargo, too.
-        let sources = tempfile::tempdir()?;
-        git(&["archive", "--output", &sources.path().join("sources.tar").to_string_lossy(), &release])?;
-        run(Command::new("tar").current_dir(&sources).args(["-xf", "sources.tar"]))?;
-        let mut cargo = cargo_in(sources.path());
-        // Without optimisation the build takes a third of the time.
-        cargo.envs([
-            ("CARGO_PROFILE_DEV_OPT_LEVEL", "0"),
-            ("CARGO_PROFILE_DEV_DEBUG", "false"),
-            ("CARGO_INCREMENTAL", "0"),
-        ]);
-        run(cargo.args(["build", "--quiet", "--locked", "-p", "tenure-server", "--target-dir", "target"]))?;
-        fs::create_dir_all(dir.join("bin"))?;
-        Ok(fs::copy(sources.path().join("target/debug/tenured"), dir.join("bin/tenured")).map(drop)?)
-    })?;
-    Ok(Some(bin.join("tenured")))
+/// Builds the `tenured` of these releases from the history of git. Returns a folder with a `NAME/tenured` for each.
+pub fn releases(releases: &[Release]) -> anyhow::Result<PathBuf> {
+    let names: Vec<&str> = releases.iter().map(Release::name).collect();
+    once(&format!("tenured-{}", names.join("-")), |dir| {
+        // A folder below this workspace would have its settings for cargo, too. The builds share their dependencies.
+        let work = tempfile::tempdir()?;
+        for release in releases {
+            let (sources, target) = (work.path().join(release.name()), work.path().join("target"));
+            unpack(&release.commit, &sources)?;
+            let mut cargo = cargo_in(&sources);
+            cargo.envs([
+                ("CARGO_PROFILE_DEV_OPT_LEVEL", "0"),
+                ("CARGO_PROFILE_DEV_DEBUG", "false"),
+                ("CARGO_INCREMENTAL", "0"),
+            ]);
+            run(cargo.args(["build", "--quiet", "--locked", "-p", "tenure-server", "--target-dir"]).arg(&target))?;
+            let bin = dir.join("bin").join(release.name());
+            fs::create_dir_all(&bin)?;
+            fs::copy(target.join("debug/tenured"), bin.join("tenured"))?;
+        }
+        Ok(())
+    })
+}
+
+/// Puts the sources of a commit into a new folder, without their profiles. Those would optimise, which takes three
+/// times as long, and would differ between commits.
+fn unpack(commit: &str, sources: &Path) -> anyhow::Result<()> {
+    let (archive, manifest) = (sources.with_extension("tar"), sources.join("Cargo.toml"));
+    run(Command::new("git").current_dir(binaries::repository()).args(["archive", commit, "--output"]).arg(&archive))
+        .with_context(|| format!("git does not have the release {commit} here: run `git fetch --unshallow`"))?;
+    fs::create_dir(sources)?;
+    // With the times of the commit, cargo could take what it has built of another commit for up to date.
+    run(Command::new("tar").current_dir(sources).args(["--touch", "-xf"]).arg(&archive))?;
+    let text = fs::read_to_string(&manifest)?;
+    let sections: Vec<&str> = text.split("\n[").filter(|section| !section.starts_with("profile.")).collect();
+    Ok(fs::write(manifest, sections.join("\n["))?)
 }
 
 /// Returns the command for cargo in another workspace, which is built without the flags of this one.
@@ -89,7 +100,8 @@ fn once(name: &str, install: impl FnOnce(&Path) -> anyhow::Result<()>) -> anyhow
     Ok(dir.join("bin"))
 }
 
-fn run(command: &mut Command) -> anyhow::Result<()> {
+/// Runs a program to its end, and fails with its errors if it fails.
+pub(crate) fn run(command: &mut Command) -> anyhow::Result<()> {
     let output = command.output().with_context(|| format!("cannot run {:?}", command.get_program()))?;
     ensure!(output.status.success(), "{command:?}: {}", String::from_utf8_lossy(&output.stderr));
     Ok(())

@@ -1,9 +1,8 @@
-//! Builds the `tenured` of the previous release ahead of the tests of upgrades, and prints its path.
+//! Builds the `tenured` of every release ahead of the tests of upgrades, and prints the paths.
 
 fn main() -> anyhow::Result<()> {
-    match tenure_tests::installed::previous_release()? {
-        Some(program) => println!("{}", program.display()),
-        None => eprintln!("skipped: git does not have the previous release here"),
+    for release in tenure_tests::releases::all()? {
+        println!("{}", release.tenured()?.display());
     }
     Ok(())
 }

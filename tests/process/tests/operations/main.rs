@@ -10,5 +10,7 @@ mod operator;
 mod recovery;
 mod reload;
 mod stores;
+mod rolling;
+mod stored_data;
 mod traces;
 mod upgrade;

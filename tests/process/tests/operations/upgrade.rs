@@ -1,116 +1,91 @@
-//! A rolling upgrade from the previous release and back, and the commands that need a newer cluster version.
+//! The cluster version: when it rises, and what is refused until then.
 
-use std::{path::Path, sync::Arc};
+use std::fs;
 
 use anyhow::ensure;
+use serde_json::json;
 use tenure_tests::{
-    Cluster, History, Settings, api, installed, v1,
-    workload::{Ending, Holder, Outcome, Plan},
+    Cluster, Settings, api,
+    kube::{self, KubeApi},
+    releases,
+    replica::Replica,
+    v1,
 };
 
-use crate::operator::{eventually, says, tenure};
+use crate::operator::{eventually, logged, says, tenure, tenured};
 
-/// Writes until the raft leader tries to send a snapshot to a stopped replica. No number of writes ensures that, because
-/// the raft leader keeps the entries that it is trying to send.
-async fn write_until_snapshot_is_needed(cluster: &mut Cluster, id: u64) -> anyhow::Result<()> {
-    let other = cluster.replica(id % 3 + 1)?.api.clone();
-    let words = format!("sending a snapshot peer={id}");
-    let attempts = || -> anyhow::Result<usize> {
-        cluster.replicas.iter().map(|replica| Ok(replica.log_text()?.matches(&words).count())).sum()
-    };
-    let before = attempts()?;
-    // A put that changes nothing fills the log, and not the snapshots.
-    let annotations = [("text".to_owned(), "x".repeat(1_000))].into();
-    let put = v1::PutRequest { name: "filler".into(), annotations, ..Default::default() };
-    eventually(async || {
-        for _ in 0..200 {
-            other.lease.clone().put(put.clone()).await?;
-        }
-        ensure!(attempts()? > before, "the raft leader still has the entries that replica {id} lacks");
-        Ok(())
-    })
-    .await
+/// The newest cluster version that this build supports.
+pub(crate) const NEWEST: u32 = 6;
+/// The release that supports only cluster version 1.
+const FIRST_RELEASE: &str = "f1037ef";
+
+/// Tries the writes of cluster version 4 that need no user: a put with a hold, and one of a Kubernetes client.
+pub(crate) async fn later_writes(replica: &Replica, name: &str) -> anyhow::Result<[Result<(), String>; 2]> {
+    let hold = v1::DeclaredHold { holder: "me".into(), duration: api::seconds(600), ..Default::default() };
+    let put = v1::PutRequest { name: name.into(), hold: Some(hold), ..Default::default() };
+    let put = replica.api.lease.clone().put(put).await.map(drop).map_err(|status| status.message().to_owned());
+    let object = json!({"apiVersion": "coordination.k8s.io/v1", "kind": "Lease", "metadata": {"name": name}});
+    let (status, answer) = KubeApi::new(&replica.kube.addr()).send("POST", &kube::leases("kube"), &object).await?;
+    Ok([put, if status.is_success() { Ok(()) } else { Err(answer.to_string()) }])
 }
 
-/// Restarts a replica with another program, after so many writes that it needs a snapshot from a raft leader. `None`
-/// stands for this build. Then compares the states of all replicas.
-async fn replace(cluster: &mut Cluster, id: u64, program: Option<&Path>) -> anyhow::Result<()> {
-    eventually(async || tenure(cluster, "cluster upgrade --check", 0).await).await?;
-    let received =
-        |cluster: &mut Cluster| anyhow::Ok(cluster.replica(id)?.log_text()?.matches("snapshot received").count());
-    let before = received(cluster)?;
-    ensure!(cluster.replica(id)?.terminate().await?.success());
-    write_until_snapshot_is_needed(cluster, id).await?;
-    eventually(async || tenure(cluster, "cluster upgrade --check", 1).await).await?;
-    cluster.replica(id)?.program = program.map(Path::to_owned);
-    cluster.start_all().await?;
-    let statuses = cluster.settled().await?;
-    ensure!(statuses.iter().all(|status| status.state_hash == statuses[0].state_hash), "{statuses:?}");
-    ensure!(received(cluster)? > before, "replica {id} needed no snapshot");
-    Ok(())
+async fn of_first_release(test: &str, top: &'static str) -> anyhow::Result<Cluster> {
+    let (mut cluster, first) =
+        (Cluster::prepare(test, Settings { top, ..Settings::default() })?, releases::named(FIRST_RELEASE)?);
+    cluster.replicas.iter_mut().try_for_each(|replica| releases::install(replica, Some(&first)))?;
+    cluster.start_all().await.map(|()| cluster)
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn cluster_rolls_from_the_previous_release_and_back_and_loses_no_lease() -> anyhow::Result<()> {
-    let Some(previous) = installed::previous_release()? else {
-        println!("skipped: git does not have the previous release here");
-        return Ok(());
-    };
-    let mut cluster = Cluster::prepare("upgrade", Settings { snapshot_log_bytes: "64KiB", ..Settings::default() })?;
-    cluster.replicas.iter_mut().for_each(|replica| replica.program = Some(previous.clone()));
+async fn upgraded_cluster_needs_all_members_only_for_its_first_command_of_the_newest_version() -> anyhow::Result<()> {
+    // Nothing writes here, so the version must rise without a command.
+    let mut cluster = of_first_release("first-use", "server_identity = false").await?;
+    cluster.kill_all()?;
+    cluster.replicas.iter_mut().try_for_each(|replica| releases::install(replica, None))?;
     cluster.start_all().await?;
-    let (history, mut holders) = (Arc::new(History::of("upgrade")), Vec::new());
-    for n in 0..20 {
-        let plan = Plan::new("rolled", &format!("lease-{n}"), &format!("holder-{n}"), 3_000, &cluster.apis(), n);
-        let mut holder = Holder::spawn(plan, Arc::clone(&history));
-        holder.granted().await?;
-        holders.push(holder);
-    }
+    eventually(async || says(&tenure(&cluster, "cluster upgrade --check", 0).await?, "that supports 4")).await?;
+    cluster.settled().await?;
 
-    let new_command = &format!("cluster limits --waiters-per-lease 7 --endpoints {}", cluster.api().addr);
-    for id in 1..=2 {
-        replace(&mut cluster, id, None).await?;
-        says(&tenure(&cluster, new_command, 1).await?, &format!("node {} supports only 4", id + 1))?;
+    // Two members elect a raft leader while the third is down.
+    cluster.kill_all()?;
+    cluster.replicas[..2].iter_mut().try_for_each(Replica::spawn)?;
+    for (replica, name) in cluster.replicas.iter_mut().zip(["first", "second"]) {
+        replica.ready().await?;
+        for answer in later_writes(replica, name).await? {
+            answer.map_err(anyhow::Error::msg)?;
+        }
     }
-    replace(&mut cluster, 3, None).await?;
-    says(
-        &eventually(async || tenure(&cluster, "cluster upgrade --check", 0).await).await?,
-        "is 6. Every program that supports 4",
-    )?;
-    for id in 1..=3 {
-        replace(&mut cluster, id, Some(&previous)).await?;
-    }
-
-    let mut renewals = 0;
-    for holder in holders {
-        let hold = holder.stop(Ending::Release).await?;
-        ensure!(hold.outcome == Outcome::Stopped(Ending::Release), "{hold:?}");
-        renewals += hold.renewals;
-    }
-    history.check()?;
-    println!("6 restarts with 6 snapshots received, {renewals} renewals of 20 leases of 3 s, none lost");
+    says(&tenure(&cluster, "revoke first", 1).await?, "node 3 does not answer")?;
+    cluster.start_all().await?;
+    eventually(async || tenure(&cluster, "revoke first", 0).await).await?;
+    cluster.settled().await?;
+    cluster.replica(3)?.kill()?;
+    tenure(&cluster, "revoke second", 0).await?;
     cluster.passed()
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn upgraded_cluster_needs_all_members_only_for_its_first_new_command() -> anyhow::Result<()> {
-    let Some(previous) = installed::previous_release()? else { return Ok(()) };
-    let mut cluster = Cluster::prepare("first-use", Settings::default())?;
-    for program in [Some(previous), None] {
-        cluster.kill_all()?;
-        cluster.replicas.iter_mut().for_each(|replica| replica.program.clone_from(&program));
-        cluster.start_all().await?;
-        cluster.settled().await?;
+async fn replica_with_users_writes_nothing_beside_the_first_release_and_says_why() -> anyhow::Result<()> {
+    let mut cluster = of_first_release("users", "").await?;
+    for words in ["init", "member --cluster prod 1", "user --cluster prod alice"] {
+        tenured(&cluster, &format!("cert {words} --dir ca"), 0).await?;
     }
-    for name in ["first", "second"] {
-        cluster.api().grant(api::acquire("default", name, "me", 600_000)).await?;
-    }
-    cluster.replica(3)?.kill()?;
-    says(&tenure(&cluster, "revoke first", 1).await?, "node 3 does not answer")?;
-    cluster.start_all().await?;
-    eventually(async || tenure(&cluster, "revoke first", 0).await).await?;
-    cluster.replica(3)?.kill()?;
-    tenure(&cluster, "revoke second", 0).await?;
+    let [ca, cert, key] = ["ca.pem", "member-1.pem", "member-1.key"].map(|file| cluster.dir().join("ca").join(file));
+    let replica = cluster.replica(1)?;
+    replica.kill()?;
+    releases::install(replica, None)?;
+    let section =
+        format!("\n[security]\ncluster = \"prod\"\n[security.client]\nca = {ca:?}\ncert = {cert:?}\nkey = {key:?}\n");
+    fs::write(&replica.config, fs::read_to_string(&replica.config)? + &section)?;
+    replica.spawn()?;
+    // The lease of the replica itself belongs to a principal, too.
+    logged(replica, "commands are refused").await?;
+    let as_user = "--ca ca/ca.pem --cert ca/user-alice.pem --key ca/user-alice.key --endpoints";
+    let acquire = format!("acquire job --holder web {as_user} {}", replica.api.addr);
+    eventually(async || says(&tenure(&cluster, &acquire, 1).await?, "node 2 supports only 1")).await?;
+    let old = cluster.replica(2)?;
+    ensure!(old.api.get("default", "job").await.is_err_and(|status| status.code() == tonic::Code::NotFound));
+    cluster.replicas.iter_mut().try_for_each(Replica::still_alive)?;
     cluster.passed()
 }
 
@@ -130,12 +105,10 @@ async fn new_cluster_uses_the_newest_version_and_keeps_changed_limits() -> anyho
         "Every program that supports 6",
     )?;
 
-    if let Some(previous) = installed::previous_release()? {
-        let old = cluster.add_replica(4)?;
-        old.program = Some(previous);
-        old.spawn()?;
-        let add = format!("cluster add-member 4 {}", old.peer_addr());
-        says(&tenure(&cluster, &add, 1).await?, "supports only cluster version 4")?;
-    }
+    let old = cluster.add_replica(4)?;
+    releases::install(old, Some(&releases::named(FIRST_RELEASE)?))?;
+    old.spawn()?;
+    let add = format!("cluster add-member 4 {}", old.peer_addr());
+    eventually(async || says(&tenure(&cluster, &add, 1).await?, "supports only cluster version 1")).await?;
     cluster.passed()
 }

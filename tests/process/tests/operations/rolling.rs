@@ -1,0 +1,261 @@
+//! Rolling upgrades from each release, with its real program. Members differ only in their programs, so all orders come
+//! down to one or two upgraded members, under a raft leader of either kind.
+
+use std::sync::Arc;
+
+use anyhow::{Context as _, bail, ensure};
+use futures::future::join_all;
+use serde_json::{Value, json};
+use tenure_client::Client;
+use tenure_tests::{
+    Api, Cluster, History, Settings, api,
+    releases::{self, Release},
+    replica::HANG_TIMEOUT,
+    v1,
+    workload::{Ending, Holder, Outcome, Plan},
+};
+use tokio::task::JoinSet;
+use tonic::Code;
+
+use crate::{
+    operator::{eventually, tenure},
+    upgrade::{NEWEST, later_writes},
+};
+
+/// The duration of the holds, which no slow election outlasts.
+const DURATION_MS: u64 = 15_000;
+
+/// A cluster between a release and this build.
+struct Roll {
+    cluster: Cluster,
+    release: Release,
+}
+
+impl Roll {
+    fn is_upgraded(&self, id: u64) -> bool {
+        self.cluster.replicas.iter().any(|replica| replica.id == id && replica.program.is_none())
+    }
+
+    async fn lead(&self, id: u64) -> anyhow::Result<()> {
+        eventually(async || {
+            self.cluster.api().cluster.transfer_leader(v1::TransferLeaderRequest { node_id: id }).await?;
+            ensure!(self.cluster.raft_leader().await? == id);
+            Ok(())
+        })
+        .await
+    }
+
+    fn logged(&self, words: &str) -> anyhow::Result<usize> {
+        self.cluster.replicas.iter().map(|replica| Ok(replica.log_text()?.matches(words).count())).sum()
+    }
+
+    /// Writes until the raft leader tries to send a snapshot to a stopped replica. No number of writes ensures that,
+    /// because the raft leader keeps the entries that it is trying to send.
+    async fn write_until_snapshot_is_needed(&mut self, id: u64) -> anyhow::Result<()> {
+        let (other, words) = (self.cluster.replica(id % 3 + 1)?.api.clone(), format!("sending a snapshot peer={id}"));
+        let before = self.logged(&words)?;
+        // A put that changes nothing fills the log, and not the snapshots.
+        let annotations = [("text".to_owned(), "x".repeat(1_000))].into();
+        let put = v1::PutRequest { name: "filler".into(), annotations, ..Default::default() };
+        eventually(async || {
+            for _ in 0..200 {
+                other.lease.clone().put(put.clone()).await?;
+            }
+            ensure!(self.logged(&words)? > before, "the raft leader still has the entries that replica {id} lacks");
+            Ok(())
+        })
+        .await
+    }
+
+    /// Starts a stopped replica with this build or with the release, after so many writes that it needs a snapshot.
+    async fn start_behind(&mut self, id: u64, upgraded: bool) -> anyhow::Result<()> {
+        let before = self.logged("snapshot received")?;
+        self.write_until_snapshot_is_needed(id).await?;
+        eventually(async || tenure(&self.cluster, "cluster upgrade --check", 1).await).await?;
+        releases::install(self.cluster.replica(id)?, (!upgraded).then_some(&self.release))?;
+        self.cluster.start_all().await?;
+        self.compare_states().await?;
+        ensure!(self.logged("snapshot received")? > before, "replica {id} needed no snapshot");
+        Ok(())
+    }
+
+    async fn stop(&mut self, id: u64) -> anyhow::Result<()> {
+        ensure!(self.cluster.replica(id)?.terminate().await?.success());
+        Ok(())
+    }
+
+    async fn compare_states(&mut self) -> anyhow::Result<()> {
+        let statuses = self.cluster.settled().await;
+        self.cluster.replicas.iter_mut().try_for_each(|replica| replica.still_alive())?;
+        let statuses = statuses?;
+        ensure!(statuses.iter().all(|status| status.state_hash == statuses[0].state_hash), "{statuses:?}");
+        Ok(())
+    }
+
+    /// Makes a replica the raft leader, and uses the cluster through every replica.
+    async fn use_under(&mut self, raft_leader: u64) -> anyhow::Result<()> {
+        self.lead(raft_leader).await?;
+        let supported = [1, 2, 3].map(|id| if self.is_upgraded(id) { NEWEST } else { self.release.version });
+        for replica in &self.cluster.replicas {
+            let at = || format!("at node {} under node {raft_leader} of {supported:?}", replica.id);
+            eventually(async || refusals_arrive(&replica.api).await).await.with_context(at)?;
+            let check = format!("cluster upgrade --check -o json --endpoints {}", replica.api.addr);
+            eventually(async || {
+                let report: Value = serde_json::from_str(&tenure(&self.cluster, &check, 0).await?.out)?;
+                let shown = [0, 1, 2].map(|n| report["members"][n]["supportedVersion"].clone());
+                ensure!(
+                    json!([shown, report["clusterVersion"]]) == json!([supported, supported.iter().min()]),
+                    "{report}"
+                );
+                Ok(())
+            })
+            .await
+            .with_context(at)?;
+            if supported.contains(&1) && self.is_upgraded(replica.id) {
+                for answer in later_writes(replica, "too-new").await? {
+                    ensure!(
+                        answer.as_ref().is_err_and(|why| why.contains("needs cluster version")),
+                        "{answer:?} {}",
+                        at()
+                    );
+                }
+            }
+            if self.is_upgraded(raft_leader) {
+                eventually(async || broken_rule_is_refused(&replica.api).await).await.with_context(at)?;
+            }
+        }
+        self.compare_states().await
+    }
+}
+
+/// Checks that the refusals of the raft leader keep their reasons on the way through a replica.
+async fn refusals_arrive(api: &Api) -> anyhow::Result<()> {
+    let Api { mut lease, mut cluster, .. } = api.clone();
+    let put = v1::PutRequest { namespace: "rolled".into(), name: "lease-0".into(), ..Default::default() };
+    let delete = |name: &str| v1::DeleteRequest { namespace: "rolled".into(), name: name.into(), ..Default::default() };
+    let codes = [
+        lease.put(v1::PutRequest { must_not_exist: true, ..put.clone() }).await.err(),
+        lease.put(v1::PutRequest { if_revision: 1, ..put }).await.err(),
+        lease.delete(delete("lease-0")).await.err(),
+        lease.delete(delete("missing")).await.err(),
+        cluster.remove_member(v1::RemoveMemberRequest { node_id: 9 }).await.err(),
+    ]
+    .map(|error| error.map(|status| status.code()));
+    let expected = [Code::AlreadyExists, Code::Aborted, Code::FailedPrecondition, Code::NotFound, Code::NotFound];
+    ensure!(codes == expected.map(Some), "{codes:?}");
+    // The releases keep bars and ended holds of one entry in different orders.
+    let name = format!("brief-{}", tenure_tests::clock::now());
+    let token = api.grant(api::acquire("rolled", &name, "brief", 60_000)).await?.token;
+    let bar = |namespace: &str| {
+        let (namespace, name, holder, request_id) = (namespace.into(), name.clone(), "late".into(), "1".into());
+        let mut lease = lease.clone();
+        async move { lease.release(v1::ReleaseRequest { namespace, name, token: 0, request_id, holder }).await }
+    };
+    tokio::try_join!(bar("a"), bar("b"), bar("c"), bar("a2"), api.release("rolled", &name, token))?;
+    Ok(())
+}
+
+/// Checks that a put with more labels than this build allows gets a refusal, and no unknown outcome.
+async fn broken_rule_is_refused(api: &Api) -> anyhow::Result<()> {
+    let labels = (0..65).map(|n| (format!("label-{n}"), String::new())).collect();
+    let answer = api.lease.clone().put(v1::PutRequest { name: "labelled".into(), labels, ..Default::default() }).await;
+    let is_refusal =
+        |status: &tonic::Status| status.code() == Code::InvalidArgument || status.message().contains("refused");
+    ensure!(answer.as_ref().is_err_and(is_refusal), "{answer:?}");
+    Ok(())
+}
+
+/// Starts holders that renew their leases at all replicas.
+async fn holders(cluster: &Cluster, history: &Arc<History>) -> anyhow::Result<Vec<Holder>> {
+    let (mut holders, apis) = (Vec::new(), cluster.apis());
+    for n in 0..12 {
+        let plan = Plan::new("rolled", &format!("lease-{n}"), &format!("holder-{n}"), DURATION_MS, &apis, n);
+        let mut holder = Holder::spawn(Plan { every: plan.every / 3, ..plan }, Arc::clone(history));
+        holder.granted().await?;
+        holders.push(holder);
+    }
+    Ok(holders)
+}
+
+/// Waits for a lease with the SDK, which follows the replicas through their restarts.
+async fn wait_for(name: String, endpoints: Vec<String>) -> anyhow::Result<()> {
+    let client = Client::builder().endpoints(endpoints).request_timeout(HANG_TIMEOUT).build()?;
+    let request = api::acquire("rolled", &name, "waiter", DURATION_MS);
+    let mut answers = client.raw().acquire(v1::AcquireRequest { wait_for: api::seconds(3_600), ..request });
+    loop {
+        match answers.next().await?.and_then(|answer| answer.result) {
+            Some(v1::acquire_response::Result::Queued(_)) => {}
+            Some(v1::acquire_response::Result::Granted(_)) => return Ok(()),
+            other => bail!("the wait for {name} has ended with {other:?}"),
+        }
+    }
+}
+
+async fn roll_from(release: Release) -> anyhow::Result<()> {
+    let mut cluster = Cluster::prepare("rolling", Settings { snapshot_log_bytes: "64KiB", ..Settings::default() })?;
+    cluster.replicas.iter_mut().try_for_each(|replica| releases::install(replica, Some(&release)))?;
+    cluster.start_all().await?;
+    let history = Arc::new(History::of("rolling"));
+    let (holders, mut waiters) = (holders(&cluster, &history).await?, JoinSet::new());
+    let mut endpoints: Vec<String> = cluster.apis().into_iter().map(|api| api.addr).collect();
+    for n in 0..3 {
+        endpoints.rotate_left(1);
+        waiters.spawn(wait_for(format!("lease-{n}"), endpoints.clone()));
+    }
+    let mut roll = Roll { cluster, release };
+
+    // The raft leader is upgraded first, and gets a snapshot of the release.
+    roll.use_under(1).await?;
+    roll.stop(1).await?;
+    roll.start_behind(1, true).await?;
+    roll.use_under(2).await?;
+    roll.use_under(1).await?;
+    // A follower is killed and upgraded, and the raft leader that is left of the release serves two new followers.
+    roll.cluster.replica(2)?.kill()?;
+    releases::install(roll.cluster.replica(2)?, None)?;
+    roll.cluster.start_all().await?;
+    roll.use_under(3).await?;
+    roll.use_under(2).await?;
+    // A member goes back, and gets a snapshot of this build.
+    roll.stop(1).await?;
+    roll.start_behind(1, false).await?;
+    // A new raft leader is killed, and so is the last member of the release, which leads until its upgrade.
+    for (raft_leader, upgraded) in [(2, 1), (3, 3)] {
+        roll.lead(raft_leader).await?;
+        roll.cluster.replica(raft_leader)?.kill()?;
+        roll.cluster.raft_leader().await?;
+        if upgraded != raft_leader {
+            roll.cluster.start_all().await?;
+            roll.compare_states().await?;
+            roll.stop(upgraded).await?;
+        }
+        releases::install(roll.cluster.replica(upgraded)?, None)?;
+        roll.cluster.start_all().await?;
+    }
+    roll.use_under(3).await?;
+    for answer in later_writes(&roll.cluster.replicas[0], "at-last").await? {
+        answer.map_err(anyhow::Error::msg)?;
+    }
+    if roll.release.version == NEWEST {
+        roll.stop(1).await?;
+        releases::install(roll.cluster.replica(1)?, Some(&roll.release))?;
+        roll.cluster.start_all().await?;
+    }
+    roll.compare_states().await?;
+
+    ensure!(waiters.try_join_next().is_none(), "a wait has ended before the hold");
+    for holder in holders {
+        let hold = holder.stop(Ending::Release).await?;
+        ensure!(hold.outcome == Outcome::Stopped(Ending::Release), "{hold:?}");
+    }
+    tokio::time::timeout(HANG_TIMEOUT, waiters.join_all()).await?.into_iter().try_for_each(|granted| granted)?;
+    history.check()?;
+    roll.cluster.passed()
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn cluster_rolls_from_every_release_under_every_raft_leader_and_loses_no_lease() -> anyhow::Result<()> {
+    let roll =
+        async |release: Release| roll_from(release.clone()).await.with_context(|| format!("from {}", release.name()));
+    join_all(releases::all()?.into_iter().map(roll)).await.into_iter().collect()
+}
