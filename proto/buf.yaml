@@ -24,3 +24,7 @@ breaking:
   use:
     # What is on disk and on the wire keeps its meaning, and JSON keeps its names.
     - WIRE_JSON
+  ignore_only:
+    # Refusal has the fields 1 to 3 of the first release, with their meaning there. The second release reserves them.
+    RESERVED_MESSAGE_NO_DELETE:
+      - proto/tenure/peer/v1/log.proto

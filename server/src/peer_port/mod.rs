@@ -328,7 +328,9 @@ impl peer_service_server::PeerService for PeerService {
         request: Request<ChangeMembersRequest>,
     ) -> Result<Response<ChangeMembersResponse>, Status> {
         self.check(request.metadata(), request.extensions(), CallKind::Other).await?;
-        Ok(Response::new((self.change_members)(request.into_inner()).await))
+        let answer = (self.change_members)(request.into_inner()).await;
+        let version = self.own.applied.as_ref().map_or(VERSION, |state| state.version_in_use());
+        members::answer_for(version, answer).map(Response::new)
     }
 
     async fn compare_members(&self, request: Request<CommittedMembers>) -> Result<Response<CommittedMembers>, Status> {

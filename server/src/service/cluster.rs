@@ -52,6 +52,9 @@ fn health(id: u64, reported: Option<&MemberProgress>, survey: &Survey) -> v1::Me
     let (problem, unchanged_ms) = match (reported, &answer) {
         (Some(reported), _) if !reported.problem.is_empty() => (reported.problem.as_str(), reported.unchanged_ms),
         (_, Err(why)) => (*why, 0),
+        (None, _) if survey.has_first_release() => {
+            ("runs, but no raft leader that is new enough tells how far it is", 0)
+        }
         (None, _) => ("runs, but there is no raft leader", 0),
         // A raft leader of the previous release reports no problems.
         (Some(reported), _) if !reported.reachable => ("does not answer the raft leader", 0),
