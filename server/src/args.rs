@@ -245,8 +245,8 @@ pub(crate) struct Serve {
 #[derive(Debug, clap::Args)]
 pub(crate) struct Logging {
     /// Log messages of this level and above: error, warn, info, debug or trace. Directives such as
-    /// "info,tenure_server::write=debug" work as well. The default is RUST_LOG, or else `log_level` of the
-    /// configuration, or else info.
+    /// "info,tenure_server::write=debug" work as well, and a module without a level logs everything. The default is
+    /// RUST_LOG, or else `log_level` of the configuration, or else info.
     #[arg(long, global = true, value_name = "LEVEL")]
     pub(crate) log_level: Option<String>,
     /// Write log lines in this format. The default is `log` of the configuration, or else text.

@@ -9,22 +9,36 @@ use tracing_subscriber::{EnvFilter, Registry, reload};
 /// The log levels of dependencies. Below these levels they repeat what the replica itself logs better, or are noise.
 const DEPENDENCY_LEVELS: &str = "openraft=error,raft_log=warn,chunked_wal=warn,sled=warn,h2=warn,hyper=warn,tonic=warn,\
                                  tower=warn,reqwest=warn,object_store=warn";
+/// The crates that log, besides those in [`DEPENDENCY_LEVELS`] and those of Tenure.
+const OTHER_CRATES: [&str; 7] = ["axum", "hyper_util", "mio", "opentelemetry", "rustls", "tokio", "tokio_util"];
 /// The levels that a caller may ask for. It may not name modules, because some dependencies would log credentials.
 const LEVELS: [&str; 5] = ["error", "warn", "info", "debug", "trace"];
 /// The longest time for which a caller may change the level.
 const MAX_DURATION: Duration = Duration::from_secs(24 * 3_600);
 
-/// Returns the filter for a level, or for directives such as `info,tenure_server::write=debug`.
+/// Returns the filter for a level, or for directives such as `info,tenure_server::write=debug`. A module
+/// without a level logs everything.
 ///
 /// # Errors
 /// A sentence that says what is wrong with them.
 pub fn parse(directives: &str) -> Result<EnvFilter, String> {
     // The parser would take a misspelt level for the name of a module, and nothing would be logged.
     let is_level = |word: &str| word.parse::<tracing::level_filters::LevelFilter>().is_ok() && !word.is_empty();
-    if let Some(wrong) = directives.split(',').find(|word| !word.contains('=') && !is_level(word)) {
+    let mut words = directives.split(',').filter(|word| !word.is_empty()).peekable();
+    let is_wrong = |word: &&str| !word.contains('=') && !is_level(word) && !names_a_module(word);
+    if let Some(wrong) = if words.peek().is_none() { Some(directives) } else { words.find(is_wrong) } {
         return Err(format!("\"{wrong}\" is no log level: use one of {}, or MODULE=LEVEL", LEVELS.join(", ")));
     }
     EnvFilter::builder().parse(format!("{DEPENDENCY_LEVELS},{directives}")).map_err(|error| error.to_string())
+}
+
+/// Tells whether a word is the path of a module, the name of a crate that logs, or a span in brackets.
+fn names_a_module(word: &str) -> bool {
+    let dependencies = DEPENDENCY_LEVELS.split(',').filter_map(|directive| directive.split('=').next());
+    word.contains("::")
+        || word.ends_with(']')
+        || word.starts_with("tenure")
+        || dependencies.chain(OTHER_CRATES).any(|name| name == word)
 }
 
 /// Checks a level and a duration that a caller asks for. The error has the name of the field and its rule.
@@ -93,5 +107,32 @@ impl LogLevel {
             earlier.abort();
         }
         Ok(())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn module_without_a_level_logs_everything() {
+        for (directives, module) in [
+            ("tenure_server::write", "tenure_server::write"),
+            ("info,tenure_server", "tenure_server"),
+            ("tenured,", "tenured"),
+            ("warn,openraft", "openraft"),
+            ("rustls", "rustls"),
+            ("[call]", "[call]"),
+        ] {
+            let filter = parse(directives).unwrap().to_string();
+            assert!(filter.split(',').any(|directive| directive == format!("{module}=trace")), "{filter}");
+        }
+    }
+
+    #[test]
+    fn misspelt_level_is_not_taken_for_a_module() {
+        for wrong in ["debgu", "warning", "tenure_server,verbose", "", ","] {
+            assert!(parse(wrong).unwrap_err().contains("is no log level"), "{wrong}");
+        }
     }
 }
