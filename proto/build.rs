@@ -7,6 +7,8 @@ use protox::prost_reflect::prost_types::FileDescriptorSet;
 
 const PUBLIC: &[&str] = &["tenure/v1/lease.proto", "tenure/v1/cluster.proto", "tenure/v1/access.proto"];
 const PEER: &[&str] = &["tenure/peer/v1/peer.proto", "tenure/peer/v1/log.proto", "tenure/peer/v1/pages.proto"];
+/// The messages whose deprecated fields are on the wire and not in the structs; `src/first_release.rs` says why.
+const WITH_TWINS: &[&str] = &["ResponseHeader", "Member", "AddMemberRequest"];
 
 fn main() -> Result<(), Box<dyn Error>> {
     println!("cargo::rerun-if-changed=proto");
@@ -17,13 +19,29 @@ fn main() -> Result<(), Box<dyn Error>> {
     // The compiler encodes the set itself, because the types of prost would drop the options with the HTTP routes.
     fs::write(out.join("tenure_v1.bin"), public.encode_file_descriptor_set())?;
     fs::write(out.join("methods.rs"), methods(&public.file_descriptor_set())?)?;
+    let mut all = protox::compile([PUBLIC, PEER].concat(), ["proto"])?;
+    leave_out_twins(&mut all);
     tonic_prost_build::configure()
         .bytes(".tenure.v1.Lease.holder_data")
         .bytes(".tenure.v1.AcquireRequest.holder_data")
         .boxed(".tenure.v1.Renewed.data_error")
         .bytes(".tenure.peer.v1")
-        .compile_fds(protox::compile([PUBLIC, PEER].concat(), ["proto"])?)?;
-    Ok(())
+        .compile_fds(all)?;
+    // This attribute must follow the derive, where no option of the generator puts one.
+    let mut code = fs::read_to_string(out.join("tenure.v1.rs"))?;
+    for name in WITH_TWINS {
+        let head = format!("pub struct {name} {{");
+        code = code.replace(&head, &format!("#[prost(prost_path = \"crate::first_release::plain\")]\n{head}"));
+    }
+    Ok(fs::write(out.join("tenure.v1.rs"), code)?)
+}
+
+/// Removes the deprecated fields of the messages in [`WITH_TWINS`].
+fn leave_out_twins(all: &mut FileDescriptorSet) {
+    let public = all.file.iter_mut().filter(|file| file.package() == "tenure.v1");
+    for message in public.flat_map(|file| &mut file.message_type).filter(|it| WITH_TWINS.contains(&it.name())) {
+        message.field.retain(|field| !field.options.as_ref().is_some_and(|options| options.deprecated()));
+    }
 }
 
 /// Writes an enum of all methods of the public API, so that code which must know every method can match on it.

@@ -4,8 +4,13 @@
 //! The crate has generated types only. Their users validate and convert them.
 #![allow(missing_docs, unreachable_pub, clippy::all, reason = "generated")]
 
+mod first_release;
+
 /// The public API.
 pub mod v1 {
+    #[doc(hidden)]
+    pub use hold::EndReason;
+
     tonic::include_proto!("tenure.v1");
     include!(concat!(env!("OUT_DIR"), "/methods.rs"));
 

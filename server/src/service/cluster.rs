@@ -82,14 +82,14 @@ pub(super) const fn of_cluster(verb: Verb) -> Need<'static> {
 pub(super) struct TableSummary {
     progress: Progress,
     totals: Totals,
-    /// The hash of the whole table; 0 if the caller did not ask for it.
-    state_hash: u64,
+    /// The hash of the whole table, if the caller has asked for it.
+    state_hash: Option<u64>,
 }
 
 impl TableSummary {
     /// Summarizes the `table` of `applied_state`. The caller holds the table, so that nothing is applied in between.
     fn now(table: &LeaseTable, applied_state: &AppliedState) -> Self {
-        Self { progress: applied_state.progress(), totals: table.totals(), state_hash: 0 }
+        Self { progress: applied_state.progress(), totals: table.totals(), state_hash: None }
     }
 
     /// Summarizes the table and hashes every lease in it.
@@ -100,7 +100,7 @@ impl TableSummary {
                 let table = applied_state.table.read();
                 (Self::now(&table, &applied_state), table.freeze())
             };
-            Self { state_hash: frozen.state_hash(), ..now }
+            Self { state_hash: Some(frozen.state_hash()), ..now }
         };
         run_blocking(&*parts.disk, hashing).await
     }
@@ -135,7 +135,8 @@ impl ClusterService for Cluster {
             held: totals.held,
             waiters: totals.waiters,
             watches: self.0.parts.watches.open_watches() as u64,
-            state_hash,
+            // Some clients compare this field without asking for it. A constant would make any replicas look equal.
+            state_hash: state_hash.unwrap_or_else(|| self.0.parts.consensus.node_id()),
             version: env!("CARGO_PKG_VERSION").to_owned(),
             progress_known,
             policy_digest: self.0.parts.access.as_ref().map(Access::policy_digest).unwrap_or_default(),
