@@ -19,6 +19,7 @@ use tenure_client::{
 use crate::{
     args::{Cluster, Output},
     fail::Failed,
+    first_release::MemberAddresses,
     print::{Printer, note},
     rows::or_dash,
     table::{Cell, Paint},
@@ -39,6 +40,8 @@ struct StatusView {
     cluster_id: String,
     served_by: u64,
     raft_leader_address: String,
+    /// The deprecated name of `raft_leader_address`.
+    raft_leader: String,
     term: u64,
     revision: u64,
     last_log_index: u64,
@@ -71,6 +74,8 @@ struct MemberView {
     peer_address: String,
     http_address: String,
     replica_id: String,
+    #[serde(flatten)]
+    deprecated: MemberAddresses,
 }
 
 impl From<&Member> for MemberView {
@@ -85,6 +90,7 @@ impl From<&Member> for MemberView {
             peer_address: member.peer_address.clone(),
             http_address: member.http_address.clone(),
             replica_id: member.replica_id.clone(),
+            deprecated: member.into(),
         }
     }
 }
@@ -158,6 +164,7 @@ fn status(printer: Printer, status: &StatusResponse) -> Result<(), Failed> {
         Some(Output::Json | Output::Yaml) => printer.document(&StatusView {
             cluster_id: header.cluster_id,
             served_by: header.served_by,
+            raft_leader: header.raft_leader_address.clone(),
             raft_leader_address: header.raft_leader_address,
             term: status.term,
             revision: header.revision,

@@ -12,6 +12,7 @@ mod context;
 mod elect;
 mod exec;
 mod fail;
+mod first_release;
 #[cfg(feature = "fuzzing")]
 #[doc(hidden)]
 pub mod fuzzing;

@@ -10,15 +10,25 @@ use serde::Serialize;
 use tenure_client::v1::{self, event, hold::EndReason, lease::State};
 
 use crate::{
+    first_release::{FlatLease, FlatLeases},
     manifest,
     text::{duration, json_duration, timestamp, to_the_millisecond},
 };
+
+/// A lease as it is printed alone: its manifest, and the same values side by side.
+#[derive(Debug, Serialize)]
+pub(crate) struct Lease {
+    #[serde(flatten)]
+    manifest: Manifest,
+    #[serde(flatten)]
+    deprecated: FlatLease,
+}
 
 /// A lease as a manifest that can be applied again. `metadata` and `spec` have the values that users set, and `status`
 /// has those that the cluster reports.
 #[derive(Debug, Serialize)]
 #[serde(rename_all = "camelCase")]
-pub(crate) struct Lease {
+struct Manifest {
     api_version: &'static str,
     kind: &'static str,
     metadata: Metadata,
@@ -45,7 +55,7 @@ struct Spec {
 /// take the lease.
 #[derive(Debug, Serialize)]
 #[serde(rename_all = "camelCase")]
-struct Status {
+pub(crate) struct Status {
     state: &'static str,
     #[serde(skip_serializing_if = "String::is_empty")]
     holder: String,
@@ -96,18 +106,19 @@ impl Lease {
             waited: duration(waiter.waited.as_ref()).map(json_duration),
             detached: waiter.detached,
         };
-        self.status.queue = queue.iter().map(waiter).collect();
+        self.manifest.status.queue = queue.iter().map(waiter).collect();
         self
     }
 }
 
 impl From<&v1::Lease> for Lease {
     fn from(lease: &v1::Lease) -> Self {
-        let (text, base64) = match std::str::from_utf8(&lease.holder_data) {
-            _ if lease.holder_data.is_empty() => (None, None),
-            Ok(text) => (Some(text.to_owned()), None),
-            Err(_) => (None, Some(base64(&lease.holder_data))),
-        };
+        Self { manifest: lease.into(), deprecated: lease.into() }
+    }
+}
+
+impl From<&v1::Lease> for Manifest {
+    fn from(lease: &v1::Lease) -> Self {
         Self {
             api_version: manifest::VERSION,
             kind: "Lease",
@@ -121,27 +132,38 @@ impl From<&v1::Lease> for Lease {
                 retention: duration(lease.retention.as_ref())
                     .map_or_else(|| manifest::FOREVER.to_owned(), json_duration),
             },
-            status: Status {
-                state: state(lease.state()),
-                holder: lease.holder.clone(),
-                last_holder: lease.last_holder.clone(),
-                holder_data: text,
-                holder_data_base64: base64,
-                token: lease.token,
-                duration: duration(lease.duration.as_ref()).map(json_duration),
-                expires_in: duration(lease.expires_in.as_ref()).map(json_duration),
-                acquire_time: time(lease.acquire_time.as_ref()),
-                renew_time: time(lease.renew_time.as_ref()),
-                create_time: time(lease.create_time.as_ref()),
-                transitions: lease.transitions,
-                waiters: lease.waiters,
-                queue: Vec::new(),
-                uid: lease.uid.clone(),
-                revision: lease.revision,
-                renew_revision: lease.renew_revision,
-                create_revision: lease.create_revision,
-                recent_holds: lease.recent_holds.iter().map(Hold::from).collect(),
-            },
+            status: lease.into(),
+        }
+    }
+}
+
+impl From<&v1::Lease> for Status {
+    fn from(lease: &v1::Lease) -> Self {
+        let (text, base64) = match std::str::from_utf8(&lease.holder_data) {
+            _ if lease.holder_data.is_empty() => (None, None),
+            Ok(text) => (Some(text.to_owned()), None),
+            Err(_) => (None, Some(base64(&lease.holder_data))),
+        };
+        Self {
+            state: state(lease.state()),
+            holder: lease.holder.clone(),
+            last_holder: lease.last_holder.clone(),
+            holder_data: text,
+            holder_data_base64: base64,
+            token: lease.token,
+            duration: duration(lease.duration.as_ref()).map(json_duration),
+            expires_in: duration(lease.expires_in.as_ref()).map(json_duration),
+            acquire_time: time(lease.acquire_time.as_ref()),
+            renew_time: time(lease.renew_time.as_ref()),
+            create_time: time(lease.create_time.as_ref()),
+            transitions: lease.transitions,
+            waiters: lease.waiters,
+            queue: Vec::new(),
+            uid: lease.uid.clone(),
+            revision: lease.revision,
+            renew_revision: lease.renew_revision,
+            create_revision: lease.create_revision,
+            recent_holds: lease.recent_holds.iter().map(Hold::from).collect(),
         }
     }
 }
@@ -153,7 +175,9 @@ pub(crate) struct Leases {
     api_version: &'static str,
     kind: &'static str,
     metadata: ListMetadata,
-    items: Vec<Lease>,
+    items: Vec<Manifest>,
+    #[serde(flatten)]
+    deprecated: FlatLeases,
 }
 
 #[derive(Debug, Serialize)]
@@ -168,7 +192,8 @@ impl Leases {
             api_version: "v1",
             kind: "List",
             metadata: ListMetadata { revision },
-            items: leases.iter().map(Lease::from).collect(),
+            items: leases.iter().map(Manifest::from).collect(),
+            deprecated: FlatLeases::new(leases, revision),
         }
     }
 }
@@ -308,7 +333,7 @@ mod tests {
             ..Default::default()
         };
         assert_eq!(
-            serde_json::to_string(&Lease::from(&lease)).unwrap(),
+            serde_json::to_string(&Manifest::from(&lease)).unwrap(),
             r#"{"apiVersion":"tenure.dev/v1","kind":"Lease","metadata":{"name":"job","namespace":"default","labels":{"app":"web"},"annotations":{}},"spec":{"retention":"forever"},"status":{"state":"HELD","holder":"a","holderData":"10.0.0.1:80","token":1800000000000000,"duration":"15s","expiresIn":"12.345s","acquireTime":"2023-11-14T22:13:20Z","transitions":0,"waiters":0,"revision":7,"renewRevision":0,"createRevision":0}}"#
         );
     }

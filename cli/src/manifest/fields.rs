@@ -51,6 +51,14 @@ impl Fields {
         self.take(field).is_some()
     }
 
+    /// Skips the copies that an export has beside its manifest, and which the field `mark` gives away. In a manifest
+    /// that somebody wrote, the same fields are mistakes.
+    pub(super) fn ignore_copies(&mut self, mark: &str, copies: &[&str]) {
+        if self.pairs.iter().any(|(key, _)| key.text == mark) {
+            self.pairs.retain(|(key, _)| !copies.contains(&key.text.as_str()));
+        }
+    }
+
     pub(super) fn text(&mut self, field: &'static str) -> Result<Option<String>, Wrong> {
         match self.take(field) {
             None => Ok(None),
@@ -127,6 +135,33 @@ const SERVER_METADATA: [&str; 10] = [
     "uid",
 ];
 
+/// The deprecated keys under which an export repeats the values of its manifest.
+const COPIES: [&str; 23] = [
+    "namespace",
+    "name",
+    "state",
+    "holder",
+    "lastHolder",
+    "holderData",
+    "holderDataBase64",
+    "token",
+    "duration",
+    "expiresIn",
+    "acquireTime",
+    "renewTime",
+    "createTime",
+    "transitions",
+    "waiters",
+    "uid",
+    "revision",
+    "renewRevision",
+    "createRevision",
+    "recentHolds",
+    "retention",
+    "labels",
+    "annotations",
+];
+
 /// Reads the fields that both kinds of leases have. Returns the lease, and the fields of `spec` for the caller to read.
 fn base(kind: &'static str, mut document: Fields, line: usize) -> Result<(Wanted, Option<Fields>), Wrong> {
     let metadata = document.mapping("metadata")?;
@@ -191,6 +226,7 @@ fn kept(fields: &mut Fields, field: &'static str) -> Result<Option<Option<Durati
 pub(super) fn tenure(mut document: Fields, line: usize) -> Result<Wanted, Wrong> {
     // The status is the state at the time of an export. It may include a hold, which must not be taken again.
     document.ignore("status");
+    document.ignore_copies("createRevision", &COPIES);
     let (mut wanted, spec) = base(TENURE, document, line)?;
     let Some(mut spec) = spec else { return Ok(wanted) };
     wanted.retention = kept(&mut spec, "retention")?;

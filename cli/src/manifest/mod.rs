@@ -137,6 +137,7 @@ fn of_any_kind(node: Node, path: &str, expected: Option<&str>) -> Result<Vec<Wan
             let typed = (kind == "LeaseList").then_some(version.as_str());
             let items = document.list("items")?;
             document.ignore("metadata");
+            document.ignore_copies("revision", &["leases", "revision"]);
             document.end()?;
             let mut all = Vec::new();
             for (i, item) in items.into_iter().enumerate() {

@@ -11,8 +11,9 @@ use saphyr_parser::{Event, Parser, ScalarStyle, ScanError, Span, StrInput, Tag};
 
 use super::tree::{Key, MAX_DEPTH, Node, Value, Wrong};
 
-/// The greatest number of values in a document. Aliases can make a small text very large.
-const MAX_VALUES: usize = 100_000;
+/// The greatest number of values in a document. Aliases can make a small text very large. An export has
+/// each value of a lease twice.
+const MAX_VALUES: usize = 200_000;
 
 /// Reads all documents up to the end, or up to the first error. `first_line` is the number that the first line of the
 /// text has in its file.
