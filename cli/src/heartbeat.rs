@@ -147,7 +147,6 @@ impl Shown {
             HeartbeatStatus::Stopped(error) => {
                 ("STOPPED", Paint::Red, None, error.as_ref().map_or_else(String::new, ToString::to_string))
             }
-            other => ("UNKNOWN", Paint::Plain, None, format!("{other:?}")),
         };
         self.lines.text(match self.printer.output {
             Some(Output::Json | Output::Yaml) => self.printer.one(&Change { time, state, token, message }),

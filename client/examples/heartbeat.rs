@@ -19,7 +19,6 @@ async fn main() -> Result<(), Box<dyn std::error::Error>> {
                 HeartbeatStatus::Beating { token } => println!("beating with token {token}"),
                 HeartbeatStatus::Lost(reason) => println!("lost: {reason}"),
                 HeartbeatStatus::Stopped(error) => return error.map_or(Ok(()), |error| Err(error.into())),
-                other => println!("{other:?}"),
             },
             _ = &mut ctrl_c => break,
         }

@@ -6,7 +6,7 @@ use tokio_util::sync::CancellationToken;
 ///
 /// It fires once, and stays so. Clones fire together; give one to everything that works under the lease.
 #[derive(Clone, Debug)]
-pub struct Cancellation(CancellationToken);
+pub struct Cancellation(pub(crate) CancellationToken);
 
 impl Cancellation {
     /// Makes a signal that fires with `token`, and that can fire before it.
@@ -14,7 +14,7 @@ impl Cancellation {
         Self(token.child_token())
     }
 
-    pub(crate) fn cancel(&self) {
+    pub(crate) fn fire(&self) {
         self.0.cancel();
     }
 

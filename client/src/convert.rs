@@ -233,7 +233,6 @@ pub(crate) fn verb(verb: Verb) -> v1::check_access_request::Verb {
 }
 
 /// The way back to the generated message, for programs that have code for it.
-#[cfg(feature = "raw")]
 mod to_wire {
     use super::{EndReason, HoldInfo, LeaseInfo, LeaseState, State, SystemTime, Timestamp, v1};
 

@@ -226,7 +226,7 @@ impl LeaderElection {
     /// the work could not be stopped; [`RunError::Campaign`] with the errors of [`LeaderElection::campaign`].
     pub async fn run<Work>(
         &self,
-        cancel: impl Future<Output = ()>,
+        cancel: impl IntoFuture<Output = ()>,
         on_started: impl FnOnce(Cancellation, u64) -> Work,
         on_stopped: impl FnOnce(),
         mut on_new_leader: impl FnMut(&Leader),
@@ -234,7 +234,7 @@ impl LeaderElection {
     where
         Work: Future<Output = ()> + Send + 'static,
     {
-        let mut cancel = std::pin::pin!(cancel);
+        let mut cancel = std::pin::pin!(cancel.into_future());
         let mut leaders = NewLeaders { election: self, watch: None, token: 0 };
         let mut campaign = std::pin::pin!(self.campaign());
         let leadership = loop {
@@ -294,7 +294,7 @@ impl LeaderElection {
                 () = &mut cancel, if stopped.is_none() => {
                     stopped = Some(clock.readings());
                     outcome = Ok(RunOutcome::Cancelled);
-                    work.stop.cancel();
+                    work.stop.fire();
                 }
                 reason = leadership.lost(), if !lost => {
                     lost = true;
@@ -312,7 +312,7 @@ impl LeaderElection {
                     // The work is stopped as after `cancel`, but the panic is the outcome.
                     outcome = Err(panicked);
                     stopped.get_or_insert_with(|| clock.readings());
-                    work.stop.cancel();
+                    work.stop.fire();
                 }
             }
         }
@@ -327,7 +327,7 @@ struct WorkTask {
 
 impl Drop for WorkTask {
     fn drop(&mut self) {
-        self.stop.cancel();
+        self.stop.fire();
         self.task.abort();
     }
 }

@@ -117,7 +117,6 @@ impl HeartbeatBuilder {
 }
 
 /// The status of a heartbeat.
-#[non_exhaustive]
 #[derive(Clone, Debug)]
 pub enum HeartbeatStatus {
     /// The node does not count as alive yet: no replica has answered, or another process has its name.

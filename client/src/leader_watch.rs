@@ -9,7 +9,6 @@ use tenure_proto::v1::{Lease, WatchRequest, event::Type, lease::State};
 use crate::{convert, error::Error, raw::RawClient, watch::WatchStream};
 
 /// An elected leader.
-#[non_exhaustive]
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Leader {
     /// The name of the candidate that leads.

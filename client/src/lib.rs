@@ -118,6 +118,7 @@ mod election;
 mod endpoints;
 mod error;
 mod fencing;
+mod first_release;
 #[cfg(feature = "fuzzing")]
 #[doc(hidden)]
 pub mod fuzzing;
@@ -153,6 +154,8 @@ pub use code::Code;
 pub use election::{ElectionBuilder, LeaderElection, Leadership, RunError, RunOutcome};
 pub use error::{Error, Failure};
 pub use fencing::{FencedError, FencedWriter};
+#[doc(hidden)]
+pub use first_release::*;
 pub use heartbeat::{Heartbeat, HeartbeatBuilder, HeartbeatStatus};
 pub use hold::LostReason;
 pub use info::{

@@ -18,7 +18,7 @@ fn public_api_is_the_one_that_is_listed() {
     let mut listing = String::new();
     for file in files {
         let name = file.file_stem().unwrap_or_default().to_string_lossy().into_owned();
-        if !["lib", "bugs", "fuzzing"].contains(&name.as_str()) {
+        if !["lib", "bugs", "first_release", "fuzzing"].contains(&name.as_str()) {
             // The module `clock` is public, and so are all public items in it.
             let gate = |item: &str| if name == "clock" { Some("") } else { exports.get(item).map(String::as_str) };
             listing.push_str(&public_items(&read(&file), gate));
@@ -59,7 +59,10 @@ fn public_items<'a>(source: &str, gate: impl Fn(&str) -> Option<&'a str>) -> Str
         let indent = line.len() - line.trim_start().len();
         let mut text = line.trim().to_owned();
         if text.starts_with("#[") {
-            if ["#[cfg(feature", "#[derive", "#[non_exhaustive"].iter().any(|kept| text.starts_with(kept)) {
+            if ["#[cfg(feature", "#[cfg_attr(not(feature", "#[derive", "#[doc(hidden)]", "#[non_exhaustive"]
+                .iter()
+                .any(|kept| text.starts_with(kept))
+            {
                 attributes.push_str(&format!("{}{text}\n", " ".repeat(indent)));
             }
             continue;
@@ -88,7 +91,7 @@ fn public_items<'a>(source: &str, gate: impl Fn(&str) -> Option<&'a str>) -> Str
                 _ if item.starts_with("pub trait") => indent == 4 && shown.starts_with("fn "),
                 _ => in_enum || (indent == 4 && shown.starts_with("pub ")),
             };
-            if is_public && shown != "}" {
+            if is_public && shown != "}" && !attributes.contains("#[doc(hidden)]") {
                 listing.push_str(&format!("{attributes}{}{shown}\n", " ".repeat(indent)));
             }
         }
