@@ -1,4 +1,4 @@
-# `buf lint proto` and `buf breaking proto --against ...` read this file; .ci/run runs both.
+# `buf lint proto` in .ci/run and `buf breaking` in tests/released/programs.sh read this file.
 version: v2
 modules:
   - path: proto
@@ -24,6 +24,8 @@ breaking:
   use:
     # What is on disk and on the wire keeps its meaning, and JSON keeps its names.
     - WIRE_JSON
+    # Code that is generated anew keeps its names, so no message, field or call may go.
+    - PACKAGE
   ignore_only:
     # Refusal has the fields 1 to 3 of the first release, with their meaning there. The second release reserves them.
     RESERVED_MESSAGE_NO_DELETE:

@@ -270,7 +270,7 @@ impl ClientBuilder {
     /// Sets the function that makes connections, for example through a proxy or in a simulation. It is called once for
     /// each endpoint, on a tokio runtime. The channel must connect lazily, and reconnect by itself. Default: the TCP of
     /// this machine.
-    #[cfg(feature = "raw")]
+    #[cfg_attr(not(feature = "raw"), doc(hidden), deprecated(note = "enable the feature `raw`"))]
     pub fn dial(
         mut self,
         dial: impl Fn(&tonic::transport::Endpoint) -> tonic::transport::Channel + Send + Sync + 'static,

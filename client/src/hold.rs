@@ -34,6 +34,9 @@ pub enum LostReason {
     Released,
     /// This process dropped the guard. The cluster ends the hold when it runs out.
     Dropped,
+    #[doc(hidden)]
+    #[deprecated(note = "`Leadership::proclaim` keeps its token, so this never happens")]
+    Superseded,
 }
 
 impl fmt::Display for LostReason {
@@ -45,6 +48,8 @@ impl fmt::Display for LostReason {
             Self::Ended { reason } => write!(f, "the cluster ended it: {reason}"),
             Self::Released => f.write_str("it was released"),
             Self::Dropped => f.write_str("its guard was dropped"),
+            #[expect(deprecated, reason = "programs of the first release match on it")]
+            Self::Superseded => f.write_str("it was superseded"),
         }
     }
 }

@@ -5,6 +5,7 @@ mod clock_jumps;
 mod edge_cases;
 mod elections;
 mod examples;
+mod first_release;
 mod leases;
 mod names;
 mod nodes;
