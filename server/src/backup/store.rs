@@ -55,7 +55,10 @@ impl Folder {
             }
             BackupTarget::S3 { bucket, prefix } => {
                 let retry = RetryConfig { max_retries: 3, ..RetryConfig::default() };
-                let builder = AmazonS3Builder::from_env().with_http_connector(crate::net::StoreConnector).with_bucket_name(bucket).with_retry(retry);
+                let builder = AmazonS3Builder::from_env()
+                    .with_http_connector(crate::net::StoreConnector)
+                    .with_bucket_name(bucket)
+                    .with_retry(retry);
                 // Some stores lack DeleteObjects, which the library would use even for one key.
                 let store = builder.with_disable_bulk_delete(true).build()?;
                 let folder = |path| Self { store: Arc::new(store.clone()), path, listing: Listing::S3(store.clone()) };
