@@ -3,7 +3,10 @@
 //! The applied log tells which version is in use, so most commands cost one comparison. Only for a newer version are
 //! the members asked (docs/decisions/0026).
 
-use std::time::Duration;
+use std::{
+    sync::atomic::{AtomicU32, Ordering},
+    time::Duration,
+};
 
 use tokio::time::{sleep, timeout};
 
@@ -24,18 +27,23 @@ pub(super) struct VersionGate {
     consensus: Consensus,
     proposer: Proposer,
     peers: Peers,
+    /// The newest version that was seen in use. It spares commands the wait for the table while an entry is applied.
+    seen_in_use: AtomicU32,
     /// The commands that wait for a survey. They share it, so that refused commands cannot flood the peer ports.
     surveys: Batcher<Survey>,
 }
 
 impl VersionGate {
     pub(super) fn new(consensus: Consensus, proposer: Proposer, peers: Peers) -> Self {
-        Self { consensus, proposer, peers, surveys: Batcher::default() }
+        Self { consensus, proposer, peers, seen_in_use: AtomicU32::new(FIRST_VERSION), surveys: Batcher::default() }
     }
 
     /// Tells whether this replica knows without asking that all members read a format.
     pub(super) fn is_open(&self, needed: u32) -> bool {
-        needed == FIRST_VERSION || needed <= self.proposer.applied().version_in_use()
+        if needed > self.seen_in_use.load(Ordering::Relaxed) {
+            self.seen_in_use.fetch_max(self.proposer.applied().version_in_use(), Ordering::Relaxed);
+        }
+        needed <= self.seen_in_use.load(Ordering::Relaxed)
     }
 
     /// Finds out whether all members read a format.
