@@ -2,7 +2,7 @@
 
 import json
 import subprocess
-from datetime import datetime, timezone
+from datetime import UTC, datetime
 
 from api import TIMEOUT, TRANSIENT, acquire_request, path, until
 from cluster import BIN_DIR
@@ -13,7 +13,7 @@ HOLDER = "worker"
 
 
 def now():
-    return datetime.now(timezone.utc).strftime("%Y-%m-%dT%H:%M:%S.%fZ")
+    return datetime.now(UTC).strftime("%Y-%m-%dT%H:%M:%S.%fZ")
 
 
 def kube_path(key):
