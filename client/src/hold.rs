@@ -123,6 +123,7 @@ impl Hold {
         &self.ended
     }
 
+    #[expect(clippy::misnamed_getters, reason = "the other deadline is on a clock that the user cannot read")]
     pub(crate) fn deadline(&self) -> Readings {
         self.state().shown_deadline
     }
@@ -132,7 +133,7 @@ impl Hold {
         let state = self.state();
         match state.lost {
             None | Some(LostReason::NotRenewed(_) | LostReason::Dropped) => self.clock.readings().until(state.deadline),
-            Some(LostReason::Ended { .. } | LostReason::Released) => Duration::ZERO,
+            Some(_) => Duration::ZERO,
         }
     }
 

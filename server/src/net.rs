@@ -2,6 +2,7 @@
 //! simulator.
 
 pub(crate) mod hints;
+mod dual_stack;
 mod stores;
 mod tcp;
 

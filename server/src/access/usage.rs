@@ -217,6 +217,14 @@ impl Usage {
 mod tests {
     use super::*;
 
+    #[test]
+    fn refusals_beyond_the_budget_are_counted_and_not_recorded() {
+        let (callers, name) = (Callers::default(), Arc::from("user:alice"));
+        let usage = callers.usage_of(&name);
+        assert_eq!((0..130).filter(|_| usage.may_record_refusal(7)).count(), RECORDED_REFUSALS as usize);
+        assert_eq!(callers.take_counts(), [(name, [0, 30])]);
+    }
+
     fn begin(usage: &Arc<Usage>, kind: CallKind, quota: &Quota) -> Result<CountedCall, Status> {
         usage.begin_call("user:alice", None, kind, quota, 0)
     }
@@ -242,10 +250,10 @@ mod tests {
     fn budget_of_calls_fills_up_within_a_second() {
         let usage = Usage::default();
         for _ in 0..4 {
-            usage.count_request(7, 4).expect("a full budget");
+            usage.requests.take(7, 4).expect("a full budget");
         }
-        assert_eq!(usage.count_request(7, 4), Err(Duration::from_millis(250)));
-        usage.count_request(250_000_007, 4).expect("a quarter of a second later");
+        assert_eq!(usage.requests.take(7, 4), Err(Duration::from_millis(250)));
+        usage.requests.take(250_000_007, 4).expect("a quarter of a second later");
     }
 
     #[test]
@@ -259,7 +267,7 @@ mod tests {
         }
         assert!(callers.0.lock().callers.len() <= MANY_CALLERS);
         assert!(Arc::ptr_eq(&in_use, &callers.usage_of(&name(0))));
-        assert_eq!(callers.take_renewed(), [(name(1), 5)]);
-        assert!(callers.take_renewed().is_empty());
+        assert_eq!(callers.take_counts(), [(name(1), [5, 0])]);
+        assert!(callers.take_counts().is_empty());
     }
 }
