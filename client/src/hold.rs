@@ -48,7 +48,7 @@ impl fmt::Display for LostReason {
             Self::Ended { reason } => write!(f, "the cluster ended it: {reason}"),
             Self::Released => f.write_str("it was released"),
             Self::Dropped => f.write_str("its guard was dropped"),
-            #[expect(deprecated, reason = "programs of the first release match on it")]
+            #[allow(deprecated, reason = "programs of the first release match on it")]
             Self::Superseded => f.write_str("it was superseded"),
         }
     }
