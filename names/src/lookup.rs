@@ -168,7 +168,8 @@ impl Name {
             );
         }
         self.ended(number).await;
-        let (error, known) = (self.state.borrow().error.clone(), self.known());
+        let error = self.state.borrow().error.clone();
+        let known = self.known();
         let health = match error {
             Some(_) => Health::Failing,
             None if is_slow => Health::Slow,

@@ -121,7 +121,8 @@ fn name_that_was_used_least_recently_is_forgotten() {
         names.remember("kept", &[ip(1)]);
         names.remember(&format!("n{number}"), &[ip(1)]);
     }
-    assert_eq!((names.table().len(), names.known("n0"), names.known("kept")), (MAX_NAMES, vec![], vec![ip(1)]));
+    assert_eq!(names.table().len(), MAX_NAMES);
+    assert_eq!((names.known("n0"), names.known("kept")), (vec![], vec![ip(1)]));
 }
 
 #[tokio::test]
