@@ -22,7 +22,7 @@ fn bars_and_ended_holds_of_one_entry_keep_their_order() {
     let mut fixture = first_release();
     let token = fixture.grant(1, "a", "x");
     fixture.at(2, [release_request("b", "x", "1"), release_request("other.b", "x", "1"), release("a", token)]);
-    assert_eq!(fixture.table.state_hash(), 5754810707127481526);
+    assert_eq!(fixture.table.state_hash(), 5_754_810_707_127_481_526);
     assert!(through_a_snapshot(&fixture.table).follows_first_rules());
     fixture.table.follow_first_rules(false);
     assert!(!through_a_snapshot(&fixture.table).follows_first_rules());
@@ -37,7 +37,7 @@ fn events_are_bounded_only_by_their_number_until_the_rules_change() {
     };
     let floor = fixture.table.watch_floor();
     fixture.at(1, (1_000..4_500).map(edit));
-    assert_eq!(fixture.table.state_hash(), 17561126099882288646);
+    assert_eq!(fixture.table.state_hash(), 17_561_126_099_882_288_646);
     fixture.table = through_a_snapshot(&fixture.table);
     assert_eq!(fixture.table.watch_floor(), floor);
     fixture.table.follow_first_rules(false);
@@ -61,5 +61,5 @@ fn no_bar_is_forgotten_early_and_two_million_refuse_every_new_request() {
     let refused = Outcome::Refused(Refusal::TooManyEnded { retry_ms: 300_000 });
     assert_eq!(outcomes[..2], [refused.clone(), refused]);
     assert!(matches!(outcomes[2], Outcome::Ended { token: 0, .. }), "{outcomes:?}");
-    assert_eq!(fixture.table.state_hash(), 11803080806102549459);
+    assert_eq!(fixture.table.state_hash(), 11_803_080_806_102_549_459);
 }
