@@ -34,7 +34,6 @@ use crate::{
     consensus::RaftLeadership,
     peer::{Node, Peers},
     telemetry::Span,
-    wire::entry::FIRST_VERSION,
 };
 
 /// The largest number of commands in a message. The limit on its bytes is below every limit on a message between
@@ -332,7 +331,7 @@ impl<S: Stream<Item = Result<ForwardRequest, Status>> + Send + Unpin> ForwardRes
             // A command that no client may send, or that no replica can apply, must never reach the log.
             match rules::check(&command, self.proposer.limits()) {
                 Ok(()) => self.proposer.enqueue(Arc::new(command), SourceKey(job.source), reply),
-                Err(violations) if self.proposer.applied().version_in_use() == FIRST_VERSION => {
+                Err(violations) if self.proposer.applied().table.read().follows_first_rules() => {
                     reply.send(Ok(as_refusal(violations)));
                 }
                 Err(violations) => reply.send(Err(SubmitFailure::Invalid(violations))),
