@@ -14,6 +14,8 @@ fn public_api_is_the_one_that_is_listed() {
     let read = |file: &Path| fs::read_to_string(file).unwrap_or_else(|error| panic!("{}: {error}", file.display()));
     let exports = exports(&read(&folder.join("src/lib.rs")));
     let mut files: Vec<_> = fs::read_dir(folder.join("src")).unwrap().map(|entry| entry.unwrap().path()).collect();
+    // The modules in folders have no public items.
+    files.retain(|file| file.is_file());
     files.sort();
     let mut listing = String::new();
     for file in files {

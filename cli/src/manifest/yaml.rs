@@ -340,7 +340,7 @@ mod tests {
             let alias = format!("*a{}", level - 1);
             text.push_str(&format!("a{level}: &a{level} [{}]\n", [alias.as_str(); 10].join(", ")));
         }
-        assert!(wrong(&text).message.contains("more than 100000 values"), "{:?}", wrong(&text));
+        assert!(wrong(&text).message.contains("more than 200000 values"), "{:?}", wrong(&text));
         assert!(wrong(&"[".repeat(5_000)).message.len() < 200);
         assert!(wrong("a: &a [*a]").message.contains("not complete yet"));
     }

@@ -277,7 +277,7 @@ impl Permissions {
         }
     }
 
-    /// Records that the caller was refused for another reason than a missing right.
+    /// Records a refusal that [`Self::check`] has not made.
     pub(crate) fn record_refusal(&self, need: &Need<'_>, why: &str) {
         if let Some(caller) = &self.0 {
             let record = || Record { allowed: false, missing: Some(shortened(why).to_owned()), ..caller.record(need) };

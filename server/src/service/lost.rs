@@ -80,8 +80,14 @@ pub(super) fn record_holds_of_others<'a>(
 /// holder of such a lease is not shown. An entry that is being applied is waited for here: nobody renews without a right
 /// because the replica is busy.
 fn forbidden(parts: &ReplicaParts, permissions: &Permissions, renew: &peer::Renew) -> Vec<(usize, v1::Lost)> {
-    let may_acquire =
-        |namespace: &str, name: &str| permissions.refuse_early(&of_lease(Verb::Acquire, namespace, name)).is_ok();
+    let may_acquire = |namespace: &str, name: &str| {
+        let need = of_lease(Verb::Acquire, namespace, name);
+        let is_allowed = permissions.allow(&need);
+        if !is_allowed && permissions.are_audited() {
+            permissions.record_refusal(&need, &permissions.explain(&need).unwrap_or_else(|missing| missing));
+        }
+        is_allowed
+    };
     let table = parts.applied_state.table.read();
     let reason = |index: usize, token: u64| {
         let named = renew.keys.get(index).filter(|key| !key.name.is_empty());
