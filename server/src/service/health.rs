@@ -1,4 +1,4 @@
-//! Reports gRPC health as grpc/health/v1/health.proto specifies it.
+//! Reports gRPC health as the protocol `grpc.health.v1` specifies it.
 //!
 //! The service "" is the whole server, and is serving until the replica shuts down. `tenure.v1.LeaseService` is serving
 //! while clients may be sent to this replica, as [`Readiness`] has it. The other services answer without a raft leader,
