@@ -44,7 +44,7 @@ async fn an_export_restores_what_people_have_set_and_takes_no_hold() -> anyhow::
     };
 
     // The labels change after the export. The import restores them, and the holder does not notice.
-    let changed = yaml.replace("app: \"on\"", "app: none\n    more: label");
+    let changed = yaml.replacen("app: \"on\"", "app: none\n    more: label", 1);
     ensure!(changed != yaml, "{yaml}");
     fed(&cluster, &["apply", "-f", "-"], &changed).await?.exited(0)?;
     ensure!(lease().await?["metadata"]["labels"]["more"] == "label");
