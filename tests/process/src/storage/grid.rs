@@ -301,8 +301,15 @@ impl GridRun {
                 self.start(id)?;
             }
         }
-        round.counts.refused += self.supervise(OUTAGE_LASTS, cause).await?;
-        ensure!(self.noticed() > 0, "nobody notices");
+        // A busy machine may need longer than one outage to start the replicas.
+        let begun = clock::now();
+        loop {
+            round.counts.refused += self.supervise(OUTAGE_LASTS, cause).await?;
+            if self.noticed() > 0 {
+                break;
+            }
+            ensure!(clock::since(begun) < HANG_TIMEOUT, "nobody notices");
+        }
         self.end()?;
         self.recover(cause).await.context("the cause is gone")?;
         for api in self.cluster.apis() {
