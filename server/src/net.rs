@@ -1,8 +1,8 @@
 //! The network of a replica. Listeners and connectors are passed in, so that the same replica runs on TCP and in a
 //! simulator.
 
-pub(crate) mod hints;
 mod dual_stack;
+pub(crate) mod hints;
 mod stores;
 mod tcp;
 
