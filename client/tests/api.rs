@@ -22,8 +22,10 @@ fn public_api_is_the_one_that_is_listed() {
         let name = file.file_stem().unwrap_or_default().to_string_lossy().into_owned();
         if !["lib", "bugs", "first_release", "fuzzing"].contains(&name.as_str()) {
             // The module `clock` is public, and so are all public items in it.
-            let gate = |item: &str| if name == "clock" { Some("") } else { exports.get(item).map(String::as_str) };
-            listing.push_str(&public_items(&read(&file), gate));
+            let source = read(&file);
+            let is_of_clock = |item: &str| name == "clock" && !source.contains(&format!("pub(crate) struct {item} "));
+            let gate = |item: &str| if is_of_clock(item) { Some("") } else { exports.get(item).map(String::as_str) };
+            listing.push_str(&public_items(&source, gate));
         }
     }
     if env::var_os(RENEW).is_some() {
