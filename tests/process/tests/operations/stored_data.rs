@@ -1,4 +1,4 @@
-//! What a release has stored opens whole.
+//! The present build opens everything that a release has stored, and finds it whole.
 
 use anyhow::ensure;
 use tenure_tests::{
