@@ -111,8 +111,9 @@ def check(driver, operation, arguments, succeeds):
     changes = succeeds and operation != "get" and not isinstance(driver, KubernetesDryRun)
     assert (cluster.lease(driver.key) != before) == changes
     refusals = [record for record in cluster.refusals(driver.user) if record.get("name") == driver.name]
-    # The command line looks up the token before it revokes.
-    refusals = [record for record in refusals if operation == "get" or record["verb"] != "get"]
+    if isinstance(driver, Grpc) and operation == "revoke":
+        # The command line looks up the token first, which is a call of its own.
+        refusals = [record for record in refusals if record["verb"] != "get"]
     assert len(refusals) == (0 if succeeds else 1), refusals
 
 
