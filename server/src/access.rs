@@ -39,13 +39,14 @@ pub(crate) use self::{
 };
 pub use self::{permissions::explain_policy, tokens::PREFIX as TOKEN_PREFIX};
 use crate::{
-    admission::{Caller, LogThrottle},
+    admission::Caller,
     certificate_owner::CertificateOwner,
     clock::Clock,
     config::{ClientSecurity, JwtIssuer, KeySetSource, TlsMode},
     disk::{SharedDisk, run_blocking},
+    log_throttle::LogThrottle,
     net::SharedConnector,
-    service::status,
+    reasons,
     tls::RELOAD_INTERVAL,
 };
 
@@ -327,7 +328,7 @@ impl Access {
         if let Some(token) = token {
             return self.owner_of_token(token).map(Some);
         }
-        let invalid = |why: String| status::CREDENTIALS_INVALID.status(why);
+        let invalid = |why: String| reasons::CREDENTIALS_INVALID.status(why);
         match caller.and_then(Caller::certificate_owner) {
             None => Ok(None),
             Some(Ok(CertificateOwner::User(user))) => {
@@ -349,18 +350,18 @@ impl Access {
     fn owner_of_token(&self, token: &str) -> Result<Principal, Status> {
         let (loaded, now) = (self.loaded(), self.now());
         let expired = |ago| {
-            status::CREDENTIALS_EXPIRED
+            reasons::CREDENTIALS_EXPIRED
                 .status(format!("the token expired {ago} s ago: get another, and send the same again"))
         };
         if !token.starts_with(TOKEN_PREFIX) {
             return loaded.issuers.verify(token, now).map_err(|refusal| match refusal {
-                Refusal::Invalid(why) => status::CREDENTIALS_INVALID.status(why),
+                Refusal::Invalid(why) => reasons::CREDENTIALS_INVALID.status(why),
                 Refusal::Expired(ago) => expired(ago),
                 Refusal::UnknownKey(key) => self.0.key_sets.refuse_unknown_key(&key, &loaded.files.key_sets),
             });
         }
         let owner = loaded.tokens.find(token);
-        let owner = owner.ok_or_else(|| status::CREDENTIALS_INVALID.status("the token is not known here"))?;
+        let owner = owner.ok_or_else(|| reasons::CREDENTIALS_INVALID.status("the token is not known here"))?;
         if let Some(expires_at) = owner.expires_at.filter(|expires_at| now >= *expires_at) {
             return Err(expired(now - expires_at));
         }

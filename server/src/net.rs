@@ -19,8 +19,8 @@ use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 pub use self::tcp::TcpConnector;
 pub(crate) use self::{stores::StoreConnector, tcp::Network};
 use crate::{
-    admission::LogThrottle,
     certificate_owner::{CertificateOwner, VerifiedOwner},
+    log_throttle::LogThrottle,
 };
 
 /// A byte stream in both directions.

@@ -47,10 +47,10 @@ use self::{
     material::{Files, Material, WallClock},
 };
 use crate::{
-    admission::LogThrottle,
     clock::Clock,
     config::{TlsMode, TlsSettings},
     disk::{SharedDisk, run_blocking},
+    log_throttle::LogThrottle,
     net::{Conn, SharedConnector},
 };
 

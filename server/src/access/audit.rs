@@ -19,9 +19,9 @@ use anyhow::Context as _;
 use serde::Serialize;
 
 use crate::{
-    admission::LogThrottle,
     clock::Clock,
     config::{AuditLevel, AuditOnFull, AuditSettings},
+    log_throttle::LogThrottle,
 };
 
 /// The greatest number of lines that wait for the disk.

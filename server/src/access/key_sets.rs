@@ -24,7 +24,7 @@ use crate::{
     config::{JwtIssuer, KeySetSource, KeySetUrl},
     disk::{SharedDisk, run_blocking},
     net::{Conn, SharedConnector},
-    service::status,
+    reasons,
     tls::{connect_by_host_name, pem},
 };
 
@@ -142,8 +142,8 @@ impl KeySets {
             |place: &usize| self.issuers.get(*place)?.as_ref()?.ask_for(key.digest, searched.get(*place)?.as_ref());
         // Each of them is asked, although one reason is enough.
         key.issuers.iter().map(ask).fold(None, Option::or).map_or_else(
-            || status::CREDENTIALS_INVALID.status("the token is signed with a key that its issuer does not have"),
-            |why| status::ISSUER_KEYS_MISSING.status(why),
+            || reasons::CREDENTIALS_INVALID.status("the token is signed with a key that its issuer does not have"),
+            |why| reasons::ISSUER_KEYS_MISSING.status(why),
         )
     }
 }

@@ -17,7 +17,7 @@ use super::{
     usage::{CallKind, Usage},
     verb::{Entry, entry},
 };
-use crate::{admission::Caller, service::status};
+use crate::{admission::Caller, reasons};
 
 /// Authenticates calls, and adds [`Permissions`] to them. Without access control, calls pass unchanged.
 #[derive(Clone, Debug)]
@@ -92,7 +92,7 @@ impl Access {
         let authenticated = bearer(headers).and_then(|token| match self.authenticate(caller, token)? {
             Some(principal) => Ok(Some(principal)),
             None if self.accepts_all() => Ok(None),
-            None => Err(status::CREDENTIALS_MISSING.status(
+            None => Err(reasons::CREDENTIALS_MISSING.status(
                 "this replica authenticates its callers: show a client certificate, or send a token (authorization: Bearer ...)",
             )),
         });
@@ -171,6 +171,6 @@ fn bearer(headers: &HeaderMap) -> Result<Option<&str>, Status> {
         scheme.eq_ignore_ascii_case("bearer").then(|| token.trim())
     });
     token.map(Some).ok_or_else(|| {
-        status::CREDENTIALS_INVALID.status("the header authorization must occur once, and be \"Bearer \" with a token")
+        reasons::CREDENTIALS_INVALID.status("the header authorization must occur once, and be \"Bearer \" with a token")
     })
 }

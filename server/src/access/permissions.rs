@@ -12,7 +12,7 @@ use super::{
     policy::{Policy, Rights},
     usage::{CallKind, CountedCall, Usage},
 };
-use crate::{admission::Source, server_identity, service::status, write::Sender};
+use crate::{admission::Source, reasons, server_identity, write::Sender};
 
 /// The caller of a call, and everything that it may do. The default is that of a replica that authenticates nobody:
 /// everything is allowed.
@@ -219,7 +219,7 @@ impl Permissions {
             ("namespace", need.namespace.unwrap_or_default().to_owned()),
             ("name", need.name.unwrap_or_default().to_owned()),
         ];
-        Err(status::RIGHT_MISSING.with(missing, metadata))
+        Err(reasons::RIGHT_MISSING.with(missing, metadata))
     }
 
     /// Refuses early what a later [`Self::check`] would refuse. What is allowed leaves no record yet.
@@ -260,7 +260,7 @@ impl Permissions {
         let audit = self.0.as_ref().and_then(|caller| caller.access.0.audit.as_ref());
         if audit.is_some_and(Audit::must_refuse) {
             return Err(
-                status::OVERLOADED.status("not applied: the audit of this replica has no room, and must be complete")
+                reasons::OVERLOADED.status("not applied: the audit of this replica has no room, and must be complete")
             );
         }
         Ok(())
@@ -305,14 +305,14 @@ impl Permissions {
             let until = token.unwrap_or(Duration::MAX).min(caller.access.max_connection_age() + EXPIRY_GRACE);
             let elapsed = Duration::from_secs(caller.access.now().saturating_sub(caller.began_at));
             tokio::time::sleep(until.saturating_sub(elapsed)).await;
-            status::CREDENTIALS_EXPIRED
+            reasons::CREDENTIALS_EXPIRED
                 .status("the credentials of this stream are too old: begin it anew with present ones")
         };
         let lost = async {
             let mut changes = caller.access.0.current.subscribe();
             loop {
                 if caller.principal.credential != Credential::Certificate && !caller.has_present_tokens() {
-                    return status::CREDENTIALS_EXPIRED
+                    return reasons::CREDENTIALS_EXPIRED
                         .status("the tokens that this replica accepts have changed: begin the stream anew");
                 }
                 if let Some(need) = &need

@@ -15,7 +15,7 @@ use tonic::Status;
 use super::policy::Quota;
 use crate::{
     admission::{Caller, Totals},
-    service::status,
+    reasons,
 };
 
 /// The number of callers from which on those that use nothing are looked for and forgotten.
@@ -169,7 +169,7 @@ impl Usage {
         quota: &Quota,
         now: u64,
     ) -> Result<CountedCall, Status> {
-        let exceeded = |reason: status::Reason, quota: &str, limit: usize, what: &str| {
+        let exceeded = |reason: reasons::Reason, quota: &str, limit: usize, what: &str| {
             let message = format!("not applied: {name} may have {limit} {what} at this replica");
             let metadata = [("scope", "principal"), ("quota", quota), ("limit", &limit.to_string())];
             reason.with(message, metadata.map(|(key, value)| (key, value.to_owned())))
@@ -178,7 +178,7 @@ impl Usage {
             let limit = quota.connections.unwrap_or(usize::MAX);
             let bytes = quota.request_bytes.unwrap_or(usize::MAX);
             if !connection.count_connection_for(&self.totals, limit, bytes) {
-                return Err(exceeded(status::TOO_MANY_CALLS, "connections", limit, "connections"));
+                return Err(exceeded(reasons::TOO_MANY_CALLS, "connections", limit, "connections"));
             }
         }
         if kind != CallKind::Renewal {
@@ -186,8 +186,8 @@ impl Usage {
         }
         let call = CountedCall { usage: Arc::clone(self), kind };
         let limits = [
-            (status::TOO_MANY_CALLS, "calls", quota.calls, "calls under way"),
-            (status::TOO_MANY_WATCHES, "watches", quota.watches, "watches"),
+            (reasons::TOO_MANY_CALLS, "calls", quota.calls, "calls under way"),
+            (reasons::TOO_MANY_WATCHES, "watches", quota.watches, "watches"),
         ];
         let mut refusal = None;
         // Every counter is increased, because dropping the call decreases all.
@@ -204,7 +204,7 @@ impl Usage {
     pub(super) fn check_rate(&self, name: &str, quota: &Quota, now: u64) -> Result<(), Status> {
         let Some(per_second) = quota.requests_per_second else { return Ok(()) };
         self.requests.take(now, per_second).map_err(|wait| {
-            status::TOO_MANY_REQUESTS.retried_after(
+            reasons::TOO_MANY_REQUESTS.retried_after(
                 format!("not applied: {name} may send {per_second} calls a second to this replica"),
                 [("scope", "principal".to_owned()), ("limit", per_second.to_string())],
                 Some(wait),

@@ -20,7 +20,7 @@ use tokio::time::{Sleep, sleep};
 use tonic::{Status, body::Body};
 
 use super::{Caller, port::UnfinishedBytes};
-use crate::service::status::{INVALID_REQUEST, REQUEST_TOO_SLOW, TOO_MUCH_UNFINISHED};
+use crate::reasons::{INVALID_REQUEST, REQUEST_TOO_SLOW, TOO_MUCH_UNFINISHED};
 
 const PREFIX_BYTES: usize = 5;
 

@@ -16,7 +16,7 @@ use tonic::{Code, Status, body::Body};
 use tower::{Layer, Service};
 
 use super::{BodyRule, Caller, CountedMemory, body::LimitedBody, port::CallUnderWay};
-use crate::service::status::{TOO_MANY_CALLS, TOO_MANY_LISTS};
+use crate::reasons::{TOO_MANY_CALLS, TOO_MANY_LISTS};
 
 /// The call whose answers have megabytes, which stay in memory until the client has read them.
 const LIST_PATH: &str = "/tenure.v1.LeaseService/List";

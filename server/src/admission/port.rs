@@ -12,12 +12,13 @@ use futures::{Stream, StreamExt as _, task::AtomicWaker};
 use parking_lot::Mutex;
 
 use super::{
-    Admitted, Busy, LogThrottle, Rules,
+    Admitted, Busy, Rules,
     source::{Source, may_have},
     time_share::SourceTime,
 };
 use crate::{
     certificate_owner::{CertificateOwner, VerifiedOwner},
+    log_throttle::LogThrottle,
     net::{Conn, Incoming},
 };
 
