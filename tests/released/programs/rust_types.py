@@ -20,7 +20,7 @@ class Types:
         known = self._paths.get(str(path["id"]))
         crate, *_, name = known["path"] if known else [self._own, *path["path"].split("::")]
         prefix = "" if crate in ("core", "alloc", "std") else "crate::" if crate == self._own else f"{crate}::"
-        return prefix + name + self._arguments(path["args"])
+        return f"{prefix}{name}{self._arguments(path['args'])}"
 
     def text(self, type_: Json) -> str:
         """Returns a type."""
@@ -60,7 +60,7 @@ class Types:
 
         def one(bound: Json) -> str:
             if trait := bound.get("trait_bound"):
-                return "?" * (trait["modifier"] == "maybe") + self.name(trait["trait"])
+                return ("?" if trait["modifier"] == "maybe" else "") + self.name(trait["trait"])
             return str(bound.get("outlives", "use<..>"))
 
         return " + ".join(sorted(map(one, bounds)))
@@ -79,7 +79,7 @@ class Types:
 
     def function(self, function: Json) -> str:
         """Returns what follows the name of a function. The names of its arguments are no part of that."""
-        is_async = " async" * function["header"]["is_async"]
+        is_async = " async" if function["header"]["is_async"] else ""
         return self.generics(function["generics"]) + self._signature(function["sig"]) + is_async
 
     def _signature(self, signature: Json) -> str:
