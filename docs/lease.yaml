@@ -2,7 +2,7 @@
 apiVersion: coordination.k8s.io/v1
 kind: Lease
 metadata:
-  name: example-foo
+  name: example-bar
 spec:
   holderIdentity: my-leader-instance
   leaseDurationSeconds: 30
