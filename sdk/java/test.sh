@@ -8,3 +8,4 @@ javac -J-XX:TieredStopAtLevel=1 --release 17 -encoding UTF-8 -Xlint:all -Xdoclin
     -d "$classes" "$here"/src/*/java/dev/tenure/*.java
 python3 "$here/../../sdk-tests/replicas.py" \
     java -XX:TieredStopAtLevel=1 -Dsdk.dir="$here" -cp "$classes" dev.tenure.Runner "$@"
+[ "$#" -gt 0 ] || "$here/test-maven.sh"
