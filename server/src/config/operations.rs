@@ -107,7 +107,7 @@ pub(super) fn check(
 }
 
 pub(super) fn log_level(source: &Source<'_>, given: Spanned<String>) -> Result<String, ConfigError> {
-    match crate::log_level::parse(given.get_ref()) {
+    match crate::base::log_level::parse(given.get_ref()) {
         Ok(_) => Ok(given.into_inner()),
         Err(message) => Err(source.error_at(&given, "log_level", message)),
     }

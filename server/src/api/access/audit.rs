@@ -1,0 +1,279 @@
+//! The audit: one line of JSON for each decision about a caller, and for each change that a caller made.
+//!
+//! A thread of its own writes the file, so that a slow disk delays nobody. The lines that wait for it are bounded.
+
+use std::{
+    fs::{File, OpenOptions},
+    io::{self, Write as _},
+    path::{Path, PathBuf},
+    sync::{
+        Arc,
+        atomic::{AtomicBool, AtomicU64, Ordering},
+        mpsc::{Receiver, RecvTimeoutError, SyncSender, TrySendError, sync_channel},
+    },
+    thread,
+    time::Duration,
+};
+
+use anyhow::Context as _;
+use serde::Serialize;
+
+use crate::{
+    base::{clock::Clock, log_throttle::LogThrottle},
+    config::{AuditLevel, AuditOnFull, AuditSettings},
+};
+
+/// The greatest number of lines that wait for the disk.
+const MAX_WAITING: usize = 16_384;
+/// The size at which a file is renamed to FILE.1, and the older ones to FILE.2 and so on.
+const MAX_FILE_BYTES: u64 = 128 << 20;
+/// The number of renamed files that are kept.
+const KEPT_FILES: u32 = 9;
+/// The time between two attempts to write while that fails.
+const RETRY_INTERVAL: Duration = Duration::from_secs(1);
+/// The time that the end of a replica waits for the last lines.
+const CLOSE_TIMEOUT: Duration = Duration::from_secs(1);
+
+/// The writer of the audit. Cheap to clone.
+#[derive(Clone, Debug)]
+pub(super) struct Audit(Arc<Shared>);
+
+#[derive(Debug)]
+struct Shared {
+    node_id: u64,
+    clock: Arc<dyn Clock>,
+    level: AuditLevel,
+    on_full: AuditOnFull,
+    lines: SyncSender<Message>,
+    progress: Arc<Progress>,
+    log: LogThrottle,
+}
+
+/// The numbers that the replica and the thread share.
+#[derive(Debug, Default)]
+struct Progress {
+    /// The number of lines that wait.
+    waiting: AtomicU64,
+    /// The number of lines that had no room, or could not be written.
+    lost: AtomicU64,
+    /// True if the last line could not be written.
+    is_failing: AtomicBool,
+}
+
+enum Message {
+    Line(String),
+    /// Reports that everything before it is written.
+    Flush(SyncSender<()>),
+}
+
+/// A decision, or a change.
+#[derive(Debug, Default, Serialize)]
+pub(crate) struct Record<'a> {
+    /// The caller, for example `user:alice`. Empty if it was not authenticated.
+    pub(super) principal: &'a str,
+    /// The way in which the caller was authenticated.
+    #[serde(skip_serializing_if = "str::is_empty")]
+    pub(super) credential: &'a str,
+    /// The address of the caller.
+    pub(super) source: &'a str,
+    pub(super) verb: String,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) namespace: Option<&'a str>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) name: Option<&'a str>,
+    pub(super) allowed: bool,
+    /// The reason for a refusal. With `allowed`, the replica only reports what it would refuse.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(super) missing: Option<String>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) outcome: Option<&'a str>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) holder: Option<&'a str>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) request_id: Option<&'a str>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) token: Option<u64>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) revision: Option<u64>,
+    /// The number of renewals since the last record of them.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(super) renewals: Option<u64>,
+    /// The number of refusals since the last such record that came too fast to get records of their own.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(super) refusals: Option<u64>,
+}
+
+#[derive(Serialize)]
+struct Line<'a> {
+    time: String,
+    node: u64,
+    #[serde(flatten)]
+    record: &'a Record<'a>,
+}
+
+impl Audit {
+    /// Opens the file and starts the thread that writes it.
+    pub(super) fn open(settings: &AuditSettings, node_id: u64, clock: Arc<dyn Clock>) -> anyhow::Result<Self> {
+        let (path, name) = (settings.file.clone(), settings.file.display());
+        let file = AuditFile::open(&path).with_context(|| format!("cannot write the audit to {name}"))?;
+        let (lines, received) = sync_channel(MAX_WAITING);
+        let progress = Arc::new(Progress::default());
+        thread::Builder::new().name("audit".to_owned()).spawn({
+            let progress = Arc::clone(&progress);
+            move || write(file, &received, &progress)
+        })?;
+        let AuditSettings { level, on_full, .. } = *settings;
+        let log = LogThrottle::default();
+        Ok(Self(Arc::new(Shared { node_id, clock, level, on_full, lines, progress, log })))
+    }
+
+    /// Tells whether reads are recorded.
+    pub(super) fn has_reads(&self) -> bool {
+        self.0.level == AuditLevel::All
+    }
+
+    /// Tells whether changes must be refused, because their records might have no room.
+    pub(super) fn must_refuse(&self) -> bool {
+        let Progress { waiting, is_failing, .. } = &*self.0.progress;
+        let has_no_room = waiting.load(Ordering::Relaxed) > MAX_WAITING as u64 / 4 * 3;
+        self.0.on_full == AuditOnFull::Refuse && (has_no_room || is_failing.load(Ordering::Relaxed))
+    }
+
+    /// Writes a record, if there is room for it.
+    pub(super) fn record(&self, record: &Record<'_>) {
+        let ms = self.0.clock.wall_unix_ms();
+        let (seconds, nanos) = ((ms / 1_000) as i64, (ms % 1_000 * 1_000_000) as i32);
+        let time = prost_types::Timestamp { seconds, nanos }.to_string();
+        let line = serde_json::to_string(&Line { time, node: self.0.node_id, record }).expect("texts and numbers");
+        self.0.progress.waiting.fetch_add(1, Ordering::Relaxed);
+        match self.0.lines.try_send(Message::Line(line)) {
+            Ok(()) => {}
+            Err(TrySendError::Full(_) | TrySendError::Disconnected(_)) => {
+                self.0.progress.waiting.fetch_sub(1, Ordering::Relaxed);
+                self.0.progress.lost.fetch_add(1, Ordering::Relaxed);
+                if let Some(times) = self.0.log.record() {
+                    tracing::error!(times, "the audit has no room for more lines: the disk is too slow, or it failed");
+                }
+            }
+        }
+    }
+
+    /// Returns the number of records that had no room, or could not be written.
+    pub(super) fn lost(&self) -> u64 {
+        self.0.progress.lost.load(Ordering::Relaxed)
+    }
+
+    /// Waits until everything so far is written, for a second at most.
+    pub(super) fn flush(&self) {
+        let (done, written) = sync_channel(1);
+        if self.0.lines.try_send(Message::Flush(done)).is_ok() {
+            let _ = written.recv_timeout(CLOSE_TIMEOUT);
+        }
+    }
+}
+
+/// Writes lines until every sender is gone. The thread must not end at an error, which may pass.
+fn write(mut file: AuditFile, lines: &Receiver<Message>, progress: &Progress) {
+    // While writing fails, an empty line tries again, so that calls are not refused for longer than the failure lasts.
+    loop {
+        let is_failing = progress.is_failing.load(Ordering::Relaxed);
+        let message = match lines.recv_timeout(if is_failing { RETRY_INTERVAL } else { Duration::MAX }) {
+            Ok(message) => message,
+            Err(RecvTimeoutError::Timeout) => {
+                progress.is_failing.store(file.retry().is_err(), Ordering::Relaxed);
+                continue;
+            }
+            Err(RecvTimeoutError::Disconnected) => return,
+        };
+        match message {
+            Message::Line(line) => {
+                let written = file.append(&line);
+                progress.waiting.fetch_sub(1, Ordering::Relaxed);
+                if let Err(error) = &written {
+                    progress.lost.fetch_add(1, Ordering::Relaxed);
+                    if !is_failing {
+                        tracing::error!(file = %file.path.display(), %error, "cannot write the audit: lines are lost");
+                    }
+                }
+                progress.is_failing.store(written.is_err(), Ordering::Relaxed);
+            }
+            Message::Flush(done) => drop(done.send(())),
+        }
+    }
+}
+
+struct AuditFile {
+    path: PathBuf,
+    file: File,
+    bytes: u64,
+}
+
+impl AuditFile {
+    fn open(path: &Path) -> io::Result<Self> {
+        let file = OpenOptions::new().create(true).append(true).open(path)?;
+        let bytes = file.metadata()?.len();
+        Ok(Self { path: path.to_owned(), file, bytes })
+    }
+
+    /// Tries whether the file can be written again. It begins a new line, because the last one may be incomplete.
+    fn retry(&mut self) -> io::Result<()> {
+        self.file.write_all(b"\n")
+    }
+
+    fn append(&mut self, line: &str) -> io::Result<()> {
+        if self.bytes > MAX_FILE_BYTES {
+            self.rotate()?;
+        }
+        let line = format!("{line}\n");
+        self.file.write_all(line.as_bytes())?;
+        self.bytes += line.len() as u64;
+        Ok(())
+    }
+
+    fn rotate(&mut self) -> io::Result<()> {
+        let numbered = |n: u32| {
+            let mut name = self.path.clone().into_os_string();
+            name.push(format!(".{n}"));
+            PathBuf::from(name)
+        };
+        for n in (1..KEPT_FILES).rev() {
+            match std::fs::rename(numbered(n), numbered(n + 1)) {
+                Err(error) if error.kind() != io::ErrorKind::NotFound => return Err(error),
+                _ => {}
+            }
+        }
+        std::fs::rename(&self.path, numbered(1))?;
+        *self = Self::open(&self.path)?;
+        Ok(())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::base::clock::SystemClock;
+
+    #[test]
+    fn lines_are_json_and_large_files_are_renamed() {
+        let dir = tempfile::tempdir().expect("a temporary directory");
+        let path = dir.path().join("audit.json");
+        let settings =
+            AuditSettings { file: path.clone(), level: AuditLevel::Changes, on_full: AuditOnFull::default() };
+        let audit = Audit::open(&settings, 2, SystemClock::shared()).expect("a file");
+        let record = Record { principal: "user:a\"b", verb: "acquire".into(), token: Some(7), ..Record::default() };
+        audit.record(&record);
+        audit.flush();
+        let text = std::fs::read_to_string(&path).expect("written");
+        let line: serde_json::Value = serde_json::from_str(&text).expect("JSON");
+        assert_eq!((&line["principal"], &line["node"], &line["token"]), (&"user:a\"b".into(), &2.into(), &7.into()));
+        assert!(line["time"].as_str().is_some_and(|time| time.ends_with('Z')) && text.ends_with("}\n"), "{text}");
+
+        let mut file = AuditFile::open(&path).expect("a file");
+        for _ in 0..KEPT_FILES + 3 {
+            file.bytes = MAX_FILE_BYTES + 1;
+            file.append("x").expect("written");
+        }
+        let names = std::fs::read_dir(dir.path()).expect("a directory").count();
+        assert_eq!(names, KEPT_FILES as usize + 1);
+    }
+}

@@ -1,0 +1,430 @@
+//! `Acquire`: submits one command, and answers a client that waits with its positions in the queue until the wait ends.
+//!
+//! A client that goes away must not leave a lease held or a place in a queue taken. When a call is dropped before its
+//! client has taken the answer, [`Cleanup`] releases what the call had obtained. Nothing here decides about leases: a
+//! grant that another attempt of the same request has renewed is left alone.
+
+use std::{
+    pin::Pin,
+    sync::Arc,
+    task::{Context, Poll},
+    time::Duration,
+};
+
+use futures::{
+    StreamExt,
+    future::BoxFuture,
+    stream::{self, BoxStream},
+};
+use tenure_lease::{Lease, NoticeKind, WaiterId};
+use tenure_proto::{
+    peer::v1::{self as peer, Outcome, command::Kind as CommandKind, outcome::Kind as OutcomeKind},
+    v1::{self, acquire_response::Result as AcquireResult},
+};
+use tonic::{Request, Status};
+
+use super::{
+    Author, DEFAULT_TIMEOUT, NoOutcome, Service,
+    call::{ChangeCall, of_lease},
+    change::record_grant,
+    lease_name, status, validate,
+};
+use crate::{
+    api::access::{Need, Permissions, Verb},
+    base::clock::Readings,
+    replica::{
+        waiting::{QueueTicket, WaiterUpdate, WaiterUpdates},
+        write::SubmitError,
+    },
+    storage::wire::public::{lease_to_wire, reason_to_wire},
+};
+
+type ResponseStream = BoxStream<'static, Result<v1::AcquireResponse, Status>>;
+
+pub(super) async fn acquire(
+    service: &Arc<Service>,
+    request: Request<v1::AcquireRequest>,
+) -> Result<ResponseStream, Status> {
+    let convert = |request| validate::acquire(request, &service.parts.config.limits);
+    let ChangeCall { command: mut acquire, by, timeout } = service.begin_change(request, convert)?;
+    let permissions = by.permissions.clone();
+    let minted = acquire.request_id.is_empty();
+    if minted {
+        acquire.request_id = service.mint_request_id();
+    }
+    let ticket = (acquire.wait_ms > 0).then(|| service.parts.waiting.ticket());
+    if ticket.is_some() {
+        acquire.session = service.parts.waiting.session().0;
+    }
+    let received_at = service.parts.clock.readings();
+    let cleanup = Cleanup { service: service.clone(), by, key: acquire.key.clone() };
+    let outcome = CancelSafeSubmit::new(&cleanup, &acquire, minted, timeout).await.map_err(|none| match none {
+        NoOutcome::Submit(error) => status::acquire(&error, acquire.request_id.clone(), minted),
+        none => none.into_status(&lease_name(acquire.key.as_ref())),
+    })?;
+    let call = AcquireCall { service: service.clone(), permissions, acquire, received_at };
+    match (call.interpret(outcome)?, ticket) {
+        (AcquireOutcome::Queued { waiter, position, lease }, Some(ticket)) => {
+            Ok(QueuedCall::stream(call, cleanup, ticket, waiter, position, lease))
+        }
+        (AcquireOutcome::Queued { .. }, None) => Err(status::unknown_answer()),
+        (AcquireOutcome::Finished(result), _) => {
+            let obtained = match &result {
+                AcquireResult::Granted(v1::Granted { lease: Some(lease), must_renew: false }) => {
+                    Some(Obtained::Grant { token: lease.token })
+                }
+                _ => None,
+            };
+            Ok(single_response(call.response(result), UndeliveredResult { cleanup, obtained }))
+        }
+    }
+}
+
+/// An `Acquire` that is being answered.
+struct AcquireCall {
+    service: Arc<Service>,
+    permissions: Permissions,
+    acquire: peer::Acquire,
+    received_at: Readings,
+}
+
+/// The outcome of an acquire command that was not refused.
+enum AcquireOutcome {
+    Finished(AcquireResult),
+    Queued { waiter: u64, position: u32, lease: Option<v1::Lease> },
+}
+
+impl AcquireCall {
+    fn interpret(&self, outcome: Outcome) -> Result<AcquireOutcome, Status> {
+        Ok(match outcome.kind {
+            Some(OutcomeKind::Granted(peer::LeaseOutcome { lease, must_renew })) => {
+                AcquireOutcome::Finished(AcquireResult::Granted(v1::Granted { lease, must_renew }))
+            }
+            Some(OutcomeKind::Queued(peer::QueuedOutcome { position, waiter, lease })) => {
+                AcquireOutcome::Queued { waiter, position, lease }
+            }
+            Some(OutcomeKind::Denied(lease)) => {
+                AcquireOutcome::Finished(AcquireResult::Denied(v1::Denied { lease: Some(lease) }))
+            }
+            Some(OutcomeKind::Ended(ended)) => AcquireOutcome::Finished(AcquireResult::Ended(ended)),
+            Some(OutcomeKind::Refused(refusal)) => {
+                return Err(status::refused(refusal, &lease_name(self.acquire.key.as_ref())));
+            }
+            _ => return Err(status::unknown_answer()),
+        })
+    }
+
+    fn need(&self) -> Need<'_> {
+        let (namespace, name) = self.acquire.key.as_ref().map_or(("", ""), |key| (&*key.namespace, &*key.name));
+        Need { holder: Some(&self.acquire.holder), ..of_lease(Verb::Acquire, namespace, name) }
+    }
+
+    fn response(&self, result: AcquireResult) -> v1::AcquireResponse {
+        let lease = match &result {
+            AcquireResult::Granted(granted) => granted.lease.as_ref(),
+            AcquireResult::Queued(queued) => queued.lease.as_ref(),
+            AcquireResult::Denied(denied) => denied.lease.as_ref(),
+            AcquireResult::Ended(_) => None,
+        };
+        v1::AcquireResponse {
+            header: self.service.header_showing(lease),
+            request_id: self.acquire.request_id.clone(),
+            result: Some(result),
+        }
+    }
+
+    /// Returns the part of the requested wait that has not passed yet, in milliseconds and at least 1, for submitting
+    /// the request again.
+    fn remaining_wait_ms(&self) -> u64 {
+        let waited_ms = self.service.parts.clock.readings().elapsed_min(self.received_at) / 1_000_000;
+        self.acquire.wait_ms.saturating_sub(waited_ms).max(1)
+    }
+
+    /// Converts a lease for a response, with the time that its holder has left.
+    fn lease_with_time_left(&self, lease: &Lease) -> v1::Lease {
+        lease_to_wire(lease, Some(self.service.parts.applied_state.progress().clock))
+    }
+}
+
+/// An acquire command that has been submitted and that survives the cancellation of its call.
+///
+/// If the call is dropped first, a background task waits for the outcome and releases what was obtained. If the outcome
+/// stays unknown, a client that chose the request id can repeat the request; a request whose id was minted here is
+/// barred, or its grant released.
+struct CancelSafeSubmit {
+    outcome: Option<BoxFuture<'static, Result<Outcome, NoOutcome>>>,
+    cleanup: Cleanup,
+    /// Holder and request id, if the id was minted here, so that only this call could repeat the request.
+    unrepeatable: Option<(String, String)>,
+}
+
+impl CancelSafeSubmit {
+    fn new(cleanup: &Cleanup, acquire: &peer::Acquire, minted: bool, timeout: Duration) -> Self {
+        let (service, by, command) =
+            (cleanup.service.clone(), cleanup.by.clone(), CommandKind::Acquire(acquire.clone()));
+        let unrepeatable = minted.then(|| (acquire.holder.clone(), acquire.request_id.clone()));
+        Self {
+            outcome: Some(Box::pin(async move { service.change(&by, command.into(), timeout).await })),
+            cleanup: cleanup.clone(),
+            unrepeatable,
+        }
+    }
+}
+
+impl Future for CancelSafeSubmit {
+    type Output = Result<Outcome, NoOutcome>;
+
+    fn poll(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Self::Output> {
+        let polled = self.outcome.as_mut().expect("is not polled after its end").as_mut().poll(cx);
+        if polled.is_ready() {
+            self.outcome = None;
+        }
+        if matches!(polled, Poll::Ready(Err(NoOutcome::Submit(SubmitError::Unknown))))
+            && let Some((holder, request_id)) = self.unrepeatable.take()
+        {
+            in_background(self.cleanup.clone().bar_request(holder, request_id));
+        }
+        polled
+    }
+}
+
+impl Drop for CancelSafeSubmit {
+    fn drop(&mut self) {
+        if let Some(outcome) = self.outcome.take() {
+            let (cleanup, unrepeatable) = (self.cleanup.clone(), self.unrepeatable.take());
+            in_background(async move {
+                match (outcome.await.map(|outcome| outcome.kind), unrepeatable) {
+                    (
+                        Ok(Some(OutcomeKind::Granted(peer::LeaseOutcome { lease: Some(lease), must_renew: false }))),
+                        _,
+                    ) => cleanup.release_grant(lease.token).await,
+                    (Ok(Some(OutcomeKind::Queued(queued))), _) => cleanup.leave_queue(WaiterId(queued.waiter)).await,
+                    (Err(NoOutcome::Submit(SubmitError::Unknown)), Some((holder, request_id))) => {
+                        cleanup.bar_request(holder, request_id).await
+                    }
+                    _ => {}
+                }
+            });
+        }
+    }
+}
+
+/// Releases a grant or a queue place whose answer never reached the client.
+#[derive(Clone)]
+struct Cleanup {
+    service: Arc<Service>,
+    /// The caller, towards whose share of the queue these commands count.
+    by: Author,
+    key: Option<peer::Key>,
+}
+
+impl Cleanup {
+    /// Releases a grant. Apply ignores this release if the grant was renewed, because then another attempt of the same
+    /// request has brought the token to its holder. (Looking into the table here would race with that renewal.)
+    async fn release_grant(self, token: u64) {
+        self.submit(CommandKind::Release(peer::Release {
+            key: self.key.clone(),
+            token,
+            undelivered: true,
+            ..Default::default()
+        }))
+        .await;
+    }
+
+    /// Releases whatever the request got, and bars it from getting anything later. The result is the same whether this
+    /// is applied before the request or after it.
+    async fn bar_request(self, holder: String, request_id: String) {
+        let release = peer::Release { key: self.key.clone(), holder, request_id, ..Default::default() };
+        self.submit(CommandKind::Release(release)).await;
+    }
+
+    /// Gives up a place in the queue. If the waiter was granted the lease meanwhile, the next waiter gets it.
+    async fn leave_queue(self, waiter: WaiterId) {
+        let session = self.service.parts.waiting.session().0;
+        self.submit(CommandKind::Detach(peer::Detach { key: self.key.clone(), session, waiter: waiter.0 })).await;
+    }
+
+    async fn submit(&self, command: CommandKind) {
+        if let Err(error) = self.by.router.submit(validate::command(command), DEFAULT_TIMEOUT).await {
+            tracing::debug!(
+                %error,
+                lease = lease_name(self.key.as_ref()),
+                "could not release what a disconnected client had obtained: it will expire"
+            );
+        }
+    }
+}
+
+fn in_background(work: impl Future<Output = ()> + Send + 'static) {
+    // Without a runtime the process is ending, and whatever is not released expires.
+    if let Ok(runtime) = tokio::runtime::Handle::try_current() {
+        runtime.spawn(work);
+    }
+}
+
+/// A result that its client has not taken yet. Dropping it releases what the call had obtained.
+struct UndeliveredResult {
+    cleanup: Cleanup,
+    /// `None` once the client has taken the result, or when there is nothing to release.
+    obtained: Option<Obtained>,
+}
+
+/// Something that must be released if the client never learns of it.
+enum Obtained {
+    Grant { token: u64 },
+    QueuePlace(WaiterId),
+}
+
+impl Drop for UndeliveredResult {
+    fn drop(&mut self) {
+        let cleanup = self.cleanup.clone();
+        match self.obtained.take() {
+            Some(Obtained::Grant { token }) => in_background(cleanup.release_grant(token)),
+            Some(Obtained::QueuePlace(waiter)) => in_background(cleanup.leave_queue(waiter)),
+            None => {}
+        }
+    }
+}
+
+/// Marks the last response as delivered once the transport asks for more after it.
+///
+/// tonic polls ahead while it fills a frame, so its first poll proves nothing. hyper polls for another frame only when
+/// the client has made room for the one before, so this yields once and counts the poll after that.
+async fn confirm_delivery(mut undelivered: UndeliveredResult) {
+    tokio::task::yield_now().await;
+    undelivered.obtained = None;
+}
+
+fn single_response(response: v1::AcquireResponse, undelivered: UndeliveredResult) -> ResponseStream {
+    stream::unfold((Some(response), undelivered), |(response, undelivered)| async move {
+        match response {
+            Some(response) => Some((Ok(response), (None, undelivered))),
+            None => {
+                confirm_delivery(undelivered).await;
+                None
+            }
+        }
+    })
+    .boxed()
+}
+
+/// A call that waits in the queue of a lease.
+struct QueuedCall {
+    call: AcquireCall,
+    /// The position that the client is sent first.
+    first: Option<AcquireResult>,
+    /// The updates for this waiter. This field comes before `ticket`, because it must be dropped first.
+    news: WaiterUpdates,
+    ticket: QueueTicket,
+    /// The place in the queue, or the grant that came of it.
+    undelivered: UndeliveredResult,
+}
+
+/// The state of a response stream between two responses.
+enum StreamState {
+    Waiting(Box<QueuedCall>),
+    /// The last response was produced, and may not have reached the client yet.
+    Finished(UndeliveredResult),
+}
+
+impl QueuedCall {
+    fn stream(
+        call: AcquireCall,
+        cleanup: Cleanup,
+        mut ticket: QueueTicket,
+        waiter: u64,
+        position: u32,
+        lease: Option<v1::Lease>,
+    ) -> ResponseStream {
+        let waiter = WaiterId(waiter);
+        let key = validate::trusted(call.acquire.key.clone().unwrap_or_default());
+        let news = ticket.subscribe(key, waiter, position);
+        let first = Some(AcquireResult::Queued(v1::Queued { position, lease }));
+        let undelivered = UndeliveredResult { cleanup, obtained: Some(Obtained::QueuePlace(waiter)) };
+        let state = StreamState::Waiting(Box::new(Self { call, first, news, ticket, undelivered }));
+        stream::unfold(Some(state), |state| async move {
+            match state? {
+                StreamState::Waiting(queued) => match queued.next().await {
+                    Ok((response, state)) => Some((Ok(response), Some(state))),
+                    Err(error) => Some((Err(error), None)),
+                },
+                StreamState::Finished(undelivered) => {
+                    confirm_delivery(undelivered).await;
+                    None
+                }
+            }
+        })
+        .boxed()
+    }
+
+    /// Waits for the next response. Returns it with the state of the stream after it.
+    async fn next(mut self: Box<Self>) -> Result<(v1::AcquireResponse, StreamState), Status> {
+        if let Some(first) = self.first.take() {
+            return Ok((self.call.response(first), StreamState::Waiting(self)));
+        }
+        let update = {
+            let (service, call) = (self.call.service.clone(), &self.call);
+            tokio::select! {
+                biased;
+                update = self.news.next() => update,
+                why = service.serving_ended() => {
+                    // The replica closes its session, which detaches all of its waiters at once.
+                    self.undelivered.obtained = None;
+                    return Err(why);
+                }
+                why = call.permissions.ended(Some(call.need())) => return Err(why),
+            }
+        };
+        let result = match update {
+            Some(WaiterUpdate::Position(position)) => return Ok((self.moved_up(position), StreamState::Waiting(self))),
+            Some(WaiterUpdate::Resubmit) => return self.submit_again().await,
+            Some(WaiterUpdate::Notice(NoticeKind::Granted(lease))) => {
+                record_grant(&self.call.permissions, &self.call.need(), lease.token, &self.call.acquire.request_id);
+                AcquireResult::Granted(v1::Granted { lease: Some(lease_to_wire(&lease, None)), must_renew: true })
+            }
+            Some(WaiterUpdate::Notice(NoticeKind::Denied(lease))) => {
+                AcquireResult::Denied(v1::Denied { lease: Some(self.call.lease_with_time_left(&lease)) })
+            }
+            Some(WaiterUpdate::Notice(NoticeKind::Ended(reason))) => {
+                AcquireResult::Ended(v1::Ended { token: 0, reason: reason_to_wire(reason) })
+            }
+            Some(WaiterUpdate::Notice(NoticeKind::Moved)) | None => {
+                self.undelivered.obtained = None;
+                return Err(status::WAIT_MOVED.status("the same request now waits through another stream"));
+            }
+        };
+        Ok(self.finish(result))
+    }
+
+    fn finish(mut self: Box<Self>, result: AcquireResult) -> (v1::AcquireResponse, StreamState) {
+        if !matches!(result, AcquireResult::Granted(_)) {
+            self.undelivered.obtained = None;
+        }
+        (self.call.response(result), StreamState::Finished(self.undelivered))
+    }
+
+    fn moved_up(&self, position: u32) -> v1::AcquireResponse {
+        let key = self.call.acquire.key.clone().unwrap_or_default();
+        let lease = self.call.service.parts.applied_state.table.read().get(&validate::trusted(key));
+        let lease = lease.map(|lease| self.call.lease_with_time_left(&lease));
+        self.call.response(AcquireResult::Queued(v1::Queued { position, lease }))
+    }
+
+    /// Submits the request again, because notices may have been missed. Its request id makes that harmless.
+    async fn submit_again(mut self: Box<Self>) -> Result<(v1::AcquireResponse, StreamState), Status> {
+        let again = peer::Acquire { wait_ms: self.call.remaining_wait_ms(), ..self.call.acquire.clone() };
+        let Cleanup { service, by, key } = &self.undelivered.cleanup;
+        let outcome = service.change(by, CommandKind::Acquire(again).into(), DEFAULT_TIMEOUT).await;
+        let outcome = outcome.map_err(|none| none.into_status(&lease_name(key.as_ref())))?;
+        match self.call.interpret(outcome)? {
+            AcquireOutcome::Finished(result) => Ok(self.finish(result)),
+            AcquireOutcome::Queued { waiter, position, lease } => {
+                let key = validate::trusted(self.call.acquire.key.clone().unwrap_or_default());
+                self.undelivered.obtained = Some(Obtained::QueuePlace(WaiterId(waiter)));
+                self.news = self.ticket.subscribe(key, WaiterId(waiter), position);
+                let result = AcquireResult::Queued(v1::Queued { position, lease });
+                Ok((self.call.response(result), StreamState::Waiting(self)))
+            }
+        }
+    }
+}

@@ -1,0 +1,186 @@
+//! The beginning of every call about leases: who calls, what the message needs, and how long there is.
+//!
+//! A handler gets its message from a [`Call`], and only [`Service::begin`] makes one. So no message reaches a handler
+//! before its caller's rights were checked. A change is decided again, and for good, by its command (`change.rs`).
+
+use std::time::Duration;
+
+use tenure_proto::v1;
+use tonic::{Request, Status, Streaming};
+
+use super::{Author, Service, call_timeout, fields, status};
+use crate::{
+    api::access::{Need, Permissions, Verb},
+    ports::admission::{Caller, Source, SourceKey},
+    replica::write::Router,
+};
+
+/// A call whose caller may make it.
+pub(super) struct Call<T> {
+    pub(super) request: T,
+    /// The time that the replica may work on it.
+    pub(super) timeout: Duration,
+    /// The router for commands in the caller's name.
+    pub(super) router: Router,
+    /// The source by which the caller's work is counted.
+    pub(super) source: Option<Source>,
+    pub(super) permissions: Permissions,
+}
+
+/// A call that changes a lease, with its command.
+pub(super) struct ChangeCall<C> {
+    pub(super) command: C,
+    pub(super) by: Author,
+    /// The time that the replica may work on it.
+    pub(super) timeout: Duration,
+}
+
+/// A message that changes one lease.
+pub(super) trait Changing {
+    /// Returns the right that it needs in any case.
+    fn need(&self) -> Need<'_>;
+}
+
+impl<T: Changing> Guarded for T {
+    fn check(&self, permissions: &Permissions) -> Result<(), Status> {
+        permissions.refuse_early(&self.need())
+    }
+}
+
+/// A message that says which leases a call is about.
+pub(super) trait Guarded {
+    /// Checks that the caller may do what the message asks for.
+    ///
+    /// # Errors
+    /// The status with which to refuse the call.
+    fn check(&self, permissions: &Permissions) -> Result<(), Status>;
+}
+
+impl Service {
+    /// Checks the rights of a caller, and returns its call.
+    pub(super) fn begin<T: Guarded>(&self, request: Request<T>) -> Result<Call<T>, Status> {
+        let permissions = match (request.extensions().get::<Permissions>(), &self.parts.access) {
+            (Some(permissions), _) => permissions.clone(),
+            (None, None) => Permissions::default(),
+            (None, Some(_)) => return Err(status::CREDENTIALS_MISSING.status("the call was not authenticated")),
+        };
+        request.get_ref().check(&permissions)?;
+        let (router, source) = self.router_for(&permissions, request.extensions().get::<Caller>());
+        let router = router.within(request.extensions().get().cloned());
+        let timeout = call_timeout(request.metadata());
+        Ok(Call { request: request.into_inner(), timeout, router, source, permissions })
+    }
+
+    /// Begins a call that changes a lease, and converts its message. A message that breaks a rule is a refusal in the
+    /// audit.
+    pub(super) fn begin_change<T: Changing, C>(
+        &self,
+        request: Request<T>,
+        convert: impl FnOnce(T) -> Result<C, Status>,
+    ) -> Result<ChangeCall<C>, Status> {
+        let Call { request, timeout, router, permissions, .. } = self.begin(request)?;
+        let audited = permissions.are_audited().then(|| {
+            let Need { verb, namespace, name, .. } = request.need();
+            (verb, namespace.map(str::to_owned), name.map(str::to_owned))
+        });
+        let command = convert(request).inspect_err(|invalid| {
+            if let Some((verb, namespace, name)) = &audited {
+                let need = Need { verb: *verb, namespace: namespace.as_deref(), name: name.as_deref(), holder: None };
+                permissions.record_refusal(&need, invalid.message());
+            }
+        })?;
+        Ok(ChangeCall { command, by: Author { permissions, router }, timeout })
+    }
+
+    /// Returns the router for the commands of a caller, and the source by which the caller's work is counted.
+    pub(crate) fn router_for(&self, permissions: &Permissions, caller: Option<&Caller>) -> (Router, Option<Source>) {
+        let source = permissions.source().or_else(|| caller.and_then(Caller::source));
+        let key = source.as_ref().map_or_else(SourceKey::default, Source::key);
+        (self.parts.router.for_sender(key, permissions.sender()), source)
+    }
+
+    /// Waits until a stream must end: the replica serves no longer, or the caller lost its right. Returns the status.
+    pub(crate) async fn stream_ended(&self, permissions: &Permissions, need: Option<Need<'_>>) -> Status {
+        tokio::select! {
+            biased;
+            status = self.serving_ended() => status,
+            status = permissions.ended(need) => status,
+        }
+    }
+}
+
+/// Returns the need of a call about one lease.
+pub(super) fn of_lease<'a>(verb: Verb, namespace: &'a str, name: &'a str) -> Need<'a> {
+    Need { verb, namespace: Some(namespace_of(namespace)), name: Some(name), holder: None }
+}
+
+/// Returns the need of a call about many leases. An empty name stands for every name.
+pub(super) fn of_scope<'a>(verb: Verb, all_namespaces: bool, namespace: &'a str, name: &'a str) -> Need<'a> {
+    let name = Some(name).filter(|name| !name.is_empty());
+    Need { verb, namespace: (!all_namespaces).then(|| namespace_of(namespace)), name, holder: None }
+}
+
+fn namespace_of(given: &str) -> &str {
+    if given.is_empty() { fields::DEFAULT_NAMESPACE } else { given }
+}
+
+impl Changing for v1::AcquireRequest {
+    fn need(&self) -> Need<'_> {
+        Need { holder: Some(&self.holder), ..of_lease(Verb::Acquire, &self.namespace, &self.name) }
+    }
+}
+
+/// Each message of the stream is checked on its own (`lost.rs`).
+impl<T> Guarded for Streaming<T> {
+    fn check(&self, _: &Permissions) -> Result<(), Status> {
+        Ok(())
+    }
+}
+
+impl Changing for v1::ReleaseRequest {
+    fn need(&self) -> Need<'_> {
+        of_lease(Verb::Acquire, &self.namespace, &self.name)
+    }
+}
+
+impl Changing for v1::RevokeRequest {
+    fn need(&self) -> Need<'_> {
+        of_lease(Verb::Revoke, &self.namespace, &self.name)
+    }
+}
+
+impl Changing for v1::PutRequest {
+    fn need(&self) -> Need<'_> {
+        of_lease(Verb::Put, &self.namespace, &self.name)
+    }
+}
+
+impl Changing for v1::DeleteRequest {
+    fn need(&self) -> Need<'_> {
+        of_lease(if self.force { Verb::Revoke } else { Verb::Delete }, &self.namespace, &self.name)
+    }
+}
+
+impl Guarded for v1::GetRequest {
+    fn check(&self, permissions: &Permissions) -> Result<(), Status> {
+        permissions.check(&of_lease(Verb::Get, &self.namespace, &self.name))
+    }
+}
+
+impl Guarded for v1::ListRequest {
+    fn check(&self, permissions: &Permissions) -> Result<(), Status> {
+        permissions.check(&of_scope(Verb::List, self.all_namespaces, &self.namespace, ""))
+    }
+}
+
+impl Guarded for v1::WatchRequest {
+    fn check(&self, permissions: &Permissions) -> Result<(), Status> {
+        permissions.check(&of_scope(Verb::Watch, self.all_namespaces, &self.namespace, &self.name))
+    }
+}
+
+impl Guarded for v1::HistoryRequest {
+    fn check(&self, permissions: &Permissions) -> Result<(), Status> {
+        permissions.check(&of_lease(Verb::History, &self.namespace, &self.name))
+    }
+}

@@ -1,0 +1,277 @@
+//! The one way of a caller's change of a lease, whichever API has brought it: gRPC, JSON, Kubernetes or the console.
+//!
+//! An API only translates. [`Service::change`] checks rights, owner, limits and quotas, submits the command, and writes
+//! the audit. Renewals by token have a shorter way (`renew.rs`), because one message has thousands of them.
+
+use std::time::Duration;
+
+use tenure_lease::Refusal;
+use tenure_proto::{
+    peer::v1::{self as peer, Command, Outcome, command::Kind, outcome::Kind as OutcomeKind, replace::Hold},
+    v1::{self, release_response::Outcome as Released},
+};
+use tonic::Status;
+
+use super::{Service, call::of_lease, lease_name, status, validate};
+use crate::{
+    api::access::{Need, Permissions, Verb},
+    replica::write::{Router, SubmitError, rules},
+    storage::wire::outcome::refusal_from_wire,
+};
+
+/// The reason in the audit for a caller that has tried to use the hold of another.
+pub(super) const HOLD_OF_ANOTHER: &str = "the hold belongs to another user";
+
+/// The caller in whose name commands are sent.
+#[derive(Clone)]
+pub(crate) struct Author {
+    pub(crate) permissions: Permissions,
+    pub(crate) router: Router,
+}
+
+/// A change that a caller asks for.
+pub(crate) struct Change<'a> {
+    pub(crate) command: Command,
+    /// The rights that it needs, of which the first names it in the audit. If there are none, the command tells them.
+    pub(crate) needs: &'a [Need<'a>],
+    /// True if only the owner of the present hold may make it, although the lease table would let anybody.
+    pub(crate) edits_hold: bool,
+    /// True if it is only checked.
+    pub(crate) dry_run: bool,
+}
+
+impl From<Kind> for Change<'_> {
+    fn from(kind: Kind) -> Self {
+        Self { command: kind.into(), needs: &[], edits_hold: false, dry_run: false }
+    }
+}
+
+/// The reason for which a change has no outcome.
+#[derive(Debug)]
+pub(crate) enum NoOutcome {
+    /// The caller lacks the right at this place among the needs.
+    RightMissing(usize, Status),
+    /// The change is a dry run, and nothing stands in its way.
+    OnlyTried,
+    /// The hold belongs to another user.
+    Refused(Refusal),
+    /// The caller sends too much, or the audit has no room.
+    Busy(Status),
+    Submit(SubmitError),
+}
+
+impl NoOutcome {
+    /// Returns the error of the gRPC API. The text names the lease as `lease` does.
+    pub(super) fn into_status(self, lease: &str) -> Status {
+        match self {
+            Self::RightMissing(_, status) | Self::Busy(status) => status,
+            Self::OnlyTried => status::unknown_answer(),
+            Self::Refused(refusal) => status::refusal_status(refusal, lease),
+            Self::Submit(error) => status::submit(&error),
+        }
+    }
+}
+
+impl Service {
+    /// Decides on a change, has it replicated, and records what came of it.
+    pub(crate) async fn change(
+        &self,
+        by: &Author,
+        change: Change<'_>,
+        timeout: Duration,
+    ) -> Result<Outcome, NoOutcome> {
+        self.admit(&by.permissions, &change)?;
+        if change.dry_run {
+            return Err(NoOutcome::OnlyTried);
+        }
+        let audited = by.permissions.are_audited().then(|| Box::new(change.command.clone()));
+        let outcome = by.router.submit(change.command, timeout).await;
+        if let Some(command) = audited {
+            record(&by.permissions, &command, change.needs, &outcome);
+        }
+        outcome.map_err(NoOutcome::Submit)
+    }
+
+    /// Checks everything that this replica decides by itself, and records a refusal.
+    fn admit(&self, permissions: &Permissions, change: &Change<'_>) -> Result<(), NoOutcome> {
+        let needs = Needs::of(&change.command, change.needs);
+        for (place, need) in needs.iter().enumerate() {
+            permissions.check(need).map_err(|status| NoOutcome::RightMissing(place, status))?;
+        }
+        let refuse = |why: &str| needs.iter().take(1).for_each(|need| permissions.record_refusal(need, why));
+        if !only_keeps_or_ends_hold(&change.command, &needs) {
+            permissions.check_audit().map_err(NoOutcome::Busy)?;
+            permissions.count_request().inspect_err(|status| refuse(status.message())).map_err(NoOutcome::Busy)?;
+        }
+        if let Err(violations) = rules::check(&change.command, &self.parts.config.limits) {
+            let error = SubmitError::Invalid(violations);
+            refuse(status::submit(&error).message());
+            return Err(NoOutcome::Submit(error));
+        }
+        // A dry run does not reach the lease table, which would refuse the same.
+        let uses_hold = change.edits_hold
+            || (change.dry_run && !matches!(hold_change(&change.command), None | Some(Hold::Keep(_))));
+        if uses_hold && let Some(refusal) = self.hold_of_another(permissions, &change.command) {
+            refuse(HOLD_OF_ANOTHER);
+            return Err(NoOutcome::Refused(refusal));
+        }
+        Ok(())
+    }
+
+    /// Returns the refusal for a command about a lease whose live hold belongs to another user. The command names the
+    /// revision of the lease that it was made for, so it has no effect if the hold changes after this look.
+    fn hold_of_another(&self, permissions: &Permissions, command: &Command) -> Option<Refusal> {
+        let (principal, key) = (&permissions.principal()?.name, validate::trusted(key(command)?.clone()));
+        let table = self.parts.applied_state.table.read();
+        let lease = table.get(&key)?;
+        let left_ms = lease.deadline.filter(|deadline| *deadline >= table.clock())?.remaining_at(table.clock());
+        table.lost(lease.token, None, Some(principal))?;
+        Some(Refusal::HeldByAnother { holder: lease.holder.clone()?, token: lease.token, left_ms })
+    }
+}
+
+/// The rights that a change needs.
+enum Needs<'a> {
+    Given(&'a [Need<'a>]),
+    OfCommand([Option<Need<'a>>; 2]),
+}
+
+impl<'a> Needs<'a> {
+    fn of(command: &'a Command, given: &'a [Need<'a>]) -> Self {
+        if !given.is_empty() {
+            return Self::Given(given);
+        }
+        let (namespace, name) = key(command).map_or(("", ""), |key| (&*key.namespace, &*key.name));
+        let need = |verb| Some(of_lease(verb, namespace, name));
+        let acquire = |holder: &'a str| Some(Need { holder: Some(holder), ..of_lease(Verb::Acquire, namespace, name) });
+        Self::OfCommand(match &command.kind {
+            Some(Kind::Acquire(it)) => [acquire(&it.holder), None],
+            Some(Kind::Release(_) | Kind::SetData(_)) => [need(Verb::Acquire), None],
+            Some(Kind::Put(it)) => [need(Verb::Put), it.hold.as_ref().and_then(|hold| acquire(&hold.holder))],
+            Some(Kind::Replace(peer::Replace { hold: Some(Hold::Grant(it)), .. })) => {
+                [acquire(&it.holder), need(Verb::Put)]
+            }
+            Some(Kind::Replace(_)) => [need(Verb::Put), need(Verb::Acquire)],
+            Some(Kind::Delete(it)) => [need(if it.force { Verb::Revoke } else { Verb::Delete }), None],
+            Some(Kind::Revoke(_)) => [need(Verb::Revoke), None],
+            // No API sends these here. They need the right of those who own the cluster, so that a mistake opens nothing.
+            Some(Kind::Renew(_) | Kind::Detach(_) | Kind::KeepSession(_) | Kind::SetLimits(_) | Kind::Bootstrap(_))
+            | None => [Some(Need { verb: Verb::Members, namespace: None, name: None, holder: None }), None],
+        })
+    }
+
+    fn iter(&self) -> impl Iterator<Item = &Need<'a>> {
+        let (given, derived) = match self {
+            Self::Given(needs) => (*needs, &[][..]),
+            Self::OfCommand(needs) => (&[][..], &needs[..]),
+        };
+        given.iter().chain(derived.iter().flatten())
+    }
+}
+
+fn key(command: &Command) -> Option<&peer::Key> {
+    match command.kind.as_ref()? {
+        Kind::Acquire(peer::Acquire { key, .. })
+        | Kind::Release(peer::Release { key, .. })
+        | Kind::SetData(peer::SetData { key, .. })
+        | Kind::Put(peer::Put { key, .. })
+        | Kind::Replace(peer::Replace { key, .. })
+        | Kind::Delete(peer::Delete { key, .. })
+        | Kind::Revoke(peer::Revoke { key, .. })
+        | Kind::Detach(peer::Detach { key, .. }) => key.as_ref(),
+        Kind::Renew(_) | Kind::KeepSession(_) | Kind::SetLimits(_) | Kind::Bootstrap(_) => None,
+    }
+}
+
+fn hold_change(command: &Command) -> Option<&Hold> {
+    if let Some(Kind::Replace(replace)) = &command.kind { replace.hold.as_ref() } else { None }
+}
+
+/// Tells whether a change renews or releases a hold and does nothing else. Those are refused last.
+fn only_keeps_or_ends_hold(command: &Command, needs: &Needs<'_>) -> bool {
+    let keeps_or_ends = matches!(command.kind, Some(Kind::Release(_)))
+        || matches!(hold_change(command), Some(Hold::Renew(_) | Hold::Release(_)));
+    keeps_or_ends && needs.iter().all(|need| need.verb == Verb::Acquire)
+}
+
+/// Records a grant, also one that came later from the queue.
+pub(super) fn record_grant(permissions: &Permissions, need: &Need<'_>, token: u64, request_id: &str) {
+    permissions
+        .record_change(need, "GRANTED", |record| (record.token, record.request_id) = (Some(token), Some(request_id)));
+}
+
+/// Writes the outcome of a command into the audit.
+fn record(permissions: &Permissions, command: &Command, needs: &[Need<'_>], outcome: &Result<Outcome, SubmitError>) {
+    let needs = Needs::of(command, needs);
+    let (Some(need), Some(kind)) = (needs.iter().next(), &command.kind) else { return };
+    let outcome = match outcome {
+        Ok(Outcome { kind: Some(outcome) }) => outcome,
+        Err(error @ SubmitError::Invalid(_)) => {
+            return permissions.record_refusal(need, status::submit(error).message());
+        }
+        Ok(_) | Err(_) => return,
+    };
+    let changed = |outcome: &str, token: Option<u64>, revision: Option<u64>| {
+        permissions.record_change(need, outcome, |record| (record.token, record.revision) = (token, revision));
+    };
+    match (kind, outcome) {
+        (_, OutcomeKind::Refused(refusal)) => {
+            if let Some(refusal) = refusal_from_wire(refusal.clone()).filter(stops_the_caller) {
+                permissions.record_refusal(need, status::refusal_status(refusal, &lease_name(key(command))).message());
+            }
+        }
+        (Kind::Acquire(it), OutcomeKind::Granted(peer::LeaseOutcome { lease: Some(lease), .. })) => {
+            record_grant(permissions, need, lease.token, &it.request_id);
+        }
+        (Kind::Acquire(it), OutcomeKind::Denied(lease)) if it.reclaim && lease.holder == it.holder => {
+            permissions.record_refusal(need, HOLD_OF_ANOTHER);
+        }
+        (Kind::Release(it), OutcomeKind::Released(answer)) => {
+            let lives = |lease: &v1::Lease| lease.token == it.token && lease.state() == v1::lease::State::Held;
+            if answer.outcome() == Released::NotHolder && answer.lease.as_ref().is_some_and(lives) {
+                return permissions.record_refusal(need, HOLD_OF_ANOTHER);
+            }
+            changed(answer.outcome().as_str_name(), Some(it.token).filter(|token| *token != 0), None);
+        }
+        (Kind::Revoke(it), OutcomeKind::Released(answer)) if answer.outcome() == Released::Released => {
+            changed("REVOKED", Some(it.token), None);
+        }
+        (Kind::Revoke(_), OutcomeKind::Released(_)) => changed("NOT_HOLDER", None, None),
+        (Kind::SetData(it), OutcomeKind::Done(_)) => changed("DATA_SET", Some(it.token), None),
+        (Kind::Put(it), OutcomeKind::Put(lease)) if it.hold.is_some() => {
+            changed("GRANTED", Some(lease.token), Some(lease.revision));
+        }
+        (_, OutcomeKind::Put(lease)) => changed("PUT", None, Some(lease.revision)),
+        (Kind::Replace(it), OutcomeKind::Replaced(lease)) => match it.hold {
+            Some(Hold::Grant(_)) => changed("GRANTED", Some(lease.token), Some(lease.renew_revision)),
+            Some(Hold::Release(_)) => changed("RELEASED", None, Some(lease.renew_revision)),
+            _ if only_keeps_or_ends_hold(command, &needs) => permissions.count_renewals(1),
+            _ => changed("PUT", None, Some(lease.renew_revision)),
+        },
+        (_, OutcomeKind::Deleted(lease)) => changed("DELETED", None, Some(lease.revision)),
+        (_, OutcomeKind::Removed(lease)) => changed("DELETED", None, Some(lease.renew_revision)),
+        // A request that waits, finds the lease held or is repeated after its end has changed nothing.
+        _ => {}
+    }
+}
+
+/// Tells whether a limit or the hold of another has stopped a command. The other refusals say that a condition of the
+/// caller's own is not met, or that it should send the command again.
+const fn stops_the_caller(refusal: &Refusal) -> bool {
+    match refusal {
+        Refusal::QuotaExceeded { .. }
+        | Refusal::NamespaceFull { .. }
+        | Refusal::QueueFull { .. }
+        | Refusal::TooManyEnded { .. }
+        | Refusal::HeldByAnother { .. }
+        | Refusal::WaitedFor { .. }
+        | Refusal::InUse { .. } => true,
+        Refusal::Inert
+        | Refusal::NotBootstrapped
+        | Refusal::NotFound
+        | Refusal::AlreadyExists
+        | Refusal::RevisionMismatch { .. }
+        | Refusal::Changed { .. }
+        | Refusal::RequestMismatch => false,
+    }
+}

@@ -1,0 +1,259 @@
+//! Checks requests and converts them to commands and queries that keep to every rule. Every field of every request is
+//! checked here; the rules of fields that become part of a command are those of the command (`write/rules.rs`).
+
+use std::sync::Arc;
+
+use tenure_lease::{LeaseKey, Scope, Selector, quoted};
+use tenure_proto::{
+    peer::v1::{self as peer, Command, command::Kind},
+    v1,
+};
+use tonic::Status;
+
+use super::fields::{self, Violations};
+use crate::{
+    config::ServiceLimits,
+    replica::{
+        watch::{Filter, Start},
+        write::rules,
+    },
+};
+
+/// The retention of a lease that `Acquire` creates.
+const DEFAULT_RETENTION_MS: u64 = 3_600_000;
+const DEFAULT_AND_MAX_PAGE_SIZE: (u32, u32) = (1_000, 10_000);
+const DEFAULT_AND_MAX_HISTORY_LIMIT: (u32, u32) = (100, 1_000);
+
+/// Converts the request to a `peer::Acquire`. The caller adds the session and, if it is empty, the request id.
+pub(super) fn acquire(request: v1::AcquireRequest, limits: &ServiceLimits) -> Result<peer::Acquire, Status> {
+    let mut violations = Violations::default();
+    let acquire = peer::Acquire {
+        key: Some(fields::key(request.namespace, request.name)),
+        holder: request.holder,
+        duration_ms: violations.duration_ms("duration", request.duration, limits),
+        request_id: request.request_id,
+        wait_ms: violations.ms("wait_for", request.wait_for).unwrap_or(0),
+        reclaim: request.reclaim,
+        holder_data: request.holder_data,
+        session: 0,
+        retention_ms: violations.ms("retention", request.retention).unwrap_or(DEFAULT_RETENTION_MS),
+        labels: request.labels,
+        annotations: request.annotations,
+    };
+    rules::acquire(&mut violations, &acquire, limits);
+    violations.into_result(acquire)
+}
+
+/// Converts the items of the request to columns, each as short as possible.
+pub(super) fn renew(request: v1::RenewRequest, limits: &ServiceLimits) -> Result<peer::Renew, Status> {
+    let mut violations = Violations::default();
+    let n = request.items.len();
+    let mut renew = peer::Renew { tokens: Vec::with_capacity(n), durations_ms: Vec::new(), keys: Vec::new() };
+    for (i, item) in request.items.into_iter().enumerate() {
+        renew.tokens.push(item.token);
+        if item.duration.is_some() {
+            let field = format!("items[{i}].duration");
+            renew.durations_ms.resize(n, 0);
+            renew.durations_ms[i] = violations.duration_ms(&field, item.duration, limits);
+            if renew.durations_ms[i] == 0 {
+                // In the column 0 means that the duration stays as it is, so a request must not say it.
+                violations.duration(field, 0, limits);
+            }
+        }
+        if !item.name.is_empty() {
+            renew.keys.resize(n, peer::Key::default());
+            renew.keys[i] = fields::key(item.namespace, item.name);
+        } else if !item.namespace.is_empty() {
+            renew.keys.resize(n, peer::Key::default());
+            renew.keys[i].namespace = item.namespace;
+        }
+    }
+    rules::renew(&mut violations, &renew, limits);
+    violations.into_result(renew)
+}
+
+pub(super) fn release(request: v1::ReleaseRequest) -> Result<peer::Release, Status> {
+    let mut violations = Violations::default();
+    let v1::ReleaseRequest { namespace, name, token, request_id, holder } = request;
+    let release =
+        peer::Release { key: Some(fields::key(namespace, name)), token, holder, request_id, undelivered: false };
+    rules::release(&mut violations, &release);
+    violations.into_result(release)
+}
+
+/// Converts the request to a `peer::Revoke`. If its token is 0, the caller sets that of the present hold.
+pub(super) fn revoke(request: v1::RevokeRequest) -> Result<peer::Revoke, Status> {
+    let (mut violations, key) = (Violations::default(), fields::key(request.namespace, request.name));
+    violations.key("", Some(&key));
+    violations.into_result(peer::Revoke { key: Some(key), token: request.token })
+}
+
+/// The fields that `Put` can set, as `update_mask` names them.
+const PUT_PATHS: [&str; 3] = ["labels", "annotations", "retention"];
+
+/// Converts the request to a `peer::Put`. If it declares a hold without a request id, the caller adds one.
+pub(super) fn put(request: v1::PutRequest, limits: &ServiceLimits) -> Result<peer::Put, Status> {
+    let mut violations = Violations::default();
+    let paths = request.update_mask.map(|mask| mask.paths).unwrap_or_default();
+    for path in paths.iter().filter(|path| !PUT_PATHS.contains(&path.as_str())) {
+        violations.add(
+            "update_mask",
+            format!("{} cannot be set; the paths are labels, annotations and retention", quoted(path)),
+        );
+    }
+    let sets = |path: &str| paths.is_empty() || paths.iter().any(|given| given == path);
+    let mut put = peer::Put {
+        key: Some(fields::key(request.namespace, request.name)),
+        set_labels: sets("labels"),
+        set_annotations: sets("annotations"),
+        set_retention: sets("retention"),
+        labels: request.labels,
+        annotations: request.annotations,
+        retention_ms: violations.ms("retention", request.retention),
+        if_revision: request.if_revision,
+        must_not_exist: request.must_not_exist,
+        hold: request.hold.map(|hold| peer::PutHold {
+            holder: hold.holder,
+            duration_ms: violations.duration_ms("hold.duration", hold.duration, limits),
+            request_id: hold.request_id,
+            holder_data: hold.holder_data.into(),
+        }),
+    };
+    rules::put(&mut violations, &put, limits);
+    // Fields that are not set were checked all the same; they are not sent on.
+    if !put.set_labels {
+        put.labels.clear();
+    }
+    if !put.set_annotations {
+        put.annotations.clear();
+    }
+    put.retention_ms = put.retention_ms.filter(|_| put.set_retention);
+    violations.into_result(put)
+}
+
+pub(super) fn delete(request: v1::DeleteRequest) -> Result<peer::Delete, Status> {
+    let mut violations = Violations::default();
+    let delete = peer::Delete {
+        key: Some(fields::key(request.namespace, request.name)),
+        if_revision: request.if_revision,
+        if_renew_revision: 0,
+        force: request.force,
+    };
+    rules::delete(&mut violations, &delete);
+    violations.into_result(delete)
+}
+
+pub(super) fn get(request: &v1::GetRequest) -> Result<LeaseKey, Status> {
+    let mut violations = Violations::default();
+    let key = fields::key(request.namespace.clone(), request.name.clone());
+    violations.key("", Some(&key));
+    violations.revision("min_revision", request.min_revision);
+    violations.into_result(trusted(key))
+}
+
+/// The leases that a list shows. All of its pages have the same query.
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
+pub(crate) struct Query {
+    pub(crate) scope: Scope,
+    pub(crate) selector: Selector,
+}
+
+pub(super) fn list(request: &v1::ListRequest) -> Result<(Query, usize), Status> {
+    let mut violations = Violations::default();
+    let scope = scope(&mut violations, request.all_namespaces, request.namespace.clone());
+    let selector = violations.selector(&request.label_selector);
+    let page_size = violations.size("page_size", request.page_size, DEFAULT_AND_MAX_PAGE_SIZE);
+    violations.revision("min_revision", request.min_revision);
+    violations.into_result((Query { scope, selector }, page_size))
+}
+
+/// Returns what to watch, where to start, and whether the existing leases come first.
+pub(super) fn watch(request: v1::WatchRequest) -> Result<(Filter, Start, bool), Status> {
+    let mut violations = Violations::default();
+    let scope = scope(&mut violations, request.all_namespaces, request.namespace);
+    let name = if request.name.is_empty() {
+        None
+    } else {
+        if request.all_namespaces {
+            violations
+                .add("name", "name must be empty with all_namespaces, because a lease is named within its namespace");
+        }
+        let key = fields::key(String::new(), request.name);
+        violations.key("", Some(&key));
+        Some(Arc::from(key.name))
+    };
+    let selector = violations.selector(&request.label_selector);
+    let after = request.after_revision;
+    violations.revision("after_revision", after);
+    if after != 0 && request.send_initial {
+        violations.add(
+            "after_revision",
+            format!(
+                "after_revision is {after}; it must be 0 with send_initial, which starts with the leases that exist now"
+            ),
+        );
+    }
+    let start = if after == 0 { Start::Now } else { Start::After(after) };
+    violations.into_result((
+        Filter { scope, name, selector, renewals: request.include_renewals },
+        start,
+        request.send_initial,
+    ))
+}
+
+pub(super) fn history(request: v1::HistoryRequest) -> Result<(LeaseKey, usize), Status> {
+    let mut violations = Violations::default();
+    let key = fields::key(request.namespace, request.name);
+    violations.key("", Some(&key));
+    let limit = violations.size("limit", request.limit, DEFAULT_AND_MAX_HISTORY_LIMIT);
+    violations.into_result((trusted(key), limit))
+}
+
+pub(super) fn add_member(request: v1::AddMemberRequest) -> Result<v1::AddMemberRequest, Status> {
+    let mut violations = Violations::default();
+    violations.node_id(request.node_id);
+    violations.address("peer_address", &request.peer_address);
+    violations.into_result(request)
+}
+
+pub(super) fn remove_member(request: &v1::RemoveMemberRequest) -> Result<u64, Status> {
+    let mut violations = Violations::default();
+    violations.node_id(request.node_id);
+    violations.into_result(request.node_id)
+}
+
+pub(super) fn set_limits(request: &v1::SetLimitsRequest) -> Result<Command, Status> {
+    let v1::SetLimitsRequest { leases_per_namespace, waiters_per_lease } = *request;
+    let (mut violations, limits) = (Violations::default(), peer::SetLimits { leases_per_namespace, waiters_per_lease });
+    rules::set_limits(&mut violations, &limits);
+    violations.into_result(command(Kind::SetLimits(limits)))
+}
+
+pub(super) fn set_log_level(request: &v1::SetLogLevelRequest) -> Result<peer::SetLogLevelRequest, Status> {
+    const DEFAULT_MS: u64 = 10 * 60 * 1_000;
+    let mut violations = Violations::default();
+    let duration_ms = violations.ms("duration", request.duration).unwrap_or(DEFAULT_MS);
+    if let Err((field, rule)) =
+        crate::base::log_level::check_request(&request.level, std::time::Duration::from_millis(duration_ms))
+    {
+        violations.add(field, rule);
+    }
+    violations.into_result(peer::SetLogLevelRequest { level: request.level.clone(), duration_ms })
+}
+
+fn scope(violations: &mut Violations, all_namespaces: bool, namespace: String) -> Scope {
+    if all_namespaces {
+        return Scope::All;
+    }
+    let namespace = fields::namespace(namespace);
+    violations.namespace("namespace", &namespace);
+    Scope::Namespace(namespace.into())
+}
+
+pub(super) fn trusted(key: peer::Key) -> LeaseKey {
+    LeaseKey::trusted(key.namespace, key.name)
+}
+
+pub(super) fn command(kind: Kind) -> Command {
+    Command::from(kind)
+}

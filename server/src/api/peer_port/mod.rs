@@ -1,0 +1,375 @@
+//! The peer port: the calls of other replicas to this one. They are Raft's calls, forwarded commands, read indexes, and
+//! changes of members.
+//!
+//! Every call except Hello is checked first ([`check`]). Clients have a port of their own.
+
+mod check;
+mod pages;
+
+use std::{
+    future::Future,
+    sync::{
+        Arc,
+        atomic::{AtomicBool, Ordering},
+    },
+    time::Duration,
+};
+
+use futures::{StreamExt as _, future::BoxFuture, stream::BoxStream};
+use tenure_proto::peer::v1::{
+    AppendRequest, AppendResponse, BackupHead, ChangeMembersRequest, ChangeMembersResponse, CommittedMembers,
+    ForwardRequest, ForwardResponse, HelloRequest, HelloResponse, InstallSnapshotRequest, InstallSnapshotResponse,
+    MemberProgress, ProgressRequest, ProgressResponse, ReadIndexRequest, ReadIndexResponse, SetLogLevelRequest,
+    SetLogLevelResponse, TransferLeaderRequest, TransferLeaderResponse, VoteRequest, VoteResponse,
+    page_service_server::PageServiceServer,
+    peer_service_server::{self, PeerServiceServer},
+};
+use tokio_util::sync::CancellationToken;
+use tonic::{Extensions, Request, Response, Status, Streaming, metadata::MetadataMap};
+
+use self::check::{CallKind, CertifiedSender};
+pub(crate) use self::pages::ReadPage;
+use crate::{
+    base::log_level::LogLevel,
+    cluster::{
+        consensus::{Consensus, ProposeError},
+        members::{self, Members},
+        peer::{KEEP_ALIVE, MAX_MESSAGE},
+    },
+    config::Addresses,
+    ports::{
+        admission::{BodyRule, Budget, Busy, Caller, CallsLayer, HTTP2_PREFACE_BYTES, Port, Rules},
+        net::Incoming,
+    },
+    replica::{
+        applied::AppliedState,
+        write::{Proposer, forward},
+    },
+    storage::{identity::Identity, wire::entry::VERSION},
+};
+
+/// The largest number of calls under way on one connection. A peer needs a handful, and each heartbeat is a call.
+const MAX_STREAMS: u32 = 256;
+const MAX_HEADERS: u32 = 16 << 10;
+/// The largest number of pending resets. A peer that struggles abandons heartbeats and votes all the time, which is no
+/// attack.
+const MAX_PENDING_RESETS: usize = 4096;
+const MAX_LOCAL_RESETS: usize = 1024;
+
+/// The time for the first bytes of HTTP/2, which a peer sends as soon as it is connected.
+const PREFACE_TIMEOUT: Duration = Duration::from_secs(5);
+/// The time in which a peer must take some of the written bytes. Keep-alive notices a dead peer earlier, unless its
+/// messages cannot be written either.
+const WRITE_TIMEOUT: Duration = Duration::from_secs(10);
+
+/// The time in which calls under way may finish on shutdown.
+const SHUTDOWN_TIMEOUT: Duration = Duration::from_millis(100);
+
+/// Returns the rules for connections to the peer port. Replicas may share an address, so one source may have half of
+/// the connections.
+pub(crate) fn rules(connections: usize) -> Rules {
+    Rules {
+        port: "peer",
+        connections,
+        per_source: connections.div_ceil(2),
+        first_bytes: (HTTP2_PREFACE_BYTES, PREFACE_TIMEOUT),
+        write_timeout: WRITE_TIMEOUT,
+        // A connection for votes may have no call for months. It is closed only when another one needs its place.
+        idle: None,
+        busy: Busy::WithCalls,
+        unfinished: MAX_UNFINISHED,
+        // Connections and streams bound the calls already.
+        calls: usize::MAX,
+    }
+}
+
+/// The largest number of bytes in unfinished requests: two of the largest messages. Raft sends a follower one large
+/// append at a time.
+const MAX_UNFINISHED: Budget = Budget { connection: 128 << 20, source: 128 << 20, port: 128 << 20 };
+/// The time in which a message must arrive completely. The largest one takes 18 s at 30 Mbit/s.
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(20);
+/// The largest message of a call that carries neither entries nor snapshots nor commands.
+const MAX_SMALL_MESSAGE: usize = 64 << 10;
+
+fn body_rule(path: &str) -> BodyRule {
+    let stream = ["Append", "InstallSnapshot", "Forward"]
+        .iter()
+        .any(|call| path.strip_prefix("/tenure.peer.v1.PeerService/") == Some(call));
+    let max_bytes = if stream { MAX_MESSAGE } else { MAX_SMALL_MESSAGE };
+    BodyRule { stream, is_framed: true, max_bytes, timeout: REQUEST_TIMEOUT }
+}
+
+/// The gRPC service of the peer port.
+#[derive(Clone)]
+pub(crate) struct PeerService {
+    identity: Identity,
+    consensus: Consensus,
+    forward: Arc<dyn Fn(Streaming<ForwardRequest>) -> ForwardResponses + Send + Sync>,
+    change_members: Arc<dyn Fn(ChangeMembersRequest) -> MembersChanged + Send + Sync>,
+    /// The members' progress, or `None` if this replica does not lead.
+    progress: Arc<dyn Fn() -> Option<Vec<MemberProgress>> + Send + Sync>,
+    advertise: Addresses,
+    refusal_logged: Arc<AtomicBool>,
+    own: OwnState,
+}
+
+/// The parts of this replica that other replicas ask about, beside Raft.
+#[derive(Clone, Default)]
+pub(crate) struct OwnState {
+    pub(crate) applied: Option<Arc<AppliedState>>,
+    /// The state from which this replica may found a cluster.
+    pub(crate) restored: Option<BackupHead>,
+    pub(crate) log_level: Option<LogLevel>,
+    pub(crate) read_page: Option<ReadPage>,
+}
+
+type ForwardResponses = BoxStream<'static, Result<ForwardResponse, Status>>;
+type MembersChanged = BoxFuture<'static, ChangeMembersResponse>;
+
+impl PeerService {
+    pub(crate) fn new(
+        identity: Identity,
+        consensus: Consensus,
+        proposer: Proposer,
+        members: Members,
+        advertise: Addresses,
+    ) -> Self {
+        let forward = move |requests| forward::serve(&proposer, requests);
+        let progress = {
+            let members = members.clone();
+            move || members.progress_here()
+        };
+        let change_members = move |request| -> MembersChanged {
+            let members = members.clone();
+            Box::pin(async move { members::serve(&members, request).await })
+        };
+        Self {
+            identity,
+            consensus,
+            forward: Arc::new(forward),
+            change_members: Arc::new(change_members),
+            progress: Arc::new(progress),
+            advertise,
+            refusal_logged: Arc::default(),
+            own: OwnState::default(),
+        }
+    }
+
+    /// Returns the same service, which also answers about these parts.
+    pub(crate) fn with(self, own: OwnState) -> Self {
+        Self { own, ..self }
+    }
+
+    /// Creates a service that has only Raft's calls.
+    #[cfg(test)]
+    pub(crate) fn raft_only(identity: Identity, consensus: Consensus, advertise: Addresses) -> Self {
+        let forward = |_| -> ForwardResponses { Box::pin(futures::stream::empty()) };
+        let change_members = |_| -> MembersChanged {
+            Box::pin(std::future::ready(ChangeMembersResponse { error: Some(Default::default()) }))
+        };
+        Self {
+            identity,
+            consensus,
+            forward: Arc::new(forward),
+            change_members: Arc::new(change_members),
+            progress: Arc::new(|| None),
+            advertise,
+            refusal_logged: Arc::default(),
+            own: OwnState::default(),
+        }
+    }
+
+    /// Checks that a call is meant for this replica and comes from a member. Returns the sender, as its certificate
+    /// names it.
+    async fn check(
+        &self,
+        metadata: &MetadataMap,
+        extensions: &Extensions,
+        kind: CallKind,
+    ) -> Result<CertifiedSender, Status> {
+        let owner = extensions.get::<Caller>().and_then(Caller::certificate_owner);
+        let sender = CertifiedSender::of(owner.and_then(Result::ok));
+        sender.check_metadata(metadata)?;
+        let verdict = check::check(metadata, &self.identity, &self.consensus.leadership().borrow(), kind);
+        match &verdict {
+            check::Verdict::Join(cluster) => {
+                self.identity.join(cluster).await.map_err(|error| Status::failed_precondition(format!("{error:#}")))?;
+            }
+            check::Verdict::NotThatReplica(why) if !self.refusal_logged.swap(true, Ordering::Relaxed) => {
+                tracing::error!(why, "not serving as this member")
+            }
+            _ => {}
+        }
+        Result::from(verdict).map(|()| sender)
+    }
+}
+
+/// Serves the peer port until `shutdown` resolves. Calls under way may then finish within [`SHUTDOWN_TIMEOUT`], and all
+/// connections are closed after that. Append streams never end by themselves, and a connection that outlived its
+/// replica would look like a live peer.
+pub(crate) async fn serve(
+    incoming: Incoming,
+    port: Arc<Port>,
+    service: PeerService,
+    shutdown: impl Future<Output = ()> + Send,
+) -> Result<(), tonic::transport::Error> {
+    let pages = PageServiceServer::new(service.clone());
+    let service =
+        PeerServiceServer::new(service).max_decoding_message_size(MAX_MESSAGE).max_encoding_message_size(MAX_MESSAGE);
+    let draining = CancellationToken::new();
+    let connections = CloseOnDrop(Arc::clone(&port));
+    let server = tonic::transport::Server::builder()
+        // tonic switches hyper's own limits off unless they are set here.
+        .max_concurrent_streams(MAX_STREAMS)
+        .http2_max_pending_accept_reset_streams(Some(MAX_PENDING_RESETS))
+        .http2_max_local_error_reset_streams(Some(MAX_LOCAL_RESETS))
+        .http2_max_header_list_size(MAX_HEADERS)
+        .http2_keepalive_interval(Some(KEEP_ALIVE))
+        .http2_keepalive_timeout(Some(KEEP_ALIVE))
+        .initial_stream_window_size(4 << 20)
+        .initial_connection_window_size(8 << 20)
+        .layer(CallsLayer { rule: body_rule, is_priority: |_| true, add_reason: None })
+        .add_service(service)
+        .add_service(pages)
+        .serve_with_incoming_shutdown(port.guard(incoming), draining.clone().cancelled_owned());
+    let mut server = std::pin::pin!(server);
+    tokio::select! {
+        served = &mut server => return served,
+        () = shutdown => draining.cancel(),
+    }
+    if let Ok(served) = tokio::time::timeout(SHUTDOWN_TIMEOUT, &mut server).await {
+        return served;
+    }
+    drop(connections);
+    server.await
+}
+
+/// Closes the connections of a port when it is dropped, because the server's own tasks would keep them open.
+struct CloseOnDrop(Arc<Port>);
+
+impl Drop for CloseOnDrop {
+    fn drop(&mut self) {
+        self.0.end_all();
+    }
+}
+
+fn refused(error: ProposeError) -> Status {
+    match error {
+        ProposeError::NotLeader => Status::failed_precondition(error.to_string()),
+        ProposeError::Unknown => Status::unknown(error.to_string()),
+        ProposeError::Stopped(_) => Status::unavailable(error.to_string()),
+    }
+}
+
+#[tonic::async_trait]
+impl peer_service_server::PeerService for PeerService {
+    type AppendStream = BoxStream<'static, Result<AppendResponse, Status>>;
+    async fn append(&self, request: Request<Streaming<AppendRequest>>) -> Result<Response<Self::AppendStream>, Status> {
+        let sender = self.check(request.metadata(), request.extensions(), CallKind::Follow).await?;
+        let requests = request
+            .into_inner()
+            .map(move |request| request.and_then(|request| sender.check_vote(request.vote.as_ref()).map(|()| request)));
+        Ok(Response::new(self.consensus.append(requests)))
+    }
+
+    async fn vote(&self, request: Request<VoteRequest>) -> Result<Response<VoteResponse>, Status> {
+        let sender = self.check(request.metadata(), request.extensions(), CallKind::Other).await?;
+        sender.check_vote(request.get_ref().vote.as_ref())?;
+        self.consensus.vote(request.into_inner()).await.map(Response::new)
+    }
+
+    async fn pre_vote(&self, request: Request<VoteRequest>) -> Result<Response<VoteResponse>, Status> {
+        let sender = self.check(request.metadata(), request.extensions(), CallKind::Other).await?;
+        sender.check_vote(request.get_ref().vote.as_ref())?;
+        self.consensus.pre_vote(request.into_inner()).await.map(Response::new)
+    }
+
+    async fn transfer_leader(
+        &self,
+        request: Request<TransferLeaderRequest>,
+    ) -> Result<Response<TransferLeaderResponse>, Status> {
+        let sender = self.check(request.metadata(), request.extensions(), CallKind::Other).await?;
+        sender.check_vote(request.get_ref().from.as_ref())?;
+        self.consensus.take_over(request.into_inner()).await.map(Response::new)
+    }
+
+    async fn install_snapshot(
+        &self,
+        request: Request<Streaming<InstallSnapshotRequest>>,
+    ) -> Result<Response<InstallSnapshotResponse>, Status> {
+        let sender = self.check(request.metadata(), request.extensions(), CallKind::Follow).await?;
+        let chunks = request.into_inner().map(move |chunk| {
+            chunk.and_then(|chunk| match &chunk.head {
+                Some(head) => sender.check_vote(head.vote.as_ref()).map(|()| chunk),
+                None => Ok(chunk),
+            })
+        });
+        self.consensus.install_snapshot(chunks).await.map(Response::new)
+    }
+
+    type ForwardStream = ForwardResponses;
+    async fn forward(
+        &self,
+        request: Request<Streaming<ForwardRequest>>,
+    ) -> Result<Response<Self::ForwardStream>, Status> {
+        self.check(request.metadata(), request.extensions(), CallKind::Other).await?;
+        Ok(Response::new((self.forward)(request.into_inner())))
+    }
+
+    async fn read_index(&self, request: Request<ReadIndexRequest>) -> Result<Response<ReadIndexResponse>, Status> {
+        self.check(request.metadata(), request.extensions(), CallKind::Other).await?;
+        let read_log_id = self.consensus.read_log_id().await.map_err(refused)?;
+        Ok(Response::new(ReadIndexResponse { read_log_id: Some(read_log_id) }))
+    }
+
+    async fn progress(&self, request: Request<ProgressRequest>) -> Result<Response<ProgressResponse>, Status> {
+        self.check(request.metadata(), request.extensions(), CallKind::Other).await?;
+        let members = (self.progress)().ok_or_else(|| refused(ProposeError::NotLeader))?;
+        Ok(Response::new(ProgressResponse { members }))
+    }
+
+    async fn change_members(
+        &self,
+        request: Request<ChangeMembersRequest>,
+    ) -> Result<Response<ChangeMembersResponse>, Status> {
+        self.check(request.metadata(), request.extensions(), CallKind::Other).await?;
+        let answer = (self.change_members)(request.into_inner()).await;
+        let version = self.own.applied.as_ref().map_or(VERSION, |state| state.version_in_use());
+        members::answer_for(version, answer).map(Response::new)
+    }
+
+    async fn compare_members(&self, request: Request<CommittedMembers>) -> Result<Response<CommittedMembers>, Status> {
+        self.check(request.metadata(), request.extensions(), CallKind::Compare).await?;
+        self.consensus.heard_members(request.get_ref()).map_err(|error| Status::invalid_argument(error.to_string()))?;
+        Ok(Response::new(self.consensus.committed_members()))
+    }
+
+    async fn set_log_level(
+        &self,
+        request: Request<SetLogLevelRequest>,
+    ) -> Result<Response<SetLogLevelResponse>, Status> {
+        self.check(request.metadata(), request.extensions(), CallKind::Other).await?;
+        let SetLogLevelRequest { level, duration_ms } = request.into_inner();
+        let embedded = || Status::failed_precondition("it is part of another program, which decides what is logged");
+        let log_level = self.own.log_level.as_ref().ok_or_else(embedded)?;
+        log_level.set_for(&level, Duration::from_millis(duration_ms)).map_err(Status::invalid_argument)?;
+        Ok(Response::new(SetLogLevelResponse {}))
+    }
+
+    async fn hello(&self, _: Request<HelloRequest>) -> Result<Response<HelloResponse>, Status> {
+        let Addresses { client, peer, http, .. } = self.advertise.clone();
+        let snapshot_index = self.consensus.progress().snapshot_index;
+        Ok(Response::new(HelloResponse {
+            node_id: self.identity.node_id(),
+            replica_id: self.identity.replica_id().to_owned(),
+            cluster_id: self.identity.cluster_id().map(|id| id.to_string()).unwrap_or_default(),
+            peer_address: peer,
+            client_address: client,
+            http_address: http,
+            version: env!("CARGO_PKG_VERSION").to_owned(),
+            supported_version: VERSION,
+            needed_version: self.own.applied.as_ref().map_or(0, |state| state.version_needed_after(snapshot_index)),
+            restored: self.own.restored.clone(),
+        }))
+    }
+}

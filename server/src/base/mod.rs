@@ -1,0 +1,11 @@
+//! Small parts that know nothing of leases or Raft.
+
+pub(crate) mod backoff;
+pub(crate) mod batcher;
+pub mod clock;
+pub mod descriptors;
+pub(crate) mod failpoint;
+pub mod log_level;
+pub(crate) mod log_throttle;
+pub(crate) mod remedy;
+pub(crate) mod telemetry;

@@ -1,0 +1,83 @@
+//! `tenured`: runs replicas and checks them. The library decides everything that can be decided without a process.
+
+mod args;
+mod cert;
+mod dev;
+mod file_modes;
+mod kubeconfig;
+mod probe;
+mod restore;
+mod serve;
+
+use std::process::ExitCode;
+
+use args::{Args, Command};
+use clap::Parser;
+use tenure_server::check::Verdict;
+
+/// The allocator. A replica does 11 to 32 % more operations a second with it than with the C library's
+/// (docs/decisions/0005).
+#[global_allocator]
+static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
+
+pub(crate) fn main() -> ExitCode {
+    let args = Args::parse();
+    // The kernel would back the allocator's sparse segments with 2 MiB pages, which costs an idle replica 40 MB. If the
+    // kernel has no such setting, nothing is lost.
+    let _ = rustix::thread::disable_transparent_huge_pages(true);
+    file_modes::restrict_new_files();
+    let result = match args.command {
+        Command::Version => {
+            println!("tenured {}", env!("CARGO_PKG_VERSION"));
+            Ok(())
+        }
+        Command::Cert(command) => cert::run(&command),
+        Command::Token(command) => cert::token(&command),
+        Command::CheckPolicy(command) => return check_policy(&command),
+        Command::Dev(dev) => dev::run(&dev),
+        Command::Serve(serve) => serve::run(serve),
+        Command::Check { backup: Some(file), .. } => return restore::check(&file),
+        Command::Check { data_dir, .. } => return check(&data_dir.expect("the command line has it without --backup")),
+        Command::CheckConfig { config } => serve::check_config(&config),
+        Command::Restore(command) => restore::restore(command),
+        Command::Recover(command) => restore::recover(&command),
+        Command::Health { addr, timeout } => probe::ready(&addr, timeout.into()),
+    };
+    match result {
+        Ok(()) => ExitCode::SUCCESS,
+        Err(error) => {
+            eprintln!("tenured: {error:#}");
+            ExitCode::FAILURE
+        }
+    }
+}
+
+/// Prints what a policy says. The exit code tells whether it allows what was asked.
+fn check_policy(command: &args::CheckPolicy) -> ExitCode {
+    let args::CheckPolicy { config, who, holder, verb, lease } = command;
+    match tenure_server::explain_policy(config, who, verb, lease.as_deref(), holder.as_deref()) {
+        Ok(Ok(reason)) => {
+            println!("yes: {reason}");
+            ExitCode::SUCCESS
+        }
+        Ok(Err(missing)) => {
+            println!("no: {missing}");
+            ExitCode::FAILURE
+        }
+        Err(error) => {
+            eprintln!("tenured: {error:#}");
+            ExitCode::from(2)
+        }
+    }
+}
+
+/// Prints the report on a data directory. The exit code tells whether anything is damaged or was not there to verify.
+fn check(data_dir: &std::path::Path) -> ExitCode {
+    let report = tenure_server::check::data_dir(data_dir);
+    print!("{report}");
+    match report.verdict() {
+        Verdict::Sound => ExitCode::SUCCESS,
+        Verdict::Degraded | Verdict::Refused => ExitCode::FAILURE,
+        Verdict::Unknown => ExitCode::from(2),
+    }
+}

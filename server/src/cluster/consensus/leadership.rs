@@ -1,0 +1,166 @@
+//! The raft leadership as far as this replica can know it, derived from openraft's metrics, the applied log, and the
+//! last contact with the raft leader.
+//!
+//! Safety does not rest on it: an entry takes effect only under the leader id that it carries.
+
+use std::{collections::BTreeMap, sync::Arc, time::Duration};
+
+use openraft::{
+    ServerState, alias::InstantOf, async_runtime::Instant as _, async_runtime::WatchReceiver as _,
+    type_config::TypeConfigExt as _,
+};
+use parking_lot::Mutex;
+use tenure_lease::RaftLeaderId;
+use tokio::sync::watch;
+use tokio_util::sync::CancellationToken;
+
+use super::{
+    removal::OwnMembership,
+    state_machine::Raft,
+    types::{LogId, StoredMembership, TypeConfig},
+};
+use crate::cluster::peer::Node;
+
+/// The raft leadership as this replica knows it.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub(crate) struct RaftLeadership {
+    pub(crate) term: u64,
+    /// The node id of the raft leader. `None` while there is none, or while it has lost its quorum.
+    pub(crate) raft_leader: Option<u64>,
+    /// The leader id under which this replica may stamp and propose entries. It is set while this replica is the raft
+    /// leader AND has applied the blank entry of its term.
+    pub(crate) leading: Option<RaftLeaderId>,
+    /// The voters and learners, by node id.
+    pub(crate) nodes: Arc<BTreeMap<u64, Member>>,
+    /// True if this replica was a member and is none any more, for good. It then has nothing to say about the
+    /// cluster.
+    pub(crate) removed: bool,
+    /// The number of times that this replica has found a raft leader, after another one or after none.
+    pub(crate) changes: u64,
+}
+
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub(crate) struct Member {
+    pub(crate) node: Node,
+    pub(crate) voter: bool,
+}
+
+/// The time of the last contact with the raft leader.
+#[derive(Default)]
+pub(super) struct LeaderContact(Mutex<Option<InstantOf<TypeConfig>>>);
+
+impl LeaderContact {
+    pub(super) fn note(&self) {
+        *self.0.lock() = Some(TypeConfig::now());
+    }
+
+    fn within(&self, age: Duration) -> bool {
+        self.0.lock().is_some_and(|at| at.elapsed() <= age)
+    }
+}
+
+/// Watches everything on which [`RaftLeadership`] depends.
+pub(super) struct LeadershipMonitor {
+    pub(super) raft: Raft,
+    pub(super) node_id: u64,
+    pub(super) applied_leader: watch::Receiver<RaftLeaderId>,
+    pub(super) contact: Arc<LeaderContact>,
+    /// The time without acknowledgement after which a raft leader has lost its quorum.
+    pub(super) quorum_timeout: Duration,
+    pub(super) own_membership: OwnMembership,
+    /// The newest membership that this replica has applied.
+    pub(super) committed_members: watch::Receiver<StoredMembership>,
+    /// The position of the newest committed membership without this replica, according to other replicas.
+    pub(super) absent_at: watch::Receiver<Option<LogId>>,
+    pub(super) leadership_tx: watch::Sender<RaftLeadership>,
+}
+
+impl LeadershipMonitor {
+    /// Publishes every change until `stopping` is cancelled or Raft stops by itself.
+    pub(super) async fn run(mut self, stopping: CancellationToken) {
+        let mut server = self.raft.server_metrics();
+        let mut applied_leader = self.applied_leader.clone();
+        let mut absent_at = self.absent_at.clone();
+        loop {
+            self.publish();
+            // Silence is not an event, so a timer is needed to notice it.
+            let alive = tokio::select! {
+                biased;
+                () = stopping.cancelled() => false,
+                changed = server.changed() => changed.is_ok(),
+                changed = applied_leader.changed() => changed.is_ok(),
+                Ok(()) = absent_at.changed() => true,
+                () = tokio::time::sleep(self.quorum_timeout / 2) => true,
+            };
+            if !alive {
+                self.leadership_tx.send_modify(|known| {
+                    known.raft_leader = None;
+                    known.leading = None;
+                });
+                return;
+            }
+        }
+    }
+
+    fn publish(&mut self) {
+        let mut new = self.observe();
+        self.leadership_tx.send_if_modified(|known| {
+            new.changes = known.changes + u64::from(new.raft_leader.is_some() && new.raft_leader != known.raft_leader);
+            let changed = *known != new;
+            if new.removed && !known.removed {
+                // A removed replica cannot win an election, and would only disturb the members.
+                self.raft.runtime_config().elect(false);
+            }
+            if known.raft_leader != new.raft_leader {
+                tracing::info!(term = new.term, raft_leader = new.raft_leader, "raft leader changed");
+            }
+            if changed {
+                *known = new;
+            }
+            changed
+        });
+    }
+
+    fn observe(&mut self) -> RaftLeadership {
+        let server = self.raft.server_metrics().borrow_watched().clone();
+        let leader_id = *server.vote.leader_id();
+        let nodes = {
+            let known = self.leadership_tx.borrow();
+            let now = nodes(&server.membership_config);
+            if *known.nodes == now { Arc::clone(&known.nodes) } else { Arc::new(now) }
+        };
+        let removed = self.leadership_tx.borrow().removed || self.is_removed(&server.membership_config);
+        let mut leadership =
+            RaftLeadership { term: leader_id.term, raft_leader: None, leading: None, nodes, removed, changes: 0 };
+        if removed {
+            return leadership;
+        }
+        if server.state != ServerState::Leader {
+            leadership.raft_leader =
+                server.current_leader.filter(|id| *id != self.node_id && self.contact.within(self.quorum_timeout * 2));
+            return leadership;
+        }
+        let alone = server.membership_config.voter_ids().all(|id| id == self.node_id);
+        let acked = self.raft.data_metrics().borrow_watched().last_quorum_acked;
+        if !alone && acked.is_some_and(|at| at.elapsed() > self.quorum_timeout) {
+            return leadership;
+        }
+        leadership.raft_leader = Some(self.node_id);
+        let me = RaftLeaderId { term: leader_id.term, node: leader_id.node_id };
+        if *self.applied_leader.borrow() == me {
+            leadership.leading = Some(me);
+        }
+        leadership
+    }
+
+    fn is_removed(&mut self, logged: &StoredMembership) -> bool {
+        self.own_membership.note_logged(logged);
+        let applied = self.own_membership.absent_at(&self.committed_members.borrow());
+        self.own_membership.was_removed(applied.max(*self.absent_at.borrow()))
+    }
+}
+
+pub(super) fn nodes(membership: &StoredMembership) -> BTreeMap<u64, Member> {
+    let voters: Vec<u64> = membership.voter_ids().collect();
+    membership.nodes().map(|(id, node)| (*id, Member { node: node.clone(), voter: voters.contains(id) })).collect()
+}

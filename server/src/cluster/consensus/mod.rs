@@ -1,0 +1,253 @@
+//! The only module that knows openraft: log, votes, replication, snapshots, membership. Every other module sees this
+//! facade.
+//!
+//! At start: [`Recovered::open`] (newest snapshot, verified), [`open_log`] (every record checked),
+//! [`Consensus::start`]. Nothing here knows what an entry means: it goes to the applied state as bytes
+//! ([`Replicated`]).
+
+mod distance;
+#[cfg(feature = "fuzzing")]
+pub(crate) mod fuzzing;
+mod leadership;
+mod log_store;
+mod membership;
+mod network;
+mod outgoing;
+mod read_index;
+mod receive;
+mod removal;
+mod replay;
+mod snapshot;
+mod start;
+mod state_machine;
+mod terms;
+#[cfg(test)]
+mod tests;
+pub(crate) mod types;
+mod voted;
+mod wire;
+
+use std::{collections::BTreeMap, sync::Arc};
+
+use bytes::Bytes;
+use openraft::{
+    async_runtime::{Instant as _, WatchReceiver as _},
+    errors::{ClientWriteError, Fatal},
+    impls::ProgressResponder,
+};
+use tenure_lease::{Outcome, RaftLeaderId};
+use tokio::sync::watch;
+use tokio_util::{sync::CancellationToken, task::TaskTracker};
+
+pub(crate) use leadership::{Member, RaftLeadership};
+pub(crate) use log_store::{LogControl, LogStore as DiskLog};
+pub(crate) use replay::replay;
+pub(crate) use snapshot::{SnapshotError, SnapshotFile};
+pub(crate) use start::{Recovered, inspect_snapshots, open_log};
+pub(crate) use state_machine::{Effects, Replicated, SnapshotWriter};
+pub(crate) use types::TypeConfig;
+
+use self::{
+    leadership::LeaderContact,
+    read_index::PendingReads,
+    snapshot::Snapshots,
+    state_machine::Raft,
+    terms::TermGuard,
+    types::{Blob, LeaderId, LogId, StoredMembership, Vote},
+};
+use crate::{
+    base::{failpoint, remedy::os_error_code, telemetry::Durations},
+    storage::identity::Identity,
+};
+
+#[derive(Clone, Debug, thiserror::Error)]
+pub(crate) enum ProposeError {
+    /// The entry was not proposed, or was proposed and can never be committed. It is safe to send it again to whichever
+    /// replica leads.
+    #[error("this replica is not the raft leader")]
+    NotLeader,
+    /// The entry may or may not be committed.
+    #[error("it is not known whether the entry was committed")]
+    Unknown,
+    /// The replica is shutting down, or its storage has failed.
+    #[error("the replica has stopped: {0}")]
+    Stopped(String),
+}
+
+/// The reason for which Raft did not change the members, or the raft leader.
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum ChangeMembersError {
+    #[error("this replica is not the raft leader")]
+    NotLeader,
+    #[error("{0}")]
+    Refused(String),
+}
+
+/// A handle on this replica's Raft. Cheap to clone.
+#[derive(Clone)]
+pub(crate) struct Consensus {
+    inner: Arc<Inner>,
+}
+
+struct Inner {
+    node_id: u64,
+    raft: Raft,
+    leadership: watch::Receiver<RaftLeadership>,
+    committed_members: watch::Receiver<StoredMembership>,
+    /// The position of the newest committed membership without this replica, according to other replicas.
+    absent_at: watch::Sender<Option<LogId>>,
+    contact: Arc<LeaderContact>,
+    snapshots: Snapshots,
+    /// The lock that is held while a snapshot comes in.
+    receiving: tokio::sync::Mutex<()>,
+    terms: TermGuard,
+    reads: Arc<PendingReads>,
+    log: Arc<dyn LogControl>,
+    identity: Identity,
+    stopping: CancellationToken,
+    tasks: TaskTracker,
+}
+
+impl Inner {
+    /// Refuses a message whose vote is of a term that is implausibly far ahead.
+    fn check_term(&self, vote: &Vote) -> Result<(), tonic::Status> {
+        self.terms.check(self.leadership.borrow().term, vote.leader_id().term)
+    }
+
+    fn committed_here(&self) -> Option<LogId> {
+        self.raft.data_metrics().borrow_watched().local_committed
+    }
+}
+
+/// Returns the error that openraft was given, without openraft's own words before it and without the error's type.
+fn root_cause(text: &str) -> String {
+    text.rsplit("std::io::error::Error: ").next().unwrap_or(text).to_owned()
+}
+
+fn stopped(fatal: &Fatal<TypeConfig>) -> ProposeError {
+    ProposeError::Stopped(fatal.to_string())
+}
+
+impl Consensus {
+    pub(crate) fn node_id(&self) -> u64 {
+        self.inner.node_id
+    }
+
+    pub(crate) fn leadership(&self) -> watch::Receiver<RaftLeadership> {
+        self.inner.leadership.clone()
+    }
+
+    /// Proposes an encoded `tenure.peer.v1.Entry` under the given leader id, and resolves when this replica has applied
+    /// it. Dropping the future does not withdraw the entry.
+    pub(crate) async fn propose(&self, as_leader: RaftLeaderId, entry: Bytes) -> Result<Vec<Outcome>, ProposeError> {
+        let (responder, applied) = ProgressResponder::complete_only();
+        let leader = openraft::vote::RaftLeaderId::new(as_leader.term, as_leader.node);
+        let leader: LeaderId = leader;
+        self.inner
+            .raft
+            .write(Blob(entry))
+            .with_leader(leader)
+            .responder(responder)
+            .await
+            .map_err(|fatal| stopped(&fatal))?;
+        match applied.await {
+            Ok(Ok(response)) => Ok(response.data.0),
+            // The entry was refused before it was appended: under another leader id, or without a quorum.
+            Ok(Err(ClientWriteError::ForwardToLeader(_))) => Err(ProposeError::NotLeader),
+            // The entry was appended here and overwritten by another raft leader's log. A third replica may still have
+            // it.
+            Ok(Err(_)) => Err(ProposeError::Unknown),
+            // Raft stopped while it had the entry.
+            Err(_) => Err(ProposeError::Unknown),
+        }
+    }
+
+    /// Returns the durations of the log's syncs.
+    pub(crate) fn log_syncs(&self) -> &Durations {
+        self.inner.log.syncs()
+    }
+
+    /// Resolves when the loop of Raft has answered a question, and so is not stuck. Returns false if it has stopped.
+    pub(crate) async fn answers(&self) -> bool {
+        self.inner.raft.with_raft_state(|_| ()).await.is_ok()
+    }
+
+    pub(crate) fn progress(&self) -> RaftProgress {
+        let metrics = self.inner.raft.metrics().borrow_watched().clone();
+        let matched = metrics.replication.unwrap_or_default();
+        let contact = metrics.heartbeat.unwrap_or_default();
+        let peers = matched.into_iter().filter(|(id, _)| *id != self.inner.node_id).map(|(id, matched)| {
+            let contact = contact.get(&id).copied().flatten();
+            let last_contact_ms = contact.map(|at| u64::try_from(at.elapsed().as_millis()).unwrap_or(u64::MAX));
+            (id, PeerProgress { matched_index: matched.map_or(0, |id| id.index()), last_contact_ms })
+        });
+        RaftProgress {
+            last_log_index: metrics.last_log_index.unwrap_or(0),
+            snapshot_index: metrics.snapshot.map_or(0, |id| id.index()),
+            peers: peers.collect(),
+        }
+    }
+
+    /// Tells whether this replica's log or vote shows that it has been part of a cluster. Unlike [`Self::leadership`],
+    /// it knows that from the start.
+    pub(crate) async fn is_initialized(&self) -> Result<bool, ProposeError> {
+        self.inner.raft.is_initialized().await.map_err(|fatal| stopped(&fatal))
+    }
+
+    /// Resolves when everything that this replica may have applied before it was restarted is applied again. That needs
+    /// a raft leader.
+    pub(crate) async fn recovered(&self) -> Result<(), ProposeError> {
+        self.inner
+            .raft
+            .wait_for_recovery(None)
+            .await
+            .map(|_| ())
+            .map_err(|error| ProposeError::Stopped(error.to_string()))
+    }
+
+    /// Stops Raft and closes the log, with everything acknowledged on disk.
+    pub(crate) async fn shutdown(&self) {
+        self.inner.stopping.cancel();
+        if let Err(error) = self.inner.raft.shutdown().await {
+            tracing::error!(%error, "Raft did not stop cleanly");
+        }
+        self.inner.tasks.close();
+        self.inner.tasks.wait().await;
+        failpoint::pass("close_before_log");
+        self.inner.log.close().await;
+        failpoint::pass("close_after_log");
+        self.inner.identity.unlock();
+    }
+
+    /// Resolves with the reason when Raft has stopped by itself, because of a storage failure. The process must exit
+    /// then.
+    pub(crate) async fn failed(&self) -> String {
+        let mut server = self.inner.raft.server_metrics();
+        while server.changed().await.is_ok() {}
+        if self.inner.stopping.is_cancelled() {
+            // Raft was stopped on request, which is no failure.
+            return std::future::pending().await;
+        }
+        let state = self.inner.raft.metrics().borrow_watched().running_state.clone();
+        let why = state.err().map_or_else(|| "Raft has stopped".to_owned(), |fatal| root_cause(&fatal.to_string()));
+        if os_error_code(&why).is_some() {
+            return why;
+        }
+        self.inner.log.writer_failure().map_or(why, |cause| format!("cannot write the Raft log: {cause}"))
+    }
+}
+
+/// The state of the log, and how far the other members are.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct RaftProgress {
+    pub(crate) last_log_index: u64,
+    pub(crate) snapshot_index: u64,
+    pub(crate) peers: BTreeMap<u64, PeerProgress>,
+}
+
+#[derive(Clone, Copy, Debug, Default)]
+pub(crate) struct PeerProgress {
+    pub(crate) matched_index: u64,
+    /// The time since the peer last answered. `None`: it never has.
+    pub(crate) last_contact_ms: Option<u64>,
+}

@@ -1,0 +1,496 @@
+//! The client side of openraft's network: append streams, votes, snapshots, and leadership transfers.
+//!
+//! Replication, heartbeats, snapshots and votes have connections of their own, so that a long message delays no other.
+//! A peer that cannot be reached is reported as `Unreachable`, which makes openraft back off. Only a change of that
+//! state is logged, not each attempt.
+
+use std::{
+    collections::HashMap,
+    fmt,
+    future::Future,
+    io::Read,
+    pin::Pin,
+    sync::Arc,
+    task::{Context, Poll},
+    time::Duration,
+};
+
+use bytes::Bytes;
+use futures::{FutureExt as _, Stream, StreamExt as _};
+use openraft::{
+    OptionalSend, RaftNetworkFactory,
+    base::{BoxFuture, BoxStream},
+    errors::{RPCError, ReplicationClosed, StreamingError, Unreachable},
+    network::{Backoff, NetBackoff, NetSnapshot, NetStreamAppend, NetTransferLeader, NetVote, RPCOption},
+    raft::{
+        AppendEntriesRequest, SnapshotResponse, StreamAppendResult, TransferLeaderRequest, TransferLeaderResponse,
+        VoteRequest, VoteResponse,
+    },
+};
+use parking_lot::Mutex;
+use tenure_proto::peer::v1 as pb;
+use tokio::sync::watch;
+
+use super::{
+    distance::DistanceCheck,
+    leadership::RaftLeadership,
+    outgoing::{self, FlushSignal, UnansweredAppends},
+    snapshot::{Snapshot, SnapshotFile},
+    types::{TypeConfig, Vote},
+    voted::VotedLogEnds,
+    wire,
+};
+use crate::{
+    base::backoff::{self, RETRY_DELAY},
+    cluster::peer::{Node, PeerClient, Peers},
+    config::RaftTiming,
+    storage::disk::run_blocking,
+};
+
+type RpcError = RPCError<TypeConfig>;
+type AppendResults<'s> = BoxStream<'s, Result<StreamAppendResult<TypeConfig>, RpcError>>;
+
+/// The time without a response after which a stream with unanswered requests counts as dead, whatever TCP believes.
+const RESPONSE_TIMEOUT: Duration = Duration::from_secs(3);
+const SNAPSHOT_CHUNK: usize = 1 << 20;
+/// The longest delay between attempts to reach a peer. A replica that was restarted waits at most this long.
+const MAX_RETRY_DELAY: Duration = Duration::from_millis(200);
+
+/// Makes a [`Link`] for each peer and purpose.
+pub(crate) struct Network {
+    peers: Peers,
+    /// The connections for votes and leadership transfers, one for each member. They are kept because openraft makes a
+    /// new client for every election.
+    votes: HashMap<u64, (Node, PeerClient)>,
+    /// The source of the members' present addresses: openraft keeps a link if only an address changes.
+    leadership: watch::Receiver<RaftLeadership>,
+    reachable: Reachability,
+    distance: DistanceCheck,
+    flush: FlushSignal,
+    voted: VotedLogEnds,
+}
+
+impl Network {
+    pub(crate) fn new(
+        peers: Peers,
+        timing: RaftTiming,
+        leadership: watch::Receiver<RaftLeadership>,
+        flush: FlushSignal,
+    ) -> Self {
+        let distance = DistanceCheck::new(peers.clone(), timing);
+        Self {
+            peers,
+            votes: HashMap::new(),
+            leadership,
+            reachable: Reachability::default(),
+            distance,
+            flush,
+            voted: VotedLogEnds::default(),
+        }
+    }
+
+    fn link(&mut self, target: u64, node: &Node, purpose: Purpose) -> Link {
+        let votes = match self.votes.get(&target) {
+            Some((known, client)) if known == node => client.clone(),
+            _ => {
+                let client = self.peers.dial(target, node);
+                self.votes.insert(target, (node.clone(), client.clone()));
+                client
+            }
+        };
+        Link {
+            target,
+            node: node.clone(),
+            peers: self.peers.clone(),
+            purpose,
+            own: None,
+            votes,
+            leadership: self.leadership.clone(),
+            reachable: self.reachable.clone(),
+            distance: self.distance.clone(),
+            flush: self.flush.clone(),
+            voted: self.voted.clone(),
+        }
+    }
+}
+
+impl RaftNetworkFactory<TypeConfig> for Network {
+    type Network = Link;
+
+    async fn new_client(&mut self, target: u64, node: &Node) -> Link {
+        self.link(target, node, Purpose::Replication)
+    }
+    async fn new_heartbeat_client(&mut self, target: u64, node: &Node) -> Link {
+        self.link(target, node, Purpose::Heartbeat)
+    }
+    async fn new_snapshot_client(&mut self, target: u64, node: &Node) -> Link {
+        self.link(target, node, Purpose::Snapshot)
+    }
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+enum Purpose {
+    Replication,
+    Heartbeat,
+    Snapshot,
+    Vote,
+}
+
+impl fmt::Display for Purpose {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(match self {
+            Self::Replication => "replication",
+            Self::Heartbeat => "heartbeats",
+            Self::Snapshot => "snapshots",
+            Self::Vote => "votes",
+        })
+    }
+}
+
+/// The state of each peer, shared by all links.
+#[derive(Clone, Default)]
+struct Reachability(Arc<Mutex<LastFailures>>);
+
+/// The error of the last attempt, or `None` if it succeeded.
+type LastFailures = HashMap<(u64, Purpose), Option<String>>;
+
+impl Reachability {
+    fn up(&self, target: u64, purpose: Purpose) {
+        let before = self.0.lock().insert((target, purpose), None);
+        if let Some(Some(_)) = before {
+            tracing::info!(peer = target, %purpose, "peer is back");
+        }
+    }
+
+    fn down(&self, target: u64, purpose: Purpose, why: &str) {
+        let before = self.0.lock().insert((target, purpose), Some(why.to_owned()));
+        if before.is_none_or(|before| before.as_deref() != Some(why)) {
+            tracing::warn!(peer = target, %purpose, why, "peer cannot be reached");
+        }
+    }
+}
+
+/// A connection to one peer for one purpose. It is dialed at first use.
+pub(crate) struct Link {
+    target: u64,
+    node: Node,
+    peers: Peers,
+    purpose: Purpose,
+    own: Option<PeerClient>,
+    votes: PeerClient,
+    leadership: watch::Receiver<RaftLeadership>,
+    reachable: Reachability,
+    distance: DistanceCheck,
+    flush: FlushSignal,
+    voted: VotedLogEnds,
+}
+
+impl Link {
+    fn own(&mut self) -> PeerClient {
+        let moved = self
+            .leadership
+            .borrow()
+            .nodes
+            .get(&self.target)
+            .filter(|member| member.node != self.node)
+            .map(|member| member.node.clone());
+        if let Some(node) = moved {
+            self.node = node;
+            self.own = None;
+        }
+        self.own.get_or_insert_with(|| self.peers.dial(self.target, &self.node)).clone()
+    }
+
+    fn unreachable(&self, purpose: Purpose, why: &str) -> Unreachable<TypeConfig> {
+        unreachable(&self.reachable, self.target, purpose, why)
+    }
+
+    /// Waits at most `ttl` for the response to one request.
+    async fn call<T>(
+        &self,
+        ttl: Duration,
+        response: impl Future<Output = Result<tonic::Response<T>, tonic::Status>>,
+    ) -> Result<T, RpcError> {
+        let why = match tokio::time::timeout(ttl, response).await {
+            Ok(Ok(response)) => {
+                self.reachable.up(self.target, Purpose::Vote);
+                return Ok(response.into_inner());
+            }
+            Ok(Err(status)) => describe(&status),
+            Err(_) => {
+                self.distance.measure(self.target, &self.node.peer_address);
+                "no answer in time".to_owned()
+            }
+        };
+        Err(self.unreachable(Purpose::Vote, &why).into())
+    }
+
+    fn invalid_response(&self, error: &wire::WireError) -> RpcError {
+        self.unreachable(Purpose::Vote, &error.to_string()).into()
+    }
+}
+
+fn unreachable(reachable: &Reachability, target: u64, purpose: Purpose, why: &str) -> Unreachable<TypeConfig> {
+    reachable.down(target, purpose, why);
+    Unreachable::from_string(why)
+}
+
+/// Returns the time to wait for a response. It is a little shorter than `hard_ttl`, after which openraft gives up, so
+/// that the reason for a missing response is known here.
+fn response_timeout(option: &RPCOption) -> Duration {
+    option.hard_ttl().mul_f64(0.95)
+}
+
+fn describe(status: &tonic::Status) -> String {
+    format!("{:?}: {}", status.code(), status.message())
+}
+
+impl NetStreamAppend<TypeConfig> for Link {
+    fn stream_append<'s, S>(
+        &'s mut self,
+        mut input: S,
+        _option: RPCOption,
+    ) -> BoxFuture<'s, Result<AppendResults<'s>, RpcError>>
+    where
+        S: Stream<Item = AppendEntriesRequest<TypeConfig>> + OptionalSend + Unpin + 'static,
+    {
+        Box::pin(async move {
+            // openraft waits out its back-off only when this stream is polled. Dialing first would fail at once, again
+            // and again, and keep a core busy for as long as the peer is dead.
+            let Some(mut first) = input.next().await else {
+                let nothing: AppendResults<'s> = Box::pin(futures::stream::empty());
+                return Ok(nothing);
+            };
+            let (target, purpose, reachable) = (self.target, self.purpose, self.reachable.clone());
+            if purpose == Purpose::Replication
+                && let Some(known) = self.voted.answer(&self.node.replica_id, &mut first)
+            {
+                let answer: AppendResults<'s> = Box::pin(futures::stream::iter([Ok(Ok(Some(known)))]));
+                return Ok(answer);
+            }
+            let unanswered = Arc::new(UnansweredAppends::default());
+            let requests = outgoing::appends(first, input, &self.flush, Arc::clone(&unanswered)).map(wire::append_to);
+            let fail = move |why: &str| RpcError::from(unreachable(&reachable, target, purpose, why));
+            let (requests, guard) = guarded(requests);
+            let responses = match self.own().append(requests).await {
+                Ok(response) => response.into_inner(),
+                Err(status) => return Err(fail(&describe(&status))),
+            };
+            let reachable = self.reachable.clone();
+            let state = AppendResponses {
+                responses,
+                _guard: guard,
+                unanswered,
+                any_received: false,
+                fail: Box::new(fail),
+                reachable,
+                target,
+                purpose,
+                done: false,
+            };
+            let results: AppendResults<'s> = Box::pin(futures::stream::unfold(state, AppendResponses::next));
+            Ok(results)
+        })
+    }
+}
+
+/// The requests that openraft wants to send, until the [`AppendStreamGuard`] is dropped.
+///
+/// All streams of one link take their requests from the same source. On a stalled connection, HTTP/2 keeps the request
+/// stream of an abandoned call and continues to poll it. That stream would take the requests that are meant for its
+/// successor; openraft would find nothing to send, and would start again with entries that it sent long ago and has
+/// purged since.
+struct GuardedRequests<T>(Arc<Mutex<Option<BoxStream<'static, T>>>>);
+
+/// Ends its [`GuardedRequests`] when it is dropped.
+struct AppendStreamGuard<T>(Arc<Mutex<Option<BoxStream<'static, T>>>>);
+
+fn guarded<T>(requests: impl Stream<Item = T> + Send + 'static) -> (GuardedRequests<T>, AppendStreamGuard<T>) {
+    let requests: BoxStream<'static, T> = Box::pin(requests);
+    let requests = Arc::new(Mutex::new(Some(requests)));
+    (GuardedRequests(Arc::clone(&requests)), AppendStreamGuard(requests))
+}
+
+impl<T> Stream for GuardedRequests<T> {
+    type Item = T;
+    fn poll_next(self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Option<T>> {
+        match self.0.lock().as_mut() {
+            Some(requests) => requests.as_mut().poll_next(cx),
+            None => Poll::Ready(None),
+        }
+    }
+}
+
+impl<T> Drop for AppendStreamGuard<T> {
+    fn drop(&mut self) {
+        // The stream is dropped after the lock is released.
+        let requests = self.0.lock().take();
+        drop(requests);
+    }
+}
+
+struct AppendResponses {
+    responses: tonic::Streaming<pb::AppendResponse>,
+    _guard: AppendStreamGuard<pb::AppendRequest>,
+    unanswered: Arc<UnansweredAppends>,
+    /// True once a response has come.
+    any_received: bool,
+    fail: Box<dyn Fn(&str) -> RpcError + Send + Sync>,
+    reachable: Reachability,
+    target: u64,
+    purpose: Purpose,
+    done: bool,
+}
+
+impl AppendResponses {
+    async fn next(mut self) -> Option<(Result<StreamAppendResult<TypeConfig>, RpcError>, Self)> {
+        if self.done {
+            return None;
+        }
+        let error = loop {
+            match tokio::time::timeout(RESPONSE_TIMEOUT, self.responses.next()).await {
+                Err(_) if self.unanswered.any() => break "requests are not answered".to_owned(),
+                // No request is unanswered, so silence is normal.
+                Err(_) => {}
+                // A peer whose Raft has stopped also ends the stream like this, and without an error there would be no
+                // back-off. A peer that has not responded at all has failed, whatever was sent: openraft takes an end
+                // without an error for a job that is half done.
+                Ok(None) if !self.any_received || self.unanswered.any() => {
+                    break "the peer ended the stream".to_owned();
+                }
+                Ok(None) => return None,
+                Ok(Some(Err(status))) => break describe(&status),
+                Ok(Some(Ok(answer))) => match wire::appended_from(answer) {
+                    Err(error) => break error.to_string(),
+                    Ok(result) => {
+                        if !std::mem::replace(&mut self.any_received, true) {
+                            self.reachable.up(self.target, self.purpose);
+                        }
+                        // openraft must always see a refusal.
+                        if self.unanswered.take_response() || result.is_err() {
+                            return Some((Ok(result), self));
+                        }
+                    }
+                },
+            }
+        };
+        self.done = true;
+        Some((Err((self.fail)(&error)), self))
+    }
+}
+
+impl NetVote<TypeConfig> for Link {
+    async fn vote(
+        &mut self,
+        request: VoteRequest<TypeConfig>,
+        option: RPCOption,
+    ) -> Result<VoteResponse<TypeConfig>, RpcError> {
+        let mut client = self.votes.clone();
+        let response = self.call(response_timeout(&option), client.vote(wire::vote_request_to(&request))).await?;
+        let response = wire::vote_response_from(response).map_err(|error| self.invalid_response(&error))?;
+        self.voted.note(&self.node.replica_id, &request, &response);
+        Ok(response)
+    }
+
+    async fn pre_vote(
+        &mut self,
+        request: VoteRequest<TypeConfig>,
+        option: RPCOption,
+    ) -> Result<VoteResponse<TypeConfig>, RpcError> {
+        let mut client = self.votes.clone();
+        let response = self.call(response_timeout(&option), client.pre_vote(wire::vote_request_to(&request))).await?;
+        wire::vote_response_from(response).map_err(|error| self.invalid_response(&error))
+    }
+}
+
+impl NetTransferLeader<TypeConfig> for Link {
+    async fn transfer_leader(
+        &mut self,
+        request: TransferLeaderRequest<TypeConfig>,
+        option: RPCOption,
+    ) -> Result<TransferLeaderResponse<TypeConfig>, RpcError> {
+        let mut client = self.votes.clone();
+        self.call(response_timeout(&option), client.transfer_leader(wire::transfer_to(&request))).await?;
+        Ok(Ok(()))
+    }
+}
+
+impl NetBackoff<TypeConfig> for Link {
+    fn backoff(&self) -> Option<Backoff> {
+        let mut delays = backoff::Backoff::new(RETRY_DELAY, MAX_RETRY_DELAY);
+        Some(Backoff::new(std::iter::repeat_with(move || delays.next_delay())))
+    }
+}
+
+impl NetSnapshot<TypeConfig> for Link {
+    type SnapshotData = SnapshotFile;
+
+    async fn full_snapshot(
+        &mut self,
+        vote: Vote,
+        snapshot: Snapshot,
+        cancel: impl Future<Output = ReplicationClosed> + OptionalSend + 'static,
+        option: RPCOption,
+    ) -> Result<SnapshotResponse<TypeConfig>, StreamingError<TypeConfig>> {
+        let file = snapshot.snapshot;
+        tracing::info!(peer = self.target, path = %file.path.display(), bytes = file.size, "sending a snapshot");
+        let head = pb::SnapshotHead {
+            vote: Some(wire::vote_to(&vote)),
+            meta: Some(wire::snapshot_meta_to(&snapshot.meta)),
+            size: file.size,
+        };
+        let failed: Arc<Mutex<Option<std::io::Error>>> = Arc::default();
+        let chunks = chunks(head, file, Arc::clone(&failed));
+        let mut client = self.own();
+        let call = tokio::time::timeout(option.hard_ttl(), client.install_snapshot(chunks)).fuse();
+        let (call, cancel) = (std::pin::pin!(call), std::pin::pin!(cancel));
+        let answer = match futures::future::select(call, cancel).await {
+            futures::future::Either::Right((closed, _)) => return Err(closed.into()),
+            futures::future::Either::Left((answer, _)) => answer,
+        };
+        if let Some(error) = failed.lock().take() {
+            tracing::error!(%error, "cannot read the snapshot to send");
+        }
+        let response = match answer {
+            Err(_) => return Err(self.unreachable(Purpose::Snapshot, "the snapshot did not arrive in time").into()),
+            Ok(Err(status)) => return Err(self.unreachable(Purpose::Snapshot, &describe(&status)).into()),
+            Ok(Ok(response)) => response.into_inner(),
+        };
+        let vote =
+            wire::vote_from(response.vote).map_err(|error| self.unreachable(Purpose::Snapshot, &error.to_string()))?;
+        self.reachable.up(self.target, Purpose::Snapshot);
+        Ok(SnapshotResponse::new(vote))
+    }
+}
+
+/// Returns the head of the snapshot and then its file in chunks. A read error cuts the stream short, which the receiver
+/// notices by the size.
+fn chunks(
+    head: pb::SnapshotHead,
+    file: SnapshotFile,
+    failed: Arc<Mutex<Option<std::io::Error>>>,
+) -> impl Stream<Item = pb::InstallSnapshotRequest> + Send + 'static {
+    let first = pb::InstallSnapshotRequest { head: Some(head), data: Bytes::new() };
+    let rest = futures::stream::unfold(None, move |open: Option<Box<dyn Read + Send>>| {
+        let (file, failed) = (file.clone(), Arc::clone(&failed));
+        async move {
+            let disk = Arc::clone(file.disk());
+            let read = run_blocking(&*disk, move || {
+                let open = open.map_or_else(|| file.bytes(), Ok)?;
+                let mut chunk = open.take(SNAPSHOT_CHUNK as u64);
+                let mut data = Vec::with_capacity(SNAPSHOT_CHUNK);
+                chunk.read_to_end(&mut data)?;
+                Ok::<_, std::io::Error>((Bytes::from(data), chunk.into_inner()))
+            });
+            match read.await.map_err(std::io::Error::from).flatten() {
+                Ok((data, _)) if data.is_empty() => None,
+                Ok((data, open)) => Some((pb::InstallSnapshotRequest { head: None, data }, Some(open))),
+                Err(error) => {
+                    *failed.lock() = Some(error);
+                    None
+                }
+            }
+        }
+    });
+    futures::stream::iter([first]).chain(rest)
+}

@@ -1,0 +1,88 @@
+//! The autopilot: the raft leader promotes learners that are stable, and removes dead voters that were replaced.
+//!
+//! Each decision follows from the members and their health alone, so the next raft leader goes on where this one stops.
+
+use std::{collections::BTreeMap, time::Duration};
+
+use tenure_proto::peer::v1::{MemberProgress, change_members_request::Change};
+use tokio::sync::watch;
+
+use super::{Members, POLL_INTERVAL};
+use crate::{
+    cluster::consensus::Member,
+    config::{AutopilotSettings, Operations},
+};
+
+/// The time after a failed change before the next attempt.
+const RETRY_DELAY: Duration = Duration::from_secs(5);
+
+impl Members {
+    /// Follows the health of the members while this replica leads, and acts on it if the autopilot is on. Never returns.
+    pub(crate) async fn follow_health(self, operations: watch::Receiver<Operations>) {
+        loop {
+            tokio::time::sleep(POLL_INTERVAL).await;
+            let (Some(health), Some(rules)) = (self.progress_here(), operations.borrow().autopilot) else { continue };
+            let members = self.consensus.leadership().borrow().nodes.clone();
+            let Some(change) = next_change(&rules, &members, &health) else { continue };
+            tracing::warn!(?change, "the autopilot changes the members");
+            if let Err(error) = self.change(change).await {
+                tracing::warn!(%error, "the autopilot could not change the members, and will try again");
+                tokio::time::sleep(RETRY_DELAY).await;
+            }
+        }
+    }
+}
+
+fn next_change(
+    rules: &AutopilotSettings,
+    members: &BTreeMap<u64, Member>,
+    health: &[MemberProgress],
+) -> Option<Change> {
+    let (voters, learners): (Vec<_>, Vec<_>) =
+        health.iter().partition(|member| members.get(&member.node_id).is_some_and(|member| member.voter));
+    let lasts = |member: &MemberProgress, time| Duration::from_millis(member.unchanged_ms) >= time;
+    // An even number means that a replacement has become a voter. Without one voter of an even number, the cluster
+    // survives as many failures as with it.
+    if voters.len().is_multiple_of(2)
+        && voters.len() > rules.min_voters
+        && let Some(dead) = voters.iter().find(|voter| !voter.reachable && lasts(voter, rules.dead_after))
+    {
+        return Some(Change::Remove(dead.node_id));
+    }
+    let stable = learners.iter().find(|learner| learner.problem.is_empty() && lasts(learner, rules.stable_for));
+    stable.map(|learner| Change::Promote(learner.node_id))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Decides for the members that the letters stand for: `v` is a healthy voter, `D` a dead one, `d` one that is silent
+    /// for a short time, `L` a stable learner, `l` one that is healthy for a short time, and `b` one that is behind.
+    fn decide(letters: &str, min_voters: usize) -> Option<Change> {
+        let second = Duration::from_secs(1);
+        let (mut members, mut health) = (BTreeMap::new(), Vec::new());
+        for (node_id, letter) in (1..).zip(letters.chars()) {
+            members.insert(node_id, Member { voter: "vDd".contains(letter), ..Member::default() });
+            health.push(MemberProgress {
+                node_id,
+                matched_index: 1,
+                reachable: !"Dd".contains(letter),
+                problem: if "Ddb".contains(letter) { "ill".into() } else { String::new() },
+                unchanged_ms: if "dl".contains(letter) { 999 } else { 1_000 },
+            });
+        }
+        next_change(&AutopilotSettings { stable_for: second, dead_after: second, min_voters }, &members, &health)
+    }
+
+    #[test]
+    fn dead_voter_is_removed_only_after_a_stable_learner_has_replaced_it() {
+        for waits in ["vvv", "vvD", "vvDl", "vvDb", "vvdv", "vvvvD", "vvvDD"] {
+            assert_eq!(decide(waits, 3), None, "{waits}");
+        }
+        assert_eq!(decide("vvDL", 3), Some(Change::Promote(4)));
+        assert_eq!(decide("vvDv", 3), Some(Change::Remove(3)));
+        assert_eq!(decide("vvDvL", 3), Some(Change::Remove(3)));
+        assert_eq!(decide("vvDv", 4), None, "fewer than min_voters would be left");
+    }
+}

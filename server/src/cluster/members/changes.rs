@@ -1,0 +1,218 @@
+//! Changes of the members, as the raft leader makes them.
+
+use std::{collections::BTreeMap, time::Duration};
+
+use tenure_proto::peer::v1::change_members_request::Change;
+
+use super::{Members, MembershipError, TRANSFER_TIMEOUT, node_of, survey::supported_by};
+use crate::{
+    cluster::consensus::{ChangeMembersError, Member},
+    storage::wire::entry::VERSION,
+};
+
+/// The time that a learner has to catch up, which may need a whole snapshot.
+const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(120);
+/// The time that the old and the new voters have to commit a change.
+const COMMIT_TIMEOUT: Duration = Duration::from_secs(20);
+/// A voter that was silent for longer does not count as running.
+const MAX_SILENCE: Duration = Duration::from_secs(2);
+/// The time between two looks at how far the other members are.
+const PROGRESS_POLL_INTERVAL: Duration = Duration::from_millis(50);
+/// The number of such looks between two log lines about a learner.
+const POLLS_PER_LOG_LINE: u32 = 10;
+
+impl Members {
+    /// Makes a change, which only the raft leader can.
+    pub(super) async fn change(&self, change: Change) -> Result<(), MembershipError> {
+        match change {
+            Change::Add(node) => self.add_learner(node.id, &node.peer_address).await,
+            Change::Promote(id) => self.promote(id).await,
+            Change::Remove(id) => self.remove_member(id).await,
+            Change::TransferTo(to) => self.hand_over((to != 0).then_some(to)).await,
+        }
+    }
+
+    /// Returns the members as the raft leader knows them.
+    fn current(&self) -> Result<BTreeMap<u64, Member>, MembershipError> {
+        let leadership = self.consensus.leadership();
+        let now = leadership.borrow();
+        match now.leading {
+            Some(_) => Ok(BTreeMap::clone(&now.nodes)),
+            None => Err(MembershipError::NotLeader),
+        }
+    }
+
+    /// Adds the replica at `address` and waits until it has caught up. A member that has new addresses only has them
+    /// put on record.
+    async fn add_learner(&self, id: u64, address: &str) -> Result<(), MembershipError> {
+        let members = self.current()?;
+        let hello = self.peers.hello(address).await.map_err(|error| {
+            MembershipError::NewReplicaUnreachable(format!(
+                "cannot reach a replica at {address} ({error}): start tenured there, with node_id = {id} and an empty data directory"
+            ))
+        })?;
+        if hello.node_id != id {
+            return Err(MembershipError::Refused(format!(
+                "the replica at {address} is configured as node {}, not {id}",
+                hello.node_id
+            )));
+        }
+        let node = node_of(&hello, address);
+        match members.get(&id) {
+            Some(member) if member.node == node => return self.catch_up(id).await,
+            Some(member) if member.node.replica_id == node.replica_id => {
+                tracing::info!(node = id, address, "a member has other addresses than before");
+                // Links to it look the address up (consensus/network.rs), so nothing else is to be done.
+                return committed(self.consensus.update_node(id, node)).await;
+            }
+            Some(_) => {
+                return Err(MembershipError::Refused(format!(
+                    "node {id} is a member with another data directory than the one at {address}: remove the member first, then add it anew"
+                )));
+            }
+            None if hello.cluster_id.is_empty() => {}
+            None => {
+                let owner = if self.identity.cluster_id().as_deref() == Some(hello.cluster_id.as_str()) {
+                    "a removed member"
+                } else {
+                    "another cluster"
+                };
+                return Err(MembershipError::Refused(format!(
+                    "the data directory of the replica at {address} is that of {owner}: stop it, move the directory away, start it empty, and try again"
+                )));
+            }
+        }
+        let supported = supported_by(&hello);
+        if supported < VERSION && supported < self.survey().await.needed_version() {
+            return Err(MembershipError::Refused(format!(
+                "the replica at {address} supports only cluster version {supported}, and could not read the log: upgrade it first"
+            )));
+        }
+        tracing::info!(node = id, address, replica = node.replica_id, "adding a member");
+        committed(self.consensus.add_learner(id, node)).await?;
+        self.catch_up(id).await
+    }
+
+    /// Waits until a member has nearly the whole log.
+    async fn catch_up(&self, id: u64) -> Result<(), MembershipError> {
+        if id == self.consensus.node_id() {
+            return Ok(());
+        }
+        let caught_up = async {
+            for polls in 1_u32.. {
+                self.current()?;
+                let progress = self.consensus.progress();
+                let matched = progress.peers.get(&id).map_or(0, |peer| peer.matched_index);
+                if matched > 0 && progress.is_caught_up(id) {
+                    break;
+                }
+                if polls.is_multiple_of(POLLS_PER_LOG_LINE) {
+                    tracing::info!(node = id, matched, of = progress.last_log_index, "a learner is catching up");
+                }
+                tokio::time::sleep(PROGRESS_POLL_INTERVAL).await;
+            }
+            Ok(())
+        };
+        tokio::time::timeout(CATCH_UP_TIMEOUT, caught_up).await.unwrap_or_else(|_| {
+            Err(MembershipError::OutcomeUnknown(format!(
+                "node {id} is a learner and still catching up after {CATCH_UP_TIMEOUT:?}: repeat the call to go on"
+            )))
+        })
+    }
+
+    /// Makes a learner a voter.
+    async fn promote(&self, id: u64) -> Result<(), MembershipError> {
+        if self.current()?.get(&id).ok_or(MembershipError::NotAMember(id))?.voter {
+            return Ok(());
+        }
+        self.catch_up(id).await?;
+        committed(self.consensus.promote(id)).await
+    }
+
+    /// Removes a member, unless the voters that are left could not elect a raft leader. A raft leader that shall be
+    /// removed hands over first, and its successor removes it.
+    async fn remove_member(&self, id: u64) -> Result<(), MembershipError> {
+        let members = self.current()?;
+        let member = members.get(&id).ok_or(MembershipError::NotAMember(id))?;
+        if member.voter {
+            let voters: Vec<u64> = members
+                .iter()
+                .filter(|(other, member)| **other != id && member.voter)
+                .map(|(other, _)| *other)
+                .collect();
+            if voters.is_empty() {
+                return Err(MembershipError::Refused(format!("node {id} is the only voter: add another member first")));
+            }
+            let silent = self.silent_voters(&voters).await;
+            if silent.len() * 2 >= voters.len() {
+                return Err(MembershipError::Refused(format!(
+                    "without node {id} the voters would be {voters:?}, and {silent:?} do not answer: the cluster would stop. Start them, or remove them first"
+                )));
+            }
+            if id == self.consensus.node_id() {
+                tracing::info!(node = id, "handing over raft leadership before being removed");
+                self.transfer(None).await?;
+                return Err(MembershipError::NotLeader);
+            }
+        }
+        tracing::info!(node = id, "removing a member");
+        committed(self.consensus.remove(id)).await?;
+        // The removed replica gets no more of the log, so it would learn of its removal only when it misses a raft
+        // leader. One that does not run now asks the others when it is started.
+        let (this, node) = (self.clone(), member.node.clone());
+        tokio::spawn(async move { this.compare_members(id, &node).await });
+        Ok(())
+    }
+
+    /// Returns the voters that do not answer. A new raft leader has not heard of anybody yet, so this waits for a
+    /// majority before it gives up.
+    async fn silent_voters(&self, voters: &[u64]) -> Vec<u64> {
+        let max_silence = self.peers.patience(MAX_SILENCE).as_millis();
+        let mut polls = max_silence / PROGRESS_POLL_INTERVAL.as_millis();
+        loop {
+            let progress = self.consensus.progress();
+            let is_silent = |id: &u64| {
+                let last_contact_ms = progress.peers.get(id).and_then(|peer| peer.last_contact_ms);
+                *id != self.consensus.node_id() && last_contact_ms.is_none_or(|ms| u128::from(ms) > max_silence)
+            };
+            let silent: Vec<u64> = voters.iter().copied().filter(is_silent).collect();
+            if silent.len() * 2 < voters.len() || polls == 0 {
+                return silent;
+            }
+            polls -= 1;
+            tokio::time::sleep(PROGRESS_POLL_INTERVAL).await;
+        }
+    }
+
+    /// Hands raft leadership to a voter. `None` chooses the one that has most of the log.
+    async fn hand_over(&self, to: Option<u64>) -> Result<(), MembershipError> {
+        let members = self.current()?;
+        if let Some(id) = to {
+            let member = members.get(&id).ok_or(MembershipError::NotAMember(id))?;
+            if id == self.consensus.node_id() {
+                return Ok(());
+            }
+            if !member.voter {
+                return Err(MembershipError::Refused(format!("node {id} is a learner: only a voter can lead")));
+            }
+        } else if members.values().filter(|member| member.voter).count() < 2 {
+            return Err(MembershipError::Refused("there is no other voter to lead: add a member first".to_owned()));
+        }
+        self.transfer(to).await
+    }
+
+    async fn transfer(&self, to: Option<u64>) -> Result<(), MembershipError> {
+        let within = self.peers.patience(TRANSFER_TIMEOUT);
+        committed(async { self.consensus.transfer_leader(to, within).await.map(|_| ()) }).await
+    }
+}
+
+/// Waits until a change is committed.
+async fn committed(change: impl Future<Output = Result<(), ChangeMembersError>>) -> Result<(), MembershipError> {
+    match tokio::time::timeout(COMMIT_TIMEOUT, change).await {
+        Ok(result) => Ok(result?),
+        Err(_) => Err(MembershipError::OutcomeUnknown(format!(
+            "the change was not committed within {COMMIT_TIMEOUT:?}, and may still be: ask for the cluster's status"
+        ))),
+    }
+}

@@ -1,0 +1,211 @@
+//! The members of the cluster: founding, adding, promoting, removing, replacing.
+//!
+//! Every replica takes such a change and brings it to the raft leader, which alone can make it (`changes.rs`).
+//! `founding.rs` begins a cluster, and `own_membership.rs` keeps what the cluster and this replica know of each other
+//! true. `progress.rs` and `survey.rs` tell the health and the versions of the members, and `autopilot.rs` acts on the
+//! health.
+
+mod autopilot;
+mod changes;
+mod error;
+mod first_release;
+mod founding;
+mod own_membership;
+mod progress;
+mod survey;
+
+use std::{sync::Arc, time::Duration};
+
+use parking_lot::Mutex;
+use tenure_proto::peer::v1::{
+    ChangeMembersRequest, ChangeMembersResponse, HelloResponse, MemberNode, SetLogLevelRequest,
+    change_members_request::Change,
+};
+
+pub(crate) use self::{error::MembershipError, first_release::answer_for, founding::found_or_join, survey::Survey};
+use crate::{
+    base::{
+        backoff::{Backoff, RETRY_DELAY},
+        clock::Clock,
+    },
+    cluster::{
+        consensus::{Consensus, RaftLeadership},
+        peer::{Kept, Node, PeerError, Peers},
+    },
+    config::{Addresses, Config},
+    storage::identity::Identity,
+};
+
+/// The time that a change may wait for a raft leader that takes it.
+const RAFT_LEADER_TIMEOUT: Duration = Duration::from_secs(5);
+/// The time that another replica has to become raft leader.
+const TRANSFER_TIMEOUT: Duration = Duration::from_secs(3);
+/// The pause before a replica connects to all members for a client. Clients take turns, so this bounds the rate of
+/// connections, which would otherwise use up the ports that Raft needs.
+const PAUSE_BEFORE_CALLING_ALL: Duration = Duration::from_millis(50);
+/// The time that a replica has to confirm its log level.
+const LOG_LEVEL_TIMEOUT: Duration = Duration::from_secs(1);
+/// The longest time between two looks at something that does not announce its changes, such as another replica.
+const POLL_INTERVAL: Duration = Duration::from_millis(500);
+/// The number of polls between two log lines that say the same.
+const POLLS_PER_LOG_LINE: u32 = 10;
+
+/// Changes the members of the cluster, from any replica. Cheap to clone.
+#[derive(Clone)]
+pub(crate) struct Members {
+    identity: Identity,
+    consensus: Consensus,
+    peers: Peers,
+    advertise: Addresses,
+    /// The connection for questions that come often.
+    raft_leader: Arc<Mutex<Kept>>,
+    clock: Arc<dyn Clock>,
+    health: Arc<Mutex<progress::HealthRecord>>,
+}
+
+/// Makes a change for another replica, if this one is the raft leader: the answer to `PeerService.ChangeMembers`.
+pub(crate) async fn serve(members: &Members, request: ChangeMembersRequest) -> ChangeMembersResponse {
+    let result = match request.change {
+        Some(change) => members.change(change).await,
+        None => Err(MembershipError::Refused(
+            "the raft leader does not know this kind of change: upgrade that replica, then repeat the call".to_owned(),
+        )),
+    };
+    ChangeMembersResponse { error: result.err().map(Into::into) }
+}
+
+impl Members {
+    pub(crate) fn new(
+        config: &Config,
+        identity: Identity,
+        consensus: Consensus,
+        peers: Peers,
+        clock: Arc<dyn Clock>,
+    ) -> Self {
+        Self {
+            identity,
+            consensus,
+            peers,
+            advertise: config.advertise.clone(),
+            raft_leader: Arc::default(),
+            clock,
+            health: Arc::default(),
+        }
+    }
+
+    /// Asks all members for their versions.
+    pub(crate) async fn survey(&self) -> Survey {
+        Survey::take(&self.consensus, &self.peers).await
+    }
+
+    /// Changes the log level of all members, this one included. Returns the result of each, with its node id.
+    pub(crate) async fn set_log_level(&self, request: &SetLogLevelRequest) -> Vec<(u64, Result<(), String>)> {
+        tokio::time::sleep(PAUSE_BEFORE_CALLING_ALL).await;
+        let nodes = self.consensus.leadership().borrow().nodes.clone();
+        let results = nodes.iter().map(|(id, member)| async move {
+            let mut peer = self.peers.dial(*id, &member.node);
+            let answer = peer.set_log_level(request.clone());
+            let result = match tokio::time::timeout(self.peers.patience(LOG_LEVEL_TIMEOUT), answer).await {
+                Ok(Ok(_)) => Ok(()),
+                Ok(Err(status)) if status.code() == tonic::Code::Unimplemented => Err("its version is too old".into()),
+                Ok(Err(status)) => Err(PeerError::from(status).to_string()),
+                Err(_) => Err("it did not answer in time".to_owned()),
+            };
+            (*id, result)
+        });
+        futures::future::join_all(results).await
+    }
+
+    /// Adds the empty replica at `peer_address` as a learner and waits until it has caught up with the log. Then makes
+    /// it a voter, unless `learner_only`.
+    pub(crate) async fn add(
+        &self,
+        node_id: u64,
+        peer_address: String,
+        learner_only: bool,
+    ) -> Result<(), MembershipError> {
+        self.change_at_raft_leader(Change::Add(MemberNode { id: node_id, peer_address, ..MemberNode::default() }))
+            .await?;
+        if learner_only {
+            return Ok(());
+        }
+        self.change_at_raft_leader(Change::Promote(node_id)).await
+    }
+
+    /// Removes a voter or a learner.
+    pub(crate) async fn remove(&self, node_id: u64) -> Result<(), MembershipError> {
+        self.change_at_raft_leader(Change::Remove(node_id)).await
+    }
+
+    /// Hands raft leadership to a voter, and returns the node id of the new raft leader. 0 leaves the choice to the
+    /// present one.
+    pub(crate) async fn transfer_leader(&self, to: u64) -> Result<u64, MembershipError> {
+        let mut leadership = self.consensus.leadership();
+        let before = leadership.borrow().raft_leader;
+        self.change_at_raft_leader(Change::TransferTo(to)).await?;
+        let has_changed = |now: &RaftLeadership| {
+            now.raft_leader.is_some_and(|id| if to == 0 { Some(id) != before } else { id == to })
+        };
+        match tokio::time::timeout(self.peers.patience(TRANSFER_TIMEOUT), leadership.wait_for(has_changed)).await {
+            Ok(Ok(now)) => Ok(now.raft_leader.unwrap_or(to)),
+            _ => Err(MembershipError::OutcomeUnknown(
+                "raft leadership was handed over, but this replica does not know of a new raft leader yet: ask for the cluster's status".to_owned(),
+            )),
+        }
+    }
+
+    /// Finds the raft leader and has it make a change.
+    async fn change_at_raft_leader(&self, change: Change) -> Result<(), MembershipError> {
+        let mut leadership = self.consensus.leadership();
+        let mut backoff = Backoff::new(RETRY_DELAY, POLL_INTERVAL);
+        let mut waited = Duration::ZERO;
+        loop {
+            let known = {
+                let known = leadership.wait_for(|now| now.raft_leader.is_some());
+                let Ok(Ok(known)) = tokio::time::timeout(RAFT_LEADER_TIMEOUT, known).await else {
+                    return Err(MembershipError::NoRaftLeader(RAFT_LEADER_TIMEOUT));
+                };
+                known.clone()
+            };
+            let result = match known.raft_leader.and_then(|id| Some((id, known.nodes.get(&id)?))) {
+                Some((id, member)) if id != self.consensus.node_id() => {
+                    self.change_at(id, &member.node, change.clone()).await
+                }
+                _ => self.change(change.clone()).await,
+            };
+            match result {
+                // That replica does not lead any more, or does not lead yet: others know of its election before it has
+                // applied the first entry of its term.
+                Err(MembershipError::NotLeader) if waited < RAFT_LEADER_TIMEOUT => {
+                    let delay = backoff.next_delay();
+                    let _ = tokio::time::timeout(delay, leadership.wait_for(|now| *now != known)).await;
+                    waited += delay;
+                }
+                Err(MembershipError::NotLeader) => return Err(MembershipError::NoRaftLeader(RAFT_LEADER_TIMEOUT)),
+                result => return result,
+            }
+        }
+    }
+
+    /// Has another replica make a change.
+    async fn change_at(&self, id: u64, node: &Node, change: Change) -> Result<(), MembershipError> {
+        let (Change::Add(MemberNode { id: concerned, .. })
+        | Change::Promote(concerned)
+        | Change::Remove(concerned)
+        | Change::TransferTo(concerned)) = change;
+        let answer = self.peers.dial(id, node).change_members(ChangeMembersRequest { change: Some(change) }).await;
+        let answer = answer.map_err(|status| first_release::error_of(status, concerned))?;
+        answer.into_inner().error.map_or(Ok(()), |error| Err(error.into()))
+    }
+}
+
+/// Returns the record of a replica that answered at `address`.
+fn node_of(hello: &HelloResponse, address: &str) -> Node {
+    let peer_address = if hello.peer_address.is_empty() { address.to_owned() } else { hello.peer_address.clone() };
+    Node {
+        peer_address,
+        client_address: hello.client_address.clone(),
+        http_address: hello.http_address.clone(),
+        replica_id: hello.replica_id.clone(),
+    }
+}

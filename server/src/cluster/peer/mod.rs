@@ -1,0 +1,216 @@
+//! Connections to other replicas ([`Peers`]), and the metadata with which each call says who calls whom. The calls that
+//! come in are answered by `peer_port`.
+
+mod error;
+
+use std::{str::FromStr as _, time::Duration};
+
+use futures::{FutureExt as _, stream::BoxStream};
+use hyper_util::rt::TokioIo;
+use tenure_proto::peer::v1::{
+    HelloRequest, HelloResponse, page_service_client::PageServiceClient, peer_service_client::PeerServiceClient,
+};
+use tonic::{
+    Status,
+    metadata::{MetadataMap, MetadataValue},
+    service::{Interceptor, interceptor::InterceptedService},
+    transport::{Channel, Endpoint},
+};
+
+pub(crate) use error::PeerError;
+
+use crate::{
+    base::clock::Moment,
+    config::RaftTiming,
+    ports::{net::SharedConnector, tls::PortTls},
+    storage::identity::Identity,
+};
+
+/// The metadata key of the caller's cluster id. Only Hello goes without it.
+pub(crate) const CLUSTER: &str = "tenure-cluster";
+/// The metadata key of the caller: `<node id>/<replica id>`.
+pub(crate) const FROM: &str = "tenure-from";
+/// The metadata key of the replica that the call is for: `<node id>/<replica id>`.
+pub(crate) const TO: &str = "tenure-to";
+
+/// The largest message between replicas.
+pub(crate) const MAX_MESSAGE: usize = 64 << 20;
+const CONNECT_TIMEOUT: Duration = Duration::from_millis(200);
+pub(crate) const KEEP_ALIVE: Duration = Duration::from_secs(2);
+/// The time for connecting and for the answer. It does not depend on the configured timing, because the caller may want
+/// to find out how slow the network is.
+const HELLO_TIMEOUT: Duration = Duration::from_secs(2);
+
+/// A member as the cluster's membership records it.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub(crate) struct Node {
+    /// The address for other replicas, `host:port`.
+    pub(crate) peer_address: String,
+    /// The address for clients, `host:port`.
+    pub(crate) client_address: String,
+    /// The address for health and metrics, `host:port`.
+    pub(crate) http_address: String,
+    /// The UUID of the member's data directory. A replica with another one is not this member, whatever its node id
+    /// says.
+    pub(crate) replica_id: String,
+}
+
+/// A client on a connection of its own, whose every call carries [`CLUSTER`], [`FROM`] and [`TO`].
+pub(crate) type PeerClient = PeerServiceClient<InterceptedService<Channel, CallMetadata>>;
+
+/// The same for the frozen tables of a replica.
+pub(crate) type PageClient = PageServiceClient<InterceptedService<Channel, CallMetadata>>;
+
+/// Dials other replicas.
+#[derive(Clone, Debug)]
+pub(crate) struct Peers {
+    connector: SharedConnector,
+    identity: Identity,
+    timing: RaftTiming,
+    /// The certificates for connections. `None`: they are not encrypted.
+    tls: Option<PortTls>,
+}
+
+/// A connection to one replica, which is kept as long as that replica and its address stay the same.
+#[derive(Default)]
+pub(crate) struct Kept(Option<(u64, Node, PeerClient)>);
+
+impl Kept {
+    /// Returns the connection, dialed anew if the replica or its address differs.
+    pub(crate) fn to(&mut self, peers: &Peers, id: u64, node: &Node) -> PeerClient {
+        match &self.0 {
+            Some((cached, at, client)) if *cached == id && at == node => client.clone(),
+            _ => {
+                let client = peers.dial(id, node);
+                self.0 = Some((id, node.clone(), client.clone()));
+                client
+            }
+        }
+    }
+}
+
+/// Adds to each call who calls and who is meant.
+#[derive(Clone, Debug)]
+pub(crate) struct CallMetadata {
+    identity: Identity,
+    /// The caller and the callee. The cluster id is added call by call, because the replica may join a cluster after
+    /// dialing.
+    metadata: Result<MetadataMap, String>,
+}
+
+impl Interceptor for CallMetadata {
+    fn call(&mut self, mut request: tonic::Request<()>) -> Result<tonic::Request<()>, Status> {
+        let metadata = self.metadata.as_ref().map_err(|why| Status::invalid_argument(why.clone()))?;
+        for pair in metadata.iter() {
+            if let tonic::metadata::KeyAndValueRef::Ascii(key, value) = pair {
+                request.metadata_mut().insert(key.clone(), value.clone());
+            }
+        }
+        if let Some(cluster) = self.identity.cluster_id() {
+            let value =
+                MetadataValue::from_str(&cluster).map_err(|_| Status::internal("the cluster id is not ASCII"))?;
+            request.metadata_mut().insert(CLUSTER, value);
+        }
+        Ok(request)
+    }
+}
+
+impl Peers {
+    pub(crate) fn new(connector: SharedConnector, identity: Identity, timing: RaftTiming) -> Self {
+        Self { connector, identity, timing, tls: None }
+    }
+
+    /// Encrypts the connections that are opened from now on, and verifies whom they reach.
+    pub(crate) fn secured_by(self, tls: Option<PortTls>) -> Self {
+        Self { tls, ..self }
+    }
+
+    /// Returns the time to wait for another replica. `usual` is the time for the default timing.
+    pub(crate) fn patience(&self, usual: Duration) -> Duration {
+        self.timing.peer_timeout(usual)
+    }
+
+    /// Creates a client with a connection of its own, which is opened at the first call.
+    pub(crate) fn dial(&self, id: u64, node: &Node) -> PeerClient {
+        PeerServiceClient::new(self.connection(id, node))
+            .max_decoding_message_size(MAX_MESSAGE)
+            .max_encoding_message_size(MAX_MESSAGE)
+    }
+
+    /// Does the same for the frozen tables of a replica.
+    pub(crate) fn dial_pages(&self, id: u64, node: &Node) -> PageClient {
+        PageServiceClient::new(self.connection(id, node))
+    }
+
+    fn connection(&self, id: u64, node: &Node) -> InterceptedService<Channel, CallMetadata> {
+        let from = format!("{}/{}", self.identity.node_id(), self.identity.replica_id());
+        let metadata = CallMetadata {
+            identity: self.identity.clone(),
+            metadata: caller_and_callee(&from, &format!("{id}/{}", node.replica_id)),
+        };
+        InterceptedService::new(self.channel(&node.peer_address, Some(id), self.patience(CONNECT_TIMEOUT)), metadata)
+    }
+
+    /// Keeps the addresses of the members' names at hand. The stream has their peer addresses after each change.
+    pub(crate) async fn follow_members(&self, members: BoxStream<'static, Vec<String>>) {
+        self.connector.follow_members(members).await;
+    }
+
+    /// Waits until addresses of the host are known. This has a time limit of its own.
+    pub(crate) async fn look_up(&self, addr: &str) -> Result<(), PeerError> {
+        self.connector.look_up(addr.to_owned()).await.map_err(|error| PeerError::NoAnswer(error.to_string()))
+    }
+
+    /// Asks the replica at an address for its identity.
+    pub(crate) async fn hello(&self, addr: &str) -> Result<HelloResponse, PeerError> {
+        self.look_up(addr).await?;
+        Self::hello_on(self.channel(addr, None, HELLO_TIMEOUT), addr).await
+    }
+
+    /// Asks a member for its identity, and measures the round trip to it.
+    pub(crate) async fn measure(&self, id: u64, node: &Node) -> Result<(HelloResponse, Duration), PeerError> {
+        let (addr, channel) = (&node.peer_address, self.channel(&node.peer_address, Some(id), HELLO_TIMEOUT));
+        // The first call also connects, so the second one is measured.
+        Self::hello_on(channel.clone(), addr).await?;
+        let begun = Moment::now();
+        let hello = Self::hello_on(channel, addr).await?;
+        Ok((hello, Moment::now().since(begun)))
+    }
+
+    async fn hello_on(channel: Channel, addr: &str) -> Result<HelloResponse, PeerError> {
+        let mut client = PeerServiceClient::new(channel).max_decoding_message_size(64 << 10);
+        let answer = tokio::time::timeout(HELLO_TIMEOUT, client.hello(HelloRequest {})).await;
+        Ok(answer
+            .map_err(|_| PeerError::NoAnswer(format!("{addr} did not answer within {HELLO_TIMEOUT:?}")))??
+            .into_inner())
+    }
+
+    /// Returns a connection to the member `expected`, or to any replica if that is `None`.
+    fn channel(&self, addr: &str, expected: Option<u64>, connect_timeout: Duration) -> Channel {
+        let (connector, tls, addr) = (self.connector.clone(), self.tls.clone(), addr.to_owned());
+        // The URI is only a name: the connector gets the address as it is configured.
+        Endpoint::from_static("http://peer")
+            .connect_timeout(connect_timeout)
+            .http2_keep_alive_interval(KEEP_ALIVE)
+            .keep_alive_timeout(KEEP_ALIVE)
+            .keep_alive_while_idle(true)
+            .initial_stream_window_size(4 << 20)
+            .initial_connection_window_size(8 << 20)
+            .connect_with_connector_lazy(tower::service_fn(move |_: http::Uri| {
+                let connecting = match tls.clone() {
+                    Some(tls) => tls.connect(connector.clone(), addr.clone(), expected).boxed(),
+                    None => connector.connect(addr.clone()),
+                };
+                async move { connecting.await.map(TokioIo::new) }
+            }))
+    }
+}
+
+fn caller_and_callee(from: &str, to: &str) -> Result<MetadataMap, String> {
+    let mut metadata = MetadataMap::new();
+    for (key, value) in [(FROM, from), (TO, to)] {
+        let value = MetadataValue::from_str(value).map_err(|_| format!("{value:?} cannot be sent as {key}"))?;
+        metadata.insert(key, value);
+    }
+    Ok(metadata)
+}

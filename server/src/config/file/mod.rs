@@ -1,0 +1,532 @@
+//! Reads configuration files: TOML in, [`Settings`] out. Every error names the file, the line and the key, and says
+//! what would be right.
+//!
+//! Nothing is guessed: an unknown key is an error, because a typo in a timeout would otherwise be found at 3 a.m.
+
+use std::{
+    collections::BTreeSet,
+    fmt,
+    ops::RangeInclusive,
+    path::{Path, PathBuf},
+    time::Duration,
+};
+
+use serde::Deserialize;
+use toml::Spanned;
+
+use super::{
+    Addresses, Config, DEFAULT_SERVER_IDENTITY, DEFAULT_SNAPSHOT_LOG_BYTES, ExpiredHolder, LogFormat, ServiceLimits,
+    Settings,
+    console::ConsoleSection,
+    operations::{self, AutopilotSection, BackupSection, TracingSection},
+    security::{Security, SecuritySection, check_exposure, is_loopback},
+    timing::{RaftSection, raft},
+    units::{ByteSizeText, DurationText},
+};
+
+const SECOND: Duration = Duration::from_secs(1);
+
+/// An error in a configuration file, with its place.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct ConfigError {
+    /// The configuration file.
+    pub file: PathBuf,
+    /// The line, counted from 1. `None` when the file as a whole is meant.
+    pub line: Option<usize>,
+    /// The key to change, with its section. Empty when there is none to name.
+    pub key: String,
+    /// The description of the error.
+    pub message: String,
+}
+
+impl fmt::Display for ConfigError {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{}", self.file.display())?;
+        if let Some(line) = self.line {
+            write!(f, ", line {line}")?;
+        }
+        if !self.key.is_empty() {
+            write!(f, ", `{}`", self.key)?;
+        }
+        write!(f, ": {}", self.message)
+    }
+}
+
+impl std::error::Error for ConfigError {}
+
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields)]
+struct Document {
+    node_id: Spanned<u64>,
+    data_dir: Spanned<PathBuf>,
+    #[serde(default)]
+    bootstrap: bool,
+    history: Option<bool>,
+    server_identity: Option<bool>,
+    server_identity_duration: Option<Spanned<DurationText>>,
+    host_name: Option<Spanned<String>>,
+    #[serde(default)]
+    log: LogFormat,
+    log_level: Option<Spanned<String>>,
+    listen: Option<AddressSection>,
+    advertise: Option<AddressSection>,
+    #[serde(default)]
+    members: Vec<Spanned<MemberSection>>,
+    #[serde(default)]
+    raft: RaftSection,
+    #[serde(default)]
+    limits: LimitsSection,
+    #[serde(default)]
+    snapshot: SnapshotSection,
+    #[serde(default)]
+    kube: KubeSection,
+    #[serde(default)]
+    console: ConsoleSection,
+    backup: Option<BackupSection>,
+    autopilot: Option<AutopilotSection>,
+    tracing: Option<TracingSection>,
+    security: Option<SecuritySection>,
+    #[serde(default)]
+    insecure: bool,
+}
+
+#[derive(Default, Deserialize)]
+#[serde(deny_unknown_fields)]
+struct AddressSection {
+    client: Option<Spanned<String>>,
+    peer: Option<Spanned<String>>,
+    http: Option<Spanned<String>>,
+    kube: Option<Spanned<String>>,
+}
+
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields)]
+struct MemberSection {
+    node_id: Spanned<u64>,
+    peer: Spanned<String>,
+}
+
+#[derive(Default, Deserialize)]
+#[serde(deny_unknown_fields)]
+struct LimitsSection {
+    min_duration: Option<Spanned<DurationText>>,
+    max_duration: Option<Spanned<DurationText>>,
+    queue: Option<Spanned<u64>>,
+    leases_per_namespace: Option<Spanned<u64>>,
+    waiters_per_lease: Option<Spanned<u64>>,
+    connections_per_source: Option<Spanned<u64>>,
+}
+
+#[derive(Default, Deserialize)]
+#[serde(deny_unknown_fields)]
+struct KubeSection {
+    expired_holder: Option<Spanned<String>>,
+}
+
+#[derive(Default, Deserialize)]
+#[serde(deny_unknown_fields)]
+struct SnapshotSection {
+    log_bytes: Option<Spanned<ByteSizeText>>,
+}
+
+impl Settings {
+    /// Reads and checks a file. A relative `data_dir` is resolved against the working directory, like every path on a
+    /// command line.
+    ///
+    /// # Errors
+    /// Returns a [`ConfigError`] if the file cannot be read, or if a setting in it is wrong.
+    pub fn load(file: &Path) -> Result<Self, ConfigError> {
+        let text = std::fs::read_to_string(file).map_err(|error| ConfigError {
+            file: file.to_owned(),
+            line: None,
+            key: String::new(),
+            message: format!("cannot read the configuration: {error}"),
+        })?;
+        Self::parse(&text, file)
+    }
+
+    /// Checks the text of a configuration file. `file` is only named in errors.
+    ///
+    /// # Errors
+    /// See [`Settings::load`].
+    pub fn parse(text: &str, file: &Path) -> Result<Self, ConfigError> {
+        let source = Source { text, file };
+        let document: Document = toml::from_str(text).map_err(|error| source.reword(&error))?;
+        check(&source, document)
+    }
+}
+
+fn check(source: &Source<'_>, document: Document) -> Result<Settings, ConfigError> {
+    let node_id = *document.node_id.get_ref();
+    source.within("node_id", &document.node_id, 1..=u64::MAX)?;
+    if document.data_dir.get_ref().as_os_str().is_empty() {
+        return Err(source.error_at(&document.data_dir, "data_dir", "must not be empty"));
+    }
+    let listen = document.listen.unwrap_or_default();
+    let may_lack_kube = listen.kube.is_none();
+    let mut listen = addresses(source, "listen", listen, &default_listen(), AddressUse::Bind)?;
+    let mut advertise =
+        addresses(source, "advertise", document.advertise.unwrap_or_default(), &listen, AddressUse::Connect)?;
+    let initial_members = members(source, &document.members)?;
+    if may_lack_kube && is_of_a_neighbour(&listen.kube, &advertise.peer, &initial_members) {
+        listen.kube.clear();
+        advertise.kube.clear();
+    }
+    if document.bootstrap && !initial_members.iter().any(|(id, _)| *id == node_id) {
+        return Err(source.error_at(
+            &document.node_id,
+            "node_id",
+            "no [[members]] section has this node_id; bootstrap = true needs a section for every founding member",
+        ));
+    }
+    if let Some((_, peer)) = initial_members.iter().find(|(id, _)| *id == node_id)
+        && *peer != advertise.peer
+    {
+        let message = format!(
+            "[[members]] gives node {node_id} the peer address {peer}, but advertise.peer is {}; they must be the same",
+            advertise.peer
+        );
+        return Err(source.error_at(&document.node_id, "node_id", message));
+    }
+    let server_identity = document.server_identity_duration.as_ref();
+    let server_identity = source.duration(
+        "server_identity_duration",
+        server_identity,
+        DEFAULT_SERVER_IDENTITY,
+        SECOND..=SECOND * 3600,
+    )?;
+    let host_name = match document.host_name {
+        Some(name) if name.get_ref().trim().is_empty() => {
+            return Err(source.error_at(&name, "host_name", "must not be empty"));
+        }
+        name => name.map(Spanned::into_inner).unwrap_or_default(),
+    };
+    let security = document.security.map_or(Ok(Security::default()), |section| section.check(source))?;
+    check_exposure(source, &listen, &security, document.insecure)?;
+    let is_exposed = security.client.is_none() && !document.insecure && !is_loopback(&listen.http);
+    let console = document.console.check(source, is_exposed)?;
+    Ok(Settings {
+        config: Config {
+            node_id,
+            data_dir: document.data_dir.into_inner(),
+            advertise,
+            initial_members,
+            bootstrap: document.bootstrap,
+            raft: raft(source, &document.raft)?,
+            limits: limits(source, &document.limits)?,
+            snapshot_log_bytes: match &document.snapshot.log_bytes {
+                None => DEFAULT_SNAPSHOT_LOG_BYTES,
+                Some(bytes) if bytes.get_ref().0 < 64 << 10 => {
+                    return Err(source.error_at(bytes, "snapshot.log_bytes", "must be at least 64KiB"));
+                }
+                Some(bytes) => bytes.get_ref().0,
+            },
+            history: document.history.unwrap_or(true),
+            server_identity: document.server_identity.unwrap_or(true).then_some(server_identity),
+            host_name,
+            expired_holder: expired_holder(source, document.kube.expired_holder.as_ref())?,
+            security,
+            operations: operations::check(source, document.backup, document.autopilot, document.tracing, console)?,
+        },
+        listen,
+        may_lack_kube,
+        log: document.log,
+        log_level: document.log_level.map(|level| operations::log_level(source, level)).transpose()?,
+        document: toml::from_str(source.text).map_err(|error| source.reword(&error))?,
+    })
+}
+
+fn default_listen() -> Addresses {
+    let at = |port| format!("127.0.0.1:{port}");
+    Addresses { client: at(7400), peer: at(7401), http: at(7402), kube: at(7403) }
+}
+
+/// Tells whether another member on this machine has the port of an address. It could not start if this replica took the
+/// port first.
+fn is_of_a_neighbour(address: &str, own_peer: &str, members: &[(u64, String)]) -> bool {
+    let (Some((_, port)), Some((own_host, _))) = (address.rsplit_once(':'), own_peer.rsplit_once(':')) else {
+        return false;
+    };
+    members.iter().any(|(_, peer)| {
+        let is_here = |host| host == own_host || is_loopback(peer);
+        peer != own_peer && peer.rsplit_once(':').is_some_and(|(host, its)| its == port && is_here(host))
+    })
+}
+
+fn expired_holder(source: &Source<'_>, given: Option<&Spanned<String>>) -> Result<ExpiredHolder, ConfigError> {
+    let Some(given) = given else { return Ok(ExpiredHolder::default()) };
+    match given.get_ref().as_str() {
+        "auto" => Ok(ExpiredHolder::Auto),
+        "keep" => Ok(ExpiredHolder::Keep),
+        "clear" => Ok(ExpiredHolder::Clear),
+        _ => Err(source.error_at(given, "kube.expired_holder", "must be \"auto\", \"keep\" or \"clear\"")),
+    }
+}
+
+/// The use of an address. An address to bind may stand for every interface; one to connect to must name a host.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum AddressUse {
+    Bind,
+    Connect,
+}
+
+fn addresses(
+    source: &Source<'_>,
+    section: &str,
+    given: AddressSection,
+    default: &Addresses,
+    purpose: AddressUse,
+) -> Result<Addresses, ConfigError> {
+    let pick = |key: &str, given: Option<Spanned<String>>, default: &str| match given {
+        Some(addr) => match check_address(addr.get_ref(), purpose) {
+            Ok(()) => Ok(addr.into_inner()),
+            Err(message) => Err(source.error_at(&addr, &format!("{section}.{key}"), message)),
+        },
+        None => match check_address(default, purpose) {
+            Ok(()) => Ok(default.to_owned()),
+            Err(message) => Err(source.error_for_file(
+                &format!("{section}.{key}"),
+                format!("must be set, because listen.{key} cannot be its default: {message}"),
+            )),
+        },
+    };
+    // What does not listen cannot be advertised either.
+    let is_off = default.kube.is_empty() || given.kube.as_ref().is_some_and(|addr| is_off(addr.get_ref()));
+    Ok(Addresses {
+        client: pick("client", given.client, &default.client)?,
+        peer: pick("peer", given.peer, &default.peer)?,
+        http: pick("http", given.http, &default.http)?,
+        kube: if is_off { String::new() } else { pick("kube", given.kube, &default.kube)? },
+    })
+}
+
+/// Tells whether the address of the port for Kubernetes clients says that there is to be none.
+fn is_off(address: &str) -> bool {
+    address.is_empty() || address == "off"
+}
+
+fn check_address(addr: &str, purpose: AddressUse) -> Result<(), String> {
+    let Some((host, port)) = addr.rsplit_once(':') else {
+        return Err(format!("\"{addr}\" is not host:port"));
+    };
+    let bare = host.strip_prefix('[').and_then(|host| host.strip_suffix(']'));
+    if host.is_empty() || host.contains(char::is_whitespace) || (host.contains(':') && bare.is_none()) {
+        return Err(format!("\"{addr}\" is not host:port"));
+    }
+    let Ok(port) = port.parse::<u16>() else {
+        return Err(format!("\"{port}\" is not a port (1 to 65535)"));
+    };
+    if purpose == AddressUse::Connect {
+        if port == 0 {
+            return Err("port 0 cannot be connected to; give the port at which others reach this replica".into());
+        }
+        if bare.unwrap_or(host).parse::<std::net::IpAddr>().is_ok_and(|ip| ip.is_unspecified()) {
+            return Err(format!(
+                "{host} stands for every interface of this machine; give the address at which others reach it"
+            ));
+        }
+    }
+    Ok(())
+}
+
+fn members(source: &Source<'_>, sections: &[Spanned<MemberSection>]) -> Result<Vec<(u64, String)>, ConfigError> {
+    let (mut ids, mut peers) = (BTreeSet::new(), BTreeSet::new());
+    let mut members = Vec::with_capacity(sections.len());
+    for member in sections.iter().map(Spanned::get_ref) {
+        source.within("members.node_id", &member.node_id, 1..=u64::MAX)?;
+        check_address(member.peer.get_ref(), AddressUse::Connect)
+            .map_err(|message| source.error_at(&member.peer, "members.peer", message))?;
+        if !ids.insert(*member.node_id.get_ref()) {
+            return Err(source.error_at(
+                &member.node_id,
+                "members.node_id",
+                format!("two members have the node id {}", member.node_id.get_ref()),
+            ));
+        }
+        if !peers.insert(member.peer.get_ref().clone()) {
+            return Err(source.error_at(
+                &member.peer,
+                "members.peer",
+                format!("two members have the peer address {}", member.peer.get_ref()),
+            ));
+        }
+        members.push((*member.node_id.get_ref(), member.peer.get_ref().clone()));
+    }
+    Ok(members)
+}
+
+fn limits(source: &Source<'_>, section: &LimitsSection) -> Result<ServiceLimits, ConfigError> {
+    let default = ServiceLimits::default();
+    let day = Duration::from_secs(24 * 3600);
+    let shortest = Duration::from_millis(100);
+    let min_duration =
+        source.duration("limits.min_duration", section.min_duration.as_ref(), default.min_duration, shortest..=day)?;
+    let max_duration =
+        source.duration("limits.max_duration", section.max_duration.as_ref(), default.max_duration, shortest..=day)?;
+    if min_duration > max_duration {
+        let message = format!("min_duration ({min_duration:?}) must not exceed max_duration ({max_duration:?})");
+        let at = section.min_duration.as_ref().or(section.max_duration.as_ref());
+        return Err(at.map_or_else(
+            || source.error_for_file("limits", message.clone()),
+            |at| source.error_at(at, "limits.min_duration", message.clone()),
+        ));
+    }
+    let number = |key, given: Option<&Spanned<u64>>, default: u64, range: RangeInclusive<u64>| match given {
+        None => Ok(default),
+        Some(value) => source.within(key, value, range).map(|()| *value.get_ref()),
+    };
+    let queue = number("limits.queue", section.queue.as_ref(), default.queue as u64, 16..=1_000_000)?;
+    let waiters = number(
+        "limits.waiters_per_lease",
+        section.waiters_per_lease.as_ref(),
+        default.waiters_per_lease.into(),
+        1..=ServiceLimits::MAX_WAITERS_PER_LEASE,
+    )?;
+    if let Some(most) = &section.connections_per_source {
+        source.within("limits.connections_per_source", most, 1..=1_000_000)?;
+    }
+    Ok(ServiceLimits {
+        min_duration,
+        max_duration: match section.max_duration {
+            Some(_) => ServiceLimits::chosen_max_duration(max_duration),
+            None => max_duration,
+        },
+        queue: usize::try_from(queue).expect("at most a million"),
+        leases_per_namespace: number(
+            "limits.leases_per_namespace",
+            section.leases_per_namespace.as_ref(),
+            default.leases_per_namespace,
+            1..=ServiceLimits::MAX_LEASES_PER_NAMESPACE,
+        )?,
+        waiters_per_lease: u32::try_from(waiters).expect("at most ten thousand"),
+        connections_per_source: section
+            .connections_per_source
+            .as_ref()
+            .map(|most| usize::try_from(*most.get_ref()).expect("at most a million")),
+        watch_queue: default.watch_queue,
+    })
+}
+
+/// The text of the file, for the line numbers of errors.
+pub(crate) struct Source<'a> {
+    pub(crate) text: &'a str,
+    pub(crate) file: &'a Path,
+}
+
+impl Source<'_> {
+    fn line_of(&self, at: usize) -> usize {
+        self.text.as_bytes().iter().take(at).filter(|byte| **byte == b'\n').count() + 1
+    }
+
+    pub(crate) fn error_for_file(&self, key: &str, message: impl Into<String>) -> ConfigError {
+        ConfigError { file: self.file.to_owned(), line: None, key: key.into(), message: message.into() }
+    }
+
+    pub(crate) fn error_at<T>(&self, value: &Spanned<T>, key: &str, message: impl Into<String>) -> ConfigError {
+        ConfigError { line: Some(self.line_of(value.span().start)), ..self.error_for_file(key, message) }
+    }
+
+    pub(super) fn within(
+        &self,
+        key: &str,
+        value: &Spanned<u64>,
+        range: RangeInclusive<u64>,
+    ) -> Result<(), ConfigError> {
+        if range.contains(value.get_ref()) {
+            return Ok(());
+        }
+        let (low, high) = range.into_inner();
+        let message =
+            if high == u64::MAX { format!("must be {low} or more") } else { format!("must be from {low} to {high}") };
+        Err(self.error_at(value, key, format!("{} is out of range: {message}", value.get_ref())))
+    }
+
+    pub(super) fn duration(
+        &self,
+        key: &str,
+        given: Option<&Spanned<DurationText>>,
+        default: Duration,
+        range: RangeInclusive<Duration>,
+    ) -> Result<Duration, ConfigError> {
+        let Some(given) = given else { return Ok(default) };
+        let value = given.get_ref().0;
+        if range.contains(&value) {
+            return Ok(value);
+        }
+        Err(self.error_at(
+            given,
+            key,
+            format!("{value:?} is out of range: must be from {:?} to {:?}", range.start(), range.end()),
+        ))
+    }
+
+    /// Rewords the parser's own errors, so that they name the key and suggest the right one.
+    pub(crate) fn reword(&self, error: &toml::de::Error) -> ConfigError {
+        let start = error.span().map(|span| span.start);
+        let line = start.map(|at| self.line_of(at));
+        let section = start.map(|at| self.section_before(at)).unwrap_or_default();
+        let on_line = line.and_then(|line| self.text.lines().nth(line - 1)).unwrap_or_default();
+        let named = on_line.split_once('=').map_or(on_line, |(key, _)| key).trim().trim_matches(['[', ']']).to_owned();
+        let message = error.message();
+        if let Some(missing) = quoted_after(message, "missing field ") {
+            // The span of a missing key is its table. For the root table, that is the whole file.
+            let line = line.filter(|_| on_line.trim_start().starts_with('['));
+            return ConfigError {
+                file: self.file.to_owned(),
+                line,
+                key: missing.into(),
+                message: "must be set".into(),
+            };
+        }
+        let (key, message) = match quoted_after(message, "unknown field ") {
+            Some(unknown) => {
+                let known: Vec<&str> = message.split('`').skip(3).step_by(2).collect();
+                let hint = match nearest(unknown, &known) {
+                    Some(near) => format!("unknown key; did you mean `{near}`?"),
+                    None => format!("unknown key; the keys known here are {}", known.join(", ")),
+                };
+                (unknown.to_owned(), hint)
+            }
+            None => (named, message.trim().replace('\n', "; ")),
+        };
+        let key = if section.is_empty() || key == section || key.is_empty() { key } else { format!("{section}.{key}") };
+        ConfigError { file: self.file.to_owned(), line, key, message }
+    }
+
+    /// Returns the name of the section that a position in the text belongs to.
+    fn section_before(&self, at: usize) -> String {
+        let before = self.text.get(..at).unwrap_or(self.text);
+        let header = before.lines().rev().map(str::trim).find(|line| line.starts_with('['));
+        header
+            .map(|line| line.split('#').next().unwrap_or(line).trim().trim_matches(['[', ']']).to_owned())
+            .unwrap_or_default()
+    }
+}
+
+fn quoted_after<'a>(message: &'a str, prefix: &str) -> Option<&'a str> {
+    message.strip_prefix(prefix)?.strip_prefix('`')?.split('`').next()
+}
+
+/// Returns the known key that an unknown one was probably meant to be, if one is similar.
+fn nearest<'a>(unknown: &str, known: &[&'a str]) -> Option<&'a str> {
+    let (distance, near) = known.iter().map(|known| (edits(unknown, known), *known)).min()?;
+    (distance <= 1 + unknown.len() / 4).then_some(near)
+}
+
+/// Returns the Levenshtein distance of two texts.
+fn edits(a: &str, b: &str) -> usize {
+    let mut row: Vec<usize> = (0..=b.chars().count()).collect();
+    for (i, x) in a.chars().enumerate() {
+        let mut diagonal = row[0];
+        row[0] = i + 1;
+        for (j, y) in b.chars().enumerate() {
+            let replace = diagonal + usize::from(x != y);
+            diagonal = row[j + 1];
+            row[j + 1] = replace.min(row[j] + 1).min(diagonal + 1);
+        }
+    }
+    row[b.chars().count()]
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,440 @@
+//! Connections take turns: each is served by one task, with all the calls on it, and does a limited amount of work
+//! before the others have their turn.
+//!
+//! With a task for each call, as HTTP servers usually have it, a connection with a thousand calls would have a thousand
+//! turns where another has one. A renewal would then wait for all of them, several times over. The connections of one
+//! source address share a limit for each round.
+
+use std::{
+    convert::Infallible,
+    error::Error,
+    future::{Future, poll_fn},
+    panic::AssertUnwindSafe,
+    pin::{Pin, pin},
+    sync::{
+        Arc,
+        atomic::{AtomicUsize, Ordering},
+    },
+    task::{Context, Poll, ready},
+    time::Duration,
+};
+
+use futures::{
+    FutureExt as _, StreamExt as _,
+    future::BoxFuture,
+    stream::{FuturesUnordered, Stream},
+};
+use http::{Request, Response};
+use hyper::server::conn::http2;
+use hyper_util::{rt::TokioIo, server::conn::auto, service::TowerToHyperService};
+use parking_lot::Mutex;
+use tokio_util::{sync::CancellationToken, task::TaskTracker};
+use tonic::{body::Body, transport::server::Connected as _};
+use tower::{Service, ServiceExt as _};
+
+use super::{Admitted, Caller, time_share::TimeShare};
+use crate::base::clock::Clock;
+
+/// The greatest amount of work of one connection in its turn.
+const MAX_OF_CONNECTION: Work = Work { calls: 64, bytes: 16 << 10 };
+/// The greatest amount of work of all connections of one source address in a round.
+const MAX_OF_SOURCE: Work = Work { calls: 512, bytes: 128 << 10 };
+/// The least amount of work of a connection in its turn, so that each makes progress however many its source address
+/// has.
+const MIN_OF_CONNECTION: Work = Work { calls: 1, bytes: 256 };
+
+#[derive(Clone, Copy)]
+struct Work {
+    /// The number of calls that may proceed: begin, or write an answer.
+    calls: usize,
+    /// The number of bytes that may be read.
+    bytes: usize,
+}
+
+impl Work {
+    fn per_connection(connections_of_source: usize) -> Self {
+        let share =
+            |most: usize, of_source: usize, least: usize| (of_source / connections_of_source.max(1)).clamp(least, most);
+        Self {
+            calls: share(MAX_OF_CONNECTION.calls, MAX_OF_SOURCE.calls, MIN_OF_CONNECTION.calls),
+            bytes: share(MAX_OF_CONNECTION.bytes, MAX_OF_SOURCE.bytes, MIN_OF_CONNECTION.bytes),
+        }
+    }
+}
+
+/// The work that a connection may still do in its present turn.
+#[derive(Debug, Default)]
+pub(super) struct TurnBudget {
+    calls: AtomicUsize,
+    bytes: AtomicUsize,
+    /// The time of the connection, on a port whose turns are timed.
+    time: Option<TimeShare>,
+}
+
+impl TurnBudget {
+    fn refill(&self, work: Work) {
+        self.calls.store(work.calls, Ordering::Relaxed);
+        self.bytes.store(work.bytes, Ordering::Relaxed);
+    }
+
+    /// Returns the number of bytes that may still be read.
+    pub(super) fn bytes_left(&self) -> usize {
+        self.bytes.load(Ordering::Relaxed)
+    }
+
+    pub(super) fn has_read(&self, bytes: usize) {
+        self.bytes.store(self.bytes_left().saturating_sub(bytes), Ordering::Relaxed);
+    }
+
+    fn calls_left(&self) -> usize {
+        if self.time.as_ref().is_some_and(TimeShare::is_used_up) { 0 } else { self.calls.load(Ordering::Relaxed) }
+    }
+
+    fn spend<T>(&self, step: impl FnOnce() -> T) -> T {
+        match &self.time {
+            Some(time) => time.spend(step),
+            None => step(),
+        }
+    }
+}
+
+/// The executor to which hyper gives the calls of one connection. The task of the connection takes them from here.
+#[derive(Clone, Default)]
+pub(crate) struct NewCalls(Arc<Mutex<Vec<BoxFuture<'static, ()>>>>);
+
+impl<F: Future<Output = ()> + Send + 'static> hyper::rt::Executor<F> for NewCalls {
+    fn execute(&self, call: F) {
+        self.0.lock().push(Box::pin(call));
+    }
+}
+
+/// A call that proceeds only while the budget of its connection lasts.
+struct BudgetedCall {
+    call: BoxFuture<'static, ()>,
+    budget: Arc<TurnBudget>,
+}
+
+impl Future for BudgetedCall {
+    type Output = ();
+
+    fn poll(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<()> {
+        let left = self.budget.calls_left();
+        if left == 0 {
+            cx.waker().wake_by_ref();
+            return Poll::Pending;
+        }
+        self.budget.calls.store(left - 1, Ordering::Relaxed);
+        // A call that panics ends alone, as if it had a task of its own.
+        let Self { call, budget } = &mut *self;
+        let polled = budget.spend(|| std::panic::catch_unwind(AssertUnwindSafe(|| call.poll_unpin(cx))));
+        polled.unwrap_or(Poll::Ready(()))
+    }
+}
+
+/// Serves one connection and the calls on it as one future.
+async fn serve_connection<C>(
+    connection: C,
+    calls: NewCalls,
+    budget: Arc<TurnBudget>,
+    allowance: impl Fn() -> Work,
+    shutting_down: CancellationToken,
+) -> C::Output
+where
+    C: Future + GracefulShutdown,
+{
+    let mut connection = pin!(connection);
+    let mut shutting_down = pin!(shutting_down.cancelled_owned().fuse());
+    let mut under_way = FuturesUnordered::new();
+    let mut waiting = None;
+    poll_fn(|cx| {
+        if let Some(time) = budget.time.as_ref().filter(|time| waiting.is_some() || time.is_used_up()) {
+            ready!(waiting.get_or_insert_with(|| time.regained().boxed()).poll_unpin(cx));
+            waiting = None;
+        }
+        budget.refill(allowance());
+        if shutting_down.as_mut().poll(cx).is_ready() {
+            connection.as_mut().graceful_shutdown();
+        }
+        loop {
+            // Calls come first, so that their answers are written in the same turn.
+            while budget.calls_left() > 0 && matches!(Pin::new(&mut under_way).poll_next(cx), Poll::Ready(Some(()))) {}
+            if let Poll::Ready(ended) = budget.spend(|| connection.as_mut().poll(cx)) {
+                return Poll::Ready(ended);
+            }
+            let new = std::mem::take(&mut *calls.0.lock());
+            let more = !new.is_empty();
+            under_way.extend(new.into_iter().map(|call| BudgetedCall { call, budget: Arc::clone(&budget) }));
+            if budget.calls_left() == 0 {
+                // Some calls may be ready and were not polled.
+                cx.waker().wake_by_ref();
+                return Poll::Pending;
+            }
+            if !more {
+                return Poll::Pending;
+            }
+        }
+    })
+    .await
+}
+
+/// A connection that can be told to accept no more calls.
+trait GracefulShutdown {
+    fn graceful_shutdown(self: Pin<&mut Self>);
+}
+
+impl<S> GracefulShutdown for http2::Connection<TokioIo<Admitted>, S, NewCalls>
+where
+    S: hyper::service::HttpService<hyper::body::Incoming, ResBody = Body>,
+    S::Error: Into<Box<dyn Error + Send + Sync>>,
+    NewCalls: hyper::rt::bounds::Http2ServerConnExec<S::Future, Body>,
+{
+    fn graceful_shutdown(self: Pin<&mut Self>) {
+        Self::graceful_shutdown(self);
+    }
+}
+
+impl<S> GracefulShutdown for auto::Connection<'static, TokioIo<Admitted>, S, NewCalls>
+where
+    S: hyper::service::HttpService<hyper::body::Incoming, ResBody = Body>,
+    S::Future: 'static,
+    S::Error: Into<Box<dyn Error + Send + Sync>>,
+    NewCalls: auto::HttpServerConnExec<S::Future, Body>,
+{
+    fn graceful_shutdown(self: Pin<&mut Self>) {
+        Self::graceful_shutdown(self);
+    }
+}
+
+/// Serves a connection to its end, and cancels `ending` when it has reached its greatest age.
+async fn until_old<T>(serving: impl Future<Output = T>, max_age: Option<Duration>, ending: &CancellationToken) -> T {
+    let mut serving = pin!(serving);
+    if let Some(age) = max_age {
+        match tokio::time::timeout(age, serving.as_mut()).await {
+            Ok(ended) => return ended,
+            Err(_) => ending.cancel(),
+        }
+    }
+    serving.await
+}
+
+/// Serves HTTP/2 on connections as they come, until `shutting_down`, and then until every call on them has its answer.
+/// `http2` returns the limits of a connection. A connection accepts no more calls after `max_age`, if that is given.
+pub(crate) async fn serve<S>(
+    incoming: impl Stream<Item = std::io::Result<Admitted>> + Unpin,
+    http2: impl Fn(NewCalls) -> http2::Builder<NewCalls>,
+    service: S,
+    max_age: Option<Duration>,
+    shutting_down: CancellationToken,
+) where
+    S: Service<Request<Body>, Response = Response<Body>, Error = Infallible> + Clone + Send + 'static,
+    S::Future: Send + 'static,
+{
+    let connect = |connection: Admitted, calls| {
+        let service = TowerToHyperService::new(for_connection(&service, connection.connect_info()));
+        http2(calls).serve_connection(TokioIo::new(connection), service)
+    };
+    serve_connections(incoming, connect, None, max_age, shutting_down).await;
+}
+
+/// Serves HTTP/1.1 and HTTP/2 in the same way as [`serve`], and times the turns by `clock`. `http` returns the limits
+/// of a connection.
+pub(crate) async fn serve_both_versions<S>(
+    incoming: impl Stream<Item = std::io::Result<Admitted>> + Unpin,
+    http: impl Fn(NewCalls) -> auto::Builder<NewCalls>,
+    service: S,
+    clock: Arc<dyn Clock>,
+    max_age: Option<Duration>,
+    shutting_down: CancellationToken,
+) where
+    S: Service<Request<Body>, Response = Response<Body>, Error = Infallible> + Clone + Send + 'static,
+    S::Future: Send + 'static,
+{
+    let connect = |connection: Admitted, calls| {
+        let service = TowerToHyperService::new(for_connection(&service, connection.connect_info()));
+        http(calls).serve_connection(TokioIo::new(connection), service).into_owned()
+    };
+    serve_connections(incoming, connect, Some(clock), max_age, shutting_down).await;
+}
+
+/// Returns the service for one connection, whose requests say who their caller is.
+fn for_connection<S>(
+    service: &S,
+    caller: Caller,
+) -> impl Service<Request<hyper::body::Incoming>, Response = S::Response, Error = S::Error, Future = S::Future>
++ Clone
++ Send
++ 'static
++ use<S>
+where
+    S: Service<Request<Body>> + Clone + Send + 'static,
+{
+    service.clone().map_request(move |request: Request<hyper::body::Incoming>| {
+        let mut request = request.map(Body::new);
+        request.extensions_mut().insert(caller.clone());
+        request
+    })
+}
+
+async fn serve_connections<C, E>(
+    mut incoming: impl Stream<Item = std::io::Result<Admitted>> + Unpin,
+    connect: impl Fn(Admitted, NewCalls) -> C,
+    clock: Option<Arc<dyn Clock>>,
+    max_age: Option<Duration>,
+    shutting_down: CancellationToken,
+) where
+    C: Future<Output = Result<(), E>> + GracefulShutdown + Send + 'static,
+    E: std::fmt::Display + Send,
+{
+    let connections = TaskTracker::new();
+    let mut accepted_so_far = 0_u32;
+    loop {
+        let accepted = tokio::select! {
+            biased;
+            () = shutting_down.cancelled() => break,
+            accepted = incoming.next() => accepted,
+        };
+        let mut connection = match accepted {
+            Some(Ok(connection)) => connection,
+            // The socket still works; only the connection that could not be accepted is gone.
+            Some(Err(_)) => continue,
+            None => break,
+        };
+        let (caller, calls) = (connection.connect_info(), NewCalls::default());
+        let time = clock.clone().map(|clock| TimeShare { source: caller.time_of_source(), clock });
+        let budget = Arc::new(TurnBudget { time, ..TurnBudget::default() });
+        connection.read_in_turns(Arc::clone(&budget));
+        let connection = connect(connection, calls.clone());
+        // Connections that began together must not end together.
+        accepted_so_far = accepted_so_far.wrapping_add(1);
+        let max_age = max_age.map(|age| age.mul_f64(0.9 + f64::from(accepted_so_far % 64) / 320.0));
+        let ending = shutting_down.child_token();
+        connections.spawn(async move {
+            let allowance = || Work::per_connection(caller.connections_of_source());
+            let serving = serve_connection(connection, calls, budget, allowance, ending.clone());
+            if let Err(error) = until_old(serving, max_age, &ending).await {
+                tracing::debug!(%error, "a connection ended with an error");
+            }
+        });
+    }
+    drop(incoming);
+    connections.close();
+    connections.wait().await;
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// A connection on which all calls come at once, and that ends when it is told to shut down.
+    struct AllAtOnce {
+        calls: NewCalls,
+        to_come: Vec<BoxFuture<'static, ()>>,
+        ends: bool,
+    }
+
+    impl Future for AllAtOnce {
+        type Output = ();
+
+        fn poll(mut self: Pin<&mut Self>, _cx: &mut Context<'_>) -> Poll<()> {
+            let to_come = std::mem::take(&mut self.to_come);
+            self.calls.0.lock().extend(to_come);
+            if self.ends { Poll::Ready(()) } else { Poll::Pending }
+        }
+    }
+
+    impl GracefulShutdown for AllAtOnce {
+        fn graceful_shutdown(mut self: Pin<&mut Self>) {
+            self.ends = true;
+        }
+    }
+
+    /// Serves connections with the given numbers of calls. Returns the connections of the calls, in the order in which
+    /// the calls were done.
+    async fn order(connections: &[usize], time: impl Fn(usize) -> Option<TimeShare>) -> Vec<usize> {
+        let done = Arc::new(Mutex::new(Vec::new()));
+        let shutting_down = CancellationToken::new();
+        let served = TaskTracker::new();
+        for (connection, number) in connections.iter().enumerate() {
+            let call = || {
+                let done = Arc::clone(&done);
+                async move { done.lock().push(connection) }.boxed()
+            };
+            let calls = NewCalls::default();
+            let all = AllAtOnce { calls: calls.clone(), to_come: (0..*number).map(|_| call()).collect(), ends: false };
+            served.spawn(serve_connection(
+                all,
+                calls,
+                Arc::new(TurnBudget { time: time(connection), ..TurnBudget::default() }),
+                || Work::per_connection(1),
+                shutting_down.clone(),
+            ));
+        }
+        while done.lock().len() < connections.iter().sum() {
+            tokio::task::yield_now().await;
+        }
+        shutting_down.cancel();
+        served.close();
+        served.wait().await;
+        done.lock().clone()
+    }
+
+    #[tokio::test]
+    async fn call_waits_for_only_one_turn_of_a_connection_with_thousands() {
+        let order = order(&[5_000, 1, 5_000], |_| None).await;
+        assert_eq!(order.len(), 10_001);
+        let place = order.iter().position(|connection| *connection == 1).expect("it was done");
+        assert!(place <= MAX_OF_CONNECTION.calls, "{place} calls of others came first");
+    }
+
+    /// A clock on which every step takes 10 ms.
+    #[derive(Debug, Default)]
+    struct SlowSteps(std::sync::atomic::AtomicU64);
+
+    impl Clock for SlowSteps {
+        fn readings(&self) -> crate::base::clock::Readings {
+            let now = self.0.fetch_add(10_000_000, Ordering::Relaxed);
+            crate::base::clock::Readings { boottime_ns: now, monotonic_raw_ns: now }
+        }
+
+        fn wall_unix_ms(&self) -> u64 {
+            0
+        }
+    }
+
+    #[tokio::test]
+    async fn call_does_not_wait_for_the_slow_calls_on_all_connections_of_another_source() {
+        let mut connections = [50; 21];
+        connections[20] = 1;
+        let slow = Arc::default();
+        let time = |at| (at < 20).then(|| TimeShare { source: Arc::clone(&slow), clock: Arc::<SlowSteps>::default() });
+        let order = order(&connections, time).await;
+        assert_eq!(order.len(), 1_001);
+        assert!(order[..2].contains(&20), "{order:?}");
+    }
+
+    #[tokio::test]
+    async fn call_that_panics_ends_alone() {
+        let (calls, shutting_down) = (NewCalls::default(), CancellationToken::new());
+        let (done, mut answered) = tokio::sync::oneshot::channel();
+        let to_come =
+            vec![async { panic!("on purpose") }.boxed(), async { done.send(()).expect("somebody waits") }.boxed()];
+        let all = AllAtOnce { calls: calls.clone(), to_come, ends: false };
+        let served = tokio::spawn(serve_connection(
+            all,
+            calls,
+            Arc::default(),
+            || Work::per_connection(1),
+            shutting_down.clone(),
+        ));
+        (&mut answered).await.expect("the other call is answered");
+        shutting_down.cancel();
+        served.await.expect("the connection lives on, and ends when it is told to");
+    }
+
+    #[test]
+    fn connections_of_one_source_share_a_round_and_each_makes_progress() {
+        let shares = [1, 8, 64, 100_000]
+            .map(|connections| (Work::per_connection(connections).calls, Work::per_connection(connections).bytes));
+        assert_eq!(shares, [(64, 16 << 10), (64, 16 << 10), (8, 2 << 10), (1, 256)]);
+    }
+}

@@ -1,0 +1,250 @@
+//! The server's side of a connection that may be encrypted.
+
+use std::{
+    io,
+    pin::Pin,
+    sync::Arc,
+    task::{Context, Poll, ready},
+    time::Duration,
+};
+
+use futures::{FutureExt as _, future::BoxFuture};
+use rustls::server::Acceptor;
+use tokio::io::{AsyncRead, AsyncReadExt as _, AsyncWrite, AsyncWriteExt as _, ReadBuf};
+use tokio_rustls::{LazyConfigAcceptor, server::TlsStream};
+use tokio_util::task::AbortOnDropHandle;
+
+use super::{PortTls, TlsRole, UNCHECKED, explain};
+use crate::{
+    config::TlsMode,
+    ports::{
+        certificate_owner::{CertificateOwner, VerifiedOwner},
+        net::Conn,
+    },
+};
+
+/// The first byte of every TLS connection: the type of a handshake record.
+const TLS_HANDSHAKE: u8 = 0x16;
+
+/// The time that a refused client has to read why, and to close its side. If the replica closed first, with bytes of the
+/// client still unread, the system would throw the reason away.
+const LINGER_TIMEOUT: Duration = Duration::from_secs(1);
+/// The greatest number of bytes that are read from a refused client.
+const MAX_LINGER_BYTES: u64 = 64 << 10;
+
+async fn read_to_end(mut conn: Peeked) -> io::Result<()> {
+    conn.shutdown().await?;
+    tokio::io::copy(&mut conn.take(MAX_LINGER_BYTES), &mut tokio::io::sink()).await.map(drop)
+}
+
+/// A connection whose first byte tells whether it is encrypted.
+pub(super) struct AcceptedStream {
+    state: State,
+    /// The address of the other side.
+    peer: String,
+    tls: PortTls,
+    /// The owner of the other side's certificate, once that is verified.
+    owner: VerifiedOwner,
+    /// The number of new files when the certificate was last checked.
+    checked: u64,
+}
+
+enum State {
+    /// Nothing has arrived yet.
+    New(Conn),
+    Handshake(BoxFuture<'static, io::Result<TlsStream<Peeked>>>),
+    Encrypted(Box<TlsStream<Peeked>>),
+    Plain(Peeked),
+    Failed,
+}
+
+impl AcceptedStream {
+    pub(super) fn new(conn: Conn, tls: PortTls, owner: VerifiedOwner) -> Self {
+        Self { peer: conn.peer.clone(), state: State::New(conn), tls, owner, checked: UNCHECKED }
+    }
+
+    /// Finishes the handshake, if the connection has one, and ends the connection if its certificate was revoked since.
+    fn poll_open(&mut self, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
+        loop {
+            match &mut self.state {
+                State::New(conn) => {
+                    let mut first = [0];
+                    let mut buf = ReadBuf::new(&mut first);
+                    ready!(Pin::new(conn).poll_read(cx, &mut buf))?;
+                    let is_closed = buf.filled().is_empty();
+                    let State::New(conn) = std::mem::replace(&mut self.state, State::Failed) else { unreachable!() };
+                    if is_closed {
+                        return Poll::Ready(Err(io::ErrorKind::UnexpectedEof.into()));
+                    }
+                    let conn = Peeked { first: Some(first[0]), conn };
+                    // A connection without TLS gets the alert with which a handshake fails, so that its client can tell why.
+                    self.state = if first[0] == TLS_HANDSHAKE || self.tls.0.settings.mode == TlsMode::Require {
+                        State::Handshake(self.tls.handshake(conn))
+                    } else {
+                        State::Plain(conn)
+                    };
+                }
+                State::Handshake(handshake) => {
+                    let done = ready!(handshake.poll_unpin(cx));
+                    self.state = State::Failed;
+                    let stream = match done {
+                        Ok(stream) => stream,
+                        Err(error) => return Poll::Ready(Err(self.tls.refuse(&self.peer, explain::handshake(&error)))),
+                    };
+                    let certificate = stream.get_ref().1.peer_certificates().and_then(<[_]>::first);
+                    let settings = &self.tls.0.settings;
+                    let owner = certificate.map(|certificate| CertificateOwner::of(certificate, settings));
+                    let refusal = match (&owner, self.tls.0.role) {
+                        (Some(Ok(CertificateOwner::Member(id))), TlsRole::Peer(_)) => {
+                            self.tls.has_met(*id);
+                            None
+                        }
+                        (Some(Ok(user)), TlsRole::Peer(_)) => {
+                            Some(format!("its certificate is of {user}, not of a member"))
+                        }
+                        (Some(Err(why)), TlsRole::Peer(_)) => Some(why.clone()),
+                        (None, TlsRole::Peer(_)) => unreachable!("the handshake requires a certificate"),
+                        // Each call is refused with a reason instead.
+                        (_, TlsRole::Client | TlsRole::Kube | TlsRole::Http) => None,
+                    };
+                    if let Some(why) = refusal {
+                        return Poll::Ready(Err(self.tls.refuse(&self.peer, why)));
+                    }
+                    if let Some(owner) = owner {
+                        // Only this handshake sets it.
+                        let _ = self.owner.set(owner);
+                    }
+                    self.state = State::Encrypted(Box::new(stream));
+                }
+                State::Encrypted(stream) => {
+                    let chain = stream.get_ref().1.peer_certificates();
+                    return Poll::Ready(self.tls.check_open(&mut self.checked, chain, &self.peer));
+                }
+                State::Plain(_) => return Poll::Ready(Ok(())),
+                State::Failed => return Poll::Ready(Err(io::ErrorKind::NotConnected.into())),
+            }
+        }
+    }
+}
+
+impl PortTls {
+    /// Does a handshake, on the runtime that is for them. A connection that is closed meanwhile gives it up.
+    ///
+    /// When many clients connect at once, those that have been answered come first, so that they finish in time. For
+    /// that, only a few new ones are answered at a time. Waiting for a client takes no place from others.
+    fn handshake(&self, conn: Peeked) -> BoxFuture<'static, io::Result<TlsStream<Peeked>>> {
+        let (config, places) = (Arc::clone(&self.current().server), Arc::clone(&self.0.places));
+        let handshake = async move {
+            let mut reading = Box::pin(LazyConfigAcceptor::new(Acceptor::default(), conn));
+            let (error, conn) = match reading.as_mut().await {
+                Ok(hello) => {
+                    let place = places.acquire_owned().await.expect("it is never closed");
+                    let mut accepting = hello.into_stream(config).into_fallible();
+                    // The first poll computes the answer and sends it.
+                    let answered = futures::poll!(&mut accepting);
+                    drop(place);
+                    let accepted = match answered {
+                        Poll::Ready(accepted) => accepted,
+                        Poll::Pending => accepting.await,
+                    };
+                    match accepted {
+                        Ok(stream) => return Ok(stream),
+                        Err((error, conn)) => (error, Some(conn)),
+                    }
+                }
+                Err(error) => (error, reading.take_io()),
+            };
+            if let Some(conn) = conn {
+                let _ = tokio::time::timeout(LINGER_TIMEOUT, read_to_end(conn)).await;
+            }
+            Err(error)
+        };
+        match &self.0.handshakes {
+            None => handshake.boxed(),
+            Some(runtime) => {
+                let done = AbortOnDropHandle::new(runtime.spawn(handshake));
+                async move { done.await.unwrap_or_else(|_| Err(io::ErrorKind::ConnectionAborted.into())) }.boxed()
+            }
+        }
+    }
+}
+
+impl AsyncRead for AcceptedStream {
+    fn poll_read(mut self: Pin<&mut Self>, cx: &mut Context<'_>, buf: &mut ReadBuf<'_>) -> Poll<io::Result<()>> {
+        ready!(self.poll_open(cx))?;
+        match &mut self.state {
+            State::Encrypted(stream) => Pin::new(stream).poll_read(cx, buf),
+            State::Plain(stream) => Pin::new(stream).poll_read(cx, buf),
+            _ => unreachable!("it is open"),
+        }
+    }
+}
+
+impl AsyncWrite for AcceptedStream {
+    fn poll_write(mut self: Pin<&mut Self>, cx: &mut Context<'_>, buf: &[u8]) -> Poll<io::Result<usize>> {
+        ready!(self.poll_open(cx))?;
+        match &mut self.state {
+            State::Encrypted(stream) => Pin::new(stream).poll_write(cx, buf),
+            State::Plain(stream) => Pin::new(&mut stream.conn).poll_write(cx, buf),
+            _ => unreachable!("it is open"),
+        }
+    }
+
+    fn poll_flush(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
+        match &mut self.state {
+            State::Encrypted(stream) => Pin::new(stream).poll_flush(cx),
+            State::Plain(stream) => Pin::new(&mut stream.conn).poll_flush(cx),
+            // Nothing is written before the connection is open.
+            _ => Poll::Ready(Ok(())),
+        }
+    }
+
+    fn poll_shutdown(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
+        match &mut self.state {
+            State::New(conn) => Pin::new(conn).poll_shutdown(cx),
+            State::Encrypted(stream) => Pin::new(stream).poll_shutdown(cx),
+            State::Plain(stream) => Pin::new(&mut stream.conn).poll_shutdown(cx),
+            State::Handshake(_) | State::Failed => Poll::Ready(Ok(())),
+        }
+    }
+}
+
+/// A connection whose first byte was read, and is read again.
+struct Peeked {
+    first: Option<u8>,
+    conn: Conn,
+}
+
+impl AsyncRead for Peeked {
+    fn poll_read(mut self: Pin<&mut Self>, cx: &mut Context<'_>, buf: &mut ReadBuf<'_>) -> Poll<io::Result<()>> {
+        if buf.remaining() > 0
+            && let Some(first) = self.first.take()
+        {
+            buf.put_slice(&[first]);
+            return Poll::Ready(Ok(()));
+        }
+        Pin::new(&mut self.conn).poll_read(cx, buf)
+    }
+}
+
+impl AsyncWrite for Peeked {
+    fn poll_write(mut self: Pin<&mut Self>, cx: &mut Context<'_>, buf: &[u8]) -> Poll<io::Result<usize>> {
+        Pin::new(&mut self.conn).poll_write(cx, buf)
+    }
+    fn poll_flush(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
+        Pin::new(&mut self.conn).poll_flush(cx)
+    }
+    fn poll_shutdown(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
+        Pin::new(&mut self.conn).poll_shutdown(cx)
+    }
+    fn poll_write_vectored(
+        mut self: Pin<&mut Self>,
+        cx: &mut Context<'_>,
+        bufs: &[io::IoSlice<'_>],
+    ) -> Poll<io::Result<usize>> {
+        Pin::new(&mut self.conn).poll_write_vectored(cx, bufs)
+    }
+    fn is_write_vectored(&self) -> bool {
+        self.conn.is_write_vectored()
+    }
+}

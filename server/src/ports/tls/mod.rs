@@ -1,0 +1,330 @@
+//! TLS on the ports of a replica.
+//!
+//! On the peer port, both sides of a connection show a certificate, and `certificate_owner` says whom it names. A
+//! replica connects only to the member that it means, and accepts only members of its cluster. On the other ports, a
+//! client may show a certificate. Whether it has to is decided call by call, so that a refusal can say what is missing.
+//!
+//! The files can be replaced while the replica runs. New connections use the new ones. Open connections go on, unless a
+//! new list revokes the certificate of the other side.
+//!
+//! The keys of connections are drawn from the operating system, and not from the replica's seed, which others could
+//! guess. So the simulation runs without TLS.
+
+mod accept;
+mod dialed;
+mod explain;
+mod material;
+pub(crate) mod pem;
+mod revocation;
+#[cfg(test)]
+pub(crate) mod tests;
+mod verifiers;
+mod x509;
+
+use std::{
+    io,
+    sync::{
+        Arc,
+        atomic::{AtomicBool, AtomicU64, Ordering},
+    },
+    time::Duration,
+};
+
+use parking_lot::Mutex;
+use rustls::pki_types::{CertificateDer, ServerName};
+use tokio::{
+    runtime::Handle,
+    sync::{Notify, Semaphore},
+};
+use tokio_rustls::TlsConnector;
+use tokio_util::sync::CancellationToken;
+
+use self::{
+    accept::AcceptedStream,
+    dialed::DialedStream,
+    material::{Files, Material, WallClock},
+};
+use crate::{
+    base::{clock::Clock, log_throttle::LogThrottle},
+    config::{TlsMode, TlsSettings},
+    ports::net::{Conn, SharedConnector},
+    storage::disk::{SharedDisk, run_blocking},
+};
+
+/// The time between two looks at the files.
+pub(crate) const RELOAD_INTERVAL: Duration = Duration::from_secs(5);
+/// The longest time for which a start waits for its certificate to begin. Authorities begin a certificate at the second
+/// of signing, by a clock that may be ahead.
+const MAX_WAIT_FOR_BEGINNING: Duration = Duration::from_secs(15);
+/// The greatest number of new connections of one port whose handshakes are answered at a time.
+const MAX_HANDSHAKES: usize = 64;
+/// The number of new files that no connection has seen. So each connection is checked once after its handshake, during
+/// which new files may have come.
+const UNCHECKED: u64 = u64::MAX;
+
+/// The port that certificates are for.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum TlsRole {
+    /// The peer port of the member with this node id.
+    Peer(u64),
+    /// The port for clients, which speak HTTP/2.
+    Client,
+    /// The port for Kubernetes clients, which speak HTTP/1.1 or HTTP/2. It has the settings of the port for clients.
+    Kube,
+    /// The port for health checks and metrics, whose clients speak HTTP/1.1.
+    Http,
+}
+
+impl TlsRole {
+    /// Returns the section of the configuration that has the settings.
+    pub(crate) const fn section(self) -> &'static str {
+        match self {
+            Self::Peer(_) => "security.peer",
+            Self::Client | Self::Kube => "security.client",
+            Self::Http => "security.http",
+        }
+    }
+}
+
+/// The certificates of one port, and the certificates that it requires of others. Cheap to clone.
+#[derive(Clone, Debug)]
+pub(crate) struct PortTls(Arc<Shared>);
+
+#[derive(Debug)]
+struct Shared {
+    settings: TlsSettings,
+    role: TlsRole,
+    /// The clock by which certificates are valid.
+    clock: Arc<WallClock>,
+    current: Mutex<Arc<Material>>,
+    /// The number of times that new files were taken.
+    replaced: AtomicU64,
+    /// The runtime that does the handshakes of accepted connections. `None`: the one that reads the connection.
+    handshakes: Option<Handle>,
+    places: Arc<Semaphore>,
+    refusals: LogThrottle,
+    /// Whether the cluster is known to have other members, which must accept the certificate of the peer port.
+    has_peers: AtomicBool,
+    /// The warnings about the present files, which were logged.
+    warned: Mutex<Vec<String>>,
+}
+
+impl PortTls {
+    /// Loads the files that the settings name.
+    ///
+    /// # Errors
+    /// A file cannot be read, the certificate and the key do not belong together, or the certificate is not signed by
+    /// the authority and valid now. That of a peer port must also name this member of this cluster.
+    pub(crate) async fn load(
+        settings: TlsSettings,
+        role: TlsRole,
+        clock: Arc<dyn Clock>,
+        disk: &SharedDisk,
+        handshakes: Option<Handle>,
+    ) -> anyhow::Result<Self> {
+        let clock = Arc::new(WallClock(clock));
+        let paths = settings.clone();
+        let files = run_blocking(&**disk, move || Files::read(&paths)).await??;
+        let early = Duration::from_secs(files.begins_at().unwrap_or_default().saturating_sub(clock.now().as_secs()));
+        if !early.is_zero() && early <= MAX_WAIT_FOR_BEGINNING {
+            tracing::info!(cert = %settings.cert.display(), ?early, "waiting for the certificate to begin");
+            tokio::time::sleep(early).await;
+        }
+        let current = Mutex::new(Arc::new(Material::new(files, &settings, role, &clock)?));
+        let (places, refusals) = (Arc::new(Semaphore::new(MAX_HANDSHAKES)), LogThrottle::default());
+        let (replaced, has_peers, warned) = Default::default();
+        let shared =
+            Shared { settings, role, clock, current, replaced, handshakes, places, refusals, has_peers, warned };
+        Ok(Self(Arc::new(shared)))
+    }
+
+    /// Notes that the cluster has this member.
+    pub(crate) fn has_met(&self, member: u64) {
+        if self.0.role != TlsRole::Peer(member) {
+            self.0.has_peers.store(true, Ordering::Relaxed);
+        }
+    }
+
+    /// Checks the present files as if they came to replace good ones.
+    ///
+    /// # Errors
+    /// There are other members, and they would refuse the connections of this one.
+    pub(crate) fn check_for_peers(&self) -> anyhow::Result<()> {
+        self.check_material_for_peers(&self.current())
+    }
+
+    fn check_material_for_peers(&self, material: &Material) -> anyhow::Result<()> {
+        if self.0.has_peers.load(Ordering::Relaxed) { material.check_for_calls() } else { Ok(()) }
+    }
+
+    /// Looks at the files every few seconds until `closing`, and takes new ones when two looks have found the same. When
+    /// `reload` is notified, it takes them at once. Files that cannot be used change nothing. They are tried again at
+    /// each look, because time can mend them, and each reason is logged once.
+    pub(crate) async fn follow_files(&self, disk: SharedDisk, reload: Arc<Notify>, closing: CancellationToken) {
+        let (mut seen, mut logged) = (None, None);
+        loop {
+            self.warn();
+            let asked = tokio::select! {
+                () = closing.cancelled() => return,
+                () = reload.notified() => true,
+                () = tokio::time::sleep(RELOAD_INTERVAL) => false,
+            };
+            let (tls, before) = (self.clone(), seen.take());
+            // Long revocation lists take some time to read, so that happens beside Raft.
+            let looked = run_blocking(&*disk, move || {
+                let read = Files::read(&tls.0.settings).map_err(|error| format!("{error:#}"));
+                let is_new = !read.as_ref().is_ok_and(|files| *files == tls.current().files);
+                // A file that is being written may have some of its authorities or revocation lists already.
+                let is_whole = asked || before.as_ref() == Some(&read);
+                let refusal = if is_new && is_whole { tls.replace(&read).err() } else { None };
+                (read, refusal)
+            });
+            let Ok((read, refusal)) = looked.await else { continue };
+            let error = refusal.as_ref().map(|(error, _)| error.clone());
+            if let Some((error, took_lists)) = refusal.filter(|(_, took_lists)| asked || *took_lists || error != logged)
+            {
+                let section = self.0.role.section();
+                tracing::error!(
+                    section,
+                    %error,
+                    took_lists,
+                    "the new certificates cannot be used: going on with the old ones"
+                );
+            }
+            (seen, logged) = (Some(read), error);
+        }
+    }
+
+    /// Logs what is wrong with the present files, unless it was logged before.
+    pub(crate) fn warn(&self) {
+        let (warnings, mut warned) = (self.current().warnings(), self.0.warned.lock());
+        for warning in warnings.iter().filter(|warning| !warned.contains(warning)) {
+            tracing::warn!(section = self.0.role.section(), "{warning}");
+        }
+        *warned = warnings;
+    }
+
+    /// Takes new files. If they cannot be used, it returns the reason, and whether it has taken their revocation lists.
+    fn replace(&self, read: &Result<Files, String>) -> Result<(), (String, bool)> {
+        let files = read.as_ref().map_err(|error| (error.clone(), false))?;
+        let take = |files: Files| {
+            let material = Material::new(files, &self.0.settings, self.0.role, &self.0.clock)?;
+            // Open connections would hide the mistake until the next election. Only good files are worth keeping.
+            if self.current().check_for_calls().is_ok() {
+                self.check_material_for_peers(&material)?;
+            }
+            *self.0.current.lock() = Arc::new(material);
+            self.0.replaced.fetch_add(1, Ordering::Relaxed);
+            anyhow::Ok(())
+        };
+        if let Err(error) = take(files.clone()) {
+            // A revocation must not wait until somebody has corrected a certificate.
+            let lists = self.current().files.with_new_lists_of(files);
+            return Err((format!("{error:#}"), lists.is_some_and(|files| take(files).is_ok())));
+        }
+        let section = self.0.role.section();
+        tracing::info!(section, cert = %self.0.settings.cert.display(), "took new certificates");
+        Ok(())
+    }
+
+    fn current(&self) -> Arc<Material> {
+        Arc::clone(&self.0.current.lock())
+    }
+
+    /// Returns the first end of the present certificate and of its authorities, in seconds since 1970.
+    pub(crate) fn expires_at(&self) -> Option<u64> {
+        self.0.current.lock().validity.map(|validity| validity.ends_at)
+    }
+
+    /// Returns the beginning of the certificate that has this first end, in seconds since 1970.
+    pub(crate) fn begins_at(&self) -> Option<u64> {
+        self.0.current.lock().validity.map(|validity| validity.begins_at)
+    }
+
+    /// Returns the time at which a revocation list is to be replaced, in seconds since 1970, if there is one.
+    pub(crate) fn next_revocation_list_at(&self) -> Option<u64> {
+        self.0.current.lock().revocations.next_update
+    }
+
+    /// Returns the section of the configuration that has the settings.
+    pub(crate) fn section(&self) -> &'static str {
+        self.0.role.section()
+    }
+
+    /// Wraps an accepted connection. The handshake takes place when the connection is read or written for the first
+    /// time, so that the limits for slow connections hold for it, too.
+    pub(crate) fn accept(&self, conn: Conn) -> Conn {
+        let (peer, owner) = (conn.peer.clone(), Arc::default());
+        Conn::encrypted(AcceptedStream::new(conn, self.clone(), Arc::clone(&owner)), peer, owner)
+    }
+
+    /// Connects to the replica at an address. It must be the member `expected`, or any member if that is `None`.
+    pub(crate) async fn connect(
+        self,
+        connector: SharedConnector,
+        addr: String,
+        expected: Option<u64>,
+    ) -> io::Result<Conn> {
+        if let Some(member) = expected {
+            self.has_met(member);
+        }
+        let conn = connector.connect(addr.clone()).await?;
+        let config = self.current().client(expected);
+        let name = ServerName::try_from("tenure.invalid").expect("is a host name");
+        match TlsConnector::from(config).connect(name, conn).await {
+            Ok(stream) => Ok(Conn::new(DialedStream::new(stream, self, addr.clone()), addr)),
+            Err(error) if self.0.settings.mode == TlsMode::Accept && speaks_no_tls(&error) => {
+                connector.connect(addr).await
+            }
+            Err(error) => {
+                if let Some(times) = self.0.refusals.record() {
+                    let error = explain::handshake(&error);
+                    tracing::warn!(addr, %error, times, "cannot make a secure connection to another replica");
+                }
+                Err(error)
+            }
+        }
+    }
+
+    /// Ends an open connection if the other side's certificate was revoked meanwhile. `checked` is the number of new
+    /// files at the last check, and [`UNCHECKED`] before the first.
+    fn check_open(&self, checked: &mut u64, chain: Option<&[CertificateDer<'_>]>, peer: &str) -> io::Result<()> {
+        let replaced = self.0.replaced.load(Ordering::Relaxed);
+        if *checked != replaced {
+            if self.current().revocations.include_any(chain.unwrap_or_default()) {
+                return Err(self.refuse(peer, "its certificate was revoked".to_owned()));
+            }
+            *checked = replaced;
+        }
+        Ok(())
+    }
+
+    fn refuse(&self, peer: &str, why: String) -> io::Error {
+        if let Some(times) = self.0.refusals.record() {
+            let section = self.0.role.section();
+            tracing::warn!(peer, section, why, times, "refused a connection");
+        }
+        io::Error::new(io::ErrorKind::PermissionDenied, why)
+    }
+}
+
+/// Encrypts a connection to a server that is no replica, whose certificate must be for this host name.
+pub(crate) async fn connect_by_host_name(
+    conn: Conn,
+    host: &str,
+    authorities: Vec<CertificateDer<'static>>,
+    clock: Arc<dyn Clock>,
+) -> anyhow::Result<Conn> {
+    let name = ServerName::try_from(host.to_owned())?;
+    let addr = conn.peer.clone();
+    let stream = TlsConnector::from(material::public_client(authorities, clock)?).connect(name, conn).await?;
+    Ok(Conn::new(stream, addr))
+}
+
+/// Tells whether a handshake failed because the other side does not use TLS yet: it answers with something else, or
+/// closes the connection.
+fn speaks_no_tls(error: &io::Error) -> bool {
+    let cause = error.get_ref().and_then(|cause| cause.downcast_ref::<rustls::Error>());
+    matches!(cause, Some(rustls::Error::InvalidMessage(_)))
+        || matches!(error.kind(), io::ErrorKind::UnexpectedEof | io::ErrorKind::ConnectionReset)
+}

@@ -1,0 +1,7 @@
+//! Backups, the check of a data directory, and the way from either to a new cluster.
+
+pub(crate) mod backup;
+pub mod check;
+pub(crate) mod prepare;
+
+pub use prepare::{Survivors, check_backup, restore};

@@ -1,0 +1,193 @@
+//! The data directories that are left of a cluster, and the new cluster that is made of them.
+
+use std::{
+    any::Any,
+    collections::{BTreeMap, BTreeSet},
+    fmt, io,
+    path::{Path, PathBuf},
+    time::Duration,
+};
+
+use anyhow::{Context as _, ensure};
+use futures::future::join_all;
+use tenure_lease::RaftLeaderId;
+use tenure_names::{LOOKUP_TIMEOUT, Names, Patience};
+use tenure_proto::peer::v1::{Founding, MemberNode};
+
+use super::{PENDING, is_prepared, set_old_data_aside, write_durably};
+use crate::{
+    base::clock::{Clock as _, SystemClock},
+    cluster::consensus::{self, Member, Recovered},
+    ports::net::{block_on, hints},
+    recovery::backup::Backup,
+    replica::applied::{self, AppliedState},
+    storage::{backup_file::date, disk::SystemDisk, identity, wire::entry::decode_entry},
+};
+
+/// The time in which a member that runs accepts a connection.
+const CONNECT_TIMEOUT: Duration = Duration::from_secs(2);
+
+/// The data directories of one cluster, read and locked. Its `Display` is the preview of a recovery.
+pub struct Survivors {
+    /// The directories, the one with the newest log first. There is at least one.
+    directories: Vec<Directory>,
+    /// The other voters at whose peer addresses something accepts connections.
+    answering: Vec<u64>,
+    /// The other voters whose peer addresses could not be looked up, each with the reason.
+    not_asked: Vec<(u64, io::Error)>,
+}
+
+/// One data directory, with every entry of its log applied.
+struct Directory {
+    path: PathBuf,
+    node_id: u64,
+    state: Backup,
+    /// The wall clock in the last entry. `None`: no entry follows the snapshot.
+    last_write_ms: Option<u64>,
+    members: BTreeMap<u64, Member>,
+    _lock: Box<dyn Any + Send>,
+}
+
+impl Directory {
+    fn read(path: &Path) -> anyhow::Result<Self> {
+        ensure!(!is_prepared(path), "it is prepared already: start its replica");
+        let (node_id, cluster_id) = identity::membership(path)?.context("it has no data of a cluster")?;
+        let lock = identity::lock(&SystemDisk, path)?;
+        let recovered = Recovered::inspect(path)?;
+        let (table, progress) = applied::restore(&recovered)?;
+        let (state, mut last_write_ms) = (AppliedState::new(table, progress, Vec::new(), None), None);
+        let members = consensus::replay(path, &recovered, |at, bytes| {
+            let entry = bytes.map(|bytes| decode_entry(bytes)).transpose().map_err(io::Error::other)?;
+            last_write_ms = entry.as_ref().map(|entry| entry.wall.0).or(last_write_ms);
+            state.apply(at.index, RaftLeaderId { term: at.term, node: at.node }, entry);
+            Ok(())
+        })?;
+        let written_ms = last_write_ms.unwrap_or(u64::MAX).min(SystemClock.wall_unix_ms());
+        let state = Backup::take(&state, &cluster_id, written_ms).context("its replica never received any state")?;
+        Ok(Self { path: path.to_owned(), node_id, state, last_write_ms, members, _lock: lock })
+    }
+
+    /// Returns the term, the raft leader and the index of the last entry. Of two logs, the newer has the larger ones.
+    fn end(&self) -> (u64, u64, u64) {
+        self.state.head.last_log_id.map(|at| (at.term, at.node, at.index)).unwrap_or_default()
+    }
+}
+
+impl Survivors {
+    /// Reads data directories that no replica is using, and tries to connect to the other voters. Changes nothing.
+    ///
+    /// # Errors
+    /// A directory is in use or damaged, or they are not those of different members of one cluster.
+    pub fn read(data_dirs: &[PathBuf]) -> anyhow::Result<Self> {
+        let read = |path: &PathBuf| Directory::read(path).with_context(|| format!("cannot recover {}", path.display()));
+        let mut directories = data_dirs.iter().map(read).collect::<anyhow::Result<Vec<_>>>()?;
+        directories.sort_by_key(|directory| std::cmp::Reverse(directory.end()));
+        let clusters: BTreeSet<_> = directories.iter().map(|directory| &directory.state.head.cluster_id).collect();
+        ensure!(clusters.len() == 1, "the directories must be of one cluster, but they are of {clusters:?}");
+        let mut this = Self { directories, answering: Vec::new(), not_asked: Vec::new() };
+        let given = this.given();
+        ensure!(given.len() == data_dirs.len(), "two of the directories are copies of one member: name only one");
+        let others = this.voters().filter(|(id, _)| !given.contains(id));
+        let names = &Names::default();
+        for directory in &this.directories {
+            hints::load(&directory.path, names);
+        }
+        let asked = others.map(|(id, voter)| async move { (*id, answers(names, &voter.node.peer_address).await) });
+        for (id, answer) in block_on(join_all(asked))? {
+            match answer {
+                Ok(answers) => this.answering.extend(answers.then_some(id)),
+                Err(error) => this.not_asked.push((id, error)),
+            }
+        }
+        Ok(this)
+    }
+
+    fn given(&self) -> BTreeSet<u64> {
+        self.directories.iter().map(|directory| directory.node_id).collect()
+    }
+
+    fn voters(&self) -> impl Iterator<Item = (&u64, &Member)> {
+        self.directories[0].members.iter().filter(|(_, member)| member.voter)
+    }
+
+    /// Tells whether the voters among the directories, and this number of others, are a majority.
+    fn are_a_majority_with(&self, others: usize) -> bool {
+        let given = self.given();
+        2 * (self.voters().filter(|(id, _)| given.contains(id)).count() + others) > self.voters().count()
+    }
+
+    /// Prepares each directory for a new cluster, and returns the node ids of its members. These are `survivors`, or
+    /// else the members whose directories were read. The old data stays in a folder inside each directory.
+    ///
+    /// # Errors
+    /// A majority of the old cluster may still work, `survivors` does not fit it, or a directory cannot be written.
+    pub fn recover(self, survivors: &[u64], no_quarantine: bool) -> anyhow::Result<BTreeSet<u64>> {
+        ensure!(
+            self.answering.is_empty() || !self.are_a_majority_with(self.answering.len()),
+            "nothing was changed: nodes {:?} answer, so the cluster has a majority when this replica is started, and needs no recovery. If \
+             they have lost their data, stop them first",
+            self.answering
+        );
+        let (given, newest) = (self.given(), &self.directories[0]);
+        // Two survivors that are recovered without knowing of each other would found two clusters.
+        let may_have_company = !self.are_a_majority_with(1)
+            || newest.members.iter().any(|(id, member)| !member.voter && !given.contains(id));
+        ensure!(
+            !survivors.is_empty() || !may_have_company,
+            "nothing was changed: more members than {given:?} may have survived. Name the node ids of all that have with --survivors, \
+             the same on each of them"
+        );
+        let ids = if survivors.is_empty() { given.clone() } else { survivors.iter().copied().collect() };
+        ensure!(ids.is_superset(&given), "nothing was changed: --survivors must include the nodes {given:?}");
+        let member = |id: &u64| {
+            let known =
+                newest.members.get(id).with_context(|| format!("nothing was changed: node {id} is no member"))?;
+            Ok(MemberNode { id: *id, peer_address: known.node.peer_address.clone(), ..MemberNode::default() })
+        };
+        let mut head = newest.state.head.clone();
+        head.founding =
+            Some(Founding { members: ids.iter().map(member).collect::<anyhow::Result<_>>()?, no_quarantine });
+        for Directory { path, .. } in &self.directories {
+            write_durably(path, PENDING, &head, &newest.state.table)?;
+            set_old_data_aside(path, &head.cluster_id).with_context(|| {
+                format!("cannot move the old data in {}; the next start tries again", path.display())
+            })?;
+        }
+        Ok(ids)
+    }
+}
+
+/// Tells whether anything accepts a connection at an address. That needs no certificate, and errs towards yes.
+/// An error means that no address of the host is known.
+async fn answers(names: &Names, address: &str) -> io::Result<bool> {
+    names.resolve(address, Patience { known: LOOKUP_TIMEOUT, unknown: LOOKUP_TIMEOUT }).await?;
+    let connecting = names.connect(address, Patience::up_to(Duration::ZERO));
+    Ok(matches!(tokio::time::timeout(CONNECT_TIMEOUT, connecting).await, Ok(Ok(_))))
+}
+
+impl fmt::Display for Survivors {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let (newest, voters) = (&self.directories[0], self.voters().map(|(id, _)| id).collect::<Vec<_>>());
+        writeln!(f, "cluster {}, voters {voters:?}\n", newest.state.head.cluster_id)?;
+        writeln!(f, "NODE  TERM    INDEX        LAST-WRITE            LEASES    HELD      NEWEST  DIRECTORY")?;
+        for directory in &self.directories {
+            let ((term, _, index), totals) = (directory.end(), directory.state.totals);
+            let written = directory.last_write_ms.map_or_else(|| "-".to_owned(), date);
+            let is_newest = if directory.end() == newest.end() { "yes" } else { "-" };
+            let (node, leases, held, path) = (directory.node_id, totals.leases, totals.held, directory.path.display());
+            writeln!(f, "{node:<5} {term:<7} {index:<12} {written:<21} {leases:<9} {held:<9} {is_newest:<7} {path}")?;
+        }
+        if self.are_a_majority_with(0) {
+            writeln!(f, "\nThese are a majority of the voters, so the newest has every acknowledged entry.")?;
+        } else {
+            writeln!(f, "\nThese are no majority of the voters, so acknowledged entries may be missing.")?;
+        }
+        for (id, error) in &self.not_asked {
+            writeln!(f, "Node {id} could not be asked, so make sure that it does not run ({error}).")?;
+        }
+        match self.answering.as_slice() {
+            [] => writeln!(f, "No other voter answers at its peer address."),
+            answering => writeln!(f, "Nodes {answering:?} answer at their peer addresses."),
+        }
+    }
+}

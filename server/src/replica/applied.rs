@@ -1,0 +1,221 @@
+//! The applied state of one replica: the lease table, how far the log has been applied to it, and the listeners that
+//! hear of each change.
+
+use std::{
+    collections::BTreeMap,
+    io::{self, Read},
+    sync::Arc,
+};
+
+use bytes::Bytes;
+use parking_lot::{Mutex, RwLock};
+use tenure_lease::{Applied, Entry, LeaseTable, LeaseTime, RaftLeaderId};
+use tokio::sync::watch;
+
+use crate::{
+    base::{clock::Moment, telemetry::Durations},
+    cluster::consensus::{Effects, Recovered, Replicated, SnapshotError, SnapshotFile, SnapshotWriter},
+    storage::wire::entry::{COMMON_VERSION, FIRST_REMEMBERED_VERSION, FIRST_VERSION, decode_with_version},
+};
+
+/// The applied state of this replica. Only consensus writes to it, through [`Replicated`]; every other part reads it.
+pub(crate) struct AppliedState {
+    /// The lease table. Hold the lock briefly, and never across an await.
+    pub(crate) table: RwLock<LeaseTable>,
+    progress: watch::Sender<Progress>,
+    listeners: Vec<Box<dyn OnApplied>>,
+    observer: Option<Arc<dyn ApplyObserver>>,
+    /// The time that each entry with a stamp took to apply.
+    pub(crate) applies: Durations,
+    /// The deadline of the first hold that the last such entry has expired.
+    first_expired: Mutex<Option<LeaseTime>>,
+    /// The index of the last entry of each format after [`COMMON_VERSION`] that the table does not remember.
+    newer_formats: Mutex<BTreeMap<u32, u64>>,
+}
+
+/// The progress of this replica in applying the log.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(crate) struct Progress {
+    /// The index of the last applied entry.
+    pub(crate) index: u64,
+    /// The leader id of the last applied entry.
+    pub(crate) leader: RaftLeaderId,
+    /// The number of the newest change.
+    pub(crate) revision: u64,
+    /// The lease clock.
+    pub(crate) clock: LeaseTime,
+}
+
+/// A listener that receives every change in the order of the log. It is called under the table's write lock, so it must
+/// only pass the change on and return: it never blocks and never awaits.
+pub(crate) trait OnApplied: Send + Sync {
+    /// Tells whether somebody wants [`tenure_lease::EventKind::Renewed`] events at present.
+    fn wants_renewals(&self) -> bool {
+        false
+    }
+    /// Receives the effects of one applied entry. `applied.outcomes` is empty here.
+    fn applied(&self, table: &LeaseTable, applied: &Applied);
+    /// Learns that a snapshot has replaced the whole table, so that there is a gap in the events.
+    fn replaced(&self, table: &LeaseTable);
+}
+
+/// An observer of everything that a replica applies, as it happens. A simulation judges a replica with it. It is called
+/// under the table's lock, and never blocks and never awaits.
+pub trait ApplyObserver: Send + Sync {
+    /// Receives the effects of the applied entry at `index` of the log. Renewals are among the events.
+    fn applied(&self, index: u64, committed_by: RaftLeaderId, table: &LeaseTable, applied: &Applied);
+    /// Learns that a snapshot of this index has replaced the whole table, or was the start of it.
+    fn replaced(&self, index: u64, table: &LeaseTable);
+}
+
+impl AppliedState {
+    /// Creates the state. `listeners` and `observer` must know `table` already.
+    pub(crate) fn new(
+        table: LeaseTable,
+        progress: Progress,
+        listeners: Vec<Box<dyn OnApplied>>,
+        observer: Option<Arc<dyn ApplyObserver>>,
+    ) -> Arc<Self> {
+        Arc::new(Self {
+            table: RwLock::new(table),
+            progress: watch::Sender::new(progress),
+            listeners,
+            observer,
+            applies: Durations::default(),
+            first_expired: Mutex::default(),
+            newer_formats: Mutex::default(),
+        })
+    }
+
+    /// Applies one committed entry and tells every listener.
+    pub(crate) fn apply(&self, index: u64, committed_by: RaftLeaderId, entry: Option<Entry>) -> Effects {
+        let mut table = self.table.write();
+        let mut effects = Effects::default();
+        if let Some(entry) = entry {
+            let want_renewals =
+                self.observer.is_some() || self.listeners.iter().any(|listener| listener.wants_renewals());
+            let mut applied = table.apply(committed_by, entry, want_renewals);
+            if let Some(observer) = &self.observer {
+                observer.applied(index, committed_by, &table, &applied);
+            }
+            *self.first_expired.lock() = applied.first_expired;
+            let unasked = applied.outcomes.is_empty() && !applied.events.is_empty();
+            effects = Effects {
+                outcomes: std::mem::take(&mut applied.outcomes),
+                awaited: unasked || !applied.notices.is_empty(),
+            };
+            for listener in &self.listeners {
+                listener.applied(&table, &applied);
+            }
+        }
+        self.publish(Progress { index, leader: committed_by, revision: table.revision(), clock: table.clock() });
+        effects
+    }
+
+    /// Replaces the whole table by one from a snapshot.
+    pub(crate) fn replace(&self, index: u64, leader: RaftLeaderId, new: LeaseTable) {
+        let mut table = self.table.write();
+        *table = new;
+        for listener in &self.listeners {
+            listener.replaced(&table);
+        }
+        if let Some(observer) = &self.observer {
+            observer.replaced(index, &table);
+        }
+        self.publish(Progress { index, leader, revision: table.revision(), clock: table.clock() });
+    }
+
+    fn publish(&self, progress: Progress) {
+        self.progress.send_replace(progress);
+    }
+
+    pub(crate) fn progress(&self) -> Progress {
+        *self.progress.borrow()
+    }
+
+    /// Returns the deadline of the first hold that the last entry with a stamp has expired, if it has expired one.
+    pub(crate) fn first_expired(&self) -> Option<LeaseTime> {
+        *self.first_expired.lock()
+    }
+
+    /// Returns the format that a program must read to load a snapshot, and to apply the entries after it again.
+    pub(crate) fn version_needed_after(&self, snapshot_index: u64) -> u32 {
+        let formats = self.newer_formats.lock();
+        let of_entries = formats.iter().rfind(|(_, index)| **index > snapshot_index).map(|(format, _)| *format);
+        of_entries.unwrap_or(FIRST_VERSION).max(self.version_in_use())
+    }
+
+    /// Returns the newest format that all members read, as far as the applied entries tell.
+    pub(crate) fn version_in_use(&self) -> u32 {
+        let table = self.table.read();
+        if table.follows_first_rules() || !table.is_bootstrapped() {
+            FIRST_VERSION
+        } else {
+            table.version().max(COMMON_VERSION)
+        }
+    }
+
+    pub(crate) fn watch_progress(&self) -> watch::Receiver<Progress> {
+        self.progress.subscribe()
+    }
+}
+
+impl Replicated for AppliedState {
+    fn apply(&self, index: u64, committed_by: RaftLeaderId, entry: Option<&Bytes>) -> io::Result<Effects> {
+        let Some(bytes) = entry else { return Ok(Self::apply(self, index, committed_by, None)) };
+        let begun = Moment::now();
+        let (entry, version) = decode_with_version(bytes).map_err(|error| {
+            let why = format!(
+                "entry {index} of the log cannot be decoded ({error}): it was written by a newer tenured, or is damaged"
+            );
+            io::Error::new(io::ErrorKind::InvalidData, why)
+        })?;
+        // An inert entry of a former raft leader must not bring the first rules back.
+        let is_first = version == FIRST_VERSION;
+        if !is_first || entry.proposer == committed_by {
+            self.table.write().follow_first_rules(is_first);
+        }
+        if version >= FIRST_REMEMBERED_VERSION {
+            self.table.write().use_version(version);
+        } else if version > COMMON_VERSION {
+            self.newer_formats.lock().insert(version, index);
+        }
+        let effects = Self::apply(self, index, committed_by, Some(entry));
+        self.applies.ended(begun);
+        Ok(effects)
+    }
+
+    fn freeze(&self) -> SnapshotWriter {
+        let frozen = self.table.read().freeze();
+        Box::new(move |out| frozen.write_to(out))
+    }
+
+    fn replace(&self, index: u64, leader: RaftLeaderId, body: &mut dyn Read) -> io::Result<()> {
+        let table = LeaseTable::restore(body).map_err(io::Error::other)?;
+        // The footer comes after the table. Only when it is read, all of the table is known to be right.
+        io::copy(body, &mut io::sink())?;
+        Self::replace(self, index, leader, table);
+        Ok(())
+    }
+}
+
+/// Restores the lease table from the newest snapshot, or begins with an empty one. Blocks the thread.
+pub(crate) fn restore(recovered: &Recovered) -> Result<(LeaseTable, Progress), SnapshotError> {
+    let Some(file) = recovered.newest() else {
+        return Ok((LeaseTable::new(), Progress::default()));
+    };
+    let table = read_table(file)?;
+    let progress = Progress {
+        index: recovered.index().unwrap_or(0),
+        leader: recovered.leader(),
+        revision: table.revision(),
+        clock: table.clock(),
+    };
+    tracing::info!(path = %file.path.display(), index = progress.index, revision = progress.revision, "snapshot loaded");
+    Ok((table, progress))
+}
+
+/// Reads the lease table in a snapshot. Blocks the thread.
+pub(crate) fn read_table(file: &SnapshotFile) -> Result<LeaseTable, SnapshotError> {
+    LeaseTable::restore(&mut file.body()?).map_err(|error| file.damaged(error))
+}

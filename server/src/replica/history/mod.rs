@@ -1,0 +1,236 @@
+//! The full history of holds, kept in sled. It never delays the application of log entries.
+//!
+//! Nothing that was promised rests on sled. Records may be lost in a power failure, and an answer then says since when
+//! it is complete. Only the thread `tenure-history` touches sled. Apply puts messages into a bounded queue and goes on;
+//! when the queue is full, messages are dropped, and everything up to the last of them counts as incomplete.
+
+mod recorder;
+mod store;
+#[cfg(test)]
+mod tests;
+
+use std::{
+    fs, panic,
+    path::{Path, PathBuf},
+    sync::{
+        Arc,
+        atomic::{AtomicU64, Ordering},
+        mpsc::{SyncSender, TrySendError, sync_channel},
+    },
+    thread::{JoinHandle, Thread},
+    time::Duration,
+};
+
+use anyhow::{Context, anyhow};
+use parking_lot::Mutex;
+use tenure_lease::{Applied, Event, Hold, LeaseKey, LeaseTable};
+use tokio::sync::oneshot;
+
+use crate::replica::applied::OnApplied;
+use recorder::Recorder;
+use store::Store;
+#[cfg(feature = "fuzzing")]
+pub(crate) use store::reencode;
+
+/// The number of messages that may wait between apply and the recorder. Each has the holds that one entry ended.
+const QUEUE_MESSAGES: usize = 4_096;
+/// The time after which a query tries again to enter a full queue.
+const RETRY_DELAY: Duration = Duration::from_millis(5);
+/// The niceness of the history's thread. While all threads want more processor time than there is, it gets a tenth of
+/// what a thread of clients or of Raft gets.
+const NICENESS: i32 = 10;
+
+/// A handle to the history of a replica. Cheap to clone.
+#[derive(Clone, Debug)]
+pub(crate) struct History {
+    shared: Arc<Shared>,
+}
+
+#[derive(Debug)]
+struct Shared {
+    queue: SyncSender<Message>,
+    progress: Arc<ApplyProgress>,
+    recorder: Mutex<Option<JoinHandle<()>>>,
+    /// The recorder's thread, which may be waiting for more messages.
+    thread: Thread,
+}
+
+/// The progress of apply, which the recorder reads without a message.
+#[derive(Debug, Default)]
+struct ApplyProgress {
+    /// Every hold that ended up to this revision is in the queue, or was dropped.
+    through: AtomicU64,
+    /// A hold that ended up to this revision was dropped.
+    dropped: AtomicU64,
+}
+
+enum Message {
+    /// Holds that ended, in the order of the log.
+    Ended(Vec<Arc<Event>>),
+    /// The table is at this revision, and the recorder did not learn of the changes before it: the table came from a
+    /// snapshot, or the replica has just started.
+    Jumped(u64),
+    Query(HistoryQuery, oneshot::Sender<anyhow::Result<RecordedHolds>>),
+    Close,
+}
+
+/// A query for the holds of a lease.
+#[derive(Clone, Debug)]
+pub(crate) struct HistoryQuery {
+    pub(crate) key: LeaseKey,
+    /// The revision of the answer. Holds that ended later are left out, as the caller's view of the lease table is of
+    /// this revision too.
+    pub(crate) as_of: u64,
+    pub(crate) limit: usize,
+}
+
+/// The recorded holds of a lease.
+#[derive(Clone, Debug, Default, PartialEq)]
+pub(crate) struct RecordedHolds {
+    /// The holds, newest first.
+    pub(crate) holds: Vec<Hold>,
+    /// No hold that ended after this revision is missing.
+    pub(crate) complete_since: u64,
+}
+
+impl History {
+    /// Opens `<data_dir>/history` and starts its thread. A damaged database is set aside and replaced by an empty one,
+    /// which leaves a gap. While the disk does not let the database be opened, holds that end are missing from it. This
+    /// blocks, so it is not for a runtime worker.
+    ///
+    /// Call [`OnApplied::replaced`] with the first table before the first entry is applied.
+    pub(crate) fn open(data_dir: &Path) -> anyhow::Result<Self> {
+        let dir = data_dir.join("history");
+        let (queue, messages) = sync_channel(QUEUE_MESSAGES);
+        let progress = Arc::new(ApplyProgress::default());
+        let recorder = Recorder::open(dir, messages, progress.clone());
+        let record = move || {
+            // On a busy machine renewals come first. Linux sets a priority for one thread, and the threads that it
+            // starts inherit it. If that is refused, the history competes on equal terms.
+            let _ = rustix::process::setpriority_process(None, NICENESS);
+            recorder.run();
+        };
+        let thread = std::thread::Builder::new()
+            .name("tenure-history".into())
+            .spawn(record)
+            .context("cannot start the history's thread")?;
+        let shared = Shared { queue, progress, thread: thread.thread().clone(), recorder: Mutex::new(Some(thread)) };
+        Ok(Self { shared: Arc::new(shared) })
+    }
+
+    /// Returns the ended holds of a lease, including those before it was deleted and created again, as of a revision
+    /// that was applied before the call.
+    pub(crate) async fn holds(&self, query: HistoryQuery) -> anyhow::Result<RecordedHolds> {
+        let (answer, answered) = oneshot::channel();
+        let mut query = Message::Query(query, answer);
+        loop {
+            match self.shared.queue.try_send(query) {
+                Ok(()) => break,
+                Err(TrySendError::Full(again)) => query = again,
+                Err(TrySendError::Disconnected(_)) => anyhow::bail!("the history is closed"),
+            }
+            tokio::time::sleep(RETRY_DELAY).await;
+        }
+        self.shared.thread.unpark();
+        answered.await.context("the history is closed")?
+    }
+
+    /// Records what is in the queue and closes the database. This blocks until all is on disk, so it is not for a
+    /// runtime worker.
+    pub(crate) fn close(&self) {
+        if let Some(thread) = self.shared.recorder.lock().take() {
+            // This fails only when the thread has ended, and then there is nothing to record.
+            let _ = self.shared.queue.send(Message::Close);
+            self.shared.thread.unpark();
+            if thread.join().is_err() {
+                tracing::error!("the history's thread panicked");
+            }
+        }
+    }
+
+    fn send(&self, message: Message, revision: u64) {
+        if self.shared.queue.try_send(message).is_err() {
+            self.shared.progress.dropped.fetch_max(revision, Ordering::Release);
+        }
+        // This comes after the message, so a recorder that reads it finds the message in the queue.
+        self.shared.progress.through.fetch_max(revision, Ordering::Release);
+    }
+}
+
+/// Describes how much the history of a data directory holds. Opening sled changes its files, so this reads a copy.
+/// Blocking.
+pub(crate) fn inspect(data_dir: &Path) -> anyhow::Result<String> {
+    let dir = data_dir.join("history");
+    if !dir.is_dir() {
+        return Ok("none is kept".into());
+    }
+    let copy = std::env::temp_dir().join(format!("tenure-check-{}", std::process::id()));
+    let look = || {
+        copy_dir(&dir, &copy)
+            .with_context(|| format!("cannot copy {}", dir.display()))
+            .and_then(|()| Store::open(&copy)?.verify())
+    };
+    // sled 0.34 panics on some damage instead of reporting it.
+    let looked =
+        panic::catch_unwind(look).unwrap_or_else(|_| Err(anyhow!("sled panicked while reading {}", dir.display())));
+    // Files that stay in the temporary folder do no harm.
+    let _ = std::fs::remove_dir_all(&copy);
+    let (holds, complete_since) = looked?;
+    Ok(format!("{holds} holds, complete since change {complete_since}"))
+}
+
+fn copy_dir(from: &Path, to: &Path) -> std::io::Result<()> {
+    std::fs::create_dir_all(to)?;
+    for entry in std::fs::read_dir(from)? {
+        let entry = entry?;
+        let target = to.join(entry.file_name());
+        if entry.file_type()?.is_dir() {
+            copy_dir(&entry.path(), &target)?;
+        } else {
+            std::fs::copy(entry.path(), target)?;
+        }
+    }
+    Ok(())
+}
+
+impl OnApplied for History {
+    fn applied(&self, table: &LeaseTable, applied: &Applied) {
+        let ended: Vec<Arc<Event>> = applied.events.iter().filter(|event| event.ended.is_some()).cloned().collect();
+        if ended.is_empty() {
+            self.shared.progress.through.fetch_max(table.revision(), Ordering::Release);
+        } else {
+            self.send(Message::Ended(ended), table.revision());
+        }
+    }
+
+    fn replaced(&self, table: &LeaseTable) {
+        self.send(Message::Jumped(table.revision()), table.revision());
+    }
+}
+
+/// Opens the database. A damaged one is set aside and replaced by an empty one.
+///
+/// # Errors
+/// Fails if the disk does not let it be opened. The database may then be undamaged, so it stays.
+fn open_or_replace(dir: &Path) -> anyhow::Result<Store> {
+    match Store::open(dir) {
+        Err(error) if !store::is_disk_error(&error) => {
+            let aside = set_aside(dir)?;
+            tracing::warn!(error = format!("{error:#}"), aside = %aside.display(), "the history is damaged: it was set aside and a new one begun; no lease is affected");
+            Store::open(dir).context("cannot create a new history")
+        }
+        opened => opened,
+    }
+}
+
+fn set_aside(dir: &Path) -> anyhow::Result<PathBuf> {
+    for n in 1..1_000 {
+        let aside = dir.with_file_name(format!("history.damaged-{n}"));
+        if !aside.exists() {
+            fs::rename(dir, &aside)
+                .with_context(|| format!("cannot set the damaged history {} aside", dir.display()))?;
+            return Ok(aside);
+        }
+    }
+    anyhow::bail!("there are too many damaged histories beside {}: remove them", dir.display())
+}

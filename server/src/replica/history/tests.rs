@@ -1,0 +1,191 @@
+//! The recorder with a real lease table and a real sled in a temporary folder.
+
+use super::*;
+use crate::replica::applied::{AppliedState, Progress};
+use tenure_lease::{
+    Acquire, Command, EndReason, Entry, LeaseTime, Limits, Outcome, RaftLeaderId, Release, ReleaseBy, SessionId,
+    UnixMillis,
+};
+
+struct Fixture {
+    applied_state: Arc<AppliedState>,
+    history: History,
+    index: u64,
+}
+
+fn key() -> LeaseKey {
+    LeaseKey::trusted("default", "db")
+}
+
+fn all(key: LeaseKey, limit: usize) -> HistoryQuery {
+    HistoryQuery { key, as_of: u64::MAX, limit }
+}
+
+impl Fixture {
+    /// Starts a replica with an empty table.
+    fn start(dir: &Path) -> Self {
+        let history = History::open(dir).unwrap();
+        let table = LeaseTable::new();
+        history.replaced(&table);
+        let applied_state = AppliedState::new(table, Progress::default(), vec![Box::new(history.clone())], None);
+        let mut fixture = Self { applied_state, history, index: 0 };
+        fixture.apply(Command::Bootstrap { counter_start: 1_000, limits: Limits::default() });
+        fixture
+    }
+
+    fn apply(&mut self, command: Command) -> Outcome {
+        self.index += 1;
+        let entry = Entry {
+            stamp: LeaseTime(self.index),
+            wall: UnixMillis(self.index * 1_000),
+            commands: vec![command],
+            ..Entry::default()
+        };
+        self.applied_state.apply(self.index, RaftLeaderId::default(), Some(entry)).outcomes.remove(0)
+    }
+
+    /// Acquires and releases the lease as `holder`. Returns the token.
+    fn hold(&mut self, holder: &str) -> u64 {
+        let acquire = Acquire {
+            key: key(),
+            holder: holder.into(),
+            duration_ms: 60_000,
+            request_id: format!("{holder}-{}", self.index).into(),
+            wait_ms: 0,
+            reclaim: false,
+            holder_data: Arc::from(&b""[..]),
+            session: SessionId(0),
+            retention_ms: 3_600_000,
+            labels: Arc::default(),
+            annotations: Arc::default(),
+        };
+        let Outcome::Granted { lease, .. } = self.apply(Command::Acquire(Box::new(acquire))) else {
+            panic!("the lease is free")
+        };
+        self.apply(Command::Release(Box::new(Release { key: key(), by: ReleaseBy::Token(lease.token) })));
+        lease.token
+    }
+
+    async fn holders(&self, limit: usize) -> Vec<String> {
+        self.history
+            .holds(all(key(), limit))
+            .await
+            .unwrap()
+            .holds
+            .into_iter()
+            .map(|hold| hold.holder.to_string())
+            .collect()
+    }
+}
+
+#[tokio::test]
+async fn holds_come_newest_first_and_as_of_everything_applied() {
+    let dir = tempfile::tempdir().unwrap();
+    let mut fixture = Fixture::start(dir.path());
+    let tokens = ["a", "b", "c"].map(|holder| fixture.hold(holder));
+    let known = fixture.history.holds(all(key(), 10)).await.unwrap();
+    assert_eq!(known.holds.iter().map(|hold| hold.token).collect::<Vec<_>>(), [tokens[2], tokens[1], tokens[0]]);
+    assert_eq!(known.complete_since, 0);
+    assert_eq!(known.holds[0].end_reason, Some(EndReason::Released));
+    assert!(known.holds[0].end_time > Some(known.holds[0].acquire_time));
+    assert_eq!(fixture.holders(2).await, ["c", "b"]);
+    let other = fixture.history.holds(all(LeaseKey::trusted("default", "d"), 10)).await.unwrap();
+    assert_eq!(other.holds, [], "another lease, whose name is a prefix");
+    fixture.history.close();
+}
+
+#[tokio::test]
+async fn history_survives_a_restart_and_a_replay_records_nothing_twice() {
+    let dir = tempfile::tempdir().unwrap();
+    let mut fixture = Fixture::start(dir.path());
+    for holder in ["a", "b"] {
+        fixture.hold(holder);
+    }
+    fixture.history.close();
+    let mut again = Fixture::start(dir.path());
+    assert_eq!(again.holders(10).await, ["b", "a"]);
+    for holder in ["a", "b", "c"] {
+        again.hold(holder);
+    }
+    assert_eq!(again.holders(10).await, ["c", "b", "a"]);
+    assert_eq!(again.history.holds(all(key(), 10)).await.unwrap().complete_since, 0, "a replay is no gap");
+    again.history.close();
+}
+
+#[tokio::test]
+async fn snapshot_that_skips_changes_leaves_a_reported_gap() {
+    let dir = tempfile::tempdir().unwrap();
+    let elsewhere = tempfile::tempdir().unwrap();
+    let (mut here, mut there) = (Fixture::start(dir.path()), Fixture::start(elsewhere.path()));
+    here.hold("a");
+    for holder in ["a", "b"] {
+        there.hold(holder);
+    }
+    let mut bytes = Vec::new();
+    there.applied_state.table.read().freeze().write_to(&mut bytes).unwrap();
+    let table = LeaseTable::restore(&mut &bytes[..]).unwrap();
+    let jumped_to = table.revision();
+    here.applied_state.replace(there.index, RaftLeaderId::default(), table);
+    here.index = there.index;
+    here.hold("c");
+    assert_eq!(here.holders(10).await, ["c", "a"]);
+    assert_eq!(here.history.holds(all(key(), 10)).await.unwrap().complete_since, jumped_to);
+    here.history.close();
+    there.history.close();
+}
+
+#[tokio::test]
+async fn damaged_history_is_set_aside() {
+    let dir = tempfile::tempdir().unwrap();
+    let mut fixture = Fixture::start(dir.path());
+    fixture.hold("a");
+    fixture.history.close();
+    let conf = dir.path().join("history/conf");
+    fs::write(&conf, b"not what sled wrote").unwrap();
+    let mut again = Fixture::start(dir.path());
+    assert!(dir.path().join("history.damaged-1").exists());
+    again.hold("b");
+    assert_eq!(again.holders(10).await, ["b"]);
+    again.history.close();
+}
+
+#[tokio::test]
+async fn history_that_the_disk_refuses_for_a_while_is_not_set_aside_and_goes_on_without_a_gap() {
+    let dir = tempfile::tempdir().unwrap();
+    let mut fixture = Fixture::start(dir.path());
+    fixture.hold("a");
+    fixture.history.close();
+    let (history, elsewhere) = (dir.path().join("history"), dir.path().join("elsewhere"));
+    fs::rename(&history, &elsewhere).unwrap();
+    fs::write(&history, b"no directory can be made here").unwrap();
+    let mut again = Fixture::start(dir.path());
+    for holder in ["a", "b"] {
+        again.hold(holder);
+    }
+    assert!(again.history.holds(all(key(), 10)).await.is_err());
+    // In one step, because the recorder may try again at any moment, and would make a new directory.
+    rustix::fs::renameat_with(
+        rustix::fs::CWD,
+        &elsewhere,
+        rustix::fs::CWD,
+        &history,
+        rustix::fs::RenameFlags::EXCHANGE,
+    )
+    .unwrap();
+    // Each query makes the recorder try again.
+    let opened = async { while again.history.holds(all(key(), 10)).await.is_err() {} };
+    tokio::time::timeout(Duration::from_secs(30), opened).await.unwrap();
+    assert_eq!(again.holders(10).await, ["b", "a"]);
+    assert_eq!(again.history.holds(all(key(), 10)).await.unwrap().complete_since, 0);
+    assert!(!dir.path().join("history.damaged-1").exists());
+    again.history.close();
+}
+
+#[tokio::test]
+async fn closed_history_answers_with_an_error() {
+    let dir = tempfile::tempdir().unwrap();
+    let fixture = Fixture::start(dir.path());
+    fixture.history.close();
+    fixture.history.close();
+    assert!(fixture.history.holds(all(key(), 1)).await.is_err());
+}

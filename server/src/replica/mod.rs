@@ -1,0 +1,9 @@
+//! The lease table of one replica, and the ways to it: writes, reads, watches, waiting and history.
+
+pub(crate) mod applied;
+pub(crate) mod history;
+pub(crate) mod read;
+pub(crate) mod server_identity;
+pub(crate) mod waiting;
+pub(crate) mod watch;
+pub(crate) mod write;

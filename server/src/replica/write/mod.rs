@@ -1,0 +1,266 @@
+//! The write path: the [`Router`] of each replica brings a command to the raft leader, whose [`Proposer`] turns many
+//! commands into one entry.
+//!
+//! - `queue.rs`: the bounded queue in front of both
+//! - `proposer.rs`: drains the queue into one entry at a time, and proposes ticks
+//! - `lease_clock.rs`: the stamps of entries
+//! - `forward.rs`: brings the commands of followers to the raft leader, in batches over one long-lived stream
+//! - `version.rs`: keeps commands from members that cannot read them
+//! - `metrics.rs`: the metrics and the spans of entries
+//! - `rules.rs`: the rules that a command must obey to get into the log
+
+pub(crate) mod forward;
+mod lease_clock;
+mod metrics;
+mod proposer;
+mod queue;
+pub(crate) mod rules;
+#[cfg(test)]
+mod tests;
+mod version;
+
+use std::{collections::HashMap, sync::Arc, time::Duration};
+
+use bytes::Bytes;
+use parking_lot::Mutex;
+use rand::{SeedableRng, rngs::SmallRng};
+use tenure_proto::peer::v1::{self as peer, Command, Outcome, command::Kind};
+use tokio::runtime::Handle;
+use tokio_util::sync::CancellationToken;
+
+pub(crate) use proposer::Proposer;
+
+use self::{
+    forward::Forwarder,
+    queue::{Reply, SubmitFailure},
+    version::VersionGate,
+};
+use crate::{
+    base::{backoff::Backoff, telemetry::Span},
+    cluster::{consensus::Consensus, peer::Peers},
+    config::ServiceLimits,
+    ports::admission::SourceKey,
+    storage::wire::entry::oldest_version,
+};
+
+/// The delay after a first failed attempt. It is short because a replica may know the raft leader a moment before the
+/// queue to that one is open.
+const FIRST_RETRY_DELAY: Duration = Duration::from_millis(1);
+/// The longest delay between attempts while the raft leader stays the same.
+const MAX_RETRY_DELAY: Duration = Duration::from_millis(160);
+
+/// Brings commands to the raft leader, wherever it is. Cheap to clone.
+#[derive(Clone)]
+pub(crate) struct Router {
+    shared: Arc<Shared>,
+    /// The source of clients whose share of the queues the commands use.
+    source: SourceKey,
+    /// The sender that every command carries into the log.
+    sender: Sender,
+    /// The span of the call from which the commands come, if that call is traced.
+    span: Option<Span>,
+}
+
+/// The sender of commands: its authenticated name, and its quotas. The default is a sender that nobody authenticated.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct Sender {
+    /// The name of the sender, for example `user:alice`.
+    pub(crate) principal: Option<Bytes>,
+    pub(crate) quota: Option<peer::Quota>,
+    /// The quotas of namespaces, by their names.
+    pub(crate) namespace_quotas: Option<Arc<HashMap<String, peer::Quota>>>,
+}
+
+impl Sender {
+    /// Adds the sender to a command.
+    fn stamp(&self, command: &mut Command) {
+        let Some(principal) = &self.principal else { return };
+        command.principal = principal.clone();
+        let namespace = match &command.kind {
+            Some(Kind::Acquire(acquire)) => acquire.key.as_ref(),
+            Some(Kind::Put(put)) => put.key.as_ref(),
+            Some(Kind::Replace(replace)) => replace.key.as_ref(),
+            Some(Kind::SetData(set)) => set.key.as_ref(),
+            // Nothing else can exceed a quota.
+            _ => return,
+        };
+        command.principal_quota = self.quota;
+        let quotas = self.namespace_quotas.as_ref();
+        command.namespace_quota =
+            namespace.and_then(|key| quotas.and_then(|quotas| quotas.get(&key.namespace)).copied());
+    }
+}
+
+struct Shared {
+    consensus: Consensus,
+    proposer: Proposer,
+    forwarder: Forwarder,
+    versions: VersionGate,
+    rng: Mutex<SmallRng>,
+    /// The token that the end of [`Router::run`] cancels.
+    stopped: CancellationToken,
+}
+
+/// An error that says what the caller may conclude about its command.
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum SubmitError {
+    /// The command was not applied, because a queue is full.
+    #[error("the raft leader's queue is full")]
+    Overloaded,
+    /// The command was not applied, because no raft leader could be reached in time.
+    #[error("no raft leader within {0:?}")]
+    NoLeader(Duration),
+    /// The command may or may not have been applied.
+    #[error("the outcome is not known")]
+    Unknown,
+    /// The command was not applied, because this replica is shutting down.
+    #[error("this replica is shutting down")]
+    Stopping,
+    /// The command was not applied, because the cluster has removed this replica.
+    #[error("this replica is no member of the cluster any more")]
+    Removed,
+    /// The command was not applied, because it breaks rules of the raft leader, whose configuration may differ from
+    /// this replica's.
+    #[error("the raft leader refuses it: {}", rules::describe(.0))]
+    Invalid(Vec<rules::Violation>),
+    /// The command was not applied, because it needs a cluster version that not all members are known to support.
+    #[error("this call needs cluster version {needed}, but {obstacle}")]
+    TooNew { needed: u32, obstacle: String },
+}
+
+impl Router {
+    /// Creates a router. `clients` is the runtime that serves this replica's calls, if that is on another thread.
+    /// `seed` is for the jitter of retries.
+    pub(crate) fn new(
+        consensus: Consensus,
+        proposer: Proposer,
+        peers: Peers,
+        limits: &ServiceLimits,
+        clients: Option<Handle>,
+        seed: u64,
+    ) -> Self {
+        let forwarder = Forwarder::new(peers.clone(), limits.queue, clients);
+        let rng = Mutex::new(SmallRng::seed_from_u64(seed));
+        let versions = VersionGate::new(consensus.clone(), proposer.clone(), peers);
+        let shared = Shared { consensus, proposer, forwarder, versions, rng, stopped: CancellationToken::new() };
+        Self { shared: Arc::new(shared), source: SourceKey::default(), sender: Sender::default(), span: None }
+    }
+
+    /// Returns the same router for the commands of one sender. They use the share of `source` in the queues, and no
+    /// other.
+    pub(crate) fn for_sender(&self, source: SourceKey, sender: Sender) -> Self {
+        Self { shared: Arc::clone(&self.shared), source, sender, span: None }
+    }
+
+    /// Returns the same router for a call that may be traced.
+    pub(crate) fn within(self, span: Option<Span>) -> Self {
+        Self { span, ..self }
+    }
+
+    /// Carries commands to other raft leaders until `stopping` is cancelled. Must be spawned once.
+    pub(crate) async fn run(&self, stopping: CancellationToken) {
+        let Shared { consensus, forwarder, versions, stopped, .. } = &*self.shared;
+        let asking = stopping.run_until_cancelled(versions.run());
+        futures::future::join(forwarder.run(consensus.node_id(), consensus.leadership(), &stopping), asking).await;
+        stopped.cancel();
+    }
+
+    /// Submits one command and returns its outcome. Until `patience` has passed, it follows the raft leader and sends
+    /// the command again if that was surely not applied, or if applying it twice is harmless: renewals, releases,
+    /// acquires with a request id, and sessions.
+    pub(crate) async fn submit(&self, mut command: Command, patience: Duration) -> Result<Outcome, SubmitError> {
+        self.sender.stamp(&mut command);
+        let needed = oldest_version(&command);
+        if !self.shared.versions.is_open(needed) {
+            // A member would stop at an entry that it cannot read. The box keeps the future of every other command small.
+            Box::pin(self.shared.versions.check(needed, patience)).await?;
+        }
+        // An earlier attempt may have been applied, or may yet be.
+        let mut in_doubt = false;
+        let outcome = tokio::time::timeout(
+            patience,
+            self.shared.follow(Arc::new(command), self.source, &self.span, &mut in_doubt),
+        )
+        .await;
+        match outcome {
+            Ok(outcome) => outcome,
+            Err(_) if in_doubt => Err(SubmitError::Unknown),
+            Err(_) => Err(SubmitError::NoLeader(patience)),
+        }
+    }
+}
+
+impl Shared {
+    async fn follow(
+        &self,
+        command: Arc<Command>,
+        source: SourceKey,
+        span: &Option<Span>,
+        in_doubt: &mut bool,
+    ) -> Result<Outcome, SubmitError> {
+        let mut leadership = self.consensus.leadership();
+        let mut backoff = Backoff::new(FIRST_RETRY_DELAY, MAX_RETRY_DELAY);
+        let mut doubt = false;
+        loop {
+            let raft_leader = {
+                let now = leadership.borrow_and_update();
+                if now.removed {
+                    return Err(if doubt { SubmitError::Unknown } else { SubmitError::Removed });
+                }
+                now.raft_leader
+            };
+            let (mut reply, result) = Reply::to_call();
+            reply.span.clone_from(span);
+            match raft_leader {
+                Some(id) if id == self.consensus.node_id() => {
+                    self.proposer.enqueue(Arc::clone(&command), source, reply)
+                }
+                Some(_) => self.forwarder.queue.push(Arc::clone(&command), source, reply),
+                None => reply.send(Err(if self.stopped.is_cancelled() {
+                    SubmitFailure::Stopped
+                } else {
+                    SubmitFailure::NotLeader
+                })),
+            }
+            *in_doubt = true;
+            let failure = match result.await.unwrap_or(Err(SubmitFailure::Unknown)) {
+                Ok(outcome) => return Ok(outcome),
+                Err(failure) => failure,
+            };
+            match failure {
+                SubmitFailure::NotLeader => {}
+                SubmitFailure::Unknown if may_repeat(&command) => doubt = true,
+                SubmitFailure::Unknown => return Err(SubmitError::Unknown),
+                SubmitFailure::Invalid(_) if doubt => return Err(SubmitError::Unknown),
+                SubmitFailure::Invalid(violations) => return Err(SubmitError::Invalid(violations)),
+                // The failure of this attempt says nothing about an earlier one.
+                SubmitFailure::Overloaded | SubmitFailure::Stopped if doubt => return Err(SubmitError::Unknown),
+                SubmitFailure::Overloaded => return Err(SubmitError::Overloaded),
+                SubmitFailure::Stopped => return Err(SubmitError::Stopping),
+            }
+            *in_doubt = doubt;
+            let delay = backoff.next_jittered_delay(&mut *self.rng.lock());
+            tokio::select! {
+                changed = leadership.changed() => {
+                    if changed.is_err() {
+                        return Err(if doubt { SubmitError::Unknown } else { SubmitError::Stopping });
+                    }
+                    backoff.reset();
+                }
+                () = tokio::time::sleep(delay) => {}
+            }
+        }
+    }
+}
+
+/// Tells whether applying a command twice is as good as once, and applying it late is harmless.
+fn may_repeat(command: &Command) -> bool {
+    match &command.kind {
+        Some(Kind::Renew(_) | Kind::Release(_) | Kind::Revoke(_) | Kind::KeepSession(_) | Kind::Detach(_)) => true,
+        Some(Kind::Acquire(acquire)) => !acquire.request_id.is_empty(),
+        // bug_write_retried: every command without an answer is sent again, edits and deletes too (Jepsen's
+        // indeterminate operations; etcd's client retries).
+        Some(Kind::Put(_) | Kind::Replace(_) | Kind::Delete(_)) => tenure_lease::bug!("bug_write_retried"),
+        Some(Kind::SetData(_) | Kind::SetLimits(_) | Kind::Bootstrap(_)) | None => false,
+    }
+}

@@ -1,0 +1,443 @@
+//! The proposer, which turns many commands into one entry while this replica is the raft leader, and which advances the
+//! lease clock when there are no commands.
+//!
+//! Commands gather for the next entry while one is under way (natural group commit), and no command waits for others to
+//! come. An entry is stamped after its last command was drained, so that a renewal that reached the raft leader in time
+//! is not overtaken by the expiry that it prevents. The proposer never proposes under a leader id other than that of
+//! its present [`LeaderTerm`], and nothing before the cluster's Bootstrap.
+
+use std::{iter, sync::Arc, time::Duration};
+
+use bytes::Bytes;
+use futures::{StreamExt, stream::FuturesUnordered};
+use parking_lot::Mutex;
+use tenure_lease::{LeaseTime, Outcome, RaftLeaderId, Refusal, UnixMillis};
+use tenure_proto::peer::v1::{Bootstrap, Command, command::Kind};
+use tokio::{runtime::Handle, sync::Notify};
+use tokio_util::sync::CancellationToken;
+
+use super::{
+    lease_clock::LeaseClock,
+    metrics::EntryMetrics,
+    queue::{Class, CommandQueue, Job, Reply, ReplyBatch, SubmitFailure},
+};
+use crate::{
+    base::{
+        backoff::RETRY_DELAY,
+        clock::{Clock, Moment},
+        failpoint,
+        telemetry::Tracer,
+    },
+    cluster::consensus::{Consensus, ProposeError},
+    config::ServiceLimits,
+    ports::admission::SourceKey,
+    replica::applied::AppliedState,
+    storage::wire::{
+        entry::{FIRST_VERSION, VERSION_WITHOUT_PRINCIPALS, encode_entry},
+        outcome::outcome_to_wire,
+    },
+};
+
+/// The number of entries that may be under way at once. More than one only adds work for each command, because an entry
+/// takes all commands that wait (docs/decisions/).
+const MAX_IN_FLIGHT: usize = 1;
+
+/// The largest number of commands in an entry. The limit on its bytes is what a follower can take, write and fsync
+/// without delaying the heartbeat.
+const MAX_ENTRY_COMMANDS: usize = 4_096;
+const MAX_ENTRY_BYTES: usize = 1 << 20;
+
+/// The duration above which an entry counts as slow. A slow entry halves the number of ordinary commands that the next
+/// one may have, down to [`MIN_ENTRY_WRITES`], and a fast one doubles it. Renewals wait for the entry that is under way
+/// and then for their own, however many other writes there are.
+const SLOW_ENTRY: Duration = Duration::from_millis(40);
+const MIN_ENTRY_WRITES: usize = 256;
+
+/// The milliseconds of lease clock between two entries while anything is held or waited for. A change of raft leader
+/// may cost that much (promise G4).
+const TICK_MS: u64 = 500;
+
+/// The smallest number of milliseconds of lease clock between an entry and a tick, so that the deadlines of many leases
+/// share ticks.
+const MIN_TICK_GAP_MS: u64 = 5;
+
+/// The time for which a replica that shuts down waits for the entries under way.
+const SHUTDOWN_TIMEOUT: Duration = Duration::from_secs(1);
+
+/// The proposer of this replica. Cheap to clone.
+#[derive(Clone)]
+pub(crate) struct Proposer(Arc<Shared>);
+
+struct Shared {
+    consensus: Consensus,
+    applied: Arc<AppliedState>,
+    clock: Arc<dyn Clock>,
+    limits: ServiceLimits,
+    queue: CommandQueue,
+    /// The runtime that serves the calls of this replica, if that is on another thread.
+    clients: Option<Handle>,
+    metrics: EntryMetrics,
+    tracer: Tracer,
+    /// The leader id under which this replica has found that no member needs [`FIRST_VERSION`] any more.
+    upgraded_under: Mutex<Option<RaftLeaderId>>,
+    /// Asks for an entry, so that a cluster without commands and timers leaves that format too.
+    upgraded: Notify,
+}
+
+impl Proposer {
+    /// Creates a proposer. `clients` is the runtime that serves this replica's calls, if that is on another thread.
+    pub(crate) fn new(
+        consensus: Consensus,
+        applied: Arc<AppliedState>,
+        clock: Arc<dyn Clock>,
+        limits: &ServiceLimits,
+        clients: Option<Handle>,
+        tracer: Tracer,
+    ) -> Self {
+        Self(Arc::new(Shared {
+            consensus,
+            applied,
+            clock,
+            limits: *limits,
+            queue: CommandQueue::new(limits.queue),
+            clients,
+            metrics: EntryMetrics::default(),
+            tracer,
+            upgraded_under: Mutex::default(),
+            upgraded: Notify::new(),
+        }))
+    }
+
+    pub(crate) fn metrics(&self) -> &EntryMetrics {
+        &self.0.metrics
+    }
+
+    pub(super) fn applied(&self) -> &AppliedState {
+        &self.0.applied
+    }
+
+    /// Lets the entries under this leader id have a later format than [`FIRST_VERSION`], and proposes one.
+    pub(super) fn leave_first_format(&self, id: RaftLeaderId) {
+        *self.0.upgraded_under.lock() = Some(id);
+        self.0.upgraded.notify_one();
+    }
+
+    pub(crate) fn tracer(&self) -> &Tracer {
+        &self.0.tracer
+    }
+
+    /// Returns the numbers of priority and of ordinary commands that wait for an entry, for metrics. Renewals count by
+    /// their leases.
+    pub(crate) fn queued(&self) -> [usize; 2] {
+        [Class::Priority, Class::Ordinary].map(|class| self.0.queue.waiting(class))
+    }
+
+    /// Returns the limits that commands of other replicas must keep to.
+    pub(super) fn limits(&self) -> &ServiceLimits {
+        &self.0.limits
+    }
+
+    /// Queues a command. Replies at once if this replica is not the raft leader, or if its queue has no room for
+    /// `source`.
+    pub(super) fn enqueue(&self, command: Arc<Command>, source: SourceKey, reply: Reply) {
+        self.0.queue.push(command, source, reply);
+    }
+
+    /// Proposes one command under `id`, in an entry that was stamped under `previous`.
+    #[cfg(test)]
+    pub(super) async fn propose_as(
+        &self,
+        id: RaftLeaderId,
+        previous: RaftLeaderId,
+        command: Arc<Command>,
+        reply: Reply,
+    ) {
+        let queue = CommandQueue::new(1);
+        queue.open();
+        queue.push(Arc::clone(&command), SourceKey::default(), reply);
+        let stamp = self.0.applied.progress().clock;
+        let entry = encode_entry(VERSION_WITHOUT_PRINCIPALS, previous, stamp, UnixMillis(0), iter::once(&*command), 0);
+        self.0.propose(Proposal { leader_term: u64::MAX, id, stamp, entry, jobs: queue.drain(1, 1) }).await;
+    }
+
+    /// Proposes entries until `stopping` is cancelled. Must be spawned once.
+    pub(crate) async fn run(&self, stopping: CancellationToken) {
+        let shared = &*self.0;
+        let mut leadership = shared.consensus.leadership();
+        let mut previous: Option<LeaderTerm> = None;
+        // Entries outlive the term in which they were proposed, because their results may be known only later.
+        let mut in_flight = FuturesUnordered::new();
+        'terms: loop {
+            let (leading, elected) = {
+                let now = leadership.borrow_and_update();
+                (now.leading, now.raft_leader == Some(shared.consensus.node_id()))
+            };
+            let Some(id) = leading else {
+                // Between its election and the first entry that it has applied, a raft leader may not propose yet.
+                // Commands wait here for that moment. If they were refused, they would come again only after a delay.
+                if elected {
+                    shared.queue.open();
+                } else {
+                    shared.queue.close(SubmitFailure::NotLeader);
+                }
+                tokio::select! {
+                    () = stopping.cancelled() => break,
+                    changed = leadership.changed() => if changed.is_err() { break },
+                    Some(_) = in_flight.next(), if !in_flight.is_empty() => {}
+                }
+                continue;
+            };
+            let mut term = shared.begin_term(id, previous);
+            loop {
+                let mut wait = None;
+                let mut for_work = false;
+                if term.pausing {
+                    wait = Some(RETRY_DELAY);
+                } else if term.in_flight < MAX_IN_FLIGHT {
+                    match shared.next(&mut term) {
+                        Next::Propose(proposal) => {
+                            term.in_flight += 1;
+                            in_flight.push(shared.propose(proposal));
+                            continue;
+                        }
+                        Next::Wait(until_tick) => wait = until_tick,
+                    }
+                    for_work = true;
+                }
+                tokio::select! {
+                    biased;
+                    () = stopping.cancelled() => break 'terms,
+                    changed = leadership.changed() => {
+                        if changed.is_err() {
+                            break 'terms;
+                        }
+                        if leadership.borrow_and_update().leading != Some(id) {
+                            break;
+                        }
+                    }
+                    Some(report) = in_flight.next(), if !in_flight.is_empty() => {
+                        if report.leader_term == term.number {
+                            term.in_flight -= 1;
+                            term.pausing = !report.committed;
+                            term.writes = writes_after(term.writes, report.took);
+                        }
+                    }
+                    () = shared.queue.wait(), if for_work => {}
+                    () = shared.upgraded.notified(), if for_work && shared.follows_first_rules() => {}
+                    () = tokio::time::sleep(wait.unwrap_or_default()), if wait.is_some() => term.pausing = false,
+                }
+            }
+            shared.queue.close(SubmitFailure::NotLeader);
+            previous = Some(term);
+        }
+        shared.queue.close(SubmitFailure::Stopped);
+        // The commands of these entries are answered when consensus reports the result. If they are dropped here, their
+        // outcome is unknown.
+        let _ = tokio::time::timeout(SHUTDOWN_TIMEOUT, async { while in_flight.next().await.is_some() {} }).await;
+    }
+}
+
+/// The time for which this replica may propose as raft leader under one leader id.
+struct LeaderTerm {
+    number: u64,
+    id: RaftLeaderId,
+    lease_clock: LeaseClock,
+    in_flight: usize,
+    /// The number of ordinary commands that an entry may have.
+    writes: usize,
+    /// True if the last entry was not committed, so that the next one is delayed.
+    pausing: bool,
+    open: bool,
+}
+
+/// Returns the number of ordinary commands that an entry may have, after one that was allowed `before` and took this
+/// long.
+fn writes_after(before: usize, took: Duration) -> usize {
+    let next = if took > SLOW_ENTRY {
+        before / 2
+    } else if took < SLOW_ENTRY / 2 {
+        before * 2
+    } else {
+        before
+    };
+    next.clamp(MIN_ENTRY_WRITES, MAX_ENTRY_COMMANDS)
+}
+
+/// An entry to propose.
+struct Proposal {
+    leader_term: u64,
+    id: RaftLeaderId,
+    stamp: LeaseTime,
+    entry: Bytes,
+    jobs: Vec<Job>,
+}
+
+/// The result of a proposal.
+struct Report {
+    leader_term: u64,
+    committed: bool,
+    took: Duration,
+}
+
+enum Next {
+    Propose(Proposal),
+    /// There are no commands, and a tick is due after this time, if ever.
+    Wait(Option<Duration>),
+}
+
+impl Shared {
+    fn begin_term(&self, id: RaftLeaderId, previous: Option<LeaderTerm>) -> LeaderTerm {
+        let (applied, now) = (self.applied.progress().clock, self.clock.readings());
+        let number = previous.as_ref().map_or(0, |previous| previous.number + 1);
+        let lease_clock = match previous {
+            // This is the same term again, so its earlier stamps may still be committed.
+            Some(previous) if previous.id == id => {
+                let mut lease_clock = previous.lease_clock;
+                lease_clock.anchor_again(applied, now);
+                lease_clock
+            }
+            _ => LeaseClock::anchored(applied, now),
+        };
+        tracing::info!(term = id.term, lease_clock_ms = applied.0, "leading: proposing from here");
+        LeaderTerm { number, id, lease_clock, in_flight: 0, writes: MAX_ENTRY_COMMANDS, pausing: false, open: false }
+    }
+
+    fn next(&self, term: &mut LeaderTerm) -> Next {
+        if !term.open {
+            if !self.applied.table.read().is_bootstrapped() {
+                return Next::Propose(self.bootstrap(term));
+            }
+            self.queue.open();
+            term.open = true;
+        }
+        let jobs = self.queue.drain_limited(MAX_ENTRY_COMMANDS, MAX_ENTRY_BYTES, term.writes);
+        if !jobs.is_empty() {
+            let commands = jobs.iter().map(|job| &*job.command);
+            let size = jobs.iter().map(|job| job.size + 8).sum();
+            let (stamp, entry) = self.stamped(term, commands, size);
+            return Next::Propose(Proposal { leader_term: term.number, id: term.id, stamp, entry, jobs });
+        }
+        match self.until_tick(term) {
+            Some(Duration::ZERO) => {
+                let (stamp, entry) = self.stamped(term, iter::empty(), 0);
+                Next::Propose(Proposal { leader_term: term.number, id: term.id, stamp, entry, jobs: Vec::new() })
+            }
+            until_tick => Next::Wait(until_tick),
+        }
+    }
+
+    /// Returns the time until the next tick. `None`: nothing is held or waited for, so the clock may stand still. The
+    /// time is also zero while more leases have expired than one entry can end.
+    fn until_tick(&self, term: &LeaderTerm) -> Option<Duration> {
+        if self.follows_first_rules() && self.min_version(term) != FIRST_VERSION {
+            return Some(Duration::ZERO);
+        }
+        let (timer, clock) = {
+            let table = self.applied.table.read();
+            (table.next_timer()?, table.clock())
+        };
+        if timer < clock {
+            return Some(Duration::ZERO);
+        }
+        let last = term.lease_clock.last();
+        // A lease expires when the clock is past the deadline, not at it.
+        let when = timer.after(1).max(last.after(MIN_TICK_GAP_MS)).min(last.after(TICK_MS));
+        Some(term.lease_clock.until(when, self.clock.readings()))
+    }
+
+    fn bootstrap(&self, term: &mut LeaderTerm) -> Proposal {
+        // The counter starts beyond that of every earlier cluster under this name, unless the wall clock was set back
+        // in between (promise G2).
+        failpoint::pass("bootstrap_before_propose");
+        let counter_start = self.clock.wall_unix_ms() << 10;
+        let bootstrap = Bootstrap {
+            counter_start,
+            leases_per_namespace: self.limits.leases_per_namespace,
+            waiters_per_lease: self.limits.waiters_per_lease,
+        };
+        tracing::info!(counter_start, "the cluster is new: proposing its first command");
+        let command = Command::from(Kind::Bootstrap(bootstrap));
+        let (stamp, entry) = self.stamped(term, iter::once(&command), 0);
+        Proposal { leader_term: term.number, id: term.id, stamp, entry, jobs: Vec::new() }
+    }
+
+    /// Encodes the drained commands. The stamp is taken here, after draining.
+    fn stamped<'a>(
+        &self,
+        term: &mut LeaderTerm,
+        commands: impl Iterator<Item = &'a Command> + Clone,
+        size: usize,
+    ) -> (LeaseTime, Bytes) {
+        let stamp = term.lease_clock.stamp(self.clock.readings(), self.applied.progress().clock);
+        let wall = UnixMillis(self.clock.wall_unix_ms());
+        (stamp, encode_entry(self.min_version(term), term.id, stamp, wall, commands, size))
+    }
+
+    fn follows_first_rules(&self) -> bool {
+        self.applied.table.read().follows_first_rules()
+    }
+
+    /// Returns the oldest format that the next entry may have.
+    fn min_version(&self, term: &LeaderTerm) -> u32 {
+        if self.follows_first_rules() && *self.upgraded_under.lock() != Some(term.id) {
+            FIRST_VERSION
+        } else {
+            VERSION_WITHOUT_PRINCIPALS
+        }
+    }
+
+    /// Proposes an entry, and replies to the senders of its commands.
+    async fn propose(&self, proposal: Proposal) -> Report {
+        let Proposal { leader_term, id, stamp, entry, jobs } = proposal;
+        failpoint::pass("propose_before");
+        let mut replies = ReplyBatch::new(self.clients.as_ref());
+        let (begun, proposed_at) = (self.clock.readings(), Moment::now());
+        let proposed = self.consensus.propose(id, entry).await;
+        let took = Duration::from_nanos(self.clock.readings().elapsed_min(begun));
+        match proposed {
+            Ok(outcomes) => {
+                failpoint::pass("propose_before_answers");
+                self.metrics.applied(proposed_at, stamp, &jobs, &self.applied, &self.consensus);
+                let mut outcomes = outcomes.into_iter();
+                for job in jobs {
+                    let result = match outcomes.next() {
+                        // The entry was committed under another raft leader, so it had no effect.
+                        Some(Outcome::Refused(Refusal::Inert)) => Err(SubmitFailure::NotLeader),
+                        Some(outcome) => Ok(outcome_to_wire(outcome, stamp, &job.command)),
+                        None => Err(SubmitFailure::Unknown),
+                    };
+                    replies.send(job.reply, result);
+                }
+                Report { leader_term, committed: true, took }
+            }
+            Err(error) => {
+                self.metrics.failed.inc();
+                let failure = match error {
+                    ProposeError::NotLeader => SubmitFailure::NotLeader,
+                    // The entry was handed over before consensus stopped.
+                    ProposeError::Unknown | ProposeError::Stopped(_) => SubmitFailure::Unknown,
+                };
+                tracing::debug!(term = id.term, commands = jobs.len(), %error, "an entry was not committed");
+                for job in jobs {
+                    replies.send(job.reply, Err(failure.clone()));
+                }
+                Report { leader_term, committed: false, took }
+            }
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn slow_entries_have_fewer_writes_and_fast_ones_more_again() {
+        let after = |entries: usize, ms| {
+            (0..entries).fold(MAX_ENTRY_COMMANDS, |writes, _| writes_after(writes, Duration::from_millis(ms)))
+        };
+        assert_eq!([after(1, 41), after(2, 41), after(9, 41)], [2_048, 1_024, MIN_ENTRY_WRITES]);
+        assert_eq!([after(9, 30), after(9, 1)], [MAX_ENTRY_COMMANDS; 2]);
+        assert_eq!(writes_after(MIN_ENTRY_WRITES, Duration::from_millis(19)), 2 * MIN_ENTRY_WRITES);
+    }
+}

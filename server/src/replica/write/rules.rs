@@ -1,0 +1,321 @@
+//! The rules that a command must obey before it gets into the log. A replica applies them to the requests of its
+//! clients, and the raft leader applies them to the commands of other replicas. So a caller at the peer port can do no
+//! more than a client.
+//!
+//! Each check names every broken rule by the field of the request from which the command was made.
+
+use std::{collections::HashMap, fmt::Display, sync::Arc, time::Duration};
+
+use tenure_lease::{Labels, LeaseKey, check_annotations, check_labels};
+use tenure_proto::peer::v1::{self as peer, Command, command::Kind};
+
+use crate::{config::ServiceLimits, storage::wire::entry::can_be_logged};
+
+const MAX_HOLDER: usize = 256;
+const MAX_REQUEST_ID: usize = 128;
+/// The largest size of a principal's name. Names from tokens may be long.
+pub(crate) const MAX_PRINCIPAL: usize = 300;
+const MAX_HOLDER_DATA: usize = 4_096;
+const MAX_RENEW_ITEMS: usize = 10_000;
+/// The largest size of both parts of an attachment together.
+const MAX_ATTACHMENT: usize = 64 << 10;
+/// The shortest duration of a hold that a replace grants or renews. Those who send it know only whole seconds.
+const MIN_REPLACE_DURATION: Duration = Duration::from_secs(1);
+/// The longest retention of a lease that Acquire creates. Only Put can create a lease that is kept for ever.
+const MAX_RETENTION: Duration = Duration::from_secs(10 * 365 * 24 * 3600);
+const MAX_WAIT: Duration = Duration::from_secs(24 * 3600);
+
+/// The largest number of violations in an answer. Nobody mends more at a time, and they travel in a header.
+const MAX_VIOLATIONS: usize = 16;
+/// The largest size of all violations in bytes. Some clients take 8 KiB of headers, and a violation travels twice,
+/// encoded.
+const MAX_VIOLATION_BYTES: usize = 2_000;
+
+/// A rule that a command breaks.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) struct Violation {
+    pub(crate) field: String,
+    pub(crate) description: String,
+}
+
+/// Describes all violations in one line, for a log.
+pub(super) fn describe(violations: &[Violation]) -> String {
+    violations.iter().map(|violation| violation.description.as_str()).collect::<Vec<_>>().join("; ")
+}
+
+/// The violations in the order in which they were found. Each field is named once.
+#[derive(Debug, Default)]
+pub(crate) struct Violations {
+    found: Vec<Violation>,
+    bytes: usize,
+}
+
+impl Violations {
+    pub(crate) fn add(&mut self, field: impl Into<String>, description: impl Into<String>) {
+        let (field, description) = (field.into(), description.into());
+        if self.found.iter().any(|before| before.field == field) {
+            return;
+        }
+        let bytes = self.bytes + field.len() + description.len();
+        // The first violation is always included, because none is longer than the limit.
+        if self.found.is_empty() || (self.found.len() < MAX_VIOLATIONS && bytes <= MAX_VIOLATION_BYTES) {
+            self.bytes = bytes;
+            self.found.push(Violation { field, description });
+        }
+    }
+
+    pub(crate) fn found(self) -> Vec<Violation> {
+        self.found
+    }
+
+    pub(crate) fn namespace(&mut self, field: impl Display, namespace: &str) {
+        if let Err(error) = LeaseKey::check_namespace(namespace) {
+            self.add(field.to_string(), error.0);
+        }
+    }
+
+    /// Checks a lease's key. Here and below, `at` is a prefix for the names of the fields.
+    pub(crate) fn key(&mut self, at: impl Display, key: Option<&peer::Key>) {
+        let nothing = peer::Key::default();
+        let key = key.unwrap_or(&nothing);
+        self.namespace(format_args!("{at}namespace"), &key.namespace);
+        if key.name.is_empty() {
+            self.add(format!("{at}name"), "name must be given: the lease's name, a DNS subdomain like \"api-leader\"");
+        } else if let Err(error) = LeaseKey::check_name(&key.name) {
+            self.add(format!("{at}name"), error.0);
+        }
+    }
+
+    fn holder(&mut self, at: &str, holder: &str) {
+        if holder.is_empty() {
+            let text = format!(
+                "{at}holder must be given: a name for the caller, at most {MAX_HOLDER} bytes, for example a host name"
+            );
+            self.add(format!("{at}holder"), text);
+        }
+        self.at_most(format_args!("{at}holder"), holder.len(), MAX_HOLDER);
+    }
+
+    fn request_id(&mut self, at: &str, request_id: &str) {
+        self.at_most(format_args!("{at}request_id"), request_id.len(), MAX_REQUEST_ID);
+    }
+
+    pub(crate) fn holder_data(&mut self, at: &str, data: &[u8]) {
+        self.at_most(format_args!("{at}holder_data"), data.len(), MAX_HOLDER_DATA);
+    }
+
+    fn at_most(&mut self, field: impl Display, bytes: usize, max: usize) {
+        if bytes > max {
+            self.add(field.to_string(), format!("{field} has {bytes} bytes, at most {max} are allowed"));
+        }
+    }
+
+    /// Checks the duration of a lease.
+    pub(crate) fn duration(&mut self, field: impl Display, ms: u64, limits: &ServiceLimits) {
+        let (min, max) = (limits.min_duration, limits.longest());
+        if ms == 0 {
+            let rule = format!("{field} must be given, {} to {}", HumanDuration(min), HumanDuration(max));
+            return self.add(
+                field.to_string(),
+                format!("{rule}: how long the lease lasts unless renewed, for example \"15s\""),
+            );
+        }
+        self.span(field, ms, min, max);
+    }
+
+    fn wait(&mut self, ms: u64) {
+        self.span("wait_for", ms, Duration::ZERO, MAX_WAIT);
+    }
+
+    fn retention(&mut self, ms: Option<u64>) {
+        self.span("retention", ms.unwrap_or(0), Duration::ZERO, MAX_RETENTION);
+    }
+
+    fn span(&mut self, field: impl Display, ms: u64, min: Duration, max: Duration) {
+        let given = Duration::from_millis(ms);
+        if given < min || given > max {
+            self.add(
+                field.to_string(),
+                format!(
+                    "{field} is {}; it must be {} to {}",
+                    HumanDuration(given),
+                    HumanDuration(min),
+                    HumanDuration(max)
+                ),
+            );
+        }
+    }
+
+    fn labels(&mut self, labels: &HashMap<String, String>) {
+        if let Err(error) = check_labels(&to_labels(labels)) {
+            self.add("labels", error.0);
+        }
+    }
+
+    fn annotations(&mut self, annotations: &HashMap<String, String>) {
+        if let Err(error) = check_annotations(&to_labels(annotations)) {
+            self.add("annotations", error.0);
+        }
+    }
+}
+
+/// Checks a command that another replica forwards.
+///
+/// # Errors
+/// The rules that the command breaks.
+pub(crate) fn check(command: &Command, limits: &ServiceLimits) -> Result<(), Vec<Violation>> {
+    let mut violations = Violations::default();
+    if !can_be_logged(command) {
+        violations.add("command", "command is of a kind that this build does not know, or has not all of its parts");
+        return Err(violations.found);
+    }
+    violations.at_most("principal", command.principal.len(), MAX_PRINCIPAL);
+    match &command.kind {
+        Some(Kind::Acquire(it)) => acquire(&mut violations, it, limits),
+        Some(Kind::Renew(it)) => renew(&mut violations, it, limits),
+        Some(Kind::Release(it)) => release(&mut violations, it),
+        Some(Kind::Put(it)) => put(&mut violations, it, limits),
+        Some(Kind::Replace(it)) => replace(&mut violations, it, limits),
+        Some(Kind::Delete(it)) => delete(&mut violations, it),
+        Some(Kind::Detach(it)) => violations.key("", it.key.as_ref()),
+        Some(Kind::Revoke(it)) => violations.key("", it.key.as_ref()),
+        Some(Kind::SetData(it)) => {
+            violations.key("", it.key.as_ref());
+            violations.holder_data("", &it.holder_data);
+        }
+        Some(Kind::SetLimits(it)) => set_limits(&mut violations, it),
+        Some(Kind::KeepSession(_)) => {}
+        Some(Kind::Bootstrap(_)) => {
+            violations.add("command", "command begins a cluster, which only the raft leader itself does")
+        }
+        None => unreachable!("was found unfit for the log"),
+    }
+    if violations.found.is_empty() { Ok(()) } else { Err(violations.found) }
+}
+
+pub(crate) fn set_limits(violations: &mut Violations, limits: &peer::SetLimits) {
+    if *limits == peer::SetLimits::default() {
+        violations.add("leases_per_namespace", "leases_per_namespace or waiters_per_lease must be given");
+    }
+    for (field, given, max) in [
+        ("leases_per_namespace", limits.leases_per_namespace, ServiceLimits::MAX_LEASES_PER_NAMESPACE),
+        ("waiters_per_lease", limits.waiters_per_lease.into(), ServiceLimits::MAX_WAITERS_PER_LEASE),
+    ] {
+        if given > max {
+            violations.add(field, format!("{field} is {given}, at most {max} are allowed"));
+        }
+    }
+}
+
+pub(crate) fn acquire(violations: &mut Violations, acquire: &peer::Acquire, limits: &ServiceLimits) {
+    violations.key("", acquire.key.as_ref());
+    violations.holder("", &acquire.holder);
+    violations.duration("duration", acquire.duration_ms.into(), limits);
+    violations.request_id("", &acquire.request_id);
+    violations.wait(acquire.wait_ms);
+    violations.holder_data("", &acquire.holder_data);
+    violations.retention(Some(acquire.retention_ms));
+    violations.labels(&acquire.labels);
+    violations.annotations(&acquire.annotations);
+}
+
+/// Checks a renewal whose columns have matching lengths.
+pub(crate) fn renew(violations: &mut Violations, renew: &peer::Renew, limits: &ServiceLimits) {
+    let n = renew.tokens.len();
+    if n > MAX_RENEW_ITEMS {
+        return violations
+            .add("items", format!("{n} items; a message may renew at most {MAX_RENEW_ITEMS}: send more messages"));
+    }
+    for (i, token) in renew.tokens.iter().enumerate() {
+        if *token == 0 {
+            violations.add(format!("items[{i}].token"), "token must be given: the one that Acquire answered");
+        }
+        if let Some(ms) = renew.durations_ms.get(i).filter(|ms| **ms != 0) {
+            violations.duration(format_args!("items[{i}].duration"), (*ms).into(), limits);
+        }
+        match renew.keys.get(i) {
+            Some(key) if !key.name.is_empty() => violations.key(format_args!("items[{i}]."), Some(key)),
+            Some(key) if !key.namespace.is_empty() => {
+                violations.add(format!("items[{i}].name"), "name must go with namespace: both are checked, or neither");
+            }
+            _ => {}
+        }
+    }
+}
+
+pub(crate) fn release(violations: &mut Violations, release: &peer::Release) {
+    violations.key("", release.key.as_ref());
+    match (release.token, release.request_id.is_empty()) {
+        (0, true) => {
+            violations.add("token", "token must be given, or request_id and holder when the token never arrived")
+        }
+        (0, false) => {
+            violations.holder("", &release.holder);
+            violations.request_id("", &release.request_id);
+        }
+        (_, true) => violations.at_most("holder", release.holder.len(), MAX_HOLDER),
+        (_, false) => {
+            violations.add("request_id", "request_id must be empty when token is given: a release names one hold")
+        }
+    }
+}
+
+/// Checks an edit, including the fields that it does not set, because they go into the log too.
+pub(crate) fn put(violations: &mut Violations, put: &peer::Put, limits: &ServiceLimits) {
+    violations.key("", put.key.as_ref());
+    violations.labels(&put.labels);
+    violations.annotations(&put.annotations);
+    violations.retention(put.retention_ms);
+    if put.must_not_exist && put.if_revision != 0 {
+        violations.add("if_revision", "if_revision must be 0 with must_not_exist: what is not there has no revision");
+    }
+    if let Some(hold) = &put.hold {
+        violations.holder("hold.", &hold.holder);
+        violations.duration("hold.duration", hold.duration_ms.into(), limits);
+        violations.holder_data("hold.", &hold.holder_data);
+        violations.request_id("hold.", &hold.request_id);
+    }
+}
+
+/// Checks the replacement of a lease. Kubernetes knows no largest duration, so only one that an operator has set counts.
+pub(crate) fn replace(violations: &mut Violations, replace: &peer::Replace, limits: &ServiceLimits) {
+    use peer::replace::Hold;
+    violations.key("", replace.key.as_ref());
+    violations.labels(&replace.labels);
+    violations.annotations(&replace.annotations);
+    let attachment = replace.attachment.as_ref().map_or(0, |attachment| attachment.shared.len() + attachment.own.len());
+    violations.at_most("attachment", attachment, MAX_ATTACHMENT);
+    let duration_ms = match &replace.hold {
+        Some(Hold::Grant(grant)) => {
+            violations.holder("", &grant.holder);
+            grant.duration_ms
+        }
+        Some(Hold::Renew(renewal)) => renewal.duration_ms,
+        Some(Hold::Keep(_) | Hold::Release(_)) | None => return,
+    };
+    let max = limits.longest_if_set().unwrap_or(Duration::from_millis(u32::MAX.into()));
+    violations.span("duration", duration_ms.into(), limits.min_duration.max(MIN_REPLACE_DURATION), max);
+}
+
+pub(crate) fn delete(violations: &mut Violations, delete: &peer::Delete) {
+    violations.key("", delete.key.as_ref());
+}
+
+/// A duration as people write it: in whole hours or seconds if possible, else in milliseconds.
+struct HumanDuration(Duration);
+
+impl Display for HumanDuration {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        let ms = self.0.as_nanos().div_ceil(1_000_000);
+        match (ms, ms % 1_000, ms / 1_000 % 3_600) {
+            (0, ..) => f.write_str("0s"),
+            (_, 0, 0) => write!(f, "{}h", ms / 3_600_000),
+            (_, 0, _) => write!(f, "{}s", ms / 1_000),
+            _ => write!(f, "{ms}ms"),
+        }
+    }
+}
+
+fn to_labels(map: &HashMap<String, String>) -> Labels {
+    map.iter().map(|(key, value)| (Arc::from(key.as_str()), Arc::from(value.as_str()))).collect()
+}

@@ -1,0 +1,565 @@
+//! Puts one replica together, runs it, and takes it apart in an order that loses no acknowledged write and no answer.
+//!
+//! Nothing here decides anything about leases. A replica ends at a request from outside, or at a failure that makes it
+//! useless.
+
+mod data_dir;
+mod ports;
+mod supervision;
+
+use std::{future::Future, sync::Arc, time::Duration};
+
+use anyhow::Context as _;
+use bytes::Bytes;
+use futures::future::BoxFuture;
+use rand::{Rng as _, SeedableRng as _, rngs::StdRng};
+use tenure_lease::SessionId;
+use tokio::{
+    runtime::Handle,
+    sync::{Notify, watch},
+    task::JoinHandle,
+    time::timeout,
+};
+use tokio_util::{sync::CancellationToken, task::TaskTracker};
+
+use self::{
+    data_dir::OpenedDataDir,
+    ports::{Certificates, Ports, secured},
+};
+pub use self::{ports::check_security_files, supervision::Supervision};
+use crate::{
+    api::{
+        access::Access,
+        console,
+        grpc::{self, ReplicaParts, Service},
+        http, kube, metrics,
+        peer_port::{self, OwnState, PeerService},
+    },
+    base::{
+        clock::Clock,
+        descriptors::Descriptors,
+        remedy::with_remedy,
+        telemetry::{CallMetrics, MeasureLayer, Tracer},
+    },
+    cluster::{
+        consensus::{Consensus, ProposeError, RaftLeadership},
+        members::{self, Members},
+        peer::Peers,
+        readiness::Readiness,
+    },
+    config::Config,
+    ports::{
+        admission::{Port, SourceKey},
+        net::{Incoming, Listeners, SharedConnector},
+    },
+    recovery::backup::BackupMetrics,
+    replica::{
+        applied::{AppliedState, ApplyObserver, OnApplied},
+        history::History,
+        read::LinearizableReader,
+        server_identity::ServerIdentity,
+        waiting::WaiterRegistry,
+        watch::WatchHub,
+        write::{Proposer, Router, Sender},
+    },
+    storage::{
+        backup_file::Restored,
+        disk::{SharedDisk, run_blocking},
+        identity::Identity,
+    },
+};
+
+/// The time for which a raft leader that shuts down looks for a successor, where replicas are near each other. Without
+/// one it stops all the same, and the others elect a raft leader.
+const HAND_OVER_TIMEOUT: Duration = Duration::from_secs(1);
+/// The time in which calls under way may finish. The client port itself gives them a second less
+/// (service/transport.rs).
+const DRAIN_TIMEOUT: Duration = Duration::from_secs(6);
+/// The time in which the replica's own tasks may end after they were told to.
+const TASKS_TIMEOUT: Duration = Duration::from_secs(2);
+
+/// Everything that a replica has of the world around it: the machine's, or a simulation's.
+pub struct Environment {
+    /// The ports of the replica.
+    pub listeners: Listeners,
+    /// The runtime that serves the client port, on another thread than the one that runs the replica. `None` stands for
+    /// the replica's own runtime.
+    pub clients: Option<Handle>,
+    /// The way to reach other replicas.
+    pub connector: SharedConnector,
+    /// The only source of time.
+    pub clock: Arc<dyn Clock>,
+    /// The only disk. The history alone does not go through it.
+    pub disk: SharedDisk,
+    /// The file descriptors of the process, which bound the number of connections that the ports take.
+    pub descriptors: Descriptors,
+    /// The only source of randomness: identities, session ids, request ids and jitter follow from it.
+    pub seed: u64,
+    /// An observer of everything that the replica applies.
+    pub observer: Option<Arc<dyn ApplyObserver>>,
+    /// The runtime that does the TLS handshakes of clients. `None` stands for the one that serves them.
+    pub handshakes: Option<Handle>,
+    /// Makes the replica look at once whether the files of its certificates and policy have changed. It looks every few
+    /// seconds anyway.
+    pub reload: Arc<Notify>,
+    /// The means by which the program watches the replica, and changes its settings.
+    pub supervision: Supervision,
+}
+
+/// Runs one replica until `shutdown` resolves and everything acknowledged is on disk.
+///
+/// # Errors
+/// The data directory cannot be used, the replica may not take part in its cluster, or its storage failed while it ran.
+pub fn run<'a>(
+    config: Config,
+    environment: Environment,
+    shutdown: impl Future<Output = ()> + Send + 'a,
+) -> BoxFuture<'a, anyhow::Result<()>> {
+    boxed(config, environment, Box::pin(shutdown))
+}
+
+/// Runs the replica as a future that is boxed here and not generic, so that the compiler translates the server once,
+/// with this crate, and not again for every program that runs one: that took minutes for each.
+fn boxed(config: Config, environment: Environment, shutdown: BoxFuture<'_, ()>) -> BoxFuture<'_, anyhow::Result<()>> {
+    Box::pin(async move {
+        let data_dir = config.data_dir.clone();
+        run_to_its_end(config, environment, shutdown).await.map_err(|error| with_remedy(error, &data_dir))
+    })
+}
+
+async fn run_to_its_end(config: Config, environment: Environment, shutdown: BoxFuture<'_, ()>) -> anyhow::Result<()> {
+    let mut rng = StdRng::seed_from_u64(environment.seed);
+    let [fresh_replica_id, fresh_cluster_id] = [uuid(&mut rng), uuid(&mut rng)];
+    tracing::info!(node = config.node_id, version = env!("CARGO_PKG_VERSION"), data_dir = %config.data_dir.display(), "starting");
+    environment.supervision.operations.send_replace(config.operations.clone());
+    let descriptors = environment.descriptors;
+    let ports = Ports::share_out(&config, environment.listeners.kube.is_some(), descriptors)?;
+    let (replica, listeners) = Replica::construct(config, environment, fresh_replica_id, &mut rng).await?;
+    replica.spawn_tasks();
+    let serving = replica.open_ports(listeners, ports, descriptors, &mut rng);
+    replica.spawn_operations();
+    let outcome = replica.serve(serving, fresh_cluster_id, shutdown).await;
+    replica.shut_down(outcome.is_ok()).await?;
+    outcome
+}
+
+/// The parts of a running replica.
+struct Replica {
+    config: Config,
+    identity: Identity,
+    applied: Arc<AppliedState>,
+    consensus: Consensus,
+    peers: Peers,
+    certificates: Certificates,
+    access: Option<Access>,
+    reload: Arc<Notify>,
+    supervision: Supervision,
+    restored: Option<Restored>,
+    calls: Arc<CallMetrics>,
+    backups: BackupMetrics,
+    proposer: Proposer,
+    router: Router,
+    reads: LinearizableReader,
+    members: Members,
+    watches: WatchHub,
+    waiting: WaiterRegistry,
+    history: Option<History>,
+    readiness: Readiness,
+    clock: Arc<dyn Clock>,
+    disk: SharedDisk,
+    /// The runtime that serves clients.
+    clients: Handle,
+    /// Ends streams, and the tasks that only streams need.
+    stopping: CancellationToken,
+    /// Ends with `stopping`, or when the cluster has removed this replica.
+    serving: CancellationToken,
+    /// Ends everything that calls under way still need.
+    closing: CancellationToken,
+    /// The tasks that end with `stopping`.
+    outer_tasks: TaskTracker,
+    /// The tasks that end with `closing`.
+    inner_tasks: TaskTracker,
+}
+
+/// The servers of the client port and of the peer port, which end only when they are told to.
+struct Servers {
+    client: JoinHandle<anyhow::Result<()>>,
+    peer: JoinHandle<Result<(), tonic::transport::Error>>,
+}
+
+impl Replica {
+    /// Reads the data directory, constructs the parts and starts Raft. Returns the listeners for
+    /// [`Self::open_ports`].
+    async fn construct(
+        config: Config,
+        environment: Environment,
+        fresh_replica_id: uuid::Uuid,
+        rng: &mut StdRng,
+    ) -> anyhow::Result<(Self, Listeners)> {
+        let Environment { listeners: sockets, clients, connector, clock, disk, observer, handshakes, reload, .. } =
+            environment;
+        let data_dir = OpenedDataDir::open(&config, &disk, Arc::clone(&clock), fresh_replica_id).await?;
+        let OpenedDataDir { identity, history, table, progress, recovered, log, restored } = data_dir;
+        let watches = WatchHub::new(config.limits.watch_queue);
+        let waiting = WaiterRegistry::new(SessionId(rng.random()));
+        let mut listeners: Vec<Box<dyn OnApplied>> = vec![Box::new(watches.clone()), Box::new(waiting.clone())];
+        listeners.extend(history.clone().map(|history| Box::new(history) as Box<dyn OnApplied>));
+        for listener in &listeners {
+            listener.replaced(&table);
+        }
+        if let Some(observer) = &observer {
+            observer.replaced(progress.index, &table);
+        }
+        let applied = AppliedState::new(table, progress, listeners, observer);
+
+        let certificates = Certificates::load(&config, sockets.kube.is_some(), &clock, &disk, handshakes).await?;
+        let access = match config.security.client.clone() {
+            Some(settings) => {
+                let (clock, connector) = (Arc::clone(&clock), Arc::clone(&connector));
+                let loading = Access::load(settings, config.node_id, clock, &disk, connector);
+                Some(loading.await.context("security.client")?)
+            }
+            None => None,
+        };
+        let tracer =
+            Tracer::start(config.operations.traces_url.as_deref(), config.node_id).context("tracing.endpoint")?;
+        let peers = Peers::new(connector, identity.clone(), config.raft).secured_by(certificates.peer.clone());
+        let state = Arc::clone(&applied) as _;
+        let consensus = Consensus::start(&config, identity.clone(), peers.clone(), state, recovered, log).await?;
+        let proposer = Proposer::new(
+            consensus.clone(),
+            Arc::clone(&applied),
+            Arc::clone(&clock),
+            &config.limits,
+            clients.clone(),
+            tracer,
+        );
+        let (to_raft_leader, seed) = (peers.clone(), rng.random());
+        let router =
+            Router::new(consensus.clone(), proposer.clone(), to_raft_leader, &config.limits, clients.clone(), seed);
+        let reads = LinearizableReader::new(consensus.clone(), Arc::clone(&applied), peers.clone());
+        let members = Members::new(&config, identity.clone(), consensus.clone(), peers.clone(), Arc::clone(&clock));
+        let stopping = CancellationToken::new();
+        let replica = Self {
+            config,
+            identity,
+            applied,
+            consensus,
+            peers,
+            certificates,
+            access,
+            reload,
+            supervision: environment.supervision,
+            restored,
+            calls: CallMetrics::new(),
+            backups: BackupMetrics::default(),
+            proposer,
+            router,
+            reads,
+            members,
+            watches,
+            waiting,
+            history,
+            readiness: Readiness::new(),
+            clock,
+            disk,
+            clients: clients.unwrap_or_else(Handle::current),
+            serving: stopping.child_token(),
+            stopping,
+            closing: CancellationToken::new(),
+            outer_tasks: TaskTracker::new(),
+            inner_tasks: TaskTracker::new(),
+        };
+        Ok((replica, sockets))
+    }
+
+    /// Spawns the tasks that run beside the calls.
+    fn spawn_tasks(&self) {
+        let (inner, clients) = (&self.inner_tasks, &self.clients);
+        inner.spawn({
+            let (proposer, closing) = (self.proposer.clone(), self.closing.clone());
+            async move { proposer.run(closing).await }
+        });
+        inner.spawn({
+            let (router, closing) = (self.router.clone(), self.closing.clone());
+            async move { router.run(closing).await }
+        });
+        inner.spawn({
+            let (members, serving) = (self.members.clone(), self.serving.clone());
+            async move { members.watch_for_removal(serving).await }
+        });
+        inner.spawn(end_when_removed(
+            self.consensus.leadership(),
+            self.config.node_id,
+            self.readiness.clone(),
+            self.serving.clone(),
+        ));
+        inner.spawn_on(
+            {
+                let (reads, closing) = (self.reads.clone(), self.closing.clone());
+                async move { reads.run(closing).await }
+            },
+            clients,
+        );
+        inner.spawn({
+            let (members, closing) = (self.members.clone(), self.closing.clone());
+            async move { members.keep_addresses_current(closing).await }
+        });
+        inner.spawn_on(
+            {
+                let (watches, closing) = (self.watches.clone(), self.closing.clone());
+                async move { watches.run(closing).await }
+            },
+            clients,
+        );
+        self.outer_tasks.spawn({
+            let (waiting, router, applied, serving) =
+                (self.waiting.clone(), self.router.clone(), Arc::clone(&self.applied), self.serving.clone());
+            async move { waiting.run(router, applied, serving).await }
+        });
+        for tls in self.certificates.all() {
+            let (disk, reload, closing) = (Arc::clone(&self.disk), Arc::clone(&self.reload), self.closing.clone());
+            inner.spawn(async move { tls.follow_files(disk, reload, closing).await });
+        }
+        if let Some(access) = self.access.clone() {
+            let (disk, reload, closing) = (Arc::clone(&self.disk), Arc::clone(&self.reload), self.closing.clone());
+            inner.spawn(async move { access.follow_files(disk, reload, closing).await });
+        }
+        #[cfg(tenure_bugs)]
+        inner.spawn(crate::run::bugs::revoke_expired_leases(
+            self.router.clone(),
+            self.consensus.clone(),
+            Arc::clone(&self.applied),
+            Arc::clone(&self.clock),
+            self.closing.clone(),
+        ));
+    }
+
+    /// Opens the ports, and publishes the lease that says that this replica lives.
+    fn open_ports(&self, listeners: Listeners, ports: Ports, descriptors: Descriptors, rng: &mut StdRng) -> Servers {
+        if let Some(server_identity) = ServerIdentity::of(&self.config, &self.identity) {
+            // The lease belongs to the member, so that no client can release it.
+            let principal = self.access.as_ref().map(|_| Bytes::from(format!("member:{}", self.config.node_id)));
+            let sender = Sender { principal, ..Sender::default() };
+            let router = self.router.for_sender(SourceKey::default(), sender);
+            let (leadership, serving) = (self.consensus.leadership(), self.serving.clone());
+            self.outer_tasks.spawn(server_identity.publish(router, leadership, StdRng::from_rng(rng), serving));
+        }
+        let parts = ReplicaParts {
+            config: self.config.clone(),
+            identity: self.identity.clone(),
+            applied_state: Arc::clone(&self.applied),
+            consensus: self.consensus.clone(),
+            router: self.router.clone(),
+            peers: self.peers.clone(),
+            reads: self.reads.clone(),
+            members: self.members.clone(),
+            watches: self.watches.clone(),
+            waiting: self.waiting.clone(),
+            history: self.history.clone(),
+            readiness: self.readiness.clone(),
+            clock: Arc::clone(&self.clock),
+            disk: Arc::clone(&self.disk),
+            access: self.access.clone(),
+            measure: MeasureLayer { metrics: Arc::clone(&self.calls), tracer: self.proposer.tracer().clone() },
+            seed: rng.random(),
+            serving: self.serving.clone(),
+        };
+        let service = Service::new(parts);
+        let peer = self.open_peer_port(listeners.peer, Arc::clone(&ports.peer), Arc::clone(&service));
+        self.open_http_port(listeners.http, &ports, descriptors, &service);
+        if let (Some(incoming), Some(port)) = (listeners.kube, ports.kube) {
+            let browsers = kube::BrowserGuard::new(&self.config);
+            let incoming = secured(browsers.watching(incoming), &self.certificates.kube);
+            let serving = kube::serve(incoming, port, Arc::clone(&service), browsers, self.stopping.clone());
+            self.outer_tasks.spawn_on(serving, &self.clients);
+        }
+        let stopping = self.stopping.clone().cancelled_owned();
+        let client = self.outer_tasks.spawn_on(
+            grpc::serve_clients(secured(listeners.client, &self.certificates.client), ports.client, service, stopping),
+            &self.clients,
+        );
+        Servers { client, peer }
+    }
+
+    fn open_peer_port(
+        &self,
+        incoming: Incoming,
+        port: Arc<Port>,
+        lists: Arc<Service>,
+    ) -> JoinHandle<Result<(), tonic::transport::Error>> {
+        let service = PeerService::new(
+            self.identity.clone(),
+            self.consensus.clone(),
+            self.proposer.clone(),
+            self.members.clone(),
+            self.config.advertise.clone(),
+        )
+        .with(OwnState {
+            applied: Some(Arc::clone(&self.applied)),
+            restored: self.restored.as_ref().map(|restored| restored.head.clone()),
+            log_level: self.supervision.log_level.clone(),
+            read_page: Some(Arc::new(move |request| Box::pin(Arc::clone(&lists).read_page(request)))),
+        });
+        let incoming = secured(incoming, &self.certificates.peer);
+        self.inner_tasks.spawn(peer_port::serve(incoming, port, service, self.closing.clone().cancelled_owned()))
+    }
+
+    fn open_http_port(&self, incoming: Incoming, ports: &Ports, descriptors: Descriptors, service: &Arc<Service>) {
+        let sources = Arc::new(metrics::Sources {
+            applied_state: Arc::clone(&self.applied),
+            consensus: self.consensus.clone(),
+            watches: self.watches.clone(),
+            ports: ports.all(),
+            certificates: self.certificates.different().collect(),
+            access: self.access.clone(),
+            open_files: descriptors.open,
+            proposer: self.proposer.clone(),
+            calls: Arc::clone(&self.calls),
+            backups: self.backups.clone(),
+        });
+        let (for_console, readiness) = (Arc::clone(&sources), self.readiness.clone());
+        let console = console::console(service, Box::new(move || for_console.text(readiness.is_ready())));
+        // Probes and scrapers without certificates keep working until the port has some.
+        let access = self.access.clone().filter(|_| self.certificates.http.is_some());
+        let metrics = Box::new(move |ready| sources.text(ready));
+        let pages = http::Pages { readiness: self.readiness.clone(), access, metrics, console };
+        let incoming = secured(incoming, &self.certificates.http);
+        self.inner_tasks.spawn(http::serve(incoming, Arc::clone(&ports.http), pages, self.closing.clone()));
+    }
+
+    /// Takes part in the cluster until `shutdown` resolves (`Ok`) or the replica fails.
+    async fn serve(
+        &self,
+        servers: Servers,
+        fresh_cluster_id: uuid::Uuid,
+        shutdown: BoxFuture<'_, ()>,
+    ) -> anyhow::Result<()> {
+        tokio::select! {
+            () = shutdown => Ok(()),
+            why = self.consensus.failed() => Err(anyhow::anyhow!("{why}")),
+            failed = self.take_part(fresh_cluster_id) => match failed {
+                // The reason for which Raft has stopped is also the reason for this error.
+                Err(error) if matches!(error.downcast_ref::<ProposeError>(), Some(ProposeError::Stopped(_))) => {
+                    Err(anyhow::anyhow!("{}", self.consensus.failed().await))
+                }
+                failed => failed,
+            },
+            ended = servers.client => Err(ended_early("client", ended)),
+            ended = servers.peer => Err(ended_early("peer", ended)),
+        }
+    }
+
+    /// Founds or joins the cluster, catches up, and is then ready whenever there is a raft leader. Returns only errors.
+    async fn take_part(&self, fresh_cluster_id: uuid::Uuid) -> anyhow::Result<()> {
+        let Self { config, identity, consensus, peers, stopping, .. } = self;
+        members::found_or_join(config, identity, consensus, peers, self.restored.as_ref(), fresh_cluster_id, stopping)
+            .await?;
+        consensus.recovered().await.context("recovering")?;
+        tracing::info!(node = config.node_id, "recovered");
+        if let Some(restored) = &self.restored {
+            restored.discard().await;
+        }
+        warn_of_limits_without_effect(config, self.applied.table.read().limits());
+        self.readiness.follow(consensus.leadership()).await;
+        std::future::pending().await
+    }
+
+    /// Shuts down: reports that the replica is not ready, hands over raft leadership, ends streams, lets calls finish,
+    /// and then stops Raft and closes the disk. After a failure there is nothing to hand over.
+    async fn shut_down(self, hand_over_leadership: bool) -> anyhow::Result<()> {
+        self.readiness.set_shutting_down();
+        if hand_over_leadership {
+            hand_over(&self.consensus, self.config.raft.peer_timeout(HAND_OVER_TIMEOUT)).await;
+        }
+        self.stopping.cancel();
+        self.outer_tasks.close();
+        if timeout(DRAIN_TIMEOUT, self.outer_tasks.wait()).await.is_err() {
+            tracing::warn!("calls were still under way after {DRAIN_TIMEOUT:?}: they are cut off");
+        }
+        self.closing.cancel();
+        self.inner_tasks.close();
+        if timeout(TASKS_TIMEOUT, self.inner_tasks.wait()).await.is_err() {
+            tracing::debug!("some connections did not end within {TASKS_TIMEOUT:?}");
+        }
+        if let Some(access) = self.access {
+            let _ = run_blocking(&*self.disk, move || access.flush_audit()).await;
+        }
+        self.consensus.shutdown().await;
+        if let Some(last_spans) = self.proposer.tracer().clone().shutdown() {
+            let _ = run_blocking(&*self.disk, last_spans).await;
+        }
+        if let Some(history) = self.history {
+            run_blocking(&*self.disk, move || history.close()).await.context("closing the history")?;
+        }
+        tracing::info!(node = self.config.node_id, "stopped");
+        Ok(())
+    }
+}
+
+/// Warns of configured limits that have no effect: some limits are the cluster's since its founding.
+fn warn_of_limits_without_effect(config: &Config, limits: tenure_lease::Limits) {
+    let of_cluster = [
+        ("limits.leases_per_namespace", config.limits.leases_per_namespace, limits.leases_per_namespace),
+        ("limits.waiters_per_lease", config.limits.waiters_per_lease.into(), limits.waiters_per_lease.into()),
+    ];
+    for (key, configured, in_force) in of_cluster {
+        if configured != in_force {
+            tracing::warn!(
+                key,
+                configured,
+                in_force,
+                "the cluster has another limit, which stays in force: what is configured changes nothing (see `tenure cluster limits`)"
+            );
+        }
+    }
+}
+
+/// Ends streams and has calls refused once the cluster has removed this replica, so that clients find another one. A
+/// removed replica knows nothing of the cluster any more.
+async fn end_when_removed(
+    mut leadership: watch::Receiver<RaftLeadership>,
+    node: u64,
+    readiness: Readiness,
+    serving: CancellationToken,
+) {
+    let removed = tokio::select! {
+        removed = leadership.wait_for(|now| now.removed) => removed.is_ok(),
+        () = serving.cancelled() => false,
+    };
+    if removed {
+        tracing::error!(
+            node,
+            "this replica was removed from its cluster: it refuses every call with REMOVED_FROM_CLUSTER. Stop it. To have it back as a new member: move its data \
+             directory away, start it empty, and call `tenure cluster add-member`"
+        );
+        readiness.set_removed();
+        serving.cancel();
+    }
+}
+
+async fn hand_over(consensus: &Consensus, within: Duration) {
+    if consensus.leadership().borrow().raft_leader != Some(consensus.node_id()) {
+        return;
+    }
+    match timeout(within, consensus.transfer_leader(None, within)).await {
+        Ok(Ok(to)) => tracing::info!(to, "handed over raft leadership"),
+        Ok(Err(error)) => tracing::info!(%error, "raft leadership was not handed over"),
+        Err(_) => tracing::info!("raft leadership was not handed over within {within:?}"),
+    }
+}
+
+fn ended_early<T, E: std::fmt::Display>(
+    port: &str,
+    ended: Result<Result<T, E>, tokio::task::JoinError>,
+) -> anyhow::Error {
+    match ended {
+        Ok(Ok(_)) => anyhow::anyhow!("the {port} port has ended by itself"),
+        Ok(Err(error)) => anyhow::anyhow!("the {port} port has failed: {error}"),
+        Err(error) => anyhow::anyhow!("the {port} port has failed: {error}"),
+    }
+}
+
+fn uuid(rng: &mut StdRng) -> uuid::Uuid {
+    uuid::Builder::from_random_bytes(rng.random()).into_uuid()
+}

@@ -1,0 +1,133 @@
+//! The ports of a replica: how many connections each of them takes, and with which certificates.
+
+use std::sync::Arc;
+
+use anyhow::Context as _;
+use futures::StreamExt as _;
+use tokio::runtime::Handle;
+
+use crate::{
+    api::{access::Access, grpc, http, kube, peer_port},
+    base::{
+        clock::{Clock, SystemClock},
+        descriptors::Descriptors,
+    },
+    config::{ClientSecurity, Config, TlsSettings},
+    ports::{
+        admission::{ConnectionLimits, Port},
+        net::{Incoming, TcpConnector},
+        tls::{PortTls, TlsRole},
+    },
+    storage::disk::{SharedDisk, SystemDisk},
+};
+
+/// The certificates of the ports. `None`: the port speaks no TLS.
+pub(super) struct Certificates {
+    pub(super) client: Option<PortTls>,
+    pub(super) peer: Option<PortTls>,
+    pub(super) http: Option<PortTls>,
+    /// Those of the client port, for a port whose clients may speak HTTP/1.1.
+    pub(super) kube: Option<PortTls>,
+}
+
+impl Certificates {
+    pub(super) async fn load(
+        config: &Config,
+        has_kube: bool,
+        clock: &Arc<dyn Clock>,
+        disk: &SharedDisk,
+        handshakes: Option<Handle>,
+    ) -> anyhow::Result<Self> {
+        let load = async |settings: Option<&TlsSettings>, role: TlsRole, handshakes: Option<Handle>| {
+            let Some(settings) = settings else { return Ok(None) };
+            let loading = PortTls::load(settings.clone(), role, Arc::clone(clock), disk, handshakes);
+            loading.await.map(Some).context(role.section())
+        };
+        let security = &config.security;
+        let client = security.client.as_ref().and_then(|client| client.tls.as_ref());
+        let certificates = Self {
+            client: load(client, TlsRole::Client, handshakes.clone()).await?,
+            peer: load(security.peer.as_ref(), TlsRole::Peer(config.node_id), None).await?,
+            http: load(security.http.as_ref(), TlsRole::Http, None).await?,
+            kube: load(client.filter(|_| has_kube), TlsRole::Kube, handshakes).await?,
+        };
+        if let Some(peer) = &certificates.peer {
+            config.initial_members.iter().for_each(|(member, _)| peer.has_met(*member));
+        }
+        Ok(certificates)
+    }
+
+    /// Returns the certificates of each port.
+    pub(super) fn all(&self) -> impl Iterator<Item = PortTls> {
+        self.different().chain(self.kube.clone())
+    }
+
+    /// Returns the certificates of each section of the configuration.
+    pub(super) fn different(&self) -> impl Iterator<Item = PortTls> {
+        [&self.client, &self.peer, &self.http].into_iter().flatten().cloned()
+    }
+}
+
+/// Reads the certificates, the policy and the tokens that a configuration names, as a replica does at its start. It
+/// logs the warnings that a replica would log about them.
+///
+/// # Errors
+/// The error with which a replica would refuse to start, or to take these files while it runs.
+pub async fn check_security_files(config: &Config) -> anyhow::Result<()> {
+    let (clock, disk) = (SystemClock::shared(), SystemDisk::shared());
+    for tls in Certificates::load(config, false, &clock, &disk, None).await?.different() {
+        tls.check_for_peers().context(tls.section())?;
+        tls.warn();
+    }
+    if let Some(client) = config.security.client.clone() {
+        // Opening the audit would create its file.
+        let client = ClientSecurity { audit: None, ..client };
+        Access::load(client, config.node_id, clock, &disk, Arc::new(TcpConnector)).await.context("security.client")?;
+    }
+    Ok(())
+}
+
+/// Encrypts the connections of a port, if it has certificates.
+pub(super) fn secured(incoming: Incoming, tls: &Option<PortTls>) -> Incoming {
+    match tls.clone() {
+        Some(tls) => incoming.map(move |conn| conn.map(|conn| tls.accept(conn))).boxed(),
+        None => incoming,
+    }
+}
+
+/// The ports, each with its share of the connections that the process may have.
+pub(super) struct Ports {
+    pub(super) client: Arc<Port>,
+    pub(super) peer: Arc<Port>,
+    pub(super) http: Arc<Port>,
+    /// `None`: the replica has no port for Kubernetes clients.
+    pub(super) kube: Option<Arc<Port>>,
+}
+
+impl Ports {
+    pub(super) fn share_out(config: &Config, has_kube: bool, descriptors: Descriptors) -> anyhow::Result<Self> {
+        let shares = ConnectionLimits::for_descriptors(descriptors.limit, has_kube)?;
+        let ports = Self {
+            client: Port::new(grpc::rules(shares.clients, config.limits.connections_per_source)),
+            peer: Port::new(peer_port::rules(shares.peers)),
+            http: Port::new(http::rules(shares.http)),
+            kube: has_kube.then(|| Port::new(kube::rules(shares.kube, config.limits.connections_per_source))),
+        };
+        let (clients, per_source) = (ports.client.rules.connections, ports.client.rules.per_source);
+        tracing::info!(
+            descriptors = descriptors.limit,
+            clients,
+            per_source,
+            peers = shares.peers,
+            http = shares.http,
+            kube = shares.kube,
+            "connections taken at a time"
+        );
+        Ok(ports)
+    }
+
+    /// Returns all ports.
+    pub(super) fn all(&self) -> Vec<Arc<Port>> {
+        [&self.client, &self.peer, &self.http].into_iter().chain(&self.kube).cloned().collect()
+    }
+}
