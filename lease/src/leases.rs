@@ -5,7 +5,7 @@ use std::{collections::BTreeMap, ops::Range, sync::Arc};
 use crate::{
     Labels, Lease, LeaseState, LeaseTable, LeaseTime, Scope, Selector,
     table::{
-        slots::{Cold, Hot, Slot, Slots},
+        index::slots::{Cold, Hot, Slot, Slots},
         view,
     },
 };

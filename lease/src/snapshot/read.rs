@@ -14,11 +14,13 @@ use crate::{
     table::{
         COUNTER_END, Presence, Waiter,
         attachments::{Attached, SharedParts},
-        ended::Ended,
+        index::{
+            ended::Ended,
+            slots::{Claim, Cold, Hot, RECENT_HOLDS, Retention},
+            tail::{MAX_EVENTS, Tail},
+        },
         requests::{NO_NAMESPACE, NamespaceKey, RequestKey, uid},
         sessions::Session,
-        slots::{Claim, Cold, Hot, RECENT_HOLDS, Retention},
-        tail::{MAX_EVENTS, Tail},
     },
 };
 

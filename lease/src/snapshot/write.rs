@@ -10,9 +10,11 @@ use crate::{
     Attachment, Event, Hold, Labels, Lease, LeaseState, UnixMillis,
     table::{
         Presence, Queue, Waiter,
-        ended::Ended,
+        index::{
+            ended::Ended,
+            slots::{Cold, Hot},
+        },
         requests::RequestKey,
-        slots::{Cold, Hot},
     },
 };
 

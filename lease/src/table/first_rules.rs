@@ -6,7 +6,7 @@
 
 use super::{
     LeaseTable,
-    ended::REMEMBER_MS,
+    index::ended::REMEMBER_MS,
     requests::{NO_NAMESPACE, NamespaceKey},
 };
 use crate::Refusal;

@@ -4,9 +4,11 @@ use std::sync::Arc;
 
 use super::{
     ApplyContext, LeaseTable,
-    ended::Ended,
+    index::{
+        ended::Ended,
+        slots::{Claim, Cold, Hot, RECENT_HOLDS, Retention, Slot},
+    },
     requests::RequestKey,
-    slots::{Claim, Cold, Hot, RECENT_HOLDS, Retention, Slot},
     timers::{Kind, Timer},
     view,
 };

@@ -8,8 +8,8 @@ use std::{collections::BTreeMap, sync::Arc};
 
 use super::{
     ApplyContext, LeaseTable,
+    index::slots::Slot,
     requests::RequestKey,
-    slots::Slot,
     timers::{Kind, Timer},
 };
 use crate::{Detach, EndReason, LeaseTime, NoticeKind, Outcome, SessionId, WaiterId};

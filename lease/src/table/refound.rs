@@ -8,9 +8,8 @@ use std::sync::Arc;
 use super::{
     ApplyContext, COUNTER_END, LeaseTable,
     hold::Grant,
+    index::{slots::Slot, tail::Tail},
     requests::{ANY_FINGERPRINT, RequestKey},
-    slots::Slot,
-    tail::Tail,
 };
 use crate::{Applied, EndReason, Sender, UnixMillis};
 

@@ -2,9 +2,11 @@
 
 use super::{
     LeaseTable, Waiter,
-    ended::Ended,
+    index::{
+        ended::Ended,
+        slots::{Cold, Hot, Slot},
+    },
     requests::RequestKey,
-    slots::{Cold, Hot, Slot},
 };
 use crate::WaiterId;
 

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use super::{
     ApplyContext, LeaseTable, Presence,
-    slots::Slot,
+    index::slots::Slot,
     timers::{Kind, Timer},
 };
 use crate::{LeaseTime, Outcome, SessionId, WaiterId};

@@ -6,9 +6,11 @@
 
 use super::{
     ApplyContext, LeaseTable,
-    ended::REMEMBER_MS,
+    index::{
+        ended::REMEMBER_MS,
+        slots::{Hot, Slot},
+    },
     queue::KEEP_PLACE_MS,
-    slots::{Hot, Slot},
 };
 use crate::{EndReason, EventKind, LeaseTime, SessionId, WaiterId};
 

@@ -8,7 +8,7 @@ use std::{collections::BTreeMap, sync::Arc};
 use super::{
     ApplyContext, LeaseTable,
     hold::Grant,
-    slots::{Cold, Slot},
+    index::slots::{Cold, Slot},
 };
 use crate::{Attachment, Labels, LeaseKey, Put, Quota, QuotaKind, QuotaScope, Refusal, Replace};
 

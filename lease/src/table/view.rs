@@ -3,8 +3,8 @@
 use std::sync::Arc;
 
 use super::{
+    index::slots::{Cold, Hot},
     requests::uid,
-    slots::{Cold, Hot},
 };
 use crate::{Hold, Lease, LeaseState};
 

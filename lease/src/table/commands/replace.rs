@@ -3,17 +3,19 @@
 
 use std::sync::Arc;
 
-use super::{
-    ApplyContext, LeaseTable,
-    hold::Grant,
-    requests::{ANY_FINGERPRINT, RequestKey},
-    slots::Slot,
-    usage::{Usage, attachment_bytes, bytes_of, holder_bytes},
+use crate::{
+    EndReason, EventKind, HoldChange, Outcome, Refusal, Replace,
+    table::{
+        ApplyContext, LeaseTable,
+        hold::Grant,
+        index::slots::Slot,
+        requests::{ANY_FINGERPRINT, RequestKey},
+        usage::{Usage, attachment_bytes, bytes_of, holder_bytes},
+    },
 };
-use crate::{EndReason, EventKind, HoldChange, Outcome, Refusal, Replace};
 
 impl LeaseTable {
-    pub(super) fn replace(&mut self, replace: &Replace, context: &mut ApplyContext) -> Outcome {
+    pub(in crate::table) fn replace(&mut self, replace: &Replace, context: &mut ApplyContext) -> Outcome {
         let slot = self.slot(&replace.key);
         if let Some(slot) = slot.filter(|_| !replace.hold.runs_before_expiry()) {
             self.expire_on_touch(slot, context);
@@ -131,12 +133,12 @@ impl LeaseTable {
 impl HoldChange {
     /// Tells whether the change takes effect before the expiries of its entry, like the commands that only renew or
     /// release.
-    pub(super) const fn runs_before_expiry(&self) -> bool {
+    pub(in crate::table) const fn runs_before_expiry(&self) -> bool {
         matches!(self, Self::Renew { .. } | Self::Release)
     }
 
     /// Returns the new holder, if the change grants the lease.
-    pub(super) const fn holder(&self) -> Option<&Arc<str>> {
+    pub(in crate::table) const fn holder(&self) -> Option<&Arc<str>> {
         if let Self::Grant { holder, .. } = self { Some(holder) } else { None }
     }
 

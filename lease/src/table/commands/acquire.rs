@@ -1,19 +1,21 @@
 //! The acquire command: a repeated request is answered from the live state; a new one is granted, queued or denied.
 
-use super::{
-    ApplyContext, LeaseTable, Presence, Waiter,
-    hold::Grant,
-    requests::{ANY_FINGERPRINT, NamespaceKey, RequestKey, fingerprint},
-    slots::Slot,
-    usage::{Usage, bytes_of, holder_bytes},
+use crate::{
+    Acquire, EndReason, LeaseKey, NoticeKind, Outcome, Refusal, SessionId, WaiterId,
+    table::{
+        ApplyContext, LeaseTable, Presence, Waiter,
+        hold::Grant,
+        index::slots::Slot,
+        requests::{ANY_FINGERPRINT, NamespaceKey, RequestKey, fingerprint},
+        usage::{Usage, bytes_of, holder_bytes},
+    },
 };
-use crate::{Acquire, EndReason, LeaseKey, NoticeKind, Outcome, Refusal, SessionId, WaiterId};
 
 /// The answer to a request that has the id of another one but not its parameters.
-pub(super) const REQUEST_MISMATCH: Outcome = Outcome::Refused(Refusal::RequestMismatch);
+pub(in crate::table) const REQUEST_MISMATCH: Outcome = Outcome::Refused(Refusal::RequestMismatch);
 
 impl LeaseTable {
-    pub(super) fn acquire(&mut self, acquire: &Acquire, context: &mut ApplyContext) -> Outcome {
+    pub(in crate::table) fn acquire(&mut self, acquire: &Acquire, context: &mut ApplyContext) -> Outcome {
         let request =
             RequestKey::of(&acquire.key, &acquire.holder, &acquire.request_id, context.sender.principal.as_ref());
         let fingerprint = fingerprint(acquire);
@@ -68,7 +70,12 @@ impl LeaseTable {
     }
 
     /// Answers a request that was granted earlier and has ended, or was barred. Returns `None` for any other request.
-    pub(super) fn answer_ended(&self, key: &LeaseKey, request: RequestKey, fingerprint: u64) -> Option<Outcome> {
+    pub(in crate::table) fn answer_ended(
+        &self,
+        key: &LeaseKey,
+        request: RequestKey,
+        fingerprint: u64,
+    ) -> Option<Outcome> {
         let ended = self.ended.by_request(NamespaceKey::of(&key.namespace), request)?;
         let is_same = ended.fingerprint == ANY_FINGERPRINT || ended.fingerprint == fingerprint;
         Some(if is_same { Outcome::Ended { token: ended.token, reason: ended.reason } } else { REQUEST_MISMATCH })
@@ -183,7 +190,7 @@ impl LeaseTable {
 
     /// Returns the refusal for a new request if the namespace of this lease has too many ended holds. Every hold must
     /// be remembered after its end, so nothing more can be granted or queued until there is room.
-    pub(super) fn too_many_ended(&mut self, key: &LeaseKey) -> Option<Refusal> {
+    pub(in crate::table) fn too_many_ended(&mut self, key: &LeaseKey) -> Option<Refusal> {
         if self.follows_first_rules() {
             return self.too_many_ended_by_first_rules();
         }

@@ -14,11 +14,13 @@ use crate::{
     LeaseTable, LeaseTime, Limits, SessionId,
     table::{
         Queue,
-        ended::FrozenEnded,
+        index::{
+            ended::FrozenEnded,
+            slots::{Slot, Slots},
+            tail::Tail,
+        },
         requests::Digest,
         sessions::Session,
-        slots::{Slot, Slots},
-        tail::Tail,
     },
 };
 

@@ -15,8 +15,10 @@ use std::{
     sync::Arc,
 };
 
-use super::requests::{NO_NAMESPACE, NamespaceKey, NumberMap, RequestKey};
-use crate::{EndReason, LeaseTime};
+use crate::{
+    EndReason, LeaseTime,
+    table::requests::{NO_NAMESPACE, NamespaceKey, NumberMap, RequestKey},
+};
 
 /// The time for which an ended request is remembered, in milliseconds of lease clock.
 pub(crate) const REMEMBER_MS: u64 = 5 * 60 * 1000;

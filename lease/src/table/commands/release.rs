@@ -1,16 +1,17 @@
 //! The release command. It names a hold by its token, or by its request if the token never arrived. Releases are
 //! idempotent, and grant the lease to the next waiter in the same change. The same holds for the revoke command.
 
-use super::{
-    ApplyContext, LeaseTable,
-    ended::Ended,
-    requests::{ANY_FINGERPRINT, NamespaceKey, RequestKey},
-    slots::Slot,
+use crate::{
+    EndReason, LeaseKey, NoticeKind, Outcome, Refusal, Release, ReleaseBy, ReleaseOutcome, Revoke,
+    table::{
+        ApplyContext, LeaseTable,
+        index::{ended::Ended, slots::Slot},
+        requests::{ANY_FINGERPRINT, NamespaceKey, RequestKey},
+    },
 };
-use crate::{EndReason, LeaseKey, NoticeKind, Outcome, Refusal, Release, ReleaseBy, ReleaseOutcome, Revoke};
 
 impl LeaseTable {
-    pub(super) fn release(&mut self, release: &Release, context: &mut ApplyContext) -> Outcome {
+    pub(in crate::table) fn release(&mut self, release: &Release, context: &mut ApplyContext) -> Outcome {
         let outcome = match &release.by {
             ReleaseBy::Token(token) => self.release_token(&release.key, *token, context),
             // bug_gives_back_renewed: a replica releases a grant whose stream broke, although the holder has repeated
@@ -29,7 +30,7 @@ impl LeaseTable {
         Outcome::Released { outcome, lease: self.get(&release.key) }
     }
 
-    pub(super) fn revoke(&mut self, revoke: &Revoke, context: &mut ApplyContext) -> Outcome {
+    pub(in crate::table) fn revoke(&mut self, revoke: &Revoke, context: &mut ApplyContext) -> Outcome {
         let Some(slot) = self.slot(&revoke.key) else { return Outcome::Refused(Refusal::NotFound) };
         self.expire_on_touch(slot, context);
         // bug_stale_revoke: a revocation that is sent again ends the hold of the next holder.

@@ -2,8 +2,7 @@
 
 use std::{collections::VecDeque, sync::Arc};
 
-use super::Compacted;
-use crate::Event;
+use crate::{Event, table::Compacted};
 
 /// The largest number of events that are kept.
 pub(crate) const MAX_EVENTS: usize = 32_768;

@@ -3,13 +3,13 @@
 
 use std::sync::Arc;
 
-use super::{
+use super::acquire::REQUEST_MISMATCH;
+use crate::table::{
     ApplyContext, LeaseTable,
-    acquire::REQUEST_MISMATCH,
     attachments::Attached,
     hold::Grant,
+    index::slots::{Retention, Slot},
     requests::{RequestKey, put_fingerprint},
-    slots::{Retention, Slot},
     usage::{Usage, attachment_bytes, bytes_of, holder_bytes},
 };
 use crate::{
@@ -17,7 +17,7 @@ use crate::{
 };
 
 impl LeaseTable {
-    pub(super) fn put(&mut self, put: &Put, context: &mut ApplyContext) -> Outcome {
+    pub(in crate::table) fn put(&mut self, put: &Put, context: &mut ApplyContext) -> Outcome {
         let grant = match &put.hold {
             None => None,
             Some(hold) => match self.declared_hold(put, hold, context) {
@@ -92,7 +92,12 @@ impl LeaseTable {
     }
 
     /// Returns the refusal for a command that grants the lease to `holder`, if another holder or a waiter comes first.
-    pub(super) fn held_or_waited_for(&self, slot: Slot, holder: &Arc<str>, context: &ApplyContext) -> Option<Refusal> {
+    pub(in crate::table) fn held_or_waited_for(
+        &self,
+        slot: Slot,
+        holder: &Arc<str>,
+        context: &ApplyContext,
+    ) -> Option<Refusal> {
         let hot = self.slots.hot(slot);
         match hot.held {
             true if self.is_held_by(slot, holder, context) => None,
@@ -106,7 +111,7 @@ impl LeaseTable {
     }
 
     /// Returns the refusal that names the present holder of a lease.
-    pub(super) fn held_by_another(&self, slot: Slot) -> Option<Refusal> {
+    pub(in crate::table) fn held_by_another(&self, slot: Slot) -> Option<Refusal> {
         let hot = self.slots.hot(slot);
         let holder = self.slots.cold(slot).holder.clone().filter(|_| hot.held)?;
         Some(Refusal::HeldByAnother { holder, token: hot.token, left_ms: hot.deadline.remaining_at(self.clock) })
@@ -114,7 +119,7 @@ impl LeaseTable {
 
     /// Replaces the given fields where they differ, as part of a change whose number the caller takes. Returns whether
     /// any did.
-    pub(super) fn edit(
+    pub(in crate::table) fn edit(
         &mut self,
         slot: Slot,
         labels: Option<&Arc<Labels>>,
@@ -155,7 +160,7 @@ impl LeaseTable {
     }
 
     /// Replaces the attachment of a lease, as part of a change whose number is `revision`.
-    pub(super) fn attach(&mut self, slot: Slot, attachment: Option<&Arc<Attachment>>, revision: u64) {
+    pub(in crate::table) fn attach(&mut self, slot: Slot, attachment: Option<&Arc<Attachment>>, revision: u64) {
         let present = self.slots.cold(slot).attached.as_deref().map(|attached| &*attached.attachment);
         let counts_as_before =
             attachment_bytes(present) == attachment_bytes(attachment.map(|attachment| &**attachment));
@@ -197,7 +202,7 @@ impl LeaseTable {
         Outcome::Put { lease }
     }
 
-    pub(super) fn delete(&mut self, delete: &Delete, context: &mut ApplyContext) -> Outcome {
+    pub(in crate::table) fn delete(&mut self, delete: &Delete, context: &mut ApplyContext) -> Outcome {
         let Some(slot) = self.slot(&delete.key) else { return Outcome::Refused(Refusal::NotFound) };
         self.expire_on_touch(slot, context);
         if let Some(refusal) = self.revision_mismatch(slot, delete.if_revision) {
@@ -226,7 +231,7 @@ impl LeaseTable {
     }
 
     /// Removes a lease that has neither a holder nor waiters from the table and its indexes.
-    pub(super) fn remove_lease(&mut self, slot: Slot) -> Arc<Lease> {
+    pub(in crate::table) fn remove_lease(&mut self, slot: Slot) -> Arc<Lease> {
         assert!(
             !self.slots.hot(slot).held && !self.queues.contains_key(&slot),
             "only a lease without holder and waiters can be removed"
@@ -249,7 +254,7 @@ impl LeaseTable {
         wanted.filter(|wanted| *wanted != current).map(|_| Refusal::RevisionMismatch { current })
     }
 
-    pub(super) fn namespace_full(&self, key: &LeaseKey) -> Option<Refusal> {
+    pub(in crate::table) fn namespace_full(&self, key: &LeaseKey) -> Option<Refusal> {
         let limit = self.limits.leases_per_namespace;
         let count = self.names.get(&key.namespace).map_or(0, |names| names.len() as u64);
         (count >= limit).then_some(Refusal::NamespaceFull { limit })

@@ -13,7 +13,7 @@ use crate::LeaseTime;
 const NONE: Slot = Slot::MAX;
 
 #[derive(Debug, Default)]
-pub(super) struct Expiries {
+pub(in crate::table) struct Expiries {
     instants: BTreeMap<LeaseTime, List>,
     /// The links of each slot. They are valid only while the slot is filed.
     links: Vec<Link>,
@@ -33,17 +33,17 @@ struct Link {
 }
 
 impl Expiries {
-    pub(super) fn len(&self) -> usize {
+    pub(in crate::table) fn len(&self) -> usize {
         self.len
     }
 
     /// Returns the earliest time under which a hold is filed.
-    pub(super) fn first(&self) -> Option<LeaseTime> {
+    pub(in crate::table) fn first(&self) -> Option<LeaseTime> {
         self.instants.first_key_value().map(|(at, _)| *at)
     }
 
     /// Returns the first hold and the time under which it is filed. `token` returns the token of a slot.
-    pub(super) fn next(&mut self, token: impl Fn(Slot) -> u64) -> Option<(LeaseTime, Slot)> {
+    pub(in crate::table) fn next(&mut self, token: impl Fn(Slot) -> u64) -> Option<(LeaseTime, Slot)> {
         let mut entry = self.instants.first_entry()?;
         let (at, list) = (*entry.key(), entry.get_mut());
         if !list.sorted {
@@ -59,7 +59,7 @@ impl Expiries {
     }
 
     /// Files a hold under a time. The slot must not be filed yet.
-    pub(super) fn insert(&mut self, at: LeaseTime, slot: Slot) {
+    pub(in crate::table) fn insert(&mut self, at: LeaseTime, slot: Slot) {
         let place = slot as usize;
         if self.links.len() <= place {
             self.links.resize(place + 1, Link { before: NONE, after: NONE });
@@ -80,7 +80,7 @@ impl Expiries {
     }
 
     /// Removes a hold. `at` must be the time under which it is filed.
-    pub(super) fn remove(&mut self, at: LeaseTime, slot: Slot) {
+    pub(in crate::table) fn remove(&mut self, at: LeaseTime, slot: Slot) {
         let Link { before, after } = self.links[slot as usize];
         if after != NONE {
             self.links[after as usize].before = before;
@@ -98,7 +98,7 @@ impl Expiries {
     }
 
     /// Tells whether a hold is filed under a time. Only the check of invariants uses this.
-    pub(super) fn is_filed(&self, at: LeaseTime, slot: Slot) -> bool {
+    pub(in crate::table) fn is_filed(&self, at: LeaseTime, slot: Slot) -> bool {
         self.instants.get(&at).is_some_and(|list| follow(&self.links, list.first).any(|other| other == slot))
     }
 }

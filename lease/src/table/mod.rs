@@ -3,44 +3,36 @@
 //! **Invariant**: outcomes depend on replicated state only. Slot numbers, the order of hash maps and the lazily updated
 //! expiry index are local to a replica and must never influence an outcome.
 
-mod acquire;
 pub(crate) mod attachments;
 #[cfg(tenure_bugs)]
 mod bugs;
-pub(crate) mod ended;
-mod expiries;
+mod commands;
 mod first_rules;
 mod hold;
+pub(crate) mod index;
 mod invariants;
-mod put;
 mod queue;
 mod refound;
-mod release;
-mod renew;
-mod replace;
 pub(crate) mod requests;
 mod restore;
 pub(crate) mod sessions;
-pub(crate) mod slots;
-pub(crate) mod tail;
 mod timers;
-mod tokens;
 mod usage;
 pub(crate) mod view;
 
 use std::{collections::BTreeMap, fmt, sync::Arc};
 
 use attachments::SharedParts;
-use ended::EndedRequests;
-use expiries::Expiries;
+use index::ended::EndedRequests;
+use index::expiries::Expiries;
+use index::slots::{RECENT_HOLDS, Slot, Slots};
+use index::tail::Tail;
+use index::tokens::Tokens;
 pub(crate) use queue::{Presence, Queue, Waiter};
 pub use refound::{QUARANTINE_HOLDER, Quarantined};
 use requests::{NumberMap, RequestKey};
 use sessions::Session;
-use slots::{RECENT_HOLDS, Slot, Slots};
-use tail::Tail;
 use timers::Timer;
-use tokens::Tokens;
 pub use usage::Usage;
 use usage::UsageTable;
 

@@ -2,11 +2,13 @@
 
 use std::sync::Arc;
 
-use super::{
-    ApplyContext, LeaseTable, Usage,
-    slots::{Cold, Slot},
+use crate::{
+    EndReason, EventKind, LeaseKey, Lost, Outcome, Renew, RenewItem, RenewResult, SetData,
+    table::{
+        ApplyContext, LeaseTable, Usage,
+        index::slots::{Cold, Slot},
+    },
 };
-use crate::{EndReason, EventKind, LeaseKey, Lost, Outcome, Renew, RenewItem, RenewResult, SetData};
 
 /// The number of slots that are looked up before the first of them is changed. With a million leases, each lookup
 /// misses the cache. The processor overlaps these misses only if no atomic write comes between them, such as a change
@@ -14,7 +16,7 @@ use crate::{EndReason, EventKind, LeaseKey, Lost, Outcome, Renew, RenewItem, Ren
 const LOOKUP_BATCH: usize = 8;
 
 impl LeaseTable {
-    pub(super) fn renew(&mut self, renew: &Renew, context: &mut ApplyContext) -> Outcome {
+    pub(in crate::table) fn renew(&mut self, renew: &Renew, context: &mut ApplyContext) -> Outcome {
         let mut results = Vec::with_capacity(renew.items.len());
         let mut found = [None; LOOKUP_BATCH];
         for items in renew.items.chunks(LOOKUP_BATCH) {
@@ -30,7 +32,7 @@ impl LeaseTable {
         Outcome::Renewed(results)
     }
 
-    pub(super) fn set_data(&mut self, set: &SetData, context: &mut ApplyContext) -> Outcome {
+    pub(in crate::table) fn set_data(&mut self, set: &SetData, context: &mut ApplyContext) -> Outcome {
         if let Some(slot) = self.slot(&set.key) {
             self.expire_on_touch(slot, context);
         }
@@ -120,7 +122,7 @@ impl LeaseTable {
     }
 
     /// Renews a hold as part of the change `revision`. `None` keeps the present duration. Returns the duration.
-    pub(super) fn extend_hold(
+    pub(in crate::table) fn extend_hold(
         &mut self,
         slot: Slot,
         duration_ms: Option<u32>,
@@ -145,7 +147,7 @@ impl LeaseTable {
 
     /// Tells whether a principal may renew or release the newest hold of a lease: it is its own, or one of the two is
     /// unknown.
-    pub(super) fn may_use_hold(&self, slot: Slot, principal: Option<&Arc<str>>) -> bool {
+    pub(in crate::table) fn may_use_hold(&self, slot: Slot, principal: Option<&Arc<str>>) -> bool {
         // bug_any_principal: whoever knows a token may use it (tokens are public).
         let Some(principal) = principal.filter(|_| !crate::bug!("bug_any_principal")) else { return true };
         self.slots.cold(slot).owner.as_ref().is_none_or(|owner| owner == principal)

@@ -6,8 +6,10 @@
 
 use std::sync::{Arc, OnceLock};
 
-use super::{attachments::Attached, requests::RequestKey};
-use crate::{Attachment, Hold, Labels, LeaseTime, SessionId, UnixMillis, WaiterId};
+use crate::{
+    Attachment, Hold, Labels, LeaseTime, SessionId, UnixMillis, WaiterId,
+    table::{attachments::Attached, requests::RequestKey},
+};
 
 /// The number of hot parts in a chunk. Together with the counts of its `Arc`, such a chunk fills 4 KiB, which is what
 /// the first renewal after a freeze copies. A million leases have 12,000 chunks.

@@ -3,33 +3,31 @@
 
 use hashbrown::HashTable;
 
-use super::{
-    requests::hash_number,
-    slots::{Slot, Slots},
-};
+use super::slots::{Slot, Slots};
+use crate::table::requests::hash_number;
 
 /// The slots of all live tokens, by token. Every method needs the slots that have the tokens.
 #[derive(Debug, Default)]
-pub(super) struct Tokens(HashTable<Slot>);
+pub(in crate::table) struct Tokens(HashTable<Slot>);
 
 impl Tokens {
-    pub(super) fn len(&self) -> usize {
+    pub(in crate::table) fn len(&self) -> usize {
         self.0.len()
     }
 
-    pub(super) fn get(&self, token: u64, slots: &Slots) -> Option<Slot> {
+    pub(in crate::table) fn get(&self, token: u64, slots: &Slots) -> Option<Slot> {
         self.0.find(hash_number(token), |slot| slots.hot(*slot).token == token).copied()
     }
 
     /// Inserts the present token of a slot. The index must not have it yet.
-    pub(super) fn insert(&mut self, slot: Slot, slots: &Slots) {
+    pub(in crate::table) fn insert(&mut self, slot: Slot, slots: &Slots) {
         let token = slots.hot(slot).token;
         assert!(self.get(token, slots).is_none(), "a token is granted once");
         self.0.insert_unique(hash_number(token), slot, |slot| hash_number(slots.hot(*slot).token));
     }
 
     /// Removes the present token of a slot.
-    pub(super) fn remove(&mut self, slot: Slot, slots: &Slots) {
+    pub(in crate::table) fn remove(&mut self, slot: Slot, slots: &Slots) {
         let entry = self.0.find_entry(hash_number(slots.hot(slot).token), |other| *other == slot);
         entry.expect("a live token is in the index").remove();
     }

@@ -1,0 +1,7 @@
+//! The commands of callers. Each file applies one kind of them, with the rules that are beside this folder.
+
+pub(super) mod acquire;
+pub(super) mod put;
+pub(super) mod release;
+pub(super) mod renew;
+pub(super) mod replace;

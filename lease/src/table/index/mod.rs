@@ -1,0 +1,7 @@
+//! The structures in which the table keeps and finds things. They know no rule about leases.
+
+pub(crate) mod ended;
+pub(super) mod expiries;
+pub(crate) mod slots;
+pub(crate) mod tail;
+pub(super) mod tokens;
