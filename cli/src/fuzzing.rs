@@ -7,7 +7,11 @@ use std::time::Duration;
 use jiff::Timestamp;
 use tenure_client::v1;
 
-use crate::{manifest, rows, text, view};
+use crate::{
+    base::text,
+    manifest,
+    output::{rows, view},
+};
 
 /// The kind, name and hold duration that one document of a manifest asks for.
 pub type Wanted = (&'static str, String, Option<Duration>);

@@ -1,52 +1,33 @@
 //! The `tenure` command line: parses the arguments, connects one client, runs one command and returns an exit code that
 //! scripts can rely on.
 
-mod access;
-mod apply;
 mod args;
-mod child;
-mod clock;
-mod cluster;
-mod cluster_args;
-mod context;
-mod elect;
-mod exec;
-mod fail;
-mod first_release;
+mod base;
+mod commands;
 #[cfg(feature = "fuzzing")]
 #[doc(hidden)]
 pub mod fuzzing;
-mod global;
-mod heartbeat;
-mod help;
-mod hint;
-mod hold;
-mod kubeconfig;
-mod leave;
 mod manifest;
-mod mcp;
-mod nodes;
-mod print;
-mod read;
-mod revoke;
-mod rows;
-mod signals;
-mod table;
-mod text;
-mod top;
-mod tree;
-mod unanswered;
-mod view;
-mod yaml;
+mod output;
+mod process;
 
 use std::{process::ExitCode, time::Duration};
 
-use args::{Cli, Command};
 use clap::CommandFactory as _;
-use fail::Failed;
-use print::Printer;
-use signals::Inherited;
 use tenure_client::Client;
+
+use crate::{
+    args::{Cli, Command, unanswered},
+    base::fail::Failed,
+    commands::{
+        access, apply, cluster, context, elect, exec, heartbeat, hold, kubeconfig, mcp, nodes, read, revoke, top,
+    },
+    output::print::Printer,
+    process::{
+        child,
+        signals::{self, Inherited},
+    },
+};
 
 /// The time that the client may take at the end to release, in the background, what interrupted requests were granted.
 const SETTLE_TIMEOUT: Duration = Duration::from_secs(2);

@@ -6,7 +6,7 @@ use super::{
     FOREVER, Hold, KUBERNETES, Pairs, Source, TENURE, Wanted,
     tree::{Key, Node, Value, Wrong},
 };
-use crate::text::parse_duration;
+use crate::base::text::parse_duration;
 
 /// The fields of one mapping that have not been read yet.
 pub(super) struct Fields {

@@ -1,0 +1,51 @@
+//! Prints a note if no replica has answered after a second: the endpoints that were tried, and how long the command
+//! will keep trying. Without it a waiting command would look broken.
+
+use std::sync::atomic::{AtomicBool, Ordering};
+
+use tenure_client::Silence;
+
+use crate::{
+    args::{Cluster, Command},
+    base::text::short,
+    output::print::note,
+};
+
+/// Returns the function that prints the note, once in a run. It is `None` with `--quiet`, and for commands that report
+/// their progress themselves.
+pub(crate) fn notice(command: &Command) -> Option<impl Fn(&Silence) + Send + Sync + use<>> {
+    let quiet = match command {
+        Command::Exec(exec) => exec.quiet,
+        Command::Cluster(Cluster::AddMember { .. }) | Command::Top(_) => true,
+        _ => false,
+    };
+    let for_ever = match command {
+        Command::Exec(exec) => !exec.no_wait,
+        Command::Elect(_) | Command::Heartbeat(_) => true,
+        _ => false,
+    };
+    let noted = AtomicBool::new(false);
+    (!quiet).then_some(move |silence: &Silence| {
+        if !noted.swap(true, Ordering::Relaxed) {
+            note(&text(silence, for_ever));
+        }
+    })
+}
+
+fn text(silence: &Silence, for_ever: bool) -> String {
+    // Groups the replicas that fail with the same message.
+    let mut alike: Vec<(&str, Vec<&str>)> = Vec::new();
+    for (endpoint, why) in &silence.tried {
+        match alike.iter_mut().find(|(other, _)| other == why) {
+            Some((_, endpoints)) => endpoints.push(endpoint),
+            None => alike.push((why, vec![endpoint])),
+        }
+    }
+    let tried: Vec<_> = alike.iter().map(|(why, endpoints)| format!("{}: {why}", endpoints.join(", "))).collect();
+    let until = if for_ever {
+        "until a replica answers".to_owned()
+    } else {
+        format!("for another {} (--timeout)", short(silence.left))
+    };
+    format!("no answer yet ({}); trying {until}", tried.join("; "))
+}

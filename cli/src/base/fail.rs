@@ -1,0 +1,148 @@
+//! Errors of commands: their messages and exit codes. No other file chooses exit codes.
+
+use std::{io, process::ExitCode};
+
+use rustix::process::Signal;
+use tenure_client::Error;
+
+use crate::{base::hint, output::print::note};
+
+/// The exit codes that `exec` has for itself. It returns its command's exit code otherwise, so these are codes that
+/// commands seldom use.
+pub(crate) mod exec_code {
+    /// Somebody else holds the lease, so the command was not run.
+    pub(crate) const NOT_ACQUIRED: u8 = 121;
+    /// The lease was lost, so the command was stopped.
+    pub(crate) const LOST: u8 = 122;
+    /// The cluster did not decide about the lease, or the command could not be started.
+    pub(crate) const NOT_RUN: u8 = 125;
+    /// The command cannot be executed. Shells use the same code.
+    pub(crate) const NOT_EXECUTABLE: u8 = 126;
+    /// The command was not found. Shells use the same code.
+    pub(crate) const NOT_FOUND: u8 = 127;
+    /// A signal ended the command. The number of the signal is added, as shells do.
+    pub(crate) const SIGNALLED: u8 = 128;
+}
+
+/// The exit code of `can`, `cluster health` and `cluster upgrade --check` if the answer is no.
+pub(crate) const NO: u8 = 1;
+
+/// Returns the exit code that shells report for a process that a signal ended.
+pub(crate) fn signalled(signal: Signal) -> u8 {
+    u8::try_from(signal.as_raw()).map_or(u8::MAX, |signal| exec_code::SIGNALLED.saturating_add(signal))
+}
+
+/// An error that ends a command.
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum Failed {
+    #[error("{0}")]
+    Client(#[from] Error),
+    /// The cluster refused the request.
+    #[error("{0}")]
+    Refused(String),
+    /// Nothing changed, or the change was reverted. It is safe to run the command again.
+    #[error("{0}")]
+    NotDone(String),
+    /// Something may have changed that the caller does not know about.
+    #[error("{0}")]
+    Unknown(String),
+    /// The command line or a manifest is wrong.
+    #[error("{0}")]
+    Usage(String),
+    #[error("input or output: {0}")]
+    Output(#[from] io::Error),
+    #[error("interrupted")]
+    Interrupted,
+    /// The messages are already printed; only the exit code is left.
+    #[error("")]
+    Reported(u8),
+}
+
+impl Failed {
+    pub(crate) fn code(&self) -> u8 {
+        match self {
+            // The reader of the output has closed it, as `head` does in `tenure list | head`.
+            Self::Output(error) if error.kind() == io::ErrorKind::BrokenPipe => 0,
+            Self::Client(Error::Misuse(_)) | Self::Usage(_) | Self::Output(_) => 2,
+            Self::Client(Error::NotApplied(_)) | Self::NotDone(_) => 3,
+            Self::Client(Error::OutcomeUnknown(_)) | Self::Unknown(_) => 4,
+            Self::Client(_) | Self::Refused(_) => 1,
+            Self::Interrupted => 130,
+            Self::Reported(code) => *code,
+        }
+    }
+
+    /// Prints the message, and replaces the exit code.
+    pub(crate) fn with_code(self, code: u8) -> Self {
+        self.report();
+        Self::Reported(code)
+    }
+
+    /// Returns the message with the reason of the cluster and hints.
+    pub(crate) fn text(&self) -> String {
+        let mut text = self.to_string();
+        if let Self::Client(error) = self {
+            if let Some(reason) = error.reason() {
+                text.push_str(&format!(" [{reason}]"));
+            }
+            for hint in hint::running(error) {
+                text.push_str("\n  ");
+                text.push_str(&hint);
+            }
+        }
+        text
+    }
+
+    /// Prints the message to stderr and returns the exit code.
+    pub(crate) fn report(&self) -> ExitCode {
+        let code = self.code();
+        let text = self.text();
+        if code != 0 && !text.is_empty() {
+            // `eprintln!` would panic if stderr is closed or full, and scripts need the exit code.
+            note(&format!("error: {text}"));
+        }
+        ExitCode::from(code)
+    }
+}
+
+/// Collects the results of many items. The exit code is that of the first failure.
+#[derive(Debug, Default)]
+pub(crate) struct Tally(Option<u8>);
+
+impl Tally {
+    pub(crate) fn add(&mut self, result: Result<(), Failed>) -> Result<(), Failed> {
+        match result {
+            Err(output @ Failed::Output(_)) => Err(output),
+            Err(failed) => {
+                failed.report();
+                self.0.get_or_insert(failed.code());
+                Ok(())
+            }
+            Ok(()) => Ok(()),
+        }
+    }
+
+    pub(crate) fn end(self) -> Result<(), Failed> {
+        self.0.map_or(Ok(()), |code| Err(Failed::Reported(code)))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_closed_output_is_no_failure() {
+        assert_eq!(Failed::Output(io::ErrorKind::BrokenPipe.into()).code(), 0);
+        assert_eq!(Failed::Output(io::ErrorKind::StorageFull.into()).code(), 2);
+    }
+
+    #[test]
+    fn the_first_failure_of_many_sets_the_exit_code() {
+        let mut tally = Tally::default();
+        tally.add(Ok(())).unwrap();
+        tally.add(Err(Failed::Refused("held by b".into()))).unwrap();
+        tally.add(Err(Failed::Usage("no".into()))).unwrap();
+        assert_eq!(tally.end().unwrap_err().code(), 1);
+    }
+}

@@ -1,0 +1,341 @@
+//! Hints below an error: the flag to change, or the command that helps.
+//!
+//! **Invariant**: a hint names only flags and arguments that the running command has.
+
+use std::sync::OnceLock;
+
+use tenure_client::{Code, Error};
+
+/// The flags and arguments of one command, as its help shows them: `--wait`, `-n`, `NAME`.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct Flags(Vec<String>);
+
+/// The flags of the command that this process runs.
+static RUNNING: OnceLock<Flags> = OnceLock::new();
+
+impl Flags {
+    /// Returns the flags of a command that clap has built, global ones included.
+    pub(crate) fn of(command: &clap::Command) -> Self {
+        let names = |arg: &clap::Arg| {
+            let argument = arg.get_value_names().filter(|_| arg.is_positional()).into_iter().flatten();
+            let long = arg.get_long().map(|long| format!("--{long}"));
+            let short = arg.get_short().map(|short| format!("-{short}"));
+            long.into_iter().chain(short).chain(argument.map(ToString::to_string)).collect::<Vec<_>>()
+        };
+        Self(command.get_arguments().flat_map(names).collect())
+    }
+
+    /// Tells whether the command has a flag, or each of several that are separated by slashes (`-n/--namespace`).
+    fn has(&self, flag: &str) -> bool {
+        flag.split('/').all(|name| self.0.iter().any(|known| known == name))
+    }
+}
+
+/// Remembers the flags that the hints of this process may name.
+pub(crate) fn set_flags(flags: Flags) {
+    let _ = RUNNING.set(flags);
+}
+
+/// Returns the hints for an error of the SDK, for the running command.
+pub(crate) fn running(error: &Error) -> Vec<String> {
+    RUNNING.get().map_or_else(Vec::new, |flags| hints(error, flags))
+}
+
+/// Returns a line that says which of these flags to change, or nothing if the running command has none of them.
+pub(crate) fn change(flags: &[&str]) -> String {
+    let running = RUNNING.get();
+    let known: Vec<_> = flags.iter().filter(|flag| running.is_some_and(|running| running.has(flag))).copied().collect();
+    if known.is_empty() { String::new() } else { format!("\n  change {}", known.join(" or ")) }
+}
+
+/// Returns what to change after a refusal for missing credentials or rights.
+fn access_hint(reason: &str) -> Option<&'static str> {
+    Some(match reason {
+        "CREDENTIALS_MISSING" => "show who you are: --cert and --key, or --token-file",
+        "CREDENTIALS_INVALID" => "change --cert and --key, or --token-file",
+        "CREDENTIALS_EXPIRED" => "put a new token into the file of --token-file",
+        "RIGHT_MISSING" => "`tenure whoami` shows who you are to the cluster, and `tenure can` what you may do",
+        _ => return None,
+    })
+}
+
+/// Returns what to change after a handshake that failed, if one did. `says` tells whether an error has some text.
+fn tls_hint(says: &impl Fn(&str) -> bool) -> Option<&'static str> {
+    let hints = [
+        ("the server requires TLS", "give --ca FILE, the certificates of the cluster's authority"),
+        ("the server does not use TLS", "leave out --ca, which TENURE_CA or a context may have set"),
+        ("certificate of this client", "change --cert and --key"),
+        ("must have the one SPIFFE id", "change --server-id"),
+        ("spiffe://", "give --server-id, the SPIFFE id of the servers"),
+        ("the server's certificate is not", "change --ca, or change --endpoints to names that the certificate has"),
+    ];
+    hints.into_iter().find(|(text, _)| says(text)).map(|(_, hint)| hint)
+}
+
+fn hints(error: &Error, flags: &Flags) -> Vec<String> {
+    let failure = error.failure();
+    let mut hints = Vec::new();
+    let change = |flag: &str| {
+        if flags.has(flag) {
+            hints.push(format!("change {flag}"));
+        }
+    };
+    failure.violations.iter().filter_map(|(field, _)| flag(field)).for_each(change);
+    // The last attempt may have had no time left to fail in the same way.
+    let says = |text: &str| {
+        failure.message.contains(text) || failure.earlier.iter().any(|(_, message)| message.contains(text))
+    };
+    let (of_tls, of_access) = (tls_hint(&says), error.reason().and_then(access_hint));
+    let more = match (error, error.reason()) {
+        _ if of_access.is_some() => of_access.unwrap_or_default(),
+        (Error::Misuse(_), _) if failure.message.starts_with("the server id") => "change --server-id",
+        (Error::Misuse(_), _) if failure.call == "tls" => "change --ca, --cert or --key",
+        (Error::Misuse(_), _) if failure.message.starts_with("there is no token") => "change --token-file",
+        (Error::NotApplied(_), Some("NO_RAFT_LEADER")) => {
+            "a majority of the replicas must be up: see `tenure cluster status`; `tenure get --stale` works without it"
+        }
+        // The cluster is up. The new replica does not answer, and the message has its address.
+        (Error::NotApplied(_), Some("NEW_REPLICA_UNREACHABLE")) => return hints,
+        (Error::NotApplied(_), Some("REMOVED_FROM_CLUSTER")) => {
+            "set --endpoints or TENURE_ENDPOINTS to replicas that are members"
+        }
+        (Error::NotApplied(_), _) if of_tls.is_some() => of_tls.unwrap_or_default(),
+        (Error::NotApplied(_), _) if matches!(failure.code, Code::Unavailable | Code::DeadlineExceeded) => {
+            "check that the cluster is up and that --endpoints or TENURE_ENDPOINTS names its replicas; --timeout sets how long to try"
+        }
+        (Error::Misuse(_), Some("REQUEST_ID_REUSED")) if flags.has("--request-id") => {
+            "change --request-id, or repeat the command unchanged"
+        }
+        (Error::Relist(_), Some("REVISION_UNKNOWN" | "REVISION_COMPACTED")) if flags.has("--after") => "change --after",
+        (Error::Misuse(_), _) if failure.call == "endpoints" => "change --endpoints or TENURE_ENDPOINTS",
+        // The ports for peers and for HTTP answer a client like this.
+        (Error::Misuse(_) | Error::NotApplied(_), _)
+            if failure.code == Code::Unimplemented || failure.message == "transport error" =>
+        {
+            "use the port for clients (7400), not the one for replicas (7401) or for HTTP (7402)"
+        }
+        // The SDK checks durations before it sends a request. It names no field.
+        (Error::Misuse(_), _)
+            if failure.endpoint.is_empty() && failure.message.contains("duration") && flags.has("--duration") =>
+        {
+            "change --duration"
+        }
+        (Error::Refused(_), _) if failure.code == Code::NotFound && failure.call.contains('/') => {
+            "-n sets the namespace; `tenure list -A` shows all leases"
+        }
+        (Error::Refused(_), _) if failure.code == Code::FailedPrecondition && flags.has("--force") => {
+            "--force deletes the lease all the same; the holder's token becomes invalid"
+        }
+        _ => return hints,
+    };
+    hints.push(more.to_owned());
+    hints.dedup();
+    hints
+}
+
+/// Returns the flag that sets a field of a request.
+fn flag(field: &str) -> Option<&'static str> {
+    // `items[3].duration` is the duration of one item, and `labels[app]` is a part of the labels.
+    let field = field.split_once("].").map_or(field, |(_, part)| part);
+    Some(match field.split(['.', '[']).next()? {
+        "namespace" => "-n/--namespace",
+        "name" => "NAME",
+        "holder" => "--holder",
+        "duration" => "--duration",
+        "wait_for" => "--wait",
+        "request_id" => "--request-id",
+        "holder_data" => "--data",
+        "label_selector" => "-l/--selector",
+        "labels" => "--label",
+        "retention" => "--retention",
+        "token" => "--token",
+        "after_revision" => "--after",
+        "limit" => "--limit",
+        "node_id" => "NODE",
+        "peer_address" => "HOST:PORT",
+        _ => return None,
+    })
+}
+
+/// Finds the flags in a text: `--wait`, `-n`.
+#[cfg(test)]
+pub(crate) fn flags_in(text: &str) -> impl Iterator<Item = &str> {
+    let words = text.split(|c: char| !c.is_ascii_alphanumeric() && c != '-');
+    words.filter(|word| match word.as_bytes() {
+        [b'-', b'-', first, ..] => first.is_ascii_lowercase(),
+        [b'-', letter] => letter.is_ascii_alphabetic(),
+        _ => false,
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use clap::CommandFactory as _;
+    use tenure_client::Client;
+
+    use super::*;
+    use crate::args::Cli;
+
+    const REASONS: &str = include_str!("../../../docs/errors.md");
+    const FIELDS: &[&str] = &[
+        "namespace",
+        "name",
+        "holder",
+        "duration",
+        "items[0].duration",
+        "items[0].token",
+        "wait_for",
+        "request_id",
+        "holder_data",
+        "label_selector",
+        "labels[app]",
+        "annotations",
+        "retention",
+        "after_revision",
+        "limit",
+        "node_id",
+        "peer_address",
+        "page_token",
+    ];
+    /// Source files that have flags in their messages, with the commands that print them.
+    const SOURCES: &[(&str, &[&str])] = &[
+        (include_str!("../commands/apply.rs"), &["apply"]),
+        (include_str!("../process/child.rs"), &["exec"]),
+        (include_str!("../commands/cluster/mod.rs"), &["cluster add-member"]),
+        (include_str!("../commands/context.rs"), &["context add"]),
+        (include_str!("../commands/elect.rs"), &["elect"]),
+        (include_str!("../commands/exec/mod.rs"), &["exec"]),
+        (include_str!("../commands/global.rs"), &["list"]),
+        (include_str!("../commands/heartbeat.rs"), &["heartbeat"]),
+        (include_str!("../commands/hold.rs"), &["acquire", "renew", "release", "delete"]),
+        (include_str!("../commands/nodes.rs"), &["nodes"]),
+        (include_str!("../commands/read.rs"), &["get", "list", "watch", "history"]),
+    ];
+
+    /// Returns the flags of every command that can be typed, by its words (`cluster status`).
+    fn commands() -> Vec<(String, Flags)> {
+        fn add(command: &clap::Command, path: &str, found: &mut Vec<(String, Flags)>) {
+            for command in command.get_subcommands().filter(|command| command.get_name() != "help") {
+                let path = format!("{path} {}", command.get_name()).trim().to_owned();
+                add(command, &path, found);
+                found.push((path, Flags::of(command)));
+            }
+        }
+        let (mut root, mut found) = (Cli::command(), Vec::new());
+        root.build();
+        add(&root, "", &mut found);
+        found
+    }
+
+    /// Returns the flags in a text that do not exist: on these commands, or on the one that the text quotes in
+    /// backquotes (`tenure get --stale`).
+    fn unknown<'a>(text: &'a str, here: &[&Flags], commands: &[(String, Flags)]) -> Vec<&'a str> {
+        let part = |(at, part): (usize, &'a str)| {
+            let quoted = part.strip_prefix("tenure ").filter(|_| at % 2 == 1);
+            let other = quoted.map(|words| {
+                let command = commands.iter().filter(|(path, _)| words.starts_with(path.as_str()));
+                let (_, flags) =
+                    command.max_by_key(|(path, _)| path.len()).expect("a hint quotes a command that exists");
+                vec![flags]
+            });
+            let flags = other.unwrap_or_else(|| here.to_vec());
+            flags_in(part).filter(move |flag| !flags.iter().any(|flags| flags.has(flag))).collect::<Vec<_>>()
+        };
+        text.split('`').enumerate().flat_map(part).collect()
+    }
+
+    /// The codes with which calls fail.
+    const CODES: [Code; 16] = [
+        Code::Cancelled,
+        Code::Unknown,
+        Code::InvalidArgument,
+        Code::DeadlineExceeded,
+        Code::NotFound,
+        Code::AlreadyExists,
+        Code::PermissionDenied,
+        Code::ResourceExhausted,
+        Code::FailedPrecondition,
+        Code::Aborted,
+        Code::OutOfRange,
+        Code::Unimplemented,
+        Code::Internal,
+        Code::Unavailable,
+        Code::DataLoss,
+        Code::Unauthenticated,
+    ];
+
+    /// Returns errors of every kind, with every code, for a reason and a field.
+    fn errors(reason: &str, field: &str) -> Vec<Error> {
+        let error = Client::builder().endpoints(["no address"]).build().expect_err("the endpoint is wrong");
+        let with = |code: Code| {
+            let mut failure = error.failure().clone();
+            failure.call = "delete default/job".to_owned();
+            failure.code = code;
+            failure.reason = Some(reason.to_owned());
+            failure.violations = vec![(field.to_owned(), "is wrong".to_owned())];
+            failure.message = "duration".to_owned();
+            Box::new(failure)
+        };
+        let kinds = [Error::Refused, Error::NotApplied, Error::OutcomeUnknown, Error::Misuse, Error::Relist];
+        kinds.iter().flat_map(|kind| CODES.map(|code| kind(with(code)))).collect()
+    }
+
+    #[test]
+    fn a_hint_names_only_flags_that_the_command_has() {
+        let commands = commands();
+        let reasons: Vec<_> = REASONS
+            .lines()
+            .filter_map(|line| line.strip_prefix("| `")?.split_once('`'))
+            .map(|(name, _)| name)
+            .collect();
+        assert!(reasons.len() > 30, "docs/errors.md has a row for each reason: {reasons:?}");
+        let errors: Vec<_> = reasons
+            .iter()
+            .flat_map(|reason| errors(reason, "labels"))
+            .chain(FIELDS.iter().flat_map(|field| errors("INVALID_REQUEST", field)))
+            .collect();
+        for (name, flags) in &commands {
+            for error in &errors {
+                for hint in hints(error, flags) {
+                    let unknown = unknown(&hint, &[flags], &commands);
+                    assert!(unknown.is_empty(), "tenure {name} has no {unknown:?}, but says {hint:?} of {error:?}");
+                }
+            }
+        }
+    }
+
+    #[test]
+    fn messages_name_only_flags_that_their_commands_have() {
+        let commands = commands();
+        for (source, names) in SOURCES {
+            let here: Vec<_> =
+                commands.iter().filter(|(name, _)| names.contains(&name.as_str())).map(|(_, flags)| flags).collect();
+            assert_eq!(here.len(), names.len());
+            let (code, _) = source.split_once("#[cfg(test)]").unwrap_or((source, ""));
+            for line in code.lines().filter(|line| line.contains('"') && !line.trim_start().starts_with("//")) {
+                let unknown = unknown(line, &here, &commands);
+                assert!(unknown.is_empty(), "{names:?} have no {unknown:?}: {line}");
+            }
+        }
+    }
+
+    #[test]
+    fn a_wrong_field_is_named_by_its_flag() {
+        assert_eq!(flag("duration"), Some("--duration"));
+        assert_eq!(flag("items[3].duration"), Some("--duration"));
+        assert_eq!(flag("items[0].token"), Some("--token"));
+        assert_eq!(flag("labels[app]"), Some("--label"));
+        assert_eq!(flag("page_token"), None);
+        let commands = commands();
+        let of = |name: &str, field: &str| {
+            let (_, flags) = commands.iter().find(|(command, _)| command == name).expect("there is such a command");
+            errors("INVALID_REQUEST", field).iter().any(|error| {
+                hints(error, flags)
+                    .iter()
+                    .any(|hint| Some(hint.as_str()) == flag(field).map(|f| format!("change {f}")).as_deref())
+            })
+        };
+        assert!(of("acquire", "labels[app]") && of("list", "namespace") && of("history", "name"));
+        assert!(!of("apply", "labels[app]") && !of("list", "name"));
+    }
+}

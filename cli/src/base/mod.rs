@@ -1,0 +1,6 @@
+//! Errors, hints, notes, clocks and texts, which all other parts use.
+
+pub(crate) mod clock;
+pub(crate) mod fail;
+pub(crate) mod hint;
+pub(crate) mod text;

@@ -1,0 +1,68 @@
+//! Defines the commands below `tenure cluster`.
+
+use std::{path::PathBuf, time::Duration};
+
+use clap::{Subcommand, value_parser};
+
+use crate::base::text::parse_duration;
+
+#[derive(Debug, Subcommand)]
+pub(crate) enum Cluster {
+    /// Show the members, the raft leader and how far each replica is
+    Status,
+    /// Show whether each member is healthy, why not, and since when; exits with 1 unless all are
+    Health,
+    /// Hand raft leadership over to another voter
+    TransferLeader {
+        /// Node id of the next raft leader [default: the voter that is furthest along]
+        node: Option<u64>,
+    },
+    /// Add a new, empty replica; it gets a vote when it has caught up
+    AddMember {
+        /// Node id of the new replica
+        node: u64,
+        /// Address at which the new replica listens for other replicas
+        #[arg(value_name = "HOST:PORT")]
+        peer_address: String,
+        /// Do not give the replica a vote
+        #[arg(long)]
+        learner_only: bool,
+    },
+    /// Remove a replica for ever; its data directory cannot be used again
+    RemoveMember {
+        /// Node id of the replica
+        node: u64,
+    },
+    /// Write a backup of all leases to a file, for `tenured restore`
+    Backup {
+        /// File to write; one that exists is replaced when the new backup is whole
+        file: PathBuf,
+        /// Take what the answering replica has, which works without a majority and may be outdated
+        #[arg(long)]
+        stale: bool,
+    },
+    /// Show the versions of the members, and whether one can be restarted now; exits with 1 if not
+    Upgrade {
+        /// Only check; you replace the programs yourself, one member at a time
+        #[arg(long, required = true)]
+        check: bool,
+    },
+    /// Show the limits of the cluster, or change them
+    Limits {
+        /// Allow this number of leases in each namespace
+        #[arg(long, value_name = "N", value_parser = value_parser!(u64).range(1..))]
+        leases_per_namespace: Option<u64>,
+        /// Allow this number of waiters for each lease
+        #[arg(long, value_name = "N", value_parser = value_parser!(u32).range(1..))]
+        waiters_per_lease: Option<u32>,
+    },
+    /// Change the log level of all replicas for a while
+    LogLevel {
+        /// Level from which messages are logged
+        #[arg(value_parser = ["error", "warn", "info", "debug", "trace"])]
+        level: String,
+        /// Go back to the configured level after this time, at most 24h
+        #[arg(long = "for", value_parser = parse_duration, value_name = "DURATION", default_value = "10m")]
+        duration: Duration,
+    },
+}

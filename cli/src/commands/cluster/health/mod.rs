@@ -1,0 +1,148 @@
+//! `tenure cluster health` and `tenure cluster upgrade --check`. Their exit code is the answer, so scripts can wait for it.
+
+mod first_release;
+
+use std::time::Duration;
+
+use serde_json::{Value, json};
+use tenure_client::{
+    Client,
+    v1::{Member, MemberHealth, StatusRequest, StatusResponse, member::Role},
+};
+
+use super::role;
+use crate::{
+    base::{
+        fail::{Failed, NO},
+        text::{duration, json_duration, short},
+    },
+    output::{
+        print::Printer,
+        rows::or_dash,
+        table::{Cell, Paint},
+    },
+};
+
+/// The members with their health.
+struct Report {
+    status: StatusResponse,
+    members: Vec<(Member, MemberHealth)>,
+}
+
+impl Report {
+    async fn fetch(client: &Client) -> Result<Self, Failed> {
+        let request = StatusRequest { include_health: true, include_state_hash: false };
+        let status = client.raw().cluster_status(request).await?;
+        if status.members.is_empty() {
+            let node = status.header.unwrap_or_default().served_by;
+            return Err(Failed::Refused(format!(
+                "node {node} has answered, and belongs to no cluster yet: its log says why"
+            )));
+        }
+        let status = first_release::complete(client, status).await;
+        let with_health = |member: &Member| (member.clone(), member.health.clone().unwrap_or_default());
+        Ok(Self { members: status.members.iter().map(with_health).collect(), status })
+    }
+
+    /// Returns the number of further voters that may fail. `None`: the healthy voters are no majority.
+    fn failure_tolerance(&self) -> Option<usize> {
+        let voters = || self.members.iter().filter(|(member, _)| member.role() == Role::Voter);
+        voters().filter(|(_, health)| health.problem.is_empty()).count().checked_sub(voters().count() / 2 + 1)
+    }
+
+    /// Returns the first problem of a member, as a sentence.
+    fn problem(&self) -> Option<String> {
+        let (member, health) = self.members.iter().find(|(_, health)| !health.problem.is_empty())?;
+        Some(format!("node {} {}", member.node_id, health.problem))
+    }
+
+    /// Returns advice if a measured round trip is too long for the timing of the replicas.
+    fn timing_advice(&self) -> Option<String> {
+        let longest = self.members.iter().filter_map(|(_, health)| duration(health.round_trip.as_ref())).max()?;
+        let made_for = duration(self.status.max_round_trip.as_ref()).filter(|made_for| longest > *made_for)?;
+        let fitting = longest.as_millis().next_multiple_of(50).min(500);
+        Some(format!(
+            "The timing is made for round trips of up to {}. If they stay this long, set raft.round_trip = \"{fitting}ms\" on every replica.\n",
+            short(made_for)
+        ))
+    }
+
+    /// Prints a document or the text, and fails with the exit code for "no" if there is a problem.
+    fn answer(&self, printer: Printer, text: &str, problem: Option<String>) -> Result<(), Failed> {
+        if printer.is_document() {
+            printer.document(&json!({
+                "ok": problem.is_none(),
+                "problem": problem,
+                "failureTolerance": self.failure_tolerance(),
+                "clusterVersion": self.status.cluster_version,
+                "members": self.members.iter().map(member_document).collect::<Value>(),
+            }))?;
+        } else {
+            printer.text(text)?;
+        }
+        problem.map_or(Ok(()), |_| Err(Failed::Reported(NO)))
+    }
+}
+
+fn member_document((member, health): &(Member, MemberHealth)) -> Value {
+    json!({
+        "nodeId": member.node_id,
+        "role": role(member.role()),
+        "healthy": health.problem.is_empty(),
+        "problem": health.problem,
+        "unchangedFor": duration(health.unchanged_for.as_ref()).map(json_duration),
+        "roundTrip": duration(health.round_trip.as_ref()).map(json_duration),
+        "version": health.version,
+        "supportedVersion": health.supported_version,
+        "neededVersion": health.needed_version,
+    })
+}
+
+/// Returns a row that begins with the node id, the role and the health of a member.
+fn row((member, health): &(Member, MemberHealth), rest: [String; 3]) -> Vec<Cell> {
+    let healthy =
+        if health.problem.is_empty() { Cell("yes".into(), Paint::Green) } else { Cell("no".into(), Paint::Red) };
+    let first = [member.node_id.to_string().into(), role(member.role()).into(), healthy];
+    first.into_iter().chain(rest.iter().map(|text| or_dash(text).into())).collect()
+}
+
+pub(super) async fn health(client: &Client, printer: Printer) -> Result<(), Failed> {
+    let report = Report::fetch(client).await?;
+    let rows = report.members.iter().map(|member @ (_, health)| {
+        let since = duration(health.unchanged_for.as_ref()).map(|time| short(Duration::from_secs(time.as_secs())));
+        let round_trip = duration(health.round_trip.as_ref()).map(|time| format!("{:.1}ms", time.as_secs_f64() * 1e3));
+        row(member, [since.unwrap_or_default(), round_trip.unwrap_or_default(), health.problem.clone()])
+    });
+    let table =
+        printer.table(&["NODE", "ROLE", "HEALTHY", "SINCE", "ROUND-TRIP", "WHY"]).print(&rows.collect::<Vec<_>>());
+    let verdict = match report.failure_tolerance() {
+        None => "The healthy voters are no majority.".to_owned(),
+        Some(0) => "The cluster stops if a healthy voter fails.".to_owned(),
+        Some(voters) => format!("The cluster survives the failure of {voters} of its healthy voters."),
+    };
+    let text = format!("{table}\n{}{verdict}\n", report.timing_advice().unwrap_or_default());
+    report.answer(printer, &text, report.problem())
+}
+
+pub(super) async fn upgrade(client: &Client, printer: Printer) -> Result<(), Failed> {
+    let report = Report::fetch(client).await?;
+    let known = |version: u32| if version == 0 { String::new() } else { version.to_string() };
+    let rows = report.members.iter().map(|member @ (_, health)| {
+        row(member, [health.version.clone(), known(health.supported_version), known(health.needed_version)])
+    });
+    let table =
+        printer.table(&["NODE", "ROLE", "HEALTHY", "VERSION", "SUPPORTS", "NEEDS"]).print(&rows.collect::<Vec<_>>());
+    let needed = report.members.iter().map(|(_, health)| health.needed_version).max().unwrap_or(0);
+    let versions = match report.status.cluster_version {
+        0 => "The cluster version is not known: a member is silent.".to_owned(),
+        version => {
+            format!("The cluster version is {version}. Every program that supports {needed} can take a member's place.")
+        }
+    };
+    let stops =
+        || (report.failure_tolerance() < Some(1)).then(|| "the cluster stops while a voter is restarted".to_owned());
+    let problem = report.problem().or_else(stops);
+    let verdict =
+        problem.as_ref().map_or_else(|| "One member can be restarted now".to_owned(), |why| format!("Wait: {why}"));
+    report.answer(printer, &format!("{table}\n{versions}\n{verdict}.\n"), problem)
+}

@@ -1,0 +1,62 @@
+//! `tenure cluster limits` and `tenure cluster log-level`.
+
+use std::{collections::BTreeMap, time::Duration};
+
+use serde_json::json;
+use tenure_client::{
+    Client,
+    v1::{SetLimitsRequest, SetLogLevelRequest, StatusRequest},
+};
+
+use crate::{
+    base::{
+        fail::Failed,
+        text::{json_duration, short, wire},
+    },
+    output::print::{Printer, note},
+};
+
+pub(super) async fn limits(
+    client: &Client,
+    printer: Printer,
+    leases: Option<u64>,
+    waiters: Option<u32>,
+) -> Result<(), Failed> {
+    let before = client.raw().cluster_status(StatusRequest::default()).await?.limits;
+    let before =
+        before.ok_or_else(|| Failed::Refused("the answering replica is too old for this: upgrade it".into()))?;
+    if leases.is_some() || waiters.is_some() {
+        let request =
+            SetLimitsRequest { leases_per_namespace: leases.unwrap_or(0), waiters_per_lease: waiters.unwrap_or(0) };
+        client.raw().set_limits(request).await?;
+    }
+    let (leases, waiters) =
+        (leases.unwrap_or(before.leases_per_namespace), waiters.unwrap_or(before.waiters_per_lease));
+    if printer.is_document() {
+        return printer.document(&json!({ "leasesPerNamespace": leases, "waitersPerLease": waiters }));
+    }
+    printer.line(&format!("a namespace may have {leases} leases, and a lease {waiters} waiters"))
+}
+
+pub(super) async fn log_level(
+    client: &Client,
+    printer: Printer,
+    level: String,
+    duration: Duration,
+) -> Result<(), Failed> {
+    let request = SetLogLevelRequest { level: level.clone(), duration: Some(wire(duration)) };
+    let answer = client.raw().set_log_level(request).await?;
+    let (changed, failed) = (answer.changed, BTreeMap::from_iter(answer.failed));
+    for (node, why) in &failed {
+        note(&format!("warning: node {node} has not confirmed the log level: {why}"));
+    }
+    if changed.is_empty() {
+        return Err(Failed::Refused("no replica has changed its log level".into()));
+    }
+    if printer.is_document() {
+        return printer.document(
+            &json!({ "level": level, "for": json_duration(duration), "changed": changed, "failed": failed }),
+        );
+    }
+    printer.line(&format!("nodes {changed:?} log at level {level} for {}", short(duration)))
+}

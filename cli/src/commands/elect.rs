@@ -1,0 +1,219 @@
+//! The `elect` command: campaigns as one candidate, and prints who the elected leader is.
+//!
+//! It does no work as the elected leader, so a loss of the lease only adds a line to its output.
+
+use rustix::process::Signal;
+use serde::Serialize;
+use tenure_client::{Client, Error, LeaderElection, LeaderWatch, Leadership};
+use tokio::time::{Duration, sleep};
+
+use crate::{
+    args::{self, Output},
+    base::{
+        clock,
+        fail::Failed,
+        text::{shown, to_the_second},
+    },
+    output::{
+        print::{Lines, Printer, note},
+        rows,
+        table::{Cell, Paint, Table},
+        view,
+    },
+    process::signals::Signals,
+};
+
+const HEADERS: &[&str] = &["TIME", "STATE", "HOLDER", "TOKEN", "DATA"];
+/// The time between two attempts to watch the election while no replica answers.
+const RETRY_DELAY: Duration = Duration::from_secs(1);
+
+/// A change of the elected leader, as a document.
+#[derive(Serialize)]
+#[serde(rename_all = "camelCase")]
+struct Change {
+    /// The time at which this process saw the change.
+    time: String,
+    state: &'static str,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    holder: Option<String>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    token: Option<u64>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    data: Option<String>,
+    /// The data in base64, if it is not UTF-8. `data` is empty then.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    data_base64: Option<String>,
+}
+
+pub(crate) async fn elect(client: &Client, printer: Printer, namespace: &str, args: args::Elect) -> Result<(), Failed> {
+    let mut builder = client.election(&args.name).namespace(namespace).duration(args.duration);
+    if let Some(holder) = &args.holder {
+        builder = builder.holder(holder);
+    }
+    if let Some(data) = &args.data {
+        builder = builder.data(data.as_bytes());
+    }
+    let election = builder.build()?;
+    let place = format!("{namespace}/{}", args.name);
+    let mut shown = Shown {
+        printer,
+        table: printer.table(HEADERS).streaming(),
+        lines: Lines::start(printer),
+        held: None,
+        last: None,
+    };
+    let mut signals = Signals::listen(&[Signal::INT, Signal::TERM, Signal::HUP])?;
+    if !args.observe {
+        note(&format!("campaigning for {place} as {}", election.holder()));
+    }
+    let mut watching = Watching { election: &election, observation: None };
+    let mut leadership: Option<Leadership> = None;
+    let result = {
+        let campaign = campaign(&election, args.observe);
+        tokio::pin!(campaign);
+        loop {
+            let led = async {
+                match &leadership {
+                    Some(leadership) => leadership.lost().await,
+                    None => std::future::pending().await,
+                }
+            };
+            tokio::select! {
+                biased;
+                _ = signals.next() => break Ok(()),
+                failed = shown.lines.failed() => break Err(failed),
+                reason = led => {
+                    note(&format!("this process does not lead any more: {reason}; it campaigns again"));
+                    leadership = None;
+                    shown.lost();
+                    campaign.set(self::campaign(&election, false));
+                }
+                elected = &mut campaign, if leadership.is_none() => match elected {
+                    Ok(elected) => {
+                        shown.elected(elected.token());
+                        leadership = Some(elected);
+                    }
+                    Err(error) => break Err(error.into()),
+                },
+                change = watching.next() => match change {
+                    Ok(leader) => shown.change(leader),
+                    Err(error) => break Err(error.into()),
+                },
+            }
+        }
+    };
+    if let Some(leadership) = leadership {
+        // This hands the lease to the next candidate.
+        leadership.resign().await?;
+        note(&format!("{place} is resigned"));
+    }
+    shown.lines.end().await;
+    result
+}
+
+async fn campaign(election: &LeaderElection, observe: bool) -> Result<Leadership, Error> {
+    if observe { std::future::pending().await } else { election.campaign().await }
+}
+
+/// A watch of the elected leader that keeps trying while no replica answers.
+struct Watching<'a> {
+    election: &'a LeaderElection,
+    observation: Option<LeaderWatch>,
+}
+
+impl Watching<'_> {
+    /// Returns the next elected leader, or `None` if nobody leads. Cancel-safe.
+    async fn next(&mut self) -> Result<Option<tenure_client::Leader>, Error> {
+        loop {
+            let told = match &mut self.observation {
+                Some(observation) => observation.next().await,
+                None => match self.election.observe().await {
+                    Ok(observation) => {
+                        self.observation = Some(observation);
+                        continue;
+                    }
+                    Err(error) => Err(error),
+                },
+            };
+            match told {
+                Err(error) if matches!(error, Error::NotApplied(_) | Error::OutcomeUnknown(_)) => {
+                    note(&format!("still trying: {error}"));
+                    sleep(RETRY_DELAY).await;
+                }
+                told => return told,
+            }
+        }
+    }
+}
+
+/// The output of the command: a row or document for each change.
+struct Shown {
+    printer: Printer,
+    table: Table,
+    lines: Lines,
+    /// The token with which this process leads. The holder name is no proof, because another process may use it, too.
+    held: Option<u64>,
+    /// The elected leader that the cluster reported last.
+    last: Option<tenure_client::Leader>,
+}
+
+impl Shown {
+    /// Notes that this process leads now.
+    fn elected(&mut self, token: u64) {
+        self.held = Some(token);
+        // If the watch has not reported this leader yet, `change` prints the row later.
+        if let Some(leader) = self.last.clone().filter(|leader| leader.token == token) {
+            self.show("ELECTED", Some(leader));
+        }
+    }
+
+    /// Notes that this process does not lead any more, and that the next elected leader is not known yet.
+    fn lost(&mut self) {
+        let leads_as_shown = self.last.as_ref().is_some_and(|leader| self.held == Some(leader.token));
+        self.held = None;
+        if leads_as_shown {
+            self.show("LOST", None);
+        }
+    }
+
+    fn change(&mut self, leader: Option<tenure_client::Leader>) {
+        self.last.clone_from(&leader);
+        let state = match &leader {
+            None => "VACANT",
+            Some(leader) if self.held == Some(leader.token) => "ELECTED",
+            Some(_) => "LED",
+        };
+        self.show(state, leader);
+    }
+
+    fn show(&mut self, state: &'static str, leader: Option<tenure_client::Leader>) {
+        let time = to_the_second(clock::now());
+        let data = leader.as_ref().map(|leader| leader.data.as_slice()).filter(|data| !data.is_empty());
+        let text = data.and_then(|data| std::str::from_utf8(data).ok()).map(str::to_owned);
+        let base64 = data.filter(|_| text.is_none()).map(view::base64);
+        let token = leader.as_ref().map(|leader| leader.token);
+        let holder = leader.map(|leader| leader.holder);
+        self.lines.text(match self.printer.output {
+            Some(Output::Json | Output::Yaml) => {
+                self.printer.one(&Change { time, state, holder, token, data: text, data_base64: base64 })
+            }
+            Some(Output::Name) => shown(&holder.unwrap_or_else(rows::dash)).into_owned() + "\n",
+            None | Some(Output::Table | Output::Wide) => {
+                let paint = match state {
+                    "ELECTED" => Paint::Green,
+                    "VACANT" | "LOST" => Paint::Red,
+                    _ => Paint::Plain,
+                };
+                let token = token.map_or_else(rows::dash, |token| token.to_string());
+                let data = text.or(base64).unwrap_or_else(rows::dash);
+                self.table.print(&[vec![
+                    time.into(),
+                    Cell(state.into(), paint),
+                    holder.unwrap_or_else(rows::dash).into(),
+                    token.into(),
+                    data.into(),
+                ]])
+            }
+        });
+    }
+}

@@ -1,0 +1,280 @@
+//! Watches over the lease and the command of `tenure exec`, from the start of the command until nothing of it is left.
+//!
+//! **Invariant**: a signal that was sent proves nothing. A command that was made to end has ended only when the kernel
+//! has none of its processes any more, and until then the lease is neither released nor left to run out.
+
+use std::{os::unix::process::ExitStatusExt as _, pin::pin, process::ExitStatus, time::Duration};
+
+use rustix::process::Signal;
+use tenure_client::{Client, Lease, LostReason, clock::Readings};
+use tokio::time::sleep;
+
+use super::{
+    MAX_SLEEP,
+    guard::Guard,
+    stop_before,
+    survivors::{DYING_TIME, NOTICE_DELAY, Notes, keep, poll_interval},
+};
+use crate::{
+    args,
+    base::clock,
+    process::{
+        child::Child,
+        signals::{ENDING, Signals},
+        tree::Process,
+    },
+};
+
+/// The part of `--stop-before` (one fifth) that is left when KILL is sent, so that KILL takes effect before somebody
+/// else can hold the lease.
+const KILL_SHARE: u32 = 5;
+const MAX_KILL_TIME: Duration = Duration::from_millis(500);
+/// The time that processes which the command left behind have to clean up after TERM, with the lease still held.
+const CLEANUP_TIMEOUT: Duration = Duration::from_secs(10);
+/// The time after which a process group that got another signal gets TERM, too. Background processes of a shell ignore
+/// INT, for example.
+const TERM_DELAY: Duration = Duration::from_secs(2);
+/// The time that processes have to follow a command that ended by itself, before they count as left in the background.
+const FOLLOW_TIME: Duration = Duration::from_millis(100);
+
+#[derive(Debug)]
+pub(super) enum Ended {
+    /// The command has ended under its lease.
+    Held(ExitStatus),
+    /// The lease was lost. `how` says what became of the command, as the rest of a sentence about it.
+    Lost { reason: LostReason, how: &'static str },
+}
+
+/// A command under its lease, and what has happened to both so far.
+pub(super) struct Attendant<'a> {
+    lease: &'a Lease,
+    place: &'a str,
+    args: &'a args::Exec,
+    child: Child,
+    guard: Guard,
+    notes: Notes,
+    lost: Option<LostReason>,
+    /// The time at which the command was first made to end, for whatever reason.
+    stopping: Option<Readings>,
+    /// The first signal that this process passed on and that asks the command to end, with its time.
+    asked: Option<(Signal, Readings)>,
+    killed: Option<Readings>,
+    ended: Option<(ExitStatus, Readings)>,
+    term_sent: bool,
+    /// True if a process has refused a signal, or has outlasted KILL.
+    resisted: bool,
+    has_named_survivors: bool,
+    /// True if the cluster has said that the hold is over, so that no renewal can keep it.
+    is_over: bool,
+}
+
+fn since(then: Readings) -> Duration {
+    clock::readings().elapsed_max(then)
+}
+
+impl<'a> Attendant<'a> {
+    pub(super) fn new(lease: &'a Lease, place: &'a str, args: &'a args::Exec, child: Child) -> Self {
+        Self {
+            lease,
+            place,
+            args,
+            child,
+            guard: Guard::new(lease.token()),
+            notes: Notes::default(),
+            lost: None,
+            stopping: None,
+            asked: None,
+            killed: None,
+            ended: None,
+            term_sent: false,
+            resisted: false,
+            has_named_survivors: false,
+            is_over: false,
+        }
+    }
+
+    /// Returns when the command has ended, with all of its processes that must end with it.
+    pub(super) async fn run(mut self, client: &Client, signals: &mut Signals) -> Ended {
+        let mut keeping = pin!(keep(client, self.lease.token(), self.args.duration));
+        let ended = loop {
+            // Must come first: this process may have been stopped for an hour.
+            self.stop_if_due();
+            if let Some(status) = self.status_if_done() {
+                break self.outcome(status);
+            }
+            self.guard.ensure(&mut self.child, &mut self.notes);
+            self.look_for_survivors();
+            let pause = self.pause();
+            tokio::select! {
+                biased;
+                _ = self.lease.lost(), if self.lost.is_none() => {}
+                signal = signals.next() => {
+                    // Staying keeps no lease any more.
+                    let may_leave = self.is_over && self.has_named_survivors;
+                    if let Some(reason) = self.lost.clone().filter(|_| may_leave && ENDING.contains(&signal)) {
+                        self.look_for_survivors();
+                        break Ended::Lost { reason, how: "could not be stopped, and a part of it still runs" };
+                    }
+                    self.handle(signal);
+                }
+                () = &mut keeping, if self.lost.is_some() && self.resisted && !self.is_over => self.is_over = true,
+                () = sleep(pause.unwrap_or_default()), if pause.is_some() => {}
+            }
+        };
+        self.child.dismiss_guard();
+        ended
+    }
+
+    /// Returns how long before the deadline KILL is sent.
+    fn kill_before(&self) -> Duration {
+        (stop_before(self.args) / KILL_SHARE).min(MAX_KILL_TIME)
+    }
+
+    /// Sends TERM when the lease is lost, and KILL when the time to stop is over.
+    fn stop_if_due(&mut self) {
+        if self.lost.is_none() && !self.lease.is_held() {
+            let reason = self.lease.lost_reason().unwrap_or(LostReason::NotRenewed(None));
+            self.is_over = matches!(reason, LostReason::Ended { .. });
+            self.lost = Some(reason);
+            self.stopping.get_or_insert_with(clock::readings);
+            if self.lease.remaining() > self.kill_before() {
+                self.child.signal(Signal::TERM);
+                // A stopped process handles TERM only after it is continued.
+                self.child.signal(Signal::CONT);
+            }
+        }
+        let too_late = self.lost.is_some() && self.lease.remaining() <= self.kill_before();
+        let too_long = self.asked.zip(self.args.kill_after).is_some_and(|((_, at), limit)| since(at) >= limit);
+        let cleans_up = self.ended.zip(self.stopping).map(|((_, ended), stopping)| since(ended).min(since(stopping)));
+        let never_ends = self.lost.is_none() && cleans_up.is_some_and(|time| time >= CLEANUP_TIMEOUT);
+        if too_late || too_long || never_ends {
+            self.killed.get_or_insert_with(clock::readings);
+        }
+        if self.killed.is_some() {
+            // Repeated, because processes that were being started were missed.
+            self.child.kill();
+        }
+    }
+
+    /// Returns the exit status of the command if there is nothing more to wait for.
+    fn status_if_done(&mut self) -> Option<ExitStatus> {
+        if self.ended.is_none() {
+            let status = self.child.poll().unwrap_or_else(|error| {
+                self.notes.say(format!("cannot learn whether the command runs ({error}), so it is killed"));
+                self.killed = Some(clock::readings());
+                Some(ExitStatus::from_raw(Signal::KILL.as_raw()))
+            })?;
+            self.ended = Some((status, clock::readings()));
+            // Somebody else has ended the command: with Ctrl-C at the terminal that it had, or with `kill`.
+            if status.signal().is_some() {
+                self.stopping.get_or_insert_with(clock::readings);
+            }
+        }
+        let (status, at) = self.ended?;
+        if !self.child.leaves_something() {
+            return Some(status);
+        }
+        if self.stopping.is_none() {
+            return (since(at) >= FOLLOW_TIME && self.leaves_in_background()).then_some(status);
+        }
+        // This comes after the end of the command itself. A command that passes signals on, as `tenure exec` does,
+        // would otherwise signal its own processes a second time.
+        self.child.terminate_rest();
+        let group_needs_term = match self.asked {
+            Some((signal, _)) => signal != Signal::TERM && since(at) >= TERM_DELAY,
+            None => self.lost.is_none(),
+        };
+        if group_needs_term && !std::mem::replace(&mut self.term_sent, true) {
+            self.child.signal(Signal::TERM);
+        }
+        None
+    }
+
+    /// Names the processes that a command has left when it ended by itself, and tells whether they go on without the
+    /// lease. Work of another user is waited for, unless it has become a daemon with a session of its own.
+    fn leaves_in_background(&mut self) -> bool {
+        let (left, place) = (self.child.processes(), self.place);
+        let waits =
+            self.args.wait_for_all || left.iter().any(|left| left.refuses_signals() && left.is_in_our_session());
+        // The last process may just have ended.
+        if left.is_empty() && !self.child.leaves_something() {
+            return true;
+        }
+        if !waits && !self.args.quiet {
+            let heading = format!(
+                "the command has left processes, which go on without {place}; --wait-for-all holds it for them:"
+            );
+            self.notes.name(&heading, &left);
+        } else if waits && !(self.args.quiet && self.args.wait_for_all) {
+            self.notes.name(&format!("the command has left processes; {place} is held until they have ended:"), &left);
+        }
+        !waits
+    }
+
+    /// Names the processes that cannot be made to end, or that keep this process from being stopped.
+    fn look_for_survivors(&mut self) {
+        let place = self.place;
+        if let Some(running) = self.child.take_unstoppable() {
+            self.notes
+                .name(&format!("not stopped, because a part of the command would run on without {place}:"), &running);
+        }
+        let Some(stopping) = self.stopping else { return };
+        let (left, dying) = (self.child.processes(), self.killed.map_or(Duration::ZERO, since));
+        let refuses = left.iter().any(Process::refuses_signals);
+        self.resisted |= refuses || dying >= DYING_TIME;
+        if (dying >= NOTICE_DELAY || (refuses && since(stopping) >= NOTICE_DELAY)) && self.child.may_run(&left) {
+            self.has_named_survivors = true;
+            let lease = match &self.lost {
+                None => "is held until that has ended".to_owned(),
+                Some(reason) if self.is_over => format!("is lost ({reason}), so somebody else may be running, too"),
+                Some(reason) => format!("may be lost ({reason}), and is renewed if that is still possible"),
+            };
+            self.notes
+                .name(&format!("a part of the command cannot be stopped and still runs; {place} {lease}:"), &left);
+        }
+    }
+
+    /// Returns the time until the next look, or `None` if only a signal or the loss of the lease calls for one.
+    fn pause(&self) -> Option<Duration> {
+        if let Some(killed) = self.killed {
+            return Some(poll_interval(since(killed)));
+        }
+        let until_kill = self.lost.as_ref().map(|_| self.lease.remaining().saturating_sub(self.kill_before()));
+        let until_late = self.asked.zip(self.args.kill_after).map(|((_, at), limit)| limit.saturating_sub(since(at)));
+        let deadlines = until_kill.into_iter().chain(until_late).map(|until| until.min(MAX_SLEEP));
+        let look = self.ended.map(|(_, at)| at).or(self.stopping).map(|at| poll_interval(since(at)));
+        deadlines.chain(look).chain(self.child.waits_for_terminal().then_some(NOTICE_DELAY)).min()
+    }
+
+    fn handle(&mut self, signal: Signal) {
+        match signal {
+            Signal::CHILD => {}
+            Signal::TSTP => self.child.suspend(),
+            Signal::CONT if self.lease.is_held() => self.child.resume(),
+            Signal::CONT => {}
+            signal => {
+                if ENDING.contains(&signal) {
+                    self.asked.get_or_insert((signal, clock::readings()));
+                    self.stopping.get_or_insert_with(clock::readings);
+                }
+                if !self.child.signal(signal) && !ENDING.contains(&signal) {
+                    let heading = format!("signal {} was not passed on to the command:", signal.as_raw());
+                    self.notes.name(&heading, &self.child.processes());
+                }
+            }
+        }
+    }
+
+    fn outcome(&self, status: ExitStatus) -> Ended {
+        let Some(reason) = self.lost.clone() else { return Ended::Held(status) };
+        let how = match self.killed {
+            Some(at) if self.child.has_refused_kill() || since(at) >= NOTICE_DELAY => {
+                "could not be stopped in time, and has ended only now"
+            }
+            Some(_) => "was killed",
+            None if self.resisted => "has ended",
+            None => "was stopped with TERM",
+        };
+        Ended::Lost { reason, how }
+    }
+}

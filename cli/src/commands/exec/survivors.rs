@@ -1,0 +1,118 @@
+//! Deals with processes of the command that go on although they should have ended: names them, and keeps the lease for
+//! them after its guard has given it up.
+//!
+//! **Invariant**: no code here blocks the thread that renews the lease.
+
+use std::{collections::HashSet, sync::mpsc, thread, time::Duration};
+
+use nix::sys::signal::{SigSet, Signal as Named};
+use rustix::process::Pid;
+use tenure_client::{
+    Client,
+    v1::{RenewItem, renew_result::Result as Renewal},
+};
+use tokio::time::sleep;
+
+use crate::{base::text::shown, output::print::note, process::tree::Process};
+
+/// The time that processes have to end, after a signal or an attempt at one, before they are named.
+pub(super) const NOTICE_DELAY: Duration = Duration::from_secs(1);
+/// The time after KILL at which processes that are left need the lease. Others are gone by then.
+pub(super) const DYING_TIME: Duration = Duration::from_millis(50);
+/// The time between two looks at a process group that should end. The kernel does not report when a group is empty.
+const POLL_INTERVAL: Duration = Duration::from_millis(10);
+/// The time between two looks once the processes have stayed for long.
+const SLOW_POLL_INTERVAL: Duration = Duration::from_millis(500);
+/// The time between a renewal that has failed and the next one.
+const RETRY_DELAY: Duration = Duration::from_millis(100);
+/// The number of processes that one message names.
+const MAX_NAMED: usize = 32;
+/// The number of messages that may wait for a reader of stderr.
+const MAX_UNWRITTEN: usize = 16;
+/// The time that the last messages have to be written.
+const FLUSH_TIMEOUT: Duration = Duration::from_secs(1);
+
+/// Returns the time until the next look at processes that should have ended this long ago.
+pub(super) fn poll_interval(waited: Duration) -> Duration {
+    if waited < 2 * NOTICE_DELAY { POLL_INTERVAL } else { SLOW_POLL_INTERVAL }
+}
+
+/// Renews a hold by its token. Returns only when the cluster says that the hold has ended.
+///
+/// A holder gives a lease up before the cluster ends it, so a renewal may still succeed. That does not make the work
+/// safe again, but it keeps the next holder waiting.
+pub(super) async fn keep(client: &Client, token: u64, duration: Duration) {
+    loop {
+        let answer = client.raw().renew(vec![RenewItem { token, ..RenewItem::default() }]).await;
+        match answer.ok().and_then(|answer| answer.results.into_iter().next()?.result) {
+            Some(Renewal::Lost(_)) => return,
+            Some(Renewal::Renewed(_)) => sleep(duration / 3).await,
+            None => sleep(RETRY_DELAY).await,
+        }
+    }
+}
+
+/// Writes the messages about a running command on a thread of its own, because its stderr may be full.
+#[derive(Debug, Default)]
+pub(super) struct Notes {
+    /// The queue of the thread, and a channel that disconnects when it has ended. `None`: nothing was said yet.
+    writer: Option<(mpsc::SyncSender<String>, mpsc::Receiver<()>)>,
+    /// The heading of the last list of processes.
+    heading: String,
+    /// The processes in that list.
+    named: HashSet<Pid>,
+}
+
+impl Notes {
+    pub(super) fn say(&mut self, text: String) {
+        let (queue, _) = self.writer.get_or_insert_with(|| {
+            let ((queue, texts), (end, ended)) = (mpsc::sync_channel::<String>(MAX_UNWRITTEN), mpsc::channel());
+            // Without the thread the messages are lost, but the command stays under control.
+            let _ = thread::Builder::new().spawn(move || {
+                let _end: mpsc::Sender<()> = end;
+                // The command may have the terminal, which would then stop this process for writing (`stty tostop`).
+                let _ = SigSet::from(Named::SIGTTOU).thread_block();
+                texts.iter().for_each(|text| note(&text));
+            });
+            (queue, ended)
+        });
+        let _ = queue.try_send(text);
+    }
+
+    /// Lists processes under a heading, unless the last list had this heading and one of them.
+    pub(super) fn name(&mut self, heading: &str, processes: &[Process]) {
+        let is_same = processes.is_empty() || processes.iter().any(|process| self.named.contains(&process.pid));
+        if self.heading != heading || !is_same {
+            heading.clone_into(&mut self.heading);
+            self.named = processes.iter().map(|process| process.pid).collect();
+            self.say(format!("{heading}{}", list(processes)));
+        }
+    }
+}
+
+impl Drop for Notes {
+    /// Waits for the last messages. This blocks the thread, since the command has ended.
+    fn drop(&mut self) {
+        if let Some((queue, ended)) = self.writer.take() {
+            drop(queue);
+            let _ = ended.recv_timeout(FLUSH_TIMEOUT);
+        }
+    }
+}
+
+/// Returns a line for each process, each after a line break.
+fn list(processes: &[Process]) -> String {
+    if processes.is_empty() {
+        return "\n  a process that /proc does not show".to_owned();
+    }
+    let line = |process: &Process| {
+        let name = process.name().map_or_else(|| "hidden in /proc".to_owned(), |name| shown(&name).into_owned());
+        let why = if process.refuses_signals() { ", which this user may not signal" } else { "" };
+        format!("\n  process {} ({name}){why}", process.pid.as_raw_nonzero())
+    };
+    let mut text: String = processes.iter().take(MAX_NAMED).map(line).collect();
+    if processes.len() > MAX_NAMED {
+        text.push_str(&format!("\n  and {} more", processes.len() - MAX_NAMED));
+    }
+    text
+}

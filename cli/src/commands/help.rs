@@ -1,0 +1,151 @@
+//! The text below the options in `--help`: examples, exit codes and what else the options do not say.
+
+pub(crate) const EXIT_CODES: &str = "\
+Exit codes:
+  0    success
+  1    refused: the lease is held by somebody else, lost or not found; nothing changed
+  2    the command, a value or a manifest is wrong
+  3    no replica could do it in time; nothing changed, so it is safe to try again
+  4    unknown: it may or may not have happened; look before you try again
+  130  interrupted
+`tenure exec` exits with the exit code of its command: see `tenure exec --help`.";
+
+pub(crate) const GET: &str = "\
+Examples:
+  tenure get report-job                         Show one lease
+  tenure get report-job -o json | jq .status    Show all that is known about it
+  tenure get report-job -w                      Show it, and then its changes
+  tenure get -A -l app=reports                  Select leases by label, in every namespace";
+pub(crate) const LIST: &str = "\
+Examples:
+  tenure list -A                                Show all leases of the cluster
+  tenure list -n jobs -o yaml > jobs.yaml       Export a namespace for `tenure apply`";
+pub(crate) const ACQUIRE: &str = "\
+Examples:
+  TOKEN=$(tenure acquire report-job --duration 60s)    Take the lease for a minute
+  tenure renew report-job --token $TOKEN               Hold it for another minute
+  tenure release report-job --token $TOKEN             Give it back
+  tenure acquire report-job --wait 30s                 Wait for it if somebody else holds it
+`tenure exec` does all of this around a command.";
+pub(crate) const RENEW: &str = "\
+Examples:
+  tenure renew report-job --token $TOKEN --duration 5m
+  tenure renew report-job --token $TOKEN --data 'step 2 of 5'";
+pub(crate) const REVOKE: &str = "\
+Example:
+  tenure revoke report-job
+The old holder may go on until its next renewal, or until its deadline if it cannot reach the cluster.
+Until then only the fencing token protects a resource.";
+pub(crate) const TOP: &str = "\
+Examples:
+  tenure top -A                                 Show the leases of every namespace
+  tenure top -l tenure.dev/kind=election        Show elections only
+Tab gives the whole screen to one part after the other, and q quits.";
+pub(crate) const MCP: &str = r#"Example, for the configuration of the program that runs the agent:
+  {"mcpServers": {"tenure": {"command": "tenure", "args": ["mcp", "-n", "agents"]}}}
+The tools are claim, renew, release, who, wait and list. Claims are released when stdin closes, and on TERM."#;
+pub(crate) const RELEASE: &str = "\
+Examples:
+  tenure release report-job --token $TOKEN
+  tenure release report-job --request-id 7f3a --holder worker-1    End a request whose token never arrived";
+pub(crate) const WATCH: &str = "\
+Examples:
+  tenure watch -A                               Print every change in the cluster
+  tenure watch report-job -o json               Print the changes of one lease, one JSON document a line";
+pub(crate) const APPLY: &str = "\
+Examples:
+  tenure apply -f leases.yaml
+  tenure list -o yaml | tenure apply -f -              Restore labels, annotations and retention; nobody holds a lease by it
+  kubectl get leases -A -o yaml | tenure apply -f -    Copy the leases of a Kubernetes cluster";
+pub(crate) const ELECT: &str = "\
+Examples:
+  tenure elect main --data 10.0.0.7:8080        Campaign, and lead until Ctrl-C
+  tenure elect main --observe                   Print who leads
+To run a command on the elected leader only: tenure exec main -- CMD...";
+pub(crate) const HEARTBEAT: &str = "\
+Examples:
+  tenure heartbeat                              Send heartbeats under this machine's host name
+  tenure heartbeat node-1 --label zone=a        Name and label the node
+  tenure nodes -w                               Print which nodes are alive";
+pub(crate) const KUBECONFIG: &str = "\
+Examples:
+  tenure kubeconfig > tenure.kubeconfig
+  kubectl --kubeconfig tenure.kubeconfig get leases -A
+The file names the certificates of this command line by their paths, and has no secrets.";
+pub(crate) const CAN: &str = "\
+Examples:
+  tenure can acquire report-job                 Ask about one lease
+  tenure can watch -A                           Ask about the leases of every namespace
+
+Exit codes:
+  0    yes
+  1    no
+  The others are those of `tenure --help`.";
+pub(crate) const CONTEXT_ADD: &str = "\
+Example:
+  tenure context add prod --endpoints a.example:7400,b.example:7400 --ca ca.pem --cert me.pem --key me.key -n payments
+Options of a command line and of the environment win over those of the context.
+Contexts are in tenure/config.toml, in the folder $XDG_CONFIG_HOME or ~/.config.";
+pub(crate) const COMPLETIONS: &str = "\
+Example:
+  source <(tenure completions bash)";
+pub(crate) const EXEC: &str = "\
+Examples:
+  tenure exec nightly-report -- ./report.sh             Wait for the lease, then run the command
+  tenure exec nightly-report --no-wait -- ./report.sh   Run the command unless it runs elsewhere
+
+The command gets TENURE_TOKEN, TENURE_LEASE (NAMESPACE/NAME) and TENURE_HOLDER in its environment.
+While no replica answers, `tenure exec` keeps trying; with --no-wait it gives up after --timeout.
+
+Exit codes:
+  Exit code of the command; 128+N if signal N ended the command or the wait
+  121  not run: somebody else holds the lease (see --conflict-exit-code)
+  122  the lease was lost, and the command was stopped
+  125  not run: no replica answered in time, or a value is wrong
+  126  the command cannot be executed
+  127  the command was not found";
+
+#[cfg(test)]
+mod tests {
+    use std::collections::BTreeSet;
+
+    use clap::CommandFactory as _;
+
+    use crate::{args::Cli, base::hint::flags_in};
+
+    const PAGE: &str = include_str!("../../../docs/cli.md");
+
+    /// Returns a row of the table of commands for each command that can be typed.
+    fn rows(command: &clap::Command, path: &str) -> Vec<String> {
+        let commands =
+            command.get_subcommands().filter(|command| !command.is_hide_set() && command.get_name() != "help");
+        let row = |command: &clap::Command| {
+            let path = format!("{path} {}", command.get_name());
+            if command.has_subcommands() {
+                return rows(command, &path);
+            }
+            vec![format!("| `{path}` | {} |", command.get_about().expect("every command has a help text"))]
+        };
+        commands.flat_map(row).collect()
+    }
+
+    #[test]
+    fn docs_list_every_command_with_its_help_text() {
+        let rows = rows(&Cli::command(), "tenure").join("\n");
+        assert!(PAGE.contains(&rows), "replace the table of commands in docs/cli.md by these rows:\n{rows}");
+    }
+
+    #[test]
+    fn every_flag_in_the_docs_exists() {
+        let mut command = Cli::command();
+        command.build();
+        let mut known = BTreeSet::new();
+        let mut commands = vec![&command];
+        while let Some(command) = commands.pop() {
+            known.extend(command.get_arguments().filter_map(|arg| Some(format!("--{}", arg.get_long()?))));
+            commands.extend(command.get_subcommands());
+        }
+        let unknown: Vec<_> = flags_in(PAGE).filter(|flag| !known.contains(*flag) && flag.starts_with("--")).collect();
+        assert!(unknown.is_empty(), "docs/cli.md names flags that no command has: {unknown:?}");
+    }
+}

@@ -1,0 +1,413 @@
+//! The commands `acquire`, `renew`, `release` and `delete`. Each makes one change; none of them keeps a lease alive.
+//!
+//! **Invariant**: a command that fails leaves no lease behind that its caller does not know about.
+
+use std::time::Duration;
+
+use crate::{
+    args::{self, Output},
+    base::{
+        clock,
+        fail::{Failed, Tally},
+        hint,
+        text::{duration, json_duration, short, wire},
+    },
+    commands::read::names,
+    output::{
+        print::{Printer, goes_nowhere, note},
+        rows, view,
+    },
+    process::{
+        leave,
+        signals::{ENDING, Signals},
+    },
+};
+use serde::Serialize;
+use tenure_client::{
+    AcquireStream, Client, Error,
+    v1::{
+        self, AcquireRequest, AcquireResponse, DeleteRequest, GetRequest, ReleaseRequest, RenewItem,
+        acquire_response::Result as Answer, hold::EndReason, lease::State, release_response::Outcome,
+        renew_result::Result as Renewal,
+    },
+};
+
+#[derive(Serialize)]
+#[serde(rename_all = "camelCase")]
+struct Acquired {
+    token: u64,
+    request_id: String,
+    lease: view::Lease,
+}
+
+#[derive(Serialize)]
+#[serde(rename_all = "camelCase")]
+struct Renewed {
+    token: u64,
+    #[serde(serialize_with = "optional_duration")]
+    duration: Option<Duration>,
+    #[serde(serialize_with = "optional_duration")]
+    renew_within: Option<Duration>,
+}
+
+fn optional_duration<S: serde::Serializer>(duration: &Option<Duration>, to: S) -> Result<S::Ok, S::Error> {
+    duration.map(json_duration).serialize(to)
+}
+
+#[derive(Serialize)]
+#[serde(rename_all = "camelCase")]
+struct Released {
+    outcome: &'static str,
+    lease: Option<view::Lease>,
+}
+
+pub(crate) fn host_name() -> String {
+    let name = rustix::system::uname().nodename().to_string_lossy().into_owned();
+    if name.is_empty() { "localhost".into() } else { name }
+}
+
+pub(crate) async fn acquire(
+    client: &Client,
+    printer: Printer,
+    namespace: &str,
+    args: args::Acquire,
+) -> Result<(), Failed> {
+    let place = format!("{namespace}/{}", args.name);
+    let holder = args.holder.unwrap_or_else(host_name);
+    let request = AcquireRequest {
+        namespace: namespace.into(),
+        name: args.name.clone(),
+        holder: holder.clone(),
+        duration: Some(wire(args.duration)),
+        request_id: args.request_id.unwrap_or_default(),
+        wait_for: args.wait.filter(|_| !args.no_wait).map(wire),
+        reclaim: args.reclaim,
+        holder_data: args.data.unwrap_or_default().into_bytes().into(),
+        retention: args.retention.map(wire),
+        labels: args.labels.into_iter().collect(),
+        annotations: Default::default(),
+    };
+    let mut signals = Signals::listen(ENDING)?;
+    let mut acquiring = client.raw().acquire(request);
+    let asked = Asked { place: &place, holder: &holder, wait: args.wait };
+    let decision = tokio::select! {
+        decision = decide(client, &mut acquiring, &asked) => decision,
+        _ = signals.next() => Err(Failed::Interrupted),
+    };
+    let request_id = acquiring.request_id().to_owned();
+    let lease = match decision {
+        Ok(lease) => lease,
+        Err(Failed::Interrupted) => {
+            // The caller gets no token, so nothing that this request was granted may be left.
+            let left = format!("whatever it got runs out within {}", short(args.duration));
+            leave::give_up(&place, &left, acquiring.give_up(), &mut signals).await;
+            return Err(Failed::Interrupted);
+        }
+        Err(failed) => {
+            if let Failed::Client(Error::OutcomeUnknown(_)) = failed {
+                note(&format!(
+                    "to make sure that it does not hold the lease, run: tenure release {} -n {namespace} --holder {holder} --request-id {request_id}",
+                    args.name
+                ));
+            }
+            return Err(failed);
+        }
+    };
+    let printed = match printer.output {
+        None => printer.line(&lease.token.to_string()),
+        Some(Output::Name) => printer.line(&format!("lease/{}", lease.name)),
+        Some(Output::Json | Output::Yaml) => {
+            printer.document(&Acquired { token: lease.token, request_id, lease: view::Lease::from(&lease) })
+        }
+        Some(Output::Table | Output::Wide) => {
+            let headers = if printer.is_wide() { rows::LEASE_WIDE } else { rows::LEASE };
+            printer.text(&printer.table(headers).print(&[rows::lease(&lease, printer.is_wide(), clock::now(), false)]))
+        }
+    };
+    match printed {
+        Err(Failed::Output(error)) => {
+            return Err(take_back(client, namespace, &place, &lease, args.duration, &error).await);
+        }
+        printed => printed?,
+    }
+    let with_token = if goes_nowhere() { format!(" with token {}", lease.token) } else { String::new() };
+    if printer.output.is_none() || !with_token.is_empty() {
+        note(&format!("{place} acquired{with_token}: {holder} holds it for {}, unless renewed", short(args.duration)));
+    }
+    Ok(())
+}
+
+/// Releases a lease whose token could not be printed, since nobody else could renew or release it.
+async fn take_back(
+    client: &Client,
+    namespace: &str,
+    place: &str,
+    lease: &v1::Lease,
+    duration: Duration,
+    error: &std::io::Error,
+) -> Failed {
+    let request = ReleaseRequest {
+        namespace: namespace.into(),
+        name: lease.name.clone(),
+        token: lease.token,
+        ..Default::default()
+    };
+    match client.raw().release(request).await {
+        Ok(_) => Failed::NotDone(format!(
+            "the token could not be printed: {error}\n  {place} was granted and is released again: nothing is held"
+        )),
+        Err(failed) => Failed::Unknown(format!(
+            "the token could not be printed: {error}\n  {place} is held by {} with token {} for {} more at most, as it could not be released: {failed}",
+            lease.holder,
+            lease.token,
+            short(duration)
+        )),
+    }
+}
+
+/// The parts of a request that messages name.
+pub(crate) struct Asked<'a> {
+    pub(crate) place: &'a str,
+    pub(crate) holder: &'a str,
+    pub(crate) wait: Option<Duration>,
+}
+
+/// Waits until the lease is granted or denied, and prints positions in the queue. A grant from the queue is claimed by
+/// a first renewal.
+async fn decide(client: &Client, acquiring: &mut AcquireStream, asked: &Asked<'_>) -> Result<v1::Lease, Failed> {
+    let place = asked.place;
+    let mut last_position = 0;
+    loop {
+        let answer: AcquireResponse =
+            acquiring.next().await?.expect("a decision returns before the stream can say that it is over");
+        match answer.result {
+            Some(Answer::Queued(queued)) => {
+                let lease = queued.lease.unwrap_or_default();
+                if queued.position != last_position {
+                    last_position = queued.position;
+                    note(&format!(
+                        "waiting for {place}: position {last_position}, held by {}",
+                        rows::or_dash(&lease.holder)
+                    ));
+                }
+            }
+            Some(Answer::Granted(granted)) => {
+                let lease = granted.lease.unwrap_or_default();
+                if granted.must_renew {
+                    renewed(client, place, RenewItem { token: lease.token, ..Default::default() }).await?;
+                }
+                return Ok(lease);
+            }
+            Some(Answer::Denied(denied)) => {
+                return Err(Failed::Refused(self::denied(client, asked, denied.lease.unwrap_or_default()).await));
+            }
+            Some(Answer::Ended(ended)) => {
+                let reason = view::reason(ended.reason()).unwrap_or("UNKNOWN");
+                return Err(Failed::Refused(format!(
+                    "{place}: the request with this id has ended ({reason}, token {}) and cannot be granted again\n  change --request-id",
+                    ended.token
+                )));
+            }
+            None => {}
+        }
+    }
+}
+
+/// Returns a message that names the holder, the time that is left, and the flags that would help.
+pub(crate) async fn denied(client: &Client, asked: &Asked<'_>, mut lease: v1::Lease) -> String {
+    let place = asked.place;
+    if lease.expires_in.is_none() && lease.state() == State::Held {
+        let request = GetRequest {
+            namespace: lease.namespace.clone(),
+            name: lease.name.clone(),
+            stale: true,
+            ..Default::default()
+        };
+        // This is for the message only. If somebody else holds the lease by now, that holder is the one to name.
+        lease = client.raw().get(request).await.ok().and_then(|answer| answer.lease).unwrap_or(lease);
+    }
+    let waited = asked.wait.map_or_else(String::new, |wait| format!("after a wait of {} ", short(wait)));
+    if lease.state() != State::Held {
+        return format!("{waited}{place} was not granted: another waiter was first\n  make --wait longer");
+    }
+    let left = duration(lease.expires_in.as_ref())
+        .map_or_else(String::new, |left| format!(" for another {} unless renewed", short(left)));
+    let mut text = format!("{waited}{place} is held by {} (token {}){left}", lease.holder, lease.token);
+    text.push_str(if asked.wait.is_some() {
+        "\n  make --wait longer"
+    } else {
+        "\n  --wait 30s waits for it in the queue"
+    });
+    if lease.holder == asked.holder {
+        text.push_str("; --reclaim takes it over, because its holder has the same name");
+    }
+    text
+}
+
+/// Renews the lease of one token once.
+async fn renewed(client: &Client, place: &str, item: RenewItem) -> Result<Renewed, Failed> {
+    let token = item.token;
+    let answer = client.raw().renew(vec![item]).await?;
+    let renew_within = duration(answer.renew_within.as_ref());
+    match answer.results.into_iter().next().and_then(|result| result.result) {
+        Some(Renewal::Renewed(v1::Renewed { data_error: Some(error), .. })) => Err(unpublished(place, &error)),
+        Some(Renewal::Renewed(renewed)) => {
+            Ok(Renewed { token, duration: duration(renewed.duration.as_ref()), renew_within })
+        }
+        Some(Renewal::Lost(lost)) => {
+            let now = if lost.holder.is_empty() { String::new() } else { format!("; {} holds it now", lost.holder) };
+            Err(Failed::Refused(match lost.reason() {
+                EndReason::UnknownToken => format!(
+                    "token {token} is not known: this cluster never granted it, or it ended more than 5 minutes ago{}",
+                    hint::change(&["--token"])
+                ),
+                EndReason::WrongLease => {
+                    format!("token {token} belongs to another lease than {place}{}", hint::change(&["NAME", "--token"]))
+                }
+                reason => {
+                    // Without NAME, `place` is the token already.
+                    let what =
+                        if place.ends_with(&token.to_string()) { String::new() } else { format!("{place} is lost: ") };
+                    format!("{what}token {token} is over ({}){now}", view::reason(reason).unwrap_or("UNKNOWN"))
+                }
+            }))
+        }
+        None => Err(Failed::Refused(format!("{place}: the answer to the renewal was empty"))),
+    }
+}
+
+/// Returns the error of a renewal that has succeeded without its data. It is never a refusal, which scripts would take
+/// for the loss of the lease.
+fn unpublished(place: &str, error: &v1::DataError) -> Failed {
+    let text = |data: &str| format!("{place} is renewed, but its data {data}: {} [{}]", error.message, error.reason);
+    match error.reason.as_str() {
+        "OUTCOME_UNKNOWN" | "UNKNOWN_ANSWER" => Failed::Unknown(text("may or may not be published")),
+        _ if error.retry_delay.is_some() => Failed::NotDone(text("is not published") + "\n  run the command again"),
+        _ => Failed::Usage(text("is not published") + "\n  change --data, or leave it out"),
+    }
+}
+
+pub(crate) async fn renew(client: &Client, printer: Printer, namespace: &str, args: args::Renew) -> Result<(), Failed> {
+    let place =
+        args.name.as_ref().map_or_else(|| format!("token {}", args.token), |name| format!("{namespace}/{name}"));
+    // Without NAME the namespace is only a default, and the cluster must not check it.
+    let (namespace, name) = args.name.map_or_else(Default::default, |name| (namespace.to_owned(), name));
+    let holder_data = args.data.map(String::into_bytes);
+    let item = RenewItem {
+        token: args.token,
+        duration: args.duration.map(wire),
+        namespace,
+        name,
+        holder_data,
+        data_sequence: 0,
+    };
+    let renewed = renewed(client, &place, item).await?;
+    match printer.output {
+        Some(Output::Json | Output::Yaml) => printer.document(&renewed),
+        _ => {
+            let long = renewed.duration.map_or_else(|| "as long as before".to_owned(), short);
+            let again = renewed
+                .renew_within
+                .map_or_else(String::new, |within| format!("; renew again within {}", short(within)));
+            printer.line(&format!("{place} renewed for {long}{again}"))
+        }
+    }
+}
+
+pub(crate) async fn release(
+    client: &Client,
+    printer: Printer,
+    namespace: &str,
+    args: args::Release,
+) -> Result<(), Failed> {
+    let place = format!("{namespace}/{}", args.name);
+    let holder = if args.request_id.is_some() { args.holder.unwrap_or_else(host_name) } else { String::new() };
+    let request = ReleaseRequest {
+        namespace: namespace.into(),
+        name: args.name,
+        token: args.token.unwrap_or_default(),
+        request_id: args.request_id.unwrap_or_default(),
+        holder,
+    };
+    let answer = client.raw().release(request).await?;
+    let lease = answer.lease.as_ref();
+    if printer.is_document() {
+        printer.document(&Released { outcome: answer.outcome().as_str_name(), lease: lease.map(view::Lease::from) })?;
+    }
+    let text = match answer.outcome() {
+        Outcome::Released => format!("{place} released"),
+        Outcome::AlreadyReleased => match ended(client, lease, args.token).await {
+            Some(EndReason::Released) => format!("{place} was released before"),
+            Some(reason) => format!(
+                "{place} was not held any more: that hold has ended before ({})",
+                view::reason(reason).unwrap_or("UNKNOWN")
+            ),
+            None => format!("{place} was not held any more"),
+        },
+        Outcome::Barred => {
+            format!("{place}: this request has not arrived yet; if it does, it will not be granted")
+        }
+        Outcome::NotHolder | Outcome::Unspecified => {
+            let now = match lease {
+                Some(lease) if !lease.holder.is_empty() => {
+                    format!("{} holds it with token {}", lease.holder, lease.token)
+                }
+                Some(lease) => format!("its newest token is {}", lease.token),
+                None => "there is no such lease".into(),
+            };
+            return Err(Failed::Refused(format!("{place} is not held with this token: {now}")));
+        }
+    };
+    if printer.is_document() { Ok(()) } else { printer.line(&text) }
+}
+
+/// Returns why the hold with this token ended, if the cluster still knows.
+async fn ended(client: &Client, lease: Option<&v1::Lease>, token: Option<u64>) -> Option<EndReason> {
+    let request = GetRequest { namespace: lease?.namespace.clone(), name: lease?.name.clone(), ..Default::default() };
+    let lease = client.raw().get(request).await.ok()?.lease?;
+    lease.recent_holds.iter().find(|hold| Some(hold.token) == token).map(v1::Hold::end_reason)
+}
+
+/// Returns an error that names the holder of a lease that cannot be deleted.
+async fn in_use(client: &Client, namespace: &str, name: &str, error: Error) -> Failed {
+    let request = GetRequest { namespace: namespace.into(), name: name.into(), ..Default::default() };
+    match client.raw().get(request).await.map(|answer| answer.lease) {
+        Ok(Some(lease)) if lease.state() == State::Held => {
+            let left = duration(lease.expires_in.as_ref())
+                .map_or_else(String::new, |left| format!(" for another {} unless renewed", short(left)));
+            let place = format!("{namespace}/{name}");
+            Failed::Refused(format!(
+                "{place} is held by {}{left}\n  --force deletes it all the same; the holder's token becomes invalid",
+                lease.holder
+            ))
+        }
+        _ => error.into(),
+    }
+}
+
+pub(crate) async fn delete(
+    client: &Client,
+    printer: Printer,
+    namespace: &str,
+    args: args::Delete,
+) -> Result<(), Failed> {
+    let names = names(&args.names);
+    if names.is_empty() {
+        return Err(Failed::Usage("delete needs the name of a lease\n  give NAME".into()));
+    }
+    let mut tally = Tally::default();
+    for name in names {
+        let request =
+            DeleteRequest { namespace: namespace.into(), name: name.clone(), force: args.force, ..Default::default() };
+        let deleted = match client.raw().delete(request).await.map(|answer| answer.lease.unwrap_or_default()) {
+            Err(error) if error.reason() == Some("LEASE_IN_USE") => Err(in_use(client, namespace, &name, error).await),
+            deleted => deleted.map_err(Failed::from),
+        };
+        tally.add(deleted.and_then(|lease| match printer.output {
+            Some(Output::Json | Output::Yaml) => printer.one_of_many(&view::Lease::from(&lease)),
+            Some(Output::Name) => printer.line(&format!("lease/{name}")),
+            _ => printer.line(&format!("lease/{name} deleted")),
+        }))?;
+    }
+    tally.end()
+}

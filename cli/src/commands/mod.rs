@@ -1,0 +1,18 @@
+//! The commands, each with its own flags, and the options and help that they share.
+
+pub(crate) mod access;
+pub(crate) mod apply;
+pub(crate) mod cluster;
+pub(crate) mod context;
+pub(crate) mod elect;
+pub(crate) mod exec;
+pub(crate) mod global;
+pub(crate) mod heartbeat;
+pub(crate) mod help;
+pub(crate) mod hold;
+pub(crate) mod kubeconfig;
+pub(crate) mod mcp;
+pub(crate) mod nodes;
+pub(crate) mod read;
+pub(crate) mod revoke;
+pub(crate) mod top;

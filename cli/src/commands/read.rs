@@ -1,0 +1,315 @@
+//! The commands `get`, `list`, `watch` and `history`, which only read.
+
+use jiff::Timestamp;
+use tenure_client::{
+    Client, Error,
+    v1::{self, GetRequest, HistoryRequest, ListRequest, WatchRequest, event},
+};
+
+use crate::{
+    args::{self, Output, Scope},
+    base::{
+        clock,
+        fail::{Failed, Tally},
+        text::to_the_second,
+    },
+    output::{
+        print::{Printer, note},
+        rows,
+        table::Table,
+        view,
+    },
+};
+
+/// Returns the names among the words of a command line. As with kubectl, the word `lease` may come first, and
+/// `lease/NAME` means NAME.
+pub(crate) fn names(words: &[String]) -> Vec<String> {
+    const KINDS: &[&str] =
+        &["lease", "leases", "lease.coordination.k8s.io", "leases.coordination.k8s.io", "lease.tenure.dev"];
+    let words = match words {
+        [kind, rest @ ..] if KINDS.contains(&kind.as_str()) => rest,
+        all => all,
+    };
+    let bare = |word: &String| match word.split_once('/') {
+        Some((kind, name)) if KINDS.contains(&kind) => name.to_owned(),
+        _ => word.clone(),
+    };
+    words.iter().map(bare).collect()
+}
+
+pub(crate) async fn get(client: &Client, printer: Printer, namespace: &str, args: args::Get) -> Result<(), Failed> {
+    let names = names(&args.what);
+    if names.is_empty() {
+        return list(
+            client,
+            printer,
+            namespace,
+            args::List { scope: args.scope, watch: args.watch, stale: args.stale },
+        )
+        .await;
+    }
+    if args.scope.all_namespaces || args.scope.selector.is_some() {
+        return Err(Failed::Usage("NAME cannot be used with -A or -l\n  leave NAME out to list leases".into()));
+    }
+    if args.watch {
+        let [name] = names.as_slice() else {
+            return Err(Failed::Usage("-w takes one NAME, or none to watch all leases".into()));
+        };
+        return follow_one(client, printer, namespace, name, args.stale).await;
+    }
+    let mut tally = Tally::default();
+    let (mut found, mut queue) = (Vec::new(), Vec::new());
+    for name in &names {
+        let request = GetRequest {
+            namespace: namespace.into(),
+            name: name.clone(),
+            stale: args.stale,
+            include_queue: names.len() == 1,
+            ..Default::default()
+        };
+        match client.raw().get(request).await {
+            Ok(answer) => {
+                found.extend(answer.lease);
+                queue = answer.queue;
+            }
+            Err(error) => tally.add(Err(error.into()))?,
+        }
+    }
+    if printer.is_document() && names.len() == 1 {
+        for lease in &found {
+            printer.document(&view::Lease::from(lease).with_queue(&queue))?;
+        }
+    } else if !found.is_empty() {
+        let revision = found.iter().map(|lease| lease.renew_revision).max().unwrap_or_default();
+        print_leases(printer, &found, revision)?;
+        // Scripts that read the table expect one row for a lease.
+        if printer.watched && printer.output != Some(Output::Name) && !queue.is_empty() {
+            let rows: Vec<_> = (1..).zip(&queue).map(|(position, waiter)| rows::waiter(position, waiter)).collect();
+            printer.text(&format!("\n{}", printer.table(rows::WAITER).print(&rows)))?;
+        }
+    }
+    tally.end()
+}
+
+pub(crate) async fn list(client: &Client, printer: Printer, namespace: &str, args: args::List) -> Result<(), Failed> {
+    let args::List { scope: Scope { all_namespaces, selector }, watch, stale } = args;
+    let namespace = if all_namespaces { String::new() } else { namespace.to_owned() };
+    let selector = selector.unwrap_or_default();
+    let request = ListRequest {
+        namespace: namespace.clone(),
+        all_namespaces,
+        label_selector: selector.clone(),
+        stale,
+        page_size: 5_000,
+        ..Default::default()
+    };
+    let all = client.raw().list_all(request).await?;
+    let revision = all.header.as_ref().map_or(0, |header| header.revision);
+    if !watch {
+        if all.leases.is_empty() && !printer.is_document() {
+            let place = if all_namespaces { "any namespace".to_owned() } else { format!("namespace {namespace}") };
+            let labelled = if selector.is_empty() { String::new() } else { format!(" with labels {selector}") };
+            note(&format!("No leases found in {place}{labelled}."));
+            return Ok(());
+        }
+        return print_leases(printer, &all.leases, revision);
+    }
+    let mut rows = LeaseRows::watching(printer);
+    rows.show(&all.leases, false)?;
+    let request = WatchRequest {
+        namespace,
+        all_namespaces,
+        label_selector: selector,
+        after_revision: revision,
+        ..Default::default()
+    };
+    follow(client, printer, request, |event| rows.event(event)).await
+}
+
+pub(crate) async fn watch(client: &Client, printer: Printer, namespace: &str, args: args::Watch) -> Result<(), Failed> {
+    let args::Watch { name, scope: Scope { all_namespaces, selector }, after, renewals, watch: _ } = args;
+    if name.is_some() && (all_namespaces || selector.is_some()) {
+        return Err(Failed::Usage("NAME cannot be used with -A or -l\n  leave NAME out to watch many leases".into()));
+    }
+    let request = WatchRequest {
+        namespace: if all_namespaces { String::new() } else { namespace.to_owned() },
+        all_namespaces,
+        name: name.unwrap_or_default(),
+        label_selector: selector.unwrap_or_default(),
+        after_revision: after.unwrap_or_default(),
+        send_initial: false,
+        include_renewals: renewals,
+    };
+    let mut table = printer.table(if printer.is_wide() { rows::EVENT_WIDE } else { rows::EVENT }).streaming();
+    follow(client, printer, request, |event| match printer.output {
+        Some(Output::Json | Output::Yaml) => printer.one_of_many(&view::Event::new(event, clock::now())),
+        Some(Output::Name) => printer.line(&format!("lease/{}", event.lease.as_ref().map_or("", |lease| &lease.name))),
+        None | Some(Output::Table | Output::Wide) => {
+            printer.text(&table.print(&[rows::event(event, printer.is_wide(), clock::now())]))
+        }
+    })
+    .await
+    .map_err(|failed| match &failed {
+        // The cluster has no such revision, so the value of `--after` is wrong.
+        Failed::Client(error) if after.is_some() && error.reason() == Some("REVISION_UNKNOWN") => {
+            Failed::Usage(failed.text())
+        }
+        _ => failed,
+    })
+}
+
+pub(crate) async fn history(
+    client: &Client,
+    printer: Printer,
+    namespace: &str,
+    args: args::History,
+) -> Result<(), Failed> {
+    let request = HistoryRequest { namespace: namespace.into(), name: args.name.clone(), limit: args.limit };
+    let answer = client.raw().history(request).await?;
+    if printer.is_document() {
+        return printer.document(&view::Holds {
+            holds: answer.holds.iter().map(view::Hold::from).collect(),
+            complete_since: answer.complete_since,
+        });
+    }
+    if answer.holds.is_empty() {
+        note(&format!("Nobody is known to have held {namespace}/{}.", args.name));
+        return Ok(());
+    }
+    let now = clock::now();
+    let wide = printer.is_wide() || answer.holds.iter().any(|hold| !hold.principal.is_empty());
+    let rows: Vec<_> = answer.holds.iter().map(|hold| rows::hold(hold, wide, now)).collect();
+    printer.text(&printer.table(if wide { rows::HOLD_WIDE } else { rows::HOLD }).print(&rows))
+}
+
+fn print_leases(printer: Printer, leases: &[v1::Lease], revision: u64) -> Result<(), Failed> {
+    if printer.is_document() {
+        return printer.document(&view::Leases::new(leases, revision));
+    }
+    LeaseRows::new(printer).show(leases, false)
+}
+
+/// The output of leases: rows or documents.
+struct LeaseRows {
+    printer: Printer,
+    table: Table,
+    /// True if each row begins with a time.
+    timed: bool,
+}
+
+impl LeaseRows {
+    fn new(printer: Printer) -> Self {
+        Self {
+            printer,
+            table: printer.table(if printer.is_wide() { rows::LEASE_WIDE } else { rows::LEASE }),
+            timed: false,
+        }
+    }
+
+    /// Makes the output for a list that is followed by its changes. It has a column for the time.
+    fn watching(printer: Printer) -> Self {
+        let headers = [&["TIME"][..], if printer.is_wide() { rows::LEASE_WIDE } else { rows::LEASE }].concat();
+        Self { printer, table: printer.table(&headers).streaming(), timed: true }
+    }
+
+    fn show(&mut self, leases: &[v1::Lease], deleted: bool) -> Result<(), Failed> {
+        let time = self.timed.then(clock::now);
+        self.show_of(leases, deleted, time)
+    }
+
+    /// Prints leases. `time` is the value of the first column, if there is one.
+    fn show_of(&mut self, leases: &[v1::Lease], deleted: bool, time: Option<Timestamp>) -> Result<(), Failed> {
+        match self.printer.output {
+            Some(Output::Json | Output::Yaml) => {
+                leases.iter().try_for_each(|lease| self.printer.one_of_many(&view::Lease::from(lease)))
+            }
+            Some(Output::Name) => {
+                self.printer.text(&leases.iter().map(|lease| format!("lease/{}\n", lease.name)).collect::<String>())
+            }
+            None | Some(Output::Table | Output::Wide) => {
+                let now = clock::now();
+                let row = |lease| {
+                    time.map(|time| to_the_second(time).into())
+                        .into_iter()
+                        .chain(rows::lease(lease, self.printer.is_wide(), now, deleted))
+                        .collect()
+                };
+                let rows: Vec<Vec<_>> = leases.iter().map(row).collect();
+                self.printer.text(&self.table.print(&rows))
+            }
+        }
+    }
+
+    fn event(&mut self, event: &v1::Event) -> Result<(), Failed> {
+        if self.printer.is_document() {
+            return self.printer.one_of_many(&view::Event::new(event, clock::now()));
+        }
+        let time = Some(view::happened(event, clock::now()));
+        event.lease.iter().try_for_each(|lease| {
+            self.show_of(std::slice::from_ref(lease), event.r#type() == event::Type::Deleted, time)
+        })
+    }
+}
+
+async fn follow_one(client: &Client, printer: Printer, namespace: &str, name: &str, stale: bool) -> Result<(), Failed> {
+    // The watch starts before the lease is read, so no change between them is missed. The second watch begins after the
+    // revision that was read, so no change is printed twice.
+    let request = WatchRequest { namespace: namespace.into(), name: name.into(), ..Default::default() };
+    let watch = client.raw().watch(request.clone()).await?;
+    let mut rows = LeaseRows::watching(printer);
+    let mut shown = watch.revision();
+    let get = GetRequest { namespace: namespace.into(), name: name.into(), stale, ..Default::default() };
+    match client.raw().get(get).await.map(|answer| answer.lease.unwrap_or_default()) {
+        Ok(lease) => {
+            shown = shown.max(lease.revision);
+            rows.show(&[lease], false)?;
+        }
+        Err(Error::Refused(_)) => {
+            note(&format!("There is no lease {namespace}/{name} yet; waiting until somebody creates it."))
+        }
+        Err(error) => return Err(error.into()),
+    }
+    follow(client, printer, WatchRequest { after_revision: shown, ..request }, |event| rows.event(event)).await
+}
+
+/// Prints changes until the watch cannot continue. While no replica can be reached, it prints notes and keeps trying.
+async fn follow(
+    client: &Client,
+    printer: Printer,
+    request: WatchRequest,
+    mut show: impl FnMut(&v1::Event) -> Result<(), Failed>,
+) -> Result<(), Failed> {
+    let place = match (request.all_namespaces, request.name.as_str()) {
+        (true, _) => "all namespaces".to_owned(),
+        (false, "") => format!("namespace {}", request.namespace),
+        (false, name) => format!("{}/{name}", request.namespace),
+    };
+    let mut watch = client.raw().watch(request).await?;
+    if printer.watched {
+        // Without this note the screen could stay empty for hours.
+        note(&format!("watching {place}; Ctrl-C ends it"));
+    }
+    loop {
+        match watch.next().await {
+            Ok(answer) => answer.events.iter().try_for_each(&mut show)?,
+            Err(error) if error.is_retryable() => note(&format!("still trying: {error}")),
+            Err(error) => return Err(error.into()),
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_word_lease_is_no_name() {
+        let read = |words: &[&str]| names(&words.iter().map(ToString::to_string).collect::<Vec<_>>());
+        assert_eq!(read(&["lease"]), Vec::<String>::new());
+        assert_eq!(read(&["leases", "a", "b"]), ["a", "b"]);
+        assert_eq!(read(&["a"]), ["a"]);
+        assert_eq!(read(&["lease/a", "lease.coordination.k8s.io/b"]), ["a", "b"]);
+        assert_eq!(read(&["lease", "lease"]), ["lease"]);
+        assert_eq!(read(&["odd/name"]), ["odd/name"]);
+    }
+}

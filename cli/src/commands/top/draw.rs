@@ -1,0 +1,268 @@
+//! Draws the model. Every state has a word, so no meaning depends on a colour.
+//!
+//! **Invariant**: text from the cluster reaches the screen only through [`shown`].
+
+use jiff::Timestamp;
+use ratatui::{
+    Frame,
+    layout::{
+        Constraint::{self, Fill, Length},
+        Layout, Rect,
+    },
+    style::{Style, Stylize as _},
+    text::{Line, Span},
+    widgets::{Block, Borders, Paragraph, Wrap},
+};
+use tenure_client::v1::{Member, StatusResponse, hold::EndReason, lease::State, member::Role};
+
+use super::model::{Change, Lease, Model, Source};
+use crate::{
+    base::text::{age, duration, shown},
+    output::{
+        rows::{dash, or_dash, token},
+        view,
+    },
+};
+
+const PLAIN: Style = Style::new();
+const GOOD: Style = Style::new().green();
+const WARNING: Style = Style::new().yellow();
+const BAD: Style = Style::new().red().bold();
+const FAINT: Style = Style::new().dim();
+/// The width of a node's name with its state.
+const NODE_WIDTH: u16 = 38;
+
+/// The part of the model that fills the screen.
+#[derive(Clone, Copy, Debug)]
+pub(super) enum View {
+    Overview,
+    Leases,
+    Changes,
+    Heartbeats,
+}
+
+impl View {
+    pub(super) fn next(self) -> Self {
+        match self {
+            Self::Overview => Self::Leases,
+            Self::Leases => Self::Changes,
+            Self::Changes => Self::Heartbeats,
+            Self::Heartbeats => Self::Overview,
+        }
+    }
+}
+
+pub(super) fn screen(frame: &mut Frame<'_>, model: &Model, view: View, now: Timestamp) {
+    let [top, body, bottom] = Layout::vertical([Length(1), Fill(1), Length(1)]).areas(frame.area());
+    frame.render_widget(verdict(&model.status), top);
+    frame.render_widget(text(format!("q: quit   Tab: {:?}", view.next()), FAINT), bottom);
+    match view {
+        View::Leases => leases(frame, body, model, now),
+        View::Changes => changes(frame, body, model, now),
+        View::Heartbeats => heartbeats(frame, body, model, now),
+        View::Overview => {
+            let members = model.status.data.as_ref().map_or(3, |status| status.members.len());
+            let members = u16::try_from(members + 2).unwrap_or(u16::MAX).min(body.height / 2);
+            let heights = [Length(members), Length(body.height / 6), Fill(1), Fill(1)];
+            let [first, second, third, fourth] = Layout::vertical(heights).areas(body);
+            replicas(frame, first, &model.status);
+            heartbeats(frame, second, model, now);
+            leases(frame, third, model, now);
+            changes(frame, fourth, model, now);
+        }
+    }
+}
+
+fn text(text: impl AsRef<str>, style: Style) -> Span<'static> {
+    Span::styled(shown(text.as_ref()).into_owned(), style)
+}
+
+/// Returns the first line, which says whether the rest can be trusted.
+fn verdict(status: &Source<StatusResponse>) -> Line<'static> {
+    let status = match (&status.trouble, &status.data) {
+        (Some(_), _) => return text("HEALTH UNKNOWN: everything below may be old", BAD.reversed()).into(),
+        (None, None) => return text("Connecting", WARNING).into(),
+        (None, Some(status)) => status,
+    };
+    let voters = || status.members.iter().filter(|member| member.role() == Role::Voter);
+    if !status.progress_known || voters().filter(|voter| voter.reachable).count() <= voters().count() / 2 {
+        let node = status.header.as_ref().map_or(0, |header| header.served_by);
+        return text(format!("NO MAJORITY as seen by node {node}: everything below may be old"), BAD.reversed()).into();
+    }
+    let healthy = status.members.iter().all(|member| problem(member).is_none());
+    let word = if healthy { text("HEALTHY", GOOD) } else { text("DEGRADED", WARNING) };
+    let counts = format!("  {} leases in the cluster, {} held, {} waiting", status.leases, status.held, status.waiters);
+    word.bold() + text(counts, PLAIN)
+}
+
+fn problem(member: &Member) -> Option<&str> {
+    let told = member.health.as_ref().map(|health| health.problem.as_str()).filter(|problem| !problem.is_empty());
+    told.or_else(|| (!member.reachable).then_some("is not reached by a raft leader"))
+}
+
+/// Draws the title of a pane and the trouble of its source. Returns the data and the room for it, if there is data.
+fn pane<'a, T>(
+    frame: &mut Frame<'_>,
+    area: Rect,
+    name: &str,
+    source: &'a Source<T>,
+    summary: impl FnOnce(&T) -> String,
+) -> Option<(&'a T, Rect)> {
+    let summary = source.data.as_ref().map(|data| summary(data) + " ").unwrap_or_default();
+    let title = text(format!("{name} "), PLAIN.bold()) + text(summary, PLAIN);
+    let block = Block::new().borders(Borders::TOP).border_style(FAINT).title(title.not_dim());
+    let inner = block.inner(area);
+    frame.render_widget(block, area);
+    let message = match (&source.data, &source.trouble) {
+        (Some(data), None) => return Some((data, inner)),
+        (Some(data), Some(trouble)) => {
+            let [line, rest] = Layout::vertical([Length(1), Fill(1)]).areas(inner);
+            frame.render_widget(text(format!("Not live: {trouble}"), BAD), line);
+            return Some((data, rest));
+        }
+        (None, Some(trouble)) => text(format!("Not known: {trouble}"), BAD),
+        (None, None) => text("No answer yet.", FAINT),
+    };
+    frame.render_widget(Paragraph::new(message).wrap(Wrap { trim: true }), inner);
+    None
+}
+
+/// Draws as many rows as fit.
+fn table<const N: usize>(
+    frame: &mut Frame<'_>,
+    area: Rect,
+    columns: [(&str, Constraint); N],
+    rows: impl Iterator<Item = [Span<'static>; N]>,
+) {
+    let places: [Rect; N] = Layout::horizontal(columns.map(|(_, width)| width)).spacing(2).areas(area);
+    let header = columns.map(|(name, _)| text(name, FAINT));
+    for (line, row) in area.rows().zip(std::iter::once(header).chain(rows)) {
+        for (place, span) in places.iter().zip(row) {
+            frame.render_widget(shortened(span, place.width), place.intersection(line));
+        }
+    }
+}
+
+/// Cuts the middle out of a text that is too wide, because names often differ only at their ends.
+fn shortened(span: Span<'static>, width: u16) -> Span<'static> {
+    let width = usize::from(width);
+    if span.width() <= width {
+        return span;
+    }
+    let chars: Vec<char> = span.content.chars().collect();
+    let keep = |count: usize| {
+        let kept = chars[..count.div_ceil(2)].iter().chain(&['…']).chain(&chars[chars.len() - count / 2..]);
+        Span::styled(kept.collect::<String>(), span.style)
+    };
+    (0..width.min(chars.len())).rev().map(keep).find(|kept| kept.width() <= width).unwrap_or_default()
+}
+
+fn replicas(frame: &mut Frame<'_>, area: Rect, source: &Source<StatusResponse>) {
+    let summary = |status: &StatusResponse| format!("term {}, log index {}", status.term, status.last_log_index);
+    let Some((status, area)) = pane(frame, area, "Replicas", source, summary) else { return };
+    let newest = status.members.iter().map(|member| member.matched_index).max().unwrap_or(0);
+    let rows = status.members.iter().map(|member| {
+        let role = match member.role() {
+            _ if member.is_raft_leader && status.progress_known => "raft leader",
+            Role::Voter => "voter",
+            Role::Learner | Role::Unspecified => "learner",
+        };
+        let round_trip = member.health.as_ref().and_then(|health| duration(health.round_trip.as_ref()));
+        [
+            text(member.node_id.to_string(), PLAIN),
+            text(role, PLAIN),
+            text(if member.matched_index == 0 { dash() } else { (newest - member.matched_index).to_string() }, PLAIN),
+            text(round_trip.map_or_else(dash, |time| format!("{:.1}ms", time.as_secs_f64() * 1e3)), PLAIN),
+            problem(member).map_or_else(|| text("healthy", GOOD), |problem| text(problem, BAD)),
+        ]
+    });
+    let columns = [
+        ("NODE", Length(4)),
+        ("ROLE", Length(11)),
+        ("BEHIND", Length(7)),
+        ("ROUND-TRIP", Length(10)),
+        ("HEALTH", Fill(1)),
+    ];
+    table(frame, area, columns, rows);
+}
+
+fn style(state: State) -> Style {
+    match state {
+        State::Held => GOOD,
+        State::Expired => BAD,
+        State::Free | State::Unspecified => FAINT,
+    }
+}
+
+/// Draws the nodes in a grid, those without heartbeats first.
+fn heartbeats(frame: &mut Frame<'_>, area: Rect, model: &Model, now: Timestamp) {
+    const STATES: [(State, &str); 3] = [(State::Expired, "Unknown"), (State::Held, "Ready"), (State::Free, "Left")];
+    let opened = pane(frame, area, "Heartbeats", &model.nodes, |nodes| {
+        let count = |(state, word)| format!("{} {word}", nodes.known.values().filter(|node| node.0 == state).count());
+        STATES.map(count).join(", ") + if nodes.partial { "; further nodes are not followed" } else { "" }
+    });
+    let Some((nodes, area)) = opened else { return };
+    if nodes.known.is_empty() {
+        frame.render_widget(text("No node has sent a heartbeat. `tenure heartbeat` does.", FAINT), area);
+    }
+    let columns =
+        Layout::horizontal(vec![Fill(1); usize::from((area.width / NODE_WIDTH).max(1))]).spacing(2).split(area);
+    let places = area.rows().flat_map(|line| columns.iter().map(move |column| column.intersection(line)));
+    let sorted = STATES.into_iter().flat_map(|(state, word)| {
+        nodes.known.iter().filter(move |(_, node)| node.0 == state).map(move |(name, node)| (word, name, *node))
+    });
+    for (place, (word, name, (state, since))) in places.zip(sorted) {
+        let since = since.map_or_else(dash, |since| age(since, now));
+        let name = shortened(text(name, PLAIN), place.width.saturating_sub(14));
+        frame.render_widget(text(format!("{word:7} {since:>5} "), style(state)) + name, place);
+    }
+}
+
+fn name(model: &Model, lease: &Lease) -> Span<'static> {
+    let namespace = if model.scope.all_namespaces { format!("{}/", lease.namespace) } else { String::new() };
+    text(namespace + &lease.name, PLAIN)
+}
+
+fn leases(frame: &mut Frame<'_>, area: Rect, model: &Model, now: Timestamp) {
+    let opened = pane(frame, area, "Leases", &model.leases, |leases| {
+        let scope = &model.scope;
+        let place = if scope.all_namespaces { "all namespaces" } else { &scope.namespace };
+        let with = if scope.label_selector.is_empty() { "" } else { " with " };
+        let count = if leases.partial { "a part of those".to_owned() } else { leases.recent.len().to_string() };
+        format!("{count} in {place}{with}{}, last changed first", scope.label_selector)
+    });
+    let Some((leases, area)) = opened else { return };
+    let rows = leases.recent.iter().map(|lease| {
+        [
+            name(model, lease),
+            text(or_dash(&lease.holder), PLAIN),
+            text(view::state(lease.state), style(lease.state)),
+            text(lease.since.map_or_else(dash, |since| age(since, now)), PLAIN),
+            text(token(lease.token), PLAIN),
+        ]
+    });
+    let columns =
+        [("NAME", Fill(6)), ("HOLDER", Fill(5)), ("STATE", Length(7)), ("FOR", Length(5)), ("TOKEN", Length(16))];
+    table(frame, area, columns, rows);
+}
+
+fn changes(frame: &mut Frame<'_>, area: Rect, model: &Model, now: Timestamp) {
+    let opened = pane(frame, area, "Changes", &model.leases, |_| "of holder since this command began".into());
+    let Some((leases, area)) = opened else { return };
+    let rows = leases.changes.iter().map(|(time, change)| {
+        let ago = text(age(*time, now), PLAIN);
+        let Change::Holder { lease, from, reason } = change else {
+            return [ago, text("some may be missing", WARNING), "".into(), "".into(), text("GAP", WARNING)];
+        };
+        let style = match reason {
+            EndReason::Unspecified => GOOD,
+            EndReason::Released => PLAIN,
+            EndReason::Expired | EndReason::Unclaimed => BAD,
+            _ => WARNING,
+        };
+        let why = text(view::reason(*reason).unwrap_or("ACQUIRED"), style);
+        [ago, name(model, lease), text(or_dash(from), PLAIN), text(or_dash(&lease.holder), PLAIN), why]
+    });
+    let columns = [("AGO", Length(5)), ("NAME", Fill(6)), ("FROM", Fill(5)), ("TO", Fill(5)), ("WHY", Length(9))];
+    table(frame, area, columns, rows);
+}

@@ -1,0 +1,8 @@
+//! Results as tables and documents.
+
+pub(crate) mod first_release;
+pub(crate) mod print;
+pub(crate) mod rows;
+pub(crate) mod table;
+pub(crate) mod view;
+pub(crate) mod yaml;

@@ -1,0 +1,391 @@
+//! Leases, events and holds as documents (`-o json`, `-o yaml`). A lease is a manifest that `apply` accepts.
+//!
+//! Names are those of the JSON of proto3. Tokens and revisions are numbers and not strings, as proto3 has them, so that
+//! `jq '.status.token + 1'` works. They stay below 2^53, so no reader loses digits.
+
+use std::collections::BTreeMap;
+
+use jiff::Timestamp;
+use serde::Serialize;
+use tenure_client::v1::{self, event, hold::EndReason, lease::State};
+
+use crate::{
+    base::text::{duration, json_duration, timestamp, to_the_millisecond},
+    manifest,
+    output::first_release::{FlatLease, FlatLeases},
+};
+
+/// A lease as it is printed alone: its manifest, and the same values side by side.
+#[derive(Debug, Serialize)]
+pub(crate) struct Lease {
+    #[serde(flatten)]
+    manifest: Manifest,
+    #[serde(flatten)]
+    deprecated: FlatLease,
+}
+
+/// A lease as a manifest that can be applied again. `metadata` and `spec` have the values that users set, and `status`
+/// has those that the cluster reports.
+#[derive(Debug, Serialize)]
+#[serde(rename_all = "camelCase")]
+struct Manifest {
+    api_version: &'static str,
+    kind: &'static str,
+    metadata: Metadata,
+    spec: Spec,
+    status: Status,
+}
+
+/// The metadata of a lease. Empty labels and annotations are printed, too, because `apply` changes only the fields that
+/// a manifest mentions.
+#[derive(Debug, Serialize)]
+struct Metadata {
+    name: String,
+    namespace: String,
+    labels: BTreeMap<String, String>,
+    annotations: BTreeMap<String, String>,
+}
+
+#[derive(Debug, Serialize)]
+struct Spec {
+    retention: String,
+}
+
+/// The state that the cluster reports. The hold is a part of it and not of `spec`, so that applying an export does not
+/// take the lease.
+#[derive(Debug, Serialize)]
+#[serde(rename_all = "camelCase")]
+pub(crate) struct Status {
+    state: &'static str,
+    #[serde(skip_serializing_if = "String::is_empty")]
+    holder: String,
+    #[serde(skip_serializing_if = "String::is_empty")]
+    last_holder: String,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    holder_data: Option<String>,
+    /// The holder data in base64, if it is not UTF-8. `holderData` is missing then.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    holder_data_base64: Option<String>,
+    token: u64,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    duration: Option<String>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    expires_in: Option<String>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    acquire_time: Option<String>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    renew_time: Option<String>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    create_time: Option<String>,
+    transitions: u64,
+    waiters: u32,
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    queue: Vec<Waiter>,
+    #[serde(skip_serializing_if = "String::is_empty")]
+    uid: String,
+    revision: u64,
+    renew_revision: u64,
+    create_revision: u64,
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    recent_holds: Vec<Hold>,
+}
+
+/// One place in the queue of a lease.
+#[derive(Debug, Serialize)]
+struct Waiter {
+    holder: String,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    waited: Option<String>,
+    detached: bool,
+}
+
+impl Lease {
+    pub(crate) fn with_queue(mut self, queue: &[v1::Waiter]) -> Self {
+        let waiter = |waiter: &v1::Waiter| Waiter {
+            holder: waiter.holder.clone(),
+            waited: duration(waiter.waited.as_ref()).map(json_duration),
+            detached: waiter.detached,
+        };
+        self.manifest.status.queue = queue.iter().map(waiter).collect();
+        self
+    }
+}
+
+impl From<&v1::Lease> for Lease {
+    fn from(lease: &v1::Lease) -> Self {
+        Self { manifest: lease.into(), deprecated: lease.into() }
+    }
+}
+
+impl From<&v1::Lease> for Manifest {
+    fn from(lease: &v1::Lease) -> Self {
+        Self {
+            api_version: manifest::VERSION,
+            kind: "Lease",
+            metadata: Metadata {
+                name: lease.name.clone(),
+                namespace: lease.namespace.clone(),
+                labels: lease.labels.clone().into_iter().collect(),
+                annotations: lease.annotations.clone().into_iter().collect(),
+            },
+            spec: Spec {
+                retention: duration(lease.retention.as_ref())
+                    .map_or_else(|| manifest::FOREVER.to_owned(), json_duration),
+            },
+            status: lease.into(),
+        }
+    }
+}
+
+impl From<&v1::Lease> for Status {
+    fn from(lease: &v1::Lease) -> Self {
+        let (text, base64) = match std::str::from_utf8(&lease.holder_data) {
+            _ if lease.holder_data.is_empty() => (None, None),
+            Ok(text) => (Some(text.to_owned()), None),
+            Err(_) => (None, Some(base64(&lease.holder_data))),
+        };
+        Self {
+            state: state(lease.state()),
+            holder: lease.holder.clone(),
+            last_holder: lease.last_holder.clone(),
+            holder_data: text,
+            holder_data_base64: base64,
+            token: lease.token,
+            duration: duration(lease.duration.as_ref()).map(json_duration),
+            expires_in: duration(lease.expires_in.as_ref()).map(json_duration),
+            acquire_time: time(lease.acquire_time.as_ref()),
+            renew_time: time(lease.renew_time.as_ref()),
+            create_time: time(lease.create_time.as_ref()),
+            transitions: lease.transitions,
+            waiters: lease.waiters,
+            queue: Vec::new(),
+            uid: lease.uid.clone(),
+            revision: lease.revision,
+            renew_revision: lease.renew_revision,
+            create_revision: lease.create_revision,
+            recent_holds: lease.recent_holds.iter().map(Hold::from).collect(),
+        }
+    }
+}
+
+/// A list of leases, which is a manifest as well.
+#[derive(Debug, Serialize)]
+#[serde(rename_all = "camelCase")]
+pub(crate) struct Leases {
+    api_version: &'static str,
+    kind: &'static str,
+    metadata: ListMetadata,
+    items: Vec<Manifest>,
+    #[serde(flatten)]
+    deprecated: FlatLeases,
+}
+
+#[derive(Debug, Serialize)]
+struct ListMetadata {
+    /// The revision at which the list was read. A watch after it misses no change.
+    revision: u64,
+}
+
+impl Leases {
+    pub(crate) fn new(leases: &[v1::Lease], revision: u64) -> Self {
+        Self {
+            api_version: "v1",
+            kind: "List",
+            metadata: ListMetadata { revision },
+            items: leases.iter().map(Manifest::from).collect(),
+            deprecated: FlatLeases::new(leases, revision),
+        }
+    }
+}
+
+/// A time during which somebody held a lease.
+#[derive(Debug, Serialize)]
+#[serde(rename_all = "camelCase")]
+pub(crate) struct Hold {
+    holder: String,
+    token: u64,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    acquire_time: Option<String>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    end_time: Option<String>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    end_reason: Option<&'static str>,
+    #[serde(skip_serializing_if = "is_zero")]
+    end_revision: u64,
+    #[serde(skip_serializing_if = "String::is_empty")]
+    principal: String,
+}
+
+impl From<&v1::Hold> for Hold {
+    fn from(hold: &v1::Hold) -> Self {
+        Self {
+            holder: hold.holder.clone(),
+            token: hold.token,
+            acquire_time: time(hold.acquire_time.as_ref()),
+            end_time: time(hold.end_time.as_ref()),
+            end_reason: reason(hold.end_reason()),
+            end_revision: hold.end_revision,
+            principal: hold.principal.clone(),
+        }
+    }
+}
+
+/// The history of a lease.
+#[derive(Debug, Serialize)]
+#[serde(rename_all = "camelCase")]
+pub(crate) struct Holds {
+    pub(crate) holds: Vec<Hold>,
+    pub(crate) complete_since: u64,
+}
+
+/// A change of a lease.
+#[derive(Debug, Serialize)]
+#[serde(rename_all = "camelCase")]
+pub(crate) struct Event {
+    /// The time of the change, see [`happened`].
+    time: String,
+    #[serde(rename = "type")]
+    kind: &'static str,
+    revision: u64,
+    #[serde(skip_serializing_if = "String::is_empty")]
+    previous_holder: String,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    reason: Option<&'static str>,
+    lease: Option<Lease>,
+}
+
+impl Event {
+    pub(crate) fn new(event: &v1::Event, seen: Timestamp) -> Self {
+        Self {
+            time: to_the_millisecond(happened(event, seen)),
+            kind: kind(event.r#type()),
+            revision: event.revision,
+            previous_holder: event.previous_holder.clone(),
+            reason: reason(event.reason()),
+            lease: event.lease.as_ref().map(Lease::from),
+        }
+    }
+}
+
+/// Returns the time of a change by the clock of its raft leader, or `seen`, the time at which this process received it,
+/// if the event has no time.
+pub(crate) fn happened(event: &v1::Event, seen: Timestamp) -> Timestamp {
+    timestamp(event.time.as_ref()).unwrap_or(seen)
+}
+
+pub(crate) fn state(state: State) -> &'static str {
+    match state {
+        State::Unspecified => "UNKNOWN",
+        other => other.as_str_name(),
+    }
+}
+
+pub(crate) fn kind(kind: event::Type) -> &'static str {
+    match kind {
+        event::Type::Unspecified => "UNKNOWN",
+        other => other.as_str_name(),
+    }
+}
+
+pub(crate) fn reason(reason: EndReason) -> Option<&'static str> {
+    (reason != EndReason::Unspecified).then(|| reason.as_str_name())
+}
+
+fn time(wire: Option<&prost_types::Timestamp>) -> Option<String> {
+    timestamp(wire).map(|time| time.to_string())
+}
+
+#[expect(clippy::trivially_copy_pass_by_ref, reason = "serde passes a reference")]
+fn is_zero(n: &u64) -> bool {
+    *n == 0
+}
+
+pub(crate) fn base64(bytes: &[u8]) -> String {
+    const ALPHABET: &[u8; 64] = b"ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789+/";
+    let mut out = String::new();
+    for chunk in bytes.chunks(3) {
+        let n = chunk.iter().fold(0_u32, |n, &byte| n << 8 | u32::from(byte)) << (8 * (3 - chunk.len()));
+        for i in 0..4 {
+            out.push(if i <= chunk.len() { char::from(ALPHABET[(n >> (18 - 6 * i) & 63) as usize]) } else { '=' });
+        }
+    }
+    out
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_lease_is_a_manifest_with_a_status() {
+        let lease = v1::Lease {
+            namespace: "default".into(),
+            name: "job".into(),
+            state: State::Held.into(),
+            holder: "a".into(),
+            holder_data: "10.0.0.1:80".into(),
+            token: 1_800_000_000_000_000,
+            duration: Some(prost_types::Duration { seconds: 15, nanos: 0 }),
+            expires_in: Some(prost_types::Duration { seconds: 12, nanos: 345_000_000 }),
+            acquire_time: Some(prost_types::Timestamp { seconds: 1_700_000_000, nanos: 0 }),
+            labels: [("app".into(), "web".into())].into(),
+            revision: 7,
+            ..Default::default()
+        };
+        assert_eq!(
+            serde_json::to_string(&Manifest::from(&lease)).unwrap(),
+            r#"{"apiVersion":"tenure.dev/v1","kind":"Lease","metadata":{"name":"job","namespace":"default","labels":{"app":"web"},"annotations":{}},"spec":{"retention":"forever"},"status":{"state":"HELD","holder":"a","holderData":"10.0.0.1:80","token":1800000000000000,"duration":"15s","expiresIn":"12.345s","acquireTime":"2023-11-14T22:13:20Z","transitions":0,"waiters":0,"revision":7,"renewRevision":0,"createRevision":0}}"#
+        );
+    }
+
+    #[test]
+    fn data_that_is_not_utf8_becomes_base64() {
+        for (bytes, text) in [(&b"\xff"[..], "/w=="), (b"\xff\xfe", "//4="), (b"\xff\xfe\xfd", "//79"), (b"", "")] {
+            assert_eq!(base64(bytes), text);
+        }
+        let lease = v1::Lease { holder_data: vec![0xff].into(), ..Default::default() };
+        let status = &serde_json::to_value(Lease::from(&lease)).unwrap()["status"];
+        assert_eq!((status.get("holderData"), status["holderDataBase64"].as_str()), (None, Some("/w==")));
+    }
+
+    #[test]
+    fn a_printed_lease_can_be_applied_and_asks_for_no_hold() {
+        let held = v1::Lease {
+            namespace: "jobs".into(),
+            name: "nightly".into(),
+            state: State::Held.into(),
+            holder: "a".into(),
+            holder_data: "x".into(),
+            token: 9,
+            duration: Some(prost_types::Duration { seconds: 15, nanos: 0 }),
+            retention: Some(prost_types::Duration { seconds: 90, nanos: 500_000_000 }),
+            labels: [("app".into(), "yes".into())].into(),
+            recent_holds: vec![v1::Hold::default()],
+            ..Default::default()
+        };
+        let kept = v1::Lease { name: "kept".into(), retention: None, ..held.clone() };
+        let both = Leases::new(&[held, kept], 10);
+        for text in [serde_json::to_string_pretty(&both).unwrap(), crate::output::yaml::document(&both)] {
+            let wanted = manifest::read(text.as_bytes()).unwrap_or_else(|error| panic!("{error}:\n{text}"));
+            let read: Vec<_> = wanted
+                .iter()
+                .map(|wanted| (wanted.namespace.as_deref(), wanted.name.as_str(), wanted.retention))
+                .collect();
+            assert_eq!(
+                read,
+                [
+                    (Some("jobs"), "nightly", Some(Some(std::time::Duration::from_millis(90_500)))),
+                    (Some("jobs"), "kept", Some(None))
+                ]
+            );
+            for wanted in wanted {
+                assert_eq!(
+                    (wanted.hold, wanted.annotations),
+                    (None, Some(BTreeMap::new())),
+                    "no hold, and annotations that are empty on purpose"
+                );
+                assert_eq!(wanted.labels, Some([("app".to_owned(), "yes".to_owned())].into()));
+            }
+        }
+    }
+}

@@ -1,0 +1,6 @@
+//! Signals, and the processes that `tenure exec` starts.
+
+pub(crate) mod child;
+pub(crate) mod leave;
+pub(crate) mod signals;
+pub(crate) mod tree;
