@@ -36,7 +36,7 @@ func equal[T any](t *testing.T, got, want T) {
 
 func needReplicas(t *testing.T) {
 	if os.Getenv("TEST_FAULTS_URL") == "" {
-		t.Skip("This test needs replicas: run ./test.sh.")
+		t.Fatal("This test needs replicas: run ./test.sh.")
 	}
 }
 

@@ -7,4 +7,8 @@ if gofmt -l "$here" | grep .; then
     echo "These files are not formatted: run gofmt -w on them." >&2
     exit 1
 fi
+if grep -rnE --include='*_test.go' '\.Skip(f|Now)?\(' "$here"; then
+    echo "No test may be skipped: one that cannot run must fail." >&2
+    exit 1
+fi
 exec python3 "$here/../../sdk-tests/replicas.py" go -C "$here" test -vet=off -count=1 -timeout=5m "$@" ./...

@@ -29,7 +29,7 @@ rm -rf "$out/dist"
 "$bin/pip" install --quiet --no-index --force-reinstall "$out"/dist/*.whl
 
 # The tests mostly wait, so there are more workers than cores.
-pytest=("$bin/pytest" -q -p no:cacheprovider -n 3 --dist worksteal --timeout 180)
+pytest=("$bin/pytest" -q -p no:cacheprovider -p report_skips -n 3 --dist worksteal --timeout 180)
 if [[ ${1:-} == --core ]]; then
     exec "${pytest[@]}" -m "not frameworks"
 fi
