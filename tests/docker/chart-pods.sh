@@ -146,11 +146,12 @@ tls_secret() {
 test_networks() {
     local id issued='image.repository=tenure,security.memberTlsSecrets=member-{id}'
     local shared=image.repository=tenure,security.existingSecret=members
+    need_command unshare util-linux
+    unshare --net --mount true || skip namespaces "namespaces cannot be made here"
+    [ -e /proc/net/if_inet6 ] || skip ipv6 "the kernel has no IPv6"
     need_chart_tools
     need_command ip iproute2
     need_command curl
-    unshare --net --mount true || skip "namespaces cannot be made here"
-    [ -e /proc/net/if_inet6 ] || skip "the kernel has no IPv6"
     mkdir "$scratch/secrets"
     cp -r "$scratch/mounts/secret" "$scratch/secrets/members"
     for id in 1 2 3 4; do tls_secret "member-$id" "member-$id"; done

@@ -16,12 +16,21 @@ fail() {
     say "FAILED: $*" >&2
     exit 1
 }
+# skip NAME REASON ends the test, because the machine lacks an engine or a privilege. NAME stands for what it lacks.
 skip() {
-    printf '\n%s\n' "##################################################################" >&2
-    printf '## SKIPPED: %s did not run to its end: %s\n' "$(basename "$0")" "$1" >&2
-    printf '%s\n\n' "##################################################################" >&2
-    echo "SKIPPED"
+    "$root/.ci/skip" "$1" "$2 (${0##*/}${part:+ $part})"
     exit 0
+}
+
+# alone NAME COMMAND... runs a command that makes something which the tests share. They may run at the same time.
+alone() {
+    local lock
+    mkdir -p "$target"
+    exec {lock}>"$target/docker-tests-$1.lock"
+    flock "$lock"
+    "${@:2}"
+    flock --unlock "$lock"
+    exec {lock}>&-
 }
 
 # must WHAT COMMAND... runs the command. If that fails, it shows the output and fails the test with the text WHAT.
@@ -65,8 +74,8 @@ remove_containers() {
 }
 
 need_docker() {
-    command -v docker >/dev/null || skip "there is no docker command"
-    timeout 20 docker info >/dev/null 2>&1 || skip "no Docker engine answers"
+    command -v docker >/dev/null || skip docker "there is no docker command"
+    timeout 20 docker info >/dev/null 2>&1 || skip docker "no Docker engine answers"
 }
 
 need_programs() {
@@ -78,31 +87,30 @@ need_programs() {
 # need_command COMMAND [PACKAGE] installs a package of Debian, unless its command is there.
 need_command() {
     ! command -v "$1" >/dev/null || return 0
-    apt-get update -q >/dev/null 2>&1 || true
-    DEBIAN_FRONTEND=noninteractive apt-get install -y -q --no-install-recommends "${2:-$1}" >/dev/null 2>&1 ||
-        skip "${2:-$1} cannot be installed"
+    "$root/sdk-tests/need-packages.sh" "${2:-$1}" || fail "$1 is missing"
 }
 
 # Sets base_image to a Debian of this machine's release, made by debootstrap from this machine's package mirror. The
 # image stays in the engine between runs, because making it takes a minute or more.
-need_base_image() {
+need_base_image() { alone image make_base_image; }
+make_base_image() {
     local packages=systemd,systemd-sysv,openssh-server,openssh-client,ca-certificates,procps,curl,jq codename mirror
     codename=$(. /etc/os-release && echo "${VERSION_CODENAME:-unknown}")
     base_image="tenure-test-base:$codename-$(sha256sum <<<"$packages" | cut -c -8)"
     ! docker image inspect "$base_image" >/dev/null 2>&1 || return 0
     say "making $base_image by debootstrap"
-    [ "$(id -u)" = 0 ] || skip "debootstrap needs root"
+    [ "$(id -u)" = 0 ] || skip root "debootstrap needs root"
     need_command debootstrap
     # The sources of apt come in two formats, and the files of either may be missing.
     mirror=$(cat /etc/apt/sources.list /etc/apt/sources.list.d/*.list 2>/dev/null |
         sed -nE 's/^deb +(\[[^]]*\] +)?([^ ]+) +'"$codename"' .*/\2/p' | head -n 1) || true
     [ -n "$mirror" ] || mirror=$(cat /etc/apt/sources.list.d/*.sources 2>/dev/null |
         sed -nE 's/^URIs: *([^ ]+).*/\1/p' | head -n 1) || true
-    [ -n "$mirror" ] || skip "this machine's package mirror is not known"
+    [ -n "$mirror" ] || fail "this machine's package mirror is not known"
     timeout 900 debootstrap --variant=minbase --include="$packages" "$codename" "$scratch/root" "$mirror" \
         >"$scratch/debootstrap.log" 2>&1 || {
         tail -n 5 "$scratch/debootstrap.log" >&2
-        skip "debootstrap failed"
+        fail "debootstrap failed"
     }
     echo 'Dpkg::Use-Pty "false";' >"$scratch/root/etc/apt/apt.conf.d/no-progress"
     # Without lists of packages, apt starts in a fraction of the time. Each machine makes an id of its own.
@@ -114,7 +122,8 @@ need_base_image() {
 
 # Sets debs to a folder with tenure.deb and tenure-new.deb, which has the same programs and a higher version. They are
 # made again only if something that goes into them has changed.
-need_debs() {
+need_debs() { alone debs make_debs; }
+make_debs() {
     local inputs
     debs=$target/test-debs
     inputs=$(find "$TENURE_BIN_DIR"/{tenured,tenure} packaging/{deb,systemd} server/Cargo.toml CHANGELOG.md \
@@ -152,12 +161,12 @@ start_machines() {
     for host; do
         start_container "$host" --cap-add SYS_ADMIN --security-opt apparmor=unconfined --cgroupns private \
             --tmpfs /run --tmpfs /run/lock --env container=docker --workdir /root "$base_image" sh -ec "$boot" ||
-            skip "the engine refuses a container for systemd"
+            skip systemd-container "the engine refuses a container for systemd"
     done
     for host; do
         until on "$host" systemctl is-active multi-user.target >/dev/null 2>&1; do
             [ "$(docker inspect -f '{{.State.Running}}' "${containers[$host]}")" = true ] ||
-                skip "systemd cannot run in a container here"
+                skip systemd-container "systemd cannot run in a container here"
             [ "$SECONDS" -lt "$end" ] || fail "$host does not finish booting"
             sleep 0.2
         done

@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
 # The composed cluster, end to end: callers without a certificate are refused; acquire through one container, kill the raft leader's,
-# renew through another, start the dead one again and see it catch up. Needs a Docker engine; without one it says so loudly and succeeds.
+# renew through another, start the dead one again and see it catch up. Needs a Docker engine; without one it is reported through .ci/skip.
 #
 # Where no image can be pulled, both base images are made here: a Debian of this machine's own release by debootstrap, from this machine's
 # own package mirror. In the one that stands in for the Rust image, `cargo` hands out the binaries that were built on this machine: the
@@ -14,10 +14,9 @@ set -euo pipefail
 need_docker
 if docker compose version >/dev/null 2>&1; then
     compose=(docker compose)
-elif command -v docker-compose >/dev/null; then
-    compose=(docker-compose)
 else
-    skip "there is neither 'docker compose' nor docker-compose"
+    need_command docker-compose
+    compose=(docker-compose)
 fi
 
 project="tenuretest$$"
@@ -38,8 +37,8 @@ need_programs
 tenure=$TENURE_BIN_DIR/tenure
 
 # Base images.
-pullable() { timeout 60 docker pull -q "$1" >/dev/null 2>&1; }
-if [ "${TENURE_DOCKER_PULL:-}" = 1 ] && pullable rust:1.95-bookworm && pullable debian:bookworm-slim; then
+if [ "${TENURE_DOCKER_PULL:-}" = 1 ]; then
+    for image in rust:1.95-bookworm debian:bookworm-slim; do must "$image cannot be pulled" timeout 600 docker pull -q "$image"; done
     say "the usual base images can be pulled: compiling in the container"
 else
     need_base_image
@@ -79,7 +78,10 @@ http_ports=("" "$TENURE_HTTP_PORT_1" "$TENURE_HTTP_PORT_2" "$TENURE_HTTP_PORT_3"
 say "building and starting"
 timeout 1200 "${compose[@]}" up --build -d >"$scratch/up.log" 2>&1 || { tail -n 40 "$scratch/up.log" >&2; fail "compose up"; }
 
-container() { "${compose[@]}" ps -q "tenure-$1"; }
+# Compose takes up to a second to answer, so it is asked once.
+ids=("")
+for n in 1 2 3; do ids+=("$("${compose[@]}" ps -q "tenure-$n")"); done
+container() { echo "${ids[$1]}"; }
 healthy() { [ "$(docker inspect -f '{{.State.Health.Status}}' "$(container "$1")")" = healthy ]; }
 metric() { "$TENURE_BIN_DIR/tenured" health --addr "127.0.0.1:${http_ports[$1]}" && python3 - "${http_ports[$1]}" "$2" <<'PYTHON'
 import sys, urllib.request

@@ -8,8 +8,8 @@
 #   systemd  The package is installed, run, upgraded and purged in a container with systemd.
 #   pods     The configurations and command lines of the chart make a cluster of containers. No kubelet is involved.
 #
-# TENURE_BIN_DIR names the folder of tenured and tenure. Without a Docker engine, the test says so loudly after the first
-# four parts, and succeeds.
+# TENURE_BIN_DIR names the folder of tenured and tenure. A part that lacks a Docker engine or a privilege is reported
+# through .ci/skip, and the others run.
 set -euo pipefail
 . "$(dirname "$0")/common.sh"
 . "$root/tests/docker/chart-pods.sh"
@@ -41,13 +41,16 @@ grown=$secure,replicas=5,security.adminSecret=admin
 mounts=$scratch/mounts
 parse=$target/kube-clients/debug/parse-objects
 
-need_chart_tools() {
-    [ ! -d "$mounts" ] || return 0
-    need_command jq
-    PATH=$PATH:$target/tools-helm/bin
+need_helm() {
     command -v helm >/dev/null ||
         micromamba create --yes --quiet --channel conda-forge --prefix "$target/tools-helm" kubernetes-helm >/dev/null ||
-        skip "there is no helm, and micromamba cannot install it"
+        fail "there is no helm, and micromamba cannot install it"
+}
+
+need_chart_tools() {
+    need_command jq
+    PATH=$PATH:$target/tools-helm/bin
+    alone helm need_helm
     # The tests of Kubernetes clients build the same, so this takes no time after them.
     (cd tests/kube-clients && RUSTFLAGS="" cargo build --quiet --locked --target-dir "$target/kube-clients")
     mkdir -p "$mounts/config"
@@ -259,5 +262,11 @@ test_systemd() {
 
 [ "$#" -gt 0 ] || set -- unit chart networks lintian systemd pods
 need_programs
-for part; do "test_$part"; done
-echo "$# passed, 0 failed"
+if [ "$#" = 1 ]; then
+    part=$1
+    "test_$part"
+    echo "$part passed"
+else
+    # A skip ends its process, so each part has one of its own.
+    for part; do TENURE_BIN_DIR=$TENURE_BIN_DIR bash "$root/tests/docker/packages-test.sh" "$part"; done
+fi

@@ -4,7 +4,7 @@
 # admin runs every block of the pages that is marked `sh`, so a page can use what earlier pages have left.
 #
 # Arguments name the pages to run in place of all, for example: install backup restore
-# TENURE_BIN_DIR names the folder of tenured and tenure. Without a Docker engine, the test says so loudly and succeeds.
+# TENURE_BIN_DIR names the folder of tenured and tenure. Without a Docker engine, it is reported through .ci/skip.
 set -euo pipefail
 . "$(dirname "$0")/common.sh"
 
@@ -12,9 +12,9 @@ set -euo pipefail
 pages=()
 for name; do
     page=docs/operations/$name.md
-    if [ -e "$page" ]; then pages+=("$page"); else say "there is no $page"; fi
+    grep -Eq '^ *```sh *$' "$page" || fail "$page is missing, or has no block that is marked sh"
+    pages+=("$page")
 done
-[ "${#pages[@]}" -gt 0 ] || fail "none of the pages exists"
 
 cat >"$scratch/runbook" <<'BASH'
 set -euo pipefail
@@ -33,7 +33,7 @@ awk '
     run { print substr($0, margin) }
     END { print "echo end >/run/runbook-block"; exit open }
 ' "${pages[@]}" >>"$scratch/runbook" || fail "a block does not end"
-blocks=$(grep -c '^runbook_block ' "$scratch/runbook") || fail "the pages have no block that is marked sh"
+blocks=$(grep -c '^runbook_block ' "$scratch/runbook")
 must "the blocks are not valid bash" bash -n "$scratch/runbook"
 
 need_docker
