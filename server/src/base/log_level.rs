@@ -16,6 +16,28 @@ const LEVELS: [&str; 5] = ["error", "warn", "info", "debug", "trace"];
 /// The longest time for which a caller may change the level.
 const MAX_DURATION: Duration = Duration::from_secs(24 * 3_600);
 
+/// The modules that a directive may name without their folder, by folder.
+const FOLDERS: [(&str, &str); 8] = [
+    ("run", "embedded machine"),
+    ("api", "kube peer_port http metrics access"),
+    ("recovery", "check backup"),
+    ("replica", "server_identity waiting watch history read write applied"),
+    ("cluster", "members readiness consensus peer"),
+    ("ports", "tls admission net certificate_owner"),
+    ("storage", "backup_file wire identity disk log"),
+    ("base", "log_level telemetry descriptors clock backoff batcher failpoint remedy"),
+];
+/// Other names of modules, which the releases have offered, each with the path of its module.
+const ALIASES: [(&str, &str); 7] = [
+    ("recovery::survivors", "recovery::prepare::survivors"),
+    ("service", "api::grpc"),
+    ("service::console", "api::console"),
+    ("admission::log_throttle", "base::log_throttle"),
+    ("run::data_dir", "run::lifecycle::data_dir"),
+    ("run::ports", "run::lifecycle::ports"),
+    ("run::supervision", "run::lifecycle::supervision"),
+];
+
 /// Returns the filter for a level, or for directives such as `info,tenure_server::write=debug`. A module
 /// without a level logs everything.
 ///
@@ -29,7 +51,36 @@ pub fn parse(directives: &str) -> Result<EnvFilter, String> {
     if let Some(wrong) = if words.peek().is_none() { Some(directives) } else { words.find(is_wrong) } {
         return Err(format!("\"{wrong}\" is no log level: use one of {}, or MODULE=LEVEL", LEVELS.join(", ")));
     }
-    EnvFilter::builder().parse(format!("{DEPENDENCY_LEVELS},{directives}")).map_err(|error| error.to_string())
+    // Of two directives for one module the later wins, and that must be the one with the longer name.
+    let mut directives: Vec<&str> = directives.split(',').collect();
+    directives.sort_by_key(|directive| name_and_rest(directive).map_or(0, |(name, _)| name.len()));
+    let directives: Vec<String> = directives.into_iter().flat_map(with_full_paths).collect();
+    let all = format!("{DEPENDENCY_LEVELS},{}", directives.join(","));
+    EnvFilter::builder().parse(all).map_err(|error| error.to_string())
+}
+
+/// Splits a directive for a module of this crate into the path below the crate, and the span and level behind it.
+fn name_and_rest(directive: &str) -> Option<(&str, &str)> {
+    let below = directive.strip_prefix("tenure_server::")?;
+    Some(below.split_at(below.find(['=', '[']).unwrap_or(below.len())))
+}
+
+/// Returns a directive, and the same with the full path of each module that it names in another way. As for all
+/// directives, a name stands for every module that begins with it.
+fn with_full_paths(directive: &str) -> Vec<String> {
+    let mut all = vec![directive.to_owned()];
+    let Some((name, rest)) = name_and_rest(directive) else { return all };
+    let in_folders = FOLDERS
+        .iter()
+        .flat_map(|(folder, modules)| modules.split(' ').map(move |module| (module, format!("{folder}::{module}"))));
+    for (alias, path) in in_folders.chain(ALIASES.map(|(alias, path)| (alias, path.to_owned()))) {
+        if alias == name || name.strip_prefix(alias).is_some_and(|inner| inner.starts_with("::")) {
+            all.push(format!("tenure_server::{path}{}{rest}", &name[alias.len()..]));
+        } else if alias.starts_with(name) && !name.is_empty() {
+            all.push(format!("tenure_server::{path}{rest}"));
+        }
+    }
+    all
 }
 
 /// Tells whether a word is the path of a module, the name of a crate that logs, or a span in brackets.
@@ -126,6 +177,50 @@ mod tests {
         ] {
             let filter = parse(directives).unwrap().to_string();
             assert!(filter.split(',').any(|directive| directive == format!("{module}=trace")), "{filter}");
+        }
+    }
+
+    #[test]
+    fn module_is_found_with_and_without_its_folder() {
+        use tracing::{Level, enabled, subscriber::with_default};
+        use tracing_subscriber::layer::SubscriberExt as _;
+
+        let logged = |directives: &str| {
+            with_default(Registry::default().with(parse(directives).unwrap()), || {
+                [
+                    enabled!(target: "tenure_server::replica::write::proposer", Level::DEBUG),
+                    enabled!(target: "tenure_server::api::grpc::renew", Level::DEBUG),
+                    enabled!(target: "tenure_server::api::console", Level::DEBUG),
+                    enabled!(target: "tenure_server::cluster::peer", Level::DEBUG),
+                    enabled!(target: "tenure_server::api::peer_port", Level::DEBUG),
+                ]
+                .map(u8::from)
+            })
+        };
+        for (directives, expected) in [
+            ("info,tenure_server::write=debug", [1, 0, 0, 0, 0]),
+            ("info,tenure_server::replica::write=debug", [1, 0, 0, 0, 0]),
+            ("tenure_server::write::proposer", [1, 0, 0, 0, 0]),
+            ("tenure_server::write::forward", [0, 0, 0, 0, 0]),
+            ("tenure_server::service=debug", [0, 1, 1, 0, 0]),
+            ("tenure_server::service::renew=debug", [0, 1, 0, 0, 0]),
+            ("tenure_server::peer=debug", [0, 0, 0, 1, 1]),
+            ("tenure_server::peer=debug,tenure_server::peer_port=info", [0, 0, 0, 1, 0]),
+            ("tenure_server::peer_port=info,tenure_server::peer=debug", [0, 0, 0, 1, 0]),
+            ("debug,tenure_server::write=info", [0, 1, 1, 1, 1]),
+        ] {
+            assert_eq!(logged(directives), expected, "{directives}");
+        }
+    }
+
+    #[test]
+    fn every_other_name_leads_to_a_module() {
+        let in_folders = FOLDERS
+            .iter()
+            .flat_map(|(folder, modules)| modules.split(' ').map(move |module| format!("{folder}/{module}")));
+        for path in in_folders.chain(ALIASES.map(|(_, path)| path.replace("::", "/"))) {
+            let path = std::path::Path::new(env!("CARGO_MANIFEST_DIR")).join("src").join(path);
+            assert!(path.is_dir() || path.with_extension("rs").is_file(), "{}", path.display());
         }
     }
 
