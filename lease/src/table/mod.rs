@@ -411,10 +411,18 @@ impl LeaseTable {
 }
 
 /// Tells whether the command takes effect before the expiries of its entry.
+#[deny(clippy::wildcard_enum_match_arm)]
 fn runs_before_expiry(command: &Command) -> bool {
     match command {
         Command::Renew(_) | Command::Release(_) | Command::KeepSession { .. } => true,
         Command::Replace(replace) => replace.hold.runs_before_expiry(),
-        _ => false,
+        Command::Acquire(_)
+        | Command::Detach(_)
+        | Command::Put(_)
+        | Command::Delete(_)
+        | Command::Revoke(_)
+        | Command::SetData(_)
+        | Command::SetLimits { .. }
+        | Command::Bootstrap { .. } => false,
     }
 }

@@ -15,7 +15,10 @@ use tokio::sync::watch;
 use crate::{
     base::{clock::Moment, telemetry::Durations},
     cluster::consensus::{Effects, Recovered, Replicated, SnapshotError, SnapshotFile, SnapshotWriter},
-    storage::wire::entry::{COMMON_VERSION, FIRST_REMEMBERED_VERSION, FIRST_VERSION, decode_with_version},
+    storage::wire::{
+        entry::decode_with_version,
+        format::{COMMON_VERSION, FIRST_REMEMBERED_VERSION, FIRST_VERSION},
+    },
 };
 
 /// The applied state of this replica. Only consensus writes to it, through [`Replicated`]; every other part reads it.

@@ -16,7 +16,7 @@ use crate::{
     replica::{history, write::rules},
     storage::{
         identity,
-        wire::{entry, outcome},
+        wire::{entry, format::WITH_PUT_HOLD, outcome},
     },
 };
 
@@ -28,15 +28,7 @@ pub fn entry(bytes: &[u8]) -> Result<Entry, String> {
 /// Encodes an entry of the log.
 #[must_use]
 pub fn entry_bytes(proposer: RaftLeaderId, stamp: LeaseTime, commands: &[peer::Command]) -> Vec<u8> {
-    entry::encode_entry(
-        entry::VERSION_WITHOUT_PRINCIPALS,
-        proposer,
-        stamp,
-        UnixMillis(1_800_000_000_000),
-        commands.iter(),
-        0,
-    )
-    .to_vec()
+    entry::encode_entry(WITH_PUT_HOLD, proposer, stamp, UnixMillis(1_800_000_000_000), commands.iter(), 0).to_vec()
 }
 
 /// Tells whether a command from another replica would be accepted into the log.

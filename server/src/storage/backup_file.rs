@@ -22,7 +22,7 @@ use crate::{
     config::SYSTEM_NAMESPACE,
     storage::{
         disk::{Disk, SharedDisk, run_blocking},
-        wire::entry,
+        wire::format::VERSION,
     },
 };
 
@@ -145,7 +145,7 @@ impl Restored {
                 longest_quarantine_ms = held.longest_ms,
                 "the new cluster begins with the leases of an earlier one"
             );
-            table.use_version(entry::VERSION);
+            table.use_version(VERSION);
             Ok(table.freeze())
         };
         run_blocking(&*self.disk, refound).await?

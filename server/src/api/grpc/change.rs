@@ -16,7 +16,7 @@ use super::{Service, call::of_lease, lease_name, status, validate};
 use crate::{
     api::access::{Need, Permissions, Verb},
     replica::write::{Router, SubmitError, rules},
-    storage::wire::outcome::refusal_from_wire,
+    storage::wire::{nature::Nature, outcome::refusal_from_wire},
 };
 
 /// The reason in the audit for a caller that has tried to use the hold of another.
@@ -121,7 +121,7 @@ impl Service {
     /// Returns the refusal for a command about a lease whose live hold belongs to another user. The command names the
     /// revision of the lease that it was made for, so it has no effect if the hold changes after this look.
     fn hold_of_another(&self, permissions: &Permissions, command: &Command) -> Option<Refusal> {
-        let (principal, key) = (&permissions.principal()?.name, validate::trusted(key(command)?.clone()));
+        let (principal, key) = (&permissions.principal()?.name, validate::trusted(Nature::of(command).key?.clone()));
         let table = self.parts.applied_state.table.read();
         let lease = table.get(&key)?;
         let left_ms = lease.deadline.filter(|deadline| *deadline >= table.clock())?.remaining_at(table.clock());
@@ -141,7 +141,7 @@ impl<'a> Needs<'a> {
         if !given.is_empty() {
             return Self::Given(given);
         }
-        let (namespace, name) = key(command).map_or(("", ""), |key| (&*key.namespace, &*key.name));
+        let (namespace, name) = Nature::of(command).key.map_or(("", ""), |key| (&*key.namespace, &*key.name));
         let need = |verb| Some(of_lease(verb, namespace, name));
         let acquire = |holder: &'a str| Some(Need { holder: Some(holder), ..of_lease(Verb::Acquire, namespace, name) });
         Self::OfCommand(match &command.kind {
@@ -166,20 +166,6 @@ impl<'a> Needs<'a> {
             Self::OfCommand(needs) => (&[][..], &needs[..]),
         };
         given.iter().chain(derived.iter().flatten())
-    }
-}
-
-fn key(command: &Command) -> Option<&peer::Key> {
-    match command.kind.as_ref()? {
-        Kind::Acquire(peer::Acquire { key, .. })
-        | Kind::Release(peer::Release { key, .. })
-        | Kind::SetData(peer::SetData { key, .. })
-        | Kind::Put(peer::Put { key, .. })
-        | Kind::Replace(peer::Replace { key, .. })
-        | Kind::Delete(peer::Delete { key, .. })
-        | Kind::Revoke(peer::Revoke { key, .. })
-        | Kind::Detach(peer::Detach { key, .. }) => key.as_ref(),
-        Kind::Renew(_) | Kind::KeepSession(_) | Kind::SetLimits(_) | Kind::Bootstrap(_) => None,
     }
 }
 
@@ -217,7 +203,10 @@ fn record(permissions: &Permissions, command: &Command, needs: &[Need<'_>], outc
     match (kind, outcome) {
         (_, OutcomeKind::Refused(refusal)) => {
             if let Some(refusal) = refusal_from_wire(refusal.clone()).filter(stops_the_caller) {
-                permissions.record_refusal(need, status::refusal_status(refusal, &lease_name(key(command))).message());
+                permissions.record_refusal(
+                    need,
+                    status::refusal_status(refusal, &lease_name(Nature::of(command).key)).message(),
+                );
             }
         }
         (Kind::Acquire(it), OutcomeKind::Granted(peer::LeaseOutcome { lease: Some(lease), .. })) => {

@@ -22,7 +22,7 @@ use crate::{
     ports::{admission::Port, tls::PortTls},
     recovery::backup::BackupMetrics,
     replica::{applied::AppliedState, watch::WatchHub, write::Proposer},
-    storage::wire::entry::VERSION,
+    storage::wire::format::VERSION,
 };
 
 /// The sources of the numbers.

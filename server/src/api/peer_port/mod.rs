@@ -45,7 +45,7 @@ use crate::{
         applied::AppliedState,
         write::{Proposer, forward},
     },
-    storage::{identity::Identity, wire::entry::VERSION},
+    storage::{identity::Identity, wire::format::VERSION},
 };
 
 /// The largest number of calls under way on one connection. A peer needs a handful, and each heartbeat is a call.

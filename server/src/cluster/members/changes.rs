@@ -7,7 +7,7 @@ use tenure_proto::peer::v1::change_members_request::Change;
 use super::{Members, MembershipError, TRANSFER_TIMEOUT, node_of, survey::supported_by};
 use crate::{
     cluster::consensus::{ChangeMembersError, Member},
-    storage::wire::entry::VERSION,
+    storage::wire::format::VERSION,
 };
 
 /// The time that a learner has to catch up, which may need a whole snapshot.

@@ -6,7 +6,7 @@ use tonic::{Code, Status};
 use tonic_types::{ErrorDetails, StatusExt as _};
 
 use super::MembershipError;
-use crate::{cluster::peer::PeerError, storage::wire::entry::FIRST_VERSION};
+use crate::{cluster::peer::PeerError, storage::wire::format::FIRST_VERSION};
 
 /// The reason and the domain that tell a replica which cannot be reached from a broken connection to the raft leader.
 const UNREACHABLE: &str = "NEW_REPLICA_UNREACHABLE";

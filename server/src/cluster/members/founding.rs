@@ -25,7 +25,7 @@ use crate::{
         peer::{Node, Peers},
     },
     config::{Addresses, Config},
-    storage::{backup_file::Restored, identity::Identity, wire::entry::VERSION},
+    storage::{backup_file::Restored, identity::Identity, wire::format::VERSION},
 };
 
 /// The number of polls after which an empty replica beside a cluster reports an error. Before that, the cluster may

@@ -13,7 +13,7 @@ use crate::{
         consensus::Consensus,
         peer::{Node, Peers},
     },
-    storage::wire::entry::{COMMON_VERSION, FIRST_VERSION},
+    storage::wire::format::{COMMON_VERSION, FIRST_VERSION},
 };
 
 /// The time that a member has to answer, where replicas are near each other.

@@ -25,7 +25,7 @@ use tonic::Status;
 
 use super::{
     proposer::Proposer,
-    queue::{Class, CommandQueue, Job, Reply, ReplyBatch, SubmitFailure, SubmitResult},
+    queue::{CommandQueue, Job, Reply, ReplyBatch, SubmitFailure, SubmitResult},
     rules::{self, Violation},
 };
 use crate::{
@@ -38,6 +38,7 @@ use crate::{
         peer::{Node, Peers},
     },
     ports::admission::SourceKey,
+    storage::wire::nature::Class,
 };
 
 /// The largest number of commands in a message. The limit on its bytes is below every limit on a message between
@@ -210,7 +211,7 @@ impl Unanswered {
     }
 
     fn add(&mut self, job: Job) -> u64 {
-        let class = job.class();
+        let class = job.class;
         *self.count(class) += 1;
         self.replies.push_back(Some((class, job.reply)));
         self.base + self.replies.len() as u64 - 1

@@ -24,7 +24,10 @@ use std::{collections::HashMap, sync::Arc, time::Duration};
 use bytes::Bytes;
 use parking_lot::Mutex;
 use rand::{SeedableRng, rngs::SmallRng};
-use tenure_proto::peer::v1::{self as peer, Command, Outcome, command::Kind};
+use tenure_proto::peer::{
+    v1 as peer,
+    v1::{Command, Outcome},
+};
 use tokio::runtime::Handle;
 use tokio_util::sync::CancellationToken;
 
@@ -40,7 +43,7 @@ use crate::{
     cluster::{consensus::Consensus, peer::Peers},
     config::ServiceLimits,
     ports::admission::SourceKey,
-    storage::wire::entry::oldest_version,
+    storage::wire::nature::{Nature, Quota, Repeat},
 };
 
 /// The delay after a first failed attempt. It is short because a replica may know the raft leader a moment before the
@@ -76,18 +79,11 @@ impl Sender {
     fn stamp(&self, command: &mut Command) {
         let Some(principal) = &self.principal else { return };
         command.principal = principal.clone();
-        let namespace = match &command.kind {
-            Some(Kind::Acquire(acquire)) => acquire.key.as_ref(),
-            Some(Kind::Put(put)) => put.key.as_ref(),
-            Some(Kind::Replace(replace)) => replace.key.as_ref(),
-            Some(Kind::SetData(set)) => set.key.as_ref(),
-            // Nothing else can exceed a quota.
-            _ => return,
-        };
-        command.principal_quota = self.quota;
-        let quotas = self.namespace_quotas.as_ref();
-        command.namespace_quota =
-            namespace.and_then(|key| quotas.and_then(|quotas| quotas.get(&key.namespace)).copied());
+        let nature = Nature::of(command);
+        if nature.quota == Quota::Counts {
+            let of_namespace = nature.key.and_then(|key| self.namespace_quotas.as_ref()?.get(&key.namespace).copied());
+            (command.principal_quota, command.namespace_quota) = (self.quota, of_namespace);
+        }
     }
 }
 
@@ -170,7 +166,7 @@ impl Router {
     /// acquires with a request id, and sessions.
     pub(crate) async fn submit(&self, mut command: Command, patience: Duration) -> Result<Outcome, SubmitError> {
         self.sender.stamp(&mut command);
-        let needed = oldest_version(&command);
+        let needed = Nature::of(&command).format;
         if !self.shared.versions.is_open(needed) {
             // A member would stop at an entry that it cannot read. The box keeps the future of every other command small.
             Box::pin(self.shared.versions.check(needed, patience)).await?;
@@ -229,7 +225,7 @@ impl Shared {
             };
             match failure {
                 SubmitFailure::NotLeader => {}
-                SubmitFailure::Unknown if may_repeat(&command) => doubt = true,
+                SubmitFailure::Unknown if Nature::of(&command).repeat == Repeat::Safe => doubt = true,
                 SubmitFailure::Unknown => return Err(SubmitError::Unknown),
                 SubmitFailure::Invalid(_) if doubt => return Err(SubmitError::Unknown),
                 SubmitFailure::Invalid(violations) => return Err(SubmitError::Invalid(violations)),
@@ -250,17 +246,5 @@ impl Shared {
                 () = tokio::time::sleep(delay) => {}
             }
         }
-    }
-}
-
-/// Tells whether applying a command twice is as good as once, and applying it late is harmless.
-fn may_repeat(command: &Command) -> bool {
-    match &command.kind {
-        Some(Kind::Renew(_) | Kind::Release(_) | Kind::Revoke(_) | Kind::KeepSession(_) | Kind::Detach(_)) => true,
-        Some(Kind::Acquire(acquire)) => !acquire.request_id.is_empty(),
-        // bug_write_retried: every command without an answer is sent again, edits and deletes too (Jepsen's
-        // indeterminate operations; etcd's client retries).
-        Some(Kind::Put(_) | Kind::Replace(_) | Kind::Delete(_)) => tenure_lease::bug!("bug_write_retried"),
-        Some(Kind::SetData(_) | Kind::SetLimits(_) | Kind::Bootstrap(_)) | None => false,
     }
 }

@@ -19,7 +19,7 @@ use tokio_util::sync::CancellationToken;
 use super::{
     lease_clock::LeaseClock,
     metrics::EntryMetrics,
-    queue::{Class, CommandQueue, Job, Reply, ReplyBatch, SubmitFailure},
+    queue::{CommandQueue, Job, Reply, ReplyBatch, SubmitFailure},
 };
 use crate::{
     base::{
@@ -33,7 +33,9 @@ use crate::{
     ports::admission::SourceKey,
     replica::applied::AppliedState,
     storage::wire::{
-        entry::{FIRST_VERSION, VERSION_WITHOUT_PRINCIPALS, encode_entry},
+        entry::encode_entry,
+        format::{FIRST_VERSION, WITH_PUT_HOLD},
+        nature::Class,
         outcome::outcome_to_wire,
     },
 };
@@ -156,7 +158,7 @@ impl Proposer {
         queue.open();
         queue.push(Arc::clone(&command), SourceKey::default(), reply);
         let stamp = self.0.applied.progress().clock;
-        let entry = encode_entry(VERSION_WITHOUT_PRINCIPALS, previous, stamp, UnixMillis(0), iter::once(&*command), 0);
+        let entry = encode_entry(WITH_PUT_HOLD, previous, stamp, UnixMillis(0), iter::once(&*command), 0);
         self.0.propose(Proposal { leader_term: u64::MAX, id, stamp, entry, jobs: queue.drain(1, 1) }).await;
     }
 
@@ -382,7 +384,7 @@ impl Shared {
         if self.follows_first_rules() && *self.upgraded_under.lock() != Some(term.id) {
             FIRST_VERSION
         } else {
-            VERSION_WITHOUT_PRINCIPALS
+            WITH_PUT_HOLD
         }
     }
 

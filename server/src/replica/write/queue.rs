@@ -13,7 +13,7 @@ use std::{
 
 use parking_lot::Mutex;
 use prost::Message;
-use tenure_proto::peer::v1::{Command, Outcome, command::Kind, replace::Hold};
+use tenure_proto::peer::v1::{Command, Outcome};
 use tokio::{
     runtime::Handle,
     sync::{Notify, mpsc, oneshot},
@@ -23,6 +23,7 @@ use super::rules::Violation;
 use crate::{
     base::{clock::Moment, telemetry::Span},
     ports::admission::{SourceKey, may_have},
+    storage::wire::nature::{Class, Nature},
 };
 
 /// The reason for a missing outcome.
@@ -148,38 +149,13 @@ pub(super) struct Job {
     pub(super) source: SourceKey,
     pub(super) reply: Reply,
     pub(super) queued_at: Moment,
+    pub(super) class: Class,
     weight: usize,
 }
 
 impl Job {
-    pub(super) fn class(&self) -> Class {
-        Class::of(&self.command)
-    }
-
     fn load(&self) -> Load {
         Load { weight: self.weight, bytes: self.size }
-    }
-}
-
-/// The class of a command, which decides how soon it is drained.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Class {
-    /// Commands that keep something held, or give it up.
-    Priority,
-    /// All other commands. Releases by request id are among them: they may name requests that never existed, so a
-    /// client can make any number of them.
-    Ordinary,
-}
-
-impl Class {
-    fn of(command: &Command) -> Self {
-        match &command.kind {
-            Some(Kind::Renew(_) | Kind::KeepSession(_)) => Self::Priority,
-            Some(Kind::Release(release)) if release.token != 0 => Self::Priority,
-            // A replace that releases has no priority, because it is also a way to edit a free lease.
-            Some(Kind::Replace(replace)) if matches!(replace.hold, Some(Hold::Renew(_))) => Self::Priority,
-            _ => Self::Ordinary,
-        }
     }
 }
 
@@ -278,11 +254,11 @@ impl CommandQueue {
 
     /// Queues a command, or replies at once that it is refused.
     pub(super) fn push(&self, command: Arc<Command>, source: SourceKey, reply: Reply) {
-        let (weight, size) = (weight(&command), command.encoded_len());
-        let job = Job { command, size, source, reply, queued_at: Moment::now(), weight };
+        let (Nature { class, weight, .. }, size) = (Nature::of(&command), command.encoded_len());
+        let job = Job { command, size, source, reply, queued_at: Moment::now(), class, weight };
         let mut queues = self.queues.lock();
         let closed = queues.closed.clone();
-        let queue = match job.class() {
+        let queue = match class {
             Class::Priority => &mut queues.priority,
             Class::Ordinary => &mut queues.ordinary,
         };
@@ -376,21 +352,11 @@ impl Batch {
     }
 }
 
-fn weight(command: &Command) -> usize {
-    match &command.kind {
-        Some(Kind::Renew(renew)) => renew.tokens.len() / 100 + 1,
-        _ => 1,
-    }
-}
-
 #[cfg(test)]
 mod tests {
     use std::sync::atomic::{AtomicU32, Ordering};
 
-    use tenure_proto::peer::v1::{
-        Acquire, Delete, KeepSession, Release, Renew, Replace,
-        replace::{self, Keep, Renewal},
-    };
+    use tenure_proto::peer::v1::{Acquire, Delete, KeepSession, Renew, command::Kind};
 
     use super::*;
 
@@ -506,23 +472,6 @@ mod tests {
         assert_eq!(queue.drain(1, 1).len(), 1);
         let mut again = push(&queue, &large);
         assert_eq!(again.try_recv(), Err(oneshot::error::TryRecvError::Empty));
-    }
-
-    #[test]
-    fn release_by_request_id_has_no_priority() {
-        let release = |token, request_id: &str| {
-            Command::from(Kind::Release(Release { token, request_id: request_id.into(), ..Release::default() }))
-        };
-        assert_eq!(Class::of(&release(7, "")), Class::Priority);
-        assert_eq!(Class::of(&release(0, "r")), Class::Ordinary);
-    }
-
-    #[test]
-    fn replace_has_priority_only_if_it_renews() {
-        let replace = |hold| Command::from(Kind::Replace(Replace { hold: Some(hold), ..Replace::default() }));
-        assert_eq!(Class::of(&replace(Hold::Renew(Renewal { duration_ms: 15_000 }))), Class::Priority);
-        assert_eq!(Class::of(&replace(Hold::Release(replace::Release {}))), Class::Ordinary);
-        assert_eq!(Class::of(&replace(Hold::Keep(Keep {}))), Class::Ordinary);
     }
 
     #[test]

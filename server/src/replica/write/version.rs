@@ -14,7 +14,7 @@ use super::{Proposer, SubmitError};
 use crate::{
     base::batcher::Batcher,
     cluster::{consensus::Consensus, members::Survey, peer::Peers},
-    storage::wire::entry::{COMMON_VERSION, FIRST_VERSION},
+    storage::wire::format::{COMMON_VERSION, FIRST_VERSION},
 };
 
 /// The time between two surveys of a raft leader whose cluster may have replicas of the first release.

@@ -15,25 +15,10 @@ use tenure_lease::{
 };
 use tenure_proto::peer::v1 as peer;
 
-/// The format of [`peer::Entry`] that this build writes. It reads no newer one.
-pub(crate) const VERSION: u32 = 6;
-/// The first format whose use the lease table remembers.
-pub(crate) const FIRST_REMEMBERED_VERSION: u32 = 6;
-/// The format that every member reads once the cluster has left [`FIRST_VERSION`]: no release knows 2 and not this. A
-/// command of a newer format is submitted only if the cluster uses that already, or if all members say that they read
-/// it. Users know a format as a cluster version.
-pub(crate) const COMMON_VERSION: u32 = 4;
-/// The format of an entry that neither revokes a hold nor replaces its data.
-const VERSION_WITHOUT_REVOKE: u32 = 5;
-/// The format of an entry that changes no limits.
-const VERSION_WITHOUT_SET_LIMITS: u32 = 4;
-/// The format of an entry that neither replaces a lease nor compares a `renew_revision`.
-const VERSION_WITHOUT_REPLACE: u32 = 3;
-/// The format of an entry whose commands have neither principals nor quotas, either.
-pub(crate) const VERSION_WITHOUT_PRINCIPALS: u32 = 2;
-/// The only format that the first release reads. Its entries have no put with a hold, and are applied by the rules of
-/// that release.
-pub(crate) const FIRST_VERSION: u32 = 1;
+use super::{
+    format::{FIRST_VERSION, VERSION},
+    nature::{Nature, has_sender},
+};
 
 /// The field number of `commands` in [`peer::Entry`].
 const COMMANDS_TAG: u32 = 6;
@@ -62,7 +47,7 @@ pub(crate) fn encode_entry<'a>(
     capacity: usize,
 ) -> Bytes {
     let head = peer::Entry {
-        version: commands.clone().map(oldest_version).fold(min_version, u32::max),
+        version: commands.clone().map(|command| Nature::of(command).format).fold(min_version, u32::max),
         proposer_term: proposer.term,
         proposer_node: proposer.node,
         stamp_ms: stamp.0,
@@ -107,26 +92,6 @@ pub(crate) fn decode_with_version(bytes: &[u8]) -> Result<(Entry, u32), DecodeEr
         senders,
     };
     Ok((decoded, entry.version))
-}
-
-/// Returns the oldest format that has everything that the command says.
-pub(crate) const fn oldest_version(command: &peer::Command) -> u32 {
-    use peer::command::Kind;
-    match &command.kind {
-        // A new cluster has no earlier version to go back to.
-        Some(Kind::Bootstrap(_) | Kind::Revoke(_) | Kind::SetData(_)) => VERSION,
-        Some(Kind::SetLimits(_)) => VERSION_WITHOUT_REVOKE,
-        Some(Kind::Replace(_)) => VERSION_WITHOUT_SET_LIMITS,
-        Some(Kind::Delete(delete)) if delete.if_renew_revision != 0 => VERSION_WITHOUT_SET_LIMITS,
-        _ if has_sender(command) => VERSION_WITHOUT_REPLACE,
-        Some(Kind::Put(put)) if put.hold.is_some() => VERSION_WITHOUT_PRINCIPALS,
-        _ => FIRST_VERSION,
-    }
-}
-
-/// Tells whether the command has anything that [`Sender`] has.
-const fn has_sender(command: &peer::Command) -> bool {
-    !command.principal.is_empty() || command.principal_quota.is_some() || command.namespace_quota.is_some()
 }
 
 /// Returns the sender of a command. Neighbours often have the same sender, and then share its name.

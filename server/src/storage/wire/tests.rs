@@ -12,7 +12,8 @@ use tenure_lease::{
 use tenure_proto::{peer::v1 as peer, v1};
 
 use super::{
-    entry::{DecodeError, VERSION, can_be_logged, decode_entry, encode_entry},
+    entry::{DecodeError, can_be_logged, decode_entry, encode_entry},
+    format::VERSION,
     outcome::{outcome_to_wire, refusal_from_wire, refusal_to_wire},
     public::{lease_to_wire, reason_to_wire},
 };

@@ -13,6 +13,7 @@ use super::{
 
 /// Converts a command to the form in which it is sent to the raft leader. Returns `None` for a kind that such front ends
 /// do not send.
+#[deny(clippy::wildcard_enum_match_arm)]
 pub(crate) fn command_to_wire(command: &Command) -> Option<peer::Command> {
     use peer::command::Kind;
     Some(match command {
@@ -32,7 +33,16 @@ pub(crate) fn command_to_wire(command: &Command) -> Option<peer::Command> {
             if_renew_revision: delete.if_renew_revision.unwrap_or(0),
         })
         .into(),
-        _ => return None,
+        Command::Acquire(_)
+        | Command::Renew(_)
+        | Command::Release(_)
+        | Command::Revoke(_)
+        | Command::SetData(_)
+        | Command::Put(_)
+        | Command::Detach(_)
+        | Command::KeepSession { .. }
+        | Command::SetLimits { .. }
+        | Command::Bootstrap { .. } => return None,
     })
 }
 

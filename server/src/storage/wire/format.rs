@@ -1,0 +1,25 @@
+//! The formats of log entries, each named by what it adds. Users know a format as a cluster version.
+//!
+//! A format keeps its number for ever. Whatever changes the meaning of an entry takes the next one.
+
+/// The only format that the first release reads. Its entries are applied by the rules of that release.
+pub(crate) const FIRST_VERSION: u32 = 1;
+/// A put may declare a hold.
+pub(crate) const WITH_PUT_HOLD: u32 = 2;
+/// A command may have a principal and quotas.
+pub(super) const WITH_SENDER: u32 = 3;
+/// A lease can be replaced, and a delete may compare a `renew_revision`.
+pub(super) const WITH_REPLACE: u32 = 4;
+/// The limits of the cluster can be changed.
+pub(super) const WITH_SET_LIMITS: u32 = 5;
+/// A hold can be revoked, and its data replaced.
+pub(super) const WITH_REVOKE: u32 = 6;
+
+/// The newest format that this build reads and writes.
+pub(crate) const VERSION: u32 = WITH_REVOKE;
+/// The first format whose use the lease table remembers.
+pub(crate) const FIRST_REMEMBERED_VERSION: u32 = WITH_REVOKE;
+/// The format that every member reads once the cluster has left [`FIRST_VERSION`]: no release knows 2 and not this. A
+/// command of a newer format is submitted only if the cluster uses that already, or if all members say that they read
+/// it.
+pub(crate) const COMMON_VERSION: u32 = WITH_REPLACE;
