@@ -21,10 +21,10 @@ MAX_QUESTIONS = 0.02  # Share of doc comments that begin with a question word.
 MAX_FILE_LINES = 600
 MAX_LONG_FUNCTIONS = 20  # Functions over LONG_FUNCTION lines, in the crates that are shipped.
 LONG_FUNCTION = 60
-SHIPPED = ["proto", "names", "lease", "kube", "gateway", "console", "server", "client", "cli"]
+SHIPPED = ["proto", "names", "text", "lease", "kube", "gateway", "console", "server", "client", "cli"]
 
 ROOT = Path(__file__).resolve().parent.parent
-CRATES = ["proto", "names", "lease", "kube", "gateway", "console", "server", "client", "cli", "bench", "tests/checker", "tests/fuzz", "tests/model", "tests/process", "tests/sim", "tests/users"]
+CRATES = ["proto", "names", "text", "lease", "kube", "gateway", "console", "server", "client", "cli", "bench", "tests/checker", "tests/fuzz", "tests/model", "tests/process", "tests/sim", "tests/users"]
 
 PREPOSITIONS = set(
     "about above across after against along also although among and around as at because before behind below beneath beside besides between beyond but by "

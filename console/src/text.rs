@@ -1,23 +1,11 @@
 //! Writes times, numbers and reasons for people.
 
 use tenure_lease::{EndReason, LeaseState, UnixMillis};
+pub(crate) use tenure_text::escape::shown;
 
 /// Returns the address of the screen of a lease. Names need no escaping.
 pub(crate) fn path(namespace: &str, name: &str) -> String {
     format!("/ui/leases/{namespace}/{name}")
-}
-
-/// Spells out the characters of a client's text that are invisible, or that would reorder the text around them.
-pub(crate) fn shown(text: &str) -> String {
-    let mut shown = String::with_capacity(text.len());
-    for c in text.chars() {
-        if c.is_control() || matches!(c, '\u{200b}'..='\u{200f}' | '\u{2028}'..='\u{202e}' | '\u{2060}'..='\u{2069}') {
-            shown.extend(c.escape_default());
-        } else {
-            shown.push(c);
-        }
-    }
-    shown
 }
 
 /// Makes a sentence of the message of an error.
@@ -83,10 +71,5 @@ mod tests {
         let spans = [999, 1_250, 59_999, 61_000, 3_660_000, 90_000_000].map(span);
         assert_eq!(spans, ["999 ms", "1.2 s", "59 s", "1 min 1 s", "1 h 1 min", "1 d 1 h"]);
         assert_eq!(count(1_002_003), "1,002,003");
-    }
-
-    #[test]
-    fn invisible_characters_are_spelt_out() {
-        assert_eq!(shown("é\n\u{202e}b"), "é\\n\\u{202e}b");
     }
 }

@@ -7,37 +7,23 @@ use tenure_lease::Lease;
 pub(crate) const MAX_REQUEST_BYTES: usize = 3 << 20;
 
 /// The greatest number of values in a document. The largest lease that can be stored has about 12,000.
-const MAX_VALUES: usize = 16_384;
+pub(crate) const MAX_VALUES: usize = 16_384;
 
 /// The memory of a value without its text, roughly.
 pub(crate) const VALUE_BYTES: usize = 128;
 
-/// The size of a document so far, or of a part of it.
+/// The number of values that a document has so far.
 #[derive(Clone, Copy, Debug, Default)]
-pub(crate) struct Size {
-    pub(crate) values: usize,
-    /// The bytes of texts. Only formats that can repeat a text count them.
-    pub(crate) bytes: usize,
-}
+pub(crate) struct Size(usize);
 
 impl Size {
-    /// The size of one value.
-    pub(crate) const VALUE: Self = Self { values: 1, bytes: 0 };
-
-    /// Adds a part before it is made.
+    /// Counts a value before it is made.
     ///
     /// # Errors
     /// Returns the limit that the document exceeds.
-    pub(crate) fn grow(&mut self, part: Self) -> Result<(), String> {
-        self.values += part.values;
-        self.bytes += part.bytes;
-        if self.values > MAX_VALUES {
-            return Err(format!("the document has more than {MAX_VALUES} values"));
-        }
-        if self.bytes > MAX_REQUEST_BYTES {
-            return Err(format!("the texts of the document have more than {MAX_REQUEST_BYTES} bytes"));
-        }
-        Ok(())
+    pub(crate) fn grow(&mut self) -> Result<(), String> {
+        self.0 += 1;
+        if self.0 > MAX_VALUES { Err(format!("the document has more than {MAX_VALUES} values")) } else { Ok(()) }
     }
 }
 

@@ -1,41 +1,14 @@
 //! Parses and formats the durations, times, tokens and labels that users type and read.
 
-use std::{borrow::Cow, time::Duration};
+use std::time::Duration;
 
 use jiff::{SpanRound, Timestamp, Unit};
+pub(crate) use tenure_text::escape::shown;
 
-/// Parses a duration such as `15s`, `500ms`, `1m30s`, `1.5h` or `2d`. A number without a unit is an error, because
-/// seconds and milliseconds are easily confused.
+/// Parses a duration, and rounds it to the whole milliseconds that the cluster keeps.
 pub(crate) fn parse_duration(text: &str) -> Result<Duration, String> {
-    let wrong = || format!("{text:?} is not a duration such as 15s, 500ms, 1m30s, 2h or 1d");
-    if text == "0" {
-        return Ok(Duration::ZERO);
-    }
-    let (mut rest, mut total) = (text.trim(), 0.0_f64);
-    if rest.is_empty() {
-        return Err(wrong());
-    }
-    while !rest.is_empty() {
-        let digits = rest
-            .find(|c: char| !c.is_ascii_digit() && c != '.')
-            .ok_or_else(|| format!("{text:?} has no unit: write {text}s or {text}ms"))?;
-        let number: f64 = rest[..digits].parse().map_err(|_| wrong())?;
-        let unit = rest[digits..]
-            .find(|c: char| c.is_ascii_digit())
-            .map_or(&rest[digits..], |end| &rest[digits..digits + end]);
-        let seconds = match unit {
-            "ms" => 0.001,
-            "s" => 1.0,
-            "m" => 60.0,
-            "h" => 3_600.0,
-            "d" => 86_400.0,
-            _ => return Err(wrong()),
-        };
-        total += number * seconds;
-        rest = &rest[digits + unit.len()..];
-    }
-    // The cluster keeps whole milliseconds. Rounding also removes the binary error of fractions such as 0.1.
-    Duration::try_from_secs_f64((total * 1_000.0).round() / 1_000.0).map_err(|_| wrong())
+    let rounded = tenure_text::duration::parse(text)?.saturating_add(Duration::from_micros(500));
+    Ok(Duration::new(rounded.as_secs(), rounded.subsec_millis() * 1_000_000))
 }
 
 /// Parses the retention of a lease that a command creates.
@@ -131,33 +104,9 @@ pub(crate) fn json_duration(duration: Duration) -> String {
     format!("{}s", text.trim_end_matches('0').trim_end_matches('.'))
 }
 
-/// Escapes control characters and those that change the direction of writing. Holder names, data and messages can
-/// contain them, and a terminal would obey them.
-pub(crate) fn shown(text: &str) -> Cow<'_, str> {
-    if !text.chars().any(steers) {
-        return Cow::Borrowed(text);
-    }
-    let mut out = String::with_capacity(text.len() + 8);
-    for c in text.chars() {
-        if steers(c) {
-            out.extend(c.escape_default());
-        } else {
-            out.push(c);
-        }
-    }
-    Cow::Owned(out)
-}
-
 /// Escapes each line as [`shown`] does, and keeps the line breaks.
 pub(crate) fn shown_lines(text: &str) -> String {
     text.split('\n').map(shown).collect::<Vec<_>>().join("\n")
-}
-
-/// Tells whether a terminal would obey this character: C0, C1, the separators of lines and paragraphs, and the explicit
-/// directional formatting of Unicode.
-pub(crate) fn steers(c: char) -> bool {
-    c.is_control()
-        || matches!(c, '\u{61c}' | '\u{200e}' | '\u{200f}' | '\u{2028}'..='\u{202e}' | '\u{2066}'..='\u{2069}')
 }
 
 /// Formats the time between two times, for the HELD-FOR column.
@@ -173,30 +122,13 @@ mod tests {
     use super::*;
 
     #[test]
-    fn control_characters_are_escaped() {
-        assert_eq!(shown("plain é 😀"), "plain é 😀");
-        assert_eq!(shown("a\u{1b}[2Kb\r\n\t\u{9b}\u{202e}\u{7}"), "a\\u{1b}[2Kb\\r\\n\\t\\u{9b}\\u{202e}\\u{7}");
+    fn line_breaks_of_a_message_stay() {
         assert_eq!(shown_lines("a\u{1b}\nb"), "a\\u{1b}\nb");
     }
 
     #[test]
-    fn durations_are_read_with_their_units() {
-        let read = |text: &str| parse_duration(text).map(|d| d.as_millis());
-        for (text, ms) in [
-            ("15s", 15_000),
-            ("500ms", 500),
-            ("1m30s", 90_000),
-            ("1.5h", 5_400_000),
-            ("0.1s", 100),
-            ("2d", 172_800_000),
-            ("0", 0),
-        ] {
-            assert_eq!(read(text), Ok(ms), "{text}");
-        }
-        assert_eq!(read("15"), Err("\"15\" has no unit: write 15s or 15ms".into()));
-        for text in ["", "s", "-1s", "1x", "1.2.3s", "1s ms", "99999999999999999999d", "1µs", "s15"] {
-            assert!(read(text).is_err(), "{text}");
-        }
+    fn durations_are_whole_milliseconds() {
+        assert_eq!(["1.0004s", "1.0006s"].map(parse_duration), [1_000, 1_001].map(|ms| Ok(Duration::from_millis(ms))));
     }
 
     #[test]

@@ -134,13 +134,13 @@ mod tests {
     use clap::Parser as _;
 
     use super::*;
-    use crate::{args::Cli, output::yaml};
+    use crate::args::Cli;
 
     #[test]
     fn configuration_has_the_options_of_the_command_line() {
         let config = |words: &[&str]| {
             let global = Cli::try_parse_from(["tenure", "kubeconfig"].iter().chain(words)).unwrap().global;
-            yaml::document(&kubeconfig("h:7403", "jobs", &global).unwrap()).replace('"', "")
+            crate::output::print::yaml(&kubeconfig("h:7403", "jobs", &global).unwrap()).replace('"', "")
         };
         let plain = config(&[]);
         assert!(plain.starts_with("apiVersion: v1\nkind: Config\ncurrent-context: tenure\n"), "{plain}");

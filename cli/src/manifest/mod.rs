@@ -8,7 +8,6 @@ mod bytes;
 mod fields;
 mod json;
 mod tree;
-mod yaml;
 
 use std::{collections::BTreeMap, fmt::Write as _, time::Duration};
 

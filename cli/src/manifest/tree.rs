@@ -1,61 +1,9 @@
-//! The parsed form of YAML and JSON documents: a tree of values with their lines. No code here knows about leases.
+//! Parses the YAML and JSON documents of a file into trees of values with their lines. No code here knows about leases.
 
-use super::{json, yaml};
+use tenure_text::yaml::{Documents, Rules};
+pub(super) use tenure_text::yaml::{Key, Node, Value};
 
-/// A value and the line that it begins in, counted from 1.
-#[derive(Clone, Debug)]
-pub(super) struct Node {
-    pub(super) line: usize,
-    pub(super) value: Value,
-}
-
-#[derive(Clone, Debug, PartialEq)]
-pub(super) enum Value {
-    Null,
-    Bool(bool),
-    Int(i64),
-    Float(f64),
-    Text(String),
-    List(Vec<Node>),
-    /// A mapping with unique keys, in the order of the file.
-    Map(Vec<(Key, Node)>),
-}
-
-/// A key and its line.
-#[derive(Clone, Debug)]
-pub(super) struct Key {
-    pub(super) line: usize,
-    pub(super) text: String,
-}
-
-impl PartialEq for Key {
-    /// Compares the text only. The line does not count.
-    fn eq(&self, other: &Self) -> bool {
-        self.text == other.text
-    }
-}
-
-impl PartialEq for Node {
-    /// Compares the value only. The line does not count.
-    fn eq(&self, other: &Self) -> bool {
-        self.value == other.value
-    }
-}
-
-impl Node {
-    /// Names the kind of value for a message.
-    pub(super) fn described(&self) -> String {
-        match &self.value {
-            Value::Null => "null".to_owned(),
-            Value::Bool(value) => format!("the boolean {value}"),
-            Value::Int(value) => format!("the number {value}"),
-            Value::Float(value) => format!("the number {value}"),
-            Value::Text(text) => format!("the text {text:?}"),
-            Value::List(_) => "a list".to_owned(),
-            Value::Map(_) => "a mapping".to_owned(),
-        }
-    }
-}
+use super::json;
 
 /// An error in a text, with its place.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -95,7 +43,7 @@ pub(super) fn documents(text: &str) -> Result<Vec<Node>, (usize, Wrong)> {
             }
             Err(json::Failed::Content(wrong)) => return Err((found.len() + 1, wrong)),
             Err(json::Failed::Syntax(wrong)) => {
-                let (others, failed) = yaml::documents(rest, lines.line(offset));
+                let (others, failed) = yaml_documents(rest, lines.line(offset));
                 // A quoted key means that the author wanted JSON, so the error of the JSON parser is the useful one.
                 let meant = rest[1..].trim_start().starts_with('"');
                 return match failed {
@@ -113,12 +61,27 @@ pub(super) fn documents(text: &str) -> Result<Vec<Node>, (usize, Wrong)> {
         return Ok(found);
     }
     let offset = if found.is_empty() { 0 } else { text.len() - rest.len() };
-    let (others, failed) = yaml::documents(&text[offset..], lines.line(offset));
+    let (others, failed) = yaml_documents(&text[offset..], lines.line(offset));
     found.extend(others);
     match failed {
         Some(wrong) => Err((found.len() + 1, wrong)),
         None => Ok(found),
     }
+}
+
+/// Reads all documents up to the end, or up to the first error. `first_line` is the number that the first line of the
+/// text has in its file.
+fn yaml_documents(text: &str, first_line: usize) -> (Vec<Node>, Option<Wrong>) {
+    // An export has each value of a lease twice.
+    let rules = Rules { max_depth: MAX_DEPTH, max_values: 200_000, max_bytes: 256 << 20, ignores_tags: false };
+    let mut found = Vec::new();
+    for document in Documents::new(text, first_line, rules) {
+        match document {
+            Ok(node) => found.push(node),
+            Err(error) => return (found, Some(Wrong::at(error.line, error.message))),
+        }
+    }
+    (found, None)
 }
 
 /// Skips white space and lines that only separate documents.

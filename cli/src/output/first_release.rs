@@ -78,10 +78,7 @@ mod tests {
     use serde_json::{Value, json};
 
     use super::*;
-    use crate::{
-        manifest,
-        output::{view, yaml},
-    };
+    use crate::{manifest, output::view};
 
     /// Returns a lease that has every field.
     fn whole(data: &'static [u8]) -> v1::Lease {
@@ -139,6 +136,6 @@ mod tests {
         }
         let list = |count| view::Leases::new(&vec![whole(b"text"); count], 1);
         let count = 100_000 / values(&serde_json::to_value(list(1)).unwrap()["items"][0]);
-        assert_eq!(manifest::read(yaml::document(&list(count)).as_bytes()).unwrap().len(), count);
+        assert_eq!(manifest::read(crate::output::print::yaml(&list(count)).as_bytes()).unwrap().len(), count);
     }
 }

@@ -5,4 +5,3 @@ pub(crate) mod print;
 pub(crate) mod rows;
 pub(crate) mod table;
 pub(crate) mod view;
-pub(crate) mod yaml;

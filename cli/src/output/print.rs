@@ -12,7 +12,7 @@ use tokio::sync::oneshot;
 use crate::{
     args::Output,
     base::{fail::Failed, text::shown_lines},
-    output::{table::Table, yaml},
+    output::table::Table,
 };
 
 /// The time that the last lines have to be written when a command ends.
@@ -57,7 +57,7 @@ impl Printer {
 
     /// Prints one indented document.
     pub(crate) fn document(self, document: &impl Serialize) -> Result<(), Failed> {
-        self.text(&if self.output == Some(Output::Yaml) { yaml::document(document) } else { json(document, true) })
+        self.text(&if self.output == Some(Output::Yaml) { yaml(document) } else { json(document, true) })
     }
 
     /// Prints one document of a stream: a line of JSON, or a YAML document after `---`.
@@ -67,11 +67,7 @@ impl Printer {
 
     /// Returns the text that [`Printer::one_of_many`] prints.
     pub(crate) fn one(self, document: &impl Serialize) -> String {
-        if self.output == Some(Output::Yaml) {
-            format!("---\n{}", yaml::document(document))
-        } else {
-            json(document, false)
-        }
+        if self.output == Some(Output::Yaml) { format!("---\n{}", yaml(document)) } else { json(document, false) }
     }
 
     pub(crate) fn is_document(self) -> bool {
@@ -145,6 +141,11 @@ pub(crate) fn goes_nowhere() -> bool {
 /// Prints a message to stderr. Errors are ignored.
 pub(crate) fn note(text: &str) {
     let _ = writeln!(stderr(), "{}", shown_lines(text));
+}
+
+/// Returns a document as YAML.
+pub(crate) fn yaml(document: &impl Serialize) -> String {
+    tenure_text::yaml::write(&serde_json::to_value(document).expect("views have string keys and no failing Serialize"))
 }
 
 fn json(document: &impl Serialize, indented: bool) -> String {

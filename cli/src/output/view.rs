@@ -5,6 +5,7 @@
 
 use std::collections::BTreeMap;
 
+use base64::prelude::{BASE64_STANDARD, Engine as _};
 use jiff::Timestamp;
 use serde::Serialize;
 use tenure_client::v1::{self, event, hold::EndReason, lease::State};
@@ -301,15 +302,7 @@ fn is_zero(n: &u64) -> bool {
 }
 
 pub(crate) fn base64(bytes: &[u8]) -> String {
-    const ALPHABET: &[u8; 64] = b"ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789+/";
-    let mut out = String::new();
-    for chunk in bytes.chunks(3) {
-        let n = chunk.iter().fold(0_u32, |n, &byte| n << 8 | u32::from(byte)) << (8 * (3 - chunk.len()));
-        for i in 0..4 {
-            out.push(if i <= chunk.len() { char::from(ALPHABET[(n >> (18 - 6 * i) & 63) as usize]) } else { '=' });
-        }
-    }
-    out
+    BASE64_STANDARD.encode(bytes)
 }
 
 #[cfg(test)]
@@ -340,9 +333,6 @@ mod tests {
 
     #[test]
     fn data_that_is_not_utf8_becomes_base64() {
-        for (bytes, text) in [(&b"\xff"[..], "/w=="), (b"\xff\xfe", "//4="), (b"\xff\xfe\xfd", "//79"), (b"", "")] {
-            assert_eq!(base64(bytes), text);
-        }
         let lease = v1::Lease { holder_data: vec![0xff].into(), ..Default::default() };
         let status = &serde_json::to_value(Lease::from(&lease)).unwrap()["status"];
         assert_eq!((status.get("holderData"), status["holderDataBase64"].as_str()), (None, Some("/w==")));
@@ -365,7 +355,7 @@ mod tests {
         };
         let kept = v1::Lease { name: "kept".into(), retention: None, ..held.clone() };
         let both = Leases::new(&[held, kept], 10);
-        for text in [serde_json::to_string_pretty(&both).unwrap(), crate::output::yaml::document(&both)] {
+        for text in [serde_json::to_string_pretty(&both).unwrap(), crate::output::print::yaml(&both)] {
             let wanted = manifest::read(text.as_bytes()).unwrap_or_else(|error| panic!("{error}:\n{text}"));
             let read: Vec<_> = wanted
                 .iter()

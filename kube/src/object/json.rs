@@ -38,7 +38,7 @@ impl<'de> DeserializeSeed<'de> for Reader<'_> {
     type Value = Value;
 
     fn deserialize<D: Deserializer<'de>>(self, deserializer: D) -> Result<Value, D::Error> {
-        self.size.grow(Size::VALUE).map_err(D::Error::custom)?;
+        self.size.grow().map_err(D::Error::custom)?;
         deserializer.deserialize_any(self)
     }
 }

@@ -101,7 +101,7 @@ fn read_fields(
 ) -> Result<(), String> {
     for field in fields(bytes) {
         let (number, content) = field?;
-        size.grow(Size::VALUE)?;
+        size.grow()?;
         let Some(field) = message.fields.iter().find(|field| field.number == number) else { continue };
         match (field.kind, content) {
             (Kind::Int32 | Kind::Int64, Content::Integer(number)) => {

@@ -509,23 +509,8 @@ fn quoted_after<'a>(message: &'a str, prefix: &str) -> Option<&'a str> {
 
 /// Returns the known key that an unknown one was probably meant to be, if one is similar.
 fn nearest<'a>(unknown: &str, known: &[&'a str]) -> Option<&'a str> {
-    let (distance, near) = known.iter().map(|known| (edits(unknown, known), *known)).min()?;
+    let (distance, near) = known.iter().map(|known| (strsim::levenshtein(unknown, known), *known)).min()?;
     (distance <= 1 + unknown.len() / 4).then_some(near)
-}
-
-/// Returns the Levenshtein distance of two texts.
-fn edits(a: &str, b: &str) -> usize {
-    let mut row: Vec<usize> = (0..=b.chars().count()).collect();
-    for (i, x) in a.chars().enumerate() {
-        let mut diagonal = row[0];
-        row[0] = i + 1;
-        for (j, y) in b.chars().enumerate() {
-            let replace = diagonal + usize::from(x != y);
-            diagonal = row[j + 1];
-            row[j + 1] = replace.min(row[j] + 1).min(diagonal + 1);
-        }
-    }
-    row[b.chars().count()]
 }
 
 #[cfg(test)]

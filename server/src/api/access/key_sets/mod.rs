@@ -211,7 +211,7 @@ impl KeySet {
             conn = connecting.with_context(|| format!("cannot make a secure connection to {address}"))?;
         }
         let answer = get(conn, url, token).await.with_context(|| self.issuer.jwks.to_string())?;
-        let text = pem::text(&answer);
+        let text = tenure_text::file::text(&answer);
         read_keys(&text, &self.issuer.jwks)?;
         Ok(text)
     }
@@ -223,7 +223,7 @@ fn read(path: &Path) -> anyhow::Result<Vec<u8>> {
 
 /// Reads the text of a key set or of a token, as any shell may have saved it.
 pub(super) fn read_file(path: &Path) -> anyhow::Result<Arc<str>> {
-    Ok(pem::text(&read(path)?).into())
+    Ok(tenure_text::file::text(&read(path)?).into())
 }
 
 /// Reads the authorities that may sign for the server, and the token for it.

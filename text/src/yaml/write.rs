@@ -1,16 +1,15 @@
 //! Writes documents as YAML that all readers understand alike. Readers of YAML 1.1, such as kubectl and `apply`, do not
 //! take `no`, `1_0` or `1:30` for text. So every text is quoted unless all readers take it for text without quotes.
 
-use serde::Serialize;
 use serde_json::Value;
 
-use crate::base::text::steers;
+use crate::escape::is_hidden;
 
 /// Returns the document in block style, with a line break at the end.
-pub(crate) fn document(document: &impl Serialize) -> String {
-    let value = serde_json::to_value(document).expect("views have string keys and no failing Serialize");
+#[must_use]
+pub fn write(value: &Value) -> String {
     let mut out = String::new();
-    block(&value, 0, &mut out);
+    block(value, 0, &mut out);
     out
 }
 
@@ -60,7 +59,9 @@ fn text(text: &str) -> String {
             '"' | '\\' => quoted.extend(['\\', c]),
             '\n' => quoted.push_str("\\n"),
             // All of these characters are below U+10000, so four digits are enough.
-            c if steers(c) => quoted.push_str(&format!("\\u{:04x}", u32::from(c))),
+            c if is_hidden(c) || matches!(c, '\u{fffe}' | '\u{ffff}') => {
+                quoted.push_str(&format!("\\u{:04x}", u32::from(c)))
+            }
             c => quoted.push(c),
         }
     }
@@ -83,7 +84,7 @@ fn is_plain(text: &str) -> bool {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::manifest;
+    use crate::yaml::{Documents, Rules};
 
     #[test]
     fn a_text_is_read_as_it_was_written() {
@@ -103,30 +104,20 @@ mod tests {
             "\"q\" 'q' \\",
             "é😀",
             "\u{1b}[2K",
+            "\u{feff}\u{ffff}\u{7f}",
         ];
-        let all: serde_json::Map<String, Value> = odd
-            .split(' ')
-            .chain(spaced)
-            .enumerate()
-            .map(|(i, text)| (format!("k{i}"), Value::String(text.to_owned())))
-            .collect();
-        let lease = serde_json::json!({"apiVersion": "tenure.dev/v1", "kind": "Lease", "metadata": {"name": "a", "annotations": all}});
-        let written = document(&lease);
-        let read = manifest::read(written.as_bytes())
-            .unwrap_or_else(|error| panic!("{error}:\n{written}"))
-            .remove(0)
-            .annotations
-            .unwrap();
-        for (key, text) in &all {
-            assert_eq!(Some(read[key].as_str()), text.as_str(), "{written}");
-        }
+        let all: Value =
+            odd.split(' ').chain(spaced).map(|text| (text, serde_json::json!([text, {text: -2.5}]))).collect();
+        let written = write(&all);
+        let rules = Rules { max_depth: 8, max_values: 1_000, max_bytes: 10_000, ignores_tags: false };
+        assert_eq!(Value::from(Documents::new(&written, 1, rules).next().unwrap().unwrap()), all, "{written}");
     }
 
     #[test]
     fn yaml_looks_like_that_of_kubectl() {
         let value = serde_json::json!({"a": [{"b": 1, "c": {"d": []}}, {"b": true}], "e": {}, "f": [["x"], "15s", "15"], "g": null});
         assert_eq!(
-            document(&value),
+            write(&value),
             "a:\n- b: 1\n  c:\n    d: []\n- b: true\ne: {}\nf:\n- - x\n- 15s\n- \"15\"\ng: null\n"
         );
     }

@@ -1,0 +1,7 @@
+//! Text as people write and read it, in the same way for all parts of Tenure.
+
+pub mod duration;
+pub mod escape;
+pub mod file;
+#[cfg(feature = "yaml")]
+pub mod yaml;
