@@ -61,7 +61,8 @@ fn start(mut cli: Cli) -> Result<(), Failed> {
     if let Command::Context(command) = &cli.command {
         return context::run(Printer::new(cli.global.output), command, &cli.global);
     }
-    context::complete(&mut cli)?;
+    let is_about_nodes = cli.is_about_nodes();
+    context::complete(&mut cli.global, is_about_nodes)?;
     // Must run while there is only one thread.
     let inherited = Inherited::set_aside()?;
     if !matches!(

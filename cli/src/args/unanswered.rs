@@ -7,8 +7,7 @@ use tenure_client::Silence;
 
 use crate::{
     args::{Cluster, Command},
-    base::text::short,
-    output::print::note,
+    base::{note::note, text::short},
 };
 
 /// Returns the function that prints the note, once in a run. It is `None` with `--quiet`, and for commands that report

@@ -5,7 +5,7 @@ use std::{io, process::ExitCode};
 use rustix::process::Signal;
 use tenure_client::Error;
 
-use crate::{base::hint, output::print::note};
+use crate::base::{hint, note::note};
 
 /// The exit codes that `exec` has for itself. It returns its command's exit code otherwise, so these are codes that
 /// commands seldom use.

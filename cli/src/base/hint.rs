@@ -205,6 +205,7 @@ mod tests {
         (include_str!("../commands/context.rs"), &["context add"]),
         (include_str!("../commands/elect.rs"), &["elect"]),
         (include_str!("../commands/exec/mod.rs"), &["exec"]),
+        (include_str!("../commands/exec/args.rs"), &["exec"]),
         (include_str!("../commands/global.rs"), &["list"]),
         (include_str!("../commands/heartbeat.rs"), &["heartbeat"]),
         (include_str!("../commands/hold.rs"), &["acquire", "renew", "release", "delete"]),

@@ -3,4 +3,5 @@
 pub(crate) mod clock;
 pub(crate) mod fail;
 pub(crate) mod hint;
+pub(crate) mod note;
 pub(crate) mod text;

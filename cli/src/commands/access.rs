@@ -1,25 +1,50 @@
 //! The commands `whoami` and `can`, which tell who the caller is to the cluster, and what it may do.
 
+use clap::builder::{PossibleValuesParser, TypedValueParser};
 use serde::Serialize;
 use tenure_client::{
     Client,
-    v1::{CheckAccessRequest, WhoAmIRequest, WhoAmIResponse, who_am_i_response::Credential},
+    v1::{
+        CheckAccessRequest, WhoAmIRequest, WhoAmIResponse, check_access_request::Verb, who_am_i_response::Credential,
+    },
 };
 
 use crate::{
-    args::{self, Output},
     base::{
         fail::{Failed, NO},
         text::{timestamp, to_the_second},
     },
     output::{
-        print::Printer,
+        print::{Output, Printer},
         rows::{dash, or_dash},
         table::Cell,
     },
 };
 
 const HEADERS: &[&str] = &["PRINCIPAL", "GROUPS", "CREDENTIAL", "EXPIRES", "POLICY"];
+
+#[derive(clap::Args, Debug)]
+pub(crate) struct CanArgs {
+    /// Action to ask about
+    #[arg(value_parser = verbs())]
+    pub(crate) verb: Verb,
+    /// Lease name; every lease of the namespace without one
+    pub(crate) name: Option<String>,
+    /// Name to hold the lease under, for `acquire` [default: any]
+    #[arg(long)]
+    pub(crate) holder: Option<String>,
+    /// Ask about the leases of every namespace
+    #[arg(short = 'A', long, conflicts_with = "name")]
+    pub(crate) all_namespaces: bool,
+}
+
+/// Parses a verb. Its name is that of the API in lower case.
+fn verbs() -> impl TypedValueParser<Value = Verb> {
+    let leases = ["acquire", "get", "list", "watch", "history", "put", "delete", "revoke"];
+    let cluster = ["status", "members", "metrics", "reflection", "backup", "configure"];
+    PossibleValuesParser::new(leases.into_iter().chain(cluster))
+        .map(|name| Verb::from_str_name(&name.to_ascii_uppercase()).expect("the API has these verbs"))
+}
 
 #[derive(Serialize)]
 #[serde(rename_all = "camelCase")]
@@ -73,7 +98,7 @@ fn credential(answer: &WhoAmIResponse) -> Option<&'static str> {
 }
 
 /// Prints the answer. If it is no, the command fails without a message.
-pub(crate) async fn can(client: &Client, printer: Printer, namespace: &str, args: args::Can) -> Result<(), Failed> {
+pub(crate) async fn can(client: &Client, printer: Printer, namespace: &str, args: CanArgs) -> Result<(), Failed> {
     let request = CheckAccessRequest {
         verb: args.verb.into(),
         namespace: if args.all_namespaces { String::new() } else { namespace.to_owned() },

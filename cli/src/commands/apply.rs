@@ -18,17 +18,24 @@ use tenure_client::{
 };
 
 use crate::{
-    args::{self, Output},
     base::{
         fail::{Failed, Tally},
+        note::note,
         text::{duration, short, wire},
     },
     manifest::{self, Wanted},
     output::{
-        print::{Printer, note},
+        print::{Output, Printer},
         view,
     },
 };
+
+#[derive(clap::Args, Debug)]
+pub(crate) struct ApplyArgs {
+    /// Manifest in YAML or JSON, a folder of manifests, or - for standard input; repeat it for several
+    #[arg(short, long = "filename", required = true, value_name = "FILE")]
+    pub(crate) file: Vec<PathBuf>,
+}
 
 /// A lease of a manifest, with the name of its file.
 struct Document {
@@ -43,7 +50,7 @@ enum Done {
     Unchanged,
 }
 
-pub(crate) async fn apply(client: &Client, printer: Printer, namespace: &str, args: args::Apply) -> Result<(), Failed> {
+pub(crate) async fn apply(client: &Client, printer: Printer, namespace: &str, args: ApplyArgs) -> Result<(), Failed> {
     let mut all = Vec::new();
     for path in &files(&args.file)? {
         let bytes = bytes_of(path)

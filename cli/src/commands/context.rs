@@ -11,14 +11,14 @@ use std::{
     process,
 };
 
+use clap::builder::NonEmptyStringValueParser;
 use serde::{Deserialize, Serialize};
 
 use crate::{
-    args::{self, Cli, Output},
-    base::fail::Failed,
-    commands::global::Global,
+    base::{fail::Failed, note::note},
+    commands::{global::Global, help},
     output::{
-        print::{Printer, note},
+        print::{Output, Printer},
         rows::{dash, or_dash},
         table::Cell,
     },
@@ -26,6 +26,32 @@ use crate::{
 
 const HEADERS: &[&str] = &["CURRENT", "NAME", "ENDPOINTS", "NAMESPACE"];
 const WIDE: &[&str] = &["CURRENT", "NAME", "ENDPOINTS", "NAMESPACE", "CA", "CERT", "KEY", "TOKEN-FILE"];
+
+#[derive(Debug, clap::Subcommand)]
+pub(crate) enum ContextArgs {
+    /// Save the global options of this command line; the first context is used from then on
+    #[command(after_help = help::CONTEXT_ADD)]
+    Add {
+        /// Name of the context
+        #[arg(value_parser = NonEmptyStringValueParser::new())]
+        name: String,
+        /// Replace the context if there is one of this name
+        #[arg(long)]
+        replace: bool,
+    },
+    /// Use the options of a context from now on
+    Use {
+        /// Name of the context
+        name: String,
+    },
+    /// Show all contexts
+    List,
+    /// Remove a context
+    Remove {
+        /// Name of the context
+        name: String,
+    },
+}
 
 /// The contexts of a user, as the file has them.
 #[derive(Debug, Default, PartialEq, Deserialize, Serialize)]
@@ -83,18 +109,17 @@ fn path() -> PathBuf {
     config.unwrap_or_else(|| folder("HOME").unwrap_or_else(|| "/".into()).join(".config")).join("tenure/config.toml")
 }
 
-/// Completes a command line with the options of the context that it names, or else of the current one.
-pub(crate) fn complete(cli: &mut Cli) -> Result<(), Failed> {
-    complete_from(&path(), cli)
+/// Completes the options of a command line with those of the context that they name, or else of the current one.
+pub(crate) fn complete(global: &mut Global, is_about_nodes: bool) -> Result<(), Failed> {
+    complete_from(&path(), global, is_about_nodes)
 }
 
-fn complete_from(file: &Path, cli: &mut Cli) -> Result<(), Failed> {
+fn complete_from(file: &Path, global: &mut Global, is_about_nodes: bool) -> Result<(), Failed> {
     let all = Contexts::read(file)?;
-    let Some(name) = cli.global.context.as_ref().or(all.current.as_ref()) else { return Ok(()) };
+    let Some(name) = global.context.as_ref().or(all.current.as_ref()) else { return Ok(()) };
     let context = all.contexts.get(name).cloned().ok_or_else(|| missing(name, file))?;
     // In the namespace of locks, every lock would be shown as a node.
-    let namespace = context.namespace.filter(|_| !cli.is_about_nodes());
-    let global = &mut cli.global;
+    let namespace = context.namespace.filter(|_| !is_about_nodes);
     if global.endpoints.is_empty() {
         global.endpoints = context.endpoints;
     }
@@ -117,15 +142,15 @@ fn missing(name: &str, file: &Path) -> Failed {
 }
 
 /// Runs a command that shows or edits contexts. `global` has the options of its command line.
-pub(crate) fn run(printer: Printer, command: &args::Context, global: &Global) -> Result<(), Failed> {
+pub(crate) fn run(printer: Printer, command: &ContextArgs, global: &Global) -> Result<(), Failed> {
     run_on(&path(), printer, command, global)
 }
 
-fn run_on(file: &Path, printer: Printer, command: &args::Context, global: &Global) -> Result<(), Failed> {
+fn run_on(file: &Path, printer: Printer, command: &ContextArgs, global: &Global) -> Result<(), Failed> {
     let mut all = Contexts::read(file)?;
     let done = match command {
-        args::Context::List => return list(printer, &all),
-        args::Context::Add { name, replace } => {
+        ContextArgs::List => return list(printer, &all),
+        ContextArgs::Add { name, replace } => {
             if all.contexts.contains_key(name) && !replace {
                 return Err(Failed::Usage(format!("there is a context {name:?} already\n  --replace replaces it")));
             }
@@ -136,14 +161,14 @@ fn run_on(file: &Path, printer: Printer, command: &args::Context, global: &Globa
             all.contexts.insert(name.clone(), context);
             format!("context {name} is saved in {}", file.display())
         }
-        args::Context::Use { name } => {
+        ContextArgs::Use { name } => {
             if !all.contexts.contains_key(name) {
                 return Err(missing(name, file));
             }
             all.current = Some(name.clone());
             format!("context {name} is used from now on")
         }
-        args::Context::Remove { name } => {
+        ContextArgs::Remove { name } => {
             all.contexts.remove(name).ok_or_else(|| missing(name, file))?;
             if all.current.as_ref() == Some(name) {
                 all.current = None;
@@ -266,7 +291,7 @@ mod tests {
     use clap::Parser as _;
 
     use super::*;
-    use crate::args::Command;
+    use crate::args::{Cli, Command};
 
     /// A folder for the configuration of a user.
     struct Folder(tempfile::TempDir);
@@ -290,7 +315,8 @@ mod tests {
         /// Parses a command line, and completes it.
         fn complete(&self, words: &[&str]) -> Result<Cli, Failed> {
             let mut cli = Cli::try_parse_from(["tenure"].iter().chain(words)).unwrap();
-            complete_from(&self.file(), &mut cli)?;
+            let is_about_nodes = cli.is_about_nodes();
+            complete_from(&self.file(), &mut cli.global, is_about_nodes)?;
             Ok(cli)
         }
     }

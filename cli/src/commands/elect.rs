@@ -2,20 +2,22 @@
 //!
 //! It does no work as the elected leader, so a loss of the lease only adds a line to its output.
 
+use std::time::Duration;
+
 use rustix::process::Signal;
 use serde::Serialize;
 use tenure_client::{Client, Error, LeaderElection, LeaderWatch, Leadership};
 use tokio::time::{Duration, sleep};
 
 use crate::{
-    args::{self, Output},
     base::{
         clock,
         fail::Failed,
-        text::{shown, to_the_second},
+        note::note,
+        text::{parse_duration, shown, to_the_second},
     },
     output::{
-        print::{Lines, Printer, note},
+        print::{Lines, Output, Printer},
         rows,
         table::{Cell, Paint, Table},
         view,
@@ -26,6 +28,24 @@ use crate::{
 const HEADERS: &[&str] = &["TIME", "STATE", "HOLDER", "TOKEN", "DATA"];
 /// The time between two attempts to watch the election while no replica answers.
 const RETRY_DELAY: Duration = Duration::from_secs(1);
+
+#[derive(clap::Args, Debug)]
+pub(crate) struct ElectArgs {
+    /// Name of the election, which is a lease
+    pub(crate) name: String,
+    /// Name of this candidate, which no other process may use [default: host name and a random UUID]
+    #[arg(long, conflicts_with = "observe")]
+    pub(crate) holder: Option<String>,
+    /// Time until another candidate can lead if the elected leader dies
+    #[arg(long, value_parser = parse_duration, default_value = "15s", conflicts_with = "observe")]
+    pub(crate) duration: Duration,
+    /// Text that others can read while this candidate leads, such as an address (up to 4 KiB)
+    #[arg(long, value_name = "TEXT", conflicts_with = "observe")]
+    pub(crate) data: Option<String>,
+    /// Print who leads without being a candidate
+    #[arg(long)]
+    pub(crate) observe: bool,
+}
 
 /// A change of the elected leader, as a document.
 #[derive(Serialize)]
@@ -45,7 +65,7 @@ struct Change {
     data_base64: Option<String>,
 }
 
-pub(crate) async fn elect(client: &Client, printer: Printer, namespace: &str, args: args::Elect) -> Result<(), Failed> {
+pub(crate) async fn elect(client: &Client, printer: Printer, namespace: &str, args: ElectArgs) -> Result<(), Failed> {
     let mut builder = client.election(&args.name).namespace(namespace).duration(args.duration);
     if let Some(holder) = &args.holder {
         builder = builder.holder(holder);

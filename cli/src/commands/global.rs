@@ -9,7 +9,7 @@ use clap::{
 };
 use tenure_client::Tls;
 
-use crate::{args::Output, base::text::parse_duration};
+use crate::{base::text::parse_duration, output::print::Output};
 
 /// The client addresses of `tenured dev`.
 const DEFAULT_ENDPOINTS: &str = "127.0.0.1:7400,127.0.0.1:7410,127.0.0.1:7420";

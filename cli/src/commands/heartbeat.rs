@@ -2,20 +2,22 @@
 //!
 //! **Invariant**: output that is blocked does not delay a heartbeat.
 
+use std::time::Duration;
+
 use rustix::process::Signal;
 use serde::Serialize;
 use tenure_client::{Client, HeartbeatStatus, LostReason};
 
 use crate::{
-    args::{self, Output},
     base::{
         clock,
         fail::Failed,
-        text::{short, to_the_second},
+        note::note,
+        text::{parse_duration, parse_pair, parse_retention, short, to_the_second},
     },
     commands::hold::host_name,
     output::{
-        print::{Lines, Printer, note},
+        print::{Lines, Output, Printer},
         rows,
         table::{Cell, Paint, Table},
     },
@@ -23,6 +25,33 @@ use crate::{
 };
 
 const HEADERS: &[&str] = &["TIME", "STATE", "TOKEN", "MESSAGE"];
+
+#[derive(clap::Args, Debug)]
+pub(crate) struct HeartbeatArgs {
+    /// Node name [default: this machine's host name]
+    pub(crate) name: Option<String>,
+    /// Name to hold the node's lease under [default: NAME]
+    #[arg(long)]
+    pub(crate) holder: Option<String>,
+    /// Time without a heartbeat after which the node is Unknown
+    #[arg(long, value_parser = parse_duration, default_value = "40s")]
+    pub(crate) duration: Duration,
+    /// Time between heartbeats, give or take 4 % [default: a quarter of --duration]
+    #[arg(long, value_parser = parse_duration, value_name = "DURATION")]
+    pub(crate) every: Option<Duration>,
+    /// Text that others can read while the node is alive, such as an address (up to 4 KiB)
+    #[arg(long, value_name = "TEXT")]
+    pub(crate) data: Option<String>,
+    /// Keep the node's lease when this command stops: the node stays Ready for --duration, so that it can restart
+    #[arg(long)]
+    pub(crate) no_release: bool,
+    /// Label for a lease that this command creates; repeat it for several
+    #[arg(long = "label", value_parser = parse_pair, value_name = "KEY=VALUE")]
+    pub(crate) labels: Vec<(String, String)>,
+    /// Time until a node that is gone is forgotten [default: 1h]
+    #[arg(long, value_parser = parse_retention, value_name = "DURATION")]
+    pub(crate) retention: Option<Duration>,
+}
 
 /// A change of the state of the heartbeats, as a document.
 #[derive(Serialize)]
@@ -41,7 +70,7 @@ pub(crate) async fn heartbeat(
     client: &Client,
     printer: Printer,
     namespace: &str,
-    args: args::Heartbeat,
+    args: HeartbeatArgs,
 ) -> Result<(), Failed> {
     let name = match args.name {
         Some(name) => name,

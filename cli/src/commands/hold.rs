@@ -5,16 +5,16 @@
 use std::time::Duration;
 
 use crate::{
-    args::{self, Output},
     base::{
         clock,
         fail::{Failed, Tally},
         hint,
-        text::{duration, json_duration, short, wire},
+        note::note,
+        text::{duration, json_duration, parse_duration, parse_pair, parse_retention, parse_token, short, wire},
     },
     commands::read::names,
     output::{
-        print::{Printer, goes_nowhere, note},
+        print::{Output, Printer, goes_nowhere},
         rows, view,
     },
     process::{
@@ -31,6 +31,80 @@ use tenure_client::{
         renew_result::Result as Renewal,
     },
 };
+
+#[derive(clap::Args, Debug)]
+pub(crate) struct AcquireArgs {
+    /// Lease name
+    pub(crate) name: String,
+    /// Name to hold the lease under [default: this machine's host name]
+    #[arg(long)]
+    pub(crate) holder: Option<String>,
+    /// Time until the lease expires, unless it is renewed
+    #[arg(long, value_parser = parse_duration, default_value = "15s")]
+    pub(crate) duration: Duration,
+    /// Wait in the queue for up to this long if somebody else holds the lease
+    #[arg(long, value_parser = parse_duration, value_name = "DURATION")]
+    pub(crate) wait: Option<Duration>,
+    /// Fail at once if somebody else holds the lease (the default)
+    #[arg(long, conflicts_with = "wait")]
+    pub(crate) no_wait: bool,
+    /// Take the lease over from a holder of the same name; its old token becomes invalid
+    #[arg(long)]
+    pub(crate) reclaim: bool,
+    /// Text that others can read while the lease is held, such as an address (up to 4 KiB)
+    #[arg(long, value_name = "TEXT")]
+    pub(crate) data: Option<String>,
+    /// Id of this request; a request that is sent again with the same id is granted at most once [default: random]
+    #[arg(long, value_name = "ID")]
+    pub(crate) request_id: Option<String>,
+    /// Label for a lease that this command creates; repeat it for several
+    #[arg(long = "label", value_parser = parse_pair, value_name = "KEY=VALUE")]
+    pub(crate) labels: Vec<(String, String)>,
+    /// Time until an unused lease is deleted, if this command creates it [default: 1h]
+    #[arg(long, value_parser = parse_retention, value_name = "DURATION")]
+    pub(crate) retention: Option<Duration>,
+}
+
+#[derive(clap::Args, Debug)]
+pub(crate) struct RenewArgs {
+    /// Lease name; if you give it, the token must belong to this lease
+    pub(crate) name: Option<String>,
+    /// Token that `acquire` printed
+    #[arg(long, value_parser = parse_token)]
+    pub(crate) token: u64,
+    /// New time until the lease expires [default: the same as before]
+    #[arg(long, value_parser = parse_duration)]
+    pub(crate) duration: Option<Duration>,
+    /// New text that others can read, under the same token (up to 4 KiB) [default: the same as before]
+    #[arg(long, value_name = "TEXT")]
+    pub(crate) data: Option<String>,
+}
+
+#[derive(clap::Args, Debug)]
+#[command(group = clap::ArgGroup::new("which").required(true).args(["token", "request_id"]))]
+pub(crate) struct ReleaseArgs {
+    /// Lease name
+    pub(crate) name: String,
+    /// Token that `acquire` printed
+    #[arg(long, value_parser = parse_token)]
+    pub(crate) token: Option<u64>,
+    /// Request id of an `acquire` whose token you never received; also cancels it if it arrives late
+    #[arg(long, value_name = "ID")]
+    pub(crate) request_id: Option<String>,
+    /// Holder name that this `acquire` used [default: this machine's host name]
+    #[arg(long, conflicts_with = "token")]
+    pub(crate) holder: Option<String>,
+}
+
+#[derive(clap::Args, Debug)]
+pub(crate) struct DeleteArgs {
+    /// Lease names. The word `lease` before them is allowed, as kubectl has it
+    #[arg(required = true, value_name = "NAME")]
+    pub(crate) names: Vec<String>,
+    /// Delete the lease even if it is held or waited for; the holder's token becomes invalid
+    #[arg(long)]
+    pub(crate) force: bool,
+}
 
 #[derive(Serialize)]
 #[serde(rename_all = "camelCase")]
@@ -70,7 +144,7 @@ pub(crate) async fn acquire(
     client: &Client,
     printer: Printer,
     namespace: &str,
-    args: args::Acquire,
+    args: AcquireArgs,
 ) -> Result<(), Failed> {
     let place = format!("{namespace}/{}", args.name);
     let holder = args.holder.unwrap_or_else(host_name);
@@ -287,7 +361,7 @@ fn unpublished(place: &str, error: &v1::DataError) -> Failed {
     }
 }
 
-pub(crate) async fn renew(client: &Client, printer: Printer, namespace: &str, args: args::Renew) -> Result<(), Failed> {
+pub(crate) async fn renew(client: &Client, printer: Printer, namespace: &str, args: RenewArgs) -> Result<(), Failed> {
     let place =
         args.name.as_ref().map_or_else(|| format!("token {}", args.token), |name| format!("{namespace}/{name}"));
     // Without NAME the namespace is only a default, and the cluster must not check it.
@@ -318,7 +392,7 @@ pub(crate) async fn release(
     client: &Client,
     printer: Printer,
     namespace: &str,
-    args: args::Release,
+    args: ReleaseArgs,
 ) -> Result<(), Failed> {
     let place = format!("{namespace}/{}", args.name);
     let holder = if args.request_id.is_some() { args.holder.unwrap_or_else(host_name) } else { String::new() };
@@ -385,12 +459,7 @@ async fn in_use(client: &Client, namespace: &str, name: &str, error: Error) -> F
     }
 }
 
-pub(crate) async fn delete(
-    client: &Client,
-    printer: Printer,
-    namespace: &str,
-    args: args::Delete,
-) -> Result<(), Failed> {
+pub(crate) async fn delete(client: &Client, printer: Printer, namespace: &str, args: DeleteArgs) -> Result<(), Failed> {
     let names = names(&args.names);
     if names.is_empty() {
         return Err(Failed::Usage("delete needs the name of a lease\n  give NAME".into()));

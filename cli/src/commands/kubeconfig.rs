@@ -12,16 +12,22 @@ use tenure_client::{
 use tenure_names::{LOOKUP_TIMEOUT, Names, Patience, name_in};
 
 use crate::{
-    args::{self, Output},
     base::fail::Failed,
     commands::global::Global,
-    output::print::Printer,
+    output::print::{Output, Printer},
 };
 
 /// The time in which a server must accept a connection.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(2);
 /// The distance from the port for clients to the one for Kubernetes clients, unless a server was configured otherwise.
 const PORT_OFFSET: u16 = 3;
+
+#[derive(clap::Args, Debug)]
+pub(crate) struct KubeconfigArgs {
+    /// Address of the port for Kubernetes clients [default: the first that answers of those that the servers name]
+    #[arg(long, value_name = "HOST:PORT")]
+    pub(crate) server: Option<String>,
+}
 
 /// A kubeconfig with one cluster, one user, and a context of both.
 #[derive(Serialize)]
@@ -42,7 +48,7 @@ pub(crate) async fn print(
     mut printer: Printer,
     namespace: &str,
     global: &Global,
-    args: args::Kubeconfig,
+    args: KubeconfigArgs,
 ) -> Result<(), Failed> {
     let server = match args.server {
         Some(server) => server,

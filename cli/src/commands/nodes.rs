@@ -7,14 +7,14 @@ use serde::Serialize;
 use tenure_client::{Client, NodeCondition, v1};
 
 use crate::{
-    args::{self, Output},
     base::{
         clock,
         fail::Failed,
+        note::note,
         text::{age, duration, short, timestamp, to_the_second},
     },
     output::{
-        print::{Printer, note},
+        print::{Output, Printer},
         rows,
         table::{Cell, Paint, Table},
         view,
@@ -24,6 +24,19 @@ use crate::{
 const HEADERS: &[&str] = &["NAME", "STATE", "HOLDER", "SINCE", "AGE"];
 const WIDE: &[&str] =
     &["NAME", "STATE", "HOLDER", "SINCE", "AGE", "TOKEN", "DURATION", "TRANSITIONS", "DATA", "LABELS"];
+
+#[derive(clap::Args, Debug)]
+pub(crate) struct NodesArgs {
+    /// Include every namespace; each lease in them is shown as a node
+    #[arg(short = 'A', long)]
+    pub(crate) all_namespaces: bool,
+    /// Select nodes by label, such as: zone=a,tier in (web,db),!old
+    #[arg(short = 'l', long)]
+    pub(crate) selector: Option<String>,
+    /// Keep watching: print changes after the present state
+    #[arg(short, long)]
+    pub(crate) watch: bool,
+}
 
 #[derive(Serialize)]
 #[serde(rename_all = "camelCase")]
@@ -71,8 +84,8 @@ async fn left(client: &Client, member: &tenure_client::Node) -> Option<Timestamp
     Timestamp::try_from(hold.end_time?).ok()
 }
 
-pub(crate) async fn nodes(client: &Client, printer: Printer, namespace: &str, args: args::Nodes) -> Result<(), Failed> {
-    let args::Nodes { all_namespaces, selector, watch } = args;
+pub(crate) async fn nodes(client: &Client, printer: Printer, namespace: &str, args: NodesArgs) -> Result<(), Failed> {
+    let NodesArgs { all_namespaces, selector, watch } = args;
     let selector = selector.unwrap_or_default();
     let nodes = client.nodes().namespace(namespace).selector(&selector).all_namespaces(all_namespaces);
     let mut members = nodes.watch().await?;

@@ -7,19 +7,82 @@ use tenure_client::{
 };
 
 use crate::{
-    args::{self, Output, Scope},
     base::{
         clock,
         fail::{Failed, Tally},
+        note::note,
         text::to_the_second,
     },
     output::{
-        print::{Printer, note},
+        print::{Output, Printer},
         rows,
         table::Table,
         view,
     },
 };
+
+#[derive(clap::Args, Clone, Debug)]
+pub(crate) struct Scope {
+    /// Include the leases of every namespace
+    #[arg(short = 'A', long)]
+    pub(crate) all_namespaces: bool,
+    /// Select leases by label, such as: app=web,tier in (a,b),!old
+    #[arg(short = 'l', long)]
+    pub(crate) selector: Option<String>,
+}
+
+#[derive(clap::Args, Debug)]
+pub(crate) struct GetArgs {
+    /// Lease names; all leases without one. The word `lease` before them is allowed, as kubectl has it
+    #[arg(value_name = "NAME")]
+    pub(crate) what: Vec<String>,
+    #[command(flatten)]
+    pub(crate) scope: Scope,
+    /// Keep watching: print changes after the present state
+    #[arg(short, long)]
+    pub(crate) watch: bool,
+    /// Read from one replica without contacting the raft leader (the result may be old)
+    #[arg(long)]
+    pub(crate) stale: bool,
+}
+
+#[derive(clap::Args, Debug)]
+pub(crate) struct ListArgs {
+    #[command(flatten)]
+    pub(crate) scope: Scope,
+    /// Keep watching: print changes after the present state
+    #[arg(short, long)]
+    pub(crate) watch: bool,
+    /// Read from one replica without contacting the raft leader (the result may be old)
+    #[arg(long)]
+    pub(crate) stale: bool,
+}
+
+#[derive(clap::Args, Debug)]
+pub(crate) struct WatchArgs {
+    /// Lease name; every lease of the namespace without one
+    pub(crate) name: Option<String>,
+    #[command(flatten)]
+    pub(crate) scope: Scope,
+    /// Start with the first change after this revision [default: the present]
+    #[arg(long, value_name = "REVISION")]
+    pub(crate) after: Option<u64>,
+    /// Show renewals, too
+    #[arg(long)]
+    pub(crate) renewals: bool,
+    /// Accept `-w`, which `get` and `list` have; it changes nothing here
+    #[arg(short, long, hide = true)]
+    pub(crate) watch: bool,
+}
+
+#[derive(clap::Args, Debug)]
+pub(crate) struct HistoryArgs {
+    /// Lease name
+    pub(crate) name: String,
+    /// Number of holds to show, beginning with the newest
+    #[arg(long, default_value_t = 100, value_parser = clap::value_parser!(u32).range(1..=1000))]
+    pub(crate) limit: u32,
+}
 
 /// Returns the names among the words of a command line. As with kubectl, the word `lease` may come first, and
 /// `lease/NAME` means NAME.
@@ -37,16 +100,11 @@ pub(crate) fn names(words: &[String]) -> Vec<String> {
     words.iter().map(bare).collect()
 }
 
-pub(crate) async fn get(client: &Client, printer: Printer, namespace: &str, args: args::Get) -> Result<(), Failed> {
+pub(crate) async fn get(client: &Client, printer: Printer, namespace: &str, args: GetArgs) -> Result<(), Failed> {
     let names = names(&args.what);
     if names.is_empty() {
-        return list(
-            client,
-            printer,
-            namespace,
-            args::List { scope: args.scope, watch: args.watch, stale: args.stale },
-        )
-        .await;
+        return list(client, printer, namespace, ListArgs { scope: args.scope, watch: args.watch, stale: args.stale })
+            .await;
     }
     if args.scope.all_namespaces || args.scope.selector.is_some() {
         return Err(Failed::Usage("NAME cannot be used with -A or -l\n  leave NAME out to list leases".into()));
@@ -91,8 +149,8 @@ pub(crate) async fn get(client: &Client, printer: Printer, namespace: &str, args
     tally.end()
 }
 
-pub(crate) async fn list(client: &Client, printer: Printer, namespace: &str, args: args::List) -> Result<(), Failed> {
-    let args::List { scope: Scope { all_namespaces, selector }, watch, stale } = args;
+pub(crate) async fn list(client: &Client, printer: Printer, namespace: &str, args: ListArgs) -> Result<(), Failed> {
+    let ListArgs { scope: Scope { all_namespaces, selector }, watch, stale } = args;
     let namespace = if all_namespaces { String::new() } else { namespace.to_owned() };
     let selector = selector.unwrap_or_default();
     let request = ListRequest {
@@ -126,8 +184,8 @@ pub(crate) async fn list(client: &Client, printer: Printer, namespace: &str, arg
     follow(client, printer, request, |event| rows.event(event)).await
 }
 
-pub(crate) async fn watch(client: &Client, printer: Printer, namespace: &str, args: args::Watch) -> Result<(), Failed> {
-    let args::Watch { name, scope: Scope { all_namespaces, selector }, after, renewals, watch: _ } = args;
+pub(crate) async fn watch(client: &Client, printer: Printer, namespace: &str, args: WatchArgs) -> Result<(), Failed> {
+    let WatchArgs { name, scope: Scope { all_namespaces, selector }, after, renewals, watch: _ } = args;
     if name.is_some() && (all_namespaces || selector.is_some()) {
         return Err(Failed::Usage("NAME cannot be used with -A or -l\n  leave NAME out to watch many leases".into()));
     }
@@ -162,7 +220,7 @@ pub(crate) async fn history(
     client: &Client,
     printer: Printer,
     namespace: &str,
-    args: args::History,
+    args: HistoryArgs,
 ) -> Result<(), Failed> {
     let request = HistoryRequest { namespace: namespace.into(), name: args.name.clone(), limit: args.limit };
     let answer = client.raw().history(request).await?;

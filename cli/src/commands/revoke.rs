@@ -4,20 +4,23 @@ use serde_json::json;
 use tenure_client::{Client, v1::RevokeRequest};
 
 use crate::{
-    args::{self, Output},
-    base::fail::Failed,
+    base::{fail::Failed, note::note, text::parse_token},
     output::{
-        print::{Printer, note},
+        print::{Output, Printer},
         view,
     },
 };
 
-pub(crate) async fn revoke(
-    client: &Client,
-    printer: Printer,
-    namespace: &str,
-    args: args::Revoke,
-) -> Result<(), Failed> {
+#[derive(clap::Args, Debug)]
+pub(crate) struct RevokeArgs {
+    /// Lease name
+    pub(crate) name: String,
+    /// Token of the hold to end, so that no later hold is hit [default: that of the present hold]
+    #[arg(long, value_parser = parse_token)]
+    pub(crate) token: Option<u64>,
+}
+
+pub(crate) async fn revoke(client: &Client, printer: Printer, namespace: &str, args: RevokeArgs) -> Result<(), Failed> {
     let place = format!("{namespace}/{}", args.name);
     let request =
         RevokeRequest { namespace: namespace.into(), name: args.name.clone(), token: args.token.unwrap_or_default() };

@@ -1,4 +1,4 @@
-//! Prints results to stdout in the chosen format, and notes to stderr. Colours are used only on a terminal.
+//! Prints results to stdout in the chosen format. Colours are used only on a terminal.
 
 use std::{
     io::{self, IsTerminal as _, Write as _, stderr, stdout},
@@ -10,13 +10,23 @@ use serde::Serialize;
 use tokio::sync::oneshot;
 
 use crate::{
-    args::Output,
     base::{fail::Failed, text::shown_lines},
     output::table::Table,
 };
 
 /// The time that the last lines have to be written when a command ends.
 const FLUSH_TIMEOUT: Duration = Duration::from_secs(1);
+
+// The variants have no doc comments on purpose: with them, clap would print every `--help` in its long form, with an
+// empty line between all options.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, clap::ValueEnum)]
+pub(crate) enum Output {
+    Table,
+    Wide,
+    Json,
+    Yaml,
+    Name,
+}
 
 /// The output format, and the kind of output that stdout is.
 #[derive(Clone, Copy, Debug)]
@@ -136,11 +146,6 @@ pub(crate) fn goes_nowhere() -> bool {
     let (Ok(out), Ok(null)) = (rustix::fs::fstat(stdout()), rustix::fs::stat("/dev/null")) else { return false };
     rustix::fs::FileType::from_raw_mode(out.st_mode) == rustix::fs::FileType::CharacterDevice
         && out.st_rdev == null.st_rdev
-}
-
-/// Prints a message to stderr. Errors are ignored.
-pub(crate) fn note(text: &str) {
-    let _ = writeln!(stderr(), "{}", shown_lines(text));
 }
 
 /// Returns a document as YAML.

@@ -8,7 +8,7 @@ use tenure_client::Error;
 use tokio::time::sleep;
 
 use crate::{
-    output::print::note,
+    base::note::note,
     process::signals::{ENDING, Signals},
 };
 

@@ -14,8 +14,8 @@ use tenure_client::{
 };
 
 use crate::{
-    base::fail::Failed,
-    output::print::{Printer, note},
+    base::{fail::Failed, note::note},
+    output::print::Printer,
     process::signals::Signals,
 };
 

@@ -17,12 +17,12 @@ use tenure_client::{
     },
 };
 
+use self::args::Cluster;
 use crate::{
-    args::{Cluster, Output},
-    base::{fail::Failed, text::short},
+    base::{fail::Failed, note::note, text::short},
     output::{
         first_release::MemberAddresses,
-        print::{Printer, note},
+        print::{Output, Printer},
         rows::or_dash,
         table::{Cell, Paint},
     },

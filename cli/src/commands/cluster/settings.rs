@@ -11,9 +11,10 @@ use tenure_client::{
 use crate::{
     base::{
         fail::Failed,
+        note::note,
         text::{json_duration, short, wire},
     },
-    output::print::{Printer, note},
+    output::print::Printer,
 };
 
 pub(super) async fn limits(

@@ -11,12 +11,12 @@ use tokio::time::sleep;
 
 use super::{
     MAX_SLEEP,
+    args::ExecArgs,
     guard::Guard,
     stop_before,
     survivors::{DYING_TIME, NOTICE_DELAY, Notes, keep, poll_interval},
 };
 use crate::{
-    args,
     base::clock,
     process::{
         child::Child,
@@ -49,7 +49,7 @@ pub(super) enum Ended {
 pub(super) struct Attendant<'a> {
     lease: &'a Lease,
     place: &'a str,
-    args: &'a args::Exec,
+    args: &'a ExecArgs,
     child: Child,
     guard: Guard,
     notes: Notes,
@@ -73,7 +73,7 @@ fn since(then: Readings) -> Duration {
 }
 
 impl<'a> Attendant<'a> {
-    pub(super) fn new(lease: &'a Lease, place: &'a str, args: &'a args::Exec, child: Child) -> Self {
+    pub(super) fn new(lease: &'a Lease, place: &'a str, args: &'a ExecArgs, child: Child) -> Self {
         Self {
             lease,
             place,

@@ -6,6 +6,7 @@
 //!
 //! **Invariant**: no code here blocks. A reader of stderr that does not read must not stop the renewals.
 
+pub(crate) mod args;
 mod attend;
 mod guard;
 mod survivors;
@@ -20,18 +21,19 @@ use tenure_client::{
 use tokio::time::{sleep, timeout};
 
 use self::{
+    args::ExecArgs,
     attend::{Attendant, Ended},
     guard::Guarded,
 };
 use crate::{
-    args,
     base::{
         clock,
         fail::{Failed, exec_code, signalled},
+        note::note,
         text::{short, wire},
     },
     commands::hold::{Asked, denied},
-    output::{print::note, rows},
+    output::rows,
     process::{
         child::{Child, exit_code, find, suspend_ourselves},
         leave,
@@ -61,12 +63,7 @@ const UNUSED_TOKEN: u64 = 1;
 /// The longest time that a lease can be held without a renewal.
 const MAX_HOLD: Duration = Duration::from_secs(24 * 3600);
 
-pub(crate) async fn exec(
-    client: &Client,
-    namespace: &str,
-    args: args::Exec,
-    inherited: Inherited,
-) -> Result<(), Failed> {
+pub(crate) async fn exec(client: &Client, namespace: &str, args: ExecArgs, inherited: Inherited) -> Result<(), Failed> {
     let place = format!("{namespace}/{}", args.name);
     if let Some(guarded) = Guarded::from_environment() {
         return guarded.run(client, &place, args.duration).await;
@@ -126,11 +123,11 @@ pub(crate) async fn exec(
     }
 }
 
-fn stop_before(args: &args::Exec) -> Duration {
+fn stop_before(args: &ExecArgs) -> Duration {
     args.stop_before.unwrap_or(args.duration / 3)
 }
 
-fn check(args: &args::Exec) -> Result<(), Failed> {
+fn check(args: &ExecArgs) -> Result<(), Failed> {
     if stop_before(args) > args.duration * 9 / 10 {
         return Err(Failed::Usage(
             "--stop-before leaves no time of --duration for the command: make it shorter, or --duration longer".into(),
@@ -147,7 +144,7 @@ async fn acquire(
     client: &Client,
     namespace: &str,
     place: &str,
-    args: &args::Exec,
+    args: &ExecArgs,
     signals: &mut Signals,
 ) -> Result<Lease, Failed> {
     let mut builder = client
@@ -222,7 +219,7 @@ async fn acquire(
 }
 
 /// Reports the other holder and ends with the exit code for a conflict. With exit code 0 the message is no error.
-fn conflict(args: &args::Exec, text: String) -> Failed {
+fn conflict(args: &ExecArgs, text: String) -> Failed {
     let code = args.conflict_exit_code;
     match text.lines().next() {
         _ if args.quiet => Failed::Reported(code),
@@ -234,7 +231,7 @@ fn conflict(args: &args::Exec, text: String) -> Failed {
     }
 }
 
-async fn leave(place: &str, args: &args::Exec, asking: LeaseAttempt, signal: Signal, signals: &mut Signals) -> Failed {
+async fn leave(place: &str, args: &ExecArgs, asking: LeaseAttempt, signal: Signal, signals: &mut Signals) -> Failed {
     let left = format!("whatever it got runs out within {}", short(args.duration));
     leave::give_up(place, &left, asking.give_up(), signals).await;
     Failed::Reported(signalled(signal))

@@ -13,7 +13,10 @@ use tenure_client::{
 };
 use tokio::time::sleep;
 
-use crate::{base::text::shown, output::print::note, process::tree::Process};
+use crate::{
+    base::{note::note, text::shown},
+    process::tree::Process,
+};
 
 /// The time that processes have to end, after a signal or an attempt at one, before they are named.
 pub(super) const NOTICE_DELAY: Duration = Duration::from_secs(1);

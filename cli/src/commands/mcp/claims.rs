@@ -18,11 +18,11 @@ use tenure_client::{
 use tokio::task::JoinSet;
 
 use super::{
+    args::McpArgs,
     tools::{self, Resource},
     unless,
 };
 use crate::{
-    args::Mcp,
     base::fail::{Failed, Tally},
     commands::hold::host_name,
     output::view,
@@ -60,7 +60,7 @@ impl Claim {
 }
 
 impl Session {
-    pub(super) fn new(client: &Client, namespace: &str, Mcp { holder, duration }: Mcp) -> Self {
+    pub(super) fn new(client: &Client, namespace: &str, McpArgs { holder, duration }: McpArgs) -> Self {
         let holder = holder.unwrap_or_else(|| format!("{}-{}", host_name(), std::process::id()));
         Self { client: client.clone(), namespace: namespace.to_owned(), holder, duration, claims: Mutex::default() }
     }

@@ -1,6 +1,7 @@
 //! The `mcp` command: a server of the Model Context Protocol on stdin and stdout, through which an AI agent claims
 //! resources. A claim is the hold of a lease, and a session is one run of this command.
 
+pub(crate) mod args;
 mod claims;
 mod lookup;
 mod tools;
@@ -19,11 +20,9 @@ use serde_json::{Value, json};
 use tenure_client::Client;
 use tokio::{io, sync::watch, time::timeout};
 
-use self::{claims::Session, tools::parse};
+use self::{args::McpArgs, claims::Session, tools::parse};
 use crate::{
-    args,
-    base::fail::Failed,
-    output::print::note,
+    base::{fail::Failed, note::note},
     process::signals::{ENDING, Signals},
 };
 
@@ -31,7 +30,7 @@ use crate::{
 const DRAIN_TIMEOUT: Duration = Duration::from_millis(500);
 const INPUT_BUFFER_BYTES: usize = 8 << 10;
 
-pub(crate) async fn serve(client: &Client, namespace: &str, args: args::Mcp) -> Result<(), Failed> {
+pub(crate) async fn serve(client: &Client, namespace: &str, args: McpArgs) -> Result<(), Failed> {
     let mut signals = Signals::listen(ENDING)?;
     let session = Arc::new(Session::new(client, namespace, args));
     let closing = watch::Sender::new(false);

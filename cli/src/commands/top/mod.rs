@@ -16,15 +16,24 @@ use tenure_client::{Client, v1::ListRequest};
 
 use self::{draw::View, model::Model, terminal::Screen};
 use crate::{
-    args,
     base::{clock, fail::Failed},
+    commands::read::Scope,
     process::signals::{ENDING, Signals},
 };
 
 /// The time between two screens, however many changes arrive.
 const DRAW_INTERVAL: Duration = Duration::from_millis(250);
 
-pub(crate) async fn top(client: &Client, namespace: &str, args: args::Top) -> Result<(), Failed> {
+#[derive(clap::Args, Debug)]
+pub(crate) struct TopArgs {
+    #[command(flatten)]
+    pub(crate) scope: Scope,
+    /// Namespace whose leases are shown as heartbeats
+    #[arg(long, default_value = tenure_client::NODES_NAMESPACE, value_name = "NAMESPACE")]
+    pub(crate) nodes: String,
+}
+
+pub(crate) async fn top(client: &Client, namespace: &str, args: TopArgs) -> Result<(), Failed> {
     let leases = ListRequest {
         namespace: if args.scope.all_namespaces { String::new() } else { namespace.to_owned() },
         all_namespaces: args.scope.all_namespaces,
