@@ -24,7 +24,7 @@ LONG_FUNCTION = 60
 SHIPPED = ["proto", "names", "text", "lease", "kube", "gateway", "console", "server", "client", "cli"]
 
 ROOT = Path(__file__).resolve().parent.parent
-CRATES = ["proto", "names", "text", "lease", "kube", "gateway", "console", "server", "client", "cli", "bench", "tests/checker", "tests/fuzz", "tests/model", "tests/process", "tests/sim", "tests/users"]
+CRATES = ["proto", "names", "text", "lease", "kube", "gateway", "console", "server", "client", "cli", "bench", "tests/checker", "tests/fuzz", "tests/launch", "tests/model", "tests/process", "tests/sim", "tests/users"]
 
 PREPOSITIONS = set(
     "about above across after against along also although among and around as at because before behind below beneath beside besides between beyond but by "

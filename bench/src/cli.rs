@@ -230,6 +230,8 @@ pub(crate) enum Command {
         #[arg(long, default_value_t = 10_000)]
         lease_ms: u64,
     },
+    /// Measure the CPU and the memory of an idle cluster. This needs --start.
+    Idle,
     /// Run handover, takeover and keep with their defaults.
     Sdk,
 }

@@ -143,6 +143,7 @@ fn cases(command: Command) -> anyhow::Result<Vec<Case>> {
             within("--connections", connections, MAX_COUNT)?;
             Ok(waiters.into_iter().map(|waiters| Case::Contend { waiters, connections, claim: !unclaimed }).collect())
         }
+        Command::Idle => Ok(vec![Case::Idle]),
         Command::Failover { times } => Ok(vec![Case::Failover { times }]),
         Command::Transfer { times } => Ok(vec![Case::Transfer { times }]),
         Command::Expiry { times } => Ok(vec![Case::Expiry { times }]),

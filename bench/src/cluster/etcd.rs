@@ -3,8 +3,9 @@
 use std::path::Path;
 
 use anyhow::{Context as _, ensure};
+use tenure_launch::ports::Port;
 
-use super::{Launch, MEMBERS, Member, Status, log_file, ports};
+use super::{Launch, Member, Status, log_file, ports};
 use crate::{
     connect,
     etcd::pb::{MoveLeaderRequest, StatusRequest, StatusResponse, maintenance_client::MaintenanceClient},
@@ -22,12 +23,12 @@ pub(super) fn binary(named: Option<&Path>) -> anyhow::Result<&Path> {
 /// Returns the members, which are not started yet.
 pub(super) fn members(named: Option<&Path>, dir: &Path) -> anyhow::Result<Vec<Member>> {
     let binary = binary(named)?;
-    let addresses = ports::free(2 * MEMBERS)?;
-    let ports: Vec<&[String]> = addresses.chunks(2).collect();
+    let ports = ports(2)?;
     let founding: Vec<String> =
-        ports.iter().enumerate().map(|(at, ports)| format!("m{}=http://{}", at + 1, ports[1])).collect();
-    let member = |(at, ports): (usize, &&[String])| {
-        let (id, client, peer) = (at + 1, format!("http://{}", ports[0]), format!("http://{}", ports[1]));
+        (1..).zip(&ports).map(|(id, ports)| format!("m{id}=http://{}", ports[1].addr())).collect();
+    let member = |(id, ports): (usize, Vec<Port>)| {
+        let address = ports[0].addr();
+        let (client, peer) = (format!("http://{address}"), format!("http://{}", ports[1].addr()));
         let mut arguments = Vec::new();
         let mut flag = |name: &str, value: String| arguments.extend([format!("--{name}"), value]);
         flag("name", format!("m{id}"));
@@ -38,10 +39,10 @@ pub(super) fn members(named: Option<&Path>, dir: &Path) -> anyhow::Result<Vec<Me
         flag("initial-advertise-peer-urls", peer);
         flag("initial-cluster", founding.join(","));
         flag("initial-cluster-state", "new".to_owned());
-        let launch = Launch { binary: binary.to_owned(), arguments, log: log_file(dir, id) };
-        Ok(Member { client: ports[0].clone(), http: ports[0].clone(), kube: None, launch: Some(launch), child: None })
+        let launch = Launch { binary: binary.to_owned(), arguments, log: log_file(dir, id), _ports: ports };
+        Ok(Member { client: address.clone(), http: address, kube: None, launch: Some(launch), child: None })
     };
-    ports.iter().enumerate().map(member).collect()
+    (1..).zip(ports).map(member).collect()
 }
 
 async fn ask(member: &Member) -> anyhow::Result<StatusResponse> {

@@ -3,10 +3,6 @@
 use std::{collections::HashMap, time::Duration};
 
 use anyhow::{Context as _, ensure};
-use tokio::{
-    io::{AsyncReadExt as _, AsyncWriteExt as _},
-    net::TcpStream,
-};
 
 const TIMEOUT: Duration = Duration::from_secs(5);
 
@@ -20,9 +16,10 @@ impl Metrics {
     }
 
     pub(crate) async fn read(address: &str) -> anyhow::Result<Self> {
-        let page = tokio::time::timeout(TIMEOUT, get(address, "/metrics"))
+        let (status, page) = tokio::time::timeout(TIMEOUT, tenure_launch::page(address, "/metrics"))
             .await
             .with_context(|| format!("no metrics from {address} for {TIMEOUT:?}"))??;
+        ensure!(status.is_success(), "{address}/metrics answers {status}");
         Ok(Self::parse(&page))
     }
 
@@ -36,18 +33,6 @@ impl Metrics {
         }
         Self(samples)
     }
-}
-
-/// Sends a GET request in HTTP/1.0, where the answer is not chunked and ends with the connection.
-async fn get(address: &str, path: &str) -> anyhow::Result<String> {
-    let mut stream = TcpStream::connect(address).await?;
-    stream.write_all(format!("GET {path} HTTP/1.0\r\nHost: {address}\r\n\r\n").as_bytes()).await?;
-    let mut answer = String::new();
-    stream.read_to_string(&mut answer).await?;
-    let (head, body) = answer.split_once("\r\n\r\n").context("an answer without a head")?;
-    let status = head.split_whitespace().nth(1).unwrap_or_default();
-    ensure!(status == "200", "{address}{path} answers {status}");
-    Ok(body.to_owned())
 }
 
 #[cfg(test)]

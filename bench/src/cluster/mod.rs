@@ -5,21 +5,19 @@ mod certificates;
 mod counters;
 mod etcd;
 mod http;
-mod ports;
 mod tenure;
 
 use std::{
     fmt,
-    fs::{self, File},
     path::{Path, PathBuf},
-    process::{Child, Command, Stdio},
+    process::{Child, Command},
     time::Duration,
 };
 
 use anyhow::{Context as _, bail, ensure};
 use clap::ValueEnum;
-use rustix::process::{Pid, Signal, kill_process};
 use tempfile::TempDir;
+use tenure_launch::ports::Port;
 
 pub(crate) use self::{certificates::Certificates, counters::Usage};
 use crate::{clock, usage};
@@ -106,6 +104,8 @@ struct Launch {
     binary: PathBuf,
     arguments: Vec<String>,
     log: PathBuf,
+    /// The ports, which stay reserved while the member is down.
+    _ports: Vec<Port>,
 }
 
 /// The state that a member reports.
@@ -203,9 +203,7 @@ impl Cluster {
         for member in &mut self.members {
             let (Some(child), Some(launch)) = (&mut member.child, &member.launch) else { continue };
             if let Some(status) = child.try_wait()? {
-                let log = fs::read_to_string(&launch.log).unwrap_or_default();
-                let last: Vec<&str> = log.lines().rev().take(20).collect();
-                bail!("a member has ended: {status}\n{}", last.into_iter().rev().collect::<Vec<_>>().join("\n"));
+                bail!("a member has ended: {status}\n{}", tenure_launch::tail(&launch.log, 20));
             }
         }
         Ok(())
@@ -247,7 +245,7 @@ impl Cluster {
     /// Kills a member with `kill -9`.
     pub(crate) fn kill(&mut self, at: usize) -> anyhow::Result<()> {
         let child = self.members[at].child.as_mut().context("this program did not start the member")?;
-        signal(child, Signal::KILL);
+        child.kill()?;
         child.wait()?;
         self.members[at].child = None;
         Ok(())
@@ -257,7 +255,7 @@ impl Cluster {
     pub(crate) fn restart(&mut self, at: usize) -> anyhow::Result<()> {
         let member = &mut self.members[at];
         let launch = member.launch.as_ref().context("this program did not start the member")?;
-        member.child = Some(launch.spawn()?);
+        member.child = Some(tenure_launch::spawn(Command::new(&launch.binary).args(&launch.arguments), &launch.log)?);
         Ok(())
     }
 
@@ -270,19 +268,9 @@ impl Cluster {
     }
 }
 
-impl Launch {
-    fn spawn(&self) -> anyhow::Result<Child> {
-        let log = File::options().create(true).append(true).open(&self.log)?;
-        let mut command = Command::new(&self.binary);
-        command.args(&self.arguments).stdin(Stdio::null()).stdout(log.try_clone()?).stderr(log);
-        command.spawn().with_context(|| format!("cannot start {}", self.binary.display()))
-    }
-}
-
-fn signal(child: &Child, signal: Signal) {
-    if let Some(pid) = i32::try_from(child.id()).ok().and_then(Pid::from_raw) {
-        kill_process(pid, signal).ok();
-    }
+/// Finds the ports of all members.
+fn ports(of_each: usize) -> anyhow::Result<Vec<Vec<Port>>> {
+    (0..MEMBERS).map(|_| (0..of_each).map(|_| tenure_launch::ports::find()).collect()).collect()
 }
 
 fn log_file(dir: &Path, id: usize) -> PathBuf {
@@ -292,7 +280,7 @@ fn log_file(dir: &Path, id: usize) -> PathBuf {
 impl Drop for Cluster {
     fn drop(&mut self) {
         for child in self.members.iter_mut().filter_map(|member| member.child.as_mut()) {
-            signal(child, Signal::KILL);
+            child.kill().ok();
             child.wait().ok();
         }
     }

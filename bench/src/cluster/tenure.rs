@@ -1,15 +1,15 @@
 //! Starts and asks a cluster of three `tenured serve` processes.
 
 use std::{
-    fmt::Write as _,
     fs,
     path::{Path, PathBuf},
 };
 
 use anyhow::{Context as _, ensure};
+use tenure_launch::{Configuration, ports::Port};
 use tenure_proto::v1::{TransferLeaderRequest, cluster_service_client::ClusterServiceClient};
 
-use super::{Binaries, Launch, MEMBERS, Member, Status, http::Metrics, log_file, ports};
+use super::{Binaries, Launch, Member, Status, http::Metrics, log_file, ports};
 use crate::connect;
 
 /// Returns the path of the tenured binary. The default is the one beside this program.
@@ -29,37 +29,27 @@ pub(super) fn binary(named: Option<&Path>) -> anyhow::Result<PathBuf> {
 /// Returns the members, which are not started yet.
 pub(super) fn members(binaries: &Binaries, dir: &Path) -> anyhow::Result<Vec<Member>> {
     let binary = binary(binaries.tenured.as_deref())?;
-    let addresses = ports::free(4 * MEMBERS)?;
-    let ports: Vec<&[String]> = addresses.chunks(4).collect();
-    let mut founding = String::new();
-    for (at, ports) in ports.iter().enumerate() {
-        write!(founding, "\n[[members]]\nnode_id = {}\npeer = \"{}\"\n", at + 1, ports[1])?;
-    }
-    let mut members = Vec::new();
-    for (at, ports) in ports.iter().enumerate() {
-        let id = at + 1;
-        let (data, config) = (dir.join(format!("data-{id}")), dir.join(format!("node-{id}.toml")));
-        let mut listen =
-            format!("[listen]\nclient = \"{}\"\npeer = \"{}\"\nhttp = \"{}\"\n", ports[0], ports[1], ports[2]);
-        let kube = binaries.kube.then(|| ports[3].clone());
-        listen.extend(kube.as_ref().map(|kube| format!("kube = \"{kube}\"\n")));
-        let security = binaries.certificates.as_ref().map(|all| all.section(id)).unwrap_or_default();
-        fs::write(
-            &config,
-            format!("node_id = {id}\ndata_dir = {data:?}\nbootstrap = true\n\n{listen}{founding}{security}"),
-        )?;
-        let arguments =
-            vec!["serve".to_owned(), "--config".to_owned(), config.to_str().context("a path in UTF-8")?.to_owned()];
-        let launch = Launch { binary: binary.clone(), arguments, log: log_file(dir, id) };
-        members.push(Member {
-            client: ports[0].clone(),
-            http: ports[2].clone(),
+    let ports = ports(4)?;
+    let founders: Vec<(u64, String)> = (1..).zip(&ports).map(|(id, ports)| (id, ports[1].addr())).collect();
+    let member = |(id, ports): (usize, Vec<Port>)| {
+        let (file, kube) = (dir.join(format!("node-{id}.toml")), binaries.kube.then_some(&ports[3]));
+        let configuration = Configuration {
+            id: id as u64,
+            data_dir: &dir.join(format!("data-{id}")),
+            bootstrap: true,
+            top: "",
+            ports: [&ports[0], &ports[1], &ports[2]],
             kube,
-            launch: Some(launch),
-            child: None,
-        });
-    }
-    Ok(members)
+            members: &founders,
+        };
+        let security = binaries.certificates.as_ref().map(|all| all.section(id)).unwrap_or_default();
+        fs::write(&file, format!("{configuration}{security}"))?;
+        let arguments = ["serve", "--config", file.to_str().context("a path in UTF-8")?].map(String::from).into();
+        let (client, http, kube) = (ports[0].addr(), ports[2].addr(), kube.map(Port::addr));
+        let launch = Launch { binary: binary.clone(), arguments, log: log_file(dir, id), _ports: ports };
+        Ok(Member { client, http, kube, launch: Some(launch), child: None })
+    };
+    (1..).zip(ports).map(member).collect()
 }
 
 /// Reads the state from the metrics, because the call `Status` reads the whole lease table.

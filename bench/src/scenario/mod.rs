@@ -3,6 +3,7 @@
 mod expiry;
 mod failover;
 mod fanout;
+mod idle;
 pub(crate) mod kube;
 mod mass;
 mod million;
@@ -58,6 +59,8 @@ pub(crate) enum Case {
     Reads { leases: usize },
     /// A load on the Kubernetes API.
     Kube(kube::Kube),
+    /// No load at all.
+    Idle,
 }
 
 impl Case {
@@ -143,6 +146,7 @@ impl Case {
                 )
             }
             Self::Kube(case) => case.what(),
+            Self::Idle => "an idle cluster, all members together".to_owned(),
             Self::Reads { leases } => format!(
                 "get, 64 clients on 16 connections, among {leases} leases; select and list are whole lists in pages of 1,000"
             ),
@@ -190,6 +194,7 @@ impl Case {
             Self::Restart { leases } => restart::run(what, cluster, leases).await,
             Self::Fanout(size) => fanout::run(what, cluster, size, plan).await,
             Self::Kube(case) => case.run(cluster, plan).await,
+            Self::Idle => idle::run(what, cluster, plan).await,
             Self::Reads { leases } => reads::run(what, cluster, leases, plan).await,
         }
     }

@@ -5,7 +5,6 @@ use std::time::Duration;
 use anyhow::Context as _;
 use tenure_proto::v1::{self, cluster_service_client::ClusterServiceClient, lease_service_client::LeaseServiceClient};
 pub use tenure_users::from_wire::milliseconds;
-use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tonic::{
     Code, Status,
     transport::{Channel, Endpoint},
@@ -147,13 +146,4 @@ pub fn acquire(namespace: &str, name: &str, holder: &str, duration_ms: u64) -> v
 #[must_use]
 pub fn renewal(token: u64) -> v1::RenewItem {
     v1::RenewItem { token, ..Default::default() }
-}
-
-/// Returns the whole answer to a GET over HTTP, with its status line and headers.
-pub async fn page(addr: &str, path: &str) -> anyhow::Result<String> {
-    let mut connection = tokio::net::TcpStream::connect(addr).await?;
-    connection.write_all(format!("GET {path} HTTP/1.1\r\nhost: x\r\nconnection: close\r\n\r\n").as_bytes()).await?;
-    let mut answer = String::new();
-    connection.read_to_string(&mut answer).await?;
-    Ok(answer)
 }

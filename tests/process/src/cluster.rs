@@ -4,6 +4,7 @@ use std::{fmt::Write as _, fs, path::PathBuf, time::Duration};
 
 use anyhow::{Context as _, bail, ensure};
 use tempfile::TempDir;
+use tenure_launch::Configuration;
 
 use crate::{
     api::Api,
@@ -99,20 +100,18 @@ impl Cluster {
     /// Writes the configuration file of one replica.
     pub fn configure(&self, replica: &Replica, members: &[(u64, String)], bootstrap: bool) -> anyhow::Result<()> {
         let Settings { min_duration, max_duration, snapshot_log_bytes, top, .. } = &self.settings;
-        let mut text = format!(
-            "node_id = {}\ndata_dir = {:?}\nbootstrap = {bootstrap}\ninsecure = true\n{top}\n[listen]\nclient = \"{}\"\npeer = \"{}\"\nhttp = \"{}\"\nkube = \"{}\"\n",
-            replica.id,
-            replica.data_dir,
-            replica.client.addr(),
-            replica.peer.addr(),
-            replica.http.addr(),
-            replica.kube.addr(),
-        );
+        let mut text = Configuration {
+            id: replica.id,
+            data_dir: &replica.data_dir,
+            bootstrap,
+            top: &format!("insecure = true\n{top}"),
+            ports: [&replica.client, &replica.peer, &replica.http],
+            kube: Some(&replica.kube),
+            members,
+        }
+        .to_string();
         if let Some(peer) = &replica.advertised_peer {
             write!(text, "\n[advertise]\npeer = \"{peer}\"\n")?;
-        }
-        for (id, peer) in members {
-            write!(text, "\n[[members]]\nnode_id = {id}\npeer = \"{peer}\"\n")?;
         }
         write!(
             text,

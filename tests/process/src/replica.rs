@@ -1,9 +1,9 @@
 //! One `tenured serve` process, with its ports, directory and log.
 
 use std::{
-    fs::{self, File},
+    fs,
     path::{Path, PathBuf},
-    process::{Child, ExitStatus, Stdio},
+    process::{Child, ExitStatus},
     time::Duration,
 };
 
@@ -97,7 +97,6 @@ impl Replica {
     /// Starts the process. It may not serve yet.
     pub fn spawn(&mut self) -> anyhow::Result<()> {
         ensure!(!self.running(), "replica {} runs already", self.id);
-        let log = File::options().create(true).append(true).open(&self.log)?;
         let program = match &self.program {
             Some(program) => program.clone(),
             None => binaries::tenured()?,
@@ -110,17 +109,8 @@ impl Replica {
             }
             None => self.place.command(program),
         };
-        let child = command
-            .arg("serve")
-            .arg("--config")
-            .arg(&self.config)
-            .envs(self.env.iter().map(|(name, value)| (name, value)))
-            .stdin(Stdio::null())
-            .stdout(log.try_clone()?)
-            .stderr(log)
-            .spawn()
-            .context("cannot start tenured")?;
-        self.child = Some(child);
+        command.arg("serve").arg("--config").arg(&self.config).envs(self.env.iter().map(|(name, value)| (name, value)));
+        self.child = Some(tenure_launch::spawn(&mut command, &self.log)?);
         Ok(())
     }
 
@@ -285,14 +275,7 @@ impl Replica {
     /// Returns the last lines that it printed.
     #[must_use]
     pub fn log_tail(&self, lines: usize) -> String {
-        let text = fs::read(&self.log).map(|bytes| String::from_utf8_lossy(&bytes).into_owned()).unwrap_or_default();
-        let all: Vec<&str> = text.lines().collect();
-        format!(
-            "--- replica {} ({})\n{}",
-            self.id,
-            self.log.display(),
-            all[all.len().saturating_sub(lines)..].join("\n")
-        )
+        format!("--- replica {} ({})\n{}", self.id, self.log.display(), tenure_launch::tail(&self.log, lines))
     }
 
     /// Returns everything that it printed.

@@ -6,7 +6,7 @@ use anyhow::{Context as _, ensure};
 use tenure_client::Client;
 use tenure_tests::{
     Cluster, History, Tool,
-    api::{self, Api, page},
+    api::{self, Api},
     clock,
     probe::Probe,
     replica::HANG_TIMEOUT,
@@ -209,8 +209,8 @@ async fn removed_replica_that_still_runs_refuses_everything_and_ends_its_streams
     let ends = [end(watch).await?, end(renewals).await?, end(waiting).await?];
     ensure!(ends.iter().all(|end| end.as_deref() == REMOVED), "{ends:?}");
     ensure!(refusal_of_all(&there).await.as_deref() == REMOVED);
-    let ready = page(&cluster.replicas[2].http.addr(), "/readyz").await?;
-    ensure!(ready.starts_with("HTTP/1.1 503") && ready.ends_with("removed from the cluster\n"), "{ready}");
+    let (status, ready) = tenure_tests::page(&cluster.replicas[2].http.addr(), "/readyz").await?;
+    ensure!(status == 503 && ready.ends_with("removed from the cluster\n"), "{ready}");
     let notices = cluster.replicas[2].log_text()?.matches("was removed from its cluster").count();
     ensure!(notices == 1, "its log says so {notices} times");
 

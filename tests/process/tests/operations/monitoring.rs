@@ -115,8 +115,8 @@ async fn promtool_accepts_the_metrics_and_every_panel_of_the_dashboard_has_data(
     for target in &targets {
         let mut command = Command::new("promtool");
         command.args(["check", "metrics"]);
-        let (mut lint, page) = (Tool::spawn(command)?, api::page(target, "/metrics").await?);
-        lint.type_in(page.split_once("\r\n\r\n").context("no body")?.1).await?;
+        let (mut lint, (_, page)) = (Tool::spawn(command)?, tenure_tests::page(target, "/metrics").await?);
+        lint.type_in(&page).await?;
         let said = lint.ended().await?.exited(0)?;
         ensure!(said.out.is_empty() && said.err.is_empty(), "{said:?}");
     }

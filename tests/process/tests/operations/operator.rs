@@ -62,7 +62,7 @@ pub(crate) fn configure(cluster: &Cluster, section: &str) -> anyhow::Result<()> 
 
 /// Returns the value of a metric without labels.
 pub(crate) async fn metric(replica: &Replica, name: &str) -> anyhow::Result<f64> {
-    let page = tenure_tests::api::page(&replica.http.addr(), "/metrics").await?;
+    let (_, page) = tenure_tests::page(&replica.http.addr(), "/metrics").await?;
     Ok(page.lines().find_map(|line| line.strip_prefix(name)?.strip_prefix(' ')).context("no such metric")?.parse()?)
 }
 

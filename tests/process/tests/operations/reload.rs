@@ -5,6 +5,7 @@ use std::fs;
 use anyhow::ensure;
 use rustix::process::Signal;
 use tenure_tests::{Cluster, Settings, api, replica::Replica};
+use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 
 use crate::operator::{eventually, logged, says, tenure, tenured};
 
@@ -14,9 +15,11 @@ const DEBUG_LINE: &str = "an HTTP connection ended with an error";
 /// Sends a request that is no HTTP, and tells whether the replica has logged that.
 async fn logs_at_debug(replica: &Replica) -> anyhow::Result<bool> {
     let before = replica.log_text()?.matches(DEBUG_LINE).count();
-    api::page(&replica.http.addr(), "no path at all").await?;
+    let mut connection = tokio::net::TcpStream::connect(replica.http.addr()).await?;
+    connection.write_all(b"GET no path at all HTTP/1.1\r\n\r\n").await?;
+    connection.read_to_end(&mut Vec::new()).await?;
     // The thread that logs the line also answers this request, after it.
-    api::page(&replica.http.addr(), "/healthz").await?;
+    tenure_tests::page(&replica.http.addr(), "/healthz").await?;
     Ok(replica.log_text()?.matches(DEBUG_LINE).count() > before)
 }
 
