@@ -1,133 +1,145 @@
-//! The modules of the server import each other only from top to bottom, as the picture in ARCHITECTURE.md shows.
+//! The folders of the server and of the command line import only from top to bottom, as ARCHITECTURE.md shows.
 
 use std::{
-    collections::{BTreeMap, BTreeSet},
+    collections::BTreeSet,
     fs,
     path::{Path, PathBuf},
 };
 
-const HEADING: &str = "## The server's floors";
+use tenure_tests::binaries::repository;
 
-fn repository() -> PathBuf {
-    Path::new(env!("CARGO_MANIFEST_DIR")).ancestors().nth(2).expect("this package is in the repository").to_path_buf()
+/// A line of a picture: a folder, and its modules in the order in which they may import each other, if it names them.
+struct Folder {
+    name: String,
+    modules: Vec<String>,
 }
 
-/// The picture: the floor of each module, counted from the top, and the imports that it allows as exceptions.
-struct Picture {
-    floors: BTreeMap<String, usize>,
-    exceptions: BTreeSet<(String, String)>,
+/// Reads the first fenced block behind a heading. Two spaces or more separate folder, description and modules.
+fn picture(heading: &str) -> Vec<Folder> {
+    let page = fs::read_to_string(repository().join("ARCHITECTURE.md")).expect("is text");
+    let section = page.split_once(heading).expect("ARCHITECTURE.md has the section").1;
+    let folder = |line: &str| {
+        let columns: Vec<&str> = line.split("  ").map(str::trim).filter(|column| !column.is_empty()).collect();
+        assert!(columns.len() >= 2, "the line {line:?} has no description");
+        let modules = columns.get(2).into_iter().flat_map(|modules| modules.split(' ')).map(str::to_owned).collect();
+        Folder { name: columns[0].trim_end_matches('/').to_owned(), modules }
+    };
+    section.split("```").nth(1).expect("the section has a picture").lines().skip(1).map(folder).collect()
 }
 
-impl Picture {
-    /// Reads the first fenced block behind the heading. A line has the modules of a floor, separated by one space, and a
-    /// description behind at least two. A line `a -> b` is an exception, with its reason as the description.
-    fn read(page: &str) -> Self {
-        let section = page.split_once(HEADING).expect("ARCHITECTURE.md has the section").1;
-        let block = section.split("```").nth(1).expect("the section has a picture");
-        let (mut floors, mut exceptions) = (BTreeMap::new(), BTreeSet::new());
-        for (floor, line) in block.lines().enumerate().skip(1).filter(|(_, line)| !line.trim().is_empty()) {
-            let (names, description) = line.trim().split_once("  ").unwrap_or((line, ""));
-            assert!(!description.trim().is_empty(), "the line {line:?} has no description");
-            if let Some((from, to)) = names.split_once(" -> ") {
-                exceptions.insert((from.to_owned(), to.to_owned()));
-                continue;
-            }
-            for name in names.split(' ') {
-                assert_eq!(floors.insert(name.to_owned(), floor), None, "{name} is on two floors");
-            }
-        }
-        Self { floors, exceptions }
-    }
+fn entries(folder: &Path) -> impl Iterator<Item = PathBuf> {
+    fs::read_dir(folder).expect("is a folder").map(|entry| entry.expect("is readable").path())
 }
 
-/// Returns the source files of a module, without its tests.
-fn sources(path: &Path, found: &mut Vec<PathBuf>) {
-    let name = path.file_name().unwrap_or_default().to_string_lossy();
-    if name == "tests" || name == "tests.rs" || name.ends_with("_tests.rs") {
-        return;
+fn stem(path: &Path) -> String {
+    path.file_stem().expect("has a name").to_string_lossy().into_owned()
+}
+
+/// Returns the source files below a folder, without tests.
+fn sources(path: &Path) -> Vec<PathBuf> {
+    if stem(path) == "tests" {
+        return Vec::new();
     }
-    if path.is_dir() {
-        for entry in fs::read_dir(path).expect("is readable") {
-            sources(&entry.expect("is readable").path(), found);
-        }
-    } else if name.ends_with(".rs") {
-        found.push(path.to_path_buf());
+    assert!(!stem(path).ends_with("_tests"), "{}: tests belong in tests.rs or tests/", path.display());
+    if !path.is_dir() {
+        return vec![path.to_owned()];
     }
+    assert!(!path.with_extension("rs").exists(), "{}: the module of a folder is its mod.rs", path.display());
+    entries(path).flat_map(|path| sources(&path)).collect()
 }
 
 /// Returns the code without comments, and without a module of tests at its end.
 fn product_code(text: &str) -> String {
-    let mut lines = text.lines().peekable();
-    let mut code = String::new();
-    while let Some(line) = lines.next() {
-        let begins_tests = line.trim() == "#[cfg(test)]"
-            && lines.peek().is_some_and(|next| next.trim_start().starts_with("mod ") && next.ends_with('{'));
-        if begins_tests {
-            break;
-        }
-        code.push_str(line.split("//").next().unwrap_or_default());
-        code.push('\n');
-    }
-    code
+    let code = text.split("#[cfg(test)]\nmod tests {").next().unwrap_or_default();
+    code.lines().map(|line| line.split("//").next().unwrap_or_default()).collect::<Vec<_>>().join("\n")
 }
 
-/// Returns the first name of every path that begins with `crate::`, also within braces.
-fn imports(code: &str) -> BTreeSet<String> {
-    let name = |text: &str| text.trim_start().chars().take_while(|c| c.is_alphanumeric() || *c == '_').collect();
-    let mut names = BTreeSet::new();
-    for path in code.split("crate::").skip(1) {
-        let Some(group) = path.strip_prefix('{') else {
-            names.insert(name(path));
-            continue;
-        };
-        let (mut depth, mut begins) = (1, true);
-        for (at, c) in group.char_indices() {
-            match c {
-                '{' => depth += 1,
-                '}' => depth -= 1,
-                ',' if depth == 1 => begins = true,
-                c if begins && !c.is_whitespace() => {
-                    names.insert(name(&group[at..]));
-                    begins = false;
+/// Reads a path, which may branch in braces, and adds each whole path to `found`. Returns the text behind it.
+fn read_paths<'a>(text: &'a str, mut path: Vec<&'a str>, found: &mut Vec<Vec<&'a str>>) -> &'a str {
+    let text = text.trim_start();
+    if let Some(mut rest) = text.strip_prefix('{') {
+        while !rest.trim_start().starts_with('}') {
+            rest = read_paths(rest, path.clone(), found);
+            rest = rest[rest.find([',', '}']).expect("the brace is closed")..].trim_start_matches(',');
+        }
+        return &rest.trim_start()[1..];
+    }
+    let (name, rest) = text.split_at(text.find(|c: char| !c.is_alphanumeric() && c != '_').unwrap_or(text.len()));
+    path.push(name);
+    if let Some(rest) = rest.strip_prefix("::") {
+        return read_paths(rest, path, found);
+    }
+    found.push(path);
+    rest
+}
+
+/// Returns every path that the code of a module names by `crate::` or `super::`, from the root of the crate.
+fn imports<'a>(code: &'a str, module: &[&'a str]) -> Vec<Vec<&'a str>> {
+    let mut found = Vec::new();
+    for (at, _) in code.match_indices("crate::").chain(code.match_indices("super::")) {
+        if !code[..at].ends_with("::") {
+            read_paths(&code[at..], Vec::new(), &mut found);
+        }
+    }
+    let from_root = |path: Vec<&'a str>| {
+        let up = path.iter().take_while(|name| **name == "super").count();
+        if up == 0 { path[1..].to_vec() } else { [&module[..module.len() - up], &path[up..]].concat() }
+    };
+    found.into_iter().map(from_root).collect()
+}
+
+/// Returns the imports of a crate that do not lead down its picture.
+fn upward_imports(src: &Path, folders: &[Folder]) -> BTreeSet<String> {
+    let on_disk: BTreeSet<String> = entries(src).filter(|path| path.is_dir()).map(|path| stem(&path)).collect();
+    assert_eq!(on_disk, folders.iter().map(|folder| folder.name.clone()).collect(), "the picture has other folders");
+    // The place of a path is its line in the picture, and its module in that line.
+    let place = |path: &[&str]| {
+        let line = folders.iter().position(|folder| Some(&folder.name.as_str()) == path.first())?;
+        Some((line, folders[line].modules.iter().position(|module| Some(&module.as_str()) == path.get(1))))
+    };
+    let (mut upward, mut seen) = (BTreeSet::new(), 0);
+    // The programs in bin/ are crates of their own, which the library cannot import.
+    for folder in folders.iter().filter(|folder| folder.name != "bin") {
+        let modules: BTreeSet<String> =
+            entries(&src.join(&folder.name)).map(|path| stem(&path)).filter(|name| name != "mod").collect();
+        assert!(
+            folder.modules.is_empty() || modules == folder.modules.iter().cloned().collect(),
+            "{} has {modules:?}",
+            folder.name
+        );
+        for file in sources(&src.join(&folder.name)) {
+            let name = file.strip_prefix(src).expect("is below it").with_extension("").to_string_lossy().into_owned();
+            let module: Vec<&str> = name.split('/').filter(|part| *part != "mod").collect();
+            let code = product_code(&fs::read_to_string(&file).expect("is text"));
+            for import in imports(&code, &module) {
+                seen += 1;
+                let leads_down = match (place(&module), place(&import)) {
+                    (Some((from, Some(left))), Some((to, Some(right)))) if from == to => left <= right,
+                    (Some((from, _)), Some((to, _))) => from <= to,
+                    _ => false,
+                };
+                if !leads_down {
+                    upward.insert(format!("{name} imports {}", import.join("::")));
                 }
-                _ => {}
-            }
-            if depth == 0 {
-                break;
             }
         }
     }
-    names
-}
-
-/// Returns the modules that a crate root declares.
-fn declared(root: &str) -> BTreeSet<String> {
-    let words = |line: &str| line.trim_start_matches("pub ").strip_prefix("mod ")?.strip_suffix(';').map(str::to_owned);
-    root.lines().filter_map(words).collect()
+    assert!(seen > 100, "found only {seen} imports: is this looking at the right place?");
+    upward
 }
 
 #[test]
-fn server_modules_import_only_from_the_floors_below_them() {
-    let page = fs::read_to_string(repository().join("ARCHITECTURE.md")).expect("is text");
-    let Picture { floors, exceptions } = Picture::read(&page);
-    let src = repository().join("server/src");
-    let modules = declared(&fs::read_to_string(src.join("lib.rs")).expect("is text"));
-    assert_eq!(floors.keys().cloned().collect::<BTreeSet<_>>(), modules, "the picture has other modules than lib.rs");
-
-    let mut arrows = BTreeSet::new();
-    for module in &modules {
-        let mut files = Vec::new();
-        for path in [src.join(module), src.join(format!("{module}.rs"))].iter().filter(|path| path.exists()) {
-            sources(path, &mut files);
-        }
-        assert!(!files.is_empty(), "{module} has no source");
-        for file in files {
-            let code = product_code(&fs::read_to_string(file).expect("is text"));
-            let imports = imports(&code).into_iter().filter(|name| modules.contains(name) && name != module);
-            arrows.extend(imports.map(|name| (module.clone(), name)));
-        }
+fn folders_import_only_from_those_below_them() {
+    for (heading, src) in [("## The server's folders", "server/src"), ("## The command line's folders", "cli/src")] {
+        assert_eq!(upward_imports(&repository().join(src), &picture(heading)), BTreeSet::new(), "{src}");
     }
-    assert!(arrows.len() > 50, "found only {} imports: is this looking at the right place?", arrows.len());
-    let upward: BTreeSet<_> = arrows.into_iter().filter(|(from, to)| floors[from] >= floors[to]).collect();
-    assert_eq!(upward, exceptions, "the imports that do not lead down, and the exceptions in the picture, differ");
+}
+
+#[test]
+fn picture_in_another_order_is_found_wrong() {
+    let (src, mut folders) = (repository().join("server/src"), picture("## The server's folders"));
+    folders.iter_mut().for_each(|folder| folder.modules.reverse());
+    assert!(upward_imports(&src, &folders).iter().any(|line| line.contains("imports replica::applied")));
+    folders.reverse();
+    assert!(upward_imports(&src, &folders).iter().any(|line| line.contains("imports base::clock")));
 }

@@ -7,9 +7,7 @@ use std::{
     path::{Path, PathBuf},
 };
 
-fn repository() -> PathBuf {
-    Path::new(env!("CARGO_MANIFEST_DIR")).ancestors().nth(2).expect("this package is in the repository").to_path_buf()
-}
+use tenure_tests::binaries::repository;
 
 /// Finds the files below `folder`, except those of tools.
 fn files(folder: &Path, extension: &str, found: &mut Vec<PathBuf>) {
@@ -52,20 +50,33 @@ fn links(text: &str) -> impl Iterator<Item = &str> {
 }
 
 #[test]
-fn every_test_that_the_guides_name_exists() {
+fn every_test_that_a_page_names_exists() {
     let mut sources = Vec::new();
-    files(&repository(), "rs", &mut sources);
+    files(repository(), "rs", &mut sources);
     let sources: String = sources.iter().map(|path| fs::read_to_string(path).expect("is text")).collect();
     let mut named = 0;
-    for page in ["docs/guarantees.md", "docs/fencing.md"] {
-        let text = fs::read_to_string(repository().join(page)).expect("is text");
-        // Names of tests are long. Three underscores tell them from fields and functions.
+    for (page, text) in pages() {
+        // Names of tests are long. Four underscores tell them from fields and functions, and the prefix from metrics.
         let claim = |word: &&str| {
-            word.matches('_').count() > 2
+            word.matches('_').count() > 3
+                && !word.starts_with("tenure_")
                 && word.chars().all(|c| c.is_ascii_lowercase() || c.is_ascii_digit() || c == '_')
         };
         for claim in text.split('`').skip(1).step_by(2).filter(claim) {
-            assert!(sources.contains(&format!("fn {claim}(")), "{page} names {claim}, which is nowhere");
+            assert!(sources.contains(&format!("fn {claim}(")), "{} names {claim}, which is nowhere", page.display());
+            named += 1;
+        }
+    }
+    assert!(named > 20, "found only {named}: is this looking at the right place?");
+}
+
+#[test]
+fn every_source_file_that_a_page_names_exists() {
+    let mut named = 0;
+    for (page, text) in pages() {
+        let is_source = |word: &&str| word.contains("/src/") && !word.contains([' ', '*', '\n']);
+        for path in text.split('`').skip(1).step_by(2).filter(is_source) {
+            assert!(repository().join(path).exists(), "{} names {path}, which does not exist", page.display());
             named += 1;
         }
     }
@@ -118,12 +129,12 @@ fn every_file_that_a_comment_names_exists() {
         [("rs", "//"), ("proto", "//"), ("toml", "#"), ("py", "#"), ("sh", "#"), ("yaml", "#")];
     const NAMED: [&str; 8] = ["rs", "md", "proto", "py", "sh", "toml", "yaml", "c"];
     let mut known = Vec::new();
-    NAMED.iter().for_each(|extension| files(&repository(), extension, &mut known));
+    NAMED.iter().for_each(|extension| files(repository(), extension, &mut known));
     let names: BTreeSet<_> = known.iter().filter_map(|path| path.file_name()?.to_str()).collect();
     let mut named = 0;
     for (extension, sign) in SOURCES {
         let mut sources = Vec::new();
-        files(&repository(), extension, &mut sources);
+        files(repository(), extension, &mut sources);
         for path in sources {
             let text = fs::read_to_string(&path).expect("is text");
             for (line, comment) in comments(&text, sign) {
