@@ -1,11 +1,8 @@
 # Shorthands for people; CI does not need them (.ci/run).
 
-# What CI runs, without Docker: formatting, lints, tests, documentation.
-check:
-    cargo fmt --all -- --check
-    cargo clippy --workspace --all-targets -- -D warnings
-    cargo test --workspace
-    RUSTDOCFLAGS="-D warnings" cargo doc --workspace --no-deps --document-private-items
+# All of CI, or the steps that are named: `just check format clippy`.
+check *STEPS:
+    .ci/run {{STEPS}}
 
 # Formats, and repairs what clippy can.
 fix:
@@ -14,7 +11,7 @@ fix:
 
 # Tests; arguments go to cargo test.
 test *ARGS:
-    cargo test --workspace {{ARGS}}
+    cargo test {{ARGS}}
 
 # Three replicas in one process.
 dev *ARGS:

@@ -89,7 +89,7 @@ def test_a_screen_is_accessible_and_fits(page, name):
     for window, scheme in looks(page):
         assert page.evaluate("document.documentElement.scrollWidth <= document.documentElement.clientWidth"), window
         picture = page.screenshot(path=SCREENSHOTS / f"{name}-{scheme}-{window}.png", caret="initial")
-        if window == "wide" and os.environ.get("RENEW_SCREENSHOTS") == "1":
+        if (window, scheme) == ("wide", "light") and os.environ.get("RENEW_SCREENSHOTS") == "1":
             (ROOT / f"docs/console/{name}-{scheme}.png").write_bytes(picture)
 
     # Axe takes seconds for each thousand elements, and further tiles and rows only repeat the first ones.

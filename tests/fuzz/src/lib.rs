@@ -3,7 +3,7 @@
 //!
 //! A [`Target`] is one function that takes bytes. It must not panic, whatever the bytes are, and it asserts what must
 //! hold for every input that it accepts. Each target has a corpus under `corpus/`: valid inputs in real encodings,
-//! inputs that once reached new code, and every input that ever broke something. `cargo test` runs the corpora and some
+//! inputs that once reached new code, and every input that ever broke something. `.ci/run fuzz` runs the corpora and some
 //! mutations of them. `cargo run -p tenure-fuzz` (main.rs) runs campaigns. The crate reads a clock only to end a
 //! campaign and to measure an input.
 
@@ -15,7 +15,8 @@ mod memory;
 mod mutate;
 mod run;
 pub mod targets;
-mod wire;
+#[doc(hidden)]
+pub mod wire;
 
 pub use run::{Violation, run};
 pub use targets::{ALL, Target};

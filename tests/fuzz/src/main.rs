@@ -2,7 +2,7 @@
 //! that is guided by coverage.
 //!
 //! The last line has the counts. The exit code is 1 if an input broke something. The program writes such an input into
-//! the committed corpus at once. There it fails `cargo test` until the mistake is fixed, and it stays forever. Inputs
+//! the committed corpus at once. There it fails `.ci/run fuzz` until the mistake is fixed, and it stays forever. Inputs
 //! that reached new code go to the folder of build results, from which `--distil` takes the best into the committed
 //! corpus.
 

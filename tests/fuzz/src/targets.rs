@@ -40,7 +40,7 @@ pub struct Target {
     pub shape: Shape,
     /// Words that occur in its inputs. Mutations insert them.
     pub words: &'static [&'static str],
-    /// The number of mutations that `cargo test` runs. They take a second or two in a debug build.
+    /// The number of mutations that `.ci/run fuzz` runs. They take a second or two in a debug build.
     pub mutations: u32,
     /// The function itself. It panics if something is wrong, and otherwise tells whether it accepted the input as
     /// valid.

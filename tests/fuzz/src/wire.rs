@@ -7,13 +7,13 @@
 const MAX_DEPTH: usize = 8;
 
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct Field {
-    pub(crate) number: u32,
-    pub(crate) value: Value,
+pub struct Field {
+    pub number: u32,
+    pub value: Value,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) enum Value {
+pub enum Value {
     Varint(u64),
     Fixed64([u8; 8]),
     Fixed32([u8; 4]),
@@ -22,7 +22,7 @@ pub(crate) enum Value {
 }
 
 /// Reads a message. Returns `None` if the bytes are not a message.
-pub(crate) fn read(bytes: &[u8]) -> Option<Vec<Field>> {
+pub fn read(bytes: &[u8]) -> Option<Vec<Field>> {
     read_at(bytes, 0)
 }
 
@@ -69,7 +69,7 @@ fn varint(bytes: &mut &[u8]) -> Option<u64> {
 }
 
 /// Writes a message.
-pub(crate) fn write(fields: &[Field]) -> Vec<u8> {
+pub fn write(fields: &[Field]) -> Vec<u8> {
     let mut out = Vec::new();
     for Field { number, value } in fields {
         let tag = u64::from(*number) << 3;
@@ -105,37 +105,4 @@ fn put(out: &mut Vec<u8>, mut number: u64) {
         number >>= 7;
     }
     out.push(number.to_le_bytes()[0]);
-}
-
-#[cfg(test)]
-mod tests {
-    use prost::Message as _;
-    use tenure_proto::v1::{RenewItem, RenewRequest};
-
-    use super::*;
-
-    #[test]
-    fn message_of_prost_is_read_and_written_back_unchanged() {
-        let item = RenewItem {
-            holder_data: None,
-            data_sequence: 0,
-            token: u64::MAX,
-            duration: Some(prost_types::Duration { seconds: -1, nanos: 5 }),
-            namespace: "n".into(),
-            name: "é".into(),
-        };
-        let bytes = RenewRequest { items: vec![item.clone(), RenewItem::default(), item] }.encode_to_vec();
-        let fields = read(&bytes).expect("a message");
-        assert_eq!(fields.len(), 3);
-        assert!(matches!(&fields[0].value, Value::Message(item) if item.len() == 4));
-        assert_eq!(write(&fields), bytes);
-    }
-
-    #[test]
-    fn truncated_message_is_refused() {
-        let bytes = RenewRequest { items: vec![RenewItem { token: 300, ..RenewItem::default() }] }.encode_to_vec();
-        for end in 1..bytes.len() {
-            assert_eq!(read(&bytes[..end]), None, "{end}");
-        }
-    }
 }

@@ -36,7 +36,7 @@ impl PendingEntry {
     }
 }
 
-/// The lease clock of the raft leader, which follows `server/src/write/lease_clock.rs`.
+/// The lease clock of the raft leader, which follows `server/src/replica/write/lease_clock.rs`.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 struct LeaseClock {
     /// The difference between the lease clock and the raft leader's own clock.

@@ -117,8 +117,6 @@ pub enum Expect {
 /// An attack with the cluster that it hits and the claim that must hold.
 #[derive(Clone, Copy, Debug)]
 pub struct Scenario {
-    /// The row of the table of attacks in docs/abuse.md.
-    pub row: &'static str,
     /// The name on the command line.
     pub name: &'static str,
     /// A description of the attack.
@@ -135,20 +133,20 @@ pub struct Scenario {
     pub attack: Attack,
 }
 
-/// Finds a scenario by its name or its row.
+/// Finds a scenario by its name.
 #[must_use]
 pub fn find(name: &str) -> Option<&'static Scenario> {
-    ALL.iter().find(|scenario| scenario.name == name || scenario.row == name)
+    ALL.iter().find(|scenario| scenario.name == name)
 }
 
 /// Returns the table of docs/abuse.md.
 #[must_use]
 pub fn markdown() -> String {
-    let mut text = "| row | scenario | what happens | what must hold |\n|---|---|---|---|\n".to_owned();
-    for Scenario { row, name, what, must, secured, .. } in ALL {
+    let mut text = "| scenario | what happens | what must hold |\n|---|---|---|\n".to_owned();
+    for Scenario { name, what, must, secured, .. } in ALL {
         let must = if must.is_empty() { "the yardstick" } else { must };
         let what = if *secured == Secured::Only { format!("only with `--secure`: {what}") } else { (*what).to_owned() };
-        text.push_str(&format!("| {row} | `{name}` | {what} | {must} |\n"));
+        text.push_str(&format!("| `{name}` | {what} | {must} |\n"));
     }
     text
 }

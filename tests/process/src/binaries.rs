@@ -2,9 +2,10 @@
 //! stale.
 
 use std::{
+    collections::BTreeMap,
     path::{Path, PathBuf},
     process::Command,
-    sync::OnceLock,
+    sync::{Mutex, PoisonError},
 };
 
 use anyhow::{Context as _, ensure};
@@ -32,34 +33,28 @@ pub fn repository() -> &'static Path {
     Path::new(env!("CARGO_MANIFEST_DIR")).ancestors().nth(2).expect("this package is in the repository")
 }
 
-/// Returns the folder of the programs. `TENURE_BIN_DIR` names a folder that is used as it is.
-pub fn bin_dir() -> anyhow::Result<&'static Path> {
-    static BUILT: OnceLock<Result<PathBuf, String>> = OnceLock::new();
-    match BUILT.get_or_init(|| {
-        build(&["--bin", "tenured", "--bin", "tenure", "--bin", "tenure-bench"]).map_err(|error| format!("{error:#}"))
-    }) {
-        Ok(dir) => Ok(dir),
-        Err(error) => Err(anyhow::anyhow!(error.clone())),
-    }
+/// Returns the folder of `tenured` and `tenure`. `TENURE_BIN_DIR` names a folder that is used as it is.
+pub fn bin_dir() -> anyhow::Result<PathBuf> {
+    built(&["--bin", "tenured", "--bin", "tenure"])
 }
 
-/// Returns the path of the `tenured` that can die at named places. See `server/src/failpoint.rs`.
+/// Returns the path of the `tenured` that can die at named places. See `server/src/base/failpoint.rs`.
 pub fn tenured_failpoints() -> anyhow::Result<PathBuf> {
-    static BUILT: OnceLock<Result<PathBuf, String>> = OnceLock::new();
-    let targets = ["--bin", "tenured-failpoints", "--features", "tenure-server/failpoints"];
-    match BUILT.get_or_init(|| build(&targets).map_err(|error| format!("{error:#}"))) {
-        Ok(dir) => Ok(dir.join("tenured-failpoints")),
-        Err(error) => Err(anyhow::anyhow!(error.clone())),
-    }
+    Ok(built(&["--workspace", "--bin", "tenured-failpoints", "--features", "tenure-server/failpoints"])?
+        .join("tenured-failpoints"))
 }
 
-/// Returns the folder of the SDK's examples, which are built as [`bin_dir`] builds programs.
+/// Returns the folder of the SDK's examples.
 pub fn examples() -> anyhow::Result<PathBuf> {
-    static BUILT: OnceLock<Result<PathBuf, String>> = OnceLock::new();
-    match BUILT.get_or_init(|| build(&[]).map_err(|error| format!("{error:#}"))) {
-        Ok(dir) => Ok(dir.join("examples")),
-        Err(error) => Err(anyhow::anyhow!(error.clone())),
-    }
+    Ok(built(&["--examples"])?.join("examples"))
+}
+
+/// Builds these targets once in a process, and returns their folder.
+fn built(targets: &'static [&'static str]) -> anyhow::Result<PathBuf> {
+    static BUILT: Mutex<BTreeMap<&[&str], Result<PathBuf, String>>> = Mutex::new(BTreeMap::new());
+    let mut built = BUILT.lock().unwrap_or_else(PoisonError::into_inner);
+    let result = built.entry(targets).or_insert_with(|| build(targets).map_err(|error| format!("{error:#}")));
+    result.clone().map_err(anyhow::Error::msg)
 }
 
 fn build(targets: &[&str]) -> anyhow::Result<PathBuf> {
@@ -68,20 +63,20 @@ fn build(targets: &[&str]) -> anyhow::Result<PathBuf> {
     }
     let dir = profile_dir();
     let profile = match dir.file_name().and_then(|name| name.to_str()) {
-        Some("debug") => "dev",
+        // Two profiles share this folder. Campaigns get the optimised one.
+        Some("debug") | None if std::env::current_exe()?.parent() == Some(&dir) => "dev",
+        Some("debug") | None => "test",
         Some(name) => name,
-        None => "dev",
     };
     let cargo = std::env::var_os("CARGO").unwrap_or_else(|| "cargo".into());
     let target = dir.parent().context("a profile's folder is in the target folder")?;
-    // Tests use the features with which `cargo test --workspace` has compiled everything, so that nothing is compiled
-    // again. Examples add the features of development dependencies. Programs for measurements and releases are built
-    // without those.
-    let like_tests: &[&str] = if profile == "dev" { &["--workspace", "--examples"] } else { &[] };
+    // Examples add the features of development dependencies, with which `cargo test` has compiled everything. Programs
+    // for measurements and releases are built without those.
+    let like_tests = matches!(profile, "dev" | "test") && !targets.contains(&"--examples");
     let output = Command::new(cargo)
         .current_dir(repository())
         .args(["build", "--quiet", "--offline", "--profile", profile])
-        .args(like_tests)
+        .args(like_tests.then_some("--examples"))
         .args(targets)
         .arg("--target-dir")
         .arg(target)
@@ -103,10 +98,10 @@ pub fn tenure() -> anyhow::Result<PathBuf> {
 
 /// Returns the path of `tenure-bench`.
 pub fn bench() -> anyhow::Result<PathBuf> {
-    Ok(bin_dir()?.join("tenure-bench"))
+    Ok(built(&["--workspace", "--bin", "tenure-bench"])?.join("tenure-bench"))
 }
 
 /// Builds the candidate of the Rust SDK, and returns its path.
 pub fn sdk_candidate() -> anyhow::Result<PathBuf> {
-    Ok(build(&["--bin", "sdk-candidate"])?.join("sdk-candidate"))
+    Ok(built(&["--bin", "sdk-candidate"])?.join("sdk-candidate"))
 }

@@ -29,13 +29,6 @@ fn run(program: &str, args: &[&str]) -> anyhow::Result<()> {
     Ok(())
 }
 
-/// Reports a skipped test. Writes past the capture of the test harness, so that the message always shows.
-pub fn skipped(test: &str, why: &anyhow::Error) {
-    let text = format!("\n!!! SKIPPED {test}: {why:#}\n\n");
-    std::io::stderr().write_all(text.as_bytes()).ok();
-    assert!(std::env::var_os("TENURE_TEST_NO_SKIP").is_none(), "{test} may not be skipped here");
-}
-
 /// Unmounts everything that is mounted in a folder. A killed test may have left mounts behind.
 pub fn unmount_all(folder: &Path) {
     for entry in
@@ -128,31 +121,5 @@ impl Drop for Mount {
         if let Some(image) = &self.image {
             std::fs::remove_file(image).ok();
         }
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn power_loss_keeps_what_was_fsynced_and_nothing_else() {
-        let dir = tempfile::tempdir().expect("a temporary folder");
-        let mut mount = match Mount::ext4(dir.path(), "disk", 32) {
-            Ok(mount) => mount,
-            Err(error) => return skipped("power_loss_keeps_what_was_fsynced_and_nothing_else", &error),
-        };
-        let (kept, gone) = (mount.path.join("kept"), mount.path.join("gone"));
-        let mut file = std::fs::File::create(&kept).expect("created");
-        file.write_all(b"kept").expect("written");
-        file.sync_all().expect("fsynced");
-        std::fs::File::open(&mount.path).expect("opened").sync_all().expect("fsynced");
-        file.write_all(b", and this is not").expect("written");
-        std::fs::write(&gone, b"gone").expect("written");
-        mount.power_loss().expect("ext4 takes the ioctl");
-        drop(file);
-        mount.remount().expect("the journal is replayed");
-        assert_eq!(std::fs::read(&kept).expect("is there"), b"kept");
-        assert!(!gone.exists());
     }
 }

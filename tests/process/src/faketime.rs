@@ -1,4 +1,4 @@
-//! Clocks that jump while a process runs, by libfaketime. Where it is not installed, tests say so and are skipped.
+//! Clocks that jump while a process runs, by libfaketime.
 //!
 //! The library replaces libc's `clock_gettime`, which std's `SystemTime` and `Instant` use, and so tokio's timers and
 //! openraft's elections. `tenured` and the SDK measure leases with CLOCK_BOOTTIME and CLOCK_MONOTONIC_RAW, which they

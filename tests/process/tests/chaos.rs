@@ -17,7 +17,7 @@ fn chaos_on_hosts_of_its_own_violates_nothing() -> anyhow::Result<()> {
     ensure!(output.status.success(), "{}", output.status);
     let skipped = text.lines().filter(|line| line.contains(" SKIPPED: "));
     for line in skipped {
-        tenure_tests::disk::skipped("chaos_on_hosts_of_its_own_violates_nothing", &anyhow::anyhow!("{line}"));
+        tenure_tests::skip("chaos_on_hosts_of_its_own_violates_nothing", &anyhow::anyhow!("{line}"));
     }
     Ok(())
 }

@@ -1,7 +1,7 @@
 //! Snapshot files with a lease table in them.
 //!
 //! A mutated file almost always fails its checksums. So most inputs are only the parts of a file, and the target builds
-//! a file with correct checksums around them. server/src/consensus/snapshot.rs describes the format.
+//! a file with correct checksums around them. server/src/cluster/consensus/snapshot.rs describes the format.
 
 use std::{
     any::Any,

@@ -54,8 +54,6 @@ pub struct Figures {
 /// The result of one run.
 #[derive(Clone, Debug, Default, Serialize)]
 pub struct Row {
-    /// The row in the table of attacks.
-    pub row: String,
     /// The name of the scenario.
     pub name: String,
     /// Tells whether the cluster was secured.
@@ -77,7 +75,7 @@ pub struct Row {
 
 impl Row {
     pub(super) fn of(scenario: &Scenario, secured: bool) -> Self {
-        Self { row: scenario.row.into(), name: scenario.name.into(), secured, ..Self::default() }
+        Self { name: scenario.name.into(), secured, ..Self::default() }
     }
 
     /// Tells whether every claim holds.
@@ -153,10 +151,10 @@ impl Row {
     fn line(&self) -> String {
         let Figures { worst_ms, failed, lost, above_mib, back_s, ended, .. } = self.figures;
         let back = back_s.map_or_else(|| "never".to_owned(), |seconds| format!("{seconds:.1}"));
-        let Self { row, name, .. } = self;
+        let name = &self.name;
         let refused = self.refused.map(|refused| format!(": {refused} connections refused at the handshake"));
         format!(
-            "{row:<4} {name:<26} {worst_ms:>9} {failed:>7} {lost:>5} {above_mib:>8} {back:>7} {ended:>6}  {}{}",
+            "{name:<26} {worst_ms:>9} {failed:>7} {lost:>5} {above_mib:>8} {back:>7} {ended:>6}  {}{}",
             self.verdict(),
             refused.unwrap_or_default()
         )
@@ -167,8 +165,8 @@ impl Row {
 #[must_use]
 pub fn table(rows: &[Row]) -> String {
     let mut text = format!(
-        "\n{:<4} {:<26} {:>9} {:>7} {:>5} {:>8} {:>7} {:>6}\n{:<4} {:<26} {:>9} {:>7} {:>5} {:>8} {:>7} {:>6}\n",
-        "row", "attack", "worst", "failed", "lost", "RSS", "back", "ended", "", "", "ms", "calls", "", "+MiB", "s", ""
+        "\n{:<26} {:>9} {:>7} {:>5} {:>8} {:>7} {:>6}\n{:<26} {:>9} {:>7} {:>5} {:>8} {:>7} {:>6}\n",
+        "attack", "worst", "failed", "lost", "RSS", "back", "ended", "", "ms", "calls", "", "+MiB", "s", ""
     );
     for row in rows {
         text.push_str(&row.line());

@@ -66,7 +66,7 @@ impl<E: Into<anyhow::Error>> From<E> for Stop {
 }
 
 fn say(scenario: &Scenario, text: &str) {
-    println!("{:<4} {}: {text}", scenario.row, scenario.name);
+    println!("{}: {text}", scenario.name);
 }
 
 async fn attempt(plan: &Plan, row: &mut Row) -> Result<(), Stop> {

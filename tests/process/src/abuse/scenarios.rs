@@ -15,7 +15,6 @@ const SMALL_DISKS: Setup = Setup { disk_mib: Some(192), snapshot_log_bytes: "4Mi
 
 /// A scenario with the shipped configuration and the whole yardstick.
 const USUAL: Scenario = Scenario {
-    row: "",
     name: "",
     what: "",
     must: "",
@@ -28,7 +27,6 @@ const USUAL: Scenario = Scenario {
 /// All scenarios in order.
 pub const ALL: &[Scenario] = &[
     Scenario {
-        row: "1",
         name: "descriptors-256",
         what: "256 descriptors for each replica, and a log in files of 16 KiB; 400 idle connections to the raft leader's client port, beside writes",
         must: "the yardstick, or a replica refuses to start because 256 descriptors are too few, and says so",
@@ -38,7 +36,6 @@ pub const ALL: &[Scenario] = &[
         ..USUAL
     },
     Scenario {
-        row: "2",
         name: "descriptors-1024",
         what: "1,024 descriptors for each replica; 1,200 idle connections to the client port of each, and nothing else",
         setup: Setup { descriptors: Some(1_024), ..SHIPPED },
@@ -46,7 +43,6 @@ pub const ALL: &[Scenario] = &[
         ..USUAL
     },
     Scenario {
-        row: "3",
         name: "descriptors-writes",
         what: "the same, beside writes that make the log begin its next file",
         setup: Setup { descriptors: Some(1_024), ..SHIPPED },
@@ -54,7 +50,6 @@ pub const ALL: &[Scenario] = &[
         ..USUAL
     },
     Scenario {
-        row: "4",
         name: "descriptors-followers",
         what: "the same at the two followers only",
         setup: Setup { descriptors: Some(1_024), ..SHIPPED },
@@ -62,7 +57,6 @@ pub const ALL: &[Scenario] = &[
         ..USUAL
     },
     Scenario {
-        row: "5",
         name: "no-inodes",
         what: "no inode is left on the disk of a follower, beside writes",
         must: "only the replica without inodes may stop, and the others keep to the yardstick; after its restart it serves within 10 s, with everything that was acknowledged",
@@ -71,7 +65,6 @@ pub const ALL: &[Scenario] = &[
         ..USUAL
     },
     Scenario {
-        row: "5b",
         name: "no-inodes-anywhere",
         what: "no inode is left on any of the three disks, beside writes",
         must: "calls may fail and leases may end, because no majority can write; after their restart all replicas serve within 10 s, with everything that was acknowledged",
@@ -80,7 +73,6 @@ pub const ALL: &[Scenario] = &[
         ..USUAL
     },
     Scenario {
-        row: "6",
         name: "disk-full",
         what: "the disk of a follower is full, beside writes",
         must: "only the replica without space may stop, and the others keep to the yardstick; after its restart it serves within 10 s, with everything that was acknowledged",
@@ -89,7 +81,6 @@ pub const ALL: &[Scenario] = &[
         ..USUAL
     },
     Scenario {
-        row: "6b",
         name: "disks-full",
         what: "the disks of both followers are full, beside writes",
         must: "calls may fail and leases may end, because no majority can write; after their restart all replicas serve within 10 s, with everything that was acknowledged",
@@ -98,7 +89,6 @@ pub const ALL: &[Scenario] = &[
         ..USUAL
     },
     Scenario {
-        row: "12",
         name: "endless-snapshot",
         what: "a snapshot of 2^63 bytes is announced to the peer port of a follower, in the raft leader's name, and 1 GiB of it is sent",
         must: "the yardstick, and the data directory grows by at most 512 MiB",
@@ -108,7 +98,6 @@ pub const ALL: &[Scenario] = &[
         ..USUAL
     },
     Scenario {
-        row: "13",
         name: "wrong-sense",
         what: "thousands of well-formed but impossible messages to the peer ports, most of them in the name of a replica",
         secured: Secured::Refused,
@@ -116,7 +105,6 @@ pub const ALL: &[Scenario] = &[
         ..USUAL
     },
     Scenario {
-        row: "14",
         name: "peer-unfinished",
         what: "16 messages of 60 MiB to the peer port of a follower, without their last byte and without any metadata",
         secured: Secured::Refused,
@@ -124,7 +112,6 @@ pub const ALL: &[Scenario] = &[
         ..USUAL
     },
     Scenario {
-        row: "15",
         name: "silent-connections",
         what: "250 connections to each port of the raft leader on which nothing is ever sent",
         must: "the yardstick, and every one of them is closed within 15 s (checked in runs of more than 15 s)",
@@ -132,42 +119,36 @@ pub const ALL: &[Scenario] = &[
         ..USUAL
     },
     Scenario {
-        row: "16",
         name: "client-unfinished",
         what: "1,500 messages of 1 MiB on three connections to the raft leader's client port, without their last byte",
         attack: |orders| Box::pin(bodies::unfinished_at_the_client_port(orders)),
         ..USUAL
     },
     Scenario {
-        row: "22",
         name: "cancelled-acquires",
         what: "whole Acquires on four connections, each reset a millisecond later",
         attack: |orders| Box::pin(calls::cancelled_acquires(orders)),
         ..USUAL
     },
     Scenario {
-        row: "23",
         name: "forbidden-frames",
         what: "floods of CONTINUATION (client and peer port), empty CONTINUATION, empty DATA and GOAWAY, one connection each",
         attack: |orders| Box::pin(frames::forbidden(orders)),
         ..USUAL
     },
     Scenario {
-        row: "24",
         name: "allowed-frames",
         what: "floods of PING, SETTINGS, PRIORITY and WINDOW_UPDATE, one connection each",
         attack: |orders| Box::pin(frames::allowed(orders)),
         ..USUAL
     },
     Scenario {
-        row: "25",
         name: "namespaces",
         what: "100,000 leases, each in a namespace of its own, kept for ever",
         attack: |orders| Box::pin(calls::namespaces(orders)),
         ..USUAL
     },
     Scenario {
-        row: "26",
         name: "watches-unread",
         what: "100 watches that ask for all of 100,000 leases first, on one connection that accepts nothing of any answer",
         setup: FULL,
@@ -175,7 +156,6 @@ pub const ALL: &[Scenario] = &[
         ..USUAL
     },
     Scenario {
-        row: "27",
         name: "lists-of-one",
         what: "lists of 100,000 leases with one lease a page, 200 calls at once on one connection",
         setup: FULL,
@@ -183,7 +163,6 @@ pub const ALL: &[Scenario] = &[
         ..USUAL
     },
     Scenario {
-        row: "28",
         name: "statuses",
         what: "Status with the hash of 100,000 leases, 200 calls at once on one connection",
         setup: FULL,
@@ -191,14 +170,12 @@ pub const ALL: &[Scenario] = &[
         ..USUAL
     },
     Scenario {
-        row: "29",
         name: "labels",
         what: "one client changes the labels of one lease 1,500 times, one call after the other: 900 KB of labels, or as many as are accepted",
         attack: |orders| Box::pin(calls::labels_edited(orders)),
         ..USUAL
     },
     Scenario {
-        row: "29b",
         name: "labels-little-memory",
         what: "the same, where a replica that takes more than 512 MiB is killed",
         setup: Setup { memory_mib: Some(512), ..SHIPPED },
@@ -206,56 +183,48 @@ pub const ALL: &[Scenario] = &[
         ..USUAL
     },
     Scenario {
-        row: "30",
         name: "waiters-on-one-lease",
         what: "10,000 waiters of one client on one lease",
         attack: |orders| Box::pin(streams::waiters_on_one_lease(orders)),
         ..USUAL
     },
     Scenario {
-        row: "30b",
         name: "waiters-on-many-leases",
         what: "20,000 waiters of one client on 2,000 leases",
         attack: |orders| Box::pin(streams::waiters_on_many_leases(orders)),
         ..USUAL
     },
     Scenario {
-        row: "31",
         name: "waiters-cut",
         what: "10,000 waiters whose connections are cut in the middle of the attack",
         attack: |orders| Box::pin(streams::waiters_cut(orders)),
         ..USUAL
     },
     Scenario {
-        row: "32",
         name: "bars",
         what: "releases of requests that were never sent, two million at most (`--seconds 90` for all of them)",
         attack: |orders| Box::pin(calls::bars(orders)),
         ..USUAL
     },
     Scenario {
-        row: "33",
         name: "puts-in-flight",
         what: "64 connections to the raft leader with 1,000 Puts in flight on each",
         attack: |orders| Box::pin(calls::puts_in_flight(orders)),
         ..USUAL
     },
     Scenario {
-        row: "34",
         name: "unknown-tokens",
         what: "8,000 renewal streams at a follower, each with 266 messages of tokens that were never granted, again and again",
         attack: |orders| Box::pin(streams::renewals_of_unknown_tokens(orders)),
         ..USUAL
     },
     Scenario {
-        row: "35",
         name: "watches-of-renewals",
         what: "32,768 watches of everything, renewals included, by one client that reads them",
         attack: |orders| Box::pin(streams::watches_of_renewals(orders)),
         ..USUAL
     },
     Scenario {
-        row: "36",
         name: "short-deadlines",
         what: "40,000 Acquires of free leases with a deadline of 1 ms",
         must: "the yardstick, and 4 s later at most one lease in a hundred is held although its caller received no grant",
@@ -263,7 +232,6 @@ pub const ALL: &[Scenario] = &[
         ..USUAL
     },
     Scenario {
-        row: "37",
         name: "http-unread",
         what: "300 connections to an HTTP port that are idle or never read their answers",
         must: "the yardstick, and every probe of /readyz beside them is answered with 200 within 1 s",
@@ -271,7 +239,6 @@ pub const ALL: &[Scenario] = &[
         ..USUAL
     },
     Scenario {
-        row: "38",
         name: "half-handshakes",
         what: "400 connections to each client port and 100 to each peer port that begin a TLS handshake and say no more, again whenever they are closed",
         must: "the yardstick, and clients that come during the attack get a lease within 2 s",
@@ -281,7 +248,6 @@ pub const ALL: &[Scenario] = &[
         ..USUAL
     },
     Scenario {
-        row: "39",
         name: "reconnecting-clients",
         what: "10,000 clients (`--clients`) with a lease of 10 s each lose their connections at the same moment and connect again at once, again and again",
         must: "99 of 100 renewals of the bystander within 250 ms, and nobody loses a lease of 10 s",
@@ -291,7 +257,6 @@ pub const ALL: &[Scenario] = &[
         attack: |orders| Box::pin(handshakes::reconnecting_clients(orders)),
     },
     Scenario {
-        row: "40",
         name: "kube-watches",
         what: "100,000 watches of the Kubernetes API that ask for all of 100,000 leases first, and are never read",
         setup: FULL_KUBE,
@@ -299,7 +264,6 @@ pub const ALL: &[Scenario] = &[
         ..USUAL
     },
     Scenario {
-        row: "41",
         name: "kube-lists-unread",
         what: "10,000 requests for lists of 100,000 leases in every format, and for the descriptions of the API, whose answers are never read",
         setup: FULL_KUBE,
@@ -307,7 +271,6 @@ pub const ALL: &[Scenario] = &[
         ..USUAL
     },
     Scenario {
-        row: "42",
         name: "kube-lists",
         what: "the same requests, 200 at a time, whose answers are compressed and read",
         setup: FULL_KUBE,
@@ -315,7 +278,6 @@ pub const ALL: &[Scenario] = &[
         ..USUAL
     },
     Scenario {
-        row: "43",
         name: "kube-costly-bodies",
         what: "bodies over the limit, with a million values, with YAML aliases that repeat a long text, and patches that double a lease 40 times",
         setup: KUBE,
@@ -323,7 +285,6 @@ pub const ALL: &[Scenario] = &[
         ..USUAL
     },
     Scenario {
-        row: "44",
         name: "kube-patches",
         what: "16,000 small patches at a time of one lease with 3,000 annotations",
         setup: KUBE,
@@ -331,7 +292,6 @@ pub const ALL: &[Scenario] = &[
         ..USUAL
     },
     Scenario {
-        row: "45",
         name: "kube-half-closed",
         what: "2,000 connections of HTTP/1.1 that stop in a head, in a body or after a request, and never read; half of them close their sending side",
         setup: FULL_KUBE,
@@ -339,7 +299,6 @@ pub const ALL: &[Scenario] = &[
         ..USUAL
     },
     Scenario {
-        row: "46",
         name: "backups-and-health",
         what: "at each replica 16 backups of 100,000 leases at a time, half of them cancelled, and 200 calls for the health of the members",
         setup: FULL,
@@ -347,7 +306,6 @@ pub const ALL: &[Scenario] = &[
         ..USUAL
     },
     Scenario {
-        row: "47",
         name: "json-unread",
         what: "10,000 requests of the HTTP API for pages and watches of 100,000 leases, whose answers are never read",
         setup: FULL_KUBE,
@@ -355,7 +313,6 @@ pub const ALL: &[Scenario] = &[
         ..USUAL
     },
     Scenario {
-        row: "48",
         name: "json-costly",
         what: "bodies of the HTTP API that are over the limit or have 50,000 values, and pages of 10,000 leases, 32 at a time",
         setup: FULL_KUBE,
@@ -371,9 +328,9 @@ mod tests {
     use super::*;
 
     #[test]
-    fn every_scenario_has_a_row_and_a_name_of_its_own() {
-        let names: BTreeSet<&str> = ALL.iter().flat_map(|scenario| [scenario.row, scenario.name]).collect();
-        assert_eq!(names.len(), ALL.len() * 2);
+    fn every_scenario_has_a_name_of_its_own() {
+        let names: BTreeSet<&str> = ALL.iter().map(|scenario| scenario.name).collect();
+        assert_eq!(names.len(), ALL.len());
         assert!(ALL.iter().all(|scenario| scenario.expect == Expect::Yardstick || !scenario.must.is_empty()));
     }
 }

@@ -19,7 +19,7 @@ use tenure_tests::abuse::{self, Plan, Row, Scenario, Secured};
 /// service was back, and processes that ended. Exits with 1 if anything is beyond the yardstick.
 #[derive(Parser)]
 struct Args {
-    /// The names or rows of scenarios. `all` runs every scenario, and `list` prints them.
+    /// The names of scenarios. `all` runs every scenario, and `list` prints them.
     #[arg(required = true)]
     what: Vec<String>,
     /// The length of each attack in seconds.
@@ -72,10 +72,10 @@ fn main() -> ExitCode {
 }
 
 fn list() -> String {
-    let entry = |Scenario { row, name, what, must, secured, .. }: &Scenario| {
+    let entry = |Scenario { name, what, must, secured, .. }: &Scenario| {
         let only = if *secured == Secured::Only { "only with --secure: " } else { "" };
         let must = if must.is_empty() { String::new() } else { format!("{:<32}must hold: {must}\n", "") };
-        format!("{row:<4} {name:<26} {only}{what}\n{must}")
+        format!("{name:<26} {only}{what}\n{must}")
     };
     abuse::ALL.iter().map(entry).collect()
 }
@@ -107,7 +107,7 @@ fn run(args: &Args, scenarios: Vec<&'static Scenario>) -> anyhow::Result<ExitCod
         let runtime = tokio::runtime::Builder::new_multi_thread().worker_threads(2).enable_all().build()?;
         let row = runtime.block_on(abuse::run(&plan));
         runtime.shutdown_timeout(Duration::from_secs(1));
-        println!("{:<4} {}: {}", row.row, row.name, row.verdict());
+        println!("{}: {}", row.name, row.verdict());
         rows.push(row);
         if let Some(file) = &args.json {
             fs::write(file, serde_json::to_string_pretty(&rows)?)

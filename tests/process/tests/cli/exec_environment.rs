@@ -126,7 +126,7 @@ fn contained(cluster: &Cluster, args: &[&str]) -> anyhow::Result<Option<Tool>> {
     } else if may(&["--user", "--map-root-user"]) {
         &["--user", "--map-root-user"]
     } else {
-        println!("skipped: this machine gives us no PID namespace");
+        tenure_tests::skip("pid-namespace", &anyhow::anyhow!("this machine gives us no PID namespace"));
         return Ok(None);
     };
     through(cluster, "env", &[&["--default-signal", "unshare"], more, BOX].concat(), args).map(Some)
@@ -152,6 +152,7 @@ async fn inside(tool: &Tool) -> anyhow::Result<Pid> {
 }
 
 #[tokio::test]
+#[ignore = "needs namespaces: .ci/run tools"]
 async fn first_process_of_a_container_reaps_orphans_and_ends_with_all_that_its_command_started() -> anyhow::Result<()> {
     let cluster = Cluster::three("exec-first").await?;
     let job = [
@@ -175,6 +176,7 @@ async fn first_process_of_a_container_reaps_orphans_and_ends_with_all_that_its_c
 }
 
 #[tokio::test]
+#[ignore = "needs namespaces: .ci/run tools"]
 async fn every_command_ends_on_term_as_the_first_process_of_a_container() -> anyhow::Result<()> {
     let cluster = Cluster::three("first-commands").await?;
     let held = Tool::start(&cluster, &["acquire", "job", "--duration", "1h"])?.ended().await?.exited(0)?;

@@ -8,8 +8,8 @@ use anyhow::{Context as _, anyhow, ensure};
 use rustix::process::{Pid, Signal, kill_process};
 use tenure_tests::{
     Cluster, Settings, Tool, binaries, clock,
-    disk::skipped,
     replica::HANG_TIMEOUT,
+    skip,
     v1::{self, lease::State},
 };
 use tokio::process::Command;
@@ -29,7 +29,7 @@ const DURATION: &str = "--duration 4s";
 async fn cluster_for_root(test: &str) -> anyhow::Result<Option<Cluster>> {
     let may = Blocking::new("sh").args(["-c", &format!("{HIDING_PROC} setpriv --reuid=65534 true")]).output()?;
     if !may.status.success() {
-        skipped(test, &anyhow!("it needs root: {}", String::from_utf8_lossy(&may.stderr)));
+        skip(test, &anyhow!("it needs root: {}", String::from_utf8_lossy(&may.stderr)));
         return Ok(None);
     }
     one_replica(test).await.map(Some)
@@ -115,6 +115,7 @@ fn work_out_of_reach() -> [(&'static str, &'static str, String); 4] {
 }
 
 #[tokio::test]
+#[ignore = "needs root: .ci/run tools"]
 async fn work_that_outlives_its_lease_is_named_and_not_said_to_be_killed() -> anyhow::Result<()> {
     let Some(cluster) = cluster_for_root("exec-survivor-lost").await? else { return Ok(()) };
     let cases = work_out_of_reach().map(async |(name, wrapper, script)| {
@@ -138,6 +139,7 @@ async fn work_that_outlives_its_lease_is_named_and_not_said_to_be_killed() -> an
 }
 
 #[tokio::test]
+#[ignore = "needs root: .ci/run tools"]
 async fn lease_is_held_until_work_that_refuses_term_and_kill_has_ended() -> anyhow::Result<()> {
     let Some(cluster) = cluster_for_root("exec-survivor-term").await? else { return Ok(()) };
     let cases = work_out_of_reach().map(async |(name, wrapper, script)| {
@@ -155,6 +157,7 @@ async fn lease_is_held_until_work_that_refuses_term_and_kill_has_ended() -> anyh
 }
 
 #[tokio::test]
+#[ignore = "needs root: .ci/run tools"]
 async fn lease_that_was_given_up_is_renewed_for_work_that_cannot_be_stopped() -> anyhow::Result<()> {
     let Some(mut cluster) = cluster_for_root("exec-survivor-outage").await? else { return Ok(()) };
     let args = "job --duration 6s --stop-before 3500ms";
@@ -169,6 +172,7 @@ async fn lease_that_was_given_up_is_renewed_for_work_that_cannot_be_stopped() ->
 }
 
 #[tokio::test]
+#[ignore = "needs root: .ci/run tools"]
 async fn killed_exec_leaves_a_guard_that_names_surviving_work_and_renews_its_lease() -> anyhow::Result<()> {
     let Some(cluster) = cluster_for_root("exec-survivor-guard").await? else { return Ok(()) };
     let cases = work_out_of_reach().into_iter().take(2).map(async |(name, wrapper, script)| {
@@ -240,6 +244,7 @@ async fn work_that_a_command_leaves_behind_is_named_and_holds_the_lease_if_wante
 }
 
 #[tokio::test]
+#[ignore = "needs root: .ci/run tools"]
 async fn work_of_another_user_that_a_command_leaves_behind_holds_the_lease() -> anyhow::Result<()> {
     let Some(cluster) = cluster_for_root("exec-survivor-left").await? else { return Ok(()) };
     let script = format!("{FOREIGN_WORK} & read go; exit 7");
@@ -254,6 +259,7 @@ async fn work_of_another_user_that_a_command_leaves_behind_holds_the_lease() -> 
 }
 
 #[tokio::test]
+#[ignore = "needs root: .ci/run tools"]
 async fn ctrl_z_stops_the_renewals_only_together_with_all_of_the_work() -> anyhow::Result<()> {
     let Some(cluster) = cluster_for_root("exec-survivor-stop").await? else { return Ok(()) };
     let mut shell = at_a_terminal(&cluster, "bash --norc --noprofile -i")?;

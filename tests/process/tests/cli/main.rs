@@ -1,6 +1,5 @@
-//! The programs `tenure`, `tenured check` and `tenure-bench`, as people and scripts use them.
+//! The programs `tenure` and `tenured check`, as people and scripts use them.
 
-mod benchmark;
 mod check;
 mod commands;
 mod elections_and_nodes;

@@ -7,12 +7,7 @@ use tenure_checker::{
     Report,
     history::{Call, Outcome},
 };
-use tenure_tests::{
-    Api, Cluster, History, Settings, api,
-    clock::Rng,
-    disk::{Mount, skipped},
-    v1,
-};
+use tenure_tests::{Api, Cluster, History, Settings, api, clock::Rng, disk::Mount, skip, v1};
 use tenure_users::from_wire::{released, state};
 use tokio::task::JoinSet;
 
@@ -139,13 +134,14 @@ async fn kill_dash_nine_of_all_three_replicas_loses_nothing() -> anyhow::Result<
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs mounts: .ci/run tools"]
 async fn power_loss_takes_no_acknowledged_write() -> anyhow::Result<()> {
     let mut rng = Rng::seeded("power_loss_takes_no_acknowledged_write");
     let dir = tempfile::tempdir()?;
     let mut mount = match Mount::ext4(dir.path(), "disk", 192) {
         Ok(mount) => mount,
         Err(error) => {
-            skipped("power_loss_takes_no_acknowledged_write", &error);
+            skip("power_loss_takes_no_acknowledged_write", &error);
             return Ok(());
         }
     };

@@ -3,17 +3,12 @@
 use std::process::Command;
 
 use anyhow::ensure;
-use tenure_tests::{Cluster, binaries, disk::skipped, installed};
+use tenure_tests::{Cluster, binaries, installed};
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs Python and PyPI: .ci/run tools"]
 async fn python_drives_every_port_by_reflection_alone() -> anyhow::Result<()> {
-    let python = match installed::from_pypi(&["grpcio", "grpcio-reflection"]) {
-        Ok(bin) => bin.join("python"),
-        Err(error) => {
-            skipped("python_drives_every_port_by_reflection_alone", &error);
-            return Ok(());
-        }
-    };
+    let python = installed::from_pypi(&["grpcio", "grpcio-reflection"])?.join("python");
     let cluster = Cluster::three("reflection").await?;
     let script = binaries::repository().join("tests/grpc_by_reflection.py");
     for replica in &cluster.replicas {

@@ -3,7 +3,7 @@
 use std::{fs, path::PathBuf, time::Duration};
 
 use anyhow::{Context as _, ensure};
-use tenure_tests::{Tool, binaries, disk::skipped, installed};
+use tenure_tests::{Tool, binaries, installed};
 use tokio::process::Command;
 
 use crate::dev::Dev;
@@ -78,11 +78,8 @@ async fn kubectl_creates_shows_applies_patches_watches_and_deletes_leases() -> a
 
 #[tokio::test]
 async fn kubectl_of_2020_does_the_same() -> anyhow::Result<()> {
-    match installed::from_conda_forge("kubernetes-client=1.20") {
-        Ok(bin) => use_every_verb(&Kubectl { program: bin.join("kubectl"), dev: Dev::start(&[]).await? }).await?,
-        Err(error) => skipped("kubectl_of_2020_does_the_same", &error),
-    }
-    Ok(())
+    let program = installed::from_conda_forge("kubernetes-client=1.20")?.join("kubectl");
+    use_every_verb(&Kubectl { program, dev: Dev::start(&[]).await? }).await
 }
 
 #[tokio::test]

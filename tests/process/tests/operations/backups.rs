@@ -168,9 +168,7 @@ async fn schedule_outlives_a_failure_and_a_raft_leader_and_deletes_only_its_own_
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn scheduled_backup_in_an_s3_store_restores_a_cluster() -> anyhow::Result<()> {
-    let Ok(bin) = installed::from_conda_forge("rclone").inspect_err(|error| println!("skipped: {error:#}")) else {
-        return Ok(());
-    };
+    let bin = installed::from_conda_forge("rclone")?;
     let (mut cluster, port) =
         (Cluster::prepare("s3", Settings { replicas: 1, ..Settings::default() })?, ports::find()?);
     fs::create_dir_all(cluster.dir().join("store/bucket/prod"))?;

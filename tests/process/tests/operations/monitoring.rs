@@ -17,13 +17,6 @@ fn files() -> PathBuf {
     binaries::repository().join("packaging/monitoring")
 }
 
-async fn is_installed() -> bool {
-    run("promtool", &files(), "--version")
-        .await
-        .inspect_err(|_| println!("skipped: Prometheus is not installed"))
-        .is_ok()
-}
-
 /// A Prometheus that scrapes some replicas and evaluates the alerts.
 struct Prometheus {
     _process: Tool,
@@ -83,17 +76,12 @@ async fn every_alert_has_a_test_that_promtool_passes() -> anyhow::Result<()> {
     for name in rules.lines().filter_map(|line| line.trim().strip_prefix("- alert: ")) {
         ensure!(tests.contains(&format!("{name:?}")), "{name} has no test");
     }
-    if is_installed().await {
-        run("promtool", &files(), "test rules alerts-test.yaml").await?.exited(0)?;
-    }
+    run("promtool", &files(), "test rules alerts-test.yaml").await?.exited(0)?;
     Ok(())
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn promtool_accepts_the_metrics_and_every_panel_of_the_dashboard_has_data() -> anyhow::Result<()> {
-    if !is_installed().await {
-        return Ok(());
-    }
     let (mut dev, base) = (Command::new(binaries::tenured()?), ports::block()?);
     let targets = [2, 12, 22].map(|offset| format!("127.0.0.1:{}", base.number + offset));
     let prometheus = Prometheus::scraping(&targets)?;
@@ -126,9 +114,6 @@ async fn promtool_accepts_the_metrics_and_every_panel_of_the_dashboard_has_data(
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn alerts_notice_real_faults() -> anyhow::Result<()> {
-    if !is_installed().await {
-        return Ok(());
-    }
     let mut cluster = Cluster::prepare("alerts", Settings::default())?;
     configure(&cluster, "[backup]\nto = '/dev/null/nowhere'\n")?;
     cluster.start_all().await?;

@@ -17,7 +17,7 @@ use tenure_client::{
 use tenure_tests::{
     Cluster,
     candidate::{Belief, Candidate, judge},
-    clock, disk,
+    clock,
     faketime::{Faketime, Jumps},
     replica::HANG_TIMEOUT,
 };
@@ -30,27 +30,20 @@ fn client(cluster: &Cluster) -> anyhow::Result<Client> {
     Ok(Client::builder().endpoints(cluster.replicas.iter().map(|replica| replica.client.addr())).build()?)
 }
 
-/// Starts replicas whose clocks can jump, each for itself. `None`: libfaketime is not installed.
-async fn cluster(test: &str, jumps: Jumps) -> anyhow::Result<Option<(Cluster, Vec<Faketime>)>> {
+/// Starts replicas whose clocks can jump, each for itself.
+async fn cluster(test: &str, jumps: Jumps) -> anyhow::Result<(Cluster, Vec<Faketime>)> {
     let mut cluster = Cluster::prepare(test, tenure_tests::Settings::default())?;
     let faked: anyhow::Result<Vec<Faketime>> = cluster
         .replicas
         .iter()
         .map(|replica| Faketime::new(cluster.dir(), &format!("replica-{}", replica.id)))
         .collect();
-    let faked = match faked {
-        Ok(faked) => faked,
-        Err(why) => {
-            disk::skipped(test, &why);
-            cluster.passed()?;
-            return Ok(None);
-        }
-    };
+    let faked = faked?;
     for (replica, faketime) in cluster.replicas.iter_mut().zip(&faked) {
         replica.env = faketime.env(jumps);
     }
     cluster.start_all().await?;
-    Ok(Some((cluster, faked)))
+    Ok((cluster, faked))
 }
 
 /// Returns the difference between the cluster's wall-clock times and the true time, in seconds.
@@ -86,7 +79,7 @@ async fn handed_over_in_time(
 }
 
 async fn jumping_replicas(test: &str, jumps: Jumps, to: &[i64]) -> anyhow::Result<()> {
-    let Some((cluster, faked)) = cluster(test, jumps).await? else { return Ok(()) };
+    let (cluster, faked) = cluster(test, jumps).await?;
     let client = client(&cluster)?;
     let mut kept: Vec<Lease> = Vec::new();
     for at in 0..10 {
@@ -125,11 +118,13 @@ async fn jumping_replicas(test: &str, jumps: Jumps, to: &[i64]) -> anyhow::Resul
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs libfaketime: .ci/run tools"]
 async fn wall_clock_of_the_raft_leader_that_jumps_an_hour_ends_no_lease_and_grants_none_early() -> anyhow::Result<()> {
     jumping_replicas("sdk-clock-wall", Jumps::Wall, &[HOUR, -HOUR, 0]).await
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs libfaketime: .ci/run tools"]
 async fn timers_of_the_raft_leader_that_jump_an_hour_end_no_lease_and_grant_none_early() -> anyhow::Result<()> {
     jumping_replicas("sdk-clock-timers", Jumps::Timers, &[HOUR, 2 * HOUR]).await
 }
@@ -139,13 +134,7 @@ async fn jumping_holders(test: &str, jumps: Jumps, to: &[i64], stays: bool) -> a
     let files: Vec<PathBuf> = (0..2).map(|at| cluster.dir().join(format!("believed-{at}"))).collect();
     let (mut candidates, mut faked) = (Vec::new(), Vec::new());
     for (at, file) in files.iter().enumerate() {
-        let faketime = match Faketime::new(cluster.dir(), &format!("candidate-{at}")) {
-            Ok(faketime) => faketime,
-            Err(why) => {
-                disk::skipped(test, &why);
-                return cluster.passed();
-            }
-        };
+        let faketime = Faketime::new(cluster.dir(), &format!("candidate-{at}"))?;
         let program = env!("CARGO_BIN_EXE_candidate");
         candidates.push(Candidate::start_in(program, &cluster.endpoints(), "main", LEASE, file, &faketime.env(jumps))?);
         faked.push(faketime);
@@ -171,11 +160,13 @@ async fn jumping_holders(test: &str, jumps: Jumps, to: &[i64], stays: bool) -> a
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs libfaketime: .ci/run tools"]
 async fn elected_leader_whose_wall_clock_jumps_an_hour_leads_on() -> anyhow::Result<()> {
     jumping_holders("sdk-clock-holder", Jumps::Wall, &[HOUR, -HOUR, 0], true).await
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs libfaketime: .ci/run tools"]
 async fn elected_leader_whose_timers_jump_an_hour_is_never_one_of_two() -> anyhow::Result<()> {
     jumping_holders("sdk-clock-holder-timers", Jumps::Timers, &[HOUR, 2 * HOUR], false).await
 }

@@ -281,6 +281,7 @@ async fn queued(client: &Client, waiters: u32) -> anyhow::Result<()> {
     .await?
 }
 
+/// If a proclaim brought a new token, a replica would release it while the caller relies on the old one.
 #[tokio::test]
 async fn proclaim_whose_answer_is_lost_never_makes_two_that_believe() -> anyhow::Result<()> {
     let cluster = Cluster::three("sdk-proclaim-lost").await?;

@@ -65,6 +65,7 @@ async fn run(program: std::path::PathBuf, args: &[&str]) -> anyhow::Result<Outpu
 }
 
 #[tokio::test]
+#[ignore = "needs namespaces: .ci/run tools"]
 async fn cluster_elects_stops_and_starts_while_the_name_server_is_silent() -> anyhow::Result<()> {
     let Some(names) = NameServer::in_own_namespaces()? else { return Ok(()) };
     let mut cluster = named_cluster("names-silent", &names)?;
@@ -111,6 +112,7 @@ async fn cluster_elects_stops_and_starts_while_the_name_server_is_silent() -> an
 }
 
 #[tokio::test]
+#[ignore = "needs namespaces: .ci/run tools"]
 async fn cluster_is_founded_used_and_enlarged_with_a_slow_name_server() -> anyhow::Result<()> {
     let Some(names) = NameServer::in_own_namespaces()? else { return Ok(()) };
     names.answer_after(Duration::from_millis(2_200));
@@ -127,6 +129,7 @@ async fn cluster_is_founded_used_and_enlarged_with_a_slow_name_server() -> anyho
 }
 
 #[tokio::test]
+#[ignore = "needs namespaces: .ci/run tools"]
 async fn names_are_followed_past_dead_addresses_and_to_those_of_other_replicas() -> anyhow::Result<()> {
     let Some(names) = NameServer::in_own_namespaces()? else { return Ok(()) };
     let mut cluster = named_cluster("names-moved", &names)?;
@@ -148,6 +151,7 @@ async fn names_are_followed_past_dead_addresses_and_to_those_of_other_replicas()
 }
 
 #[test]
+#[ignore = "needs namespaces: .ci/run tools"]
 fn clients_go_on_and_end_while_the_name_server_is_silent() -> anyhow::Result<()> {
     let Some(names) = NameServer::in_own_namespaces()? else { return Ok(()) };
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
@@ -188,6 +192,7 @@ fn clients_go_on_and_end_while_the_name_server_is_silent() -> anyhow::Result<()>
 }
 
 #[tokio::test]
+#[ignore = "needs namespaces: .ci/run tools"]
 async fn replica_stops_while_the_names_of_its_store_and_collector_get_no_answer() -> anyhow::Result<()> {
     let Some(names) = NameServer::in_own_namespaces()? else { return Ok(()) };
     names.fall_silent();

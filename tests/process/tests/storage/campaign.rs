@@ -6,7 +6,7 @@ use anyhow::Context as _;
 use tenure_tests::{
     binaries,
     clock::Rng,
-    disk::skipped,
+    skip,
     storage::{
         Layer, Round, Skipped, enospc, failpoints,
         grid::{self, PARTS, Part},
@@ -26,7 +26,7 @@ fn round(test: &str) -> Round {
 fn possible(test: &str, result: anyhow::Result<()>) -> anyhow::Result<()> {
     match result {
         Err(error) if error.is::<Skipped>() => {
-            skipped(test, &error);
+            skip(test, &error);
             Ok(())
         }
         result => result,

@@ -13,9 +13,9 @@ use anyhow::{Context as _, ensure};
 use tenure_tests::{
     Api, Cluster, Settings,
     clock::{self, Rng},
-    disk::{Mount, fill, skipped},
+    disk::{Mount, fill},
     replica::HANG_TIMEOUT,
-    v1,
+    skip, v1,
 };
 use tokio::task::JoinSet;
 
@@ -86,7 +86,7 @@ async fn full_disk_stops_its_replica_and_loses_nothing() -> anyhow::Result<()> {
     {
         Ok(mounts) => mounts,
         Err(error) => {
-            skipped("full_disk_stops_its_replica_and_loses_nothing", &error);
+            skip("full_disk_stops_its_replica_and_loses_nothing", &error);
             return Ok(());
         }
     };

@@ -2,3 +2,4 @@
 
 mod campaign;
 mod full_disks;
+mod mounts;

@@ -11,7 +11,7 @@ use std::{
 };
 
 use anyhow::{Context as _, ensure};
-use tenure_tests::{binaries, disk::skipped};
+use tenure_tests::{binaries, skip};
 
 /// The variable that is set for a test that runs in its namespaces.
 const INSIDE: &str = "TENURE_TEST_OWN_NAMES";
@@ -49,11 +49,11 @@ impl NameServer {
             command
         };
         if let Err(why) = run(unshare().arg("true")) {
-            skipped(&test, &why);
+            skip(&test, &why);
             return Ok(None);
         }
         let mut again = unshare();
-        again.arg(std::env::current_exe()?).args(["--exact", &test]).env(INSIDE, "1");
+        again.arg(std::env::current_exe()?).args(["--include-ignored", "--exact", &test]).env(INSIDE, "1");
         let printed = run(again.env("TENURE_BIN_DIR", binaries::bin_dir()?))?;
         ensure!(printed.contains("1 passed"), "{printed}");
         Ok(None)

@@ -41,6 +41,13 @@ fn handover_and_takeover_count_every_change_of_hands() -> anyhow::Result<()> {
 }
 
 #[test]
+fn idle_measures_the_replicas() -> anyhow::Result<()> {
+    let lines = measured(&["idle"])?;
+    ensure!(lines[0]["memory_mib"].as_f64() > Some(3.0) && lines[0]["percent_of_a_core"].is_number(), "{lines:?}");
+    Ok(())
+}
+
+#[test]
 fn keep_measures_client_and_replicas() -> anyhow::Result<()> {
     let lines = measured(&["keep", "--leases", "50", "--lease-ms", "2000"])?;
     let line = lines.first().context("a line")?;

@@ -1,0 +1,179 @@
+# The steps of .ci/run, which sources this file. The function step_NAME is the step NAME.
+# shellcheck shell=bash disable=SC2154 # .ci/run sets target and logs.
+
+# Each line has the name of a step, its lane, the programs that it needs, and what it checks. The lanes are:
+#   source   needs no build, and runs beside the others from the start
+#   first    is the command of the README
+#   build    needs the programs, and the lock of the target folder
+#   wait     mostly waits for real clusters, so these steps run one at a time, and before all others get a core
+#   compute  only computes, and runs beside those that wait. It may hold the lock, so those never call cargo.
+STEPS="\
+test        | first   |                                  | cargo test: the crates of the product, the checker, and real clusters
+format      | source  | python3                          | the formatting of Rust, and how readable the source is
+protos      | source  | venv                             | the linter of the protos
+packages    | source  |                                  | the crates can be packaged
+licences    | source  |                                  | the licences, bans and sources of dependencies
+lint        | source  | venv git                         | linters and type checkers on new files of the other languages
+oldest-rust | source  |                                  | the libraries compile with the oldest Rust that they promise
+released    | build   | venv javac node                  | everything that a release offers to programs is still there
+tools       | wait    | venv faketime ip mkfs.ext4 ps    | the tests that cargo test ignores, because they need a tool or a privilege
+storage     | wait    | python3 mkfs.ext4 strace         | a few rounds of each layer of the storage campaign
+abuse       | wait    |                                  | a few attacks of careless clients
+bench       | wait    |                                  | tenure-bench reports what it promises
+sdk-python  | wait    | venv                             | the SDK for Python
+sdk-go      | wait    | venv                             | the SDK for Go
+sdk-js      | wait    | python3                          | the SDK for JavaScript
+sdk-java    | wait    | python3 javac                    | the SDK for Java
+web         | wait    | venv chromium nginx curl jq      | the HTTP API, the console in a browser, and a proxy
+compose     | wait    | python3 strip                    | the composed cluster, in Docker
+kube        | wait    | venv                             | kubectl and the libraries of Kubernetes
+chaos       | wait    | venv ip nft javac node           | a few scenarios of faults, on hosts of their own
+operations  | wait    | git openssl promtool             | backups, recoveries, monitoring, and the upgrade from each release
+runbook     | wait    | strip                            | the commands of the runbook, in Docker
+install     | wait    | strip                            | the unit, the Debian package and the chart, in Docker
+simulation  | compute |                                  | whole clusters in simulated time: known seeds and new ones
+bugs        | compute |                                  | every mistake on purpose is found
+model       | compute |                                  | every state of the protocol, within bounds
+fuzz        | compute |                                  | every corpus of the fuzzer, and mutations of it
+clippy      | compute |                                  | the linter of Rust, and the documentation of the crates"
+
+# Installs the packages of Debian for those of these programs that are missing.
+install_programs() {
+    local program missing=()
+    local -A packages=(
+        [cc]="gcc libc6-dev" [chromium]="chromium fonts-dejavu-core" [ip]=iproute2 [javac]=default-jdk-headless
+        [mkfs.ext4]=e2fsprogs [nft]=nftables [nginx]=nginx-light [node]=nodejs [promtool]=prometheus [ps]=procps
+        [strip]=binutils
+    )
+    for program; do
+        if [ "$program" = venv ]; then
+            python3 -c 'import ensurepip' 2>/dev/null || missing+=(python3-venv)
+        elif ! command -v "$program" >/dev/null; then
+            read -ra program <<<"${packages[$program]:-$program}"
+            missing+=("${program[@]}")
+        fi
+    done
+    sdk-tests/need-packages.sh "${missing[@]}"
+}
+
+# Prints what chosen steps would otherwise make for themselves, and what can be made from the source or the programs.
+preparations() {
+    if [ "$1" = source ]; then
+        if is_chosen compose || is_chosen runbook || is_chosen install; then echo base-image; fi
+        if is_chosen kube || is_chosen chaos || is_chosen install; then echo kube-clients; fi
+    else
+        if is_chosen operations; then echo releases; fi
+        if is_chosen runbook || is_chosen install; then echo debs; fi
+    fi
+}
+
+step_base_image() { timeout 1200 bash -euo pipefail -c '. tests/docker/common.sh; need_docker; need_base_image'; }
+step_debs() { timeout 2400 bash -euo pipefail -c '. tests/docker/common.sh; need_docker; need_debs'; }
+step_kube_clients() { cd tests/kube-clients && RUSTFLAGS="" cargo build --quiet --locked --target-dir "$target/kube-clients"; }
+step_releases() { "$target/debug/previous-release"; }
+
+# Builds the programs and the long tests with the optimised profile, and with the features of the whole workspace.
+step_programs() {
+    local tests=(abuse benchmark chaos cli cluster corpora exhaustive kube operations sdk smoke storage wire)
+    cargo build --quiet --locked --workspace --lib --bins --examples
+    cargo test --locked --profile dev --workspace --no-run --bin tenure-bench "${tests[@]/#/--test=}" 2>&1 |
+        tee "$logs/built"
+}
+
+# built NAME ARGUMENT... runs a test program that step_programs has built.
+built() {
+    local program
+    program=$(sed -n "s|^ *Executable .*(\(.*/$1-[0-9a-f]*\))$|\1|p" "$logs/built")
+    timeout 3000 "$program" "${@:2}"
+}
+
+# from_conda_forge PACKAGE=VERSION installs a package, and puts its programs first on the PATH.
+from_conda_forge() {
+    local prefix=$target/tools-${1/=/-}
+    [ -d "$prefix/bin" ] || micromamba create --yes --quiet --channel conda-forge --prefix "$prefix" "$1" >/dev/null || return
+    PATH=$prefix/bin:$PATH
+}
+
+step_test() { timeout 3000 cargo test --locked --no-fail-fast; }
+
+step_format() {
+    cargo fmt --all -- --check
+    cargo fmt --manifest-path tests/kube-clients/Cargo.toml -- --check
+    python3 tests/measure_code.py --check
+}
+
+step_protos() {
+    python3 -m venv "$target/tools"
+    "$target/tools/bin/pip" install --quiet --disable-pip-version-check buf-bin==1.75.0
+    "$target/tools/bin/buf" lint proto
+}
+
+step_packages() {
+    local published=(proto names text lease kube gateway console client server cli)
+    cargo package --locked --no-verify --allow-dirty --quiet "${published[@]/#/--package=tenure-}"
+}
+
+step_licences() {
+    # conda-forge has the program ready; cargo needs minutes to compile it.
+    if ! from_conda_forge cargo-deny=0.19.0; then
+        cargo install --quiet --locked --root "$target/tools" cargo-deny@0.19.0
+        PATH=$target/tools/bin:$PATH
+    fi
+    cargo-deny --locked check bans licenses sources
+}
+
+step_lint() {
+    .ci/lint
+    .ci/lint-test
+}
+
+# Another compiler compiles everything anew, so this checks only the crates that other programs depend on.
+step_oldest_rust() {
+    local oldest
+    oldest=$(sed -n 's/^rust-version = "\(.*\)"/\1/p' client/Cargo.toml)
+    if rustup toolchain install "$oldest" --profile minimal >/dev/null 2>&1; then
+        export RUSTUP_TOOLCHAIN=$oldest
+    else
+        from_conda_forge "rust=$oldest"
+    fi
+    rustc --version | grep -F "rustc $oldest"
+    RUSTFLAGS="" CARGO_PROFILE_DEV_OPT_LEVEL=0 cargo check --quiet --locked --target-dir "$target/oldest" \
+        -p tenure-lease -p tenure-client --features tenure-client/raw
+}
+
+step_released() { timeout 900 tests/released/programs.sh; }
+
+step_tools() {
+    local name outcome=0
+    for name in cli cluster sdk; do built "$name" --ignored || outcome=1; done
+    return "$outcome"
+}
+
+step_storage() { built storage; }
+step_abuse() { built abuse; }
+step_bench() { built tenure_bench && built benchmark; }
+step_sdk_python() { timeout 900 sdk/python/test.sh; }
+step_sdk_go() { timeout 900 sdk/go/test.sh; }
+step_sdk_js() { timeout 900 sdk/js/test.sh; }
+step_sdk_java() { timeout 900 sdk/java/test.sh; }
+step_web() { timeout 900 tests/web/test.sh; }
+step_compose() { timeout 1500 bash tests/docker/compose-test.sh; }
+step_kube() { built kube; }
+step_chaos() { built chaos; }
+step_operations() { built operations; }
+step_runbook() { timeout 1500 bash tests/docker/runbook-test.sh; }
+step_install() { timeout 1500 bash tests/docker/packages-test.sh; }
+
+step_simulation() {
+    built smoke
+    timeout 3000 "$target/debug/tenure-sim" --seeds 2000..2060 --jobs "$(nproc)"
+}
+
+step_bugs() { timeout 3000 "$target/debug/tenure-sim" --bugs --known tests/sim/bugs.txt --jobs "$(nproc)"; }
+step_model() { built exhaustive; }
+step_fuzz() { built wire && built corpora; }
+
+step_clippy() {
+    cargo clippy --quiet --locked --workspace --all-targets --test '*' -- -D warnings
+    RUSTDOCFLAGS="-D warnings" cargo doc --quiet --locked --workspace --no-deps --document-private-items
+}
