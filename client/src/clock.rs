@@ -193,7 +193,10 @@ mod tests {
     #[test]
     fn system_clock_moves_forward() {
         let before = SystemClock.readings();
+        std::thread::sleep(Duration::from_millis(20));
         let after = SystemClock.readings();
-        assert!(after.boottime_ns >= before.boottime_ns && after.monotonic_raw_ns >= before.monotonic_raw_ns);
+        // The sleep is measured by a third clock, which may be slewed by a tenth.
+        let least = before.plus(Duration::from_millis(15));
+        assert!(after.boottime_ns >= least.boottime_ns && after.monotonic_raw_ns >= least.monotonic_raw_ns);
     }
 }

@@ -105,7 +105,7 @@ pub enum Command {
     /// Initialises the cluster. It is the first command; later ones change nothing.
     Bootstrap {
         /// The number at which the counter of changes starts: `unix_ms << 10`. Tokens therefore keep growing even if
-        /// the cluster is wiped and bootstrapped again (promise G2).
+        /// the cluster is wiped and bootstrapped again.
         counter_start: u64,
         /// The limits that are in force until [`Command::SetLimits`] changes them.
         limits: Limits,

@@ -259,6 +259,7 @@ mod tests {
         );
     }
 
+    /// A whole name would make the headers too large, and clients would see a broken stream.
     #[test]
     fn long_names_are_quoted_by_their_beginning() {
         assert_eq!(quoted("a\"b"), r#""a\"b""#);

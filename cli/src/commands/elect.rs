@@ -2,8 +2,6 @@
 //!
 //! It does no work as the elected leader, so a loss of the lease only adds a line to its output.
 
-use std::time::Duration;
-
 use rustix::process::Signal;
 use serde::Serialize;
 use tenure_client::{Client, Error, LeaderElection, LeaderWatch, Leadership};

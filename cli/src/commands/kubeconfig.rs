@@ -12,7 +12,7 @@ use tenure_client::{
 use tenure_names::{LOOKUP_TIMEOUT, Names, Patience, name_in};
 
 use crate::{
-    base::fail::Failed,
+    base::{fail::Failed, note::note},
     commands::global::Global,
     output::print::{Output, Printer},
 };
@@ -107,7 +107,7 @@ async fn find(client: &Client, endpoints: &[String]) -> Result<String, Failed> {
     tried.iter().filter_map(|address| name_in(address)).for_each(|host| names.refresh(host));
     for address in &tried {
         if let Err(error) = names.resolve(address, patience).await {
-            crate::output::print::note(&error.to_string());
+            note(&error.to_string());
             continue;
         }
         let connecting = names.connect(address, patience);

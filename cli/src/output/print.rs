@@ -1,7 +1,7 @@
 //! Prints results to stdout in the chosen format. Colours are used only on a terminal.
 
 use std::{
-    io::{self, IsTerminal as _, Write as _, stderr, stdout},
+    io::{self, IsTerminal as _, Write as _, stdout},
     sync::mpsc,
     time::Duration,
 };

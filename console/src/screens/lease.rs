@@ -63,7 +63,7 @@ fn details(lease: &Lease) -> Markup {
     let pairs = |map: &Labels| html! { @for (key, value) in map { div { code { (key) "=" (text::shown(value)) } } } };
     let data = match std::str::from_utf8(&lease.holder_data) {
         Ok(data) => text::shown(data),
-        Err(_) => lease.holder_data.escape_ascii().to_string(),
+        Err(_) => lease.holder_data.escape_ascii().to_string().into(),
     };
     html! {
         section {

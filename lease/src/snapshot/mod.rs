@@ -24,7 +24,7 @@ use crate::{
     },
 };
 
-/// The format of tables without principals. Builds before 0.2 read no other.
+/// The format of tables without principals. The first release reads no other.
 const FORMAT_WITHOUT_PRINCIPALS: u32 = 1;
 /// The format of tables in which a principal has ever done anything, but no lease has had an attachment.
 const FORMAT_WITHOUT_ATTACHMENTS: u32 = 2;

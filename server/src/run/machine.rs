@@ -19,7 +19,7 @@ use crate::{
 };
 
 /// Creates a runtime for one thread. A replica has two of them, one for Raft and one for its clients, which is faster
-/// than a pool (docs/decisions/0005 and 0012). Disks have threads of their own.
+/// than a pool (docs/decisions/threads.md). Disks have threads of their own.
 ///
 /// # Errors
 /// The process has too few file descriptors left.

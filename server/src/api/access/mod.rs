@@ -2,7 +2,7 @@
 //!
 //! Every call of the client port passes [`AccessLayer`], which authenticates it by its certificate or token. A method
 //! that is about the whole cluster is decided there. For all others the layer adds [`Permissions`] to the request, and
-//! a handler gets at its message only through a check of them (`service/call.rs`).
+//! a handler gets at its message only through a check of them (`api/grpc/call.rs`).
 //!
 //! The policy, the tokens and the keys of issuers come from files that can be replaced while the replica runs.
 

@@ -541,7 +541,8 @@ async fn user_has_no_more_connections_than_its_quota() {
     let (first, _second) = (open().await.expect("the first"), open().await.expect("the second"));
     let refused = open().await.err().expect("a third");
     assert!(refused.message().contains("user:few may have 2 connections"), "{refused}");
-    replica.get("alice", "team", "app-1").await.expect_err("no such lease, but others are served");
+    let other = replica.get("alice", "team", "app-1").await.expect_err("there is no such lease");
+    assert_eq!(other.code(), Code::NotFound, "another user is served: {other}");
     drop(first);
     while open().await.is_err() {
         // The replica has not noticed yet that the first connection is closed.

@@ -101,7 +101,7 @@ pub(super) enum Entry {
     Authenticated,
     /// The caller must be allowed to do this.
     Needs(Verb),
-    /// The message says which leases are meant, so its handler checks the right (`service/call.rs`).
+    /// The message says which leases are meant, so its handler checks the right (`api/grpc/call.rs`).
     ByMessage,
 }
 

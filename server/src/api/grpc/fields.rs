@@ -1,5 +1,5 @@
 //! Checks of single fields that only requests have, and conversions of such fields for commands. The rules of commands
-//! themselves are in `write/rules.rs`. Each check records a violation and returns a usable value all the same, so that
+//! themselves are in `replica/write/rules.rs`. Each check records a violation and returns a usable value all the same, so that
 //! one answer names every violation.
 
 use tenure_lease::{COUNTER_END, quoted};

@@ -1,5 +1,5 @@
 //! Checks requests and converts them to commands and queries that keep to every rule. Every field of every request is
-//! checked here; the rules of fields that become part of a command are those of the command (`write/rules.rs`).
+//! checked here; the rules of fields that become part of a command are those of the command (`replica/write/rules.rs`).
 
 use std::sync::Arc;
 

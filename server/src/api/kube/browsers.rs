@@ -2,7 +2,7 @@
 //! loopback and private networks, and shows its client certificate to whoever asks.
 //!
 //! A page can call another origin, which the browser admits in its headers. Or its site can point its own host name at
-//! this replica (DNS rebinding), and then only that name gives it away. docs/decisions/0024 has the reasons for each rule.
+//! this replica (DNS rebinding), and then only that name gives it away. docs/decisions/all-apis-decide-alike.md has the reasons for each rule.
 
 use std::{
     net::IpAddr,

@@ -27,7 +27,8 @@ use webpki::{BorrowedCertRevocationList, EndEntityCert, KeyUsage};
 use super::args::{Cert, Signing, Token};
 
 const AUTHORITY: &str = "Tenure certificate authority";
-/// The time for which an authority is valid. Replacing it takes three steps (docs/security.md).
+/// The time for which an authority is valid. Replacing it takes three steps
+/// (docs/operations/certificates.md).
 const AUTHORITY_DAYS: u32 = 3650;
 /// The time by which certificates are valid earlier than now, for machines whose clocks are behind.
 const CLOCK_TOLERANCE: Duration = Duration::from_secs(3600);

@@ -16,7 +16,7 @@ use clap::Parser;
 use tenure_server::check::Verdict;
 
 /// The allocator. A replica does 11 to 32 % more operations a second with it than with the C library's
-/// (docs/decisions/0005).
+/// (docs/decisions/threads.md).
 #[global_allocator]
 static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 

@@ -62,7 +62,7 @@ impl Members {
             Some(member) if member.node == node => return self.catch_up(id).await,
             Some(member) if member.node.replica_id == node.replica_id => {
                 tracing::info!(node = id, address, "a member has other addresses than before");
-                // Links to it look the address up (consensus/network.rs), so nothing else is to be done.
+                // Links to it look the address up (cluster/consensus/network.rs), so nothing else is to be done.
                 return committed(self.consensus.update_node(id, node)).await;
             }
             Some(_) => {

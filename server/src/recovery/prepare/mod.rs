@@ -1,7 +1,7 @@
 //! `tenured restore` and `tenured recover`: prepare a data directory from which its replica founds a new cluster, with
 //! the leases of a backup, or with those of a cluster that has lost its majority.
 //!
-//! Both only leave a backup in the directory. The next start does the rest (`members/founding.rs`). Neither deletes
+//! Both only leave a backup in the directory. The next start does the rest (`cluster/members/founding.rs`). Neither deletes
 //! anything.
 
 mod survivors;

@@ -149,6 +149,7 @@ async fn damaged_history_is_set_aside() {
     again.history.close();
 }
 
+/// Missing descriptors, space or rights are no damage.
 #[tokio::test]
 async fn history_that_the_disk_refuses_for_a_while_is_not_set_aside_and_goes_on_without_a_gap() {
     let dir = tempfile::tempdir().unwrap();

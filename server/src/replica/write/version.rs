@@ -1,7 +1,7 @@
 //! The cluster version on the write path: no command gets into the log before every member can read it.
 //!
 //! The applied log tells which version is in use, so most commands cost one comparison. Only for a newer version are
-//! the members asked (docs/decisions/0026).
+//! the members asked (docs/decisions/mixed-releases.md).
 
 use std::{
     sync::atomic::{AtomicU32, Ordering},

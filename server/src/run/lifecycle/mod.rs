@@ -73,7 +73,7 @@ use crate::{
 /// one it stops all the same, and the others elect a raft leader.
 const HAND_OVER_TIMEOUT: Duration = Duration::from_secs(1);
 /// The time in which calls under way may finish. The client port itself gives them a second less
-/// (service/transport.rs).
+/// (api/grpc/transport.rs).
 const DRAIN_TIMEOUT: Duration = Duration::from_secs(6);
 /// The time in which the replica's own tasks may end after they were told to.
 const TASKS_TIMEOUT: Duration = Duration::from_secs(2);

@@ -125,6 +125,7 @@ fn log_whose_next_file_cannot_be_made_is_whole_at_the_next_start() {
     }
 }
 
+/// Such a mark would contradict the log, and the next start would refuse it.
 #[test]
 fn nothing_is_written_reported_or_marked_after_a_failed_write() {
     for last in LAST_WRITES {

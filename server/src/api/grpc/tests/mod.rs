@@ -323,6 +323,7 @@ async fn grant_whose_answer_was_not_read_is_released() {
     .await;
 }
 
+/// Whoever guesses a request id can end another client's Acquire.
 #[tokio::test]
 async fn request_ids_and_page_tokens_do_not_reveal_each_other() {
     within(async {

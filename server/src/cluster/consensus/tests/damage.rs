@@ -109,6 +109,7 @@ async fn any_flipped_byte_of_what_was_synced_is_refused() {
     }
 }
 
+/// A cut log looks like an unfinished last record, so the replica could vote with less than it has acknowledged.
 #[tokio::test]
 async fn log_that_lost_its_end_is_refused_wherever_it_was_cut() {
     let mut cluster = stopped(1 << 30, 3).await;

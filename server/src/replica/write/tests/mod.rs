@@ -195,6 +195,7 @@ async fn entry_of_another_raft_leader_is_not_applied_and_its_jobs_go_on() {
     cluster.stop().await;
 }
 
+/// Every replica would stop for ever at such a command in the log.
 #[tokio::test]
 async fn command_of_a_peer_that_no_replica_could_apply_never_reaches_the_log() {
     let mut cluster = Cluster::founded(1).await;
@@ -297,6 +298,7 @@ async fn dead_member_is_replaced_while_the_cluster_serves() {
     cluster.stop().await;
 }
 
+/// A new raft leader is not ready at once and has heard of no member yet, so a change must wait for it.
 #[tokio::test]
 async fn members_are_added_and_removed_one_by_one() {
     let mut cluster = Cluster::founded(1).await;
