@@ -11,6 +11,7 @@ use crate::{
     info::{Access, Identity, Verb},
     raw::RawClient,
     requests::Response,
+    setters::setters,
 };
 
 impl Client {
@@ -51,28 +52,15 @@ pub struct CheckAccess {
 }
 
 impl CheckAccess {
-    /// Sets the namespace of the lease. Default: `default`.
-    pub fn namespace(mut self, namespace: impl Into<String>) -> Self {
-        self.request.namespace = namespace.into();
-        self
-    }
-
-    /// Asks about the lease of this name only. Default: every lease of the namespace.
-    pub fn name(mut self, name: impl Into<String>) -> Self {
-        self.request.name = name.into();
-        self
-    }
-
-    /// Asks about the leases of all namespaces. Default: no.
-    pub fn all_namespaces(mut self, all: bool) -> Self {
-        self.request.all_namespaces = all;
-        self
-    }
-
-    /// Sets the holder name, for [`Verb::Acquire`]. Default: any.
-    pub fn holder(mut self, holder: impl Into<String>) -> Self {
-        self.request.holder = holder.into();
-        self
+    setters! {
+        /// Sets the namespace of the lease. Default: `default`.
+        namespace(namespace: impl Into<String>) => request.namespace = namespace.into();
+        /// Asks about the lease of this name only. Default: every lease of the namespace.
+        name(name: impl Into<String>) => request.name = name.into();
+        /// Asks about the leases of all namespaces. Default: no.
+        all_namespaces(all: bool) => request.all_namespaces = all;
+        /// Sets the holder name, for [`Verb::Acquire`]. Default: any.
+        holder(holder: impl Into<String>) => request.holder = holder.into();
     }
 }
 

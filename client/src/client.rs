@@ -12,6 +12,7 @@ use crate::{
     keepalive::{Keepalive, SharedKeepalive},
     random::Random,
     raw::RawClient,
+    setters::setters,
     silence::{Silence, SilenceListener},
     tls::Tls,
     token::{Token, TokenSource},
@@ -181,51 +182,35 @@ impl ClientBuilder {
         self.endpoints(split_endpoints(&std::env::var("TENURE_ENDPOINTS").unwrap_or_default()))
     }
 
-    /// Sets the time for a call, all attempts together. If an attempt to get a lease waits in the queue, its wait is
-    /// added once a replica has answered. Default: 10 s.
-    pub fn request_timeout(mut self, timeout: Duration) -> Self {
-        self.request_timeout = timeout;
-        self
-    }
-
-    /// Sets the time that one endpoint has for an answer before the next one is tried. Default: 3 s.
-    pub fn attempt_timeout(mut self, timeout: Duration) -> Self {
-        self.attempt_timeout = timeout;
-        self
-    }
-
-    /// Sets the time for making a connection. Default: 1 s.
-    ///
-    /// The first lookup of a host name gets as much time again. If it takes longer, it goes on while other endpoints
-    /// are tried. Later connections use the last good addresses of the name whenever the name server is slow or fails.
-    pub fn connect_timeout(mut self, timeout: Duration) -> Self {
-        self.connect_timeout = timeout;
-        self
-    }
-
-    /// Encrypts all connections, and verifies that the servers are those that are meant: their certificates must be for
-    /// the hosts of the endpoints. Default: connections are not encrypted.
-    ///
-    /// ```no_run
-    /// # fn main() -> Result<(), tenure_client::Error> {
-    /// use tenure_client::{Client, Tls};
-    ///
-    /// let tls = Tls::new("certs/ca.pem").certificate("certs/me.pem", "certs/me.key");
-    /// let client = Client::builder().endpoints(["a.example:7400"]).tls(tls).build()?;
-    /// # Ok(())
-    /// # }
-    /// ```
-    pub fn tls(mut self, tls: Tls) -> Self {
-        self.dial.tls = Some(tls);
-        self
-    }
-
-    /// Sends the token in this file with every call, which needs [`tls`](Self::tls). The file is read again after a few
-    /// seconds, and at once if a server does not accept the token. If it cannot be read, the last token is used.
-    /// Default: no token.
-    pub fn token_file(mut self, file: impl Into<PathBuf>) -> Self {
-        self.token = Some(TokenSource::file(file.into()));
-        self
+    setters! {
+        /// Sets the time for a call, all attempts together. If an attempt to get a lease waits in the queue, its wait
+        /// is added once a replica has answered. Default: 10 s.
+        request_timeout(timeout: Duration) => request_timeout = timeout;
+        /// Sets the time that one endpoint has for an answer before the next one is tried. Default: 3 s.
+        attempt_timeout(timeout: Duration) => attempt_timeout = timeout;
+        /// Sets the time for making a connection. Default: 1 s.
+        ///
+        /// The first lookup of a host name gets as much time again. If it takes longer, it goes on while other
+        /// endpoints are tried. Later connections use the last good addresses of the name whenever the name server is
+        /// slow or fails.
+        connect_timeout(timeout: Duration) => connect_timeout = timeout;
+        /// Encrypts all connections, and verifies that the servers are those that are meant: their certificates must be
+        /// for the hosts of the endpoints. Default: connections are not encrypted.
+        ///
+        /// ```no_run
+        /// # fn main() -> Result<(), tenure_client::Error> {
+        /// use tenure_client::{Client, Tls};
+        ///
+        /// let tls = Tls::new("certs/ca.pem").certificate("certs/me.pem", "certs/me.key");
+        /// let client = Client::builder().endpoints(["a.example:7400"]).tls(tls).build()?;
+        /// # Ok(())
+        /// # }
+        /// ```
+        tls(tls: Tls) => dial.tls = Some(tls);
+        /// Sends the token in this file with every call, which needs [`tls`](Self::tls). The file is read again after a
+        /// few seconds, and at once if a server does not accept the token. If it cannot be read, the last token is
+        /// used. Default: no token.
+        token_file(file: impl Into<PathBuf>) => token = Some(TokenSource::file(file.into()));
     }
 
     /// Sends the token that a function returns with every call, as [`token_file`](Self::token_file) does with a file.
@@ -238,33 +223,22 @@ impl ClientBuilder {
         self
     }
 
-    /// Learns in the background where the servers of the cluster are, and follows those that come, move and go:
-    /// [`Client::discover`] runs with the first call and whenever something changes. Default: no.
-    pub fn discover(mut self, discover: bool) -> Self {
-        self.discover = discover;
-        self
-    }
-
-    /// Sets a function that is called when a call has had no answer for a second and is still being tried, so that a
-    /// program can say so long before the call fails. It is called once for a call, and once for each interruption of a
-    /// watch. It must not block.
-    pub fn on_silence(mut self, callback: impl Fn(&Silence) + Send + Sync + 'static) -> Self {
-        self.silence = SilenceListener(Some(Arc::new(callback)));
-        self
-    }
-
-    /// Sets the clock that leases are measured with. Default: the clocks of this machine
-    /// ([`SystemClock`](crate::clock::SystemClock)).
-    pub fn clock(mut self, clock: Arc<dyn Clock>) -> Self {
-        self.clock = clock;
-        self
-    }
-
-    /// Sets the seed of all random choices, which makes jitter, the first endpoint and request ids repeatable. Two
-    /// clients at the same time must not share a seed, because their request ids would collide. Default: a random one.
-    pub fn seed(mut self, seed: u64) -> Self {
-        self.seed = Some(seed);
-        self
+    setters! {
+        /// Learns in the background where the servers of the cluster are, and follows those that come, move and go:
+        /// [`Client::discover`] runs with the first call and whenever something changes. Default: no.
+        discover(discover: bool) => discover = discover;
+        /// Sets a function that is called when a call has had no answer for a second and is still being tried, so that
+        /// a program can say so long before the call fails. It is called once for a call, and once for each
+        /// interruption of a watch. It must not block.
+        on_silence(callback: impl Fn(&Silence) + Send + Sync + 'static) =>
+            silence = SilenceListener(Some(Arc::new(callback)));
+        /// Sets the clock that leases are measured with. Default: the clocks of this machine
+        /// ([`SystemClock`](crate::clock::SystemClock)).
+        clock(clock: Arc<dyn Clock>) => clock = clock;
+        /// Sets the seed of all random choices, which makes jitter, the first endpoint and request ids repeatable. Two
+        /// clients at the same time must not share a seed, because their request ids would collide. Default: a random
+        /// one.
+        seed(seed: u64) => seed = Some(seed);
     }
 
     /// Sets the function that makes connections, for example through a proxy or in a simulation. It is called once for

@@ -15,6 +15,7 @@ use crate::{
     leader_watch::{Leader, LeaderWatch},
     lease::Lease,
     lease_builder::{DEFAULT_NAMESPACE, LeaseBuilder},
+    setters::setters,
 };
 
 const DEFAULT_DURATION: Duration = Duration::from_secs(15);
@@ -59,45 +60,24 @@ impl Client {
 }
 
 impl ElectionBuilder {
-    /// Sets the namespace. Default: `default`.
-    pub fn namespace(mut self, namespace: impl Into<String>) -> Self {
-        self.namespace = namespace.into();
-        self
-    }
-
-    /// Sets the name of this candidate, 1 to 256 bytes. No two processes may have the same. Default:
-    /// [`Client::unique_holder`].
-    pub fn holder(mut self, holder: impl Into<String>) -> Self {
-        self.holder = Some(holder.into());
-        self
-    }
-
-    /// Sets how long the others wait when the elected leader dies. If it is set alone, renew deadline and retry period
-    /// follow in proportion. Default: 15 s.
-    pub fn duration(mut self, duration: Duration) -> Self {
-        self.duration = duration;
-        self
-    }
-
-    /// Sets the data that the elected leader publishes, such as its address; at most 4 KiB. Others see it in
-    /// [`Leader::data`]. Default: none.
-    pub fn data(mut self, data: impl Into<Vec<u8>>) -> Self {
-        self.data = data.into();
-        self
-    }
-
-    /// Sets how long to lead without a successful renewal. From then until the end of the duration, the work has time
-    /// to stop. Default: two thirds of the duration (10 s).
-    pub fn renew_deadline(mut self, deadline: Duration) -> Self {
-        self.renew_deadline = Some(deadline);
-        self
-    }
-
-    /// Sets the longest time between renewals, and the pause after the cluster refused a campaign. Default: 2/15 of the
-    /// duration (2 s).
-    pub fn retry_period(mut self, period: Duration) -> Self {
-        self.retry_period = Some(period);
-        self
+    setters! {
+        /// Sets the namespace. Default: `default`.
+        namespace(namespace: impl Into<String>) => namespace = namespace.into();
+        /// Sets the name of this candidate, 1 to 256 bytes. No two processes may have the same. Default:
+        /// [`Client::unique_holder`].
+        holder(holder: impl Into<String>) => holder = Some(holder.into());
+        /// Sets how long the others wait when the elected leader dies. If it is set alone, renew deadline and retry
+        /// period follow in proportion. Default: 15 s.
+        duration(duration: Duration) => duration = duration;
+        /// Sets the data that the elected leader publishes, such as its address; at most 4 KiB. Others see it in
+        /// [`Leader::data`]. Default: none.
+        data(data: impl Into<Vec<u8>>) => data = data.into();
+        /// Sets how long to lead without a successful renewal. From then until the end of the duration, the work has
+        /// time to stop. Default: two thirds of the duration (10 s).
+        renew_deadline(deadline: Duration) => renew_deadline = Some(deadline);
+        /// Sets the longest time between renewals, and the pause after the cluster refused a campaign. Default: 2/15 of
+        /// the duration (2 s).
+        retry_period(period: Duration) => retry_period = Some(period);
     }
 
     /// Waits until this process leads. Dropping the future withdraws the candidate.

@@ -11,6 +11,7 @@ use crate::{
     hold::{Terms, safe_duration},
     info::LeaseInfo,
     lease::Lease,
+    setters::setters,
 };
 
 pub(crate) const DEFAULT_NAMESPACE: &str = "default";
@@ -68,29 +69,16 @@ impl Client {
 }
 
 impl LeaseBuilder {
-    /// Sets the namespace. Default: `default`.
-    pub fn namespace(mut self, namespace: impl Into<String>) -> Self {
-        self.request.namespace = namespace.into();
-        self
-    }
-
-    /// Sets the name of the holder, 1 to 256 bytes. Default: [`Client::unique_holder`].
-    pub fn holder(mut self, holder: impl Into<String>) -> Self {
-        self.request.holder = holder.into();
-        self
-    }
-
-    /// Sets how long a grant and each renewal last, which is how long others wait when this process dies. From 1 s (or
-    /// the minimum of the cluster) to 24 h. Default: 15 s.
-    pub fn duration(mut self, duration: Duration) -> Self {
-        self.duration = duration;
-        self
-    }
-
-    /// Sets the data that others see in [`LeaseInfo::data`], such as an address; at most 4 KiB. Default: none.
-    pub fn data(mut self, data: impl Into<Vec<u8>>) -> Self {
-        self.request.holder_data = data.into().into();
-        self
+    setters! {
+        /// Sets the namespace. Default: `default`.
+        namespace(namespace: impl Into<String>) => request.namespace = namespace.into();
+        /// Sets the name of the holder, 1 to 256 bytes. Default: [`Client::unique_holder`].
+        holder(holder: impl Into<String>) => request.holder = holder.into();
+        /// Sets how long a grant and each renewal last, which is how long others wait when this process dies. From 1 s
+        /// (or the minimum of the cluster) to 24 h. Default: 15 s.
+        duration(duration: Duration) => duration = duration;
+        /// Sets the data that others see in [`LeaseInfo::data`], such as an address; at most 4 KiB. Default: none.
+        data(data: impl Into<Vec<u8>>) => request.holder_data = data.into().into();
     }
 
     /// Adds a label. It counts only if this attempt creates the lease.
@@ -111,18 +99,13 @@ impl LeaseBuilder {
         self
     }
 
-    /// Sets how long the lease is kept once nobody holds or waits for it. It counts only if this attempt creates the
-    /// lease. Default: 1 h.
-    pub fn retention(mut self, retention: Duration) -> Self {
-        self.request.retention = retention.try_into().ok();
-        self
-    }
-
-    /// Waits in the queue for this long while somebody else holds the lease. Default: [`LeaseBuilder::acquire`] waits
-    /// for ever, and [`LeaseBuilder::begin`] does not wait.
-    pub fn wait_for(mut self, wait: Duration) -> Self {
-        self.wait = Wait::For(wait);
-        self
+    setters! {
+        /// Sets how long the lease is kept once nobody holds or waits for it. It counts only if this attempt creates
+        /// the lease. Default: 1 h.
+        retention(retention: Duration) => request.retention = retention.try_into().ok();
+        /// Waits in the queue for this long while somebody else holds the lease. Default: [`LeaseBuilder::acquire`]
+        /// waits for ever, and [`LeaseBuilder::begin`] does not wait.
+        wait_for(wait: Duration) => wait = Wait::For(wait);
     }
 
     /// Waits in the queue until the lease is granted. After each day the attempt gives up its place for the last one.
@@ -131,36 +114,19 @@ impl LeaseBuilder {
         self
     }
 
-    /// Takes the lease over from a holder of the same name. The new token fences the old process. Default: no.
-    pub fn reclaim(mut self, reclaim: bool) -> Self {
-        self.request.reclaim = reclaim;
-        self
-    }
-
-    /// Sets the id of this attempt, at most 128 bytes. Set it only if the attempt must survive this process, which can
-    /// then repeat or release it. Default: a random one.
-    pub fn request_id(mut self, id: impl Into<String>) -> Self {
-        self.request.request_id = id.into();
-        self
-    }
-
-    /// Sets how long before its deadline an unrenewed lease is given up. Work has this time to stop before anybody else
-    /// can be granted the lease. Default: a twentieth of the duration, at most 250 ms.
-    pub fn stop_before(mut self, time: Duration) -> Self {
-        self.stop_before = Some(time);
-        self
-    }
-
-    /// Sets the longest time between renewals. Default, and at most: a third of the duration.
-    pub fn renew_every(mut self, interval: Duration) -> Self {
-        self.renew_every = Some(interval);
-        self
-    }
-
-    /// Varies [`LeaseBuilder::renew_every`] by this share, up and down; 0.04 is 4 %. Default: 0.
-    pub fn jitter(mut self, share: f64) -> Self {
-        self.jitter = share;
-        self
+    setters! {
+        /// Takes the lease over from a holder of the same name. The new token fences the old process. Default: no.
+        reclaim(reclaim: bool) => request.reclaim = reclaim;
+        /// Sets the id of this attempt, at most 128 bytes. Set it only if the attempt must survive this process, which
+        /// can then repeat or release it. Default: a random one.
+        request_id(id: impl Into<String>) => request.request_id = id.into();
+        /// Sets how long before its deadline an unrenewed lease is given up. Work has this time to stop before anybody
+        /// else can be granted the lease. Default: a twentieth of the duration, at most 250 ms.
+        stop_before(time: Duration) => stop_before = Some(time);
+        /// Sets the longest time between renewals. Default, and at most: a third of the duration.
+        renew_every(interval: Duration) => renew_every = Some(interval);
+        /// Varies [`LeaseBuilder::renew_every`] by this share, up and down; 0.04 is 4 %. Default: 0.
+        jitter(share: f64) => jitter = share;
     }
 
     /// Waits until this process holds the lease, for ever unless [`LeaseBuilder::wait_for`] was set.

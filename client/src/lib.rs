@@ -137,6 +137,7 @@ mod requests;
 mod retry;
 mod revoke;
 mod safe_name;
+mod setters;
 mod silence;
 mod tls;
 mod token;

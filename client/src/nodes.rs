@@ -16,6 +16,7 @@ use crate::{
     error::Error,
     info::{LeaseInfo, LeaseState},
     raw::RawClient,
+    setters::setters,
     watch::WatchStream,
 };
 
@@ -104,22 +105,13 @@ impl Client {
 }
 
 impl NodesBuilder {
-    /// Sets the namespace. Default: [`NODES_NAMESPACE`].
-    pub fn namespace(mut self, namespace: impl Into<String>) -> Self {
-        self.request.namespace = namespace.into();
-        self
-    }
-
-    /// Shows the nodes of all namespaces. Every lease counts as a node then. Default: no.
-    pub fn all_namespaces(mut self, all: bool) -> Self {
-        self.request.all_namespaces = all;
-        self
-    }
-
-    /// Shows only nodes whose labels match, in the syntax of Kubernetes: `zone=a,tier in (web,db)`. Default: all.
-    pub fn selector(mut self, selector: impl Into<String>) -> Self {
-        self.request.label_selector = selector.into();
-        self
+    setters! {
+        /// Sets the namespace. Default: [`NODES_NAMESPACE`].
+        namespace(namespace: impl Into<String>) => request.namespace = namespace.into();
+        /// Shows the nodes of all namespaces. Every lease counts as a node then. Default: no.
+        all_namespaces(all: bool) => request.all_namespaces = all;
+        /// Shows only nodes whose labels match, in the syntax of Kubernetes: `zone=a,tier in (web,db)`. Default: all.
+        selector(selector: impl Into<String>) => request.label_selector = selector.into();
     }
 
     /// Lists the nodes, and goes on watching them in the background.

@@ -17,6 +17,7 @@ use crate::{
     error::Error,
     info::{LeaseEvent, LeaseHistory, LeaseInfo, LeaseList, ReleaseOutcome},
     raw::RawClient,
+    setters::setters,
     watch::WatchStream,
 };
 
@@ -144,23 +145,14 @@ pub struct GetLease {
 }
 
 impl GetLease {
-    /// Sets the namespace. Default: `default`.
-    pub fn namespace(mut self, namespace: impl Into<String>) -> Self {
-        self.request.namespace = namespace.into();
-        self
-    }
-
-    /// Reads from the state of one replica, without asking the raft leader whether it is the newest. The answer may be
-    /// long outdated if that replica is cut off. Default: no.
-    pub fn stale(mut self, stale: bool) -> Self {
-        self.request.stale = stale;
-        self
-    }
-
-    /// Returns who waits for the lease as well, in [`LeaseInfo::queue`]. Default: no.
-    pub fn include_queue(mut self, include: bool) -> Self {
-        self.request.include_queue = include;
-        self
+    setters! {
+        /// Sets the namespace. Default: `default`.
+        namespace(namespace: impl Into<String>) => request.namespace = namespace.into();
+        /// Reads from the state of one replica, without asking the raft leader whether it is the newest. The answer may
+        /// be long outdated if that replica is cut off. Default: no.
+        stale(stale: bool) => request.stale = stale;
+        /// Returns who waits for the lease as well, in [`LeaseInfo::queue`]. Default: no.
+        include_queue(include: bool) => request.include_queue = include;
     }
 }
 
@@ -182,28 +174,16 @@ pub struct ListLeases {
 }
 
 impl ListLeases {
-    /// Sets the namespace. Default: `default`.
-    pub fn namespace(mut self, namespace: impl Into<String>) -> Self {
-        self.request.namespace = namespace.into();
-        self
-    }
-
-    /// Lists the leases of all namespaces. Default: no.
-    pub fn all_namespaces(mut self, all: bool) -> Self {
-        self.request.all_namespaces = all;
-        self
-    }
-
-    /// Lists only leases whose labels match, in the syntax of Kubernetes: `app=web,tier in (a,b),!old`. Default: all.
-    pub fn selector(mut self, selector: impl Into<String>) -> Self {
-        self.request.label_selector = selector.into();
-        self
-    }
-
-    /// Reads from the state of one replica, without asking the raft leader whether it is the newest. Default: no.
-    pub fn stale(mut self, stale: bool) -> Self {
-        self.request.stale = stale;
-        self
+    setters! {
+        /// Sets the namespace. Default: `default`.
+        namespace(namespace: impl Into<String>) => request.namespace = namespace.into();
+        /// Lists the leases of all namespaces. Default: no.
+        all_namespaces(all: bool) => request.all_namespaces = all;
+        /// Lists only leases whose labels match, in the syntax of Kubernetes: `app=web,tier in (a,b),!old`. Default:
+        /// all.
+        selector(selector: impl Into<String>) => request.label_selector = selector.into();
+        /// Reads from the state of one replica, without asking the raft leader whether it is the newest. Default: no.
+        stale(stale: bool) => request.stale = stale;
     }
 }
 
@@ -228,47 +208,22 @@ pub struct WatchLeases {
 }
 
 impl WatchLeases {
-    /// Sets the namespace. Default: `default`.
-    pub fn namespace(mut self, namespace: impl Into<String>) -> Self {
-        self.request.namespace = namespace.into();
-        self
-    }
-
-    /// Watches the leases of all namespaces. Default: no.
-    pub fn all_namespaces(mut self, all: bool) -> Self {
-        self.request.all_namespaces = all;
-        self
-    }
-
-    /// Watches only the lease of this name. Default: all of the namespace.
-    pub fn name(mut self, name: impl Into<String>) -> Self {
-        self.request.name = name.into();
-        self
-    }
-
-    /// Watches only leases whose labels match, in the syntax of Kubernetes. Default: all.
-    pub fn selector(mut self, selector: impl Into<String>) -> Self {
-        self.request.label_selector = selector.into();
-        self
-    }
-
-    /// Begins with the first change after this revision. Default: with the first change after the watch has begun.
-    pub fn after_revision(mut self, revision: u64) -> Self {
-        self.request.after_revision = revision;
-        self
-    }
-
-    /// Returns the leases that exist first, as events of the kind `Created`. Goes with no
-    /// [`after_revision`](Self::after_revision). Default: no.
-    pub fn send_initial(mut self, send_initial: bool) -> Self {
-        self.request.send_initial = send_initial;
-        self
-    }
-
-    /// Returns renewals as well. Default: no.
-    pub fn include_renewals(mut self, include: bool) -> Self {
-        self.request.include_renewals = include;
-        self
+    setters! {
+        /// Sets the namespace. Default: `default`.
+        namespace(namespace: impl Into<String>) => request.namespace = namespace.into();
+        /// Watches the leases of all namespaces. Default: no.
+        all_namespaces(all: bool) => request.all_namespaces = all;
+        /// Watches only the lease of this name. Default: all of the namespace.
+        name(name: impl Into<String>) => request.name = name.into();
+        /// Watches only leases whose labels match, in the syntax of Kubernetes. Default: all.
+        selector(selector: impl Into<String>) => request.label_selector = selector.into();
+        /// Begins with the first change after this revision. Default: with the first change after the watch has begun.
+        after_revision(revision: u64) => request.after_revision = revision;
+        /// Returns the leases that exist first, as events of the kind `Created`. Goes with no
+        /// [`after_revision`](Self::after_revision). Default: no.
+        send_initial(send_initial: bool) => request.send_initial = send_initial;
+        /// Returns renewals as well. Default: no.
+        include_renewals(include: bool) => request.include_renewals = include;
     }
 }
 
@@ -348,16 +303,11 @@ impl PutLease {
         self
     }
 
-    /// Changes the lease only if this is the revision of its last change. Default: in any case.
-    pub fn if_revision(mut self, revision: u64) -> Self {
-        self.request.if_revision = revision;
-        self
-    }
-
-    /// Creates the lease, and fails if it exists. Default: no.
-    pub fn must_not_exist(mut self, must_not_exist: bool) -> Self {
-        self.request.must_not_exist = must_not_exist;
-        self
+    setters! {
+        /// Changes the lease only if this is the revision of its last change. Default: in any case.
+        if_revision(revision: u64) => request.if_revision = revision;
+        /// Creates the lease, and fails if it exists. Default: no.
+        must_not_exist(must_not_exist: bool) => request.must_not_exist = must_not_exist;
     }
 }
 
@@ -393,23 +343,14 @@ pub struct DeleteLease {
 }
 
 impl DeleteLease {
-    /// Sets the namespace. Default: `default`.
-    pub fn namespace(mut self, namespace: impl Into<String>) -> Self {
-        self.request.namespace = namespace.into();
-        self
-    }
-
-    /// Deletes the lease only if this is the revision of its last change. Default: in any case.
-    pub fn if_revision(mut self, revision: u64) -> Self {
-        self.request.if_revision = revision;
-        self
-    }
-
-    /// Deletes the lease even while it is held or waited for. Its holder may go on for a moment, until its next renewal
-    /// fails. Default: no.
-    pub fn force(mut self, force: bool) -> Self {
-        self.request.force = force;
-        self
+    setters! {
+        /// Sets the namespace. Default: `default`.
+        namespace(namespace: impl Into<String>) => request.namespace = namespace.into();
+        /// Deletes the lease only if this is the revision of its last change. Default: in any case.
+        if_revision(revision: u64) => request.if_revision = revision;
+        /// Deletes the lease even while it is held or waited for. Its holder may go on for a moment, until its next
+        /// renewal fails. Default: no.
+        force(force: bool) => request.force = force;
     }
 }
 
@@ -431,29 +372,16 @@ pub struct ReleaseLease {
 }
 
 impl ReleaseLease {
-    /// Sets the namespace. Default: `default`.
-    pub fn namespace(mut self, namespace: impl Into<String>) -> Self {
-        self.request.namespace = namespace.into();
-        self
-    }
-
-    /// Names the hold by its fencing token.
-    pub fn token(mut self, token: u64) -> Self {
-        self.request.token = token;
-        self
-    }
-
-    /// Names an attempt whose token never arrived, together with [`request_id`](Self::request_id).
-    pub fn holder(mut self, holder: impl Into<String>) -> Self {
-        self.request.holder = holder.into();
-        self
-    }
-
-    /// Names an attempt whose token never arrived, together with [`holder`](Self::holder). Should the attempt reach the
-    /// cluster late, it is not granted.
-    pub fn request_id(mut self, id: impl Into<String>) -> Self {
-        self.request.request_id = id.into();
-        self
+    setters! {
+        /// Sets the namespace. Default: `default`.
+        namespace(namespace: impl Into<String>) => request.namespace = namespace.into();
+        /// Names the hold by its fencing token.
+        token(token: u64) => request.token = token;
+        /// Names an attempt whose token never arrived, together with [`request_id`](Self::request_id).
+        holder(holder: impl Into<String>) => request.holder = holder.into();
+        /// Names an attempt whose token never arrived, together with [`holder`](Self::holder). Should the attempt reach
+        /// the cluster late, it is not granted.
+        request_id(id: impl Into<String>) => request.request_id = id.into();
     }
 }
 
@@ -475,16 +403,11 @@ pub struct GetHistory {
 }
 
 impl GetHistory {
-    /// Sets the namespace. Default: `default`.
-    pub fn namespace(mut self, namespace: impl Into<String>) -> Self {
-        self.request.namespace = namespace.into();
-        self
-    }
-
-    /// Sets the largest number of holds to return, from 1 to 1,000. Default: 100.
-    pub fn limit(mut self, limit: u32) -> Self {
-        self.request.limit = limit;
-        self
+    setters! {
+        /// Sets the namespace. Default: `default`.
+        namespace(namespace: impl Into<String>) => request.namespace = namespace.into();
+        /// Sets the largest number of holds to return, from 1 to 1,000. Default: 100.
+        limit(limit: u32) => request.limit = limit;
     }
 }
 

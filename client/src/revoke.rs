@@ -12,6 +12,7 @@ use crate::{
     raw::RawClient,
     requests::Response,
     retry::{Call, Effect},
+    setters::setters,
     transport::lease_service,
 };
 
@@ -66,16 +67,11 @@ pub struct RevokeLease {
 }
 
 impl RevokeLease {
-    /// Sets the namespace. Default: `default`.
-    pub fn namespace(mut self, namespace: impl Into<String>) -> Self {
-        self.request.namespace = namespace.into();
-        self
-    }
-
-    /// Names the hold by its fencing token. Default: the hold that the lease has when the request is awaited.
-    pub fn token(mut self, token: u64) -> Self {
-        self.request.token = token;
-        self
+    setters! {
+        /// Sets the namespace. Default: `default`.
+        namespace(namespace: impl Into<String>) => request.namespace = namespace.into();
+        /// Names the hold by its fencing token. Default: the hold that the lease has when the request is awaited.
+        token(token: u64) => request.token = token;
     }
 }
 

@@ -25,6 +25,7 @@ use self::{
     pem::{certificates, private_key},
     server_id::ServerId,
 };
+use crate::setters::setters;
 
 /// The first byte of a TLS alert. An HTTP/2 connection never begins with it: the first frame of a server is short, and
 /// its length comes first.
@@ -50,18 +51,14 @@ impl Tls {
         Self { ca_file: ca_file.into(), identity: None, server_id: None }
     }
 
-    /// Names the certificate that this client shows to servers, and the key that belongs to it. Authorities between it
-    /// and those that servers know follow it in the same file. Default: none.
-    pub fn certificate(mut self, cert_file: impl Into<PathBuf>, key_file: impl Into<PathBuf>) -> Self {
-        self.identity = Some((cert_file.into(), key_file.into()));
-        self
-    }
-
-    /// Recognises servers by the SPIFFE id in their certificates, and not by their host names. An id that ends in `*`,
-    /// such as `spiffe://example.org/tenure/*`, stands for all that begin like it. Default: host names count.
-    pub fn server_id(mut self, id: impl Into<String>) -> Self {
-        self.server_id = Some(id.into());
-        self
+    setters! {
+        /// Names the certificate that this client shows to servers, and the key that belongs to it. Authorities between
+        /// it and those that servers know follow it in the same file. Default: none.
+        certificate(cert_file: impl Into<PathBuf>, key_file: impl Into<PathBuf>) =>
+            identity = Some((cert_file.into(), key_file.into()));
+        /// Recognises servers by the SPIFFE id in their certificates, and not by their host names. An id that ends in
+        /// `*`, such as `spiffe://example.org/tenure/*`, stands for all that begin like it. Default: host names count.
+        server_id(id: impl Into<String>) => server_id = Some(id.into());
     }
 
     /// Reads the files, and checks that they can be used. Blocks the thread.
