@@ -82,8 +82,10 @@ impl Form {
     #[must_use]
     pub fn row(self, lease: &Lease, object: Value, now: Now) -> Value {
         let holder = object["spec"]["holderIdentity"].as_str().unwrap_or_default().to_owned();
-        let since = |time: UnixMillis| human(now.wall_clock.0.saturating_sub(time.0) / 1000);
-        let expires_in = lease.deadline.map(|deadline| human(deadline.remaining_at(now.lease_clock).div_ceil(1000)));
+        let since = |time: UnixMillis| tenure_text::duration::age(now.wall_clock.0.saturating_sub(time.0) / 1000);
+        let expires_in = lease
+            .deadline
+            .map(|deadline| tenure_text::duration::age(deadline.remaining_at(now.lease_clock).div_ceil(1000)));
         let state = match lease.state {
             LeaseState::Free => "Free",
             LeaseState::Held => "Held",
@@ -141,29 +143,6 @@ fn columns() -> Value {
     COLUMNS.into_iter().map(column).collect()
 }
 
-/// Returns a time span as kubectl shows ages: with two units at most, and only one once the second tells little.
-fn human(seconds: u64) -> String {
-    const MINUTE: u64 = 60;
-    const HOUR: u64 = 60 * MINUTE;
-    const DAY: u64 = 24 * HOUR;
-    const YEAR: u64 = 365 * DAY;
-    let two = |unit: u64, name: &str, rest: u64, rest_name: &str| match seconds % unit / rest {
-        0 => format!("{}{name}", seconds / unit),
-        more => format!("{}{name}{more}{rest_name}", seconds / unit),
-    };
-    match seconds {
-        0..120 => format!("{seconds}s"),
-        120..600 => two(MINUTE, "m", 1, "s"),
-        600..10_800 => format!("{}m", seconds / MINUTE),
-        _ if seconds < 8 * HOUR => two(HOUR, "h", MINUTE, "m"),
-        _ if seconds < 2 * DAY => format!("{}h", seconds / HOUR),
-        _ if seconds < 8 * DAY => two(DAY, "d", HOUR, "h"),
-        _ if seconds < 2 * YEAR => format!("{}d", seconds / DAY),
-        _ if seconds < 8 * YEAR => two(YEAR, "y", DAY, "d"),
-        _ => format!("{}y", seconds / YEAR),
-    }
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -214,25 +193,5 @@ mod tests {
                     .to_owned()
             ))
         );
-    }
-
-    #[test]
-    fn ages_look_like_those_of_kubectl() {
-        for (seconds, text) in [
-            (0, "0s"),
-            (119, "119s"),
-            (180, "3m"),
-            (185, "3m5s"),
-            (605, "10m"),
-            (10_800, "3h"),
-            (11_000, "3h3m"),
-            (100_000, "27h"),
-            (200_000, "2d7h"),
-            (800_000, "9d"),
-            (70_000_000, "2y80d"),
-            (300_000_000, "9y"),
-        ] {
-            assert_eq!(human(seconds), text, "{seconds}");
-        }
     }
 }

@@ -1,4 +1,4 @@
-//! Durations in flags, manifests and configurations.
+//! Durations as people write them in flags, manifests and configurations, and read them in tables.
 
 use std::time::Duration;
 
@@ -37,6 +37,30 @@ pub fn parse(text: &str) -> Result<Duration, String> {
     Ok(Duration::from_secs(seconds) + Duration::from_micros((micros % 1_000_000) as u64))
 }
 
+/// Returns a time span as kubectl shows ages: with two units at most, and only one once the second tells little.
+#[must_use]
+pub fn age(seconds: u64) -> String {
+    const MINUTE: u64 = 60;
+    const HOUR: u64 = 60 * MINUTE;
+    const DAY: u64 = 24 * HOUR;
+    const YEAR: u64 = 365 * DAY;
+    let two = |unit: u64, name: &str, rest: u64, rest_name: &str| match seconds % unit / rest {
+        0 => format!("{}{name}", seconds / unit),
+        more => format!("{}{name}{more}{rest_name}", seconds / unit),
+    };
+    match seconds {
+        0..120 => format!("{seconds}s"),
+        120..600 => two(MINUTE, "m", 1, "s"),
+        600..10_800 => format!("{}m", seconds / MINUTE),
+        _ if seconds < 8 * HOUR => two(HOUR, "h", MINUTE, "m"),
+        _ if seconds < 2 * DAY => format!("{}h", seconds / HOUR),
+        _ if seconds < 8 * DAY => two(DAY, "d", HOUR, "h"),
+        _ if seconds < 2 * YEAR => format!("{}d", seconds / DAY),
+        _ if seconds < 8 * YEAR => two(YEAR, "y", DAY, "d"),
+        _ => format!("{}y", seconds / YEAR),
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -68,6 +92,26 @@ mod tests {
             ["", "s", "-1s", "1x", "1.2.3s", "1s ms", "1m30", "5 weeks", "99999999999999999999s", &huge, "1µs", "s15"]
         {
             assert!(parse(text).is_err_and(|error| error.contains("such as 15s")), "{text}");
+        }
+    }
+
+    #[test]
+    fn ages_look_like_those_of_kubectl() {
+        for (seconds, text) in [
+            (0, "0s"),
+            (119, "119s"),
+            (180, "3m"),
+            (185, "3m5s"),
+            (605, "10m"),
+            (10_800, "3h"),
+            (11_000, "3h3m"),
+            (100_000, "27h"),
+            (200_000, "2d7h"),
+            (800_000, "9d"),
+            (70_000_000, "2y80d"),
+            (300_000_000, "9y"),
+        ] {
+            assert_eq!(age(seconds), text, "{seconds}");
         }
     }
 }

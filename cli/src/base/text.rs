@@ -55,21 +55,7 @@ pub(crate) fn short(duration: Duration) -> String {
 
 /// Formats an age as kubectl does: one or two units, with less precision for greater ages.
 pub(crate) fn age(from: Timestamp, now: Timestamp) -> String {
-    let seconds = u64::try_from(now.as_second() - from.as_second()).unwrap_or(0);
-    let pair = |big: u64, unit: &str, small: u64, sub: &str| {
-        if small == 0 { format!("{big}{unit}") } else { format!("{big}{unit}{small}{sub}") }
-    };
-    let (minutes, hours, days) = (seconds / 60, seconds / 3_600, seconds / 86_400);
-    match seconds {
-        0..120 => format!("{seconds}s"),
-        _ if minutes < 10 => pair(minutes, "m", seconds % 60, "s"),
-        _ if hours < 3 => format!("{minutes}m"),
-        _ if hours < 8 => pair(hours, "h", minutes % 60, "m"),
-        _ if hours < 48 => format!("{hours}h"),
-        _ if days < 8 => pair(days, "d", hours % 24, "h"),
-        _ if days < 730 => format!("{days}d"),
-        _ => pair(days / 365, "y", days % 365, "d"),
-    }
+    tenure_text::duration::age(u64::try_from(now.as_second() - from.as_second()).unwrap_or(0))
 }
 
 /// Converts a time of the API. An invalid one is `None`.
@@ -141,11 +127,8 @@ mod tests {
     }
 
     #[test]
-    fn ages_look_like_those_of_kubectl() {
-        let now = Timestamp::from_second(2_000_000_000).unwrap();
-        let write = |seconds: i64| age(Timestamp::from_second(2_000_000_000 - seconds).unwrap(), now);
-        let all =
-            [45, 119, 125, 900, 10_000, 11_100, 90_000, 200_000, 5 * 86_400, 40 * 86_400, 800 * 86_400, -5].map(write);
-        assert_eq!(all, ["45s", "119s", "2m5s", "15m", "166m", "3h5m", "25h", "2d7h", "5d", "40d", "2y70d", "0s"]);
+    fn time_in_the_future_has_no_age() {
+        let [early, late] = [100, 225].map(|second| Timestamp::from_second(second).unwrap());
+        assert_eq!([age(early, late), age(late, early)], ["2m5s", "0s"]);
     }
 }

@@ -37,13 +37,7 @@ pub(crate) struct GetArgs {
     #[arg(value_name = "NAME")]
     pub(crate) what: Vec<String>,
     #[command(flatten)]
-    pub(crate) scope: Scope,
-    /// Keep watching: print changes after the present state
-    #[arg(short, long)]
-    pub(crate) watch: bool,
-    /// Read from one replica without contacting the raft leader (the result may be old)
-    #[arg(long)]
-    pub(crate) stale: bool,
+    pub(crate) list: ListArgs,
 }
 
 #[derive(clap::Args, Debug)]
@@ -101,10 +95,9 @@ pub(crate) fn names(words: &[String]) -> Vec<String> {
 }
 
 pub(crate) async fn get(client: &Client, printer: Printer, namespace: &str, args: GetArgs) -> Result<(), Failed> {
-    let names = names(&args.what);
+    let (names, args) = (names(&args.what), args.list);
     if names.is_empty() {
-        return list(client, printer, namespace, ListArgs { scope: args.scope, watch: args.watch, stale: args.stale })
-            .await;
+        return list(client, printer, namespace, args).await;
     }
     if args.scope.all_namespaces || args.scope.selector.is_some() {
         return Err(Failed::Usage("NAME cannot be used with -A or -l\n  leave NAME out to list leases".into()));

@@ -107,7 +107,7 @@ fn parse_uuid(text: &[u8; 36]) -> Option<u128> {
 }
 
 /// Returns a UUID with its hyphens.
-pub(super) fn uuid(uuid: u128) -> String {
+pub(crate) fn uuid(uuid: u128) -> String {
     let mut text = format!("{uuid:032x}");
     [8, 13, 18, 23].into_iter().for_each(|position| text.insert(position, '-'));
     text

@@ -17,7 +17,7 @@ use serde::Serialize;
 use serde_json::Value;
 
 pub use self::{
-    attachment::attachment,
+    attachment::{attachment, uuid},
     json::Document,
     read::{STATE, TOKEN, annotations, from_lease, labels, write_json, write_json_item},
     renewal::{Renewal, renewal},

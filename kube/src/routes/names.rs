@@ -27,8 +27,7 @@ pub(crate) fn uuid(random: [u64; 2]) -> String {
     let [high, low] = random;
     // The version is 4, and the variant is the usual one.
     let (high, low) = (high & !0xf000 | 0x4000, low & !(0b11 << 62) | 0b10 << 62);
-    let (first, second, third) = (high >> 32, high >> 16 & 0xffff, high & 0xffff);
-    format!("{first:08x}-{second:04x}-{third:04x}-{:04x}-{:012x}", low >> 48, low & 0xffff_ffff_ffff)
+    crate::object::uuid(u128::from(high) << 64 | u128::from(low))
 }
 
 #[cfg(test)]
