@@ -44,6 +44,21 @@ def test_a_thread_that_has_lost_does_not_release_its_successor(client, pool):
     assert second.release()
 
 
+def test_a_release_that_arrives_twice_has_lasted_unless_the_hold_was_revoked_or_followed(cluster, namespace, client):
+    def release_before(lease):
+        url = f"{cluster.urls[0]}/v1/namespaces/{namespace}/leases/{lease.name}/release"
+        urllib.request.urlopen(url, json.dumps({"token": lease.token}).encode(), TIMEOUT).close()
+
+    repeated, revoked, followed = (client.lease(name, duration=600).acquire() for name in "abc")
+    release_before(repeated)
+    assert repeated.release()
+    client.revoke("b")
+    assert not revoked.release()
+    release_before(followed)
+    assert client.lease("c").acquire().release()
+    assert not followed.release()
+
+
 def test_waiters_learn_their_position(client, pool):
     positions = queue.Queue()
     lock = client.lease("a", on_queued=lambda position, _: positions.put(position))

@@ -7,7 +7,7 @@ from collections.abc import Callable
 from concurrent.futures import Future
 from typing import Any, Generic
 
-from .._errors import Misuse
+from .._errors import Misuse, TenureError
 from .hold import Hold
 from .http import Request
 from .keepalive import Keepalive
@@ -67,12 +67,26 @@ class Session(Transport):
         """Releases a hold in which nobody believes after `delay` seconds, and tells whether it was still held."""
         hold.given_back = True
         await asyncio.sleep(delay)
-        call, path = Call(self), lease_path(hold.namespace, hold.name) + "/release"
-        outcome = (await call.unary(Request("POST", path, {"token": hold.token}))).get("outcome")
-        if outcome == "RELEASED" or (outcome == "ALREADY_RELEASED" and call.in_doubt):
+        call, path = Call(self), lease_path(hold.namespace, hold.name)
+        outcome = (await call.unary(Request("POST", path + "/release", {"token": hold.token}))).get("outcome")
+        if outcome == "RELEASED":
+            return True
+        if outcome == "ALREADY_RELEASED" and (call.in_doubt or await self._was_released_last(path, hold.token)):
             return True
         hold.ended_unnoticed()
         return False
+
+    async def _was_released_last(self, path: str, token: int) -> bool:
+        """Tells whether a hold has ended by a release, and nobody has held the lease since.
+
+        A replica repeats a release when its raft leader dies, and then answers that the hold was over before.
+        """
+        try:
+            lease = (await Call(self).unary(Request("GET", path, {})))["lease"]
+        except TenureError:
+            return False
+        newest = next(iter(lease.get("recentHolds", [])), {})
+        return int(newest.get("token", 0)) == token and newest.get("endReason") == "RELEASED"
 
 
 class Job(Generic[T]):
