@@ -16,7 +16,7 @@ licences    | source  |                                  | the licences, bans an
 lint        | source  | venv git                         | linters and type checkers on new files of the other languages
 oldest-rust | source  |                                  | the libraries compile with the oldest Rust that they promise
 released    | build   | venv javac node                  | everything that a release offers to programs is still there
-tools       | wait    | venv faketime ip mkfs.ext4 ps    | the tests that cargo test ignores, because they need a tool or a privilege
+tools       | wait    | venv faketime ip mkfs.ext4 ps    | the tests that cargo test ignores, because they take long or need a tool or a privilege
 storage     | wait    | python3 mkfs.ext4 strace         | a few rounds of each layer of the storage campaign
 abuse       | wait    |                                  | a few attacks of careless clients
 bench       | wait    |                                  | tenure-bench reports what it promises

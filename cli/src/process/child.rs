@@ -2,7 +2,7 @@
 //! signal reaches all of it, and it gets the terminal when it needs it. `tree.rs` finds processes that left the group.
 //!
 //! **Invariant**: the command does not outlive `tenure exec`. If `tenure exec` is killed, the kernel kills the command,
-//! and the guard (`exec/guard.rs`) deals with the rest.
+//! and the guard (`commands/exec/guard.rs`) deals with the rest.
 //!
 //! Setting that up between fork and exec would need unsafe code. So the child process runs `tenure` first, which sets
 //! up its own process and then replaces itself by the command.

@@ -16,8 +16,9 @@ mod tests;
 use serde::Serialize;
 use serde_json::Value;
 
+pub(crate) use self::attachment::uuid;
 pub use self::{
-    attachment::{attachment, uuid},
+    attachment::attachment,
     json::Document,
     read::{STATE, TOKEN, annotations, from_lease, labels, write_json, write_json_item},
     renewal::{Renewal, renewal},

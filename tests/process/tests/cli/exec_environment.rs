@@ -271,6 +271,7 @@ async fn term_to_the_outer_of_nested_runners_stops_everything_below_and_releases
 }
 
 #[tokio::test]
+#[ignore = "takes long: .ci/run tools"]
 async fn everything_below_is_killed_when_the_lease_of_the_outer_runner_is_lost() -> anyhow::Result<()> {
     let cluster = Cluster::three("exec-nested-lost").await?;
     for runner in RUNNERS {

@@ -26,6 +26,7 @@ fn tenure(cluster: &Cluster, args: &[&str]) -> anyhow::Result<String> {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "takes long: .ci/run tools"]
 async fn fleet_of_two_hundred_nodes_outlives_the_raft_leader() -> anyhow::Result<()> {
     let mut cluster = Cluster::three("fleet").await?;
     let history = Arc::new(History::of("fleet"));

@@ -78,6 +78,7 @@ async fn replicas_with_certificates_form_a_cluster_that_lets_nobody_else_in() ->
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "takes long: .ci/run tools"]
 async fn running_cluster_changes_to_tls_and_back_without_a_failed_call() -> anyhow::Result<()> {
     let mut cluster = Cluster::three("tls-rolling").await?;
     let dir = cluster.replicas[0].config.parent().context("is in a folder")?.join("ca");

@@ -223,6 +223,7 @@ async fn restart_with(cluster: &mut Cluster, certificates: &Certificates, mode: 
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "takes long: .ci/run tools"]
 async fn running_cluster_changes_to_certificates_renews_them_and_goes_back_without_a_failed_call() -> anyhow::Result<()>
 {
     let mut cluster = Cluster::three("secured-rolling").await?;

@@ -20,6 +20,7 @@ fn rss_mib(replica: &Replica) -> anyhow::Result<u64> {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "takes long: .ci/run tools"]
 async fn consumer_that_does_not_read_gets_an_explicit_end_and_harms_nobody() -> anyhow::Result<()> {
     let cluster = Cluster::three("slow-consumer").await?;
     let start = cluster.api().grant(api::acquire("busy", "first", "me", 1000)).await?.revision;
