@@ -20,12 +20,13 @@ mod timers;
 mod usage;
 pub(crate) mod view;
 
-use std::{collections::BTreeMap, fmt, sync::Arc};
+use std::{collections::BTreeMap, sync::Arc};
 
 use attachments::SharedParts;
 use index::ended::EndedRequests;
 use index::expiries::Expiries;
 use index::slots::{RECENT_HOLDS, Slot, Slots};
+pub use index::tail::Compacted;
 use index::tail::Tail;
 use index::tokens::Tokens;
 pub(crate) use queue::{Presence, Queue, Waiter};
@@ -142,21 +143,6 @@ pub struct Totals {
     /// The number of ended requests that are remembered.
     pub ended: u64,
 }
-
-/// The error for a revision whose next events are no longer remembered.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Compacted {
-    /// The oldest revision after which a watch can still start.
-    pub floor: u64,
-}
-
-impl fmt::Display for Compacted {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "changes up to revision {} are no longer remembered", self.floor)
-    }
-}
-
-impl std::error::Error for Compacted {}
 
 impl LeaseTable {
     /// Creates an empty table, which refuses every command until [`crate::Command::Bootstrap`].

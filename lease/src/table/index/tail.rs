@@ -1,14 +1,29 @@
 //! The newest events, which are kept so that watches can resume. They are replicated state and part of snapshots.
 
-use std::{collections::VecDeque, sync::Arc};
+use std::{collections::VecDeque, fmt, sync::Arc};
 
-use crate::{Event, table::Compacted};
+use crate::Event;
 
 /// The largest number of events that are kept.
 pub(crate) const MAX_EVENTS: usize = 32_768;
 
 /// The largest total size of these events, as counted by [`size`]. The first release has no such bound.
 const MAX_BYTES: usize = 64 << 20;
+
+/// The error for a revision whose next events are no longer remembered.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Compacted {
+    /// The oldest revision after which a watch can still start.
+    pub floor: u64,
+}
+
+impl fmt::Display for Compacted {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "changes up to revision {} are no longer remembered", self.floor)
+    }
+}
+
+impl std::error::Error for Compacted {}
 
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Tail {
