@@ -7,6 +7,7 @@
 #   build    needs the programs, and the lock of the target folder
 #   wait     mostly waits for real clusters, so these steps run one at a time, and before all others get a core
 #   compute  only computes, and runs beside those that wait. It may hold the lock, so those never call cargo.
+# shellcheck disable=SC2034 # .ci/run reads it.
 STEPS="\
 test        | first   |                                  | cargo test: the crates of the product, the checker, and real clusters
 format      | source  | python3                          | the formatting of Rust, and how readable the source is

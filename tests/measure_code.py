@@ -133,7 +133,7 @@ class Modules:
             path = tuple(name[len(source) : -3].split("/"))
             path = path[:-1] if path[-1] in ("mod", "lib") else path
             self.file_of[path] = name
-            texts[path] = re.sub(r"//[^\n]*", "", without_tests((ROOT / name).read_text()))
+            texts[path] = re.sub(r"//[^\n]*|(?<=pub)\(in [\w:]+\)", "", without_tests((ROOT / name).read_text()))
         for path, text in texts.items():
             for public, tree in re.findall(r"^\s*(pub(?:\([^)]*\))? )?use ([^;]+);", text, re.M):
                 for used in use_paths(re.sub(r"\s+", " ", tree)):

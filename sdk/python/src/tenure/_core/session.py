@@ -85,7 +85,7 @@ class Session(Transport):
             lease = (await Call(self).unary(Request("GET", path, {})))["lease"]
         except TenureError:
             return False
-        newest = next(iter(lease.get("recentHolds", [])), {})
+        newest: dict[str, Any] = next(iter(lease.get("recentHolds", [])), {})
         return int(newest.get("token", 0)) == token and newest.get("endReason") == "RELEASED"
 
 
