@@ -76,7 +76,8 @@ step_releases() { "$target/debug/previous-release"; }
 # Builds the programs and the long tests with the optimised profile, and with the features of the whole workspace.
 step_programs() {
     local tests=(abuse benchmark chaos cli cluster corpora exhaustive kube operations sdk smoke storage wire)
-    cargo build --quiet --locked --workspace --lib --bins --examples
+    local programs=(tenure tenure-bench tenured tenured-failpoints)
+    cargo build --quiet --locked --workspace --lib --examples "${programs[@]/#/--bin=}"
     cargo test --locked --profile dev --workspace --no-run --bin tenure-bench "${tests[@]/#/--test=}" 2>&1 |
         tee "$logs/built"
 }
@@ -167,7 +168,7 @@ step_install() { timeout 1500 bash tests/docker/packages-test.sh; }
 
 step_simulation() {
     built smoke
-    timeout 3000 "$target/debug/tenure-sim" --seeds 2000..2060 --jobs "$(nproc)"
+    timeout 3000 "$target/debug/tenure-sim" --seeds 2000..2050 --jobs "$(nproc)"
 }
 
 step_bugs() { timeout 3000 "$target/debug/tenure-sim" --bugs --known tests/sim/bugs.txt --jobs "$(nproc)"; }
@@ -176,5 +177,7 @@ step_fuzz() { built wire && built corpora; }
 
 step_clippy() {
     cargo clippy --quiet --locked --workspace --all-targets --test '*' -- -D warnings
-    RUSTDOCFLAGS="-D warnings" cargo doc --quiet --locked --workspace --no-deps --document-private-items
+    # The examples select the features with which clippy has checked the dependencies.
+    RUSTDOCFLAGS="-D warnings" cargo doc --quiet --locked --workspace --lib --examples \
+        --bin tenured --bin tenure-bench --bin tenure-sim --no-deps --document-private-items
 }

@@ -26,7 +26,7 @@ pub use tenure_kube::object::ExpiredHolder;
 /// A configuration file that was read and checked: the replica's own settings, and those of the process around it.
 #[derive(Clone, Debug)]
 pub struct Settings {
-    /// The settings for [`crate::run::lifecycle()`].
+    /// The settings for [`crate::run()`].
     pub config: Config,
     /// The addresses to bind. They may differ from those that are advertised.
     pub listen: Addresses,

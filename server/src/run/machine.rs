@@ -169,7 +169,7 @@ impl Sockets {
     /// a [`runtime`], which then is that of Raft. [`Environment`] explains the other arguments.
     ///
     /// # Errors
-    /// The errors of [`crate::run::lifecycle()`].
+    /// The errors of [`crate::run()`].
     pub async fn run(
         self,
         mut config: Config,

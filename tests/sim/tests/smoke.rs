@@ -1,4 +1,4 @@
-//! The simulation in CI: one seed gives one run, old findings stay fixed, and new seeds find nothing.
+//! The simulation in CI: one seed gives one run, distant replicas serve, and what seeds have found stays fixed.
 //!
 //! Each run is a process of its own. Longer campaigns: `cargo run -p tenure-sim -- --seeds A..B`.
 
@@ -61,13 +61,5 @@ fn replicas_too_far_for_their_timing_say_what_to_configure() {
 fn seeds_that_found_something_once_find_nothing_now() {
     let mut command = sim();
     command.arg("--regressions").arg(Path::new(env!("CARGO_MANIFEST_DIR")).join("regressions.txt"));
-    run(command);
-}
-
-#[test]
-fn new_seeds_find_nothing() {
-    let mut command = sim();
-    // A busy machine runs as many seeds as fit into the time, and prints their number.
-    command.args(["--seeds", "1000..1010", "--jobs", "2", "--within", "60"]);
     run(command);
 }

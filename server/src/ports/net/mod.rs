@@ -131,7 +131,7 @@ pub trait Connector: Send + Sync + fmt::Debug + 'static {
     }
 }
 
-/// The shared connector that [`crate::run::lifecycle()`] takes.
+/// The shared connector that [`crate::run()`] takes.
 pub type SharedConnector = Arc<dyn Connector>;
 
 /// Runs a future for code that blocks. It gets a thread of its own, because the caller may be within a runtime.
