@@ -4,7 +4,7 @@ use std::path::PathBuf;
 
 use clap::{Parser, Subcommand};
 
-use crate::{cluster::Target, compare::Compare, connect::TlsFiles};
+use crate::{against::Against, apiserver::Apiserver, cluster::Target, compare::Compare, connect::TlsFiles};
 
 /// Measure a Tenure cluster under load, and etcd under the same load.
 #[derive(Debug, Parser)]
@@ -66,6 +66,34 @@ pub(crate) struct Setup {
 pub(crate) enum Command {
     /// Compare Tenure with etcd: measure every goal in turns, and print PASS or what is missing.
     Compare(Compare),
+    /// Compare this tenured with another one in turns, or TLS with plain connections: ratios, and counts that depend
+    /// little on the state of the machine.
+    Against(Against),
+    /// Renew the leases of nodes through a real kube-apiserver, in turns with Leases in Tenure and in etcd.
+    KubeApiserver(Apiserver),
+    /// Kill the raft leader with kill -9 under many clients of the SDK, each with a certificate, a connection and a
+    /// lease. This implies --secure.
+    Reconnect {
+        /// Number of clients.
+        #[arg(long, default_value_t = 10_000)]
+        clients: usize,
+        /// Duration of each lease in milliseconds; it is renewed three times in it.
+        #[arg(long, default_value_t = 10_000, value_parser = clap::value_parser!(u64).range(1_000..=600_000))]
+        lease_ms: u64,
+    },
+    /// Acquire and release at the full rate for minutes, and measure refusals and the growth of memory. This implies
+    /// --start.
+    Endurance {
+        /// Minutes of load, which may be a fraction.
+        #[arg(long, default_value_t = 10.0)]
+        minutes: f64,
+        /// Number of clients.
+        #[arg(long, default_value_t = 64)]
+        clients: usize,
+        /// Number of connections that the clients share.
+        #[arg(long, default_value_t = 16)]
+        connections: usize,
+    },
     /// Renew leases, with one stream per client and one message in flight. In etcd this is a compare + put.
     Renew {
         /// Numbers of streams, each measured separately.
@@ -191,6 +219,9 @@ pub(crate) enum Command {
         /// Numbers of leases to list, each measured separately.
         #[arg(long, value_delimiter = ',', num_args = 0..=1, default_value = "20000")]
         leases: Vec<usize>,
+        /// Number of times to measure the renewals in protobuf and in JSON, in turns.
+        #[arg(long, default_value_t = 3, value_parser = clap::value_parser!(u32).range(1..=100))]
+        pairs: u32,
     },
     /// Measure renewals by JSON over HTTP/1.1 beside those on gRPC streams, without TLS. This implies --start.
     Http {

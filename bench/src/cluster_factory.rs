@@ -2,15 +2,18 @@
 
 use anyhow::ensure;
 
-use crate::cluster::{Binaries, Cluster, Target};
+use crate::{
+    cluster::{Binaries, Cluster, Target},
+    connect::Address,
+};
 
 /// The source of clusters, as the command line describes it.
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub(crate) struct ClusterFactory {
     /// True if each measurement starts a cluster of its own.
     pub(crate) start: bool,
     /// The client addresses of the cluster that runs already.
-    pub(crate) endpoints: Vec<String>,
+    pub(crate) endpoints: Vec<Address>,
     pub(crate) binaries: Binaries,
 }
 
@@ -18,14 +21,9 @@ impl ClusterFactory {
     /// Returns a new cluster or the running one, as the command line says. For etcd it is always a new one.
     pub(crate) async fn cluster(&self, target: Target) -> anyhow::Result<Cluster> {
         if self.start || target == Target::Etcd {
-            return self.new_cluster(target).await;
+            return Cluster::start(target, &self.binaries).await;
         }
         ensure!(!self.endpoints.is_empty(), "--endpoints is empty: name a running cluster, or use --start");
         Ok(Cluster::running(target, &self.endpoints))
-    }
-
-    /// Starts a new cluster.
-    pub(crate) async fn new_cluster(&self, target: Target) -> anyhow::Result<Cluster> {
-        Cluster::start(target, &self.binaries).await
     }
 }

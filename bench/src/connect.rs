@@ -1,10 +1,6 @@
 //! Opens connections, with the same settings for Tenure and etcd.
 
-use std::{
-    path::PathBuf,
-    sync::{Arc, OnceLock},
-    time::Duration,
-};
+use std::{fmt, path::PathBuf, sync::Arc, time::Duration};
 
 use anyhow::Context as _;
 use hyper_util::rt::TokioIo;
@@ -23,7 +19,7 @@ use tonic::{
 const STREAM_WINDOW: u32 = 1 << 20;
 const CONNECTION_WINDOW: u32 = 4 << 20;
 
-/// The files with which all connections are encrypted.
+/// The files with which connections are encrypted.
 #[derive(Clone, Debug, clap::Args)]
 pub(crate) struct TlsFiles {
     /// Encrypt the connections to a running cluster: the certificates of the authorities that sign for it.
@@ -37,13 +33,27 @@ pub(crate) struct TlsFiles {
     pub(crate) key: Option<PathBuf>,
 }
 
-/// The settings of encrypted connections. Empty if connections are not encrypted.
-static TLS: OnceLock<Arc<ClientConfig>> = OnceLock::new();
+/// The settings of encrypted connections. `None` if connections are not encrypted.
+pub(crate) type Tls = Option<Arc<ClientConfig>>;
+
+/// A port of a server, and the way to speak to it.
+#[derive(Clone, Debug)]
+pub(crate) struct Address {
+    /// The host and the port, such as `127.0.0.1:7400`.
+    pub(crate) at: String,
+    pub(crate) tls: Tls,
+}
+
+impl fmt::Display for Address {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(&self.at)
+    }
+}
 
 impl TlsFiles {
-    /// Encrypts all connections that are made from now on, if the command line names files.
-    pub(crate) fn use_for_all(&self) -> anyhow::Result<()> {
-        let (Some(ca), Some(cert), Some(key)) = (&self.ca, &self.cert, &self.key) else { return Ok(()) };
+    /// Reads the files, if there are any.
+    pub(crate) fn load(&self) -> anyhow::Result<Tls> {
+        let (Some(ca), Some(cert), Some(key)) = (&self.ca, &self.cert, &self.key) else { return Ok(None) };
         let mut roots = RootCertStore::empty();
         for authority in CertificateDer::pem_file_iter(ca).context("--ca")? {
             roots.add(authority.context("--ca")?)?;
@@ -57,24 +67,25 @@ impl TlsFiles {
             .with_root_certificates(roots)
             .with_client_auth_cert(cert, key)?;
         config.alpn_protocols = vec![b"h2".to_vec()];
-        let _ = TLS.set(Arc::new(config));
-        Ok(())
+        Ok(Some(Arc::new(config)))
     }
 }
 
-/// Opens a connection, which is encrypted if there are files for that.
-async fn stream(uri: &Uri) -> std::io::Result<Either<TcpStream, TlsStream<TcpStream>>> {
+/// Opens a connection, which is encrypted if there are settings for that.
+async fn stream(uri: Uri, tls: Tls) -> std::io::Result<Either<TcpStream, TlsStream<TcpStream>>> {
     let host = uri.host().unwrap_or_default().to_owned();
     let stream = TcpStream::connect((host.as_str(), uri.port_u16().unwrap_or_default())).await?;
     stream.set_nodelay(true)?;
-    let Some(tls) = TLS.get() else { return Ok(Either::Left(stream)) };
+    let Some(tls) = tls else { return Ok(Either::Left(stream)) };
     let name = ServerName::try_from(host).map_err(std::io::Error::other)?;
-    TlsConnector::from(Arc::clone(tls)).connect(name, stream).await.map(Either::Right)
+    TlsConnector::from(tls).connect(name, stream).await.map(Either::Right)
 }
 
-/// Connects to `host:port` for requests that are not gRPC.
-pub(crate) async fn http2(address: &str) -> anyhow::Result<h2::client::SendRequest<bytes::Bytes>> {
-    let stream = stream(&address.parse()?).await.with_context(|| format!("cannot connect to {address}"))?;
+/// Connects for requests that are not gRPC.
+pub(crate) async fn http2(address: &Address) -> anyhow::Result<h2::client::SendRequest<bytes::Bytes>> {
+    let stream = stream(address.at.parse()?, address.tls.clone())
+        .await
+        .with_context(|| format!("cannot connect to {address}"))?;
     let mut settings = h2::client::Builder::new();
     settings.initial_window_size(STREAM_WINDOW).initial_connection_window_size(CONNECTION_WINDOW);
     let (requests, connection) = settings.handshake(stream).await?;
@@ -82,25 +93,29 @@ pub(crate) async fn http2(address: &str) -> anyhow::Result<h2::client::SendReque
     Ok(requests)
 }
 
-/// Connects to `host:port`.
-pub(crate) async fn channel(address: &str) -> anyhow::Result<Channel> {
+/// Connects for gRPC.
+pub(crate) async fn channel(address: &Address) -> anyhow::Result<Channel> {
     let endpoint = Endpoint::from_shared(format!("http://{address}"))
-        .with_context(|| format!("--endpoints: {address:?} is not host:port"))?;
+        .with_context(|| format!("--endpoints: {:?} is not host:port", address.at))?;
     let endpoint = endpoint
         .connect_timeout(Duration::from_secs(2))
         .initial_stream_window_size(STREAM_WINDOW)
         .initial_connection_window_size(CONNECTION_WINDOW);
-    let connected = if TLS.get().is_none() {
+    let connected = if address.tls.is_none() {
         endpoint.connect().await
     } else {
-        let connect = async |uri: Uri| stream(&uri).await.map(TokioIo::new);
+        let tls = address.tls.clone();
+        let connect = move |uri: Uri| {
+            let opening = stream(uri, tls.clone());
+            async { opening.await.map(TokioIo::new) }
+        };
         endpoint.connect_with_connector(tower::service_fn(connect)).await
     };
     connected.with_context(|| format!("cannot connect to {address} (--endpoints)"))
 }
 
 /// Opens `count` connections, spread over the members.
-pub(crate) async fn channels(endpoints: &[String], count: usize) -> anyhow::Result<Vec<Channel>> {
+pub(crate) async fn channels(endpoints: &[Address], count: usize) -> anyhow::Result<Vec<Channel>> {
     let mut channels = Vec::with_capacity(count);
     for address in endpoints.iter().cycle().take(count) {
         channels.push(channel(address).await?);

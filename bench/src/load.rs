@@ -17,7 +17,7 @@ use tokio::task::JoinSet;
 
 use crate::{
     clock::{self, Moment},
-    cluster::{Cluster, Usage},
+    cluster::{Cluster, SystemCalls, Usage},
 };
 
 /// An operation that a client repeats.
@@ -33,7 +33,12 @@ pub(crate) struct Plan {
     pub(crate) time: Duration,
     /// The requests per second of all clients together. `None` means a closed loop.
     pub(crate) rate: Option<f64>,
+    /// True if the load goes on after the measurement, to count the system calls of the members.
+    pub(crate) count_system_calls: bool,
 }
+
+/// The time for which system calls are counted.
+const COUNTING_TIME: Duration = Duration::from_millis(500);
 
 /// The result of a load, without its warm-up.
 #[derive(Debug)]
@@ -43,6 +48,8 @@ pub(crate) struct Loaded {
     pub(crate) time: Duration,
     /// The resources that the cluster used. `None` if this program did not start it.
     pub(crate) usage: Option<Usage>,
+    /// The system calls of all members for each request. `None` if they were not counted.
+    pub(crate) system_calls: Option<f64>,
 }
 
 struct Shared {
@@ -96,8 +103,21 @@ impl Running {
             Some(before) => Some(cluster.used_since(&before).await?),
             None => None,
         };
+        let system_calls = match plan.count_system_calls && cluster.is_ours() {
+            true => self.system_calls(cluster).await?,
+            false => None,
+        };
         self.end().await?;
-        Ok(Loaded { latency, time, usage })
+        Ok(Loaded { latency, time, usage, system_calls })
+    }
+
+    /// Counts the system calls for each request. This slows the members a little, so it has a time of its own.
+    async fn system_calls(&mut self, cluster: &Cluster) -> anyhow::Result<Option<f64>> {
+        let Some(counting) = SystemCalls::begin(&cluster.pids()).await else { return Ok(None) };
+        self.begin();
+        self.on_for(COUNTING_TIME).await?;
+        let requests = self.take()?.len();
+        Ok(counting.end().await.filter(|_| requests > 0).map(|calls| calls as f64 / requests as f64))
     }
 
     /// Begins to record latencies.

@@ -3,6 +3,8 @@
 //!
 //! It has no limits for times: people and programs compare the results.
 
+mod against;
+mod apiserver;
 mod cli;
 mod clock;
 mod cluster;
@@ -16,6 +18,7 @@ mod report;
 mod scenario;
 mod sdk;
 mod tenure;
+mod turns;
 mod usage;
 
 use std::time::Duration;
@@ -29,15 +32,17 @@ use tokio::{
 
 use crate::{
     cli::{Args, Command, Setup},
-    cluster::{Binaries, Certificates, Target},
+    cluster::{Binaries, Target},
     cluster_factory::ClusterFactory,
+    connect::Address,
     load::Plan,
-    report::Figure,
+    report::{Figure, Goal, Quantity},
     scenario::{
         Case, Fanout, Size,
         kube::{self, Kube},
     },
     tenure::kube::Format,
+    turns::Side,
 };
 
 #[global_allocator]
@@ -63,22 +68,28 @@ fn main() -> anyhow::Result<()> {
 }
 
 async fn run(Args { setup, command }: Args) -> anyhow::Result<()> {
-    let certificates = setup.secure.then(|| Certificates::make(setup.tenured_bin.as_deref())).transpose()?;
-    certificates.as_ref().map_or_else(|| setup.tls.clone(), Certificates::of_user).use_for_all()?;
+    let tls = setup.tls.load()?;
     let kube = matches!(command, Command::Kube { .. } | Command::Http { .. });
-    let factory = ClusterFactory {
-        start: setup.start || setup.secure || kube,
-        endpoints: setup.endpoints.clone(),
-        binaries: Binaries {
-            tenured: setup.tenured_bin.clone(),
-            etcd: setup.etcd_bin.clone(),
-            dir: setup.data_dir.clone(),
-            certificates,
-            kube,
-        },
+    let own = kube || matches!(command, Command::Reconnect { .. } | Command::Endurance { .. });
+    let binaries = Binaries {
+        tenured: setup.tenured_bin.clone(),
+        etcd: setup.etcd_bin.clone(),
+        dir: setup.data_dir.clone(),
+        certificates: None,
+        kube,
+        settings: String::new(),
     };
+    let factory = ClusterFactory {
+        start: setup.start || setup.secure || own,
+        endpoints: setup.endpoints.iter().map(|at| Address { at: at.clone(), tls: tls.clone() }).collect(),
+        binaries: if setup.secure { binaries.secured()? } else { binaries },
+    };
+    let (time, rate) = (Duration::from_secs(setup.seconds), setup.rate.map(f64::from));
+    let plan = Plan { warm_up: WARM_UP, time, rate, count_system_calls: true };
     match command {
         Command::Compare(compare) => compare.run(&factory, setup.seconds, setup.rounds).await,
+        Command::Against(against) => against.run(&factory.binaries, plan, setup.json).await,
+        Command::KubeApiserver(apiserver) => apiserver.run(&factory.binaries, plan, setup.json).await,
         Command::Handover { .. } | Command::Takeover { .. } | Command::Keep { .. } | Command::Sdk => {
             for command in one_by_one(command) {
                 through_sdk(command, &factory, &setup).await?;
@@ -86,9 +97,13 @@ async fn run(Args { setup, command }: Args) -> anyhow::Result<()> {
             Ok(())
         }
         other => {
-            let plan =
-                Plan { warm_up: WARM_UP, time: Duration::from_secs(setup.seconds), rate: setup.rate.map(f64::from) };
+            let pairs = if let Command::Kube { pairs, .. } = other { pairs.max(setup.rounds) } else { 1 };
             for case in cases(other)? {
+                if let Case::Kube(Kube::Renew { clients, .. }) = case {
+                    both_formats(clients, pairs, &factory.binaries, plan, &setup).await?;
+                    continue;
+                }
+                let factory = ClusterFactory { binaries: case.needs(&factory.binaries)?, ..factory.clone() };
                 for _ in 0..setup.rounds {
                     for target in setup.target.iter().filter(|target| case.is_for(**target)) {
                         let mut cluster = factory.cluster(*target).await?;
@@ -99,6 +114,25 @@ async fn run(Args { setup, command }: Args) -> anyhow::Result<()> {
             Ok(())
         }
     }
+}
+
+/// Measures renewals by PUT in protobuf and in JSON, in turns.
+async fn both_formats(
+    clients: usize,
+    pairs: u32,
+    binaries: &Binaries,
+    plan: Plan,
+    setup: &Setup,
+) -> anyhow::Result<()> {
+    let sides = [Format::Protobuf, Format::Json].map(|format| Side {
+        name: format.name().to_owned(),
+        binaries: binaries.clone(),
+        case: Case::Kube(Kube::Renew { clients, format }),
+    });
+    let what = format!("Kubernetes PUT, clients: {clients}");
+    let turns = turns::on_new_clusters(what, &sides, pairs, plan, |figure| show(figure, setup)).await?;
+    turns.print(&[Quantity::RATE.with(Goal::RatioAtLeast(1.0)), Quantity::P50, Quantity::CPU], setup.json);
+    Ok(())
 }
 
 fn show(figure: &Figure, setup: &Setup) {
@@ -143,6 +177,16 @@ fn cases(command: Command) -> anyhow::Result<Vec<Case>> {
             within("--connections", connections, MAX_COUNT)?;
             Ok(waiters.into_iter().map(|waiters| Case::Contend { waiters, connections, claim: !unclaimed }).collect())
         }
+        Command::Reconnect { clients, lease_ms } => {
+            within("--clients", clients, 20_000)?;
+            Ok(vec![Case::Reconnect { clients, lease: Duration::from_millis(lease_ms) }])
+        }
+        Command::Endurance { minutes, clients, connections } => {
+            ensure!((0.01..=1_440.0).contains(&minutes), "--minutes must be 0.01 to 1440, not {minutes}");
+            within("--clients", clients, MAX_COUNT)?;
+            within("--connections", connections, MAX_COUNT)?;
+            Ok(vec![Case::Endurance { clients, connections, time: Duration::from_secs_f64(minutes * 60.0) }])
+        }
         Command::Idle => Ok(vec![Case::Idle]),
         Command::Failover { times } => Ok(vec![Case::Failover { times }]),
         Command::Transfer { times } => Ok(vec![Case::Transfer { times }]),
@@ -163,14 +207,15 @@ fn cases(command: Command) -> anyhow::Result<Vec<Case>> {
             leases.iter().try_for_each(|leases| within("--leases", *leases, 10_000_000))?;
             Ok(leases.into_iter().map(|leases| Case::Reads { leases }).collect())
         }
-        Command::Kube { clients, watchers, leases } => {
+        Command::Kube { clients, watchers, leases, .. } => {
             all_within("--clients", &clients, 4_000)?;
             all_within("--watchers", &watchers, 1_000)?;
             all_within("--leases", &leases, 1_000_000)?;
             let renewals = clients.into_iter().flat_map(|clients| {
-                let put = |format| Case::Kube(Kube::Renew { clients, format });
+                // JSON is measured in turns with it.
+                let put = Case::Kube(Kube::Renew { clients, format: Format::Protobuf });
                 let grpc = Case::Renew { streams: clients, connections: kube::CONNECTIONS, leases: 1 };
-                [put(Format::Json), put(Format::Protobuf), grpc]
+                [put, grpc]
             });
             let watches = watchers.into_iter().map(|watchers| Case::Kube(Kube::Watch { watchers }));
             let lists = leases.into_iter().map(|leases| Case::Kube(Kube::List { leases }));
@@ -200,7 +245,7 @@ async fn through_sdk(command: Command, factory: &ClusterFactory, setup: &Setup) 
     ensure!(setup.target == [Target::Tenure], "this command measures the SDK of Tenure, so --target must be tenure");
     ensure!(!setup.secure, "this command measures the SDK without TLS, so leave out --secure");
     let cluster = factory.cluster(Target::Tenure).await?;
-    let endpoints = cluster.endpoints();
+    let endpoints: Vec<String> = cluster.endpoints().into_iter().map(|address| address.at).collect();
     match command {
         Command::Handover { waiters, rounds_each } => {
             within("--rounds-each", rounds_each, MAX_COUNT)?;

@@ -1,6 +1,6 @@
 //! Reads the resources that processes use from /proc, and describes the machine.
 
-use std::{fs, path::Path, time::Duration};
+use std::{collections::HashMap, ffi::OsString, fs, path::Path, time::Duration};
 
 use anyhow::Context as _;
 
@@ -14,6 +14,16 @@ pub(crate) fn cpu(pid: u32) -> anyhow::Result<Duration> {
     Ok(Duration::from_secs(ticks) / u32::try_from(rustix::param::clock_ticks_per_second())?)
 }
 
+/// Returns the CPU time of several processes together.
+pub(crate) fn cpu_of_all(pids: &[u32]) -> anyhow::Result<Duration> {
+    pids.iter().map(|pid| cpu(*pid)).sum()
+}
+
+/// Returns the number of files that this process has open, or 0 before Linux 6.2. It needs no file to find out.
+pub(crate) fn open_files() -> u64 {
+    fs::metadata("/proc/self/fd").map_or(0, |folder| folder.len())
+}
+
 /// Returns the bytes that a process has in RAM.
 pub(crate) fn rss(pid: u32) -> anyhow::Result<u64> {
     Ok(number(&format!("/proc/{pid}/status"), "VmRSS:")? * 1024)
@@ -24,10 +34,41 @@ pub(crate) fn written(pid: u32) -> anyhow::Result<u64> {
     number(&format!("/proc/{pid}/io"), "write_bytes:")
 }
 
+/// The context switches of some processes so far, by thread: those in which it slept, and those that were forced.
+#[derive(Debug)]
+pub(crate) struct Switches(HashMap<OsString, [u64; 2]>);
+
+impl Switches {
+    pub(crate) fn of(pids: &[u32]) -> anyhow::Result<Self> {
+        let mut threads = HashMap::new();
+        for pid in pids {
+            for thread in fs::read_dir(format!("/proc/{pid}/task"))?.flatten() {
+                // A thread may end at any time.
+                let Ok(status) = fs::read_to_string(thread.path().join("status")) else { continue };
+                let of = |name| number_in(&status, name);
+                threads
+                    .insert(thread.file_name(), [of("voluntary_ctxt_switches:")?, of("nonvoluntary_ctxt_switches:")?]);
+            }
+        }
+        Ok(Self(threads))
+    }
+
+    /// Returns the wake-ups and the preemptions since `before`. The kernel forgets those of threads that have ended.
+    pub(crate) fn since(&self, before: &Self) -> [u64; 2] {
+        [0, 1].map(|kind| {
+            let earlier = |thread| before.0.get(thread).map_or(0, |counts| counts[kind]);
+            self.0.iter().map(|(thread, counts)| counts[kind].saturating_sub(earlier(thread))).sum()
+        })
+    }
+}
+
 fn number(file: &str, name: &str) -> anyhow::Result<u64> {
-    let text = fs::read_to_string(file)?;
-    let line = text.lines().find_map(|line| line.strip_prefix(name)).with_context(|| format!("{name} in {file}"))?;
-    Ok(line.split_whitespace().next().with_context(|| format!("a number for {name} in {file}"))?.parse()?)
+    number_in(&fs::read_to_string(file)?, name).with_context(|| file.to_owned())
+}
+
+fn number_in(text: &str, name: &str) -> anyhow::Result<u64> {
+    let line = text.lines().find_map(|line| line.strip_prefix(name)).with_context(|| format!("{name} is missing"))?;
+    Ok(line.split_whitespace().next().with_context(|| format!("{name} has no number"))?.parse()?)
 }
 
 /// Describes the machine, for the head of a report.
@@ -74,5 +115,12 @@ mod tests {
         cpu(pid).expect("CPU time");
         written(pid).expect("bytes written");
         assert!(rss(pid).expect("memory") > 1 << 16);
+    }
+
+    #[test]
+    fn new_threads_count_whole_and_ended_ones_take_nothing_away() {
+        let of = |threads: [(&str, [u64; 2]); 2]| Switches(threads.map(|(id, counts)| (id.into(), counts)).into());
+        let (before, now) = (of([("1", [10, 1]), ("2", [900, 90])]), of([("1", [15, 3]), ("3", [4, 1])]));
+        assert_eq!(now.since(&before), [9, 3]);
     }
 }

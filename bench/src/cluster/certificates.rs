@@ -1,42 +1,74 @@
 //! Makes the certificates and the policy of secured clusters.
 
-use std::{fs, path::Path, process::Command};
+use std::{
+    fs,
+    path::{Path, PathBuf},
+    process::Command,
+};
 
-use anyhow::ensure;
+use anyhow::{Context as _, ensure};
 use tempfile::TempDir;
 
 use crate::connect::TlsFiles;
 
+/// The name that a kube-apiserver demands in the certificates of replicas.
+pub(crate) const SERVICE: &str = "tenure.kube-system.svc";
+
 const POLICY: &str = r#"
 role = [{ name = "all", allow = [{ namespaces = ["*"], verbs = ["*"] }, { cluster = ["*"] }] }]
-grant = [{ role = "all", to = ["user:bench"] }]
+grant = [{ role = "all", to = ["user:bench", "user:node-*", "user:kubernetes:*"] }]
 "#;
 
 /// A temporary folder with an authority, the certificates of three members and a user, and a policy.
 #[derive(Debug)]
-pub(crate) struct Certificates(TempDir);
+pub(crate) struct Certificates {
+    dir: TempDir,
+    tenured: PathBuf,
+}
 
 impl Certificates {
-    pub(crate) fn make(tenured: Option<&Path>) -> anyhow::Result<Self> {
-        let (tenured, dir) = (super::tenure::binary(tenured)?, tempfile::tempdir()?);
-        for line in ["cert init", "cert member --cluster bench 1 2 3", "cert user --cluster bench bench"] {
-            let made = Command::new(&tenured).args(line.split(' ')).arg("--dir").arg(dir.path()).output()?;
-            ensure!(made.status.success(), "tenured {line}: {}", String::from_utf8_lossy(&made.stderr));
-        }
-        fs::write(dir.path().join("policy.toml"), POLICY)?;
-        Ok(Self(dir))
+    pub(super) fn make(tenured: Option<&Path>) -> anyhow::Result<Self> {
+        let made = Self { tenured: super::tenure::binary(tenured)?, dir: tempfile::tempdir()? };
+        made.run("cert init", &[])?;
+        made.run(&format!("cert member --cluster bench --name {SERVICE} 1 2 3"), &[])?;
+        made.add_users(&["bench".to_owned()])?;
+        fs::write(made.dir.path().join("policy.toml"), POLICY)?;
+        Ok(made)
     }
 
-    /// Returns the files of the user.
-    pub(crate) fn of_user(&self) -> TlsFiles {
-        let [ca, cert, key] = ["ca.pem", "user-bench.pem", "user-bench.key"].map(|name| Some(self.0.path().join(name)));
-        TlsFiles { ca, cert, key }
+    fn run(&self, line: &str, more: &[String]) -> anyhow::Result<()> {
+        let mut command = Command::new(&self.tenured);
+        let made = command.args(line.split(' ')).args(more).arg("--dir").arg(self.dir.path()).output();
+        let made = made.with_context(|| format!("cannot run {}", self.tenured.display()))?;
+        ensure!(made.status.success(), "tenured {line}: {}", String::from_utf8_lossy(&made.stderr));
+        Ok(())
+    }
+
+    /// Makes certificates for more users. The policy knows those whose names begin with `node-`.
+    pub(crate) fn add_users(&self, users: &[String]) -> anyhow::Result<()> {
+        users.chunks(1_000).try_for_each(|some| self.run("cert user --cluster bench", some))
+    }
+
+    /// Returns the file with the certificate of the authority.
+    pub(crate) fn authority(&self) -> PathBuf {
+        self.dir.path().join("ca.pem")
+    }
+
+    /// Returns the certificate and the key of a user.
+    pub(crate) fn identity(&self, user: &str) -> [PathBuf; 2] {
+        ["pem", "key"].map(|ending| self.dir.path().join(format!("user-{user}.{ending}")))
+    }
+
+    /// Returns the files with which a user connects.
+    pub(super) fn of_user(&self, user: &str) -> TlsFiles {
+        let [cert, key] = self.identity(user).map(Some);
+        TlsFiles { ca: Some(self.authority()), cert, key }
     }
 
     /// Returns the section `[security]` for a member.
     pub(super) fn section(&self, id: usize) -> String {
         let names = ["ca.pem", &format!("member-{id}.pem"), &format!("member-{id}.key"), "policy.toml"];
-        let [ca, cert, key, policy] = names.map(|name| self.0.path().join(name));
+        let [ca, cert, key, policy] = names.map(|name| self.dir.path().join(name));
         format!(
             "\n[security]\ncluster = \"bench\"\nca = {ca:?}\ncert = {cert:?}\nkey = {key:?}\nclient.policy = {policy:?}\n"
         )

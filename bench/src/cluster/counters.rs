@@ -7,7 +7,7 @@ use anyhow::Context as _;
 use super::{Cluster, Target, http::Metrics};
 use crate::{
     clock::{self, Moment},
-    usage,
+    usage::{self, Switches},
 };
 
 /// The counters of a cluster at one point in time.
@@ -17,6 +17,7 @@ pub(crate) struct Counters {
     generator: Duration,
     members: Vec<Duration>,
     written: u64,
+    switches: Switches,
     syncs: Option<f64>,
     entries: Option<f64>,
 }
@@ -31,6 +32,10 @@ pub(crate) struct Usage {
     pub(crate) generator: Duration,
     /// The bytes written to disk.
     pub(crate) written: u64,
+    /// The times that a thread slept and was woken.
+    pub(crate) wakeups: u64,
+    /// The times that a thread had to give up its core.
+    pub(crate) preemptions: u64,
     /// The fsyncs of the log. `None` if the members do not count them.
     pub(crate) syncs: Option<f64>,
     /// The log entries that were committed, counted once and not for each member.
@@ -79,6 +84,7 @@ impl Cluster {
             generator: usage::cpu(std::process::id())?,
             members,
             written,
+            switches: Switches::of(&pids)?,
             syncs: None,
             entries: None,
         })
@@ -89,7 +95,10 @@ impl Cluster {
         let now = self.processes()?;
         let (syncs, entries) = counted(self).await?;
         let since = |now: Option<f64>, before: Option<f64>| Some(now? - before?);
+        let [wakeups, preemptions] = now.switches.since(&before.switches);
         Ok(Usage {
+            wakeups,
+            preemptions,
             time: before.at.until(now.at),
             members: now.members.iter().zip(&before.members).map(|(now, before)| now.saturating_sub(*before)).collect(),
             generator: now.generator.saturating_sub(before.generator),

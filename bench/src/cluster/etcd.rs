@@ -40,7 +40,13 @@ pub(super) fn members(named: Option<&Path>, dir: &Path) -> anyhow::Result<Vec<Me
         flag("initial-cluster", founding.join(","));
         flag("initial-cluster-state", "new".to_owned());
         let launch = Launch { binary: binary.to_owned(), arguments, log: log_file(dir, id), _ports: ports };
-        Ok(Member { client: address.clone(), http: address, kube: None, launch: Some(launch), child: None })
+        Ok(Member {
+            client: connect::Address { at: address.clone(), tls: None },
+            http: address,
+            kube: None,
+            launch: Some(launch),
+            child: None,
+        })
     };
     (1..).zip(ports).map(member).collect()
 }
@@ -53,6 +59,11 @@ pub(super) async fn status(member: &Member) -> anyhow::Result<Status> {
     let status = ask(member).await?;
     let own = status.header.context("a header")?.member_id;
     Ok(Status { ready: status.leader != 0, leads: status.leader == own, term: status.raft_term })
+}
+
+/// Returns the newest revision that a member knows.
+pub(super) async fn revision(member: &Member) -> anyhow::Result<i64> {
+    Ok(ask(member).await?.header.context("a header")?.revision)
 }
 
 /// Transfers raft leadership from the member at `from` to the next one.

@@ -5,12 +5,14 @@ mod certificates;
 mod counters;
 mod etcd;
 mod http;
+mod system_calls;
 mod tenure;
 
 use std::{
     fmt,
     path::{Path, PathBuf},
     process::{Child, Command},
+    rc::Rc,
     time::Duration,
 };
 
@@ -19,8 +21,12 @@ use clap::ValueEnum;
 use tempfile::TempDir;
 use tenure_launch::ports::Port;
 
-pub(crate) use self::{certificates::Certificates, counters::Usage};
-use crate::{clock, usage};
+pub(crate) use self::{
+    certificates::{Certificates, SERVICE},
+    counters::Usage,
+    system_calls::SystemCalls,
+};
+use crate::{clock, connect::Address, usage};
 
 /// The number of members of a new cluster.
 pub(crate) const MEMBERS: usize = 3;
@@ -43,19 +49,37 @@ impl fmt::Display for Target {
 }
 
 /// The programs of new clusters, and the place for their data.
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub(crate) struct Binaries {
     pub(crate) tenured: Option<PathBuf>,
     pub(crate) etcd: Option<PathBuf>,
     /// The parent of the data folders; `None` for the system's temporary folder.
     pub(crate) dir: Option<PathBuf>,
     /// The certificates of Tenure's replicas. `None`: they speak no TLS.
-    pub(crate) certificates: Option<Certificates>,
+    pub(crate) certificates: Option<Rc<Certificates>>,
     /// True if each replica needs a port for Kubernetes clients. Builds without that API refuse the setting.
     pub(crate) kube: bool,
+    /// More sections for the configuration of each replica.
+    pub(crate) settings: String,
 }
 
 impl Binaries {
+    /// Returns the same with mutual TLS and a policy.
+    pub(crate) fn secured(&self) -> anyhow::Result<Self> {
+        let certificates = match &self.certificates {
+            Some(certificates) => Rc::clone(certificates),
+            None => Rc::new(Certificates::make(self.tenured.as_deref())?),
+        };
+        Ok(Self { certificates: Some(certificates), ..self.clone() })
+    }
+
+    /// Makes a folder for data, which is removed when it is dropped.
+    pub(crate) fn folder(&self) -> anyhow::Result<TempDir> {
+        let mut builder = tempfile::Builder::new();
+        builder.prefix("tenure-bench-");
+        self.dir.as_ref().map_or_else(|| builder.tempdir(), |dir| builder.tempdir_in(dir)).context("no folder for data")
+    }
+
     /// Returns the version that a program prints.
     ///
     /// # Errors
@@ -85,15 +109,17 @@ pub(crate) struct Cluster {
     members: Vec<Member>,
     /// The folder with configurations, data and logs. `None` for a cluster that ran already.
     dir: Option<TempDir>,
+    /// The certificates that the replicas of a new cluster were given.
+    pub(crate) certificates: Option<Rc<Certificates>>,
 }
 
 #[derive(Debug)]
 struct Member {
-    client: String,
+    client: Address,
     /// The address of its metrics.
     http: String,
     /// The address of its Kubernetes API, if it has one.
-    kube: Option<String>,
+    kube: Option<Address>,
     launch: Option<Launch>,
     child: Option<Child>,
 }
@@ -119,31 +145,25 @@ struct Status {
 
 impl Cluster {
     /// Returns a cluster that runs already, by its client addresses.
-    pub(crate) fn running(target: Target, endpoints: &[String]) -> Self {
-        let member = |client: &String| Member {
+    pub(crate) fn running(target: Target, endpoints: &[Address]) -> Self {
+        let member = |client: &Address| Member {
             client: client.clone(),
             http: String::new(),
             kube: None,
             launch: None,
             child: None,
         };
-        Self { target, members: endpoints.iter().map(member).collect(), dir: None }
+        Self { target, members: endpoints.iter().map(member).collect(), dir: None, certificates: None }
     }
 
     /// Starts three new processes with default settings (except addresses and folders), and waits until they are ready.
     pub(crate) async fn start(target: Target, binaries: &Binaries) -> anyhow::Result<Self> {
-        let mut builder = tempfile::Builder::new();
-        builder.prefix("tenure-bench-");
-        let dir = binaries
-            .dir
-            .as_ref()
-            .map_or_else(|| builder.tempdir(), |dir| builder.tempdir_in(dir))
-            .context("no folder for data")?;
+        let dir = binaries.folder()?;
         let members = match target {
             Target::Tenure => tenure::members(binaries, dir.path())?,
             Target::Etcd => etcd::members(binaries.etcd.as_deref(), dir.path())?,
         };
-        let mut cluster = Self { target, members, dir: Some(dir) };
+        let mut cluster = Self { target, members, dir: Some(dir), certificates: binaries.certificates.clone() };
         for at in 0..cluster.members.len() {
             cluster.restart(at)?;
         }
@@ -156,12 +176,12 @@ impl Cluster {
     }
 
     /// Returns the client addresses. In a new cluster, the first one is that of the raft leader at the start.
-    pub(crate) fn endpoints(&self) -> Vec<String> {
+    pub(crate) fn endpoints(&self) -> Vec<Address> {
         self.members.iter().map(|member| member.client.clone()).collect()
     }
 
     /// Returns the addresses for Kubernetes clients, in the order of [`Self::endpoints`].
-    pub(crate) fn kube_endpoints(&self) -> Vec<String> {
+    pub(crate) fn kube_endpoints(&self) -> Vec<Address> {
         self.members.iter().filter_map(|member| member.kube.clone()).collect()
     }
 
@@ -240,6 +260,11 @@ impl Cluster {
             term = term.max(self.status(member).await?.term);
         }
         Ok(Some(term))
+    }
+
+    /// Returns the revision of the first member, which counts the writes. Works for etcd only.
+    pub(crate) async fn revision(&self) -> anyhow::Result<i64> {
+        etcd::revision(&self.members[0]).await
     }
 
     /// Kills a member with `kill -9`.

@@ -30,6 +30,8 @@ pub(super) fn binary(named: Option<&Path>) -> anyhow::Result<PathBuf> {
 pub(super) fn members(binaries: &Binaries, dir: &Path) -> anyhow::Result<Vec<Member>> {
     let binary = binary(binaries.tenured.as_deref())?;
     let ports = ports(4)?;
+    let tls = binaries.certificates.as_ref().map(|all| all.of_user("bench").load()).transpose()?.flatten();
+    let address = |port: &Port| connect::Address { at: port.addr(), tls: tls.clone() };
     let founders: Vec<(u64, String)> = (1..).zip(&ports).map(|(id, ports)| (id, ports[1].addr())).collect();
     let member = |(id, ports): (usize, Vec<Port>)| {
         let (file, kube) = (dir.join(format!("node-{id}.toml")), binaries.kube.then_some(&ports[3]));
@@ -43,9 +45,9 @@ pub(super) fn members(binaries: &Binaries, dir: &Path) -> anyhow::Result<Vec<Mem
             members: &founders,
         };
         let security = binaries.certificates.as_ref().map(|all| all.section(id)).unwrap_or_default();
-        fs::write(&file, format!("{configuration}{security}"))?;
+        fs::write(&file, format!("{configuration}{security}\n{}", binaries.settings))?;
         let arguments = ["serve", "--config", file.to_str().context("a path in UTF-8")?].map(String::from).into();
-        let (client, http, kube) = (ports[0].addr(), ports[2].addr(), kube.map(Port::addr));
+        let (client, http, kube) = (address(&ports[0]), ports[2].addr(), kube.map(address));
         let launch = Launch { binary: binary.clone(), arguments, log: log_file(dir, id), _ports: ports };
         Ok(Member { client, http, kube, launch: Some(launch), child: None })
     };

@@ -10,11 +10,17 @@ use std::{fs, path::PathBuf, time::Duration};
 use anyhow::{Context as _, ensure};
 
 use self::{
-    rows::{Row, Sizes},
+    rows::{Row, Side, Sizes, System},
     table::Line,
 };
 use crate::{
-    clock, cluster::Target, cluster_factory::ClusterFactory, load::Plan, report::Figure, scenario::Case, usage,
+    clock,
+    cluster::{Binaries, Cluster},
+    cluster_factory::ClusterFactory,
+    load::Plan,
+    report::Figure,
+    scenario::Case,
+    usage,
 };
 
 /// The command `compare`.
@@ -29,6 +35,15 @@ pub(crate) struct Compare {
     /// Load Tenure for this many minutes at the end, and count elections; the goal needs 30.
     #[arg(long, default_value_t = 0, value_name = "N")]
     soak_minutes: u64,
+    /// Number of times to measure the groups renew, pair and contend. The others are measured twice, or --rounds times.
+    #[arg(long, default_value_t = 7, value_parser = clap::value_parser!(u32).range(1..=100))]
+    pairs: u32,
+    /// An earlier tenured, with which the rate of renewals is compared.
+    #[arg(long, value_name = "FILE")]
+    earlier_tenured_bin: Option<PathBuf>,
+    /// Acquire and release for this many minutes; the goal needs 10 [default: 10 if --rows names endurance, or none].
+    #[arg(long, value_name = "N", value_parser = clap::value_parser!(u64).range(1..=1_440))]
+    endurance_minutes: Option<u64>,
     /// Folder for the tables (JSON and Markdown) and the plots.
     #[arg(long, default_value = "target/tenure-bench", value_name = "DIR")]
     out: PathBuf,
@@ -36,18 +51,22 @@ pub(crate) struct Compare {
 
 /// The result of one measurement.
 #[derive(Debug)]
-pub(crate) struct Measured {
-    pub(crate) case: Case,
-    pub(crate) figure: Figure,
+struct Measured {
+    side: Side,
+    /// The number of the round, by which results are paired. `None` for a measurement that belongs to no row.
+    round: Option<u32>,
+    figure: Figure,
 }
 
 /// A measurement that failed. The others continue, and the rows of this one say that it failed.
 #[derive(Debug)]
 struct Failed {
-    case: Case,
-    target: Target,
+    side: Side,
     error: String,
 }
+
+/// The systems that this run can start.
+type Systems = [(System, Binaries)];
 
 /// All results so far, in the order of the measurements.
 #[derive(Debug, Default)]
@@ -57,51 +76,95 @@ struct Results {
 }
 
 impl Results {
-    async fn add(&mut self, case: &Case, target: Target, plan: Plan, factory: &ClusterFactory, when: &str) {
-        let one = one(case, target, plan, factory, when).await.and_then(|one| check(case, &one.figure).map(|()| one));
-        match one {
-            Ok(one) => self.measured.push(one),
+    /// Measures a side, unless this run does not have its system.
+    async fn add(&mut self, side: Side, round: Option<u32>, plan: Plan, systems: &Systems) {
+        let Some((_, binaries)) = systems.iter().find(|(system, _)| *system == side.system) else { return };
+        let when = round.map_or_else(|| "beside the rows".to_owned(), |round| format!("round {round}"));
+        eprintln!("{when}, {}: {}", side.system.name(), side.case.what(side.system.target()));
+        match one(&side, plan, binaries).await {
+            Ok(figure) => self.measured.push(Measured { side, round, figure }),
             Err(error) => {
                 let error = format!("{error:#}");
                 eprintln!("  FAILED: {error}");
-                self.failed.push(Failed { case: case.clone(), target, error });
+                self.failed.push(Failed { side, error });
             }
         }
     }
 }
 
 impl Compare {
-    /// Measures everything and writes the report. `seconds` is the length of each load. At least two rounds are
-    /// measured, except with `--quick`.
-    pub(crate) async fn run(&self, factory: &ClusterFactory, seconds: u64, rounds: u32) -> anyhow::Result<()> {
-        let begun = clock::now();
-        let sizes = if self.quick { Sizes::QUICK } else { Sizes::FULL };
-        let wanted = |group: &str| self.rows.is_empty() || self.rows.iter().any(|name| name == group);
-        let rows: Vec<Row> = rows::all(&sizes).into_iter().filter(|row| wanted(row.group)).collect();
-        let mut targets = vec![Target::Tenure];
-        match &factory.binaries.etcd {
-            Some(_) => targets.push(Target::Etcd),
-            None => eprintln!("no --etcd-bin: only Tenure is measured, and nothing is compared"),
+    fn wants(&self, group: &str) -> bool {
+        self.rows.is_empty() || self.rows.iter().any(|name| name == group)
+    }
+
+    fn sizes(&self) -> Sizes {
+        let mut sizes = if self.quick { Sizes::QUICK } else { Sizes::FULL };
+        let named = self.rows.iter().any(|name| name == "endurance") && !self.quick;
+        if let Some(minutes) = self.endurance_minutes.or(named.then_some(10)) {
+            sizes.endurance = Some(Duration::from_secs(minutes * 60));
         }
-        let setting = Setting::new(&targets, factory, seconds)?;
+        sizes
+    }
+
+    fn systems(&self, binaries: &Binaries) -> anyhow::Result<Vec<(System, Binaries)>> {
+        let mut systems = vec![(System::Tenure, binaries.clone())];
+        match &binaries.etcd {
+            Some(_) => systems.push((System::Etcd, binaries.clone())),
+            None => eprintln!("no --etcd-bin: only Tenure is measured, and nothing is compared with etcd"),
+        }
+        if let Some(earlier) = &self.earlier_tenured_bin {
+            ensure!(earlier.is_file(), "--earlier-tenured-bin: {} does not exist", earlier.display());
+            systems.push((System::Earlier, Binaries { tenured: Some(earlier.clone()), ..binaries.clone() }));
+        }
+        // With --secure, nothing plain is there to compare it with.
+        if binaries.certificates.is_none() && self.wants("renew") {
+            systems.push((System::Secured, binaries.secured()?));
+        }
+        Ok(systems)
+    }
+
+    /// Returns the number of times that a group is measured.
+    fn rounds(&self, group: &str, rounds: u32) -> u32 {
+        match group {
+            _ if self.quick => 1,
+            "endurance" => 1,
+            _ if rows::PAIRED.contains(&group) => rounds.max(self.pairs),
+            _ => rounds.max(2),
+        }
+    }
+
+    /// Measures everything and writes the report. `seconds` is the length of each load.
+    pub(crate) async fn run(&self, factory: &ClusterFactory, seconds: u64, rounds: u32) -> anyhow::Result<()> {
+        let (begun, sizes, systems) = (clock::now(), self.sizes(), self.systems(&factory.binaries)?);
+        // Without etcd, a row still shows the value of Tenure.
+        let is_there = |side: &Side| side.system == System::Etcd || systems.iter().any(|(is, _)| *is == side.system);
+        let mut rows = rows::all(&sizes);
+        rows.retain(|row| self.wants(row.group) && row.sides().all(is_there));
+        let setting = Setting::new(&systems, &factory.binaries, seconds)?;
         eprintln!("{}", setting.line());
-        let plan = match self.quick {
-            true => Plan { warm_up: Duration::from_millis(200), time: Duration::from_millis(500), rate: None },
-            false => Plan { warm_up: Duration::from_secs(1), time: Duration::from_secs(seconds), rate: None },
+        let (warm_up, time) = match self.quick {
+            true => (Duration::from_millis(200), Duration::from_millis(500)),
+            false => (Duration::from_secs(1), Duration::from_secs(seconds)),
         };
-        let rounds = if self.quick { 1 } else { rounds.max(2) };
-        let mut results = Results::default();
-        measure(&mut results, &rows, &targets, rounds, plan, factory).await;
-        if wanted("plots") {
-            for target in &targets {
-                for case in plots::cases(&sizes, *target) {
-                    results.add(&case, *target, plan, factory, "for the plots").await;
+        let (plan, mut results) = (Plan { warm_up, time, rate: None, count_system_calls: false }, Results::default());
+        // One group comes after the other, so that compared results are close in time.
+        for group in rows.chunk_by(|one, next| one.group == next.group) {
+            for round in 1..=self.rounds(group[0].group, rounds) {
+                for side in in_order(group, round) {
+                    results.add(side, Some(round), plan, &systems).await;
+                }
+            }
+        }
+        if self.wants("plots") {
+            for system in [System::Tenure, System::Etcd] {
+                for case in plots::cases(&sizes, system.target()) {
+                    results.add(Side { system, case }, None, plan, &systems).await;
                 }
             }
         }
         if self.soak_minutes > 0 {
             let (case, plan) = (rows::soak(), Plan { time: Duration::from_secs(self.soak_minutes * 60), ..plan });
-            results.add(&case, Target::Tenure, plan, factory, "soak").await;
+            results.add(Side { system: System::Tenure, case }, None, plan, &systems).await;
         }
         let Results { measured, failed } = results;
         let mut lines: Vec<Line> = rows.iter().map(|row| Line::new(row, &measured, &failed, self.quick)).collect();
@@ -119,8 +182,8 @@ impl Compare {
             "\n{count} measurements in {took} s; compare.json, compare.md and plots are in {}",
             self.out.display()
         );
-        for Failed { case, target, error } in &failed {
-            eprintln!("FAILED: {target}: {}: {error}", case.what(*target));
+        for Failed { side: Side { system, case }, error } in &failed {
+            eprintln!("FAILED: {}: {}: {error}", system.name(), case.what(system.target()));
         }
         ensure!(failed.is_empty(), "{} of {} measurements failed", failed.len(), failed.len() + count);
         Ok(())
@@ -137,9 +200,10 @@ pub(crate) struct Setting {
 }
 
 impl Setting {
-    fn new(targets: &[Target], factory: &ClusterFactory, seconds: u64) -> anyhow::Result<Self> {
-        let versions = targets.iter().map(|target| factory.binaries.version(*target)).collect::<anyhow::Result<_>>()?;
-        let file_system = factory.binaries.file_system();
+    fn new(systems: &Systems, binaries: &Binaries, seconds: u64) -> anyhow::Result<Self> {
+        let named = systems.iter().filter(|(system, _)| *system != System::Secured);
+        let versions = named.map(|(system, its)| its.version(system.target())).collect::<anyhow::Result<_>>()?;
+        let file_system = binaries.file_system();
         if file_system.contains("memory") {
             eprintln!("the data will be in memory, where fsync costs nothing: set --data-dir to a folder on a disk");
         }
@@ -151,47 +215,27 @@ impl Setting {
     }
 }
 
-/// Measures one group of rows after the other, so that compared results are close in time. Within a group, the targets
-/// take turns.
-async fn measure(
-    results: &mut Results,
-    rows: &[Row],
-    targets: &[Target],
-    rounds: u32,
-    plan: Plan,
-    factory: &ClusterFactory,
-) {
-    let mut groups: Vec<&str> = rows.iter().map(|row| row.group).collect();
-    groups.dedup();
-    for group in groups {
-        for round in 1..=rounds {
-            for target in targets {
-                let mut cases: Vec<&Case> = Vec::new();
-                for case in rows.iter().filter(|row| row.group == group).flat_map(|row| row.cases(*target)) {
-                    if !cases.contains(&case) {
-                        cases.push(case);
-                    }
-                }
-                for case in cases {
-                    results.add(case, *target, plan, factory, &format!("round {round} of {rounds}")).await;
-                }
-            }
+/// Returns the measurements of a group for one round. Every second round has them in reverse, so that a machine that
+/// becomes faster or slower favours no side.
+fn in_order(group: &[Row], round: u32) -> Vec<Side> {
+    let mut sides = Vec::new();
+    for side in group.iter().flat_map(Row::sides) {
+        if !sides.contains(side) {
+            sides.push(side.clone());
         }
     }
+    if round.is_multiple_of(2) {
+        sides.reverse();
+    }
+    sides
 }
 
-async fn one(
-    case: &Case,
-    target: Target,
-    plan: Plan,
-    factory: &ClusterFactory,
-    when: &str,
-) -> anyhow::Result<Measured> {
-    eprintln!("{when}, {target}: {}", case.what(target));
-    let mut cluster = factory.new_cluster(target).await?;
-    let figure = case.run(&mut cluster, plan).await.with_context(|| format!("{target}: {}", case.what(target)))?;
+async fn one(Side { system, case }: &Side, plan: Plan, binaries: &Binaries) -> anyhow::Result<Figure> {
+    let mut cluster = Cluster::start(system.target(), &case.needs(binaries)?).await?;
+    let figure = case.run(&mut cluster, plan).await?;
     eprintln!("  {}", figure.line());
-    Ok(Measured { case: case.clone(), figure })
+    check(case, &figure)?;
+    Ok(figure)
 }
 
 /// Checks that a result has as many measurements as it must have at any speed.

@@ -2,7 +2,7 @@
 
 use super::{
     Measured,
-    rows::{CONNECTIONS, Sizes},
+    rows::{CONNECTIONS, Sizes, System},
 };
 use crate::{
     cluster::Target,
@@ -73,7 +73,7 @@ pub(super) fn all(sizes: &Sizes, measured: &[Measured]) -> Vec<(&'static str, Pl
             },
         ));
     }
-    let million = measured.iter().find(|one| matches!(one.case, Case::Million(_)));
+    let million = measured.iter().find(|one| matches!(one.side.case, Case::Million(_)));
     if let Some(figure) = million.map(|one| &one.figure) {
         let counts = figure.list("table_leases");
         let points = |name| counts.iter().copied().zip(figure.list(name).iter().copied()).collect();
@@ -98,10 +98,11 @@ fn by_streams(sizes: &Sizes, measured: &[Measured], value: &str) -> Vec<Line> {
     let all = [Target::Tenure, Target::Etcd].into_iter().flat_map(kinds);
     let line = |kind: Kind| {
         let of = |streams: usize| {
-            let found = measured
-                .iter()
-                .rev()
-                .find(|one| one.figure.target == kind.target() && one.case == kind.case(streams))?;
+            let found = measured.iter().rev().find(|one| {
+                matches!(one.side.system, System::Tenure | System::Etcd)
+                    && one.figure.target == kind.target()
+                    && one.side.case == kind.case(streams)
+            })?;
             Some((streams as f64, found.figure.value(value)?))
         };
         Line { name: kind.name().to_owned(), points: sizes.curve.iter().filter_map(|streams| of(*streams)).collect() }
@@ -114,7 +115,7 @@ fn failovers(measured: &[Measured]) -> Vec<Line> {
     let mut lines = Vec::new();
     for target in [Target::Tenure, Target::Etcd] {
         let Some(found) =
-            measured.iter().find(|one| one.figure.target == target && matches!(one.case, Case::Failover { .. }))
+            measured.iter().find(|one| one.figure.target == target && matches!(one.side.case, Case::Failover { .. }))
         else {
             continue;
         };

@@ -1,18 +1,34 @@
-//! The goals as rows of a table. Each row names a measurement of Tenure and of etcd, the value to compare, and the
+//! The goals as rows of a table. Each row names a measurement of Tenure and one beside it, the value to compare, and the
 //! goal.
 
 use std::time::Duration;
 
 use crate::{
     cluster::Target,
+    report::Goal,
     scenario::{Case, Fanout, Size},
 };
 
 /// The names of the groups of rows that are measured together. The last group has plots instead of rows.
-pub(super) const GROUPS: [&str; 13] = [
-    "renew", "batch", "pair", "contend", "failover", "transfer", "storm", "expiry", "mass", "million", "watch",
-    "reads", "plots",
+pub(super) const GROUPS: [&str; 15] = [
+    "renew",
+    "batch",
+    "pair",
+    "contend",
+    "failover",
+    "transfer",
+    "storm",
+    "expiry",
+    "mass",
+    "million",
+    "watch",
+    "reads",
+    "reconnect",
+    "endurance",
+    "plots",
 ];
+/// The groups whose measurements are so short that they are made in many pairs.
+pub(super) const PAIRED: [&str; 3] = ["renew", "pair", "contend"];
 
 /// The size of each measurement.
 #[derive(Clone, Copy, Debug)]
@@ -28,6 +44,10 @@ pub(super) struct Sizes {
     million: Size,
     fanout: Fanout,
     reads: usize,
+    /// The number of clients that reconnect, and the duration of their leases.
+    reconnect: (usize, Duration),
+    /// The length of the long load of acquires and releases. `None` leaves it out.
+    pub(super) endurance: Option<Duration>,
     /// The numbers of streams in the plots.
     pub(super) curve: &'static [usize],
 }
@@ -50,6 +70,8 @@ impl Sizes {
         },
         fanout: Fanout { watchers: 10_000, of_everything: 0, rate: 1_000 },
         reads: 100_000,
+        reconnect: (10_000, Duration::from_secs(10)),
+        endurance: None,
         curve: &[1, 4, 16, 64, 256, 1024],
     };
     /// The sizes of `--quick`.
@@ -70,6 +92,8 @@ impl Sizes {
         },
         fanout: Fanout { watchers: 100, of_everything: 2, rate: 100 },
         reads: 500,
+        reconnect: (6, Duration::from_secs(3)),
+        endurance: Some(Duration::from_millis(500)),
         curve: &[1, 8],
     };
 }
@@ -81,22 +105,37 @@ pub(super) enum Summary {
     Max,
 }
 
-/// The goal for the value of Tenure, by itself or in relation to that of etcd.
+/// What a measurement runs on.
 #[derive(Clone, Copy, Debug, PartialEq)]
-pub(super) enum Goal {
-    RatioAtLeast(f64),
-    RatioAtMost(f64),
-    AtLeast(f64),
-    AtMost(f64),
-    /// The row has no goal and is for information.
-    None,
+pub(super) enum System {
+    Tenure,
+    /// Tenure with mutual TLS and a policy.
+    Secured,
+    /// An earlier build of Tenure.
+    Earlier,
+    Etcd,
 }
 
-/// A value of a measurement of one target.
-#[derive(Clone, Debug)]
+impl System {
+    pub(super) fn target(self) -> Target {
+        if self == Self::Etcd { Target::Etcd } else { Target::Tenure }
+    }
+
+    pub(super) fn name(self) -> &'static str {
+        match self {
+            Self::Tenure => "tenure",
+            Self::Secured => "tenure with TLS",
+            Self::Earlier => "earlier tenure",
+            Self::Etcd => "etcd",
+        }
+    }
+}
+
+/// A measurement of one system.
+#[derive(Clone, Debug, PartialEq)]
 pub(super) struct Side {
+    pub(super) system: System,
     pub(super) case: Case,
-    pub(super) value: &'static str,
 }
 
 /// A row of the table.
@@ -105,22 +144,18 @@ pub(super) struct Row {
     pub(super) group: &'static str,
     pub(super) title: String,
     pub(super) unit: &'static str,
+    /// The name of the value in the results of both sides.
+    pub(super) value: &'static str,
     pub(super) tenure: Side,
-    pub(super) etcd: Option<Side>,
+    /// What Tenure is compared with, which is etcd in most rows.
+    pub(super) beside: Option<Side>,
     pub(super) summary: Summary,
     pub(super) goal: Goal,
 }
 
 impl Row {
-    pub(super) fn side(&self, target: Target) -> Option<&Side> {
-        match target {
-            Target::Tenure => Some(&self.tenure),
-            Target::Etcd => self.etcd.as_ref(),
-        }
-    }
-
-    pub(super) fn cases(&self, target: Target) -> impl Iterator<Item = &Case> {
-        self.side(target).into_iter().map(|side| &side.case)
+    pub(super) fn sides(&self) -> impl Iterator<Item = &Side> {
+        self.beside.iter().chain([&self.tenure])
     }
 }
 
@@ -134,6 +169,8 @@ pub(super) fn all(sizes: &Sizes) -> Vec<Row> {
     rows.extend(ends(sizes));
     rows.extend(many(sizes));
     rows.extend(readers(sizes));
+    rows.extend(reconnections(sizes));
+    rows.extend(sizes.endurance.map(|time| endurance(sizes, time)).unwrap_or_default());
     rows
 }
 
@@ -150,8 +187,9 @@ fn row(
     etcd: Option<Case>,
     goal: Goal,
 ) -> Row {
-    let side = |case| Side { case, value };
-    Row { group, title, unit, tenure: side(case), etcd: etcd.map(side), summary: Summary::Median, goal }
+    let (tenure, beside) =
+        (Side { system: System::Tenure, case }, etcd.map(|case| Side { system: System::Etcd, case }));
+    Row { group, title, unit, value, tenure, beside, summary: Summary::Median, goal }
 }
 
 const RATE: (&str, &str) = ("/s", "per_second");
@@ -163,8 +201,16 @@ fn renewals(sizes: &Sizes) -> Vec<Row> {
     let batch = |leases| Case::Renew { streams: batchers, connections: CONNECTIONS, leases };
     let keep_alive = Case::KeepAlive { streams, connections: CONNECTIONS };
     let one = format!("durable renewal, one lease a message, {streams} streams");
+    let on = |system| Side { system, case: renew(1) };
+    let of_two = |title: &str, tenure, beside, ratio| Row {
+        tenure: on(tenure),
+        beside: Some(on(beside)),
+        ..row("renew", title.to_owned(), RATE, renew(1), None, Goal::RatioAtLeast(ratio))
+    };
     vec![
-        row("renew", format!("{one}, beside compare + put"), RATE, renew(1), Some(renew(1)), Goal::RatioAtLeast(7.0)),
+        row("renew", format!("{one}, beside compare + put"), RATE, renew(1), Some(renew(1)), Goal::RatioAtLeast(8.0)),
+        of_two("the same, beside an earlier tenured", System::Tenure, System::Earlier, 1.1),
+        of_two("the same with mutual TLS and a policy, beside plain", System::Secured, System::Tenure, 0.9),
         row(
             "renew",
             format!("{one}, beside LeaseKeepAlive (not durable)"),
@@ -179,7 +225,7 @@ fn renewals(sizes: &Sizes) -> Vec<Row> {
             CPU,
             renew(1),
             Some(renew(1)),
-            Goal::RatioAtMost(0.1),
+            Goal::RatioAtMost(0.11),
         ),
         row(
             "batch",
@@ -215,16 +261,16 @@ fn holds(sizes: &Sizes) -> Vec<Row> {
             ("ms", "p50_ms"),
             one,
             one_etcd,
-            Goal::RatioAtMost(0.45),
+            Goal::RatioAtMost(0.5),
         ),
-        row("pair", format!("acquire + release, {clients} clients"), RATE, many, many_etcd, Goal::RatioAtLeast(5.0)),
+        row("pair", format!("acquire + release, {clients} clients"), RATE, many, many_etcd, Goal::RatioAtLeast(4.0)),
         row(
             "contend",
             format!("contended hand-over, {waiters} waiters"),
             RATE,
             hand,
             hand_etcd.clone(),
-            Goal::RatioAtLeast(20.0),
+            Goal::RatioAtLeast(3.0),
         ),
         row("contend", unclaimed, RATE, contend(false), hand_etcd, Goal::None),
     ]
@@ -241,7 +287,7 @@ fn failovers(sizes: &Sizes) -> Vec<Row> {
     vec![
         gap("kill -9 of the raft leader: time without a write, median", "p50_ms", Goal::RatioAtMost(0.45)),
         Row { summary: Summary::Max, ..gap("the same, worst", "max_ms", Goal::RatioAtMost(0.6)) },
-        planned("planned transfer: time without a write, median", "p50_ms", Goal::AtMost(30.0)),
+        planned("planned transfer: time without a write, median", "p50_ms", Goal::RatioAtMost(1.0)),
         Row { summary: Summary::Max, ..planned("the same, worst", "max_ms", Goal::None) },
     ]
 }
@@ -310,5 +356,28 @@ fn readers(sizes: &Sizes) -> Vec<Row> {
         row("watch", kept, ("×", "renewals_kept"), watch.clone(), Some(watch), Goal::AtLeast(0.8)),
         row("reads", get, RATE, reads.clone(), Some(reads.clone()), Goal::None),
         row("reads", list, ("ms", "list_p50_ms"), reads.clone(), Some(reads), Goal::None),
+    ]
+}
+
+fn reconnections(sizes: &Sizes) -> Vec<Row> {
+    let (clients, lease) = sizes.reconnect;
+    let of = |title: String, value, goal| Row {
+        summary: Summary::Max,
+        ..row("reconnect", title, value, Case::Reconnect { clients, lease }, None, goal)
+    };
+    let lost = format!("kill -9 of the raft leader under {clients} TLS clients: leases of {lease:?} that are lost");
+    vec![
+        of(lost, ("", "lost"), Goal::AtMost(0.0)),
+        of("time until the last of them has renewed again".to_owned(), ("ms", "max_ms"), Goal::None),
+    ]
+}
+
+fn endurance(sizes: &Sizes, time: Duration) -> Vec<Row> {
+    let case = Case::Endurance { clients: sizes.clients, connections: CONNECTIONS, time };
+    let of = |title: &str, value, goal| row("endurance", title.to_owned(), value, case.clone(), None, goal);
+    vec![
+        of(&format!("acquire + release for {time:?}, {} clients", sizes.clients), RATE, Goal::None),
+        of("refusals in that time", ("", "refusals"), Goal::AtMost(0.0)),
+        of("largest growth of a replica's memory in the second half", ("MiB", "rss_growth_mib"), Goal::AtMost(20.0)),
     ]
 }

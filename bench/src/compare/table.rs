@@ -4,9 +4,9 @@ use serde_json::{Value, json};
 
 use super::{
     Failed, Measured, Setting,
-    rows::{Goal, Row, Summary},
+    rows::{Row, Side, Summary, System},
 };
-use crate::cluster::Target;
+use crate::report::{Goal, Spread, columns, with_unit};
 
 /// A row with its values.
 #[derive(Debug)]
@@ -14,42 +14,44 @@ pub(super) struct Line {
     title: String,
     unit: &'static str,
     tenure: Option<f64>,
-    etcd: Option<f64>,
+    /// What Tenure is compared with, and its value.
+    beside: Option<(System, f64)>,
+    /// The ratios of the pairs of measurements.
+    ratio: Option<Spread>,
     goal: Goal,
     verdict: String,
 }
 
 impl Line {
     pub(super) fn new(row: &Row, measured: &[Measured], failed: &[Failed], quick: bool) -> Self {
-        let value = |target| {
-            let side = row.side(target)?;
-            let of = measured.iter().filter(|one| one.figure.target == target && one.case == side.case);
-            summary(of.filter_map(|one| one.figure.value(side.value)).collect(), row.summary)
+        let values = |side: &Side| -> Vec<(u32, f64)> {
+            let of = measured.iter().filter(|one| one.side == *side);
+            of.filter_map(|one| Some((one.round?, one.figure.value(row.value)?))).collect()
         };
-        let (tenure, etcd) = (value(Target::Tenure), value(Target::Etcd));
-        let of_row = |one: &&Failed| row.side(one.target).is_some_and(|side| side.case == one.case);
-        let verdict = match failed.iter().find(of_row) {
-            Some(failed) => format!("FAILED on {}", failed.target),
+        let (ours, theirs) = (values(&row.tenure), row.beside.as_ref().map(values).unwrap_or_default());
+        let (tenure, ratio) = (summary(&ours, row.summary), ratio(&ours, &theirs, row.summary));
+        let beside = row.beside.as_ref().map(|side| side.system).zip(summary(&theirs, row.summary));
+        let verdict = match failed.iter().find(|one| row.sides().any(|side| *side == one.side)) {
+            Some(failed) => format!("FAILED on {}", failed.side.system.name()),
             None if quick => "not judged".to_owned(),
-            None => verdict(row.goal, tenure, etcd),
+            None => row.goal.verdict(tenure, ratio.map(|ratio| ratio.median)),
         };
-        Self { title: row.title.clone(), unit: row.unit, tenure, etcd, goal: row.goal, verdict }
+        Self { title: row.title.clone(), unit: row.unit, tenure, beside, ratio, goal: row.goal, verdict }
     }
 
     /// Returns the row with the unplanned elections of all measurements that did not kill a member or transfer
     /// leadership.
     pub(super) fn elections(measured: &[Measured]) -> Self {
-        let sum = |target, name| {
-            let of =
-                measured.iter().filter(|one| one.figure.target == target && one.figure.value("elections").is_some());
+        let sum = |systems: &[System], name| {
+            let of = measured
+                .iter()
+                .filter(|one| systems.contains(&one.side.system) && one.figure.value("elections").is_some());
             let values: Vec<f64> = of.filter_map(|one| one.figure.value(name)).collect();
             (!values.is_empty()).then(|| values.iter().sum::<f64>())
         };
-        let (tenure, etcd, minutes) = (
-            sum(Target::Tenure, "elections"),
-            sum(Target::Etcd, "elections"),
-            sum(Target::Tenure, "seconds").unwrap_or(0.0) / 60.0,
-        );
+        let ours = [System::Tenure, System::Secured];
+        let (tenure, etcd, minutes) =
+            (sum(&ours, "elections"), sum(&[System::Etcd], "elections"), sum(&ours, "seconds").unwrap_or(0.0) / 60.0);
         let verdict = match tenure {
             Some(elections) if elections > 0.0 => format!("{elections:.0} too many"),
             Some(_) if minutes >= ENOUGH_MINUTES => "PASS".to_owned(),
@@ -57,22 +59,18 @@ impl Line {
             None => "not measured".to_owned(),
         };
         let title = format!("unplanned elections in {minutes:.1} minutes under load");
-        Self { title, unit: "", tenure, etcd, goal: Goal::AtMost(0.0), verdict }
-    }
-
-    fn ratio(&self) -> Option<f64> {
-        Some(self.tenure? / self.etcd.filter(|etcd| *etcd > 0.0)?)
+        let beside = etcd.map(|etcd| (System::Etcd, etcd));
+        Self { title, unit: "", tenure, beside, ratio: None, goal: Goal::AtMost(0.0), verdict }
     }
 
     fn cells(&self) -> [String; 6] {
         let value = |value: Option<f64>| value.map_or_else(|| "–".to_owned(), |value| with_unit(value, self.unit));
-        let ratio = self.ratio().map_or_else(|| "–".to_owned(), |ratio| format!("{}×", number(ratio)));
         [
             self.title.clone(),
             value(self.tenure),
-            value(self.etcd),
-            ratio,
-            goal(self.goal, self.unit),
+            value(self.beside.map(|(_, value)| value)),
+            self.ratio.map_or_else(|| "–".to_owned(), Spread::as_ratio),
+            self.goal.text(self.unit),
             self.verdict.clone(),
         ]
     }
@@ -81,90 +79,27 @@ impl Line {
 /// The minutes of load that the verdict about elections needs.
 const ENOUGH_MINUTES: f64 = 30.0;
 
-fn summary(mut values: Vec<f64>, how: Summary) -> Option<f64> {
-    values.sort_unstable_by(f64::total_cmp);
-    match (how, values.len()) {
-        (_, 0) => None,
-        (Summary::Max, _) => values.last().copied(),
-        (Summary::Median, n) => Some(f64::midpoint(values[(n - 1) / 2], values[n / 2])),
+/// Makes one value of those of the rounds.
+fn summary(rounds: &[(u32, f64)], how: Summary) -> Option<f64> {
+    let spread = Spread::of(rounds.iter().map(|(_, value)| *value))?;
+    Some(if how == Summary::Max { spread.max } else { spread.median })
+}
+
+/// Compares the values of the same rounds. Worst cases are compared as wholes.
+fn ratio(ours: &[(u32, f64)], theirs: &[(u32, f64)], how: Summary) -> Option<Spread> {
+    let paired = |(round, value): &(u32, f64)| Some((*value, theirs.iter().find(|(other, _)| other == round)?.1));
+    match how {
+        Summary::Median => Spread::of_ratios(ours.iter().filter_map(paired)),
+        Summary::Max => Spread::of_ratios(summary(ours, how).zip(summary(theirs, how))),
     }
 }
 
-fn verdict(goal: Goal, tenure: Option<f64>, etcd: Option<f64>) -> String {
-    let (Some(tenure), ratio) = (tenure, tenure.zip(etcd).map(|(tenure, etcd)| tenure / etcd)) else {
-        return "not measured".to_owned();
-    };
-    let short = |missing: f64| format!("short by {:.0} %", missing * 100.0);
-    let at_least = |value: f64, goal: f64| if value >= goal { "PASS".to_owned() } else { short(1.0 - value / goal) };
-    let at_most = |value: f64, goal: f64| {
-        if value <= goal { "PASS".to_owned() } else { format!("over by {:.0} %", (value / goal - 1.0) * 100.0) }
-    };
-    match (goal, ratio) {
-        (Goal::None, _) => "for information".to_owned(),
-        (Goal::AtLeast(goal), _) => at_least(tenure, goal),
-        (Goal::AtMost(goal), _) => at_most(tenure, goal),
-        (Goal::RatioAtLeast(goal), Some(ratio)) => at_least(ratio, goal),
-        (Goal::RatioAtMost(goal), Some(ratio)) => at_most(ratio, goal),
-        (Goal::RatioAtLeast(_) | Goal::RatioAtMost(_), None) => "not compared".to_owned(),
-    }
-}
-
-fn goal(goal: Goal, unit: &str) -> String {
-    match goal {
-        Goal::RatioAtLeast(ratio) => format!("≥ {}×", number(ratio)),
-        Goal::RatioAtMost(ratio) => format!("≤ {}×", number(ratio)),
-        Goal::AtLeast(value) => format!("≥ {}", with_unit(value, unit)),
-        Goal::AtMost(value) => format!("≤ {}", with_unit(value, unit)),
-        Goal::None => "–".to_owned(),
-    }
-}
-
-fn with_unit(value: f64, unit: &str) -> String {
-    match unit {
-        "" => format!("{value:.0}"),
-        "/s" | "×" => format!("{}{unit}", number(value)),
-        _ => format!("{} {unit}", number(value)),
-    }
-}
-
-/// Formats a number with about three digits, and with commas between thousands.
-fn number(value: f64) -> String {
-    if value < 10.0 {
-        return format!("{value:.2}");
-    }
-    if value < 100.0 {
-        return format!("{value:.1}");
-    }
-    let digits = format!("{value:.0}");
-    let mut out = String::new();
-    for (at, digit) in digits.chars().enumerate() {
-        if at > 0 && (digits.len() - at).is_multiple_of(3) {
-            out.push(',');
-        }
-        out.push(digit);
-    }
-    out
-}
-
-const HEAD: [&str; 6] = ["what", "Tenure", "etcd", "ratio", "goal", "verdict"];
+const HEAD: [&str; 6] = ["what", "Tenure", "etcd, or as named", "ratio", "goal", "verdict"];
 
 pub(super) fn text(lines: &[Line]) -> String {
     let mut rows = vec![HEAD.map(str::to_owned)];
     rows.extend(lines.iter().map(Line::cells));
-    let width = |column: usize| rows.iter().map(|row| row[column].chars().count()).max().unwrap_or(0);
-    let widths: [usize; 6] = std::array::from_fn(width);
-    let mut out = String::new();
-    for row in rows {
-        let cells: Vec<String> = (0..6)
-            .map(|at| match at {
-                0 | 5 => format!("{:<width$}", row[at], width = widths[at]),
-                _ => format!("{:>width$}", row[at], width = widths[at]),
-            })
-            .collect();
-        out.push_str(cells.join("  ").trim_end());
-        out.push('\n');
-    }
-    out
+    columns(&rows)
 }
 
 pub(super) fn markdown(lines: &[Line], setting: &Setting) -> String {
@@ -179,11 +114,25 @@ pub(super) fn json(lines: &[Line], measured: &[Measured], setting: &Setting) -> 
     let rows: Vec<Value> = lines
         .iter()
         .map(|line| {
-            let (ratio, goal) = (line.ratio(), goal(line.goal, line.unit));
-            json!({ "what": line.title, "unit": line.unit, "tenure": line.tenure, "etcd": line.etcd, "ratio": ratio, "goal": goal, "verdict": line.verdict })
+            json!({
+                "what": line.title,
+                "unit": line.unit,
+                "tenure": line.tenure,
+                "etcd": line.beside.filter(|(system, _)| *system == System::Etcd).map(|(_, value)| value),
+                "beside": line.beside.map(|(system, value)| json!({ "system": system.name(), "value": value })),
+                "ratio": line.ratio.map(|ratio| ratio.median),
+                "ratio_range": line.ratio.map(|ratio| [ratio.min, ratio.max]),
+                "goal": line.goal.text(line.unit),
+                "verdict": line.verdict,
+            })
         })
         .collect();
-    let figures: Vec<Value> = measured.iter().map(|one| one.figure.json()).collect();
+    let figure = |one: &Measured| {
+        let mut figure = one.figure.json();
+        (figure["system"], figure["round"]) = (json!(one.side.system.name()), json!(one.round));
+        figure
+    };
+    let figures: Vec<Value> = measured.iter().map(figure).collect();
     json!({
         "machine": setting.machine,
         "file_system": setting.file_system,
@@ -199,23 +148,12 @@ mod tests {
     use super::*;
 
     #[test]
-    fn verdicts_say_how_much_is_missing() {
-        let both = (Some(30.0), Some(10.0));
-        let of = |goal| verdict(goal, both.0, both.1);
-        assert_eq!(of(Goal::RatioAtLeast(3.0)), "PASS");
-        assert_eq!(of(Goal::RatioAtLeast(4.0)), "short by 25 %");
-        assert_eq!(of(Goal::RatioAtMost(2.0)), "over by 50 %");
-        assert_eq!(of(Goal::AtMost(30.0)), "PASS");
-        assert_eq!(of(Goal::AtLeast(40.0)), "short by 25 %");
-        assert_eq!(verdict(Goal::RatioAtLeast(1.0), Some(1.0), None), "not compared");
-        assert_eq!(verdict(Goal::AtLeast(1.0), None, None), "not measured");
-    }
-
-    #[test]
-    fn rounds_become_one_number_and_numbers_are_readable() {
-        assert_eq!(summary(vec![3.0, 1.0, 2.0], Summary::Median), Some(2.0));
-        assert_eq!(summary(vec![4.0, 1.0], Summary::Median), Some(2.5));
-        assert_eq!(summary(vec![4.0, 1.0], Summary::Max), Some(4.0));
-        assert_eq!([0.456, 12.34, 123.4, 1_234_567.0].map(number), ["0.46", "12.3", "123", "1,234,567"]);
+    fn rounds_are_compared_with_their_own_partners() {
+        // The other side has failed in the second round.
+        let (ours, theirs) = ([(1, 30.0), (2, 900.0), (3, 10.0)], [(1, 10.0), (3, 5.0)]);
+        assert_eq!(ratio(&ours, &theirs, Summary::Median), Some(Spread { median: 2.5, min: 2.0, max: 3.0 }));
+        assert_eq!(ratio(&ours, &theirs, Summary::Max).map(|ratio| ratio.median), Some(90.0));
+        assert_eq!(ratio(&ours, &[], Summary::Median), None);
+        assert_eq!([Summary::Median, Summary::Max].map(|how| summary(&ours, how)), [Some(30.0), Some(900.0)]);
     }
 }

@@ -34,7 +34,7 @@ pub(crate) struct Storm {
 
 /// Puts `count` records. With a `ttl`, each record has its own lease, and needs two writes: a grant and a put.
 pub(crate) async fn put_all(
-    endpoints: &[String],
+    endpoints: &[connect::Address],
     count: usize,
     ttl: Option<Duration>,
     key: impl Fn(usize) -> String + 'static,
@@ -70,7 +70,7 @@ pub(crate) async fn put_all(
 }
 
 /// Sends one keep-alive for each lease as fast as possible. Returns the begin and the end.
-pub(crate) async fn keep_all(endpoints: &[String], leases: &[i64]) -> anyhow::Result<(Moment, Moment)> {
+pub(crate) async fn keep_all(endpoints: &[connect::Address], leases: &[i64]) -> anyhow::Result<(Moment, Moment)> {
     let (channels, mut streams, begun) =
         (connect::channels(endpoints, CONNECTIONS).await?, JoinSet::new(), clock::now());
     for (channel, some) in channels.into_iter().zip(leases.chunks(leases.len().div_ceil(CONNECTIONS))) {

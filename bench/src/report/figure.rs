@@ -19,6 +19,10 @@ pub(crate) struct Figure {
 /// The values that are printed of a histogram.
 const QUANTILES: [(&str, f64); 4] = [("p50_ms", 0.5), ("p90_ms", 0.9), ("p99_ms", 0.99), ("max_ms", 1.0)];
 
+/// The counts for each operation of a load, with their words.
+const COUNTS: [(&str, &str); 4] =
+    [("syncs", "fsyncs"), ("wakeups", "wake-ups"), ("preemptions", "preemptions"), ("system_calls", "system calls")];
+
 impl Figure {
     pub(crate) fn new(what: String, target: Target) -> Self {
         Self { what, target, latency: None, values: Vec::new(), lists: Vec::new() }
@@ -42,6 +46,11 @@ impl Figure {
             figure.values.push(("written_bytes", per(usage.written as f64)));
             figure.values.extend(usage.syncs.map(|syncs| ("syncs", per(syncs))));
             figure.values.extend(usage.entries.map(|entries| ("log_entries", per(entries))));
+            let commits = usage.entries.filter(|entries| *entries > 0.0);
+            figure.values.extend(commits.map(|commits| ("operations_per_commit", operations / commits)));
+            figure.values.push(("wakeups", per(usage.wakeups as f64)));
+            figure.values.push(("preemptions", per(usage.preemptions as f64)));
+            figure.values.extend(loaded.system_calls.map(|calls| ("system_calls", calls / each as f64)));
             let share = |used: &std::time::Duration| used.as_secs_f64() / usage.time.as_secs_f64() * 100.0;
             figure.lists.push(("member_cpu_percent", usage.members.iter().map(share).collect()));
         }
@@ -83,14 +92,23 @@ impl Figure {
             parts.push(format!("{cpu:.1} µs of CPU on all members for each ({generator:.1} in the generator)"));
         }
         if let Some(written) = value("written_bytes") {
-            let syncs = value("syncs").map_or_else(String::new, |syncs| format!(", {syncs:.3} fsyncs"));
-            parts.push(format!("{written:.0} bytes to disk{syncs}"));
+            let count = |(name, words): &(&str, &str)| Some(format!(", {:.3} {words}", value(name)?));
+            parts.push(format!("{written:.0} bytes to disk{}", COUNTS.iter().filter_map(count).collect::<String>()));
         }
-        let printed = ["per_second", "seconds", "cpu_us", "generator_cpu_us", "written_bytes", "syncs", "log_entries"];
+        parts.extend(value("operations_per_commit").map(|operations| format!("{operations:.1} in a commit")));
+        let printed = [
+            "per_second",
+            "seconds",
+            "cpu_us",
+            "generator_cpu_us",
+            "written_bytes",
+            "log_entries",
+            "operations_per_commit",
+        ];
         parts.extend(
             self.values
                 .iter()
-                .filter(|(name, _)| !printed.contains(name))
+                .filter(|(name, _)| !printed.contains(name) && COUNTS.iter().all(|(count, _)| count != name))
                 .map(|(name, value)| format!("{name} {value:.1}")),
         );
         format!("{}: {}: {}", self.target, self.what, parts.join("; "))

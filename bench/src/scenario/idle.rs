@@ -7,7 +7,7 @@ use crate::{clock, cluster::Cluster, load::Plan, report::Figure, usage};
 pub(super) async fn run(what: String, cluster: &Cluster, plan: Plan) -> anyhow::Result<Figure> {
     ensure!(cluster.is_ours(), "this command measures the processes of the cluster, so it needs --start");
     let pids = cluster.pids();
-    let cpu = || pids.iter().map(|pid| usage::cpu(*pid)).sum::<anyhow::Result<std::time::Duration>>();
+    let cpu = || usage::cpu_of_all(&pids);
     tokio::time::sleep(plan.warm_up).await;
     let (before, begun) = (cpu()?, clock::now());
     tokio::time::sleep(plan.time).await;

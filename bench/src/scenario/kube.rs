@@ -71,7 +71,7 @@ impl Kube {
         let channels = connect::channels(&cluster.endpoints(), CONNECTIONS).await?;
         let (holders, mut ops) = (renew::tokens(&channels, clients, 1, super::LONG).await?, Vec::new());
         for ((_, tokens), address) in holders.iter().zip(cluster.kube_endpoints().iter().cycle()) {
-            ops.push(http::Renewals::open(address, tokens[0]).await?);
+            ops.push(http::Renewals::open(&address.at, tokens[0]).await?);
         }
         Ok(Figure::of_load(self.what(), cluster.target, &load::run(ops, plan, cluster).await?, 1))
     }

@@ -1,5 +1,6 @@
 //! The measurements. Each case runs on a cluster of Tenure or etcd and returns a result.
 
+mod endurance;
 mod expiry;
 mod failover;
 mod fanout;
@@ -9,6 +10,7 @@ mod mass;
 mod million;
 mod node_leases;
 mod reads;
+mod reconnect;
 mod restart;
 mod steady;
 mod storm;
@@ -19,7 +21,7 @@ use anyhow::bail;
 
 pub(crate) use self::{fanout::Fanout, million::Size};
 use crate::{
-    cluster::{Cluster, Target},
+    cluster::{Binaries, Cluster, Target},
     etcd,
     load::Plan,
     report::Figure,
@@ -59,6 +61,10 @@ pub(crate) enum Case {
     Reads { leases: usize },
     /// A load on the Kubernetes API.
     Kube(kube::Kube),
+    /// `kill -9` of the raft leader under many clients of the SDK, each with a certificate, a connection and a lease.
+    Reconnect { clients: usize, lease: Duration },
+    /// Acquire and release at the full rate for a long time.
+    Endurance { clients: usize, connections: usize, time: Duration },
     /// No load at all.
     Idle,
 }
@@ -70,11 +76,22 @@ impl Case {
             Self::KeepAlive { .. } => target == Target::Etcd,
             // By default, etcd allows 128 operations in a transaction.
             Self::Renew { leases, .. } => target == Target::Tenure || *leases <= 128,
-            Self::RenewUnary { .. } | Self::Million(_) | Self::Restart { .. } | Self::Kube(_) => {
-                target == Target::Tenure
-            }
+            Self::RenewUnary { .. }
+            | Self::Million(_)
+            | Self::Restart { .. }
+            | Self::Kube(_)
+            | Self::Reconnect { .. }
+            | Self::Endurance { .. } => target == Target::Tenure,
             Self::Contend { claim, .. } => target == Target::Tenure || *claim,
             _ => true,
+        }
+    }
+
+    /// Adds what this case needs of a new cluster.
+    pub(crate) fn needs(&self, binaries: &Binaries) -> anyhow::Result<Binaries> {
+        match self {
+            Self::Reconnect { clients, .. } => reconnect::prepare(binaries, *clients),
+            _ => Ok(binaries.clone()),
         }
     }
 
@@ -146,6 +163,12 @@ impl Case {
                 )
             }
             Self::Kube(case) => case.what(),
+            Self::Reconnect { clients, lease } => format!(
+                "kill -9 of the raft leader under {clients} TLS clients with leases of {lease:?}; latency is from the kill to each one's next renewal"
+            ),
+            Self::Endurance { clients, connections, time } => {
+                format!("acquire + release for {time:?}, clients: {clients} on {}", on(*clients, *connections))
+            }
             Self::Idle => "an idle cluster, all members together".to_owned(),
             Self::Reads { leases } => format!(
                 "get, 64 clients on 16 connections, among {leases} leases; select and list are whole lists in pages of 1,000"
@@ -170,7 +193,14 @@ impl Case {
 
     /// Tells whether this case causes elections.
     fn elects(&self) -> bool {
-        matches!(self, Self::Failover { .. } | Self::Transfer { .. } | Self::Million(_) | Self::Restart { .. })
+        matches!(
+            self,
+            Self::Failover { .. }
+                | Self::Transfer { .. }
+                | Self::Million(_)
+                | Self::Restart { .. }
+                | Self::Reconnect { .. }
+        )
     }
 
     async fn figure(&self, what: String, cluster: &mut Cluster, plan: Plan) -> anyhow::Result<Figure> {
@@ -194,6 +224,10 @@ impl Case {
             Self::Restart { leases } => restart::run(what, cluster, leases).await,
             Self::Fanout(size) => fanout::run(what, cluster, size, plan).await,
             Self::Kube(case) => case.run(cluster, plan).await,
+            Self::Reconnect { clients, lease } => reconnect::run(what, cluster, clients, lease).await,
+            Self::Endurance { clients, connections, time } => {
+                endurance::run(what, cluster, steady::pairs(cluster, clients, connections).await?, time).await
+            }
             Self::Idle => idle::run(what, cluster, plan).await,
             Self::Reads { leases } => reads::run(what, cluster, leases, plan).await,
         }

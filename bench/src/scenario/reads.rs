@@ -156,7 +156,7 @@ impl Reader {
         let (mut key, range_end) = (b"tenure-bench/".to_vec(), b"tenure-bench0".to_vec());
         loop {
             let page = client
-                .range(RangeRequest { key, range_end: range_end.clone(), limit: PAGE as i64 })
+                .range(RangeRequest { key, range_end: range_end.clone(), limit: PAGE as i64, ..Default::default() })
                 .await?
                 .into_inner();
             listed += page.kvs.len();

@@ -69,6 +69,6 @@ pub(super) async fn all(cluster: &mut Cluster, tokens: &[u64]) -> anyhow::Result
     Ok(Restart { first, all_ready })
 }
 
-async fn renew(address: &str, tokens: &[u64]) -> anyhow::Result<()> {
+async fn renew(address: &connect::Address, tokens: &[u64]) -> anyhow::Result<()> {
     Renewals::open(connect::channel(address).await?, tokens).await.map(drop)
 }

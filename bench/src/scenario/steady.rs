@@ -39,12 +39,7 @@ async fn on_tenure(case: &Case, cluster: &Cluster, plan: Plan) -> anyhow::Result
             load::run(holders.into_iter().map(unary).collect(), plan, cluster).await
         }
         Case::Pair { clients, connections } => {
-            let channels = connect::channels(&endpoints, connections.min(clients)).await?;
-            let pair = |n: usize| tenure::pair::Pair {
-                client: tenure::Client::new(channels[n % channels.len()].clone()),
-                name: format!("pair-{n}"),
-            };
-            load::run((0..clients).map(pair).collect(), plan, cluster).await
+            load::run(pairs(cluster, clients, connections).await?, plan, cluster).await
         }
         Case::Contend { waiters, connections, claim } => {
             let channels = connect::channels(&endpoints, connections.min(waiters + 1)).await?;
@@ -58,6 +53,20 @@ async fn on_tenure(case: &Case, cluster: &Cluster, plan: Plan) -> anyhow::Result
         }
         _ => bail!("{case:?} is no steady load"),
     }
+}
+
+/// Connects clients that each acquire and release a lease of their own.
+pub(super) async fn pairs(
+    cluster: &Cluster,
+    clients: usize,
+    connections: usize,
+) -> anyhow::Result<Vec<tenure::pair::Pair>> {
+    let channels = connect::channels(&cluster.endpoints(), connections.min(clients)).await?;
+    let pair = |n: usize| tenure::pair::Pair {
+        client: tenure::Client::new(channels[n % channels.len()].clone()),
+        name: format!("pair-{n}"),
+    };
+    Ok((0..clients).map(pair).collect())
 }
 
 async fn on_etcd(case: &Case, cluster: &Cluster, plan: Plan) -> anyhow::Result<Loaded> {

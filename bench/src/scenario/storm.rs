@@ -26,5 +26,5 @@ pub(super) async fn run(what: String, cluster: &Cluster, leases: usize) -> anyho
         Some(before) => Some(cluster.used_since(&before).await?),
         None => None,
     };
-    Ok(Figure::of_load(what, cluster.target, &Loaded { latency, time, usage }, 1))
+    Ok(Figure::of_load(what, cluster.target, &Loaded { latency, time, usage, system_calls: None }, 1))
 }

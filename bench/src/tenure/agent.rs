@@ -72,7 +72,7 @@ impl Round {
 /// Renews the batches of tokens until the round is over. `share`, from 0 to 1, is the part of the time between two
 /// messages that passes before the first one, so that the agents do not send at the same time.
 pub(crate) async fn keep(
-    endpoints: Vec<String>,
+    endpoints: Vec<connect::Address>,
     mut at: usize,
     batches: Vec<Vec<u64>>,
     share: f64,
@@ -110,7 +110,7 @@ fn is_transient(error: &anyhow::Error) -> bool {
     error.is::<tonic::Status>() || error.is::<tonic::transport::Error>() || error.is::<super::renew::Ended>()
 }
 
-async fn send(address: &str, stream: &mut Option<Renewals>, tokens: &[u64]) -> anyhow::Result<()> {
+async fn send(address: &connect::Address, stream: &mut Option<Renewals>, tokens: &[u64]) -> anyhow::Result<()> {
     match stream {
         Some(open) => open.renew(tokens).await,
         None => {

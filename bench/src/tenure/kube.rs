@@ -6,7 +6,7 @@ use std::time::Duration;
 use anyhow::{Context as _, ensure};
 use bytes::Bytes;
 use h2::{RecvStream, client::SendRequest};
-use serde_json::json;
+use serde_json::{Value, json};
 use tonic::codegen::http::{HeaderValue, Method, Request, Uri, header};
 
 use crate::{connect, load::Op};
@@ -62,7 +62,7 @@ pub(crate) struct Connection(SendRequest<Bytes>);
 
 impl Connection {
     /// Opens `count` connections, spread over the replicas.
-    pub(crate) async fn open(addresses: &[String], count: usize) -> anyhow::Result<Vec<Self>> {
+    pub(crate) async fn open(addresses: &[connect::Address], count: usize) -> anyhow::Result<Vec<Self>> {
         let mut connections = Vec::new();
         for address in addresses.iter().cycle().take(count) {
             connections.push(Self(connect::http2(address).await?));
@@ -70,11 +70,17 @@ impl Connection {
         Ok(connections)
     }
 
-    /// Sends a PUT if there is a body, and a GET otherwise. The answer must be a success.
-    async fn send(&self, uri: Uri, body: Option<(Format, Vec<u8>)>, accept: Format) -> anyhow::Result<Answer> {
-        let mut request = Request::get(uri).header(header::ACCEPT, accept.media_type());
+    /// Sends a request, whose answer must be a success.
+    async fn send(
+        &self,
+        method: Method,
+        uri: Uri,
+        body: Option<(Format, Vec<u8>)>,
+        accept: Format,
+    ) -> anyhow::Result<Answer> {
+        let mut request = Request::get(uri).method(method).header(header::ACCEPT, accept.media_type());
         if let Some((format, _)) = &body {
-            request = request.method(Method::PUT).header(header::CONTENT_TYPE, format.media_type());
+            request = request.header(header::CONTENT_TYPE, format.media_type());
         }
         let request = request.header(header::USER_AGENT, HeaderValue::from_static("kubelet/v1.36.2")).body(())?;
         let (response, mut sending) = self.0.clone().ready().await?.send_request(request, body.is_none())?;
@@ -89,7 +95,19 @@ impl Connection {
 
     /// Lists or watches the leases of nodes as JSON.
     pub(crate) async fn get(&self, query: &str) -> anyhow::Result<Answer> {
-        self.send(uri(query)?, None, Format::Json).await
+        self.get_as(Format::Json, query).await
+    }
+
+    /// Lists or watches the leases of nodes.
+    pub(crate) async fn get_as(&self, format: Format, query: &str) -> anyhow::Result<Answer> {
+        self.send(Method::GET, uri(query)?, None, format).await
+    }
+
+    /// Reads any path, or creates an object there.
+    pub(crate) async fn call(&self, path: &str, create: Option<&Value>) -> anyhow::Result<Vec<u8>> {
+        let method = if create.is_some() { Method::POST } else { Method::GET };
+        let body = create.map(|object| (Format::Json, object.to_string().into()));
+        self.send(method, format!("https://tenure{path}").parse()?, body, Format::Json).await?.whole().await
     }
 }
 
@@ -98,7 +116,8 @@ impl Connection {
 pub(crate) struct Answer(RecvStream);
 
 impl Answer {
-    async fn next(&mut self) -> anyhow::Result<Option<Bytes>> {
+    /// Returns the next piece, or `None` at the end.
+    pub(crate) async fn next(&mut self) -> anyhow::Result<Option<Bytes>> {
         let Some(piece) = self.0.data().await.transpose()? else { return Ok(None) };
         self.0.flow_control().release_capacity(piece.len())?;
         Ok(Some(piece))
@@ -142,7 +161,8 @@ impl Heartbeat {
         let spec = json!({ "holderIdentity": name, "leaseDurationSeconds": 3_600, "renewTime": time });
         let lease = json!({ "metadata": { "name": name, "ownerReferences": [owner] }, "spec": spec });
         let uri = uri(&format!("/{name}"))?;
-        let answer = connection.send(uri.clone(), Some((Format::Json, lease.to_string().into())), format).await?;
+        let answer =
+            connection.send(Method::PUT, uri.clone(), Some((Format::Json, lease.to_string().into())), format).await?;
         Ok(Self { connection, format, uri, lease: answer.whole().await?, micros, watches: Vec::new() })
     }
 }
@@ -154,7 +174,8 @@ impl Op for Heartbeat {
         self.micros = ((self.micros + 1) % MICROS.end).max(MICROS.start);
         lease.truncate(lease.len() - before.len());
         lease.extend(self.format.ending(self.micros));
-        let answer = self.connection.send(self.uri.clone(), Some((self.format, lease)), self.format).await?;
+        let answer =
+            self.connection.send(Method::PUT, self.uri.clone(), Some((self.format, lease)), self.format).await?;
         self.lease = answer.whole().await?;
         for watch in &mut self.watches {
             watch.event().await?;

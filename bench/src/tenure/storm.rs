@@ -40,7 +40,7 @@ struct Shared<F> {
 
 /// Sends `request(n)` for each number below `count`. Every request must be granted.
 pub(crate) async fn acquire(
-    endpoints: &[String],
+    endpoints: &[connect::Address],
     count: usize,
     request: impl Fn(usize) -> anyhow::Result<AcquireRequest> + 'static,
 ) -> anyhow::Result<Storm> {

@@ -3,7 +3,7 @@
 use std::{fs, process::Command};
 
 use anyhow::{Context as _, ensure};
-use serde_json::Value;
+use serde_json::{Value, json};
 use tenure_tests::binaries;
 
 fn run(args: &[&str]) -> anyhow::Result<(String, String)> {
@@ -61,11 +61,49 @@ fn keep_measures_client_and_replicas() -> anyhow::Result<()> {
 
 #[test]
 fn kube_measures_both_formats_beside_grpc_and_watches_and_lists() -> anyhow::Result<()> {
-    let lines = measured(&["--secure", "kube", "--clients", "2", "--watchers", "3", "--leases", "100"])?;
-    ensure!(lines.len() == 5 && lines[4]["rss_bytes_per_lease"].is_number(), "{lines:?}");
+    let mut lines =
+        measured(&["--secure", "kube", "--clients", "2", "--watchers", "3", "--leases", "100", "--pairs", "1"])?;
+    ensure!(lines.len() == 6 && lines[5]["rss_bytes_per_lease"].is_number(), "{lines:?}");
+    let formats = lines.remove(2);
+    ensure!(formats["sides"] == json!(["protobuf", "JSON"]) && formats["pairs"] == json!([lines[..2]]), "{formats}");
+    ensure!(formats["compared"]["per_second"]["ratio"].as_f64() > Some(0.0), "{formats}");
     for line in &lines {
         ensure!(times(line)?.0 > 0, "{line}");
     }
+    Ok(())
+}
+
+#[test]
+fn against_measures_tls_beside_plain_connections_in_one_run() -> anyhow::Result<()> {
+    let other = binaries::bench()?.with_file_name("tenured");
+    let other = other.to_str().context("a path in UTF-8")?;
+    let lines = measured(&["against", other, "--plain", "--loads", "pair:1", "--pairs", "1"])?;
+    let (compared, pair) = (&lines[0]["compared"], &lines[0]["pairs"][0]);
+    ensure!(lines.len() == 1 && lines[0]["sides"] == json!(["with TLS", "plain"]), "{lines:?}");
+    for name in ["per_second", "p50_ms", "cpu_us", "operations_per_commit", "syncs", "wakeups"] {
+        let [this, other, ratio] = [&pair[0][name], &pair[1][name], &compared[name]["ratio"]].map(Value::as_f64);
+        let ((this, other), ratio) = this.zip(other).zip(ratio).with_context(|| format!("{name}: {lines:?}"))?;
+        ensure!(ratio > 0.0 && (this / other / ratio - 1.0).abs() < 1e-9, "{name}: {lines:?}");
+    }
+    Ok(())
+}
+
+#[test]
+fn reconnect_accounts_for_every_client() -> anyhow::Result<()> {
+    let lines = measured(&["reconnect", "--clients", "6", "--lease-ms", "3000"])?;
+    let count = |name: &str| lines[0][name].as_f64().with_context(|| format!("{name} is missing: {lines:?}"));
+    // A busy machine may lose a lease, but each client has either renewed or lost.
+    ensure!(count("n")? + count("lost_at_clients")? >= 6.0 && count("n")? <= 6.0, "{lines:?}");
+    ensure!(count("lost")? >= count("lost_at_servers")? && count("storm_servers_cpu_percent")? >= 0.0, "{lines:?}");
+    Ok(())
+}
+
+#[test]
+fn endurance_reports_refusals_and_the_memory_of_each_replica() -> anyhow::Result<()> {
+    let lines = measured(&["endurance", "--minutes", "0.02", "--clients", "2"])?;
+    let (line, growth) = (&lines[0], lines[0]["member_rss_growth_mib"].as_array().map_or(0, Vec::len));
+    ensure!(times(line)?.0 > 0 && line["refusals"].is_number() && growth == 3, "{line}");
+    ensure!(line["rss_mib"].as_f64() > Some(1.0), "{line}");
     Ok(())
 }
 
@@ -81,13 +119,17 @@ fn compare_measures_every_row_of_the_goals() -> anyhow::Result<()> {
     ensure!(rows.len() > 25, "{report}");
     let (elections, rows_of_goals) = rows.split_last().context("rows")?;
     for row in rows_of_goals {
+        // Losses, refusals and the growth of memory may be nothing.
+        let may_be_nothing = row["unit"] == "" || row["unit"] == "MiB";
         ensure!(
-            row["tenure"].as_f64().is_some_and(|value| value > 0.0)
+            row["tenure"].as_f64().is_some_and(|value| value > 0.0 || may_be_nothing)
                 && row["etcd"].is_null()
                 && row["verdict"] == "not judged",
             "{row}"
         );
     }
+    let beside_plain = rows.iter().filter(|row| row["beside"]["system"] == "tenure" && row["ratio"].is_number());
+    ensure!(beside_plain.count() == 1, "{report}");
     ensure!(elections["tenure"].is_number(), "{elections}");
     let markdown = fs::read_to_string(out.path().join("compare.md"))?;
     ensure!(

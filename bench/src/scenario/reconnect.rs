@@ -1,0 +1,173 @@
+//! Kills the raft leader under very many clients of the SDK, and counts the leases that this costs.
+//!
+//! Each client stands for a machine: it has a user, a certificate, a connection and a lease of its own. Only the source
+//! address is the same for all, so the replicas lift their limit for the connections of one source.
+
+use std::{collections::HashSet, time::Duration};
+
+use anyhow::{Context as _, ensure};
+use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
+use tenure_client::{Client, Lease, LeaseState, Tls};
+use tokio::task::JoinSet;
+
+use crate::{
+    clock::{self, Moment},
+    cluster::{Binaries, Cluster},
+    load::{histogram, nanos},
+    report::Figure,
+    tenure::NAMESPACE,
+    usage,
+};
+
+/// The number of clients that connect at the same time at the beginning, and that release at the end.
+const MAX_IN_FLIGHT: usize = 32;
+/// The time between two looks at the leases.
+const LOOK_INTERVAL: Duration = Duration::from_millis(50);
+/// The open files that this process needs beside the connections.
+const SPARE_FILES: u64 = 1_000;
+
+/// Raises the limit of open files, which the replicas inherit, and returns what the cluster needs.
+pub(super) fn prepare(binaries: &Binaries, clients: usize) -> anyhow::Result<Binaries> {
+    let maximum = getrlimit(Resource::Nofile).maximum;
+    setrlimit(Resource::Nofile, Rlimit { current: maximum, maximum })
+        .context("cannot raise the limit of open files")?;
+    let (allowed, needed) = (maximum.unwrap_or(u64::MAX), clients as u64 + SPARE_FILES);
+    ensure!(allowed >= needed, "{clients} clients need {needed} open files, but `ulimit -Hn` is {allowed}: raise it");
+    Ok(Binaries { settings: "[limits]\nconnections_per_source = 1000000\n".to_owned(), ..binaries.secured()? })
+}
+
+pub(super) async fn run(
+    what: String,
+    cluster: &mut Cluster,
+    clients: usize,
+    duration: Duration,
+) -> anyhow::Result<Figure> {
+    let leases = connect_all(cluster, clients, duration).await?;
+    eprintln!("  {clients} clients hold their leases");
+    let steady = Cpu::begin(cluster)?;
+    tokio::time::sleep(duration).await;
+    let steady = steady.percent()?;
+    let early = leases.iter().filter(|lease| !lease.is_held()).count();
+    ensure!(early == 0, "{early} of {clients} leases were lost before the kill: this machine needs fewer --clients");
+
+    let leader = cluster.raft_leader().await?;
+    cluster.kill(leader)?;
+    let storm = Cpu::begin(cluster)?;
+    let (killed, mut latency, mut waiting, mut files) = (storm.begun, histogram()?, Vec::from_iter(&leases), 0);
+    // A lease that is not renewed is lost within its duration, so this ends.
+    while !waiting.is_empty() {
+        tokio::time::sleep(LOOK_INTERVAL).await;
+        waiting.retain(|lease| lease.is_held());
+        let renewed = waiting.extract_if(.., |lease| was_renewed(killed.passed(), lease.remaining(), duration)).count();
+        if renewed > 0 {
+            latency.record_n(nanos(killed.passed())?, renewed as u64)?;
+        }
+        files = files.max(usage::open_files());
+    }
+    let (took, storm) = (killed.passed(), storm.percent()?);
+    let allowed = getrlimit(Resource::Nofile).current.unwrap_or(u64::MAX);
+    ensure!(files + SPARE_FILES / 10 < allowed, "the clients ran out of open files: raise `ulimit -Hn` from {allowed}");
+    // Every lease has to be renewed once more, while the last clients may still be connecting.
+    tokio::time::sleep(duration).await;
+
+    let held = held_tokens(cluster).await?;
+    let count = |is: &dyn Fn(&Lease) -> bool| leases.iter().filter(|lease| is(lease)).count() as f64;
+    let mut figure = Figure::of_times(what, cluster.target, latency);
+    figure.values.extend([
+        ("lost", count(&|lease| !lease.is_held() || !held.contains(&lease.token()))),
+        ("lost_at_clients", count(&|lease| !lease.is_held())),
+        ("lost_at_servers", count(&|lease| !held.contains(&lease.token()))),
+        ("all_renewed_or_lost_s", took.as_secs_f64()),
+        ("steady_generator_cpu_percent", steady[0]),
+        ("steady_servers_cpu_percent", steady[1]),
+        ("storm_generator_cpu_percent", storm[0]),
+        ("storm_servers_cpu_percent", storm[1]),
+    ]);
+    // A lease that is only dropped would go on trying to release itself during the next measurement.
+    in_flight(leases.into_iter().map(|lease| async move { Ok(lease.release().await.is_ok()) })).await?;
+    Ok(figure)
+}
+
+/// Tells whether a lease was renewed by a request that was sent within the time that has `passed`. No earlier request
+/// can have left so much of it.
+fn was_renewed(passed: Duration, remaining: Duration, duration: Duration) -> bool {
+    passed + remaining > duration && !remaining.is_zero()
+}
+
+fn client(cluster: &Cluster, user: &str) -> anyhow::Result<Client> {
+    let certificates = cluster.certificates.as_ref().context("this measurement needs a new cluster with TLS")?;
+    let [cert, key] = certificates.identity(user);
+    let builder = Client::builder().endpoints(cluster.endpoints().into_iter().map(|address| address.at));
+    Ok(builder.tls(Tls::new(certificates.authority()).certificate(cert, key)).build()?)
+}
+
+async fn connect_all(cluster: &Cluster, clients: usize, duration: Duration) -> anyhow::Result<Vec<Lease>> {
+    let users: Vec<String> = (0..clients).map(|n| format!("node-{n}")).collect();
+    cluster.certificates.as_ref().context("this measurement needs a new cluster with TLS")?.add_users(&users)?;
+    let acquire = |user: String| {
+        let client = client(cluster, &user);
+        async move { Ok(client?.lease(&user).namespace(NAMESPACE).duration(duration).acquire().await?) }
+    };
+    in_flight(users.into_iter().map(acquire)).await
+}
+
+/// Does all work, [`MAX_IN_FLIGHT`] at a time.
+async fn in_flight<T: 'static>(
+    work: impl Iterator<Item = impl Future<Output = anyhow::Result<T>> + 'static>,
+) -> anyhow::Result<Vec<T>> {
+    let (mut tasks, mut done) = (JoinSet::new(), Vec::new());
+    for task in work {
+        tasks.spawn_local(task);
+        if tasks.len() >= MAX_IN_FLIGHT {
+            done.push(tasks.join_next().await.context("is under way")???);
+        }
+    }
+    while let Some(task) = tasks.join_next().await {
+        done.push(task??);
+    }
+    Ok(done)
+}
+
+/// Returns the tokens of the holds that the cluster has.
+async fn held_tokens(cluster: &Cluster) -> anyhow::Result<HashSet<u64>> {
+    let list = client(cluster, "bench")?.list().namespace(NAMESPACE).await.context("no list after the kill")?;
+    Ok(list.leases.iter().filter(|lease| lease.state == LeaseState::Held).map(|lease| lease.token).collect())
+}
+
+/// The CPU time of this process and of the living replicas, from a point in time.
+struct Cpu {
+    begun: Moment,
+    replicas: Vec<u32>,
+    before: [Duration; 2],
+}
+
+impl Cpu {
+    fn begin(cluster: &Cluster) -> anyhow::Result<Self> {
+        let replicas = cluster.pids();
+        Ok(Self { begun: clock::now(), before: Self::used(&replicas)?, replicas })
+    }
+
+    fn used(replicas: &[u32]) -> anyhow::Result<[Duration; 2]> {
+        Ok([usage::cpu(std::process::id())?, usage::cpu_of_all(replicas)?])
+    }
+
+    /// Returns the shares of a core since then: that of this process, and that of the replicas together.
+    fn percent(&self) -> anyhow::Result<[f64; 2]> {
+        let (now, time) = (Self::used(&self.replicas)?, self.begun.passed());
+        Ok([0, 1].map(|at| now[at].saturating_sub(self.before[at]).div_duration_f64(time) * 100.0))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_a_renewal_from_after_the_kill_counts() {
+        let of = |passed, remaining| {
+            was_renewed(Duration::from_secs(passed), Duration::from_secs(remaining), Duration::from_secs(10))
+        };
+        assert!(of(4, 7) && of(12, 1));
+        assert!(!of(4, 6) && !of(0, 10) && !of(12, 0));
+    }
+}
