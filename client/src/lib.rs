@@ -166,7 +166,7 @@ pub use info::{
 pub use leader_watch::{Leader, LeaderWatch};
 pub use lease::Lease;
 pub use lease_builder::{Acquired, LeaseBuilder};
-pub use nodes::{NODES_NAMESPACE, Node, NodeCondition, Nodes, NodesBuilder, NodesView};
+pub use nodes::{NODES_NAMESPACE, Node, NodeChange, NodeChanges, NodeCondition, Nodes, NodesBuilder, NodesView};
 pub use requests::{DeleteLease, GetHistory, GetLease, ListLeases, PutLease, ReleaseLease, Watch, WatchLeases};
 pub use revoke::RevokeLease;
 pub use safe_name::safe_name;

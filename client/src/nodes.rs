@@ -1,6 +1,7 @@
 //! A live view of the nodes that send heartbeats.
 //!
-//! **Invariant**: no change is missed for good, and none is invented.
+//! **Invariant**: no change is missed for good, and none is invented. A change costs the same among any number of
+//! nodes, until somebody asks for a view of all.
 
 use std::{
     collections::BTreeMap,
@@ -85,9 +86,19 @@ pub struct NodesView {
     pub error: Option<Error>,
 }
 
+/// A node that has come, changed or gone.
+#[non_exhaustive]
+#[derive(Clone, Debug)]
+pub struct NodeChange {
+    /// The node after the change. If it was deleted, the node as it was last known.
+    pub node: Node,
+    /// Set if the lease of the node was deleted, or if its labels do not match the selector any more.
+    pub deleted: bool,
+}
+
 /// The settings of a view of nodes; made by [`Client::nodes`].
 #[derive(Clone, Debug)]
-#[must_use = "nothing is watched before `watch`"]
+#[must_use = "nothing is read before `watch`, `list` or `changes`"]
 pub struct NodesBuilder {
     raw: RawClient,
     request: WatchRequest,
@@ -96,7 +107,7 @@ pub struct NodesBuilder {
 impl Client {
     /// Prepares a live view of the nodes that send heartbeats ([`Client::heartbeat`]).
     ///
-    /// End with [`watch`](NodesBuilder::watch).
+    /// End with [`watch`](NodesBuilder::watch), [`list`](NodesBuilder::list) or [`changes`](NodesBuilder::changes).
     pub fn nodes(&self) -> NodesBuilder {
         let request =
             WatchRequest { namespace: NODES_NAMESPACE.to_owned(), send_initial: true, ..WatchRequest::default() };
@@ -118,21 +129,46 @@ impl NodesBuilder {
     ///
     /// # Errors
     /// [`Error::Misuse`] for a wrong selector, [`Error::NotApplied`] if no replica answered within the request timeout.
-    pub async fn watch(mut self) -> Result<Nodes, Error> {
+    pub async fn watch(self) -> Result<Nodes, Error> {
+        let (feed, first) = self.open().await?;
+        let mut known = Known::default();
+        known.take(first, |_, _| ());
+        let (sender, known) = watch::channel(known);
+        Ok(Nodes { known, task: tokio::spawn(follow(feed, sender)) })
+    }
+
+    /// Returns the nodes as they are now.
+    ///
+    /// # Errors
+    /// Those of [`watch`](Self::watch).
+    pub async fn list(self) -> Result<NodesView, Error> {
+        let (_, News { events, revision, .. }) = self.open().await?;
+        Ok(NodesView { revision, nodes: events.into_iter().filter_map(node_of).collect(), error: None })
+    }
+
+    /// Follows the nodes one by one. Among many nodes, this is much cheaper than a view of all after each change.
+    ///
+    /// # Errors
+    /// Those of [`watch`](Self::watch).
+    pub async fn changes(self) -> Result<NodeChanges, Error> {
+        let (feed, first) = self.open().await?;
+        Ok(NodeChanges { feed, first: Some(first), known: Known::default() })
+    }
+
+    async fn open(mut self) -> Result<(Feed, News), Error> {
         if self.request.all_namespaces {
             self.request.namespace.clear();
         }
-        let mut watcher = Watcher { raw: self.raw, request: self.request, stream: None, known: BTreeMap::new() };
-        watcher.advance().await?;
-        let (view_tx, view) = watch::channel(watcher.view(None));
-        Ok(Nodes { view, task: tokio::spawn(watcher.run(view_tx)) })
+        let mut feed = Feed { raw: self.raw, request: self.request, stream: None, failed: false };
+        let first = feed.next().await?;
+        Ok((feed, first))
     }
 }
 
 /// A live view of nodes. Dropping it ends the watch.
 #[derive(Debug)]
 pub struct Nodes {
-    view: watch::Receiver<NodesView>,
+    known: watch::Receiver<Known>,
     task: JoinHandle<()>,
 }
 
@@ -140,17 +176,17 @@ impl Nodes {
     /// Returns the nodes as they are known now.
     #[must_use]
     pub fn view(&self) -> NodesView {
-        self.view.borrow().clone()
+        self.known.borrow().view()
     }
 
     /// Waits for a change that was not returned yet, and returns the nodes as they are known then. Several changes may
     /// come as one. If the future is dropped, nothing is lost.
     pub async fn changed(&mut self) -> NodesView {
-        if self.view.changed().await.is_err() {
+        if self.known.changed().await.is_err() {
             // The runtime of the watch is gone, and nothing will ever change.
             std::future::pending::<()>().await;
         }
-        self.view.borrow_and_update().clone()
+        self.known.borrow_and_update().view()
     }
 }
 
@@ -161,78 +197,159 @@ impl Drop for Nodes {
 }
 
 /// The task behind a view.
-struct Watcher {
+async fn follow(mut feed: Feed, known: watch::Sender<Known>) {
+    loop {
+        let news = feed.next().await;
+        known.send_if_modified(|known| match news {
+            Ok(news) => {
+                let changed = known.error.take().is_some() || news.whole || !news.events.is_empty();
+                if changed {
+                    known.take(news, |_, _| ());
+                }
+                changed
+            }
+            Err(error) => {
+                known.error = Some(error);
+                true
+            }
+        });
+    }
+}
+
+/// The changes of nodes; made by [`NodesBuilder::changes`]. Dropping it ends the watch.
+#[derive(Debug)]
+pub struct NodeChanges {
+    feed: Feed,
+    first: Option<News>,
+    known: Known,
+}
+
+impl NodeChanges {
+    /// Waits for changes, and returns them in their order. The first ones are all nodes that exist. Renewals are no
+    /// changes, and a caller that falls far behind gets only the newest state of each node. If the future is dropped,
+    /// nothing is lost.
+    ///
+    /// # Errors
+    /// [`Error::NotApplied`] if no replica answered within the request timeout. The next call tries again.
+    pub async fn next(&mut self) -> Result<Vec<NodeChange>, Error> {
+        let mut changes = Vec::new();
+        while changes.is_empty() {
+            let news = match self.first.take() {
+                Some(first) => first,
+                None => self.feed.next().await?,
+            };
+            self.known.take(news, |node, deleted| changes.push(NodeChange { node: node.clone(), deleted }));
+        }
+        Ok(changes)
+    }
+}
+
+/// One answer of a watch.
+#[derive(Debug)]
+struct News {
+    events: Vec<Event>,
+    /// Set if the events are all nodes, in the order of their names, and not what has changed.
+    whole: bool,
+    revision: u64,
+}
+
+/// A watch that begins anew when it cannot resume.
+#[derive(Debug)]
+struct Feed {
     raw: RawClient,
     request: WatchRequest,
     stream: Option<WatchStream>,
-    known: BTreeMap<(String, String), LeaseInfo>,
+    /// Set if the next attempt has to wait first.
+    failed: bool,
 }
 
-impl Watcher {
-    async fn run(mut self, view: watch::Sender<NodesView>) {
+impl Feed {
+    async fn next(&mut self) -> Result<News, Error> {
+        if self.failed {
+            tokio::time::sleep(RETRY_DELAY).await;
+            self.failed = false;
+        }
         loop {
-            match self.advance().await {
-                Ok(true) => drop(view.send_replace(self.view(None))),
-                Ok(false) if view.borrow().error.is_some() => drop(view.send_replace(self.view(None))),
-                Ok(false) => {}
+            let stream = match &mut self.stream {
+                Some(stream) => stream,
+                none => none.insert(self.raw.watch(self.request.clone()).await?),
+            };
+            let whole = stream.revision() == 0;
+            match stream.next().await {
+                Ok(answer) => return Ok(News { events: answer.events, whole, revision: stream.revision() }),
+                // Another watch begins with the whole state, which has the changes that were missed.
+                Err(Error::Relist(_)) if !whole => self.stream = None,
                 Err(error) => {
-                    view.send_replace(self.view(Some(error)));
-                    tokio::time::sleep(RETRY_DELAY).await;
+                    self.failed = true;
+                    return Err(error);
                 }
             }
         }
     }
+}
 
-    fn view(&self, error: Option<Error>) -> NodesView {
-        let revision = self.stream.as_ref().map_or(0, WatchStream::revision);
-        NodesView { revision, nodes: self.known.values().cloned().map(Node::new).collect(), error }
+/// The nodes by namespace and name.
+#[derive(Debug, Default)]
+struct Known {
+    nodes: BTreeMap<(String, String), Node>,
+    revision: u64,
+    error: Option<Error>,
+}
+
+impl Known {
+    fn view(&self) -> NodesView {
+        NodesView { revision: self.revision, nodes: self.nodes.values().cloned().collect(), error: self.error.clone() }
     }
 
-    /// Takes the next answer, and tells whether it changed anything.
-    async fn advance(&mut self) -> Result<bool, Error> {
-        let initial = self.stream.is_none();
-        let stream = match &mut self.stream {
-            Some(stream) => stream,
-            none => none.insert(self.raw.watch(self.request.clone()).await?),
-        };
-        match stream.next().await {
-            Ok(answer) => {
-                if initial {
-                    self.known.clear();
-                }
-                let changed = initial || !answer.events.is_empty();
-                answer.events.into_iter().for_each(|event| self.take(event));
-                Ok(changed)
+    /// Takes an answer, and reports each node that it changes, and whether that one is deleted.
+    fn take(&mut self, News { events, whole, revision }: News, mut report: impl FnMut(&Node, bool)) {
+        self.revision = revision;
+        let mut earlier = if whole { std::mem::take(&mut self.nodes) } else { BTreeMap::new() };
+        for event in events {
+            let deleted = event.r#type() == Type::Deleted;
+            let Some(node) = node_of(event) else { continue };
+            let key = (node.lease.namespace.clone(), node.lease.name.clone());
+            if deleted {
+                self.nodes.remove(&key).inspect(|gone| report(gone, true));
+                continue;
             }
-            // Another watch begins with the whole state, which has the changes that were missed.
-            Err(Error::Relist(_)) => {
-                self.stream = None;
-                Ok(false)
+            if earlier.remove(&key).is_none_or(|before| before.lease.revision != node.lease.revision) {
+                report(&node, false);
             }
-            Err(error) => {
-                if initial {
-                    self.stream = None;
-                }
-                Err(error)
-            }
+            self.nodes.insert(key, node);
         }
+        earlier.values().for_each(|gone| report(gone, true));
     }
+}
 
-    fn take(&mut self, event: Event) {
-        let deleted = event.r#type() == Type::Deleted;
-        let Some(lease) = event.lease.map(convert::lease) else { return };
-        let key = (lease.namespace.clone(), lease.name.clone());
-        if deleted {
-            self.known.remove(&key)
-        } else {
-            self.known.insert(key, lease)
-        };
-    }
+fn node_of(event: Event) -> Option<Node> {
+    event.lease.map(convert::lease).map(Node::new)
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    /// Gives leases, each a name and a revision, to the known nodes. Returns the changes, with `-` before a deletion.
+    fn changes(known: &mut Known, whole: bool, kind: Type, leases: &[(&str, u64)]) -> Vec<String> {
+        let event = |&(name, revision): &(&str, u64)| {
+            let lease = tenure_proto::v1::Lease { name: name.into(), revision, ..Default::default() };
+            Event { r#type: kind.into(), lease: Some(lease), ..Event::default() }
+        };
+        let (news, mut changes) = (News { events: leases.iter().map(event).collect(), whole, revision: 9 }, Vec::new());
+        known.take(news, |node, deleted| changes.push(format!("{}{}", if deleted { "-" } else { "" }, node.name())));
+        changes
+    }
+
+    #[test]
+    fn only_nodes_that_changed_are_reported_also_after_a_new_beginning() {
+        let mut known = Known::default();
+        assert_eq!(changes(&mut known, true, Type::Created, &[("a", 1), ("b", 2), ("c", 3)]), ["a", "b", "c"]);
+        assert_eq!(changes(&mut known, false, Type::Acquired, &[("b", 4)]), ["b"]);
+        assert_eq!(changes(&mut known, true, Type::Created, &[("b", 4), ("c", 6), ("d", 7)]), ["c", "d", "-a"]);
+        assert_eq!(changes(&mut known, false, Type::Deleted, &[("c", 6), ("unknown", 8)]), ["-c"]);
+        assert_eq!(known.view().nodes.iter().map(Node::name).collect::<Vec<_>>(), ["b", "d"]);
+    }
 
     #[test]
     fn silent_node_is_unknown_from_the_end_of_its_last_heartbeat() {

@@ -1,10 +1,11 @@
 //! The `nodes` command: shows which nodes are alive.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 
 use jiff::Timestamp;
 use serde::Serialize;
 use tenure_client::{Client, NodeCondition, v1};
+use tokio::task::JoinSet;
 
 use crate::{
     base::{
@@ -24,6 +25,8 @@ use crate::{
 const HEADERS: &[&str] = &["NAME", "STATE", "HOLDER", "SINCE", "AGE"];
 const WIDE: &[&str] =
     &["NAME", "STATE", "HOLDER", "SINCE", "AGE", "TOKEN", "DURATION", "TRANSITIONS", "DATA", "LABELS"];
+/// The number of leases that are read at a time.
+const MAX_IN_FLIGHT: usize = 128;
 
 #[derive(clap::Args, Debug)]
 pub(crate) struct NodesArgs {
@@ -56,7 +59,6 @@ struct Nodes {
 }
 
 /// A node with the time since which it has its state.
-#[derive(Clone)]
 struct Seen {
     member: tenure_client::Node,
     since: Option<Timestamp>,
@@ -64,40 +66,59 @@ struct Seen {
 }
 
 impl Seen {
-    /// Finds the time since which a node has its state: the begin of the hold of a Ready node, the end of the last
-    /// heartbeat of an Unknown one, and the time at which a node has Left.
-    async fn now(client: &Client, member: &tenure_client::Node) -> Self {
+    /// Takes the time that a lease tells by itself: the begin of the hold of a Ready node, or the end of the last
+    /// heartbeat of an Unknown one.
+    fn new(member: tenure_client::Node, deleted: bool) -> Self {
         let since = match member.condition {
-            NodeCondition::Ready => member.lease.acquire_time.and_then(|time| Timestamp::try_from(time).ok()),
-            NodeCondition::Unknown { since } => since.and_then(|since| Timestamp::try_from(since).ok()),
-            _ => left(client, member).await,
+            NodeCondition::Ready => member.lease.acquire_time,
+            NodeCondition::Unknown { since } => since,
+            _ => None,
         };
-        Self { member: member.clone(), since, deleted: false }
+        Self { since: since.and_then(|time| Timestamp::try_from(time).ok()), member, deleted }
+    }
+
+    /// Tells whether the node has ended a hold. One that never sent a heartbeat is Left too, but since no known time.
+    fn has_left(&self) -> bool {
+        self.member.condition == NodeCondition::Left && self.member.lease.token != 0 && !self.deleted
     }
 }
 
-/// Returns the time at which a node has left. A list does not have it, so this reads the lease. A stale read is enough:
-/// the replica that listed the node as Left has that change already.
-async fn left(client: &Client, member: &tenure_client::Node) -> Option<Timestamp> {
-    let lease = client.get(member.name()).namespace(&member.lease.namespace).stale(true).await.ok()?;
-    let hold = lease.recent_holds.iter().find(|hold| hold.token == member.lease.token)?;
-    Timestamp::try_from(hold.end_time?).ok()
+/// Finds the times at which nodes have left, if the output shows them. A list does not have them, so this reads those
+/// leases, many at a time. A stale read is enough: the replica that listed a node as Left has that change already.
+async fn add_times_of_leaving(client: &Client, printer: Printer, nodes: &mut [Seen]) {
+    if matches!(printer.output, Some(Output::Name)) {
+        return;
+    }
+    let (mut reads, mut left) = (JoinSet::new(), 0..nodes.len());
+    loop {
+        while reads.len() < MAX_IN_FLIGHT
+            && let Some(at) = left.find(|at| nodes[*at].has_left())
+        {
+            let lease = &nodes[at].member.lease;
+            let read = client.get(&lease.name).namespace(&lease.namespace).stale(true).into_future();
+            reads.spawn(async move { (at, read.await) });
+        }
+        let Some(Ok((at, read))) = reads.join_next().await else { return };
+        let holds = read.map(|lease| lease.recent_holds).unwrap_or_default();
+        let hold = holds.iter().find(|hold| hold.token == nodes[at].member.lease.token);
+        nodes[at].since = hold.and_then(|hold| Timestamp::try_from(hold.end_time?).ok());
+    }
 }
 
 pub(crate) async fn nodes(client: &Client, printer: Printer, namespace: &str, args: NodesArgs) -> Result<(), Failed> {
     let NodesArgs { all_namespaces, selector, watch } = args;
     let selector = selector.unwrap_or_default();
     let nodes = client.nodes().namespace(namespace).selector(&selector).all_namespaces(all_namespaces);
-    let mut members = nodes.watch().await?;
-    let mut now = members.view();
     let mut rows = Rows::new(printer, all_namespaces);
     if !watch {
-        let mut nodes = Vec::new();
-        for member in &now.nodes {
-            nodes.push(Seen::now(client, member).await);
-        }
+        let now = nodes.list().await?;
+        let mut nodes: Vec<Seen> = now.nodes.into_iter().map(|member| Seen::new(member, false)).collect();
+        add_times_of_leaving(client, printer, &mut nodes).await;
         if printer.is_document() {
-            return printer.document(&Nodes { nodes: nodes.iter().map(Node::from).collect(), revision: now.revision });
+            return printer.document(&Nodes {
+                nodes: nodes.into_iter().map(|seen| Node::from(&seen)).collect(),
+                revision: now.revision,
+            });
         }
         if nodes.is_empty() {
             let place = if all_namespaces { "any namespace".to_owned() } else { format!("namespace {namespace}") };
@@ -108,37 +129,27 @@ pub(crate) async fn nodes(client: &Client, printer: Printer, namespace: &str, ar
         return rows.show(&nodes);
     }
     rows.table = rows.table.streaming();
-    let mut known: BTreeMap<(String, String), Seen> = BTreeMap::new();
+    let mut changes = nodes.changes().await?;
+    // The times at which nodes have left, which cannot be read any more when such a node is deleted.
+    let mut left: BTreeMap<(String, String), Timestamp> = BTreeMap::new();
     loop {
-        if let Some(error) = &now.error {
-            note(&format!("still trying: {error}"));
-        } else {
-            let there: BTreeSet<_> = now.nodes.iter().map(id).collect();
-            let gone =
-                known.extract_if(.., |id, _| !there.contains(id)).map(|(_, seen)| Seen { deleted: true, ..seen });
-            let mut news: Vec<Seen> = gone.collect();
-            for member in &now.nodes {
-                if known.get(&id(member)).is_none_or(|seen| state_of(&seen.member) != state_of(member)) {
-                    let seen = Seen::now(client, member).await;
-                    known.insert(id(member), seen.clone());
-                    news.push(seen);
-                }
+        let mut news: Vec<Seen> = match changes.next().await {
+            Ok(changes) => changes.into_iter().map(|change| Seen::new(change.node, change.deleted)).collect(),
+            Err(error) => {
+                note(&format!("still trying: {error}"));
+                continue;
             }
-            if !news.is_empty() {
-                rows.show(&news)?;
+        };
+        add_times_of_leaving(client, printer, &mut news).await;
+        for seen in &mut news {
+            let id = (seen.member.lease.namespace.clone(), seen.member.name().to_owned());
+            match seen.since.filter(|_| seen.has_left()) {
+                Some(since) => drop(left.insert(id, since)),
+                None => seen.since = left.remove(&id).filter(|_| seen.deleted).or(seen.since),
             }
         }
-        now = members.changed().await;
+        rows.show(&news)?;
     }
-}
-
-fn id(member: &tenure_client::Node) -> (String, String) {
-    (member.lease.namespace.clone(), member.name().to_owned())
-}
-
-/// Returns the values that differ between two states of a node. Renewals do not change them.
-fn state_of(member: &tenure_client::Node) -> (&'static str, u64, u64) {
-    (state(member), member.lease.token, member.lease.revision)
 }
 
 fn state(member: &tenure_client::Node) -> &'static str {

@@ -2,6 +2,7 @@
 
 use anyhow::ensure;
 use rustix::process::Signal;
+use tenure_client::Client;
 use tenure_tests::{Cluster, Tool};
 
 /// Parses one line of `-o json`.
@@ -139,5 +140,40 @@ async fn nodes_are_ready_unknown_or_left() -> anyhow::Result<()> {
     ensure!(wrong.err.contains("--every"), "{wrong:?}");
     let wrong = Tool::start(&cluster, &["heartbeat", "--duration", "1ms"])?.ended().await?.exited(2)?;
     ensure!(wrong.err.contains("--duration"), "{wrong:?}");
+    cluster.passed()
+}
+
+/// `nodes` once read every node that is not held, one after the other, even those that never sent a heartbeat.
+#[tokio::test]
+async fn nodes_reads_single_leases_only_for_the_times_that_it_prints() -> anyhow::Result<()> {
+    let cluster = Cluster::three("cli-nodes-reads").await?;
+    let client = Client::builder().endpoints(cluster.replicas.iter().map(|replica| replica.client.addr())).build()?;
+    for n in 0..20 {
+        client.put(format!("never-{n}")).namespace("nodes").labels([("zone", "a")]).await?;
+    }
+    for name in ["left-1", "left-2", "left-3"] {
+        client.lease(name).namespace("nodes").acquire().await?.release().await?;
+    }
+    let gets = async || {
+        let mut gets = 0;
+        for replica in &cluster.replicas {
+            let (_, page) = tenure_launch::page(&replica.http.addr(), "/metrics").await?;
+            for line in page.lines().filter(|line| line.contains("started_total") && line.contains("\"Get\"")) {
+                gets += line.rsplit(' ').next().unwrap_or_default().parse::<u64>()?;
+            }
+        }
+        anyhow::Ok(gets)
+    };
+    let names = Tool::start(&cluster, &["nodes", "-o", "name"])?.ended().await?.exited(0)?;
+    ensure!((names.out.lines().count(), gets().await?) == (23, 0), "{names:?}");
+    let table = Tool::start(&cluster, &["nodes"])?.ended().await?.exited(0)?;
+    let with_time = table.out.lines().filter(|line| line.starts_with("left-") && line.contains("Z "));
+    ensure!((with_time.count(), gets().await?) == (3, 3), "{}", table.out);
+
+    let watch = Tool::start(&cluster, &["nodes", "-w", "-o", "json"])?;
+    let left = line(&watch, &[("name", "left-2"), ("state", "Left")]).await?;
+    client.delete("left-2").namespace("nodes").await?;
+    let deleted = line(&watch, &[("name", "left-2"), ("state", "Deleted")]).await?;
+    ensure!(left["since"].is_string() && deleted["since"] == left["since"] && gets().await? == 6, "{left} {deleted}");
     cluster.passed()
 }
