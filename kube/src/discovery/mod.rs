@@ -2,6 +2,8 @@
 
 mod openapi;
 mod openapi_v2;
+mod openapi_v2_json;
+mod openapi_v3;
 
 use std::hash::{DefaultHasher, Hasher as _};
 

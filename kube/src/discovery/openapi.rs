@@ -5,7 +5,7 @@ use std::sync::LazyLock;
 
 use serde_json::{Map, Value, json};
 
-use super::{Document, openapi_v2};
+use super::{Document, openapi_v2, openapi_v2_json, openapi_v3};
 use crate::schema::{self, Field, Kind, Message, Presence};
 
 const COORDINATION: &str = "coordination.k8s.io";
@@ -18,6 +18,12 @@ const NAMESPACED: &str = "/apis/coordination.k8s.io/v1/namespaces/{namespace}/le
 static LEASES: LazyLock<Document> =
     LazyLock::new(|| Document::new(leases().to_string().into_bytes(), "application/json"));
 
+static LEASES_PROTOBUF: LazyLock<Document> =
+    LazyLock::new(|| Document::new(openapi_v3::document(&leases()), openapi_v3::MEDIA_TYPE));
+
+static OLD_JSON: LazyLock<Document> =
+    LazyLock::new(|| Document::new(openapi_v2_json::document(&leases()).to_string().into_bytes(), "application/json"));
+
 static OLD: LazyLock<Document> = LazyLock::new(|| Document::new(openapi_v2::document(), openapi_v2::MEDIA_TYPE));
 
 /// The types that are described, with all types in them.
@@ -28,12 +34,14 @@ pub(super) const SCHEMAS: [&Message; 4] =
 pub(super) fn document(path: &str, accept: Option<&str>) -> Option<Document> {
     match path {
         "openapi/v2" if openapi_v2::is_accepted(accept) => Some(OLD.clone()),
+        "openapi/v2" => Some(OLD_JSON.clone()),
         "openapi/v3" => {
             let hash = LEASES.etag.trim_matches('"');
             let url = format!("/openapi/v3/apis/{COORDINATION}/v1?hash={hash}");
             let index = json!({ "paths": { "apis/coordination.k8s.io/v1": { "serverRelativeURL": url } } });
             Some(Document::new(index.to_string().into_bytes(), "text/plain; charset=utf-8"))
         }
+        "openapi/v3/apis/coordination.k8s.io/v1" if openapi_v3::is_preferred(accept) => Some(LEASES_PROTOBUF.clone()),
         "openapi/v3/apis/coordination.k8s.io/v1" => Some(LEASES.clone()),
         _ => None,
     }

@@ -52,7 +52,7 @@ fn put_text(number: u32, text: &str, out: &mut Vec<u8>) {
 }
 
 /// Writes an entry of a map, which has a name and a value.
-fn put_named(number: u32, name: &str, out: &mut Vec<u8>, write: impl FnOnce(&mut Vec<u8>)) {
+pub(super) fn put_named(number: u32, name: &str, out: &mut Vec<u8>, write: impl FnOnce(&mut Vec<u8>)) {
     put_nested(number, out, |entry| {
         put_text(1, name, entry);
         put_nested(2, entry, write);
@@ -60,7 +60,7 @@ fn put_named(number: u32, name: &str, out: &mut Vec<u8>, write: impl FnOnce(&mut
 }
 
 /// Writes an extension, whose value is YAML.
-fn put_extension(number: u32, name: &str, value: &Value, out: &mut Vec<u8>) {
+pub(super) fn put_extension(number: u32, name: &str, value: &Value, out: &mut Vec<u8>) {
     put_named(number, name, out, |any| put_text(2, &value.to_string(), any));
 }
 

@@ -100,5 +100,33 @@ fn old_clients_get_their_openapi_document_as_protobuf() {
     let accept = "application/com.github.proto-openapi.spec.v2@v1.0+protobuf";
     let old = document("/openapi/v2", Some(accept), "", false).expect("it is offered").expect("it is there");
     assert_eq!((old.content_type, &old.body[..5]), (&*accept.replace('@', "."), &b"\x0a\x032.0"[..]));
-    assert_eq!(document("/openapi/v2", None, "", false), Ok(None));
+}
+
+#[test]
+fn aggregators_get_the_old_openapi_document_as_json() {
+    let old = get("/openapi/v2");
+    let text = old.to_string();
+    assert!(old["swagger"] == "2.0" && !text.contains("components") && !text.contains("requestBody"), "{text}");
+    let names: Vec<_> = text.split("#/definitions/").skip(1).filter_map(|rest| rest.split('"').next()).collect();
+    assert!(names.contains(&"io.k8s.api.coordination.v1.LeaseSpec"), "{names:?}");
+    names.iter().for_each(|name| assert_eq!(old["definitions"][name]["type"], "object", "{name}"));
+    let put = &old["paths"]["/apis/coordination.k8s.io/v1/namespaces/{namespace}/leases/{name}"]["put"];
+    assert_eq!(put["parameters"][0], json!({ "name": "dryRun", "in": "query", "required": false, "type": "string" }));
+    assert_eq!(put["parameters"][3]["schema"], put["responses"]["200"]["schema"]);
+}
+
+#[test]
+fn new_openapi_document_is_protobuf_for_those_who_prefer_that() {
+    let answer = |accept: &str| {
+        let found = document("/openapi/v3/apis/coordination.k8s.io/v1", Some(accept), "", false);
+        found.expect("it is offered").expect("it is there")
+    };
+    for version in ["v3@v1.0", "v3.v1.0"] {
+        let protobuf = format!("application/com.github.proto-openapi.spec.{version}+protobuf");
+        let new = answer(&format!("{protobuf}, application/json"));
+        assert_eq!(new.content_type, "application/com.github.proto-openapi.spec.v3.v1.0+protobuf");
+        assert!(new.body.starts_with(b"\x0a\x053.0.0\x12"));
+        assert!(new.body.windows(16).any(|bytes| bytes == b"\x0a\x0eholderIdentity"));
+        assert_eq!(answer(&format!("application/json, {protobuf}")).content_type, "application/json");
+    }
 }
