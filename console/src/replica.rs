@@ -34,6 +34,10 @@ pub trait Replica: Send + Sync {
     async fn is_current(&self) -> bool;
     /// Returns all leases.
     fn leases(&self) -> Leases;
+    /// Tells whether Kubernetes clients elect a leader by a lease.
+    fn is_kubernetes_election(&self, _lease: &tenure_lease::LeaseRef<'_>) -> bool {
+        false
+    }
     /// Returns one lease with at most so many of its waiters. `None`: it does not exist.
     fn lease(&self, key: &LeaseKey, waiters: usize) -> Option<LeaseReport>;
     /// Returns at most so many holds of a lease, the newest first.

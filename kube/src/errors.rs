@@ -205,6 +205,12 @@ pub(crate) fn refused(refusal: &Refusal, name: &str) -> Failure {
     }
 }
 
+/// Returns the error of a write that so many others keep from its lease that it has to be sent again.
+pub(crate) fn contended(name: &str) -> Failure {
+    let message = format!("too many clients write the lease {} at the same time; nothing was changed", quoted(name));
+    retried(429, Reason::TooManyRequests, message, RETRY_AFTER)
+}
+
 fn retried(code: u16, reason: Reason, message: impl Into<String>, after: Duration) -> Failure {
     let seconds = u32::try_from(after.as_millis().div_ceil(1000)).unwrap_or(u32::MAX).max(1);
     Failure { retry_after_seconds: Some(seconds), ..Failure::new(code, reason, message) }

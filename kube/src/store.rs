@@ -44,6 +44,18 @@ pub trait Store: Send + Sync + 'static {
     /// Returns the names of a caller, for people to read.
     fn user(&self, caller: &Self::Caller) -> User;
 
+    /// Returns what tells the processes behind a caller from others, as far as its credentials show that. It must be the
+    /// same for all requests of one process.
+    fn origin(&self, caller: &Self::Caller) -> String {
+        self.user(caller).name
+    }
+
+    /// Tells whether a request comes through a Kubernetes cluster, in which other objects can depend on leases and a
+    /// garbage collector removes the finalizers `orphan` and `foregroundDeletion`.
+    fn has_garbage_collector(&self, _caller: &Self::Caller) -> bool {
+        false
+    }
+
     /// Says why the caller may do something, or why not. It makes no record of the question.
     ///
     /// # Errors

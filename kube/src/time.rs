@@ -42,7 +42,8 @@ pub(crate) fn seconds(micros: i64) -> Option<String> {
     in_range(micros).map(|time| format!("{:.0}", time))
 }
 
-fn in_range(micros: i64) -> Option<Timestamp> {
+/// Returns a time, or `None` if it is outside the years 1 to 9999.
+pub(crate) fn in_range(micros: i64) -> Option<Timestamp> {
     /// The beginning of year 1.
     const EMPTY: i64 = -62_135_596_800_000_000;
     Timestamp::from_microsecond(micros).ok().filter(|_| micros > EMPTY)

@@ -41,15 +41,15 @@ impl View {
     pub(crate) fn encode(&self, lease: &Lease, now: Now, pretty: bool) -> Vec<u8> {
         // Most answers take this way, on which the lease is never a tree of values.
         if self.media.shape == Shape::Whole && !pretty {
-            let mut text = Vec::with_capacity(1024);
-            object::write_json(lease, self.expired_holder, &mut text);
             match self.media.format {
                 BodyFormat::Json => {
+                    let mut text = Vec::with_capacity(1024);
+                    object::write_json(lease, self.expired_holder, &mut text);
                     text.push(b'\n');
                     return text;
                 }
                 BodyFormat::Protobuf => {
-                    if let Some(bytes) = protobuf::encode_lease(&text) {
+                    if let Some(bytes) = protobuf::encode_lease(lease, self.expired_holder, None) {
                         return bytes;
                     }
                 }

@@ -121,6 +121,12 @@ impl<'a> LeaseRef<'a> {
         self.leases.waiters.get(&self.slot).copied().unwrap_or(0)
     }
 
+    /// Returns the attachment, if the lease has one.
+    #[must_use]
+    pub fn attachment(&self) -> Option<&'a crate::Attachment> {
+        self.cold.attached.as_deref().map(|attached| &*attached.attachment)
+    }
+
     /// Returns a copy with all fields.
     #[must_use]
     pub fn to_lease(&self) -> Arc<Lease> {

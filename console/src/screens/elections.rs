@@ -23,7 +23,9 @@ const COLUMNS: [(&str, &str); 6] = [
 pub(crate) fn render(replica: &dyn Replica, filter: &Filter) -> Vec<Part> {
     let (leases, now, label) =
         (replica.leases(), replica.wall_time(), SELECTOR.parse::<Selector>().unwrap_or_default());
-    let elections = leases.iter().filter(|lease| label.matches(lease.labels()) || lease.waiters() > 0);
+    let elections = leases
+        .iter()
+        .filter(|lease| label.matches(lease.labels()) || lease.waiters() > 0 || replica.is_kubernetes_election(lease));
     let selection = Selection::of(elections.filter(filter.matcher()), filter, PAGE_SIZE);
     let keys = selection.page.iter().map(|lease| LeaseKey::trusted(lease.key().0, lease.key().1));
     let rows = html! { @for report in keys.filter_map(|key| replica.lease(&key, MAX_WAITERS)) { (row(&report, now)) } };
@@ -32,7 +34,7 @@ pub(crate) fn render(replica: &dyn Replica, filter: &Filter) -> Vec<Part> {
         _ => table("Elections", &COLUMNS, &rows),
     };
     let about = html! {
-        p.muted { "These leases have the label " code { (SELECTOR) } ", or somebody waits for them." }
+        p.muted { "These leases have the label " code { (SELECTOR) } ", somebody waits for them, or Kubernetes clients elect by them." }
     };
     vec![Part::new("", about), Part::new("pager", selection.pager(filter)), Part::new("", list)]
 }

@@ -36,7 +36,10 @@ pub(crate) fn render(replica: &dyn Replica, filter: &Filter) -> Vec<Part> {
         parts.push(Part::new("tiles", tiles(groups.next().unwrap_or_default(), &prefix)));
     }
     let list = match selection.total {
-        0 => nothing("heartbeat", "tenure heartbeat"),
+        0 => html! {
+            (nothing("heartbeat", "tenure heartbeat"))
+            p.muted { "Kubelets send theirs to " a href="/ui/heartbeats?namespace=kube-node-lease" { "kube-node-lease" } "." }
+        },
         _ => troubled(&selection.page, replica.wall_time()),
     };
     parts.push(Part::new("", list));

@@ -2,12 +2,13 @@
 //!
 //! A million leases of nodes differ in a few names, UIDs and times, and are alike otherwise. `shared` has the text of
 //! their metadata with a mark for each of these, and `own` has the marked values and the `spec` as its client wrote it.
+//! Whatever follows these in `own` is not shown ([`attachment_end`]).
 //!
 //! Attachments are in logs and snapshots, so later versions must read what this one writes. A change of the form needs
 //! another [`FORM`].
 
 use serde_json::Value;
-use tenure_lease::Attachment;
+use tenure_lease::{Attachment, Lease};
 
 use super::json_text;
 use crate::{time, varint};
@@ -67,6 +68,29 @@ pub fn attachment(object: &Value) -> Attachment {
     Attachment { shared: shared.into(), own: own.into() }
 }
 
+/// Tells whether Kubernetes clients use the lease with this attachment for an election. Unlike heartbeats, those write an
+/// `acquireTime`.
+#[must_use]
+pub fn is_election(attachment: &Attachment) -> bool {
+    Unpacked::new(attachment, "").is_some_and(|unpacked| unpacked.spec.acquire_time.is_some())
+}
+
+/// Returns the bytes of a lease's attachment that come behind the parts of the object.
+pub(crate) fn attachment_end(lease: &Lease) -> &[u8] {
+    let end = || {
+        let Unpacked { text, mut values, .. } = Unpacked::new(lease.attachment.as_deref()?, &lease.name)?;
+        for mark in text {
+            match *mark {
+                UUID => values = values.get(16..)?,
+                TIME => drop(varint::take_signed(&mut values)?),
+                _ => {}
+            }
+        }
+        Some(values)
+    };
+    end().unwrap_or_default()
+}
+
 /// Copies a JSON text, and moves the values that few leases have in common to `own`. All of them begin behind a quote.
 fn mark(text: &[u8], name: &str, shared: &mut Vec<u8>, own: &mut Vec<u8>) {
     let mut rest = text;
@@ -108,8 +132,13 @@ fn parse_uuid(text: &[u8; 36]) -> Option<u128> {
 
 /// Returns a UUID with its hyphens.
 pub(crate) fn uuid(uuid: u128) -> String {
-    let mut text = format!("{uuid:032x}");
-    [8, 13, 18, 23].into_iter().for_each(|position| text.insert(position, '-'));
+    let mut text = String::with_capacity(36);
+    for place in 0..32 {
+        if matches!(place, 8 | 12 | 16 | 20) {
+            text.push('-');
+        }
+        text.push(b"0123456789abcdef"[(uuid >> (124 - 4 * place)) as usize & 15].into());
+    }
     text
 }
 

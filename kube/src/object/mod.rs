@@ -6,6 +6,7 @@ mod decode;
 pub(crate) mod json;
 mod path;
 mod read;
+mod read_protobuf;
 mod renewal;
 
 #[cfg(test)]
@@ -16,12 +17,16 @@ mod tests;
 use serde::Serialize;
 use serde_json::Value;
 
-pub(crate) use self::attachment::uuid;
 pub use self::{
-    attachment::attachment,
+    attachment::{attachment, is_election},
     json::Document,
     read::{STATE, TOKEN, annotations, from_lease, labels, write_json, write_json_item},
     renewal::{Renewal, renewal},
+};
+pub(crate) use self::{
+    attachment::{attachment_end, uuid},
+    read_protobuf::write_protobuf,
+    renewal::renewal_of_protobuf,
 };
 use crate::{
     Failure, Reason,

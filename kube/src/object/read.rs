@@ -1,5 +1,5 @@
 //! Leases as reads show them. The JSON text is written directly, because lists have thousands of leases and each change
-//! goes to many watches. All other forms are made from this text, so there is one place that says what a read shows.
+//! goes to many watches. So is protobuf (`read_protobuf.rs`), and all other forms are made from this text.
 
 use std::{collections::BTreeMap, sync::Arc};
 
@@ -65,7 +65,7 @@ fn write_fields(lease: &Lease, expired_holder: ExpiredHolder, out: &mut Vec<u8>)
     field("creationTimestamp", time::seconds(micros(lease.create_time.0)), out);
     group(out);
     write_texts("labels", pairs(&lease.labels), out);
-    write_annotations(lease, out);
+    with_annotations(lease, |all| write_texts("annotations", all, out));
     group(out);
     end(out);
 
@@ -100,24 +100,27 @@ fn end(out: &mut Vec<u8>) {
     out.extend_from_slice(b"},");
 }
 
-/// Writes the annotations, and among them the two that say what Kubernetes has no fields for.
-fn write_annotations(lease: &Lease, out: &mut Vec<u8>) {
+/// Calls `write` with the annotations in their order, and among them the two that say what Kubernetes has no fields for.
+pub(super) fn with_annotations(
+    lease: &Lease,
+    write: impl for<'a> FnOnce(&mut dyn Iterator<Item = (&'a str, &'a str)>),
+) {
     let state = match lease.state {
         LeaseState::Free => "Free",
         LeaseState::Held => "Held",
         LeaseState::Expired => "Expired",
     };
     let token = lease.token.to_string();
-    let ours = [(STATE, state), (TOKEN, &token)].into_iter().take(if lease.token == 0 { 1 } else { 2 });
+    let mut ours = [(STATE, state), (TOKEN, &token)].into_iter().take(if lease.token == 0 { 1 } else { 2 });
     if lease.annotations.is_empty() {
-        return write_texts("annotations", ours, out);
+        return write(&mut ours);
     }
     let others = pairs(&lease.annotations).filter(|(key, _)| !is_read_only(key));
     let all: BTreeMap<&str, &str> = others.chain(ours).collect();
-    write_texts("annotations", all.into_iter(), out);
+    write(&mut all.into_iter());
 }
 
-fn pairs(labels: &Labels) -> impl Iterator<Item = (&str, &str)> {
+pub(super) fn pairs(labels: &Labels) -> impl Iterator<Item = (&str, &str)> {
     labels.iter().map(|(key, value)| (&**key, &**value))
 }
 
@@ -161,7 +164,7 @@ fn texts(map: &Value) -> impl Iterator<Item = (Arc<str>, Arc<str>)> {
 
 /// Returns the `spec` that a read shows. `written` is the one that a client wrote last through this API, to the letter:
 /// client-go takes any difference for a renewal. It counts unless something else has changed the lease since.
-fn shown_spec<'a>(lease: &'a Lease, written: Option<Spec<'a>>, expired_holder: ExpiredHolder) -> Spec<'a> {
+pub(super) fn shown_spec<'a>(lease: &'a Lease, written: Option<Spec<'a>>, expired_holder: ExpiredHolder) -> Spec<'a> {
     let last_holder = lease.holder.as_deref().or(lease.last_holder.as_deref());
     let nothing_since = written.is_some() && lease.attachment_revision == lease.renew_revision;
     let written = written.unwrap_or_default();
@@ -196,6 +199,6 @@ fn shown_spec<'a>(lease: &'a Lease, written: Option<Spec<'a>>, expired_holder: E
 }
 
 /// Converts milliseconds since 1970 to microseconds.
-fn micros(millis: u64) -> i64 {
+pub(super) fn micros(millis: u64) -> i64 {
     i64::try_from(millis).unwrap_or(i64::MAX).saturating_mul(1000)
 }

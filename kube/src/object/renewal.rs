@@ -14,7 +14,7 @@ use super::{
     json_text,
     read::write_json,
 };
-use crate::{time, varint};
+use crate::{protobuf, time, varint};
 
 /// The field before the time that changes.
 const RENEW_TIME: &[u8] = br#""renewTime":""#;
@@ -35,12 +35,6 @@ pub struct Renewal {
 /// anything else. `manager` writes it at `now`, in seconds since 1970.
 #[must_use]
 pub fn renewal(lease: &Lease, text: &[u8], manager: &str, now: i64, expired_holder: ExpiredHolder) -> Option<Renewal> {
-    // Only then does a read show the times that are in the attachment.
-    let attachment = lease.attachment.as_deref().filter(|_| lease.attachment_revision == lease.renew_revision)?;
-    let spec = Unpacked::new(attachment, &lease.name)?.spec;
-    let duration_seconds =
-        spec.duration_seconds.filter(|_| lease.holder.is_some() && spec.holder == lease.holder.as_deref())?;
-
     let text = text.trim_ascii_end();
     let mut present = Vec::with_capacity(text.len() + 1);
     write_json(lease, expired_holder, &mut present);
@@ -51,10 +45,36 @@ pub fn renewal(lease: &Lease, text: &[u8], manager: &str, now: i64, expired_hold
     }
     let written = std::str::from_utf8(&text[begin..end]).ok()?;
     let renew_time = time::parse(written).ok()?;
-    // Another form of the time would be rewritten, and an equal time renews nothing.
-    if time::micro(renew_time).as_deref() != Some(written) || spec.renew_time == Some(renew_time) {
+    // Another form of the time would be rewritten.
+    if time::micro(renew_time).as_deref() != Some(written) {
         return None;
     }
+    renewal_at(lease, renew_time, manager, now)
+}
+
+/// Does the same as [`renewal`] for an object in protobuf.
+pub(crate) fn renewal_of_protobuf(
+    lease: &Lease,
+    body: &[u8],
+    manager: &str,
+    now: i64,
+    expired_holder: ExpiredHolder,
+) -> Option<Renewal> {
+    let (_, renew_time) = protobuf::renewal_of(body).filter(|(_, time)| time::in_range(*time).is_some())?;
+    if protobuf::encode_lease(lease, expired_holder, Some(renew_time))? != body {
+        return None;
+    }
+    renewal_at(lease, renew_time, manager, now)
+}
+
+/// Returns the renewal by a write that changes nothing of a lease but its `renewTime`.
+fn renewal_at(lease: &Lease, renew_time: i64, manager: &str, now: i64) -> Option<Renewal> {
+    // Only then does a read show the times that are in the attachment.
+    let attachment = lease.attachment.as_deref().filter(|_| lease.attachment_revision == lease.renew_revision)?;
+    let spec = Unpacked::new(attachment, &lease.name)?.spec;
+    let is_of_holder = lease.holder.is_some() && spec.holder == lease.holder.as_deref();
+    // An equal time renews nothing.
+    let duration_seconds = spec.duration_seconds.filter(|_| is_of_holder && spec.renew_time != Some(renew_time))?;
     Some(Renewal { attachment: renewed(attachment, &lease.name, renew_time, manager, now)?, duration_seconds })
 }
 
@@ -84,6 +104,7 @@ fn renewed(attachment: &Attachment, name: &str, renew_time: i64, manager: &str, 
             own.extend_from_slice(&all[..all.len() - values.len()]);
         }
     }
+    own.extend_from_slice(values);
     Some(Attachment { shared: Arc::clone(&attachment.shared), own: own.into() })
 }
 
@@ -156,7 +177,15 @@ mod tests {
     }
 
     fn recognised(lease: &Lease, object: &Value, manager: &str) -> Option<Renewal> {
-        renewal(lease, object.to_string().as_bytes(), manager, 1_767_225_660, ExpiredHolder::Auto)
+        let (now, shown) = (1_767_225_660, ExpiredHolder::Auto);
+        let of_json = renewal(lease, object.to_string().as_bytes(), manager, now, shown);
+        // client-go writes the fields of an owner in the order of their numbers.
+        let (mut body, version) = (protobuf::encode(object), b"\x2a\x02v1");
+        let owner = find_last(&body, version).expect("the lease has an owner");
+        let length = usize::from(body[owner - 1]);
+        body[owner..owner + length].rotate_left(version.len());
+        assert_eq!(renewal_of_protobuf(lease, &body, manager, now, shown), of_json, "{object}");
+        of_json
     }
 
     #[test]

@@ -44,9 +44,24 @@ pub fn decode(body: &[u8]) -> Result<Value, String> {
     Ok(Value::Object(object))
 }
 
+/// Returns the resource version of a lease and its `renewTime` in microseconds since 1970, and checks nothing else.
+pub(crate) fn renewal_of(body: &[u8]) -> Option<(u64, i64)> {
+    fn field(bytes: &[u8], wanted: u32) -> Option<Content<'_>> {
+        fields(bytes).map_while(Result::ok).find(|(number, _)| *number == wanted).map(|(_, content)| content)
+    }
+    fn part(bytes: &[u8], number: u32) -> Option<&[u8]> {
+        if let Content::Bytes(part) = field(bytes, number)? { Some(part) } else { None }
+    }
+    let lease = part(body.strip_prefix(MAGIC)?, 2)?;
+    let version = text(part(part(lease, 1)?, 6)?).ok()?.parse().ok()?;
+    let time = part(part(lease, 2)?, 4)?;
+    let (Content::Integer(seconds), Content::Integer(nanos)) = (field(time, 1)?, field(time, 2)?) else { return None };
+    Some((version, seconds.cast_signed().checked_mul(1_000_000)?.checked_add(nanos.cast_signed() / 1000)?))
+}
+
 /// The content of a field on the wire.
 #[derive(Clone, Copy, Debug)]
-pub(super) enum Content<'a> {
+enum Content<'a> {
     Integer(u64),
     Bytes(&'a [u8]),
     /// Content that no field of Kubernetes has.
@@ -54,7 +69,7 @@ pub(super) enum Content<'a> {
 }
 
 /// Returns the fields of a message: the number and the content of each.
-pub(super) fn fields(mut bytes: &[u8]) -> impl Iterator<Item = Result<(u32, Content<'_>), String>> {
+fn fields(mut bytes: &[u8]) -> impl Iterator<Item = Result<(u32, Content<'_>), String>> {
     std::iter::from_fn(move || {
         if bytes.is_empty() {
             return None;

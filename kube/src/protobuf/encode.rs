@@ -1,10 +1,11 @@
 //! Writes objects as protobuf. Kubernetes writes fields that are empty, too, except for those that may be missing.
 
 use serde_json::{Map, Value};
+use tenure_lease::Lease;
 
-use super::{BYTES, MAGIC, VARINT, from_text::put_text, message_of};
+use super::{BYTES, MAGIC, VARINT, message_of};
 use crate::{
-    object,
+    object::{self, ExpiredHolder},
     schema::{self, Field, Kind, Message, Presence},
     time, varint,
 };
@@ -36,11 +37,11 @@ pub(crate) fn event(event_type: &str, object: &[u8]) -> Vec<u8> {
     event
 }
 
-/// Returns the protobuf form of the lease that has this JSON text, as a read shows it. Returns `None` if the text has
-/// another form.
-pub(crate) fn encode_lease(text: &[u8]) -> Option<Vec<u8>> {
-    let mut raw = Vec::with_capacity(text.len());
-    put_text(&schema::LEASE, text, &mut raw)?;
+/// Returns a lease as a read shows it, with another `renewTime` if one is given. Returns `None` if its attachment is
+/// damaged.
+pub(crate) fn encode_lease(lease: &Lease, expired_holder: ExpiredHolder, renew_time: Option<i64>) -> Option<Vec<u8>> {
+    let mut raw = Vec::with_capacity(768);
+    object::write_protobuf(lease, expired_holder, renew_time, &mut raw)?;
     Some(envelope(schema::LEASE.name, object::API_VERSION, &raw))
 }
 
@@ -67,11 +68,11 @@ impl List {
         }
     }
 
-    /// Appends the lease that has this JSON text as an item of a list. Returns `None` if the text has another form.
-    pub(crate) fn push_lease(&mut self, text: &[u8]) -> Option<()> {
+    /// Appends a lease as a read shows it. Returns `None` if its attachment is damaged.
+    pub(crate) fn push_lease(&mut self, lease: &Lease, expired_holder: ExpiredHolder) -> Option<()> {
         let (before, mut result) = (self.raw.len(), None);
         // The items are the second field of a list.
-        put_nested(2, &mut self.raw, |out| result = put_text(&schema::LEASE, text, out));
+        put_nested(2, &mut self.raw, |out| result = object::write_protobuf(lease, expired_holder, None, out));
         if result.is_none() {
             self.raw.truncate(before);
         }
@@ -138,8 +139,7 @@ fn put_value(number: u32, kind: Kind, value: &Value, out: &mut Vec<u8>) {
         (Kind::Text, value) => put_bytes(number, text(value).as_bytes(), out),
         (Kind::Int32 | Kind::Int64 | Kind::Bool, value) => {
             let integer = value.as_i64().unwrap_or_else(|| value.as_bool().unwrap_or_default().into());
-            put_key(number, VARINT, out);
-            varint::put(out, integer.cast_unsigned());
+            put_integer(number, integer, out);
         }
         (Kind::Time | Kind::MicroTime, value) => put_time(number, text(value), out),
         (Kind::TextMap, Value::Object(map)) => {
@@ -168,14 +168,24 @@ fn put_value(number: u32, kind: Kind, value: &Value, out: &mut Vec<u8>) {
 
 /// Writes a time, which is empty if the text is none.
 pub(super) fn put_time(number: u32, text: &str, out: &mut Vec<u8>) {
+    match time::parse(text) {
+        Ok(micros) => put_micros(number, micros, out),
+        Err(_) => put_bytes(number, b"", out),
+    }
+}
+
+/// Writes a time in microseconds since 1970.
+pub(crate) fn put_micros(number: u32, micros: i64, out: &mut Vec<u8>) {
     put_nested(number, out, |out| {
-        if let Ok(micros) = time::parse(text) {
-            put_key(1, VARINT, out);
-            varint::put(out, micros.div_euclid(1_000_000).cast_unsigned());
-            put_key(2, VARINT, out);
-            varint::put(out, (micros.rem_euclid(1_000_000) * 1000).cast_unsigned());
-        }
+        put_integer(1, micros.div_euclid(1_000_000), out);
+        put_integer(2, micros.rem_euclid(1_000_000) * 1000, out);
     });
+}
+
+/// Writes a field with a number or a truth value.
+pub(crate) fn put_integer(number: u32, integer: i64, out: &mut Vec<u8>) {
+    put_key(number, VARINT, out);
+    varint::put(out, integer.cast_unsigned());
 }
 
 /// Writes a field that JSON leaves out because it is empty.
@@ -188,7 +198,7 @@ pub(super) fn put_empty(field: &Field, out: &mut Vec<u8>) {
     }
 }
 
-pub(super) fn put_key(number: u32, wire_type: u32, out: &mut Vec<u8>) {
+fn put_key(number: u32, wire_type: u32, out: &mut Vec<u8>) {
     varint::put(out, u64::from(number << 3 | wire_type));
 }
 
@@ -210,8 +220,9 @@ pub(crate) fn put_nested(number: u32, out: &mut Vec<u8>, write: impl FnOnce(&mut
     if length < 0x80 {
         out[begin] = length as u8;
     } else {
-        let mut prefix = Vec::new();
-        varint::put(&mut prefix, length as u64);
-        out.splice(begin..=begin, prefix);
+        varint::put(out, length as u64);
+        let digits = out.len() - begin - 1 - length;
+        out[begin] = out.remove(begin + 1 + length);
+        out[begin + 1..].rotate_right(digits - 1);
     }
 }

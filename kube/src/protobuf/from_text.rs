@@ -1,51 +1,57 @@
-//! Writes the JSON text that a read shows as protobuf, without a tree of values in between. Lists, watches and the answers
-//! to renewals go this way.
+//! Writes the parts of an attachment as protobuf, without a tree of values in between.
 //!
 //! The text is our own: it has no spaces, and its fields are in the order of the schema.
 
 use std::borrow::Cow;
 
-use super::{
-    VARINT,
-    encode::{put_bytes, put_empty, put_key, put_nested, put_time},
-};
-use crate::{
-    schema::{Kind, Message, Presence},
-    varint,
-};
+use super::encode::{put_bytes, put_empty, put_integer, put_nested, put_time};
+use crate::schema::{Kind, Message, Presence};
 
-/// Appends the fields of the object in a text. Returns `None` if the text is not as it should be; something may be appended
-/// then.
-pub(super) fn put_text(message: &Message, text: &[u8], out: &mut Vec<u8>) -> Option<()> {
-    let mut text = Text(text);
-    put_object(message, &mut text, out)?;
-    text.0.is_empty().then_some(())
+/// Appends some fields of a message from their JSON text, which has a comma behind each. Returns `None` if the text is not
+/// as it should be; something may be appended then.
+pub(crate) fn put_members(message: &Message, text: &[u8], out: &mut Vec<u8>) -> Option<()> {
+    let (mut text, mut fields) = (Text(text), message.fields.iter());
+    while !text.0.is_empty() {
+        let name = text.name()?;
+        let field = fields.find(|field| field.name.as_bytes() == name)?;
+        put_value(field.number, field.kind, &mut text, out)?;
+        text.expect(b',')?;
+    }
+    Some(())
 }
 
 fn put_object(message: &Message, text: &mut Text<'_>, out: &mut Vec<u8>) -> Option<()> {
     let mut fields = message.fields.iter();
+    // The field with the highest number so far, and its place. Go writes fields by their numbers, and in JSON one of an
+    // owner reference comes too early for that.
+    let mut highest = (0, out.len());
     text.each(b'{', b'}', |text| {
-        let name = text.string()?;
-        text.expect(b':')?;
+        let name = text.name()?;
         for field in fields.by_ref() {
-            if field.name == name {
-                return put_value(field.number, field.kind, text, out);
+            if field.name.as_bytes() == name {
+                let begin = out.len();
+                put_value(field.number, field.kind, text, out)?;
+                if field.number < highest.0 {
+                    let length = out.len() - begin;
+                    out[highest.1..].rotate_right(length);
+                    highest.1 += length;
+                } else {
+                    highest = (field.number, begin);
+                }
+                return Some(());
             }
-            if field.number != 0 && field.presence != Presence::Optional {
+            if field.presence != Presence::Optional {
                 put_empty(field, out);
             }
         }
         None
     })?;
-    let rest = fields.filter(|field| field.number != 0 && field.presence != Presence::Optional);
-    rest.for_each(|field| put_empty(field, out));
+    fields.filter(|field| field.presence != Presence::Optional).for_each(|field| put_empty(field, out));
     Some(())
 }
 
 fn put_value(number: u32, kind: Kind, text: &mut Text<'_>, out: &mut Vec<u8>) -> Option<()> {
     match kind {
-        // The type of an object is in its envelope.
-        Kind::Text if number == 0 => drop(text.string()?),
         Kind::Text => put_bytes(number, text.string()?.as_bytes(), out),
         Kind::Int32 | Kind::Int64 | Kind::Bool => {
             let integer: i64 = match text.value()? {
@@ -53,20 +59,11 @@ fn put_value(number: u32, kind: Kind, text: &mut Text<'_>, out: &mut Vec<u8>) ->
                 b"false" => 0,
                 digits => std::str::from_utf8(digits).ok()?.parse().ok()?,
             };
-            put_key(number, VARINT, out);
-            varint::put(out, integer.cast_unsigned());
+            put_integer(number, integer, out);
         }
         Kind::Time | Kind::MicroTime => put_time(number, &text.string()?, out),
-        Kind::TextMap => text.each(b'{', b'}', |text| {
-            let key = text.string()?;
-            text.expect(b':')?;
-            let value = text.string()?;
-            put_nested(number, out, |out| {
-                put_bytes(1, key.as_bytes(), out);
-                put_bytes(2, value.as_bytes(), out);
-            });
-            Some(())
-        })?,
+        // The lease table has the labels and the annotations.
+        Kind::TextMap => return None,
         Kind::Texts => text.each(b'[', b']', |text| {
             put_bytes(number, text.string()?.as_bytes(), out);
             Some(())
@@ -113,14 +110,23 @@ impl<'a> Text<'a> {
         }
     }
 
+    /// Takes the name of a field of the schema, which needs no escapes, and its colon.
+    fn name(&mut self) -> Option<&'a [u8]> {
+        self.expect(b'"')?;
+        let (name, rest) = self.0.split_at(self.0.iter().position(|byte| *byte == b'"')?);
+        self.0 = rest.strip_prefix(b"\":")?;
+        Some(name)
+    }
+
     /// Takes a text in quotes.
     fn string(&mut self) -> Option<Cow<'a, str>> {
-        let quoted = self.value()?;
-        let content = quoted.strip_prefix(b"\"")?.strip_suffix(b"\"")?;
-        if content.contains(&b'\\') {
-            return serde_json::from_slice(quoted).ok().map(Cow::Owned);
+        let rest = self.0.strip_prefix(b"\"")?;
+        let end = rest.iter().position(|byte| matches!(byte, b'"' | b'\\'))?;
+        if rest[end] == b'\\' {
+            return serde_json::from_slice(self.value()?).ok().map(Cow::Owned);
         }
-        std::str::from_utf8(content).ok().map(Cow::Borrowed)
+        self.0 = &rest[end + 1..];
+        std::str::from_utf8(&rest[..end]).ok().map(Cow::Borrowed)
     }
 
     /// Takes a value of any kind, and returns its text.
@@ -143,51 +149,5 @@ impl<'a> Text<'a> {
         let (value, rest) = self.0.split_at(end.unwrap_or(self.0.len()));
         self.0 = rest;
         (!value.is_empty()).then_some(value)
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use serde_json::{Value, json};
-
-    use crate::{
-        object::{self, ExpiredHolder, testing},
-        protobuf::{encode, encode_lease},
-    };
-
-    /// Returns a lease with every field that there is.
-    fn full() -> Value {
-        let mut object = object::from_lease(&testing::held(), ExpiredHolder::Auto);
-        let metadata = json!({
-            "generateName": "g", "deletionTimestamp": "2026-01-01T00:00:00Z", "deletionGracePeriodSeconds": 0,
-            "annotations": { "a": "with \"quotes\", \\ and é\n" }, "finalizers": ["a/b", "c/d"],
-            "ownerReferences": [{ "apiVersion": "v1", "kind": "Node", "name": "n", "uid": "u", "controller": true }],
-            "managedFields": [{
-                "manager": "m", "operation": "Update", "apiVersion": "coordination.k8s.io/v1",
-                "time": "2026-01-01T00:00:00Z", "fieldsType": "FieldsV1",
-                "fieldsV1": { "f:metadata": { "f:finalizers": { ".": {}, "v:\"a/b\"": {} } }, "f:spec": {} },
-            }],
-        });
-        for (name, value) in metadata.as_object().expect("an object") {
-            object["metadata"][name] = value.clone();
-        }
-        object::normalize(object).expect("a lease")
-    }
-
-    #[test]
-    fn text_gives_the_same_bytes_as_the_object() {
-        for object in [full(), object::from_lease(&testing::free(), ExpiredHolder::Auto)] {
-            assert_eq!(encode_lease(object.to_string().as_bytes()), Some(encode(&object)), "{object:#}");
-        }
-    }
-
-    #[test]
-    fn other_texts_give_nothing() {
-        let text = full().to_string();
-        let unordered =
-            text.replace(r#""kind":"Lease","#, "").replace(r#"{"apiVersion""#, r#"{"spec":{},"apiVersion""#);
-        for other in ["", "{", "[]", "{} ", r#"{"kind":1}"#, &text[..text.len() - 1], &unordered] {
-            assert_eq!(encode_lease(other.as_bytes()), None, "{other}");
-        }
     }
 }

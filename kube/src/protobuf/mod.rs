@@ -6,13 +6,15 @@
 mod decode;
 mod encode;
 mod from_text;
-mod to_text;
 
-pub(crate) use self::encode::{encode_lease, event, put_bytes, put_nested};
 pub use self::{
     decode::decode,
     encode::{List, encode, encode_event},
-    to_text::text,
+};
+pub(crate) use self::{
+    decode::renewal_of,
+    encode::{encode_lease, event, put_bytes, put_integer, put_micros, put_nested},
+    from_text::put_members,
 };
 use crate::schema::{self, Message};
 
@@ -23,6 +25,12 @@ const MAGIC: &[u8] = b"k8s\0";
 const VARINT: u32 = 0;
 /// The wire type of texts, bytes and messages.
 const BYTES: u32 = 2;
+
+/// Returns the JSON text of a lease, or `None` if the bytes are no lease.
+#[must_use]
+pub fn text(body: &[u8]) -> Option<Vec<u8>> {
+    Some(crate::object::normalize(decode(body).ok()?).ok()?.to_string().into_bytes())
+}
 
 /// Returns the message of a kind, if this API writes or reads objects of this kind.
 fn message_of(kind: &str) -> Option<&'static Message> {

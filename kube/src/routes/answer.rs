@@ -21,6 +21,10 @@ use crate::{
 /// The size above which an answer is compressed, if the client accepts that. Kubernetes has the same.
 const GZIP_BYTES: usize = 128 << 10;
 
+/// The warning for a release that may be late. It is no error, because client-go would send it again and again.
+const NOT_RELEASED: &str = "this release names no holder and may come from a former one, so the hold ends at its \
+    deadline unless it is renewed; to end it now, clear only holderIdentity, in a write with the resourceVersion";
+
 /// An answer before it is encoded.
 pub(super) struct Answer {
     code: StatusCode,
@@ -74,9 +78,10 @@ impl Answer {
 
     /// Returns the answer to a write.
     pub(super) fn written(written: Written) -> Self {
+        let warnings = Vec::from_iter(matches!(written, Written::NotReleased(_)).then(|| NOT_RELEASED.to_owned()));
         let (code, state) = match written {
             Written::Created(state) => (StatusCode::CREATED, state),
-            Written::Changed(state) | Written::Deleted(state) => (StatusCode::OK, state),
+            Written::Changed(state) | Written::NotReleased(state) | Written::Deleted(state) => (StatusCode::OK, state),
         };
         Self::new(
             code,
@@ -85,6 +90,7 @@ impl Answer {
                 State::Tried(object) => Content::Object(object),
             },
         )
+        .with_warnings(warnings)
     }
 
     /// Adds warnings, which kubectl prints.

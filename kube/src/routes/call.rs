@@ -9,11 +9,17 @@ use super::{
     answer::{Answer, Wishes},
     query::Query,
 };
-use crate::{Failure, rights::Rights, store::Store, write::time_text};
+use crate::{
+    Failure,
+    rights::Rights,
+    store::Store,
+    write::{Turns, time_text},
+};
 
 /// A request whose caller is authenticated.
 pub(super) struct Call<S: Store> {
     pub(super) store: Arc<S>,
+    pub(super) turns: Arc<Turns>,
     pub(super) caller: S::Caller,
     pub(super) headers: HeaderMap,
     pub(super) query: Query,

@@ -6,14 +6,14 @@ use tenure_lease::LeaseKey;
 
 use super::{answer::Answer, call::Call};
 use crate::{
-    Failure,
+    Cause, Failure,
     errors::{self, GROUP, Options},
     media,
     object::{self, API_VERSION, FieldValidation},
     selection::Found,
     size::memory_of_request,
     store::{Freshness, Need, Store, Verb},
-    write::{Deletion, State, Written},
+    write::{Deletion, Propagation, State, Written},
 };
 
 /// The number of leases that the deletion of a collection reads at a time, and of those that it deletes at a time.
@@ -32,15 +32,19 @@ struct DeleteOptions {
 impl<S: Store> Call<S> {
     /// Reads the options, which are in the body, or else in the query.
     ///
-    /// `propagationPolicy` is accepted and means nothing: no object depends on another one here, so a deletion in the
-    /// foreground is done at once.
+    /// `propagationPolicy` means something only in a Kubernetes cluster. Elsewhere no object depends on a lease, and
+    /// nobody would remove a finalizer.
     fn delete_options(&self) -> Result<DeleteOptions, Failure> {
         let format = media::body_format(self.header("content-type"))?;
         let options = object::parse_delete_options(&self.body, format, FieldValidation::Ignore)?.object;
         let condition = |name: &str| options["preconditions"][name].as_str().map(str::to_owned);
         let tries: Vec<&str> = options["dryRun"].as_array().into_iter().flatten().filter_map(Value::as_str).collect();
+        let policy = options["propagationPolicy"].as_str().or_else(|| self.query.get("propagationPolicy"));
+        let in_query = self.query.get("orphanDependents").map(|_| self.query.is_on("orphanDependents"));
+        let propagation = propagation(policy, options["orphanDependents"].as_bool().or(in_query))?;
+        let propagation = propagation.filter(|_| self.store.has_garbage_collector(&self.caller));
         Ok(DeleteOptions {
-            conditions: Deletion { uid: condition("uid"), resource_version: condition("resourceVersion") },
+            conditions: Deletion { uid: condition("uid"), resource_version: condition("resourceVersion"), propagation },
             dry_run: errors::dry_run(Options::Delete, &tries)? | self.query.dry_run(Options::Delete)?,
         })
     }
@@ -118,9 +122,12 @@ impl<S: Store> Call<S> {
     async fn delete_one(&self, key: &LeaseKey, options: &DeleteOptions, now: &str) -> Result<Option<Value>, Failure> {
         let write = self.write("deletecollection", key, options.dry_run);
         match write.delete(&options.conditions, now).await {
-            Ok(Written::Deleted(state) | Written::Changed(state) | Written::Created(state)) => {
-                Ok(Some(self.object(state)))
-            }
+            Ok(
+                Written::Deleted(state)
+                | Written::Changed(state)
+                | Written::Created(state)
+                | Written::NotReleased(state),
+            ) => Ok(Some(self.object(state))),
             Err(failure) if failure.code == 404 => Ok(None),
             Err(failure) => Err(failure),
         }
@@ -132,6 +139,33 @@ impl<S: Store> Call<S> {
             State::Real(lease) => object::from_lease(&lease, self.wishes.view.expired_holder),
             State::Tried(object) => object,
         }
+    }
+}
+
+/// Reads `propagationPolicy`, or its old form `orphanDependents`.
+fn propagation(policy: Option<&str>, orphans: Option<bool>) -> Result<Option<Propagation>, Failure> {
+    let invalid = |reason, message| {
+        Err(Options::Delete.invalid(&[Cause { reason, message, field: "propagationPolicy".to_owned() }]))
+    };
+    match (policy, orphans) {
+        (None, None) => Ok(None),
+        (Some("Foreground"), None) => Ok(Some(Propagation::Foreground)),
+        (Some("Background"), None) | (None, Some(false)) => Ok(Some(Propagation::Background)),
+        (Some("Orphan"), None) | (None, Some(true)) => Ok(Some(Propagation::Orphan)),
+        (Some(other), None) => invalid(
+            "FieldValueNotSupported",
+            format!(
+                "Unsupported value: {}: supported values: \"Foreground\", \"Background\", \"Orphan\", \"nil\"",
+                tenure_lease::quoted(other)
+            ),
+        ),
+        (Some(both), Some(_)) => invalid(
+            "FieldValueInvalid",
+            format!(
+                "Invalid value: {}: orphanDependents and deletionPropagation cannot be both set",
+                tenure_lease::quoted(both)
+            ),
+        ),
     }
 }
 

@@ -60,9 +60,7 @@ impl Items {
     fn push(&mut self, lease: &Lease) {
         let view = &self.wishes.view;
         if let Some(list) = &mut self.protobuf {
-            self.text.clear();
-            object::write_json_item(lease, view.expired_holder, &mut self.text);
-            if view.media.shape != Shape::Whole || list.push_lease(&self.text).is_none() {
+            if view.media.shape != Shape::Whole || list.push_lease(lease, view.expired_holder).is_none() {
                 list.push(&view.item(lease, self.now));
             }
         } else if view.media.format == BodyFormat::Yaml {

@@ -45,6 +45,7 @@ use crate::{
     store::{Freshness, RequestKind, Store},
     table::IncludeObject,
     view::View,
+    write::Turns,
 };
 
 /// The settings of the API.
@@ -62,11 +63,12 @@ pub struct Settings {
 pub struct Api<S> {
     store: Arc<S>,
     settings: Settings,
+    turns: Arc<Turns>,
 }
 
 impl<S> Clone for Api<S> {
     fn clone(&self) -> Self {
-        Self { store: Arc::clone(&self.store), settings: self.settings }
+        Self { store: Arc::clone(&self.store), settings: self.settings, turns: Arc::clone(&self.turns) }
     }
 }
 
@@ -74,7 +76,7 @@ impl<S: Store> Api<S> {
     /// Creates the API of a server.
     #[must_use]
     pub fn new(store: S, settings: Settings) -> Self {
-        Self { store: Arc::new(store), settings }
+        Self { store: Arc::new(store), settings, turns: Arc::default() }
     }
 
     /// Answers one request.
@@ -147,7 +149,8 @@ impl<S: Store> Api<S> {
             return if head.method == Method::GET { Ok(document) } else { Err(errors::method_not_allowed()) };
         }
         let wishes = self.wishes(head, &query, &target)?;
-        let call = Call { store: Arc::clone(&self.store), caller, headers: head.headers.clone(), query, wishes, body };
+        let (store, turns) = (Arc::clone(&self.store), Arc::clone(&self.turns));
+        let call = Call { store, turns, caller, headers: head.headers.clone(), query, wishes, body };
         Ok(call.dispatch(&head.method, target).await?.into_response(&wishes, self.store.now()))
     }
 

@@ -19,6 +19,7 @@ use crate::{
     patch::{self, PatchKind},
     store::Store,
     validate,
+    write::Write,
 };
 
 impl<S: Store> Call<S> {
@@ -38,7 +39,7 @@ impl<S: Store> Call<S> {
         let options = self.write_options(Options::Patch, self.manager(Options::Patch)?)?;
         let document = object::read(&self.body, BodyFormat::Json).map_err(errors::bad_request)?;
         let warnings = OnceLock::new();
-        let write = self.write("patch", key, options.dry_run);
+        let write = self.write_of_patch(key, &document.value, options.dry_run);
         let written = write.replace(|present| {
             let present = present.ok_or_else(|| errors::not_found(&key.name))?;
             let patched = patch::apply(kind, present, &document.value)?;
@@ -54,6 +55,19 @@ impl<S: Store> Call<S> {
         Ok(written.with_warnings(document.warnings).with_warnings(warnings.into_inner().unwrap_or_default()))
     }
 
+    /// Returns the write of a patch, which is blind unless it has a condition on the version or on the holder.
+    fn write_of_patch<'a>(&'a self, key: &'a LeaseKey, patch: &Value, dry_run: bool) -> Write<'a, S> {
+        let is_condition = |step: &Value| {
+            step["path"] == "/metadata/resourceVersion"
+                || (step["op"] == "test" && step["path"] == "/spec/holderIdentity")
+        };
+        let has_condition = match patch {
+            Value::Array(steps) => steps.iter().any(is_condition),
+            object => !text(object, "resourceVersion").is_empty(),
+        };
+        Write { blind: (!has_condition).then_some(&self.turns), ..self.write("patch", key, dry_run) }
+    }
+
     /// Applies a configuration: the fields in it belong to its manager from then on.
     async fn apply(
         &self,
@@ -67,7 +81,7 @@ impl<S: Store> Call<S> {
             .or_else(|_| object::read(&self.body, BodyFormat::Yaml))
             .map_err(errors::bad_request)?;
         let configuration = &document.value;
-        let write = self.write("patch", key, options.dry_run);
+        let write = self.write_of_patch(key, configuration, options.dry_run);
         let written = write.replace(|present| {
             let applied = ownership::apply(present, configuration, &options.manager, force, &options.now)?;
             // Unknown fields were refused before.

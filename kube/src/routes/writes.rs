@@ -41,7 +41,13 @@ impl<S: Store> Call<S> {
 
     /// Returns a write of one lease. `action` is its verb in Kubernetes.
     pub(super) fn write<'a>(&'a self, action: &'static str, key: &'a LeaseKey, dry_run: bool) -> Write<'a, S> {
-        Write { rights: self.rights(action), key, expired_holder: self.wishes.view.expired_holder, dry_run }
+        Write {
+            rights: self.rights(action),
+            key,
+            expired_holder: self.wishes.view.expired_holder,
+            dry_run,
+            blind: None,
+        }
     }
 
     /// Creates a lease.

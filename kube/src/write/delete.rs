@@ -13,13 +13,44 @@ use crate::{
     store::{Store, Verb},
 };
 
-/// The conditions of a deletion.
+/// The conditions of a deletion, and what it means for other objects.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Deletion {
     /// The UID that the lease must have.
     pub(crate) uid: Option<String>,
     /// The resource version that the lease must have.
     pub(crate) resource_version: Option<String>,
+    /// The fate of the objects that depend on the lease. `None`: its finalizers say that.
+    pub(crate) propagation: Option<Propagation>,
+}
+
+/// The fate of the objects that depend on a deleted lease.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Propagation {
+    /// They are deleted after it.
+    Background,
+    /// They are deleted before it.
+    Foreground,
+    /// They stay.
+    Orphan,
+}
+
+impl Propagation {
+    /// The finalizers by which the garbage collector of Kubernetes gets its time.
+    const FINALIZERS: [(Self, &str); 2] = [(Self::Foreground, "foregroundDeletion"), (Self::Orphan, "orphan")];
+
+    /// Gives an object the finalizer of this policy, and none of another.
+    fn mark(self, object: &mut Value) {
+        let mut finalizers = object["metadata"]["finalizers"].as_array().cloned().unwrap_or_default();
+        for (policy, name) in Self::FINALIZERS {
+            if policy != self {
+                finalizers.retain(|finalizer| finalizer != name);
+            } else if !finalizers.iter().any(|finalizer| finalizer == name) {
+                finalizers.push(name.into());
+            }
+        }
+        object["metadata"]["finalizers"] = finalizers.into();
+    }
 }
 
 impl<S: Store> Write<'_, S> {
@@ -34,15 +65,19 @@ impl<S: Store> Write<'_, S> {
             let [delete, revoke] = &verbs;
             let may_revoke = self.rights.may(revoke);
             let verb = if is_in_use(lease) || !self.rights.may(delete) { Verb::Revoke } else { Verb::Delete };
-            if !has_finalizers(&present) {
+            let mut marked = present.clone();
+            if let Some(propagation) = deletion.propagation {
+                propagation.mark(&mut marked);
+            }
+            if !has_finalizers(&marked) {
                 return Ok(Step::Delete { lease: Arc::clone(lease), force: may_revoke, verbs: vec![verb] });
             }
-            if present["metadata"]["deletionTimestamp"].is_string() {
+            if present["metadata"]["deletionTimestamp"].is_null() {
+                marked["metadata"]["deletionTimestamp"] = now.into();
+                marked["metadata"]["deletionGracePeriodSeconds"] = 0.into();
+            } else if marked == present {
                 return Ok(Step::Done(Written::Changed(State::Real(Arc::clone(lease))), Some(verb)));
             }
-            let mut marked = present;
-            marked["metadata"]["deletionTimestamp"] = now.into();
-            marked["metadata"]["deletionGracePeriodSeconds"] = 0.into();
             Ok(Step::Mark(marked, verb))
         })
         .await

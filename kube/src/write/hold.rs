@@ -6,6 +6,7 @@
 use serde_json::Value;
 use tenure_lease::{HoldChange, Lease, LeaseState, LeaseTime};
 
+use super::heartbeat::only_renews;
 use crate::{Failure, errors};
 
 /// The longest time in seconds for which a hold lasts without a renewal: 49 days. Kubernetes allows 68 years. An object
@@ -16,8 +17,8 @@ pub const MAX_HOLD_SECONDS: u32 = 49 * 24 * 60 * 60;
 /// shows of it, or `None` if the write creates it. `now` is the lease clock.
 ///
 /// # Errors
-/// Returns 409 if the write would take the lease from a holder whose deadline has not passed, or if it renews an
-/// expired hold without naming a holder.
+/// Returns 409 if the write would take the lease from a holder whose deadline has not passed, or if it renews a
+/// hold that has ended without naming a holder.
 pub(super) fn change(present: Option<(&Lease, &Value)>, after: &Value, now: LeaseTime) -> Result<HoldChange, Failure> {
     let after = &after["spec"];
     let holder = after["holderIdentity"].as_str().unwrap_or_default();
@@ -41,12 +42,13 @@ pub(super) fn change(present: Option<(&Lease, &Value)>, after: &Value, now: Leas
         });
     }
     // Some clients renew by a patch of `renewTime` alone, and take its success for proof that they still lead.
-    if let Some((lease, _)) = present.filter(|(lease, _)| lease.state == LeaseState::Expired)
-        && before["holderIdentity"] == ""
-        && changed("renewTime")
-        && ["holderIdentity", "acquireTime", "leaseDurationSeconds"].iter().all(|field| after[field] == before[field])
+    if let Some((lease, _)) = present.filter(|(lease, _)| lease.token != 0)
+        && holder.is_empty()
+        && only_renews(before, after)
     {
-        return Err(errors::conflict(&lease.name, "the hold has expired; set holderIdentity to take the lease anew"));
+        let how = if lease.state == LeaseState::Free { "ended" } else { "expired" };
+        let why = format!("the hold has {how}; set holderIdentity to take the lease anew");
+        return Err(errors::conflict(&lease.name, &why));
     }
     let is_wanted = present.is_none() || ["holderIdentity", "acquireTime", "renewTime"].into_iter().any(changed);
     let renews = changed("renewTime") && before["leaseDurationSeconds"].is_null();
@@ -58,8 +60,13 @@ pub(super) fn change(present: Option<(&Lease, &Value)>, after: &Value, now: Leas
     })
 }
 
+/// Tells whether a release is that of client-go, which clears the holder without looking who that is.
+pub(super) fn is_release_of_client_go(after: &Value) -> bool {
+    after["spec"]["leaseDurationSeconds"] == 1
+}
+
 /// Returns the lease, its holder and the milliseconds until the deadline, if that has not passed.
-fn live_hold(lease: &Lease, now: LeaseTime) -> Option<(&Lease, &str, u64)> {
+pub(super) fn live_hold(lease: &Lease, now: LeaseTime) -> Option<(&Lease, &str, u64)> {
     let holder = lease.holder.as_deref().filter(|_| lease.state == LeaseState::Held)?;
     let deadline = lease.deadline.filter(|deadline| *deadline >= now)?;
     Some((lease, holder, deadline.remaining_at(now)))

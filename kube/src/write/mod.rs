@@ -5,19 +5,27 @@
 //! that needs no command, such as an error, is only given after a linearizable read.
 
 mod delete;
+mod heartbeat;
 mod hold;
+mod holders;
 mod renewal;
+mod turns;
 
-use std::sync::{
-    Arc,
-    atomic::{AtomicBool, AtomicUsize, Ordering},
+use std::{
+    sync::{
+        Arc,
+        atomic::{AtomicBool, AtomicUsize, Ordering},
+    },
+    time::Duration,
 };
 
 use serde_json::{Value, json};
 use tenure_lease::{Command, Delete, HoldChange, Lease, LeaseKey, Outcome, Refusal, Replace, UnixMillis};
 
-pub(crate) use delete::Deletion;
+pub(crate) use delete::{Deletion, Propagation};
 pub use hold::MAX_HOLD_SECONDS;
+use holders::Unreleased;
+pub(crate) use turns::Turns;
 
 use crate::{
     Failure, errors,
@@ -30,8 +38,10 @@ use crate::{
     time,
 };
 
-/// The number of times that a write is computed. Each time another write of the same lease came first.
-const MAX_ATTEMPTS: usize = 16;
+/// The number of times that a write is computed, and the time for that. Each time another write of the same lease came
+/// first.
+const MAX_ATTEMPTS: usize = 4_096;
+const ATTEMPTS_MS: u64 = 30_000;
 
 /// A write of one lease.
 pub(crate) struct Write<'a, S: Store> {
@@ -40,6 +50,8 @@ pub(crate) struct Write<'a, S: Store> {
     pub(crate) expired_holder: ExpiredHolder,
     /// True if the write is only tried: it fails as it would otherwise, and changes nothing.
     pub(crate) dry_run: bool,
+    /// The turns to take if the write is blind: it does not say which state of the lease its sender has seen.
+    pub(crate) blind: Option<&'a Turns>,
 }
 
 /// The result of a write.
@@ -49,6 +61,8 @@ pub(crate) enum Written {
     Created(State),
     /// The write changed the lease to this, or left it as it was.
     Changed(State),
+    /// The write is a release that may be late, so the lease stays like this.
+    NotReleased(State),
     /// The write deleted the lease, which was like this.
     Deleted(State),
 }
@@ -68,6 +82,8 @@ enum Step {
     Done(Written, Option<Verb>),
     /// The lease becomes this object. The other one is the lease as it was read, if it exists.
     Replace { before: Option<Value>, after: Value, hold: HoldChange },
+    /// The write would be this replacement, but it is a release that may be late. So it is only checked.
+    Doubt { lease: Arc<Lease>, before: Value, after: Value },
     /// The lease has finalizers, and becomes this object, which is marked as being deleted. That needs this right.
     Mark(Value, Verb),
     /// The lease is deleted, which needs these rights. With `force`, its hold ends, and its waiters are denied.
@@ -99,7 +115,7 @@ impl<S: Store> Write<'_, S> {
     ) -> Result<Step, Failure> {
         let present = read.lease.as_ref().map(|lease| (lease, self.shown(lease)));
         let before = present.as_ref().map(|(_, object)| object);
-        let after = propose(before)?;
+        let mut after = propose(before)?;
         if let Some((lease, before)) = &present
             && ownership::unchanged(before, &after)
         {
@@ -108,11 +124,24 @@ impl<S: Store> Write<'_, S> {
         if before.is_none() && LeaseKey::check_namespace(&self.key.namespace).is_err() {
             return Err(errors::namespace_not_found(&self.key.namespace));
         }
+        if let Some((lease, before)) = &present {
+            heartbeat::name_sender(lease, before, &mut after, self.blind.is_some(), read.clock);
+        }
         let hold = hold::change(present.as_ref().map(|(lease, object)| (&***lease, object)), &after, read.clock)?;
         Ok(match present {
             Some((lease, _)) if delete::is_final(&after) => delete::last_step(lease),
+            Some((lease, before)) if hold == HoldChange::Release && self.may_be_late(read, lease, &after) => {
+                Step::Doubt { lease: Arc::clone(lease), before, after }
+            }
             present => Step::Replace { before: present.map(|(_, object)| object), after, hold },
         })
+    }
+
+    /// Tells whether a release may come from a former holder that has not looked whose hold it ends.
+    fn may_be_late(&self, read: &LeaseRead, lease: &Lease, after: &Value) -> bool {
+        (self.blind.is_some() || hold::is_release_of_client_go(after))
+            && Unreleased::of(Some(lease), read.clock)
+                .may_be_late(lease.holder.as_deref().unwrap_or_default(), &self.rights.store.origin(self.rights.caller))
     }
 
     /// Returns the change that a step asks the server for. `None`: the step needs none.
@@ -122,6 +151,11 @@ impl<S: Store> Write<'_, S> {
             Step::Done(..) => return None,
             Step::Replace { before, after, hold } => {
                 self.rights.of_write(self.key, before.as_ref(), after, hold, self.command(read, after, hold.clone()))
+            }
+            Step::Doubt { before, after, .. } => {
+                let command = self.command(read, after, HoldChange::Release);
+                let release = self.rights.of_write(self.key, Some(before), after, &HoldChange::Release, command);
+                return Some(Change { dry_run: true, ..release });
             }
             Step::Mark(marked, verb) => Change::new(self.command(read, marked, HoldChange::Keep), vec![need(verb)]),
             Step::Delete { lease, force, verbs } => {
@@ -142,6 +176,7 @@ impl<S: Store> Write<'_, S> {
             }
             Step::Replace { before: None, after, .. } => Written::Created(State::Tried(self.as_if_created(after)?)),
             Step::Replace { after, .. } | Step::Mark(after, _) => Written::Changed(State::Tried(after)),
+            Step::Doubt { lease, .. } => Written::NotReleased(State::Real(lease)),
             Step::Delete { lease, .. } => Written::Deleted(State::Real(lease)),
         })
     }
@@ -159,7 +194,7 @@ impl<S: Store> Write<'_, S> {
         );
         match result {
             Ok(Written::Deleted(_)) => Ok(Written::Deleted(only_name)),
-            Ok(Written::Created(_) | Written::Changed(_)) => Ok(Written::Changed(only_name)),
+            Ok(Written::Created(_) | Written::Changed(_) | Written::NotReleased(_)) => Ok(Written::Changed(only_name)),
             Err(failure) if [400, 409, 422].contains(&failure.code) => Err(errors::without_details(failure, "get")),
             Err(failure) => Err(failure),
         }
@@ -175,14 +210,33 @@ impl<S: Store> Write<'_, S> {
 
     /// Returns the command that writes an object, if the lease is still as it was read.
     fn command(&self, read: &LeaseRead, object: &Value, hold: HoldChange) -> Command {
+        let mut attachment = object::attachment(object);
+        let mut own = attachment.own.to_vec();
+        self.unreleased_after(read, object, &hold).write(&mut own);
+        attachment.own = own.into();
         Command::Replace(Box::new(Replace {
             key: self.key.clone(),
             if_renew_revision: read.lease.as_ref().map_or(0, |lease| lease.renew_revision),
             labels: Arc::new(object::labels(object)),
             annotations: Arc::new(object::annotations(object, read.lease.as_deref())),
-            attachment: Some(Arc::new(object::attachment(object))),
+            attachment: Some(Arc::new(attachment)),
             hold,
         }))
+    }
+
+    /// Returns the holders that have not released the lease once this object is written. Only those of elections count,
+    /// which have an `acquireTime`.
+    fn unreleased_after(&self, read: &LeaseRead, object: &Value, hold: &HoldChange) -> Unreleased {
+        let mut holders = Unreleased::of(read.lease.as_deref(), read.clock);
+        let is_election = object["spec"]["acquireTime"].is_string() && *self.key.namespace != *heartbeat::NODES;
+        match (hold, read.lease.as_ref().and_then(|lease| lease.holder.as_deref())) {
+            (HoldChange::Grant { holder, duration_ms }, _) if is_election => {
+                holders.granted(holder, &self.rights.store.origin(self.rights.caller), *duration_ms, read.clock);
+            }
+            (HoldChange::Release, Some(holder)) => holders.released(holder),
+            _ => {}
+        }
+        holders
     }
 
     /// Returns the lease as a read shows it.
@@ -210,9 +264,16 @@ impl<S: Store> Write<'_, S> {
         step: impl Fn(&LeaseRead) -> Result<Step, Failure> + Send + Sync,
     ) -> Result<Written, Failure> {
         let store = self.rights.store;
-        let mut is_new_enough = false;
+        let turn = match self.blind.filter(|_| !self.dry_run) {
+            Some(turns) => Some(turns.take(self.key).await?),
+            None => None,
+        };
+        let (mut is_new_enough, first_ms) = (false, store.now().wall_clock.0);
         for _ in 0..MAX_ATTEMPTS {
-            let read = store.read(self.key);
+            let (read, begun_ms) = (store.read(self.key), store.now().wall_clock.0);
+            if is_new_enough && begun_ms.saturating_sub(first_ms) > ATTEMPTS_MS {
+                break;
+            }
             let next = step(&read);
             let change = next.as_ref().ok().and_then(|next| self.change(&read, next));
             let reaches_the_table = change.as_ref().is_some_and(|change| {
@@ -227,7 +288,13 @@ impl<S: Store> Write<'_, S> {
             let Some(outcome) = self.send(change).await? else { return self.without_effect(next?) };
             match outcome {
                 Outcome::Put { lease } if read.lease.is_none() => return Ok(Written::Created(State::Real(lease))),
-                Outcome::Put { lease } => return Ok(Written::Changed(State::Real(lease))),
+                Outcome::Put { lease } => {
+                    if let Some(turn) = turn {
+                        let took = Duration::from_millis(store.now().wall_clock.0.saturating_sub(begun_ms));
+                        turn.end(took, store.random());
+                    }
+                    return Ok(Written::Changed(State::Real(lease)));
+                }
                 Outcome::Deleted { lease } => return Ok(Written::Deleted(State::Real(lease))),
                 Outcome::Refused(Refusal::Changed { current: 0 } | Refusal::NotFound) => {
                     store.caught_up(Freshness::Linearizable).await?;
@@ -240,7 +307,7 @@ impl<S: Store> Write<'_, S> {
             }
             is_new_enough = true;
         }
-        Err(errors::modified(&self.key.name))
+        Err(errors::contended(&self.key.name))
     }
 
     /// Has the server decide on a change. Returns `None` for a dry run that nothing stands in the way of.

@@ -1,6 +1,6 @@
-//! The short way of a renewal, which is nearly every write: nothing is compared but texts.
+//! The short way of a renewal, which is nearly every write: nothing is compared but bytes.
 
-use std::{borrow::Cow, sync::Arc};
+use std::sync::Arc;
 
 use tenure_lease::{Command, HoldChange, Outcome, Refusal, Replace};
 
@@ -31,15 +31,17 @@ impl<S: Store> Write<'_, S> {
         format: BodyFormat,
         manager: &str,
     ) -> Result<Option<Written>, Failure> {
-        let text = match format {
-            _ if body.len() > MAX_BYTES => None,
-            BodyFormat::Json => Some(Cow::Borrowed(body)),
-            BodyFormat::Protobuf => protobuf::text(body).map(Cow::Owned),
-            BodyFormat::Yaml => None,
+        let (sent_version, recognise): (_, fn(&_, &_, &_, _, _) -> _) = match format {
+            _ if body.len() > MAX_BYTES || self.dry_run => return Ok(None),
+            BodyFormat::Json => (version(body), object::renewal),
+            BodyFormat::Protobuf => {
+                (protobuf::renewal_of(body).map(|(version, _)| version), object::renewal_of_protobuf)
+            }
+            BodyFormat::Yaml => return Ok(None),
         };
         let (store, mut read) = (self.rights.store, self.rights.store.read(self.key));
         // A follower may answer a write before it has applied it, so the next write can be ahead of its table.
-        if let Some(version) = text.as_deref().and_then(version).filter(|version| *version > read.revision) {
+        if let Some(version) = sent_version.filter(|version| *version > read.revision) {
             match store.caught_up(Freshness::AtLeast(version)).await {
                 Err(StoreError::Ahead { .. }) => return Ok(None),
                 caught_up => caught_up?,
@@ -48,9 +50,9 @@ impl<S: Store> Write<'_, S> {
         }
         let is_live =
             read.lease.as_ref().and_then(|lease| lease.deadline).is_some_and(|deadline| deadline >= read.clock);
-        let (Some(text), Some(lease), true) = (text, read.lease, is_live && !self.dry_run) else { return Ok(None) };
+        let (Some(lease), true) = (read.lease, is_live) else { return Ok(None) };
         let now = i64::try_from(store.now().wall_clock.0 / 1000).unwrap_or(i64::MAX);
-        let Some(renewal) = object::renewal(&lease, &text, manager, now, self.expired_holder) else { return Ok(None) };
+        let Some(renewal) = recognise(&lease, body, manager, now, self.expired_holder) else { return Ok(None) };
 
         let need = Need { holder: lease.holder.as_deref(), ..of_lease(Verb::Acquire, self.key) };
         let command = Command::Replace(Box::new(Replace {

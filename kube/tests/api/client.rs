@@ -44,8 +44,12 @@ impl Answer {
 
 impl Client {
     pub(crate) fn new() -> Self {
+        Self::with(Settings::default())
+    }
+
+    pub(crate) fn with(settings: Settings) -> Self {
         let table = Table::new();
-        Self { api: Api::new(table.clone(), Settings::default()), table }
+        Self { api: Api::new(table.clone(), settings), table }
     }
 
     /// Sends a request. `request` is a line such as `GET /version`, and then a line for each header. A path that begins

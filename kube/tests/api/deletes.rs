@@ -96,3 +96,31 @@ async fn collection_is_deleted_by_selectors() {
     assert_eq!(names(&client.expect(200, "GET leases", "").await), ["b", "e"]);
     assert_eq!(client.expect(200, "DELETE leases?labelSelector=app%3Dno", "").await["items"], json!([]));
 }
+
+#[tokio::test]
+async fn propagation_policy_gives_the_garbage_collector_of_a_cluster_its_finalizer() {
+    let (client, lease) = (Client::new(), r#"{"metadata":{"name":"owner"}}"#);
+    let delete = "DELETE leases/owner\nauthorization: Bearer cluster";
+    let by_query = "DELETE leases/owner?propagationPolicy=Orphan\nauthorization: Bearer cluster";
+    let marked = |finalizer| json!({ "metadata": { "finalizers": [finalizer], "deletionGracePeriodSeconds": 0 } });
+    let (gone, invalid) = (json!({ "status": "Success" }), json!({ "reason": "Invalid" }));
+    let collected = r#"{"metadata":{"finalizers":null}}"#;
+    client
+        .check(&[
+            ("POST leases", lease, 201, json!({})),
+            (delete, r#"{"propagationPolicy":"Sideways"}"#, 422, invalid.clone()),
+            ("DELETE leases/owner?propagationPolicy=Sideways", "", 422, invalid.clone()),
+            (delete, r#"{"propagationPolicy":"Orphan","orphanDependents":true}"#, 422, invalid),
+            (by_query, "", 200, marked("orphan")),
+            (delete, "", 200, marked("orphan")),
+            (delete, r#"{"propagationPolicy":"Foreground"}"#, 200, marked("foregroundDeletion")),
+            (delete, r#"{"orphanDependents":true}"#, 200, marked("orphan")),
+            (delete, r#"{"propagationPolicy":"Background"}"#, 200, gone.clone()),
+            ("POST leases", lease, 201, json!({})),
+            (delete, r#"{"propagationPolicy":"Orphan"}"#, 200, marked("orphan")),
+            ("PATCH leases/owner\ncontent-type: application/merge-patch+json", collected, 200, json!({})),
+            ("POST leases", lease, 201, json!({})),
+            ("DELETE leases/owner", r#"{"propagationPolicy":"Orphan"}"#, 200, gone),
+        ])
+        .await;
+}

@@ -4,7 +4,9 @@
 mod access;
 mod client;
 mod deletes;
+mod heartbeats;
 mod holds;
+mod late_releases;
 mod limits;
 mod negotiation;
 mod patches;

@@ -90,6 +90,18 @@ async fn patch_without_a_version_is_computed_anew_if_the_lease_changes() {
 }
 
 #[tokio::test]
+async fn patch_without_a_version_never_conflicts() {
+    let client = with_job().await;
+    let interfere =
+        |writes| (0..writes).for_each(|n| client.table.interfere(crate::table::put_label("job", &format!("x{n}"))));
+    interfere(200);
+    client.expect(200, MERGE, r#"{"metadata":{"labels":{"b":"2"}}}"#).await;
+    interfere(5_000);
+    let given_up = client.send(MERGE, r#"{"metadata":{"labels":{"c":"3"}}}"#).await;
+    assert_eq!((given_up.code, given_up.headers.contains_key("retry-after")), (429, true), "clients send it again");
+}
+
+#[tokio::test]
 async fn apply_creates_a_lease_and_protects_its_fields() {
     let client = Client::new();
     let yaml =

@@ -171,6 +171,7 @@ impl Store for Table {
         match request.headers.get("authorization").map(|value| value.as_bytes()) {
             None => Ok(User::default()),
             Some(b"Bearer alice") => Ok(User { name: "user:alice".to_owned(), groups: vec!["group:staff".to_owned()] }),
+            Some(b"Bearer cluster") => Ok(User { name: "user:cluster".to_owned(), groups: Vec::new() }),
             Some(_) => Err(StoreError::Unauthenticated("the token is not known".to_owned())),
         }
     }
@@ -192,6 +193,10 @@ impl Store for Table {
 
     fn user(&self, caller: &User) -> User {
         caller.clone()
+    }
+
+    fn has_garbage_collector(&self, caller: &User) -> bool {
+        caller.name == "user:cluster"
     }
 
     fn explain(&self, _: &User, need: &Need<'_>) -> Result<String, String> {

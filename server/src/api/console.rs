@@ -88,6 +88,10 @@ impl Replica for ConsoleReplica {
         self.service.parts.applied_state.table.read().leases()
     }
 
+    fn is_kubernetes_election(&self, lease: &tenure_lease::LeaseRef<'_>) -> bool {
+        lease.attachment().is_some_and(tenure_kube::object::is_election)
+    }
+
     fn lease(&self, key: &LeaseKey, waiters: usize) -> Option<LeaseReport> {
         let table = self.service.parts.applied_state.table.read();
         let (queue, holds) = (table.first_waiters(key, waiters), table.recent_holds(key));
