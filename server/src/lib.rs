@@ -24,7 +24,7 @@ pub use replica::applied::ApplyObserver;
 pub use run::fuzzing;
 pub use run::{
     embedded::Embedded,
-    lifecycle::{Environment, Supervision, check_security_files, run},
+    lifecycle::{Environment, Supervision, check_files, check_security_files, run},
     machine,
 };
 pub use storage::disk;

@@ -5,6 +5,7 @@
 
 mod console;
 pub(crate) mod file;
+mod front_proxy;
 mod issuer;
 mod operations;
 mod security;
@@ -12,10 +13,11 @@ mod spiffe;
 mod timing;
 mod units;
 
-use std::{collections::BTreeSet, path::PathBuf, time::Duration};
+use std::{collections::BTreeSet, path::PathBuf, sync::Arc, time::Duration};
 
 pub use console::{ConsoleMode, ConsoleSettings};
 pub use file::ConfigError;
+pub(crate) use front_proxy::FrontProxy;
 pub use issuer::{JwtIssuer, KeySetSource, KeySetUrl};
 pub use operations::{AutopilotSettings, BackupSettings, BackupTarget, Operations};
 pub use security::{
@@ -37,8 +39,18 @@ pub struct Settings {
     pub log: LogFormat,
     /// The level of log lines. `None`: the file names none.
     pub log_level: Option<String>,
+    pub(crate) additions: Additions,
     /// The file as it was written, to tell what a later one changes.
     document: toml::Table,
+}
+
+/// The settings that only a file can give. Programs build a [`Config`] by all of its fields, so it cannot have new ones.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct Additions {
+    /// The address to bind for the failover port. `None`: the replica has no such port.
+    pub(crate) failover: Option<String>,
+    /// `None`: nobody may speak for others.
+    pub(crate) front_proxy: Option<Arc<FrontProxy>>,
 }
 
 impl Settings {

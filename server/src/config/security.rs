@@ -8,6 +8,7 @@ use toml::Spanned;
 use super::{
     Addresses,
     file::{ConfigError, Source},
+    front_proxy::FrontProxySection,
     issuer::{IssuerSection, JwtIssuer},
     spiffe,
     units::DurationText,
@@ -139,6 +140,7 @@ pub(super) struct SecuritySection {
     client: Option<ClientSection>,
     http: Option<PortSection>,
     audit: Option<AuditSettings>,
+    pub(super) front_proxy: Option<FrontProxySection>,
     #[serde(default)]
     spiffe: BTreeMap<String, Spanned<String>>,
 }
@@ -253,13 +255,15 @@ impl SecuritySection {
 pub(super) fn check_exposure(
     source: &Source<'_>,
     listen: &Addresses,
+    failover: Option<&str>,
     security: &Security,
     insecure: bool,
 ) -> Result<(), ConfigError> {
     let ports = [
-        ("client", &listen.client, security.client.is_some()),
+        ("client", listen.client.as_str(), security.client.is_some()),
         ("peer", &listen.peer, security.peer.is_some()),
         ("kube", &listen.kube, security.client.is_some()),
+        ("failover", failover.unwrap_or_default(), security.client.is_some()),
     ];
     let exposed =
         ports.into_iter().find(|(_, address, secured)| !secured && !address.is_empty() && !is_loopback(address));

@@ -10,14 +10,16 @@ use rustls::pki_types::CertificateDer;
 use crate::config::TlsSettings;
 
 /// The owner that a certificate names, in exactly one URI: `tenure://CLUSTER/member/N`, `tenure://CLUSTER/user/NAME`,
-/// or a SPIFFE id for which the settings have a rule. The common name is never read, because every certificate
-/// authority fills it differently.
+/// or a SPIFFE id for which the settings have a rule. The common name is read only for a front proxy, because every
+/// certificate authority fills it differently.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum CertificateOwner {
     /// The member with this node id.
     Member(u64),
     /// A user with this name.
     User(String),
+    /// A kube-apiserver, which says for whom it speaks. The names of those get this prefix.
+    FrontProxy { prefix: Arc<str> },
 }
 
 /// The owner of a certificate that a connection has shown, or the reason why it names none. Empty until the handshake is
@@ -29,6 +31,7 @@ impl fmt::Display for CertificateOwner {
         match self {
             Self::Member(id) => write!(f, "member {id}"),
             Self::User(name) => write!(f, "user {name}"),
+            Self::FrontProxy { .. } => f.write_str("a front proxy"),
         }
     }
 }

@@ -1,6 +1,6 @@
 //! The sockets, threads and random numbers of this machine, with which a replica runs outside of a simulation.
 
-use std::{sync::Arc, thread};
+use std::{net::SocketAddr, sync::Arc, thread};
 
 use anyhow::Context as _;
 use rand::TryRngCore as _;
@@ -12,9 +12,9 @@ use tokio::{
 
 use crate::{
     base::{clock::SystemClock, descriptors::Descriptors},
-    config::{Addresses, Config, Settings},
+    config::{Addresses, Config, FrontProxy, Settings},
     ports::net::{Listeners, Network, accept},
-    run::lifecycle::{Environment, Supervision},
+    run::lifecycle::{Environment, Extras, Supervision},
     storage::disk::SystemDisk,
 };
 
@@ -97,6 +97,9 @@ pub struct Sockets {
     /// `None`: the replica has no port for Kubernetes clients.
     kube: Option<std::net::TcpListener>,
     network: Network,
+    /// The address of the failover port, which is bound only while it is open.
+    failover: Option<SocketAddr>,
+    front_proxy: Option<Arc<FrontProxy>>,
 }
 
 impl Sockets {
@@ -117,11 +120,17 @@ impl Sockets {
     pub fn of(settings: &Settings, source: impl Fn(&str) -> String) -> anyhow::Result<Self> {
         let network = Network::default().remembering_in(&settings.config.data_dir);
         let sockets = Self::bind_without_kube(network, &settings.listen, &source)?;
-        if settings.may_lack_kube {
-            Ok(sockets.with_kube_if_free(&settings.listen.kube))
+        let mut sockets = if settings.may_lack_kube {
+            sockets.with_kube_if_free(&settings.listen.kube)
         } else {
-            sockets.with_kube(&settings.listen.kube, source)
+            sockets.with_kube(&settings.listen.kube, &source)?
+        };
+        if let Some(addr) = &settings.additions.failover {
+            let tried = sockets.network.listen(addr).and_then(|listener| listener.local_addr());
+            sockets.failover =
+                Some(tried.with_context(|| format!("cannot listen on {addr} ({})", source("failover")))?);
         }
+        Ok(Self { front_proxy: settings.additions.front_proxy.clone(), ..sockets })
     }
 
     /// Binds all sockets but the one for Kubernetes clients.
@@ -139,6 +148,8 @@ impl Sockets {
             http: bind("http", &addresses.http)?,
             kube: None,
             network,
+            failover: None,
+            front_proxy: None,
         })
     }
 
@@ -210,7 +221,8 @@ impl Sockets {
             reload,
             supervision,
         };
-        crate::run::lifecycle::run(config, environment, stop).await
+        let extras = Extras { failover: self.failover, front_proxy: self.front_proxy };
+        crate::run::lifecycle::run_with(config, environment, extras, Box::pin(stop)).await
     }
 }
 

@@ -89,7 +89,7 @@ impl Access {
             return Ok(Permissions::default());
         }
         let source = source_of(caller);
-        let authenticated = bearer(headers).and_then(|token| match self.authenticate(caller, token)? {
+        let authenticated = self.authenticate(caller, headers).and_then(|principal| match principal {
             Some(principal) => Ok(Some(principal)),
             None if self.accepts_all() => Ok(None),
             None => Err(reasons::CREDENTIALS_MISSING.status(
@@ -118,7 +118,9 @@ impl Access {
         let rights = loaded.policy.rights_of(&principal);
         let usage = self.0.callers.usage_of(&principal.name);
         let now = self.0.clock.readings().monotonic_raw_ns;
-        let call = usage.begin_call(&principal.name, caller, kind, &rights.quota, now).inspect_err(|refusal| {
+        // The connections of a front proxy belong to none of its users.
+        let connection = caller.filter(|_| principal.front_proxy().is_none());
+        let call = usage.begin_call(&principal.name, connection, kind, &rights.quota, now).inspect_err(|refusal| {
             self.record_refusal(&usage, || Record {
                 principal: &principal.name,
                 credential: principal.credential.as_str(),
@@ -163,7 +165,7 @@ fn refused_call<'a>(path: &str, source: &'a str, refusal: &Status) -> Record<'a>
 }
 
 /// Returns the token of a call, if it has one.
-fn bearer(headers: &HeaderMap) -> Result<Option<&str>, Status> {
+pub(super) fn bearer(headers: &HeaderMap) -> Result<Option<&str>, Status> {
     let mut values = headers.get_all(AUTHORIZATION).iter();
     let Some(value) = values.next() else { return Ok(None) };
     let token = value.to_str().ok().filter(|_| values.next().is_none()).and_then(|value| {

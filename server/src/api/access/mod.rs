@@ -7,6 +7,7 @@
 //! The policy, the tokens and the keys of issuers come from files that can be replaced while the replica runs.
 
 mod audit;
+mod front_proxy;
 mod jwt;
 mod key_sets;
 mod layer;
@@ -35,7 +36,8 @@ use self::{
     usage::Callers,
 };
 pub(crate) use self::{
-    audit::Record, layer::AccessLayer, permissions::Permissions, policy::Need, usage::CallKind, verb::Verb,
+    audit::Record, front_proxy::process_of, layer::AccessLayer, permissions::Permissions, policy::Need,
+    usage::CallKind, verb::Verb,
 };
 pub use self::{permissions::explain_policy, tokens::PREFIX as TOKEN_PREFIX};
 use crate::{
@@ -153,6 +155,10 @@ pub(crate) enum Credential {
     Certificate,
     StaticToken,
     Jwt,
+    /// A front proxy has named the caller. The names of all of its users begin with the same bytes.
+    FrontProxy {
+        prefix_bytes: usize,
+    },
 }
 
 impl Credential {
@@ -161,6 +167,7 @@ impl Credential {
             Self::Certificate => "certificate",
             Self::StaticToken => "token",
             Self::Jwt => "jwt",
+            Self::FrontProxy { .. } => "front-proxy",
         }
     }
 }
@@ -321,13 +328,18 @@ impl Access {
     }
 
     /// Authenticates a caller by its token, or else by the certificate of its connection. `None`: it has neither.
-    fn authenticate(&self, caller: Option<&Caller>, token: Option<&str>) -> Result<Option<Principal>, Status> {
-        if let Some(token) = token {
+    /// On the connection of a front proxy, only the headers of that count.
+    fn authenticate(&self, caller: Option<&Caller>, headers: &http::HeaderMap) -> Result<Option<Principal>, Status> {
+        let owner = caller.and_then(Caller::certificate_owner);
+        if !matches!(owner, Some(Ok(CertificateOwner::FrontProxy { .. })))
+            && let Some(token) = layer::bearer(headers)?
+        {
             return self.owner_of_token(token).map(Some);
         }
         let invalid = |why: String| reasons::CREDENTIALS_INVALID.status(why);
-        match caller.and_then(Caller::certificate_owner) {
+        match owner {
             None => Ok(None),
+            Some(Ok(CertificateOwner::FrontProxy { prefix })) => front_proxy::forwarded_user(prefix, headers).map(Some),
             Some(Ok(CertificateOwner::User(user))) => {
                 let name = format!("user:{user}").into();
                 Ok(Some(Principal {

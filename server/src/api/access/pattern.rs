@@ -23,11 +23,17 @@ impl Pattern {
         (!rest.contains('*')).then_some(pattern)
     }
 
-    /// Replaces `{user}` by the name of a user.
-    pub(super) fn for_user(&self, user: &str) -> Self {
+    /// Replaces `{user}` by the name of a user, and `{node}` by that of the Kubernetes node that it is. Returns `None` if
+    /// the pattern is about a node and the user is none.
+    pub(super) fn for_user(&self, user: &str) -> Option<Self> {
+        let node = user.split_once("system:node:").map(|(_, node)| node).filter(|node| !node.is_empty());
+        let fill = |text: &str| {
+            let parts: Vec<_> = text.split("{node}").map(|part| part.replace("{user}", user)).collect();
+            Some(parts.join(if parts.len() > 1 { node? } else { "" }))
+        };
         match self {
-            Self::Name(name) => Self::Name(name.replace("{user}", user)),
-            Self::Prefix(prefix) => Self::Prefix(prefix.replace("{user}", user)),
+            Self::Name(name) => fill(name).map(Self::Name),
+            Self::Prefix(prefix) => fill(prefix).map(Self::Prefix),
         }
     }
 

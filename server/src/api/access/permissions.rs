@@ -13,7 +13,10 @@ use super::{
     usage::{CallKind, CountedCall, Usage},
 };
 use crate::{
-    ports::{admission::Source, reasons},
+    ports::{
+        admission::{Caller, Source},
+        reasons,
+    },
     replica::{server_identity, write::Sender},
 };
 
@@ -159,6 +162,14 @@ impl Permissions {
     /// one address are then told apart, and one caller is the same from every address.
     pub(crate) fn source(&self) -> Option<Source> {
         self.principal().map(|principal| Source::Name(principal.name.as_ref().to_owned()))
+    }
+
+    /// Returns a connection as this caller uses it. Behind a front proxy, each user has a share of its own.
+    pub(crate) fn on(&self, connection: &Caller) -> Caller {
+        match self.0.as_ref().filter(|caller| caller.principal.front_proxy().is_some()) {
+            Some(caller) => connection.with_share(&caller.usage.share_of_port),
+            None => connection.clone(),
+        }
     }
 
     /// Returns the sender of the caller's commands.
@@ -314,7 +325,9 @@ impl Permissions {
         let lost = async {
             let mut changes = caller.access.0.current.subscribe();
             loop {
-                if caller.principal.credential != Credential::Certificate && !caller.has_present_tokens() {
+                if matches!(caller.principal.credential, Credential::StaticToken | Credential::Jwt)
+                    && !caller.has_present_tokens()
+                {
                     return reasons::CREDENTIALS_EXPIRED
                         .status("the tokens that this replica accepts have changed: begin the stream anew");
                 }

@@ -33,13 +33,20 @@ pub(crate) struct Policy {
     pub(crate) digest: String,
     roles: HashMap<String, Arc<Role>>,
     /// The roles of each principal and group, for example `user:alice`, `user:node-*` or `group:nodes`.
-    grants: PatternMap<Vec<Arc<Role>>>,
+    grants: PatternMap<Vec<Grant>>,
     quotas: Quotas,
     compiled: Mutex<HashMap<NameAndGroups, Arc<Rights>>>,
 }
 
 /// The names by which a caller is given roles.
 type NameAndGroups = (Arc<str>, Arc<[Arc<str>]>);
+
+#[derive(Clone, Debug)]
+struct Grant {
+    role: Arc<Role>,
+    /// The principals and groups that do not get the role by this grant.
+    except: Arc<[Pattern]>,
+}
 
 #[derive(Debug)]
 struct Role {
@@ -202,6 +209,8 @@ enum Star {
 struct GrantSection {
     role: Spanned<String>,
     to: Vec<Spanned<String>>,
+    #[serde(default)]
+    except: Vec<Spanned<String>>,
 }
 
 impl Policy {
@@ -237,8 +246,10 @@ impl Policy {
                 let message = format!("there is no role {}", grant.role.get_ref());
                 return Err(source.error_at(&grant.role, "grant.role", message));
             };
+            let except = grant.except.iter().map(|text| whom(&source, text, "grant.except"));
+            let given = Grant { role: Arc::clone(role), except: except.collect::<Result<_, _>>()? };
             for to in &grant.to {
-                policy.grants.entry(whom(&source, to, "grant.to")?).push(Arc::clone(role));
+                policy.grants.entry(whom(&source, to, "grant.to")?).push(given.clone());
             }
         }
         let mut of_namespaces = HashMap::new();
@@ -279,15 +290,23 @@ impl Policy {
         let mut rights = Rights { everything: self.digest.is_empty(), ..Rights::default() };
         let mut verbs_of_cluster = Vec::new();
         let names = || std::iter::once(&principal.name).chain(principal.groups.iter());
-        for role in names().flat_map(|name| self.grants.matching(Some(name)).flatten()) {
+        let applies = |grant: &&Grant| !names().any(|name| grant.except.iter().any(|except| except.matches(name)));
+        let own = |patterns: &[Pattern]| -> Vec<_> {
+            patterns.iter().filter_map(|it| it.for_user(principal.user())).collect()
+        };
+        for Grant { role, .. } in names().flat_map(|name| self.grants.matching(Some(name)).flatten()).filter(applies) {
             for rule in &role.rules {
                 verbs_of_cluster.extend(Verb::OF_CLUSTER.into_iter().filter(|verb| rule.verbs.contains(*verb)));
-                for namespace in &rule.namespaces {
-                    let of_namespace = rights.leases.entry(namespace.for_user(principal.user()));
-                    for name in &rule.names {
-                        let holders = rule.holders.iter().map(|holder| holder.for_user(principal.user())).collect();
-                        let allowance = Allowance { verbs: rule.verbs, holders, role: Arc::clone(role) };
-                        of_namespace.entry(name.for_user(principal.user())).push(allowance);
+                let holders = own(&rule.holders);
+                if holders.is_empty() && !rule.holders.is_empty() {
+                    continue;
+                }
+                for namespace in own(&rule.namespaces) {
+                    let of_namespace = rights.leases.entry(namespace);
+                    for name in own(&rule.names) {
+                        let allowance =
+                            Allowance { verbs: rule.verbs, holders: holders.clone(), role: Arc::clone(role) };
+                        of_namespace.entry(name).push(allowance);
                     }
                 }
             }
@@ -458,6 +477,33 @@ mod tests {
         }
         let each = SystemClock.readings().elapsed_min(compiled) / 20_000;
         println!("{} µs for the rights of a caller, {each} ns for a decision", compiled.elapsed_min(begun) / 1_000);
+    }
+
+    #[test]
+    fn node_of_kubernetes_has_only_its_own_lease_and_others_are_no_nodes() {
+        let text = r#"
+            role = [
+                { name = "all", allow = [{ namespaces = ["kube-system"], verbs = ["acquire"] }] },
+                { name = "own", allow = [{ namespaces = ["nodes"], names = ["{node}"], verbs = ["acquire"] }] },
+                { name = "as", allow = [{ namespaces = ["jobs"], holders = ["{node}*"], verbs = ["acquire"] }] },
+            ]
+            grant = [
+                { role = "all", to = ["user:k:*"], except = ["user:k:system:node:*", "group:k:guests"] },
+                { role = "own", to = ["*"] },
+                { role = "as", to = ["*"] },
+            ]"#;
+        let policy = policy(text).expect("a policy");
+        let may = |who: &Principal| {
+            [("kube-system", "x"), ("nodes", "n1"), ("nodes", "n2"), ("nodes", "{node}"), ("jobs", "x")].map(
+                |(namespace, name)| {
+                    let need = Need { holder: Some("n1"), ..need(Verb::Acquire, namespace, Some(name)) };
+                    policy.rights_of(who).allowing(&need).is_some()
+                },
+            )
+        };
+        assert_eq!(may(&principal("k:system:node:n1", &[])), [false, true, false, false, true]);
+        assert_eq!(may(&principal("k:n1", &[])), [true, false, false, false, false]);
+        assert_eq!(may(&principal("k:n1", &["group:k:guests"])), [false; 5]);
     }
 
     #[test]

@@ -39,6 +39,8 @@ struct CallerTable {
 #[derive(Debug, Default)]
 pub(super) struct Usage {
     totals: Arc<Totals>,
+    /// The share of a port that the caller has behind a front proxy, in the place of that of a source address.
+    pub(super) share_of_port: Arc<Totals>,
     /// The number of calls that renew or release leases. They are not in the totals.
     renewing: AtomicUsize,
     watches: AtomicUsize,

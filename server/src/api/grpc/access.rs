@@ -24,7 +24,7 @@ impl AccessService for AccessInfo {
             answer.principal = principal.name.as_ref().to_owned();
             answer.groups = principal.groups.iter().map(|group| group.as_ref().to_owned()).collect();
             answer.set_credential(match principal.credential {
-                Credential::Certificate => WireCredential::Certificate,
+                Credential::Certificate | Credential::FrontProxy { .. } => WireCredential::Certificate,
                 Credential::StaticToken => WireCredential::StaticToken,
                 Credential::Jwt => WireCredential::Jwt,
             });

@@ -3,7 +3,7 @@
 //! An API only translates. [`Service::change`] checks rights, owner, limits and quotas, submits the command, and writes
 //! the audit. Renewals by token have a shorter way (`renew.rs`), because one message has thousands of them.
 
-use std::time::Duration;
+use std::{sync::Arc, time::Duration};
 
 use tenure_lease::Refusal;
 use tenure_proto::{
@@ -80,12 +80,14 @@ impl Service {
         change: Change<'_>,
         timeout: Duration,
     ) -> Result<Outcome, NoOutcome> {
-        self.admit(&by.permissions, &change)?;
+        let partner = self.partner_with_hold(&by.permissions, &change.command);
+        self.admit(&by.permissions, &change, partner.is_some())?;
         if change.dry_run {
             return Err(NoOutcome::OnlyTried);
         }
         let audited = by.permissions.are_audited().then(|| Box::new(change.command.clone()));
-        let outcome = by.router.submit(change.command, timeout).await;
+        let as_partner = partner.map(|owner| by.router.in_the_name_of(&owner));
+        let outcome = as_partner.as_ref().unwrap_or(&by.router).submit(change.command, timeout).await;
         if let Some(command) = audited {
             record(&by.permissions, &command, change.needs, &outcome);
         }
@@ -93,7 +95,7 @@ impl Service {
     }
 
     /// Checks everything that this replica decides by itself, and records a refusal.
-    fn admit(&self, permissions: &Permissions, change: &Change<'_>) -> Result<(), NoOutcome> {
+    fn admit(&self, permissions: &Permissions, change: &Change<'_>, shares_hold: bool) -> Result<(), NoOutcome> {
         let needs = Needs::of(&change.command, change.needs);
         for (place, need) in needs.iter().enumerate() {
             permissions.check(need).map_err(|status| NoOutcome::RightMissing(place, status))?;
@@ -111,11 +113,26 @@ impl Service {
         // A dry run does not reach the lease table, which would refuse the same.
         let uses_hold = change.edits_hold
             || (change.dry_run && !matches!(hold_change(&change.command), None | Some(Hold::Keep(_))));
-        if uses_hold && let Some(refusal) = self.hold_of_another(permissions, &change.command) {
+        if uses_hold
+            && !shares_hold
+            && let Some(refusal) = self.hold_of_another(permissions, &change.command)
+        {
             refuse(HOLD_OF_ANOTHER);
             return Err(NoOutcome::Refused(refusal));
         }
         Ok(())
+    }
+
+    /// Returns the user who has the live hold of a command's lease, if that is another one behind the caller's front
+    /// proxy. These share their holds, because in a coordinated election one grants and another renews. The command has
+    /// no effect if the hold changes after this look.
+    fn partner_with_hold(&self, permissions: &Permissions, command: &Command) -> Option<Arc<str>> {
+        let caller = permissions.principal().filter(|_| hold_change(command).is_some())?;
+        let partners = caller.front_proxy()?;
+        let Refusal::HeldByAnother { token, .. } = self.hold_of_another(permissions, command)? else { return None };
+        let key = validate::trusted(Nature::of(command).key?.clone());
+        let holds = self.parts.applied_state.table.read().recent_holds(&key);
+        holds.into_iter().find(|hold| hold.token == token)?.principal.filter(|owner| owner.starts_with(partners))
     }
 
     /// Returns the refusal for a command about a lease whose live hold belongs to another user. The command names the

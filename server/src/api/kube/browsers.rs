@@ -33,13 +33,14 @@ pub(crate) struct BrowserGuard {
     /// The host names of this replica in lower case. `None`: every caller must authenticate, which a page under another
     /// name cannot.
     names: Option<Vec<String>>,
-    advertised_port: Option<u16>,
+    /// The advertised port, and the failover port.
+    other_ports: [Option<u16>; 2],
     /// The port that is listened on, which the first connection tells.
     port: OnceLock<u16>,
 }
 
 impl BrowserGuard {
-    pub(crate) fn new(config: &Config) -> Arc<Self> {
+    pub(crate) fn new(config: &Config, failover_port: Option<u16>) -> Arc<Self> {
         let client = config.security.client.as_ref();
         let authenticates =
             client.is_some_and(|client| client.tls.as_ref().is_none_or(|tls| tls.mode != TlsMode::Accept));
@@ -49,7 +50,8 @@ impl BrowserGuard {
         let host = |address: &String| Some(name(address.parse::<Uri>().ok()?.host()?));
         let names = addresses.chain(&config.operations.console.urls).filter_map(host).collect();
         let advertised_port = own.kube.parse::<Authority>().ok().and_then(|address| address.port_u16());
-        Arc::new(Self { names: (!authenticates).then_some(names), advertised_port, port: OnceLock::new() })
+        let other_ports = [advertised_port, failover_port];
+        Arc::new(Self { names: (!authenticates).then_some(names), other_ports, port: OnceLock::new() })
     }
 
     /// Returns the same connections, from which this learns the port.
@@ -98,7 +100,7 @@ impl BrowserGuard {
             || host == "localhost"
             || host.ends_with(".localhost")
             || names.contains(&host);
-        !is_ours && (port == self.port.get().copied() || port == self.advertised_port)
+        !is_ours && (port == self.port.get().copied() || self.other_ports.contains(&port))
     }
 }
 
@@ -131,7 +133,7 @@ mod tests {
 
     fn is_served(more_config: &str, host: &str, headers: &[(&str, &str)]) -> bool {
         let text = format!("node_id = 1\ndata_dir = \"d\"\nhost_name = \"Box\"\n{more_config}");
-        let guard = BrowserGuard::new(&Settings::parse(&text, "test.toml".as_ref()).expect("valid").config);
+        let guard = BrowserGuard::new(&Settings::parse(&text, "test.toml".as_ref()).expect("valid").config, None);
         guard.port.get_or_init(|| 7403);
         let mut request = Request::get("/v1/leases").header("host", host);
         for (name, value) in headers {

@@ -6,6 +6,7 @@
 mod browsers;
 mod commands;
 mod errors;
+mod failover;
 mod listing;
 mod port;
 mod replica;
@@ -14,4 +15,5 @@ mod tests;
 mod watching;
 
 pub(crate) use browsers::BrowserGuard;
+pub(crate) use failover::failover_port;
 pub(crate) use port::{rules, serve};

@@ -41,6 +41,8 @@ pub(super) struct Call {
     _under_way: Option<CallUnderWay>,
     memory: Option<CountedMemory>,
     kind: RequestKind,
+    /// What a front proxy says about the process of the caller, which may be nothing. `None`: there is no front proxy.
+    process: Option<String>,
 }
 
 /// Returns the right of Tenure's own that a request needs.
@@ -68,13 +70,6 @@ impl Store for Replica {
             return Err(errors::refusal(&status::removed()));
         }
         let connection = request.extensions.get::<admission::Caller>();
-        let under_way = match connection {
-            None => None,
-            // Most updates renew a lease, and must not fail because others do much.
-            Some(connection) => Some(connection.begin_call(kind == RequestKind::Update).ok_or_else(|| {
-                errors::refusal(&status::TOO_MANY_CALLS.status("too many requests from your address are under way"))
-            })?),
-        };
         let permissions = match &parts.access {
             None => Permissions::default(),
             Some(access) => {
@@ -87,8 +82,18 @@ impl Store for Replica {
             }
         };
         let (router, source) = self.0.router_for(&permissions, connection);
-        let memory = connection.cloned().map(CountedMemory::new);
-        Ok(Caller(Arc::new(Call { by: Author { permissions, router }, source, _under_way: under_way, memory, kind })))
+        let connection = connection.map(|connection| permissions.on(connection));
+        let under_way = match &connection {
+            None => None,
+            // Most updates renew a lease, and must not fail because others do much.
+            Some(connection) => Some(connection.begin_call(kind == RequestKind::Update).ok_or_else(|| {
+                errors::refusal(&status::TOO_MANY_CALLS.status("too many requests from your address are under way"))
+            })?),
+        };
+        let is_forwarded = permissions.principal().is_some_and(|principal| principal.front_proxy().is_some());
+        let process = is_forwarded.then(|| access::process_of(&request.headers).unwrap_or_default().to_owned());
+        let (by, memory) = (Author { permissions, router }, connection.map(CountedMemory::new));
+        Ok(Caller(Arc::new(Call { by, source, _under_way: under_way, memory, kind, process })))
     }
 
     fn count_memory(&self, caller: &Caller, bytes: usize) -> Result<(), StoreError> {
@@ -115,6 +120,14 @@ impl Store for Replica {
             name: principal.name.as_ref().to_owned(),
             groups: principal.groups.iter().map(|group| group.as_ref().to_owned()).collect(),
         })
+    }
+
+    fn origin(&self, caller: &Caller) -> String {
+        format!("{}\n{}", self.user(caller).name, caller.0.process.as_deref().unwrap_or_default())
+    }
+
+    fn has_garbage_collector(&self, caller: &Caller) -> bool {
+        caller.0.process.is_some()
     }
 
     fn explain(&self, caller: &Caller, need: &Need<'_>) -> Result<String, String> {

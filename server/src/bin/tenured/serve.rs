@@ -43,10 +43,11 @@ pub(crate) fn run(args: Serve) -> anyhow::Result<()> {
 
 /// `tenured check-config`: reads a configuration and the files that it names, and starts nothing.
 pub(crate) fn check_config(file: &Path) -> anyhow::Result<()> {
-    let config = Settings::load(file)?.config;
+    let settings = Settings::load(file)?;
+    let config = &settings.config;
     let warnings = tracing_subscriber::fmt().with_max_level(tracing::Level::WARN).with_writer(std::io::stderr);
     warnings.without_time().with_target(false).with_ansi(false).init();
-    runtime()?.block_on(tenure_server::check_security_files(&config))?;
+    runtime()?.block_on(tenure_server::check_files(&settings))?;
     println!("{} is valid: node {}, data in {}", file.display(), config.node_id, config.data_dir.display());
     Ok(())
 }

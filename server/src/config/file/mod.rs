@@ -8,6 +8,7 @@ use std::{
     fmt,
     ops::RangeInclusive,
     path::{Path, PathBuf},
+    sync::Arc,
     time::Duration,
 };
 
@@ -15,8 +16,8 @@ use serde::Deserialize;
 use toml::Spanned;
 
 use super::{
-    Addresses, Config, DEFAULT_SERVER_IDENTITY, DEFAULT_SNAPSHOT_LOG_BYTES, ExpiredHolder, LogFormat, ServiceLimits,
-    Settings,
+    Additions, Addresses, Config, DEFAULT_SERVER_IDENTITY, DEFAULT_SNAPSHOT_LOG_BYTES, ExpiredHolder, LogFormat,
+    ServiceLimits, Settings,
     console::ConsoleSection,
     operations::{self, AutopilotSection, BackupSection, TracingSection},
     security::{Security, SecuritySection, check_exposure, is_loopback},
@@ -97,6 +98,7 @@ struct AddressSection {
     peer: Option<Spanned<String>>,
     http: Option<Spanned<String>>,
     kube: Option<Spanned<String>>,
+    failover: Option<Spanned<String>>,
 }
 
 #[derive(Deserialize)]
@@ -156,14 +158,15 @@ impl Settings {
     }
 }
 
-fn check(source: &Source<'_>, document: Document) -> Result<Settings, ConfigError> {
+fn check(source: &Source<'_>, mut document: Document) -> Result<Settings, ConfigError> {
     let node_id = *document.node_id.get_ref();
     source.within("node_id", &document.node_id, 1..=u64::MAX)?;
     if document.data_dir.get_ref().as_os_str().is_empty() {
         return Err(source.error_at(&document.data_dir, "data_dir", "must not be empty"));
     }
-    let listen = document.listen.unwrap_or_default();
-    let may_lack_kube = listen.kube.is_none();
+    let mut listen = document.listen.unwrap_or_default();
+    let failover = listen.failover.take().filter(|address| !is_off(address.get_ref()));
+    let may_lack_kube = listen.kube.is_none() && failover.is_none();
     let mut listen = addresses(source, "listen", listen, &default_listen(), AddressUse::Bind)?;
     let mut advertise =
         addresses(source, "advertise", document.advertise.unwrap_or_default(), &listen, AddressUse::Connect)?;
@@ -201,8 +204,11 @@ fn check(source: &Source<'_>, document: Document) -> Result<Settings, ConfigErro
         }
         name => name.map(Spanned::into_inner).unwrap_or_default(),
     };
+    let failover = failover.map(|address| failover_port(source, address, &listen)).transpose()?;
+    let front_proxy = document.security.as_mut().and_then(|section| section.front_proxy.take());
     let security = document.security.map_or(Ok(Security::default()), |section| section.check(source))?;
-    check_exposure(source, &listen, &security, document.insecure)?;
+    let front_proxy = front_proxy.map(|section| section.check(source, security.client.is_some())).transpose()?;
+    check_exposure(source, &listen, failover.as_deref(), &security, document.insecure)?;
     let is_exposed = security.client.is_none() && !document.insecure && !is_loopback(&listen.http);
     let console = document.console.check(source, is_exposed)?;
     Ok(Settings {
@@ -232,8 +238,22 @@ fn check(source: &Source<'_>, document: Document) -> Result<Settings, ConfigErro
         may_lack_kube,
         log: document.log,
         log_level: document.log_level.map(|level| operations::log_level(source, level)).transpose()?,
+        additions: Additions { failover, front_proxy: front_proxy.map(Arc::new) },
         document: toml::from_str(source.text).map_err(|error| source.reword(&error))?,
     })
+}
+
+/// Checks the address of the failover port. Its number must be known, because the port is bound again and again.
+fn failover_port(source: &Source<'_>, address: Spanned<String>, listen: &Addresses) -> Result<String, ConfigError> {
+    let wrong = |message: String| source.error_at(&address, "listen.failover", message);
+    check_address(address.get_ref(), AddressUse::Bind).map_err(wrong)?;
+    if address.get_ref().ends_with(":0") {
+        return Err(wrong("port 0 cannot be connected to; give a port, such as 7404".to_owned()));
+    }
+    if listen.kube.is_empty() {
+        return Err(wrong("is a second port for Kubernetes clients, so listen.kube must not be off".to_owned()));
+    }
+    Ok(address.into_inner())
 }
 
 fn default_listen() -> Addresses {
@@ -277,6 +297,9 @@ fn addresses(
     default: &Addresses,
     purpose: AddressUse,
 ) -> Result<Addresses, ConfigError> {
+    if let Some(address) = &given.failover {
+        return Err(source.error_at(address, &format!("{section}.failover"), "belongs into the section [listen]"));
+    }
     let pick = |key: &str, given: Option<Spanned<String>>, default: &str| match given {
         Some(addr) => match check_address(addr.get_ref(), purpose) {
             Ok(()) => Ok(addr.into_inner()),

@@ -215,3 +215,26 @@ fn console_only_reads_by_default_and_is_off_on_an_unprotected_port() {
     assert!(mode(&format!("console.mode = 'read'{exposed}")).unwrap_err().to_string().contains("insecure = true"));
     assert!(mode(&format!("console.urls = ['http://a; b']{GOOD}")).unwrap_err().to_string().contains("console.urls"));
 }
+
+#[test]
+fn failover_port_and_front_proxy_are_checked() {
+    let with = |listen: &str, rest: &str| parse(&(GOOD.replacen("[listen]", &format!("[listen]\n{listen}"), 1) + rest));
+    let secure = "[security]\ncluster = 'c'\ncert = 'a'\nkey = 'b'\nca = 'c'\n[security.front_proxy]\nca = 'f'\n";
+    let additions = with("failover = '0.0.0.0:7404'", secure).expect("it is valid").additions;
+    let proxy = additions.front_proxy.expect("there is one");
+    assert_eq!(additions.failover.as_deref(), Some("0.0.0.0:7404"));
+    assert_eq!((&*proxy.names, &*proxy.prefix), (&["front-proxy-client".to_owned()][..], "kubernetes:"));
+    for (listen, rest, key) in [
+        ("failover = '0.0.0.0:7404'", "", "listen.failover"),
+        ("failover = '7404'", "", "listen.failover"),
+        ("failover = '127.0.0.1:0'", "", "listen.failover"),
+        ("failover = '127.0.0.1:7404'\nkube = 'off'", "", "listen.failover"),
+        ("", "[advertise]\nfailover = 'a:1'", "advertise.failover"),
+        ("", "[security]\ncluster = 'c'\nfront_proxy.ca = 'f'", "security.front_proxy"),
+        ("", &format!("{secure}names = []"), "security.front_proxy.names"),
+        ("", &format!("{secure}names = ['a', '']"), "security.front_proxy.names"),
+        ("", &format!("{secure}prefix = ''"), "security.front_proxy.prefix"),
+    ] {
+        assert_eq!(with(listen, rest).expect_err(key).key, key);
+    }
+}

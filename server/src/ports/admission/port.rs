@@ -127,6 +127,8 @@ pub(crate) struct Caller {
     pub(super) port: Arc<Port>,
     pub(super) connection: Arc<ConnectionState>,
     owner: VerifiedOwner,
+    /// The totals in which calls and their memory count. `None`: those of the source address.
+    share: Option<Arc<Totals>>,
 }
 
 /// A call under way. Dropping it ends the count.
@@ -154,7 +156,7 @@ impl CountedMemory {
     }
 
     fn counters(&self) -> [&AtomicUsize; 2] {
-        [&self.caller.connection.of_source.memory, &self.caller.port.memory]
+        [&self.caller.share().memory, &self.caller.port.memory]
     }
 }
 
@@ -171,6 +173,16 @@ impl Caller {
     /// `None`: it has shown no certificate.
     pub(crate) fn certificate_owner(&self) -> Option<Result<&CertificateOwner, &str>> {
         self.owner.get().map(|owner| owner.as_ref().map_err(String::as_str))
+    }
+
+    /// Returns the same connection, whose calls and their memory count in these totals, as if they were a source
+    /// address.
+    pub(crate) fn with_share(&self, totals: &Arc<Totals>) -> Self {
+        Self { share: Some(Arc::clone(totals)), ..self.clone() }
+    }
+
+    fn share(&self) -> &Totals {
+        self.share.as_ref().unwrap_or(&self.connection.of_source)
     }
 
     /// Returns the source address of the connection.
@@ -211,8 +223,7 @@ impl Caller {
     /// address are under way. A quarter of the room is reserved for priority calls.
     pub(crate) fn begin_call(&self, is_priority: bool) -> Option<CallUnderWay> {
         let limit = if is_priority { self.port.rules.calls } else { self.port.rules.calls / 4 * 3 };
-        let (own, all) =
-            (self.connection.of_source.calls.load(Ordering::Relaxed), self.port.calls.load(Ordering::Relaxed));
+        let (own, all) = (self.share().calls.load(Ordering::Relaxed), self.port.calls.load(Ordering::Relaxed));
         if !may_have(own, all, 1, limit) {
             return None;
         }
@@ -223,7 +234,7 @@ impl Caller {
     }
 
     fn call_counters(&self) -> [&AtomicUsize; 3] {
-        [&self.connection.calls, &self.connection.of_source.calls, &self.port.calls]
+        [&self.connection.calls, &self.share().calls, &self.port.calls]
     }
 }
 
@@ -422,7 +433,11 @@ impl Port {
         its.totals.connections.fetch_add(1, Ordering::Relaxed);
         self.open.fetch_add(1, Ordering::Relaxed);
         Admission::Accepted {
-            permit: Permit { caller: Caller { port: Arc::clone(self), connection, owner: Arc::default() }, source, id },
+            permit: Permit {
+                caller: Caller { port: Arc::clone(self), connection, owner: Arc::default(), share: None },
+                source,
+                id,
+            },
             evicted: evicted.map(|(source, _)| source),
         }
     }

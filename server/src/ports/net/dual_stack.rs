@@ -8,7 +8,7 @@ use std::{
 use rustix::io::Errno;
 
 /// Binds a socket. Where the kernel has no IPv6, `[::]` takes the IPv4 that it would have taken as well.
-pub(super) fn bind(addr: &str) -> io::Result<TcpListener> {
+pub(crate) fn bind(addr: &str) -> io::Result<TcpListener> {
     bind_with(addr, |addr| TcpListener::bind(addr))
 }
 

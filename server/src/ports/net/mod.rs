@@ -1,6 +1,7 @@
 //! The network of a replica. Listeners and connectors are passed in, so that the same replica runs on TCP and in a
 //! simulator.
 
+mod closable;
 mod dual_stack;
 pub(crate) mod hints;
 mod stores;
@@ -17,7 +18,7 @@ use futures::{future::BoxFuture, stream::BoxStream};
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 
 pub use self::tcp::TcpConnector;
-pub(crate) use self::{stores::StoreConnector, tcp::Network};
+pub(crate) use self::{closable::closable, dual_stack::bind, stores::StoreConnector, tcp::Network};
 use crate::{
     base::log_throttle::LogThrottle,
     ports::certificate_owner::{CertificateOwner, VerifiedOwner},

@@ -49,10 +49,13 @@ pub(super) struct AcceptedStream {
     checked: u64,
 }
 
+/// An encrypted connection, and the owner of the other side's certificate if it has shown one.
+type Accepted = (TlsStream<Peeked>, Option<Result<CertificateOwner, String>>);
+
 enum State {
     /// Nothing has arrived yet.
     New(Conn),
-    Handshake(BoxFuture<'static, io::Result<TlsStream<Peeked>>>),
+    Handshake(BoxFuture<'static, io::Result<Accepted>>),
     Encrypted(Box<TlsStream<Peeked>>),
     Plain(Peeked),
     Failed,
@@ -87,13 +90,10 @@ impl AcceptedStream {
                 State::Handshake(handshake) => {
                     let done = ready!(handshake.poll_unpin(cx));
                     self.state = State::Failed;
-                    let stream = match done {
-                        Ok(stream) => stream,
+                    let (stream, owner) = match done {
+                        Ok(accepted) => accepted,
                         Err(error) => return Poll::Ready(Err(self.tls.refuse(&self.peer, explain::handshake(&error)))),
                     };
-                    let certificate = stream.get_ref().1.peer_certificates().and_then(<[_]>::first);
-                    let settings = &self.tls.0.settings;
-                    let owner = certificate.map(|certificate| CertificateOwner::of(certificate, settings));
                     let refusal = match (&owner, self.tls.0.role) {
                         (Some(Ok(CertificateOwner::Member(id))), TlsRole::Peer(_)) => {
                             self.tls.has_met(*id);
@@ -132,14 +132,14 @@ impl PortTls {
     ///
     /// When many clients connect at once, those that have been answered come first, so that they finish in time. For
     /// that, only a few new ones are answered at a time. Waiting for a client takes no place from others.
-    fn handshake(&self, conn: Peeked) -> BoxFuture<'static, io::Result<TlsStream<Peeked>>> {
-        let (config, places) = (Arc::clone(&self.current().server), Arc::clone(&self.0.places));
+    fn handshake(&self, conn: Peeked) -> BoxFuture<'static, io::Result<Accepted>> {
+        let (material, places) = (self.current(), Arc::clone(&self.0.places));
         let handshake = async move {
             let mut reading = Box::pin(LazyConfigAcceptor::new(Acceptor::default(), conn));
             let (error, conn) = match reading.as_mut().await {
                 Ok(hello) => {
                     let place = places.acquire_owned().await.expect("it is never closed");
-                    let mut accepting = hello.into_stream(config).into_fallible();
+                    let mut accepting = hello.into_stream(Arc::clone(&material.server)).into_fallible();
                     // The first poll computes the answer and sends it.
                     let answered = futures::poll!(&mut accepting);
                     drop(place);
@@ -148,7 +148,10 @@ impl PortTls {
                         Poll::Pending => accepting.await,
                     };
                     match accepted {
-                        Ok(stream) => return Ok(stream),
+                        Ok(stream) => {
+                            let owner = material.owner(stream.get_ref().1.peer_certificates().unwrap_or_default());
+                            return Ok((stream, owner));
+                        }
                         Err((error, conn)) => (error, Some(conn)),
                     }
                 }

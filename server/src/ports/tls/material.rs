@@ -15,12 +15,18 @@ use rustls::{
 use webpki::{EndEntityCert, KeyUsage};
 
 use super::{
-    TlsRole, explain, pem,
+    TlsRole, explain,
+    front_proxy::Authorities,
+    pem,
     revocation::Revocations,
     verifiers::{CallerVerifier, MemberVerifier},
     x509::{self, Certificate, Validity},
 };
-use crate::{base::clock::Clock, config::TlsSettings, ports::certificate_owner::CertificateOwner};
+use crate::{
+    base::clock::Clock,
+    config::{FrontProxy, TlsSettings},
+    ports::certificate_owner::CertificateOwner,
+};
 
 /// The contents of the files.
 #[derive(Clone, PartialEq, Eq)]
@@ -29,6 +35,8 @@ pub(super) struct Files {
     key: Vec<u8>,
     ca: Vec<u8>,
     crl: Option<Vec<u8>>,
+    /// The front proxy, and the file with its authorities.
+    front_proxy: Option<(Arc<FrontProxy>, Vec<u8>)>,
 }
 
 // The key must not get into a log.
@@ -39,13 +47,14 @@ impl std::fmt::Debug for Files {
 }
 
 impl Files {
-    pub(super) fn read(settings: &TlsSettings) -> anyhow::Result<Self> {
+    pub(super) fn read(settings: &TlsSettings, front_proxy: Option<&Arc<FrontProxy>>) -> anyhow::Result<Self> {
         let read = |path: &Path| fs::read(path).with_context(|| format!("cannot read {}", path.display()));
         Ok(Self {
             cert: read(&settings.cert)?,
             key: read(&settings.key)?,
             ca: read(&settings.ca)?,
             crl: settings.crl.as_deref().map(read).transpose()?,
+            front_proxy: front_proxy.map(|proxy| read(&proxy.ca).map(|ca| (Arc::clone(proxy), ca))).transpose()?,
         })
     }
 
@@ -70,6 +79,7 @@ pub(super) struct Material {
     /// The validity of the certificate, or of the one that ends first between it and its root, the root included.
     pub(super) validity: Option<Validity>,
     pub(super) revocations: Arc<Revocations>,
+    front_proxy: Option<Authorities>,
     provider: Arc<CryptoProvider>,
     roots: Arc<RootCertStore>,
     chain: Vec<CertificateDer<'static>>,
@@ -139,12 +149,37 @@ impl Material {
         };
 
         let (roots, revocations) = (Arc::new(roots), Arc::new(revocations));
-        let verifier = CallerVerifier::new(role, &roots, &provider, &revocations)?;
+        let front_proxy = files.front_proxy.as_ref().map(|(proxy, ca)| Authorities::new(proxy, ca, &roots, &provider));
+        let front_proxy = front_proxy.transpose()?;
+        let accepted = front_proxy.as_ref().map_or(&roots, |authorities| &authorities.all);
+        let verifier = CallerVerifier::new(role, accepted, &provider, &revocations)?;
         let server = server_config(role, &provider, verifier, clock, chain.clone(), key.clone_key())
             .with_context(|| format!("{cert} and {} do not belong together", settings.key.display()))?;
         let settings = Arc::new(settings.clone());
         let (server, clock) = (Arc::new(server), Arc::clone(clock));
-        Ok(Self { files, server, validity, revocations, provider, roots, chain, key, role, settings, clock })
+        Ok(Self {
+            files,
+            server,
+            validity,
+            revocations,
+            front_proxy,
+            provider,
+            roots,
+            chain,
+            key,
+            role,
+            settings,
+            clock,
+        })
+    }
+
+    /// Returns the owner of the first of the certificates that a handshake with these settings has accepted, or the
+    /// reason why it names none. `None`: there is no certificate.
+    pub(super) fn owner(&self, shown: &[CertificateDer<'_>]) -> Option<Result<CertificateOwner, String>> {
+        let (certificate, intermediates) = shown.split_first()?;
+        let of_proxy =
+            self.front_proxy.as_ref().and_then(|all| all.owner(certificate, intermediates, self.clock.now()));
+        Some(of_proxy.unwrap_or_else(|| CertificateOwner::of(certificate, &self.settings)))
     }
 
     /// Checks that other members accept the certificate of a peer port now when this one connects to them.
@@ -197,6 +232,7 @@ impl Material {
             server: Arc::clone(&self.server),
             validity: self.validity,
             revocations: Arc::clone(&self.revocations),
+            front_proxy: None,
             provider: Arc::clone(&self.provider),
             roots: Arc::clone(&self.roots),
             chain: pem::objects(&files.cert).unwrap(),

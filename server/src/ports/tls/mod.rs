@@ -13,6 +13,7 @@
 mod accept;
 mod dialed;
 mod explain;
+mod front_proxy;
 mod material;
 pub(crate) mod pem;
 mod revocation;
@@ -46,7 +47,7 @@ use self::{
 };
 use crate::{
     base::{clock::Clock, log_throttle::LogThrottle},
-    config::{TlsMode, TlsSettings},
+    config::{FrontProxy, TlsMode, TlsSettings},
     ports::net::{Conn, SharedConnector},
     storage::disk::{SharedDisk, run_blocking},
 };
@@ -93,6 +94,7 @@ pub(crate) struct PortTls(Arc<Shared>);
 #[derive(Debug)]
 struct Shared {
     settings: TlsSettings,
+    front_proxy: Option<Arc<FrontProxy>>,
     role: TlsRole,
     /// The clock by which certificates are valid.
     clock: Arc<WallClock>,
@@ -117,14 +119,15 @@ impl PortTls {
     /// the authority and valid now. That of a peer port must also name this member of this cluster.
     pub(crate) async fn load(
         settings: TlsSettings,
+        front_proxy: Option<Arc<FrontProxy>>,
         role: TlsRole,
         clock: Arc<dyn Clock>,
         disk: &SharedDisk,
         handshakes: Option<Handle>,
     ) -> anyhow::Result<Self> {
         let clock = Arc::new(WallClock(clock));
-        let paths = settings.clone();
-        let files = run_blocking(&**disk, move || Files::read(&paths)).await??;
+        let (paths, proxy) = (settings.clone(), front_proxy.clone());
+        let files = run_blocking(&**disk, move || Files::read(&paths, proxy.as_ref())).await??;
         let early = Duration::from_secs(files.begins_at().unwrap_or_default().saturating_sub(clock.now().as_secs()));
         if !early.is_zero() && early <= MAX_WAIT_FOR_BEGINNING {
             tracing::info!(cert = %settings.cert.display(), ?early, "waiting for the certificate to begin");
@@ -133,8 +136,19 @@ impl PortTls {
         let current = Mutex::new(Arc::new(Material::new(files, &settings, role, &clock)?));
         let (places, refusals) = (Arc::new(Semaphore::new(MAX_HANDSHAKES)), LogThrottle::default());
         let (replaced, has_peers, warned) = Default::default();
-        let shared =
-            Shared { settings, role, clock, current, replaced, handshakes, places, refusals, has_peers, warned };
+        let shared = Shared {
+            settings,
+            front_proxy,
+            role,
+            clock,
+            current,
+            replaced,
+            handshakes,
+            places,
+            refusals,
+            has_peers,
+            warned,
+        };
         Ok(Self(Arc::new(shared)))
     }
 
@@ -172,7 +186,8 @@ impl PortTls {
             let (tls, before) = (self.clone(), seen.take());
             // Long revocation lists take some time to read, so that happens beside Raft.
             let looked = run_blocking(&*disk, move || {
-                let read = Files::read(&tls.0.settings).map_err(|error| format!("{error:#}"));
+                let read =
+                    Files::read(&tls.0.settings, tls.0.front_proxy.as_ref()).map_err(|error| format!("{error:#}"));
                 let is_new = !read.as_ref().is_ok_and(|files| *files == tls.current().files);
                 // A file that is being written may have some of its authorities or revocation lists already.
                 let is_whole = asked || before.as_ref() == Some(&read);

@@ -174,7 +174,7 @@ mod tests {
         let user = async |name: &str| {
             let settings = authority.settings(&format!("tenure://prod/user/{name}"), TlsMode::Require);
             let tls = load(member(&authority, 1), TlsRole::Peer(1)).await;
-            let material = tls.current().with_certificate_of(&Files::read(&settings).expect("files"));
+            let material = tls.current().with_certificate_of(&Files::read(&settings, None).expect("files"));
             *tls.0.current.lock() = Arc::new(material);
             (text_of(&settings), tls)
         };

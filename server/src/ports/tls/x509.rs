@@ -1,6 +1,6 @@
 //! The parts of certificates and revocation lists that webpki does not show (RFC 5280, 4.1 and 5.1).
 //!
-//! This reads only the files of the operator. webpki alone decides about what the other side of a connection sends.
+//! This reads only the files of the operator, and certificates that webpki has verified.
 
 use rustls::{
     crypto::WebPkiSupportedAlgorithms,
@@ -12,9 +12,13 @@ use yasna::models::{GeneralizedTime, UTCTime};
 pub(super) const BOOLEAN: u8 = 0x01;
 pub(super) const INTEGER: u8 = 0x02;
 const BIT_STRING: u8 = 0x03;
+const OBJECT_IDENTIFIER: u8 = 0x06;
+const UTF8_STRING: u8 = 0x0c;
+const PRINTABLE_STRING: u8 = 0x13;
 const UTC_TIME: u8 = 0x17;
 const GENERALIZED_TIME: u8 = 0x18;
 pub(super) const SEQUENCE: u8 = 0x30;
+const SET: u8 = 0x31;
 /// The tag of the version of a certificate, and of the extensions of a revocation list.
 pub(super) const TAGGED_0: u8 = 0xa0;
 
@@ -109,6 +113,23 @@ impl<'a> Certificate<'a> {
         let validity = Validity { begins_at: times.take_time()?, ends_at: times.take_time()? };
         Some(Self { signed, issuer, validity, subject: fields.take(SEQUENCE)?, key: fields.take_whole()? })
     }
+}
+
+/// Returns the common name of a certificate. `None`: it has not exactly one, in UTF-8 or ASCII.
+pub(super) fn common_name<'a>(certificate: &'a CertificateDer<'_>) -> Option<&'a str> {
+    const COMMON_NAME: &[u8] = &[0x55, 0x04, 0x03];
+    let (mut subject, mut names) = (Der(Certificate::read(certificate)?.subject), Vec::new());
+    while !subject.0.is_empty() {
+        let mut attributes = Der(subject.take(SET)?);
+        while !attributes.0.is_empty() {
+            let mut attribute = Der(attributes.take(SEQUENCE)?);
+            if attribute.take(OBJECT_IDENTIFIER)? == COMMON_NAME {
+                names.push(attribute.take(UTF8_STRING).or_else(|| attribute.take(PRINTABLE_STRING))?);
+            }
+        }
+    }
+    let [name] = names[..] else { return None };
+    std::str::from_utf8(name).ok()
 }
 
 /// Returns the validity of the certificate that ends first on the way from the first of `chain` to its root, as far as

@@ -35,6 +35,11 @@ pub(crate) struct Delivery {
 }
 
 impl Filter {
+    /// Tells whether the watcher gets the renewals of more than one lease.
+    pub(super) const fn wants_renewals_of_many(&self) -> bool {
+        self.renewals && (self.name.is_none() || matches!(self.scope, Scope::All))
+    }
+
     /// Tells how the watcher sees an event. `None`: not at all.
     pub(crate) fn shows(&self, event: &Event) -> Option<Shown> {
         let lease = &*event.lease;

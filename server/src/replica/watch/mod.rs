@@ -36,11 +36,14 @@ use subscription::{Inbox, WatchKey};
 
 /// The largest number of watches at one replica.
 const MAX_WATCHES: usize = 65_536;
-/// The largest number of watches that want renewals. Every held lease is renewed every few seconds, and each renewal
-/// goes to each of these watches.
+/// The largest number of watches that want the renewals of many leases. Every held lease is renewed every few seconds,
+/// and each renewal goes to each of these watches.
 const MAX_RENEWAL_WATCHES: usize = MAX_WATCHES / 16;
 /// The limits for one source address are the limits above divided by this number.
 const SOURCE_SHARE: usize = 4;
+/// The number of watches that a source may have although others have reached a limit, until there is a quarter more. So
+/// a few users cannot keep the controllers of a Kubernetes cluster from starting.
+const FEW_WATCHES: usize = 16;
 /// The largest number of events in the queues of all watches together. Beyond it, a watch that does not read falls back
 /// to the tail at once.
 const MAX_QUEUED: usize = 1 << 20;
@@ -95,9 +98,10 @@ struct Registry {
     next_id: u64,
     by_key: HashMap<WatchKey, BTreeMap<u64, Arc<Inbox>>>,
     by_source: BTreeMap<Source, WatchCounts>,
+    counts: WatchCounts,
 }
 
-/// The numbers of open watches: of all, and of those that want renewals.
+/// The numbers of open watches: of all, and of those that want the renewals of many leases.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 struct WatchCounts {
     all: usize,
@@ -105,11 +109,26 @@ struct WatchCounts {
 }
 
 impl WatchCounts {
-    /// Returns the limit that one more watch would exceed. Each limit is divided by `share`.
-    fn limit_reached(self, renewals: bool, share: usize) -> Option<WatchLimit> {
-        let limits = [(self.all, MAX_WATCHES / share, false), (self.renewals, MAX_RENEWAL_WATCHES / share, true)];
-        let reached = limits.into_iter().find(|(open, limit, of_renewals)| open >= limit && (renewals || !of_renewals));
-        reached.map(|(_, limit, renewals)| WatchLimit { limit, renewals, per_source: share > 1 })
+    /// Returns the limit that one more watch of a source would exceed, if these are the numbers of all sources.
+    fn limit_reached(self, of_source: Option<Self>, renewals: bool) -> Option<WatchLimit> {
+        let own = of_source.unwrap_or_default();
+        let kinds = [(self.all, own.all, MAX_WATCHES, false), (self.renewals, own.renewals, MAX_RENEWAL_WATCHES, true)];
+        kinds.into_iter().take(1 + usize::from(renewals)).find_map(|(all, own, limit, renewals)| {
+            let reserve = if of_source.is_some() && own < FEW_WATCHES { limit / SOURCE_SHARE } else { 0 };
+            if all >= limit + reserve {
+                return Some(WatchLimit { limit, renewals, per_source: false });
+            }
+            let limit = limit / SOURCE_SHARE;
+            (own >= limit).then_some(WatchLimit { limit, renewals, per_source: true })
+        })
+    }
+
+    fn add(&mut self, renewals: bool) {
+        *self = Self { all: self.all + 1, renewals: self.renewals + usize::from(renewals) };
+    }
+
+    fn remove(&mut self, renewals: bool) {
+        *self = Self { all: self.all - 1, renewals: self.renewals - usize::from(renewals) };
     }
 }
 

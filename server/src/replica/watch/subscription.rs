@@ -13,7 +13,7 @@ use parking_lot::Mutex;
 use tenure_lease::{Compacted, Event, LeaseTable, Scope, bug};
 use tokio::sync::Notify;
 
-use super::{Delivery, Filter, MAX_QUEUED, SOURCE_SHARE, Shared, WatchCounts, WatchHub};
+use super::{Delivery, Filter, MAX_QUEUED, Shared, WatchHub};
 use crate::{ports::admission::Source, replica::applied::AppliedState};
 
 /// The key under which the hub finds a watch.
@@ -125,7 +125,7 @@ pub(crate) enum WatchError {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct WatchLimit {
     pub(crate) limit: usize,
-    /// True if the limit is for watches that want renewals.
+    /// True if the limit is for watches that want the renewals of many leases.
     pub(crate) renewals: bool,
     /// True if the limit is for the watches of one source address.
     pub(crate) per_source: bool,
@@ -185,20 +185,14 @@ impl WatchHub {
         let inbox = Arc::new(Inbox { filter, limit, state: Mutex::new(state), ready: Notify::new() });
         let id = {
             let mut registry = self.shared.registry.lock();
-            let open = WatchCounts {
-                all: self.shared.open.load(Ordering::Relaxed),
-                renewals: self.shared.renewals.load(Ordering::Relaxed),
-            };
-            let of_source =
-                source.as_ref().and_then(|source| registry.by_source.get(source)).copied().unwrap_or_default();
-            let reached = open.limit_reached(renewals, 1);
-            if let Some(limit) = reached.or_else(|| of_source.limit_reached(renewals, SOURCE_SHARE)) {
+            let of_source = source.as_ref().map(|source| registry.by_source.get(source).copied().unwrap_or_default());
+            let renewals_of_many = inbox.filter.wants_renewals_of_many();
+            if let Some(limit) = registry.counts.limit_reached(of_source, renewals_of_many) {
                 return Err(WatchError::LimitReached(limit));
             }
+            registry.counts.add(renewals_of_many);
             if let Some(source) = &source {
-                let of_source =
-                    WatchCounts { all: of_source.all + 1, renewals: of_source.renewals + usize::from(renewals) };
-                registry.by_source.insert(source.clone(), of_source);
+                registry.by_source.entry(source.clone()).or_default().add(renewals_of_many);
             }
             self.shared.open.fetch_add(1, Ordering::Relaxed);
             self.shared.renewals.fetch_add(usize::from(renewals), Ordering::Relaxed);
@@ -221,10 +215,12 @@ impl Drop for Subscription {
                 registry.by_key.remove(&key);
             }
         }
+        let renewals_of_many = self.inbox.filter.wants_renewals_of_many();
+        registry.counts.remove(renewals_of_many);
         if let Some(source) = &self.source
             && let Some(of_source) = registry.by_source.get_mut(source)
         {
-            *of_source = WatchCounts { all: of_source.all - 1, renewals: of_source.renewals - renewals };
+            of_source.remove(renewals_of_many);
             if of_source.all == 0 {
                 registry.by_source.remove(source);
             }

@@ -351,6 +351,23 @@ fn one_source_has_a_quarter_of_all_watches() {
     assert!(fixture.hub.shared.registry.lock().by_source.is_empty());
 }
 
+#[test]
+fn watches_of_one_lease_and_a_modest_source_find_room_beside_all_watches_of_renewals() {
+    let fixture = Fixture::new();
+    let of = |source: usize, name: Option<&str>| {
+        let (scope, name) = (tenure_lease::Scope::Namespace("default".into()), name.map(Arc::from));
+        let filter = Filter { renewals: true, scope, name, ..everything() };
+        fixture.hub.watch(&fixture.applied_state, filter, Start::Now, Some(Source::Name(source.to_string()))).ok()
+    };
+    let fill = |source| std::iter::from_fn(|| of(source, None)).collect::<Vec<_>>();
+    let greedy: Vec<_> = (0..SOURCE_SHARE).map(fill).collect();
+    assert_eq!(greedy.iter().map(Vec::len).sum::<usize>(), MAX_RENEWAL_WATCHES);
+    assert!(of(0, Some("job")).is_some());
+    let modest: Vec<_> = (SOURCE_SHARE..100).map(fill).collect();
+    assert_eq!(modest[0].len(), FEW_WATCHES);
+    assert_eq!(modest.iter().map(Vec::len).sum::<usize>(), MAX_RENEWAL_WATCHES / SOURCE_SHARE);
+}
+
 #[tokio::test]
 async fn queues_of_all_watches_together_are_bounded_and_filled_in_batches() {
     let mut fixture = Fixture::new();

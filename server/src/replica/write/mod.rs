@@ -148,6 +148,13 @@ impl Router {
         Self { shared: Arc::clone(&self.shared), source, sender, span: None }
     }
 
+    /// Returns the same router, whose commands name another sender.
+    pub(crate) fn in_the_name_of(&self, principal: &str) -> Self {
+        let mut router = self.clone();
+        router.sender.principal = Some(Bytes::copy_from_slice(principal.as_bytes()));
+        router
+    }
+
     /// Returns the same router for a call that may be traced.
     pub(crate) fn within(self, span: Option<Span>) -> Self {
         Self { span, ..self }

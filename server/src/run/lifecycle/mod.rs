@@ -22,17 +22,21 @@ use tokio::{
 };
 use tokio_util::{sync::CancellationToken, task::TaskTracker};
 
+pub(crate) use self::ports::Extras;
 use self::{
     data_dir::OpenedDataDir,
     ports::{Certificates, Ports, secured},
 };
-pub use self::{ports::check_security_files, supervision::Supervision};
+pub use self::{
+    ports::{check_files, check_security_files},
+    supervision::Supervision,
+};
 use crate::{
     api::{
         access::Access,
         console,
         grpc::{self, ReplicaParts, Service},
-        http, kube, metrics,
+        http, metrics,
         peer_port::{self, OwnState, PeerService},
     },
     base::{
@@ -115,26 +119,36 @@ pub fn run<'a>(
     environment: Environment,
     shutdown: impl Future<Output = ()> + Send + 'a,
 ) -> BoxFuture<'a, anyhow::Result<()>> {
-    boxed(config, environment, Box::pin(shutdown))
+    run_with(config, environment, Extras::default(), Box::pin(shutdown))
 }
 
 /// Runs the replica as a future that is boxed here and not generic, so that the compiler translates the server once,
 /// with this crate, and not again for every program that runs one: that took minutes for each.
-fn boxed(config: Config, environment: Environment, shutdown: BoxFuture<'_, ()>) -> BoxFuture<'_, anyhow::Result<()>> {
+pub(crate) fn run_with(
+    config: Config,
+    environment: Environment,
+    extras: Extras,
+    shutdown: BoxFuture<'_, ()>,
+) -> BoxFuture<'_, anyhow::Result<()>> {
     Box::pin(async move {
         let data_dir = config.data_dir.clone();
-        run_to_its_end(config, environment, shutdown).await.map_err(|error| with_remedy(error, &data_dir))
+        run_to_its_end(config, environment, extras, shutdown).await.map_err(|error| with_remedy(error, &data_dir))
     })
 }
 
-async fn run_to_its_end(config: Config, environment: Environment, shutdown: BoxFuture<'_, ()>) -> anyhow::Result<()> {
+async fn run_to_its_end(
+    config: Config,
+    environment: Environment,
+    extras: Extras,
+    shutdown: BoxFuture<'_, ()>,
+) -> anyhow::Result<()> {
     let mut rng = StdRng::seed_from_u64(environment.seed);
     let [fresh_replica_id, fresh_cluster_id] = [uuid(&mut rng), uuid(&mut rng)];
     tracing::info!(node = config.node_id, version = env!("CARGO_PKG_VERSION"), data_dir = %config.data_dir.display(), "starting");
     environment.supervision.operations.send_replace(config.operations.clone());
     let descriptors = environment.descriptors;
     let ports = Ports::share_out(&config, environment.listeners.kube.is_some(), descriptors)?;
-    let (replica, listeners) = Replica::construct(config, environment, fresh_replica_id, &mut rng).await?;
+    let (replica, listeners) = Replica::construct(config, environment, extras, fresh_replica_id, &mut rng).await?;
     replica.spawn_tasks();
     let serving = replica.open_ports(listeners, ports, descriptors, &mut rng);
     replica.spawn_operations();
@@ -146,6 +160,7 @@ async fn run_to_its_end(config: Config, environment: Environment, shutdown: BoxF
 /// The parts of a running replica.
 struct Replica {
     config: Config,
+    extras: Extras,
     identity: Identity,
     applied: Arc<AppliedState>,
     consensus: Consensus,
@@ -193,6 +208,7 @@ impl Replica {
     async fn construct(
         config: Config,
         environment: Environment,
+        extras: Extras,
         fresh_replica_id: uuid::Uuid,
         rng: &mut StdRng,
     ) -> anyhow::Result<(Self, Listeners)> {
@@ -212,7 +228,8 @@ impl Replica {
         }
         let applied = AppliedState::new(table, progress, listeners, observer);
 
-        let certificates = Certificates::load(&config, sockets.kube.is_some(), &clock, &disk, handshakes).await?;
+        let certificates =
+            Certificates::load(&config, &extras, sockets.kube.is_some(), &clock, &disk, handshakes).await?;
         let access = match config.security.client.clone() {
             Some(settings) => {
                 let (clock, connector) = (Arc::clone(&clock), Arc::clone(&connector));
@@ -242,6 +259,7 @@ impl Replica {
         let stopping = CancellationToken::new();
         let replica = Self {
             config,
+            extras,
             identity,
             applied,
             consensus,
@@ -369,10 +387,7 @@ impl Replica {
         let peer = self.open_peer_port(listeners.peer, Arc::clone(&ports.peer), Arc::clone(&service));
         self.open_http_port(listeners.http, &ports, descriptors, &service);
         if let (Some(incoming), Some(port)) = (listeners.kube, ports.kube) {
-            let browsers = kube::BrowserGuard::new(&self.config);
-            let incoming = secured(browsers.watching(incoming), &self.certificates.kube);
-            let serving = kube::serve(incoming, port, Arc::clone(&service), browsers, self.stopping.clone());
-            self.outer_tasks.spawn_on(serving, &self.clients);
+            self.open_kube_ports(incoming, port, Arc::clone(&service));
         }
         let stopping = self.stopping.clone().cancelled_owned();
         let client = self.outer_tasks.spawn_on(

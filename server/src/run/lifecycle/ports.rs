@@ -1,18 +1,23 @@
 //! The ports of a replica: how many connections each of them takes, and with which certificates.
 
-use std::sync::Arc;
+use std::{net::SocketAddr, sync::Arc};
 
 use anyhow::Context as _;
 use futures::StreamExt as _;
 use tokio::runtime::Handle;
 
+use super::Replica;
 use crate::{
-    api::{access::Access, grpc, http, kube, peer_port},
+    api::{
+        access::Access,
+        grpc::{self, Service},
+        http, kube, peer_port,
+    },
     base::{
         clock::{Clock, SystemClock},
         descriptors::Descriptors,
     },
-    config::{ClientSecurity, Config, TlsSettings},
+    config::{ClientSecurity, Config, FrontProxy, Settings, TlsSettings},
     ports::{
         admission::{ConnectionLimits, Port},
         net::{Incoming, TcpConnector},
@@ -20,6 +25,14 @@ use crate::{
     },
     storage::disk::{SharedDisk, SystemDisk},
 };
+
+/// The parts of a replica that neither [`Config`] nor [`super::Environment`] can have a field for.
+#[derive(Debug, Default)]
+pub(crate) struct Extras {
+    /// The address of the failover port.
+    pub(crate) failover: Option<SocketAddr>,
+    pub(crate) front_proxy: Option<Arc<FrontProxy>>,
+}
 
 /// The certificates of the ports. `None`: the port speaks no TLS.
 pub(super) struct Certificates {
@@ -33,6 +46,7 @@ pub(super) struct Certificates {
 impl Certificates {
     pub(super) async fn load(
         config: &Config,
+        extras: &Extras,
         has_kube: bool,
         clock: &Arc<dyn Clock>,
         disk: &SharedDisk,
@@ -40,7 +54,8 @@ impl Certificates {
     ) -> anyhow::Result<Self> {
         let load = async |settings: Option<&TlsSettings>, role: TlsRole, handshakes: Option<Handle>| {
             let Some(settings) = settings else { return Ok(None) };
-            let loading = PortTls::load(settings.clone(), role, Arc::clone(clock), disk, handshakes);
+            let front_proxy = extras.front_proxy.clone().filter(|_| role == TlsRole::Kube);
+            let loading = PortTls::load(settings.clone(), front_proxy, role, Arc::clone(clock), disk, handshakes);
             loading.await.map(Some).context(role.section())
         };
         let security = &config.security;
@@ -74,8 +89,21 @@ impl Certificates {
 /// # Errors
 /// The error with which a replica would refuse to start, or to take these files while it runs.
 pub async fn check_security_files(config: &Config) -> anyhow::Result<()> {
+    check(config, &Extras::default()).await
+}
+
+/// Does the same as [`check_security_files`] for everything that a configuration file names.
+///
+/// # Errors
+/// The errors of that function.
+pub async fn check_files(settings: &Settings) -> anyhow::Result<()> {
+    check(&settings.config, &Extras { failover: None, front_proxy: settings.additions.front_proxy.clone() }).await
+}
+
+async fn check(config: &Config, extras: &Extras) -> anyhow::Result<()> {
     let (clock, disk) = (SystemClock::shared(), SystemDisk::shared());
-    for tls in Certificates::load(config, false, &clock, &disk, None).await?.different() {
+    for tls in Certificates::load(config, extras, extras.front_proxy.is_some(), &clock, &disk, None).await?.different()
+    {
         tls.check_for_peers().context(tls.section())?;
         tls.warn();
     }
@@ -92,6 +120,21 @@ pub(super) fn secured(incoming: Incoming, tls: &Option<PortTls>) -> Incoming {
     match tls.clone() {
         Some(tls) => incoming.map(move |conn| conn.map(|conn| tls.accept(conn))).boxed(),
         None => incoming,
+    }
+}
+
+impl Replica {
+    /// Serves Kubernetes clients on their port, and on the failover port if there is one. Both share their limits.
+    pub(super) fn open_kube_ports(&self, incoming: Incoming, port: Arc<Port>, service: Arc<Service>) {
+        let browsers = kube::BrowserGuard::new(&self.config, self.extras.failover.map(|address| address.port()));
+        let mut incoming = browsers.watching(incoming);
+        if let Some(address) = self.extras.failover {
+            let (more, task) = kube::failover_port(address, self.reads.clone(), self.config.raft);
+            self.outer_tasks.spawn_on(self.stopping.clone().run_until_cancelled_owned(task), &self.clients);
+            incoming = futures::stream::select(incoming, more).boxed();
+        }
+        let incoming = secured(incoming, &self.certificates.kube);
+        self.outer_tasks.spawn_on(kube::serve(incoming, port, service, browsers, self.stopping.clone()), &self.clients);
     }
 }
 

@@ -107,7 +107,7 @@ pub(super) async fn load(settings: TlsSettings, role: TlsRole) -> PortTls {
 /// Loads files. Returns what is wrong with them.
 pub(super) async fn try_load(settings: TlsSettings, role: TlsRole) -> Result<PortTls, String> {
     let disk = SystemDisk::shared();
-    let loaded = PortTls::load(settings, role, SystemClock::shared(), &disk, None).await;
+    let loaded = PortTls::load(settings, None, role, SystemClock::shared(), &disk, None).await;
     loaded.map_err(|error| format!("{error:#}"))
 }
 
@@ -200,7 +200,7 @@ async fn nobody_else_gets_in() {
     for uri in ["tenure://prod/user/alice", "tenure://staging/member/1", "https://prod/member/1"] {
         let forged = authority.settings(uri, TlsMode::Require);
         let attacker = load(member.clone(), TlsRole::Peer(1)).await;
-        let files = Files::read(&forged).unwrap();
+        let files = Files::read(&forged, None).unwrap();
         *attacker.0.current.lock() = Arc::new(attacker.current().with_certificate_of(&files));
         assert!(seen(Some(&attacker), Some(&server), Some(2)).await.is_err(), "{uri}");
     }
