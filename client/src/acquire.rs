@@ -6,7 +6,7 @@
 use std::time::Duration;
 
 use tenure_proto::v1::{
-    AcquireRequest, AcquireResponse, Ended, ReleaseRequest, acquire_response::Result as Answer, hold::EndReason,
+    AcquireRequest, AcquireResponse, ReleaseRequest, acquire_response::Result as Answer, hold::EndReason,
 };
 use tonic::{Request, Status, Streaming};
 
@@ -39,6 +39,8 @@ pub struct AcquireStream {
     begun: Readings,
     /// The time before the present request id was first sent.
     sent: Readings,
+    /// The time before the newest attempt was sent.
+    attempt_sent: Readings,
     /// Set if this crate made the request id, and so may change it.
     own_id: bool,
     /// Set if a stream broke on which a replica may have answered this request id.
@@ -56,7 +58,7 @@ impl RawClient {
         let transport = self.transport();
         let own_id = request.request_id.is_empty();
         if own_id {
-            request.request_id = transport.random.uuid();
+            request.request_id = transport.random.request_id();
         }
         let wait = duration(request.wait_for).unwrap_or_default();
         let call = Call::new("acquire", &request.namespace, &request.name, Effect::Idempotent);
@@ -70,6 +72,7 @@ impl RawClient {
             retry,
             begun,
             sent: begun,
+            attempt_sent: begun,
             own_id,
             repeated: false,
             fresh: true,
@@ -80,7 +83,7 @@ impl RawClient {
 
 impl AcquireStream {
     /// Returns the request id. An id that you gave stays. One that was made for you changes if a replica granted it to
-    /// a stream that was gone, and took the grant back.
+    /// a stream that was gone, and took the grant back, or if very many later requests of this client have overtaken it.
     #[must_use]
     pub fn request_id(&self) -> &str {
         &self.request.request_id
@@ -98,6 +101,13 @@ impl AcquireStream {
     #[must_use]
     pub fn sent(&self) -> Readings {
         self.sent
+    }
+
+    /// Returns the time before the attempt was sent whose stream brought the last answer. The `valid_for` of a grant
+    /// counts from it.
+    #[must_use]
+    pub fn attempt_sent(&self) -> Readings {
+        self.attempt_sent
     }
 
     /// Returns the next position in the queue, or the decision; `None` after the decision. If the future is dropped,
@@ -139,6 +149,7 @@ impl AcquireStream {
             self.retry.extend(std::mem::take(&mut self.wait));
             if self.ended_unheard(&answer) {
                 let transport = self.raw.transport();
+                // The new id is free-form, so that nothing can overtake it.
                 self.request.request_id = transport.random.uuid();
                 self.sent = transport.clock.readings();
                 self.repeated = false;
@@ -194,6 +205,7 @@ impl AcquireStream {
         loop {
             let (channel, timeout) = self.retry.attempt();
             let mut service = lease_service(channel);
+            self.attempt_sent = self.raw.transport().clock.readings();
             match self.retry.answer(timeout, service.acquire(self.attempt_request(timeout))).await {
                 Ok(answer) => {
                     self.stream = Some(answer.into_inner());
@@ -229,11 +241,15 @@ impl AcquireStream {
         Request::new(request)
     }
 
-    /// Tells whether an earlier attempt of this call was granted and ended without anybody hearing of it. Nobody has
-    /// relied on that grant, so the call may begin anew with another request id.
+    /// Tells whether an earlier attempt of this call was granted and ended without anybody hearing of it, or if the
+    /// cluster cannot rule that out. Nobody has relied on such a grant, so the call may begin anew with another request id.
     fn ended_unheard(&self, answer: &AcquireResponse) -> bool {
-        let is_barred = |ended: &Ended| ended.reason() == EndReason::Barred;
-        self.own_id && self.repeated && matches!(&answer.result, Some(Answer::Ended(ended)) if !is_barred(ended))
+        let Some(Answer::Ended(ended)) = &answer.result else { return false };
+        match ended.reason() {
+            EndReason::Barred => false,
+            EndReason::UnknownToken => self.own_id && self.request.request_id.starts_with("tenure.dev/"),
+            _ => self.own_id && self.repeated,
+        }
     }
 
     /// Prevents, after a denial, a grant to an attempt that was cut off and may still arrive. Nobody would take that

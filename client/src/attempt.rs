@@ -16,18 +16,15 @@ use crate::{
     code::Code,
     convert,
     error::{Error, Failure},
-    hold::{Hold, HoldKey, Terms},
+    hold::{CLAIM_DELAY, CLAIM_TIMEOUT, Hold, HoldKey, Terms, may_act_before_claim},
     info::{EndReason, LeaseInfo},
-    keepalive::Keepalive,
+    keepalive::{FirstRenewal, Keepalive},
     lease::Lease,
     raw::RawClient,
 };
 
 /// The longest wait of one request. Longer waits are made of several.
 const MAX_WAIT: Duration = Duration::from_secs(24 * 3600);
-
-/// The time within which the cluster must hear of a grant from the queue. Then the next waiter gets the lease.
-const CLAIM_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// The time to spend in the queue for a lease that somebody else holds.
 #[derive(Clone, Copy, Debug)]
@@ -112,8 +109,8 @@ impl LeaseAttempt {
                         Ok(answer) => answer,
                         Err(error) => return Err(self.failed(error)),
                     };
-                    let sent = stream.sent();
-                    if let Some(step) = self.decide(answer.and_then(|answer| answer.result), sent)? {
+                    let (sent, attempt_sent) = (stream.sent(), stream.attempt_sent());
+                    if let Some(step) = self.decide(answer.and_then(|answer| answer.result), sent, attempt_sent)? {
                         return Ok(step);
                     }
                 }
@@ -132,18 +129,34 @@ impl LeaseAttempt {
     }
 
     /// Returns the step that an answer means; `None` if the attempt goes on.
-    fn decide(&mut self, answer: Option<Answer>, sent: Readings) -> Result<Option<Step>, Error> {
+    fn decide(
+        &mut self,
+        answer: Option<Answer>,
+        sent: Readings,
+        attempt_sent: Readings,
+    ) -> Result<Option<Step>, Error> {
         let now = || self.raw.transport().clock.readings();
         match answer {
             Some(Answer::Queued(queued)) => Ok(Some(Step::Queued {
                 position: queued.position,
                 lease: Box::new(convert::lease(queued.lease.unwrap_or_default())),
             })),
-            Some(Answer::Granted(Granted { lease: Some(lease), must_renew })) => {
+            Some(Answer::Granted(Granted { lease: Some(lease), must_renew, valid_for })) => {
                 if bug!("bug_believes_unclaimed") && must_renew {
                     // A grant from the queue, however old, counts from its arrival (etcd's lock recipe, #11456).
                     let now = now();
                     return Ok(Some(Step::Held(self.held(lease.token, now, self.duration))));
+                }
+                if let Some(valid_for) = convert::duration(valid_for)
+                    && may_act_before_claim(
+                        valid_for,
+                        now().elapsed_max(attempt_sent),
+                        self.duration,
+                        self.terms.stop_before,
+                    )
+                {
+                    let claim = FirstRenewal::At(now().plus(CLAIM_DELAY.min(self.terms.renew_every / 4)));
+                    return Ok(Some(Step::Held(self.guard(lease.token, attempt_sent, valid_for, claim))));
                 }
                 // After a grant that took long, little of its duration is left: renew it before relying on it.
                 let late = now().elapsed_max(sent) > self.duration / 2;
@@ -236,11 +249,15 @@ impl LeaseAttempt {
 
     /// Makes the guard of a lease. `sent` is the time before the request was sent that was answered with `duration`.
     fn held(&mut self, token: u64, sent: Readings, duration: Duration) -> Lease {
+        self.guard(token, sent, duration, FirstRenewal::IntervalAfter(sent))
+    }
+
+    fn guard(&mut self, token: u64, sent: Readings, duration: Duration, first: FirstRenewal) -> Lease {
         self.state = State::Decided;
         let AcquireRequest { namespace, name, holder, .. } = self.request.clone();
         let clock = Arc::clone(&self.raw.transport().clock);
         let hold = Hold::new(HoldKey { namespace, name, holder, token }, self.terms, clock, sent, duration);
-        Lease::keep(self.raw.clone(), Arc::clone(&self.keepalive), hold, sent)
+        Lease::keep(self.raw.clone(), Arc::clone(&self.keepalive), hold, first)
     }
 
     /// Releases whatever may have been granted, and makes the next step begin a new attempt.

@@ -61,6 +61,26 @@ pub(crate) fn safe_duration(duration: Duration) -> Duration {
         .saturating_sub(Duration::from_millis(1))
 }
 
+/// The time within which the cluster must hear of a grant from the queue. Then the next waiter gets the lease.
+pub(crate) const CLAIM_TIMEOUT: Duration = Duration::from_secs(2);
+
+/// The time after which a holder claims a grant on which it relies already. A claim at once would take the one entry that
+/// the cluster has under way, and delay the release of a short hold.
+pub(crate) const CLAIM_DELAY: Duration = Duration::from_millis(50);
+
+/// Tells whether a holder may act on a grant from the queue before it claims it. `elapsed` is the time since the send from
+/// which `valid_for` counts. Enough must be left for the claim. More than the whole time for it is left only by a clock
+/// that has stood still.
+pub(crate) fn may_act_before_claim(
+    valid_for: Duration,
+    elapsed: Duration,
+    duration: Duration,
+    stop_before: Duration,
+) -> bool {
+    let claim_time = duration.min(CLAIM_TIMEOUT);
+    (claim_time / 2 + stop_before..=claim_time).contains(&safe_duration(valid_for).saturating_sub(elapsed))
+}
+
 /// The settings by which a hold is renewed and given up.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Terms {

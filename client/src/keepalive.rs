@@ -47,9 +47,17 @@ pub(crate) struct Keepalive {
 #[derive(Debug, Default)]
 pub(crate) struct SharedKeepalive(Mutex<Weak<Keepalive>>);
 
+/// The time at which a hold is renewed first.
+#[derive(Clone, Copy, Debug)]
+pub(crate) enum FirstRenewal {
+    /// One interval after this time, before which the last successful request was sent.
+    IntervalAfter(Readings),
+    At(Readings),
+}
+
 #[derive(Debug)]
 enum Command {
-    Keep(Arc<Hold>, Readings),
+    Keep(Arc<Hold>, FirstRenewal),
     Forget(u64),
 }
 
@@ -71,10 +79,9 @@ impl SharedKeepalive {
 }
 
 impl Keepalive {
-    /// Renews a hold from now on, and gives it up when that fails for too long. `sent` is the time before the last
-    /// successful request was sent.
-    pub(crate) fn keep(&self, hold: &Arc<Hold>, sent: Readings) {
-        if self.commands.send(Command::Keep(Arc::clone(hold), sent)).is_err() {
+    /// Renews a hold from now on, and gives it up when that fails for too long.
+    pub(crate) fn keep(&self, hold: &Arc<Hold>, first: FirstRenewal) {
+        if self.commands.send(Command::Keep(Arc::clone(hold), first)).is_err() {
             hold.not_renewed();
         }
     }
@@ -152,9 +159,14 @@ impl Task {
 
     fn apply(&mut self, command: Command) {
         match command {
-            Command::Keep(hold, sent) => {
-                let interval = self.transport.random.spread(hold.terms.renew_every, hold.terms.jitter);
-                let due = Some(sent.elapsed_max(self.base) + interval);
+            Command::Keep(hold, first) => {
+                let due = Some(match first {
+                    FirstRenewal::IntervalAfter(sent) => {
+                        sent.elapsed_max(self.base)
+                            + self.transport.random.spread(hold.terms.renew_every, hold.terms.jitter)
+                    }
+                    FirstRenewal::At(time) => time.elapsed_max(self.base),
+                });
                 let token = hold.token;
                 self.kept.insert(token, Kept { hold, due, next: Duration::ZERO });
                 self.set_timer(token);

@@ -16,7 +16,7 @@ use crate::{
     error::Error,
     hold::{Hold, LostReason},
     info::EndReason,
-    keepalive::Keepalive,
+    keepalive::{FirstRenewal, Keepalive},
     raw::RawClient,
 };
 
@@ -26,7 +26,8 @@ use crate::{
 /// - Send [`Lease::token`] with every write that matters, so that its receiver can refuse an earlier holder
 ///   ([`FencedWriter`](crate::FencedWriter)).
 /// - End with [`Lease::release`], which hands the lease over at once. Dropping the guard only stops the renewals:
-///   nobody else gets the lease before it runs out.
+///   nobody else gets the lease before it runs out. A grant from the queue runs out after 2 s until its first renewal,
+///   which is sent 50 ms after the guard was made.
 #[derive(Debug)]
 #[must_use = "dropping the guard stops the renewals"]
 pub struct Lease {
@@ -38,9 +39,9 @@ pub struct Lease {
 }
 
 impl Lease {
-    pub(crate) fn keep(raw: RawClient, keepalive: Arc<Keepalive>, hold: Hold, sent: Readings) -> Self {
+    pub(crate) fn keep(raw: RawClient, keepalive: Arc<Keepalive>, hold: Hold, first: FirstRenewal) -> Self {
         let hold = Arc::new(hold);
-        keepalive.keep(&hold, sent);
+        keepalive.keep(&hold, first);
         Self { raw, keepalive, hold, data_sequence: Mutex::new(0) }
     }
 

@@ -118,10 +118,11 @@ impl LeaseBuilder {
         /// Takes the lease over from a holder of the same name. The new token fences the old process. Default: no.
         reclaim(reclaim: bool) => request.reclaim = reclaim;
         /// Sets the id of this attempt, at most 128 bytes. Set it only if the attempt must survive this process, which
-        /// can then repeat or release it. Default: a random one.
+        /// can then repeat or release it. Default: a numbered one that nobody can guess.
         request_id(id: impl Into<String>) => request.request_id = id.into();
         /// Sets how long before its deadline an unrenewed lease is given up. Work has this time to stop before anybody
-        /// else can be granted the lease. Default: a twentieth of the duration, at most 250 ms.
+        /// else can be granted the lease. Default: a twentieth of the duration, at most 250 ms. With 1 s or more, a grant
+        /// from the queue is always renewed before it is returned, so that it has its whole duration at once.
         stop_before(time: Duration) => stop_before = Some(time);
         /// Sets the longest time between renewals. Default, and at most: a third of the duration.
         renew_every(interval: Duration) => renew_every = Some(interval);

@@ -3,7 +3,10 @@
 
 use std::{
     fmt::Write as _,
-    sync::{Mutex, PoisonError},
+    sync::{
+        Mutex, OnceLock, PoisonError,
+        atomic::{AtomicU64, Ordering},
+    },
     time::Duration,
 };
 
@@ -11,21 +14,30 @@ use rand::{Rng, SeedableRng, rngs::StdRng};
 
 /// The generator of a client and all its clones.
 #[derive(Debug)]
-pub(crate) struct Random(Mutex<StdRng>);
+pub(crate) struct Random {
+    rng: Mutex<StdRng>,
+    /// The name under which this client numbers its requests.
+    client: OnceLock<u64>,
+    requests: AtomicU64,
+}
 
 impl Random {
     /// Makes a generator that repeats its choices for the same seed, for tests and simulators.
     pub(crate) fn seeded(seed: u64) -> Self {
-        Self(Mutex::new(StdRng::seed_from_u64(seed)))
+        Self::of(StdRng::seed_from_u64(seed))
     }
 
     /// Makes a generator with a seed from the operating system.
     pub(crate) fn from_os() -> Self {
-        Self(Mutex::new(StdRng::from_os_rng()))
+        Self::of(StdRng::from_os_rng())
+    }
+
+    const fn of(rng: StdRng) -> Self {
+        Self { rng: Mutex::new(rng), client: OnceLock::new(), requests: AtomicU64::new(0) }
     }
 
     fn with<T>(&self, f: impl FnOnce(&mut StdRng) -> T) -> T {
-        f(&mut self.0.lock().unwrap_or_else(PoisonError::into_inner))
+        f(&mut self.rng.lock().unwrap_or_else(PoisonError::into_inner))
     }
 
     /// Returns a number below `bound`, or 0 if that is 0.
@@ -45,6 +57,13 @@ impl Random {
         } else {
             duration.mul_f64((1.0 + self.with(|rng| rng.random_range(-share..=share))).max(0.0))
         }
+    }
+
+    /// Makes the next numbered request id of this client. A namespace may end any number of holds that have such ids.
+    pub(crate) fn request_id(&self) -> String {
+        let client = *self.client.get_or_init(|| self.with(Rng::random));
+        let number = self.requests.fetch_add(1, Ordering::Relaxed) + 1;
+        tenure_proto::numbered_request_id(client, number, self.with(Rng::random))
     }
 
     /// Makes a random UUID (version 4).
@@ -71,6 +90,15 @@ mod tests {
         assert_eq!(a.uuid(), b.uuid());
         assert_eq!(a.jitter(Duration::from_secs(1)), b.jitter(Duration::from_secs(1)));
         assert_ne!(a.uuid(), a.uuid());
+    }
+
+    #[test]
+    fn request_ids_of_one_client_count_up_and_end_at_random() {
+        let parts = |random: &Random| random.request_id().split('/').map(str::to_owned).collect::<Vec<_>>();
+        let (one, other) = (Random::seeded(1), Random::seeded(2));
+        let (first, second, foreign) = (parts(&one), parts(&one), parts(&other));
+        assert_eq!([&first[0], &first[2], &second[2], &foreign[2]], ["tenure.dev", "1", "2", "1"]);
+        assert!(first[1] == second[1] && first[1] != foreign[1] && first[3] != second[3]);
     }
 
     #[test]

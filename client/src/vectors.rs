@@ -15,7 +15,7 @@ use crate::{
     clock::{Clock, HolderClock, Readings},
     convert,
     error::{Conclusion, Failure},
-    hold::{Hold, HoldKey, LostReason, Terms, safe_duration},
+    hold::{Hold, HoldKey, LostReason, Terms, may_act_before_claim, safe_duration},
     safe_name,
 };
 
@@ -97,6 +97,16 @@ fn deadlines_are_those_of_the_vectors() {
             }
             assert_eq!(hold.until_give_up(), micros(&step["remaining_us"]), "{}: {step}", case["name"]);
         }
+    }
+}
+
+#[test]
+fn grants_that_need_no_claim_first_are_those_of_the_vectors() {
+    for case in cases("claims.json", "cases") {
+        let [valid_for, duration] = ["valid_for_ms", "duration_ms"].map(|field| millis(&case[field]));
+        let acts =
+            may_act_before_claim(valid_for, micros(&case["elapsed_us"]), duration, micros(&case["stop_before_us"]));
+        assert_eq!(case["acts"], acts, "{}", case["name"]);
     }
 }
 

@@ -214,6 +214,10 @@ pub struct Acquire {
     /// The duration of the hold in milliseconds.
     pub duration_ms: u32,
     /// The id of the request. It is never empty: the server makes one if the client gave none.
+    ///
+    /// From cluster version 7 on, an id of the form `tenure.dev/CLIENT/NUMBER/ANYTHING` is numbered. When very many holds
+    /// of such requests have ended, the table remembers only the highest number of the oldest for each client. Unknown
+    /// requests up to that number are answered as [`crate::Outcome::Ended`], with token 0 and an unknown token as reason.
     pub request_id: Arc<str>,
     /// The longest time to wait in the queue, in milliseconds of lease clock. 0 means not to wait.
     pub wait_ms: u64,
@@ -239,8 +243,8 @@ pub struct Detach {
     pub key: LeaseKey,
     /// The session through which the waiter waited.
     pub session: SessionId,
-    /// The waiter. If it was granted the lease in the meantime and has not claimed it yet, the hold ends as UNCLAIMED
-    /// and the next waiter gets the lease.
+    /// The waiter. If it was granted the lease in the meantime, the hold stays. Before [`crate::LeaseTable::use_version`]
+    /// with 7, a hold that was not claimed yet ends as UNCLAIMED instead, and the next waiter gets the lease.
     pub waiter: WaiterId,
 }
 

@@ -32,9 +32,9 @@ pub enum Outcome {
         lease: Arc<Lease>,
     },
     /// The request (an acquire, or a put that declares a hold) was granted earlier and that hold has ended, or the
-    /// request was barred.
+    /// request was barred, or is a numbered one that is too old to tell.
     Ended {
-        /// The token of the ended hold; 0 if the request was never granted.
+        /// The token of the ended hold; 0 if the request was never granted, or if its token is forgotten.
         token: u64,
         /// The reason of the end.
         reason: EndReason,
@@ -133,11 +133,11 @@ impl EndReason {
 pub enum ReleaseOutcome {
     /// The hold or the wait existed, and this release ended it.
     Released,
-    /// The hold had ended before. Either it was released within the last five minutes of lease clock, or its token is
-    /// still the newest of this lease.
+    /// The hold had ended before. Either it is remembered as released, or its token is still the newest of this lease.
+    /// A hold is remembered for five minutes of lease clock, and that of a numbered request for less under heavy load.
     AlreadyReleased,
-    /// The release changed nothing. The token is neither the newest of this lease nor that of a hold that was released
-    /// within the last five minutes of lease clock, or a replica returned a grant that its holder has since renewed.
+    /// The release changed nothing. The token is neither the newest of this lease nor that of a hold that is
+    /// remembered as released, or a replica returned a grant that its holder has since renewed.
     NotHolder,
     /// The request was unknown, and will not be granted if it arrives late. The table remembers this for five minutes
     /// of lease clock, unless some 200,000 other requests of the same namespace are barred after it.

@@ -128,7 +128,7 @@ impl Case {
             }
             Self::Contend { waiters, connections, claim } => {
                 let how = match (tenure, claim) {
-                    (true, true) => "release to the next one's claim",
+                    (true, true) => "release until the next one may act",
                     (true, false) => "release to the next one's grant",
                     (false, _) => "unlock to the next one's lock",
                 };

@@ -5,12 +5,23 @@ use std::time::Duration;
 use anyhow::{Context as _, bail};
 use tenure_proto::v1::{self, AcquireRequest, acquire_response::Result as Answer};
 
-use super::{Client, HOLDER, NAMESPACE, acquire, duration, pair::release, renew::Renewals};
-use crate::{exclusive::Exclusive, load::Op};
+use super::{Client, HOLDER, NAMESPACE, acquire, duration, pair::release, renew::Renewals, request_id};
+use crate::{clock, exclusive::Exclusive, load::Op};
 
 const LEASE: Duration = Duration::from_secs(60);
 const WAIT: Duration = Duration::from_secs(300);
 const NAME: &str = "contended";
+/// The time that a grant from the queue lasts without a renewal.
+const CLAIM_TIME: Duration = Duration::from_secs(2);
+/// The SDKs' default for [`LEASE`].
+const STOP_BEFORE: Duration = Duration::from_millis(250);
+
+/// Tells whether the SDKs would act on a grant before they claim it (`sdk-tests/claims.json`).
+fn may_act_before_claim(valid_for: Option<prost_types::Duration>, elapsed: Duration) -> bool {
+    let valid_for = valid_for.and_then(|valid_for| Duration::try_from(valid_for).ok()).unwrap_or_default();
+    let left = (valid_for - valid_for / 500).saturating_sub(Duration::from_millis(1) + elapsed);
+    (CLAIM_TIME / 2 + STOP_BEFORE..=CLAIM_TIME).contains(&left)
+}
 
 /// A client that wants the lease.
 #[derive(Debug)]
@@ -18,7 +29,8 @@ pub(crate) struct Contender {
     client: Client,
     lease: Exclusive,
     who: usize,
-    /// A stream for the first renewal that claims a grant from the queue, as the SDK does it. `None` without claims.
+    /// A stream for the first renewal that claims a grant from the queue, where the SDK would send one before it acts.
+    /// `None` without claims.
     claims: Option<Renewals>,
 }
 
@@ -50,15 +62,18 @@ impl Contender {
             name: NAME.to_owned(),
             holder: format!("{HOLDER}-{}", self.who),
             duration: duration(LEASE)?,
+            request_id: request_id(),
             wait_for: duration(WAIT)?,
             ..Default::default()
         };
+        let sent = clock::now();
         let mut answers = self.client.acquire(request).await?.into_inner();
         loop {
             match answers.message().await?.context("the queue has ended")?.result {
                 Some(Answer::Queued(_)) => {}
-                Some(Answer::Granted(v1::Granted { lease: Some(lease), must_renew })) => {
-                    if let (true, Some(claims)) = (must_renew, &mut self.claims) {
+                Some(Answer::Granted(v1::Granted { lease: Some(lease), must_renew, valid_for })) => {
+                    let must_claim = must_renew && !may_act_before_claim(valid_for, sent.passed());
+                    if let (true, Some(claims)) = (must_claim, &mut self.claims) {
                         claims.renew(&[lease.token]).await?;
                     }
                     // Reads the stream to its end, because it would be reset otherwise.

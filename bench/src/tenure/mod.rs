@@ -10,7 +10,14 @@ pub(crate) mod storm;
 pub(crate) mod watch;
 mod wire;
 
-use std::time::Duration;
+use std::{
+    hash::{BuildHasher as _, RandomState},
+    sync::{
+        LazyLock,
+        atomic::{AtomicU64, Ordering},
+    },
+    time::Duration,
+};
 
 use anyhow::{Context as _, bail};
 use tenure_proto::v1::{
@@ -28,6 +35,14 @@ pub(crate) fn duration(length: Duration) -> anyhow::Result<Option<prost_types::D
     Ok(Some(length.try_into()?))
 }
 
+/// Returns the next numbered request id of this process, as an SDK makes it. Older servers take it as any other id.
+pub(crate) fn request_id() -> String {
+    static RANDOM: LazyLock<RandomState> = LazyLock::new(RandomState::new);
+    static REQUESTS: AtomicU64 = AtomicU64::new(0);
+    let number = REQUESTS.fetch_add(1, Ordering::Relaxed) + 1;
+    tenure_proto::numbered_request_id(RANDOM.hash_one(0_u64), number, RANDOM.hash_one(number).into())
+}
+
 /// Acquires a lease and returns its token. A hold that an earlier run left behind is taken over.
 pub(crate) async fn acquire(client: &mut Client, name: &str, lease: Duration) -> anyhow::Result<u64> {
     let request = AcquireRequest {
@@ -35,6 +50,7 @@ pub(crate) async fn acquire(client: &mut Client, name: &str, lease: Duration) ->
         name: name.to_owned(),
         holder: HOLDER.to_owned(),
         duration: duration(lease)?,
+        request_id: request_id(),
         reclaim: true,
         ..Default::default()
     };

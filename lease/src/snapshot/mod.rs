@@ -31,7 +31,11 @@ const FORMAT_WITHOUT_ATTACHMENTS: u32 = 2;
 /// The format of tables in which a lease has ever had an attachment, but that know no cluster version.
 const FORMAT_WITHOUT_VERSION: u32 = 3;
 /// The format of tables that know their cluster version, since when each waiter waits, and the order of holder data.
-const FORMAT: u32 = 4;
+const FORMAT_WITHOUT_NUMBERS: u32 = 4;
+/// The format of tables that tell numbered requests from others.
+const FORMAT: u32 = 5;
+/// The cluster version from which tables have [`FORMAT`].
+const VERSION_OF_FORMAT: u32 = 7;
 /// The mark that follows the table, and again the additions. Without it, a file that lost its end could be read as a
 /// smaller table.
 const END: u32 = 0x454e_4454;
@@ -117,7 +121,8 @@ impl LeaseTable {
     pub fn freeze(&self) -> Frozen {
         Frozen {
             format: match (self.has_attachments, self.has_principals) {
-                _ if self.version != 0 => FORMAT,
+                _ if self.version >= VERSION_OF_FORMAT => FORMAT,
+                _ if self.version != 0 => FORMAT_WITHOUT_NUMBERS,
                 (true, _) => FORMAT_WITHOUT_VERSION,
                 (false, true) => FORMAT_WITHOUT_ATTACHMENTS,
                 (false, false) => FORMAT_WITHOUT_PRINCIPALS,

@@ -7,7 +7,10 @@ use std::{
     sync::Arc,
 };
 
-use super::{ADDITIONS, END, FORMAT, FORMAT_WITHOUT_PRINCIPALS, FORMAT_WITHOUT_VERSION, RestoreError};
+use super::{
+    ADDITIONS, END, FORMAT, FORMAT_WITHOUT_NUMBERS, FORMAT_WITHOUT_PRINCIPALS, FORMAT_WITHOUT_VERSION, RestoreError,
+    VERSION_OF_FORMAT,
+};
 use crate::{
     Attachment, EndReason, Event, EventKind, Hold, Labels, Lease, LeaseState, LeaseTable, LeaseTime, Limits, SessionId,
     UnixMillis, WaiterId,
@@ -16,10 +19,11 @@ use crate::{
         attachments::{Attached, SharedParts},
         index::{
             ended::Ended,
+            numbered::{Floor, queue_of},
             slots::{Claim, Cold, Hot, RECENT_HOLDS, Retention},
             tail::{MAX_EVENTS, Tail},
         },
-        requests::{NO_NAMESPACE, NamespaceKey, RequestKey, uid},
+        requests::{NO_NAMESPACE, NamespaceKey, Numbered, RequestKey, uid},
         sessions::Session,
     },
 };
@@ -49,9 +53,10 @@ pub(super) fn table(r: &mut dyn Read) -> Result<LeaseTable> {
     let mut table = LeaseTable::new();
     table.has_principals = r.format != FORMAT_WITHOUT_PRINCIPALS;
     table.has_attachments = r.format >= FORMAT_WITHOUT_VERSION;
-    if r.format == FORMAT {
+    if r.format >= FORMAT_WITHOUT_NUMBERS {
         table.version = r.u32()?;
         check(table.version != 0, "the cluster version is missing")?;
+        check(r.format < FORMAT || table.version >= VERSION_OF_FORMAT, "the cluster version is older than the format")?;
     }
     table.bootstrapped = r.flag()?;
     table.clock = LeaseTime(r.u64()?);
@@ -86,6 +91,9 @@ pub(super) fn table(r: &mut dyn Read) -> Result<LeaseTable> {
         last = ended.ended_at;
         check(!table.is_live(&ended), "an ended request is live")?;
         all_ended.push(ended);
+    }
+    if r.format == FORMAT {
+        r.numbered_state(&mut table)?;
     }
     table.tail = r.tail(table.counter)?;
     check(r.u32()? == END, "the end mark is missing")?;
@@ -165,6 +173,7 @@ impl Reader<'_> {
             acquire_time: self.wall()?,
             request: RequestKey::default(),
             fingerprint: 0,
+            numbered: None,
             claim: None,
             past: None,
             attached: None,
@@ -184,6 +193,7 @@ impl Reader<'_> {
             hot.filed_at = hot.deadline;
             cold.request = self.request()?;
             cold.fingerprint = self.u64()?;
+            cold.numbered = self.maybe_numbered()?;
             let claim = self.optional(|r| Ok(Claim { waiter: WaiterId(r.u64()?), session: SessionId(r.u64()?) }))?;
             hot.unclaimed = claim.is_some();
             cold.claim = claim.map(Box::new);
@@ -235,12 +245,13 @@ impl Reader<'_> {
         Ok(Waiter {
             request: self.request()?,
             fingerprint: self.u64()?,
+            numbered: self.maybe_numbered()?,
             principal: self.principal()?,
             holder: self.text()?,
             holder_data: self.bytes()?.into(),
             duration_ms: self.u32()?,
             session: SessionId(self.u64()?),
-            since: if self.format == FORMAT { self.optional(|r| r.past(clock))? } else { None },
+            since: if self.format >= FORMAT_WITHOUT_NUMBERS { self.optional(|r| r.past(clock))? } else { None },
             until: LeaseTime(self.u64()?),
             presence: match (self.u8()?, self.past(clock)?) {
                 (0, _) => Presence::Attached,
@@ -260,6 +271,39 @@ impl Reader<'_> {
             fingerprint: self.u64()?,
             ended_at: LeaseTime(self.u64()?),
         })
+    }
+
+    /// Reads the ended holds of numbered requests and the floors of their clients into the table.
+    fn numbered_state(&mut self, table: &mut LeaseTable) -> Result<()> {
+        let mut before = None;
+        for _ in 0..self.u64()? {
+            let namespace = NamespaceKey(self.u64()?);
+            let ended = Ended { namespace, ..self.ended(table)? };
+            let place = Some((queue_of(&ended), ended.ended_at));
+            check(before <= place && ended.ended_at <= table.clock, "ended requests are out of order")?;
+            before = place;
+            check(ended.token != 0 && !table.is_live(&ended), "a numbered hold has no token, or is live")?;
+            check(table.ended.remember_numbered(ended, self.numbered()?), "an ended request appears twice")?;
+        }
+        let mut before = None;
+        for _ in 0..self.u64()? {
+            let namespace = NamespaceKey(self.u64()?);
+            let floor = Floor { namespace, highest: self.numbered()?, ended_at: self.past(table.clock)? };
+            check(before < Some(floor.highest.client), "clients are out of order")?;
+            before = Some(floor.highest.client);
+            table.ended.numbered.raise(floor);
+        }
+        Ok(())
+    }
+
+    fn numbered(&mut self) -> Result<Numbered> {
+        let client = self.u64()?;
+        let number = self.u64()?.try_into().map_err(|_| RestoreError::Damaged("the number of a request is 0"))?;
+        Ok(Numbered { client, number })
+    }
+
+    fn maybe_numbered(&mut self) -> Result<Option<Numbered>> {
+        if self.format == FORMAT { self.optional(Self::numbered) } else { Ok(None) }
     }
 
     /// Reads the data that early versions of Tenure did not write. Returns whether the snapshot has it.
@@ -367,7 +411,7 @@ impl Reader<'_> {
     }
 
     fn data_sequence(&mut self) -> Result<u64> {
-        let sequence = if self.format == FORMAT { self.optional(Self::u64)? } else { None };
+        let sequence = if self.format >= FORMAT_WITHOUT_NUMBERS { self.optional(Self::u64)? } else { None };
         check(sequence != Some(0), "the sequence number of holder data is 0")?;
         Ok(sequence.unwrap_or(0))
     }

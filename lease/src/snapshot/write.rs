@@ -5,23 +5,26 @@ use std::{
     sync::Arc,
 };
 
-use super::{ADDITIONS, END, FORMAT, FORMAT_WITHOUT_PRINCIPALS, FORMAT_WITHOUT_VERSION, Frozen};
+use super::{
+    ADDITIONS, END, FORMAT, FORMAT_WITHOUT_NUMBERS, FORMAT_WITHOUT_PRINCIPALS, FORMAT_WITHOUT_VERSION, Frozen,
+};
 use crate::{
     Attachment, Event, Hold, Labels, Lease, LeaseState, UnixMillis,
     table::{
         Presence, Queue, Waiter,
         index::{
             ended::Ended,
+            numbered::NumberedState,
             slots::{Cold, Hot},
         },
-        requests::RequestKey,
+        requests::{Numbered, RequestKey},
     },
 };
 
 pub(super) fn table(frozen: &Frozen, w: &mut impl Write) -> Result<()> {
     let format = frozen.format;
     u32(w, format)?;
-    if format == FORMAT {
+    if format >= FORMAT_WITHOUT_NUMBERS {
         u32(w, frozen.version)?;
     }
     flag(w, frozen.bootstrapped)?;
@@ -44,7 +47,32 @@ pub(super) fn table(frozen: &Frozen, w: &mut impl Write) -> Result<()> {
         queue(w, format, frozen.queues.get(slot).filter(|_| !crate::bug!("bug_waiters_forgotten")))?;
     }
     u64(w, ended_count(frozen) as u64)?;
-    frozen.ended.iter().take(ended_count(frozen)).try_for_each(|one| ended(w, one))
+    frozen.ended.iter().take(ended_count(frozen)).try_for_each(|one| ended(w, one))?;
+    if format == FORMAT { numbered_state(w, &frozen.ended.numbered) } else { Ok(()) }
+}
+
+fn numbered_state(w: &mut impl Write, state: &NumberedState) -> Result<()> {
+    u64(w, state.holds().count() as u64)?;
+    for (hold, its_number) in state.holds() {
+        u64(w, hold.namespace.0)?;
+        ended(w, hold)?;
+        numbered(w, its_number)?;
+    }
+    u64(w, state.floors().count() as u64)?;
+    state.floors().try_for_each(|floor| {
+        u64(w, floor.namespace.0)?;
+        numbered(w, &floor.highest)?;
+        u64(w, floor.ended_at.0)
+    })
+}
+
+fn numbered(w: &mut impl Write, numbered: &Numbered) -> Result<()> {
+    u64(w, numbered.client)?;
+    u64(w, numbered.number.get())
+}
+
+fn maybe_numbered(w: &mut impl Write, format: u32, maybe: Option<&Numbered>) -> Result<()> {
+    if format == FORMAT { optional(w, maybe, numbered) } else { Ok(()) }
 }
 
 /// Returns the number of ended requests to write: all of them.
@@ -83,7 +111,7 @@ fn slot_of_lease(w: &mut impl Write, format: u32, hot: &Hot, cold: &Cold) -> Res
     principal(w, format, cold.owner.as_ref())?;
     optional(w, cold.holder.as_ref(), |w, holder| text(w, holder))?;
     bytes(w, &cold.holder_data)?;
-    if format == FORMAT {
+    if format >= FORMAT_WITHOUT_NUMBERS {
         optional(w, Some(&cold.data_sequence).filter(|sequence| **sequence != 0), |w, sequence| u64(w, *sequence))?;
     }
     u64(w, cold.acquire_time.0)?;
@@ -97,6 +125,7 @@ fn slot_of_lease(w: &mut impl Write, format: u32, hot: &Hot, cold: &Cold) -> Res
         u64(w, hot.deadline.0)?;
         request(w, cold.request)?;
         u64(w, cold.fingerprint)?;
+        maybe_numbered(w, format, cold.numbered.as_ref())?;
         optional(w, cold.claim.as_deref(), |w, claim| {
             u64(w, claim.waiter.0)?;
             u64(w, claim.session.0)
@@ -132,12 +161,13 @@ fn queue(w: &mut impl Write, format: u32, queue: Option<&Arc<Queue>>) -> Result<
 fn waiter(w: &mut impl Write, format: u32, waiter: &Waiter) -> Result<()> {
     request(w, waiter.request)?;
     u64(w, waiter.fingerprint)?;
+    maybe_numbered(w, format, waiter.numbered.as_ref())?;
     principal(w, format, waiter.principal.as_ref())?;
     text(w, &waiter.holder)?;
     bytes(w, &waiter.holder_data)?;
     u32(w, waiter.duration_ms)?;
     u64(w, waiter.session.0)?;
-    if format == FORMAT {
+    if format >= FORMAT_WITHOUT_NUMBERS {
         optional(w, waiter.since.as_ref(), |w, since| u64(w, since.0))?;
     }
     u64(w, waiter.until.0)?;

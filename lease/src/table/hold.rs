@@ -8,7 +8,7 @@ use super::{
         ended::Ended,
         slots::{Claim, Cold, Hot, RECENT_HOLDS, Retention, Slot},
     },
-    requests::RequestKey,
+    requests::{Numbered, RequestKey},
     timers::{Kind, Timer},
     view,
 };
@@ -26,6 +26,7 @@ pub(super) struct Grant {
     pub(super) duration_ms: u32,
     pub(super) request: RequestKey,
     pub(super) fingerprint: u64,
+    pub(super) numbered: Option<Numbered>,
     /// The waiter that is granted the lease; `None` if the request did not wait.
     pub(super) claim: Option<Claim>,
 }
@@ -61,6 +62,7 @@ impl LeaseTable {
             acquire_time: context.wall,
             request: RequestKey::default(),
             fingerprint: 0,
+            numbered: None,
             claim: None,
             past: None,
             attached: None,
@@ -113,6 +115,7 @@ impl LeaseTable {
         cold.acquire_time = context.wall;
         cold.request = grant.request;
         cold.fingerprint = grant.fingerprint;
+        cold.numbered = grant.numbered;
         cold.claim = grant.claim.map(Box::new);
         cold.revision = revision;
         self.charge(slot);
@@ -160,7 +163,11 @@ impl LeaseTable {
         cold.claim = None;
         cold.revision = revision;
         cold.idle_since = idle_since;
-        let new = self.ended.remember(ended);
+        let new = match cold.numbered.take() {
+            Some(numbered) => self.ended.remember_numbered(ended, numbered),
+            None => self.ended.remember(ended),
+        };
+        self.ended.numbered.keep_to_capacity();
         assert!(new || crate::bug!("bug_granted_twice"), "a request is granted once");
         hold
     }
@@ -223,6 +230,7 @@ impl LeaseTable {
             duration_ms: waiter.duration_ms,
             request: waiter.request,
             fingerprint: waiter.fingerprint,
+            numbered: waiter.numbered,
             claim: Some(Claim { waiter: id, session: waiter.session }),
         };
         let lease = self.grant(slot, grant, revision, ended, context);

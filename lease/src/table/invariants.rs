@@ -15,6 +15,13 @@ impl LeaseTable {
         self.ended.set_capacity(holds, bars);
     }
 
+    /// Sets the largest number of holds of numbered requests to remember one by one, so that tests can reach it. It is
+    /// not part of a snapshot.
+    #[doc(hidden)]
+    pub const fn set_numbered_capacity(&mut self, holds: usize) {
+        self.ended.set_numbered_capacity(holds);
+    }
+
     /// Checks the invariants of the table. It visits every lease, so only tests call it.
     ///
     /// # Panics
@@ -32,7 +39,7 @@ impl LeaseTable {
                 cold.name
             );
             assert_eq!(hot.unclaimed, cold.claim.is_some(), "{}", cold.name);
-            assert!(hot.held || !hot.unclaimed, "{}", cold.name);
+            assert!(hot.held || (!hot.unclaimed && cold.numbered.is_none()), "{}", cold.name);
             if hot.held {
                 held += 1;
                 assert_eq!(

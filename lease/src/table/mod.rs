@@ -140,7 +140,7 @@ pub struct Totals {
     pub held: u64,
     /// The number of waiters, detached ones included.
     pub waiters: u64,
-    /// The number of ended requests that are remembered.
+    /// The number of ended requests that are remembered. Numbered ones that were forgotten early count once for a client.
     pub ended: u64,
 }
 

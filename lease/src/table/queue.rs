@@ -9,7 +9,7 @@ use std::{collections::BTreeMap, sync::Arc};
 use super::{
     ApplyContext, LeaseTable,
     index::slots::Slot,
-    requests::RequestKey,
+    requests::{Numbered, RequestKey},
     timers::{Kind, Timer},
 };
 use crate::{Detach, EndReason, LeaseTime, NoticeKind, Outcome, SessionId, WaiterId};
@@ -17,11 +17,15 @@ use crate::{Detach, EndReason, LeaseTime, NoticeKind, Outcome, SessionId, Waiter
 /// The time for which a detached waiter keeps its place.
 pub(crate) const KEEP_PLACE_MS: u64 = 10_000;
 
+/// The cluster version from which a waiter may rely on its grant before the claim, so that no detach may end the hold.
+const WITH_VALID_FOR: u32 = 7;
+
 /// A request that waits for a lease.
 #[derive(Clone, Debug)]
 pub(crate) struct Waiter {
     pub(crate) request: RequestKey,
     pub(crate) fingerprint: u64,
+    pub(crate) numbered: Option<Numbered>,
     pub(crate) principal: Option<Arc<str>>,
     pub(crate) holder: Arc<str>,
     pub(crate) holder_data: Arc<[u8]>,
@@ -217,14 +221,17 @@ impl LeaseTable {
         let Some(slot) = self.slot(&detach.key) else { return Outcome::Done };
         #[cfg(tenure_bugs)]
         self.bug_expiry_without_term(slot, detach, context);
+        // bug_detach_ends_hold: the end of an old stream ends the hold on which its client relies since it came back.
+        let may_end_hold = self.version < WITH_VALID_FOR || crate::bug!("bug_detach_ends_hold");
         if self.waiter(slot, detach.waiter).is_some_and(|waiter| waiter.session == detach.session) {
             self.detach_waiter(slot, detach.waiter);
-        } else if self
-            .slots
-            .cold(slot)
-            .claim
-            .as_deref()
-            .is_some_and(|claim| claim.waiter == detach.waiter && claim.session == detach.session)
+        } else if may_end_hold
+            && self
+                .slots
+                .cold(slot)
+                .claim
+                .as_deref()
+                .is_some_and(|claim| claim.waiter == detach.waiter && claim.session == detach.session)
         {
             self.end_hold(slot, EndReason::Unclaimed, false, context);
         }

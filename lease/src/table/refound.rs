@@ -62,6 +62,7 @@ impl LeaseTable {
                     duration_ms,
                     request: RequestKey::of_token(revision),
                     fingerprint: ANY_FINGERPRINT,
+                    numbered: None,
                     claim: None,
                 };
                 self.has_principals = true;

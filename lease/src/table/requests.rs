@@ -4,6 +4,7 @@
 use std::{
     collections::HashMap,
     hash::{BuildHasherDefault, Hash, Hasher},
+    num::NonZeroU64,
     sync::Arc,
 };
 
@@ -70,6 +71,28 @@ impl RequestKey {
         digest.number(token);
         let (low, high) = digest.finish();
         Self([low, high])
+    }
+}
+
+/// The place of a request among those of its client, as an id of the form `tenure.dev/CLIENT/NUMBER/ANYTHING` tells it.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct Numbered {
+    /// The digest of the client, the namespace and the principal. So nobody counts for a client of another principal.
+    pub(crate) client: u64,
+    pub(crate) number: NonZeroU64,
+}
+
+impl Numbered {
+    /// Reads a request id. Returns `None` if it has any other form.
+    pub(crate) fn of(namespace: &str, request_id: &str, principal: Option<&Arc<str>>) -> Option<Self> {
+        let (client, rest) = request_id.strip_prefix("tenure.dev/")?.split_once('/')?;
+        let (number, _) = rest.split_once('/')?;
+        let number = number.parse().ok().filter(|_| !client.is_empty() && !number.starts_with('+'))?;
+        let mut digest = Digest::new(8);
+        for text in [namespace, client].into_iter().chain(principal.map(|it| &**it)) {
+            digest.bytes(text.as_bytes());
+        }
+        Some(Self { client: digest.finish().0, number })
     }
 }
 
@@ -186,6 +209,16 @@ mod tests {
         let other = LeaseKey::trusted("ab", "c");
         assert_ne!(RequestKey::of(&key, "h", "r", None), RequestKey::of(&other, "h", "r", None));
         assert_ne!(RequestKey::of(&key, "h", "rr", None), RequestKey::of(&key, "hr", "r", None));
+    }
+
+    #[test]
+    fn only_ids_of_the_whole_form_are_numbered() {
+        let number = |id: &str| Numbered::of("default", id, None).map(|numbered| numbered.number.get());
+        assert_eq!((number("tenure.dev/c/7/x/y"), number("tenure.dev/c/7/")), (Some(7), Some(7)));
+        for rest in ["", "c", "c/7", "/7/x", "c/0/x", "c//x", "c/+7/x", "c/-7/x", "c/18446744073709551616/x"] {
+            assert_eq!(number(&format!("tenure.dev/{rest}")), None, "{rest}");
+        }
+        assert_eq!(number("job/c/7/x"), None);
     }
 
     #[test]

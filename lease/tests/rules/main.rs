@@ -6,6 +6,7 @@ mod fixture;
 mod holds;
 mod naive;
 mod notices;
+mod numbered;
 mod principals;
 mod proptests;
 mod put_delete;

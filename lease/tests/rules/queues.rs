@@ -210,6 +210,21 @@ fn detach_of_an_unclaimed_grant_hands_over() {
     assert_eq!((applied.events[0].kind, fixture.holder("a")), (EventKind::Released, None));
 }
 
+/// The waiter may have come back through the same session, and rely on the grant before it claims it.
+#[test]
+fn detach_ends_no_hold_from_version_7_on() {
+    let mut fixture = Fixture::new();
+    fixture.table.use_version(7);
+    let token = fixture.grant(0, "a", "x");
+    let first = fixture.enqueue(0, "a", "y");
+    fixture.enqueue(0, "a", "z");
+    assert_eq!(fixture.at(1, [release("a", token), detach("a", 1, first)]).events.len(), 1);
+    fixture.keep_until(2001);
+    assert_eq!(fixture.holder("a").as_deref(), Some("y"));
+    assert_eq!(fixture.tick(2002).events[0].reason(), Some(EndReason::Unclaimed));
+    assert_eq!(fixture.holder("a").as_deref(), Some("z"));
+}
+
 #[test]
 fn detach_of_a_claimed_grant_is_ignored() {
     let mut fixture = Fixture::new();

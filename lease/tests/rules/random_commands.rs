@@ -17,7 +17,7 @@ use super::{
 pub(crate) const LIMITS: Limits = Limits { leases_per_namespace: 3, waiters_per_lease: 3 };
 pub(crate) const NAMES: [&str; 5] = ["a", "b", "c", "d", "other.a"];
 /// The largest numbers of ended holds and of bars to remember: those of production, and some that random commands
-/// reach.
+/// reach. Two thirds as many holds of numbered requests as bars are remembered.
 pub(crate) const CAPACITIES: [(usize, usize); 2] = [(3_000_000, 300_000), (9, 6)];
 
 /// A random command. Its token or waiter is an index into those that existed, so that it often refers to a real one.
@@ -67,6 +67,16 @@ fn recent<T: Clone>(all: &[T], index: u16) -> Option<T> {
     (!all.is_empty()).then(|| all[from..][usize::from(index) % (all.len() - from)].clone())
 }
 
+/// Returns a request id. One in three is free-form, and the others are numbered by two clients.
+fn request_id(id: usize) -> Arc<str> {
+    if id.is_multiple_of(3) { format!("r{id}") } else { format!("tenure.dev/c{}/{id}/x", id % 3) }.into()
+}
+
+fn set_capacity(table: &mut LeaseTable, (holds, bars): (usize, usize)) {
+    table.set_ended_capacity(holds, bars);
+    table.set_numbered_capacity(bars / 3 * 2);
+}
+
 pub(crate) fn command(random: &RandomCommand, naive: &NaiveTable) -> Command {
     match random.clone() {
         RandomCommand::Renew { token, duration, name } => {
@@ -85,7 +95,7 @@ pub(crate) fn command(random: &RandomCommand, naive: &NaiveTable) -> Command {
             Command::Release(Box::new(Release { key: key(NAMES[name]), by }))
         }
         RandomCommand::ReleaseRequest { name, holder, id } => {
-            let by = ReleaseBy::Request { holder: format!("h{holder}").into(), request_id: format!("r{id}").into() };
+            let by = ReleaseBy::Request { holder: format!("h{holder}").into(), request_id: request_id(id) };
             Command::Release(Box::new(Release { key: key(NAMES[name]), by }))
         }
         RandomCommand::Revoke { name, token } => Command::Revoke(Box::new(Revoke {
@@ -109,7 +119,7 @@ pub(crate) fn command(random: &RandomCommand, naive: &NaiveTable) -> Command {
                 holder: format!("h{holder}").into(),
                 // The duration follows from the request id, so that most repeated requests have the same parameters.
                 duration_ms: [1000, 2500, 6000][id % 3] + u32::from(odd),
-                request_id: format!("r{id}").into(),
+                request_id: request_id(id),
                 wait_ms: wait,
                 reclaim,
                 holder_data: Arc::default(),
@@ -226,7 +236,7 @@ pub(crate) fn lease_summaries(table: &LeaseTable) -> Vec<LeaseSummary> {
 
 pub(crate) fn bootstrapped(capacity: (usize, usize)) -> LeaseTable {
     let mut table = LeaseTable::new();
-    table.set_ended_capacity(capacity.0, capacity.1);
+    set_capacity(&mut table, capacity);
     table.apply(LEADER, entry(0, [Command::Bootstrap { counter_start: START, limits: LIMITS }]), false);
     table
 }
@@ -251,11 +261,14 @@ pub(crate) fn compare_with_naive_table(rounds: &[Round], capacity: (usize, usize
         now += round.elapsed_ms;
         let commands: Vec<Command> = round.commands.iter().map(|random| command(random, &naive)).collect();
         // The format of snapshots changes in the middle of a run, as it does in a cluster that was upgraded.
-        if commands.iter().any(|command| matches!(command, Command::Revoke(_))) {
-            table.use_version(6);
-            twin.use_version(6);
-            naive.has_version = true;
-        }
+        let version = |command: &Command| match command {
+            Command::Revoke(_) => 6,
+            Command::SetLimits { .. } => 7,
+            _ => 0,
+        };
+        naive.version = commands.iter().map(version).fold(naive.version, u32::max);
+        table.use_version(naive.version);
+        twin.use_version(naive.version);
         if round.inert {
             let hash = table.state_hash();
             let applied = table.apply(RaftLeaderId { term: 9, node: 9 }, entry(now + 1_000_000, commands), false);
@@ -292,7 +305,7 @@ pub(crate) fn compare_with_naive_table(rounds: &[Round], capacity: (usize, usize
         if round.restore {
             let written = bytes(&table);
             table = restore(&written).expect("a written snapshot can be restored");
-            table.set_ended_capacity(capacity.0, capacity.1);
+            set_capacity(&mut table, capacity);
             table.check_invariants();
             assert_eq!(bytes(&table), written);
             assert_eq!(table.state_hash(), twin.state_hash());

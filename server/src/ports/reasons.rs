@@ -67,7 +67,7 @@ reasons! {
     /// The caller or the namespace has as much as its quota allows.
     QUOTA_EXCEEDED: ResourceExhausted, retry None, "Nothing was changed. Give up some of it, or ask the operator for a larger quota (metadata: scope, quota, limit).";
     /// More holds of this namespace ended within five minutes than can be remembered.
-    TOO_MANY_ENDED: ResourceExhausted, retry ms(1_000), "Wait as RetryInfo says; acquire less often.";
+    TOO_MANY_ENDED: ResourceExhausted, retry ms(1_000), "Wait as RetryInfo says; use numbered request ids, as the SDKs do.";
     /// The raft leader's queue is full.
     OVERLOADED: ResourceExhausted, retry ms(100), "Not applied. Wait as RetryInfo says, doubling each time.";
     /// This replica is busy with as many calls from the client's address as it allows, or the caller has as many calls or

@@ -69,16 +69,22 @@ pub trait ApplyObserver: Send + Sync {
     fn applied(&self, index: u64, committed_by: RaftLeaderId, table: &LeaseTable, applied: &Applied);
     /// Learns that a snapshot of this index has replaced the whole table, or was the start of it.
     fn replaced(&self, index: u64, table: &LeaseTable);
+    /// Sets bounds of a table before anything is applied to it, so that a short run reaches them.
+    #[doc(hidden)]
+    fn prepare(&self, _table: &mut LeaseTable) {}
 }
 
 impl AppliedState {
     /// Creates the state. `listeners` and `observer` must know `table` already.
     pub(crate) fn new(
-        table: LeaseTable,
+        mut table: LeaseTable,
         progress: Progress,
         listeners: Vec<Box<dyn OnApplied>>,
         observer: Option<Arc<dyn ApplyObserver>>,
     ) -> Arc<Self> {
+        if let Some(observer) = &observer {
+            observer.prepare(&mut table);
+        }
         Arc::new(Self {
             table: RwLock::new(table),
             progress: watch::Sender::new(progress),
@@ -123,6 +129,7 @@ impl AppliedState {
             listener.replaced(&table);
         }
         if let Some(observer) = &self.observer {
+            observer.prepare(&mut table);
             observer.replaced(index, &table);
         }
         self.publish(Progress { index, leader, revision: table.revision(), clock: table.clock() });

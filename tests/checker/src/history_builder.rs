@@ -105,7 +105,7 @@ impl HistoryBuilder {
             to,
             holder,
             acquire(holder),
-            Outcome::Granted { lease: state(holder, token), must_renew: false, revision: token },
+            Outcome::Granted { lease: state(holder, token), must_renew: false, valid_for_ms: 0, revision: token },
         )
     }
 

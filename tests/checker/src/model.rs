@@ -245,7 +245,12 @@ impl Model {
                 to,
                 HistoryEvent::Return(crate::history::Return {
                     op: waiter.op,
-                    outcome: Outcome::Granted { lease: state, must_renew: true, revision: self.revision },
+                    outcome: Outcome::Granted {
+                        lease: state,
+                        must_renew: true,
+                        valid_for_ms: 0,
+                        revision: self.revision,
+                    },
                 }),
             );
             let client = &mut self.clients[waiter.client];
@@ -310,7 +315,7 @@ impl Model {
                 to,
                 HistoryEvent::Return(crate::history::Return {
                     op,
-                    outcome: Outcome::Granted { lease: state, must_renew: false, revision },
+                    outcome: Outcome::Granted { lease: state, must_renew: false, valid_for_ms: 0, revision },
                 }),
             );
             let belief = self.next_id();

@@ -6,7 +6,7 @@ use crate::Bug;
 pub const DURATION: u64 = 2;
 /// The number of steps that a holder subtracts because clocks drift. With one step less, two clocks that are one step
 /// apart each could let two holders believe to hold the lease at once.
-const MARGIN: u64 = 1;
+pub(crate) const MARGIN: u64 = 1;
 
 /// One holder. All times are readings of its own clock.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
@@ -17,6 +17,8 @@ pub struct Holder {
     pub attempts: u8,
     /// The number of renewals sent so far.
     pub renewals: u8,
+    /// The holder's clock before it sent the acquire that waits, and the stamp of the entry that queued it.
+    pub(crate) queued: Option<(u64, u64)>,
 }
 
 /// The relation of a holder to the lease.
@@ -44,7 +46,7 @@ pub enum HolderState {
 
 impl Holder {
     pub(crate) fn new() -> Self {
-        Self { state: HolderState::Idle, attempts: 0, renewals: 0 }
+        Self { state: HolderState::Idle, attempts: 0, renewals: 0, queued: None }
     }
 
     /// Tells whether the holder believes to hold the lease at this time.

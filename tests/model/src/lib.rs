@@ -129,6 +129,11 @@ impl Model for Protocol {
                 |_, state: &ModelState| state.coverage.handed_over,
             ));
         }
+        if !self.bounds.replaces {
+            properties.push(Property::sometimes("a waiter acts before its claim", |_, state: &ModelState| {
+                state.coverage.acted_before_claim
+            }));
+        }
         properties.extend([
             Property::sometimes(
                 "a lease expires under another raft leader than granted it",

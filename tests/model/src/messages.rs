@@ -7,7 +7,10 @@ use tenure_lease::{
     Replace, SessionId,
 };
 
-use crate::{holder::DURATION, replicated::key};
+use crate::{
+    holder::{DURATION, Holder},
+    replicated::key,
+};
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub(crate) enum Request {
@@ -49,6 +52,11 @@ pub(crate) enum Response {
     Granted {
         token: u64,
         must_renew: bool,
+    },
+    /// A grant from the queue, which lasts for this many steps from the send of the acquire.
+    Valid {
+        token: u64,
+        valid_for: u64,
     },
     Renewed {
         token: u64,
@@ -135,12 +143,17 @@ impl RequestMessage {
 
 impl ResponseMessage {
     /// Returns the response that the stream of a waiter gets. It reaches the holder through any replica.
-    pub(crate) fn of_notice(notice: &Notice) -> Self {
-        let response = match &notice.kind {
-            NoticeKind::Granted(lease) => Response::Granted { token: lease.token, must_renew: true },
-            _ => Response::Denied,
+    pub(crate) fn of_notice(notice: &Notice, holders: &mut [Holder]) -> Self {
+        let to = usize::from(notice.session.0 == 2);
+        let (sent, response) = match (&notice.kind, holders[to].queued.take()) {
+            (NoticeKind::Granted(lease), Some((sent, stamp))) => {
+                let valid_for = lease.deadline.map_or(0, |deadline| deadline.0 - stamp);
+                (sent, Response::Valid { token: lease.token, valid_for })
+            }
+            (NoticeKind::Granted(lease), None) => (0, Response::Granted { token: lease.token, must_renew: true }),
+            _ => (0, Response::Denied),
         };
-        Self { to: usize::from(notice.session.0 == 2), sent: 0, response }
+        Self { to, sent, response }
     }
 }
 

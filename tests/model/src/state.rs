@@ -5,7 +5,7 @@ use tenure_lease::{Applied, EndReason, Entry, EventKind, LeaseTime, Outcome, Ren
 
 use crate::{
     Bug, Protocol,
-    holder::{Holder, HolderState},
+    holder::{Holder, HolderState, MARGIN},
     messages::{Request, RequestMessage, Response, ResponseMessage, Wish, holder_number},
     replicated::{ReplicatedTable, key, raft_leader},
 };
@@ -74,6 +74,7 @@ pub(crate) struct Coverage {
     pub(crate) handed_over: bool,
     pub(crate) repeated: bool,
     pub(crate) both_held: bool,
+    pub(crate) acted_before_claim: bool,
 }
 
 /// A state of the model.
@@ -285,7 +286,9 @@ impl ModelState {
         }
         let holders = &self.holders;
         self.responses.retain(|message| match (message.response, &holders[message.to].state) {
-            (Response::Granted { .. } | Response::Denied, state) => *state == HolderState::Acquiring,
+            (Response::Granted { .. } | Response::Valid { .. } | Response::Denied, state) => {
+                *state == HolderState::Acquiring
+            }
             (
                 Response::Renewed { token } | Response::Lost { token },
                 HolderState::Holding { token: held, .. } | HolderState::Claiming { token: held },
@@ -333,11 +336,15 @@ impl ModelState {
         self.check(&applied, pending.term, deadline.is_some_and(|deadline| deadline.0 < pending.stamp));
         if acknowledged {
             let outcomes = pending.requests.iter().zip(&applied.outcomes);
+            for (message, _) in outcomes.clone().filter(|(_, outcome)| matches!(outcome, Outcome::Queued { .. })) {
+                self.holders[message.from].queued = Some((message.sent, pending.stamp));
+            }
             self.responses.extend(outcomes.filter_map(|(message, outcome)| message.response(outcome)));
         } else {
             self.requests.extend(pending.requests);
         }
-        self.responses.extend(applied.notices.iter().map(ResponseMessage::of_notice));
+        self.responses
+            .extend(applied.notices.iter().map(|notice| ResponseMessage::of_notice(notice, &mut self.holders)));
     }
 
     fn commit_inert(&mut self, bug: Option<Bug>) {
@@ -403,7 +410,11 @@ impl ModelState {
             (Response::Granted { token, must_renew: false }, HolderState::Acquiring) => {
                 holder.extend(bug, token, sent, now)
             }
-            (Response::Granted { token, must_renew: true }, HolderState::Acquiring) => {
+            (Response::Valid { token, valid_for }, HolderState::Acquiring) if now + MARGIN < sent + valid_for => {
+                holder.state = HolderState::Holding { token, deadline: sent + valid_for - MARGIN, renewing: false };
+                self.coverage.acted_before_claim = true;
+            }
+            (Response::Granted { token, must_renew: true } | Response::Valid { token, .. }, HolderState::Acquiring) => {
                 if bug == Some(Bug::BelievesUnclaimed) {
                     holder.extend(bug, token, now, now);
                 } else {

@@ -54,6 +54,9 @@ bugs! {
     "bug_requests_forgotten" "snapshots leave out the ended requests" Seeds(60);
     "bug_waiters_forgotten" "snapshots leave out the queues" Seeds(60);
     "bug_granted_twice" "a request whose grant has ended is granted again" Seeds(60);
+    "bug_no_floor" "a numbered request whose hold was forgotten early is granted again" Seeds(60);
+    "bug_valid_since_first_attempt" "the validity of a grant counts from an earlier attempt than the one that it answers" Seeds(60);
+    "bug_detach_ends_hold" "the end of an old stream ends a grant on which its waiter relies" Seeds(60);
     "bug_detached_granted" "a lease is granted to a waiter that is disconnected" Seeds(60);
     "bug_last_first" "the last waiter is granted first" Seeds(60);
     "bug_wait_never_ends" "a lease is granted to a waiter whose wait is over" Seeds(60);

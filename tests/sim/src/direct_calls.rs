@@ -29,10 +29,10 @@ pub(crate) const EDIT: &str = "edit";
 const EDITED: &str = "notes";
 
 /// The longest time for an answer.
-const ANSWER_TIMEOUT: Duration = Duration::from_secs(2);
+pub(crate) const ANSWER_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// The name of a replica, and a connection to it.
-type Replica = (String, Channel);
+pub(crate) type Replica = (String, Channel);
 
 /// Creates a connection to each replica, for one task.
 pub(crate) fn replicas(user: &User) -> Vec<Replica> {

@@ -22,6 +22,7 @@ mod panics;
 mod plan;
 mod reads;
 mod replica;
+mod returning_waiter;
 mod run;
 mod run_state;
 mod trace;

@@ -192,6 +192,10 @@ impl ApplyObserver for ReplicaObserver {
             .line(now(), format_args!("applied {} {index} {} {}", self.node, committed_by.term, table.revision()));
     }
 
+    fn prepare(&self, table: &mut LeaseTable) {
+        table.set_numbered_capacity(self.committed.run.plan.numbered_holds());
+    }
+
     fn replaced(&self, index: u64, table: &LeaseTable) {
         let starting = !self.started.swap(true, Ordering::Relaxed);
         let mut state = self.committed.state.lock();

@@ -78,6 +78,12 @@ impl Plan {
         self.derived("front ends") >> 32 & 1 == 0
     }
 
+    /// Returns the number of ended holds of numbered requests that the tables remember one by one. Only the last is more
+    /// than a run has.
+    pub(crate) fn numbered_holds(&self) -> usize {
+        [0, 4, 32, 200_000][self.rng("numbered holds").random_range(0..4)]
+    }
+
     /// Returns the slew of a machine. In a third of the runs, every machine has one clock that is slewed.
     pub(crate) fn slew(&self, machine: &str) -> Option<Slew> {
         let mut rng = self.rng(&format!("slew of {machine}"));

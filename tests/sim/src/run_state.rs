@@ -42,7 +42,7 @@ pub(crate) struct Broken {
 }
 
 /// The things that a campaign must have seen.
-pub(crate) const COVERED: [&str; 22] = [
+pub(crate) const COVERED: [&str; 24] = [
     "expiry by a new raft leader",
     "renewal during a change of raft leader",
     "snapshot installed with live leases",
@@ -55,6 +55,8 @@ pub(crate) const COVERED: [&str; 22] = [
     "grant unclaimed",
     "request id repeated",
     "repeated request answered as ended",
+    "repeated request answered as too old",
+    "grant valid before its claim",
     "lease lost by its holder",
     "waiter moved to another replica",
     "records lost in a crash",

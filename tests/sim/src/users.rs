@@ -13,7 +13,7 @@ use crate::{
     clock::{MachineClock, now},
     direct_calls, front_end,
     net::{self, CLIENT_PORT, Dialer},
-    reads, replica,
+    reads, replica, returning_waiter,
     run_state::RunState,
 };
 
@@ -157,6 +157,7 @@ impl UserMachine {
             tokio::task::spawn_local(reads::read(user("read"))),
             tokio::task::spawn_local(direct_calls::edit(user("edit"))),
             tokio::task::spawn_local(direct_calls::change_replica(user("turn"))),
+            tokio::task::spawn_local(returning_waiter::come_back(user("back"))),
             tokio::task::spawn_local(user("watch").watch()),
         ];
         if plan.has_front_ends() {

@@ -120,8 +120,9 @@ pub fn acquired(answer: &v1::AcquireResponse) -> Acquired {
     let revision = revision(answer.header.as_ref());
     Acquired::Decided(match &answer.result {
         Some(acquire_response::Result::Queued(queued)) => return Acquired::Queued(queued.position),
-        Some(acquire_response::Result::Granted(v1::Granted { lease: Some(lease), must_renew })) => {
-            Outcome::Granted { lease: state(lease), must_renew: *must_renew, revision }
+        Some(acquire_response::Result::Granted(v1::Granted { lease: Some(lease), must_renew, valid_for })) => {
+            let valid_for_ms = milliseconds(*valid_for);
+            Outcome::Granted { lease: state(lease), must_renew: *must_renew, valid_for_ms, revision }
         }
         Some(acquire_response::Result::Granted(_)) => broken("a grant without its lease"),
         // A lease that was deleted meanwhile is shown as none.

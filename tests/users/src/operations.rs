@@ -60,7 +60,7 @@ impl<E: Environment> User<E> {
     /// Makes up an acquire with a holder and a request id of its own.
     pub fn new_acquire(&mut self, name: String, duration: Duration, wait: Option<Duration>) -> AcquireCall {
         let namespace = self.habits.namespace.clone();
-        AcquireCall { namespace, name, holder: self.fresh(), request_id: self.fresh(), duration, wait }
+        AcquireCall { namespace, name, holder: self.fresh(), request_id: self.request_id(), duration, wait }
     }
 
     /// Records that an operation is about to be sent, and returns its number. `node` is the replica that receives it,

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use rand::Rng as _;
-use tenure_checker::history::{Outcome, ReleaseOutcome};
+use tenure_checker::history::{EndReason, Outcome, ReleaseOutcome};
 
 use crate::{AcquireCall, Environment, User};
 
@@ -15,10 +15,15 @@ impl<E: Environment> User<E> {
     /// releases holds that are long over.
     pub async fn request(mut self) {
         let mut tokens: Vec<(String, u64)> = Vec::new();
+        let mut granted = Vec::new();
         while !self.environment.is_ending() {
             self.pause(300).await;
+            if !granted.is_empty() && self.rng.random_bool(0.2) {
+                let long_ago = self.rng.random_range(0..granted.len());
+                self.repeat(&granted[long_ago]).await;
+            }
             match self.rng.random_range(0..20) {
-                0..12 => self.acquire_and_renew(&mut tokens).await,
+                0..12 => self.acquire_and_renew(&mut tokens, &mut granted).await,
                 12..17 if !tokens.is_empty() => {
                     let (name, token) = tokens[self.rng.random_range(0..tokens.len())].clone();
                     let did = self.release(&name, token).await;
@@ -41,10 +46,10 @@ impl<E: Environment> User<E> {
         }
     }
 
-    async fn acquire_and_renew(&mut self, tokens: &mut Vec<(String, u64)>) {
+    async fn acquire_and_renew(&mut self, tokens: &mut Vec<(String, u64)>, granted: &mut Vec<AcquireCall>) {
         let wait = if self.rng.random_bool(0.4) { Some(self.between(50, 2_500)) } else { None };
         let name = self.lease();
-        let (holder, request_id) = (self.fresh(), self.fresh());
+        let (holder, request_id) = (self.fresh(), self.request_id());
         let namespace = self.habits.namespace.clone();
         let asked = AcquireCall { namespace, name, holder, request_id, duration: self.duration(), wait };
         let token = match self.acquire(&asked).await {
@@ -53,6 +58,7 @@ impl<E: Environment> User<E> {
             _ => return,
         };
         tokens.push((asked.name.clone(), token));
+        granted.push(asked.clone());
         for _ in 0..self.rng.random_range(0..6) {
             let pause = asked.duration.mul_f64(self.rng.random_range(0.05..0.6));
             self.environment.rest(pause).await;
@@ -95,11 +101,12 @@ impl<E: Environment> User<E> {
     /// Sends a request again that was granted. Tells whether its grant is over.
     async fn repeat(&self, asked: &AcquireCall) -> bool {
         self.environment.covered("request id repeated");
-        let is_over = matches!(self.acquire(asked).await, Outcome::Ended { .. });
-        if is_over {
-            self.environment.covered("repeated request answered as ended");
-        }
-        is_over
+        let Outcome::Ended { reason, .. } = self.acquire(asked).await else { return false };
+        self.environment.covered(match reason {
+            EndReason::UnknownToken => "repeated request answered as too old",
+            _ => "repeated request answered as ended",
+        });
+        true
     }
 
     /// Gets and lists leases until the run ends, most of the time with linearizable reads.

@@ -80,6 +80,12 @@ impl<E: Environment> User<E> {
         format!("{}-{:08x}", self.name, self.rng.random::<u32>())
     }
 
+    /// Returns a new request id. Most are numbered, with this user as their client.
+    pub fn request_id(&mut self) -> String {
+        let (fresh, number) = (self.fresh(), self.environment.next_id());
+        if self.rng.random_ratio(1, 3) { fresh } else { format!("tenure.dev/{}/{number}/", self.name) }
+    }
+
     /// Returns the name of a lease as the history writes it.
     #[must_use]
     pub fn full_name(&self, lease: &str) -> String {

@@ -44,8 +44,11 @@ pub(crate) enum Cluster {
     /// Show the versions of the members, and whether one can be restarted now; exits with 1 if not
     Upgrade {
         /// Only check; you replace the programs yourself, one member at a time
-        #[arg(long, required = true)]
+        #[arg(long, required_unless_present = "finish")]
         check: bool,
+        /// Begin to use the newest cluster version, after the last member is upgraded; no member can go back then
+        #[arg(long, conflicts_with = "check")]
+        finish: bool,
     },
     /// Show the limits of the cluster, or change them
     Limits {

@@ -112,6 +112,7 @@ pub(crate) async fn run(client: &Client, printer: Printer, command: Cluster) -> 
                 .await?,
         ),
         Cluster::Health => health::health(client, printer).await,
+        Cluster::Upgrade { finish: true, .. } => settings::finish_upgrade(client, printer).await,
         Cluster::Upgrade { .. } => health::upgrade(client, printer).await,
         Cluster::Backup { file, stale } => backup::backup(client, printer, &file, stale).await,
         Cluster::Limits { leases_per_namespace, waiters_per_lease } => {

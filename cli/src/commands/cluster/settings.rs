@@ -1,11 +1,11 @@
-//! `tenure cluster limits` and `tenure cluster log-level`.
+//! `tenure cluster limits`, `tenure cluster log-level` and `tenure cluster upgrade --finish`.
 
 use std::{collections::BTreeMap, time::Duration};
 
 use serde_json::json;
 use tenure_client::{
     Client,
-    v1::{SetLimitsRequest, SetLogLevelRequest, StatusRequest},
+    v1::{Member, SetLimitsRequest, SetLogLevelRequest, StatusRequest},
 };
 
 use crate::{
@@ -17,6 +17,26 @@ use crate::{
     output::print::Printer,
 };
 
+/// The cluster version that `finish_upgrade` of a request stands for.
+pub(super) const FINISHED_VERSION: u32 = 7;
+
+pub(super) async fn finish_upgrade(client: &Client, printer: Printer) -> Result<(), Failed> {
+    // An older replica would drop the field, and complain of a request without limits.
+    let status = client.raw().cluster_status(StatusRequest { include_health: true, ..Default::default() }).await?;
+    let supported = |member: &Member| member.health.as_ref().map_or(1, |health| health.supported_version);
+    if let Some(old) = status.members.iter().find(|member| (1..FINISHED_VERSION).contains(&supported(member))) {
+        let node = old.node_id;
+        return Err(Failed::Refused(format!(
+            "node {node} does not support cluster version {FINISHED_VERSION}: upgrade it first"
+        )));
+    }
+    client.raw().set_limits(SetLimitsRequest { finish_upgrade: true, ..Default::default() }).await?;
+    if printer.is_document() {
+        return printer.document(&json!({ "clusterVersion": FINISHED_VERSION }));
+    }
+    printer.line(&format!("the cluster uses version {FINISHED_VERSION}"))
+}
+
 pub(super) async fn limits(
     client: &Client,
     printer: Printer,
@@ -27,8 +47,11 @@ pub(super) async fn limits(
     let before =
         before.ok_or_else(|| Failed::Refused("the answering replica is too old for this: upgrade it".into()))?;
     if leases.is_some() || waiters.is_some() {
-        let request =
-            SetLimitsRequest { leases_per_namespace: leases.unwrap_or(0), waiters_per_lease: waiters.unwrap_or(0) };
+        let request = SetLimitsRequest {
+            leases_per_namespace: leases.unwrap_or(0),
+            waiters_per_lease: waiters.unwrap_or(0),
+            finish_upgrade: false,
+        };
         client.raw().set_limits(request).await?;
     }
     let (leases, waiters) =

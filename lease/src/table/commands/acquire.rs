@@ -6,13 +6,16 @@ use crate::{
         ApplyContext, LeaseTable, Presence, Waiter,
         hold::Grant,
         index::slots::Slot,
-        requests::{ANY_FINGERPRINT, NamespaceKey, RequestKey, fingerprint},
+        requests::{ANY_FINGERPRINT, NamespaceKey, Numbered, RequestKey, fingerprint},
         usage::{Usage, bytes_of, holder_bytes},
     },
 };
 
 /// The answer to a request that has the id of another one but not its parameters.
 pub(in crate::table) const REQUEST_MISMATCH: Outcome = Outcome::Refused(Refusal::RequestMismatch);
+
+/// The cluster version from which numbered request ids are told from others.
+const WITH_NUMBERED_IDS: u32 = 7;
 
 impl LeaseTable {
     pub(in crate::table) fn acquire(&mut self, acquire: &Acquire, context: &mut ApplyContext) -> Outcome {
@@ -29,10 +32,25 @@ impl LeaseTable {
         if let Some(outcome) = self.answer_repeat(acquire, request, fingerprint, context) {
             return outcome;
         }
-        if let Some(refusal) = self.too_many_ended(&acquire.key) {
-            return Outcome::Refused(refusal);
+        match self.admit(&acquire.key, &acquire.request_id, context) {
+            Ok(numbered) => self.acquire_new(acquire, request, fingerprint, numbered, context),
+            Err(outcome) => outcome,
         }
-        self.acquire_new(acquire, request, fingerprint, context)
+    }
+
+    /// Decides whether an unknown request may be granted or queued. Returns its number if it has one, or its answer.
+    pub(in crate::table) fn admit(
+        &mut self,
+        key: &LeaseKey,
+        request_id: &str,
+        context: &ApplyContext,
+    ) -> Result<Option<Numbered>, Outcome> {
+        let numbered = Numbered::of(&key.namespace, request_id, context.sender.principal.as_ref());
+        let numbered = numbered.filter(|_| self.version >= WITH_NUMBERED_IDS);
+        if numbered.is_some_and(|numbered| self.ended.numbered.may_be_forgotten(numbered)) {
+            return Err(Outcome::Ended { token: 0, reason: EndReason::UnknownToken });
+        }
+        self.too_many_ended(key).map_or(Ok(numbered), |refusal| Err(Outcome::Refused(refusal)))
     }
 
     /// Answers a request that is known already. Returns `None` if it is a new one.
@@ -118,6 +136,7 @@ impl LeaseTable {
         acquire: &Acquire,
         request: RequestKey,
         fingerprint: u64,
+        numbered: Option<Numbered>,
         context: &mut ApplyContext,
     ) -> Outcome {
         let grant = Grant {
@@ -127,6 +146,7 @@ impl LeaseTable {
             duration_ms: acquire.duration_ms,
             request,
             fingerprint,
+            numbered,
             claim: None,
         };
         let Some(slot) = self.slot(&acquire.key) else {
@@ -175,6 +195,7 @@ impl LeaseTable {
         let waiter = Waiter {
             request: grant.request,
             fingerprint: grant.fingerprint,
+            numbered: grant.numbered,
             principal: grant.principal,
             holder: grant.holder,
             holder_data: grant.holder_data,

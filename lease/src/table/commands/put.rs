@@ -83,12 +83,19 @@ impl LeaseTable {
         if let Some(outcome) = self.answer_ended(&put.key, request, fingerprint) {
             return Err(outcome);
         }
-        if let Some(refusal) = self.too_many_ended(&put.key) {
-            return Err(Outcome::Refused(refusal));
-        }
+        let numbered = self.admit(&put.key, &hold.request_id, context)?;
         let (holder, holder_data) = (hold.holder.clone(), hold.holder_data.clone());
         let principal = context.sender.principal.clone();
-        Ok(Grant { principal, holder, holder_data, duration_ms: hold.duration_ms, request, fingerprint, claim: None })
+        Ok(Grant {
+            principal,
+            holder,
+            holder_data,
+            duration_ms: hold.duration_ms,
+            request,
+            fingerprint,
+            numbered,
+            claim: None,
+        })
     }
 
     /// Returns the refusal for a command that grants the lease to `holder`, if another holder or a waiter comes first.

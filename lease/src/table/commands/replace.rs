@@ -152,6 +152,7 @@ impl HoldChange {
             duration_ms: *duration_ms,
             request: RequestKey::of_token(revision),
             fingerprint: ANY_FINGERPRINT,
+            numbered: None,
             claim: None,
         })
     }

@@ -6,18 +6,23 @@
 //! can create bars at no cost, so bars never lead to refusals: the oldest bar of the same namespace is forgotten
 //! instead. In both cases, a namespace can use up only its own share.
 //!
+//! The holds of numbered requests are kept apart (`numbered.rs`). Of those, only the floors take room, one for a client.
+//!
 //! The queues are replicated state. They are in the order in which the requests ended, and stored in copy-on-write
 //! blocks. All indexes and counts are derived from them.
 
 use std::{
-    collections::{BTreeMap, BTreeSet, VecDeque},
+    collections::{BTreeMap, BTreeSet},
     iter,
-    sync::Arc,
 };
 
+use super::{
+    blocks::Blocks,
+    numbered::{NumberedHolds, NumberedState},
+};
 use crate::{
     EndReason, LeaseTime,
-    table::requests::{NO_NAMESPACE, NamespaceKey, NumberMap, RequestKey},
+    table::requests::{NO_NAMESPACE, NamespaceKey, NumberMap, Numbered, RequestKey},
 };
 
 /// The time for which an ended request is remembered, in milliseconds of lease clock.
@@ -26,8 +31,6 @@ pub(crate) const REMEMBER_MS: u64 = 5 * 60 * 1000;
 const MAX_ENDED_HOLDS: usize = 3_000_000;
 /// The largest number of bars to remember. One namespace alone may have two thirds of them.
 const MAX_BARS: usize = 300_000;
-/// The number of requests in a block. The first change after a freeze copies one block.
-const BLOCK: usize = 512;
 
 /// A request that will never be granted again.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -66,6 +69,7 @@ pub(crate) struct EndedRequests {
     bars: usize,
     /// The time of the oldest bar of each namespace.
     oldest_bars: BTreeSet<(LeaseTime, NamespaceKey)>,
+    pub(crate) numbered: NumberedHolds,
     hold_capacity: usize,
     bar_capacity: usize,
 }
@@ -78,6 +82,7 @@ impl Default for EndedRequests {
             bars_of: BTreeMap::new(),
             bars: 0,
             oldest_bars: BTreeSet::new(),
+            numbered: NumberedHolds::default(),
             hold_capacity: MAX_ENDED_HOLDS,
             bar_capacity: MAX_BARS,
         }
@@ -90,13 +95,20 @@ impl EndedRequests {
         (self.hold_capacity, self.bar_capacity) = (holds, bars);
     }
 
+    /// Sets the largest number of holds of numbered requests to remember one by one, so that tests can reach it.
+    pub(crate) const fn set_numbered_capacity(&mut self, holds: usize) {
+        self.numbered.capacity = holds;
+    }
+
     pub(crate) fn len(&self) -> usize {
-        self.holds.len() + self.bars
+        self.holds.len() + self.bars + self.numbered.len()
     }
 
     /// Tells whether another hold of this namespace may begin. Every hold must be remembered after its end.
     pub(crate) fn has_room(&self, namespace: NamespaceKey) -> bool {
-        has_room(self.holds_of.get(&namespace).copied().unwrap_or(0), self.holds.len(), self.hold_capacity)
+        let (own_floors, floors) = self.numbered.floors(namespace);
+        let own = self.holds_of.get(&namespace).copied().unwrap_or(0);
+        has_room(own + own_floors, self.holds.len() + floors, self.hold_capacity)
     }
 
     /// Remembers a bar. If there is no room, it replaces the oldest bar of its namespace, or the oldest of all if its
@@ -116,40 +128,56 @@ impl EndedRequests {
     /// Remembers an ended request without checking the capacity, so that a snapshot can be restored. Returns false if
     /// the request or its token is remembered already.
     pub(crate) fn remember(&mut self, ended: Ended) -> bool {
-        if self.by_request(ended.namespace, ended.request).is_some() {
+        if self.knows(&ended) {
             return false;
         }
         if !ended.is_bar() {
-            let new = self.holds.push(ended);
-            if new {
-                *self.holds_of.entry(ended.namespace).or_default() += 1;
-            }
-            return new;
+            self.holds.push(ended);
+            *self.holds_of.entry(ended.namespace).or_default() += 1;
+            return true;
         }
         let bars = self.bars_of.entry(ended.namespace).or_default();
         if bars.len() == 0 {
             self.oldest_bars.insert((ended.ended_at, ended.namespace));
         }
         self.bars += 1;
-        bars.push(ended)
+        bars.push(ended);
+        true
+    }
+
+    /// Remembers the ended hold of a numbered request, as [`Self::remember`] does for others.
+    pub(crate) fn remember_numbered(&mut self, ended: Ended, numbered: Numbered) -> bool {
+        let new = !self.knows(&ended);
+        if new {
+            self.numbered.push(ended, numbered);
+        }
+        new
+    }
+
+    fn knows(&self, ended: &Ended) -> bool {
+        self.by_request(ended.namespace, ended.request).is_some() || self.by_token(ended.token).is_some()
     }
 
     pub(crate) fn by_request(&self, namespace: NamespaceKey, request: RequestKey) -> Option<&Ended> {
-        self.holds.by_request(request).or_else(|| self.bars_of.get(&namespace)?.by_request(request))
+        let hold = self.holds.by_request(request).or_else(|| self.numbered.by_request(request));
+        hold.or_else(|| self.bars_of.get(&namespace)?.by_request(request))
     }
 
     pub(crate) fn by_token(&self, token: u64) -> Option<&Ended> {
-        self.holds.by_token(token)
+        self.holds.by_token(token).or_else(|| self.numbered.by_token(token))
     }
 
-    /// Returns the time at which the oldest ended hold ended.
+    /// Returns the time at which the oldest of the holds and floors that take room ended.
     pub(crate) fn oldest_hold(&self) -> Option<LeaseTime> {
-        self.holds.oldest().map(|hold| hold.ended_at)
+        self.holds.oldest().map(|hold| hold.ended_at).into_iter().chain(self.numbered.oldest_floor()).min()
     }
 
     /// Returns the time at which the oldest of all remembered requests ended.
     pub(crate) fn oldest(&self) -> Option<LeaseTime> {
-        self.oldest_hold().into_iter().chain(self.oldest_bars.first().map(|(at, _)| *at)).min()
+        [self.oldest_hold(), self.oldest_bars.first().map(|(at, _)| *at), self.numbered.oldest()]
+            .into_iter()
+            .flatten()
+            .min()
     }
 
     /// Forgets at most `limit` of the requests that ended before `horizon`. Returns whether more of them are left.
@@ -159,7 +187,7 @@ impl EndedRequests {
                 self.forget_hold();
             } else if let Some((_, namespace)) = self.oldest_bars.first().copied().filter(|(at, _)| *at < horizon) {
                 self.forget_bar(namespace);
-            } else {
+            } else if !self.numbered.forget_one_before(horizon) {
                 return false;
             }
         }
@@ -197,7 +225,8 @@ impl EndedRequests {
         FrozenEnded {
             holds: self.holds.blocks.clone(),
             bars: self.bars_of.values().map(|bars| bars.blocks.clone()).collect(),
-            len: self.len(),
+            len: self.holds.len() + self.bars,
+            numbered: self.numbered.state.clone(),
         }
     }
 }
@@ -205,10 +234,12 @@ impl EndedRequests {
 /// The queues of a frozen table, without indexes. They share their blocks with the live table.
 #[derive(Debug, Default)]
 pub(crate) struct FrozenEnded {
-    holds: Blocks,
+    holds: Blocks<Ended>,
     /// The bars of each namespace, in the order of the digests of the namespaces.
-    bars: Vec<Blocks>,
+    bars: Vec<Blocks<Ended>>,
+    /// The number of `holds` and `bars`.
     len: usize,
+    pub(crate) numbered: NumberedState,
 }
 
 impl FrozenEnded {
@@ -233,92 +264,42 @@ impl FrozenEnded {
 /// A queue of ended requests with indexes by request and by token.
 #[derive(Debug, Default)]
 struct EndedQueue {
-    blocks: Blocks,
-    /// The sequence number of the oldest request.
-    first: u64,
-    next: u64,
+    blocks: Blocks<Ended>,
     by_request: NumberMap<RequestKey, u64>,
     by_token: NumberMap<u64, u64>,
 }
 
 impl EndedQueue {
-    fn len(&self) -> usize {
-        (self.next - self.first) as usize
+    const fn len(&self) -> usize {
+        self.blocks.len()
     }
 
-    /// Appends an ended request. Returns false if the queue has its request or its token already.
-    fn push(&mut self, ended: Ended) -> bool {
-        if self.by_request.contains_key(&ended.request)
-            || (ended.token != 0 && self.by_token.contains_key(&ended.token))
-        {
-            return false;
-        }
-        self.by_request.insert(ended.request, self.next);
+    /// Appends an ended request that is new to the queue.
+    fn push(&mut self, ended: Ended) {
+        let number = self.blocks.push(ended);
+        self.by_request.insert(ended.request, number);
         if ended.token != 0 {
-            self.by_token.insert(ended.token, self.next);
+            self.by_token.insert(ended.token, number);
         }
-        self.next += 1;
-        self.blocks.push(ended);
-        true
     }
 
     fn pop(&mut self) -> Option<Ended> {
-        let oldest = *self.oldest()?;
+        let oldest = self.blocks.pop()?;
         self.by_request.remove(&oldest.request);
         self.by_token.remove(&oldest.token);
-        self.blocks.pop();
-        self.first += 1;
         Some(oldest)
     }
 
     fn by_request(&self, request: RequestKey) -> Option<&Ended> {
-        self.by_request.get(&request).map(|sequence| self.at(*sequence))
+        self.by_request.get(&request).map(|number| self.blocks.at(*number))
     }
 
     fn by_token(&self, token: u64) -> Option<&Ended> {
-        self.by_token.get(&token).map(|sequence| self.at(*sequence))
-    }
-
-    fn at(&self, sequence: u64) -> &Ended {
-        let at = (sequence - self.first) as usize + self.blocks.skip;
-        &self.blocks.blocks[at / BLOCK][at % BLOCK]
+        self.by_token.get(&token).map(|number| self.blocks.at(*number))
     }
 
     fn oldest(&self) -> Option<&Ended> {
-        self.blocks.blocks.front().and_then(|block| block.get(self.blocks.skip))
-    }
-}
-
-/// The requests of a queue. A frozen table shares the blocks with the live one.
-#[derive(Clone, Debug, Default)]
-struct Blocks {
-    blocks: VecDeque<Arc<Vec<Ended>>>,
-    /// The number of requests at the beginning of the first block that are forgotten.
-    skip: usize,
-}
-
-impl Blocks {
-    fn push(&mut self, ended: Ended) {
-        match self.blocks.back_mut() {
-            Some(block) if block.len() < BLOCK => Arc::make_mut(block).push(ended),
-            _ => {
-                // The block grows as needed, because most clusters end few requests within five minutes.
-                self.blocks.push_back(Arc::new(vec![ended]));
-            }
-        }
-    }
-
-    fn pop(&mut self) {
-        self.skip += 1;
-        // Every block but the last is full, so that positions can be computed.
-        if self.blocks.front().is_some_and(|block| self.skip >= block.len()) {
-            self.blocks.pop_front();
-            self.skip = 0;
-        }
-    }
-
-    fn iter(&self) -> impl Iterator<Item = &Ended> {
-        self.blocks.iter().flat_map(|block| block.iter()).skip(self.skip)
+        self.blocks.oldest()
     }
 }
 

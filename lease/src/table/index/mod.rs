@@ -1,7 +1,9 @@
 //! The structures in which the table keeps and finds things. They know no rule about leases.
 
+mod blocks;
 pub(crate) mod ended;
 pub(super) mod expiries;
+pub(crate) mod numbered;
 pub(crate) mod slots;
 pub(crate) mod tail;
 pub(super) mod tokens;

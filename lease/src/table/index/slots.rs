@@ -8,7 +8,10 @@ use std::sync::{Arc, OnceLock};
 
 use crate::{
     Attachment, Hold, Labels, LeaseTime, SessionId, UnixMillis, WaiterId,
-    table::{attachments::Attached, requests::RequestKey},
+    table::{
+        attachments::Attached,
+        requests::{Numbered, RequestKey},
+    },
 };
 
 /// The number of hot parts in a chunk. Together with the counts of its `Arc`, such a chunk fills 4 KiB, which is what
@@ -16,7 +19,7 @@ use crate::{
 const HOT_CHUNK: usize = 85;
 /// The number of cold parts in a chunk, which fills 20 KiB. The parts are stored in place; an `Arc` for each would cost
 /// 24 bytes more a lease.
-const COLD_CHUNK: usize = 98;
+const COLD_CHUNK: usize = 91;
 
 /// The number of holds that a lease remembers, the present one included.
 pub(crate) const RECENT_HOLDS: usize = 8;
@@ -66,6 +69,8 @@ pub(crate) struct Cold {
     /// The request that was granted; zero if the lease is not held.
     pub(crate) request: RequestKey,
     pub(crate) fingerprint: u64,
+    /// The number of that request, if it has one.
+    pub(crate) numbered: Option<Numbered>,
     /// The origin of a grant from the queue; `None` once the holder has renewed it.
     pub(crate) claim: Option<Box<Claim>>,
     /// The last holds that have ended, oldest first.
@@ -106,7 +111,7 @@ impl Cold {
     }
 }
 
-const _: () = assert!(size_of::<Hot>() == 48 && size_of::<Cold>() == 208, "a million leases fit into 500 MB");
+const _: () = assert!(size_of::<Hot>() == 48 && size_of::<Cold>() == 224, "a million leases fit into 500 MB");
 
 /// The waiter that was granted the lease, and its session. It exists until the holder renews for the first time.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

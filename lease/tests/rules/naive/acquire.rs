@@ -14,12 +14,16 @@ impl NaiveTable {
             duration: acquire.duration_ms,
             reclaim: acquire.reclaim,
             retention: acquire.retention_ms,
+            number: self.number_of(&acquire.request_id),
         };
         if acquire.wait_ms > 0 && self.find_waiter(name, &request).is_some() {
             self.keep_session(acquire.session.0);
         }
         if let Some(outcome) = self.answer_repeat(acquire, &request) {
             return outcome;
+        }
+        if self.may_be_forgotten(name, &request.number) {
+            return OutcomeSummary::Ended { token: 0, reason: EndReason::UnknownToken };
         }
         if let Some(refused) = self.too_many_ended(name) {
             return refused;

@@ -104,7 +104,7 @@ impl NaiveTable {
             return OutcomeSummary::Ended { token, reason };
         }
         let is_late = set.sequence != 0 && self.lease(name).data_sequences.iter().any(|seen| *seen > set.sequence);
-        if self.has_version {
+        if self.version != 0 {
             self.lease(name).data_sequences.push(set.sequence);
         }
         if !is_late && self.lease(name).data != *set.holder_data {
@@ -156,6 +156,7 @@ impl NaiveTable {
             token: 0,
             reason,
             at,
+            number: None,
         };
         if let Some(waiter) = waiter.map(|waiter| waiter.id) {
             self.next_revision();
@@ -211,7 +212,7 @@ impl NaiveTable {
             if waiter.session == session {
                 waiter.detach(now);
             }
-        } else if lease.hold.as_ref().is_some_and(|hold| hold.claim == Some((id, session))) {
+        } else if self.version < 7 && lease.hold.as_ref().is_some_and(|hold| hold.claim == Some((id, session))) {
             self.end_hold(name, EndReason::Unclaimed, false);
         }
     }

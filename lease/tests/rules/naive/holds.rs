@@ -45,9 +45,20 @@ impl NaiveTable {
         lease.idle_since = now;
         lease.revision = revision;
         lease.renew_revision = revision;
-        let Request { principal, holder, id, .. } = hold.request.clone();
+        let Request { principal, holder, id, number, .. } = hold.request.clone();
         let request = Some(hold.request);
-        self.ended.push(Ended { name: name.into(), principal, holder, id, request, token, reason, at: now });
+        self.ended.push(Ended {
+            name: name.into(),
+            principal,
+            holder,
+            id,
+            request,
+            token,
+            reason,
+            at: now,
+            number: number.0,
+        });
+        self.forget_numbered();
         (token, reason)
     }
 
@@ -104,15 +115,18 @@ impl NaiveTable {
     /// Returns the refusal for a new request if no further hold of this namespace could be remembered after its end.
     pub(super) fn too_many_ended(&self, name: &str) -> Option<OutcomeSummary> {
         let (own, total) = self.count_ended(name, false);
-        let oldest = self.ended.iter().find(|ended| ended.token != 0);
-        let remaining = oldest.map_or(0, |ended| ended.at + 300_000 - self.clock);
+        let own = own + self.floors.iter().filter(|floor| floor.client.0 == namespace(name)).count();
+        let total = total + self.floors.len();
+        let holds = self.ended.iter().filter(|ended| ended.token != 0 && ended.number.is_none());
+        let oldest = holds.map(|ended| ended.at).chain(self.floors.iter().map(|floor| floor.at)).min();
+        let remaining = oldest.map_or(0, |at| (at + 300_000).saturating_sub(self.clock));
         (own >= 2 * self.capacity.0.saturating_sub(total))
             .then_some(OutcomeSummary::Refused(Refusal::TooManyEnded { retry_ms: remaining + 1 }))
     }
 
-    /// Counts the bars or the ended holds: those of this lease's namespace, and all.
+    /// Counts the bars or the ended holds without a number: those of this lease's namespace, and all.
     fn count_ended(&self, name: &str, bars: bool) -> (usize, usize) {
-        let counted = || self.ended.iter().filter(move |ended| (ended.token == 0) == bars);
+        let counted = || self.ended.iter().filter(move |ended| (ended.token == 0) == bars && ended.number.is_none());
         (counted().filter(|ended| namespace(&ended.name) == namespace(name)).count(), counted().count())
     }
 }

@@ -4,6 +4,7 @@
 mod acquire;
 mod commands;
 mod holds;
+mod numbered;
 mod replace;
 mod timers;
 
@@ -71,6 +72,18 @@ struct Request {
     duration: u32,
     reclaim: bool,
     retention: u64,
+    /// The client and the number in the id, if the request was new at version 7.
+    number: Number,
+}
+
+/// The client and the number of a request, which are none of its parameters.
+#[derive(Clone, Debug, Default)]
+struct Number(Option<(String, u64)>);
+
+impl PartialEq for Number {
+    fn eq(&self, _: &Self) -> bool {
+        true
+    }
 }
 
 impl Request {
@@ -146,6 +159,17 @@ struct Ended {
     token: u64,
     reason: EndReason,
     at: u64,
+    /// The client and the number of a hold whose request had them.
+    number: Option<(String, u64)>,
+}
+
+/// The highest number and the last end of the holds of one client that were forgotten early.
+#[derive(Clone, Debug)]
+struct Floor {
+    /// The namespace, the principal and the client.
+    client: (&'static str, Option<String>, String),
+    number: u64,
+    at: u64,
 }
 
 #[derive(Debug, Default)]
@@ -157,12 +181,13 @@ pub(crate) struct NaiveTable {
     /// The principal that sent the present command.
     sender: Option<String>,
     pub(crate) counter: u64,
-    /// True once the real table knows its cluster version.
-    pub(crate) has_version: bool,
+    /// The cluster version that the real table knows, or 0.
+    pub(crate) version: u32,
     leases: BTreeMap<String, Lease>,
     /// The time at which each session was last kept alive, and whether it has lapsed.
     sessions: BTreeMap<u64, (u64, bool)>,
     ended: Vec<Ended>,
+    floors: Vec<Floor>,
     notices: Vec<NoticeSummary>,
     events: Vec<EventSummary>,
     /// All tokens that were ever granted.
@@ -239,7 +264,7 @@ impl NaiveTable {
     }
 
     pub(crate) fn ended_count(&self) -> u64 {
-        self.ended.len() as u64
+        (self.ended.len() + self.floors.len()) as u64
     }
 
     /// Begins a new change and returns its number.

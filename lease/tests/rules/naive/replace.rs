@@ -108,6 +108,7 @@ impl NaiveTable {
             duration,
             reclaim: false,
             retention: 0,
+            number: super::Number(None),
         };
         self.grant(name, request, None, revision, ended);
     }

@@ -43,6 +43,7 @@ impl NaiveTable {
         }
         let now = self.clock;
         self.ended.retain(|ended| now <= ended.at + 300_000);
+        self.floors.retain(|floor| now <= floor.at + 300_000);
     }
 
     /// Returns all timers: the time, the kind, the id by which equal timers are ordered, and the name of the lease.

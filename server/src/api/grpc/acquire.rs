@@ -16,7 +16,7 @@ use futures::{
     future::BoxFuture,
     stream::{self, BoxStream},
 };
-use tenure_lease::{Lease, NoticeKind, WaiterId};
+use tenure_lease::{Lease, LeaseTime, NoticeKind, WaiterId, bug};
 use tenure_proto::{
     peer::v1::{self as peer, Outcome, command::Kind as CommandKind, outcome::Kind as OutcomeKind},
     v1::{self, acquire_response::Result as AcquireResult},
@@ -36,7 +36,10 @@ use crate::{
         waiting::{QueueTicket, WaiterUpdate, WaiterUpdates},
         write::SubmitError,
     },
-    storage::wire::public::{lease_to_wire, reason_to_wire},
+    storage::wire::{
+        format::WITH_VALID_FOR,
+        public::{lease_to_wire, reason_to_wire},
+    },
 };
 
 type ResponseStream = BoxStream<'static, Result<v1::AcquireResponse, Status>>;
@@ -50,7 +53,7 @@ pub(super) async fn acquire(
     let permissions = by.permissions.clone();
     let minted = acquire.request_id.is_empty();
     if minted {
-        acquire.request_id = service.mint_request_id();
+        acquire.request_id = service.ids.numbered_request_id();
     }
     let ticket = (acquire.wait_ms > 0).then(|| service.parts.waiting.ticket());
     if ticket.is_some() {
@@ -58,11 +61,27 @@ pub(super) async fn acquire(
     }
     let received_at = service.parts.clock.readings();
     let cleanup = Cleanup { service: service.clone(), by, key: acquire.key.clone() };
-    let outcome = CancelSafeSubmit::new(&cleanup, &acquire, minted, timeout).await.map_err(|none| match none {
+    // This is asked before the command is submitted, so that the answer holds for any entry that may grant it.
+    let grant_lasts = ticket.is_some() && cleanup.by.router.uses_version(WITH_VALID_FOR);
+    let mut outcome = CancelSafeSubmit::new(&cleanup, &acquire, minted, timeout).await;
+    if minted && outcome.as_ref().is_ok_and(is_overtaken) {
+        // The caller knows nothing of numbers, and nothing overtakes a free-form id.
+        acquire.request_id = service.mint_request_id();
+        let spent = Duration::from_nanos(service.parts.clock.readings().elapsed_min(received_at));
+        outcome = CancelSafeSubmit::new(&cleanup, &acquire, minted, timeout.saturating_sub(spent)).await;
+    }
+    let outcome = outcome.map_err(|none| match none {
         NoOutcome::Submit(error) => status::acquire(&error, acquire.request_id.clone(), minted),
         none => none.into_status(&lease_name(acquire.key.as_ref())),
     })?;
-    let call = AcquireCall { service: service.clone(), permissions, acquire, received_at };
+    let queued_at = match &outcome.kind {
+        Some(OutcomeKind::Queued(queued)) if grant_lasts => queued.stamp_ms.map(LeaseTime),
+        _ => None,
+    };
+    let mut call = AcquireCall { service: service.clone(), permissions, acquire, received_at, queued_at };
+    if bug!("bug_valid_since_first_attempt") {
+        call.queued_at = call.queued_at.and(call.waiting_since());
+    }
     match (call.interpret(outcome)?, ticket) {
         (AcquireOutcome::Queued { waiter, position, lease }, Some(ticket)) => {
             Ok(QueuedCall::stream(call, cleanup, ticket, waiter, position, lease))
@@ -70,7 +89,7 @@ pub(super) async fn acquire(
         (AcquireOutcome::Queued { .. }, None) => Err(status::unknown_answer()),
         (AcquireOutcome::Finished(result), _) => {
             let obtained = match &result {
-                AcquireResult::Granted(v1::Granted { lease: Some(lease), must_renew: false }) => {
+                AcquireResult::Granted(v1::Granted { lease: Some(lease), must_renew: false, .. }) => {
                     Some(Obtained::Grant { token: lease.token })
                 }
                 _ => None,
@@ -80,12 +99,21 @@ pub(super) async fn acquire(
     }
 }
 
+/// Tells whether a numbered request came after so many later ones of its client that the table cannot tell it from a
+/// repeat. It holds nothing, and never will.
+fn is_overtaken(outcome: &Outcome) -> bool {
+    matches!(&outcome.kind, Some(OutcomeKind::Ended(ended)) if ended.reason() == v1::hold::EndReason::UnknownToken)
+}
+
 /// An `Acquire` that is being answered.
 struct AcquireCall {
     service: Arc<Service>,
     permissions: Permissions,
     acquire: peer::Acquire,
     received_at: Readings,
+    /// The stamp of the entry that answered this very call with a place in the queue, if the caller may act before its
+    /// claim. The place can be older than the call, because any process may repeat a request.
+    queued_at: Option<LeaseTime>,
 }
 
 /// The outcome of an acquire command that was not refused.
@@ -98,9 +126,9 @@ impl AcquireCall {
     fn interpret(&self, outcome: Outcome) -> Result<AcquireOutcome, Status> {
         Ok(match outcome.kind {
             Some(OutcomeKind::Granted(peer::LeaseOutcome { lease, must_renew })) => {
-                AcquireOutcome::Finished(AcquireResult::Granted(v1::Granted { lease, must_renew }))
+                AcquireOutcome::Finished(AcquireResult::Granted(v1::Granted { lease, must_renew, valid_for: None }))
             }
-            Some(OutcomeKind::Queued(peer::QueuedOutcome { position, waiter, lease })) => {
+            Some(OutcomeKind::Queued(peer::QueuedOutcome { position, waiter, lease, .. })) => {
                 AcquireOutcome::Queued { waiter, position, lease }
             }
             Some(OutcomeKind::Denied(lease)) => {
@@ -138,6 +166,22 @@ impl AcquireCall {
     fn remaining_wait_ms(&self) -> u64 {
         let waited_ms = self.service.parts.clock.readings().elapsed_min(self.received_at) / 1_000_000;
         self.acquire.wait_ms.saturating_sub(waited_ms).max(1)
+    }
+
+    /// Returns the answer for a grant from the queue. The lease clock runs no faster than time, and the call was sent
+    /// before it was queued, so the hold lasts for `valid_for` from that send.
+    fn granted_from_queue(&self, lease: &Lease) -> v1::Granted {
+        let valid_ms = lease.deadline.zip(self.queued_at).map(|(deadline, queued_at)| deadline.since(queued_at));
+        let valid_for = valid_ms.and_then(|ms| Duration::from_millis(ms).try_into().ok());
+        v1::Granted { lease: Some(lease_to_wire(lease, None)), must_renew: true, valid_for }
+    }
+
+    /// Returns the time at which the holder has got its place. Only a deliberate mistake counts from it.
+    fn waiting_since(&self) -> Option<LeaseTime> {
+        let table = self.service.parts.applied_state.table.read();
+        let places = table.first_waiters(&validate::trusted(self.acquire.key.clone()?), usize::MAX);
+        let waited_ms = places.iter().find(|place| *place.holder == *self.acquire.holder)?.waited_ms?;
+        Some(LeaseTime(table.clock().0 - waited_ms))
     }
 
     /// Converts a lease for a response, with the time that its holder has left.
@@ -238,7 +282,8 @@ impl Cleanup {
         self.submit(CommandKind::Release(release)).await;
     }
 
-    /// Gives up a place in the queue. If the waiter was granted the lease meanwhile, the next waiter gets it.
+    /// Gives up a place in the queue. A grant that came meanwhile stays until its claim deadline, because another
+    /// attempt of the request may rely on it. Before cluster version 7, the next waiter gets it at once.
     async fn leave_queue(self, waiter: WaiterId) {
         let session = self.service.parts.waiting.session().0;
         self.submit(CommandKind::Detach(peer::Detach { key: self.key.clone(), session, waiter: waiter.0 })).await;
@@ -380,7 +425,7 @@ impl QueuedCall {
             Some(WaiterUpdate::Resubmit) => return self.submit_again().await,
             Some(WaiterUpdate::Notice(NoticeKind::Granted(lease))) => {
                 record_grant(&self.call.permissions, &self.call.need(), lease.token, &self.call.acquire.request_id);
-                AcquireResult::Granted(v1::Granted { lease: Some(lease_to_wire(&lease, None)), must_renew: true })
+                AcquireResult::Granted(self.call.granted_from_queue(&lease))
             }
             Some(WaiterUpdate::Notice(NoticeKind::Denied(lease))) => {
                 AcquireResult::Denied(v1::Denied { lease: Some(self.call.lease_with_time_left(&lease)) })

@@ -161,7 +161,13 @@ impl ClusterService for Cluster {
         if let Some(outcome::Kind::Refused(refusal)) = submit(&router, command, timeout).await?.kind {
             return Err(status::refused(refusal, ""));
         }
-        permissions.record_change(&of_cluster(Verb::Configure), "LIMITS_CHANGED", |_| {});
+        let v1::SetLimitsRequest { leases_per_namespace, waiters_per_lease, finish_upgrade } = *request.get_ref();
+        if leases_per_namespace != 0 || waiters_per_lease != 0 {
+            permissions.record_change(&of_cluster(Verb::Configure), "LIMITS_CHANGED", |_| {});
+        }
+        if finish_upgrade {
+            permissions.record_change(&of_cluster(Verb::Configure), "UPGRADE_FINISHED", |_| {});
+        }
         // The next status of this replica shall show the limits. They are in force even if this fails.
         let _ = self.0.parts.reads.barrier(timeout).await;
         Ok(Response::new(v1::SetLimitsResponse { header: self.0.header() }))

@@ -231,6 +231,9 @@ pub(super) fn refusal_status(refusal: Refusal, lease: &str) -> Status {
 pub(crate) fn hold_ended(ended: &v1::Ended, lease: &str) -> Status {
     let reason = ended.reason().as_str_name();
     let text = match ended.token {
+        0 if ended.reason() == v1::hold::EndReason::UnknownToken => format!(
+            "nothing was changed: this request for lease {lease} is older than what is remembered of its client; send it with a new request_id"
+        ),
         0 => format!("nothing was changed: this request for lease {lease} was given up before it arrived ({reason})"),
         token => format!(
             "nothing was changed by this repeat: the request was granted lease {lease} with token {token} once, and that hold is over ({reason})"

@@ -223,8 +223,9 @@ pub(super) fn remove_member(request: &v1::RemoveMemberRequest) -> Result<u64, St
 }
 
 pub(super) fn set_limits(request: &v1::SetLimitsRequest) -> Result<Command, Status> {
-    let v1::SetLimitsRequest { leases_per_namespace, waiters_per_lease } = *request;
-    let (mut violations, limits) = (Violations::default(), peer::SetLimits { leases_per_namespace, waiters_per_lease });
+    let v1::SetLimitsRequest { leases_per_namespace, waiters_per_lease, finish_upgrade } = *request;
+    let (mut violations, limits) =
+        (Violations::default(), peer::SetLimits { leases_per_namespace, waiters_per_lease, finish_upgrade });
     rules::set_limits(&mut violations, &limits);
     violations.into_result(command(Kind::SetLimits(limits)))
 }

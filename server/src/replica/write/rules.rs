@@ -195,7 +195,8 @@ pub(crate) fn check(command: &Command, limits: &ServiceLimits) -> Result<(), Vec
 
 pub(crate) fn set_limits(violations: &mut Violations, limits: &peer::SetLimits) {
     if *limits == peer::SetLimits::default() {
-        violations.add("leases_per_namespace", "leases_per_namespace or waiters_per_lease must be given");
+        violations
+            .add("leases_per_namespace", "leases_per_namespace, waiters_per_lease or finish_upgrade must be given");
     }
     for (field, given, max) in [
         ("leases_per_namespace", limits.leases_per_namespace, ServiceLimits::MAX_LEASES_PER_NAMESPACE),

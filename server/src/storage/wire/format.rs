@@ -14,9 +14,12 @@ pub(super) const WITH_REPLACE: u32 = 4;
 pub(super) const WITH_SET_LIMITS: u32 = 5;
 /// A hold can be revoked, and its data replaced.
 pub(super) const WITH_REVOKE: u32 = 6;
+/// A detach ends no hold, so that a waiter may act before its claim, and request ids may be numbered. These rules hold for
+/// entries of any format once one had this.
+pub(crate) const WITH_VALID_FOR: u32 = 7;
 
 /// The newest format that this build reads and writes.
-pub(crate) const VERSION: u32 = WITH_REVOKE;
+pub(crate) const VERSION: u32 = WITH_VALID_FOR;
 /// The first format whose use the lease table remembers.
 pub(crate) const FIRST_REMEMBERED_VERSION: u32 = WITH_REVOKE;
 /// The format that every member reads once the cluster has left [`FIRST_VERSION`]: no release knows 2 and not this. A

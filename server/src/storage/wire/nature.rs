@@ -3,7 +3,9 @@
 
 use tenure_proto::peer::v1::{Command, Key, command::Kind, replace::Hold};
 
-use super::format::{FIRST_VERSION, VERSION, WITH_PUT_HOLD, WITH_REPLACE, WITH_REVOKE, WITH_SENDER, WITH_SET_LIMITS};
+use super::format::{
+    FIRST_VERSION, VERSION, WITH_PUT_HOLD, WITH_REPLACE, WITH_REVOKE, WITH_SENDER, WITH_SET_LIMITS, WITH_VALID_FOR,
+};
 
 /// The facts about a command that do not depend on the lease table.
 #[derive(Clone, Copy, Debug, PartialEq)]
@@ -80,6 +82,7 @@ impl<'a> Nature<'a> {
                 let format = if it.if_renew_revision == 0 { FIRST_VERSION } else { WITH_REPLACE };
                 (format, it.key.as_ref(), Ordinary, 1, Exempt, as_edit())
             }
+            Some(Kind::SetLimits(it)) if it.finish_upgrade => (WITH_VALID_FOR, None, Ordinary, 1, Exempt, Never),
             Some(Kind::SetLimits(_)) => (WITH_SET_LIMITS, None, Ordinary, 1, Exempt, Never),
             Some(Kind::Revoke(it)) => (WITH_REVOKE, it.key.as_ref(), Ordinary, 1, Exempt, Safe),
             Some(Kind::SetData(it)) => (WITH_REVOKE, it.key.as_ref(), Ordinary, 1, Counts, Never),
@@ -115,6 +118,7 @@ mod tests {
         let replace = |hold| Kind::Replace(peer::Replace { key: key(), hold: Some(hold), ..Default::default() });
         let delete =
             |if_renew_revision| Kind::Delete(peer::Delete { key: key(), if_renew_revision, ..Default::default() });
+        let finish = Kind::SetLimits(peer::SetLimits { finish_upgrade: true, ..Default::default() });
         let renew = Kind::Renew(peer::Renew { tokens: vec![1; 250], ..Default::default() });
         for (kind, format, has_key, class, weight, quota, repeat) in [
             (renew, 1, false, Priority, 3, Exempt, Safe),
@@ -134,6 +138,7 @@ mod tests {
             (Kind::SetLimits(Default::default()), 5, false, Ordinary, 1, Exempt, Never),
             (Kind::Revoke(peer::Revoke { key: key(), token: 7 }), 6, true, Ordinary, 1, Exempt, Safe),
             (Kind::SetData(peer::SetData { key: key(), ..Default::default() }), 6, true, Ordinary, 1, Counts, Never),
+            (finish, 7, false, Ordinary, 1, Exempt, Never),
             (Kind::Bootstrap(Default::default()), VERSION, false, Ordinary, 1, Exempt, Never),
         ] {
             let (mut command, key) = (Command::from(kind), key().filter(|_| has_key));

@@ -28,6 +28,7 @@ pub(crate) fn outcome_to_wire(outcome: Outcome, now: LeaseTime, command: &peer::
             position,
             waiter: waiter.0,
             lease: Some(lease_to_wire(&lease, Some(now))),
+            stamp_ms: Some(now.0),
         }),
         Outcome::Denied { lease } => Kind::Denied(lease_to_wire(&lease, Some(now))),
         Outcome::Ended { token, reason } => Kind::Ended(v1::Ended { token, reason: reason_to_wire(reason) }),

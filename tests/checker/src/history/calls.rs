@@ -178,6 +178,9 @@ pub enum Outcome {
         /// act as the holder.
         #[serde(default)]
         must_renew: bool,
+        /// The time from the send for which the holder may act without that renewal; 0 if the answer names none.
+        #[serde(default)]
+        valid_for_ms: u64,
         /// The revision in the header.
         #[serde(default)]
         revision: u64,

@@ -83,6 +83,7 @@ mod tests {
         let outcome = Outcome::Granted {
             lease: LeaseView { lease: "a/b".into(), token: 1 << 52, ..LeaseView::default() },
             must_renew: false,
+            valid_for_ms: 0,
             revision: 1 << 52,
         };
         History::sorted(vec![

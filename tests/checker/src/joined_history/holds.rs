@@ -12,7 +12,7 @@ pub struct Hold<'h> {
     /// The name of the holder; empty if nothing named it.
     pub holder: &'h str,
     /// The acknowledged grants and renewals: the time of the send, and the duration in milliseconds that the answer
-    /// promised. A grant that must be renewed promises nothing.
+    /// promised. A grant that must be renewed promises no more than its `valid_for`.
     pub promises: Vec<(u64, u64)>,
     /// The renewals whose outcome is unknown: the time of the send, and the duration in milliseconds. They may have
     /// moved the deadline.
@@ -142,7 +142,7 @@ fn learn_from_answer<'h>(holds: &mut Holds<'h>, granted: &mut Requests<'h>, op: 
     match (&op.invoke.call, op.outcome) {
         (
             Call::Acquire { lease, holder, request_id, duration_ms, .. },
-            Some(Outcome::Granted { lease: view, must_renew, .. }),
+            Some(Outcome::Granted { lease: view, must_renew, valid_for_ms, .. }),
         ) => {
             let this = hold(holds, lease, view.token);
             this.holder = holder;
@@ -151,6 +151,8 @@ fn learn_from_answer<'h>(holds: &mut Holds<'h>, granted: &mut Requests<'h>, op: 
             this.latest_deadline = this.latest_deadline.max(deadline);
             if !*must_renew {
                 this.promises.push((op.sent, *duration_ms));
+            } else if *valid_for_ms != 0 {
+                this.promises.push((op.sent, *valid_for_ms));
             }
             granted.insert((lease, holder, request_id), view.token);
         }

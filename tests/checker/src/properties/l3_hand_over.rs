@@ -94,7 +94,7 @@ mod tests {
                 to,
                 HistoryEvent::Return(Return {
                     op: 77,
-                    outcome: Outcome::Granted { lease: state("b", 2), must_renew: true, revision: 2 },
+                    outcome: Outcome::Granted { lease: state("b", 2), must_renew: true, valid_for_ms: 0, revision: 2 },
                 }),
             );
             history

@@ -129,7 +129,8 @@ mod tests {
             wait_ms: None,
             reclaim: true,
         };
-        let granted = |holder| Outcome::Granted { lease: state(holder, 2), must_renew: false, revision: 2 };
+        let granted =
+            |holder| Outcome::Granted { lease: state(holder, 2), must_renew: false, valid_for_ms: 0, revision: 2 };
         HistoryBuilder::default()
             .belief(0, 10, "a", 1)
             .op(4, 5, "a", reclaim("a"), granted("a"))

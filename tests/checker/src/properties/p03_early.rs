@@ -6,6 +6,8 @@
 //! A raft leader that lost a renewal, or that counts the duration from an earlier moment than the holder does, would
 //! break it. So would a new raft leader whose clock runs ahead. If the clocks of the run broke their promise, an early
 //! end proves nothing.
+//!
+//! A grant from the queue with `valid_for` is such a promise too, although it is not claimed yet.
 
 use crate::{
     findings::{Findings, Property},
@@ -33,7 +35,7 @@ fn check(history: &JoinedHistory<'_>, findings: &mut Findings) {
                 continue;
             }
             let requested = hold.end_requested.is_some_and(|requested| requested <= ended)
-                && hold.reason != Some(EndReason::Expired);
+                && !matches!(hold.reason, Some(EndReason::Expired | EndReason::Unclaimed));
             findings.check(requested || ended >= deadline, ended, lease, || {
                 format!(
                     "The {} was over by {} (reason: {}). That is {} before {}, the deadline that its last acknowledged grant or renewal promised.",
@@ -54,7 +56,9 @@ fn believed_deadlines(history: &JoinedHistory<'_>, findings: &mut Findings) {
     for interval in history.beliefs.iter().filter(|interval| interval.deadline != u64::MAX) {
         let (lease, token) = (interval.belief.lease.as_str(), interval.belief.token);
         let Some(hold) = history.holds.get(lease).and_then(|holds| holds.get(&token)) else { continue };
-        let (Some(ended), Some(EndReason::Expired)) = (hold.ended_before, hold.reason) else { continue };
+        let (Some(ended), Some(EndReason::Expired | EndReason::Unclaimed)) = (hold.ended_before, hold.reason) else {
+            continue;
+        };
         findings.check(ended >= interval.deadline, ended, lease, || {
             format!(
                 "The {} had expired by {}, but its holder counted on it until {}.",
@@ -124,6 +128,22 @@ mod tests {
         assert_eq!(history.find("P3").violated, 0);
         history.records.remove(0);
         history.fails("P3");
+    }
+
+    #[test]
+    fn unclaimed_grant_lasts_for_the_time_that_its_answer_names() {
+        use crate::{history::Outcome, history_builder::acquire};
+        let ends_at = |at, valid_for_ms| {
+            let granted = Outcome::Granted { lease: state("a", 1), must_renew: true, valid_for_ms, revision: 1 };
+            let unclaimed = ended(ChangeKind::Acquired, 2, "b", 2, "a", EndReason::Unclaimed);
+            let mut history = HistoryBuilder::default();
+            history.op(100, 600, "a", acquire("a"), granted).watch(0, 1, 0).event(at, 1, unclaimed);
+            history
+        };
+        ends_at(1600, 1500).passes("P3");
+        ends_at(1590, 1500).fails("P3");
+        assert_eq!(ends_at(700, 0).find("P3").violated, 0);
+        ends_at(700, 0).belief(600, 800, "a", 1).fails("P3");
     }
 
     #[test]

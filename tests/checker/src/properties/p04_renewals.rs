@@ -250,7 +250,7 @@ mod tests {
 
     #[test]
     fn repeated_request_renews_nothing() {
-        let again = Outcome::Granted { lease: state("a", 1), must_renew: true, revision: 9 };
+        let again = Outcome::Granted { lease: state("a", 1), must_renew: true, valid_for_ms: 0, revision: 9 };
         held().op(26, 28, "a", acquire("a"), again.clone()).got(30, 40, showing(3000), 9).passes("P4");
         held().op(26, 28, "a", acquire("a"), again).got(30, 40, showing(2000), 9).fails("P4");
     }

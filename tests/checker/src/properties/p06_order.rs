@@ -130,7 +130,7 @@ mod tests {
     #[test]
     fn repeated_request_may_have_the_revision_of_its_first_attempt() {
         let unknown = || Outcome::Unknown { error: String::new() };
-        let granted = || Outcome::Granted { lease: state("a", 5), must_renew: true, revision: 8 };
+        let granted = || Outcome::Granted { lease: state("a", 5), must_renew: true, valid_for_ms: 0, revision: 8 };
         HistoryBuilder::default()
             .op(0, 3, "a", grant("r"), unknown())
             .got(4, 5, None, 7)

@@ -4,13 +4,13 @@
 //! a second grant. Nobody would know of the first one, and it would block the lease until it expires.
 //!
 //! A replica that remembers request ids only in its own memory would break it, and so would a raft leader that forgets
-//! them at a failover.
+//! them at a failover. A numbered request may be answered as too old to tell, but then it holds nothing from there on.
 
 use std::collections::{HashMap, HashSet};
 
 use crate::{
     findings::{Findings, Property},
-    history::{Call, ChangeKind, Outcome},
+    history::{Call, ChangeKind, EndReason, Outcome},
     joined_history::JoinedHistory,
 };
 
@@ -21,6 +21,7 @@ pub(super) const PROPERTY: Property = Property {
 };
 
 fn check(history: &JoinedHistory<'_>, findings: &mut Findings) {
+    forgotten_requests_hold_nothing(history, findings);
     let mut tokens: HashMap<(&str, &str, &str), u64> = HashMap::new();
     let mut requests: HashMap<(&str, &str), Requests<'_>> = HashMap::new();
     for op in &history.ops {
@@ -65,6 +66,26 @@ fn check(history: &JoinedHistory<'_>, findings: &mut Findings) {
     }
 }
 
+/// Checks that no request is granted after it was answered as too old to tell. Its client has gone on with another id.
+fn forgotten_requests_hold_nothing(history: &JoinedHistory<'_>, findings: &mut Findings) {
+    let mut forgotten: HashMap<(&str, &str, &str), u64> = HashMap::new();
+    for op in &history.ops {
+        let Call::Acquire { lease, holder, request_id, .. } = &op.invoke.call else { continue };
+        let request = (lease.as_str(), holder.as_str(), request_id.as_str());
+        if forgotten.get(&request).is_some_and(|answered| *answered < op.sent) {
+            findings.check(!matches!(op.outcome, Some(Outcome::Granted { .. })), op.answered, lease, || {
+                format!(
+                    "The request {request_id} was answered as too old, and then granted ({}).",
+                    history.describe(op)
+                )
+            });
+        }
+        if matches!(op.outcome, Some(Outcome::Ended { token: 0, reason: EndReason::UnknownToken })) {
+            forgotten.entry(request).or_insert(op.answered);
+        }
+    }
+}
+
 /// The requests of one holder for one lease.
 #[derive(Default)]
 struct Requests<'h> {
@@ -94,7 +115,7 @@ mod tests {
     }
 
     fn granted(token: u64) -> Outcome {
-        Outcome::Granted { lease: state("a", token), must_renew: true, revision: token }
+        Outcome::Granted { lease: state("a", token), must_renew: true, valid_for_ms: 0, revision: token }
     }
 
     #[test]
@@ -107,6 +128,16 @@ mod tests {
         request(&mut history, 6, "s", granted(2));
         history.passes("P7");
         request(&mut history, 8, "r", granted(3));
+        history.fails("P7");
+    }
+
+    #[test]
+    fn grant_of_a_request_that_was_answered_as_too_old_is_found() {
+        let mut history = HistoryBuilder::default();
+        request(&mut history, 0, "r", granted(1));
+        request(&mut history, 2, "r", Outcome::Ended { token: 0, reason: EndReason::UnknownToken });
+        history.passes("P7");
+        request(&mut history, 4, "r", granted(1));
         history.fails("P7");
     }
 

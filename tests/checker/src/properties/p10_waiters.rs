@@ -210,7 +210,7 @@ mod tests {
     }
 
     fn granted(holder: &str, token: u64) -> Outcome {
-        Outcome::Granted { lease: state(holder, token), must_renew: true, revision: token }
+        Outcome::Granted { lease: state(holder, token), must_renew: true, valid_for_ms: 0, revision: token }
     }
 
     fn denied() -> Outcome {

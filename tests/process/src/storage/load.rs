@@ -261,7 +261,8 @@ impl Shared {
             .await
             .ok()?
             .ok()?;
-            self.history.end(op, Outcome::Granted { lease: state(&granted), must_renew: false, revision: 0 });
+            self.history
+                .end(op, Outcome::Granted { lease: state(&granted), must_renew: false, valid_for_ms: 0, revision: 0 });
             self.acknowledge(ledger, name, Known::Held { token: granted.token, duration_ms }, granted.revision);
             for _ in 0..rng.below(6) {
                 if self.stop.load(Ordering::Relaxed) {

@@ -165,7 +165,7 @@ async fn later_features(replica: &Replica, release: &Release, namespace: &str) -
     }
     if release.version >= 5 {
         let leases_per_namespace = 1_000 + namespace.len() as u64;
-        cluster.set_limits(v1::SetLimitsRequest { leases_per_namespace, waiters_per_lease: 0 }).await?;
+        cluster.set_limits(v1::SetLimitsRequest { leases_per_namespace, ..Default::default() }).await?;
     }
     if release.version >= 6 {
         let token = replica.api.grant(request(namespace, "revoked", "unwanted")).await?.token;

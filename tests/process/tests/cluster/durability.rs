@@ -29,7 +29,7 @@ async fn churn(history: Arc<History>, replicas: Vec<Api>, name: String, mut rng:
         };
         let op = history.begin(&name, call);
         let Ok(granted) = replica.grant(api::acquire("churn", &name, &holder, duration_ms)).await else { return };
-        history.end(op, Outcome::Granted { lease: state(&granted), must_renew: false, revision: 0 });
+        history.end(op, Outcome::Granted { lease: state(&granted), must_renew: false, valid_for_ms: 0, revision: 0 });
         for _ in 0..rng.below(6) {
             duration_ms += 1;
             let op = history.begin(

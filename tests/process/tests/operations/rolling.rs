@@ -18,7 +18,7 @@ use tokio::task::JoinSet;
 use tonic::Code;
 
 use crate::{
-    operator::{eventually, tenure},
+    operator::{eventually, says, tenure},
     upgrade::{NEWEST, later_writes},
 };
 
@@ -236,11 +236,22 @@ async fn roll_from(release: Release) -> anyhow::Result<()> {
     for answer in later_writes(&roll.cluster.replicas[0], "at-last").await? {
         answer.map_err(anyhow::Error::msg)?;
     }
-    if roll.release.version == NEWEST {
+    // Until the upgrade is finished, a member can go back to any release but the first.
+    if roll.release.version > 1 {
         roll.stop(1).await?;
         releases::install(roll.cluster.replica(1)?, Some(&roll.release))?;
         roll.cluster.start_all().await?;
+        roll.compare_states().await?;
+        let finish = async || tenure(&roll.cluster, "cluster upgrade --finish", 1).await;
+        eventually(async || says(&finish().await?, "upgrade it first")).await?;
+        roll.stop(1).await?;
+        releases::install(roll.cluster.replica(1)?, None)?;
+        roll.cluster.start_all().await?;
     }
+    let check = async || tenure(&roll.cluster, "cluster upgrade --check", 0).await;
+    eventually(async || says(&check().await?, "upgrade --finish")).await?;
+    eventually(async || tenure(&roll.cluster, "cluster upgrade --finish", 0).await).await?;
+    eventually(async || says(&check().await?, &format!("that supports {NEWEST}"))).await?;
     roll.compare_states().await?;
 
     ensure!(waiters.try_join_next().is_none(), "a wait has ended before the hold");

@@ -123,7 +123,7 @@ async fn a_waiter_keeps_its_place_when_the_replica_that_it_waits_at_is_killed() 
     let again = timeout(CALL_TIMEOUT, a.next()).await??.and_then(|answer| answer.result);
     ensure!(matches!(&again, Some(Answer::Queued(queued)) if queued.position == 1), "{again:?}");
     second.release("l").namespace("ns").token(held.token).await?;
-    let Some(Answer::Granted(v1::Granted { lease: Some(lease), must_renew: true })) =
+    let Some(Answer::Granted(v1::Granted { lease: Some(lease), must_renew: true, .. })) =
         timeout(CALL_TIMEOUT, a.decision()).await??.result
     else {
         anyhow::bail!("the first in the queue was not granted");

@@ -53,6 +53,35 @@ async fn lease_is_kept_handed_over_and_lost_with_the_reason() -> anyhow::Result<
 }
 
 #[tokio::test]
+async fn waiter_acts_before_its_claim_unless_its_work_needs_long_to_stop() -> anyhow::Result<()> {
+    let cluster = Cluster::three("sdk-valid-for").await?;
+    let client = client(&cluster);
+    // Returns the time that a grant from the queue has left at first. It must get its whole duration afterwards.
+    let hand_over = async |stop_before: Duration| {
+        let first = client.lease("job").duration(60 * SECOND).acquire().await?;
+        let mut second = client.lease("job").duration(60 * SECOND).stop_before(stop_before).wait_forever().begin()?;
+        let Step::Queued { .. } = soon("queued", second.next()).await?? else { bail!("not queued") };
+        first.release().await?;
+        let Step::Held(second) = soon("handed over", second.next()).await?? else { bail!("not handed over") };
+        let at_first = second.remaining();
+        while second.remaining() <= 2 * SECOND {
+            ensure!(second.is_held(), "{:?}", second.lost_reason());
+            tokio::time::sleep(SECOND / 100).await;
+        }
+        second.release().await?;
+        Ok(at_first)
+    };
+    ensure!(hand_over(SECOND).await? > 2 * SECOND);
+    // On a busy machine a grant can come so late that it is claimed first.
+    for _ in 0..10 {
+        if hand_over(Duration::ZERO).await? <= 2 * SECOND {
+            return cluster.passed();
+        }
+    }
+    bail!("every grant was claimed first")
+}
+
+#[tokio::test]
 async fn dropped_guards_and_dropped_waits_leave_nothing_behind() -> anyhow::Result<()> {
     let cluster = Cluster::three("sdk-drop").await?;
     let client = client(&cluster);

@@ -10,7 +10,7 @@ use tenure_client::{
     v1::{Member, MemberHealth, StatusRequest, StatusResponse, member::Role},
 };
 
-use super::role;
+use super::{role, settings::FINISHED_VERSION};
 use crate::{
     base::{
         fail::{Failed, NO},
@@ -136,7 +136,14 @@ pub(super) async fn upgrade(client: &Client, printer: Printer) -> Result<(), Fai
     let versions = match report.status.cluster_version {
         0 => "The cluster version is not known: a member is silent.".to_owned(),
         version => {
-            format!("The cluster version is {version}. Every program that supports {needed} can take a member's place.")
+            let finish = if needed < version && version >= FINISHED_VERSION {
+                "\nTo use all of that version, and give up the way back, run: tenure cluster upgrade --finish"
+            } else {
+                ""
+            };
+            format!(
+                "The cluster version is {version}. Every program that supports {needed} can take a member's place.{finish}"
+            )
         }
     };
     let stops =

@@ -1,6 +1,7 @@
-//! The limits on data in renewals, and on pages that a client does not read.
+//! The limits on data in renewals, on pages that a client does not read, and on what is remembered of requests.
 
 use futures::StreamExt as _;
+use tenure_lease::{Applied, LeaseTable, RaftLeaderId};
 
 use super::*;
 
@@ -61,6 +62,36 @@ async fn source_gets_no_large_page_while_many_are_unread() {
         assert_eq!(unread.remove(0).into_inner().next().await.unwrap().unwrap().leases.len(), 300);
         drop((unread, careless));
         while replica.leases.list(list()).await.is_err() {}
+        replica.stop().await;
+    })
+    .await;
+}
+
+/// Lets the table forget every hold of a numbered request at once.
+struct Forgetful;
+
+impl crate::ApplyObserver for Forgetful {
+    fn applied(&self, _: u64, _: RaftLeaderId, _: &LeaseTable, _: &Applied) {}
+
+    fn replaced(&self, _: u64, _: &LeaseTable) {}
+
+    fn prepare(&self, table: &mut LeaseTable) {
+        table.set_numbered_capacity(0);
+    }
+}
+
+#[tokio::test]
+async fn caller_without_an_id_never_hears_that_its_request_was_overtaken() {
+    within(async {
+        let mut replica = Replica::observed_by(Some(std::sync::Arc::new(Forgetful))).await;
+        let first = replica.acquire(request("first", "a", 0)).await.unwrap().message().await.unwrap().unwrap();
+        let later = v1::AcquireRequest { request_id: first.request_id.replace("/1/", "/9/"), ..request("db", "a", 0) };
+        let mut answers = replica.acquire(later.clone()).await.unwrap();
+        let Answer::Granted(v1::Granted { lease: Some(lease), .. }) = next(&mut answers).await else { panic!("free") };
+        replica.release("db", lease.token).await;
+        let too_old = v1::Ended { token: 0, reason: v1::hold::EndReason::UnknownToken.into() };
+        assert_eq!(next(&mut replica.acquire(later).await.unwrap()).await, Answer::Ended(too_old));
+        assert!(replica.hold("db", "b").await.token > lease.token);
         replica.stop().await;
     })
     .await;

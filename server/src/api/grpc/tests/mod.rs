@@ -37,6 +37,10 @@ pub(crate) struct Replica {
 
 impl Replica {
     pub(crate) async fn start() -> Self {
+        Self::observed_by(None).await
+    }
+
+    async fn observed_by(observer: Option<std::sync::Arc<dyn crate::ApplyObserver>>) -> Self {
         let dir = tempfile::tempdir().expect("a directory");
         let mut ports = Vec::new();
         for _ in 0..4 {
@@ -78,7 +82,7 @@ impl Replica {
             disk,
             descriptors: crate::base::descriptors::Descriptors::boundless(),
             seed: 42,
-            observer: None,
+            observer,
             handshakes: None,
             supervision: Default::default(),
             reload: std::sync::Arc::default(),
@@ -106,7 +110,7 @@ impl Replica {
     pub(crate) async fn hold(&mut self, name: &str, holder: &str) -> v1::Lease {
         let mut answers = self.acquire(request(name, holder, 0)).await.expect("an answer");
         match next(&mut answers).await {
-            Answer::Granted(v1::Granted { lease, must_renew: false }) => lease.expect("a lease"),
+            Answer::Granted(v1::Granted { lease, must_renew: false, .. }) => lease.expect("a lease"),
             other => panic!("{other:?}"),
         }
     }
@@ -245,9 +249,11 @@ async fn waiters_receive_their_positions_and_are_granted_in_turn() {
         let mut second = replica.acquire(request("db", "c", 60)).await.unwrap();
         assert_eq!(position(next(&mut second).await), 2);
         replica.release("db", held.token).await;
-        let Answer::Granted(v1::Granted { lease: Some(lease), must_renew: true }) = next(&mut first).await else {
+        let Answer::Granted(v1::Granted { lease: Some(lease), must_renew: true, valid_for }) = next(&mut first).await
+        else {
             panic!("b is next")
         };
+        assert!(valid_for.is_some_and(|valid_for| valid_for.seconds >= 2), "the wait and the time for the claim");
         assert_eq!(lease.holder, "b");
         assert!(first.message().await.unwrap().is_none(), "a grant is the last answer");
         assert_eq!(position(next(&mut second).await), 1);
@@ -331,7 +337,10 @@ async fn request_ids_and_page_tokens_do_not_reveal_each_other() {
         let mut seen = Vec::new();
         for name in ["a", "b", "c"] {
             let mut answers = replica.acquire(request(name, "x", 0)).await.unwrap();
-            seen.push(answers.message().await.unwrap().unwrap().request_id);
+            let id = answers.message().await.unwrap().unwrap().request_id;
+            let ["tenure.dev", _, number, random] = id.split('/').collect::<Vec<_>>()[..] else { panic!("{id}") };
+            assert_eq!(number, (seen.len() + 1).to_string());
+            seen.push(random.to_owned());
         }
         let page =
             replica.leases.list(v1::ListRequest { page_size: 1, ..Default::default() }).await.unwrap().into_inner();
@@ -357,7 +366,9 @@ async fn grant_that_another_attempt_has_renewed_is_not_released() {
         let named = v1::AcquireRequest { request_id: "r".into(), ..request("db", "a", 0) };
         let answers = unread.acquire(named.clone()).await.unwrap();
         let mut again = replica.acquire(named).await.unwrap();
-        let Answer::Granted(v1::Granted { lease: Some(lease), must_renew: true }) = next(&mut again).await else {
+        let Answer::Granted(v1::Granted { lease: Some(lease), must_renew: true, valid_for: None }) =
+            next(&mut again).await
+        else {
             panic!("it is the same request")
         };
         let items = vec![v1::RenewItem { token: lease.token, ..Default::default() }];
