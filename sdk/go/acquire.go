@@ -6,6 +6,7 @@ import (
 	"crypto/rand"
 	"fmt"
 	"os"
+	"sync/atomic"
 	"time"
 )
 
@@ -25,7 +26,8 @@ type LeaseOptions struct {
 	// Duration is the time for which others wait when this process dies. The default is 15 s.
 	Duration time.Duration
 	// StopBefore is the time that work has to stop: a hold that is not renewed counts as lost so long before its
-	// deadline. It is at most a third of Duration. The default is a twentieth, and at most 250 ms.
+	// deadline. It is at most a third of Duration. The default is a twentieth, and at most 250 ms. With 1 s or more,
+	// a grant from the queue is always renewed before it is returned, so that it has its whole duration at once.
 	StopBefore time.Duration
 	// Data is published with the grant, and has at most 4 KiB.
 	Data []byte
@@ -51,6 +53,17 @@ func uniqueHolder() string {
 	return fmt.Sprintf("%.200s-%d-%.8s", host, os.Getpid(), rand.Text())
 }
 
+// requests numbers the requests of this process under one random name.
+var requests = struct {
+	client string
+	count  atomic.Uint64
+}{client: rand.Text()}
+
+// numberedID returns a request id whose hold takes no room in the cluster once it has ended.
+func numberedID() string {
+	return fmt.Sprintf("tenure.dev/%s/%d/%s", requests.client, requests.count.Add(1), rand.Text())
+}
+
 func (c *Client) acquire(ctx context.Context, name string, options LeaseOptions, wait bool) (*Lease, error) {
 	options.Holder = cmp.Or(options.Holder, uniqueHolder())
 	options.Duration = cmp.Or(options.Duration, 15*time.Second).Truncate(time.Millisecond)
@@ -63,23 +76,27 @@ func (c *Client) acquire(ctx context.Context, name string, options LeaseOptions,
 	defer c.tasks.Done()
 	ctx, cancel := c.whileOpen(ctx)
 	defer cancel()
-	for {
-		if lease, err := c.request(ctx, name, options, wait); lease != nil || err != nil {
+	// Further ids are free-form, so that later requests of this process cannot overtake them.
+	for id := numberedID(); ; id = rand.Text() {
+		if lease, err := c.request(ctx, name, id, options, wait); lease != nil || err != nil {
 			return lease, err
 		}
 	}
 }
 
 // request follows one request id to its end. It returns neither a lease nor an error if a new id is needed.
-func (c *Client) request(ctx context.Context, name string, o LeaseOptions, wait bool) (lease *Lease, err error) {
-	id, sent, position, answer := rand.Text(), now(), 0, &message{}
+func (c *Client) request(ctx context.Context, name, id string, o LeaseOptions, wait bool) (lease *Lease, err error) {
+	sent, attemptSent, position, answer := now(), now(), 0, &message{}
 	body := object{"holder": o.Holder, "requestId": id, "duration": seconds(o.Duration).String()}
 	body["holderData"], body["labels"] = o.Data, o.Labels
 	stream := &call{maxSilence: maxQueueSilence}
 	if wait {
 		body["waitFor"], stream.retryUntil = seconds(maxWait).String(), sent+maxWait
 	}
-	stream.request = func() (string, object) { return c.path(name) + "/acquire", body }
+	stream.request = func() (string, object) {
+		attemptSent = now()
+		return c.path(name) + "/acquire", body
+	}
 	stream.read = func(m *message) (bool, *Error) {
 		if cmp.Or(m.Granted, m.Queued, m.Denied, m.Ended) == nil {
 			return false, errorf(OutcomeUnknown, "the answer is neither a grant nor a denial")
@@ -105,9 +122,12 @@ func (c *Client) request(ctx context.Context, name string, o LeaseOptions, wait 
 		return nil, nil
 	}
 	token := answer.Granted.Lease.Token
-	h, err := c.claim(ctx, token, o, sent, answer.Granted.MustRenew)
+	validFor := time.Duration(answer.Granted.ValidFor)
+	h := unclaimedHold(newTerms(o.Duration, o.StopBefore), o.Duration, validFor, attemptSent, now())
 	if h == nil {
-		return nil, err
+		if h, err = c.claim(ctx, token, o, sent, answer.Granted.MustRenew); h == nil {
+			return nil, err
+		}
 	}
 	lease = &Lease{client: c, name: name, holder: o.Holder, token: token, hold: h, publishing: make(chan struct{}, 1)}
 	c.keeper.keep(lease)

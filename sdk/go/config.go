@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"crypto/tls"
 	"crypto/x509"
+	"math/rand/v2"
 	"net"
 	"net/http"
 	"net/url"
@@ -16,7 +17,8 @@ const devURLs = "http://127.0.0.1:7403,http://127.0.0.1:7413,http://127.0.0.1:74
 
 // Config has the settings of a client. Its zero value reaches `tenured dev`.
 type Config struct {
-	// URLs are the HTTP addresses of the replicas. The default is TENURE_URLS, separated by commas.
+	// URLs are the HTTP addresses of the replicas. The default is TENURE_URLS, separated by commas. The first is asked
+	// first, and the others in a random order.
 	URLs []string
 	// Namespace is the namespace of all calls. The default is "default".
 	Namespace string
@@ -24,8 +26,8 @@ type Config struct {
 	Timeout time.Duration
 	// CAFile has the certificates of the cluster's authority. The default is TENURE_CA, or else those of the system.
 	CAFile string
-	// CertFile and KeyFile identify the caller. The defaults are TENURE_CERT and TENURE_KEY. Each new connection
-	// reads them again.
+	// CertFile and KeyFile identify the caller. The defaults are TENURE_CERT and TENURE_KEY. A new connection reads
+	// them again, unless it resumes a session that is newer than CertFile.
 	CertFile, KeyFile string
 	// BearerToken identifies the caller, and comes before TokenFile.
 	BearerToken string
@@ -72,6 +74,9 @@ func (c Config) transport() (*transport, error) {
 		}
 		t.urls = append(t.urls, address)
 	}
+	// The clients of a replica that dies spread over the others.
+	others := t.urls[1:]
+	rand.Shuffle(len(others), func(i, j int) { others[i], others[j] = others[j], others[i] })
 	return t, nil
 }
 
@@ -87,6 +92,7 @@ func (c Config) tls() (*tls.Config, error) {
 		}
 	}
 	cert, key := cmp.Or(c.CertFile, os.Getenv("TENURE_CERT")), cmp.Or(c.KeyFile, os.Getenv("TENURE_KEY"))
+	security.ClientSessionCache = sessions{tls.NewLRUClientSessionCache(0), cert}
 	if cert != "" || key != "" {
 		security.GetClientCertificate = func(*tls.CertificateRequestInfo) (*tls.Certificate, error) {
 			pair, err := tls.LoadX509KeyPair(cert, key)
@@ -97,4 +103,26 @@ func (c Config) tls() (*tls.Config, error) {
 		}
 	}
 	return security, nil
+}
+
+// sessions keeps TLS sessions for resumption. A session keeps the identity with which it began, so those from before a
+// change of the certificate are not found any more.
+type sessions struct {
+	cache    tls.ClientSessionCache
+	certFile string
+}
+
+func (s sessions) key(server string) string {
+	if file, err := os.Stat(s.certFile); err == nil {
+		return server + " " + file.ModTime().String()
+	}
+	return server
+}
+
+func (s sessions) Get(server string) (*tls.ClientSessionState, bool) {
+	return s.cache.Get(s.key(server))
+}
+
+func (s sessions) Put(server string, state *tls.ClientSessionState) {
+	s.cache.Put(s.key(server), state)
 }

@@ -11,6 +11,13 @@ import (
 // unanswered is the due time of a hold whose renewal is on its way.
 const unanswered = time.Duration(math.MaxInt64)
 
+const (
+	// claimTime is the time for which a grant from the queue lasts without a renewal.
+	claimTime = 2 * time.Second
+	// claimDelay keeps the first renewal out of the way of the release of a short hold.
+	claimDelay = 50 * time.Millisecond
+)
+
 // safeDuration returns the part of a duration that a holder may count on, although clocks run at different rates.
 func safeDuration(duration time.Duration) time.Duration {
 	return duration - duration/500 - time.Millisecond
@@ -42,6 +49,18 @@ type hold struct {
 func newHold(terms terms, sent, duration time.Duration) *hold {
 	h := &hold{terms: terms, deadline: sent + safeDuration(duration), due: sent + terms.renewEvery}
 	h.ctx, h.cancel = context.WithCancelCause(context.Background())
+	return h
+}
+
+// unclaimedHold returns the hold of a grant from the queue if the holder may act before it claims it, or else nil.
+// validFor counts from sent. More than the whole time for the claim is left only by a clock that has stood still.
+func unclaimedHold(terms terms, duration, validFor, sent, at time.Duration) *hold {
+	left, whole := sent+safeDuration(validFor)-at, min(duration, claimTime)
+	if left < whole/2+terms.stopBefore || left > whole {
+		return nil
+	}
+	h := newHold(terms, sent, validFor)
+	h.due = at + min(claimDelay, terms.renewEvery/4)
 	return h
 }
 

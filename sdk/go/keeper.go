@@ -4,6 +4,7 @@ import (
 	"context"
 	"maps"
 	"math"
+	"math/rand/v2"
 	"slices"
 	"sync"
 	"time"
@@ -98,10 +99,12 @@ func (k *keeper) renew(batch []*hold, items []object, timeout time.Duration) {
 	_, failure := k.transport.attempt(context.Background(), renewCall(items, &results), timeout)
 	k.mutex.Lock()
 	defer k.mutex.Unlock()
+	// Clients that have lost the same replica come back at different times.
+	spread := 0.5 + rand.Float64()/2
 	for i, h := range batch {
 		if failure != nil {
 			h.failed(failure)
-			h.due = sent + min(h.renewEvery/10, maxSleep)
+			h.due = sent + time.Duration(spread*float64(min(h.renewEvery/10, maxSleep)))
 		} else {
 			h.apply(results[i], sent)
 			h.due = sent + h.renewEvery

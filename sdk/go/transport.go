@@ -20,6 +20,8 @@ const (
 	// drainTimeout is the time for the end of a response after its last message. Only then is a connection reused.
 	drainTimeout  = 50 * time.Millisecond
 	maxErrorBytes = 64 << 10
+	// streamSpread is the time within which streams are opened again. All streams of a replica break at once.
+	streamSpread = 250 * time.Millisecond
 )
 
 var errSilent = errors.New("the replica did not answer in time")
@@ -78,6 +80,9 @@ func (t *transport) run(ctx context.Context, c *call) error {
 		}
 		backoff := 10 * time.Millisecond << min(failures, 5)
 		delay := max(failure.RetryAfter, backoff) + rand.N(backoff)
+		if heard {
+			delay += rand.N(1 + min(streamSpread, t.timeout/10))
+		}
 		if now()+delay >= deadline {
 			failure.Kind = NotApplied
 			if _, body := c.request(); body != nil && c.inDoubt {

@@ -1,9 +1,12 @@
 package tenure
 
 import (
+	"crypto/tls"
 	"encoding/hex"
 	"encoding/json"
 	"os"
+	"strconv"
+	"strings"
 	"testing"
 	"time"
 )
@@ -52,6 +55,31 @@ func TestDeadlinesAreThoseOfTheVectors(t *testing.T) {
 			}
 		})
 	}
+}
+
+func TestGrantsThatNeedNoClaimFirstAreThoseOfTheVectors(t *testing.T) {
+	for _, c := range cases(t, "claims.json", "cases") {
+		terms := terms{stopBefore: micros(c["stop_before_us"])}
+		h := unclaimedHold(terms, millis(c["duration_ms"]), millis(c["valid_for_ms"]), 0, micros(c["elapsed_us"]))
+		equal(t, []any{c["name"], h != nil}, []any{c["name"], c["acts"]})
+	}
+}
+
+func TestRequestIdsCountUpAndEndAtRandom(t *testing.T) {
+	one, next := strings.Split(numberedID(), "/"), strings.Split(numberedID(), "/")
+	equal(t, []any{len(one), one[0], one[1], one[3] == next[3]}, []any{4, "tenure.dev", next[1], false})
+	equal(t, must(strconv.Atoi(next[2])) > must(strconv.Atoi(one[2])), true)
+}
+
+func TestSessionsFromBeforeANewCertificateAreNotResumed(t *testing.T) {
+	cert := t.TempDir() + "/cert.pem"
+	check(os.WriteFile(cert, nil, 0o600))
+	cache := sessions{tls.NewLRUClientSessionCache(0), cert}
+	cache.Put("replica", &tls.ClientSessionState{})
+	_, before := cache.Get("replica")
+	check(os.Chtimes(cert, time.Time{}, time.Unix(1, 0)))
+	_, after := cache.Get("replica")
+	equal(t, []bool{before, after}, []bool{true, false})
 }
 
 func TestKindsOfErrorsAreThoseOfTheVectors(t *testing.T) {

@@ -60,6 +60,7 @@ type message struct {
 	Granted, Queued, Denied, Ended *struct {
 		Lease     wireLease
 		MustRenew bool
+		ValidFor  seconds
 		Position  int
 	}
 	Results       []renewResult

@@ -32,7 +32,8 @@ export interface LeaseOptions {
   durationMs?: number;
   /**
    * The time that work has to stop: a hold that is not renewed counts as lost so long before its deadline. It is at
-   * most a third of the duration. The default is a twentieth, and at most 250.
+   * most a third of the duration. The default is a twentieth, and at most 250. With 1000 or more, a grant from the
+   * queue is always renewed before it is returned. Set that if the work may block the event loop from its start.
    */
   stopBeforeMs?: number;
   /** The data to publish with the grant, at most 4 KiB. A string is sent as UTF-8. */

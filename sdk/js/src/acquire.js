@@ -2,7 +2,7 @@ import { randomUUID } from 'node:crypto';
 import { hostname } from 'node:os';
 import { now } from './clock.js';
 import { LeaseHeldError, misuse } from './errors.js';
-import { Hold, termsOf } from './hold.js';
+import { Hold, termsOf, unclaimedHold } from './hold.js';
 import { renewCall } from './keeper.js';
 import { Lease } from './lease.js';
 import { first } from './transport.js';
@@ -17,6 +17,13 @@ const CLAIM_TIMEOUT_MS = 600;
 
 export const uniqueHolder = () => `${hostname().slice(0, 200)}-${process.pid}-${randomUUID().slice(0, 8)}`;
 
+/** The name under which this process numbers its requests. */
+const CLIENT = randomUUID().replaceAll('-', '');
+let requests = 0;
+
+/** Returns a request id whose hold takes no room in the cluster once it has ended. */
+export const numberedId = () => `tenure.dev/${CLIENT}/${++requests}/${randomUUID()}`;
+
 /** Returns a lease that is being renewed. `target` has the lease, the signal and the parts of the client. */
 export async function acquire(target, options) {
   const { holder = uniqueHolder(), durationMs = 15_000, stopBeforeMs, data = '', labels, onQueued } = options;
@@ -26,7 +33,8 @@ export async function acquire(target, options) {
   }
   const body = { holder, labels: { ...labels }, duration: seconds(terms.duration), holderData: base64(data) };
   if (target.wait) body.waitFor = seconds(MAX_WAIT_MS);
-  let hold;
+  let hold = await request(target, { ...body, requestId: numberedId() }, terms, onQueued);
+  // Further ids are free-form, so that later requests of this process cannot overtake them.
   while (!hold) hold = await request(target, { ...body, requestId: randomUUID() }, terms, onQueued);
   const lease = new Lease({ ...target, holder }, hold);
   target.keeper.keep(hold, lease);
@@ -37,7 +45,12 @@ export async function acquire(target, options) {
 async function request(target, body, terms, onQueued) {
   const { transport, path, signal, wait, track } = target;
   const sent = now();
-  const call = { path: () => `${path}/acquire`, body, signal, check, maxSilenceMs: MAX_QUEUE_SILENCE_MS };
+  let attemptSent;
+  const beginAttempt = () => {
+    attemptSent = now();
+    return `${path}/acquire`;
+  };
+  const call = { path: beginAttempt, body, signal, check, maxSilenceMs: MAX_QUEUE_SILENCE_MS };
   if (wait) call.retryUntil = sent + MAX_WAIT_MS;
   let answer, position, hold;
   try {
@@ -47,7 +60,11 @@ async function request(target, body, terms, onQueued) {
       position = answer.queued.position;
     }
     if (answer.denied && !wait) throw new LeaseHeldError(leaseInfo(answer.denied.lease));
-    if (answer.granted) hold = await claim(target, answer.granted, terms, sent);
+    if (answer.granted) {
+      const { lease, validFor } = answer.granted;
+      hold = unclaimedHold(Number(lease.token), terms, millis(validFor), attemptSent, now());
+      hold ??= await claim(target, answer.granted, terms, sent);
+    }
     return hold;
   } finally {
     // Even after a denial, an attempt that was cut off may still arrive and be granted.

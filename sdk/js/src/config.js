@@ -25,6 +25,11 @@ export function configure({
       throw misuse(`tokens and certificates need TLS: begin the URL "${url}" with https://`);
     }
   }
+  // The clients of a replica that dies spread over the others.
+  for (let at = urls.length - 1; at > 1; at--) {
+    const other = 1 + Math.floor(Math.random() * at);
+    [urls[at], urls[other]] = [urls[other], urls[at]];
+  }
   const read = (file) => (file ? readFileSync(file, 'utf8') : undefined);
   const token = () => (bearerToken || read(tokenFile))?.trim();
   try {

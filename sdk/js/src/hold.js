@@ -2,6 +2,11 @@ import { now } from './clock.js';
 import { LeaseLostError } from './errors.js';
 import { millis } from './wire.js';
 
+/** The time for which a grant from the queue lasts without a renewal. */
+const CLAIM_TIME_MS = 2000;
+/** The time that keeps the first renewal out of the way of the release of a short hold. */
+const CLAIM_DELAY_MS = 50;
+
 /** Returns the part of a duration that a holder may count on, although clocks run at different rates. */
 export const safeDuration = (duration) => duration - duration / 500 - 1;
 
@@ -9,6 +14,19 @@ export const safeDuration = (duration) => duration - duration / 500 - 1;
 export function termsOf(duration, stopBefore = Math.min(duration / 20, 250)) {
   const renewEvery = Math.min(duration / 3, (safeDuration(duration) - stopBefore) / 2);
   return { duration, stopBefore, renewEvery, renewTimeout: renewEvery / 2 };
+}
+
+/**
+ * Returns the hold of a grant from the queue, if the holder may act before it claims it. `validFor` counts from `sent`.
+ * The clock may have been slewed during the wait, and `stopBefore` allows for the slew of one duration at most.
+ */
+export function unclaimedHold(token, terms, validFor, sent, at) {
+  const left = sent + safeDuration(validFor) - at;
+  const whole = Math.min(terms.duration, CLAIM_TIME_MS);
+  if (!(left >= whole / 2 + terms.stopBefore && left <= whole && validFor <= terms.duration)) return undefined;
+  const hold = new Hold(token, terms, sent, validFor);
+  hold.due = at + Math.min(CLAIM_DELAY_MS, terms.renewEvery / 4);
+  return hold;
 }
 
 /** The deadline of one grant. Its times are milliseconds of the clock, and its end is final. */

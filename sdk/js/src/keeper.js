@@ -77,10 +77,12 @@ export class Keeper {
     const call = renewCall(batch.map(({ token }) => ({ token })));
     const sent = now();
     const { results, error } = await first(this.#transport.attempt(call, timeout)).catch((error) => ({ error }));
+    // Clients that have lost the same replica come back at different times.
+    const spread = 0.5 + Math.random() / 2;
     for (const [index, hold] of batch.entries()) {
       if (error) hold.failure = error;
       else hold.apply(results[index], sent);
-      hold.due = sent + (error ? Math.min(hold.terms.renewEvery / 10, MAX_SLEEP_MS) : hold.terms.renewEvery);
+      hold.due = sent + (error ? spread * Math.min(hold.terms.renewEvery / 10, MAX_SLEEP_MS) : hold.terms.renewEvery);
       this.#wakeBy(Math.min(hold.due, sent + MAX_SLEEP_MS));
     }
   }

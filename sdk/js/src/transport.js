@@ -9,6 +9,8 @@ import { seconds } from './wire.js';
 export const ATTEMPT_TIMEOUT_MS = 3000;
 /** The time for the end of a response after its last message. Only then is a connection reused. */
 const DRAIN_TIMEOUT_MS = 50;
+/** The time within which streams are opened again. All streams of a replica break at once. */
+const STREAM_SPREAD_MS = 250;
 
 /**
  * @typedef {object} Call A request that is harmless to repeat.
@@ -64,7 +66,8 @@ export class Transport {
         if (!isTemporary(error) && error.reason !== 'WAIT_MOVED') throw error;
         if (heard) [deadline, failures] = [Math.max(now() + timeoutMs, call.retryUntil ?? 0), 0];
         const backoff = 10 << Math.min(failures, 5);
-        const delay = Math.max(error.retryAfterMs, backoff) + Math.random() * backoff;
+        const spread = backoff + (heard ? Math.min(STREAM_SPREAD_MS, timeoutMs / 10) : 0);
+        const delay = Math.max(error.retryAfterMs, backoff) + Math.random() * spread;
         error.kind = call.body && call.inDoubt ? 'outcome_unknown' : 'not_applied';
         if (now() + delay >= deadline) throw error;
         await sleep(delay, call.signal);

@@ -2,8 +2,9 @@ import assert from 'node:assert/strict';
 import { readFileSync } from 'node:fs';
 import { test } from 'node:test';
 import { safeName } from '../index.js';
+import { numberedId } from '../src/acquire.js';
 import { parseMessage } from '../src/errors.js';
-import { Hold, safeDuration, termsOf } from '../src/hold.js';
+import { Hold, safeDuration, termsOf, unclaimedHold } from '../src/hold.js';
 import { batches } from '../src/keeper.js';
 import { seconds } from '../src/wire.js';
 
@@ -34,6 +35,20 @@ test('deadlines are those of the vectors', () => {
       assert.equal(micros(hold.remaining(at_us / 1000)), remaining_us, each.name);
     }
   }
+});
+
+test('grants that need no claim first are those of the vectors', () => {
+  for (const each of cases('claims.json')) {
+    const terms = termsOf(each.duration_ms, each.stop_before_us / 1000);
+    const hold = unclaimedHold(1, terms, each.valid_for_ms, 0, each.elapsed_us / 1000);
+    assert.equal(Boolean(hold), each.acts_with_one_clock, each.name);
+  }
+});
+
+test('request ids count up and end at random', () => {
+  const [one, next] = [numberedId(), numberedId()].map((id) => id.split('/'));
+  assert.deepEqual(next.slice(0, -1), ['tenure.dev', one[1], String(Number(one[2]) + 1)]);
+  assert.notEqual(one[3], next[3]);
 });
 
 test('kinds of errors are those of the vectors', () => {

@@ -44,6 +44,12 @@ def test_a_hold_lasts_as_long_as_in_other_sdks(case, set_clock):
         assert hold.remaining() == step["remaining_us"] / 1e6
 
 
+@cases("claims")
+def test_the_same_grants_need_no_claim_first_as_in_other_sdks(case):
+    terms = Terms.of(case["duration_ms"] / 1e3, case["stop_before_us"] / 1e6)
+    assert terms.may_act_before_claim(case["valid_for_ms"] / 1e3, case["elapsed_us"] / 1e6) == case["acts"]
+
+
 @pytest.mark.parametrize("later", [clock.Instant(10**10, 0), clock.Instant(0, 10**10)])
 def test_either_clock_ends_a_hold(later, set_clock):
     set_clock(later)

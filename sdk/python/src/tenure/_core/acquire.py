@@ -13,11 +13,11 @@ from collections.abc import Callable, Mapping
 from typing import TypedDict
 
 from .._errors import NotApplied, OutcomeUnknown
-from .._info import Json, LeaseInfo, duration_of, lease_of
+from .._info import Json, LeaseInfo, duration_of, lease_of, seconds_of
 from .._names import as_bytes, unique_holder
 from . import clock
 from .clock import Instant
-from .hold import Hold, Terms
+from .hold import CLAIM_TIMEOUT, Hold, Terms
 from .http import Request
 from .keepalive import renew
 from .runtime import in_thread, log
@@ -29,7 +29,8 @@ from .transport import Call, lease_path
 MAX_SILENCE = 4.0
 # The longest wait of one request. Longer waits are made of several.
 MAX_WAIT = 86_400.0
-CLAIM_TIMEOUT = 2.0
+# The time that keeps the first renewal out of the way of the release of a short hold.
+CLAIM_DELAY = 0.05
 RETRY_DELAY = 0.5
 DEFAULT_DURATION = 15.0
 
@@ -44,7 +45,10 @@ class LeaseOptions(TypedDict, total=False):
     duration: float
     """The seconds for which the lease outlives its last renewal. Default: 15."""
     stop_before: float
-    """The seconds that work has between `lost` and the deadline. Default: 5 % of the duration, at most 0.25."""
+    """The seconds that work has between `lost` and the deadline. Default: 5 % of the duration, at most 0.25.
+
+    With 1 or more, a grant from the queue is always renewed before it is returned, and has its whole duration at once.
+    """
     renew_every: float
     """The seconds between renewals. Default and maximum: a third of the duration, or less with a long stop_before."""
     data: str | bytes
@@ -75,11 +79,11 @@ class Spec:
         """Returns a copy in which these options are replaced."""
         return Spec(self.namespace, self.name, {**self.options, **options})
 
-    def fields(self) -> Json:
+    def fields(self, request_id: str) -> Json:
         """Returns the fields of a new request."""
         fields = {
             "holder": self.options.get("holder") or unique_holder(),
-            "requestId": uuid.uuid4().hex,
+            "requestId": request_id,
             "duration": duration_of(self.terms.duration),
             "reclaim": self.options.get("reclaim", False),
             "holderData": b64encode(as_bytes(self.options.get("data", b""))).decode(),
@@ -98,8 +102,9 @@ async def acquire(session: Session, spec: Spec, wait: float) -> Hold | None:
     def rest_of_wait() -> float:
         return wait - clock.since(begun)
 
+    request_id = session.numbered_id()
     while True:
-        request = _Acquire(session, spec, rest_of_wait)
+        request = _Acquire(session, spec, request_id, rest_of_wait)
         try:
             if hold := await request.run():
                 return hold
@@ -111,6 +116,8 @@ async def acquire(session: Session, spec: Spec, wait: float) -> Hold | None:
             return None
         if rest_of_wait() < -session.settings.request_timeout:
             raise NotApplied(f"each grant of {spec.name} had ended before it arrived; use a longer duration")
+        # Further ids are free-form, so that later requests of this client cannot overtake them.
+        request_id = uuid.uuid4().hex
 
 
 async def campaign(session: Session, spec: Spec) -> Hold:
@@ -127,13 +134,14 @@ async def campaign(session: Session, spec: Spec) -> Hold:
 class _Acquire:
     """One request id."""
 
-    def __init__(self, session: Session, spec: Spec, rest_of_wait: Callable[[], float]) -> None:
+    def __init__(self, session: Session, spec: Spec, request_id: str, rest_of_wait: Callable[[], float]) -> None:
         self.denied = False
         self._session, self._spec, self._rest_of_wait = session, spec, rest_of_wait
-        self._fields = spec.fields()
+        self._fields = spec.fields(request_id)
         self._call = Call(session)
         self._answered = False
         self._position = 0
+        self._attempt_sent = clock.now()
         self._report: asyncio.Task[None] | None = None
 
     async def run(self) -> Hold | None:
@@ -143,12 +151,20 @@ class _Acquire:
         if not (granted := decision.get("granted")):
             return None
         token = int(granted["lease"]["token"])
+        valid_for = seconds_of(granted.get("validFor")) or 0
+        if spec.terms.may_act_before_claim(valid_for, clock.since(self._attempt_sent)):
+            claim_at = clock.now().plus(min(CLAIM_DELAY, spec.terms.renew_every / 4))
+            return self._keep(token, self._attempt_sent, claim_at, valid_for)
         if granted.get("mustRenew") or self._position or self._is_late(sent):
             if not (claimed := await self._claim(token)):
                 return None
             sent = claimed
-        hold = Hold(spec.namespace, spec.name, self._fields["holder"], token, spec.terms, sent)
-        self._session.keepalive.plan(hold, sent.plus(spec.terms.renew_every))
+        return self._keep(token, sent, sent.plus(spec.terms.renew_every))
+
+    def _keep(self, token: int, sent: Instant, due: Instant, valid_for: float = 0) -> Hold:
+        spec = self._spec
+        hold = Hold(spec.namespace, spec.name, self._fields["holder"], token, spec.terms, sent, valid_for)
+        self._session.keepalive.plan(hold, due)
         return hold
 
     def give_up(self) -> None:
@@ -166,6 +182,7 @@ class _Acquire:
         while True:
             if waits:
                 self._fields["waitFor"] = duration_of(max(0.001, min(self._rest_of_wait(), MAX_WAIT)))
+            self._attempt_sent = clock.now()
             if not (opened := await self._call.attempt(Request("POST", self._spec.path + "/acquire", self._fields))):
                 continue
             exchange, message = opened

@@ -17,6 +17,9 @@ from . import clock
 from .clock import MAX_SLEEP, Instant
 from .runtime import process
 
+# The seconds for which a grant from the queue lasts without a renewal.
+CLAIM_TIMEOUT = 2.0
+
 
 def safe_duration(duration: float) -> float:
     """Returns the part of a duration that is certain although the clocks of two machines differ."""
@@ -45,11 +48,21 @@ class Terms(NamedTuple):
             raise Misuse(f"renew_every must be above 0 and at most {longest:.3f} seconds, to leave time for retries")
         return Terms(duration, stop_before, renew_every or longest)
 
+    def may_act_before_claim(self, valid_for: float, elapsed: float) -> bool:
+        """Tells whether enough is left of a grant from the queue. Only a clock that stood still leaves too much."""
+        left, whole = round(safe_duration(valid_for) - elapsed, 9), min(self.duration, CLAIM_TIMEOUT)
+        return whole / 2 + self.stop_before <= left <= whole
+
 
 class Hold:
-    """One hold. `sent` is the time before the first send of the request that has granted or claimed it."""
+    """One hold. `sent` is the time before the first send of the request that has granted or claimed it.
 
-    def __init__(self, namespace: str, name: str, holder: str, token: int, terms: Terms, sent: Instant) -> None:
+    The hold lasts for `valid_for` seconds from then, or else for the duration of its terms.
+    """
+
+    def __init__(
+        self, namespace: str, name: str, holder: str, token: int, terms: Terms, sent: Instant, valid_for: float = 0
+    ) -> None:
         self.namespace, self.name, self.holder, self.token, self.terms = namespace, name, holder, token, terms
         # The first flag is set if the holder itself has ended the hold in time, the second once a release is sent.
         self.resigned = self.given_back = False
@@ -58,7 +71,7 @@ class Hold:
         # The number of the newest data, by which the cluster ignores late attempts.
         self.data_sequence = 0
         self.publishing: asyncio.Lock | None = None
-        self._give_up = sent.plus(safe_duration(terms.duration) - terms.stop_before)
+        self._give_up = sent.plus(safe_duration(valid_for or terms.duration) - terms.stop_before)
         self._reason: str | None = None
         self._process = process()
         # The lock is reentrant, so that a signal handler may ask as well.

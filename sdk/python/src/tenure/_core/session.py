@@ -3,6 +3,8 @@
 from __future__ import annotations
 
 import asyncio
+import itertools
+import os
 from collections.abc import Callable
 from concurrent.futures import Future
 from typing import Any, Generic
@@ -25,6 +27,11 @@ class Session(Transport):
         self.keepalive = Keepalive(self)
         self.cleanups: set[asyncio.Task[Any]] = set()
         self._process = process()
+        self._name, self._numbers = os.urandom(8).hex(), itertools.count(1)
+
+    def numbered_id(self) -> str:
+        """Returns a request id whose hold takes no room in the cluster once it has ended."""
+        return f"tenure.dev/{self._name}/{next(self._numbers)}/{os.urandom(16).hex()}"
 
     @property
     def inherited(self) -> bool:

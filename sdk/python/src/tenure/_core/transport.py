@@ -21,6 +21,8 @@ from .settings import Settings
 MIN_BACKOFF = 0.01
 MAX_BACKOFF = 0.5
 MIN_ATTEMPT_TIMEOUT = 0.05
+# The time within which streams are opened again. All streams of a replica break at once.
+STREAM_SPREAD = 0.25
 DISCOVERY_INTERVAL = 30.0
 # The interval after a failure: a replica that fails may be moving to another address.
 MIN_DISCOVERY_INTERVAL = 1.0
@@ -49,7 +51,10 @@ class Transport:
 
     def __init__(self, settings: Settings) -> None:
         self.settings = settings
-        self.endpoints = [Endpoint(url, settings) for url in settings.urls]
+        first, *others = settings.urls
+        # The clients of a replica that dies spread over the others.
+        random.SystemRandom().shuffle(others)
+        self.endpoints = [Endpoint(url, settings) for url in (first, *others)]
         self.tasks: set[asyncio.Task[Any]] = set()
         self.closed = False
         self._discovered = clock.now()
@@ -153,12 +158,12 @@ class Call:
             message = await exchange.receive(max_silence)
         except TenureError as error:
             self.restart()
-            await self._after(exchange, error)
+            await self._after(exchange, error, STREAM_SPREAD)
             return None
         self._transport.answered(exchange.endpoint)
         return message
 
-    async def _after(self, exchange: Exchange, error: TenureError) -> None:
+    async def _after(self, exchange: Exchange, error: TenureError, spread: float = 0) -> None:
         exchange.close()
         # WAIT_MOVED means that a late attempt of this very call took the place, although nobody reads its stream.
         if not isinstance(error, (NotApplied, OutcomeUnknown)) and error.reason != "WAIT_MOVED":
@@ -168,7 +173,7 @@ class Call:
         self.in_doubt |= not isinstance(error, NotApplied) and not self._reads
         if self.in_doubt and not self._repeatable:
             raise error
-        pause = max(error.retry_after or 0, self._backoff * random.SystemRandom().uniform(0.5, 1))
+        pause = max(error.retry_after or 0, random.SystemRandom().uniform(self._backoff / 2, self._backoff + spread))
         self._backoff = min(self._backoff * 2, MAX_BACKOFF)
         await asyncio.sleep(min(pause, self._limit / 10))
         if clock.since(self._begun) >= self._limit:

@@ -6,6 +6,7 @@ import java.util.List;
 import java.util.Map;
 import java.util.Optional;
 import java.util.UUID;
+import java.util.concurrent.atomic.AtomicLong;
 import java.util.function.IntConsumer;
 import java.util.stream.Stream;
 
@@ -20,12 +21,21 @@ record Acquire(
     private static final long MAX_QUEUE_SILENCE = 5 * Clock.SECOND;
     /** The time that lets three replicas be asked within the 2 s for which a grant from the queue lasts. */
     private static final long CLAIM_TIMEOUT = 600 * Clock.MILLISECOND;
+    /** The name under which this process numbers its requests. */
+    private static final String CLIENT = UUID.randomUUID().toString().replace("-", "");
+    private static final AtomicLong REQUESTS = new AtomicLong();
+
+    /** Returns a request id whose hold takes no room in the cluster once it has ended. */
+    static String numberedId() {
+        return "tenure.dev/" + CLIENT + "/" + REQUESTS.incrementAndGet() + "/" + UUID.randomUUID();
+    }
 
     /** Returns the lease, or nothing after the wait. Each turn of the loop follows one request id to its end. */
     Optional<Lease> run(long wait) throws InterruptedException {
         long begun = Clock.now();
-        while (true) {
-            String id = UUID.randomUUID().toString();
+        for (boolean first = true; ; first = false) {
+            // Further ids are free-form, so that later requests of this process cannot overtake them.
+            String id = first ? numberedId() : UUID.randomUUID().toString();
             long sent = Clock.now();
             Call call = prepare(id, Math.min(wait - (sent - begun), MAX_WAIT));
             boolean mustGiveUp = false;
@@ -91,6 +101,12 @@ record Acquire(
     private Hold claim(Call call, Json granted, long sent) throws InterruptedException {
         long token = granted.get("lease").number("token");
         long lasts = duration.toNanos();
+        long validFor = granted.duration("validFor").toNanos();
+        if (terms.mayActBeforeClaim(lasts, validFor, Clock.now() - call.attemptSent)) {
+            var hold = new Hold(token, terms, call.attemptSent, validFor);
+            hold.due = Clock.now() + terms.claimDelay();
+            return hold;
+        }
         for (boolean due = granted.has("mustRenew"); due || Clock.now() - sent > lasts / 2; due = false) {
             sent = Clock.now();
             Call renewal = Call.renew(client.transport, List.of(Map.of("token", token)), call::checkOpen);

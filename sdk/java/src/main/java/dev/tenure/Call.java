@@ -9,6 +9,9 @@ import java.util.function.Supplier;
 
 /** A request that is harmless to repeat. One thread reads its messages, and any thread may close it. */
 final class Call implements AutoCloseable {
+    /** The time within which streams are opened again. All streams of a replica break at once. */
+    private static final long STREAM_SPREAD = 250 * Clock.MILLISECOND;
+
     final Transport transport;
     /** The source of the path of each attempt. */
     final Supplier<String> path;
@@ -26,6 +29,8 @@ final class Call implements AutoCloseable {
     long retryUntil;
     /** A flag that is set once an attempt without a result may have taken effect. */
     boolean inDoubt;
+    /** The time before the newest attempt was sent. */
+    long attemptSent;
 
     private volatile Attempt attempt;
     private volatile boolean closed;
@@ -86,7 +91,8 @@ final class Call implements AutoCloseable {
                 }
                 deadline = heard ? Math.max(Clock.now() + timeout, retryUntil) : deadline;
                 long backoff = 10 * Clock.MILLISECOND << Math.min(failures, 5);
-                long delay = Math.max(failure.retryAfter().toNanos(), backoff) + (long) (Math.random() * backoff);
+                long spread = backoff + (heard ? Math.min(STREAM_SPREAD, timeout / 10) : 0);
+                long delay = Math.max(failure.retryAfter().toNanos(), backoff) + (long) (Math.random() * spread);
                 if (Clock.now() + delay >= deadline) {
                     throw failure.conclude(body != null && inDoubt);
                 }
@@ -99,6 +105,7 @@ final class Call implements AutoCloseable {
         // Each round through the replicas allows more time, so that a slow cluster is still of use.
         long allowed = Math.min(attemptTimeout * (1 + failures / transport.urls.size()), Transport.ATTEMPT_TIMEOUT);
         long limit = Math.max(Math.min(allowed, deadline - Clock.now()), Clock.MILLISECOND);
+        attemptSent = Clock.now();
         attempt = new Attempt(this, limit);
         checkOpen();
         return attempt.next(limit);

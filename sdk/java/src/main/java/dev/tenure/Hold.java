@@ -19,6 +19,21 @@ final class Hold {
         long renewTimeout() {
             return Math.min(renewEvery / 2, Transport.ATTEMPT_TIMEOUT);
         }
+
+        /**
+         * Tells whether a holder may act on a grant from the queue before it claims it, which it must within 2 s. The
+         * clock may have been slewed during the wait, and stopBefore allows for the slew of one duration at most.
+         */
+        boolean mayActBeforeClaim(long duration, long validFor, long elapsed) {
+            long left = safeDuration(validFor) - elapsed;
+            long whole = Math.min(duration, 2 * Clock.SECOND);
+            return left >= whole / 2 + stopBefore && left <= whole && validFor <= duration;
+        }
+
+        /** Returns the time that keeps the first renewal out of the way of the release of a short hold. */
+        long claimDelay() {
+            return Math.min(50 * Clock.MILLISECOND, renewEvery / 4);
+        }
     }
 
     final long token;

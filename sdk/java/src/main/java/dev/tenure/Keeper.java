@@ -93,10 +93,13 @@ final class Keeper {
         } catch (RuntimeException | InterruptedException failure) {
             batch.forEach(hold -> hold.failure = failure);
         }
+        // Clients that have lost the same replica come back at different times.
+        double spread = 0.5 + Math.random() / 2;
         synchronized (this) {
             for (Hold hold : batch) {
                 long interval = hold.terms.renewEvery();
-                hold.due = sent + (hold.failure == null ? interval : Math.min(interval / 10, MAX_SLEEP));
+                long pause = (long) (spread * Math.min(interval / 10, MAX_SLEEP));
+                hold.due = sent + (hold.failure == null ? interval : pause);
                 wakeBy(hold.due);
             }
         }

@@ -43,7 +43,8 @@ public final class LeaseBuilder {
 
     /**
      * Sets the time that work has to stop: a hold that is not renewed counts as lost so long before its deadline. It is
-     * at most a third of the duration. The default is a twentieth, and at most 250 ms.
+     * at most a third of the duration. The default is a twentieth, and at most 250 ms. With 1 s or more, a grant from
+     * the queue is always renewed before it is returned, so that it has its whole duration at once.
      */
     public LeaseBuilder stopBefore(Duration stopBefore) {
         this.stopBefore = stopBefore;

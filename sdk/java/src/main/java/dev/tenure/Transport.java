@@ -5,6 +5,8 @@ import java.net.URI;
 import java.net.http.HttpClient;
 import java.net.http.HttpRequest;
 import java.time.Duration;
+import java.util.ArrayList;
+import java.util.Collections;
 import java.util.List;
 import java.util.concurrent.Callable;
 import java.util.concurrent.Executor;
@@ -30,7 +32,9 @@ final class Transport {
     private final Callable<String> token;
 
     Transport(List<String> urls, SSLContext tls, Callable<String> token, long timeout) {
-        this.urls = urls;
+        this.urls = new ArrayList<>(urls);
+        // The clients of a replica that dies spread over the others.
+        Collections.shuffle(this.urls.subList(1, urls.size()));
         this.token = token;
         this.timeout = timeout;
         // HTTP/1.1 makes an attempt that times out take its dead connection with it.

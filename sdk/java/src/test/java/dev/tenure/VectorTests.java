@@ -43,6 +43,21 @@ final class VectorTests {
         }
     }
 
+    public static void grantsThatNeedNoClaimFirstAreThoseOfTheVectors() throws Exception {
+        for (Json each : cases("claims.json", "cases")) {
+            boolean acts = new Hold.Terms(nanos(each, "stop_before_us"), 0).mayActBeforeClaim(
+                    nanos(each, "duration_ms"), nanos(each, "valid_for_ms"), nanos(each, "elapsed_us"));
+            equal(each.text("name") + acts, each.text("name") + each.text("acts_with_one_clock"));
+        }
+    }
+
+    public static void requestIdsCountUpAndEndAtRandom() {
+        String[] one = Acquire.numberedId().split("/");
+        String[] next = Acquire.numberedId().split("/");
+        equal(List.of(one.length, one[0], one[1], one[3].equals(next[3])), List.of(4, "tenure.dev", next[1], false));
+        equal(Long.parseLong(next[2]) > Long.parseLong(one[2]), true);
+    }
+
     public static void timeIsThatOfTheVectors() throws Exception {
         for (Json each : cases("clocks.json", "cases")) {
             long[] clocks = {0, 1L << 60};
