@@ -20,7 +20,8 @@ use crate::{
     args::{Cli, Command, unanswered},
     base::fail::Failed,
     commands::{
-        access, apply, cluster, context, elect, exec, heartbeat, hold, kubeconfig, mcp, nodes, read, revoke, top,
+        access, apply, cluster, context, elect, exec, heartbeat, hold, kubeconfig, kubernetes, mcp, nodes, read,
+        revoke, top,
     },
     output::print::Printer,
     process::{
@@ -90,6 +91,9 @@ async fn run(cli: Cli, inherited: Inherited) -> Result<(), Failed> {
     let namespace = cli.namespace().to_owned();
     let Cli { global, command } = cli;
     let printer = Printer::new(global.output);
+    if let Command::Kubernetes(command) = command {
+        return kubernetes::run(printer, &global, command).await;
+    }
     let mut builder = Client::builder().endpoints(global.endpoints()).discover(global.discover);
     if let Some(tls) = global.tls().map_err(Failed::Usage)? {
         builder = builder.tls(tls);
@@ -143,6 +147,10 @@ async fn dispatch(
         Command::Whoami => access::whoami(client, printer).await,
         Command::Can(args) => access::can(client, printer, namespace, args).await,
         Command::Cluster(command) => cluster::run(client, printer, command).await,
-        Command::Context(_) | Command::Kubeconfig(_) | Command::Version | Command::Completions { .. } => Ok(()),
+        Command::Context(_)
+        | Command::Kubeconfig(_)
+        | Command::Kubernetes(_)
+        | Command::Version
+        | Command::Completions { .. } => Ok(()),
     }
 }

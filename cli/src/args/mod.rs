@@ -13,8 +13,8 @@ pub(crate) use crate::commands::cluster::args::Cluster;
 use crate::{
     base::hint::{self, Flags},
     commands::{
-        access, apply, context, elect, exec, global::Global, heartbeat, help, hold, kubeconfig, mcp, nodes, read,
-        revoke, top,
+        access, apply, context, elect, exec, global::Global, heartbeat, help, hold, kubeconfig, kubernetes, mcp, nodes,
+        read, revoke, top,
     },
 };
 
@@ -145,6 +145,9 @@ pub(crate) enum Command {
     /// Print a kubeconfig, with which kubectl and other Kubernetes clients use the leases of this cluster
     #[command(after_help = help::KUBECONFIG)]
     Kubeconfig(kubeconfig::KubeconfigArgs),
+    /// Let a Kubernetes cluster keep its Leases in Tenure
+    #[command(subcommand)]
+    Kubernetes(kubernetes::args::Kubernetes),
     /// Print the version, as --version does
     #[command(hide = true)]
     Version,

@@ -24,7 +24,7 @@ pub(crate) mod exec_code {
     pub(crate) const SIGNALLED: u8 = 128;
 }
 
-/// The exit code of `can`, `cluster health` and `cluster upgrade --check` if the answer is no.
+/// The exit code of `can`, `cluster health`, `cluster upgrade --check` and `kubernetes check` if the answer is no.
 pub(crate) const NO: u8 = 1;
 
 /// Returns the exit code that shells report for a process that a signal ended.

@@ -72,6 +72,25 @@ Examples:
   tenure kubeconfig > tenure.kubeconfig
   kubectl --kubeconfig tenure.kubeconfig get leases -A
 The file names the certificates of this command line by their paths, and has no secrets.";
+pub(crate) const KUBERNETES_CONNECT: &str = "\
+Examples:
+  tenure kubernetes connect --server tenure.example --ca ca.pem            Print the objects and all other steps
+  tenure kubernetes connect --server tenure.example --ca ca.pem --apply    Create the objects
+  tenure kubernetes connect --print policy                                 Print the rules for Tenure's policy
+  tenure kubernetes connect --print balancer --server 127.0.0.1 --replicas a,b,c    Print a section for HAProxy
+In a cluster that is running, stop the schedulers and controller managers before --apply.";
+pub(crate) const KUBERNETES_CHECK: &str = "\
+Example:
+  tenure kubernetes check --kubeconfig /etc/kubernetes/admin.conf --wait 1m
+It runs kubectl, and changes nothing: its writes are dry runs in the names of a scheduler, a node and others.
+
+Exit codes:
+  0    nothing is missing
+  1    something is missing
+  2    the command is wrong, or there is no kubectl";
+pub(crate) const KUBERNETES_DISCONNECT: &str = "\
+Stop the schedulers and controller managers first. The cluster then has no Leases until its kube-apiservers have
+started without --runtime-config=coordination.k8s.io/v1=false. The leases in Tenure stay.";
 pub(crate) const CAN: &str = "\
 Examples:
   tenure can acquire report-job                 Ask about one lease

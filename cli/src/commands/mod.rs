@@ -11,6 +11,7 @@ pub(crate) mod heartbeat;
 pub(crate) mod help;
 pub(crate) mod hold;
 pub(crate) mod kubeconfig;
+pub(crate) mod kubernetes;
 pub(crate) mod mcp;
 pub(crate) mod nodes;
 pub(crate) mod read;
