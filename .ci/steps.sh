@@ -28,6 +28,7 @@ sdk-java    | wait    | python3 javac                    | the SDK for Java
 web         | wait    | venv chromium nginx curl jq      | the HTTP API, the console in a browser, and a proxy
 compose     | wait    | python3 strip                    | the composed cluster, in Docker
 kube        | wait    | venv                             | kubectl and the libraries of Kubernetes
+kubernetes  | wait    | venv haproxy ip nft              | a real control plane and real kubelets keep their Leases in Tenure
 chaos       | wait    | venv ip nft javac node           | a few scenarios of faults, on hosts of their own
 operations  | wait    | git openssl promtool             | backups, recoveries, monitoring, and the upgrade from each release
 runbook     | wait    | strip                            | the commands of the runbook, in Docker
@@ -89,10 +90,10 @@ built() {
     timeout 3000 "$program" "${@:2}"
 }
 
-# from_conda_forge PACKAGE=VERSION installs a package, and puts its programs first on the PATH.
+# from_conda_forge PACKAGE=VERSION... installs packages, and puts their programs first on the PATH.
 from_conda_forge() {
     local prefix=$target/tools-${1/=/-}
-    [ -d "$prefix/bin" ] || micromamba create --yes --quiet --channel conda-forge --prefix "$prefix" "$1" >/dev/null || return
+    [ -d "$prefix/bin" ] || micromamba create --yes --quiet --channel conda-forge --prefix "$prefix" "$@" >/dev/null || return
     PATH=$prefix/bin:$PATH
 }
 
@@ -165,6 +166,11 @@ step_chaos() { built chaos; }
 step_operations() { built operations; }
 step_runbook() { timeout 1500 bash tests/docker/runbook-test.sh; }
 step_install() { timeout 1500 bash tests/docker/packages-test.sh; }
+
+step_kubernetes() {
+    from_conda_forge kubernetes-server=1.34.3 kubernetes-node=1.34.3 kubernetes-client=1.34.3 etcd=3.4.16
+    timeout --kill-after 10 900 tests/kubernetes/test.sh
+}
 
 step_simulation() {
     built smoke

@@ -1,0 +1,69 @@
+"""Real kubelets, which cannot change the machine.
+
+Each runs as nobody in a user namespace, so it may not write to control groups or to the settings of the kernel. Its
+/var/lib and /var/log are empty and its own, and the test's /run has no socket of the machine.
+"""
+
+import json
+import os
+import sys
+from pathlib import Path
+
+from calls import until
+from machine import ADDRESS, HOME, Process, run
+
+NOBODY = 65534
+SOCKET = HOME / "runtime.sock"
+CONFINED = (
+    *("setpriv", f"--reuid={NOBODY}", f"--regid={NOBODY}", "--clear-groups", "--no-new-privs"),
+    *("unshare", "--user", "--map-root-user", "--mount", "--cgroup"),
+    *("sh", "-ec", 'mount -t tmpfs lab /var/lib; mount -t tmpfs lab /var/log; exec "$@"', "sh"),
+)
+
+
+def start_runtime() -> Process:
+    process = Process("runtime", sys.executable, Path(__file__).with_name("runtime.py"), SOCKET)
+    until("the container runtime listens", SOCKET.exists)
+    os.chown(SOCKET, NOBODY, NOBODY)
+    return process
+
+
+def kubeconfig_of(node: str) -> Path:
+    return HOME / node / "kubelet.conf"
+
+
+def start_kubelet(node: str) -> Process:
+    folder = HOME / node
+    folder.mkdir()
+    user = ("--client-name", f"system:node:{node}", "--org", "system:nodes")
+    kubeconfig_of(node).write_text(run("kubeadm", "kubeconfig", "user", "--config", "kubeadm.yaml", *user))
+    config = {
+        "apiVersion": "kubelet.config.k8s.io/v1beta1",
+        "kind": "KubeletConfiguration",
+        # A kubelet renews four times in this time. The default is 40.
+        "nodeLeaseDurationSeconds": 12,
+        "nodeStatusUpdateFrequency": "4s",
+        # It writes its status this seldom, so only its lease keeps the node Ready.
+        "nodeStatusReportFrequency": "1h",
+        "containerRuntimeEndpoint": f"unix://{SOCKET}",
+        "volumePluginDir": f"{folder}/volume-plugins",
+        # The rest turns off what needs ports, privileges or room on the machine.
+        "featureGates": {"KubeletInUserNamespace": True},
+        "enableServer": False,
+        "healthzPort": 0,
+        "cgroupsPerQOS": False,
+        "enforceNodeAllocatable": [],
+        "makeIPTablesUtilChains": False,
+        "localStorageCapacityIsolation": False,
+        "failSwapOn": False,
+        "resolvConf": "",
+        "evictionHard": {"memory.available": "1Mi"},
+    }
+    (folder / "config.json").write_text(json.dumps(config))
+    run("chown", "-R", f"{NOBODY}:{NOBODY}", folder)
+    return Process(
+        node,
+        *(*CONFINED, "kubelet", f"--config={folder}/config.json", f"--kubeconfig={kubeconfig_of(node)}"),
+        *(f"--root-dir={folder}/root", f"--cert-dir={folder}/pki", f"--hostname-override={node}"),
+        f"--node-ip={ADDRESS}",
+    )
