@@ -137,7 +137,8 @@ mod tests {
             let granted = Outcome::Granted { lease: state("a", 1), must_renew: true, valid_for_ms, revision: 1 };
             let unclaimed = ended(ChangeKind::Acquired, 2, "b", 2, "a", EndReason::Unclaimed);
             let mut history = HistoryBuilder::default();
-            history.op(100, 600, "a", acquire("a"), granted).watch(0, 1, 0).event(at, 1, unclaimed);
+            history.op(100, 600, "a", acquire("a"), granted).watch(0, 1, 0);
+            history.event(600, 1, change(ChangeKind::Acquired, 1, "a", 1)).event(at, 1, unclaimed);
             history
         };
         ends_at(1600, 1500).passes("P3");
