@@ -1,11 +1,13 @@
 """Faults of the replica that the kube-apiserver uses. The leaders exit if they cannot renew for 10 s."""
 
+import errno
+import socket
 import time
 import uuid
 from collections.abc import Iterator
 from contextlib import contextmanager, suppress
 
-from calls import PATIENCE, Client, Unanswered, lease_path, until
+from calls import PATIENCE, Unanswered, lease_path, until
 from control_plane import ELECTED
 from lab import BALANCER, Lab
 from machine import ALL_REPLICAS, REPLICAS, run
@@ -83,8 +85,10 @@ def leaders_stay_when_a_replica_hangs_behind_the_balancer(lab: Lab) -> None:
             outage(lab, "a replica that hangs", node)
 
 
-def _assert_probes_and_stale_reads_work(cut_off: Client) -> None:
-    until("the replica knows that it is cut off", lambda: cut_off.send("GET", "/readyz").status != 200)
+def _assert_only_the_failover_port_is_closed(lab: Lab, node: int) -> None:
+    with socket.socket() as connection:
+        assert connection.connect_ex((REPLICAS[node], 7404)) == errno.ECONNREFUSED
+    cut_off = lab.tenure.client(node)
     assert cut_off.send("GET", "/healthz").status == 200
     assert "kube-scheduler" in cut_off.text(lease_path("kube-system") + "?resourceVersion=0")
 
@@ -103,5 +107,5 @@ def leaders_stay_when_a_replica_is_cut_off_without_a_balancer(lab: Lab) -> None:
             with lab.tenure.cut_off(node):
                 assert outage(lab, f"the cut of a {role}", node) <= MAX_COST
                 assert replica_in_use(lab) != node
-                _assert_probes_and_stale_reads_work(lab.tenure.client(node))
+                _assert_only_the_failover_port_is_closed(lab, node)
     _connect(lab, BALANCER)
