@@ -2,39 +2,86 @@
 
 use std::time::Duration;
 
-/// Parses a duration such as `15s`, `500ms`, `1m30s`, `1.5h` or `2d`, to the microsecond. A number other than 0 needs a
-/// unit, because seconds and milliseconds are easily confused.
+use crate::look_alike;
+
+/// The units with their microseconds and their spellings. Case does not matter.
+const UNITS: [(u64, &[&str]); 6] = [
+    (1_000, &["ms", "msec", "msecs", "millisecond", "milliseconds"]),
+    (1_000_000, &["s", "sec", "secs", "second", "seconds"]),
+    (60_000_000, &["m", "min", "mins", "minute", "minutes"]),
+    (3_600_000_000, &["h", "hr", "hrs", "hour", "hours"]),
+    (86_400_000_000, &["d", "day", "days"]),
+    (604_800_000_000, &["w", "week", "weeks"]),
+];
+/// The number of decimals that count. Further ones are less than a microsecond in every unit.
+const MAX_DECIMALS: usize = 18;
+/// The number of characters of a wrong text that an error quotes.
+const MAX_QUOTED_CHARS: usize = 60;
+
+/// Parses a duration such as `15s`, `500ms`, `1m30s`, `1.5h`, `2d` or `1 min 30 s`, to the microsecond. A number other
+/// than 0 needs a unit, because seconds and milliseconds are easily confused. `sdk-tests/durations.json` has the
+/// grammar.
 ///
 /// # Errors
-/// A sentence that says how to write a duration.
+/// A sentence that says what is wrong, and how to write a duration.
 pub fn parse(text: &str) -> Result<Duration, String> {
-    let wrong = || format!("{text:?} is not a duration such as 15s, 500ms, 1m30s, 2h or 1d");
-    let is_of_number = |c: char| c.is_ascii_digit() || c == '.';
-    let (mut rest, mut micros) = (text.trim(), 0.0_f64);
+    let quoted: String = text.chars().take(MAX_QUOTED_CHARS).collect();
+    let wrong = |cause: Option<String>| {
+        let cause = cause.or_else(|| Some(format!("it has {}", look_alike::first(text, |c| !c.is_whitespace())?)));
+        let cause = cause.map(|cause| format!(": {cause}")).unwrap_or_default();
+        format!("{quoted:?} is not a duration such as 15s, 500ms, 1m30s, 2h or 1d{cause}")
+    };
+    let (mut rest, mut micros) = (text.trim(), 0_u128);
     match rest {
-        "" => return Err(wrong()),
+        "" => return Err(wrong(None)),
         "0" => return Ok(Duration::ZERO),
-        _ if rest.chars().all(is_of_number) => return Err(format!("{text:?} has no unit: write {rest}s or {rest}ms")),
+        _ if rest.len() <= MAX_QUOTED_CHARS && rest.parse::<f64>().is_ok() && rest.chars().all(is_of_number) => {
+            return Err(format!("{quoted:?} has no unit: write {rest}s or {rest}ms"));
+        }
         _ => {}
     }
     while !rest.is_empty() {
-        let (number, after) = rest.split_at(rest.find(|c| !is_of_number(c)).ok_or_else(wrong)?);
-        let (unit, after) = after.split_at(after.find(|c: char| c.is_ascii_digit()).unwrap_or(after.len()));
-        let unit_micros = match unit.trim() {
-            "ms" => 1e3,
-            "s" => 1e6,
-            "m" => 60e6,
-            "h" => 3_600e6,
-            "d" => 86_400e6,
-            _ => return Err(wrong()),
-        };
-        micros += number.parse::<f64>().map_err(|_| wrong())? * unit_micros;
-        rest = after;
+        let (number, after) = split(rest, is_of_number);
+        let (unit, after) = split(after.trim_start(), |c| c.is_ascii_alphabetic());
+        micros = micros.saturating_add(term(number, unit).map_err(wrong)?);
+        rest = after.trim_start();
     }
-    // Rounding removes the binary error of fractions such as 0.1. A number that is too large saturates.
-    let micros = micros.round() as u128;
-    let seconds = u64::try_from(micros / 1_000_000).map_err(|_| wrong())?;
+    let seconds = u64::try_from(micros / 1_000_000).map_err(|_| wrong(Some("it is too long".to_owned())))?;
     Ok(Duration::from_secs(seconds) + Duration::from_micros((micros % 1_000_000) as u64))
+}
+
+fn is_of_number(c: char) -> bool {
+    c.is_ascii_digit() || matches!(c, '.' | ',')
+}
+
+/// Splits off the characters at the beginning that pass a test.
+fn split(text: &str, belongs: fn(char) -> bool) -> (&str, &str) {
+    text.split_at(text.find(|c| !belongs(c)).unwrap_or(text.len()))
+}
+
+/// Returns the microseconds of one number with its unit. An error has the cause, if there is one worth naming.
+fn term(number: &str, unit: &str) -> Result<u128, Option<String>> {
+    let (whole, decimals) = number.split_once(['.', ',']).unwrap_or((number, ""));
+    let has_comma = number.contains(',');
+    let lacks_digits =
+        if has_comma { whole.is_empty() || decimals.is_empty() } else { whole.is_empty() && decimals.is_empty() };
+    if lacks_digits || decimals.contains(['.', ',']) {
+        return Err(None);
+    }
+    if has_comma && decimals.len() == 3 {
+        return Err(Some("a comma before three digits may mark thousands or decimals; drop it, or use a point".into()));
+    }
+    if unit == "M" {
+        return Err(Some("M may mean minutes or months; write m for minutes".into()));
+    }
+    let is_it = |(_, names): &&(u64, &[&str])| names.iter().any(|name| name.eq_ignore_ascii_case(unit));
+    let unit = u128::from(UNITS.iter().find(is_it).ok_or(None)?.0);
+    let value = |digits: &str| {
+        digits.bytes().fold(0_u128, |value, digit| value.saturating_mul(10).saturating_add(u128::from(digit - b'0')))
+    };
+    let decimals = &decimals[..decimals.len().min(MAX_DECIMALS)];
+    let scale = decimals.bytes().fold(1_u128, |scale, _| scale * 10);
+    Ok(value(whole).saturating_mul(unit).saturating_add((value(decimals) * unit + scale / 2) / scale))
 }
 
 /// Returns a time span as kubectl shows ages: with two units at most, and only one once the second tells little.
@@ -66,33 +113,32 @@ mod tests {
     use super::*;
 
     #[test]
-    fn durations_are_read_as_people_write_them() {
-        for (text, micros) in [
-            ("15s", 15_000_000),
-            ("500ms", 500_000),
-            ("0.25ms", 250),
-            ("1m30s", 90_000_000),
-            ("1m 30s", 90_000_000),
-            (" 1 s ", 1_000_000),
-            ("1.5h", 5_400_000_000),
-            ("0.1s", 100_000),
-            (".5s", 500_000),
-            ("2d", 172_800_000_000),
-            ("0", 0),
-        ] {
-            assert_eq!(parse(text), Ok(Duration::from_micros(micros)), "{text}");
+    fn durations_are_read_as_the_shared_vectors_say() {
+        let file = concat!(env!("CARGO_MANIFEST_DIR"), "/../sdk-tests/durations.json");
+        let vectors: serde_json::Value = serde_json::from_str(&std::fs::read_to_string(file).unwrap()).unwrap();
+        let [taken, refused] = ["taken", "refused"].map(|key| vectors[key].as_array().unwrap());
+        assert!(taken.len() > 20 && refused.len() > 20);
+        for case in taken {
+            let micros = case["us"].as_u64().unwrap();
+            assert_eq!(parse(case["text"].as_str().unwrap()), Ok(Duration::from_micros(micros)), "{case}");
+        }
+        for case in refused {
+            let error = parse(case["text"].as_str().unwrap()).unwrap_err();
+            let says = match case["cause"].as_str().unwrap() {
+                "no_unit" => "has no unit",
+                "ambiguous" => " may m",
+                "too_long" => "too long",
+                _ => "such as 15s",
+            };
+            assert!(error.contains(says), "{case}: {error}");
         }
     }
 
     #[test]
     fn error_says_how_to_write_a_duration() {
         assert_eq!(parse("15"), Err("\"15\" has no unit: write 15s or 15ms".into()));
-        let huge = format!("{}s", "9".repeat(400));
-        for text in
-            ["", "s", "-1s", "1x", "1.2.3s", "1s ms", "1m30", "5 weeks", "99999999999999999999s", &huge, "1µs", "s15"]
-        {
-            assert!(parse(text).is_err_and(|error| error.contains("such as 15s")), "{text}");
-        }
+        assert!(parse("1\u{200b}5s").unwrap_err().ends_with("it has a zero-width space (U+200B)"));
+        assert!(parse(&"9".repeat(100_000)).unwrap_err().len() < 200);
     }
 
     #[test]

@@ -3,5 +3,7 @@
 pub mod duration;
 pub mod escape;
 pub mod file;
+pub mod look_alike;
+pub mod shell;
 #[cfg(feature = "yaml")]
 pub mod yaml;

@@ -89,7 +89,7 @@ mod tests {
         let ms = |text| DurationText::from_text(text).map(|span| span.0.as_millis());
         assert_eq!(ms("50ms"), Some(50));
         assert_eq!([ms("1 s"), ms("1m30s"), ms("2d")], [Some(1_000), Some(90_000), Some(172_800_000)]);
-        for wrong in ["", "50", "5 weeks", "9999999999999999s"] {
+        for wrong in ["", "50", "5 months", "9999999999999999s"] {
             assert_eq!(ms(wrong), None, "{wrong:?}");
         }
     }

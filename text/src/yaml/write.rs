@@ -58,7 +58,7 @@ fn text(text: &str) -> String {
         match c {
             '"' | '\\' => quoted.extend(['\\', c]),
             '\n' => quoted.push_str("\\n"),
-            // All of these characters are below U+10000, so four digits are enough.
+            c if is_hidden(c) && c > '\u{ffff}' => quoted.push_str(&format!("\\U{:08x}", u32::from(c))),
             c if is_hidden(c) || matches!(c, '\u{fffe}' | '\u{ffff}') => {
                 quoted.push_str(&format!("\\u{:04x}", u32::from(c)))
             }
@@ -104,7 +104,7 @@ mod tests {
             "\"q\" 'q' \\",
             "é😀",
             "\u{1b}[2K",
-            "\u{feff}\u{ffff}\u{7f}",
+            "\u{feff}\u{ffff}\u{7f}\u{e0041}",
         ];
         let all: Value =
             odd.split(' ').chain(spaced).map(|text| (text, serde_json::json!([text, {text: -2.5}]))).collect();
