@@ -32,10 +32,14 @@ export interface LeaseOptions {
   durationMs?: number;
   /**
    * The time that work has to stop: a hold that is not renewed counts as lost so long before its deadline. It is at
-   * most a third of the duration. The default is a twentieth, and at most 250. With 1000 or more, a grant from the
-   * queue is always renewed before it is returned. Set that if the work may block the event loop from its start.
+   * most a third of the duration. The default is a twentieth, and at most 250.
    */
   stopBeforeMs?: number;
+  /**
+   * Renews a grant from the queue before it is returned, which is the default. With false, a hand-over is one commit
+   * faster, but work that blocks the event loop from its start may lose the lease after 1 s.
+   */
+  claimFirst?: boolean;
   /** The data to publish with the grant, at most 4 KiB. A string is sent as UTF-8. */
   data?: string | Uint8Array;
   /** The labels of the lease, if this call creates it. */

@@ -31,6 +31,8 @@ export async function acquire(target, options) {
   if (!(terms.duration > 0 && terms.stopBefore >= 0 && terms.stopBefore <= durationMs / 3)) {
     throw misuse('durationMs must be positive, and stopBeforeMs between 0 and a third of it');
   }
+  // A program that blocks the event loop right after its acquire could not claim within the 2 s of a grant.
+  target.claimFirst = options.claimFirst ?? true;
   const body = { holder, labels: { ...labels }, duration: seconds(terms.duration), holderData: base64(data) };
   if (target.wait) body.waitFor = seconds(MAX_WAIT_MS);
   let hold = await request(target, { ...body, requestId: numberedId() }, terms, onQueued);
@@ -62,7 +64,7 @@ async function request(target, body, terms, onQueued) {
     if (answer.denied && !wait) throw new LeaseHeldError(leaseInfo(answer.denied.lease));
     if (answer.granted) {
       const { lease, validFor } = answer.granted;
-      hold = unclaimedHold(Number(lease.token), terms, millis(validFor), attemptSent, now());
+      if (!target.claimFirst) hold = unclaimedHold(Number(lease.token), terms, millis(validFor), attemptSent, now());
       hold ??= await claim(target, answer.granted, terms, sent);
     }
     return hold;

@@ -25,10 +25,10 @@ function connect(t, urls, options) {
 }
 
 /** Returns once a new waiter is the first in the queue. */
-async function enqueue(client, name, signal) {
+async function enqueue(client, name, options) {
   let granted;
   const position = await new Promise((onQueued, reject) => {
-    granted = client.acquire(name, { ...LONG, onQueued, signal });
+    granted = client.acquire(name, { ...LONG, onQueued, ...options });
     granted.then(reject, reject);
   });
   assert.equal(position, 1);
@@ -64,12 +64,22 @@ test('a list has all pages, and closing releases', async (t) => {
   assert.deepEqual(leases.map((lease) => lease.state), ['FREE', 'FREE', 'FREE']);
 });
 
-test('a grant from the queue is renewed soon', async (t) => {
+test('a waiter may block the event loop as soon as it has the lease', async (t) => {
+  const client = connect(t);
+  const first = await client.tryAcquire('busy', LONG);
+  const { granted } = await enqueue(client, 'busy');
+  const [lease] = await Promise.all([granted, first.release()]);
+  Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, 2500);
+  lease.check();
+  assert.equal((await client.get('busy')).state, 'HELD');
+});
+
+test('without claimFirst, a grant from the queue is returned at once and renewed soon', async (t) => {
   const client = connect(t);
   const first = await client.tryAcquire('claim', LONG);
-  const { granted } = await enqueue(client, 'claim');
-  await first.release();
-  const lease = await granted;
+  const { granted } = await enqueue(client, 'claim', { claimFirst: false });
+  const [[lease, left]] = await Promise.all([granted.then((lease) => [lease, lease.remainingMs()]), first.release()]);
+  assert.ok(left < 2000, 'The grant was not claimed yet.');
   assert.ok(lease.token > first.token);
   while ((await client.get('claim')).expiresInMs <= 2000) {
     assert.equal(lease.signal.aborted, false);
@@ -81,7 +91,7 @@ test('a grant from the queue is renewed soon', async (t) => {
 test('an aborted waiter leaves the queue', async (t) => {
   const [client, waiter, controller] = [connect(t), connect(t), new AbortController()];
   await client.tryAcquire('cancel', LONG);
-  const { granted } = await enqueue(waiter, 'cancel', controller.signal);
+  const { granted } = await enqueue(waiter, 'cancel', { signal: controller.signal });
   controller.abort();
   await assert.rejects(granted, { name: 'AbortError' });
   await waiter.close();
