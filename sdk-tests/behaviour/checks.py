@@ -1,0 +1,26 @@
+"""The ways in which a scene fails."""
+
+from __future__ import annotations
+
+import time
+from collections.abc import Callable
+
+POLL_INTERVAL = 0.1
+
+
+class Failure(Exception):
+    """Says what an SDK has done wrong."""
+
+
+def expect(condition: object, otherwise: str) -> None:
+    """Fails the scene unless the condition holds."""
+    if not condition:
+        raise Failure(otherwise)
+
+
+def eventually(condition: Callable[[], object], seconds: float, otherwise: str) -> None:
+    """Fails the scene unless the condition holds within so many seconds."""
+    deadline = time.monotonic() + seconds
+    while not condition():
+        expect(time.monotonic() < deadline, f"{otherwise} within {seconds:g} s")
+        time.sleep(POLL_INTERVAL)

@@ -1,0 +1,71 @@
+"""Plays the cases, and reports on them."""
+
+from __future__ import annotations
+
+import tempfile
+import time
+import traceback
+from collections.abc import Iterable
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import ExitStack
+from dataclasses import dataclass
+from pathlib import Path
+
+from .checks import Failure
+from .stage import Case, Stage
+from .world import World
+
+TRANSCRIPT_LINES = 12
+TRANSCRIPT_COLUMNS = 400
+
+
+@dataclass
+class Outcome:
+    """The result of one case with one SDK. `failure` is empty if it has passed."""
+
+    sdk: str
+    case: Case
+    failure: str
+
+
+def play_one(world: World, sdk: str, program: Path, case: Case, verbose: bool) -> Outcome:
+    """Plays a case, and prints what its drivers have said if it fails."""
+    began, failure = time.monotonic(), ""
+    with ExitStack() as stack:
+        stage = Stage(world, sdk, program, stack)
+        try:
+            case.play(stage, *case.arguments)
+        except Failure as error:
+            failure = str(error)
+        except Exception:  # noqa: BLE001 - A fault of one scene must not take the table of the others with it.
+            failure = traceback.format_exc()
+    if failure or verbose:
+        lines = [f"{sdk}, {case.scene}, {case}, {time.monotonic() - began:.1f} s: {failure or 'ok'}"]
+        for driver in stage.drivers:
+            said = driver.transcript()
+            said = said if verbose else [line[:TRANSCRIPT_COLUMNS] for line in said[-TRANSCRIPT_LINES:]]
+            lines += [f"    {line}" for line in said]
+        print("\n".join(lines) + "\n", flush=True)
+    return Outcome(sdk, case, failure)
+
+
+def play_all(programs: dict[str, Path], cases: Iterable[Case], jobs: int, verbose: bool) -> list[Outcome]:
+    """Starts the replicas, and plays each case with each driver."""
+    with ExitStack() as stack:
+        world = World(Path(stack.enter_context(tempfile.TemporaryDirectory(prefix="tenure-"))), stack)
+        pool = ThreadPoolExecutor(jobs)
+        stack.callback(pool.shutdown, cancel_futures=True)
+        runs = [pool.submit(play_one, world, *driver, case, verbose) for case in cases for driver in programs.items()]
+        return [run.result() for run in runs]
+
+
+def table(sdks: list[str], scenes: list[str], outcomes: list[Outcome]) -> str:
+    """Returns the table of scenes and SDKs. A cell without any outcome counts as failed."""
+
+    def cell(sdk: str, scene: str) -> str:
+        failures = [outcome.failure for outcome in outcomes if (outcome.sdk, outcome.case.scene) == (sdk, scene)]
+        return "ok" if failures and not any(failures) else "FAILED"
+
+    rows = [["scene", *sdks]] + [[scene, *(cell(sdk, scene) for sdk in sdks)] for scene in scenes]
+    width = max(len(row[0]) for row in rows)
+    return "\n".join("  ".join([row[0].ljust(width), *(text.ljust(6) for text in row[1:])]).rstrip() for row in rows)

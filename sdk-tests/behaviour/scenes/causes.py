@@ -1,0 +1,114 @@
+"""Mistakes in the address or the authority, which look like a cluster that is down unless the SDK tells them."""
+
+from __future__ import annotations
+
+import re
+import time
+from collections.abc import Callable
+from dataclasses import dataclass
+
+from ..checks import eventually, expect
+from ..stage import Stage, scene
+
+# An SDK needs about a second to tell a cause. The rest is for a busy machine.
+AT_ONCE = 10
+# An SDK that tells the cause only when the call is over is far too late.
+CALL_TIMEOUT_MS = 60_000
+# A candidate must outlast the mistake for so many seconds after its warning.
+GOES_ON = 1
+ELECTION_TIMEOUT = 30
+
+
+@dataclass
+class Mistake:
+    """A client that cannot work, the pattern of the cause, and the function that mends the mistake from outside."""
+
+    url: str
+    options: dict[str, str]
+    cause: str
+    mend: Callable[[], object]
+
+
+def other_authority(stage: Stage) -> Mistake:
+    world = stage.world
+    options = stage.credentials(world.secure)
+    stage.file(world.stranger.file.read_text(), replacing=options["ca"])
+    right = world.authority.file.read_text()
+    return Mistake(stage.direct(world.secure), options, "certificate", lambda: stage.file(right, options["ca"]))
+
+
+def nothing_listens(stage: Stage) -> Mistake:
+    relay = stage.relay()
+    return Mistake(stage.url(relay.host), {}, "refused", lambda: relay.open(stage.api(stage.world.plain)))
+
+
+def other_protocol(stage: Stage) -> Mistake:
+    relay = stage.relay().open(stage.other_api(stage.world.plain))
+    return Mistake(stage.url(relay.host), {}, r"\bport\b", lambda: relay.open(stage.api(stage.world.plain)))
+
+
+def tls_is_missing(stage: Stage) -> Mistake:
+    relay = stage.relay(stage.world.secure)
+    return Mistake(stage.url(relay.host), {}, r"https://|\bTLS\b", lambda: relay.open(stage.api(stage.world.plain)))
+
+
+def tls_is_not_spoken(stage: Stage) -> Mistake:
+    relay, secure = stage.relay(stage.world.plain), stage.world.secure
+    url = stage.url(stage.name(relay).host, tls=True)
+    return Mistake(url, stage.credentials(secure), r"http://|\bTLS\b", lambda: relay.open(stage.api(secure)))
+
+
+MISTAKES = {
+    make.__name__: make
+    for make in (other_authority, nothing_listens, other_protocol, tls_is_missing, tls_is_not_spoken)
+}
+
+
+@scene("wrong-scheme", ["tls_is_missing", "tls_is_not_spoken"])
+@scene("wrong-port", ["nothing_listens", "other_protocol"])
+@scene("wrong-ca", ["other_authority"])
+def acquire_is_told_at_once(stage: Stage, kind: str) -> None:
+    mistake = MISTAKES[kind](stage)
+    driver = stage.connected(mistake.url, timeout_ms=CALL_TIMEOUT_MS, **mistake.options)
+    driver.send("acquire", name=stage.lease_name())
+
+    def warns() -> bool:
+        return bool(re.search(mistake.cause, driver.warnings(), re.IGNORECASE))
+
+    eventually(lambda: warns() or driver.has_answered(), AT_ONCE, f"nothing says /{mistake.cause}/")
+    if not warns():
+        error = driver.answer().get("error", "")
+        expect(re.search(mistake.cause, error, re.IGNORECASE), f"the failure does not say /{mistake.cause}/: {error}")
+
+
+@scene("wrong-scheme", ["tls_is_missing", "tls_is_not_spoken"])
+@scene("wrong-port", ["nothing_listens", "other_protocol"])
+@scene("wrong-ca", ["other_authority"])
+def candidate_warns_and_goes_on(stage: Stage, kind: str) -> None:
+    mistake = MISTAKES[kind](stage)
+    driver = stage.connected(mistake.url, timeout_ms=CALL_TIMEOUT_MS, **mistake.options)
+    driver.send("campaign", name=stage.lease_name())
+    eventually(
+        lambda: re.search(mistake.cause, driver.warnings(), re.IGNORECASE) or driver.has_answered(),
+        AT_ONCE,
+        f"no warning says /{mistake.cause}/",
+    )
+    time.sleep(GOES_ON)
+    expect(not driver.has_answered(), "the campaign has ended")
+    mistake.mend()
+    expect(driver.answer(ELECTION_TIMEOUT)["ok"], "the campaign has failed after the mistake was mended")
+
+
+@scene("one-wrong-url")
+def other_url_serves_the_call(stage: Stage) -> None:
+    plain, secure, driver = stage.world.plain, stage.world.secure, stage.driver()
+    wrong_urls = [
+        (secure, stage.url(stage.name(stage.relay(secure), domain="other.test").host, tls=True)),
+        (secure, stage.url(stage.name(stage.relay(plain)).host, tls=True)),
+        (plain, stage.url(*stage.api(secure))),
+        (plain, stage.url(*stage.other_api(plain))),
+    ]
+    # The Rust SDK begins with a random endpoint.
+    for replica, wrong in wrong_urls * (5 if stage.speaks_grpc else 1):
+        driver.must("connect", urls=[wrong, stage.direct(replica)], timeout_ms=20_000, **stage.credentials(replica))
+        driver.must("acquire", name=stage.lease_name())

@@ -1,0 +1,182 @@
+"""Certificates, keys and tokens as they are on disk, and the secrets among them."""
+
+from __future__ import annotations
+
+import codecs
+from collections.abc import Callable, Iterator
+
+from ..authority import openssl
+from ..checks import expect
+from ..driver import Driver
+from ..stage import PATIENT_MS, Stage, scene
+
+# The timeout of calls that cannot succeed.
+SHORT_MS = 1500
+
+
+def expect_user(stage: Stage, driver: Driver, user: str, when: str) -> None:
+    """Fails unless the replica takes the next acquire as one of this user."""
+    name = stage.lease_name()
+    answer = driver.ask("acquire", name=name)
+    expect(answer["ok"], f"{when}, the acquire fails: {answer.get('error')}")
+    found = stage.world.secure.get(f"namespaces/default/leases/{name}/history")["holds"][0].get("principal")
+    expect(found == f"user:{user}", f"{when}, the caller is {found} and not user:{user}")
+
+
+def expect_taken(stage: Stage, driver: Driver, user: str, what: str, **options: str) -> None:
+    """Fails unless a new client with these options is known as this user."""
+    answer = driver.ask("connect", urls=[stage.direct(stage.world.secure)], timeout_ms=PATIENT_MS, **options)
+    expect(answer["ok"], f"with {what}, there is no client: {answer.get('error')}")
+    expect_user(stage, driver, user, f"with {what}")
+
+
+@scene("renewed-certificate")
+def next_connection_has_the_new_identity(stage: Stage) -> None:
+    secure = stage.world.secure
+    relay, files = stage.relay(secure), stage.credentials(secure)
+    driver = stage.connected(stage.url(stage.name(relay).host, tls=True), **files)
+    expect_user(stage, driver, "alice", "at first")
+    cert, key = stage.world.authority.pair("bob")
+    stage.file(cert, replacing=files["cert"])
+    relay.break_connections()
+    expect_user(stage, driver, "alice", "while only the certificate is replaced")
+    stage.file(key, replacing=files["key"])
+    relay.break_connections()
+    expect_user(stage, driver, "bob", "after both files were replaced")
+
+
+def key_forms(key_type: str, key: str) -> Iterator[tuple[str, str]]:
+    """Yields the forms in which tools write a key, with their names."""
+    yield "PKCS #8", key
+    if key_type != "ed25519":
+        traditional = openssl("pkey -traditional", key)
+        yield "PKCS #1" if key_type == "rsa" else "SEC 1", traditional
+        if key_type == "ec":
+            yield "SEC 1 after its parameters", openssl("ecparam -name prime256v1") + traditional
+
+
+@scene("key-formats")
+def every_form_of_a_key_is_taken(stage: Stage) -> None:
+    driver, ca = stage.driver(), str(stage.world.authority.file)
+    for key_type in "ec", "ec384", "rsa", "ed25519":
+        cert, original = stage.world.authority.pair(key_type)
+        for form, key in key_forms(key_type, original):
+            what = f"a key of the type {key_type} as {form}"
+            expect_taken(stage, driver, key_type, what, ca=ca, cert=stage.file(cert), key=stage.file(key))
+            for place, text in ("after", cert + key), ("before", key + cert):
+                both = stage.file(text)
+                expect_taken(stage, driver, key_type, f"{what} {place} its certificate", ca=ca, cert=both, key=both)
+
+
+@scene("key-formats")
+def key_with_a_password_is_refused_as_such(stage: Stage) -> None:
+    driver, secure = stage.driver(), stage.world.secure
+    for form in "", "-traditional":
+        key = openssl(f"pkey {form} -aes256 -passout pass:sesame", stage.world.authority.pair("alice")[1])
+        options = {**stage.credentials(secure), "key": stage.file(key)}
+        error = driver.first_error(stage.lease_name(), urls=[stage.direct(secure)], **options)
+        expect(error and "encrypted" in error.lower(), f"the failure does not say that the key is encrypted: {error}")
+
+
+def each_file_saved(stage: Stage, save: Callable[[str], bytes]) -> Iterator[tuple[str, str, dict[str, str]]]:
+    """Yields the name of an option, the user, and client options in which the file of that option is saved anew."""
+    world = stage.world
+    cert, key = world.authority.pair("alice")
+    for option, text in {"ca": world.authority.file.read_text(), "cert": cert, "key": key}.items():
+        yield option, "alice", {**stage.credentials(world.secure), option: stage.file(save(text))}
+    yield "token_file", "ci", {"ca": str(world.authority.file), "token_file": stage.file(save(world.token + "\n"))}
+
+
+EDITS: dict[str, Callable[[str], str]] = {
+    "a byte order mark": lambda text: "\ufeff" + text,
+    "CRLF": lambda text: text.replace("\n", "\r\n"),
+    "a byte order mark and CRLF": lambda text: "\ufeff" + text.replace("\n", "\r\n"),
+    "no last line break": str.rstrip,
+    # `openssl pkcs12` writes such lines. A token has no place for them.
+    "text around it": lambda text: f"Bag Attributes\n    name: Zoë\n{text}\nthe end\n" if "-----" in text else text,
+}
+
+
+@scene("saved-files")
+def ordinary_variant_is_taken(stage: Stage) -> None:
+    driver = stage.driver()
+    for how, edit in EDITS.items():
+        for option, user, options in each_file_saved(stage, lambda text, edit=edit: edit(text).encode()):
+            expect_taken(stage, driver, user, f"{how} in {option}", **options)
+
+
+@scene("saved-files")
+def utf_16_is_taken_or_named(stage: Stage) -> None:
+    driver, url = stage.driver(), stage.direct(stage.world.secure)
+    for option, _, options in each_file_saved(stage, lambda text: codecs.BOM_UTF16_LE + text.encode("utf-16-le")):
+        error = driver.first_error(stage.lease_name(), urls=[url], **options)
+        expect(error is None or "utf-16" in error.lower(), f"the failure for {option} does not say UTF-16: {error}")
+
+
+def expect_hidden(driver: Driver, *secrets: str) -> None:
+    """Fails if the driver has written one of the secrets."""
+    for secret in secrets:
+        expect(secret not in driver.output(), f"the secret {secret} is shown")
+
+
+@scene("no-secrets")
+def password_of_a_url_is_hidden(stage: Stage) -> None:
+    driver, host = stage.driver(), stage.relay().host
+    # People do not escape the characters of a password that end it, or the URL.
+    urls = [f"http://app:Sesame{character}Simsim@{host}:7700" for character in ("", "@", "/", "#", " ", ",")]
+    urls += [f"{scheme}app:SesameSimsim@{host}:7700" for scheme in ("", "https://", "htp://")]
+    urls += [f"http://app:SesameSimsim@{host}:port"]
+    for url in urls:
+        expect(driver.first_error(stage.lease_name(), urls=[url], timeout_ms=300), f"{url} has served a call")
+        expect_hidden(driver, "Sesame", "Simsim")
+    ca = str(stage.world.authority.file)
+    expect(driver.first_error(stage.lease_name(), urls=urls[:1], ca=ca, timeout_ms=300), "a closed port has served")
+    driver.close()
+    expect_hidden(driver, "Sesame", "Simsim")
+
+
+@scene("no-secrets")
+def password_in_a_variable_is_hidden(stage: Stage) -> None:
+    url = f"http://app:Sesame,Simsim@{stage.relay().host}:7700"
+    for variable in "TENURE_URLS", "TENURE_ENDPOINTS":
+        driver = stage.driver(**{variable: url})
+        error = driver.first_error(stage.lease_name(), timeout_ms=SHORT_MS)
+        expect(error or variable != stage.variable, "a closed port has served a call")
+        driver.close()
+        expect_hidden(driver, "Sesame", "Simsim")
+
+
+@scene("no-secrets")
+def token_is_hidden(stage: Stage) -> None:
+    world, driver = stage.world, stage.driver()
+    ca = str(world.authority.file)
+    expect_taken(stage, driver, "ci", "a token", ca=ca, token=world.token)
+    for token in "SesameSimsim", "Sesame\nSimsim", "Sesame\u20acSimsim":
+        for options in {"token": token}, {"token_file": stage.file(token)}:
+            urls = [stage.direct(world.secure)]
+            error = driver.first_error(stage.lease_name(), urls=urls, ca=ca, timeout_ms=SHORT_MS, **options)
+            expect(error, "a wrong token was accepted")
+    driver.close()
+    expect_hidden(driver, world.token, "Sesame", "Simsim")
+
+
+@scene("no-secrets")
+def private_key_is_hidden(stage: Stage) -> None:
+    secure, driver = stage.world.secure, stage.driver()
+    key = stage.world.authority.pair("alice")[1]
+    begin, *body, end = key.splitlines()
+    expect_taken(stage, driver, "alice", "a certificate", **stage.credentials(secure))
+    mistakes = [
+        {"key": key},
+        {"cert": stage.file(key)},
+        {"ca": stage.file(key)},
+        {"key": stage.file("\n".join([begin, body[0] + "!", body[1][:40], end]))},
+        {"key": stage.file("\n".join([begin, *body]))},
+        {"key": stage.file(key.replace("\n", "\\n"))},
+    ]
+    for mistake in mistakes:
+        options = {**stage.credentials(secure), **mistake}
+        driver.first_error(stage.lease_name(), urls=[stage.direct(secure)], timeout_ms=SHORT_MS, **options)
+    driver.close()
+    # The private number is at the end of the first line and the beginning of the second.
+    expect_hidden(driver, body[0][-16:], body[1][:16])

@@ -1,0 +1,39 @@
+"""The ways in which a hold ends early."""
+
+from __future__ import annotations
+
+from ..checks import eventually, expect
+from ..stage import HOLD, Stage, scene
+
+LONG_MS = 120_000
+RELEASE_TIMEOUT = 15
+
+
+@scene("reclaim")
+def same_holder_takes_the_lease_over(stage: Stage) -> None:
+    url, name = stage.direct(stage.world.plain), stage.lease_name()
+    first, second = stage.connected(url), stage.connected(url)
+    old = first.must("acquire", name=name, holder="web-1", duration_ms=HOLD * 1000)["token"]
+    second.must_fail("acquire", name=name, holder="web-1")
+    second.must_fail("acquire", name=name, holder="web-2", reclaim=True)
+    expect(first.must("held", name=name)["held"], "the lease was lost before it was reclaimed")
+    new = second.must("acquire", name=name, holder="web-1", reclaim=True, duration_ms=LONG_MS)["token"]
+    expect(new > old, f"the token {new} does not fence {old}")
+    eventually(lambda: not first.must("held", name=name)["held"], HOLD + 5, "the first process was not told")
+    first.ask("release", name=name)
+    lease = stage.world.plain.lease(name)
+    expect((lease["state"], lease.get("token")) == ("HELD", str(new)), "the first process has ended the new hold")
+    if not stage.speaks_grpc:
+        error = second.must_fail("campaign", name=stage.lease_name(), reclaim=True)
+        expect("reclaim" in error.lower(), f"the failure does not name reclaim: {error}")
+
+
+@scene("ended-context", ["release", "close", "release close"])
+def lease_is_released_all_the_same(stage: Stage, steps: str) -> None:
+    replica, name = stage.world.plain, stage.lease_name()
+    driver = stage.driver(**{stage.variable: stage.direct(replica)})
+    driver.must("cancelled", name=name, duration_ms=LONG_MS, steps=steps.split())
+    if "close" in steps:
+        driver.wait_for_exit()
+    expect(replica.lease(name), "the lease was never acquired")
+    eventually(lambda: replica.lease(name)["state"] == "FREE", RELEASE_TIMEOUT, "the lease was not released")

@@ -1,0 +1,65 @@
+"""Options and variables as people write them from memory."""
+
+from __future__ import annotations
+
+import re
+
+from ..checks import eventually, expect
+from ..stage import PATIENT_MS, Stage, scene
+
+# The compilers of the other languages refuse unknown options and values of a wrong type.
+DURATION_OPTION = {"python": "duration", "js": "durationMs"}
+# The default timeout of every SDK is longer.
+TIMEOUT_LIMIT = 9
+
+
+def expect_named(error: str, word: str) -> None:
+    """Fails unless an error has a word that begins like this."""
+    expect(re.search(rf"\b{word}", error, re.IGNORECASE), f"the failure does not name {word}: {error}")
+
+
+@scene("wrong-options")
+def wrong_option_is_refused_by_name(stage: Stage) -> None:
+    url, name = stage.direct(stage.world.plain), stage.lease_name()
+    driver = stage.connected(url)
+    for do in "acquire", "campaign":
+        expect_named(driver.must_fail(do, name=name, duration_ms=0.000015), "duration")
+        if option := DURATION_OPTION.get(stage.sdk):
+            expect_named(driver.must_fail(do, name=name, extra={"ttl": 60}), "ttl")
+            expect_named(driver.must_fail(do, name=name, extra={option: True}), "duration")
+    if stage.sdk in DURATION_OPTION:
+        expect_named(driver.must_fail("connect", extra={"address": url}), "address")
+    expect(not stage.world.plain.lease(name), "a call with a wrong option has made the lease")
+
+
+@scene("durations")
+def duration_has_the_type_of_the_language(stage: Stage) -> None:
+    replica = stage.world.plain
+    driver = stage.connected(stage.direct(replica), typed=True)
+    for do in "acquire", "campaign":
+        name = stage.lease_name()
+        driver.must(do, name=name, duration_ms=90_500, typed=True)
+        duration = replica.lease(name)["duration"]
+        expect(float(duration.removesuffix("s")) == 90.5, f"the lease of {do} lasts {duration}")
+    driver.must("connect", urls=[stage.url(stage.relay().freeze().host)], timeout_ms=1000, typed=True)
+    driver.send("acquire", name=stage.lease_name())
+    expect(not driver.answer(TIMEOUT_LIMIT)["ok"], "a frozen address has served a call")
+
+
+@scene("other-variable")
+def missing_variable_is_named(stage: Stage) -> None:
+    world, name = stage.world, stage.lease_name()
+    address = "{}:{}".format(*stage.other_api(world.plain))
+    other = {"TENURE_URLS": f"http://{address}"} if stage.speaks_grpc else {"TENURE_ENDPOINTS": address}
+    driver = stage.driver(**other)
+    driver.must("connect", timeout_ms=PATIENT_MS)
+    driver.must("acquire", name=name)
+    expect(world.dev.lease(name), "the lease is not at the replica of tenured dev")
+    eventually(lambda: stage.variable in driver.warnings(), 5, f"no warning names {stage.variable}")
+
+    driver = stage.driver(**other, **{stage.variable: stage.direct(world.plain)})
+    for options in {}, {"urls": [stage.direct(world.plain)]}:
+        driver.must("connect", timeout_ms=PATIENT_MS, **options)
+        driver.must("acquire", name=stage.lease_name())
+    driver.close()
+    expect(stage.variable not in driver.warnings(), "there is a warning although both variables are set")

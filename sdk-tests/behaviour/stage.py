@@ -1,0 +1,141 @@
+"""What one case of a scene has to itself, and the register of the scenes."""
+
+from __future__ import annotations
+
+import itertools
+import os
+import time
+from collections.abc import Callable
+from contextlib import ExitStack
+from dataclasses import dataclass
+from pathlib import Path
+from typing import Any
+
+from .checks import POLL_INTERVAL, expect
+from .driver import Driver
+from .names import Name
+from .relay import PORT, Address, Relay
+from .world import DOMAIN, Replica, World
+
+# The duration of the leases that must outlast a fault, in seconds.
+HOLD = 10
+# The timeout of calls that must succeed, which only a busy machine needs.
+PATIENT_MS = 30_000
+
+_numbers = itertools.count(1)
+
+
+class Stage:
+    """The drivers, relays, names and files of one case with one SDK. The stack ends them.
+
+    Names are made of numbers, so that no message has the word that a scene looks for by quoting one.
+    """
+
+    def __init__(self, world: World, sdk: str, program: Path, stack: ExitStack) -> None:
+        self.world, self.sdk = world, sdk
+        self.speaks_grpc = sdk == "rust"
+        self.variable = "TENURE_ENDPOINTS" if self.speaks_grpc else "TENURE_URLS"
+        self.drivers: list[Driver] = []
+        self._program, self._stack = program, stack
+
+    def driver(self, **env: str) -> Driver:
+        """Starts a driver with these variables."""
+        driver = Driver(self._program, env)
+        self._stack.callback(driver.close)
+        self.drivers.append(driver)
+        return driver
+
+    def connected(self, *urls: str, **options: object) -> Driver:
+        """Starts a driver, and makes its client."""
+        driver = self.driver()
+        driver.must("connect", **{"urls": urls, "timeout_ms": PATIENT_MS, **options})
+        return driver
+
+    def api(self, replica: Replica) -> Address:
+        """Returns the address at which a replica speaks the protocol of this SDK."""
+        return replica.address("client" if self.speaks_grpc else "kube")
+
+    def other_api(self, replica: Replica) -> Address:
+        """Returns the address at which a replica speaks the protocol of the other SDKs."""
+        return replica.address("kube" if self.speaks_grpc else "client")
+
+    def url(self, host: str, port: int = PORT, *, tls: bool = False) -> str:
+        """Returns an address as this SDK takes it. The default port is that of all relays."""
+        scheme = "" if self.speaks_grpc else "https://" if tls else "http://"
+        return f"{scheme}{host}:{port}"
+
+    def direct(self, replica: Replica) -> str:
+        """Returns the URL of a replica itself."""
+        return self.url(*self.api(replica), tls=replica.tls is not None)
+
+    def relay(self, replica: Replica | None = None) -> Relay:
+        """Returns a new address, which leads to a replica or refuses connections."""
+        # Resolvers sort by the prefix in common with 127.0.0.1. It is the same for all these, so their order stays.
+        number = next(_numbers)
+        relay = Relay(f"127.1.{number // 250}.{number % 250 + 1}")
+        self._stack.callback(relay.close)
+        return relay.open(self.api(replica)) if replica else relay
+
+    def name(self, *relays: Relay, label: str = "host", domain: str = DOMAIN) -> Name:
+        """Returns a new host name with the addresses of these relays."""
+        name = Name(f"{label}{next(_numbers)}.{domain}", [relay.host for relay in relays])
+        self.world.name_server.names[name.host] = name
+        return name
+
+    def lease_name(self) -> str:
+        """Returns a name that no lease has."""
+        return f"job-{next(_numbers)}"
+
+    def file(self, content: str | bytes, replacing: str | None = None) -> str:
+        """Writes a new file or replaces one at once, and returns its path."""
+        path = self.world.folder / f"file-{next(_numbers)}"
+        path.write_bytes(content.encode() if isinstance(content, str) else content)
+        if replacing:
+            os.replace(path, replacing)
+        return replacing or str(path)
+
+    def credentials(self, replica: Replica) -> dict[str, str]:
+        """Returns the client options that a replica needs. The files are copies, which the case may replace."""
+        if not replica.tls:
+            return {}
+        cert, key = self.world.authority.pair("alice")
+        return {"ca": self.file(self.world.authority.file.read_text()), "cert": self.file(cert), "key": self.file(key)}
+
+    def hold(self, driver: Driver) -> str:
+        """Acquires a new lease for `HOLD` seconds at a time, and returns its name."""
+        name = self.lease_name()
+        driver.must("acquire", name=name, duration_ms=HOLD * 1000)
+        return name
+
+    def expect_kept(self, driver: Driver, replica: Replica, name: str) -> None:
+        """Fails unless SDK and replica count a lease as held for longer than any earlier renewal lasts."""
+        began = time.monotonic()
+        while (elapsed := time.monotonic() - began) < HOLD + 1:
+            time.sleep(10 * POLL_INTERVAL)
+            expect(driver.must("held", name=name)["held"], f"the lease was lost {elapsed + 1:.0f} s after the fault")
+        expect(replica.lease(name).get("state") == "HELD", "the SDK believes in a lease that has run out")
+
+
+@dataclass(frozen=True)
+class Case:
+    """One run of the function of a scene. A cell of the table is green if all cases of its scene pass."""
+
+    scene: str
+    play: Callable[..., None]
+    arguments: tuple[object, ...]
+
+    def __str__(self) -> str:
+        return f"{self.play.__name__}({', '.join(map(str, self.arguments))})"
+
+
+CASES: list[Case] = []
+
+
+def scene(name: str, *choices: list[Any]) -> Callable[[Callable[..., None]], Callable[..., None]]:
+    """Adds a function to a scene. It gets a stage, and runs once for each combination of the choices."""
+
+    def register(play: Callable[..., None]) -> Callable[..., None]:
+        CASES.extend(Case(name, play, arguments) for arguments in itertools.product(*choices))
+        return play
+
+    return register

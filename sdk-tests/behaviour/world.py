@@ -1,0 +1,131 @@
+"""The replicas, the name server and the authorities that all scenes share. No scene changes them."""
+
+from __future__ import annotations
+
+import json
+import ssl
+import subprocess
+import urllib.error
+import urllib.request
+from contextlib import ExitStack
+from dataclasses import dataclass, field
+from pathlib import Path
+
+from cluster import BIN_DIR, PORTS, Cluster
+
+from .authority import CLUSTER, KEY_TYPES, Authority
+from .checks import eventually
+from .driver import Json
+from .names import NameServer
+
+# The certificate of the secure replica is for the names in this domain.
+DOMAIN = "tenure.test"
+START_TIMEOUT = 60
+DEV_PORT = 7400
+
+
+@dataclass
+class Replica:
+    """The ports of a replica, and the runner's own view of its leases, which goes through no SDK."""
+
+    host: str
+    first_port: int = DEV_PORT
+    tls: ssl.SSLContext | None = None
+    headers: dict[str, str] = field(default_factory=dict)
+
+    def address(self, port: str) -> tuple[str, int]:
+        """Returns the address of one of the `PORTS`."""
+        return self.host, self.first_port + PORTS.index(port)
+
+    def get(self, path: str) -> Json:
+        """Returns the answer of the HTTP API, which is empty if the thing does not exist."""
+        url = "{}://{}:{}/v1/{}".format("https" if self.tls else "http", *self.address("kube"), path)
+        handlers = urllib.request.ProxyHandler({}), urllib.request.HTTPSHandler(context=self.tls)
+        try:
+            request = urllib.request.Request(url, headers=self.headers)
+            with urllib.request.build_opener(*handlers).open(request, timeout=30) as response:
+                return dict(json.load(response))
+        except urllib.error.HTTPError as error:
+            if error.code == 404:
+                return {}
+            raise
+
+    def lease(self, name: str) -> Json:
+        """Returns a lease of the default namespace, which is empty if there is none."""
+        return dict(self.get(f"namespaces/default/leases/{name}").get("lease", {}))
+
+    def serves(self, identities: int) -> bool:
+        """Tells whether the cluster answers, and at least so many of its replicas advertise themselves."""
+        try:
+            path = "namespaces/tenure-system/leases?labelSelector=tenure.dev/identity=tenured"
+            return len(self.get(path).get("leases", [])) >= identities
+        except OSError:
+            return False
+
+
+class World:
+    """Everything outside the SDKs. The stack ends the replicas.
+
+    `plain` and `secure` advertise nothing, so that discovery cannot make up for a fault in the use of names.
+    `dev` has the first address of `tenured dev`, and `behind_nat` advertises that address in place of its own.
+    `discoverable` is one of three replicas that advertise themselves.
+    """
+
+    def __init__(self, folder: Path, stack: ExitStack) -> None:
+        self.folder, self._stack = folder, stack
+        self.name_server = NameServer(folder)
+        self.authority, self.stranger = Authority(folder / "ours"), Authority(folder / "theirs")
+        self.authority.sign_member(f"DNS:*.{DOMAIN},IP:127.0.0.3")
+        self.authority.sign_user("alice")
+        self.authority.sign_user("bob")
+        for key_type in KEY_TYPES:
+            self.authority.sign_user(key_type, key_type)
+
+        made = subprocess.run([BIN_DIR / "tenured", "token", "ci"], check=True, capture_output=True, text=True)
+        self.token = made.stdout.strip()
+        (folder / "tokens.toml").write_text(made.stderr[made.stderr.index("[[token]]") :])
+        security = {
+            "cluster": CLUSTER,
+            "ca": self.authority.file,
+            "cert": self.authority.folder / "member.pem",
+            "key": self.authority.folder / "member.key",
+            "client.tokens": folder / "tokens.toml",
+        }
+        tls = ssl.create_default_context(cafile=self.authority.file)
+
+        self.dev, self.plain, self.behind_nat = Replica("127.0.0.1"), Replica("127.0.0.2"), Replica("127.0.0.4")
+        self.secure = Replica("127.0.0.3", tls=tls, headers={"Authorization": f"Bearer {self.token}"})
+        quiet = "server_identity = false"
+        self._start(self.dev)
+        self._start(self.plain, quiet)
+        self._start(self.secure, quiet, *(f'security.{key} = "{value}"' for key, value in security.items()))
+        self._start(self.behind_nat, *(_setting("advertise", self.dev, port) for port in ("client", "kube")))
+        # With these slow elections, a busy machine does not replace the raft leader.
+        cluster = stack.enter_context(Cluster('raft.round_trip = "300ms"'))
+        self.discoverable = Replica(cluster.host, int(cluster.address(1, PORTS[0]).split(":")[1]))
+        self._wait_for(self.discoverable, identities=3)
+        self._wait_for(self.behind_nat, identities=1)
+        for replica in self.dev, self.plain, self.secure:
+            self._wait_for(replica, identities=0)
+
+    def _start(self, replica: Replica, *settings: str) -> None:
+        base = self.folder / replica.host
+        member = 'members = [{{ node_id = 1, peer = "{}:{}" }}]'.format(*replica.address("peer"))
+        lines = ["node_id = 1", f'data_dir = "{base}"', "bootstrap = true", member, *settings]
+        Path(f"{base}.toml").write_text("\n".join(lines + [_setting("listen", replica, port) for port in PORTS]))
+        with open(f"{base}.log", "wb") as log:
+            process = subprocess.Popen([BIN_DIR / "tenured", "serve", "--config", f"{base}.toml"], stderr=log)
+        self._stack.callback(process.wait)
+        self._stack.callback(process.kill)
+
+    def _wait_for(self, replica: Replica, identities: int) -> None:
+        try:
+            eventually(lambda: replica.serves(identities), START_TIMEOUT, f"{replica.host} does not serve")
+        except Exception:
+            for log in self.folder.glob(f"{replica.host}.log"):
+                print(log.read_text())
+            raise
+
+
+def _setting(section: str, replica: Replica, port: str) -> str:
+    return '{}.{} = "{}:{}"'.format(section, port, *replica.address(port))
