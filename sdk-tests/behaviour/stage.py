@@ -22,6 +22,8 @@ HOLD = 10
 # The timeout of calls that must succeed, which only a busy machine needs.
 PATIENT_MS = 30_000
 
+Play = Callable[..., None]
+
 _numbers = itertools.count(1)
 
 
@@ -121,20 +123,21 @@ class Case:
     """One run of the function of a scene. A cell of the table is green if all cases of its scene pass."""
 
     scene: str
-    play: Callable[..., None]
+    play: Play
     arguments: tuple[object, ...]
 
     def __str__(self) -> str:
-        return f"{self.play.__name__}({', '.join(map(str, self.arguments))})"
+        arguments = (str(getattr(argument, "__name__", argument)) for argument in self.arguments)
+        return f"{self.play.__name__}({', '.join(arguments)})"
 
 
 CASES: list[Case] = []
 
 
-def scene(name: str, *choices: list[Any]) -> Callable[[Callable[..., None]], Callable[..., None]]:
+def scene(name: str, *choices: list[Any]) -> Callable[[Play], Play]:
     """Adds a function to a scene. It gets a stage, and runs once for each combination of the choices."""
 
-    def register(play: Callable[..., None]) -> Callable[..., None]:
+    def register(play: Play) -> Play:
         CASES.extend(Case(name, play, arguments) for arguments in itertools.product(*choices))
         return play
 

@@ -78,6 +78,7 @@ class World:
         self.authority.sign_member(f"DNS:*.{DOMAIN},IP:127.0.0.3")
         self.authority.sign_user("alice")
         self.authority.sign_user("bob")
+        self.stranger.sign_user("alice")
         for key_type in KEY_TYPES:
             self.authority.sign_user(key_type, key_type)
 

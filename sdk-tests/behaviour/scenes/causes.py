@@ -7,8 +7,9 @@ import time
 from collections.abc import Callable
 from dataclasses import dataclass
 
+from ..authority import Authority
 from ..checks import eventually, expect
-from ..stage import Stage, scene
+from ..stage import Play, Stage, scene
 
 # An SDK needs about a second to tell a cause. The rest is for a busy machine.
 AT_ONCE = 10
@@ -37,6 +38,26 @@ def other_authority(stage: Stage) -> Mistake:
     return Mistake(stage.direct(world.secure), options, "certificate", lambda: stage.file(right, options["ca"]))
 
 
+def user_of_other_authority(stage: Stage) -> Mistake:
+    world = stage.world
+    options = stage.credentials(world.secure)
+
+    def install(authority: Authority) -> None:
+        for option, text in zip(("cert", "key"), authority.pair("alice"), strict=True):
+            stage.file(text, replacing=options[option])
+
+    install(world.stranger)
+    return Mistake(stage.direct(world.secure), options, "certificate", lambda: install(world.authority))
+
+
+def unknown_name(stage: Stage) -> Mistake:
+    name = stage.name(stage.relay(stage.world.plain))
+    names = stage.world.name_server.names
+    del names[name.host]
+    cause = r"\bname\b|lookup|look up|resolve|no such host|UnknownHost|ENOTFOUND"
+    return Mistake(stage.url(name.host), {}, cause, lambda: names.update({name.host: name}))
+
+
 def nothing_listens(stage: Stage) -> Mistake:
     relay = stage.relay()
     return Mistake(stage.url(relay.host), {}, "refused", lambda: relay.open(stage.api(stage.world.plain)))
@@ -58,17 +79,17 @@ def tls_is_not_spoken(stage: Stage) -> Mistake:
     return Mistake(url, stage.credentials(secure), r"http://|\bTLS\b", lambda: relay.open(stage.api(secure)))
 
 
-MISTAKES = {
-    make.__name__: make
-    for make in (other_authority, nothing_listens, other_protocol, tls_is_missing, tls_is_not_spoken)
-}
+def scenes_of_mistakes(play: Play) -> Play:
+    """Adds a function to the scenes of all mistakes."""
+    scene("wrong-ca", [other_authority, user_of_other_authority])(play)
+    scene("wrong-host", [unknown_name])(play)
+    scene("wrong-port", [nothing_listens, other_protocol])(play)
+    return scene("wrong-scheme", [tls_is_missing, tls_is_not_spoken])(play)
 
 
-@scene("wrong-scheme", ["tls_is_missing", "tls_is_not_spoken"])
-@scene("wrong-port", ["nothing_listens", "other_protocol"])
-@scene("wrong-ca", ["other_authority"])
-def acquire_is_told_at_once(stage: Stage, kind: str) -> None:
-    mistake = MISTAKES[kind](stage)
+@scenes_of_mistakes
+def acquire_is_told_at_once(stage: Stage, make: Callable[[Stage], Mistake]) -> None:
+    mistake = make(stage)
     driver = stage.connected(mistake.url, timeout_ms=CALL_TIMEOUT_MS, **mistake.options)
     driver.send("acquire", name=stage.lease_name())
 
@@ -81,11 +102,9 @@ def acquire_is_told_at_once(stage: Stage, kind: str) -> None:
         expect(re.search(mistake.cause, error, re.IGNORECASE), f"the failure does not say /{mistake.cause}/: {error}")
 
 
-@scene("wrong-scheme", ["tls_is_missing", "tls_is_not_spoken"])
-@scene("wrong-port", ["nothing_listens", "other_protocol"])
-@scene("wrong-ca", ["other_authority"])
-def candidate_warns_and_goes_on(stage: Stage, kind: str) -> None:
-    mistake = MISTAKES[kind](stage)
+@scenes_of_mistakes
+def candidate_warns_and_goes_on(stage: Stage, make: Callable[[Stage], Mistake]) -> None:
+    mistake = make(stage)
     driver = stage.connected(mistake.url, timeout_ms=CALL_TIMEOUT_MS, **mistake.options)
     driver.send("campaign", name=stage.lease_name())
     eventually(
