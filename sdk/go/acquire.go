@@ -33,6 +33,9 @@ type LeaseOptions struct {
 	Data []byte
 	// Labels are given to the lease if this call creates it.
 	Labels map[string]string
+	// Reclaim takes the lease at once from a holder of the same name, such as this program before a restart. That
+	// holder goes on until its next renewal, so only the fencing token protects a resource. Elections refuse it.
+	Reclaim bool
 	// OnQueued is told each new position in the queue, where 1 is next. It must not block.
 	OnQueued func(position int)
 }
@@ -66,9 +69,12 @@ func numberedID() string {
 
 func (c *Client) acquire(ctx context.Context, name string, options LeaseOptions, wait bool) (*Lease, error) {
 	options.Holder = cmp.Or(options.Holder, uniqueHolder())
+	if options.Duration != 0 && options.Duration < time.Millisecond {
+		return nil, errorf(Misuse, "Duration is %v, but must be 1ms or more, as 15*time.Second is", options.Duration)
+	}
 	options.Duration = cmp.Or(options.Duration, 15*time.Second).Truncate(time.Millisecond)
-	if options.Duration <= 0 || options.StopBefore < 0 || options.StopBefore > options.Duration/3 {
-		return nil, errorf(Misuse, "Duration must be positive, and StopBefore between 0 and a third of it")
+	if options.StopBefore < 0 || options.StopBefore > options.Duration/3 {
+		return nil, errorf(Misuse, "StopBefore is %v, but must be from 0 to a third of Duration", options.StopBefore)
 	}
 	if !c.beginTask() {
 		return nil, ErrClosed
@@ -88,7 +94,7 @@ func (c *Client) acquire(ctx context.Context, name string, options LeaseOptions,
 func (c *Client) request(ctx context.Context, name, id string, o LeaseOptions, wait bool) (lease *Lease, err error) {
 	sent, attemptSent, position, answer := now(), now(), 0, &message{}
 	body := object{"holder": o.Holder, "requestId": id, "duration": seconds(o.Duration).String()}
-	body["holderData"], body["labels"] = o.Data, o.Labels
+	body["holderData"], body["labels"], body["reclaim"] = o.Data, o.Labels, o.Reclaim
 	stream := &call{maxSilence: maxQueueSilence}
 	if wait {
 		body["waitFor"], stream.retryUntil = seconds(maxWait).String(), sent+maxWait

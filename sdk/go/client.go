@@ -24,7 +24,7 @@ type Client struct {
 	mutex sync.Mutex
 	open  context.Context
 	close context.CancelFunc
-	// tasks counts acquires, and the releases of requests that were given up.
+	// tasks counts acquires and releases.
 	tasks sync.WaitGroup
 }
 
@@ -37,19 +37,22 @@ func New(config Config) (*Client, error) {
 	prefix := "/v1/namespaces/" + url.PathEscape(cmp.Or(config.Namespace, "default"))
 	c := &Client{transport: t, keeper: &keeper{transport: t, holds: map[*hold]*Lease{}}, prefix: prefix}
 	c.open, c.close = context.WithCancel(context.Background())
+	if config.Discovery {
+		t.discovery = &discovery{transport: t, open: c.open, given: t.list()}
+	}
 	return c, nil
 }
 
 // Close ends all waits and watches, and releases all leases. Stop the work under them first. If a release fails, Close
 // returns its error, and the remaining leases run out by themselves.
 func (c *Client) Close() error {
-	defer c.transport.http.CloseIdleConnections()
+	defer c.transport.disconnect()
 	c.mutex.Lock()
 	c.close()
 	c.mutex.Unlock()
 	c.tasks.Wait()
 	for _, lease := range c.keeper.endAll() {
-		if err := lease.Release(context.Background()); err != nil {
+		if err := lease.release(context.Background(), 0); err != nil {
 			return err
 		}
 	}

@@ -39,13 +39,17 @@ func (c *Client) Election(name string, options LeaseOptions) *Election {
 }
 
 // Campaign waits until this candidate leads. Releasing the lease resigns. It goes on while no replica answers, and
-// fails only with [Refused], [Misuse], [ErrClosed] or the cause of ctx.
+// logs why. It fails only with [Refused], [Misuse], [ErrClosed] or the cause of ctx.
 func (e *Election) Campaign(ctx context.Context) (*Lease, error) {
+	if e.options.Reclaim {
+		return nil, errorf(Misuse, "an election cannot reclaim, because two candidates would lead: leave Reclaim out")
+	}
 	for {
 		lease, err := e.client.Acquire(ctx, e.name, e.options)
 		if !details(err).temporary() || ctx.Err() != nil {
 			return lease, err
 		}
+		e.client.transport.warnings.warn("a candidate cannot campaign, and goes on trying", err)
 		sleep(ctx, campaignRetryDelay)
 	}
 }
@@ -77,7 +81,8 @@ func (e *Election) resign(lease *Lease) {
 	}
 	ctx, cancel := context.WithTimeout(context.Background(), timeout)
 	defer cancel()
-	_ = lease.Release(ctx)
+	lease.end()
+	_ = lease.release(ctx, 0)
 }
 
 // Observe yields the present elected leader, and then each change of it or of its data. An error ends the sequence.

@@ -4,6 +4,7 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"net/http"
 	"time"
 )
 
@@ -117,7 +118,9 @@ func parseError(httpStatus int, body []byte) *Error {
 		}
 		retryAfter = max(retryAfter, time.Duration(detail.RetryDelay))
 	}
-	if err != nil || reason == "" {
+	if reason == "" && (httpStatus == http.StatusNotFound || httpStatus == http.StatusMethodNotAllowed) {
+		return errorf(OutcomeUnknown, "%w (HTTP status %d)", &mismatch{wrongPort, nil}, httpStatus)
+	} else if err != nil || reason == "" {
 		return errorf(OutcomeUnknown, "the answer with HTTP status %d is not from a replica", httpStatus)
 	}
 	return replicaError(answer.Error.Status, reason, answer.Error.Message, retryAfter)

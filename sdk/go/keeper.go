@@ -96,7 +96,7 @@ func (k *keeper) tick() {
 func (k *keeper) renew(batch []*hold, items []object, timeout time.Duration) {
 	var results []renewResult
 	sent := now()
-	_, failure := k.transport.attempt(context.Background(), renewCall(items, &results), timeout)
+	_, failure := k.transport.attempt(context.Background(), k.transport.list()[0], renewCall(items, &results), timeout)
 	k.mutex.Lock()
 	defer k.mutex.Unlock()
 	// Clients that have lost the same replica come back at different times.

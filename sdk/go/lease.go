@@ -3,8 +3,12 @@ package tenure
 import (
 	"context"
 	"encoding/base64"
+	"errors"
 	"time"
 )
+
+// releaseGrace is the time for which a release goes on after the end of its context.
+const releaseGrace = 3 * time.Second
 
 // Lease is a hold of this process. It is renewed in the background until it is released or lost.
 type Lease struct {
@@ -73,11 +77,54 @@ func (l *Lease) Publish(ctx context.Context, data []byte) error {
 
 // Release ends the hold here, and then tells the cluster, which grants the lease to the next waiter. A repeat is
 // harmless. After an error the lease runs out by itself.
+//
+// The end of ctx does not prevent the release. If ctx has ended before, as that of a deferred call often has, Release
+// takes up to 3 s. If it ends during the call, the release goes on for that time in the background, and
+// [Client.Close] waits for it.
 func (l *Lease) Release(ctx context.Context) error {
+	l.end()
+	detached, cancel := context.WithCancelCause(context.WithoutCancel(ctx))
+	stop := context.AfterFunc(ctx, func() {
+		sleep(detached, releaseGrace)
+		cancel(context.Cause(ctx))
+	})
+	ended, perReplica := ctx.Err() != nil, time.Duration(0)
+	if ended {
+		perReplica = releaseGrace / 3
+	}
+	counted, result := l.client.beginTask(), make(chan error, 1)
+	go func() {
+		result <- l.release(detached, perReplica)
+		stop()
+		cancel(nil)
+		if counted {
+			l.client.tasks.Done()
+		}
+	}()
+	select {
+	case err := <-result:
+		return err
+	case <-ctx.Done():
+	}
+	// A context that depends on the hold ends because of this very call.
+	if ended || errors.As(context.Cause(ctx), new(*LostError)) {
+		return <-result
+	}
+	return context.Cause(ctx)
+}
+
+func (l *Lease) end() {
 	l.Remaining()
 	l.hold.end("RELEASED")
-	_, err := l.client.transport.unary(ctx, l.client.path(l.name)+"/release", object{"token": l.token})
-	return err
+}
+
+// release tells the cluster that the hold has ended. A perReplica of 0 gives each replica the usual time.
+func (l *Lease) release(ctx context.Context, perReplica time.Duration) error {
+	return l.client.transport.run(ctx, &call{
+		request:        func() (string, object) { return l.client.path(l.name) + "/release", object{"token": l.token} },
+		read:           func(*message) (bool, *Error) { return true, nil },
+		attemptTimeout: perReplica,
+	})
 }
 
 // whileHeld returns a context that also ends with the hold.

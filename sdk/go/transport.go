@@ -10,6 +10,8 @@ import (
 	"math/rand/v2"
 	"net/http"
 	"net/http/httptrace"
+	"slices"
+	"sync"
 	"sync/atomic"
 	"time"
 )
@@ -24,15 +26,56 @@ const (
 	streamSpread = 250 * time.Millisecond
 )
 
+const unreachable = "no replica can be reached"
+
 var errSilent = errors.New("the replica did not answer in time")
 
 // transport sends calls to one replica until that fails, and then to the next.
 type transport struct {
-	urls    []string
-	current atomic.Int64
-	http    *http.Transport
-	token   func() (string, error)
-	timeout time.Duration
+	files    tlsFiles
+	token    func() (string, error)
+	timeout  time.Duration
+	warnings warnings
+	// discovery is nil unless it is switched on.
+	discovery *discovery
+	// served is set once a replica has answered, which proves the settings right.
+	served atomic.Bool
+	// lookups begins the first lookups of all names together, so that their times do not add up.
+	lookups sync.Once
+
+	mutex sync.Mutex
+	// endpoints begins with the one in use. One that fails goes to the end.
+	endpoints []*endpoint
+}
+
+func (t *transport) list() []*endpoint {
+	t.mutex.Lock()
+	defer t.mutex.Unlock()
+	return slices.Clone(t.endpoints)
+}
+
+func (t *transport) add(e *endpoint) {
+	t.mutex.Lock()
+	defer t.mutex.Unlock()
+	t.endpoints = append(t.endpoints, e)
+}
+
+func (t *transport) forget(gone func(*endpoint) bool) {
+	t.mutex.Lock()
+	defer t.mutex.Unlock()
+	t.endpoints = slices.DeleteFunc(t.endpoints, gone)
+}
+
+func (t *transport) avoid(e *endpoint) {
+	t.mutex.Lock()
+	defer t.mutex.Unlock()
+	moveToEnd(t.endpoints, e)
+}
+
+func (t *transport) disconnect() {
+	for _, e := range t.list() {
+		e.http.CloseIdleConnections()
+	}
 }
 
 // call is a request that is harmless to repeat.
@@ -57,18 +100,25 @@ func (t *transport) unary(ctx context.Context, path string, body object) (answer
 	return answer, err
 }
 
-// run repeats a call until it ends, is refused, or has had no answer for the timeout of the client.
+// run repeats a call until it ends, is refused, or has had no answer for the timeout of the client. It gives up
+// at once if the settings have never worked, and every address has shown that they are wrong.
 func (t *transport) run(ctx context.Context, c *call) error {
-	deadline := now() + t.timeout
+	deadline, trouble := now()+t.timeout, outage{}
 	for failures := 0; ctx.Err() == nil; failures++ {
+		endpoints := t.list()
 		// Each round through the replicas allows more time, so that a slow cluster is still of use.
-		timeout := cmp.Or(c.attemptTimeout, min(attemptTimeout, t.timeout/3)) * time.Duration(1+failures/len(t.urls))
-		heard, failure := t.attempt(ctx, c, max(min(timeout, attemptTimeout, deadline-now()), time.Millisecond))
+		timeout := cmp.Or(c.attemptTimeout, min(attemptTimeout, t.timeout/3)) * time.Duration(1+failures/len(endpoints))
+		timeout = max(min(timeout, attemptTimeout, deadline-now()), time.Millisecond)
+		heard, failure := t.attempt(ctx, endpoints[0], c, timeout)
 		if failure == nil {
 			return nil
 		}
 		c.inDoubt = c.inDoubt || heard || failure.Kind == OutcomeUnknown
 		if ctx.Err() != nil {
+			// Programs compare the error with that of their context, so only the log can tell the cause.
+			if !heard && trouble.telling != nil && ctx.Err() == context.DeadlineExceeded {
+				t.warnings.warn(unreachable, trouble.telling)
+			}
 			break
 		}
 		// WAIT_MOVED means that a late attempt of this very call has taken the place in the queue.
@@ -76,19 +126,26 @@ func (t *transport) run(ctx context.Context, c *call) error {
 			return failure
 		}
 		if heard {
-			deadline, failures = max(now()+t.timeout, c.retryUntil), 0
+			deadline, failures, trouble = max(now()+t.timeout, c.retryUntil), 0, outage{}
+		} else {
+			trouble.add(endpoints[0], failure)
+			failure = trouble.telling
 		}
 		backoff := 10 * time.Millisecond << min(failures, 5)
 		delay := max(failure.RetryAfter, backoff) + rand.N(backoff)
 		if heard {
 			delay += rand.N(1 + min(streamSpread, t.timeout/10))
 		}
-		if now()+delay >= deadline {
-			failure.Kind = NotApplied
+		if now()+delay >= deadline || !t.served.Load() && covers(trouble.mismatches, endpoints) {
+			final := *failure
+			final.Kind = NotApplied
 			if _, body := c.request(); body != nil && c.inDoubt {
-				failure.Kind = OutcomeUnknown
+				final.Kind = OutcomeUnknown
 			}
-			return failure
+			return &final
+		}
+		if covers(trouble.failures, endpoints) {
+			t.warnings.warn(unreachable, failure)
 		}
 		sleep(ctx, delay)
 	}
@@ -96,32 +153,56 @@ func (t *transport) run(ctx context.Context, c *call) error {
 }
 
 // attempt sends a call to one replica, and tells whether any message came before the failure.
-func (t *transport) attempt(ctx context.Context, c *call, timeout time.Duration) (heard bool, failure *Error) {
-	index := t.current.Load()
-	if heard, failure = t.exchange(ctx, t.urls[index], c, timeout); failure == nil {
+func (t *transport) attempt(ctx context.Context, e *endpoint, c *call, timeout time.Duration) (bool, *Error) {
+	t.lookups.Do(func() {
+		for _, each := range t.list() {
+			each.addresses.refresh()
+		}
+	})
+	var used route
+	heard, failure := t.exchange(ctx, e, &used, c, timeout)
+	if failure == nil {
 		return heard, nil
 	}
-	failure.Message = t.urls[index] + ": " + failure.Message
+	failure.Message = e.url + ": " + failure.Message
 	// A caller whose deadlines are shorter than an attempt must get away from a frozen replica, too.
-	if failure.temporary() && (ctx.Err() == nil || !heard) {
-		t.current.CompareAndSwap(index, (index+1)%int64(len(t.urls)))
+	if ctx.Err() == nil || !heard {
+		e.failed(&used, failure)
+		if failure.temporary() {
+			t.avoid(e)
+		}
+		if failure.temporary() && t.discovery != nil {
+			t.discovery.hurry()
+		}
 	}
 	return heard, failure
 }
 
-func (t *transport) exchange(ctx context.Context, url string, c *call, timeout time.Duration) (bool, *Error) {
+func (t *transport) answered(e *endpoint) {
+	t.served.Store(true)
+	if t.discovery != nil {
+		t.discovery.answered(e)
+	}
+}
+
+func (t *transport) exchange(
+	ctx context.Context, e *endpoint, used *route, c *call, timeout time.Duration,
+) (bool, *Error) {
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
 	timer := time.AfterFunc(timeout, func() { cancel(errSilent) })
 	defer timer.Stop()
-	response, failure := t.send(ctx, url, c, timeout)
+	response, failure := t.send(ctx, e, used, c, timeout)
 	if failure != nil {
 		return false, failure
 	}
 	defer response.Body.Close()
 	if response.StatusCode != http.StatusOK {
 		body, _ := io.ReadAll(io.LimitReader(response.Body, maxErrorBytes))
-		return false, parseError(response.StatusCode, body)
+		if failure = parseError(response.StatusCode, body); failure.Reason != "" && !failure.temporary() {
+			t.answered(e)
+		}
+		return false, failure
 	}
 	decoder := json.NewDecoder(response.Body)
 	for heard := false; ; heard = true {
@@ -133,6 +214,7 @@ func (t *transport) exchange(ctx context.Context, url string, c *call, timeout t
 			return heard, parseError(response.StatusCode, []byte(`{"error":`+string(answer.Error)+`}`))
 		}
 		timer.Stop()
+		t.answered(e)
 		if last, failure := c.read(&answer); last || failure != nil {
 			timer.Reset(drainTimeout)
 			_, _ = io.Copy(io.Discard, response.Body)
@@ -142,7 +224,9 @@ func (t *transport) exchange(ctx context.Context, url string, c *call, timeout t
 	}
 }
 
-func (t *transport) send(ctx context.Context, url string, c *call, timeout time.Duration) (*http.Response, *Error) {
+func (t *transport) send(
+	ctx context.Context, e *endpoint, used *route, c *call, timeout time.Duration,
+) (*http.Response, *Error) {
 	path, body := c.request()
 	method, content := http.MethodGet, []byte(nil)
 	if body != nil {
@@ -150,9 +234,12 @@ func (t *transport) send(ctx context.Context, url string, c *call, timeout time.
 		content, _ = json.Marshal(body) // Strings, integers and bytes always have a JSON form.
 	}
 	var connected atomic.Bool
-	trace := &httptrace.ClientTrace{GotConn: func(httptrace.GotConnInfo) { connected.Store(true) }}
-	ctx = httptrace.WithClientTrace(ctx, trace)
-	request, err := http.NewRequestWithContext(ctx, method, url+path, bytes.NewReader(content))
+	trace := &httptrace.ClientTrace{GotConn: func(got httptrace.GotConnInfo) {
+		connected.Store(true)
+		used.use(got.Conn)
+	}}
+	ctx = httptrace.WithClientTrace(context.WithValue(ctx, routeKey{}, used), trace)
+	request, err := http.NewRequestWithContext(ctx, method, e.url+path, bytes.NewReader(content))
 	if err != nil {
 		return nil, errorf(Misuse, "%w", err)
 	}
@@ -161,17 +248,30 @@ func (t *transport) send(ctx context.Context, url string, c *call, timeout time.
 	if t.token != nil {
 		token, err := t.token()
 		if err != nil {
-			return nil, errorf(NotApplied, "the bearer token cannot be read: %w", err)
+			return nil, errorf(NotApplied, "%w", err)
 		}
-		request.Header.Set("Authorization", "Bearer "+token)
+		header, failure := bearer(token)
+		if failure != nil {
+			return nil, failure
+		}
+		request.Header.Set("Authorization", header)
+	} else if e.user != nil && t.files.cert == "" {
+		password, _ := e.user.Password()
+		request.SetBasicAuth(e.user.Username(), password)
 	}
-	response, err := t.http.RoundTrip(request)
-	if err != nil && connected.Load() {
+	response, err := e.http.RoundTrip(request)
+	var wrong *mismatch
+	switch {
+	case err == nil:
+		return response, nil
+	case errors.As(err, &wrong):
+		return nil, errorf(NotApplied, "%w", wrong)
+	case connected.Load():
 		return nil, errorf(OutcomeUnknown, "%w", err)
-	} else if err != nil {
-		return nil, errorf(NotApplied, "%w", err)
+	case errors.Is(err, errSilent):
+		err = e.silence()
 	}
-	return response, nil
+	return nil, errorf(NotApplied, "%w", err)
 }
 
 func sleep(ctx context.Context, delay time.Duration) {

@@ -1,7 +1,6 @@
 package tenure
 
 import (
-	"crypto/tls"
 	"encoding/hex"
 	"encoding/json"
 	"os"
@@ -69,17 +68,6 @@ func TestRequestIdsCountUpAndEndAtRandom(t *testing.T) {
 	one, next := strings.Split(numberedID(), "/"), strings.Split(numberedID(), "/")
 	equal(t, []any{len(one), one[0], one[1], one[3] == next[3]}, []any{4, "tenure.dev", next[1], false})
 	equal(t, must(strconv.Atoi(next[2])) > must(strconv.Atoi(one[2])), true)
-}
-
-func TestSessionsFromBeforeANewCertificateAreNotResumed(t *testing.T) {
-	cert := t.TempDir() + "/cert.pem"
-	check(os.WriteFile(cert, nil, 0o600))
-	cache := sessions{tls.NewLRUClientSessionCache(0), cert}
-	cache.Put("replica", &tls.ClientSessionState{})
-	_, before := cache.Get("replica")
-	check(os.Chtimes(cert, time.Time{}, time.Unix(1, 0)))
-	_, after := cache.Get("replica")
-	equal(t, []bool{before, after}, []bool{true, false})
 }
 
 func TestKindsOfErrorsAreThoseOfTheVectors(t *testing.T) {

@@ -55,7 +55,8 @@ func (s *seconds) UnmarshalText(text []byte) error {
 type message struct {
 	Error  json.RawMessage
 	Header *struct {
-		Revision uint64 `json:",string"`
+		Revision  uint64 `json:",string"`
+		ClusterID string
 	}
 	Granted, Queued, Denied, Ended *struct {
 		Lease     wireLease

@@ -1,0 +1,117 @@
+package tenure
+
+import (
+	"context"
+	"fmt"
+	"net"
+	"net/netip"
+	"slices"
+	"sync"
+	"time"
+)
+
+const (
+	// lookupTimeout allows for a resolver that waits 5 s for each of several name servers.
+	lookupTimeout = 30 * time.Second
+	// lookupPatience is the time for which a connection waits for a lookup if earlier addresses are known.
+	lookupPatience = 100 * time.Millisecond
+	// minLookupInterval keeps a client that finds no replica from flooding the name server.
+	minLookupInterval = 250 * time.Millisecond
+)
+
+// addresses has the last good addresses of a host, the most promising first. One lookup at a time renews them, and no
+// attempt that gives up cancels it, so that a slow name server is still of use.
+type addresses struct {
+	host string
+
+	mutex sync.Mutex
+	known []netip.Addr
+	// failure is the error of the last lookup.
+	failure error
+	// begun is the time at which the newest lookup began, and done is closed at its end.
+	begun time.Duration
+	done  chan struct{}
+}
+
+// refresh begins a lookup unless there is a recent one. It returns the signal of its end, and its age.
+func (a *addresses) refresh() (<-chan struct{}, time.Duration) {
+	a.mutex.Lock()
+	defer a.mutex.Unlock()
+	if a.done == nil || isClosed(a.done) && now()-a.begun >= minLookupInterval {
+		a.begun, a.done = now(), make(chan struct{})
+		go a.lookUp(a.done)
+	}
+	return a.done, now() - a.begun
+}
+
+func (a *addresses) lookUp(done chan<- struct{}) {
+	ctx, cancel := context.WithTimeout(context.Background(), lookupTimeout)
+	defer cancel()
+	answer, err := net.DefaultResolver.LookupIPAddr(ctx, a.host)
+	var found []netip.Addr
+	for _, each := range answer {
+		address, _ := netip.AddrFromSlice(each.IP)
+		found = append(found, address.Unmap().WithZone(each.Zone))
+	}
+	a.mutex.Lock()
+	defer a.mutex.Unlock()
+	defer close(done)
+	if a.failure = err; len(found) > 0 {
+		// The known addresses keep their order, which tells which of them have failed. New ones come before them.
+		slices.SortStableFunc(found, func(x, y netip.Addr) int {
+			return slices.Index(a.known, x) - slices.Index(a.known, y)
+		})
+		a.known = slices.Compact(found)
+	}
+}
+
+// get returns the addresses for a new connection.
+func (a *addresses) get(ctx context.Context) ([]netip.Addr, error) {
+	done, age := a.refresh()
+	if a.count() > 0 {
+		var cancel context.CancelFunc
+		ctx, cancel = context.WithTimeout(ctx, lookupPatience-age)
+		defer cancel()
+	}
+	select {
+	case <-done:
+	case <-ctx.Done():
+	}
+	a.mutex.Lock()
+	defer a.mutex.Unlock()
+	if len(a.known) > 0 {
+		return slices.Clone(a.known), nil
+	} else if a.failure != nil {
+		return nil, a.failure
+	}
+	return nil, fmt.Errorf("the name server has not answered for %s yet", a.host)
+}
+
+func (a *addresses) count() int {
+	a.mutex.Lock()
+	defer a.mutex.Unlock()
+	return len(a.known)
+}
+
+// avoid prefers all other addresses to this one.
+func (a *addresses) avoid(address netip.Addr) {
+	a.mutex.Lock()
+	defer a.mutex.Unlock()
+	moveToEnd(a.known, address)
+}
+
+func moveToEnd[T comparable](list []T, item T) {
+	if at := slices.Index(list, item); at >= 0 {
+		copy(list[at:], list[at+1:])
+		list[len(list)-1] = item
+	}
+}
+
+func isClosed(signal <-chan struct{}) bool {
+	select {
+	case <-signal:
+		return true
+	default:
+		return false
+	}
+}

@@ -1,0 +1,86 @@
+package tenure
+
+import (
+	"cmp"
+	"crypto/tls"
+	"crypto/x509"
+	"errors"
+	"fmt"
+	"strings"
+	"sync"
+)
+
+// tlsFiles has the files for TLS, which each new connection reads again. A path is empty if there is no such file.
+type tlsFiles struct {
+	ca, cert, key string
+
+	mutex sync.Mutex
+	// The texts are those from which config was made.
+	caText, certText, keyText string
+	config                    tls.Config
+}
+
+// load returns the settings of a new connection. While a file cannot be used, as in the middle of a renewal, the
+// settings keep its last good content, and the error tells why.
+func (f *tlsFiles) load() (*tls.Config, error) {
+	f.mutex.Lock()
+	defer f.mutex.Unlock()
+	err := errors.Join(f.loadAuthorities(), f.loadIdentity())
+	if f.config.ClientSessionCache == nil {
+		f.config.ClientSessionCache = tls.NewLRUClientSessionCache(0)
+	}
+	return f.config.Clone(), err
+}
+
+func (f *tlsFiles) loadAuthorities() error {
+	if f.ca == "" {
+		return nil
+	}
+	text, err := readText("CAFile", f.ca)
+	if err != nil || text == f.caText && f.config.RootCAs != nil {
+		return err
+	}
+	pool := x509.NewCertPool()
+	if !pool.AppendCertsFromPEM(tidyPEM(text)) {
+		return fmt.Errorf("CAFile %s must have certificates in PEM form", f.ca)
+	}
+	f.caText, f.config.RootCAs, f.config.ClientSessionCache = text, pool, nil
+	return nil
+}
+
+func (f *tlsFiles) loadIdentity() error {
+	if f.cert == "" {
+		return nil
+	}
+	keyFile := cmp.Or(f.key, f.cert)
+	cert, err := readText("CertFile", f.cert)
+	if err != nil {
+		return err
+	}
+	key, err := readText("KeyFile", keyFile)
+	if err != nil || cert == f.certText && key == f.keyText && f.config.GetClientCertificate != nil {
+		return err
+	}
+	pair, err := tls.X509KeyPair(tidyPEM(cert), tidyPEM(key))
+	if err != nil && (strings.Contains(key, "BEGIN ENCRYPTED") || strings.Contains(key, "4,ENCRYPTED")) {
+		return fmt.Errorf("the key in %s is encrypted: decrypt it with openssl pkey", keyFile)
+	} else if err != nil {
+		return fmt.Errorf("CertFile %s and KeyFile %s must have a certificate and its key: %w", f.cert, keyFile, err)
+	}
+	f.config.GetClientCertificate = func(*tls.CertificateRequestInfo) (*tls.Certificate, error) { return &pair, nil }
+	// A session keeps the identity with which it began, so the old ones must not be resumed.
+	f.certText, f.keyText, f.config.ClientSessionCache = cert, key, nil
+	return nil
+}
+
+// bearer returns the header for a token. Its error names the place of a wrong character, and never the token.
+func bearer(token string) (string, *Error) {
+	token = strings.TrimSpace(strings.ReplaceAll(token, "\ufeff", ""))
+	for at, character := range token {
+		if character < ' ' || character > '~' {
+			return "", errorf(Misuse, "the bearer token must be one line of ASCII, but character %d is %U: "+
+				"check BearerToken or TokenFile", at+1, character)
+		}
+	}
+	return "Bearer " + token, nil
+}

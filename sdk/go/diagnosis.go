@@ -1,0 +1,148 @@
+package tenure
+
+import (
+	"crypto/tls"
+	"crypto/x509"
+	"errors"
+	"log/slog"
+	"net"
+	"strings"
+	"sync"
+	"time"
+)
+
+// warningInterval is the shortest time between two warnings of the same kind.
+const warningInterval = 30 * time.Second
+
+// tlsAlert is the first byte of a TLS alert.
+const tlsAlert = 0x15
+
+const (
+	wrongPort = "this port does not serve the HTTP API: name the port listen.kube of a replica, by default 7403"
+	needsTLS  = "this port needs TLS: begin the URL with https://, and set CAFile or TENURE_CA"
+	lacksTLS  = "this port does not speak TLS: begin the URL with http://, or name another port"
+)
+
+// mismatch is a failure that lasts until somebody changes a setting, here or at the replica. The request has then not
+// reached a replica.
+type mismatch struct {
+	advice string
+	cause  error
+}
+
+func (m *mismatch) Error() string {
+	if m.cause == nil {
+		return m.advice
+	}
+	return m.advice + ": " + m.cause.Error()
+}
+
+func (m *mismatch) Unwrap() error { return m.cause }
+
+// adviceOf returns the advice of the mismatch in err, or "" if there is none.
+func adviceOf(err error) string {
+	found := &mismatch{}
+	errors.As(err, &found)
+	return found.advice
+}
+
+// explainTLS makes a mismatch of an error that is one.
+func explainTLS(err error) error {
+	var alert *net.OpError
+	switch {
+	case errors.As(err, new(x509.UnknownAuthorityError)):
+		return &mismatch{"the replica's certificate is from another authority, so check CAFile or TENURE_CA", err}
+	case errors.As(err, new(x509.HostnameError)):
+		return &mismatch{"the replica's certificate is for another host, so check the URL", err}
+	case errors.As(err, new(*tls.CertificateVerificationError)):
+		return &mismatch{"the replica's certificate cannot be used", err}
+	case errors.As(err, new(tls.RecordHeaderError)):
+		return &mismatch{lacksTLS, nil}
+	case errors.As(err, &alert) && alert.Op == "remote error" && strings.Contains(err.Error(), "certificate"):
+		return &mismatch{"the replica refuses this client's certificate, so check CertFile and the port", err}
+	}
+	return err
+}
+
+// checkedConn recognises a server that speaks another protocol or refuses this client, which only its first bytes show.
+type checkedConn struct {
+	net.Conn
+	checked bool
+}
+
+func (c *checkedConn) Read(buffer []byte) (int, error) {
+	n, err := c.Conn.Read(buffer)
+	if c.checked {
+		return n, err
+	}
+	switch c.checked = true; {
+	case n == 0:
+		return 0, explainTLS(err)
+	case buffer[0] == tlsAlert:
+		return 0, &mismatch{needsTLS, nil}
+	case buffer[0] != 'H':
+		return 0, &mismatch{wrongPort, nil}
+	}
+	return n, err
+}
+
+// outage has the failures of a call since it last heard a replica.
+type outage struct {
+	// failures and mismatches count the attempts at each URL that have reached no replica.
+	failures, mismatches map[*endpoint]int
+	// telling is the last failure, unless an earlier one says more.
+	telling *Error
+}
+
+func (o *outage) add(at *endpoint, failure *Error) {
+	if failure.Reason != "" {
+		*o = outage{telling: failure}
+		return
+	}
+	if o.failures == nil {
+		o.failures, o.mismatches = map[*endpoint]int{}, map[*endpoint]int{}
+	}
+	o.failures[at]++
+	if adviceOf(failure) != "" {
+		o.mismatches[at]++
+	} else if o.telling != nil && adviceOf(o.telling) != "" {
+		return
+	}
+	o.telling = failure
+}
+
+// covers tells whether each address of each URL is among these counts.
+func covers(counts map[*endpoint]int, endpoints []*endpoint) bool {
+	for _, e := range endpoints {
+		if counts[e] < max(1, e.addresses.count()) {
+			return false
+		}
+	}
+	return true
+}
+
+// warnings logs the trouble that no call returns yet, without filling the log.
+type warnings struct {
+	// logger is nil for the default one, which a program may set later.
+	logger *slog.Logger
+	mutex  sync.Mutex
+	last   map[string]time.Duration
+}
+
+// warn logs a text, which must be a constant, and its cause.
+func (w *warnings) warn(text string, cause error) {
+	kind, logger := text+adviceOf(cause), w.logger
+	w.mutex.Lock()
+	last, logged := w.last[kind]
+	due := !logged || now()-last >= warningInterval
+	if due {
+		w.last[kind] = now()
+	}
+	w.mutex.Unlock()
+	if logger == nil {
+		logger = slog.Default()
+	}
+	if due {
+		logger.Warn("tenure: "+text, "cause", cause)
+	}
+}

@@ -1,0 +1,141 @@
+package tenure
+
+import (
+	"cmp"
+	"context"
+	"crypto/tls"
+	"errors"
+	"net"
+	"net/http"
+	"net/netip"
+	"net/url"
+	"sync/atomic"
+	"time"
+)
+
+// connectStagger is the time after which the next address of a name is tried beside one that does not answer.
+const connectStagger = 250 * time.Millisecond
+
+// endpoint is one URL, with the addresses of its host and the connections to them.
+type endpoint struct {
+	// url has no user and no password, so that messages may show it.
+	url       string
+	user      *url.Userinfo
+	secure    bool
+	addresses addresses
+	http      *http.Transport
+}
+
+// route records the address that an attempt uses. The context of the request has it under routeKey.
+type route struct{ address atomic.Pointer[netip.Addr] }
+
+type routeKey struct{}
+
+func (r *route) use(conn net.Conn) {
+	if remote, ok := conn.RemoteAddr().(*net.TCPAddr); ok {
+		address := remote.AddrPort().Addr().Unmap()
+		r.address.Store(&address)
+	}
+}
+
+func (t *transport) newEndpoint(address url.URL) *endpoint {
+	e := &endpoint{user: address.User, secure: address.Scheme == "https"}
+	address.User = nil
+	e.url, e.addresses.host = address.String(), address.Hostname()
+	dial := func(ctx context.Context, _, hostPort string) (net.Conn, error) {
+		_, port, _ := net.SplitHostPort(hostPort)
+		return t.dial(ctx, e, port)
+	}
+	// This transport speaks HTTP/1.1 only, so that an attempt that times out takes its dead connection with it.
+	e.http = &http.Transport{
+		DialContext: dial, DialTLSContext: dial, MaxIdleConnsPerHost: 16, IdleConnTimeout: 30 * time.Second,
+	}
+	return e
+}
+
+// failed makes the next attempt at this URL avoid whatever may have caused a failure.
+func (e *endpoint) failed(used *route, failure *Error) {
+	if address := used.address.Load(); address != nil && failure.temporary() {
+		e.addresses.avoid(*address)
+	}
+	// The other connections lead to the same address, and have the same certificate.
+	if failure.temporary() && (failure.Reason == "" || e.addresses.count() > 1) || failure.Status == "UNAUTHENTICATED" {
+		e.http.CloseIdleConnections()
+	}
+}
+
+func (t *transport) dial(ctx context.Context, e *endpoint, port string) (net.Conn, error) {
+	ctx, cancel := context.WithTimeout(ctx, attemptTimeout)
+	defer cancel()
+	conn, err := e.connect(ctx, port)
+	if err != nil {
+		return nil, err
+	}
+	if used, ok := ctx.Value(routeKey{}).(*route); ok {
+		used.use(conn)
+	}
+	if !e.secure {
+		return &checkedConn{Conn: conn}, nil
+	}
+	config, err := t.files.load()
+	if err != nil {
+		t.warnings.warn("the last good files for TLS stay in use", err)
+	}
+	config.ServerName = e.addresses.host
+	secured := tls.Client(conn, config)
+	if err := secured.HandshakeContext(ctx); err != nil {
+		conn.Close()
+		return nil, explainTLS(err)
+	}
+	return &checkedConn{Conn: secured}, nil
+}
+
+// connect returns a connection to the first address that accepts one.
+func (e *endpoint) connect(ctx context.Context, port string) (net.Conn, error) {
+	untried, err := e.addresses.get(ctx)
+	if err != nil {
+		return nil, err
+	}
+	type outcome struct {
+		conn net.Conn
+		err  error
+	}
+	outcomes, decided := make(chan outcome), make(chan struct{})
+	defer close(decided)
+	try := func(address netip.Addr) {
+		conn, err := new(net.Dialer).DialContext(ctx, "tcp", net.JoinHostPort(address.String(), port))
+		if err != nil {
+			e.addresses.avoid(address)
+		}
+		select {
+		case outcomes <- outcome{conn, err}:
+		case <-decided:
+			if err == nil {
+				conn.Close()
+			}
+		}
+	}
+	for pending := 0; pending > 0 || len(untried) > 0; {
+		if len(untried) > 0 {
+			go try(untried[0])
+			untried, pending = untried[1:], pending+1
+		}
+		select {
+		case result := <-outcomes:
+			if result.err == nil {
+				return result.conn, nil
+			}
+			err, pending = cmp.Or(err, result.err), pending-1
+		case <-time.After(connectStagger):
+		}
+	}
+	return nil, err
+}
+
+// silence returns the cause of an attempt that has timed out before it had a connection.
+func (e *endpoint) silence() error {
+	if e.addresses.count() == 0 {
+		return errors.New("the name server did not answer in time")
+	}
+	return errSilent
+}

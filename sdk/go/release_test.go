@@ -1,0 +1,55 @@
+package tenure
+
+import (
+	"context"
+	"log/slog"
+	"os"
+	"strings"
+	"testing"
+	"time"
+)
+
+func TestAReleaseWithTheContextOfItsOwnHoldReleases(t *testing.T) {
+	client := connect(t)
+	lease := must(client.TryAcquire(t.Context(), "own", long))
+	check(lease.Release(lease.Context()))
+	equal(t, must(client.Get(t.Context(), "own")).State, "FREE")
+	_ = client.Election("own", long).Run(t.Context(), func(ctx context.Context, lease *Lease) error {
+		equal(t, lease.Release(ctx), nil)
+		return nil
+	})
+}
+
+func TestAReleaseOutlastsADeadlineThatEndsTheCall(t *testing.T) {
+	urls := fault(t, "choose_follower")
+	defer fault(t, "heal")
+	client := connect(t, urls...)
+	lease := must(client.TryAcquire(t.Context(), "outlast", long))
+	fault(t, "freeze")
+	ctx, cancel := context.WithTimeout(t.Context(), 500*time.Millisecond)
+	defer cancel()
+	equal(t, lease.Release(ctx), context.DeadlineExceeded)
+	check(client.Close())
+	equal(t, must(connect(t, urls[1:]...).Get(t.Context(), "outlast")).State, "FREE")
+}
+
+func TestAHolderIsToldWhenAnotherGoroutineReleases(t *testing.T) {
+	lease, released := must(connect(t).TryAcquire(t.Context(), "shared", long)), make(chan error)
+	go func() { released <- lease.Release(t.Context()) }()
+	<-lease.Lost()
+	equal(t, []any{lease.Err().(*LostError).Reason, <-released}, []any{"RELEASED", nil})
+}
+
+func TestADeadlineThatEndsFirstStaysTheErrorAndTheCauseIsLogged(t *testing.T) {
+	needReplicas(t)
+	var log strings.Builder
+	client := must(New(Config{
+		URLs:   []string{strings.Replace(os.Getenv("TEST_SECURE_URLS"), "https", "http", 3), os.Getenv("TEST_SILENT_URL")},
+		Logger: slog.New(slog.NewTextHandler(&log, nil)),
+	}))
+	defer client.Close()
+	ctx, cancel := context.WithTimeout(t.Context(), 2*time.Second)
+	defer cancel()
+	equal(t, failure(client.Get(ctx, "a")), context.DeadlineExceeded)
+	equal(t, strings.Contains(log.String(), needsTLS), true)
+}

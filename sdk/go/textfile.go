@@ -1,0 +1,77 @@
+package tenure
+
+import (
+	"bytes"
+	"encoding/binary"
+	"errors"
+	"fmt"
+	"io"
+	"io/fs"
+	"os"
+	"regexp"
+	"strings"
+	"unicode/utf16"
+)
+
+// maxFileBytes is many times the size of a bundle with all public authorities.
+const maxFileBytes = 16 << 20
+
+var (
+	// secretLike matches a key or a token that was given in place of a path.
+	secretLike = regexp.MustCompile(`[\r\n]|-----|^(tnr_|eyJ|LS0tLS)[^/]{16}|^[\w+=-]{32,}$|^M[\w+/=]{60,}$`)
+	pemMark    = regexp.MustCompile(`-----(BEGIN|END) [A-Z0-9 ]+-----`)
+)
+
+// readText returns the text of a file as any editor or shell saves it, without byte order marks. Its errors name the
+// option, and never show the content.
+func readText(option, path string) (string, error) {
+	var content []byte
+	file, err := os.Open(path)
+	if err == nil {
+		defer file.Close()
+		content, err = io.ReadAll(io.LimitReader(file, maxFileBytes+1))
+	}
+	var failure *fs.PathError
+	if errors.As(err, &failure) && secretLike.MatchString(path) {
+		return "", fmt.Errorf("%s must be the path of a file, and not its content: %w", option, failure.Err)
+	} else if err != nil {
+		return "", fmt.Errorf("%s cannot be read: %w", option, err)
+	} else if len(content) > maxFileBytes {
+		return "", fmt.Errorf("%s %s has more than %d MiB: name another file", option, path, maxFileBytes>>20)
+	}
+	return strings.ReplaceAll(decode(content), "\ufeff", ""), nil
+}
+
+// decode reads UTF-8, or the UTF-16 of Windows PowerShell. Credentials are ASCII, so a zero among the first two bytes
+// tells UTF-16 without a byte order mark.
+func decode(content []byte) string {
+	var order binary.ByteOrder
+	switch zero := bytes.IndexByte(content, 0); {
+	case bytes.HasPrefix(content, []byte{0xff, 0xfe}):
+		order = binary.LittleEndian
+	case bytes.HasPrefix(content, []byte{0xfe, 0xff}), zero == 0:
+		order = binary.BigEndian
+	case zero == 1:
+		order = binary.LittleEndian
+	default:
+		return string(content)
+	}
+	units := make([]uint16, len(content)/2)
+	for i := range units {
+		units[i] = order.Uint16(content[2*i:])
+	}
+	return string(utf16.Decode(units))
+}
+
+// tidyPEM puts each mark on a line of its own, and removes indentation. The parser of PEM would otherwise skip a
+// section without a word, and a bundle would so lose an authority.
+func tidyPEM(text string) []byte {
+	var tidy []byte
+	isBreak := func(r rune) bool { return r == '\r' || r == '\n' }
+	for line := range strings.FieldsFuncSeq(pemMark.ReplaceAllString(text, "\n$0\n"), isBreak) {
+		if line = strings.TrimSpace(line); line != "" {
+			tidy = append(append(tidy, line...), '\n')
+		}
+	}
+	return tidy
+}
