@@ -13,7 +13,7 @@ import java.util.stream.Stream;
 /** The way to a lease: the queue, the claim of the grant, and the release of whatever no {@link Lease} takes over. */
 record Acquire(
         Client client, String name, String holder, Duration duration, Hold.Terms terms, byte[] data,
-        Map<String, String> labels, IntConsumer onQueued) {
+        Map<String, String> labels, boolean reclaim, IntConsumer onQueued) {
 
     /** The longest wait of one request. Longer waits are made of several. */
     private static final long MAX_WAIT = 24 * 3600 * Clock.SECOND;
@@ -70,6 +70,7 @@ record Acquire(
         long until = Clock.now() + wait;
         var body = new HashMap<String, Object>(
                 Map.of("holder", holder, "requestId", id, "duration", duration, "holderData", data, "labels", labels));
+        body.put("reclaim", reclaim);
         var call = new Call(client.transport, () -> {
             if (wait > 0) {
                 body.put("waitFor", Duration.ofNanos(Math.max(until - Clock.now(), Clock.MILLISECOND)));
@@ -89,6 +90,10 @@ record Acquire(
     private Json decision(Call call, Json answer) throws InterruptedException {
         for (int told = 0; answer.has("queued"); answer = call.next()) {
             int position = (int) answer.get("queued").number("position");
+            if (told == 0 && client.keeper.isHeldByThisThread(name)) {
+                client.transport.warnings.warn("entered twice", "this thread waits for the lease " + Json.write(name)
+                        + ", which it has acquired itself: leases are not re-entrant, so pass the Lease on");
+            }
             if (position != told) {
                 onQueued.accept(position);
             }

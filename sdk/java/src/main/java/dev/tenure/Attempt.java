@@ -1,131 +1,142 @@
 package dev.tenure;
 
 import dev.tenure.TenureException.Kind;
-import java.net.ConnectException;
-import java.net.http.HttpRequest;
-import java.net.http.HttpResponse;
-import java.util.concurrent.CompletableFuture;
-import java.util.concurrent.CompletionException;
-import java.util.concurrent.Executor;
-import java.util.concurrent.Flow;
-import java.util.concurrent.LinkedBlockingQueue;
-import java.util.concurrent.TimeUnit;
-import javax.net.ssl.SSLHandshakeException;
+import java.io.IOException;
+import java.net.InetAddress;
+import java.net.UnknownHostException;
+import java.nio.channels.SocketChannel;
+import java.util.concurrent.Future;
 
-/** One request to one replica. Its lines pass through a queue, so that a reader can time out and be interrupted. */
-final class Attempt implements Flow.Subscriber<String>, AutoCloseable {
-    private static final Object END = new Object();
-    /** The time for the end of a response after its last message. Only then is a connection reused. */
-    private static final Executor AFTER_DRAIN =
-            CompletableFuture.delayedExecutor(50, TimeUnit.MILLISECONDS, Transport.THREADS);
-
+/** One request to one replica. One thread reads its messages, and any thread may close it. */
+final class Attempt implements AutoCloseable {
+    final Endpoint endpoint;
     private final Call call;
-    private final int index;
-    private final String url;
-    /** The lines, and then END or a Throwable. */
-    private final LinkedBlockingQueue<Object> arrivals = new LinkedBlockingQueue<>();
-    private final CompletableFuture<?> response;
-    private volatile Flow.Subscription subscription;
-    private volatile int httpStatus;
-    private volatile boolean complete;
+    private final String path;
+    private final Cutoff cutoff = new Cutoff();
+    /** The connection, once the request may have been sent. */
+    private Connection connection;
+    private InetAddress address;
+    private int httpStatus;
+    /** A flag that is set while nobody reads, and the connection is fit for another request. */
+    private boolean resting;
 
-    Attempt(Call call, long timeout) {
+    Attempt(Call call, Endpoint endpoint) {
         this.call = call;
-        index = call.transport.current.get();
-        url = call.transport.urls.get(index);
-        HttpRequest request = call.transport.request(url + call.path.get(), call.body, timeout);
-        response = call.transport.http.sendAsync(request, head -> {
-            httpStatus = head.statusCode();
-            return HttpResponse.BodySubscribers.fromLineSubscriber(this);
-        });
-        response.whenComplete((ignored, error) -> {
-            if (error != null) {
-                onError(error instanceof CompletionException ? error.getCause() : error);
-            }
-        });
+        this.endpoint = endpoint;
+        path = call.path.get();
     }
 
-    /** Returns the next message. The reader stops after the last one, so the end of the answer is a failure. */
+    /**
+     * Returns the next message, and first sends the request if that is still to do. The reader stops after the last
+     * message, so the end of the answer is a failure.
+     */
     Json next(long timeout) throws InterruptedException {
         TenureException failure;
         try {
-            String text = read(Clock.now() + timeout);
+            String text = read(timeout);
             Json message = text.startsWith("{") ? Json.parse(text) : new Json(null);
             if (httpStatus != 200 || !message.has("header")) {
-                throw TenureException.ofAnswer(url, httpStatus, message.get("error"));
+                throw TenureException.ofAnswer(endpoint.url.toString(), httpStatus, message.get("error"));
             }
             call.check.accept(message);
+            rest(true);
+            call.transport.answered(endpoint);
             return message;
         } catch (TenureException error) {
             failure = error;
         } catch (RuntimeException error) {
-            failure = new TenureException(Kind.OUTCOME_UNKNOWN, url + ": the answer is cut off or malformed", error);
+            String text = endpoint.url + ": the answer is cut off or malformed";
+            failure = new TenureException(Kind.OUTCOME_UNKNOWN, text, error);
         }
-        if (failure.isTemporary()) {
-            avoidReplica();
+        if (!failure.reason().isEmpty()) {
+            rest(true);
+            if (!failure.isTemporary()) {
+                call.transport.answered(endpoint);
+            }
         }
+        close();
+        failed(failure);
         throw failure;
     }
 
+    /** Makes later attempts avoid a replica that has not answered this one. */
     void avoidReplica() {
-        call.transport.current.compareAndSet(index, (index + 1) % call.transport.urls.size());
+        failed(TenureException.unknown("the caller has given up"));
     }
 
-    /** Returns a line of a stream, or the whole of another response. */
-    private String read(long deadline) throws InterruptedException {
-        var text = new StringBuilder();
-        while (true) {
-            Object arrival = arrivals.poll(deadline - Clock.now(), TimeUnit.NANOSECONDS);
-            call.checkOpen();
-            boolean isStream = call.maxSilence > 0 && httpStatus == 200;
-            if (arrival instanceof String line) {
-                subscription.request(1);
-                if (isStream) {
-                    return line;
-                }
-                text.append(line);
-            } else if (arrival instanceof Throwable error) {
-                boolean unsent = error instanceof ConnectException || error instanceof SSLHandshakeException;
-                throw new TenureException(unsent ? Kind.NOT_APPLIED : Kind.OUTCOME_UNKNOWN, url + ": " + error, error);
-            } else if (arrival == null) {
-                throw TenureException.unknown(url + ": the replica did not answer in time");
-            } else if (isStream) {
-                throw TenureException.unknown(url + ": the answer broke off");
-            } else {
-                return text.toString();
-            }
+    private void failed(TenureException failure) {
+        endpoint.failed(address, failure);
+        if (failure.isTemporary()) {
+            call.transport.avoid(endpoint);
         }
     }
 
-    @Override
-    public void onSubscribe(Flow.Subscription subscription) {
-        this.subscription = subscription;
-        subscription.request(2);
-    }
-
-    @Override
-    public void onNext(String line) {
-        arrivals.add(line);
-    }
-
-    @Override
-    public void onError(Throwable error) {
-        arrivals.add(error);
-    }
-
-    @Override
-    public void onComplete() {
-        complete = true;
-        arrivals.add(END);
-    }
-
-    @Override
-    public void close() {
-        arrivals.add(END);
-        AFTER_DRAIN.execute(() -> {
-            if (!complete) {
-                response.cancel(true);
+    /** Returns a line of a stream, or the whole of another response. */
+    private String read(long timeout) throws InterruptedException {
+        rest(false);
+        Future<?> timer = Cutoff.after(timeout, cutoff::cut);
+        try {
+            checkWanted();
+            if (connection == null) {
+                send(call.transport.request(endpoint.url, path, call.body, timeout));
             }
-        });
+            boolean isStream = call.maxSilence > 0 && httpStatus == 200;
+            String text = connection.read(isStream);
+            if (isStream && text.isEmpty()) {
+                throw TenureException.unknown(endpoint.url + ": the answer broke off");
+            }
+            return text;
+        } catch (IOException error) {
+            checkWanted();
+            throw failure(Mismatch.explain(error));
+        } finally {
+            timer.cancel(false);
+        }
+    }
+
+    private void checkWanted() throws InterruptedException {
+        if (Thread.interrupted()) {
+            throw new InterruptedException();
+        }
+        call.checkOpen();
+    }
+
+    private void send(byte[] request) throws IOException, InterruptedException {
+        Connection opened = endpoint.reuse();
+        if (opened == null) {
+            SocketChannel channel = new Dial(endpoint.addresses, endpoint.url.port()).connect(cutoff);
+            address = channel.socket().getInetAddress();
+            cutoff.guard(channel);
+            opened = endpoint.open(channel);
+        }
+        cutoff.guard(opened);
+        address = opened.address;
+        connection = opened;
+        httpStatus = connection.exchange(request);
+    }
+
+    private TenureException failure(IOException error) {
+        boolean explained = error instanceof Mismatch || error instanceof UnknownHostException;
+        String why = cutoff.isCut() ? "the replica did not answer in time" : error.toString();
+        Kind kind = connection == null || error instanceof Mismatch ? Kind.NOT_APPLIED : Kind.OUTCOME_UNKNOWN;
+        return new TenureException(kind, endpoint.url + ": " + (explained ? error.getMessage() : why), error);
+    }
+
+    private synchronized void rest(boolean resting) {
+        if (!resting && connection != null && !this.resting) {
+            call.checkOpen();
+            throw TenureException.unknown(endpoint.url + ": the attempt has ended");
+        }
+        this.resting = resting;
+    }
+
+    @Override
+    public synchronized void close() {
+        if (resting && !cutoff.isCut()) {
+            cutoff.guard(null);
+            endpoint.giveBack(connection);
+        }
+        resting = false;
+        cutoff.cut();
     }
 }

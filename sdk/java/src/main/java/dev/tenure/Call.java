@@ -68,9 +68,13 @@ final class Call implements AutoCloseable {
         }
     }
 
-    /** Returns the next message, and repeats the request until it is refused or has had no answer for the timeout. */
+    /**
+     * Returns the next message, and repeats the request until it is refused or has had no answer for the timeout.
+     * It gives up at once if the settings have never worked, and every address has shown that they are wrong.
+     */
     Json next() throws InterruptedException {
         long deadline = Clock.now() + timeout;
+        var outage = new Outage();
         for (int failures = 0; ; failures++) {
             checkOpen();
             boolean heard = attempt != null;
@@ -84,6 +88,7 @@ final class Call implements AutoCloseable {
                 endAttempt(true);
                 throw interrupted;
             } catch (TenureException failure) {
+                Endpoint tried = attempt == null ? null : attempt.endpoint;
                 endAttempt(heard || closed || failure.kind() == Kind.OUTCOME_UNKNOWN);
                 // WAIT_MOVED means that a late attempt of this very call has taken the place in the queue.
                 if (!failure.isTemporary() && !failure.reason().equals("WAIT_MOVED")) {
@@ -93,8 +98,12 @@ final class Call implements AutoCloseable {
                 long backoff = 10 * Clock.MILLISECOND << Math.min(failures, 5);
                 long spread = backoff + (heard ? Math.min(STREAM_SPREAD, timeout / 10) : 0);
                 long delay = Math.max(failure.retryAfter().toNanos(), backoff) + (long) (Math.random() * spread);
-                if (Clock.now() + delay >= deadline) {
-                    throw failure.conclude(body != null && inDoubt);
+                TenureException telling = heard ? failure : outage.add(tried, failure);
+                if (Clock.now() + delay >= deadline || !transport.served && outage.isHopeless(transport.endpoints())) {
+                    throw telling.conclude(body != null && inDoubt);
+                }
+                if (outage.isTotal(transport.endpoints())) {
+                    transport.warnings.warn("no replica can be reached", telling);
                 }
                 TimeUnit.NANOSECONDS.sleep(delay);
             }
@@ -103,10 +112,11 @@ final class Call implements AutoCloseable {
 
     private Json begin(int failures, long deadline) throws InterruptedException {
         // Each round through the replicas allows more time, so that a slow cluster is still of use.
-        long allowed = Math.min(attemptTimeout * (1 + failures / transport.urls.size()), Transport.ATTEMPT_TIMEOUT);
+        long round = 1 + failures / transport.endpoints().size();
+        long allowed = Math.min(Math.min(attemptTimeout, Transport.ATTEMPT_TIMEOUT) * round, Transport.ATTEMPT_TIMEOUT);
         long limit = Math.max(Math.min(allowed, deadline - Clock.now()), Clock.MILLISECOND);
         attemptSent = Clock.now();
-        attempt = new Attempt(this, limit);
+        attempt = new Attempt(this, transport.current());
         checkOpen();
         return attempt.next(limit);
     }

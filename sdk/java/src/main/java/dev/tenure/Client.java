@@ -23,7 +23,7 @@ public final class Client implements AutoCloseable {
     private final String prefix;
     /** The acquires and watches that closing ends. */
     private final Set<Call> calls = new HashSet<>();
-    /** The acquires that are neither decided nor given up. Closing waits for them. */
+    /** The acquires that are neither decided nor given up, and the releases in the background. Closing waits. */
     private final Set<Call> acquires = new HashSet<>();
     private boolean closed;
 
@@ -116,6 +116,7 @@ public final class Client implements AutoCloseable {
                 break;
             }
         }
+        transport.close();
     }
 
     private synchronized void endCalls() {
@@ -144,6 +145,20 @@ public final class Client implements AutoCloseable {
     synchronized void beginAcquire(Call call) {
         begin(call);
         acquires.add(call);
+    }
+
+    /** Finishes a release on another thread. If that fails, the lease runs out by itself. */
+    synchronized void finishInBackground(Call release) {
+        acquires.add(release);
+        Transport.THREADS.execute(() -> {
+            try {
+                release.only();
+            } catch (TenureException | InterruptedException failure) {
+                transport.warnings.warn("a lease could not be released, and runs out by itself", failure);
+            } finally {
+                end(release);
+            }
+        });
     }
 
     synchronized void end(Call call) {

@@ -37,7 +37,7 @@ public final class Election {
     }
 
     /**
-     * Waits until this candidate leads, also while no replica answers. Releasing the lease resigns.
+     * Waits until this candidate leads, also while no replica answers, which it logs. Releasing the lease resigns.
      *
      * @throws TenureException of the kind REFUSED or MISUSE
      */
@@ -49,6 +49,7 @@ public final class Election {
                 if (!failure.isTemporary()) {
                     throw failure;
                 }
+                acquire.client().transport.warnings.warn("a candidate cannot campaign, and goes on trying", failure);
             }
             TimeUnit.NANOSECONDS.sleep(CAMPAIGN_RETRY_DELAY);
         }

@@ -51,6 +51,13 @@ final class Keeper {
         return leases.keySet().stream().filter(Hold::release).map(leases::get).toList();
     }
 
+    /** Tells whether this thread has acquired a lease of this name that still lasts. */
+    synchronized boolean isHeldByThisThread(String name) {
+        return leases.values().stream()
+                .anyMatch(lease -> lease.acquirer == Thread.currentThread() && lease.name().equals(name)
+                        && !lease.remaining().isZero());
+    }
+
     private void wakeBy(long at) {
         if (at < wakeAt) {
             notifyAll();
@@ -87,7 +94,7 @@ final class Keeper {
     private void renew(List<Hold> batch, long sent) {
         long timeout = batch.stream().mapToLong(hold -> hold.terms.renewTimeout()).min().orElseThrow();
         var items = batch.stream().map(hold -> Map.of("token", hold.token)).toList();
-        try (var attempt = new Attempt(Call.renew(transport, items, () -> {}), timeout)) {
+        try (var attempt = new Attempt(Call.renew(transport, items, () -> {}), transport.current())) {
             var results = attempt.next(timeout).list("results").iterator();
             batch.forEach(hold -> hold.apply(results.next(), sent));
         } catch (RuntimeException | InterruptedException failure) {

@@ -8,6 +8,11 @@ import java.util.concurrent.locks.ReentrantLock;
 
 /** A hold of this process. It is renewed in the background until it is released or lost. Threads may share it. */
 public final class Lease implements AutoCloseable {
+    /** The time for which a release goes on after an interrupt. */
+    private static final long RELEASE_GRACE = 3 * Clock.SECOND;
+
+    /** The thread that has acquired the lease. */
+    final Thread acquirer = Thread.currentThread();
     private final Client client;
     private final String name;
     private final String holder;
@@ -80,10 +85,26 @@ public final class Lease implements AutoCloseable {
     /**
      * Ends the hold here, and then tells the cluster, which grants the lease to the next waiter. A repeat is harmless.
      *
+     * <p>An interrupt does not prevent the release. On a thread that is interrupted already, this takes up to 3 s and
+     * keeps the interrupt. After an interrupt during the call, the release goes on for that time in the background, and
+     * {@link Client#close} waits for it.
+     *
      * @throws TenureException if no replica confirmed it, so that the lease runs out by itself
      */
     public void release() throws InterruptedException {
-        release(client.transport.timeout);
+        hold.release();
+        if (Thread.currentThread().isInterrupted()) {
+            if (!releaseQuietly(RELEASE_GRACE) && Thread.interrupted()) {
+                throw new InterruptedException("no replica has confirmed the release");
+            }
+            return;
+        }
+        try {
+            releaseCall(client.transport.timeout).only();
+        } catch (InterruptedException interrupted) {
+            client.finishInBackground(releaseCall(RELEASE_GRACE));
+            throw interrupted;
+        }
     }
 
     /** Releases the lease, also on an interrupted thread, and throws nothing. If that fails, the lease runs out. */
@@ -93,14 +114,23 @@ public final class Lease implements AutoCloseable {
         releaseQuietly(remaining().isZero() ? Clock.SECOND : client.transport.timeout);
     }
 
-    /** Releases the lease, and tells whether the cluster has confirmed it. */
+    /** Releases the lease despite interrupts, and tells whether the cluster has confirmed it. */
     boolean releaseQuietly(long timeout) {
+        hold.release();
         boolean interrupted = Thread.interrupted();
+        long deadline = Clock.now() + timeout;
         try {
-            release(timeout);
-            return true;
-        } catch (TenureException | InterruptedException failure) {
-            interrupted |= failure instanceof InterruptedException;
+            for (long left = timeout; left > 0; left = deadline - Clock.now()) {
+                try {
+                    releaseCall(left).only();
+                    return true;
+                } catch (InterruptedException postponed) {
+                    interrupted = true;
+                    deadline = Math.min(deadline, Clock.now() + RELEASE_GRACE);
+                }
+            }
+            return false;
+        } catch (TenureException failure) {
             return false;
         } finally {
             if (interrupted) {
@@ -109,10 +139,10 @@ public final class Lease implements AutoCloseable {
         }
     }
 
-    private void release(long timeout) throws InterruptedException {
-        hold.release();
+    private Call releaseCall(long timeout) {
         var call = new Call(client.transport, () -> client.path(name) + "/release", Map.of("token", hold.token));
-        call.timeout = timeout;
-        call.only();
+        call.timeout = Math.min(timeout, call.timeout);
+        call.attemptTimeout = Math.min(call.attemptTimeout, Math.max(timeout / 3, Clock.SECOND));
+        return call;
     }
 }

@@ -22,6 +22,7 @@ public final class LeaseBuilder {
     private Duration stopBefore;
     private byte[] data = {};
     private Map<String, String> labels = Map.of();
+    private boolean reclaim;
     private IntConsumer onQueued = position -> {};
 
     LeaseBuilder(Client client, String name) {
@@ -37,7 +38,7 @@ public final class LeaseBuilder {
 
     /** Sets the time for which others wait when this process dies. The default is 15 s. */
     public LeaseBuilder duration(Duration duration) {
-        this.duration = Duration.ofMillis(duration.toMillis());
+        this.duration = duration;
         return this;
     }
 
@@ -60,6 +61,15 @@ public final class LeaseBuilder {
     /** Sets the labels that the lease gets if the acquire creates it. */
     public LeaseBuilder labels(Map<String, String> labels) {
         this.labels = Map.copyOf(labels);
+        return this;
+    }
+
+    /**
+     * Takes the lease at once from a holder of the same name, such as this program before a restart. That holder goes
+     * on until its next renewal, so only the fencing token protects a resource. Elections refuse it.
+     */
+    public LeaseBuilder reclaim(boolean reclaim) {
+        this.reclaim = reclaim;
         return this;
     }
 
@@ -86,17 +96,20 @@ public final class LeaseBuilder {
 
     /** Prepares a candidate with these settings, and sends nothing. No two may have the same holder name. */
     public Election election() {
+        if (reclaim) {
+            throw TenureException.misuse("an election cannot reclaim, because two candidates would lead: leave it out");
+        }
         var all = new HashMap<>(labels);
         all.putIfAbsent("tenure.dev/kind", "election");
         return new Election(prepare(all));
     }
 
     private Acquire prepare(Map<String, String> labels) {
-        long nanos = duration.toNanos();
-        var terms = Hold.Terms.of(nanos, stopBefore);
-        if (nanos <= 0 || terms.stopBefore() < 0 || terms.stopBefore() > nanos / 3) {
-            throw TenureException.misuse("duration must be positive, and stopBefore between 0 and a third of it");
+        long nanos = Durations.nanos("duration", duration, Clock.MILLISECOND) / Clock.MILLISECOND * Clock.MILLISECOND;
+        if (stopBefore != null && Durations.nanos("stopBefore", stopBefore, 0) > nanos / 3) {
+            throw TenureException.misuse("stopBefore is " + stopBefore + ", which is over a third of the duration");
         }
-        return new Acquire(client, name, holder, duration, terms, data, labels, onQueued);
+        var terms = Hold.Terms.of(nanos, stopBefore);
+        return new Acquire(client, name, holder, Duration.ofNanos(nanos), terms, data, labels, reclaim, onQueued);
     }
 }

@@ -96,7 +96,10 @@ public final class TenureException extends RuntimeException {
             reason = detail.text("domain").equals("tenure.dev") ? detail.text("reason") : reason;
             delay = detail.has("retryDelay") ? detail.duration("retryDelay") : delay;
         }
-        if (reason.isEmpty()) {
+        if (reason.isEmpty() && (httpStatus == 404 || httpStatus == 405)) {
+            String text = url + ": " + Mismatch.WRONG_PORT + " (HTTP status " + httpStatus + ")";
+            return new TenureException(Kind.OUTCOME_UNKNOWN, text, new Mismatch(Mismatch.WRONG_PORT, null));
+        } else if (reason.isEmpty()) {
             return unknown(url + ": the answer with HTTP status " + httpStatus + " is not from a replica");
         }
         return new TenureException(error.text("status"), reason, url + ": " + error.text("message"), delay);

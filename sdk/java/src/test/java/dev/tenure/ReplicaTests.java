@@ -21,6 +21,7 @@ import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.Future;
 import java.util.concurrent.LinkedBlockingQueue;
 import java.util.function.Supplier;
+import java.util.logging.Logger;
 
 /** Runs the client against the replicas that test.sh starts. */
 final class ReplicaTests {
@@ -84,6 +85,41 @@ final class ReplicaTests {
             fails(InterruptedException.class, request::acquire);
         }
         equal(info(client, "cancel").waiters(), 0);
+    }
+
+    public static void aHolderIsToldWhenAnotherThreadReleases() throws Exception {
+        Lease lease = connect(URLS).lease("shared").duration(LONG).acquire();
+        spawn(() -> {
+            lease.close();
+            return null;
+        }).get();
+        equal(lease.lost().get().reason(), "RELEASED");
+        equal(fails(LeaseLostException.class, lease::check).reason(), "RELEASED");
+    }
+
+    public static void aThreadThatWaitsForItsOwnLeaseIsWarned() throws Exception {
+        var warnings = new ArrayList<String>();
+        Logger logger = Logger.getLogger("dev.tenure");
+        logger.setFilter(entry -> !warnings.add(entry.getMessage()));
+        Runner.CLEANUPS.push(() -> logger.setFilter(null));
+        Client client = connect(URLS);
+        client.lease("twice").duration(LONG).acquire();
+        enqueue(client, "twice");
+        equal(warnings.toString().contains("re-entrant"), false);
+        var again = client.lease("twice").onQueued(position -> Thread.currentThread().interrupt());
+        fails(InterruptedException.class, again::acquire);
+        equal(warnings.toString().contains("re-entrant"), true);
+    }
+
+    public static void aReleaseThatIsInterruptedGoesOn() throws Exception {
+        String[] urls = fault("choose_follower");
+        Client client = connect(urls);
+        Lease lease = client.lease("interrupted").duration(LONG).acquire();
+        cause("freeze");
+        lease.lost().thenRun(Thread.currentThread()::interrupt);
+        fails(InterruptedException.class, lease::release);
+        client.close();
+        equal(info(connect(urls[1], urls[2]), "interrupted").state(), "FREE");
     }
 
     public static void anElectedLeaderIsObservedAndStopsWhenRevoked() throws Exception {

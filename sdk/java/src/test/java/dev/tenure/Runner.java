@@ -24,8 +24,10 @@ final class Runner {
     static final Deque<Action> CLEANUPS = new ConcurrentLinkedDeque<>();
 
     public static void main(String[] args) throws Exception {
+        System.setProperty("jdk.net.hosts.file", ConnectionTests.hostsFile().toString());
         var selected = Pattern.compile(args.length == 0 ? "" : args[0]).asPredicate();
-        List<Method> tests = Stream.of(VectorTests.class, ReplicaTests.class)
+        List<Method> tests = Stream
+                .of(VectorTests.class, ReplicaTests.class, ConnectionTests.class, SettingsTests.class)
                 .flatMap(tested -> Stream.of(tested.getDeclaredMethods()))
                 .filter(method -> Modifier.isPublic(method.getModifiers()) && selected.test(method.getName()))
                 .sorted(Comparator.comparing(Method::getName)).toList();

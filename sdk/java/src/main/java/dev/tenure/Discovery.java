@@ -1,0 +1,100 @@
+package dev.tenure;
+
+import java.nio.charset.StandardCharsets;
+import java.util.HashSet;
+import java.util.List;
+import java.util.Optional;
+import java.util.Set;
+import java.util.concurrent.CompletableFuture;
+
+/** Adds the replicas that the cluster advertises. Only answers set it off, so an idle client sends nothing. */
+final class Discovery {
+    private static final long INTERVAL = 30 * Clock.SECOND;
+    /** The interval after a failure, because a replica that fails may be moving. */
+    private static final long MIN_INTERVAL = Clock.SECOND;
+    /** The list of the leases in which the replicas advertise their addresses. */
+    private static final String IDENTITIES = "/v1/namespaces/tenure-system/leases"
+            + "?labelSelector=tenure.dev%2Fidentity%3Dtenured&stale=true&pageSize=64";
+
+    private final Transport transport;
+    /** The endpoints of the settings, which always stay. */
+    private final List<Endpoint> given;
+    private boolean running;
+    private long last;
+    private long interval;
+
+    Discovery(Transport transport, List<Endpoint> given) {
+        this.transport = transport;
+        this.given = given;
+    }
+
+    /** Asks a replica that works for the others, if that is due. */
+    synchronized void answered(Endpoint source) {
+        if (running || interval > 0 && Clock.now() - last < interval) {
+            return;
+        }
+        running = true;
+        last = Clock.now();
+        interval = INTERVAL;
+        CompletableFuture.supplyAsync(() -> discover(source), Transport.THREADS)
+                .whenComplete((found, failure) -> ended(failure == null && found));
+    }
+
+    private synchronized void ended(boolean found) {
+        running = false;
+        if (!found) {
+            hurry();
+        }
+    }
+
+    /** Makes the next discovery come soon. */
+    synchronized void hurry() {
+        interval = Math.min(interval, MIN_INTERVAL);
+    }
+
+    /** Tells whether the source has named any replica. */
+    private boolean discover(Endpoint source) {
+        Json answer = identities(source);
+        Set<Url> advertised = new HashSet<>();
+        answer.list("leases").forEach(lease -> urlOf(lease, source.url.secure()).ifPresent(advertised::add));
+        if (advertised.isEmpty()) {
+            return false;
+        }
+        transport.forget(each -> !advertised.contains(each.url) && each != source && !given.contains(each));
+        transport.endpoints().forEach(each -> advertised.remove(each.url));
+        String cluster = answer.get("header").text("clusterId");
+        advertised.stream().map(url -> CompletableFuture.runAsync(() -> probe(url, cluster), Transport.THREADS))
+                .toList().forEach(CompletableFuture::join);
+        return true;
+    }
+
+    private static Optional<Url> urlOf(Json lease, boolean secure) {
+        try {
+            LeaseInfo info = LeaseInfo.of(lease);
+            String address = Json.parse(new String(info.holderData(), StandardCharsets.UTF_8)).text("kube");
+            return Url.parse(address, secure)
+                    .filter(url -> info.state().equals("HELD") && url.authority().equals(address));
+        } catch (RuntimeException malformed) {
+            return Optional.empty();
+        }
+    }
+
+    /** Adds an address unless it leads nowhere or to another cluster, as it may behind NAT. */
+    private void probe(Url url, String cluster) {
+        var endpoint = new Endpoint(transport, url);
+        Json answer = identities(endpoint);
+        if (!answer.has("header") || !answer.get("header").text("clusterId").equals(cluster)
+                || !transport.add(endpoint)) {
+            endpoint.close();
+        }
+    }
+
+    /** Returns the leases of the replicas, or an empty value after a failure. */
+    private Json identities(Endpoint endpoint) {
+        try (var attempt = new Attempt(new Call(transport, () -> IDENTITIES, null), endpoint)) {
+            return attempt.next(Transport.ATTEMPT_TIMEOUT);
+        } catch (TenureException | InterruptedException failure) {
+            return new Json(null);
+        }
+    }
+}
