@@ -131,7 +131,7 @@ mod tests {
             let lease = Lease {
                 namespace: text("/metadata/namespace").into(),
                 name: text("/metadata/name").into(),
-                labels: Arc::default(),
+                labels: Arc::new(object::labels(&object)),
                 annotations: Arc::default(),
                 token: text("/metadata/annotations/tenure.dev~1token").parse().expect("a number"),
                 create_time: tenure_lease::UnixMillis(created.cast_unsigned() / 1000),
