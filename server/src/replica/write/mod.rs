@@ -3,6 +3,7 @@
 //!
 //! - `queue.rs`: the bounded queue in front of both
 //! - `proposer.rs`: drains the queue into one entry at a time, and proposes ticks
+//! - `gather.rs`: the commands that may wait for another one, to share its entry
 //! - `lease_clock.rs`: the stamps of entries
 //! - `forward.rs`: brings the commands of followers to the raft leader, in batches over one long-lived stream
 //! - `version.rs`: keeps commands from members that cannot read them
@@ -10,6 +11,7 @@
 //! - `rules.rs`: the rules that a command must obey to get into the log
 
 pub(crate) mod forward;
+mod gather;
 mod lease_clock;
 mod metrics;
 mod proposer;

@@ -1,10 +1,10 @@
 //! The proposer, which turns many commands into one entry while this replica is the raft leader, and which advances the
 //! lease clock when there are no commands.
 //!
-//! Commands gather for the next entry while one is under way (natural group commit), and no command waits for others to
-//! come. An entry is stamped after its last command was drained, so that a renewal that reached the raft leader in time
-//! is not overtaken by the expiry that it prevents. The proposer never proposes under a leader id other than that of
-//! its present [`LeaderTerm`], and nothing before the cluster's Bootstrap.
+//! Commands gather for the next entry while one is under way (natural group commit), and only those of `gather.rs` wait
+//! for others to come. An entry is stamped after its last command was drained, so that a renewal that reached the
+//! raft leader in time is not overtaken by the expiry that it prevents. The proposer never proposes under a leader id
+//! other than that of its present [`LeaderTerm`], and nothing before the cluster's Bootstrap.
 
 use std::{iter, sync::Arc, time::Duration};
 
@@ -17,6 +17,7 @@ use tokio::{runtime::Handle, sync::Notify};
 use tokio_util::sync::CancellationToken;
 
 use super::{
+    gather,
     lease_clock::LeaseClock,
     metrics::EntryMetrics,
     queue::{CommandQueue, Job, Reply, ReplyBatch, SubmitFailure},
@@ -24,7 +25,7 @@ use super::{
 use crate::{
     base::{
         backoff::RETRY_DELAY,
-        clock::{Clock, Moment},
+        clock::{Clock, Moment, Readings},
         failpoint,
         telemetry::Tracer,
     },
@@ -192,7 +193,7 @@ impl Proposer {
             let mut term = shared.begin_term(id, previous);
             loop {
                 let mut wait = None;
-                let mut for_work = false;
+                let (mut for_work, mut for_another) = (false, false);
                 if term.pausing {
                     wait = Some(RETRY_DELAY);
                 } else if term.in_flight < MAX_IN_FLIGHT {
@@ -202,9 +203,9 @@ impl Proposer {
                             in_flight.push(shared.propose(proposal));
                             continue;
                         }
-                        Next::Wait(until_tick) => wait = until_tick,
+                        Next::Wait(until_tick) => (wait, for_work) = (until_tick, true),
+                        Next::Gather(rest) => (wait, for_another) = (Some(rest), true),
                     }
-                    for_work = true;
                 }
                 tokio::select! {
                     biased;
@@ -225,6 +226,7 @@ impl Proposer {
                         }
                     }
                     () = shared.queue.wait(), if for_work => {}
+                    () = shared.queue.wait_for_another(), if for_another => {}
                     () = shared.upgraded.notified(), if for_work && shared.follows_first_rules() => {}
                     () = tokio::time::sleep(wait.unwrap_or_default()), if wait.is_some() => term.pausing = false,
                 }
@@ -250,6 +252,8 @@ struct LeaderTerm {
     /// True if the last entry was not committed, so that the next one is delayed.
     pausing: bool,
     open: bool,
+    /// The time since which the commands in the queue have waited for another one.
+    gathering: Option<Readings>,
 }
 
 /// Returns the number of ordinary commands that an entry may have, after one that was allowed `before` and took this
@@ -285,6 +289,8 @@ enum Next {
     Propose(Proposal),
     /// There are no commands, and a tick is due after this time, if ever.
     Wait(Option<Duration>),
+    /// The commands may wait for another one, at most for this time.
+    Gather(Duration),
 }
 
 impl Shared {
@@ -301,7 +307,16 @@ impl Shared {
             _ => LeaseClock::anchored(applied, now),
         };
         tracing::info!(term = id.term, lease_clock_ms = applied.0, "leading: proposing from here");
-        LeaderTerm { number, id, lease_clock, in_flight: 0, writes: MAX_ENTRY_COMMANDS, pausing: false, open: false }
+        LeaderTerm {
+            number,
+            id,
+            lease_clock,
+            in_flight: 0,
+            writes: MAX_ENTRY_COMMANDS,
+            pausing: false,
+            open: false,
+            gathering: None,
+        }
     }
 
     fn next(&self, term: &mut LeaderTerm) -> Next {
@@ -312,6 +327,10 @@ impl Shared {
             self.queue.open();
             term.open = true;
         }
+        if let Some(rest) = self.time_to_gather(term) {
+            return Next::Gather(rest);
+        }
+        term.gathering = None;
         let jobs = self.queue.drain_limited(MAX_ENTRY_COMMANDS, MAX_ENTRY_BYTES, term.writes);
         if !jobs.is_empty() {
             let commands = jobs.iter().map(|job| &*job.command);
@@ -326,6 +345,18 @@ impl Shared {
             }
             until_tick => Next::Wait(until_tick),
         }
+    }
+
+    /// Returns the time for which the commands in the queue may still wait for another one. No tick waits for them.
+    fn time_to_gather(&self, term: &mut LeaderTerm) -> Option<Duration> {
+        let commands = self.queue.few_ordinary(gather::MAX_COMMANDS)?;
+        if !commands.iter().all(|command| gather::only_queues(command, &self.applied.table.read())) {
+            return None;
+        }
+        let now = self.clock.readings();
+        let waited = Duration::from_nanos(now.elapsed_min(*term.gathering.get_or_insert(now)));
+        let rest = gather::MAX_DELAY.saturating_sub(waited).min(self.until_tick(term).unwrap_or(Duration::MAX));
+        (!rest.is_zero()).then_some(rest)
     }
 
     /// Returns the time until the next tick. `None`: nothing is held or waited for, so the clock may stand still. The

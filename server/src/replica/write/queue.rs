@@ -2,8 +2,7 @@
 //!
 //! Priority commands are drained before ordinary ones: renewals, releases by token, and sessions. They keep something
 //! held, or make room. Both classes have limits of their own, so that no renewal is refused because other writes wait.
-//! In each class, one source of clients leaves room for the others. Nothing waits here for more commands to come (there
-//! is no linger timer): a drain takes whatever there is.
+//! In each class, one source of clients leaves room for the others. A drain takes whatever there is.
 
 use std::{
     collections::{HashMap, VecDeque},
@@ -308,6 +307,19 @@ impl CommandQueue {
         while self.waiting(Class::Priority) + self.waiting(Class::Ordinary) == 0 {
             self.work.notified().await;
         }
+    }
+
+    /// Resolves when a command was queued since the last wait. Only one task may wait at a time.
+    pub(super) async fn wait_for_another(&self) {
+        self.work.notified().await;
+    }
+
+    /// Returns all commands that wait, if they are ordinary ones, and from one to `most`.
+    pub(super) fn few_ordinary(&self, most: usize) -> Option<Vec<Arc<Command>>> {
+        let queues = self.queues.lock();
+        let jobs = &queues.ordinary.jobs;
+        (queues.priority.jobs.is_empty() && (1..=most).contains(&jobs.len()))
+            .then(|| jobs.iter().map(|job| Arc::clone(&job.command)).collect())
     }
 
     /// Resolves when there are priority commands. Only one task may wait at a time.

@@ -76,6 +76,40 @@ async fn concurrent_commands_share_entries_and_are_all_answered() {
 }
 
 #[tokio::test]
+async fn acquire_behind_other_waiters_shares_the_entry_of_the_next_command_and_needs_none() {
+    let mut cluster = Cluster::founded(1).await;
+    let running = cluster.of(1);
+    let token = running.acquire("db", "holder", 600_000).await;
+    let wait = async |holder: String| {
+        running.submit(Kind::KeepSession(peer::KeepSession { session: 7, close: false })).await.unwrap();
+        let Some(Kind::Acquire(acquire)) = acquire_command("db", &holder, 600_000).kind else { unreachable!() };
+        async move {
+            let waiting = peer::Acquire { wait_ms: 600_000, session: 7, ..acquire };
+            let outcome = running.submit(Kind::Acquire(waiting)).await.unwrap();
+            assert!(matches!(outcome, outcome::Kind::Queued(_)), "{outcome:?}");
+        }
+    };
+    wait("first".into()).await.await;
+    wait("alone".into()).await.await;
+    // A tick can add an entry, and a busy machine can use up the delay.
+    let mut fewest = u64::MAX;
+    for round in 0..20 {
+        let acquire = wait(format!("waiter-{round}")).await;
+        let before = running.applied.progress().index;
+        let renewal = async {
+            for _ in 0..4 {
+                tokio::task::yield_now().await;
+            }
+            running.renew(vec![token]).await
+        };
+        assert_eq!(tokio::join!(acquire, renewal).1, [true]);
+        fewest = fewest.min(running.applied.progress().index - before);
+    }
+    assert_eq!(fewest, 1);
+    cluster.stop().await;
+}
+
+#[tokio::test]
 async fn writes_go_on_when_the_raft_leader_is_gone() {
     let mut cluster = Cluster::founded(3).await;
     for round in 0..3 {
