@@ -148,6 +148,7 @@ impl LeaseAttempt {
                     return Ok(Some(Step::Held(self.held(lease.token, now, self.duration))));
                 }
                 if let Some(valid_for) = convert::duration(valid_for)
+                    && !self.terms.claim_first
                     && may_act_before_claim(
                         valid_for,
                         now().elapsed_max(attempt_sent),

@@ -90,6 +90,8 @@ pub(crate) struct Terms {
     pub(crate) renew_every: Duration,
     /// The share of `renew_every` by which it varies, up and down.
     pub(crate) jitter: f64,
+    /// Set if a grant from the queue is always renewed before the program gets it.
+    pub(crate) claim_first: bool,
 }
 
 #[derive(Debug)]
@@ -224,7 +226,7 @@ mod tests {
     const SECOND: Duration = Duration::from_secs(1);
 
     fn hold(clock: &Arc<ManualClock>, stop_before: Duration) -> Hold {
-        clock.hold(7, Terms { stop_before, renew_every: SECOND, jitter: 0.0 }, 10 * SECOND)
+        clock.hold(7, Terms { stop_before, renew_every: SECOND, jitter: 0.0, claim_first: false }, 10 * SECOND)
     }
 
     #[test]

@@ -323,7 +323,12 @@ mod tests {
             let holds = groups.flat_map(|group| (0..group["count"].as_u64().unwrap()).map(move |_| group));
             for (token, group) in (1..).zip(holds) {
                 let stop_before = safe_duration(HOUR) - millis(&group["remaining_ms"]);
-                let terms = Terms { stop_before, renew_every: millis(&group["renew_every_ms"]), jitter: 0.0 };
+                let terms = Terms {
+                    stop_before,
+                    renew_every: millis(&group["renew_every_ms"]),
+                    jitter: 0.0,
+                    claim_first: false,
+                };
                 let due = group["due_in_ms"].as_i64().map(|ms| Duration::from_millis((3_600_000 + ms).unsigned_abs()));
                 let hold = Arc::new(clock.hold(token, terms, HOUR));
                 task.kept.insert(token, Kept { hold, due, next: Duration::ZERO });

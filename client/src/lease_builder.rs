@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use tenure_proto::v1::AcquireRequest;
+use tokio::runtime::{Handle, RuntimeFlavor};
 
 use crate::{
     attempt::{LeaseAttempt, Step, Wait, refused},
@@ -32,6 +33,7 @@ pub struct LeaseBuilder {
     stop_before: Option<Duration>,
     renew_every: Option<Duration>,
     jitter: f64,
+    claim_first: Option<bool>,
 }
 
 /// The answer to [`LeaseBuilder::try_acquire`].
@@ -64,6 +66,7 @@ impl Client {
             stop_before: None,
             renew_every: None,
             jitter: 0.0,
+            claim_first: None,
         }
     }
 }
@@ -128,6 +131,10 @@ impl LeaseBuilder {
         renew_every(interval: Duration) => renew_every = Some(interval);
         /// Varies [`LeaseBuilder::renew_every`] by this share, up and down; 0.04 is 4 %. Default: 0.
         jitter(share: f64) => jitter = share;
+        /// Sets whether a grant from the queue is renewed before it is returned. If not, a hand-over takes half the
+        /// time, but the runtime must be free to renew the grant within 2 s. Default: yes on a runtime with one
+        /// thread, which the program may block, and no on any other.
+        claim_first(claim_first: bool) => claim_first = Some(claim_first);
     }
 
     /// Waits until this process holds the lease, for ever unless [`LeaseBuilder::wait_for`] was set.
@@ -195,6 +202,12 @@ impl LeaseBuilder {
         // Two renewals fit into the time until the lease is given up, whatever interval is set.
         let max_interval = (self.duration / 3).min((safe_duration - stop_before) / 2);
         let renew_every = self.renew_every.unwrap_or(max_interval).min(max_interval);
-        Ok(Terms { stop_before, renew_every, jitter: self.jitter })
+        let has_other_threads = || {
+            Handle::try_current().is_ok_and(|runtime| {
+                runtime.runtime_flavor() == RuntimeFlavor::MultiThread && runtime.metrics().num_workers() > 1
+            })
+        };
+        let claim_first = self.claim_first.unwrap_or_else(|| !has_other_threads());
+        Ok(Terms { stop_before, renew_every, jitter: self.jitter, claim_first })
     }
 }

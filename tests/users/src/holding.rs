@@ -22,6 +22,7 @@ impl<E: Environment> User<E> {
             let (name, duration) = (self.lease(), self.duration());
             let namespace = &self.habits.namespace;
             let mut lease = self.client.lease(name).namespace(namespace).duration(duration).holder(self.fresh());
+            lease = lease.claim_first(false);
             if self.rng.random_bool(0.7) {
                 lease = lease.wait_for(self.between(100, 4_000));
             }

@@ -59,7 +59,8 @@ async fn waiter_acts_before_its_claim_unless_its_work_needs_long_to_stop() -> an
     // Returns the time that a grant from the queue has left at first. It must get its whole duration afterwards.
     let hand_over = async |stop_before: Duration| {
         let first = client.lease("job").duration(60 * SECOND).acquire().await?;
-        let mut second = client.lease("job").duration(60 * SECOND).stop_before(stop_before).wait_forever().begin()?;
+        let second = client.lease("job").duration(60 * SECOND).stop_before(stop_before).claim_first(false);
+        let mut second = second.wait_forever().begin()?;
         let Step::Queued { .. } = soon("queued", second.next()).await?? else { bail!("not queued") };
         first.release().await?;
         let Step::Held(second) = soon("handed over", second.next()).await?? else { bail!("not handed over") };
@@ -79,6 +80,19 @@ async fn waiter_acts_before_its_claim_unless_its_work_needs_long_to_stop() -> an
         }
     }
     bail!("every grant was claimed first")
+}
+
+#[tokio::test]
+async fn program_with_one_thread_may_block_it_right_after_a_grant_from_the_queue() -> anyhow::Result<()> {
+    let cluster = Cluster::three("sdk-blocked-thread").await?;
+    let client = client(&cluster);
+    let first = client.lease("job").duration(60 * SECOND).acquire().await?;
+    let mut second = client.lease("job").duration(60 * SECOND).wait_forever().begin()?;
+    let Step::Queued { .. } = soon("queued", second.next()).await?? else { bail!("not queued") };
+    first.release().await?;
+    let Step::Held(second) = soon("handed over", second.next()).await?? else { bail!("not handed over") };
+    ensure!(second.remaining() > 2 * SECOND, "only {:?} are left without a renewal", second.remaining());
+    cluster.passed()
 }
 
 #[tokio::test]
