@@ -188,7 +188,7 @@ impl ClientBuilder {
         request_timeout(timeout: Duration) => request_timeout = timeout;
         /// Sets the time that one endpoint has for an answer before the next one is tried. Default: 3 s.
         attempt_timeout(timeout: Duration) => attempt_timeout = timeout;
-        /// Sets the time for making a connection. Default: 1 s.
+        /// Sets the time for making a connection. A TLS handshake has the attempt timeout in addition. Default: 1 s.
         ///
         /// The first lookup of a host name gets as much time again. If it takes longer, it goes on while other
         /// endpoints are tried. Later connections use the last good addresses of the name whenever the name server is
@@ -260,7 +260,7 @@ impl ClientBuilder {
     /// cannot be used.
     pub fn build(self) -> Result<Client, Error> {
         match &self.dial {
-            Dial { make: Some(_), tls: Some(_) } => {
+            Dial { make: Some(_), tls: Some(_), .. } => {
                 return Err(Error::misuse("tls", "the function of `dial` makes connections without it"));
             }
             Dial { tls: Some(tls), .. } => tls.load().map(drop).map_err(|message| Error::misuse("tls", message))?,
@@ -273,7 +273,8 @@ impl ClientBuilder {
         let random = self.seed.map_or_else(Random::from_os, Random::seeded);
         // A random first endpoint spreads processes with the same configuration over the replicas.
         let start = random.below(self.endpoints.len());
-        let endpoints = Endpoints::new(&self.endpoints, self.connect_timeout, start, self.dial)
+        let dial = Dial { handshake: self.attempt_timeout, ..self.dial };
+        let endpoints = Endpoints::new(&self.endpoints, self.connect_timeout, start, dial)
             .map_err(|message| Error::misuse("endpoints", message))?;
         let transport = Transport {
             endpoints,

@@ -45,6 +45,9 @@ pub(crate) struct Dial {
     pub(crate) make: Option<Arc<MakeChannel>>,
     /// The files for encrypted connections. Without them, connections are not encrypted.
     pub(crate) tls: Option<Tls>,
+    /// The time for a TLS handshake. It is that of an answer, because a busy server lets handshakes wait, and a client
+    /// that began anew would only add to its work.
+    pub(crate) handshake: Duration,
 }
 
 /// The times for the two steps of making a connection.
@@ -62,9 +65,10 @@ impl Dial {
             return make(endpoint);
         }
         let (turn, tls) = (Arc::clone(turn), self.tls.clone());
-        // `connect` limits both of its steps itself, and says which one took too long. This limit is never reached.
-        let mut endpoint =
-            endpoint.clone().connect_timeout(limits.lookup.saturating_add(limits.connect).saturating_mul(2));
+        let handshake = if tls.is_some() { self.handshake } else { Duration::ZERO };
+        // `connect` limits its steps itself, and says which one took too long. This limit is never reached.
+        let all_steps = limits.lookup.saturating_add(limits.connect).saturating_add(handshake);
+        let mut endpoint = endpoint.clone().connect_timeout(all_steps.saturating_mul(2));
         if tls.is_some() {
             // Servers and proxies see this scheme. With `https` in the address itself, tonic might encrypt once more.
             let mut origin = endpoint.uri().clone().into_parts();
@@ -72,14 +76,20 @@ impl Dial {
             endpoint = endpoint.origin(Uri::from_parts(origin).expect("only the scheme of a valid URI has changed"));
         }
         endpoint.connect_with_connector_lazy(service_fn(move |uri: Uri| {
-            connect(uri, turn.load(Ordering::Relaxed), limits, tls.clone())
+            connect(uri, turn.load(Ordering::Relaxed), limits, handshake, tls.clone())
         }))
     }
 }
 
 /// Connects to one of the addresses of a name. A name may stand for all replicas (a headless service), and one of them
 /// may accept connections but never answer. So each failure of the endpoint makes another address the first.
-async fn connect(uri: Uri, turn: usize, limits: Limits, tls: Option<Tls>) -> io::Result<TokioIo<Connection>> {
+async fn connect(
+    uri: Uri,
+    turn: usize,
+    limits: Limits,
+    handshake: Duration,
+    tls: Option<Tls>,
+) -> io::Result<TokioIo<Connection>> {
     let host = uri.host().unwrap_or_default();
     let address = format!("{host}:{}", uri.port_u16().unwrap_or_default());
     let host = host.strip_prefix('[').and_then(|host| host.strip_suffix(']')).unwrap_or(host);
@@ -90,14 +100,18 @@ async fn connect(uri: Uri, turn: usize, limits: Limits, tls: Option<Tls>) -> io:
     let delay = NEXT_ADDRESS_DELAY.min(limits.connect / u32::try_from(count).unwrap_or(u32::MAX));
     let tls = tls.as_ref();
     let opening = first_to_open(addresses, delay, |address| async move {
-        let stream = TcpStream::connect(address).await?;
+        let stream = tokio::time::timeout(limits.connect, TcpStream::connect(address)).await;
+        let stream = stream.map_err(|_| io::ErrorKind::TimedOut)??;
         stream.set_nodelay(true)?;
         match tls {
             Some(tls) => tls.encrypt(stream, host).await,
             None => Ok(Connection::plain(stream)),
         }
     });
-    tokio::time::timeout(limits.connect, opening).await.map_err(|_| io::ErrorKind::TimedOut)?.map(TokioIo::new)
+    tokio::time::timeout(limits.connect.saturating_add(handshake), opening)
+        .await
+        .map_err(|_| io::ErrorKind::TimedOut)?
+        .map(TokioIo::new)
 }
 
 impl fmt::Debug for Dial {

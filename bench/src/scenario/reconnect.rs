@@ -8,7 +8,10 @@ use std::{collections::HashSet, time::Duration};
 use anyhow::{Context as _, ensure};
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 use tenure_client::{Client, Lease, LeaseState, Tls};
-use tokio::task::JoinSet;
+use tokio::{
+    runtime::{Handle, Runtime},
+    task::JoinSet,
+};
 
 use crate::{
     clock::{self, Moment},
@@ -42,7 +45,9 @@ pub(super) async fn run(
     clients: usize,
     duration: Duration,
 ) -> anyhow::Result<Figure> {
-    let leases = connect_all(cluster, clients, duration).await?;
+    // The clients stand for as many machines, so they must not wait for each other on the generator's one thread.
+    let machines = Machines(Some(tokio::runtime::Builder::new_multi_thread().enable_all().build()?));
+    let leases = connect_all(cluster, clients, duration, machines.0.as_ref().context("it runs")?.handle()).await?;
     eprintln!("  {clients} clients hold their leases");
     let steady = Cpu::begin(cluster)?;
     tokio::time::sleep(duration).await;
@@ -88,6 +93,17 @@ pub(super) async fn run(
     Ok(figure)
 }
 
+/// The runtime of the clients. It ends without blocking, because it is dropped inside another one.
+struct Machines(Option<Runtime>);
+
+impl Drop for Machines {
+    fn drop(&mut self) {
+        if let Some(runtime) = self.0.take() {
+            runtime.shutdown_background();
+        }
+    }
+}
+
 /// Tells whether a lease was renewed by a request that was sent within the time that has `passed`. No earlier request
 /// can have left so much of it.
 fn was_renewed(passed: Duration, remaining: Duration, duration: Duration) -> bool {
@@ -101,12 +117,19 @@ fn client(cluster: &Cluster, user: &str) -> anyhow::Result<Client> {
     Ok(builder.tls(Tls::new(certificates.authority()).certificate(cert, key)).build()?)
 }
 
-async fn connect_all(cluster: &Cluster, clients: usize, duration: Duration) -> anyhow::Result<Vec<Lease>> {
+async fn connect_all(
+    cluster: &Cluster,
+    clients: usize,
+    duration: Duration,
+    machines: &Handle,
+) -> anyhow::Result<Vec<Lease>> {
     let users: Vec<String> = (0..clients).map(|n| format!("node-{n}")).collect();
     cluster.certificates.as_ref().context("this measurement needs a new cluster with TLS")?.add_users(&users)?;
     let acquire = |user: String| {
         let client = client(cluster, &user);
-        async move { Ok(client?.lease(&user).namespace(NAMESPACE).duration(duration).acquire().await?) }
+        let lease = async move { Ok(client?.lease(&user).namespace(NAMESPACE).duration(duration).acquire().await?) };
+        let task = machines.spawn(lease);
+        async move { task.await? }
     };
     in_flight(users.into_iter().map(acquire)).await
 }
