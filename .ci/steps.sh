@@ -16,6 +16,7 @@ packages    | source  |                                  | the crates can be pac
 licences    | source  |                                  | the licences, bans and sources of dependencies
 lint        | source  | venv git                         | linters and type checkers on new files of the other languages
 oldest-rust | source  |                                  | the libraries compile with the oldest Rust that they promise
+macos       | source  | venv                             | the server, the command line and the Rust SDK compile for macOS
 released    | build   | venv javac node                  | everything that a release offers to programs is still there
 tools       | wait    | venv faketime ip mkfs.ext4 ps    | the tests that cargo test ignores, because they take long or need a tool or a privilege
 storage     | wait    | python3 mkfs.ext4 strace         | a few rounds of each layer of the storage campaign
@@ -142,6 +143,20 @@ step_oldest_rust() {
     rustc --version | grep -F "rustc $oldest"
     RUSTFLAGS="" CARGO_PROFILE_DEV_OPT_LEVEL=0 cargo check --quiet --locked --target-dir "$target/oldest" \
         -p tenure-lease -p tenure-client --features tenure-client/raw
+}
+
+# Rust comes from conda-forge, which has its library for macOS, and zig compiles the parts in C. Nothing is linked,
+# because that needs the frameworks of Apple.
+step_macos() {
+    local tools=$target/tools-zig
+    from_conda_forge rust=1.96 rust-std-aarch64-apple-darwin=1.96
+    python3 -m venv "$tools"
+    "$tools/bin/pip" install --quiet --disable-pip-version-check ziglang==0.15.2
+    ZIG=$(echo "$tools"/lib/python*/site-packages/ziglang/zig) ZIG_GLOBAL_CACHE_DIR=$tools/cache \
+        CC_aarch64_apple_darwin=$PWD/.ci/cc-for-macos AR_aarch64_apple_darwin="$PWD/.ci/cc-for-macos ar" \
+        RUSTFLAGS="-D warnings" CARGO_PROFILE_DEV_OPT_LEVEL=0 \
+        cargo check --quiet --locked --target aarch64-apple-darwin --target-dir "$target/macos" \
+        -p tenure-server -p tenure-cli -p tenure-client
 }
 
 step_released() { timeout 900 tests/released/programs.sh; }

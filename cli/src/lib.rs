@@ -1,6 +1,8 @@
 //! The `tenure` command line: parses the arguments, connects one client, runs one command and returns an exit code that
 //! scripts can rely on.
 
+#![cfg_attr(not(target_os = "linux"), allow(dead_code, reason = "`exec` is left out, and others share its parts"))]
+
 mod args;
 mod base;
 mod commands;
@@ -24,10 +26,7 @@ use crate::{
         revoke, top,
     },
     output::print::Printer,
-    process::{
-        child,
-        signals::{self, Inherited},
-    },
+    process::signals::{self, Inherited},
 };
 
 /// The time that the client may take at the end to release, in the background, what interrupted requests were granted.
@@ -39,9 +38,9 @@ const ADD_MEMBER_TIMEOUT: Duration = Duration::from_secs(600);
 #[must_use]
 pub fn main() -> ExitCode {
     // `tenure exec` starts this program again in its child process. Users never type this word.
-    let mut words = std::env::args_os().skip(1);
-    if words.next().is_some_and(|word| word == child::SHIM) {
-        return child::shim(words);
+    #[cfg(target_os = "linux")]
+    if std::env::args_os().nth(1).is_some_and(|word| word == process::child::SHIM) {
+        return process::child::shim(std::env::args_os().skip(2));
     }
     match start(Cli::read()) {
         Ok(()) => ExitCode::SUCCESS,

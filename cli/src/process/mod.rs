@@ -1,6 +1,8 @@
 //! Signals, and the processes that `tenure exec` starts.
 
+#[cfg(target_os = "linux")]
 pub(crate) mod child;
 pub(crate) mod leave;
 pub(crate) mod signals;
+#[cfg(target_os = "linux")]
 pub(crate) mod tree;

@@ -61,9 +61,26 @@ fn nanoseconds(id: ClockId) -> u64 {
     u64::try_from(t.tv_sec).unwrap_or(0) * 1_000_000_000 + u64::try_from(t.tv_nsec).unwrap_or(0)
 }
 
+#[cfg(not(target_os = "macos"))]
+fn system_readings() -> [u64; 2] {
+    [ClockId::Boottime, ClockId::MonotonicRaw].map(nanoseconds)
+}
+
+/// Reads the clocks of macOS that nothing slews. The first one counts suspension, and the second one does not.
+#[cfg(target_os = "macos")]
+fn system_readings() -> [u64; 2] {
+    use nix::libc::{CLOCK_MONOTONIC_RAW, CLOCK_UPTIME_RAW};
+
+    [CLOCK_MONOTONIC_RAW, CLOCK_UPTIME_RAW].map(|id| {
+        let now = Duration::from(nix::time::ClockId::from_raw(id).now().expect("macOS has this clock"));
+        u64::try_from(now.as_nanos()).unwrap_or(0)
+    })
+}
+
 impl Clock for SystemClock {
     fn readings(&self) -> Readings {
-        Readings { boottime_ns: nanoseconds(ClockId::Boottime), monotonic_raw_ns: nanoseconds(ClockId::MonotonicRaw) }
+        let [boottime_ns, monotonic_raw_ns] = system_readings();
+        Readings { boottime_ns, monotonic_raw_ns }
     }
 
     // This clock is read through libc, and the two above are read from the kernel, so that a test can make only this

@@ -2,7 +2,13 @@
 
 use std::io;
 
-use rustix::process::{Resource, getrlimit, setrlimit};
+use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
+
+/// The soft limit that every macOS accepts. Its default is 256.
+const MACOS_OPEN_MAX: u64 = 10_240;
+
+/// The folder with an entry for each open descriptor.
+const OPEN_FOLDER: &str = if cfg!(target_os = "linux") { "/proc/self/fd" } else { "/dev/fd" };
 
 /// The file descriptors that a replica may use, of this machine or of a simulation.
 #[derive(Clone, Copy, Debug)]
@@ -19,9 +25,11 @@ impl Descriptors {
     #[must_use]
     pub fn raised() -> Self {
         let before = getrlimit(Resource::Nofile);
-        // Some systems refuse the value that they report as their hard limit. The soft limit then stays.
-        let _ =
-            setrlimit(Resource::Nofile, rustix::process::Rlimit { current: before.maximum, maximum: before.maximum });
+        let raise_to = |current| setrlimit(Resource::Nofile, Rlimit { current, maximum: before.maximum });
+        // Some systems refuse the value that they report as their hard limit. If both are refused, the soft limit stays.
+        if raise_to(before.maximum).is_err() && before.current.is_some_and(|limit| limit < MACOS_OPEN_MAX) {
+            let _ = raise_to(Some(MACOS_OPEN_MAX));
+        }
         let limit = getrlimit(Resource::Nofile).current.unwrap_or(u64::MAX);
         Self { limit, open: || open_now().ok() }
     }
@@ -41,7 +49,7 @@ impl Descriptors {
 
 /// The descriptor that this function itself uses is not counted.
 fn open_now() -> io::Result<u64> {
-    Ok((std::fs::read_dir("/proc/self/fd")?.count() as u64).saturating_sub(1))
+    Ok((std::fs::read_dir(OPEN_FOLDER)?.count() as u64).saturating_sub(1))
 }
 
 #[cfg(test)]

@@ -24,6 +24,7 @@ pub(crate) fn main() -> ExitCode {
     let args = Args::parse();
     // The kernel would back the allocator's sparse segments with 2 MiB pages, which costs an idle replica 40 MB. If the
     // kernel has no such setting, nothing is lost.
+    #[cfg(target_os = "linux")]
     let _ = rustix::thread::disable_transparent_huge_pages(true);
     file_modes::restrict_new_files();
     let result = match args.command {

@@ -106,8 +106,11 @@ impl History {
         let recorder = Recorder::open(dir, messages, progress.clone());
         let record = move || {
             // On a busy machine renewals come first. Linux sets a priority for one thread, and the threads that it
-            // starts inherit it. If that is refused, the history competes on equal terms.
-            let _ = rustix::process::setpriority_process(None, NICENESS);
+            // starts inherit it. If that is refused, the history competes on equal terms. Other systems would lower
+            // the priority of the whole process.
+            if cfg!(target_os = "linux") {
+                let _ = rustix::process::setpriority_process(None, NICENESS);
+            }
             recorder.run();
         };
         let thread = std::thread::Builder::new()
