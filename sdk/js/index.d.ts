@@ -1,4 +1,6 @@
-/** The settings of a client. Tokens and certificates need `https://` URLs. */
+// Every call refuses an option that it does not have, with the kind "misuse".
+
+/** The settings of a client. Tokens and certificates need `https://` URLs, and their files may be replaced. */
 export interface ClientOptions {
   /** The HTTP addresses of the replicas. The default is TENURE_URLS, or else the replicas of `tenured dev`. */
   urls?: string[];
@@ -8,14 +10,16 @@ export interface ClientOptions {
   timeoutMs?: number;
   /** The certificates of the cluster's authority. The default is TENURE_CA, or else those of Node. */
   caFile?: string;
-  /** The certificate of the caller, which is read once. The default is TENURE_CERT. */
+  /** The certificate of the caller. The default is TENURE_CERT. */
   certFile?: string;
-  /** The key of that certificate. The default is TENURE_KEY. */
+  /** The key of that certificate. The default is TENURE_KEY, or else the key in `certFile`. */
   keyFile?: string;
   /** The token of the caller, which comes before `tokenFile`. */
   bearerToken?: string;
   /** A file with a bearer token, which is read for each request. The default is TENURE_TOKEN_FILE. */
   tokenFile?: string;
+  /** Also uses the replicas that the cluster advertises. The default is false. */
+  discovery?: boolean;
 }
 
 /** The option that every call has. */
@@ -40,6 +44,8 @@ export interface LeaseOptions {
    * faster, but work that blocks the event loop from its start may lose the lease after 1 s.
    */
   claimFirst?: boolean;
+  /** Takes the lease from a holder of the same name, whom the new token fences. An election refuses it. */
+  reclaim?: boolean;
   /** The data to publish with the grant, at most 4 KiB. A string is sent as UTF-8. */
   data?: string | Uint8Array;
   /** The labels of the lease, if this call creates it. */
@@ -106,13 +112,16 @@ export interface Update {
 
 /** A client for one namespace of a cluster. Its calls reject with a {@link TenureError}. */
 export class Client {
-  /** Makes a client, and sends nothing. Throws the kind "misuse" if a URL or a file is wrong. */
+  /** Makes a client, and sends nothing. Throws the kind "misuse" if an option, a URL or a file is wrong. */
   constructor(options?: ClientOptions);
   /** Waits in the queue for a lease. If the call rejects, the place or the grant is given up in the background. */
   acquire(name: string, options?: LeaseOptions & Abortable): Promise<Lease>;
   /** Acquires a lease without waiting. Rejects with a {@link LeaseHeldError} if somebody else holds it. */
   tryAcquire(name: string, options?: LeaseOptions & Abortable): Promise<Lease>;
-  /** Prepares a candidate, and sends nothing. No two candidates may have the same holder name. */
+  /**
+   * Prepares a candidate, and sends nothing. No two candidates may have the same holder name. A `signal` among the
+   * options counts for those calls of the candidate that have none.
+   */
   election(name: string, options?: LeaseOptions): Election;
   /** Shows a lease, or returns null if there is none. */
   get(name: string, options?: Abortable): Promise<LeaseInfo | null>;
@@ -129,6 +138,10 @@ export class Client {
    * its next renewal or its deadline. In that time only the fencing token protects a resource.
    */
   revoke(name: string, token: number, options?: Abortable): Promise<boolean>;
+  /** Lets the process end while this client holds leases, now and later. They then run out. */
+  unref(): this;
+  /** Undoes {@link Client.unref}. */
+  ref(): this;
   /**
    * Ends all waits and watches, and releases all leases. Stop the work under them first. If a release fails, the call
    * rejects, and the remaining leases run out by themselves.
@@ -152,8 +165,15 @@ export interface Lease {
   check(): void;
   /** Replaces the holder data (at most 4 KiB). Rejects with a {@link LeaseLostError} if the hold is over. */
   publish(data: string | Uint8Array, options?: Abortable): Promise<void>;
-  /** Ends the hold here, and then tells the cluster. A repeat is harmless. After an error the lease runs out. */
+  /**
+   * Ends the hold here, and then tells the cluster. A repeat is harmless. After an error the lease runs out. The
+   * release goes on for 2 s after the signal is aborted. The call waits for that if the signal was aborted before it.
+   */
   release(options?: Abortable): Promise<void>;
+  /** Lets the process end while it holds this lease, which then runs out. It is renewed until then. */
+  unref(): this;
+  /** Undoes {@link Lease.unref}. */
+  ref(): this;
 }
 
 /** An elected leader. */

@@ -34,6 +34,7 @@ export async function acquire(target, options) {
   // A program that blocks the event loop right after its acquire could not claim within the 2 s of a grant.
   target.claimFirst = options.claimFirst ?? true;
   const body = { holder, labels: { ...labels }, duration: seconds(terms.duration), holderData: base64(data) };
+  if (options.reclaim) body.reclaim = true;
   if (target.wait) body.waitFor = seconds(MAX_WAIT_MS);
   let hold = await request(target, { ...body, requestId: numberedId() }, terms, onQueued);
   // Further ids are free-form, so that later requests of this process cannot overtake them.

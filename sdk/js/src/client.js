@@ -4,6 +4,7 @@ import { configure } from './config.js';
 import { Election } from './election.js';
 import { misuse } from './errors.js';
 import { Keeper } from './keeper.js';
+import { CLIENT, checkOptions, LEASE, LIST, WATCH } from './options.js';
 import { link } from './signals.js';
 import { Transport } from './transport.js';
 import { leaseEvent, leaseInfo } from './wire.js';
@@ -18,10 +19,11 @@ export class Client {
   /** The path of the namespace. */
   #prefix;
   #closed = new AbortController();
-  /** The acquires, and the releases of requests that were given up. Closing waits for them. */
+  /** The acquires and the releases. Closing waits for them. */
   #tasks = new Set();
 
   constructor(options = {}) {
+    options = checkOptions('Client', options, CLIENT);
     this.#transport = new Transport(configure(options));
     this.#keeper = new Keeper(this.#transport);
     this.#prefix = `/v1/namespaces/${encodeURIComponent(options.namespace || 'default')}`;
@@ -40,7 +42,8 @@ export class Client {
     return new Election(this, checked(name), options);
   }
 
-  async get(name, { signal } = {}) {
+  async get(name, options) {
+    const { signal } = checkOptions('get', options);
     try {
       return leaseInfo((await this.#transport.unary(this.#path(name), undefined, signal)).lease);
     } catch (error) {
@@ -49,7 +52,8 @@ export class Client {
     }
   }
 
-  async list({ labelSelector, allNamespaces, pageSize, signal } = {}) {
+  async list(options) {
+    const { labelSelector, allNamespaces, pageSize, signal } = checkOptions('list', options, LIST);
     for (let restarts = 0; ; restarts++) {
       const leases = [];
       let page;
@@ -67,8 +71,10 @@ export class Client {
     }
   }
 
-  async *watch({ name, labelSelector, allNamespaces, afterRevision = 0, sendInitial, signal: outer } = {}) {
-    const { signal, unlink } = link(outer, this.#closed.signal);
+  async *watch(options) {
+    options = checkOptions('watch', options, WATCH);
+    let { name, labelSelector, allNamespaces, afterRevision = 0, sendInitial } = options;
+    const { signal, unlink } = link(options.signal, this.#closed.signal);
     let events;
     const path = () => {
       events = [];
@@ -88,9 +94,20 @@ export class Client {
     }
   }
 
-  async revoke(name, token, { signal } = {}) {
+  async revoke(name, token, options) {
+    const { signal } = checkOptions('revoke', options);
     if (!(Number.isSafeInteger(token) && token > 0)) throw misuse('token must name the hold to revoke: get shows it');
     return 'revokedToken' in (await this.#transport.unary(`${this.#path(name)}/revoke`, { token }, signal));
+  }
+
+  ref() {
+    this.#keeper.setReferenced(true);
+    return this;
+  }
+
+  unref() {
+    this.#keeper.setReferenced(false);
+    return this;
   }
 
   async close() {
@@ -103,11 +120,12 @@ export class Client {
     }
   }
 
-  async #acquire(name, options, wait) {
+  async #acquire(name, given, wait) {
+    const options = checkOptions(wait ? 'acquire' : 'tryAcquire', given, LEASE);
     const path = this.#path(name);
     const { signal, unlink } = link(options.signal, this.#closed.signal);
     const parts = { transport: this.#transport, keeper: this.#keeper, track: (task) => this.#track(task) };
-    return this.#track(acquire({ ...parts, name, path, wait, signal }, options).finally(unlink));
+    return this.#track(acquire({ ...parts, name, path, wait, signal, options: given }, options).finally(unlink));
   }
 
   #track(task) {

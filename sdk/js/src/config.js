@@ -1,6 +1,6 @@
-import { readFileSync } from 'node:fs';
-import { createSecureContext } from 'node:tls';
+import { Certificates, tokenSource } from './credentials.js';
 import { misuse } from './errors.js';
+import { warn } from './warnings.js';
 
 const DEV_URLS = 'http://127.0.0.1:7403,http://127.0.0.1:7413,http://127.0.0.1:7423';
 
@@ -13,30 +13,59 @@ export function configure({
   keyFile = process.env.TENURE_KEY,
   tokenFile = process.env.TENURE_TOKEN_FILE,
   bearerToken,
+  discovery,
 }) {
   if (!(timeoutMs > 0)) throw misuse('timeoutMs must be positive');
-  if (!certFile !== !keyFile) throw misuse('certFile and keyFile must be given together');
-  urls = (String(urls) || process.env.TENURE_URLS || DEV_URLS).split(',').map((url) => url.trim().replace(/\/$/, ''));
-  for (const url of urls) {
-    if (!/^https?:\/\//.test(url) || !URL.canParse(url)) {
-      throw misuse(`the URL "${url}" must have the form http://host:port or https://host:port`);
-    }
-    if ((caFile || certFile || tokenFile || bearerToken) && !url.startsWith('https:')) {
-      throw misuse(`tokens and certificates need TLS: begin the URL "${url}" with https://`);
-    }
-  }
+  if (keyFile && !certFile) throw misuse('keyFile needs certFile, which names its certificate');
+  urls = checkedUrls(String(urls) || urlsOfEnvironment(), caFile || certFile || tokenFile || bearerToken);
   // The clients of a replica that dies spread over the others.
   for (let at = urls.length - 1; at > 1; at--) {
     const other = 1 + Math.floor(Math.random() * at);
     [urls[at], urls[other]] = [urls[other], urls[at]];
   }
-  const read = (file) => (file ? readFileSync(file, 'utf8') : undefined);
-  const token = () => (bearerToken || read(tokenFile))?.trim();
   try {
-    token();
-    const files = { ca: read(caFile), cert: read(certFile), key: read(keyFile) };
-    return { urls, timeoutMs, token, secureContext: caFile || certFile ? createSecureContext(files) : undefined };
+    const certificates = caFile || certFile ? new Certificates({ caFile, certFile, keyFile }) : undefined;
+    return { urls, timeoutMs, token: tokenSource(bearerToken, tokenFile), certificates, discovery };
   } catch (error) {
-    throw misuse(`caFile, certFile, keyFile or tokenFile cannot be used: ${error.message}`, error);
+    throw misuse(error.message, error);
+  }
+}
+
+function urlsOfEnvironment() {
+  const { TENURE_URLS, TENURE_ENDPOINTS } = process.env;
+  if (!TENURE_URLS && TENURE_ENDPOINTS) {
+    const advice = 'set it to the URLs of their HTTP API, such as http://host:7403';
+    warn(`TENURE_ENDPOINTS names replicas, but this SDK reads TENURE_URLS: ${advice}. It now uses ${DEV_URLS}`);
+  }
+  return TENURE_URLS || DEV_URLS;
+}
+
+function checkedUrls(list, needsTls) {
+  const urls = list.split(',').map((url) => url.trim().replace(/\/$/, '')).filter(Boolean);
+  if (urls.length === 0) throw misuse('urls or TENURE_URLS must name a replica, such as http://host:7403');
+  for (const [at, url] of urls.entries()) {
+    // A password may have commas, so that any item of such a list may be a part of it.
+    const shown = /[@?#]|:[^\d/:\]]/.test(list.replaceAll(/\[[\da-f:.]*\]/gi, '')) ? `number ${at + 1}` : `"${url}"`;
+    if (!/^https?:\/\//.test(url) || !URL.canParse(url)) {
+      const escapes = list.includes('@') ? ', and the signs in a password must be percent-encoded' : '';
+      throw misuse(`the URL ${shown} must have the form http://host:port or https://host:port${escapes}`);
+    }
+    const { username, password, pathname, search, hash } = new URL(url);
+    if ((pathname + search + hash).includes('@') || !canDecode(username + password)) {
+      throw misuse(`the signs in the password of the URL ${shown} must be percent-encoded`);
+    }
+    if (needsTls && !url.startsWith('https:')) {
+      throw misuse(`tokens and certificates need TLS: begin the URL ${shown} with https://`);
+    }
+  }
+  return urls;
+}
+
+function canDecode(text) {
+  try {
+    decodeURIComponent(text);
+    return true;
+  } catch {
+    return false;
   }
 }

@@ -1,6 +1,7 @@
 import { isDeepStrictEqual } from 'node:util';
 import { uniqueHolder } from './acquire.js';
-import { isTemporary } from './errors.js';
+import { isTemporary, misuse } from './errors.js';
+import { ABORTABLE, checkOptions, LEASE } from './options.js';
 import { link, sleep } from './signals.js';
 
 const CAMPAIGN_RETRY_DELAY_MS = 500;
@@ -11,14 +12,24 @@ export class Election {
   #client;
   #name;
   #options;
+  /** The options as the program gave them. */
+  #given;
 
-  constructor(client, name, { holder = uniqueHolder(), labels, ...options }) {
+  constructor(client, name, given) {
+    const { holder = uniqueHolder(), labels, ...options } = checkOptions('election', given, LEASE);
+    if (options.reclaim) throw misuse('an election cannot reclaim, as two candidates would lead: leave reclaim out');
+    this.#given = given;
     this.#client = client;
     this.#name = name;
     this.#options = { ...options, holder, labels: { 'tenure.dev/kind': 'election', ...labels } };
   }
 
-  async campaign({ signal } = {}) {
+  #signalOf(call, options) {
+    return checkOptions(call, options, ABORTABLE, this.#given).signal ?? this.#options.signal;
+  }
+
+  async campaign(options) {
+    const signal = this.#signalOf('campaign', options);
     for (;;) {
       try {
         return await this.#client.acquire(this.#name, { ...this.#options, signal });
@@ -30,8 +41,9 @@ export class Election {
   }
 
   async run(work, options = {}) {
-    const lease = await this.campaign(options);
-    const { signal, unlink } = link(options.signal, lease.signal);
+    const outer = this.#signalOf('run', options);
+    const lease = await this.campaign({ signal: outer });
+    const { signal, unlink } = link(outer, lease.signal);
     try {
       signal.throwIfAborted();
       const result = await work(signal, lease);
@@ -48,7 +60,8 @@ export class Election {
     }
   }
 
-  async *observe({ signal } = {}) {
+  async *observe(options) {
+    const signal = this.#signalOf('observe', options);
     let last;
     for (;;) {
       let isFirst = true;

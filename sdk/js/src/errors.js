@@ -1,3 +1,4 @@
+import { PORT_ADVICE } from './causes.js';
 import { millis } from './wire.js';
 
 const STATUS_NAMES = [
@@ -65,5 +66,6 @@ export function parseMessage(httpStatus, text) {
   const reason = details.find((detail) => detail.domain === 'tenure.dev')?.reason;
   const retryDelay = details.find((detail) => detail.retryDelay)?.retryDelay;
   if (reason) throw replicaError({ ...message.error, reason, retryDelay });
-  throw new TenureError('outcome_unknown', `the answer with HTTP status ${httpStatus} is not from a replica`);
+  const advice = httpStatus < 500 ? `: check the URL, and ${PORT_ADVICE}` : '';
+  throw new TenureError('outcome_unknown', `the answer with HTTP status ${httpStatus} is not from a replica${advice}`);
 }

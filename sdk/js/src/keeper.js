@@ -34,6 +34,9 @@ export class Keeper {
   #leases = new Map();
   #timer;
   #wakeAt = Infinity;
+  /** The holds that keep the process alive, unless `#isReferenced` is false. */
+  #referenced = new Set();
+  #isReferenced = true;
 
   constructor(transport) {
     this.#transport = transport;
@@ -42,6 +45,20 @@ export class Keeper {
   keep(hold, lease) {
     this.#leases.set(hold, lease);
     this.#wakeBy(Math.min(hold.due, now() + MAX_SLEEP_MS));
+    this.setReferenced(true, hold);
+  }
+
+  /** Says whether a hold keeps the process alive. Without a hold, it says whether any may. */
+  setReferenced(isReferenced, hold) {
+    if (!hold) this.#isReferenced = isReferenced;
+    else if (isReferenced && this.#leases.has(hold)) this.#referenced.add(hold);
+    else this.#referenced.delete(hold);
+    this.#referenceTimer();
+  }
+
+  #referenceTimer() {
+    if (this.#isReferenced && this.#referenced.size > 0) this.#timer?.ref();
+    else this.#timer?.unref();
   }
 
   /** Ends the holds that still last, and returns their leases. */
@@ -57,6 +74,7 @@ export class Keeper {
     clearTimeout(this.#timer);
     this.#wakeAt = at;
     this.#timer = setTimeout(() => this.#tick(), Math.max(Math.ceil(at - now()), 1));
+    this.#referenceTimer();
   }
 
   #tick() {
@@ -66,15 +84,20 @@ export class Keeper {
     for (const hold of this.#leases.keys()) {
       const left = hold.remaining(at);
       if (left > 0) this.#wakeBy(Math.min(hold.due, at + left, at + MAX_SLEEP_MS));
-      else this.#leases.delete(hold);
+      else this.#forget(hold);
     }
+  }
+
+  #forget(hold) {
+    this.#leases.delete(hold);
+    this.setReferenced(false, hold);
   }
 
   /** Makes one attempt. The next tick repeats it for the holds that still last. */
   async #renew(batch) {
     for (const hold of batch) hold.due = Infinity;
     const timeout = Math.min(ATTEMPT_TIMEOUT_MS, ...batch.map((hold) => hold.terms.renewTimeout));
-    const call = renewCall(batch.map(({ token }) => ({ token })));
+    const call = renewCall(batch.map(({ token }) => ({ token })), { isBackground: true });
     const sent = now();
     const { results, error } = await first(this.#transport.attempt(call, timeout)).catch((error) => ({ error }));
     // Clients that have lost the same replica come back at different times.

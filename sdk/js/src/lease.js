@@ -1,12 +1,22 @@
 import { once } from 'node:events';
 import { now } from './clock.js';
 import { renewCall } from './keeper.js';
-import { link } from './signals.js';
+import { ABORTABLE, checkOptions } from './options.js';
+import { delayed, link, unlessAborted } from './signals.js';
 import { first } from './transport.js';
 import { base64 } from './wire.js';
 
+/** The time for which a release goes on after its signal was aborted. */
+const RELEASE_GRACE_MS = 2000;
+/** The time that lets three replicas be asked within that time. */
+const HURRIED_ATTEMPT_TIMEOUT_MS = 600;
+
 export class Lease {
   #transport;
+  #keeper;
+  #track;
+  /** The options of the acquire. */
+  #options;
   #path;
   #hold;
   /** The end of the last publication, because newer data must wait for the answer to older data. */
@@ -14,8 +24,11 @@ export class Lease {
   /** The number of the newest data, by which the cluster ignores late attempts. */
   #dataSequence = 0;
 
-  constructor({ transport, path, name, holder }, hold) {
+  constructor({ transport, keeper, track, path, name, holder, options }, hold) {
     this.#transport = transport;
+    this.#keeper = keeper;
+    this.#track = track;
+    this.#options = options;
     this.#path = path;
     this.#hold = hold;
     this.name = name;
@@ -38,7 +51,18 @@ export class Lease {
     this.signal.throwIfAborted();
   }
 
+  ref() {
+    this.#keeper.setReferenced(true, this.#hold);
+    return this;
+  }
+
+  unref() {
+    this.#keeper.setReferenced(false, this.#hold);
+    return this;
+  }
+
   async publish(data, options = {}) {
+    checkOptions('publish', options, ABORTABLE, this.#options);
     const items = [{ token: this.token, holderData: base64(data), dataSequence: ++this.#dataSequence }];
     const published = this.#published.then(async () => {
       const { signal, unlink } = link(options.signal, this.signal);
@@ -51,8 +75,14 @@ export class Lease {
     await published;
   }
 
-  async release({ signal } = {}) {
+  async release(options = {}) {
+    const { signal } = checkOptions('release', options, ABORTABLE, this.#options);
     if (this.remainingMs() > 0) this.#hold.end('RELEASED');
-    await this.#transport.unary(`${this.#path}/release`, { token: this.token }, signal);
+    // Programs release in a `finally` block, where the signal of their work has often been aborted.
+    const grace = delayed(signal, RELEASE_GRACE_MS);
+    const call = { path: () => `${this.#path}/release`, body: { token: this.token }, signal: grace.signal };
+    if (signal?.aborted) call.attemptTimeoutMs = HURRIED_ATTEMPT_TIMEOUT_MS;
+    const released = this.#track(first(this.#transport.run(call)).finally(grace.unlink));
+    await (signal?.aborted ? released : unlessAborted(released, signal));
   }
 }

@@ -12,6 +12,23 @@ export function link(...sources) {
   return { signal: controller.signal, unlink };
 }
 
+/** Returns a signal that follows another after a delay, until `unlink` is called. */
+export function delayed(source, delayMs) {
+  const controller = new AbortController();
+  const { signal, unlink } = link(source);
+  const abort = () => setTimeout(delayMs, undefined, { ref: false }).then(() => controller.abort(signal.reason));
+  if (signal.aborted) abort();
+  else signal.addEventListener('abort', abort);
+  return { signal: controller.signal, unlink };
+}
+
+/** Waits for work, or rejects with the reason of the signal. The work goes on. */
+export function unlessAborted(work, source) {
+  const { signal, unlink } = link(source);
+  const aborted = new Promise((_, reject) => signal.addEventListener('abort', () => reject(signal.reason)));
+  return Promise.race([work, aborted]).finally(unlink);
+}
+
 /** Waits, or rejects with the reason of the signal. */
 export function sleep(delayMs, signal) {
   return setTimeout(delayMs, undefined, { signal }).catch(() => signal.throwIfAborted());

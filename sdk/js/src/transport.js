@@ -1,8 +1,10 @@
-import http from 'node:http';
-import https from 'node:https';
+import { describe, isAboutOwnCertificate, wrongSetting } from './causes.js';
 import { now } from './clock.js';
+import { Discovery } from './discovery.js';
+import { Endpoint } from './endpoint.js';
 import { isTemporary, parseMessage, TenureError } from './errors.js';
 import { sleep } from './signals.js';
+import { Outage, warn } from './warnings.js';
 import { seconds } from './wire.js';
 
 /** The time that one replica has for its first message. */
@@ -11,6 +13,13 @@ export const ATTEMPT_TIMEOUT_MS = 3000;
 const DRAIN_TIMEOUT_MS = 50;
 /** The time within which streams are opened again. All streams of a replica break at once. */
 const STREAM_SPREAD_MS = 250;
+/** The time for which a call goes on when a setting is wrong for every replica. A file may be about to be replaced. */
+const WRONG_SETTING_TIMEOUT_MS = 1000;
+/** The time of use after which the names of all replicas are looked up. A lookup would delay the end of a script. */
+const PREPARE_DELAY_MS = 1000;
+
+/** The errors that a wrong setting has caused, each with its endpoint. */
+const misconfigured = new WeakMap();
 
 /**
  * @typedef {object} Call A request that is harmless to repeat.
@@ -21,23 +30,31 @@ const STREAM_SPREAD_MS = 250;
  * @property {number} [attemptTimeoutMs] A replacement for ATTEMPT_TIMEOUT_MS.
  * @property {number} [maxSilenceMs] The longest time between two messages. Only streams have it.
  * @property {number} [retryUntil] The time before which a call that has had an answer is not given up.
+ * @property {boolean} [isBackground] True if its attempts do not keep the process alive.
  * @property {boolean} [inDoubt] The transport sets this once a failed attempt may have taken effect.
  */
 
 /** Sends calls to one replica until that fails, and then to the next. */
 export class Transport {
   #config;
-  #agents;
-  #current = 0;
+  /** The endpoints in the order in which they are tried. */
+  #endpoints;
+  #discovery;
+  #outage = new Outage();
+  #preparation;
 
   constructor(config) {
     this.#config = config;
-    const options = { keepAlive: true, maxFreeSockets: 16, timeout: 30_000, secureContext: config.secureContext };
-    this.#agents = new Map([http, https].map((protocol) => [protocol, new protocol.Agent(options)]));
+    this.#endpoints = config.urls.map((url) => new Endpoint(url, config.certificates));
+    const ask = (endpoint, path) =>
+      first(this.attempt({ path: () => path, isBackground: true }, ATTEMPT_TIMEOUT_MS, endpoint));
+    if (config.discovery) this.#discovery = new Discovery(this.#endpoints, config.certificates, ask);
   }
 
   close() {
-    this.#agents.forEach((agent) => agent.destroy());
+    clearTimeout(this.#preparation);
+    this.#discovery = undefined;
+    this.#endpoints.forEach((endpoint) => endpoint.close());
   }
 
   unary(path, body, signal) {
@@ -46,12 +63,17 @@ export class Transport {
 
   /** Yields the messages of a call, and repeats it until it is refused or has had no answer for the timeout. */
   async *run(call) {
-    const { urls, timeoutMs } = this.#config;
-    let deadline = now() + timeoutMs;
+    const { timeoutMs } = this.#config;
+    const began = now();
+    let deadline = began + timeoutMs;
+    /** The number of failures in a row that a wrong setting has caused, for each endpoint. */
+    const wrong = new Map();
+    let wasServed = false;
     for (let failures = 0; ; failures++) {
       call.signal?.throwIfAborted();
       // Each round through the replicas allows more time, so that a slow cluster is still of use.
-      const allowed = (call.attemptTimeoutMs ?? timeoutMs / 3) * (1 + Math.floor(failures / urls.length));
+      const replicas = this.#endpoints.reduce((sum, endpoint) => sum + endpoint.size, 0);
+      const allowed = (call.attemptTimeoutMs ?? timeoutMs / 3) * (1 + Math.floor(failures / replicas));
       const limit = Math.max(Math.min(allowed, ATTEMPT_TIMEOUT_MS, deadline - now()), 1);
       let heard = false;
       try {
@@ -70,46 +92,71 @@ export class Transport {
         const delay = Math.max(error.retryAfterMs, backoff) + Math.random() * spread;
         error.kind = call.body && call.inDoubt ? 'outcome_unknown' : 'not_applied';
         if (now() + delay >= deadline) throw error;
+        const endpoint = misconfigured.get(error);
+        if (endpoint) wrong.set(endpoint, (wrong.get(endpoint) ?? 0) + 1);
+        else wrong.clear();
+        // A waiter or a watch that has worked has settings that were right, and something to lose.
+        wasServed ||= heard;
+        const isHopeless = !wasServed && this.#endpoints.every((it) => wrong.get(it) >= it.size);
+        if (isHopeless && now() - began >= WRONG_SETTING_TIMEOUT_MS) throw error;
         await sleep(delay, call.signal);
       }
     }
   }
 
-  /** Yields the messages of one replica. The reader stops after the last one, so the end of the answer is an error. */
-  async *attempt(call, timeoutMs) {
-    const { urls } = this.#config;
-    const index = this.#current;
-    let request, response, timer;
+  /**
+   * Yields the messages of one replica. The reader stops after the last one, so the end of the answer is an error.
+   * An attempt at a `chosen` endpoint has no effect on the order of the endpoints.
+   */
+  async *attempt(call, timeoutMs, chosen) {
+    const endpoint = chosen ?? this.#endpoints[0];
+    let request, agent, address, response, timer;
     let [connected, heard] = [false, false];
     const abort = () => request.destroy(new Error('the call was aborted'));
-    const expire = () => (response ?? request).destroy(new Error('the replica did not answer in time'));
+    const expire = () => {
+      const silent = endpoint.awaitsName ? 'the name server' : 'the replica';
+      (response ?? request).destroy(new Error(`${silent} did not answer in time`));
+    };
     try {
-      request = this.#send(urls[index], call, timeoutMs);
+      ({ request, agent } = this.#send(endpoint, call, timeoutMs));
       request.on('socket', (socket) => {
-        if (!socket.connecting) connected = true;
-        else socket.once(socket.encrypted ? 'secureConnect' : 'connect', () => (connected = true));
+        if (call.isBackground) socket.unref();
+        if (!socket.connecting) [connected, address] = [true, socket.remoteAddress];
+        else {
+          socket.once('connect', () => (address = socket.remoteAddress));
+          socket.once(socket.encrypted ? 'secureConnect' : 'connect', () => (connected = true));
+        }
       });
       call.signal?.addEventListener('abort', abort);
       timer = setTimeout(expire, timeoutMs);
+      if (call.isBackground) timer.unref();
       response = await new Promise((resolve, reject) => request.on('response', resolve).on('error', reject));
       for await (const text of texts(response, call.maxSilenceMs && response.statusCode === 200)) {
         clearTimeout(timer);
         const message = parseMessage(response.statusCode, text);
         call.check?.(message);
         heard = true;
+        if (!chosen) this.#served(endpoint);
         yield message;
         timer = setTimeout(expire, call.maxSilenceMs);
       }
       throw new Error('the answer broke off');
     } catch (cause) {
-      const kind = connected ? 'outcome_unknown' : 'not_applied';
-      const message = `${urls[index]}: ${cause.message || cause.code}`;
+      const fault = cause instanceof TenureError ? undefined : wrongSetting(cause);
+      const kind = connected && !fault ? 'outcome_unknown' : 'not_applied';
+      const message = `${endpoint.label}: ${fault ?? describe(cause)}`;
       const error = cause instanceof TenureError
         ? new TenureError(cause.kind, message, cause)
         : new TenureError(kind, message, { cause });
+      if (chosen) throw error;
+      if (fault) {
+        if (!isAboutOwnCertificate(cause)) misconfigured.set(error, endpoint);
+        if (!endpoint.faults.has(fault)) warn(message);
+        endpoint.faults.add(fault);
+      } else if (!isTemporary(error)) this.#served(endpoint);
+      else if (!call.signal?.aborted) this.#outage.failed(message);
       // A caller whose deadlines are shorter than an attempt must get away from a frozen replica, too.
-      const suspect = isTemporary(error) && !(heard && call.signal?.aborted);
-      if (suspect && this.#current === index) this.#current = (index + 1) % urls.length;
+      if (isTemporary(error) && !(heard && call.signal?.aborted)) this.#leave(endpoint, agent, address, error);
       throw error;
     } finally {
       clearTimeout(timer);
@@ -119,16 +166,26 @@ export class Transport {
     }
   }
 
-  #send(url, call, timeoutMs) {
-    const protocol = url.startsWith('https:') ? https : http;
+  #served(endpoint) {
+    endpoint.faults.clear();
+    this.#outage.end();
+    this.#discovery?.answered(endpoint);
+    this.#preparation ??= setTimeout(() => this.#endpoints.forEach((it) => it.prepare()), PREPARE_DELAY_MS).unref();
+  }
+
+  /** Prefers all other replicas to one that has failed. */
+  #leave(endpoint, agent, address, { status }) {
+    // New connections would add to the load of a replica that has too much.
+    const isNews = status === 'RESOURCE_EXHAUSTED' || endpoint.avoid(agent, address);
+    if (isNews && this.#endpoints[0] === endpoint) this.#endpoints.push(this.#endpoints.shift());
+    this.#discovery?.hurry();
+  }
+
+  #send(endpoint, call, timeoutMs) {
     const headers = { 'Content-Type': 'application/json', 'Tenure-Timeout': seconds(timeoutMs) };
     const token = this.#config.token();
     if (token) headers.Authorization = `Bearer ${token}`;
-    // The path is not given as a part of the URL, where a lease name such as ".." would be resolved.
-    const path = new URL(url).pathname.replace(/\/$/, '') + call.path();
-    const body = JSON.stringify(call.body);
-    const agent = this.#agents.get(protocol);
-    return protocol.request(url, { method: body ? 'POST' : 'GET', path, headers, agent }).end(body);
+    return endpoint.send(call.path(), headers, JSON.stringify(call.body));
   }
 }
 

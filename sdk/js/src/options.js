@@ -1,0 +1,82 @@
+// Checks the options of calls, because JavaScript has no compiler that would. No message shows a value.
+import { misuse } from './errors.js';
+
+/** @typedef {(value: unknown, name: string) => unknown} Check Returns the value to use, or throws. */
+/** @typedef {Record<string, Check>} Checks The options of a call, by name. */
+
+/** @type {Check} */
+const unchecked = (value) => value;
+
+/** @type {Check} */
+function milliseconds(value, name) {
+  // Variables of the environment are strings.
+  const number = typeof value === 'string' && value.trim() !== '' ? Number(value) : value;
+  if (typeof number === 'number' && !Number.isNaN(number)) return number;
+  throw misuse(`the duration ${name} must be a number of milliseconds, such as 15_000`);
+}
+
+/**
+ * @param {string} what
+ * @param {(value: unknown) => boolean} holds
+ * @returns {Check}
+ */
+const mustBe = (what, holds) => (value, name) => {
+  if (holds(value)) return value;
+  throw misuse(`the option ${name} must be ${what}`);
+};
+
+/** @param {unknown} value */
+const isSignal = (value) => typeof Object(value).throwIfAborted === 'function';
+const flag = mustBe('true or false', (value) => typeof value === 'boolean');
+
+/** @type {Checks} */
+export const ABORTABLE = { signal: mustBe('an AbortSignal, such as AbortSignal.timeout(60_000)', isSignal) };
+/** @type {Checks} */
+export const CLIENT = {
+  urls: unchecked,
+  namespace: unchecked,
+  timeoutMs: milliseconds,
+  caFile: unchecked,
+  certFile: unchecked,
+  keyFile: unchecked,
+  bearerToken: mustBe('a string', (value) => !value || typeof value === 'string'),
+  tokenFile: unchecked,
+  discovery: flag,
+};
+/** @type {Checks} */
+export const LEASE = {
+  holder: unchecked,
+  durationMs: milliseconds,
+  stopBeforeMs: milliseconds,
+  claimFirst: flag,
+  reclaim: flag,
+  data: unchecked,
+  labels: unchecked,
+  onQueued: mustBe('a function', (value) => typeof value === 'function'),
+  ...ABORTABLE,
+};
+/** @type {Checks} */
+export const LIST = { labelSelector: unchecked, allNamespaces: unchecked, pageSize: unchecked, ...ABORTABLE };
+/** @type {Checks} A watch has no pages, but programs give it the selection of the list before it. */
+export const WATCH = { name: unchecked, afterRevision: unchecked, sendInitial: unchecked, ...LIST };
+
+/**
+ * Returns a checked copy of the options. Throws the kind "misuse" for one that the call would ignore.
+ * @param {string} call The name of the call in messages.
+ * @param {Record<string, unknown> | undefined} options
+ * @param {Checks} checks
+ * @param {Record<string, unknown>} [inEffect] The options of an earlier call. A program may repeat them here.
+ * @returns {Record<string, unknown>}
+ */
+export function checkOptions(call, options = {}, checks = ABORTABLE, inEffect = {}) {
+  const known = Object.keys(checks);
+  if (Object.prototype.toString.call(options) !== '[object Object]' || isSignal(options)) {
+    throw misuse(`the options of ${call} must be an object with fields of these names: ${known.join(', ')}`);
+  }
+  for (const [name, value] of Object.entries(options)) {
+    if (known.includes(name) || value === undefined || value === inEffect[name]) continue;
+    throw misuse(`${call} has no option ${JSON.stringify(name)}: use one of ${known.join(', ')}`);
+  }
+  const given = known.map((name) => /** @type {const} */ ([name, options[name]])).filter(([, it]) => it !== undefined);
+  return Object.fromEntries(given.map(([name, value]) => [name, value === null ? null : checks[name](value, name)]));
+}

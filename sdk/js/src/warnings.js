@@ -1,0 +1,37 @@
+// Tells a program of trouble that no call reports in time, because the client goes on trying.
+import { now } from './clock.js';
+
+/** The time for which all replicas must fail before that is told. An election of a raft leader takes less. */
+const OUTAGE_AFTER_MS = 2000;
+/** The time after which an outage that lasts is told again. */
+const REPEAT_INTERVAL_MS = 60_000;
+
+/** @param {string} message */
+export function warn(message) {
+  process.emitWarning(message, 'TenureWarning');
+}
+
+/** The time for which no replica has served a client. */
+export class Outage {
+  #began = Infinity;
+  #last = -Infinity;
+  #told = -Infinity;
+
+  end() {
+    this.#began = Infinity;
+  }
+
+  /**
+   * Notes a failed attempt.
+   * @param {string} message
+   */
+  failed(message) {
+    const at = now();
+    // Nothing is known of the time in which the client made no calls.
+    this.#began = at - this.#last > REPEAT_INTERVAL_MS ? at : Math.min(this.#began, at);
+    this.#last = at;
+    if (at - this.#began < OUTAGE_AFTER_MS || at - this.#told < REPEAT_INTERVAL_MS) return;
+    this.#told = at;
+    warn(`no replica has served this client for ${Math.round((at - this.#began) / 1000)} s: ${message}`);
+  }
+}
