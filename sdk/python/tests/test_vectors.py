@@ -9,6 +9,7 @@ import tenure
 from tenure._core import clock
 from tenure._core.hold import Hold, Terms, safe_duration
 from tenure._core.keepalive import batches
+from tenure._durations import microseconds
 from tenure._errors import error_of
 
 
@@ -77,6 +78,18 @@ def test_each_error_has_its_class(case):
         details.append({"@type": prefix + "RetryInfo", "retryDelay": f"{case['retry_after_ms'] / 1e3}s"})
     error = error_of(case["http"], {"error": {"status": case["status"], "details": details}})
     assert isinstance(error, getattr(tenure, case["class"].title().replace("_", "")))
+
+
+@cases("durations", "taken")
+def test_a_duration_is_read_as_by_the_command_line(case):
+    assert microseconds(case["text"]) == case["us"]
+
+
+@cases("durations", "refused")
+def test_a_wrong_duration_is_refused_with_its_cause(case):
+    causes = {"no_unit": "no unit", "ambiguous": " may ", "too_long": "too long", "syntax": "such as 15s"}
+    with pytest.raises(tenure.Misuse, match=f"request_timeout.*{causes[case['cause']]}"):
+        tenure.Client(request_timeout=case["text"])
 
 
 @cases("safe-names")

@@ -2,11 +2,12 @@
 
 from . import aio
 from ._base import BaseLease
-from ._core.acquire import LeaseOptions
-from ._core.calls import PutOptions
-from ._core.settings import ClientOptions
+from ._core.acquire import LeaseArguments, LeaseOptions
+from ._core.calls import PutArguments, PutOptions
+from ._core.settings import ClientArguments, ClientOptions
 from ._core.watch import WatchOptions
 from ._current import current_lease
+from ._durations import Timespan
 from ._errors import LeaseLost, Misuse, NotAcquired, NotApplied, OutcomeUnknown, Refused, Relist, TenureError
 from ._info import Event, HoldInfo, Leader, LeaseInfo, Listing, Node, Waiter
 from ._names import safe_name
@@ -17,6 +18,7 @@ from ._sync.recipes import Election, Heartbeat, Members, Nodes, Shards, Watch
 __all__ = [
     "BaseLease",
     "Client",
+    "ClientArguments",
     "ClientOptions",
     "Election",
     "Event",
@@ -24,6 +26,7 @@ __all__ = [
     "HoldInfo",
     "Leader",
     "Lease",
+    "LeaseArguments",
     "LeaseInfo",
     "LeaseLost",
     "LeaseOptions",
@@ -37,11 +40,13 @@ __all__ = [
     "NotAcquired",
     "NotApplied",
     "OutcomeUnknown",
+    "PutArguments",
     "PutOptions",
     "Refused",
     "Relist",
     "Shards",
     "TenureError",
+    "Timespan",
     "Waiter",
     "Watch",
     "WatchOptions",

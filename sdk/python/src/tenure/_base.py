@@ -3,38 +3,43 @@
 from __future__ import annotations
 
 import math
-import threading
 import weakref
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from contextlib import contextmanager
-from typing import TYPE_CHECKING, Generic, TypeVar
+from typing import TYPE_CHECKING, Generic, overload
 
 from ._core import calls
 from ._core.acquire import Spec, acquire, campaign
+from ._core.green import Hub
 from ._core.hold import Hold
 from ._core.keepalive import lost_error
 from ._core.runtime import Coro, T, log, process
 from ._core.session import Job, Session
-from ._core.settings import ClientOptions, Settings
+from ._core.settings import ClientArguments, ClientOptions, Settings
 from ._core.standing import Sharding, Standing
+from ._core.threads import start_callback
 from ._core.transport import lease_path
 from ._core.watch import Feed, Source, Views
+from ._durations import Timespan, optional_seconds
 from ._errors import LeaseLost, Misuse, NotAcquired, TenureError
 from ._info import Leader, LeaseInfo, leader_of
 from ._names import as_bytes
+from ._owners import L, Owned, holds
 
 if TYPE_CHECKING:
     from typing_extensions import Concatenate, ParamSpec, Unpack
 
     P = ParamSpec("P")
 
-L = TypeVar("L", bound="BaseLease")
-
 
 class BaseClient:
     """The settings of a client, and its session in each process."""
 
-    def __init__(self, urls: str | Sequence[str] | None = None, **options: Unpack[ClientOptions]) -> None:
+    @overload
+    def __init__(self, urls: str | Sequence[str] | None = None, **options: Unpack[ClientOptions]) -> None: ...
+    @overload
+    def __init__(self, urls: str | Sequence[str] | None = None, **options: Unpack[ClientArguments]) -> None: ...
+    def __init__(self, urls: str | Sequence[str] | None = None, **options: Unpack[ClientOptions]) -> None:  # type: ignore[misc]
         """Makes a client, and sends nothing. Raises Misuse for wrong `ClientOptions`.
 
         `urls` are the HTTP APIs of some replicas, as a list or with commas. The default is TENURE_URLS, or else the
@@ -70,6 +75,10 @@ class BaseLease:
     def __init__(self, session: Session, hold: Hold) -> None:
         self.namespace, self.name, self.holder, self.token = hold.namespace, hold.name, hold.holder, hold.token
         self._session, self._hold = session, hold
+        # The thread or task that is in the block of this object, if one is.
+        self._block_owner: object = None
+        # The entry of a lock that this object stands for.
+        self._entry = object()
 
     def __repr__(self) -> str:
         return f"<Lease {self.namespace}/{self.name} token={self.token} {self.lost_reason or 'HELD'}>"
@@ -95,12 +104,23 @@ class BaseLease:
 
     def on_lost(self, callback: Callable[[], object]) -> None:
         """Calls a function on a thread of its own once the lease is lost. Your own release is no loss."""
+        # The callback of a patched program needs the hub to be known.
+        Hub.current()
+        self._at_loss(lambda: start_callback(callback, "tenure-lost"))
 
-        def start() -> None:
-            if self._was_lost():
-                threading.Thread(target=callback, name="tenure-lost", daemon=True).start()
+    def _at_loss(self, start: Callable[[], object]) -> None:
+        self._hold.listen(lambda: self._was_lost() and start())
 
-        self._hold.listen(start)
+    def _has_left(self) -> bool:
+        """Tells whether this entry of a reentrant lock was released, while others go on."""
+        return bool(self._hold.entries) and self._entry not in self._hold.entries
+
+    def _release(self, *, as_loss: bool = False) -> Job[bool]:
+        was_entered = self._entry in self._hold.entries
+        self._hold.entries.discard(self._entry)
+        if self._hold.entries:
+            return Job.done(was_entered and self.valid)
+        return self._session.release(self._hold, as_loss=as_loss)
 
     def _was_lost(self) -> bool:
         return not self.valid and not self._hold.resigned
@@ -112,7 +132,8 @@ class BaseLease:
     @contextmanager
     def _leaving(self, raise_on_loss: bool) -> Iterator[Job[bool]]:
         """Releases at the end of a block. The caller waits for the job in its own way."""
-        job = self._session.release(self._hold)
+        self._block_owner = None
+        job = self._release()
         try:
             yield job
         except TenureError as error:
@@ -134,48 +155,57 @@ class BaseLost:
     __bool__ = is_set
 
 
-class Owned(Generic[L]):
-    """The leases that threads or tasks have from one lock. A thread that has lost must not release its successor."""
-
-    def __init__(self) -> None:
-        self._entries: dict[L, object] = {}
-
-    def add(self, owner: object, lease: L) -> L:
-        """Notes a lease until `take` returns it."""
-        self._entries[lease] = owner
-        return lease
-
-    def prune(self, owner: object) -> None:
-        """Forgets the earlier leases of an owner, and those that were released without the lock."""
-        for lease, other in self._entries.copy().items():
-            if other is owner or lease._hold.given_back:
-                self._entries.pop(lease, None)
-
-    def find(self, owner: object) -> L | None:
-        """Returns the lease of this owner, or else the oldest: frameworks may end a block on another thread."""
-        entries = self._entries.copy()
-        return next((lease for lease in reversed(entries) if entries[lease] is owner), next(iter(entries), None))
-
-    def take(self, owner: object) -> L:
-        """Returns the same as `find`, and forgets it."""
-        while lease := self.find(owner):
-            if self._entries.pop(lease, None) is not None:
-                return lease
-        raise Misuse("the lock is not acquired; call release once for each acquire")
-
-
 class BaseLock(Generic[L]):
     """The settings of a lock, and the leases that it has handed out."""
 
-    def __init__(self, client: BaseClient, spec: Spec, timeout: float | None, raise_on_loss: bool) -> None:
-        self._client, self._spec, self._timeout, self._raise_on_loss = client, spec, timeout, raise_on_loss
-        self._acquired: Owned[L] = Owned()
+    _lease_type: type[L]
+
+    def __init__(
+        self, client: BaseClient, spec: Spec, timeout: float | Timespan | None, raise_on_loss: bool, reentrant: bool
+    ) -> None:
+        self._client, self._spec, self._raise_on_loss, self._reentrant = client, spec, raise_on_loss, reentrant
+        self._timeout = optional_seconds("timeout", timeout)
+        self._acquired: Owned[L] = Owned(reentrant=reentrant)
         self._entered: Owned[L] = Owned()
 
-    def _acquire(self, blocking: bool = True, timeout: float | None = None) -> Job[Hold | None]:
-        session, timeout = self._client._session, self._timeout if timeout is None else timeout
-        wait = 0 if not blocking else math.inf if timeout is None or timeout == -1 else max(timeout, 0)
+    def _acquire(
+        self, owner: object, blocking: bool = True, timeout: float | Timespan | None = None
+    ) -> Job[Hold | None]:
+        session, limit = (
+            self._client._session,
+            optional_seconds("timeout", self._timeout if timeout is None else timeout),
+        )
+        wait = 0 if not blocking else math.inf if limit is None or limit == -1 else max(limit, 0)
+        own = holds.get(self._key(owner))
+        if own and not own.given_back and not own.inherited:
+            if self._reentrant:
+                if not own.remaining():
+                    raise lost_error(own)
+                return Job.done(own)
+            if wait and own.remaining():
+                log.warning(
+                    "A thread or task waits for %s, which it holds itself. Release it first, or pass reentrant=True.",
+                    self._spec.name,
+                )
         return Job.call(session, acquire(session, self._spec, wait), lambda hold: hold and session.release(hold))
+
+    def _key(self, owner: object) -> tuple[object, tuple[str, ...], str]:
+        return owner, self._client._settings.urls, self._spec.path
+
+    def _enter(self, owner: object, hold: Hold) -> L:
+        lease = self._lease_type(self._client._session, hold)
+        hold.entries.add(lease._entry)
+        holds[self._key(owner)] = hold
+        return lease
+
+    @contextmanager
+    def _entering(self, lease: L) -> Iterator[None]:
+        """Gives up the entry of a block that cannot begin, because nobody else would."""
+        try:
+            yield
+        except LeaseLost:
+            lease._release()
+            raise
 
     def _granted(self, hold: Hold | None) -> Hold:
         if hold is None:
@@ -227,7 +257,8 @@ class BaseWatch(Generic[T]):
     def _open(self) -> Job[None]:
         return Job.call(self._feed.session, self._feed.open())
 
-    def _fill(self, timeout: float | None) -> Job[None]:
+    def _fill(self, timeout: float | Timespan | None) -> Job[None]:
+        timeout = optional_seconds("timeout", timeout)
         return Job.done(None) if self._feed.items else Job.call(self._feed.session, self._feed.fill(timeout))
 
 

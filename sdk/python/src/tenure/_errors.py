@@ -62,7 +62,8 @@ def error_of(http_status: int, body: Any) -> TenureError:
     except (KeyError, TypeError):
         reason = ""
     if not reason:
-        return OutcomeUnknown(f"the answer with HTTP status {http_status} is not from Tenure's API; check the URL")
+        text = f"the answer with HTTP status {http_status} is not from Tenure's API; check the URL and its port"
+        return OutcomeUnknown(text)
     delay = float(details["RetryInfo"]["retryDelay"][:-1]) if "RetryInfo" in details else None
     kind: type[TenureError] = Refused
     if code in _MISUSE_CODES:

@@ -12,6 +12,7 @@ from base64 import b64encode
 from collections.abc import Callable, Mapping
 from typing import TypedDict
 
+from .._durations import Timespan
 from .._errors import NotApplied, OutcomeUnknown
 from .._info import Json, LeaseInfo, duration_of, lease_of, seconds_of
 from .._names import as_bytes, unique_holder
@@ -20,9 +21,10 @@ from .clock import Instant
 from .hold import CLAIM_TIMEOUT, Hold, Terms
 from .http import Request
 from .keepalive import renew
+from .options import checked
 from .runtime import in_thread, log
 from .session import Session
-from .settings import check_keys
+from .threads import start_callback
 from .transport import Call, lease_path
 
 # All durations are seconds. A waiter hears from its replica every 2 s, and keeps its place for 10 s without it.
@@ -35,13 +37,26 @@ RETRY_DELAY = 0.5
 DEFAULT_DURATION = 15.0
 
 
-class LeaseOptions(TypedDict, total=False):
-    """The keyword arguments of everything that holds a lease."""
-
+class _LeaseFields(TypedDict, total=False):
     namespace: str
     """The namespace of the lease. Default: that of the client."""
     holder: str
     """The name that others see. Default: the host, the process id and a random part."""
+    data: str | bytes
+    """The data that is published with the grant, at most 4 KiB."""
+    reclaim: bool
+    """True to take the lease from a holder of the same name, which only learns of it at its next renewal."""
+    labels: Mapping[str, str]
+    """The labels of the lease, if this creates it."""
+    annotations: Mapping[str, str]
+    """The annotations of the lease, if this creates it."""
+    on_queued: Callable[[int, LeaseInfo], object]
+    """A function that gets each new position in the queue (1 is next) and the lease, on another thread."""
+
+
+class LeaseOptions(_LeaseFields, total=False):
+    """The keyword arguments of everything that holds a lease."""
+
     duration: float
     """The seconds for which the lease outlives its last renewal. Default: 15."""
     stop_before: float
@@ -51,25 +66,28 @@ class LeaseOptions(TypedDict, total=False):
     """
     renew_every: float
     """The seconds between renewals. Default and maximum: a third of the duration, or less with a long stop_before."""
-    data: str | bytes
-    """The data that is published with the grant, at most 4 KiB."""
-    reclaim: bool
-    """True to take the lease from a holder of the same name, which only learns of it at its next renewal."""
-    labels: Mapping[str, str]
-    """The labels of the lease, if this creates it."""
-    annotations: Mapping[str, str]
-    """The annotations of the lease, if this creates it."""
     retention: float
     """The seconds for which the lease is kept without a holder, if this creates it. Default: 3600."""
-    on_queued: Callable[[int, LeaseInfo], object]
-    """A function that gets each new position in the queue (1 is next) and the lease, on another thread."""
+
+
+class LeaseArguments(_LeaseFields, total=False):
+    """The same as `LeaseOptions`, with durations in any form.
+
+    The two are separate, because programs that read `LeaseOptions` rely on numbers. Each method has an overload for
+    both, and its body may use the narrow type, because `checked` turns every duration into seconds.
+    """
+
+    duration: float | Timespan
+    stop_before: float | Timespan
+    renew_every: float | Timespan
+    retention: float | Timespan
 
 
 class Spec:
     """The checked description of a lease to acquire."""
 
     def __init__(self, namespace: str, name: str, options: LeaseOptions) -> None:
-        check_keys(options, LeaseOptions)
+        options = checked(options, LeaseOptions)
         self.namespace, self.name, self.options = options.get("namespace") or namespace, name, options
         self.path = lease_path(self.namespace, name)
         duration = options.get("duration", DEFAULT_DURATION)
@@ -90,8 +108,8 @@ class Spec:
             "labels": dict(self.options.get("labels", {})),
             "annotations": dict(self.options.get("annotations", {})),
         }
-        if "retention" in self.options:
-            fields["retention"] = duration_of(self.options["retention"])
+        if (retention := self.options.get("retention")) is not None:
+            fields["retention"] = duration_of(retention)
         return fields
 
 
@@ -127,7 +145,7 @@ async def campaign(session: Session, spec: Spec) -> Hold:
             if hold := await acquire(session, spec, math.inf):
                 return hold
         except (NotApplied, OutcomeUnknown) as error:
-            log.warning("The request for %s has failed, and is sent again: %s", spec.name, error)
+            session.warn("The request for %s has failed, and is sent again: %s", spec.name, error)
             await asyncio.sleep(RETRY_DELAY)
 
 
@@ -206,7 +224,7 @@ class _Acquire:
             if earlier:
                 await earlier
             try:
-                await in_thread(lambda: on_queued(queued["position"], lease_of(queued["lease"])))
+                await in_thread(lambda: on_queued(queued["position"], lease_of(queued["lease"])), start_callback)
             except Exception:
                 log.exception("The function on_queued of %s has failed.", self._spec.name)
 

@@ -5,29 +5,39 @@ from __future__ import annotations
 from collections.abc import Mapping
 from typing import TypedDict
 
+from .._durations import Timespan
 from .._errors import OutcomeUnknown, Refused, Relist
 from .._info import HoldInfo, Json, LeaseInfo, Listing, duration_of, hold_of, lease_of
 from .http import Request
-from .settings import check_keys
+from .options import checked
 from .transport import Call, Transport, namespace_path
 
 PAGE_SIZE = 1_000
 MAX_LIST_RESTARTS = 3
 
 
-class PutOptions(TypedDict, total=False):
-    """The keyword arguments of `put`. Labels, annotations and retention stay as they are unless they are given."""
-
+class _PutFields(TypedDict, total=False):
     labels: Mapping[str, str]
     """The labels that replace all old ones."""
     annotations: Mapping[str, str]
     """The annotations that replace all old ones."""
-    retention: float | None
-    """The seconds for which the lease is kept without a holder. None means for ever."""
     if_revision: int
     """The revision that the lease must have."""
     must_not_exist: bool
     """True if the lease must be new."""
+
+
+class PutOptions(_PutFields, total=False):
+    """The keyword arguments of `put`. Labels, annotations and retention stay as they are unless they are given."""
+
+    retention: float | None
+    """The seconds for which the lease is kept without a holder. None means for ever."""
+
+
+class PutArguments(_PutFields, total=False):
+    """The same as `PutOptions`, with the retention in any form."""
+
+    retention: float | Timespan | None
 
 
 async def get(transport: Transport, path: str, queue: bool, stale: bool) -> LeaseInfo | None:
@@ -56,7 +66,7 @@ async def listing(transport: Transport, namespace: str, selector: str, stale: bo
 
 async def put(transport: Transport, path: str, options: PutOptions) -> LeaseInfo:
     """Creates or edits a lease."""
-    check_keys(options, PutOptions)
+    options = checked(options, PutOptions)
     mask = [key for key in ("labels", "annotations", "retention") if key in options]
     fields = {
         "labels": dict(options.get("labels", {})),

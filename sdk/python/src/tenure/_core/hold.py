@@ -1,21 +1,21 @@
 """The belief of a holder. Any thread may ask.
 
 Invariant: every answer comes from the clock, and a hold that has once had no time left never has any again.
+There is no lock, because signal handlers and greenlets ask as well: the first end that is noted stands.
 """
 
 from __future__ import annotations
 
 import asyncio
 import math
-import threading
 from collections.abc import Callable
-from contextlib import suppress
 from typing import NamedTuple
 
 from .._errors import Misuse
 from . import clock
 from .clock import MAX_SLEEP, Instant
 from .runtime import process
+from .threads import Signal
 
 # The seconds for which a grant from the queue lasts without a renewal.
 CLAIM_TIMEOUT = 2.0
@@ -54,6 +54,11 @@ class Terms(NamedTuple):
         return whole / 2 + self.stop_before <= left <= whole
 
 
+class _End(NamedTuple):
+    reason: str
+    resigned: bool
+
+
 class Hold:
     """One hold. `sent` is the time before the first send of the request that has granted or claimed it.
 
@@ -64,19 +69,25 @@ class Hold:
         self, namespace: str, name: str, holder: str, token: int, terms: Terms, sent: Instant, valid_for: float = 0
     ) -> None:
         self.namespace, self.name, self.holder, self.token, self.terms = namespace, name, holder, token, terms
-        # The first flag is set if the holder itself has ended the hold in time, the second once a release is sent.
-        self.resigned = self.given_back = False
+        # The flag is set once a release is sent.
+        self.given_back = False
+        # The entries of a lock that have not been left. Only a reentrant lock has more than one.
+        self.entries: set[object] = set()
         self.last_error: Exception | None = None
         self.published: bytes | None = None
         # The number of the newest data, by which the cluster ignores late attempts.
         self.data_sequence = 0
         self.publishing: asyncio.Lock | None = None
         self._give_up = sent.plus(safe_duration(valid_for or terms.duration) - terms.stop_before)
-        self._reason: str | None = None
         self._process = process()
-        # The lock is reentrant, so that a signal handler may ask as well.
-        self._lock = threading.RLock()
-        self._listeners: list[Callable[[], object]] = []
+        # The only key is None. A dictionary can note the first of several ends in one step.
+        self._ends: dict[None, _End] = {}
+        self._over = Signal()
+
+    @property
+    def resigned(self) -> bool:
+        """Tells whether the holder itself has ended the hold in time."""
+        return bool(self._ends) and self._ends[None].resigned
 
     @property
     def inherited(self) -> bool:
@@ -87,85 +98,55 @@ class Hold:
         """Returns the seconds for which the hold may be relied on."""
         if self.inherited:
             return 0.0
-        with self._lock:
-            left = clock.now().until(self._give_up)
-            if left <= 0:
-                self._end("NOT_RENEWED")
-            return 0.0 if self._reason else left
+        left = clock.now().until(self._give_up)
+        if left <= 0:
+            self._end(_End("NOT_RENEWED", False))
+        return 0.0 if self._ends else left
 
     def reason(self) -> str | None:
         """Returns why the hold is over, or None while it lasts."""
-        return "FORKED" if self.inherited else None if self.remaining() else self._reason
+        return "FORKED" if self.inherited else None if self.remaining() else self._ends[None].reason
 
     def renewed(self, sent: Instant, duration: float) -> None:
-        """Extends the hold, unless the answer comes too late."""
-        with self._lock:
-            if self.remaining():
-                self._give_up = max(self._give_up, sent.plus(safe_duration(duration) - self.terms.stop_before))
-                self.last_error = None
+        """Extends the hold, unless the answer comes too late. Only the background thread calls this."""
+        if self.remaining():
+            self._give_up = max(self._give_up, sent.plus(safe_duration(duration) - self.terms.stop_before))
+            self.last_error = None
 
     def end(self, reason: str, *, resigned: bool = False) -> bool:
         """Ends the hold, and tells whether it lasted until now."""
-        if self.inherited:
-            return False
-        with self._lock:
-            lasted = self.remaining() > 0
-            self.resigned |= resigned and lasted
-            self._end(reason)
-            return lasted
+        return self.remaining() > 0 and self._end(_End(reason, resigned))
 
     def ended_unnoticed(self) -> None:
         """Notes that the release has found the hold ended by somebody else."""
         if self.resigned:
-            self.resigned, self._reason = False, "NOT_HOLDER"
+            self._ends[None] = _End("NOT_HOLDER", False)
 
     def listen(self, listener: Callable[[], object]) -> None:
         """Calls a function, which must not block, once the hold is over."""
-        if not self.inherited:
-            with self._lock:
-                if self.remaining():
-                    self._listeners.append(listener)
-                    return
-        listener()
+        if self.remaining():
+            self._over.listen(listener)
+        else:
+            listener()
 
     def wait(self, timeout: float | None) -> bool:
         """Blocks until the hold is over or the timeout has passed, and tells whether it is over."""
-        begun, over = clock.now(), threading.Event()
-        self.listen(over.set)
-        try:
-            while (pause := self._pause(begun, timeout)) > 0:
-                over.wait(pause)
-        finally:
-            self._forget(over.set)
+        begun = clock.now()
+        while (pause := self._pause(begun, timeout)) > 0:
+            self._over.wait(pause)
         return not self.remaining()
 
     async def ended(self, timeout: float | None = None) -> bool:
         """Does the same as `wait` on any event loop."""
-        begun, loop = clock.now(), asyncio.get_running_loop()
-        over = loop.create_future()
-
-        def wake() -> None:
-            loop.call_soon_threadsafe(over.set_result, None)
-
-        self.listen(wake)
-        try:
-            while (pause := self._pause(begun, timeout)) > 0:
-                await asyncio.wait([over], timeout=pause)
-        finally:
-            self._forget(wake)
+        begun = clock.now()
+        while (pause := self._pause(begun, timeout)) > 0:
+            await self._over.arrived(pause)
         return not self.remaining()
 
     def _pause(self, begun: Instant, timeout: float | None) -> float:
         return min(self.remaining(), MAX_SLEEP, math.inf if timeout is None else timeout - clock.since(begun))
 
-    def _forget(self, listener: Callable[[], object]) -> None:
-        with suppress(ValueError):
-            self._listeners.remove(listener)
-
-    def _end(self, reason: str) -> None:
-        self._reason = self._reason or reason
-        listeners, self._listeners = self._listeners, []
-        for listener in tuple(listeners):
-            # The event loop of a listener may be closed.
-            with suppress(RuntimeError):
-                listener()
+    def _end(self, end: _End) -> bool:
+        is_first = self._ends.setdefault(None, end) is end
+        self._over.set()
+        return is_first

@@ -4,12 +4,15 @@ from __future__ import annotations
 
 import asyncio
 import json
+from collections.abc import Callable
 from contextlib import suppress
 from typing import NamedTuple
 from urllib.parse import urlencode, urlsplit
 
-from .._errors import NotApplied, OutcomeUnknown, error_of
+from .._errors import NotApplied, error_of
 from .._info import Json, duration_of
+from . import causes
+from .addresses import Address, Addresses
 from .runtime import Coro, Runtime, within
 from .settings import Settings
 
@@ -19,7 +22,13 @@ MAX_IDLE = 16
 MAX_MESSAGE_BYTES = 128 << 20
 READ_BYTES = 1 << 16
 
-Connection = tuple[asyncio.StreamReader, asyncio.StreamWriter]
+
+class Connection(NamedTuple):
+    """An open connection, and the address that it leads to."""
+
+    reader: asyncio.StreamReader
+    writer: asyncio.StreamWriter
+    address: Address
 
 
 class Request(NamedTuple):
@@ -37,21 +46,32 @@ class Endpoint:
         self.url = url
         self.parts = urlsplit(url)
         self.settings = settings
+        self.addresses = Addresses(self.parts.hostname or "", self.parts.port or (443 if self._is_secure else 80))
         self._idle: dict[Connection, asyncio.TimerHandle] = {}
 
-    async def connect(self) -> Connection:
-        """Returns an unused connection, or a new one."""
+    @property
+    def _is_secure(self) -> bool:
+        return self.parts.scheme == "https"
+
+    def unused(self) -> Connection | None:
+        """Returns a connection that was given back, if one is still open."""
         while self._idle:
-            (reader, writer), timer = self._idle.popitem()
+            connection, timer = self._idle.popitem()
             timer.cancel()
-            if not reader.at_eof() and not writer.is_closing():
-                return reader, writer
-            _abort(writer)
-        tls = self.settings.tls() if self.parts.scheme == "https" else None
-        port = self.parts.port or (443 if tls else 80)
-        reader, writer = await asyncio.open_connection(self.parts.hostname, port, ssl=tls)
+            if not connection.reader.at_eof() and not connection.writer.is_closing():
+                return connection
+            _abort(connection.writer)
+        return None
+
+    async def connect(self, chosen: Callable[[Address], None]) -> Connection:
+        """Returns a new connection. `chosen` learns its address before the handshake, which may fail or hang."""
+        tls = self.settings.tls.context() if self._is_secure else None
+        opened, address = await self.addresses.connect()
+        chosen(address)
+        name = self.parts.hostname if tls else None
+        reader, writer = await asyncio.open_connection(sock=opened, ssl=tls, server_hostname=name)
         Runtime.current().streams.add(writer)
-        return reader, writer
+        return Connection(reader, writer, address)
 
     def give_back(self, connection: Connection) -> None:
         """Keeps a connection whose response was read to its end."""
@@ -66,7 +86,7 @@ class Endpoint:
 
     def _drop(self, connection: Connection) -> None:
         self._idle.pop(connection).cancel()
-        _abort(connection[1])
+        _abort(connection.writer)
 
 
 class Exchange:
@@ -74,7 +94,8 @@ class Exchange:
 
     def __init__(self, endpoint: Endpoint) -> None:
         self.endpoint = endpoint
-        self.sent = False
+        self.address: Address | None = None
+        self.sent = self._was_used = False
         self._connection: Connection | None = None
         self._status = 0
         self._buffer = bytearray()
@@ -105,14 +126,18 @@ class Exchange:
         if connection and self._complete and self._reusable:
             self.endpoint.give_back(connection)
         elif connection:
-            _abort(connection[1])
+            _abort(connection.writer)
 
     async def _guarded(self, timeout: float, work: Coro[Json]) -> Json:
         try:
             return await within(timeout, work)
         except (OSError, EOFError, ValueError, asyncio.LimitOverrunError) as error:
-            text = "the replica has closed the connection" if isinstance(error, EOFError) else str(error)
-            raise (OutcomeUnknown if self.sent else NotApplied)(f"{self.endpoint.url}: {text}") from error
+            if isinstance(error, TimeoutError) and self.endpoint.addresses.waits_for_name_server:
+                raise NotApplied(f"{self.endpoint.url}: the name server has not answered yet") from error
+            raise causes.failure(self.endpoint.url, error, sent=self.sent, was_used=self._was_used) from error
+
+    def _goes_to(self, address: Address) -> None:
+        self.address = address
 
     async def _send(self, request: Request, timeout: float) -> Json:
         target, body = self.endpoint.parts.path + request.path, b""
@@ -129,10 +154,17 @@ class Exchange:
         ]
         if token := await self.endpoint.settings.token():
             lines.append(f"Authorization: Bearer {token}")
-        reader, writer = self._connection = await self.endpoint.connect()
-        self.sent = True
+        elif authorization := self.endpoint.settings.authorizations.get(self.endpoint.url):
+            lines.append(f"Authorization: {authorization}")
+        unused = self.endpoint.unused()
+        reader, writer, self.address = self._connection = unused or await self.endpoint.connect(self._goes_to)
+        self.sent, self._was_used = True, unused is not None
         writer.write("\r\n".join([*lines, "", ""]).encode() + body)
-        first, *lines = (await reader.readuntil(b"\r\n\r\n")).decode("latin-1").lower().split("\r\n")
+        causes.check_beginning(self.endpoint.url, head := await reader.readexactly(1))
+        self._was_used = True
+        first, *lines = (head + await reader.readuntil(b"\r\n\r\n")).decode("latin-1").lower().split("\r\n")
+        if not first.startswith("http/"):
+            raise ValueError("the answer is not HTTP; check the port")
         headers = {name: value.strip() for name, _, value in (line.partition(":") for line in lines)}
         self._status = int(first[9:12])
         self._chunked = headers.get("transfer-encoding") == "chunked"
@@ -163,7 +195,7 @@ class Exchange:
     async def _read(self) -> None:
         if self._connection is None:
             raise EOFError
-        reader = self._connection[0]
+        reader = self._connection.reader
         if self._chunked and not self._left:
             if not (line := await reader.readline()):
                 raise EOFError

@@ -14,7 +14,6 @@ from . import clock
 from .clock import MAX_SLEEP, Instant
 from .hold import Hold
 from .http import Request
-from .runtime import log
 from .transport import Call, Transport
 
 # The seconds by which a renewal may be early, to share a message with others.
@@ -118,7 +117,7 @@ class Keepalive:
         try:
             results = await renew(call, [{"token": hold.token} for hold in holds])
         except Exception as error:
-            log.warning("The renewal of %d leases has failed: %s", len(holds), error)
+            self._transport.warn("The renewal of %d leases has failed: %s", len(holds), error)
             for hold in holds:
                 hold.last_error = error
                 self.plan(hold, clock.now().plus(min(hold.terms.renew_every / 10, MAX_SLEEP)))

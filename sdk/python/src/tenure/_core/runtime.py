@@ -5,24 +5,24 @@ Invariant: a forked child never uses the thread, a lock or a connection of its p
 
 from __future__ import annotations
 
+import _socket
 import asyncio
 import atexit
-import logging
 import os
-import random
-import selectors
 import socket
-import threading
 import weakref
 from collections.abc import Callable, Coroutine
-from concurrent.futures import Future
 from contextlib import suppress
-from typing import Any, TypeVar
+from typing import Any, Generic, Protocol, TypeVar
+
+from . import green
+from .selector import new_selector
+from .threads import Log, Signal, caller_is_alone, start_real
 
 T = TypeVar("T")
 Coro = Coroutine[Any, Any, T]
 
-log = logging.getLogger("tenure")
+log = Log()
 
 # The seconds for which an ending process waits for releases that are on their way.
 EXIT_TIMEOUT = 2.0
@@ -39,20 +39,36 @@ def process() -> tuple[int, int]:
 
 class _Loop(asyncio.SelectorEventLoop):
     async def getaddrinfo(self, host: Any, port: Any, **hints: int) -> Any:
+        look_up = _socket.getaddrinfo if green.patched_by("socket") else socket.getaddrinfo
         # The default executor refuses work once the main thread has ended, while other threads may still hold leases.
-        addresses = await in_thread(lambda: socket.getaddrinfo(host, port, **hints))
-        # One name may stand for all replicas, and the first of them may be frozen.
-        return random.SystemRandom().sample(addresses, len(addresses))
+        return await in_thread(lambda: look_up(host, port, **hints))
+
+
+class Closing(Protocol):
+    """A session that releases its leases when the process ends."""
+
+    def close_at_exit(self, alone: bool) -> None:
+        """Starts the releases. `alone` tells that no thread is left that could work under a lease."""
 
 
 class Runtime:
     """The event loop that all clients of one process share."""
 
     def __init__(self) -> None:
-        # A child would share an epoll instance with its parent, and could take the parent's sockets out of it.
-        self.loop = _Loop(getattr(selectors, "PollSelector", selectors.SelectSelector)())
+        self.loop = _Loop(new_selector())
+        # The checks of the debug mode compare ids of threads, which change when a program patches.
+        self.loop.set_debug(False)
         self.streams: weakref.WeakSet[asyncio.StreamWriter] = weakref.WeakSet()
         self.cleanups: set[asyncio.Task[Any]] = set()
+        self.closed_at_exit: weakref.WeakSet[Closing] = weakref.WeakSet()
+        # The time of the loop at which the last release begins that waits for work to stop.
+        self.last_release = 0.0
+
+    async def finish(self, alone: bool) -> None:
+        """Waits for the releases of a process that ends."""
+        for session in self.closed_at_exit:
+            session.close_at_exit(alone)
+        await drain(self.cleanups)
 
     @staticmethod
     def current() -> Runtime:
@@ -61,7 +77,7 @@ class Runtime:
         if key not in _runtimes:
             made = Runtime()
             if _runtimes.setdefault(key, made) is made:
-                threading.Thread(target=made.loop.run_forever, name="tenure", daemon=True).start()
+                start_real(made.loop.run_forever, "tenure")
             else:
                 made.loop.close()
         return _runtimes[key]
@@ -94,20 +110,37 @@ async def within(seconds: float, work: Coro[T]) -> T:
         task.cancel()
 
 
-async def in_thread(function: Callable[[], T]) -> T:
+class Outcome(Signal, Generic[T]):
+    """The result or the error of a function that another thread calls."""
+
+    _result: T
+    _error: BaseException | None = None
+
+    def settle(self, function: Callable[[], T]) -> None:
+        """Calls the function, and wakes those who wait."""
+        try:
+            self._result = function()
+        except Exception as error:
+            self._error = error
+        self.set()
+
+    def get(self) -> T:
+        """Returns the result that has arrived, or raises the error."""
+        if self._error is not None:
+            raise self._error
+        return self._result
+
+
+async def in_thread(function: Callable[[], T], start: Callable[[Callable[[], None], str], None] = start_real) -> T:
     """Calls a function that may block on a thread of its own, so that it holds up no renewal."""
-    result: Future[T] = Future()
-    result.set_running_or_notify_cancel()
-    threading.Thread(target=settle, args=(result, function), name="tenure-call", daemon=True).start()
-    return await asyncio.wrap_future(result)
-
-
-def settle(future: Future[T], function: Callable[[], T]) -> None:
-    """Gives a future the result or the error of a function."""
+    outcome: Outcome[T] = Outcome()
     try:
-        future.set_result(function())
-    except Exception as error:
-        future.set_exception(error)
+        start(lambda: outcome.settle(function), "tenure-call")
+    except RuntimeError:
+        # Python 3.12 starts no thread while the process ends, when a release may still need a token or an address.
+        outcome.settle(function)
+    await outcome.arrived()
+    return outcome.get()
 
 
 def _mark_as_seen(task: asyncio.Task[Any]) -> None:
@@ -132,8 +165,16 @@ def _after_fork() -> None:
 @atexit.register
 def _finish_cleanups() -> None:
     if runtime := _runtimes.get(process()):
-        with suppress(Exception):
-            asyncio.run_coroutine_threadsafe(drain(runtime.cleanups), runtime.loop).result(EXIT_TIMEOUT)
+        finished, alone = Signal(), caller_is_alone()
+
+        def finish() -> None:
+            keep(asyncio.create_task(runtime.finish(alone)), tasks).add_done_callback(lambda _: finished.set())
+
+        tasks: set[asyncio.Task[Any]] = set()
+        runtime.loop.call_soon_threadsafe(finish)
+        begun = runtime.loop.time()
+        while not finished.wait(EXIT_TIMEOUT) and runtime.loop.time() < max(begun, runtime.last_release) + EXIT_TIMEOUT:
+            pass
 
 
 if hasattr(os, "register_at_fork"):

@@ -6,14 +6,13 @@ import asyncio
 import itertools
 import os
 from collections.abc import Callable
-from concurrent.futures import Future
 from typing import Any, Generic
 
 from .._errors import Misuse, TenureError
 from .hold import Hold
 from .http import Request
 from .keepalive import Keepalive
-from .runtime import Coro, Runtime, T, drain, keep, process, settle
+from .runtime import Coro, Outcome, Runtime, T, drain, keep, process
 from .settings import Settings
 from .transport import Call, Transport, lease_path
 
@@ -28,6 +27,8 @@ class Session(Transport):
         self.cleanups: set[asyncio.Task[Any]] = set()
         self._process = process()
         self._name, self._numbers = os.urandom(8).hex(), itertools.count(1)
+        if settings.release_at_exit:
+            self.soon(lambda: self.runtime.closed_at_exit.add(self))
 
     def numbered_id(self) -> str:
         """Returns a request id whose hold takes no room in the cluster once it has ended."""
@@ -47,15 +48,25 @@ class Session(Transport):
         """Runs a task for which `close` waits, and briefly also the end of the process."""
         return keep(keep(asyncio.create_task(work), self.cleanups), self.runtime.cleanups)
 
-    def release(self, hold: Hold) -> Job[bool]:
-        """Ends the belief at once, and then the hold. The job tells whether the hold lasted until now."""
-        lasted = hold.end("RELEASED", resigned=True)
+    def release(self, hold: Hold, *, as_loss: bool = False) -> Job[bool]:
+        """Ends the belief at once, and then the hold. The job tells whether the hold lasted until now.
+
+        With `as_loss` the holder is told, and has its `stop_before` before anybody else gets the lease.
+        """
+        lasted = hold.end("RELEASED", resigned=not as_loss)
         if hold.inherited or hold.given_back:
             return Job.done(False)
         hold.given_back = True
-        job = Job.cleanup(self, self.give_back(hold))
+        job = Job.cleanup(self, self.give_back(hold, hold.terms.stop_before if as_loss and lasted else 0))
         # A hold is mostly lost because no replica answers, so nobody waits for its release.
         return job if lasted else Job.done(False)
+
+    def close_at_exit(self, alone: bool) -> None:
+        """Starts to close. Without another thread nobody has to be told, and no work has to stop."""
+        for hold in self.keepalive.due:
+            if alone and hold.end("RELEASED", resigned=True):
+                self.clean_up(self.give_back(hold))
+        keep(asyncio.create_task(self.close()), self.runtime.cleanups)
 
     async def close(self) -> None:
         """Cancels all calls, and releases all holds."""
@@ -73,6 +84,7 @@ class Session(Transport):
     async def give_back(self, hold: Hold, delay: float = 0) -> bool:
         """Releases a hold in which nobody believes after `delay` seconds, and tells whether it was still held."""
         hold.given_back = True
+        self.runtime.last_release = max(self.runtime.last_release, self.runtime.loop.time() + delay)
         await asyncio.sleep(delay)
         call, path = Call(self), lease_path(hold.namespace, hold.name)
         outcome = (await call.unary(Request("POST", path + "/release", {"token": hold.token}))).get("outcome")
@@ -100,8 +112,7 @@ class Job(Generic[T]):
     """A coroutine on the background thread. A thread blocks for it with `wait`, and a task awaits `result`."""
 
     def __init__(self) -> None:
-        self._future: Future[T] = Future()
-        self._future.set_running_or_notify_cancel()
+        self._outcome: Outcome[T] = Outcome()
         self._abandon: Callable[[], None] = lambda: None
         self._task: asyncio.Task[T]
 
@@ -109,7 +120,7 @@ class Job(Generic[T]):
     def done(value: T) -> Job[T]:
         """Returns a job that has its result already."""
         job: Job[T] = Job()
-        job._future.set_result(value)
+        job._outcome.settle(lambda: value)
         return job
 
     @staticmethod
@@ -147,7 +158,8 @@ class Job(Generic[T]):
     def wait(self) -> T:
         """Blocks until the result is there."""
         try:
-            return self._future.result()
+            self._outcome.wait()
+            return self._outcome.get()
         except BaseException:
             self._abandon()
             raise
@@ -155,7 +167,8 @@ class Job(Generic[T]):
     async def result(self) -> T:
         """Waits for the result on the event loop of the caller."""
         try:
-            return self._future.result() if self._future.done() else await asyncio.wrap_future(self._future)
+            await self._outcome.arrived()
+            return self._outcome.get()
         except BaseException:
             self._abandon()
             raise
@@ -167,4 +180,4 @@ class Job(Generic[T]):
             return task.result()
 
         self._task = task
-        task.add_done_callback(lambda _: settle(self._future, outcome))
+        task.add_done_callback(lambda _: self._outcome.settle(outcome))

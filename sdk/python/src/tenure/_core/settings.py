@@ -2,24 +2,24 @@
 
 from __future__ import annotations
 
-import ipaddress
 import os
 import re
-import ssl
-from collections.abc import Callable, Mapping, Sequence
-from pathlib import Path
+from collections.abc import Callable, Sequence
 from typing import TypedDict
-from urllib.parse import urlsplit
 
+from .._durations import Timespan
 from .._errors import Misuse, NotApplied
-from .runtime import in_thread
+from . import files
+from .options import checked
+from .runtime import in_thread, log
+from .threads import start_callback
+from .tls import Tls
+from .urls import Url, parse_all
 
 _LOCAL_URLS = "127.0.0.1:7403,127.0.0.1:7413,127.0.0.1:7423"
 
 
-class ClientOptions(TypedDict, total=False):
-    """The keyword arguments of a client."""
-
+class _ClientFields(TypedDict, total=False):
     namespace: str
     """The namespace of calls that name none. Default: `default`."""
     ca: str | os.PathLike[str]
@@ -32,76 +32,64 @@ class ClientOptions(TypedDict, total=False):
     """A bearer token, or a function that is asked for one before each request, on another thread."""
     token_file: str | os.PathLike[str]
     """A file with a bearer token, which is read before each request. Default: TENURE_TOKEN_FILE."""
+    discovery: bool
+    """True if the client also uses the replicas that the cluster advertises. Default: True."""
+    release_at_exit: bool
+    """True to release all leases when the program ends without `close`. Default: False, so that they run out."""
+
+
+class ClientOptions(_ClientFields, total=False):
+    """The keyword arguments of a client."""
+
     request_timeout: float
     """The seconds for which a call is tried, over all replicas. Default: 10."""
     attempt_timeout: float
     """The most seconds for which one replica is waited for. Default: 3."""
-    discovery: bool
-    """True if the client also uses the replicas that the cluster advertises. Default: True."""
+
+
+class ClientArguments(_ClientFields, total=False):
+    """The same as `ClientOptions`, with durations in any form."""
+
+    request_timeout: float | Timespan
+    attempt_timeout: float | Timespan
 
 
 class Settings:
     """The checked options of a client, with their defaults."""
 
     def __init__(self, urls: str | Sequence[str] | None, options: ClientOptions) -> None:
-        check_keys(options, ClientOptions)
+        options = checked(options, ClientOptions)
         self.namespace = options.get("namespace", "default")
         self.request_timeout = options.get("request_timeout", 10.0)
         self.attempt_timeout = options.get("attempt_timeout", 3.0)
         self.discovery = options.get("discovery", True)
-        self._ca = options.get("ca") or os.environ.get("TENURE_CA")
-        self._cert = options.get("cert") or os.environ.get("TENURE_CERT")
-        self._key = options.get("key") or os.environ.get("TENURE_KEY")
+        self.release_at_exit = options.get("release_at_exit", False)
+        ca = options.get("ca") or os.environ.get("TENURE_CA")
+        cert = options.get("cert") or os.environ.get("TENURE_CERT")
+        self.tls = Tls(ca, cert, options.get("key") or os.environ.get("TENURE_KEY"))
+        self._secure = bool(ca or cert)
         self._token = options.get("token")
         self._token_file = options.get("token_file") or os.environ.get("TENURE_TOKEN_FILE")
-        self._tls: tuple[list[int], ssl.SSLContext] | None = None
-        urls = urls or os.environ.get("TENURE_URLS") or _LOCAL_URLS
-        self.urls = [self.checked_url(url.strip()) for url in (urls.split(",") if isinstance(urls, str) else urls)]
+        self.authorizations = dict(self.checked_urls(urls or os.environ.get("TENURE_URLS") or _default_urls()))
+        self.urls = tuple(self.authorizations)
         if not (self.request_timeout > 0 and self.attempt_timeout > 0):
             raise Misuse("request_timeout and attempt_timeout must be greater than 0")
-        if self._ca or self._cert:
-            self.tls()
+        if self._secure:
+            self.tls.context()
 
-    def checked_url(self, url: str) -> str:
-        """Returns a URL with its scheme. Raises Misuse if it is wrong, or if it would expose credentials."""
-        secure = bool(self._ca or self._cert)
-        if "://" not in url:
-            url = ("https://" if secure else "http://") + url
-        try:
-            parts = urlsplit(url)
-            if parts.scheme not in ("http", "https") or not parts.hostname or parts.port == 0:
-                raise ValueError(url)
-        except ValueError:
-            raise Misuse(f"{url!r} is no URL of a replica; write it as http://host:7403") from None
-        exposes_token = (self._token or self._token_file) and not _is_loopback(parts.hostname)
-        if parts.scheme == "http" and (secure or exposes_token):
-            raise Misuse(f"{url} is not encrypted, although certificates or a token are set; use https://")
-        return url.rstrip("/")
-
-    def tls(self) -> ssl.SSLContext:
-        """Returns the context for a new connection. The last one stays while its files are being replaced."""
-        try:
-            versions = [os.stat(file).st_mtime_ns for file in (self._ca, self._cert, self._key) if file]
-            if self._tls is None or self._tls[0] != versions:
-                context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
-                context.minimum_version = ssl.TLSVersion.TLSv1_2
-                if self._ca:
-                    context.load_verify_locations(self._ca)
-                else:
-                    context.load_default_certs()
-                if self._cert:
-                    context.load_cert_chain(self._cert, self._key or None)
-                self._tls = versions, context
-        except OSError as error:
-            if self._tls is None:
-                raise Misuse(f"the files for TLS cannot be used: {error}; check ca, cert and key") from error
-        return self._tls[1]
+    def checked_urls(self, urls: str | Sequence[str]) -> list[Url]:
+        """Returns URLs with their schemes. Raises Misuse if one is wrong, or if it would expose credentials."""
+        return parse_all(urls, secure=self._secure, has_token=bool(self._token or self._token_file))
 
     async def token(self) -> str:
         """Returns the bearer token for the next request, which is empty if there is none."""
-        source = self._token or (Path(self._token_file).read_text if self._token_file else "")
+        token, file = self._token or "", self._token_file
         try:
-            token = (await in_thread(source) if callable(source) else source).strip()
+            if callable(token):
+                token = await in_thread(token, start_callback)
+            elif file and not token:
+                token = files.text(await in_thread(lambda: files.read("token_file", file)))
+            token = token.lstrip("\ufeff").strip()
         except Exception as error:
             raise NotApplied(f"the token cannot be read: {error}; check token or token_file") from error
         if not re.fullmatch("[!-~]*", token):
@@ -109,14 +97,10 @@ class Settings:
         return token
 
 
-def check_keys(options: Mapping[str, object], known: type) -> None:
-    """Raises TypeError for a keyword argument that a TypedDict does not have."""
-    for key in options.keys() - known.__annotations__.keys():
-        raise TypeError(f"there is no option {key!r}; use one of {', '.join(known.__annotations__)}")
-
-
-def _is_loopback(host: str) -> bool:
-    try:
-        return ipaddress.ip_address(host).is_loopback
-    except ValueError:
-        return host == "localhost"
+def _default_urls() -> str:
+    if os.environ.get("TENURE_ENDPOINTS"):
+        log.warning(
+            "TENURE_URLS is not set, so the client uses the addresses of `tenured dev` on this machine. "
+            "TENURE_ENDPOINTS has the gRPC ports, which this SDK cannot use: set TENURE_URLS to those of the HTTP API."
+        )
+    return _LOCAL_URLS

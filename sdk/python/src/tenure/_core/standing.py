@@ -12,6 +12,7 @@ from .._info import LeaseInfo, Node
 from .._names import digest, safe_name, unique_holder
 from .acquire import DEFAULT_DURATION, RETRY_DELAY, LeaseOptions, Spec, campaign
 from .hold import Hold
+from .options import checked
 from .runtime import log
 from .session import Session
 from .watch import Views
@@ -23,6 +24,7 @@ _CONDITIONS = {"HELD": "READY", "EXPIRED": "UNKNOWN"}
 
 def election_spec(namespace: str, name: str, options: LeaseOptions) -> Spec:
     """Describes the lease of an election. The default times have the proportions of client-go."""
+    options = checked(options, LeaseOptions)
     if options.get("reclaim"):
         raise Misuse("an election cannot reclaim, because two candidates would lead; leave reclaim out")
     duration = options.get("duration", DEFAULT_DURATION)
@@ -33,6 +35,7 @@ def election_spec(namespace: str, name: str, options: LeaseOptions) -> Spec:
 
 def heartbeat_spec(node: str, options: LeaseOptions) -> Spec:
     """Describes the lease of a node. The default times are those of the kubelet."""
+    options = checked(options, LeaseOptions)
     node, duration = node or socket.gethostname().lower(), options.get("duration", 40.0)
     defaults: LeaseOptions = {"holder": node, "duration": duration, "renew_every": duration / 4, "reclaim": True}
     return Spec(NODES_NAMESPACE, node, {**defaults, **options})
@@ -144,7 +147,7 @@ class Sharding(Standing):
                 for members in await views.next():
                     self._assign({shard for shard in range(self._count) if owner_of(shard, members) == me})
             except TenureError as error:
-                log.warning("The members of %s are not known, so no shards move: %s", self._group, error)
+                self.session.warn("The members of %s are not known, so no shards move: %s", self._group, error)
                 await asyncio.sleep(RETRY_DELAY)
 
     def _assign(self, wanted: set[int]) -> list[asyncio.Task[None]]:

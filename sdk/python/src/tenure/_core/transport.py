@@ -6,6 +6,7 @@ import asyncio
 import json
 import math
 import random
+import re
 from contextlib import suppress
 from typing import Any
 from urllib.parse import quote
@@ -13,8 +14,10 @@ from urllib.parse import quote
 from .._errors import Misuse, NotApplied, OutcomeUnknown, TenureError
 from .._info import Json, lease_of
 from . import clock
+from .addresses import Address
+from .causes import WrongSetup
 from .http import Endpoint, Exchange, Request
-from .runtime import Coro, T, keep
+from .runtime import Coro, T, keep, log
 from .settings import Settings
 
 # All durations are seconds.
@@ -26,6 +29,10 @@ STREAM_SPREAD = 0.25
 DISCOVERY_INTERVAL = 30.0
 # The interval after a failure: a replica that fails may be moving to another address.
 MIN_DISCOVERY_INTERVAL = 1.0
+# The time after which a call that reaches no replica tells why, and the time before a warning is repeated.
+WARNING_DELAY = 1.0
+WARNING_INTERVAL = 30.0
+MAX_RECENT_WARNINGS = 64
 
 _IDENTITIES = Request(
     "GET",
@@ -59,6 +66,16 @@ class Transport:
         self.closed = False
         self._discovered = clock.now()
         self._discovery_interval = 0.0
+        self._warned: dict[str, clock.Instant] = {}
+
+    def warn(self, message: str, *args: object) -> None:
+        """Logs a warning about something that is tried again, unless the same one was logged recently."""
+        key = re.sub(r"[\d.]+ s\b", "", message % args)
+        if key not in self._warned or clock.since(self._warned[key]) >= WARNING_INTERVAL:
+            if len(self._warned) >= MAX_RECENT_WARNINGS:
+                self._warned.clear()
+            self._warned[key] = clock.now()
+            log.warning(message, *args)
 
     def spawn(self, work: Coro[T]) -> asyncio.Task[T]:
         """Starts a task that is cancelled when the client closes."""
@@ -67,8 +84,10 @@ class Transport:
             task.cancel()
         return task
 
-    def failed(self, endpoint: Endpoint) -> None:
-        """Prefers all other replicas to this one."""
+    def failed(self, endpoint: Endpoint, address: Address | None) -> None:
+        """Prefers all other replicas to this one, and all its other addresses to this one."""
+        if address:
+            endpoint.addresses.failed(address)
         endpoint.disconnect()
         self.endpoints = sorted(self.endpoints, key=lambda other: other is endpoint)
         self._discovery_interval = min(self._discovery_interval, MIN_DISCOVERY_INTERVAL)
@@ -86,7 +105,7 @@ class Transport:
             with suppress(ValueError, KeyError, TypeError, Misuse):
                 if lease.held:
                     url = source.parts.scheme + "://" + json.loads(lease.data)["kube"]
-                    advertised.add(self.settings.checked_url(url))
+                    advertised.add(self.settings.checked_urls([url])[0].shown)
         wanted = {*advertised, *self.settings.urls, source.url}
         if advertised:
             self.endpoints = [endpoint for endpoint in self.endpoints if endpoint.url in wanted]
@@ -127,6 +146,9 @@ class Call:
         """Gives the call all its time again, because its stream has worked until now."""
         self._begun = clock.now()
         self._backoff = MIN_BACKOFF
+        # The last error of each URL, and the addresses that cannot serve this client.
+        self._errors: dict[str, TenureError] = {}
+        self._wrong: set[tuple[str, Address | None]] = set()
 
     async def unary(self, request: Request) -> Json:
         """Returns the only message of a response."""
@@ -169,14 +191,37 @@ class Call:
         if not isinstance(error, (NotApplied, OutcomeUnknown)) and error.reason != "WAIT_MOVED":
             self._transport.answered(exchange.endpoint)
             raise error
-        self._transport.failed(exchange.endpoint)
+        self._transport.failed(exchange.endpoint, exchange.address)
+        self._errors[exchange.endpoint.url] = error
+        if isinstance(error, WrongSetup):
+            self._wrong.add((exchange.endpoint.url, exchange.address))
         self.in_doubt |= not isinstance(error, NotApplied) and not self._reads
         if self.in_doubt and not self._repeatable:
             raise error
         pause = max(error.retry_after or 0, random.SystemRandom().uniform(self._backoff / 2, self._backoff + spread))
         self._backoff = min(self._backoff * 2, MAX_BACKOFF)
         await asyncio.sleep(min(pause, self._limit / 10))
-        if clock.since(self._begun) >= self._limit:
+        elapsed, kind = clock.since(self._begun), OutcomeUnknown if self.in_doubt else NotApplied
+        if elapsed >= self._limit:
             text = f"no replica has confirmed the call within {self._limit:.1f} s; the last error was: {error}"
-            kind = OutcomeUnknown if self.in_doubt else NotApplied
-            raise kind(text, error.reason, error.retry_after, error.metadata) from error
+            raise kind(text + self._other_causes(error), error.reason, error.retry_after, error.metadata) from error
+        if elapsed >= WARNING_DELAY and self._all_are_wrong():
+            raise kind(f"no replica can be used: {self._causes()}") from error
+        if elapsed >= WARNING_DELAY and self._none_has_answered():
+            self._transport.warn("No replica has answered, and the call is tried again: %s", self._causes())
+
+    def _all_are_wrong(self) -> bool:
+        endpoints = self._transport.endpoints
+        tried = (all((it.url, address) in self._wrong for address in it.addresses.known) for it in endpoints)
+        return all(tried) and all(endpoint.addresses.known for endpoint in endpoints)
+
+    def _none_has_answered(self) -> bool:
+        errors = [self._errors.get(endpoint.url) for endpoint in self._transport.endpoints]
+        return all(error is not None and not error.reason for error in errors)
+
+    def _causes(self) -> str:
+        return "; ".join(sorted({str(error) for error in self._errors.values()}))
+
+    def _other_causes(self, last: TenureError) -> str:
+        others = sorted({str(error) for error in self._errors.values()} - {str(last)})
+        return "".join(f"; before that: {other}" for other in others)

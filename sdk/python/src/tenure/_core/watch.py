@@ -14,9 +14,9 @@ from typing import Generic, Protocol, TypedDict
 from .._errors import Relist
 from .._info import Event, Json, LeaseInfo, event_of
 from .http import Exchange, Request
+from .options import checked
 from .runtime import T, within
 from .session import Session
-from .settings import check_keys
 from .transport import Call, namespace_path
 
 # The seconds of silence after which a stream is dead. A replica sends a bookmark at least every 5 s.
@@ -52,7 +52,7 @@ class Events:
     """The source of the events of a watch. `revision` is the one up to which everything was returned."""
 
     def __init__(self, session: Session, name: str, options: WatchOptions) -> None:
-        check_keys(options, WatchOptions)
+        checked(options, WatchOptions)
         self.revision = options.get("after_revision", 0)
         self._session, self._name, self._options = session, name, options
         self._exchange: Exchange | None = None

@@ -6,17 +6,18 @@ import builtins
 import functools
 import inspect
 from collections.abc import Callable
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, overload
 
 from .._base import BaseClient
 from .._core import calls
-from .._core.acquire import LeaseOptions, Spec
-from .._core.calls import PutOptions
+from .._core.acquire import LeaseArguments, LeaseOptions, Spec
+from .._core.calls import PutArguments, PutOptions
 from .._core.runtime import T
 from .._core.session import Job
 from .._core.standing import NODES_NAMESPACE, Sharding, Standing, election_spec, heartbeat_spec
 from .._core.watch import Events, WatchOptions
 from .._current import running_under
+from .._durations import Timespan
 from .._errors import Misuse
 from .._info import Event, HoldInfo, LeaseInfo, Listing
 from .lease import Lock
@@ -31,21 +32,58 @@ if TYPE_CHECKING:
 class Client(BaseClient):
     """A client of a cluster. Threads may share it, and a forked child may use it but inherits no lease.
 
-    Durations are seconds. Every call may raise Misuse, Refused or NotApplied, and a change also OutcomeUnknown.
+    A duration is a number of seconds, a timedelta, or a text such as `1m30s`. Every call may raise Misuse, Refused or
+    NotApplied, and a change also OutcomeUnknown.
     """
 
+    @overload
     def lease(
-        self, name: str, *, timeout: float | None = None, raise_on_loss: bool = True, **options: Unpack[LeaseOptions]
+        self,
+        name: str,
+        *,
+        timeout: float | Timespan | None = None,
+        raise_on_loss: bool = True,
+        reentrant: bool = False,
+        **options: Unpack[LeaseOptions],
+    ) -> Lock: ...
+    @overload
+    def lease(
+        self,
+        name: str,
+        *,
+        timeout: float | Timespan | None = None,
+        raise_on_loss: bool = True,
+        reentrant: bool = False,
+        **options: Unpack[LeaseArguments],
+    ) -> Lock: ...
+    def lease(  # type: ignore[misc]
+        self,
+        name: str,
+        *,
+        timeout: float | Timespan | None = None,
+        raise_on_loss: bool = True,
+        reentrant: bool = False,
+        **options: Unpack[LeaseOptions],
     ) -> Lock:
         """Returns a lock whose block holds the lease.
 
         The block waits for `timeout` seconds (default: for ever), and then raises NotAcquired. Its end raises
         LeaseLost if the lease was lost meanwhile, unless `raise_on_loss` is false.
-        """
-        return Lock(self, Spec(self.namespace, name, options), timeout, raise_on_loss)
 
+        A thread that holds the lease may enter a `reentrant` lock again, and must leave it as often.
+        """
+        return Lock(self, Spec(self.namespace, name, options), timeout, raise_on_loss, reentrant)
+
+    @overload
     def singleton(
-        self, name: str, *, timeout: float | None = 0, **options: Unpack[LeaseOptions]
+        self, name: str, *, timeout: float | Timespan | None = 0, **options: Unpack[LeaseOptions]
+    ) -> Callable[[Callable[P, T]], Callable[P, T | None]]: ...
+    @overload
+    def singleton(
+        self, name: str, *, timeout: float | Timespan | None = 0, **options: Unpack[LeaseArguments]
+    ) -> Callable[[Callable[P, T]], Callable[P, T | None]]: ...
+    def singleton(  # type: ignore[misc]
+        self, name: str, *, timeout: float | Timespan | None = 0, **options: Unpack[LeaseOptions]
     ) -> Callable[[Callable[P, T]], Callable[P, T | None]]:
         """Makes a function run under a lease, which `tenure.current_lease` returns to it.
 
@@ -71,11 +109,19 @@ class Client(BaseClient):
 
         return decorate
 
-    def election(self, name: str, **options: Unpack[LeaseOptions]) -> Election:
+    @overload
+    def election(self, name: str, **options: Unpack[LeaseOptions]) -> Election: ...
+    @overload
+    def election(self, name: str, **options: Unpack[LeaseArguments]) -> Election: ...
+    def election(self, name: str, **options: Unpack[LeaseOptions]) -> Election:  # type: ignore[misc]
         """Returns an election. By default `stop_before` is a third of the duration, and `renew_every` 2/15 of it."""
         return Election(self, election_spec(self.namespace, name, options))
 
-    def heartbeat(self, node: str = "", **options: Unpack[LeaseOptions]) -> Heartbeat:
+    @overload
+    def heartbeat(self, node: str = "", **options: Unpack[LeaseOptions]) -> Heartbeat: ...
+    @overload
+    def heartbeat(self, node: str = "", **options: Unpack[LeaseArguments]) -> Heartbeat: ...
+    def heartbeat(self, node: str = "", **options: Unpack[LeaseOptions]) -> Heartbeat:  # type: ignore[misc]
         """Returns the heartbeat of a node. The defaults are the host name, the namespace `nodes` and 40 s."""
         spec = heartbeat_spec(node, options)
         return Heartbeat(self, lambda session: Standing(session, spec))
@@ -88,7 +134,11 @@ class Client(BaseClient):
         """Returns the members of a group."""
         return Members(self, namespace or self.namespace, group)
 
-    def shards(self, group: str, count: int, **options: Unpack[LeaseOptions]) -> Shards:
+    @overload
+    def shards(self, group: str, count: int, **options: Unpack[LeaseOptions]) -> Shards: ...
+    @overload
+    def shards(self, group: str, count: int, **options: Unpack[LeaseArguments]) -> Shards: ...
+    def shards(self, group: str, count: int, **options: Unpack[LeaseOptions]) -> Shards:  # type: ignore[misc]
         """Returns a share of the shards 0 to `count` - 1. A `holder` that comes back gets the same shards again."""
         return Shards(self, lambda session: Sharding(session, group, count, options))
 
@@ -104,7 +154,11 @@ class Client(BaseClient):
         """Watches the changes of one lease, or of all in a namespace, in order and without gaps."""
         return Watch(self, Events(self._session, name, options))
 
-    def put(self, name: str, *, namespace: str = "", **options: Unpack[PutOptions]) -> LeaseInfo:
+    @overload
+    def put(self, name: str, *, namespace: str = "", **options: Unpack[PutOptions]) -> LeaseInfo: ...
+    @overload
+    def put(self, name: str, *, namespace: str = "", **options: Unpack[PutArguments]) -> LeaseInfo: ...
+    def put(self, name: str, *, namespace: str = "", **options: Unpack[PutOptions]) -> LeaseInfo:  # type: ignore[misc]
         """Creates or edits a lease. Without a field to edit it only creates. After OutcomeUnknown, get the lease."""
         return self._call(calls.put, self._path(name, namespace), options).wait()
 

@@ -2,17 +2,17 @@
 
 from __future__ import annotations
 
-import threading
-
 from .._base import BaseLease, BaseLock, BaseLost
+from .._core.threads import caller
+from .._durations import Timespan, optional_seconds
 
 
 class Lost(BaseLost):
     """An event that is set once a hold is over, by a loss or by its release."""
 
-    def wait(self, timeout: float | None = None) -> bool:
+    def wait(self, timeout: float | Timespan | None = None) -> bool:
         """Waits for at most `timeout` seconds, and tells whether the hold is over."""
-        return self._hold.wait(timeout)
+        return self._hold.wait(optional_seconds("timeout", timeout))
 
 
 class Lease(BaseLease):
@@ -32,10 +32,11 @@ class Lease(BaseLease):
 
     def release(self) -> bool:
         """Ends the hold, and tells whether it lasted until now. After an error the lease runs out by itself."""
-        return self._session.release(self._hold).wait()
+        return self._release().wait()
 
     def __enter__(self) -> Lease:
         self.check()
+        self._block_owner = caller()
         return self
 
     def __exit__(self, kind: type[BaseException] | None, *_: object) -> None:
@@ -47,26 +48,30 @@ class Lease(BaseLease):
 
 
 class Lock(BaseLock[Lease]):
-    """A lock over all processes, which gives a new `Lease` each time. Threads may share it. It is not reentrant."""
+    """A lock over all processes, which gives a new `Lease` each time. Threads may share it."""
 
-    def acquire(self, blocking: bool = True, timeout: float | None = None) -> Lease | None:
+    _lease_type = Lease
+
+    def acquire(self, blocking: bool = True, timeout: float | Timespan | None = None) -> Lease | None:
         """Returns the lease, or None if somebody else holds it for `timeout` seconds (default: that of the lock).
 
         Raises NotApplied or OutcomeUnknown if no replica answers for the request timeout, which comes on top of
         `timeout`. Whatever a failed or interrupted call may have been granted is released.
         """
-        if not (hold := self._acquire(blocking, timeout).wait()):
+        self._acquired.begins_acquire(owner := caller())
+        if not (hold := self._acquire(owner, blocking, timeout).wait()):
             return None
-        self._acquired.prune(threading.current_thread())
-        return self._acquired.add(threading.current_thread(), Lease(self._client._session, hold))
+        return self._acquired.acquired(owner, self._enter(owner, hold))
 
     def release(self) -> bool:
         """Releases what `acquire` has returned, and tells whether it lasted until now. Raises Misuse without one."""
-        return self._acquired.take(threading.current_thread()).release()
+        return self._acquired.release(caller()).wait()
 
     def __enter__(self) -> Lease:
-        lease = Lease(self._client._session, self._granted(self._acquire().wait()))
-        return self._entered.add(threading.current_thread(), lease.__enter__())
+        owner = caller()
+        lease = self._enter(owner, self._granted(self._acquire(owner).wait()))
+        with self._entering(lease):
+            return self._entered.add(owner, lease.__enter__())
 
     def __exit__(self, kind: type[BaseException] | None, *_: object) -> None:
-        self._entered.take(threading.current_thread())._leave(kind, self._raise_on_loss)
+        self._entered.take(caller())._leave(kind, self._raise_on_loss)

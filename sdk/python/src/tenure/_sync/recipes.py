@@ -3,14 +3,15 @@
 from __future__ import annotations
 
 from collections.abc import Callable
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, overload
 
 from .._base import BaseClient, BaseElection, BaseHeartbeat, BaseWatch
 from .._core import calls
-from .._core.acquire import LeaseOptions
+from .._core.acquire import LeaseArguments, LeaseOptions
 from .._core.runtime import T
 from .._core.standing import Standing, group_selector, member_spec, members_of, nodes_of
 from .._core.watch import Views, WatchOptions
+from .._durations import Timespan
 from .._info import Leader, Node, leader_of
 from .lease import Lease
 
@@ -21,7 +22,7 @@ if TYPE_CHECKING:
 class Watch(BaseWatch[T]):
     """An iterator for one reader that resumes on another replica. It begins with its block, or else its first item."""
 
-    def next(self, timeout: float | None = None) -> T:
+    def next(self, timeout: float | Timespan | None = None) -> T:
         """Returns the next item. Raises TimeoutError after `timeout` seconds, and NotApplied if no replica answers.
 
         The next call goes on without a gap after both. Relist means that changes were missed.
@@ -124,7 +125,11 @@ class Members:
     def __init__(self, client: BaseClient, namespace: str, group: str) -> None:
         self._client, self._namespace, self._group, self._selector = client, namespace, group, group_selector(group)
 
-    def member(self, name: str = "", **options: Unpack[LeaseOptions]) -> Heartbeat:
+    @overload
+    def member(self, name: str = "", **options: Unpack[LeaseOptions]) -> Heartbeat: ...
+    @overload
+    def member(self, name: str = "", **options: Unpack[LeaseArguments]) -> Heartbeat: ...
+    def member(self, name: str = "", **options: Unpack[LeaseOptions]) -> Heartbeat:  # type: ignore[misc]
         """Returns a heartbeat that makes this process a member while it runs. The default name is unique."""
         group = self._namespace, self._group
         return Heartbeat(self._client, lambda session: Standing(session, member_spec(*group, name, options)))

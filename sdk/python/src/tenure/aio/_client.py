@@ -5,17 +5,18 @@ from __future__ import annotations
 import builtins
 import functools
 from collections.abc import Awaitable, Callable
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, overload
 
 from .._base import BaseClient
 from .._core import calls
-from .._core.acquire import LeaseOptions, Spec
-from .._core.calls import PutOptions
+from .._core.acquire import LeaseArguments, LeaseOptions, Spec
+from .._core.calls import PutArguments, PutOptions
 from .._core.runtime import Coro, T
 from .._core.session import Job
 from .._core.standing import NODES_NAMESPACE, Sharding, Standing, election_spec, heartbeat_spec
 from .._core.watch import Events, WatchOptions
 from .._current import running_under
+from .._durations import Timespan
 from .._info import Event, HoldInfo, LeaseInfo, Listing
 from ._lease import Lock
 from ._recipes import Election, Heartbeat, Members, Nodes, Shards, Watch
@@ -29,21 +30,58 @@ if TYPE_CHECKING:
 class Client(BaseClient):
     """A client of a cluster. Tasks may share it, and a forked child may use it but inherits no lease.
 
-    Durations are seconds. Every call may raise Misuse, Refused or NotApplied, and a change also OutcomeUnknown.
+    A duration is a number of seconds, a timedelta, or a text such as `1m30s`. Every call may raise Misuse, Refused or
+    NotApplied, and a change also OutcomeUnknown.
     """
 
+    @overload
     def lease(
-        self, name: str, *, timeout: float | None = None, raise_on_loss: bool = True, **options: Unpack[LeaseOptions]
+        self,
+        name: str,
+        *,
+        timeout: float | Timespan | None = None,
+        raise_on_loss: bool = True,
+        reentrant: bool = False,
+        **options: Unpack[LeaseOptions],
+    ) -> Lock: ...
+    @overload
+    def lease(
+        self,
+        name: str,
+        *,
+        timeout: float | Timespan | None = None,
+        raise_on_loss: bool = True,
+        reentrant: bool = False,
+        **options: Unpack[LeaseArguments],
+    ) -> Lock: ...
+    def lease(  # type: ignore[misc]
+        self,
+        name: str,
+        *,
+        timeout: float | Timespan | None = None,
+        raise_on_loss: bool = True,
+        reentrant: bool = False,
+        **options: Unpack[LeaseOptions],
     ) -> Lock:
         """Returns a lock whose block holds the lease.
 
         The block waits for `timeout` seconds (default: for ever), and then raises NotAcquired. A loss cancels the
         block, which then raises LeaseLost, unless `raise_on_loss` is false.
-        """
-        return Lock(self, Spec(self.namespace, name, options), timeout, raise_on_loss)
 
+        A task that holds the lease may enter a `reentrant` lock again, and must leave it as often.
+        """
+        return Lock(self, Spec(self.namespace, name, options), timeout, raise_on_loss, reentrant)
+
+    @overload
     def singleton(
-        self, name: str, *, timeout: float | None = 0, **options: Unpack[LeaseOptions]
+        self, name: str, *, timeout: float | Timespan | None = 0, **options: Unpack[LeaseOptions]
+    ) -> Callable[[Callable[P, Awaitable[T]]], Callable[P, Coro[T | None]]]: ...
+    @overload
+    def singleton(
+        self, name: str, *, timeout: float | Timespan | None = 0, **options: Unpack[LeaseArguments]
+    ) -> Callable[[Callable[P, Awaitable[T]]], Callable[P, Coro[T | None]]]: ...
+    def singleton(  # type: ignore[misc]
+        self, name: str, *, timeout: float | Timespan | None = 0, **options: Unpack[LeaseOptions]
     ) -> Callable[[Callable[P, Awaitable[T]]], Callable[P, Coro[T | None]]]:
         """Makes a function run under a lease, which `tenure.current_lease` returns to it.
 
@@ -65,11 +103,19 @@ class Client(BaseClient):
 
         return decorate
 
-    def election(self, name: str, **options: Unpack[LeaseOptions]) -> Election:
+    @overload
+    def election(self, name: str, **options: Unpack[LeaseOptions]) -> Election: ...
+    @overload
+    def election(self, name: str, **options: Unpack[LeaseArguments]) -> Election: ...
+    def election(self, name: str, **options: Unpack[LeaseOptions]) -> Election:  # type: ignore[misc]
         """Returns an election. By default `stop_before` is a third of the duration, and `renew_every` 2/15 of it."""
         return Election(self, election_spec(self.namespace, name, options))
 
-    def heartbeat(self, node: str = "", **options: Unpack[LeaseOptions]) -> Heartbeat:
+    @overload
+    def heartbeat(self, node: str = "", **options: Unpack[LeaseOptions]) -> Heartbeat: ...
+    @overload
+    def heartbeat(self, node: str = "", **options: Unpack[LeaseArguments]) -> Heartbeat: ...
+    def heartbeat(self, node: str = "", **options: Unpack[LeaseOptions]) -> Heartbeat:  # type: ignore[misc]
         """Returns the heartbeat of a node. The defaults are the host name, the namespace `nodes` and 40 s."""
         spec = heartbeat_spec(node, options)
         return Heartbeat(self, lambda session: Standing(session, spec))
@@ -82,7 +128,11 @@ class Client(BaseClient):
         """Returns the members of a group."""
         return Members(self, namespace or self.namespace, group)
 
-    def shards(self, group: str, count: int, **options: Unpack[LeaseOptions]) -> Shards:
+    @overload
+    def shards(self, group: str, count: int, **options: Unpack[LeaseOptions]) -> Shards: ...
+    @overload
+    def shards(self, group: str, count: int, **options: Unpack[LeaseArguments]) -> Shards: ...
+    def shards(self, group: str, count: int, **options: Unpack[LeaseOptions]) -> Shards:  # type: ignore[misc]
         """Returns a share of the shards 0 to `count` - 1. A `holder` that comes back gets the same shards again."""
         return Shards(self, lambda session: Sharding(session, group, count, options))
 
@@ -100,7 +150,11 @@ class Client(BaseClient):
         """Watches the changes of one lease, or of all in a namespace, in order and without gaps."""
         return Watch(self, Events(self._session, name, options))
 
-    async def put(self, name: str, *, namespace: str = "", **options: Unpack[PutOptions]) -> LeaseInfo:
+    @overload
+    async def put(self, name: str, *, namespace: str = "", **options: Unpack[PutOptions]) -> LeaseInfo: ...
+    @overload
+    async def put(self, name: str, *, namespace: str = "", **options: Unpack[PutArguments]) -> LeaseInfo: ...
+    async def put(self, name: str, *, namespace: str = "", **options: Unpack[PutOptions]) -> LeaseInfo:  # type: ignore[misc]
         """Creates or edits a lease. Without a field to edit it only creates. After OutcomeUnknown, get the lease."""
         return await self._call(calls.put, self._path(name, namespace), options).result()
 

@@ -6,14 +6,16 @@ import asyncio
 import sys
 
 from .._base import BaseLease, BaseLock, BaseLost
+from .._core.threads import caller
+from .._durations import Timespan, optional_seconds
 
 
 class Lost(BaseLost):
     """An event that is set once a hold is over, by a loss or by its release."""
 
-    async def wait(self, timeout: float | None = None) -> bool:
+    async def wait(self, timeout: float | Timespan | None = None) -> bool:
         """Waits for at most `timeout` seconds, and tells whether the hold is over."""
-        return await self._hold.ended(timeout)
+        return await self._hold.ended(optional_seconds("timeout", timeout))
 
 
 class Lease(BaseLease):
@@ -35,10 +37,11 @@ class Lease(BaseLease):
 
     async def release(self) -> bool:
         """Ends the hold, and tells whether it lasted until now. After an error the lease runs out by itself."""
-        return await self._session.release(self._hold).result()
+        return await self._release().result()
 
     async def __aenter__(self) -> Lease:
         self.check()
+        self._block_owner = _task()
         self._guard = _Guard(self)
         return self
 
@@ -78,26 +81,34 @@ class _Guard:
 
 
 class Lock(BaseLock[Lease]):
-    """A lock over all processes, which gives a new `Lease` each time. Tasks may share it. It is not reentrant."""
+    """A lock over all processes, which gives a new `Lease` each time. Tasks may share it."""
 
-    async def acquire(self, blocking: bool = True, timeout: float | None = None) -> Lease | None:
+    _lease_type = Lease
+
+    async def acquire(self, blocking: bool = True, timeout: float | Timespan | None = None) -> Lease | None:
         """Returns the lease, or None if somebody else holds it for `timeout` seconds (default: that of the lock).
 
         Raises NotApplied or OutcomeUnknown if no replica answers for the request timeout, which comes on top of
         `timeout`. Whatever a failed or cancelled call may have been granted is released.
         """
-        if not (hold := await self._acquire(blocking, timeout).result()):
+        self._acquired.begins_acquire(owner := _task())
+        if not (hold := await self._acquire(owner, blocking, timeout).result()):
             return None
-        self._acquired.prune(asyncio.current_task())
-        return self._acquired.add(asyncio.current_task(), Lease(self._client._session, hold))
+        return self._acquired.acquired(owner, self._enter(owner, hold))
 
     async def release(self) -> bool:
         """Releases what `acquire` has returned, and tells whether it lasted until now. Raises Misuse without one."""
-        return await self._acquired.take(asyncio.current_task()).release()
+        return await self._acquired.release(_task()).result()
 
     async def __aenter__(self) -> Lease:
-        lease = Lease(self._client._session, self._granted(await self._acquire().result()))
-        return self._entered.add(asyncio.current_task(), await lease.__aenter__())
+        owner = _task()
+        lease = self._enter(owner, self._granted(await self._acquire(owner).result()))
+        with self._entering(lease):
+            return self._entered.add(owner, await lease.__aenter__())
 
     async def __aexit__(self, kind: type[BaseException] | None, *_: object) -> bool:
-        return await self._entered.take(asyncio.current_task())._leave(kind, self._raise_on_loss)
+        return await self._entered.take(_task())._leave(kind, self._raise_on_loss)
+
+
+def _task() -> object:
+    return asyncio.current_task() or caller()

@@ -2,77 +2,265 @@
 
 from __future__ import annotations
 
-import copy
+import asyncio
+import inspect
 import re
+import time
+import traceback
 from concurrent.futures import Future
-from contextlib import ExitStack
+from contextlib import ExitStack, suppress
 from datetime import datetime, timezone
-from typing import Any
+from typing import Any, NamedTuple
 
-from apscheduler.events import EVENT_JOB_MISSED, JobExecutionEvent
-from apscheduler.executors.base import run_job
+from apscheduler.events import (
+    EVENT_JOB_ERROR,
+    EVENT_JOB_MAX_INSTANCES,
+    EVENT_JOB_MISSED,
+    EVENT_JOB_MODIFIED,
+    EVENT_JOB_REMOVED,
+    JobExecutionEvent,
+    JobSubmissionEvent,
+)
+from apscheduler.executors.base import run_coroutine_job, run_job
 from apscheduler.executors.pool import ThreadPoolExecutor
+from apscheduler.util import iscoroutinefunction_partial
 
-from .. import Client, Misuse, current_lease, safe_name
+from .. import Client, Lease, Misuse, TenureError, Timespan, aio, safe_name
 from .._current import running_under
+from .._durations import seconds
 from ._records import LastRun
+from ._triggers import is_due, is_planned
+
+# The seconds that the process with the lease of a job has to record the run, and the pause between looks at that.
+_RECORD_TIMEOUT = 1.0
+_POLL_INTERVAL = 0.1
+
+
+class _Run(NamedTuple):
+    """A run that the scheduler has submitted. It is planned if its trigger has chosen the time, and not the program."""
+
+    job: Any
+    time: datetime
+    is_planned: bool
+
+
+class _Claim(NamedTuple):
+    """A run that is recorded for this process, with the lease of a job that has one."""
+
+    record: LastRun
+    lease: Lease | None
+
+    def give_up(self) -> None:
+        """Undoes the claim of a run that has not begun, as far as the cluster answers."""
+        with suppress(TenureError):
+            try:
+                self.record.take_back()
+            finally:
+                if self.lease:
+                    self.lease.release()
 
 
 class TenureExecutor(ThreadPoolExecutor):  # type: ignore[misc]
     """A thread pool that records each run in the cluster first, and skips it if another process was faster.
 
     Processes with the same `name` share their jobs by id. A job with `max_instances=1`, the default, also holds a lease
-    of `duration` seconds while it runs, which `tenure.current_lease` returns. Errors of the cluster skip the run, and
-    are logged.
+    of `duration` seconds while it runs, which `tenure.current_lease` returns. A coroutine runs on the event loop of the
+    scheduler, or else on one of its own, and is cancelled at a loss. An error of the cluster is one of the job.
     """
 
-    def __init__(self, name: str, client: Client | None = None, *, duration: float = 15, max_workers: int = 10) -> None:
+    def __init__(
+        self, name: str, client: Client | None = None, *, duration: float | Timespan = 15, max_workers: int = 10
+    ) -> None:
         super().__init__(max_workers)
-        self._name, self._client, self._duration = name, client or Client(), duration
+        self._name, self._client, self._duration = name, client or Client(), seconds("duration", duration)
+        self._tasks: set[asyncio.Task[list[Any]]] = set()
+        # The ids of the jobs that the program has changed since their last run here, and the time of each last run.
+        self._modified: set[str] = set()
+        self._previous: dict[str, datetime] = {}
+
+    def start(self, scheduler: Any, alias: str) -> None:
+        """Begins to follow the changes of jobs, which is how a program says "run now"."""
+        super().start(scheduler, alias)
+        scheduler.add_listener(self._note_change, EVENT_JOB_MODIFIED | EVENT_JOB_REMOVED)
+
+    def shutdown(self, wait: bool = True) -> None:
+        """Cancels the coroutines on the scheduler's event loop, and ends the threads."""
+        for task in self._tasks.copy():
+            with suppress(RuntimeError):
+                task.get_loop().call_soon_threadsafe(task.cancel)
+        super().shutdown(wait)
+
+    def submit_job(self, job: Any, run_times: list[datetime]) -> None:
+        """Submits the runs of a job."""
+        try:
+            super().submit_job(job, run_times)
+        finally:
+            self._previous[job.id] = run_times[-1]
+
+    def _note_change(self, event: Any) -> None:
+        if event.code == EVENT_JOB_MODIFIED:
+            self._modified.add(event.job_id)
+        else:
+            self._modified.discard(event.job_id)
+            self._previous.pop(event.job_id, None)
 
     def _do_submit_job(self, job: Any, run_times: list[datetime]) -> None:
         if re.fullmatch("[0-9a-f]{32}", job.id):
             raise Misuse(f"the job {job.name} has a random id, so each process would run it; give add_job an id")
+        if inspect.isgeneratorfunction(job.func) or inspect.isasyncgenfunction(job.func):
+            raise Misuse(f"the job {job.name} is a generator, whose body would never run; use a function")
 
-        def report(run: Future[list[Any]]) -> None:
-            if error := run.exception():
+        def report(done: Future[list[Any]] | asyncio.Task[list[Any]]) -> None:
+            if error := asyncio.CancelledError() if done.cancelled() else done.exception():
                 self._run_job_error(job.id, error, error.__traceback__)
             else:
-                self._run_job_success(job.id, run.result())
+                self._run_job_success(job.id, done.result())
 
-        run = self._pool.submit(lambda: [event for time in run_times for event in self._run(job, time)])
-        run.add_done_callback(report)
+        # The scheduler may have merged runs, of which only the first can be the program's choice.
+        first = getattr(job, "next_run_time", None) or run_times[0]
+        planned = is_planned(job.trigger, self._previous.get(job.id), first)
+        runs = [_Run(job, at, planned or at != first) for at in run_times]
+        if iscoroutinefunction_partial(job.func) and (loop := _running_loop()):
+            task = loop.create_task(self._run_all_async(runs))
+            self._tasks.add(task)
+            task.add_done_callback(self._tasks.discard)
+            task.add_done_callback(report)
+        else:
+            self._pool.submit(lambda: [event for run in runs for event in self._run(run)]).add_done_callback(report)
 
-    def _run(self, job: Any, time: datetime) -> Any:
-        delay = (datetime.now(timezone.utc) - time).total_seconds()
+    def _run(self, run: _Run) -> list[Any]:
+        events: list[Any] = []
+        try:
+            if claim := self._claim(run, events):
+                with ExitStack() as stack:
+                    if claim.lease:
+                        stack.enter_context(claim.lease)
+                        stack.enter_context(running_under(claim.lease))
+                    job = _Recorded(run.job, _to_its_end(run.job.func, claim.lease))
+                    events += run_job(job, run.job._jobstore_alias, [run.time], self._logger.name)
+        except TenureError as error:
+            events.append(self._failure(run, error))
+        return events
+
+    async def _run_all_async(self, runs: list[_Run]) -> list[Any]:
+        events: list[Any] = []
+        for run in runs:
+            try:
+                await self._run_async(run, events)
+            except TenureError as error:
+                events.append(self._failure(run, error))
+        return events
+
+    async def _run_async(self, run: _Run, events: list[Any]) -> None:
+        claiming: Future[_Claim | None] = self._pool.submit(self._claim, run, events)
+        try:
+            claim = await asyncio.wrap_future(claiming)
+        except asyncio.CancelledError:
+            claiming.add_done_callback(_give_up)
+            raise
+        if claim:
+            work = run_coroutine_job(_Recorded(run.job), run.job._jobstore_alias, [run.time], self._logger.name)
+
+            async def collect() -> None:
+                events.extend(await work)
+
+            await _under(claim.lease, collect())
+
+    def _claim(self, run: _Run, events: list[Any]) -> _Claim | None:
+        """Returns the claim if this process is to make the run. Otherwise it tells why not."""
+        job, begun = run.job, time.monotonic()
+        delay = (datetime.now(timezone.utc) - run.time).total_seconds()
         if job.misfire_grace_time is not None and delay > job.misfire_grace_time:
             self._logger.warning('This process has missed the run of job "%s" by %.1f s.', job, delay)
-            return [JobExecutionEvent(EVENT_JOB_MISSED, job.id, job._jobstore_alias, time)]
-        name = f"{self._name}.{job.id}"
-        last = LastRun(self._client, name)
-        if last.time and not _is_due(job.trigger, last.time, time):
-            return []
-        with ExitStack() as stack:
-            if job.max_instances == 1:
-                if not (lease := self._client.lease(safe_name(name), duration=self._duration).acquire(False)):
-                    return []
-                stack.enter_context(lease)
-                stack.enter_context(running_under(lease))
-            if not last.advance(time):
-                return []
-            if job.max_instances == 1:
-                current_lease().check()
-            return run_job(_Recorded(job), job._jobstore_alias, [time], self._logger.name)
+            events.append(JobExecutionEvent(EVENT_JOB_MISSED, job.id, job._jobstore_alias, run.time))
+            return None
+        name, is_wanted = f"{self._name}.{job.id}", False
+        while True:
+            is_last_look = time.monotonic() - begun > _RECORD_TIMEOUT
+            last = LastRun(self._client, name)
+            if job.id in self._modified:
+                self._modified.discard(job.id)
+                is_wanted = not run.is_planned
+            if not self._is_due(run, last, is_wanted):
+                return None
+            if claim := self._record(run, last, name):
+                return claim
+            if is_last_look:
+                self._logger.warning('The run of job "%s" is skipped, because another process still has the job.', job)
+                events.append(JobSubmissionEvent(EVENT_JOB_MAX_INSTANCES, job.id, job._jobstore_alias, [run.time]))
+                return None
+            time.sleep(_POLL_INTERVAL)
+
+    def _is_due(self, run: _Run, last: LastRun, is_wanted: bool) -> bool:
+        if last.time is None:
+            return True
+        if last.is_ahead_of(datetime.now(timezone.utc)):
+            return is_wanted or last.may_be_overruled(run.time, lambda since: is_due(run.job.trigger, since, run.time))
+        if last.time < run.time if is_wanted else is_due(run.job.trigger, last.time, run.time):
+            return True
+        if run.is_planned:
+            self._logger.info('The run of job "%s" is skipped, because one at %s is recorded.', run.job, last.time)
+        else:
+            message = 'The extra run of job "%s" is skipped, because one at %s is recorded. %s'
+            self._logger.warning(message, run.job, last.time, "To run a job now, modify its next_run_time.")
+        return False
+
+    def _record(self, run: _Run, last: LastRun, name: str) -> _Claim | None:
+        lease = None
+        if run.job.max_instances == 1:
+            if not (lease := self._client.lease(safe_name(name), duration=self._duration).acquire(False)):
+                return None
+        claim = _Claim(last, lease)
+        try:
+            if last.advance(run.time):
+                if lease:
+                    lease.check()
+                return claim
+        except TenureError:
+            claim.give_up()
+            raise
+        if lease:
+            lease.release()
+        return None
+
+    def _failure(self, run: _Run, error: TenureError) -> Any:
+        self._logger.error('The run of job "%s" at %s has failed: %s', run.job, run.time, error)
+        where = "".join(traceback.format_tb(error.__traceback__))
+        job = run.job
+        return JobExecutionEvent(EVENT_JOB_ERROR, job.id, job._jobstore_alias, run.time, None, error, where)
 
 
-def _is_due(trigger: Any, last: datetime, time: datetime) -> bool:
-    # Each process counts intervals from its own start and has its own jitter, so their times for one run differ.
-    if getattr(trigger, "jitter", None):
-        trigger = copy.copy(trigger)
-        trigger.jitter = None
-    last = last.astimezone(time.tzinfo)
-    following = trigger.get_next_fire_time(last, last) or time
-    return bool(last.timestamp() < time.timestamp() and following.timestamp() <= time.timestamp())
+def _running_loop() -> asyncio.AbstractEventLoop | None:
+    try:
+        return asyncio.get_running_loop()
+    except RuntimeError:
+        return None
+
+
+def _give_up(claiming: Future[_Claim | None]) -> None:
+    if not claiming.cancelled() and not claiming.exception() and (claim := claiming.result()):
+        claim.give_up()
+
+
+async def _under(lease: Lease | None, work: Any) -> Any:
+    """Awaits work that is cancelled at a loss of the lease, and releases that."""
+    if lease is None:
+        return await work
+    twin = aio.Lease(lease._session, lease._hold)
+    twin._entry = lease._entry
+    with running_under(lease):
+        async with twin:
+            return await work
+
+
+def _to_its_end(function: Any, lease: Lease | None) -> Any:
+    """Returns a function that also runs the coroutine which the function of a job may return."""
+
+    def call(*args: Any, **kwargs: Any) -> Any:
+        result = function(*args, **kwargs)
+        return asyncio.run(_under(lease, result)) if inspect.iscoroutine(result) else result
+
+    return call
 
 
 class _Recorded:
@@ -80,8 +268,8 @@ class _Recorded:
 
     misfire_grace_time = None
 
-    def __init__(self, job: Any) -> None:
-        self._job = job
+    def __init__(self, job: Any, function: Any = None) -> None:
+        self._job, self.func = job, function or job.func
 
     def __getattr__(self, name: str) -> Any:
         return getattr(self._job, name)

@@ -2,11 +2,20 @@
 
 from __future__ import annotations
 
+import copy
+import math
+import signal
+import time
+from collections import defaultdict
+from collections.abc import Iterator
+from contextlib import contextmanager, suppress
+from datetime import datetime
 from typing import Any
 
 from celery.beat import Scheduler
+from celery.signals import after_task_publish
 
-from .. import Client, TenureError
+from .. import Client, NotApplied, OutcomeUnknown
 from .._core.runtime import log
 from ._records import LastRun
 
@@ -14,47 +23,169 @@ from ._records import LastRun
 RETRY_DELAY = 1.0
 
 
+class _Progress:
+    """What this process knows of one entry."""
+
+    def __init__(self) -> None:
+        self.seen: datetime | None = None
+        self.is_ahead = self.has_failed = False
+        # The record of a run that this process may have written, but has not sent.
+        self.unsent: LastRun | None = None
+        self._look_at, self._delay = 0.0, math.inf
+
+    def until_next_look(self) -> float:
+        """Returns the seconds until the record is read again, although the entry is not due here."""
+        return max(self._look_at - time.monotonic(), 0)
+
+    def look_later(self, longest: float, *, soon: bool) -> None:
+        """Plans the next look. The pauses double, and begin anew with `soon`."""
+        self._delay = min(RETRY_DELAY if soon else self._delay * 2, longest)
+        self._look_at = time.monotonic() + self._delay
+
+
 class TenureScheduler(Scheduler):  # type: ignore[misc]
     """A scheduler that keeps the last run of each entry in the cluster, so that a restart begins no interval anew.
 
-    The process that records a run sends its task. The setting `tenure_client` has the arguments of `tenure.Client`,
-    and `tenure_beat_name` names the schedule (default: the name of the app).
+    The process that records a run sends its task, or takes the record back. The setting `tenure_client` has the
+    arguments of `tenure.Client`, and `tenure_beat_name` names the schedule (default: the name of the app).
     """
 
     def __init__(self, app: Any, *args: Any, **kwargs: Any) -> None:
         self._client = Client(**app.conf.get("tenure_client", {}))
         self._name = app.conf.get("tenure_beat_name") or app.main or "celery"
-        self._loaded: set[str] = set()
+        self._progress: defaultdict[str, _Progress] = defaultdict(_Progress)
+        self._is_unsent = False
         super().__init__(app, *args, **kwargs)
 
     def tick(self, *_: Any, **__: Any) -> float:
         """Sends the tasks that are due, and returns the seconds until the next one."""
         try:
-            return float(min([self.max_interval, *map(self._tick_entry, list(self.schedule.values()))]))
-        except TenureError as error:
+            return float(min([self.max_interval, *map(self._tick_or_log, list(self.schedule.values()))]))
+        except (NotApplied, OutcomeUnknown) as error:
             log.warning("Celery beat sends nothing until the cluster answers: %s", error)
             return RETRY_DELAY
+        finally:
+            self._disconnect()
+
+    def apply_async(self, entry: Any, *args: Any, **kwargs: Any) -> Any:
+        """Sends a task, and notes if that has failed before the broker got it. `apply_entry` only logs errors."""
+        published = []
+
+        def note(**_: Any) -> None:
+            published.append(True)
+
+        after_task_publish.connect(note)
+        try:
+            return super().apply_async(entry, *args, **kwargs)
+        except Exception:
+            self._is_unsent = not published and not self.app.conf.task_always_eager
+            raise
+        finally:
+            after_task_publish.disconnect(note)
 
     def close(self) -> None:
         """Closes the scheduler and its client."""
         super().close()
         self._client.close()
 
-    def _tick_entry(self, entry: Any) -> float:
+    def _tick_or_log(self, entry: Any) -> float:
+        progress = self._progress[entry.name]
+        if progress.has_failed and (wait := progress.until_next_look()):
+            return wait
+        try:
+            wait = self._tick_entry(entry, progress)
+        except (NotApplied, OutcomeUnknown):
+            raise
+        except Exception:
+            progress.look_later(self.max_interval, soon=not progress.has_failed)
+            progress.has_failed = True
+            log.exception(
+                "The entry %s has failed, and is tried again in %.0f s.", entry.name, progress.until_next_look()
+            )
+            return progress.until_next_look()
+        progress.has_failed = False
+        return min(wait, progress.until_next_look())
+
+    def _tick_entry(self, entry: Any, progress: _Progress) -> float:
+        self._take_back(progress)
         due, wait = self.is_due(entry)
-        if due or entry.name not in self._loaded:
+        if (due and not progress.is_ahead) or not progress.until_next_look():
             last = LastRun(self._client, f"{self._name}.{entry.name}")
             if last.time is None:
                 # The first interval begins when the first process sees the entry.
-                last.advance(entry.last_run_at)
+                last.advance(entry.default_now() if progress.is_ahead else entry.last_run_at)
+                progress.is_ahead = False
                 return 0
-            self._loaded.add(entry.name)
-            entry.last_run_at = last.time.astimezone(entry.default_now().tzinfo)
+            now = entry.default_now()
+            entry.last_run_at = last.time.astimezone(now.tzinfo)
             due, wait = self.is_due(entry)
+            progress.is_ahead = last.is_ahead_of(now)
+            if progress.is_ahead:
+                due = last.may_be_overruled(now, lambda since: self._is_due_after(entry, since))
             if due:
-                # This connects to the broker, so that a process that has never reached it leaves the run to others.
-                producer = self.producer
-                if last.advance(entry.default_now()):
-                    self.apply_entry(self.reserve(entry), producer=producer)
+                self._send(entry, last, progress)
                 return 0
+            # The writer of a new record may take it back.
+            is_new = last.time != progress.seen and now.timestamp() - last.time.timestamp() < self.max_interval
+            progress.look_later(self.max_interval, soon=is_new)
+            progress.seen = last.time
         return float(self.max_interval if wait is None else wait)
+
+    def _is_due_after(self, entry: Any, since: datetime) -> bool:
+        entry = copy.copy(entry)
+        entry.last_run_at = since.astimezone(entry.default_now().tzinfo)
+        return bool(self.is_due(entry)[0])
+
+    def _send(self, entry: Any, last: LastRun, progress: _Progress) -> None:
+        # This connects to the broker, so that a process that does not reach it leaves the run to others.
+        producer = self.producer
+        with _signals_deferred():
+            progress.unsent, self._is_unsent = last, False
+            is_ours = last.advance(entry.default_now())
+            if is_ours:
+                self.apply_entry(self.reserve(entry), producer=producer)
+            if self._is_unsent:
+                self.schedule[entry.name] = entry
+                self._disconnect()
+                self._take_back(progress)
+                raise ConnectionError("the task was not sent, so its run is left to any process that can send it")
+            progress.unsent = None
+
+    def _take_back(self, progress: _Progress) -> None:
+        if progress.unsent:
+            progress.unsent.take_back()
+            progress.unsent = None
+
+    def _disconnect(self) -> None:
+        """Makes the next run connect anew. A connection that has died in silence would swallow its task."""
+        self.__dict__.pop("producer", None)
+        if connection := self.__dict__.pop("connection", None):
+            with suppress(Exception):
+                connection.release()
+
+
+@contextmanager
+def _signals_deferred() -> Iterator[None]:
+    """Lets the first signal that ends beat wait for the end of a block. A second one is handled at once."""
+    handlers: dict[int, Any] = {}
+    arrived: list[int] = []
+
+    def restore() -> None:
+        while handlers:
+            signal.signal(*handlers.popitem())
+
+    def defer(number: int, _: object) -> None:
+        arrived.append(number)
+        restore()
+
+    # Only the main thread may set handlers, and an embedded beat may run on another.
+    with suppress(ValueError):
+        for number in (signal.SIGTERM, signal.SIGINT):
+            if signal.getsignal(number) is not None:
+                handlers[number] = signal.signal(number, defer)
+    try:
+        yield
+    finally:
+        restore()
+        for arrived_number in arrived:
+            signal.raise_signal(arrived_number)

@@ -3,6 +3,9 @@
 from __future__ import annotations
 
 import os
+import sys
+from collections.abc import Iterator
+from contextlib import contextmanager, suppress
 from datetime import datetime, timezone
 from typing import Any
 
@@ -10,7 +13,10 @@ from django.conf import settings
 from django.core.management.base import BaseCommand, CommandError
 
 from .. import Client, Lease, TenureError, safe_name
+from .._core.runtime import log
+from .._core.threads import start_real
 from .._current import running_under
+from .._durations import seconds
 from ._records import LastRun
 
 # The exit code after a loss, which is EX_TEMPFAIL.
@@ -33,9 +39,10 @@ class SingletonCommand(BaseCommand):  # type: ignore[misc]
     lease: Lease
 
     def create_parser(self, *args: Any, **kwargs: Any) -> Any:
-        """Adds the option `--wait-for-lease`."""
+        """Adds the options `--wait-for-lease` and `--skip-min-interval`."""
         parser = super().create_parser(*args, **kwargs)
         parser.add_argument("--wait-for-lease", action="store_true", help="Waits while the command runs elsewhere.")
+        parser.add_argument("--skip-min-interval", action="store_true", help="Runs although the command has just run.")
         return parser
 
     def execute(self, *args: Any, **options: Any) -> Any:
@@ -45,15 +52,23 @@ class SingletonCommand(BaseCommand):  # type: ignore[misc]
             with Client(**getattr(settings, "TENURE", {})) as client:
                 if lease := self._acquire(client, name, options.get("wait_for_lease", False)):
                     with lease, running_under(lease):
-                        if self._is_due(client, name):
-                            lease.check()
-                            self.lease = lease
-                            lease.on_lost(self.on_lease_lost)
-                            return super().execute(*args, **options)
+                        now = datetime.now(timezone.utc)
+                        last = LastRun(client, name) if seconds("min_interval", self.min_interval or 0) else None
+                        if not last or options.get("skip_min_interval") or self._is_due(last, now):
+                            with self._taken_back_unless_handled(last):
+                                if not last or last.advance(now):
+                                    lease.check()
+                                    self.lease = lease
+                                    # A greenlet could not end a command that blocks its hub.
+                                    lease._at_loss(lambda: start_real(self.on_lease_lost, "tenure-lost"))
+                                    return super().execute(*args, **options)
         except TenureError as error:
             raise CommandError(str(error)) from error
-        if options.get("verbosity", 1) > 1:
-            self.stderr.write(f"The command is skipped, because {name} runs elsewhere or has just run.")
+        message = f"The command is skipped, because {name} runs elsewhere or has just run."
+        log.info("%s", message)
+        # Cron would mail the message from all hosts but one.
+        if options.get("verbosity", 1) > 1 or (self._called_from_command_line and sys.stderr and sys.stderr.isatty()):
+            self.stderr.write(message)
         return None
 
     def on_lease_lost(self) -> None:
@@ -72,8 +87,33 @@ class SingletonCommand(BaseCommand):  # type: ignore[misc]
             return client.election(name, duration=self.lease_duration).campaign()
         return client.lease(name, duration=self.lease_duration).acquire(blocking=False)
 
-    def _is_due(self, client: Client, name: str) -> bool:
-        if not self.min_interval:
-            return True
-        last, now = LastRun(client, name), datetime.now(timezone.utc)
-        return (last.time is None or (now - last.time).total_seconds() >= self.min_interval) and last.advance(now)
+    def _is_due(self, last: LastRun, now: datetime) -> bool:
+        def is_due_after(time: datetime) -> bool:
+            return (now - time).total_seconds() >= seconds("min_interval", self.min_interval)
+
+        if last.is_ahead_of(now):
+            return last.may_be_overruled(now, is_due_after)
+        return last.time is None or is_due_after(last.time)
+
+    @contextmanager
+    def _taken_back_unless_handled(self, last: LastRun | None) -> Iterator[None]:
+        """Leaves the run to other hosts if this one fails before `handle`, as it does at a failed system check."""
+        handle, own = self.handle, vars(self).get("handle")  # type: ignore[has-type]
+
+        def begin(*args: Any, **options: Any) -> Any:
+            nonlocal last
+            last = None
+            return handle(*args, **options)
+
+        self.handle = begin
+        try:
+            yield
+        except BaseException:
+            if last:
+                with suppress(TenureError):
+                    last.take_back()
+            raise
+        finally:
+            del self.handle
+            if own:
+                self.handle = own

@@ -5,20 +5,24 @@ A group is a lease that nobody holds. Each member, each lock and the elected lea
 
 from __future__ import annotations
 
-import threading
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager, suppress
-from typing import Any, TypeVar
+from typing import TYPE_CHECKING, Any, TypeVar
 
 import tooz
 from tooz import coordination, locking, utils
 from tooz.coordination import Capabilities, Characteristics, CoordAsyncResult
 
 from .. import Client, Lease, LeaseInfo, LeaseOptions, PutOptions, safe_name
-from .._base import Owned
+from .._core.threads import caller
+from .._durations import seconds
 from .._errors import LeaseLost, Misuse, NotApplied, OutcomeUnknown, TenureError
 from .._names import as_bytes, digest
+from .._owners import Owned
 from ._records import compare_and_set
+
+if TYPE_CHECKING:
+    from typing_extensions import Self
 
 T = TypeVar("T")
 
@@ -36,6 +40,14 @@ def _translated() -> Iterator[None]:
         raise coordination.ToozConnectionError(str(error)) from error
     except TenureError as error:
         raise tooz.ToozError(str(error)) from error
+
+
+def _seconds(option: str, value: Any) -> float:
+    # All values of a URL are text, in which a number alone means seconds.
+    with suppress(ValueError, TypeError):
+        return float(value)
+    with _translated():
+        return seconds(option, value)
 
 
 def _name(kind: str, identifier: bytes) -> str:
@@ -67,7 +79,7 @@ class TenureLock(locking.Lock):
     @property
     def lease(self) -> Lease | None:
         """Returns the lease of the calling thread, which has the fencing token."""
-        return self._leases.find(threading.current_thread())
+        return self._leases.find(caller())
 
     @property
     def acquired(self) -> bool:
@@ -77,18 +89,29 @@ class TenureLock(locking.Lock):
     def acquire(self, blocking: bool | float = True, shared: bool = False, timeout: float | None = None) -> bool:
         if shared:
             raise tooz.NotImplemented("Tenure has no shared locks")
+        self._leases.begins_acquire(caller())
         with _translated():
             lock = self._driver.client.lease(_name("lock", self.name), duration=self._driver.duration)
             lease = lock.acquire(*utils.convert_blocking(blocking, timeout))
         if lease:
-            self._leases.prune(threading.current_thread())
-            self._leases.add(threading.current_thread(), lease)
+            self._leases.acquired(caller(), lease)
         return lease is not None
 
     def release(self) -> bool:
         with _translated(), suppress(Misuse):
-            return self._leases.take(threading.current_thread()).release()
+            return self._leases.release(caller()).wait()
         return False
+
+    def __enter__(self, *args: Any, **kwargs: Any) -> Self:
+        super().__enter__(*args, **kwargs)
+        if lease := self.lease:
+            lease._block_owner = caller()
+        return self
+
+    def __exit__(self, *_: object) -> None:
+        if lease := self.lease:
+            lease._block_owner = None
+        self.release()
 
     def break_(self) -> bool:
         with _translated():
@@ -124,7 +147,7 @@ class TenureDriver(coordination.CoordinationDriverCachedRunWatchers, coordinatio
 
     def __init__(self, member_id: bytes, parsed_url: Any, options: dict[str, Any]) -> None:
         super().__init__(as_bytes(member_id), parsed_url, options)
-        self.duration = float(self._options.get("timeout", 30))
+        self.duration = _seconds("timeout", self._options.get("timeout", 30))
         self._url = parsed_url
         self._client: Client | None = None
         self._memberships: dict[bytes, tuple[Lease, Capabilities | None]] = {}
@@ -142,7 +165,7 @@ class TenureDriver(coordination.CoordinationDriverCachedRunWatchers, coordinatio
         options: dict[str, Any] = {key: self._options[key] for key in files if key in self._options}
         options["discovery"] = str(self._options.get("discovery")).lower() != "false"
         if "request_timeout" in self._options:
-            options["request_timeout"] = float(self._options["request_timeout"])
+            options["request_timeout"] = _seconds("request_timeout", self._options["request_timeout"])
         with _translated():
             client = Client(self._url.netloc, namespace=self._url.path.strip("/") or "default", **options)
             client.get("tooz", stale=True)

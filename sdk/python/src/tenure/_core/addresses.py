@@ -1,0 +1,127 @@
+"""The addresses behind the host of a URL, and the choice among them.
+
+Invariant: one lookup at a time runs for a host, no call cancels it, and the last good addresses stay until it succeeds.
+"""
+
+from __future__ import annotations
+
+import _socket
+import asyncio
+import ipaddress
+import os
+import random
+import socket
+from typing import Any, NamedTuple, cast
+
+from .runtime import keep
+
+# All durations are seconds. A new connection waits this long for the name server if older addresses are known.
+LOOKUP_GRACE = 0.1
+# The time after which the next address is tried beside one that is silent, as in RFC 8305.
+CONNECT_STAGGER = 0.25
+
+
+class Address(NamedTuple):
+    """An address in the form that a socket of its family takes."""
+
+    family: int
+    target: Any
+
+
+class Addresses:
+    """The addresses of a host, in the order in which they are tried. One that fails goes to the end."""
+
+    def __init__(self, host: str, port: int) -> None:
+        self._host, self._port = host, port
+        self._tasks: set[asyncio.Task[Any]] = set()
+        self._lookup: asyncio.Task[None] | None = None
+        self._grace_ends = 0.0
+        self.known = _literal(host, port)
+        self._is_name = not self.known
+
+    @property
+    def waits_for_name_server(self) -> bool:
+        """Tells whether no address is known, because the first lookup still runs."""
+        return not self.known and bool(self._tasks)
+
+    def failed(self, address: Address) -> None:
+        """Prefers all other addresses to this one."""
+        self.known = sorted(self.known, key=lambda other: other == address)
+
+    async def connect(self) -> tuple[socket.socket, Address]:
+        """Returns a socket that is connected to the first address that accepts. Raises OSError."""
+        if self._is_name:
+            await self._refresh()
+        untried = list(self.known)
+        attempts: dict[asyncio.Task[None], tuple[socket.socket, Address]] = {}
+        error: BaseException = OSError(f"the name {self._host} has no address")
+        try:
+            while untried or attempts:
+                if untried:
+                    address = untried.pop(0)
+                    try:
+                        attempts.update([self._attempt(address)])
+                    except OSError as refusal:
+                        # The host may lack this family of addresses.
+                        error = refusal
+                        continue
+                timeout = CONNECT_STAGGER if untried else None
+                done, _ = await asyncio.wait(attempts, timeout=timeout, return_when=asyncio.FIRST_COMPLETED)
+                for task in done:
+                    if not (failure := task.exception()):
+                        return attempts.pop(task)
+                    error, (loser, address) = _plain(failure), attempts.pop(task)
+                    loser.close()
+                    self.failed(address)
+            raise error
+        finally:
+            for task, (loser, address) in attempts.items():
+                self.failed(address)
+                _abandon(task, loser)
+
+    def _attempt(self, address: Address) -> tuple[asyncio.Task[None], tuple[socket.socket, Address]]:
+        # gevent and eventlet replace the class of `socket`, but not its base.
+        opened = cast(socket.socket, _socket.socket(address.family, socket.SOCK_STREAM, socket.IPPROTO_TCP))
+        opened.setblocking(False)
+        connecting = asyncio.get_running_loop().sock_connect(opened, address.target)
+        return keep(asyncio.create_task(connecting), set()), (opened, address)
+
+    async def _refresh(self) -> None:
+        now = asyncio.get_running_loop().time()
+        if self._lookup is None or self._lookup.done():
+            self._lookup, self._grace_ends = keep(asyncio.create_task(self._look_up()), self._tasks), now + LOOKUP_GRACE
+        lookup = self._lookup
+        await asyncio.wait([lookup], timeout=max(self._grace_ends - now, 0) if self.known else None)
+        if not self.known:
+            lookup.result()
+
+    async def _look_up(self) -> None:
+        try:
+            answers = await asyncio.get_running_loop().getaddrinfo(self._host, self._port, type=socket.SOCK_STREAM)
+        except (OSError, UnicodeError) as error:
+            raise OSError(f"the name {self._host} cannot be resolved: {error}") from None
+        found = {Address(answer[0], answer[4]) for answer in answers}
+        # One name may stand for all replicas, over which the clients then spread.
+        new = [address for address in found if address not in self.known]
+        random.SystemRandom().shuffle(new)
+        self.known = new + [address for address in self.known if address in found]
+
+
+def _literal(host: str, port: int) -> list[Address]:
+    try:
+        family = socket.AF_INET if ipaddress.ip_address(host).version == 4 else socket.AF_INET6
+    except ValueError:
+        return []
+    # Only a lookup turns the name of an interface into its number.
+    return [] if "%" in host else [Address(family, (host, port))]
+
+
+def _abandon(task: asyncio.Task[None], loser: socket.socket) -> None:
+    # The event loop must forget the socket before its number is free for another one.
+    task.cancel()
+    task.add_done_callback(lambda _: loser.close())
+
+
+def _plain(error: BaseException) -> BaseException:
+    # asyncio writes "Connect call failed" in place of the cause.
+    return OSError(error.errno, os.strerror(error.errno)) if isinstance(error, OSError) and error.errno else error
