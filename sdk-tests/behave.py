@@ -9,6 +9,7 @@ from __future__ import annotations
 
 import argparse
 import os
+import signal
 import subprocess
 import sys
 import tempfile
@@ -57,6 +58,8 @@ def build_and_enter(args: argparse.Namespace) -> int:
     apart = APART if os.geteuid() == 0 else [*APART, "--map-root-user"]
     if subprocess.call([*apart, "true"]) != 0:
         return subprocess.call([ROOT / ".ci/skip", "sdks", "it needs the right to make namespaces"])
+    # The first process of a namespace ignores SIGTERM. At an exception, `call` kills unshare, which ends all within.
+    signal.signal(signal.SIGTERM, lambda *_: sys.exit(1))
     with tempfile.TemporaryDirectory(prefix="tenure-drivers-") as drivers:
         for sdk in args.sdk:
             script = ROOT / FOLDERS[sdk] / "build-driver.sh"
@@ -72,7 +75,13 @@ def play(args: argparse.Namespace) -> int:
         sys.exit("--inside is only for the run that behave.py starts in namespaces; leave it out")
     subprocess.run(["ip", "link", "set", "lo", "up"], env={"PATH": os.environ["PATH"] + ":/usr/sbin"}, check=True)
     programs = {sdk: args.inside / sdk / "driver" for sdk in args.sdk}
-    outcomes = play_all(programs, [case for case in CASES if case.scene in args.scenes], args.jobs, args.verbose)
+    # In memory, no replica waits for a busy disk, and no file outlasts the run.
+    folder = args.inside / "run"
+    folder.mkdir()
+    subprocess.run(["mount", "-t", "tmpfs", "tmpfs", folder], check=True)
+    tempfile.tempdir = str(folder)
+    cases = [case for case in CASES if case.scene in args.scenes]
+    outcomes = play_all(folder, programs, cases, args.jobs, args.verbose)
     print(table(args.sdk, args.scenes, outcomes))
     return int(any(outcome.failure for outcome in outcomes))
 

@@ -6,7 +6,6 @@ import contextlib
 import json
 import os
 import queue
-import signal
 import subprocess
 import threading
 import time
@@ -21,6 +20,8 @@ Json = dict[str, Any]
 # This is longer than any call of a scene may take, so it ends only a driver that hangs.
 ANSWER_TIMEOUT = 75.0
 MAX_LINES = 2000
+# A dozen drivers that start at once must not starve the replicas and the relays, which all scenes share.
+NICENESS = 5
 
 
 class Driver:
@@ -32,14 +33,13 @@ class Driver:
         self._lines: list[tuple[float, str, str]] = []
         self._answers: queue.SimpleQueue[str] = queue.SimpleQueue()
         self._process = subprocess.Popen(
-            [program],
+            ["nice", "-n", str(NICENESS), program],
             env={**inherited, **env},
             stdin=subprocess.PIPE,
             stdout=subprocess.PIPE,
             stderr=subprocess.PIPE,
             encoding="utf-8",
             errors="replace",
-            start_new_session=True,
         )
         self._readers = [threading.Thread(target=read, daemon=True) for read in (self._read_answers, self._read_log)]
         for reader in self._readers:
@@ -129,8 +129,7 @@ class Driver:
 
     def close(self) -> None:
         """Kills the driver, and reads the rest of its output."""
-        if self._process.poll() is None:
-            os.killpg(self._process.pid, signal.SIGKILL)
+        self._process.kill()
         self._process.wait()
         for reader in self._readers:
             reader.join(ANSWER_TIMEOUT)

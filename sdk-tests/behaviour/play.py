@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import tempfile
 import time
 import traceback
 from collections.abc import Iterable
@@ -49,10 +48,10 @@ def play_one(world: World, sdk: str, program: Path, case: Case, verbose: bool) -
     return Outcome(sdk, case, failure)
 
 
-def play_all(programs: dict[str, Path], cases: Iterable[Case], jobs: int, verbose: bool) -> list[Outcome]:
-    """Starts the replicas, and plays each case with each driver."""
+def play_all(folder: Path, programs: dict[str, Path], cases: Iterable[Case], jobs: int, verbose: bool) -> list[Outcome]:
+    """Starts the replicas in an empty folder, and plays each case with each driver."""
     with ExitStack() as stack:
-        world = World(Path(stack.enter_context(tempfile.TemporaryDirectory(prefix="tenure-"))), stack)
+        world = World(folder, stack)
         pool = ThreadPoolExecutor(jobs)
         stack.callback(pool.shutdown, cancel_futures=True)
         runs = [pool.submit(play_one, world, *driver, case, verbose) for case in cases for driver in programs.items()]

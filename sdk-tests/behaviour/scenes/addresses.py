@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from ..checks import eventually, expect
 from ..driver import Driver
-from ..stage import HOLD, Stage, scene
+from ..stage import HOLD, PATIENT_MS, Stage, scene
 from ..world import Replica
 
 # This is longer than an SDK waits for one replica, and shorter than a resolver waits for a name server.
@@ -74,7 +74,7 @@ def last_good_address_is_used(stage: Stage) -> None:
 @scene("underscore")
 def host_is_reached_or_the_underscore_is_named(stage: Stage) -> None:
     host = stage.name(stage.relay(stage.world.plain), label="shop_tenure").host
-    error = stage.driver().first_error(stage.lease_name(), urls=[stage.url(host)])
+    error = stage.driver().first_error(stage.lease_name(), urls=[stage.url(host)], timeout_ms=PATIENT_MS)
     expect(error is None or "underscore" in error.lower(), f"the failure does not name the underscore: {error}")
 
 

@@ -109,7 +109,7 @@ def ordinary_variant_is_taken(stage: Stage) -> None:
 def utf_16_is_taken_or_named(stage: Stage) -> None:
     driver, url = stage.driver(), stage.direct(stage.world.secure)
     for option, _, options in each_file_saved(stage, lambda text: codecs.BOM_UTF16_LE + text.encode("utf-16-le")):
-        error = driver.first_error(stage.lease_name(), urls=[url], **options)
+        error = driver.first_error(stage.lease_name(), urls=[url], timeout_ms=PATIENT_MS, **options)
         expect(error is None or "utf-16" in error.lower(), f"the failure for {option} does not say UTF-16: {error}")
 
 
