@@ -22,9 +22,8 @@ const (
 // addresses has the last good addresses of a host, the most promising first. One lookup at a time renews them, and no
 // attempt that gives up cancels it, so that a slow name server is still of use.
 type addresses struct {
-	host string
-
 	mutex sync.Mutex
+	host  string
 	known []netip.Addr
 	// failure is the error of the last lookup.
 	failure error
@@ -33,21 +32,28 @@ type addresses struct {
 	done  chan struct{}
 }
 
+// spell sets the ASCII form of an international name, which only net/http can make.
+func (a *addresses) spell(host string) {
+	a.mutex.Lock()
+	defer a.mutex.Unlock()
+	a.host = host
+}
+
 // refresh begins a lookup unless there is a recent one. It returns the signal of its end, and its age.
 func (a *addresses) refresh() (<-chan struct{}, time.Duration) {
 	a.mutex.Lock()
 	defer a.mutex.Unlock()
 	if a.done == nil || isClosed(a.done) && now()-a.begun >= minLookupInterval {
 		a.begun, a.done = now(), make(chan struct{})
-		go a.lookUp(a.done)
+		go a.lookUp(a.host, a.done)
 	}
 	return a.done, now() - a.begun
 }
 
-func (a *addresses) lookUp(done chan<- struct{}) {
+func (a *addresses) lookUp(host string, done chan<- struct{}) {
 	ctx, cancel := context.WithTimeout(context.Background(), lookupTimeout)
 	defer cancel()
-	answer, err := net.DefaultResolver.LookupIPAddr(ctx, a.host)
+	answer, err := net.DefaultResolver.LookupIPAddr(ctx, host)
 	var found []netip.Addr
 	for _, each := range answer {
 		address, _ := netip.AddrFromSlice(each.IP)

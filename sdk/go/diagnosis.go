@@ -4,10 +4,12 @@ import (
 	"crypto/tls"
 	"crypto/x509"
 	"errors"
+	"io"
 	"log/slog"
 	"net"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"time"
 )
 
@@ -68,6 +70,8 @@ func explainTLS(err error) error {
 type checkedConn struct {
 	net.Conn
 	checked bool
+	// closedAtOnce is set if the server has closed the connection without a byte, as the peer port does.
+	closedAtOnce atomic.Bool
 }
 
 func (c *checkedConn) Read(buffer []byte) (int, error) {
@@ -76,6 +80,8 @@ func (c *checkedConn) Read(buffer []byte) (int, error) {
 		return n, err
 	}
 	switch c.checked = true; {
+	case n == 0 && err == io.EOF:
+		c.closedAtOnce.Store(true)
 	case n == 0:
 		return 0, explainTLS(err)
 	case buffer[0] == tlsAlert:

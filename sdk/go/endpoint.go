@@ -5,6 +5,7 @@ import (
 	"context"
 	"crypto/tls"
 	"errors"
+	"fmt"
 	"net"
 	"net/http"
 	"net/netip"
@@ -43,8 +44,9 @@ func (t *transport) newEndpoint(address url.URL) *endpoint {
 	address.User = nil
 	e.url, e.addresses.host = address.String(), address.Hostname()
 	dial := func(ctx context.Context, _, hostPort string) (net.Conn, error) {
-		_, port, _ := net.SplitHostPort(hostPort)
-		return t.dial(ctx, e, port)
+		host, port, _ := net.SplitHostPort(hostPort)
+		e.addresses.spell(host)
+		return t.dial(ctx, e, host, port)
 	}
 	// This transport speaks HTTP/1.1 only, so that an attempt that times out takes its dead connection with it.
 	e.http = &http.Transport{
@@ -64,7 +66,7 @@ func (e *endpoint) failed(used *route, failure *Error) {
 	}
 }
 
-func (t *transport) dial(ctx context.Context, e *endpoint, port string) (net.Conn, error) {
+func (t *transport) dial(ctx context.Context, e *endpoint, host, port string) (net.Conn, error) {
 	ctx, cancel := context.WithTimeout(ctx, attemptTimeout)
 	defer cancel()
 	conn, err := e.connect(ctx, port)
@@ -81,11 +83,11 @@ func (t *transport) dial(ctx context.Context, e *endpoint, port string) (net.Con
 	if err != nil {
 		t.warnings.warn("the last good files for TLS stay in use", err)
 	}
-	config.ServerName = e.addresses.host
+	config.ServerName = host
 	secured := tls.Client(conn, config)
 	if err := secured.HandshakeContext(ctx); err != nil {
 		conn.Close()
-		return nil, explainTLS(err)
+		return nil, explainTLS(fmt.Errorf("the TLS handshake has failed: %w", err))
 	}
 	return &checkedConn{Conn: secured}, nil
 }

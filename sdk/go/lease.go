@@ -89,8 +89,9 @@ func (l *Lease) Release(ctx context.Context) error {
 		cancel(context.Cause(ctx))
 	})
 	ended, perReplica := ctx.Err() != nil, time.Duration(0)
-	if ended {
-		perReplica = releaseGrace / 3
+	if ctx.Done() != nil {
+		// A frozen replica must not use up the time after the end of ctx.
+		perReplica = min(releaseGrace, l.client.transport.timeout) / 3
 	}
 	counted, result := l.client.beginTask(), make(chan error, 1)
 	go func() {

@@ -3,6 +3,7 @@ package tenure
 import (
 	"context"
 	"log/slog"
+	"net/url"
 	"os"
 	"strings"
 	"testing"
@@ -21,16 +22,15 @@ func TestAReleaseWithTheContextOfItsOwnHoldReleases(t *testing.T) {
 }
 
 func TestAReleaseOutlastsADeadlineThatEndsTheCall(t *testing.T) {
-	urls := fault(t, "choose_follower")
-	defer fault(t, "heal")
-	client := connect(t, urls...)
+	client := connect(t)
 	lease := must(client.TryAcquire(t.Context(), "outlast", long))
-	fault(t, "freeze")
+	silent := client.transport.newEndpoint(*must(url.Parse(os.Getenv("TEST_SILENT_URL"))))
+	client.transport.endpoints = append([]*endpoint{silent}, client.transport.endpoints...)
 	ctx, cancel := context.WithTimeout(t.Context(), 500*time.Millisecond)
 	defer cancel()
 	equal(t, lease.Release(ctx), context.DeadlineExceeded)
 	check(client.Close())
-	equal(t, must(connect(t, urls[1:]...).Get(t.Context(), "outlast")).State, "FREE")
+	equal(t, must(connect(t).Get(t.Context(), "outlast")).State, "FREE")
 }
 
 func TestAHolderIsToldWhenAnotherGoroutineReleases(t *testing.T) {
@@ -43,8 +43,9 @@ func TestAHolderIsToldWhenAnotherGoroutineReleases(t *testing.T) {
 func TestADeadlineThatEndsFirstStaysTheErrorAndTheCauseIsLogged(t *testing.T) {
 	needReplicas(t)
 	var log strings.Builder
+	plain := strings.ReplaceAll(os.Getenv("TEST_SECURE_URLS"), "https", "http")
 	client := must(New(Config{
-		URLs:   []string{strings.Replace(os.Getenv("TEST_SECURE_URLS"), "https", "http", 3), os.Getenv("TEST_SILENT_URL")},
+		URLs:   []string{plain, os.Getenv("TEST_SILENT_URL")},
 		Logger: slog.New(slog.NewTextHandler(&log, nil)),
 	}))
 	defer client.Close()

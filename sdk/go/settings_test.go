@@ -20,13 +20,15 @@ func TestBundlesAreReadWholeHoweverTheyWereSaved(t *testing.T) {
 	one, key, file := secret(t, "user-alice.pem"), secret(t, "user-alice.key"), t.TempDir()+"/both.pem"
 	breaks := func(with string) string { return strings.ReplaceAll(one, "\n", with) }
 	for _, variant := range []string{
-		strings.TrimSpace(one), "\ufeff" + one, breaks("\n    "), breaks("\r"), breaks(" "), "Köln\n" + breaks(" \r\n\r\n"),
+		strings.TrimSpace(one), "\ufeff" + one, breaks("\n    "), breaks("\r"), breaks(" "),
+		"Köln\n" + breaks(" \r\n\r\n"),
 	} {
 		text := variant + variant + key
 		units := utf16.Encode([]rune(text))
 		big, little := binary.BigEndian, binary.LittleEndian
 		for _, content := range [][]byte{
 			[]byte(text), must(binary.Append(nil, big, units)), must(binary.Append(nil, little, units)),
+			must(binary.Append(nil, big, []rune(text))), must(binary.Append(nil, little, []rune(text))),
 		} {
 			check(os.WriteFile(file, content, 0o600))
 			config := must((&tlsFiles{cert: file}).load())

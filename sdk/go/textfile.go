@@ -39,27 +39,30 @@ func readText(option, path string) (string, error) {
 	} else if len(content) > maxFileBytes {
 		return "", fmt.Errorf("%s %s has more than %d MiB: name another file", option, path, maxFileBytes>>20)
 	}
-	return strings.ReplaceAll(decode(content), "\ufeff", ""), nil
+	// The command copy of Windows ends a file with Ctrl-Z.
+	return strings.TrimRight(strings.ReplaceAll(decode(content), "\ufeff", ""), "\x1a"), nil
 }
 
-// decode reads UTF-8, or the UTF-16 of Windows PowerShell. Credentials are ASCII, so a zero among the first two bytes
-// tells UTF-16 without a byte order mark.
+// decode reads UTF-8, the UTF-16 of Windows PowerShell, or UTF-32. Credentials are ASCII, so the zeros of the first
+// character tell the encoding if there is no byte order mark.
 func decode(content []byte) string {
-	var order binary.ByteOrder
-	switch zero := bytes.IndexByte(content, 0); {
-	case bytes.HasPrefix(content, []byte{0xff, 0xfe}):
-		order = binary.LittleEndian
-	case bytes.HasPrefix(content, []byte{0xfe, 0xff}), zero == 0:
+	begins := func(at int, with string) bool {
+		return len(content) > at && bytes.HasPrefix(content[at:], []byte(with))
+	}
+	var order binary.ByteOrder = binary.LittleEndian
+	if begins(0, "\x00") || begins(0, "\xfe\xff") {
 		order = binary.BigEndian
-	case zero == 1:
-		order = binary.LittleEndian
-	default:
+	} else if !begins(1, "\x00") && !begins(0, "\xff\xfe") {
 		return string(content)
 	}
-	units := make([]uint16, len(content)/2)
-	for i := range units {
-		units[i] = order.Uint16(content[2*i:])
+	// Decode cannot fail, because the content fills each slice.
+	if begins(0, "\x00\x00") || begins(2, "\x00\x00") {
+		characters := make([]rune, len(content)/4)
+		_, _ = binary.Decode(content, order, characters)
+		return string(characters)
 	}
+	units := make([]uint16, len(content)/2)
+	_, _ = binary.Decode(content, order, units)
 	return string(utf16.Decode(units))
 }
 

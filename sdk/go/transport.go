@@ -26,7 +26,7 @@ const (
 	streamSpread = 250 * time.Millisecond
 )
 
-const unreachable = "no replica can be reached"
+const unreachable = "no replica serves a call"
 
 var errSilent = errors.New("the replica did not answer in time")
 
@@ -115,9 +115,10 @@ func (t *transport) run(ctx context.Context, c *call) error {
 		}
 		c.inDoubt = c.inDoubt || heard || failure.Kind == OutcomeUnknown
 		if ctx.Err() != nil {
-			// Programs compare the error with that of their context, so only the log can tell the cause.
-			if !heard && trouble.telling != nil && ctx.Err() == context.DeadlineExceeded {
-				t.warnings.warn(unreachable, trouble.telling)
+			if heard {
+				return context.Cause(ctx)
+			} else if trouble.telling == nil && !t.served.Load() {
+				trouble.telling = failure
 			}
 			break
 		}
@@ -148,6 +149,10 @@ func (t *transport) run(ctx context.Context, c *call) error {
 			t.warnings.warn(unreachable, failure)
 		}
 		sleep(ctx, delay)
+	}
+	// Programs compare the error with that of their context, so only the log can tell the cause.
+	if trouble.telling != nil && ctx.Err() == context.DeadlineExceeded {
+		t.warnings.warn(unreachable, trouble.telling)
 	}
 	return context.Cause(ctx)
 }
@@ -233,9 +238,9 @@ func (t *transport) send(
 		method = http.MethodPost
 		content, _ = json.Marshal(body) // Strings, integers and bytes always have a JSON form.
 	}
-	var connected atomic.Bool
+	var connected atomic.Pointer[checkedConn]
 	trace := &httptrace.ClientTrace{GotConn: func(got httptrace.GotConnInfo) {
-		connected.Store(true)
+		connected.Store(got.Conn.(*checkedConn))
 		used.use(got.Conn)
 	}}
 	ctx = httptrace.WithClientTrace(context.WithValue(ctx, routeKey{}, used), trace)
@@ -266,9 +271,12 @@ func (t *transport) send(
 		return response, nil
 	case errors.As(err, &wrong):
 		return nil, errorf(NotApplied, "%w", wrong)
-	case connected.Load():
+	case connected.Load() != nil && connected.Load().closedAtOnce.Load():
+		return nil, errorf(OutcomeUnknown, "the connection was closed without an answer, "+
+			"so check that the port is listen.kube of a running replica: %w", err)
+	case connected.Load() != nil:
 		return nil, errorf(OutcomeUnknown, "%w", err)
-	case errors.Is(err, errSilent):
+	case ctx.Err() != nil:
 		err = e.silence()
 	}
 	return nil, errorf(NotApplied, "%w", err)

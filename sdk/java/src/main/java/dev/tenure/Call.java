@@ -103,7 +103,7 @@ final class Call implements AutoCloseable {
                     throw telling.conclude(body != null && inDoubt);
                 }
                 if (outage.isTotal(transport.endpoints())) {
-                    transport.warnings.warn("no replica can be reached", telling);
+                    transport.warnings.warn("no replica serves a call", telling);
                 }
                 TimeUnit.NANOSECONDS.sleep(delay);
             }

@@ -92,7 +92,7 @@ public final class ClientBuilder {
             if (token != null) {
                 token.call();
             }
-            files = checked.stream().anyMatch(Url::secure) ? new TlsFiles(ca, cert, key) : null;
+            files = checked.stream().anyMatch(Url::secure) ? new TlsFiles(ca, cert, key, token != null) : null;
         } catch (Exception error) {
             throw new TenureException(Kind.MISUSE, "the credentials cannot be used: " + error.getMessage(), error);
         }

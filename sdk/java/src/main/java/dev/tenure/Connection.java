@@ -77,7 +77,10 @@ final class Connection implements Closeable {
         input.mark(1);
         int first = input.read();
         input.reset();
-        if (first >= 0 && first != 'H') {
+        if (first < 0) {
+            throw new EOFException("the connection was closed without an answer, "
+                    + "so check that the port is listen.kube of a running replica");
+        } else if (first != 'H') {
             throw new Mismatch(first == TLS_ALERT ? Mismatch.NEEDS_TLS : Mismatch.WRONG_PORT, null);
         }
     }

@@ -33,9 +33,10 @@ final class TextFile {
         return content;
     }
 
-    /** Returns the text of UTF-8, or of the UTF-16 that Windows PowerShell writes, without byte order marks. */
+    /** Returns the text of UTF-8, of the UTF-16 of Windows PowerShell or of UTF-32, without byte order marks. */
     static String decode(byte[] content) {
-        return new String(content, charset(content)).replace("\ufeff", "");
+        // The command copy of Windows ends a file with Ctrl-Z.
+        return new String(content, charset(content)).replace("\ufeff", "").replace("\u001a", "");
     }
 
     /** Removes byte order marks, and the spaces and line breaks around a value. */
@@ -44,14 +45,15 @@ final class TextFile {
     }
 
     private static Charset charset(byte[] content) {
-        if (content.length < 2) {
+        if (content.length < 4) {
             return StandardCharsets.UTF_8;
         }
-        // Credentials are ASCII, so a zero among the first two bytes tells UTF-16 without a byte order mark.
+        // Credentials are ASCII, so the zeros of the first character tell the encoding if there is no byte order mark.
         if (content[0] == 0 || content[0] == (byte) 0xfe && content[1] == (byte) 0xff) {
-            return StandardCharsets.UTF_16BE;
+            return content[1] == 0 ? Charset.forName("UTF-32BE") : StandardCharsets.UTF_16BE;
+        } else if (content[1] == 0 || content[0] == (byte) 0xff && content[1] == (byte) 0xfe) {
+            return content[2] == 0 && content[3] == 0 ? Charset.forName("UTF-32LE") : StandardCharsets.UTF_16LE;
         }
-        boolean little = content[1] == 0 || content[0] == (byte) 0xff && content[1] == (byte) 0xfe;
-        return little ? StandardCharsets.UTF_16LE : StandardCharsets.UTF_8;
+        return StandardCharsets.UTF_8;
     }
 }

@@ -5,9 +5,9 @@ import java.nio.file.Path;
 import java.security.GeneralSecurityException;
 import java.security.KeyStore;
 import java.security.cert.Certificate;
+import java.security.cert.X509Certificate;
 import java.util.Arrays;
 import javax.net.ssl.KeyManager;
-import javax.net.ssl.KeyManagerFactory;
 import javax.net.ssl.SSLContext;
 import javax.net.ssl.TrustManager;
 import javax.net.ssl.TrustManagerFactory;
@@ -17,6 +17,7 @@ final class TlsFiles {
     private final Path ca;
     private final Path cert;
     private final Path key;
+    private final boolean hasToken;
 
     /** The last good content of the files, from which the managers were made. */
     private byte[] caContent;
@@ -27,10 +28,11 @@ final class TlsFiles {
     private SSLContext context;
 
     /** Reads the files, and fails if one cannot be used. Without a file for the key, it is beside the certificate. */
-    TlsFiles(Path ca, Path cert, Path key) throws IOException, GeneralSecurityException {
+    TlsFiles(Path ca, Path cert, Path key, boolean hasToken) throws IOException, GeneralSecurityException {
         this.ca = ca;
         this.cert = cert;
         this.key = key == null ? cert : key;
+        this.hasToken = hasToken;
         loadAuthorities();
         loadIdentity();
         context = newContext();
@@ -50,7 +52,7 @@ final class TlsFiles {
         }
         try {
             changed |= loadIdentity();
-        } catch (IOException | GeneralSecurityException error) {
+        } catch (IOException error) {
             warnings.warn("the last good certificate and key stay in use", error);
         }
         if (changed) {
@@ -74,7 +76,8 @@ final class TlsFiles {
         if (Arrays.equals(content, caContent)) {
             return false;
         }
-        KeyStore store = emptyStore();
+        var store = KeyStore.getInstance("PKCS12");
+        store.load(null, null);
         for (Certificate authority : Pem.certificates(ca, content)) {
             store.setCertificateEntry("ca-" + store.size(), authority);
         }
@@ -86,7 +89,7 @@ final class TlsFiles {
     }
 
     /** Tells whether the certificate has changed. */
-    private boolean loadIdentity() throws IOException, GeneralSecurityException {
+    private boolean loadIdentity() throws IOException {
         if (cert == null) {
             return false;
         }
@@ -94,19 +97,10 @@ final class TlsFiles {
         if (Arrays.deepEquals(content, identityContent)) {
             return false;
         }
-        Certificate[] chain = Pem.certificates(cert, content[0]).toArray(Certificate[]::new);
-        KeyStore store = emptyStore();
-        store.setKeyEntry("caller", Pem.key(key, content[1], chain[0].getPublicKey()), new char[0], chain);
-        var factory = KeyManagerFactory.getInstance(KeyManagerFactory.getDefaultAlgorithm());
-        factory.init(store, new char[0]);
-        identity = factory.getKeyManagers();
+        var chain = Pem.certificates(cert, content[0]).stream().map(X509Certificate.class::cast).toList();
+        var privateKey = Pem.key(key, content[1], chain.get(0).getPublicKey());
+        identity = new KeyManager[] {new Identity(chain, privateKey, hasToken)};
         identityContent = content;
         return true;
-    }
-
-    private static KeyStore emptyStore() throws IOException, GeneralSecurityException {
-        var store = KeyStore.getInstance("PKCS12");
-        store.load(null, null);
-        return store;
     }
 }

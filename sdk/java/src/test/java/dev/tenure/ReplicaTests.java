@@ -112,14 +112,24 @@ final class ReplicaTests {
     }
 
     public static void aReleaseThatIsInterruptedGoesOn() throws Exception {
-        String[] urls = fault("choose_follower");
-        Client client = connect(urls);
+        Client client = connect(URLS);
         Lease lease = client.lease("interrupted").duration(LONG).acquire();
-        cause("freeze");
-        lease.lost().thenRun(Thread.currentThread()::interrupt);
-        fails(InterruptedException.class, lease::release);
+        try (var silent = new ServerSocket(0, 50, InetAddress.getByName("127.0.0.1"))) {
+            List<Endpoint> replicas = client.transport.endpoints();
+            Url url = Url.parse("127.0.0.1:" + silent.getLocalPort(), false).orElseThrow();
+            client.transport.add(new Endpoint(client.transport, url));
+            replicas.forEach(client.transport::avoid);
+            Thread releaser = Thread.currentThread();
+            var accepted = spawn(() -> {
+                var connection = silent.accept();
+                releaser.interrupt();
+                return connection;
+            });
+            fails(InterruptedException.class, lease::release);
+            accepted.get().close();
+        }
         client.close();
-        equal(info(connect(urls[1], urls[2]), "interrupted").state(), "FREE");
+        equal(info(connect(URLS), "interrupted").state(), "FREE");
     }
 
     public static void anElectedLeaderIsObservedAndStopsWhenRevoked() throws Exception {

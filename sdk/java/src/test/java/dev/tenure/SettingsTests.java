@@ -3,7 +3,6 @@ package dev.tenure;
 import static dev.tenure.Runner.equal;
 import static dev.tenure.Runner.fails;
 
-import java.nio.charset.StandardCharsets;
 import java.nio.file.Files;
 import java.nio.file.Path;
 import java.security.cert.Certificate;
@@ -19,7 +18,7 @@ final class SettingsTests {
         Certificate authority = Pem.certificates(file, Files.readAllBytes(file)).get(0);
         for (String variant : List.of(one.strip(), "\ufeff" + one, one.indent(4), one.replace('\n', '\r'),
                 one.replace('\n', ' '), "Köln\n" + one.replace("\n", " \r\n\r\n"))) {
-            for (var charset : List.of(StandardCharsets.UTF_8, StandardCharsets.UTF_16, StandardCharsets.UTF_16LE)) {
+            for (String charset : List.of("UTF-8", "UTF-16", "UTF-16LE", "UTF-32", "UTF-32LE")) {
                 equal(Pem.certificates(file, variant.repeat(2).getBytes(charset)), List.of(authority, authority));
             }
         }
