@@ -3,6 +3,7 @@
 import asyncio
 import threading
 from concurrent.futures import ThreadPoolExecutor
+from contextlib import suppress
 
 import pytest
 from support import TIMEOUT, until
@@ -36,11 +37,13 @@ def test_another_thread_cannot_release_the_lease_of_a_block(client, other):
         assert lease.valid and client.get("a").held
 
 
-def test_a_release_after_a_denial_is_a_loss_for_the_holder(client, other, caplog):
-    lock, held_when_told = client.lease("a", stop_before=3), []
+@pytest.mark.parametrize("way", ["acquire", "__enter__"])
+def test_a_release_after_a_denial_is_a_loss_for_the_holder(client, other, caplog, way):
+    lock, held_when_told = client.lease("a", stop_before=3, timeout=0), []
     lease = lock.acquire()
     lease.on_lost(lambda: held_when_told.append(client.get("a").held))
-    assert other(lock.acquire, False) is None
+    with suppress(tenure.NotAcquired):
+        assert other(getattr(lock, way)) is None
     other(lock.release)
     assert held_when_told == [True] and not client.get("a").held
     assert "whose acquire has failed" in caplog.text

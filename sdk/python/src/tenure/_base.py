@@ -176,6 +176,7 @@ class BaseLock(Generic[L]):
             optional_seconds("timeout", self._timeout if timeout is None else timeout),
         )
         wait = 0 if not blocking else math.inf if limit is None or limit == -1 else max(limit, 0)
+        self._acquired.begins_acquire(owner)
         own = holds.get(self._key(owner))
         if own and not own.given_back and not own.inherited:
             if self._reentrant:
@@ -194,6 +195,7 @@ class BaseLock(Generic[L]):
 
     def _enter(self, owner: object, hold: Hold) -> L:
         lease = self._lease_type(self._client._session, hold)
+        self._acquired.ends_acquire(owner)
         hold.entries.add(lease._entry)
         holds[self._key(owner)] = hold
         return lease

@@ -37,12 +37,16 @@ class Owned(Generic[L]):
         return lease
 
     def begins_acquire(self, owner: object) -> None:
-        """Notes that an owner has nothing to release until it calls `acquired`."""
+        """Notes that an owner has nothing to release until it calls `ends_acquire`."""
         self._empty_handed.add(owner)
+
+    def ends_acquire(self, owner: object) -> None:
+        """Notes that the acquire of an owner has succeeded."""
+        self._empty_handed.discard(owner)
 
     def acquired(self, owner: object, lease: L) -> L:
         """Notes a lease, and forgets the earlier holds of its owner and those that were released without the lock."""
-        self._empty_handed.discard(owner)
+        self.ends_acquire(owner)
         for earlier, other in self._entries.copy().items():
             if (other is owner and earlier._hold is not lease._hold) or earlier._hold.given_back or earlier._has_left():
                 self._entries.pop(earlier, None)

@@ -58,7 +58,7 @@ class Lock(BaseLock[Lease]):
         Raises NotApplied or OutcomeUnknown if no replica answers for the request timeout, which comes on top of
         `timeout`. Whatever a failed or interrupted call may have been granted is released.
         """
-        self._acquired.begins_acquire(owner := caller())
+        owner = caller()
         if not (hold := self._acquire(owner, blocking, timeout).wait()):
             return None
         return self._acquired.acquired(owner, self._enter(owner, hold))

@@ -91,7 +91,7 @@ class Lock(BaseLock[Lease]):
         Raises NotApplied or OutcomeUnknown if no replica answers for the request timeout, which comes on top of
         `timeout`. Whatever a failed or cancelled call may have been granted is released.
         """
-        self._acquired.begins_acquire(owner := _task())
+        owner = _task()
         if not (hold := await self._acquire(owner, blocking, timeout).result()):
             return None
         return self._acquired.acquired(owner, self._enter(owner, hold))

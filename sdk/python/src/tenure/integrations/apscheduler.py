@@ -149,6 +149,11 @@ class TenureExecutor(ThreadPoolExecutor):  # type: ignore[misc]
                 await self._run_async(run, events)
             except TenureError as error:
                 events.append(self._failure(run, error))
+            except asyncio.CancelledError:
+                # A shutdown must not hide the runs that were made, as one that waits for its release was.
+                if not events:
+                    raise
+                break
         return events
 
     async def _run_async(self, run: _Run, events: list[Any]) -> None:
