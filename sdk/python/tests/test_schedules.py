@@ -253,7 +253,7 @@ def test_a_django_command_is_not_lost_to_a_failed_check_or_a_wrong_clock(python,
 
         with contextlib.suppress(CommandError):
             call_command(Command(), skip_checks=False)
-        for options in {{}}, {{}}, {{"skip_min_interval": True}}:
+        for options in {{}}, {{}}, {{"ignore_min_interval": True}}:
             print(call_command(Command(), stdout=__import__("io").StringIO(), **options))
         future = datetime.datetime.now(datetime.timezone.utc) + datetime.timedelta(days=1)
         LastRun(tenure.Client(**settings.TENURE), "work").advance(future)

@@ -171,10 +171,8 @@ class BaseLock(Generic[L]):
     def _acquire(
         self, owner: object, blocking: bool = True, timeout: float | Timespan | None = None
     ) -> Job[Hold | None]:
-        session, limit = (
-            self._client._session,
-            optional_seconds("timeout", self._timeout if timeout is None else timeout),
-        )
+        session = self._client._session
+        limit = self._timeout if timeout is None else optional_seconds("timeout", timeout)
         wait = 0 if not blocking else math.inf if limit is None or limit == -1 else max(limit, 0)
         self._acquired.begins_acquire(owner)
         own = holds.get(self._key(owner))

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import argparse
 import os
 import sys
 from collections.abc import Iterator
@@ -39,10 +40,12 @@ class SingletonCommand(BaseCommand):  # type: ignore[misc]
     lease: Lease
 
     def create_parser(self, *args: Any, **kwargs: Any) -> Any:
-        """Adds the options `--wait-for-lease` and `--skip-min-interval`."""
+        """Adds the options `--wait-for-lease` and `--ignore-min-interval`."""
         parser = super().create_parser(*args, **kwargs)
         parser.add_argument("--wait-for-lease", action="store_true", help="Waits while the command runs elsewhere.")
-        parser.add_argument("--skip-min-interval", action="store_true", help="Runs although the command has just run.")
+        # Without a default, `handle` gets no new option unless it is given.
+        text = "Runs although the command has just run."
+        parser.add_argument("--ignore-min-interval", action="store_true", default=argparse.SUPPRESS, help=text)
         return parser
 
     def execute(self, *args: Any, **options: Any) -> Any:
@@ -51,17 +54,13 @@ class SingletonCommand(BaseCommand):  # type: ignore[misc]
         try:
             with Client(**getattr(settings, "TENURE", {})) as client:
                 if lease := self._acquire(client, name, options.get("wait_for_lease", False)):
-                    with lease, running_under(lease):
-                        now = datetime.now(timezone.utc)
-                        last = LastRun(client, name) if seconds("min_interval", self.min_interval or 0) else None
-                        if not last or options.get("skip_min_interval") or self._is_due(last, now):
-                            with self._taken_back_unless_handled(last):
-                                if not last or last.advance(now):
-                                    lease.check()
-                                    self.lease = lease
-                                    # A greenlet could not end a command that blocks its hub.
-                                    lease._at_loss(lambda: start_real(self.on_lease_lost, "tenure-lost"))
-                                    return super().execute(*args, **options)
+                    with lease, running_under(lease), self._turn(client, name, options) as is_ours:
+                        if is_ours:
+                            lease.check()
+                            self.lease = lease
+                            # A greenlet could not end a command that blocks its hub.
+                            lease._at_loss(lambda: start_real(self.on_lease_lost, "tenure-lost"))
+                            return super().execute(*args, **options)
         except TenureError as error:
             raise CommandError(str(error)) from error
         message = f"The command is skipped, because {name} runs elsewhere or has just run."
@@ -87,6 +86,16 @@ class SingletonCommand(BaseCommand):  # type: ignore[misc]
             return client.election(name, duration=self.lease_duration).campaign()
         return client.lease(name, duration=self.lease_duration).acquire(blocking=False)
 
+    @contextmanager
+    def _turn(self, client: Client, name: str, options: dict[str, Any]) -> Iterator[bool]:
+        """Yields whether `min_interval` allows a run, which is then recorded."""
+        if not seconds("min_interval", self.min_interval or 0):
+            yield True
+            return
+        last, now = LastRun(client, name), datetime.now(timezone.utc)
+        with self._taken_back_unless_handled(last):
+            yield (options.get("ignore_min_interval") or self._is_due(last, now)) and last.advance(now)
+
     def _is_due(self, last: LastRun, now: datetime) -> bool:
         def is_due_after(time: datetime) -> bool:
             return (now - time).total_seconds() >= seconds("min_interval", self.min_interval)
@@ -96,20 +105,21 @@ class SingletonCommand(BaseCommand):  # type: ignore[misc]
         return last.time is None or is_due_after(last.time)
 
     @contextmanager
-    def _taken_back_unless_handled(self, last: LastRun | None) -> Iterator[None]:
+    def _taken_back_unless_handled(self, last: LastRun) -> Iterator[None]:
         """Leaves the run to other hosts if this one fails before `handle`, as it does at a failed system check."""
         handle, own = self.handle, vars(self).get("handle")  # type: ignore[has-type]
+        has_begun = False
 
         def begin(*args: Any, **options: Any) -> Any:
-            nonlocal last
-            last = None
+            nonlocal has_begun
+            has_begun = True
             return handle(*args, **options)
 
         self.handle = begin
         try:
             yield
         except BaseException:
-            if last:
+            if not has_begun:
                 with suppress(TenureError):
                     last.take_back()
             raise
