@@ -23,6 +23,8 @@ use crate::{
 /// The greatest number of leases in a scope that is listed on the thread of the clients. Larger scopes are listed on
 /// the pool of threads.
 const MAX_LISTED_AT_ONCE: u64 = 100;
+/// The number of leases that are looked up in the table before renewals get their turn.
+const MAX_LOOKED_UP_AT_ONCE: usize = 256;
 /// The size at which a page ends, whatever its `page_size`: most gRPC clients accept messages of up to 4 MiB.
 const MAX_PAGE_BYTES: usize = 3 << 20;
 /// The greatest number of waiters that `Get` shows.
@@ -72,7 +74,10 @@ pub(super) async fn list(
     let limits = PieceLimits { leases: page_size, bytes: MAX_PAGE_BYTES };
     let mut listing = if request.page_token.is_empty() {
         caught_up(service, request.min_revision, request.stale, timeout).await?;
-        if let Some((leases, revision)) = listing::list_at_once(service, &query, limits, MAX_LISTED_AT_ONCE) {
+        if let Some((mut leases, revision)) = listing::list_at_once(service, &query, limits, MAX_LISTED_AT_ONCE) {
+            if request.include_release {
+                add_releases(service, &mut leases).await;
+            }
             return Ok(v1::ListResponse {
                 header: service.headers.at(revision),
                 leases,
@@ -83,13 +88,33 @@ pub(super) async fn list(
     } else {
         Listing::resume(service, query.clone(), source, &PageToken::for_call(&request.page_token, &query)?)
     };
-    let leases = listing.next(limits).await.map_err(|error| match error {
+    let mut leases = listing.next(limits).await.map_err(|error| match error {
         ListingError::TableGone => pages::expired(),
         ListingError::TooMany(error) => status::too_many_lists(error),
         ListingError::ShuttingDown => status::shutting_down(),
     })?;
+    if request.include_release {
+        add_releases(service, &mut leases).await;
+    }
     let next_page_token = listing.rest().map(|token| token.to_string()).unwrap_or_default();
     Ok(v1::ListResponse { header: service.headers.at(listing.revision()), leases, next_page_token })
+}
+
+/// Adds the end of the last hold to the leases that were released, unless they have been deleted since the list began.
+async fn add_releases(service: &Service, leases: &mut [v1::Lease]) {
+    for some in leases.chunks_mut(MAX_LOOKED_UP_AT_ONCE) {
+        {
+            let table = service.parts.applied_state.table.read();
+            for lease in some.iter_mut().filter(|lease| lease.state() == v1::lease::State::Free && lease.token != 0) {
+                let holds = table.recent_holds(&LeaseKey::trusted(lease.namespace.as_str(), lease.name.as_str()));
+                let last = holds.iter().find(|hold| hold.token == lease.token).map(hold_to_wire);
+                // Names are left out: the lease has the holder, and the principal needs another right.
+                let end = last.map(|hold| v1::Hold { holder: String::new(), principal: String::new(), ..hold });
+                lease.recent_holds.extend(end);
+            }
+        }
+        tokio::task::yield_now().await;
+    }
 }
 
 pub(super) async fn history(
