@@ -3,6 +3,7 @@
 //! Other encodings cannot be told apart, so they are never guessed. No error quotes the file, which may hold a secret.
 
 use std::{
+    borrow::Cow,
     fmt,
     fs::File,
     io::{self, Read},
@@ -36,7 +37,7 @@ impl std::error::Error for NotText {}
 /// # Errors
 /// The file cannot be read, is too large, or is not text. In the last case the error wraps a [`NotText`].
 pub fn read(path: &Path) -> io::Result<String> {
-    decode(&bytes(path)?).map_err(|error| io::Error::new(io::ErrorKind::InvalidData, error))
+    decode(&bytes(path)?).map(Cow::into_owned).map_err(|error| io::Error::new(io::ErrorKind::InvalidData, error))
 }
 
 /// Reads the bytes of a file of up to [`MAX_BYTES`].
@@ -64,7 +65,7 @@ pub fn at_most(source: impl Read, max_bytes: u64) -> io::Result<Vec<u8>> {
 ///
 /// # Errors
 /// The bytes are not text in an encoding of Unicode.
-pub fn decode(bytes: &[u8]) -> Result<String, NotText> {
+pub fn decode(bytes: &[u8]) -> Result<Cow<'_, str>, NotText> {
     let (text, fault) = characters(bytes);
     let text = tidy(text);
     let at = |before: &str, cause: &str| {
@@ -79,8 +80,10 @@ pub fn decode(bytes: &[u8]) -> Result<String, NotText> {
     }
 }
 
-/// Decodes the bytes up to the first fault, and describes that.
-fn characters(bytes: &[u8]) -> (String, Option<String>) {
+/// The text up to the first fault, and the description of that.
+type Decoded<'a> = (Cow<'a, str>, Option<String>);
+
+fn characters(bytes: &[u8]) -> Decoded<'_> {
     // Text without a mark gives its encoding away by the zeros of its first character, as long as that is ASCII.
     match bytes {
         [0xff, 0xfe, 0, 0, ..] | [1..=0x7f, 0, 0, 0, ..] => utf32(bytes, u32::from_le_bytes),
@@ -89,34 +92,36 @@ fn characters(bytes: &[u8]) -> (String, Option<String>) {
         [0xfe, 0xff, ..] | [0, 1..=0x7f, ..] => utf16(bytes, u16::from_be_bytes),
         _ => bytes.utf8_chunks().next().map_or_else(Default::default, |chunk| {
             let fault = chunk.invalid().first().map(|byte| format!("UTF-8 text; it has the byte 0x{byte:02X}"));
-            (chunk.valid().to_owned(), fault)
+            (chunk.valid().into(), fault)
         }),
     }
 }
 
-fn utf16(bytes: &[u8], unit: fn([u8; 2]) -> u16) -> (String, Option<String>) {
+fn utf16(bytes: &[u8], unit: fn([u8; 2]) -> u16) -> Decoded<'static> {
     let (units, rest) = bytes.as_chunks();
     collect(char::decode_utf16(units.iter().copied().map(unit)).map(Result::ok), rest, "UTF-16")
 }
 
-fn utf32(bytes: &[u8], unit: fn([u8; 4]) -> u32) -> (String, Option<String>) {
+fn utf32(bytes: &[u8], unit: fn([u8; 4]) -> u32) -> Decoded<'static> {
     let (units, rest) = bytes.as_chunks();
     collect(units.iter().copied().map(unit).map(char::from_u32), rest, "UTF-32")
 }
 
 /// Collects characters up to the first that is none. `rest` has the bytes after the last whole unit.
-fn collect(characters: impl Iterator<Item = Option<char>>, rest: &[u8], encoding: &str) -> (String, Option<String>) {
+fn collect(characters: impl Iterator<Item = Option<char>>, rest: &[u8], encoding: &str) -> Decoded<'static> {
     let mut is_whole = rest.is_empty();
     let text = characters.inspect(|c| is_whole &= c.is_some()).map_while(|c| c).collect();
     (text, (!is_whole).then(|| format!("valid {encoding}, though it begins like it; it has a broken character")))
 }
 
-fn tidy(mut text: String) -> String {
+fn tidy(mut text: Cow<'_, str>) -> Cow<'_, str> {
     // `copy a + b` of Windows ends a file with Ctrl-Z.
-    text.truncate(text.trim_end_matches('\u{1a}').len());
+    if text.ends_with('\u{1a}') {
+        text = text.trim_end_matches('\u{1a}').to_owned().into();
+    }
     if text.contains('\r') {
         // A file that was converted twice has two returns before each line feed.
-        text = text.replace("\r\r\n", "\n").replace("\r\n", "\n").replace('\r', "\n");
+        text = text.replace("\r\r\n", "\n").replace("\r\n", "\n").replace('\r', "\n").into();
     }
     if text.contains(MARK) {
         text = text.split_inclusive('\n').map(|line| line.trim_start_matches(MARK)).collect();
@@ -129,7 +134,7 @@ fn tidy(mut text: String) -> String {
 #[must_use]
 pub fn text(bytes: &[u8]) -> String {
     let text = match characters(bytes) {
-        (_, Some(_)) if !bytes.iter().take(4).any(|byte| *byte == 0) => String::from_utf8_lossy(bytes).into_owned(),
+        (_, Some(_)) if !bytes.iter().take(4).any(|byte| *byte == 0) => String::from_utf8_lossy(bytes),
         (text, _) => text,
     };
     tidy(text).replace(MARK, "")

@@ -6,6 +6,9 @@ use std::fmt;
 
 use crate::escape::is_hidden;
 
+/// The number of lines before and after an error in which a look-alike may be its cause.
+const MAX_DISTANCE: usize = 10;
+
 /// A character that is easily taken for another one, or for none.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct LookAlike {
@@ -71,12 +74,13 @@ pub fn in_line(file: &str, line: usize) -> String {
     file.lines().nth(line.saturating_sub(1)).and_then(|text| clause(text, line)).unwrap_or_default()
 }
 
-/// Returns a clause as [`in_line`] does, about this line or else about the first of the file that has a look-alike.
-/// Parsers often notice a wrong quotation mark or indentation in another line than its own.
+/// Returns a clause as [`in_line`] does, about the nearest of the lines around this one that has a look-alike. Parsers
+/// often notice a wrong quotation mark or indentation in another line than its own.
 #[must_use]
 pub fn near_line(file: &str, line: usize) -> String {
-    let own = Some(in_line(file, line)).filter(|clause| !clause.is_empty());
-    own.or_else(|| file.lines().zip(1..).find_map(|(text, line)| clause(text, line))).unwrap_or_default()
+    let around = file.lines().zip(1_usize..).take(line + MAX_DISTANCE).skip(line.saturating_sub(MAX_DISTANCE + 1));
+    let clauses = around.filter_map(|(text, other)| Some((other.abs_diff(line), clause(text, other)?)));
+    clauses.min_by_key(|(distance, _)| *distance).map(|(_, clause)| clause).unwrap_or_default()
 }
 
 fn clause(text: &str, line: usize) -> Option<String> {
@@ -97,6 +101,7 @@ mod tests {
         assert!(in_line(file, 4).ends_with("type : in its place"));
         assert!(in_line(file, 6).ends_with("a zero-width space (U+200B) in column 1: delete it"));
         assert_eq!([1, 5, 7].map(|line| in_line(file, line)), ["", "", ""]);
-        assert_eq!([near_line(file, 5), near_line(file, 3)], [in_line(file, 2), in_line(file, 3)]);
+        assert_eq!([1, 3, 16].map(|line| near_line(file, line)), [2, 3, 6].map(|line| in_line(file, line)));
+        assert_eq!(near_line(file, 17), "");
     }
 }

@@ -6,9 +6,13 @@
 
 use std::collections::HashMap;
 
-use saphyr_parser::{Event, Parser, ScalarStyle, Span, StrInput, Tag};
+use saphyr_parser::{BufferedInput, Event, Input, Parser, ScalarStyle, Span, StrInput, Tag};
 
-use super::{Key, Node, Value, scalar::plain};
+use super::{
+    Key, Node, Value,
+    parts::{Meter, Metered, Taker},
+    scalar::plain,
+};
 
 /// The number of characters of a key that an error quotes.
 const MAX_QUOTED_CHARS: usize = 100;
@@ -48,15 +52,27 @@ struct Size {
     bytes: usize,
 }
 
+/// The place of a value in its document.
+enum Place<'p, 't> {
+    Top(&'p mut Taker<'t>),
+    /// A field of the mapping at the top, with the pairs before it and its key.
+    Field(&'p mut Taker<'t>, &'p [(Key, Node)], &'p str),
+    Below,
+}
+
 /// The documents of a text, in order. The first error ends them.
-pub struct Documents<'a> {
-    parser: Parser<'a, StrInput<'a>>,
+pub struct Documents<'a, I: Input = StrInput<'a>> {
+    parser: Parser<'a, I>,
+    /// The bound of the text between two parts that were taken. `None`: documents are read as a whole.
+    meter: Option<Meter>,
     rules: Rules,
     /// The number of lines of the file before the text.
     before: usize,
     /// The values that aliases can repeat.
     anchors: HashMap<usize, (Node, Size)>,
     size: Size,
+    /// The size of all that anchors and aliases have copied, in all documents.
+    copied: Size,
     has_failed: bool,
 }
 
@@ -64,10 +80,7 @@ impl Iterator for Documents<'_> {
     type Item = Result<Node, Error>;
 
     fn next(&mut self) -> Option<Self::Item> {
-        if self.has_failed {
-            return None;
-        }
-        self.document().inspect_err(|_| self.has_failed = true).transpose()
+        self.next_with(&mut |_, _, node| Some(node))
     }
 }
 
@@ -75,12 +88,40 @@ impl<'a> Documents<'a> {
     /// Begins to read a text. `first_line` is the number that its first line has in its file.
     #[must_use]
     pub fn new(text: &'a str, first_line: usize, rules: Rules) -> Self {
-        let (parser, before) = (Parser::new_from_str(text), first_line.saturating_sub(1));
-        Self { parser, rules, before, anchors: HashMap::new(), size: Size::default(), has_failed: false }
+        Self::of(Parser::new_from_str(text), None, first_line, rules)
+    }
+}
+
+impl<'a> Documents<'a, BufferedInput<Metered<'a>>> {
+    /// Begins to read a text of any length in bounded memory. The meter bounds each part of it. The numbers of values
+    /// and bytes in the rules bound only what anchors and aliases copy, but for all documents together.
+    #[must_use]
+    pub fn in_parts(text: &'a str, first_line: usize, rules: Rules, meter: &Meter) -> Self {
+        Self::of(Parser::new_from_iter(meter.on(text)), Some(meter.clone()), first_line, rules)
+    }
+}
+
+impl<'a, I: Input> Documents<'a, I> {
+    fn of(parser: Parser<'a, I>, meter: Option<Meter>, first_line: usize, rules: Rules) -> Self {
+        let (before, size) = (first_line.saturating_sub(1), Size::default());
+        Self { parser, meter, rules, before, anchors: HashMap::new(), size, copied: size, has_failed: false }
+    }
+
+    /// Returns the next document, without the items that `take` has taken.
+    pub fn next_with(&mut self, take: &mut Taker<'_>) -> Option<Result<Node, Error>> {
+        if self.has_failed {
+            return None;
+        }
+        self.document(take).inspect_err(|_| self.has_failed = true).transpose()
     }
 
     fn event(&mut self) -> Result<(Event<'a>, usize), Error> {
-        match self.parser.next_event() {
+        let event = self.parser.next_event();
+        // The parser takes the place where the meter has stopped it for the end of the text.
+        if let Some(error) = self.meter.as_ref().and_then(|meter| meter.error(self.before)) {
+            return Err(error);
+        }
+        match event {
             Some(Ok((event, Span { start, .. }))) => Ok((event, start.line() + self.before)),
             Some(Err(error)) => Err(Error::at(
                 error.marker().line() + self.before,
@@ -90,7 +131,7 @@ impl<'a> Documents<'a> {
         }
     }
 
-    fn document(&mut self) -> Result<Option<Node>, Error> {
+    fn document(&mut self, take: &mut Taker<'_>) -> Result<Option<Node>, Error> {
         loop {
             match self.event()? {
                 (Event::StreamEnd, _) => return Ok(None),
@@ -98,7 +139,7 @@ impl<'a> Documents<'a> {
                     self.anchors.clear();
                     self.size = Size::default();
                     let (event, line) = self.event()?;
-                    return self.node(event, line, 0).map(Some);
+                    return self.node(event, line, 0, Place::Top(take)).map(Some);
                 }
                 _ => {}
             }
@@ -109,6 +150,9 @@ impl<'a> Documents<'a> {
     fn count(&mut self, part: Size, line: usize) -> Result<(), Error> {
         self.size = Size { values: self.size.values + part.values, bytes: self.size.bytes + part.bytes };
         let Rules { max_values, max_bytes, .. } = self.rules;
+        if self.meter.is_some() {
+            return Ok(());
+        }
         let exceeded = if self.size.values > max_values {
             format!("the document has more than {max_values} values")
         } else if self.size.bytes > max_bytes {
@@ -119,12 +163,24 @@ impl<'a> Documents<'a> {
         Err(Error::at(line, format!("{exceeded}, with each alias counted in full")))
     }
 
+    /// Counts a copy for an anchor or an alias before it is made.
+    fn count_copy(&mut self, copy: Size, line: usize) -> Result<(), Error> {
+        self.count(copy, line)?;
+        self.copied = Size { values: self.copied.values + copy.values, bytes: self.copied.bytes + copy.bytes };
+        let Rules { max_values, max_bytes, .. } = self.rules;
+        if self.meter.is_none() || (self.copied.values <= max_values && self.copied.bytes <= max_bytes) {
+            return Ok(());
+        }
+        let bound = format!("{max_values} values or {} MiB", max_bytes >> 20);
+        Err(Error::at(line, format!("the aliases of this file repeat more than {bound}: use fewer, or split the file")))
+    }
+
     /// Returns the error of a tag, unless the rules ignore it.
     fn unless_ignored(&self, result: Result<(), Error>) -> Result<(), Error> {
         if self.rules.ignores_tags { Ok(()) } else { result }
     }
 
-    fn node(&mut self, event: Event<'a>, line: usize, depth: usize) -> Result<Node, Error> {
+    fn node(&mut self, event: Event<'a>, line: usize, depth: usize, place: Place<'_, '_>) -> Result<Node, Error> {
         if depth > self.rules.max_depth {
             return Err(Error::at(
                 line,
@@ -141,36 +197,48 @@ impl<'a> Documents<'a> {
             },
             Event::Alias(anchor) => {
                 let incomplete = || Error::at(line, "an alias names an anchor that is not complete yet");
-                self.count(self.anchors.get(&anchor).ok_or_else(incomplete)?.1, line)?;
+                self.count_copy(self.anchors.get(&anchor).ok_or_else(incomplete)?.1, line)?;
                 return Ok(Node { line, value: self.anchors[&anchor].0.value.clone() });
             }
             Event::SequenceStart(anchor, tag) => {
                 self.unless_ignored(only(tag.as_deref(), "seq", line))?;
-                let mut items = Vec::new();
-                loop {
-                    match self.event()? {
-                        (Event::SequenceEnd, _) => break,
-                        (event, line) => items.push(self.node(event, line, depth + 1)?),
-                    }
-                }
-                (anchor, Value::List(items))
+                // An alias must find all items of its anchor.
+                (anchor, self.list(depth, if anchor > 0 { Place::Below } else { place })?)
             }
             Event::MappingStart(anchor, tag) => {
                 self.unless_ignored(only(tag.as_deref(), "map", line))?;
-                (anchor, self.mapping(depth)?)
+                (anchor, self.mapping(depth, if anchor > 0 { Place::Below } else { place })?)
             }
             _ => return Err(Error::at(line, "a value is missing")),
         };
         let node = Node { line, value };
         if anchor > 0 {
             let size = Size { values: self.size.values - before.values, bytes: self.size.bytes - before.bytes };
-            self.count(size, line)?;
+            self.count_copy(size, line)?;
             self.anchors.insert(anchor, (node.clone(), size));
         }
         Ok(node)
     }
 
-    fn mapping(&mut self, depth: usize) -> Result<Value, Error> {
+    fn list(&mut self, depth: usize, mut place: Place<'_, '_>) -> Result<Value, Error> {
+        let mut items = Vec::new();
+        loop {
+            let item = match self.event()? {
+                (Event::SequenceEnd, _) => return Ok(Value::List(items)),
+                (event, line) => self.node(event, line, depth + 1, Place::Below)?,
+            };
+            let left = match &mut place {
+                Place::Field(take, before, key) if items.is_empty() => take(before, key, item),
+                _ => Some(item),
+            };
+            match left {
+                Some(item) => items.push(item),
+                None => self.meter.iter().for_each(Meter::begin_part),
+            }
+        }
+    }
+
+    fn mapping(&mut self, depth: usize, mut place: Place<'_, '_>) -> Result<Value, Error> {
         let mut pairs: Vec<(Key, Node)> = Vec::new();
         let mut lines_of_keys: HashMap<String, usize> = HashMap::new();
         let mut merged: Vec<Node> = Vec::new();
@@ -180,11 +248,15 @@ impl<'a> Documents<'a> {
                 break;
             }
             let merges = matches!(&event, Event::Scalar(text, ScalarStyle::Plain, _, None) if text == "<<");
-            let key = self.node(event, line, depth + 1)?;
+            let key = self.node(event, line, depth + 1, Place::Below)?;
             // A key and its value count as one value.
             self.size.values -= 1;
             let (event, line) = self.event()?;
-            let value = self.node(event, line, depth + 1)?;
+            let place = match (&mut place, &key.value) {
+                (Place::Top(take), Value::Text(key)) if !merges => Place::Field(&mut **take, &pairs, key),
+                _ => Place::Below,
+            };
+            let value = self.node(event, line, depth + 1, place)?;
             if merges {
                 merged.push(value);
                 continue;
