@@ -145,6 +145,7 @@ impl Audit {
         let (seconds, nanos) = ((ms / 1_000) as i64, (ms % 1_000 * 1_000_000) as i32);
         let time = prost_types::Timestamp { seconds, nanos }.to_string();
         let line = serde_json::to_string(&Line { time, node: self.0.node_id, record }).expect("texts and numbers");
+        let line = tenure_text::escape::in_json(&line).into_owned();
         self.0.progress.waiting.fetch_add(1, Ordering::Relaxed);
         match self.0.lines.try_send(Message::Line(line)) {
             Ok(()) => {}

@@ -15,6 +15,8 @@ use tenure_server::{
 };
 use tracing_subscriber::{EnvFilter, fmt, layer::SubscriberExt as _, util::SubscriberInitExt as _};
 
+use super::log_lines::{EscapedFields, EscapedJson};
+
 /// Run replicas of Tenure, a service that grants leases and replicates them with Raft.
 ///
 /// To try it out, run `tenured dev`. For production, run one `tenured serve` on each machine.
@@ -269,10 +271,16 @@ impl Logging {
     /// Starts logging to standard error. The arguments are the settings in the configuration file.
     pub(crate) fn start(&self, format: LogFormat, level: Option<&str>) -> anyhow::Result<LogLevel> {
         let (log_level, filter) = LogLevel::new(self.filter(level)?);
-        let (filtered, lines) = (tracing_subscriber::registry().with(filter), fmt::layer().with_writer(io::stderr));
+        let filtered = tracing_subscriber::registry().with(filter);
         match self.log.unwrap_or(format) {
-            LogFormat::Text => filtered.with(lines.with_ansi(io::stderr().is_terminal()).with_target(false)).init(),
-            LogFormat::Json => filtered.with(lines.json().flatten_event(true).with_span_list(false)).init(),
+            LogFormat::Text => {
+                let lines = fmt::layer().fmt_fields(EscapedFields).with_writer(io::stderr);
+                filtered.with(lines.with_ansi(io::stderr().is_terminal()).with_target(false)).init();
+            }
+            LogFormat::Json => {
+                let lines = fmt::layer().with_writer(|| EscapedJson(io::stderr()));
+                filtered.with(lines.json().flatten_event(true).with_span_list(false)).init();
+            }
         }
         Ok(log_level)
     }

@@ -26,7 +26,8 @@ use super::{
 const REPLICAS: u16 = 3;
 
 pub(crate) fn run(args: &Dev) -> anyhow::Result<()> {
-    let log_level = args.logging.start(LogFormat::Text, None)?;
+    // The start of three replicas would push the banner off the screen.
+    let log_level = args.logging.start(LogFormat::Text, Some("warn"))?;
     // All ports are bound first, so that a port in use stops everything before any replica starts.
     let mut sockets = Vec::new();
     for k in 0..REPLICAS {
@@ -59,6 +60,7 @@ pub(crate) fn run(args: &Dev) -> anyhow::Result<()> {
         let serving = async {
             try_join_all(replicas.iter().map(Embedded::ready)).await?;
             announce(args, &kubeconfig);
+            log_level.configure(args.logging.filter(None)?);
             try_join_all(replicas.iter().map(Embedded::ended)).await.map(drop)
         };
         let served = tokio::select! {
@@ -148,6 +150,11 @@ fn write_kubeconfig(args: &Dev, certificates: &Path) -> anyhow::Result<PathBuf> 
     kubeconfig::write(&args.data_dir, &addresses(args.base_port, 0).kube, credentials.as_ref())
 }
 
+/// Quotes a path for a shell.
+fn word(path: &Path) -> String {
+    tenure_text::shell::quote(&path.to_string_lossy()).into_owned()
+}
+
 fn announce(args: &Dev, kubeconfig: &Path) {
     let clients: Vec<String> = (0..REPLICAS).map(|k| addresses(args.base_port, k).client).collect();
     let https: Vec<String> = (0..REPLICAS).map(|k| addresses(args.base_port, k).http).collect();
@@ -156,12 +163,14 @@ fn announce(args: &Dev, kubeconfig: &Path) {
     let mut flags = if args.base_port == 7400 { String::new() } else { format!(" --endpoints {}", clients.join(",")) };
     if args.secure {
         let dir = args.data_dir.join("certificates");
-        let dir = dir.display();
+        let token = dir.join(format!("user-{USER}.token"));
+        let [ca, cert, key] =
+            ["ca.pem", &format!("user-{USER}.pem"), &format!("user-{USER}.key")].map(|file| word(&dir.join(file)));
         println!(
             "\nClients need a certificate. Store that of user {USER} for the command line:\n  \
-             tenure context add dev{flags} --ca {dir}/ca.pem --cert {dir}/user-{USER}.pem --key {dir}/user-{USER}.key"
+             tenure context add dev{flags} --ca {ca} --cert {cert} --key {key}"
         );
-        println!("The console asks for the token in {dir}/user-{USER}.token.");
+        println!("The console asks for the token in {}.", token.display());
         flags = " --context dev".to_owned();
     }
     println!(
@@ -176,6 +185,6 @@ fn announce(args: &Dev, kubeconfig: &Path) {
         https.join("  "),
         kubes.join("  "),
         https[0],
-        kubeconfig.display(),
+        word(kubeconfig),
     );
 }

@@ -5,6 +5,7 @@ mod cert;
 mod dev;
 mod file_modes;
 mod kubeconfig;
+mod log_lines;
 mod probe;
 mod restore;
 mod serve;

@@ -2,7 +2,7 @@
 //! one.
 //!
 //! A cluster is founded once, and only when every initial member is reachable and empty. A replica that is empty beside
-//! an existing cluster never founds another one and never votes under its old name; its log says how to replace it.
+//! an existing cluster never founds another one and never votes under its old name; its log says how to add it.
 //!
 //! A restore is a founding too. A replica that `tenured restore` or `tenured recover` has prepared counts as empty, and
 //! the one with the newest state founds the cluster with it. So several prepared replicas never make several clusters.
@@ -28,9 +28,9 @@ use crate::{
     storage::{backup_file::Restored, identity::Identity, wire::format::VERSION},
 };
 
-/// The number of polls after which an empty replica beside a cluster reports an error. Before that, the cluster may
+/// The number of polls after which an empty replica beside a cluster says how to add it. Before that, the cluster may
 /// just have been founded, and be about to call this replica.
-const POLLS_BEFORE_ERROR: u32 = 6;
+const POLLS_BEFORE_ADVICE: u32 = 6;
 
 /// Makes an empty replica a member of a cluster. With `bootstrap` configured, the initial member with the lowest node
 /// id founds the cluster once all of them are reachable and empty; any other replica waits to be contacted. Returns at
@@ -126,15 +126,16 @@ impl Founder<'_> {
         for polls in 0_u32.. {
             let others = self.call_others().await;
             if !others.members.is_empty() {
-                // The founder contacts every member within moments. A replica that it does not contact is no part of
-                // that cluster.
-                if polls % POLLS_PER_LOG_LINE == POLLS_BEFORE_ERROR {
-                    tracing::error!(
+                // The founder contacts every member within moments. A cluster that knows this node id with another data
+                // directory calls too, and the peer port reports that as an error.
+                if polls % POLLS_PER_LOG_LINE == POLLS_BEFORE_ADVICE {
+                    tracing::info!(
                         node = own_id,
                         members = ?others.members,
-                        "this data directory is empty, but the other initial members belong to a cluster already: not voting, not serving. \
-                         To replace this replica: `tenure cluster remove-member {own_id}`, then `tenure cluster add-member {own_id} {}`",
-                        self.config.advertise.peer
+                        "waiting to be added: this data directory is empty, and other initial members belong to a \
+                         cluster already. Run `tenure cluster add-member {own_id} {}`; if `tenure cluster status` \
+                         still lists node {own_id}, remove that member first",
+                        tenure_text::shell::quote(&self.config.advertise.peer)
                     );
                 }
             } else if !others.missing.is_empty() {
