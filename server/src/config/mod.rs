@@ -9,6 +9,7 @@ mod front_proxy;
 mod issuer;
 mod operations;
 mod security;
+mod source;
 mod spiffe;
 mod timing;
 mod units;

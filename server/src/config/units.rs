@@ -27,6 +27,11 @@ fn split(text: &str) -> Option<(u64, &str)> {
 pub(super) trait FromText: Sized {
     const EXPECTED: &'static str;
     fn from_text(text: &str) -> Option<Self>;
+
+    /// Returns a better message for a wrong text than that it is not what was expected.
+    fn cause(_text: &str) -> Option<String> {
+        None
+    }
 }
 
 impl FromText for DurationText {
@@ -36,6 +41,10 @@ impl FromText for DurationText {
         // Sums and multiples of these durations must fit into a `Duration`.
         tenure_text::duration::parse(text).ok().filter(|duration| u64::try_from(duration.as_micros()).is_ok()).map(Self)
     }
+
+    fn cause(text: &str) -> Option<String> {
+        tenure_text::duration::parse(text).err()
+    }
 }
 
 impl FromText for ByteSizeText {
@@ -43,11 +52,11 @@ impl FromText for ByteSizeText {
 
     fn from_text(text: &str) -> Option<Self> {
         let (thousandths, unit) = split(text.trim())?;
-        let unit = match unit {
-            "B" => 1_u64,
-            "KiB" => 1 << 10,
-            "MiB" => 1 << 20,
-            "GiB" => 1 << 30,
+        let unit = match unit.to_ascii_lowercase().as_str() {
+            "b" => 1_u64,
+            "kib" | "ki" => 1 << 10,
+            "mib" | "mi" => 1 << 20,
+            "gib" | "gi" => 1 << 30,
             _ => return None,
         };
         Some(Self(thousandths.checked_mul(unit)? / 1000))
@@ -64,7 +73,8 @@ impl<T: FromText> de::Visitor<'_> for Text<T> {
     }
 
     fn visit_str<E: de::Error>(self, text: &str) -> Result<T, E> {
-        T::from_text(text).ok_or_else(|| E::invalid_value(de::Unexpected::Str(text), &self))
+        T::from_text(text)
+            .ok_or_else(|| T::cause(text).map_or_else(|| E::invalid_value(de::Unexpected::Str(text), &self), E::custom))
     }
 }
 
@@ -98,6 +108,7 @@ mod tests {
     fn sizes_are_read_as_people_write_them() {
         assert_eq!(ByteSizeText::from_text("64MiB"), Some(ByteSizeText(64 << 20)));
         assert_eq!(ByteSizeText::from_text("1.5KiB"), Some(ByteSizeText(1536)));
+        assert_eq!(["64 mib", "64Mi"].map(ByteSizeText::from_text), [Some(ByteSizeText(64 << 20)); 2]);
         assert_eq!(ByteSizeText::from_text("64MB"), None);
     }
 }

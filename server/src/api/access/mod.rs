@@ -20,7 +20,7 @@ mod tokens;
 mod usage;
 mod verb;
 
-use std::{fs, path::PathBuf, sync::Arc, time::Duration};
+use std::{path::PathBuf, sync::Arc, time::Duration};
 
 use anyhow::Context as _;
 use tokio::sync::{Notify, watch};
@@ -105,7 +105,8 @@ impl std::fmt::Debug for Files {
 
 impl Files {
     fn read(settings: &ClientSecurity, fetched: &KeySets) -> anyhow::Result<Self> {
-        let read = |path: &PathBuf| fs::read_to_string(path).with_context(|| format!("cannot read {}", path.display()));
+        let read =
+            |path: &PathBuf| tenure_text::file::read(path).with_context(|| format!("cannot read {}", path.display()));
         let key_set = |(place, issuer): (usize, &JwtIssuer)| match &issuer.jwks {
             KeySetSource::File(path) => key_sets::read_file(path).map(Some),
             KeySetSource::Url(_) => Ok(fetched.text(place)),

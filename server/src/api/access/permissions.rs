@@ -1,6 +1,6 @@
 //! The permissions of a caller, as the handlers of calls use them.
 
-use std::{fs, sync::Arc, time::Duration};
+use std::{sync::Arc, time::Duration};
 
 use anyhow::Context as _;
 use bytes::Bytes;
@@ -122,7 +122,7 @@ pub fn explain_policy(
     let path = path.context(
         "the configuration names no policy (security.client.policy): whoever is authenticated may do everything",
     )?;
-    let text = fs::read_to_string(&path).with_context(|| format!("cannot read {}", path.display()))?;
+    let text = tenure_text::file::read(&path).with_context(|| format!("cannot read {}", path.display()))?;
     let policy = Policy::parse(&text, &path)?;
     let [user, groups @ ..] = who else { anyhow::bail!("there is no user: give --as user:NAME") };
     anyhow::ensure!(

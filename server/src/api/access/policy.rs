@@ -228,7 +228,7 @@ impl Policy {
     /// Reads the text of a policy file. `file` is only named in errors.
     pub(crate) fn parse(text: &str, file: &Path) -> Result<Self, ConfigError> {
         let source = Source { text, file };
-        let document: Document = toml::from_str(text).map_err(|error| source.reword(&error))?;
+        let document: Document = source.read()?;
         if document.role.is_empty() {
             return Err(source.error_for_file("role", "there must be at least one role: nobody could do anything"));
         }

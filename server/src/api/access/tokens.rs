@@ -40,14 +40,15 @@ struct TokenSection {
     #[serde(default)]
     groups: Vec<String>,
     sha256: Spanned<String>,
-    expires: Option<Spanned<String>>,
+    /// A time, with or without quotes.
+    expires: Option<Spanned<toml::Value>>,
 }
 
 impl Tokens {
     /// Reads the text of a file of tokens. `file` is only named in errors.
     pub(super) fn parse(text: &str, file: &Path) -> Result<Self, ConfigError> {
         let source = Source { text, file };
-        let document: Document = toml::from_str(text).map_err(|error| source.reword(&error))?;
+        let document: Document = source.read()?;
         let mut tokens = HashMap::new();
         for section in document.token {
             if section.user.get_ref().is_empty() {
@@ -92,8 +93,9 @@ fn parse_digest(text: &str) -> Option<[u8; 32]> {
     Some(digest)
 }
 
-fn parse_time(text: &str) -> Option<u64> {
-    prost_types::Timestamp::from_str(text).ok().and_then(|time| u64::try_from(time.seconds).ok())
+fn parse_time(time: &toml::Value) -> Option<u64> {
+    let text = time.as_datetime().map(ToString::to_string).or_else(|| time.as_str().map(str::to_owned))?;
+    prost_types::Timestamp::from_str(&text).ok().and_then(|time| u64::try_from(time.seconds).ok())
 }
 
 #[cfg(test)]
@@ -109,6 +111,8 @@ mod tests {
         let tokens = parse(&format!("{line}expires = \"2027-01-31T00:00:00Z\"")).expect("tokens");
         let token = Token { user: "ci".into(), groups: Vec::new(), expires_at: Some(1_801_353_600) };
         assert_eq!((tokens.find("tnr_a"), tokens.find("tnr_b")), (Some(&token), None));
+        let unquoted = parse(&format!("{line}expires = 2027-01-31T00:00:00Z")).expect("tokens");
+        assert_eq!(unquoted.find("tnr_a"), Some(&token));
         for (text, expected) in [
             (format!("{line}{line}"), "line 6, `token.sha256`: is listed twice"),
             (format!("{line}expires = \"soon\""), "line 4, `token.expires`: must be a time"),

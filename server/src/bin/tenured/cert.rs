@@ -22,6 +22,7 @@ use rcgen::{
 use rustls::pki_types::{CertificateDer, CertificateRevocationListDer, UnixTime, pem::PemObject as _};
 use sha2::{Digest as _, Sha256};
 use tenure_server::clock::SystemClock;
+use tenure_text::file;
 use webpki::{BorrowedCertRevocationList, EndEntityCert, KeyUsage};
 
 use super::args::{Cert, Signing, Token};
@@ -136,9 +137,9 @@ fn sign(
 /// Reads the key of the authority in a directory.
 fn issuer(dir: &Path) -> anyhow::Result<Issuer<'static, KeyPair>> {
     let path = dir.join("ca.key");
-    let key = fs::read_to_string(&path)
-        .with_context(|| format!("cannot read {}; `tenured cert init` makes it", path.display()))?;
-    let key = KeyPair::from_pem(&key).with_context(|| format!("{} has no key", path.display()))?;
+    let key =
+        file::bytes(&path).with_context(|| format!("cannot read {}; `tenured cert init` makes it", path.display()))?;
+    let key = KeyPair::from_pem(&file::tidy_pem(&key)).with_context(|| format!("{} has no key", path.display()))?;
     Ok(Issuer::new(authority()?, key))
 }
 
@@ -177,12 +178,12 @@ fn revoke(dir: &Path, certificates: &[PathBuf]) -> anyhow::Result<String> {
 /// revoked.
 fn revoked_before(list: &Path) -> anyhow::Result<BTreeMap<Vec<u8>, Duration>> {
     let mut revoked = BTreeMap::new();
-    let Ok(pem) = fs::read(list) else {
+    let Ok(pem) = file::bytes(list) else {
         ensure!(!list.exists(), "cannot read {}", list.display());
         return Ok(revoked);
     };
     let unusable = || format!("{} is not a revocation list", list.display());
-    let der = CertificateRevocationListDer::from_pem_slice(&pem).with_context(unusable)?;
+    let der = CertificateRevocationListDer::from_pem_slice(file::tidy_pem(&pem).as_bytes()).with_context(unusable)?;
     for entry in &BorrowedCertRevocationList::from_der(&der).with_context(unusable)? {
         let entry = entry.with_context(unusable)?;
         revoked.insert(entry.serial_number.to_vec(), Duration::from_secs(entry.revocation_date.as_secs()));
@@ -193,8 +194,9 @@ fn revoked_before(list: &Path) -> anyhow::Result<BTreeMap<Vec<u8>, Duration>> {
 /// Returns the serial number of a certificate that this authority has signed.
 fn serial_number(ca: &Path, file: &Path, now: UnixTime) -> anyhow::Result<Vec<u8>> {
     let read = |file: &Path| {
-        CertificateDer::from_pem_file(file)
-            .with_context(|| format!("cannot read a certificate from {}", file.display()))
+        let unreadable = || format!("cannot read a certificate from {}", file.display());
+        let pem = file::tidy_pem(&file::bytes(file).with_context(unreadable)?);
+        CertificateDer::from_pem_slice(pem.as_bytes()).with_context(unreadable)
     };
     let (authority, certificate) = (read(ca)?, read(file)?);
     let authority = [webpki::anchor_from_trusted_cert(&authority)?];
@@ -214,7 +216,7 @@ pub(crate) fn token(command: &Token) -> anyhow::Result<()> {
     let (token, section) = new_token(command)?;
     // The token alone is the output, so that a script can keep it in a file.
     println!("{token}");
-    eprintln!("\nAdd this to the file that security.client.tokens names, on every replica:\n\n{section}");
+    eprintln!("\n# Add this to the file that security.client.tokens names, on every replica:\n{section}");
     Ok(())
 }
 

@@ -13,8 +13,10 @@ use std::{
 };
 
 use serde::Deserialize;
+use tenure_text::escape::shown;
 use toml::Spanned;
 
+pub(crate) use super::source::Source;
 use super::{
     Additions, Addresses, Config, DEFAULT_SERVER_IDENTITY, DEFAULT_SNAPSHOT_LOG_BYTES, ExpiredHolder, LogFormat,
     ServiceLimits, Settings,
@@ -47,9 +49,9 @@ impl fmt::Display for ConfigError {
             write!(f, ", line {line}")?;
         }
         if !self.key.is_empty() {
-            write!(f, ", `{}`", self.key)?;
+            write!(f, ", `{}`", shown(&self.key))?;
         }
-        write!(f, ": {}", self.message)
+        write!(f, ": {}", shown(&self.message))
     }
 }
 
@@ -138,7 +140,7 @@ impl Settings {
     /// # Errors
     /// Returns a [`ConfigError`] if the file cannot be read, or if a setting in it is wrong.
     pub fn load(file: &Path) -> Result<Self, ConfigError> {
-        let text = std::fs::read_to_string(file).map_err(|error| ConfigError {
+        let text = tenure_text::file::read(file).map_err(|error| ConfigError {
             file: file.to_owned(),
             line: None,
             key: String::new(),
@@ -153,7 +155,7 @@ impl Settings {
     /// See [`Settings::load`].
     pub fn parse(text: &str, file: &Path) -> Result<Self, ConfigError> {
         let source = Source { text, file };
-        let document: Document = toml::from_str(text).map_err(|error| source.reword(&error))?;
+        let document: Document = source.read()?;
         check(&source, document)
     }
 }
@@ -239,7 +241,7 @@ fn check(source: &Source<'_>, mut document: Document) -> Result<Settings, Config
         log: document.log,
         log_level: document.log_level.map(|level| operations::log_level(source, level)).transpose()?,
         additions: Additions { failover, front_proxy: front_proxy.map(Arc::new) },
-        document: toml::from_str(source.text).map_err(|error| source.reword(&error))?,
+        document: source.read()?,
     })
 }
 
@@ -428,112 +430,6 @@ fn limits(source: &Source<'_>, section: &LimitsSection) -> Result<ServiceLimits,
             .map(|most| usize::try_from(*most.get_ref()).expect("at most a million")),
         watch_queue: default.watch_queue,
     })
-}
-
-/// The text of the file, for the line numbers of errors.
-pub(crate) struct Source<'a> {
-    pub(crate) text: &'a str,
-    pub(crate) file: &'a Path,
-}
-
-impl Source<'_> {
-    fn line_of(&self, at: usize) -> usize {
-        self.text.as_bytes().iter().take(at).filter(|byte| **byte == b'\n').count() + 1
-    }
-
-    pub(crate) fn error_for_file(&self, key: &str, message: impl Into<String>) -> ConfigError {
-        ConfigError { file: self.file.to_owned(), line: None, key: key.into(), message: message.into() }
-    }
-
-    pub(crate) fn error_at<T>(&self, value: &Spanned<T>, key: &str, message: impl Into<String>) -> ConfigError {
-        ConfigError { line: Some(self.line_of(value.span().start)), ..self.error_for_file(key, message) }
-    }
-
-    pub(super) fn within(
-        &self,
-        key: &str,
-        value: &Spanned<u64>,
-        range: RangeInclusive<u64>,
-    ) -> Result<(), ConfigError> {
-        if range.contains(value.get_ref()) {
-            return Ok(());
-        }
-        let (low, high) = range.into_inner();
-        let message =
-            if high == u64::MAX { format!("must be {low} or more") } else { format!("must be from {low} to {high}") };
-        Err(self.error_at(value, key, format!("{} is out of range: {message}", value.get_ref())))
-    }
-
-    pub(super) fn duration(
-        &self,
-        key: &str,
-        given: Option<&Spanned<DurationText>>,
-        default: Duration,
-        range: RangeInclusive<Duration>,
-    ) -> Result<Duration, ConfigError> {
-        let Some(given) = given else { return Ok(default) };
-        let value = given.get_ref().0;
-        if range.contains(&value) {
-            return Ok(value);
-        }
-        Err(self.error_at(
-            given,
-            key,
-            format!("{value:?} is out of range: must be from {:?} to {:?}", range.start(), range.end()),
-        ))
-    }
-
-    /// Rewords the parser's own errors, so that they name the key and suggest the right one.
-    pub(crate) fn reword(&self, error: &toml::de::Error) -> ConfigError {
-        let start = error.span().map(|span| span.start);
-        let line = start.map(|at| self.line_of(at));
-        let section = start.map(|at| self.section_before(at)).unwrap_or_default();
-        let on_line = line.and_then(|line| self.text.lines().nth(line - 1)).unwrap_or_default();
-        let named = on_line.split_once('=').map_or(on_line, |(key, _)| key).trim().trim_matches(['[', ']']).to_owned();
-        let message = error.message();
-        if let Some(missing) = quoted_after(message, "missing field ") {
-            // The span of a missing key is its table. For the root table, that is the whole file.
-            let line = line.filter(|_| on_line.trim_start().starts_with('['));
-            return ConfigError {
-                file: self.file.to_owned(),
-                line,
-                key: missing.into(),
-                message: "must be set".into(),
-            };
-        }
-        let (key, message) = match quoted_after(message, "unknown field ") {
-            Some(unknown) => {
-                let known: Vec<&str> = message.split('`').skip(3).step_by(2).collect();
-                let hint = match nearest(unknown, &known) {
-                    Some(near) => format!("unknown key; did you mean `{near}`?"),
-                    None => format!("unknown key; the keys known here are {}", known.join(", ")),
-                };
-                (unknown.to_owned(), hint)
-            }
-            None => (named, message.trim().replace('\n', "; ")),
-        };
-        let key = if section.is_empty() || key == section || key.is_empty() { key } else { format!("{section}.{key}") };
-        ConfigError { file: self.file.to_owned(), line, key, message }
-    }
-
-    /// Returns the name of the section that a position in the text belongs to.
-    fn section_before(&self, at: usize) -> String {
-        let before = self.text.get(..at).unwrap_or(self.text);
-        let header = before.lines().rev().map(str::trim).find(|line| line.starts_with('['));
-        header
-            .map(|line| line.split('#').next().unwrap_or(line).trim().trim_matches(['[', ']']).to_owned())
-            .unwrap_or_default()
-    }
-}
-
-fn quoted_after<'a>(message: &'a str, prefix: &str) -> Option<&'a str> {
-    message.strip_prefix(prefix)?.strip_prefix('`')?.split('`').next()
-}
-
-/// Returns the known key that an unknown one was probably meant to be, if one is similar.
-fn nearest<'a>(unknown: &str, known: &[&'a str]) -> Option<&'a str> {
-    let (distance, near) = known.iter().map(|known| (strsim::levenshtein(unknown, known), *known)).min()?;
-    (distance <= 1 + unknown.len() / 4).then_some(near)
 }
 
 #[cfg(test)]

@@ -238,3 +238,33 @@ fn failover_port_and_front_proxy_are_checked() {
         assert_eq!(with(listen, rest).expect_err(key).key, key);
     }
 }
+
+#[test]
+fn whole_number_may_have_a_point_unless_that_may_mark_thousands() {
+    let with_points = GOOD.replace("node_id = 1\n", "node_id = 1.0\n").replace("node_id = 2", "node_id = 2.00");
+    let [plain, pointed] = [GOOD, &with_points].map(|text| parse(text).expect("a correct file").config);
+    assert_eq!((plain.node_id, plain.initial_members), (pointed.node_id, pointed.initial_members));
+    assert!(refusal("min_duration = \"1s\"", "queue = 20.000").contains("line 25, `limits.queue`"));
+}
+
+#[test]
+fn look_alike_is_named_with_its_place() {
+    for (from, to, place) in [
+        ("bootstrap = ", "bootstrap\u{a0}= ", "line 4 has a no-break space (U+00A0) in column 10"),
+        ("\"./data\"", "“./data”", "line 3 has a typographic quotation mark (U+201C) in column 12"),
+        (":7400", ":7400\u{200b}", "line 7 has a zero-width space (U+200B) in column 25"),
+    ] {
+        let error = refusal(from, to);
+        assert!(error.contains(place) && !error.contains('\u{200b}'), "{error}");
+    }
+}
+
+#[test]
+fn file_is_read_in_any_encoding_of_unicode_and_refused_with_its_line_in_others() {
+    let file = tempfile::NamedTempFile::new().expect("a file");
+    let load = |bytes: Vec<u8>| std::fs::write(&file, bytes).map(|()| Settings::load(file.path())).expect("written");
+    let saved = format!("\u{feff}{}", GOOD.replace('\n', "\r\n"));
+    assert_eq!(load(saved.encode_utf16().flat_map(u16::to_le_bytes).collect()).expect("UTF-16").config.node_id, 1);
+    let error = load([b"\n# K\xf6ln".as_slice(), GOOD.as_bytes()].concat()).expect_err("Latin-1").to_string();
+    assert!(error.contains("line 2: the file is not UTF-8 text; it has the byte 0xF6 in column 4"), "{error}");
+}

@@ -1,7 +1,7 @@
 //! The certificate, the key, the authority and the revocation lists of a port: read from files, checked, and made into
 //! the settings of connections.
 
-use std::{fs, path::Path, sync::Arc, time::Duration};
+use std::{path::Path, sync::Arc, time::Duration};
 
 use anyhow::{Context as _, bail, ensure};
 use rustls::{
@@ -48,7 +48,8 @@ impl std::fmt::Debug for Files {
 
 impl Files {
     pub(super) fn read(settings: &TlsSettings, front_proxy: Option<&Arc<FrontProxy>>) -> anyhow::Result<Self> {
-        let read = |path: &Path| fs::read(path).with_context(|| format!("cannot read {}", path.display()));
+        let read =
+            |path: &Path| tenure_text::file::bytes(path).with_context(|| format!("cannot read {}", path.display()));
         Ok(Self {
             cert: read(&settings.cert)?,
             key: read(&settings.key)?,

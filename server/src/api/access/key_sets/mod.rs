@@ -3,7 +3,7 @@
 //! The replica never waits for an issuer, neither when it starts nor in a call. Until it has the keys, it refuses the
 //! tokens of that issuer, and after a failure it goes on with those that it has.
 
-use std::{collections::HashMap, fs, path::Path, sync::Arc, time::Duration};
+use std::{collections::HashMap, path::Path, sync::Arc, time::Duration};
 
 use anyhow::{Context as _, bail};
 use bytes::Bytes;
@@ -218,7 +218,7 @@ impl KeySet {
 }
 
 fn read(path: &Path) -> anyhow::Result<Vec<u8>> {
-    fs::read(path).with_context(|| format!("cannot read {}", path.display()))
+    tenure_text::file::bytes(path).with_context(|| format!("cannot read {}", path.display()))
 }
 
 /// Reads the text of a key set or of a token, as any shell may have saved it.
