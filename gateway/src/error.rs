@@ -2,6 +2,7 @@
 
 use http::{HeaderValue, Response, StatusCode, header};
 use serde_json::{Value, json};
+use tenure_text::escape::in_json;
 use tonic::{Code, Status, body::Body};
 use tonic_types::StatusExt as _;
 
@@ -53,7 +54,7 @@ pub(crate) fn json(status: &Status) -> Value {
 /// Returns the response for an error.
 #[must_use]
 pub fn response(status: &Status) -> Response<Body> {
-    let mut response = answer::whole(format!("{}\n", json(status)));
+    let mut response = answer::whole(format!("{}\n", in_json(&json(status).to_string())));
     *response.status_mut() = of_code(status.code()).0;
     if let Some(delay) = status.get_details_retry_info().and_then(|info| info.retry_delay) {
         let seconds = delay.as_secs() + u64::from(delay.subsec_nanos() > 0);

@@ -3,11 +3,12 @@
 //! A page of leases has megabytes. Converting it at once would keep the thread from renewals, and a client that does not
 //! read would keep several times its size in memory.
 
-use std::collections::VecDeque;
+use std::{borrow::Cow, collections::VecDeque};
 
 use bytes::Bytes;
 use prost::encoding::{self, DecodeContext};
 use prost_reflect::{DynamicMessage, MessageDescriptor};
+use tenure_text::escape::in_json;
 
 use crate::Refusal;
 
@@ -57,7 +58,14 @@ impl Rest {
 
 fn write_whole(kind: &MessageDescriptor, message: Bytes, out: &mut Vec<u8>) -> Result<(), Refusal> {
     let message = DynamicMessage::decode(kind.clone(), message).map_err(|_| Refusal::BrokenAnswer)?;
-    serde_json::to_writer(out, &message).map_err(|_| Refusal::BrokenAnswer)
+    let begin = out.len();
+    serde_json::to_writer(&mut *out, &message).map_err(|_| Refusal::BrokenAnswer)?;
+    // The answers of curl end up on terminals.
+    if let Ok(Cow::Owned(escaped)) = str::from_utf8(&out[begin..]).map(in_json) {
+        out.truncate(begin);
+        out.extend_from_slice(escaped.as_bytes());
+    }
+    Ok(())
 }
 
 /// Splits an encoded message into its other fields and the elements of the field with this number.

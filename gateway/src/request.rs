@@ -10,6 +10,7 @@ use percent_encoding::percent_decode_str;
 use prost::Message as _;
 use prost_reflect::{DynamicMessage, FieldDescriptor, Kind, MessageDescriptor, Value};
 use tenure_proto::v1;
+use tenure_text::{duration, file, look_alike};
 use tonic::{Status, body::Body};
 
 use crate::{Explain, Refusal, routes::Route};
@@ -69,10 +70,12 @@ pub fn is_of_foreign_origin<B>(request: &Request<B>) -> bool {
 
 fn translate_timeout(headers: &mut HeaderMap) -> Result<(), Refusal> {
     let Some(given) = headers.get("tenure-timeout") else { return Ok(()) };
-    let seconds = given.to_str().ok().and_then(|text| text.strip_suffix('s')?.parse().ok());
-    let timeout = seconds.and_then(|seconds| Duration::try_from_secs_f64(seconds).ok());
+    let text = given.to_str().unwrap_or_default();
+    // Programs may print a number of seconds with an exponent.
+    let in_seconds = || Duration::try_from_secs_f64(text.strip_suffix('s')?.parse().ok()?).ok();
+    let timeout = duration::parse(text).ok().or_else(in_seconds);
     let value = timeout.and_then(|timeout| format!("{}m", timeout.min(MAX_TIMEOUT).as_millis()).try_into().ok());
-    let wrong = || invalid("Tenure-Timeout", "the header must be a number of seconds with an s, for example 1.5s");
+    let wrong = || invalid("Tenure-Timeout", "the header must be a duration with its unit, for example 1.5s");
     headers.insert("grpc-timeout", value.ok_or_else(wrong)?);
     Ok(())
 }
@@ -94,9 +97,10 @@ pub(crate) fn message(route: &Route, uri: &Uri, body: &[u8]) -> Result<DynamicMe
     if route.has_body && !query.is_empty() {
         return Err(invalid("query", format_args!("a {verb} has its fields in the body, as JSON")));
     }
+    let body = file::decode(body).map_err(|error| invalid("body", error))?;
     let mut message = match body.trim_ascii() {
-        [] | b"{}" => DynamicMessage::new(kind.clone()),
-        _ if route.has_body => from_json(&kind, body)?,
+        "" | "{}" => DynamicMessage::new(kind.clone()),
+        _ if route.has_body => from_json(&kind, &body)?,
         _ => return Err(invalid("body", format_args!("a {verb} has its fields in the query"))),
     };
     for (name, text) in form_urlencoded::parse(query.as_bytes()) {
@@ -112,23 +116,62 @@ pub(crate) fn message(route: &Route, uri: &Uri, body: &[u8]) -> Result<DynamicMe
     Ok(message)
 }
 
-fn from_json(kind: &MessageDescriptor, body: &[u8]) -> Result<DynamicMessage, Refusal> {
-    if body.iter().filter(|byte| **byte == b',').count() > MAX_COMMAS {
+fn from_json(kind: &MessageDescriptor, body: &str) -> Result<DynamicMessage, Refusal> {
+    if body.bytes().filter(|byte| *byte == b',').count() > MAX_COMMAS {
         return Err(invalid("body", format_args!("body may have at most {MAX_COMMAS} values")));
     }
-    let mut json = serde_json::Deserializer::from_slice(body);
-    let parsed = DynamicMessage::deserialize(kind.clone(), &mut json).and_then(|message| json.end().map(|()| message));
-    parsed.map_err(|error| {
-        // Only a second reading keeps track of the place, so that correct requests do not pay for it.
-        let (mut json, mut track) = (serde_json::Deserializer::from_slice(body), serde_path_to_error::Track::new());
-        let _ =
-            DynamicMessage::deserialize(kind.clone(), serde_path_to_error::Deserializer::new(&mut json, &mut track));
-        let (path, mut description) = (track.path(), error.to_string());
-        if description.contains("duration") {
-            description.push_str("; a duration is a number of seconds with an s, for example \"15s\"");
+    let error = match of_proto3(kind, body) {
+        Ok(message) => return Ok(message),
+        Err(error) => error,
+    };
+    // Only a second reading looks for other units or the place of an error, so that other requests do not pay for it.
+    let has_wrong_duration = error.to_string().contains("parse duration");
+    let Some(mut json) = has_wrong_duration.then(|| body.parse::<serde_json::Value>().ok()).flatten() else {
+        return Err(explained(kind, body, &error));
+    };
+    write_in_seconds(kind, &mut json, "")?;
+    let body = json.to_string();
+    of_proto3(kind, &body).map_err(|error| explained(kind, &body, &error))
+}
+
+fn of_proto3(kind: &MessageDescriptor, body: &str) -> serde_json::Result<DynamicMessage> {
+    let mut json = serde_json::Deserializer::from_str(body);
+    DynamicMessage::deserialize(kind.clone(), &mut json).and_then(|message| json.end().map(|()| message))
+}
+
+/// Rewrites the durations of a message as proto3 has them. `path` is that of the message, and ends with a point.
+fn write_in_seconds(kind: &MessageDescriptor, json: &mut serde_json::Value, path: &str) -> Result<(), Refusal> {
+    for (name, value) in json.as_object_mut().into_iter().flatten() {
+        let field = kind.get_field_by_json_name(name).or_else(|| kind.get_field_by_name(name));
+        let Some(Kind::Message(kind)) = field.map(|field| field.kind()) else { continue };
+        match value {
+            serde_json::Value::String(text) if kind.full_name() == "google.protobuf.Duration" => {
+                let time = duration::parse(text).map_err(|error| invalid(format_args!("{path}{name}"), error))?;
+                *text = format!("{}.{:09}s", time.as_secs(), time.subsec_nanos());
+            }
+            serde_json::Value::Array(items) => {
+                for (at, item) in items.iter_mut().enumerate() {
+                    write_in_seconds(&kind, item, &format!("{path}{name}[{at}]."))?;
+                }
+            }
+            value => write_in_seconds(&kind, value, &format!("{path}{name}."))?,
         }
-        if error.is_data() && path.iter().len() > 0 { invalid(path, description) } else { invalid("body", description) }
-    })
+    }
+    Ok(())
+}
+
+/// Names the field of an error in a body.
+fn explained(kind: &MessageDescriptor, body: &str, error: &serde_json::Error) -> Refusal {
+    let (mut json, mut track) = (serde_json::Deserializer::from_str(body), serde_path_to_error::Track::new());
+    let _ = DynamicMessage::deserialize(kind.clone(), serde_path_to_error::Deserializer::new(&mut json, &mut track));
+    let (path, mut description) = (track.path(), error.to_string());
+    if description.contains("duration") {
+        description.push_str("; a duration is a text with its unit, for example \"15s\"");
+    }
+    if error.is_syntax() {
+        description.push_str(&look_alike::in_line(body, error.line()));
+    }
+    if error.is_data() && path.iter().len() > 0 { invalid(path, description) } else { invalid("body", description) }
 }
 
 /// Sets a field to the value that a path or a query has for it.

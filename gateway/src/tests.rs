@@ -32,11 +32,39 @@ fn fields_come_from_path_query_and_body_in_both_spellings() {
 }
 
 #[test]
+fn body_is_read_as_people_save_and_type_it() {
+    let clean = parsed("/v1/renew", r#"{"items": [{"duration": "90s"}]}"#).unwrap();
+    let typed = "\u{feff}{\"items\":\r\n[{\"duration\": \"1 min 30 s\"}]}\r\n";
+    for body in [typed.as_bytes().to_vec(), typed.encode_utf16().flat_map(u16::to_le_bytes).collect()] {
+        assert_eq!(json!(request::message(route("/v1/renew"), &"/v1/renew".parse().unwrap(), &body).unwrap()), clean);
+    }
+}
+
+#[test]
+fn token_with_a_point_is_read_exactly() {
+    for token in 1_838_470_498_952_221_u64..1_838_470_498_952_321 {
+        let renew = parsed("/v1/renew", &format!(r#"{{"items": [{{"token": {token}.0}}]}}"#));
+        assert_eq!(renew, Ok(json!({ "items": [{ "token": token.to_string() }] })));
+    }
+}
+
+#[test]
+fn answer_hides_no_character_from_a_terminal() {
+    let leases = vec![v1::Lease { holder: "é\u{9b}\u{202e}".into(), ..Default::default() }];
+    let (encoded, mut text) = (v1::ListResponse { leases, ..Default::default() }.encode_to_vec(), Vec::new());
+    json::write(route("/v1/leases").method.output(), encoded.into(), &mut text).unwrap();
+    assert_eq!(String::from_utf8(text).unwrap(), r#"{"leases":[{"holder":"é\u009b\u202e"}]}"#);
+}
+
+#[test]
 fn bad_input_is_named_by_its_field() {
     let many = format!(r#"{{"items": [{}{{}}]}}"#, "{},".repeat(60_000));
     for (uri, body, wrong, text) in [
         (ACQUIRE, r#"{"duration": 15}"#, "duration", "\"15s\""),
-        (ACQUIRE, r#"{"waitFor": "1m"}"#, "waitFor", "\"15s\""),
+        (ACQUIRE, r#"{"waitFor": "1M"}"#, "waitFor", "minutes or months"),
+        (ACQUIRE, r#"{"waitFor": "1m", "reclaim": 1}"#, "reclaim", "boolean"),
+        (ACQUIRE, "{“holder”: 1}", "body", "a typographic quotation mark (U+201C) in column 2"),
+        ("/v1/renew", r#"{"items": [{}, {"duration": "15"}]}"#, "items[1].duration", "has no unit"),
         (ACQUIRE, r#"{"name": "c"}"#, "name", "twice"),
         (ACQUIRE, r#"{"holdr": "c"}"#, "body", "holdr"),
         (ACQUIRE, r#"{"holder": "c"} x"#, "body", "trailing"),
