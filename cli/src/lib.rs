@@ -20,7 +20,7 @@ use tenure_client::Client;
 
 use crate::{
     args::{Cli, Command, unanswered},
-    base::fail::Failed,
+    base::{command, fail::Failed},
     commands::{
         access, apply, cluster, context, elect, exec, heartbeat, hold, kubeconfig, kubernetes, mcp, nodes, read,
         revoke, top,
@@ -62,6 +62,11 @@ fn start(mut cli: Cli) -> Result<(), Failed> {
         return context::run(Printer::new(cli.global.output), command, &cli.global);
     }
     let is_about_nodes = cli.is_about_nodes();
+    // A printed command gets the rest from the same context.
+    command::set_cluster(cli.global.cluster_flags());
+    if let Command::Apply(args) = &mut cli.command {
+        args.is_namespace_given = cli.global.namespace.is_some();
+    }
     context::complete(&mut cli.global, is_about_nodes)?;
     // Must run while there is only one thread.
     let inherited = Inherited::set_aside()?;

@@ -11,7 +11,10 @@ use clap::{
 
 pub(crate) use crate::commands::cluster::args::Cluster;
 use crate::{
-    base::hint::{self, Flags},
+    base::{
+        hint::{self, Flags},
+        text::shown,
+    },
     commands::{
         access, apply, context, elect, exec, global::Global, heartbeat, help, hold, kubeconfig, kubernetes, mcp, nodes,
         read, revoke, top,
@@ -33,7 +36,7 @@ impl Cli {
     pub(crate) fn read() -> Self {
         let words: Vec<_> = std::env::args_os().collect();
         let mut command = minus_is_a_value(Self::command());
-        let matches = command.try_get_matches_from_mut(&words).map_err(|error| with_tip(error, &words));
+        let matches = command.try_get_matches_from_mut(&words).map_err(|error| escaped(with_tip(error, &words)));
         let read = matches.and_then(|matches| Ok((Self::from_arg_matches(&matches)?, matches)));
         let (mut cli, matches) = read.unwrap_or_else(|error| error.exit());
         cli.global.clean();
@@ -70,6 +73,18 @@ fn with_tip(mut error: clap::Error, words: &[OsString]) -> clap::Error {
     if runs && error.kind() == ErrorKind::UnknownArgument {
         let tip = "put -- before the command: tenure exec NAME -- CMD...".to_owned();
         error.insert(ContextKind::Suggested, ContextValue::StyledStrs(vec![tip.into()]));
+    }
+    error
+}
+
+/// Escapes the words that an error quotes, and names a look-alike in one that is not known, such as a pasted dash.
+fn escaped(mut error: clap::Error) -> clap::Error {
+    for kind in [ContextKind::InvalidArg, ContextKind::InvalidValue, ContextKind::InvalidSubcommand] {
+        let Some(ContextValue::String(word)) = error.get(kind).cloned() else { continue };
+        if let Some(tip) = hint::look_alike(&word).filter(|_| error.kind() != ErrorKind::ValueValidation) {
+            error.insert(ContextKind::Suggested, ContextValue::StyledStrs(vec![tip.into()]));
+        }
+        error.insert(kind, ContextValue::String(shown(&word).into_owned()));
     }
     error
 }
@@ -256,5 +271,12 @@ mod tests {
         assert!(Cli::try_parse_from(["tenure", "release", "a"]).is_err());
         assert!(Cli::try_parse_from(["tenure", "release", "a", "--token", "1", "--request-id", "x"]).is_err());
         assert!(Cli::try_parse_from(["tenure", "release", "a", "--token", "1"]).is_ok());
+    }
+
+    #[test]
+    fn wrong_word_is_escaped_and_its_look_alike_is_named() {
+        let error = |word| escaped(Cli::command().try_get_matches_from(["tenure", "list", word]).unwrap_err());
+        assert!(error("–stale").to_string().contains("a typographic dash (U+2013)"));
+        assert!(error("a\nb").to_string().contains(r"'a\nb'"));
     }
 }

@@ -5,7 +5,7 @@ use std::{io, process::ExitCode};
 use rustix::process::Signal;
 use tenure_client::Error;
 
-use crate::base::{hint, note::note};
+use crate::base::{hint, note::note_with};
 
 /// The exit codes that `exec` has for itself. It returns its command's exit code otherwise, so these are codes that
 /// commands seldom use.
@@ -53,6 +53,9 @@ pub(crate) enum Failed {
     Output(#[from] io::Error),
     #[error("interrupted")]
     Interrupted,
+    /// An error with further lines, which say what to do.
+    #[error("{0}")]
+    Hinted(Box<Self>, Vec<String>),
     /// The messages are already printed; only the exit code is left.
     #[error("")]
     Reported(u8),
@@ -68,6 +71,7 @@ impl Failed {
             Self::Client(Error::OutcomeUnknown(_)) | Self::Unknown(_) => 4,
             Self::Client(_) | Self::Refused(_) => 1,
             Self::Interrupted => 130,
+            Self::Hinted(failed, _) => failed.code(),
             Self::Reported(code) => *code,
         }
     }
@@ -78,28 +82,40 @@ impl Failed {
         Self::Reported(code)
     }
 
-    /// Returns the message with the reason of the cluster and hints.
-    pub(crate) fn text(&self) -> String {
-        let mut text = self.to_string();
-        if let Self::Client(error) = self {
-            if let Some(reason) = error.reason() {
-                text.push_str(&format!(" [{reason}]"));
+    /// Adds a line below the message. A message itself is always one line.
+    pub(crate) fn hint(self, hint: impl Into<String>) -> Self {
+        self.hints([hint.into()])
+    }
+
+    /// Adds lines below the message.
+    pub(crate) fn hints(self, hints: impl IntoIterator<Item = String>) -> Self {
+        Self::Hinted(Box::new(self), hints.into_iter().collect())
+    }
+
+    /// Returns the message with the reason of the cluster, and the lines below it.
+    pub(crate) fn lines(&self) -> (String, Vec<String>) {
+        match self {
+            Self::Hinted(failed, more) => {
+                let (text, hints) = failed.lines();
+                (text, [hints.as_slice(), more].concat())
             }
-            for hint in hint::running(error) {
-                text.push_str("\n  ");
-                text.push_str(&hint);
+            Self::Client(error) => {
+                let reason = error.reason().map(|reason| format!(" [{reason}]")).unwrap_or_default();
+                let mut lines = vec![format!("{error}{reason}")];
+                lines.extend(hint::running(error));
+                (hint::no_majority(error).unwrap_or_else(|| lines.remove(0)), lines)
             }
+            _ => (self.to_string(), Vec::new()),
         }
-        text
     }
 
     /// Prints the message to stderr and returns the exit code.
     pub(crate) fn report(&self) -> ExitCode {
         let code = self.code();
-        let text = self.text();
+        let (text, hints) = self.lines();
         if code != 0 && !text.is_empty() {
             // `eprintln!` would panic if stderr is closed or full, and scripts need the exit code.
-            note(&format!("error: {text}"));
+            note_with(&format!("error: {text}"), &hints);
         }
         ExitCode::from(code)
     }

@@ -5,6 +5,9 @@
 use std::sync::OnceLock;
 
 use tenure_client::{Code, Error};
+use tenure_text::look_alike;
+
+use super::command;
 
 /// The flags and arguments of one command, as its help shows them: `--wait`, `-n`, `NAME`.
 #[derive(Clone, Debug, Default)]
@@ -42,10 +45,46 @@ pub(crate) fn running(error: &Error) -> Vec<String> {
 }
 
 /// Returns a line that says which of these flags to change, or nothing if the running command has none of them.
-pub(crate) fn change(flags: &[&str]) -> String {
+pub(crate) fn change(flags: &[&str]) -> Option<String> {
     let running = RUNNING.get();
     let known: Vec<_> = flags.iter().filter(|flag| running.is_some_and(|running| running.has(flag))).copied().collect();
-    if known.is_empty() { String::new() } else { format!("\n  change {}", known.join(" or ")) }
+    (!known.is_empty()).then(|| format!("change {}", known.join(" or ")))
+}
+
+/// Returns a line that names a look-alike character in a message which quotes a wrong value.
+pub(crate) fn look_alike(message: &str) -> Option<String> {
+    // Messages quote values as Rust does, which spells out what has no shape.
+    let spelt = message.split("\\u{").skip(1).filter_map(|rest| u32::from_str_radix(rest.split_once('}')?.0, 16).ok());
+    let found = message.chars().chain(spelt.filter_map(char::from_u32)).find_map(look_alike::LookAlike::of)?;
+    Some(format!("the value has {found}: {}", found.advice()))
+}
+
+/// Returns the first line for an error if a replica has answered that it has no raft leader. The last attempt may have
+/// gone to a replica that is down, and its message would point at the endpoints.
+pub(crate) fn no_majority(error: &Error) -> Option<String> {
+    let outcome = match error {
+        Error::NotApplied(_) => "nothing was changed",
+        Error::OutcomeUnknown(_) => "the change may or may not have happened",
+        _ => return None,
+    };
+    let failure = error.failure();
+    let endpoint = match error.reason() {
+        Some("NO_RAFT_LEADER") => &failure.endpoint,
+        None | Some("OUTCOME_UNKNOWN") => &failure.earlier.iter().find(|(_, said)| said.contains("no raft leader"))?.0,
+        // A replica has answered since, with another obstacle.
+        Some(_) => return None,
+    };
+    Some(format!("no majority: the replica at {endpoint} answers, but reaches no raft leader; {outcome}"))
+}
+
+/// Returns what helps without a majority.
+fn majority_hints(flags: &Flags) -> Vec<String> {
+    let health = command::tenure(&["cluster", "health"], &[]);
+    let stale = if flags.has("--stale") { "--stale" } else { "`tenure get --stale`" };
+    vec![
+        format!("a majority of the replicas must be up: `{health}` shows which are not"),
+        format!("{stale} reads what one replica has, which may be old"),
+    ]
 }
 
 /// Returns what to change after a refusal for missing credentials or rights.
@@ -54,7 +93,6 @@ fn access_hint(reason: &str) -> Option<&'static str> {
         "CREDENTIALS_MISSING" => "show who you are: --cert and --key, or --token-file",
         "CREDENTIALS_INVALID" => "change --cert and --key, or --token-file",
         "CREDENTIALS_EXPIRED" => "put a new token into the file of --token-file",
-        "RIGHT_MISSING" => "`tenure whoami` shows who you are to the cluster, and `tenure can` what you may do",
         _ => return None,
     })
 }
@@ -74,7 +112,10 @@ fn tls_hint(says: &impl Fn(&str) -> bool) -> Option<&'static str> {
 
 fn hints(error: &Error, flags: &Flags) -> Vec<String> {
     let failure = error.failure();
-    let mut hints = Vec::new();
+    if no_majority(error).is_some() {
+        return majority_hints(flags);
+    }
+    let mut hints: Vec<_> = failure.violations.iter().filter_map(|(_, why)| look_alike(why)).collect();
     let change = |flag: &str| {
         if flags.has(flag) {
             hints.push(format!("change {flag}"));
@@ -86,13 +127,14 @@ fn hints(error: &Error, flags: &Flags) -> Vec<String> {
         failure.message.contains(text) || failure.earlier.iter().any(|(_, message)| message.contains(text))
     };
     let (of_tls, of_access) = (tls_hint(&says), error.reason().and_then(access_hint));
+    let [whoami, list] = [&["whoami"][..], &["list", "-A"]].map(|words| command::tenure(words, &[]));
     let more = match (error, error.reason()) {
         _ if of_access.is_some() => of_access.unwrap_or_default(),
         (Error::Misuse(_), _) if failure.message.starts_with("the server id") => "change --server-id",
         (Error::Misuse(_), _) if failure.call == "tls" => "change --ca, --cert or --key",
         (Error::Misuse(_), _) if failure.message.starts_with("there is no token") => "change --token-file",
-        (Error::NotApplied(_), Some("NO_RAFT_LEADER")) => {
-            "a majority of the replicas must be up: see `tenure cluster status`; `tenure get --stale` works without it"
+        (_, Some("RIGHT_MISSING")) => {
+            &format!("`{whoami}` shows who you are to the cluster, and `tenure can` what you may do")
         }
         // The cluster is up. The new replica does not answer, and the message has its address.
         (Error::NotApplied(_), Some("NEW_REPLICA_UNREACHABLE")) => return hints,
@@ -121,7 +163,7 @@ fn hints(error: &Error, flags: &Flags) -> Vec<String> {
             "change --duration"
         }
         (Error::Refused(_), _) if failure.code == Code::NotFound && failure.call.contains('/') => {
-            "-n sets the namespace; `tenure list -A` shows all leases"
+            &format!("-n sets the namespace; `{list}` shows all leases")
         }
         (Error::Refused(_), _) if failure.code == Code::FailedPrecondition && flags.has("--force") => {
             "--force deletes the lease all the same; the holder's token becomes invalid"
@@ -202,7 +244,7 @@ mod tests {
         (include_str!("../commands/apply.rs"), &["apply"]),
         (include_str!("../process/child.rs"), &["exec"]),
         (include_str!("../commands/cluster/mod.rs"), &["cluster add-member"]),
-        (include_str!("../commands/context.rs"), &["context add"]),
+        (include_str!("../commands/context/mod.rs"), &["context add"]),
         (include_str!("../commands/elect.rs"), &["elect"]),
         (include_str!("../commands/exec/mod.rs"), &["exec"]),
         (include_str!("../commands/exec/args.rs"), &["exec"]),
@@ -338,5 +380,22 @@ mod tests {
         };
         assert!(of("acquire", "labels[app]") && of("list", "namespace") && of("history", "name"));
         assert!(!of("apply", "labels[app]") && !of("list", "name"));
+    }
+
+    #[test]
+    fn missing_majority_comes_first_whichever_replica_was_tried_last() {
+        let mut failure = errors("", "")[0].failure().clone();
+        (failure.reason, failure.message) = (None, "cannot connect: Connection refused".into());
+        assert_eq!(no_majority(&Error::NotApplied(Box::new(failure.clone()))), None);
+        failure.earlier = vec![("a:1".into(), "no raft leader could be reached within 1s".into())];
+        let first = no_majority(&Error::NotApplied(Box::new(failure))).unwrap();
+        assert!(first.starts_with("no majority: the replica at a:1 answers"), "{first}");
+    }
+
+    #[test]
+    fn look_alike_in_a_quoted_value_is_named() {
+        assert!(look_alike(&format!("name {:?} is wrong", "a\u{a0}")).unwrap().contains("a no-break space"));
+        assert!(look_alike("name \"a–b\" is wrong").unwrap().ends_with("type - in its place"));
+        assert_eq!(look_alike("name \"é\" is wrong"), None);
     }
 }

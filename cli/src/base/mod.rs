@@ -1,6 +1,7 @@
 //! Errors, hints, notes, clocks and texts, which all other parts use.
 
 pub(crate) mod clock;
+pub(crate) mod command;
 pub(crate) mod fail;
 pub(crate) mod hint;
 pub(crate) mod note;

@@ -1,10 +1,19 @@
 //! Notes for people, on stderr.
+//!
+//! **Invariant**: a text is one line. Its line breaks are escaped like all hidden characters, so that the name of a
+//! holder cannot write lines into the logs of others.
 
 use std::io::{Write as _, stderr};
 
-use super::text::shown_lines;
+use super::text::shown;
 
-/// Prints a message to stderr. Errors are ignored.
+/// Prints a line to stderr. Errors are ignored.
 pub(crate) fn note(text: &str) {
-    let _ = writeln!(stderr(), "{}", shown_lines(text));
+    note_with(text, &[]);
+}
+
+/// Prints a line to stderr, and further ones indented below it.
+pub(crate) fn note_with(text: &str, details: &[String]) {
+    let details: String = details.iter().map(|detail| format!("  {}\n", shown(detail))).collect();
+    let _ = stderr().write_all(format!("{}\n{details}", shown(text)).as_bytes());
 }

@@ -13,7 +13,7 @@ pub(crate) fn parse_duration(text: &str) -> Result<Duration, String> {
 
 /// Parses the retention of a lease that a command creates.
 pub(crate) fn parse_retention(text: &str) -> Result<Duration, String> {
-    if text == "forever" {
+    if text.trim().eq_ignore_ascii_case("forever") {
         return Err("a lease that is kept for ever needs a manifest with spec.retention: forever (see `tenure apply`)"
             .to_owned());
     }
@@ -30,7 +30,11 @@ pub(crate) fn parse_pair(text: &str) -> Result<(String, String), String> {
 
 /// Parses a token as `acquire` prints it.
 pub(crate) fn parse_token(text: &str) -> Result<u64, String> {
-    text.parse()
+    let digits = text.trim_start_matches('\u{feff}').trim();
+    digits
+        .strip_suffix(".0")
+        .unwrap_or(digits)
+        .parse()
         .ok()
         .filter(|token| *token > 0)
         .ok_or_else(|| format!("{text:?} is not a token, which is the number that `tenure acquire` printed"))
@@ -90,11 +94,6 @@ pub(crate) fn json_duration(duration: Duration) -> String {
     format!("{}s", text.trim_end_matches('0').trim_end_matches('.'))
 }
 
-/// Escapes each line as [`shown`] does, and keeps the line breaks.
-pub(crate) fn shown_lines(text: &str) -> String {
-    text.split('\n').map(shown).collect::<Vec<_>>().join("\n")
-}
-
 /// Formats the time between two times, for the HELD-FOR column.
 pub(crate) fn between(from: Timestamp, to: Timestamp) -> String {
     let rounded = (to - from).round(SpanRound::new().largest(Unit::Second).smallest(Unit::Millisecond));
@@ -108,8 +107,11 @@ mod tests {
     use super::*;
 
     #[test]
-    fn line_breaks_of_a_message_stay() {
-        assert_eq!(shown_lines("a\u{1b}\nb"), "a\\u{1b}\nb");
+    fn token_may_have_passed_through_other_programs() {
+        for text in ["1838470498952221", " 1838470498952221\r", "\u{feff}1838470498952221", "1838470498952221.0"] {
+            assert_eq!(parse_token(text), Ok(1_838_470_498_952_221), "{text:?}");
+        }
+        assert!(["0", "1.5", "1.83847E+15", "1.000"].iter().all(|text| parse_token(text).is_err()));
     }
 
     #[test]

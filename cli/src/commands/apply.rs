@@ -6,8 +6,9 @@
 //! **Invariant**: a lease that somebody else holds is neither taken nor changed in any other way.
 
 use std::{
-    collections::{BTreeMap, HashMap},
-    io::Read as _,
+    collections::{BTreeMap, BTreeSet, HashMap},
+    fs::File,
+    io,
     path::{Path, PathBuf},
 };
 
@@ -20,6 +21,7 @@ use tenure_client::{
 use crate::{
     base::{
         fail::{Failed, Tally},
+        hint,
         note::note,
         text::{duration, short, wire},
     },
@@ -35,6 +37,9 @@ pub(crate) struct ApplyArgs {
     /// Manifest in YAML or JSON, a folder of manifests, or - for standard input; repeat it for several
     #[arg(short, long = "filename", required = true, value_name = "FILE")]
     pub(crate) file: Vec<PathBuf>,
+    /// True if the command line itself names the namespace.
+    #[arg(skip)]
+    pub(crate) is_namespace_given: bool,
 }
 
 /// A lease of a manifest, with the name of its file.
@@ -53,12 +58,19 @@ enum Done {
 pub(crate) async fn apply(client: &Client, printer: Printer, namespace: &str, args: ApplyArgs) -> Result<(), Failed> {
     let mut all = Vec::new();
     for path in &files(&args.file)? {
-        let bytes = bytes_of(path)
-            .map_err(|error| Failed::Usage(format!("cannot read {}: {error}\n  change -f", path.display())))?;
-        let file = if path.as_os_str() == "-" { "standard input".to_owned() } else { path.display().to_string() };
-        let leases =
-            manifest::read(&bytes).map_err(|error| Failed::Usage(format!("{file}: {error}; nothing was applied")))?;
+        let (file, leases) = if path.as_os_str() == "-" {
+            ("standard input".to_owned(), manifest::read(io::stdin()))
+        } else {
+            (path.display().to_string(), manifest::read(File::open(path).map_err(|error| unreadable(path, &error))?))
+        };
+        let leases = leases.map_err(|error| Failed::Usage(format!("{file}: {error}; nothing was applied")))?;
+        if leases.is_empty() {
+            note(&format!("{file} has a list without leases"));
+        }
         all.extend(leases.into_iter().map(|wanted| Document { file: file.clone(), wanted }));
+    }
+    if args.is_namespace_given {
+        warn_of_other_namespaces(&all, namespace);
     }
     let mut checked = Tally::default();
     for document in &all {
@@ -82,14 +94,12 @@ fn files(given: &[PathBuf]) -> Result<Vec<PathBuf>, Failed> {
             continue;
         }
         let entries = std::fs::read_dir(path).and_then(Iterator::collect::<Result<Vec<_>, _>>);
-        let entries =
-            entries.map_err(|error| Failed::Usage(format!("cannot read {}: {error}\n  change -f", path.display())))?;
+        let entries = entries.map_err(|error| unreadable(path, &error))?;
         let mut found: Vec<_> = entries.iter().map(std::fs::DirEntry::path).filter(|file| is_manifest(file)).collect();
         if found.is_empty() {
-            return Err(Failed::Usage(format!(
-                "{} has no .yaml, .yml or .json file in it\n  change -f",
-                path.display()
-            )));
+            return Err(
+                Failed::Usage(format!("{} has no .yaml, .yml or .json file in it", path.display())).hint("change -f")
+            );
         }
         found.sort_unstable();
         all.append(&mut found);
@@ -101,13 +111,20 @@ fn is_manifest(file: &Path) -> bool {
     file.is_file() && file.extension().is_some_and(|is| is == "yaml" || is == "yml" || is == "json")
 }
 
-fn bytes_of(file: &Path) -> std::io::Result<Vec<u8>> {
-    if file.as_os_str() == "-" {
-        let mut bytes = Vec::new();
-        std::io::stdin().read_to_end(&mut bytes)?;
-        return Ok(bytes);
+fn unreadable(path: &Path, error: &io::Error) -> Failed {
+    Failed::Usage(format!("cannot read {}: {error}", path.display())).hint("change -f")
+}
+
+/// Names each namespace that a manifest has in place of that of the command line, once.
+fn warn_of_other_namespaces(all: &[Document], given: &str) {
+    let mut named = BTreeSet::from([given]);
+    for document in all {
+        let used = document.namespace(given);
+        if named.insert(used) {
+            let (file, place) = (&document.file, document.wanted.source.at("metadata.namespace"));
+            note(&format!("warning: {file}: {place}: the namespace {used} is used, and not {given} of -n"));
+        }
     }
-    std::fs::read(file)
 }
 
 fn show(printer: Printer, wanted: &Wanted, lease: &v1::Lease, done: Done) -> Result<(), Failed> {
@@ -222,11 +239,12 @@ impl Document {
                 error => error.into(),
             };
         }
-        let lines = violations.iter().map(|(field, text)| {
+        let mut lines = violations.iter().map(|(field, text)| {
             let ours = self.field(field);
             format!("{}: {}: {}{so}", self.file, self.wanted.source.at(&ours), text.replace(field.as_str(), &ours))
         });
-        Failed::Usage(lines.collect::<Vec<_>>().join("\n"))
+        let look_alike = violations.iter().find_map(|(_, text)| hint::look_alike(text));
+        Failed::Usage(lines.next().unwrap_or_default()).hints(lines.chain(look_alike))
     }
 
     /// Returns the name that a field of the request has in the manifest.

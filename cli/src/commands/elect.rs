@@ -2,10 +2,12 @@
 //!
 //! It does no work as the elected leader, so a loss of the lease only adds a line to its output.
 
+use std::pin::Pin;
+
 use rustix::process::Signal;
 use serde::Serialize;
 use tenure_client::{Client, Error, LeaderElection, LeaderWatch, Leadership};
-use tokio::time::{Duration, sleep};
+use tokio::time::{Duration, Sleep, sleep};
 
 use crate::{
     base::{
@@ -26,6 +28,9 @@ use crate::{
 const HEADERS: &[&str] = &["TIME", "STATE", "HOLDER", "TOKEN", "DATA"];
 /// The time between two attempts to watch the election while no replica answers.
 const RETRY_DELAY: Duration = Duration::from_secs(1);
+/// The time that the campaign has to claim a grant which the watch has reported under the name of this candidate. The
+/// cluster takes a grant back that is not claimed within 2 s, so one that lasts longer is that of a namesake.
+const CLAIM_TIMEOUT: Duration = Duration::from_millis(2_500);
 
 #[derive(clap::Args, Debug)]
 pub(crate) struct ElectArgs {
@@ -77,7 +82,9 @@ pub(crate) async fn elect(client: &Client, printer: Printer, namespace: &str, ar
         printer,
         table: printer.table(HEADERS).streaming(),
         lines: Lines::start(printer),
+        name: (!args.observe).then(|| election.holder().to_owned()),
         held: None,
+        held_last: None,
         last: None,
     };
     let mut signals = Signals::listen(&[Signal::INT, Signal::TERM, Signal::HUP])?;
@@ -86,6 +93,7 @@ pub(crate) async fn elect(client: &Client, printer: Printer, namespace: &str, ar
     }
     let mut watching = Watching { election: &election, observation: None };
     let mut leadership: Option<Leadership> = None;
+    let mut doubt: Option<Pin<Box<Sleep>>> = None;
     let result = {
         let campaign = campaign(&election, args.observe);
         tokio::pin!(campaign);
@@ -93,6 +101,12 @@ pub(crate) async fn elect(client: &Client, printer: Printer, namespace: &str, ar
             let led = async {
                 match &leadership {
                     Some(leadership) => leadership.lost().await,
+                    None => std::future::pending().await,
+                }
+            };
+            let doubted = async {
+                match &mut doubt {
+                    Some(doubt) => doubt.await,
                     None => std::future::pending().await,
                 }
             };
@@ -114,9 +128,19 @@ pub(crate) async fn elect(client: &Client, printer: Printer, namespace: &str, ar
                     Err(error) => break Err(error.into()),
                 },
                 change = watching.next() => match change {
-                    Ok(leader) => shown.change(leader),
+                    Ok(leader) => {
+                        let is_same_hold = leader.as_ref().map(|it| it.token) == shown.last.as_ref().map(|it| it.token);
+                        // Nobody else can have a random name, so a row that is withheld then is never due.
+                        let is_due = !shown.change(leader) && args.holder.is_some();
+                        let running = doubt.take().filter(|_| is_same_hold);
+                        doubt = is_due.then(|| running.unwrap_or_else(|| Box::pin(sleep(CLAIM_TIMEOUT))));
+                    }
                     Err(error) => break Err(error.into()),
                 },
+                () = doubted => {
+                    doubt = None;
+                    shown.namesake();
+                }
             }
         }
     };
@@ -171,6 +195,10 @@ struct Shown {
     lines: Lines,
     /// The token with which this process leads. The holder name is no proof, because another process may use it, too.
     held: Option<u64>,
+    /// The token with which this process has led last, or leads.
+    held_last: Option<u64>,
+    /// The name of this candidate. An observer has none.
+    name: Option<String>,
     /// The elected leader that the cluster reported last.
     last: Option<tenure_client::Leader>,
 }
@@ -178,7 +206,7 @@ struct Shown {
 impl Shown {
     /// Notes that this process leads now.
     fn elected(&mut self, token: u64) {
-        self.held = Some(token);
+        (self.held, self.held_last) = (Some(token), Some(token));
         // If the watch has not reported this leader yet, `change` prints the row later.
         if let Some(leader) = self.last.clone().filter(|leader| leader.token == token) {
             self.show("ELECTED", Some(leader));
@@ -194,14 +222,24 @@ impl Shown {
         }
     }
 
-    fn change(&mut self, leader: Option<tenure_client::Leader>) {
+    /// Prints a change, unless the elected leader may be this process without knowing it. Tells whether it has printed.
+    fn change(&mut self, leader: Option<tenure_client::Leader>) -> bool {
         self.last.clone_from(&leader);
         let state = match &leader {
             None => "VACANT",
             Some(leader) if self.held == Some(leader.token) => "ELECTED",
+            Some(leader) if self.name.as_ref() == Some(&leader.holder) => return false,
             Some(_) => "LED",
         };
         self.show(state, leader);
+        true
+    }
+
+    /// Prints the elected leader that has the name of this candidate, unless it has turned out to be this process.
+    fn namesake(&mut self) {
+        if let Some(leader) = self.last.clone().filter(|leader| self.held_last != Some(leader.token)) {
+            self.show("LED", Some(leader));
+        }
     }
 
     fn show(&mut self, state: &'static str, leader: Option<tenure_client::Leader>) {

@@ -106,6 +106,21 @@ impl Global {
         }
     }
 
+    /// Returns the flags that say which cluster is meant and who calls, as far as they are set.
+    pub(crate) fn cluster_flags(&self) -> Vec<(&'static str, String)> {
+        let path = |file: &Option<PathBuf>| file.as_ref().map(|file| file.display().to_string());
+        let all = [
+            ("--context", self.context.clone()),
+            ("--endpoints", (!self.endpoints.is_empty()).then(|| self.endpoints.join(","))),
+            ("--ca", path(&self.ca)),
+            ("--server-id", self.server_id.clone()),
+            ("--cert", path(&self.cert)),
+            ("--key", path(&self.key)),
+            ("--token-file", path(&self.token_file)),
+        ];
+        all.into_iter().filter_map(|(flag, value)| Some((flag, value?))).collect()
+    }
+
     /// Returns the endpoints, or the default ones if there are none.
     pub(crate) fn endpoints(&self) -> Vec<String> {
         if self.endpoints.is_empty() {

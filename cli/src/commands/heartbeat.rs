@@ -153,9 +153,8 @@ fn node_name(host: &str) -> Result<String, Failed> {
     if name.len() <= 253 && name.split('.').all(label) {
         Ok(name)
     } else {
-        Err(Failed::Usage(format!(
-            "this machine's host name {host:?} cannot be a node name, which is a DNS subdomain\n  give NAME"
-        )))
+        Err(Failed::Usage(format!("this machine's host name {host:?} cannot be a node name, which is a DNS subdomain"))
+            .hint("give NAME"))
     }
 }
 

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use crate::{
     base::{
-        clock,
+        clock, command,
         fail::{Failed, Tally},
         hint,
         note::note,
@@ -31,6 +31,9 @@ use tenure_client::{
         renew_result::Result as Renewal,
     },
 };
+
+/// The shortest rest of a wait for which a request is sent again.
+const MIN_REST_OF_WAIT: Duration = Duration::from_millis(10);
 
 #[derive(clap::Args, Debug)]
 pub(crate) struct AcquireArgs {
@@ -162,10 +165,10 @@ pub(crate) async fn acquire(
         annotations: Default::default(),
     };
     let mut signals = Signals::listen(ENDING)?;
-    let mut acquiring = client.raw().acquire(request);
+    let mut acquiring = client.raw().acquire(request.clone());
     let asked = Asked { place: &place, holder: &holder, wait: args.wait };
     let decision = tokio::select! {
-        decision = decide(client, &mut acquiring, &asked) => decision,
+        decision = decide(client, &request, &mut acquiring, &asked) => decision,
         _ = signals.next() => Err(Failed::Interrupted),
     };
     let request_id = acquiring.request_id().to_owned();
@@ -179,10 +182,9 @@ pub(crate) async fn acquire(
         }
         Err(failed) => {
             if let Failed::Client(Error::OutcomeUnknown(_)) = failed {
-                note(&format!(
-                    "to make sure that it does not hold the lease, run: tenure release {} -n {namespace} --holder {holder} --request-id {request_id}",
-                    args.name
-                ));
+                let flags = [("-n", namespace), ("--holder", &holder), ("--request-id", &request_id)];
+                let release = command::tenure(&["release", &args.name], &flags);
+                note(&format!("to make sure that it does not hold the lease, run: {release}"));
             }
             return Err(failed);
         }
@@ -226,12 +228,11 @@ async fn take_back(
         token: lease.token,
         ..Default::default()
     };
+    let text = format!("the token could not be printed: {error}");
     match client.raw().release(request).await {
-        Ok(_) => Failed::NotDone(format!(
-            "the token could not be printed: {error}\n  {place} was granted and is released again: nothing is held"
-        )),
-        Err(failed) => Failed::Unknown(format!(
-            "the token could not be printed: {error}\n  {place} is held by {} with token {} for {} more at most, as it could not be released: {failed}",
+        Ok(_) => Failed::NotDone(text).hint(format!("{place} was granted and is released again: nothing is held")),
+        Err(failed) => Failed::Unknown(text).hint(format!(
+            "{place} is held by {} with token {} for {} more at most, as it could not be released: {failed}",
             lease.holder,
             lease.token,
             short(duration)
@@ -248,9 +249,14 @@ pub(crate) struct Asked<'a> {
 
 /// Waits until the lease is granted or denied, and prints positions in the queue. A grant from the queue is claimed by
 /// a first renewal.
-async fn decide(client: &Client, acquiring: &mut AcquireStream, asked: &Asked<'_>) -> Result<v1::Lease, Failed> {
+async fn decide(
+    client: &Client,
+    request: &AcquireRequest,
+    acquiring: &mut AcquireStream,
+    asked: &Asked<'_>,
+) -> Result<v1::Lease, Failed> {
     let place = asked.place;
-    let mut last_position = 0;
+    let (begun, mut last_position) = (clock::readings(), 0);
     loop {
         let answer: AcquireResponse =
             acquiring.next().await?.expect("a decision returns before the stream can say that it is over");
@@ -273,22 +279,29 @@ async fn decide(client: &Client, acquiring: &mut AcquireStream, asked: &Asked<'_
                 return Ok(lease);
             }
             Some(Answer::Denied(denied)) => {
-                return Err(Failed::Refused(self::denied(client, asked, denied.lease.unwrap_or_default()).await));
+                let rest = asked.wait.unwrap_or_default().saturating_sub(clock::readings().elapsed_max(begun));
+                if last_position == 0 || rest < MIN_REST_OF_WAIT {
+                    return Err(self::denied(client, asked, denied.lease.unwrap_or_default()).await);
+                }
+                // The lease was deleted with its queue. The rest of the wait is for the next lease of that name.
+                *acquiring = client.raw().acquire(AcquireRequest { wait_for: Some(wire(rest)), ..request.clone() });
+                last_position = 0;
             }
             Some(Answer::Ended(ended)) => {
                 let reason = view::reason(ended.reason()).unwrap_or("UNKNOWN");
                 return Err(Failed::Refused(format!(
-                    "{place}: the request with this id has ended ({reason}, token {}) and cannot be granted again\n  change --request-id",
+                    "{place}: the request with this id has ended ({reason}, token {}) and cannot be granted again",
                     ended.token
-                )));
+                ))
+                .hint("change --request-id"));
             }
             None => {}
         }
     }
 }
 
-/// Returns a message that names the holder, the time that is left, and the flags that would help.
-pub(crate) async fn denied(client: &Client, asked: &Asked<'_>, mut lease: v1::Lease) -> String {
+/// Returns an error that names the holder, the time that is left, and the flags that would help.
+pub(crate) async fn denied(client: &Client, asked: &Asked<'_>, mut lease: v1::Lease) -> Failed {
     let place = asked.place;
     if lease.expires_in.is_none() && lease.state() == State::Held {
         let request = GetRequest {
@@ -302,20 +315,19 @@ pub(crate) async fn denied(client: &Client, asked: &Asked<'_>, mut lease: v1::Le
     }
     let waited = asked.wait.map_or_else(String::new, |wait| format!("after a wait of {} ", short(wait)));
     if lease.state() != State::Held {
-        return format!("{waited}{place} was not granted: another waiter was first\n  make --wait longer");
+        return Failed::Refused(format!("{waited}{place} was not granted: another waiter was first"))
+            .hint("make --wait longer");
     }
     let left = duration(lease.expires_in.as_ref())
         .map_or_else(String::new, |left| format!(" for another {} unless renewed", short(left)));
-    let mut text = format!("{waited}{place} is held by {} (token {}){left}", lease.holder, lease.token);
-    text.push_str(if asked.wait.is_some() {
-        "\n  make --wait longer"
+    let wait = if asked.wait.is_some() { "make --wait longer" } else { "--wait 30s waits for it in the queue" };
+    let reclaim = if lease.holder == asked.holder {
+        "; --reclaim takes it over, because its holder has the same name"
     } else {
-        "\n  --wait 30s waits for it in the queue"
-    });
-    if lease.holder == asked.holder {
-        text.push_str("; --reclaim takes it over, because its holder has the same name");
-    }
-    text
+        ""
+    };
+    Failed::Refused(format!("{waited}{place} is held by {} (token {}){left}", lease.holder, lease.token))
+        .hint(format!("{wait}{reclaim}"))
 }
 
 /// Renews the lease of one token once.
@@ -330,21 +342,25 @@ async fn renewed(client: &Client, place: &str, item: RenewItem) -> Result<Renewe
         }
         Some(Renewal::Lost(lost)) => {
             let now = if lost.holder.is_empty() { String::new() } else { format!("; {} holds it now", lost.holder) };
-            Err(Failed::Refused(match lost.reason() {
-                EndReason::UnknownToken => format!(
-                    "token {token} is not known: this cluster never granted it, or it ended more than 5 minutes ago{}",
-                    hint::change(&["--token"])
-                ),
+            Err(match lost.reason() {
+                EndReason::UnknownToken => Failed::Refused(format!(
+                    "token {token} is not known: this cluster never granted it, or it ended more than 5 minutes ago"
+                ))
+                .hints(hint::change(&["--token"])),
                 EndReason::WrongLease => {
-                    format!("token {token} belongs to another lease than {place}{}", hint::change(&["NAME", "--token"]))
+                    Failed::Refused(format!("token {token} belongs to another lease than {place}"))
+                        .hints(hint::change(&["NAME", "--token"]))
                 }
                 reason => {
                     // Without NAME, `place` is the token already.
                     let what =
                         if place.ends_with(&token.to_string()) { String::new() } else { format!("{place} is lost: ") };
-                    format!("{what}token {token} is over ({}){now}", view::reason(reason).unwrap_or("UNKNOWN"))
+                    Failed::Refused(format!(
+                        "{what}token {token} is over ({}){now}",
+                        view::reason(reason).unwrap_or("UNKNOWN")
+                    ))
                 }
-            }))
+            })
         }
         None => Err(Failed::Refused(format!("{place}: the answer to the renewal was empty"))),
     }
@@ -356,8 +372,8 @@ fn unpublished(place: &str, error: &v1::DataError) -> Failed {
     let text = |data: &str| format!("{place} is renewed, but its data {data}: {} [{}]", error.message, error.reason);
     match error.reason.as_str() {
         "OUTCOME_UNKNOWN" | "UNKNOWN_ANSWER" => Failed::Unknown(text("may or may not be published")),
-        _ if error.retry_delay.is_some() => Failed::NotDone(text("is not published") + "\n  run the command again"),
-        _ => Failed::Usage(text("is not published") + "\n  change --data, or leave it out"),
+        _ if error.retry_delay.is_some() => Failed::NotDone(text("is not published")).hint("run the command again"),
+        _ => Failed::Usage(text("is not published")).hint("change --data, or leave it out"),
     }
 }
 
@@ -450,10 +466,8 @@ async fn in_use(client: &Client, namespace: &str, name: &str, error: Error) -> F
             let left = duration(lease.expires_in.as_ref())
                 .map_or_else(String::new, |left| format!(" for another {} unless renewed", short(left)));
             let place = format!("{namespace}/{name}");
-            Failed::Refused(format!(
-                "{place} is held by {}{left}\n  --force deletes it all the same; the holder's token becomes invalid",
-                lease.holder
-            ))
+            Failed::Refused(format!("{place} is held by {}{left}", lease.holder))
+                .hint("--force deletes it all the same; the holder's token becomes invalid")
         }
         _ => error.into(),
     }
@@ -462,7 +476,7 @@ async fn in_use(client: &Client, namespace: &str, name: &str, error: Error) -> F
 pub(crate) async fn delete(client: &Client, printer: Printer, namespace: &str, args: DeleteArgs) -> Result<(), Failed> {
     let names = names(&args.names);
     if names.is_empty() {
-        return Err(Failed::Usage("delete needs the name of a lease\n  give NAME".into()));
+        return Err(Failed::Usage("delete needs the name of a lease".into()).hint("give NAME"));
     }
     let mut tally = Tally::default();
     for name in names {

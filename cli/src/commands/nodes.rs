@@ -4,7 +4,10 @@ use std::collections::BTreeMap;
 
 use jiff::Timestamp;
 use serde::Serialize;
-use tenure_client::{Client, NodeCondition, v1};
+use tenure_client::{
+    Client, Code, NodesBuilder,
+    v1::{self, GetRequest, ListRequest, lease::State},
+};
 use tokio::task::JoinSet;
 
 use crate::{
@@ -27,6 +30,8 @@ const WIDE: &[&str] =
     &["NAME", "STATE", "HOLDER", "SINCE", "AGE", "TOKEN", "DURATION", "TRANSITIONS", "DATA", "LABELS"];
 /// The number of leases that are read at a time.
 const MAX_IN_FLIGHT: usize = 128;
+/// The number of nodes that have left at once beyond which a list finds their times faster than single reads.
+const MAX_READ_SINGLY: usize = 1_000;
 
 #[derive(clap::Args, Debug)]
 pub(crate) struct NodesArgs {
@@ -60,31 +65,46 @@ struct Nodes {
 
 /// A node with the time since which it has its state.
 struct Seen {
-    member: tenure_client::Node,
+    lease: v1::Lease,
     since: Option<Timestamp>,
     deleted: bool,
 }
 
 impl Seen {
-    /// Takes the time that a lease tells by itself: the begin of the hold of a Ready node, or the end of the last
-    /// heartbeat of an Unknown one.
-    fn new(member: tenure_client::Node, deleted: bool) -> Self {
-        let since = match member.condition {
-            NodeCondition::Ready => member.lease.acquire_time,
-            NodeCondition::Unknown { since } => since,
-            _ => None,
+    /// Takes the time that a lease tells by itself: the begin of the hold of a Ready node, the end of the last
+    /// heartbeat of an Unknown one, or the release of one that has left, if the lease has its last hold.
+    fn new(mut lease: v1::Lease, deleted: bool) -> Self {
+        let last_heartbeat = timestamp(lease.renew_time.or(lease.acquire_time).as_ref());
+        let since = match lease.state() {
+            State::Held => timestamp(lease.acquire_time.as_ref()),
+            State::Expired => last_heartbeat.and_then(|time| time.checked_add(duration(lease.duration.as_ref())?).ok()),
+            _ => end_of(lease.token, &std::mem::take(&mut lease.recent_holds)),
         };
-        Self { since: since.and_then(|time| Timestamp::try_from(time).ok()), member, deleted }
+        Self { lease, since, deleted }
     }
 
     /// Tells whether the node has ended a hold. One that never sent a heartbeat is Left too, but since no known time.
     fn has_left(&self) -> bool {
-        self.member.condition == NodeCondition::Left && self.member.lease.token != 0 && !self.deleted
+        self.lease.state() == State::Free && self.lease.token != 0 && !self.deleted
+    }
+
+    fn state(&self) -> (&'static str, Paint) {
+        match self.lease.state() {
+            _ if self.deleted => ("Deleted", Paint::Dim),
+            State::Held => ("Ready", Paint::Green),
+            State::Expired => ("Unknown", Paint::Red),
+            _ => ("Left", Paint::Dim),
+        }
     }
 }
 
-/// Finds the times at which nodes have left, if the output shows them. A list does not have them, so this reads those
-/// leases, many at a time. A stale read is enough: the replica that listed a node as Left has that change already.
+fn end_of(token: u64, holds: &[v1::Hold]) -> Option<Timestamp> {
+    timestamp(holds.iter().find(|hold| hold.token == token)?.end_time.as_ref())
+}
+
+/// Finds the times at which nodes have left, if the output shows them. A watch does not have them, and neither has the
+/// list of an older server, so this reads those leases, many at a time. A stale read is enough: the replica that showed
+/// a node as Left has that change already.
 async fn add_times_of_leaving(client: &Client, printer: Printer, nodes: &mut [Seen]) {
     if matches!(printer.output, Some(Output::Name)) {
         return;
@@ -92,16 +112,38 @@ async fn add_times_of_leaving(client: &Client, printer: Printer, nodes: &mut [Se
     let (mut reads, mut left) = (JoinSet::new(), 0..nodes.len());
     loop {
         while reads.len() < MAX_IN_FLIGHT
-            && let Some(at) = left.find(|at| nodes[*at].has_left())
+            && let Some(at) = left.find(|at| nodes[*at].has_left() && nodes[*at].since.is_none())
         {
-            let lease = &nodes[at].member.lease;
-            let read = client.get(&lease.name).namespace(&lease.namespace).stale(true).into_future();
-            reads.spawn(async move { (at, read.await) });
+            let (client, v1::Lease { namespace, name, .. }) = (client.clone(), nodes[at].lease.clone());
+            let request = GetRequest { namespace, name, stale: true, ..Default::default() };
+            reads.spawn(async move { (at, client.raw().get(request).await) });
         }
         let Some(Ok((at, read))) = reads.join_next().await else { return };
-        let holds = read.map(|lease| lease.recent_holds).unwrap_or_default();
-        let hold = holds.iter().find(|hold| hold.token == nodes[at].member.lease.token);
-        nodes[at].since = hold.and_then(|hold| Timestamp::try_from(hold.end_time?).ok());
+        let holds = read.ok().and_then(|answer| answer.lease).unwrap_or_default().recent_holds;
+        nodes[at].since = end_of(nodes[at].lease.token, &holds);
+    }
+}
+
+/// Returns all nodes, and the revision at which they were read. `watch` serves callers that may watch, but not list.
+async fn present(client: &Client, list: ListRequest, watch: NodesBuilder) -> Result<(Vec<Seen>, u64), Failed> {
+    let (leases, revision) = match client.raw().list_all(list).await {
+        Ok(all) => (all.leases, all.header.unwrap_or_default().revision),
+        Err(error) if error.code() == Code::PermissionDenied => {
+            let all = watch.list().await?;
+            (all.nodes.into_iter().map(|node| node.lease.into()).collect(), all.revision)
+        }
+        Err(error) => return Err(error.into()),
+    };
+    Ok((leases.into_iter().map(|lease| Seen::new(lease, false)).collect(), revision))
+}
+
+/// Takes the times at which nodes have left from one list. Those that it lacks stay unknown.
+async fn add_times_of_list(client: &Client, list: ListRequest, nodes: &mut [Seen]) {
+    let leases = client.raw().list_all(list).await.map(|all| all.leases).unwrap_or_default();
+    let ends: BTreeMap<_, _> =
+        leases.iter().map(|lease| (lease.token, end_of(lease.token, &lease.recent_holds))).collect();
+    for seen in nodes.iter_mut().filter(|seen| seen.has_left()) {
+        seen.since = ends.get(&seen.lease.token).copied().flatten();
     }
 }
 
@@ -109,16 +151,21 @@ pub(crate) async fn nodes(client: &Client, printer: Printer, namespace: &str, ar
     let NodesArgs { all_namespaces, selector, watch } = args;
     let selector = selector.unwrap_or_default();
     let nodes = client.nodes().namespace(namespace).selector(&selector).all_namespaces(all_namespaces);
+    let list = ListRequest {
+        namespace: if all_namespaces { String::new() } else { namespace.to_owned() },
+        all_namespaces,
+        label_selector: selector.clone(),
+        page_size: 5_000,
+        include_release: true,
+        ..Default::default()
+    };
     let mut rows = Rows::new(printer, all_namespaces);
     if !watch {
-        let now = nodes.list().await?;
-        let mut nodes: Vec<Seen> = now.nodes.into_iter().map(|member| Seen::new(member, false)).collect();
+        let (mut nodes, revision) = present(client, list, nodes).await?;
         add_times_of_leaving(client, printer, &mut nodes).await;
         if printer.is_document() {
-            return printer.document(&Nodes {
-                nodes: nodes.into_iter().map(|seen| Node::from(&seen)).collect(),
-                revision: now.revision,
-            });
+            return printer
+                .document(&Nodes { nodes: nodes.into_iter().map(|seen| Node::from(&seen)).collect(), revision });
         }
         if nodes.is_empty() {
             let place = if all_namespaces { "any namespace".to_owned() } else { format!("namespace {namespace}") };
@@ -128,21 +175,31 @@ pub(crate) async fn nodes(client: &Client, printer: Printer, namespace: &str, ar
         }
         return rows.show(&nodes);
     }
+    follow(client, rows, list, nodes).await
+}
+
+/// Prints all nodes, and then their changes.
+async fn follow(client: &Client, mut rows: Rows, list: ListRequest, nodes: NodesBuilder) -> Result<(), Failed> {
     rows.table = rows.table.streaming();
     let mut changes = nodes.changes().await?;
     // The times at which nodes have left, which cannot be read any more when such a node is deleted.
     let mut left: BTreeMap<(String, String), Timestamp> = BTreeMap::new();
     loop {
         let mut news: Vec<Seen> = match changes.next().await {
-            Ok(changes) => changes.into_iter().map(|change| Seen::new(change.node, change.deleted)).collect(),
+            Ok(changes) => {
+                changes.into_iter().map(|change| Seen::new(change.node.lease.into(), change.deleted)).collect()
+            }
             Err(error) => {
                 note(&format!("still trying: {error}"));
                 continue;
             }
         };
-        add_times_of_leaving(client, printer, &mut news).await;
+        if news.iter().filter(|seen| seen.has_left()).count() > MAX_READ_SINGLY {
+            add_times_of_list(client, list.clone(), &mut news).await;
+        }
+        add_times_of_leaving(client, rows.printer, &mut news).await;
         for seen in &mut news {
-            let id = (seen.member.lease.namespace.clone(), seen.member.name().to_owned());
+            let id = (seen.lease.namespace.clone(), seen.lease.name.clone());
             match seen.since.filter(|_| seen.has_left()) {
                 Some(since) => drop(left.insert(id, since)),
                 None => seen.since = left.remove(&id).filter(|_| seen.deleted).or(seen.since),
@@ -152,23 +209,10 @@ pub(crate) async fn nodes(client: &Client, printer: Printer, namespace: &str, ar
     }
 }
 
-fn state(member: &tenure_client::Node) -> &'static str {
-    match member.condition {
-        NodeCondition::Ready => "Ready",
-        NodeCondition::Unknown { .. } => "Unknown",
-        _ => "Left",
-    }
-}
-
 impl From<&Seen> for Node {
-    fn from(Seen { member, since, deleted }: &Seen) -> Self {
-        let state = if *deleted { "Deleted" } else { state(member) };
-        Self {
-            name: member.name().to_owned(),
-            state,
-            since: since.map(to_the_second),
-            lease: view::Lease::from(&v1::Lease::from(member.lease.clone())),
-        }
+    fn from(seen: &Seen) -> Self {
+        let (name, since) = (seen.lease.name.clone(), seen.since.map(to_the_second));
+        Self { name, state: seen.state().0, since, lease: view::Lease::from(&seen.lease) }
     }
 }
 
@@ -192,12 +236,12 @@ impl Rows {
             Some(Output::Json | Output::Yaml) => {
                 nodes.iter().try_for_each(|seen| self.printer.one_of_many(&Node::from(seen)))
             }
-            Some(Output::Name) => self
-                .printer
-                .text(&nodes.iter().map(|seen| format!("lease/{}\n", seen.member.name())).collect::<String>()),
+            Some(Output::Name) => {
+                self.printer.text(&nodes.iter().map(|seen| format!("lease/{}\n", seen.lease.name)).collect::<String>())
+            }
             None | Some(Output::Table | Output::Wide) => {
                 let now = clock::now();
-                let place = |seen: &Seen| self.placed.then(|| seen.member.lease.namespace.as_str().into());
+                let place = |seen: &Seen| self.placed.then(|| seen.lease.namespace.as_str().into());
                 let rows: Vec<Vec<_>> = nodes
                     .iter()
                     .map(|seen| place(seen).into_iter().chain(row(seen, self.printer.is_wide(), now)).collect())
@@ -209,18 +253,11 @@ impl Rows {
 }
 
 fn row(seen: &Seen, wide: bool, now: Timestamp) -> Vec<Cell> {
-    let Seen { member, since, deleted } = seen;
-    let lease = v1::Lease::from(member.lease.clone());
-    let state = match member.condition {
-        _ if *deleted => Cell("Deleted".into(), Paint::Dim),
-        NodeCondition::Ready => Cell("Ready".into(), Paint::Green),
-        NodeCondition::Unknown { .. } => Cell("Unknown".into(), Paint::Red),
-        _ => Cell("Left".into(), Paint::Dim),
-    };
+    let (Seen { lease, since, .. }, (state, paint)) = (seen, seen.state());
     let holder = if lease.holder.is_empty() { &lease.last_holder } else { &lease.holder };
     let mut row: Vec<Cell> = vec![
-        member.name().into(),
-        state,
+        lease.name.as_str().into(),
+        Cell(state.into(), paint),
         rows::or_dash(holder).into(),
         since.map_or_else(rows::dash, to_the_second).into(),
         timestamp(lease.create_time.as_ref()).map_or_else(rows::dash, |created| age(created, now)).into(),
@@ -231,7 +268,7 @@ fn row(seen: &Seen, wide: bool, now: Timestamp) -> Vec<Cell> {
             duration(lease.duration.as_ref()).map_or_else(rows::dash, short).into(),
             lease.transitions.to_string().into(),
             rows::or_dash(&String::from_utf8_lossy(&lease.holder_data)).into(),
-            rows::labels(&lease).into(),
+            rows::labels(lease).into(),
         ]);
     }
     row

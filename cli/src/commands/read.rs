@@ -100,7 +100,7 @@ pub(crate) async fn get(client: &Client, printer: Printer, namespace: &str, args
         return list(client, printer, namespace, args).await;
     }
     if args.scope.all_namespaces || args.scope.selector.is_some() {
-        return Err(Failed::Usage("NAME cannot be used with -A or -l\n  leave NAME out to list leases".into()));
+        return Err(Failed::Usage("NAME cannot be used with -A or -l".into()).hint("leave NAME out to list leases"));
     }
     if args.watch {
         let [name] = names.as_slice() else {
@@ -174,13 +174,15 @@ pub(crate) async fn list(client: &Client, printer: Printer, namespace: &str, arg
         after_revision: revision,
         ..Default::default()
     };
-    follow(client, printer, request, |event| rows.event(event)).await
+    follow(client, printer, request, "", |event| rows.event(event)).await
 }
 
 pub(crate) async fn watch(client: &Client, printer: Printer, namespace: &str, args: WatchArgs) -> Result<(), Failed> {
     let WatchArgs { name, scope: Scope { all_namespaces, selector }, after, renewals, watch: _ } = args;
     if name.is_some() && (all_namespaces || selector.is_some()) {
-        return Err(Failed::Usage("NAME cannot be used with -A or -l\n  leave NAME out to watch many leases".into()));
+        return Err(
+            Failed::Usage("NAME cannot be used with -A or -l".into()).hint("leave NAME out to watch many leases")
+        );
     }
     let request = WatchRequest {
         namespace: if all_namespaces { String::new() } else { namespace.to_owned() },
@@ -192,7 +194,11 @@ pub(crate) async fn watch(client: &Client, printer: Printer, namespace: &str, ar
         include_renewals: renewals,
     };
     let mut table = printer.table(if printer.is_wide() { rows::EVENT_WIDE } else { rows::EVENT }).streaming();
-    follow(client, printer, request, |event| match printer.output {
+    table.widen("NAMESPACE", &request.namespace);
+    table.widen("NAME", &request.name);
+    let header =
+        if printer.is_document() || printer.output == Some(Output::Name) { String::new() } else { table.print(&[]) };
+    follow(client, printer, request, &header, |event| match printer.output {
         Some(Output::Json | Output::Yaml) => printer.one_of_many(&view::Event::new(event, clock::now())),
         Some(Output::Name) => printer.line(&format!("lease/{}", event.lease.as_ref().map_or("", |lease| &lease.name))),
         None | Some(Output::Table | Output::Wide) => {
@@ -203,7 +209,8 @@ pub(crate) async fn watch(client: &Client, printer: Printer, namespace: &str, ar
     .map_err(|failed| match &failed {
         // The cluster has no such revision, so the value of `--after` is wrong.
         Failed::Client(error) if after.is_some() && error.reason() == Some("REVISION_UNKNOWN") => {
-            Failed::Usage(failed.text())
+            let (text, hints) = failed.lines();
+            Failed::Usage(text).hints(hints)
         }
         _ => failed,
     })
@@ -252,7 +259,9 @@ impl LeaseRows {
     fn new(printer: Printer) -> Self {
         Self {
             printer,
-            table: printer.table(if printer.is_wide() { rows::LEASE_WIDE } else { rows::LEASE }),
+            table: printer
+                .table(if printer.is_wide() { rows::LEASE_WIDE } else { rows::LEASE })
+                .fitting(printer.screen()),
             timed: false,
         }
     }
@@ -320,14 +329,16 @@ async fn follow_one(client: &Client, printer: Printer, namespace: &str, name: &s
         }
         Err(error) => return Err(error.into()),
     }
-    follow(client, printer, WatchRequest { after_revision: shown, ..request }, |event| rows.event(event)).await
+    follow(client, printer, WatchRequest { after_revision: shown, ..request }, "", |event| rows.event(event)).await
 }
 
 /// Prints changes until the watch cannot continue. While no replica can be reached, it prints notes and keeps trying.
+/// The header is printed once the watch has begun.
 async fn follow(
     client: &Client,
     printer: Printer,
     request: WatchRequest,
+    header: &str,
     mut show: impl FnMut(&v1::Event) -> Result<(), Failed>,
 ) -> Result<(), Failed> {
     let place = match (request.all_namespaces, request.name.as_str()) {
@@ -340,6 +351,7 @@ async fn follow(
         // Without this note the screen could stay empty for hours.
         note(&format!("watching {place}; Ctrl-C ends it"));
     }
+    printer.text(header)?;
     loop {
         match watch.next().await {
             Ok(answer) => answer.events.iter().try_for_each(&mut show)?,

@@ -73,6 +73,10 @@ impl Fields {
         match self.take(field) {
             None => Ok(None),
             Some(Node { value: Value::Int(number), .. }) => Ok(Some(number)),
+            #[expect(clippy::cast_possible_truncation, reason = "it is whole, and fits")]
+            Some(Node { value: Value::Float(number), .. }) if number.fract() == 0.0 && number.abs() < 1e15 => {
+                Ok(Some(number as i64))
+            }
             Some(node) => Err(self.wrong(field, format!("it must be a whole number, not {}", node.described()))),
         }
     }

@@ -1,17 +1,19 @@
 //! Reads manifests: those of Tenure, and the Leases of Kubernetes. No code here uses the network.
 //!
-//! Files are read as kubectl reads them. `bytes.rs` handles encodings, `json.rs` and `yaml.rs` the syntax, and
-//! `fields.rs` the fields of a document. Every error names the document, the line and the field. An unknown field is an
-//! error, because it may be a typing mistake.
+//! Files are read as kubectl reads them. `tree.rs` and `json.rs` handle the syntax, `leases.rs` the kinds of documents,
+//! and `fields.rs` their fields. Every error names the document, the line and the field. An unknown field is an error,
+//! because it may be a typing mistake.
 
-mod bytes;
 mod fields;
 mod json;
+mod leases;
 mod tree;
 
-use std::{collections::BTreeMap, fmt::Write as _, time::Duration};
+use std::{collections::BTreeMap, fmt::Write as _, io::Read, time::Duration};
 
-use tree::{Node, Value, Wrong};
+use tenure_text::{file, look_alike};
+
+use self::{leases::Leases, tree::Stopped};
 
 type Pairs = BTreeMap<String, String>;
 
@@ -81,78 +83,48 @@ pub(crate) const FOREVER: &str = "forever";
 const TENURE: &str = "lease.tenure.dev";
 pub(crate) const KUBERNETES: &str = "lease.coordination.k8s.io";
 
-/// Reads all documents of a file.
+/// The length of the beginning of a file that is looked at before the rest is read. It has more than a part in UTF-16.
+const HEAD_BYTES: usize = 5 << 20;
+/// The number of characters of a message that are shown. It may quote a long value.
+const MAX_MESSAGE_CHARS: usize = 600;
+
+/// Reads all documents of a file. It has no lease only if it has an empty list.
 ///
 /// # Errors
 /// The message describes the first mistake in the file.
-pub(crate) fn read(file: &[u8]) -> Result<Vec<Wanted>, String> {
-    let text = bytes::text(file)?;
-    let message =
-        |document: usize, wrong: &Wrong| format!("{}: {}", place(document, wrong.line, &wrong.field), wrong.message);
-    let documents = tree::documents(&text).map_err(|(document, wrong)| message(document, &wrong))?;
-    let mut all = Vec::new();
-    for (i, node) in documents.into_iter().enumerate() {
-        let leases = leases(node).map_err(|wrong| message(i + 1, &wrong))?;
-        all.extend(leases.into_iter().map(|mut wanted| {
-            wanted.source.document = i + 1;
-            wanted
-        }));
+pub(crate) fn read(mut source: impl Read) -> Result<Vec<Wanted>, String> {
+    let mut bytes = Vec::new();
+    let unreadable = |error| format!("it cannot be read: {error}");
+    if source.by_ref().take(HEAD_BYTES as u64).read_to_end(&mut bytes).map_err(unreadable)? == HEAD_BYTES {
+        check_head(&bytes)?;
+        source.read_to_end(&mut bytes).map_err(unreadable)?;
     }
-    if all.is_empty() { Err("the file contains no lease".to_owned()) } else { Ok(all) }
+    let text = file::decode(&bytes).map_err(|error| error.to_string())?;
+    let mut leases = Leases::default();
+    tree::read(&text, &mut leases).map_err(|stopped| message(&text, &leases.cause_of(stopped)))?;
+    leases.end().ok_or_else(|| "the file contains no lease".to_owned())
 }
 
-/// Returns the leases of one document. An empty document has none.
-fn leases(node: Node) -> Result<Vec<Wanted>, Wrong> {
-    match node.value {
-        Value::Null => Ok(Vec::new()),
-        _ => of_any_kind(node, "", None),
+/// Refuses a long file by its beginning, so that a wrong file or an endless stream is not read into memory.
+fn check_head(head: &[u8]) -> Result<(), String> {
+    let text = file::text(head);
+    if text.contains('\0') {
+        file::decode(head).map_err(|error| error.to_string())?;
+    }
+    let mut leases = Leases::default();
+    match tree::read(&text, &mut leases) {
+        Err(stopped) if !stopped.is_at_end => Err(message(&text, &leases.cause_of(stopped))),
+        _ => Ok(()),
     }
 }
 
-/// Reads a lease or a list of leases. The items of a typed list may leave out their kind and apiVersion; `expected` is
-/// the apiVersion that they have then.
-fn of_any_kind(node: Node, path: &str, expected: Option<&str>) -> Result<Vec<Wanted>, Wrong> {
-    let line = node.line;
-    let mut document = fields::Fields::of(node, path)?;
-    let version = document.text("apiVersion")?.filter(|version| !version.is_empty());
-    let kind = document.text("kind")?.filter(|kind| !kind.is_empty());
-    let (version, kind) = match (version, kind, expected) {
-        (Some(version), Some(kind), _) => (version, kind),
-        (version, kind, Some(expected)) => {
-            (version.unwrap_or_else(|| expected.to_owned()), kind.unwrap_or_else(|| "Lease".to_owned()))
-        }
-        (version, _, None) => {
-            let missing = if version.is_none() { "apiVersion" } else { "kind" };
-            return Err(document.wrong("", format!("{missing} is missing: a lease begins with apiVersion and kind")));
-        }
+fn message(text: &str, Stopped { document, wrong, .. }: &Stopped) -> String {
+    let cut = |text: &str| match text.char_indices().nth(MAX_MESSAGE_CHARS) {
+        Some((end, _)) => format!("{}…", &text[..end]),
+        None => text.to_owned(),
     };
-    let is_list = kind == "List" || kind == "LeaseList";
-    match (version.as_str(), kind.as_str()) {
-        (VERSION, "Lease") => Ok(vec![fields::tenure(document, line)?]),
-        ("coordination.k8s.io/v1" | "coordination.k8s.io/v1beta1", "Lease") => {
-            Ok(vec![fields::kubernetes(document, line)?])
-        }
-        ("v1", "List") | (VERSION | "coordination.k8s.io/v1" | "coordination.k8s.io/v1beta1", "LeaseList") => {
-            let typed = (kind == "LeaseList").then_some(version.as_str());
-            let items = document.list("items")?;
-            document.ignore("metadata");
-            document.ignore_copies("revision", &["leases", "revision"]);
-            document.end()?;
-            let mut all = Vec::new();
-            for (i, item) in items.into_iter().enumerate() {
-                all.extend(of_any_kind(item, &format!("{path}items[{i}]."), typed)?);
-            }
-            Ok(all)
-        }
-        _ => {
-            let what = if is_list {
-                "a list of leases is v1 List or LeaseList"
-            } else {
-                "it must be Lease of tenure.dev/v1 or of coordination.k8s.io/v1"
-            };
-            Err(document.wrong("", format!("{version} {kind} cannot be applied: {what}")))
-        }
-    }
+    let place = place(*document, wrong.line, &cut(&wrong.field));
+    format!("{place}: {}{}", cut(&wrong.message), look_alike::near_line(text, wrong.line))
 }
 
 #[cfg(test)]
@@ -313,5 +285,47 @@ spec:
         );
         assert_eq!(all[0].source.at(""), "document 1, line 4, items[0]");
         assert_eq!(all[0].source.at("metadata.labels"), "document 1, line 6, items[0].metadata.labels");
+    }
+
+    #[test]
+    fn whole_number_may_have_a_point() {
+        assert_eq!(parsed(&FOO.replace("30", "30.0")), [foo()]);
+        assert!(read(FOO.replace("30", "30.5").as_bytes()).unwrap_err().ends_with("not the number 30.5"));
+    }
+
+    #[test]
+    fn look_alike_is_named_with_its_place() {
+        for (from, to, place) in [
+            ("  name", "\u{a0}\u{a0}name", "line 4 has a no-break space (U+00A0) in column 1"),
+            ("kind: ", "kind:\u{a0}", "line 2 has a no-break space (U+00A0) in column 6"),
+            ("Lease\n", "“Lease”\n", "line 2 has a typographic quotation mark (U+201C) in column 7"),
+        ] {
+            let error = read(FOO.replace(from, to).as_bytes()).unwrap_err();
+            assert!(error.contains(place), "{error}");
+        }
+    }
+
+    #[test]
+    fn items_may_come_before_the_kind_of_their_list() {
+        let items = "items:\n- {apiVersion: tenure.dev/v1, kind: Lease, metadata: {name: a}}\n- metadata: {name: b}\n";
+        let all = read(format!("{items}apiVersion: tenure.dev/v1\nkind: LeaseList\n").as_bytes()).unwrap();
+        let places: Vec<_> = all.iter().map(|wanted| wanted.source.at("")).collect();
+        assert_eq!(places, ["document 1, line 2, items[0]", "document 1, line 3, items[1]"]);
+        let error = read(format!("apiVersion: v1\n{items}kind: ConfigMapList\n").as_bytes()).unwrap_err();
+        assert!(error.contains("ConfigMapList cannot be applied"), "{error}");
+    }
+
+    #[test]
+    fn wrong_item_of_a_long_list_is_named() {
+        let item = format!("- metadata: {{name: a, annotations: {{a: {}}}}}\n", "x".repeat(10_000));
+        let text = format!("apiVersion: {VERSION}\nitems:\n{item}- metdata: {{}}\n{}kind: LeaseList", item.repeat(250));
+        let error = read(text.as_bytes()).unwrap_err();
+        assert!(error.starts_with("document 1, line 4, items[1].metdata: unknown field"), "{error}");
+    }
+
+    #[test]
+    fn endless_source_is_refused_by_its_beginning() {
+        assert!(read(std::io::repeat(0)).unwrap_err().contains("zero byte"));
+        assert!(read(std::io::repeat(b'y')).unwrap_err().contains("no lease ends within 2 MB"));
     }
 }

@@ -1,6 +1,6 @@
 //! Parses the YAML and JSON documents of a file into trees of values with their lines. No code here knows about leases.
 
-use tenure_text::yaml::{Documents, Rules};
+use tenure_text::yaml::{Documents, Meter, Rules};
 pub(super) use tenure_text::yaml::{Key, Node, Value};
 
 use super::json;
@@ -23,95 +23,174 @@ impl Wrong {
 /// The greatest depth of a document. No lease needs more, and each level uses stack.
 pub(super) const MAX_DEPTH: usize = 64;
 
+/// The greatest length of the text of one lease, and of a document without its leases. Kubernetes stores no larger
+/// object. Leases are read one by one, so this bounds the memory of the parsers for a file of any size: that of YAML
+/// may queue 100 bytes for each byte of a part.
+pub(super) const MAX_PART_BYTES: usize = 2_000_000;
+/// The bounds of what the anchors and aliases of one file may repeat.
+const RULES: Rules = Rules { max_depth: MAX_DEPTH, max_values: 500_000, max_bytes: 32 << 20, ignores_tags: false };
+
+/// Returns the message for a part that is too long.
+pub(super) fn too_long() -> String {
+    let bound = MAX_PART_BYTES / 1_000_000;
+    format!("no lease ends within {bound} MB from here, and one lease may not be longer: is this the right file?")
+}
+
+/// The receiver of the documents of a file.
+pub(super) trait Sink {
+    /// Notes that the document with this number begins, or begins again in another syntax.
+    fn begin(&mut self, number: usize);
+    /// Is offered an item of a list at the top of the document, as [`tenure_text::yaml::Taker`] describes.
+    fn item(&mut self, before: &[(Key, Node)], key: &str, item: Node) -> Option<Node>;
+    /// Takes the document, which lacks the items that were taken.
+    fn document(&mut self, document: Node) -> Result<(), Wrong>;
+}
+
+/// The first error in a file.
+#[derive(Debug)]
+pub(super) struct Stopped {
+    /// The number of its document, counted from 1.
+    pub(super) document: usize,
+    pub(super) wrong: Wrong,
+    /// True if the end of the text may be the cause.
+    pub(super) is_at_end: bool,
+}
+
 /// Parses all documents of a text, in order.
 ///
 /// Like kubectl, this reads a text that begins with `{` as JSON: one object after the other, with or without `---`
 /// between them. If an object is not JSON, the rest of the text is read as YAML.
-///
-/// # Errors
-/// The number of the first document that cannot be parsed, counted from 1, and its error.
-pub(super) fn documents(text: &str) -> Result<Vec<Node>, (usize, Wrong)> {
-    let lines = Lines::of(text);
-    let mut found = Vec::new();
-    let mut rest = skip_separators(text);
-    while rest.starts_with('{') {
-        let offset = text.len() - rest.len();
-        match json::one(text, offset, &lines) {
+pub(super) fn read(text: &str, sink: &mut dyn Sink) -> Result<(), Stopped> {
+    let (mut lines, mut number, mut offset) = (Lines { text, offset: 0, line: 1 }, 1, 0);
+    loop {
+        let (rest, separators) = skip_separators(&text[offset..]);
+        if rest.is_empty() {
+            return Ok(());
+        }
+        if number == 1 && !rest.starts_with('{') {
+            return yaml(text, 1, 1, sink);
+        }
+        // Two separators have an empty document between them.
+        number += separators.saturating_sub(1);
+        offset = text.len() - rest.len();
+        let line = lines.line(offset);
+        if !rest.starts_with('{') {
+            return yaml(rest, line, number, sink);
+        }
+        let stopped = |wrong, is_at_end| Stopped { document: number, wrong, is_at_end };
+        sink.begin(number);
+        match json::one(offset, &mut lines, sink) {
             Ok((node, after)) => {
-                found.push(node);
-                rest = skip_separators(&text[after..]);
+                sink.document(node).map_err(|wrong| stopped(wrong, false))?;
+                (number, offset) = (number + 1, after);
             }
-            Err(json::Failed::Content(wrong)) => return Err((found.len() + 1, wrong)),
-            Err(json::Failed::Syntax(wrong)) => {
-                let (others, failed) = yaml_documents(rest, lines.line(offset));
+            Err(json::Failed::Content(wrong)) => return Err(stopped(wrong, false)),
+            Err(json::Failed::Syntax { wrong, is_at_end }) => {
                 // A quoted key means that the author wanted JSON, so the error of the JSON parser is the useful one.
                 let meant = rest[1..].trim_start().starts_with('"');
-                return match failed {
-                    Some(_) if meant => Err((found.len() + 1, wrong)),
-                    Some(wrong) => Err((found.len() + others.len() + 1, wrong)),
-                    None => {
-                        found.extend(others);
-                        Ok(found)
-                    }
-                };
+                return yaml(rest, line, number, sink).map_err(|of_yaml| {
+                    let is_of_syntax = of_yaml.document == number && of_yaml.wrong.field.is_empty();
+                    if meant && is_of_syntax { stopped(wrong, is_at_end || of_yaml.is_at_end) } else { of_yaml }
+                });
             }
         }
     }
-    if rest.is_empty() {
-        return Ok(found);
-    }
-    let offset = if found.is_empty() { 0 } else { text.len() - rest.len() };
-    let (others, failed) = yaml_documents(&text[offset..], lines.line(offset));
-    found.extend(others);
-    match failed {
-        Some(wrong) => Err((found.len() + 1, wrong)),
-        None => Ok(found),
-    }
 }
 
-/// Reads all documents up to the end, or up to the first error. `first_line` is the number that the first line of the
-/// text has in its file.
-fn yaml_documents(text: &str, first_line: usize) -> (Vec<Node>, Option<Wrong>) {
-    // An export has each value of a lease twice.
-    let rules = Rules { max_depth: MAX_DEPTH, max_values: 200_000, max_bytes: 256 << 20, ignores_tags: false };
-    let mut found = Vec::new();
-    for document in Documents::new(text, first_line, rules) {
-        match document {
-            Ok(node) => found.push(node),
-            Err(error) => return (found, Some(Wrong::at(error.line, error.message))),
+/// Reads all documents of a text, whose first line and first document have these numbers in their file.
+fn yaml(text: &str, first_line: usize, first: usize, sink: &mut dyn Sink) -> Result<(), Stopped> {
+    let meter = Meter::new(MAX_PART_BYTES, too_long());
+    let mut documents = Documents::in_parts(text, first_line, RULES, &meter);
+    let stopped = |document, wrong| Stopped { document, wrong, is_at_end: meter.has_reached_end() };
+    let of_syntax = |error: tenure_text::yaml::Error| {
+        let document = first + documents_before(text, error.line.saturating_sub(first_line));
+        stopped(document, Wrong::at(error.line, error.message))
+    };
+    for number in first.. {
+        sink.begin(number);
+        let Some(document) = documents.next_with(&mut |before, key, item| sink.item(before, key, item)) else { break };
+        let document = document.map_err(of_syntax)?;
+        if document.value != Value::Null {
+            meter.begin_part();
+        }
+        if let Err(wrong) = sink.document(document) {
+            // A line that is indented too little ends the document early. That is the cause if a field is missing.
+            let later = documents.next_with(&mut |_, _, item| Some(item)).and_then(Result::err).map(of_syntax);
+            return Err(later.filter(|later| later.document == number).unwrap_or_else(|| stopped(number, wrong)));
         }
     }
-    (found, None)
+    Ok(())
 }
 
-/// Skips white space and lines that only separate documents.
-fn skip_separators(text: &str) -> &str {
-    let mut rest = text.trim_start();
-    while let Some(after) =
-        rest.strip_prefix("---").filter(|after| after.is_empty() || after.starts_with(char::is_whitespace))
-    {
-        rest = after.trim_start();
+/// Counts the documents of YAML that end before a line, counted from 0. The parser cannot tell, because it finds some
+/// errors only after it has ended their document.
+fn documents_before(text: &str, line: usize) -> usize {
+    let (mut begun, mut is_inside) = (0_usize, false);
+    for (at, text) in text.lines().take(line + 1).enumerate() {
+        let has_content = |text: &str| !matches!(text.trim_start().chars().next(), None | Some('#'));
+        match (after_mark(text, "---"), after_mark(text, "...")) {
+            // An error at a bare separator is that of the document which it cuts off.
+            (Some(rest), _) if at < line || has_content(rest) => (begun, is_inside) = (begun + 1, true),
+            (_, Some(_)) => is_inside = false,
+            (None, None) if !is_inside && has_content(text) && !text.starts_with('%') => {
+                (begun, is_inside) = (begun + 1, true);
+            }
+            _ => {}
+        }
     }
-    rest
+    begun.saturating_sub(1)
 }
 
-/// The offsets of all line breaks, to find the line of an offset.
-pub(super) struct Lines(Vec<usize>);
+fn after_mark<'a>(text: &'a str, mark: &str) -> Option<&'a str> {
+    text.strip_prefix(mark).filter(|after| after.is_empty() || after.starts_with([' ', '\t', '\n']))
+}
 
-impl Lines {
-    fn of(text: &str) -> Self {
-        Self(text.bytes().enumerate().filter(|(_, byte)| *byte == b'\n').map(|(at, _)| at).collect())
+/// Skips white space and lines that only separate documents, and counts those.
+fn skip_separators(text: &str) -> (&str, usize) {
+    let (mut rest, mut count) = (text.trim_start(), 0);
+    while let Some(after) = after_mark(rest, "---") {
+        (rest, count) = (after.trim_start(), count + 1);
     }
+    (rest, count)
+}
 
-    /// Returns the line of the byte at this offset, counted from 1.
-    pub(super) fn line(&self, offset: usize) -> usize {
-        self.0.partition_point(|end| *end < offset) + 1
+/// A text with the last place whose line was asked for.
+pub(super) struct Lines<'a> {
+    pub(super) text: &'a str,
+    offset: usize,
+    line: usize,
+}
+
+impl Lines<'_> {
+    /// Returns the line of the byte at this offset, counted from 1. Offsets must not go back.
+    pub(super) fn line(&mut self, offset: usize) -> usize {
+        self.line += self.text.get(self.offset..offset).map_or(0, |passed| passed.matches('\n').count());
+        self.offset = self.offset.max(offset);
+        self.line
     }
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    impl Sink for Vec<Node> {
+        fn begin(&mut self, _: usize) {}
+
+        fn item(&mut self, _: &[(Key, Node)], _: &str, item: Node) -> Option<Node> {
+            Some(item)
+        }
+
+        fn document(&mut self, document: Node) -> Result<(), Wrong> {
+            self.push(document);
+            Ok(())
+        }
+    }
+
+    fn documents(text: &str) -> Result<Vec<Node>, (usize, Wrong)> {
+        let mut all = Vec::new();
+        read(text, &mut all).map(|()| all).map_err(|stopped| (stopped.document, stopped.wrong))
+    }
 
     fn texts(text: &str) -> Vec<Value> {
         documents(text).expect("it is right").into_iter().map(|node| node.value).collect()
@@ -151,5 +230,22 @@ mod tests {
         assert_eq!((document, wrong.line), (2, 3), "{wrong:?}");
         let (document, wrong) = documents("{\"a\": 1}\n{\"a\": 1,,\n}").unwrap_err();
         assert_eq!((document, wrong.line), (2, 2), "{wrong:?}");
+    }
+
+    #[test]
+    fn number_of_the_document_is_that_of_the_line_with_the_error() {
+        for (text, number) in [
+            ("  a: 1\nb: 2\n---\nc: 3\n", 1),
+            ("# about\n---\na: [1]\n]\n---\nc: 3\n", 1),
+            ("a: 1\n---\nb: [\n---\nc: 3\n", 2),
+            ("a: 1\n---\n\"b\n---\nc: 3\n", 2),
+            ("a: 1\n--- ]\n", 2),
+            ("a: 1\n...\n]\n", 2),
+            ("a: 1\n---\n---\nb: [\n", 3),
+            ("{\"a\": 1}\n---\n---\n{\"b\": [\n", 3),
+            ("{\"a\": 1,}\n---\n{\"b\": [\n", 2),
+        ] {
+            assert_eq!(documents(text).unwrap_err().0, number, "{text:?}");
+        }
     }
 }

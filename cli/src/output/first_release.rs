@@ -75,7 +75,7 @@ impl From<&v1::Member> for MemberAddresses {
 
 #[cfg(test)]
 mod tests {
-    use serde_json::{Value, json};
+    use serde_json::json;
 
     use super::*;
     use crate::{manifest, output::view};
@@ -126,16 +126,13 @@ mod tests {
     }
 
     #[test]
-    fn export_is_applied_as_long_as_its_manifests_have_100_000_values() {
-        fn values(value: &Value) -> usize {
-            1 + match value {
-                Value::Object(pairs) => pairs.values().map(|value| 1 + values(value)).sum(),
-                Value::Array(items) => items.iter().map(values).sum(),
-                _ => 0,
+    fn export_is_applied_at_any_size() {
+        let long = v1::Lease { annotations: [("a".into(), "x".repeat(16_000))].into(), ..whole(b"text") };
+        for leases in [Vec::new(), vec![whole(b"text"); 4_000], vec![long; 180]] {
+            let list = view::Leases::new(&leases, 1);
+            for text in [crate::output::print::yaml(&list), serde_json::to_string(&list).unwrap()] {
+                assert_eq!(manifest::read(text.as_bytes()).unwrap().len(), leases.len());
             }
         }
-        let list = |count| view::Leases::new(&vec![whole(b"text"); count], 1);
-        let count = 100_000 / values(&serde_json::to_value(list(1)).unwrap()["items"][0]);
-        assert_eq!(manifest::read(crate::output::print::yaml(&list(count)).as_bytes()).unwrap().len(), count);
     }
 }

@@ -7,10 +7,11 @@ use std::{
 };
 
 use serde::Serialize;
+use tenure_text::escape::in_json;
 use tokio::sync::oneshot;
 
 use crate::{
-    base::{fail::Failed, text::shown_lines},
+    base::{fail::Failed, text::shown},
     output::table::Table,
 };
 
@@ -54,6 +55,12 @@ impl Printer {
         Table::new(headers, self.color)
     }
 
+    /// Returns the number of columns that a table should fit in. Pipes and `-o wide` get every character.
+    pub(crate) fn screen(self) -> Option<usize> {
+        let size = rustix::termios::tcgetwinsize(stdout()).ok().filter(|_| self.watched && !self.is_wide())?;
+        Some(usize::from(size.ws_col)).filter(|columns| *columns > 0)
+    }
+
     /// Prints a text as it is, and flushes it, so that the reader of a pipe gets each change at once.
     pub(crate) fn text(self, text: &str) -> Result<(), Failed> {
         let mut out = stdout().lock();
@@ -61,8 +68,9 @@ impl Printer {
         Ok(out.flush()?)
     }
 
+    /// Prints a text as one line, with its hidden characters escaped.
     pub(crate) fn line(self, text: &str) -> Result<(), Failed> {
-        self.text(&format!("{}\n", shown_lines(text)))
+        self.text(&format!("{}\n", shown(text)))
     }
 
     /// Prints one indented document.
@@ -155,5 +163,5 @@ pub(crate) fn yaml(document: &impl Serialize) -> String {
 
 fn json(document: &impl Serialize, indented: bool) -> String {
     let text = if indented { serde_json::to_string_pretty(document) } else { serde_json::to_string(document) };
-    text.expect("views have string keys and no failing Serialize") + "\n"
+    format!("{}\n", in_json(&text.expect("views have string keys and no failing Serialize")))
 }

@@ -1,7 +1,14 @@
 //! Prints tables as kubectl does: aligned columns, three spaces between them, and one header. While rows are added, the
 //! columns only grow.
 
+use ratatui::text::Span;
+
 use crate::base::text::shown;
+
+/// The number of spaces between two columns.
+const GAP: usize = 3;
+/// The width below which holders are never shortened.
+const MIN_HOLDER_WIDTH: usize = 20;
 
 /// The colour of a cell on a terminal.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -28,6 +35,8 @@ pub(crate) struct Table {
     widths: Vec<usize>,
     headed: bool,
     color: bool,
+    /// The number of columns of the screen, if long holders are to be shortened for it.
+    screen: Option<usize>,
 }
 
 impl Table {
@@ -37,6 +46,7 @@ impl Table {
             widths: headers.iter().map(|header| header.len()).collect(),
             headed: false,
             color,
+            screen: None,
         }
     }
 
@@ -55,18 +65,47 @@ impl Table {
         self
     }
 
+    /// Lets the table shorten long holders in the middle, so that its rows fit on a screen with this many columns.
+    pub(crate) fn fitting(self, screen: Option<usize>) -> Self {
+        Self { screen, ..self }
+    }
+
+    fn shorten_holders(&mut self, rows: &mut [Vec<Cell>]) {
+        let holder = self.headers.iter().position(|header| *header == "HOLDER");
+        let (Some(screen), Some(at)) = (self.screen, holder) else { return };
+        let others = self.widths.iter().sum::<usize>() - self.widths[at] + GAP * (self.widths.len() - 1);
+        let width = self.widths[at].min(screen.saturating_sub(others).max(MIN_HOLDER_WIDTH));
+        self.widths[at] = width;
+        for Cell(text, _) in rows.iter_mut().map(|row| &mut row[at]).filter(|cell| columns(&cell.0) > width) {
+            let mut kept: Vec<char> = text.chars().collect();
+            while columns(text) > width {
+                kept.remove(kept.len() / 2);
+                let (begin, end) = kept.split_at(kept.len().div_ceil(2));
+                *text = begin.iter().chain(&['…']).chain(end).collect();
+            }
+        }
+    }
+
+    /// Widens a column for a value that later rows will have.
+    pub(crate) fn widen(&mut self, header: &str, value: &str) {
+        if let Some(at) = self.headers.iter().position(|other| *other == header) {
+            self.widths[at] = self.widths[at].max(columns(value));
+        }
+    }
+
     /// Returns the text of these rows. The first call begins with the header.
     pub(crate) fn print(&mut self, rows: &[Vec<Cell>]) -> String {
         // Escapes line breaks and control characters in the cells.
-        let rows: Vec<Vec<Cell>> = rows
+        let mut rows: Vec<Vec<Cell>> = rows
             .iter()
             .map(|row| row.iter().map(|Cell(text, paint)| Cell(shown(text).into_owned(), *paint)).collect())
             .collect();
         for row in &rows {
             for (width, cell) in self.widths.iter_mut().zip(row) {
-                *width = (*width).max(cell.0.chars().count());
+                *width = (*width).max(columns(&cell.0));
             }
         }
+        self.shorten_holders(&mut rows);
         let mut out = String::new();
         if !self.headed {
             self.headed = true;
@@ -93,11 +132,16 @@ impl Table {
                 out.push_str(text);
             }
             if i + 1 < row.len() {
-                out.extend(std::iter::repeat_n(' ', width - text.chars().count() + 3));
+                out.extend(std::iter::repeat_n(' ', width - columns(text) + GAP));
             }
         }
         out.push('\n');
     }
+}
+
+/// Returns the number of columns that a text takes on a terminal. Those of East Asia take two for a character.
+fn columns(text: &str) -> usize {
+    if text.is_ascii() { text.len() } else { Span::raw(text).width() }
 }
 
 #[cfg(test)]
@@ -122,5 +166,20 @@ mod tests {
             table.print(&[vec![Cell("HELD".into(), Paint::Green), "1s".into()]]),
             "STATE   AGE\n\x1b[32mHELD\x1b[0m    1s\n"
         );
+    }
+
+    #[test]
+    fn wide_characters_and_accents_do_not_move_columns() {
+        let rows = ["東京", "e\u{301}", "a"].map(|name| vec![name.into(), "1s".into()]);
+        let text = Table::new(&["NAME", "AGE"], false).print(&rows);
+        assert_eq!(text, "NAME   AGE\n東京   1s\ne\u{301}      1s\na      1s\n");
+    }
+
+    #[test]
+    fn long_holder_is_shortened_only_for_a_screen_that_is_too_narrow() {
+        let rows = [vec!["abcdefghijklmnopqrstuvwxyz0123456789".into(), "1s".into()]];
+        let row = |screen| Table::new(&["HOLDER", "AGE"], false).fitting(screen).print(&rows);
+        assert_eq!(row(Some(27)), "HOLDER                  AGE\nabcdefghij…0123456789   1s\n");
+        assert_eq!(row(Some(42)), row(None));
     }
 }

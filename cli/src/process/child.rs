@@ -72,10 +72,11 @@ pub(crate) fn find(program: &OsString) -> Result<(), Failed> {
         return Ok(());
     }
     Err(if candidates.iter().any(|path| path.exists()) {
-        Failed::Usage(format!("{shown} cannot be executed\n  change CMD, or its permissions"))
+        Failed::Usage(format!("{shown} cannot be executed"))
+            .hint("change CMD, or its permissions")
             .with_code(exec_code::NOT_EXECUTABLE)
     } else {
-        Failed::Usage(format!("{shown}: no such command\n  change CMD, or PATH")).with_code(exec_code::NOT_FOUND)
+        Failed::Usage(format!("{shown}: no such command")).hint("change CMD, or PATH").with_code(exec_code::NOT_FOUND)
     })
 }
 

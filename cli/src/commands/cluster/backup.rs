@@ -14,7 +14,7 @@ use tenure_client::{
 };
 
 use crate::{
-    base::{fail::Failed, note::note},
+    base::{fail::Failed, hint, note::note},
     output::print::Printer,
     process::signals::Signals,
 };
@@ -36,8 +36,8 @@ pub(super) async fn backup(client: &Client, printer: Printer, path: &Path, stale
     };
     let (BackupSummary { header, leases, held }, bytes) = written.map_err(|failed| match failed {
         Failed::Output(error) => Failed::Usage(format!("cannot write {shown}: {error}")),
-        Failed::Client(Error::NotApplied(_)) if !stale => {
-            Failed::NotDone(format!("{}\n  Without a majority, --stale takes what one replica has.", failed.text()))
+        Failed::Client(ref error @ Error::NotApplied(_)) if !stale && hint::no_majority(error).is_none() => {
+            failed.hint("Without a majority, --stale takes what one replica has.")
         }
         other => other,
     })?;

@@ -163,6 +163,12 @@ fn redundancy_warning(voters: usize) -> Option<&'static str> {
 
 fn status(printer: Printer, status: &StatusResponse) -> Result<(), Failed> {
     let header = status.header.clone().unwrap_or_default();
+    if status.members.is_empty() {
+        note(&format!(
+            "warning: node {} belongs to no cluster yet, and grants no lease: its log says why",
+            header.served_by
+        ));
+    }
     match printer.output {
         Some(Output::Json | Output::Yaml) => printer.document(&StatusView {
             cluster_id: header.cluster_id,

@@ -29,7 +29,7 @@ use crate::{
     base::{
         clock,
         fail::{Failed, exec_code, signalled},
-        note::note,
+        note::{note, note_with},
         text::{short, wire},
     },
     commands::hold::{Asked, denied},
@@ -111,11 +111,8 @@ pub(crate) async fn exec(client: &Client, namespace: &str, args: ExecArgs, inher
         || args.min_hold.map_or(Duration::ZERO, |hold| hold.saturating_sub(clock::readings().elapsed_max(begun)));
     let hold = left();
     if let Err(failed) = let_go(client, lease, left, &mut signals).await {
-        note(&format!(
-            "the command has ended, but {place} could not be {}: {}",
-            if hold.is_zero() { "released" } else { "held on" },
-            failed.text()
-        ));
+        let ((why, hints), wanted) = (failed.lines(), if hold.is_zero() { "released" } else { "held on" });
+        note_with(&format!("the command has ended, but {place} could not be {wanted}: {why}"), &hints);
     }
     match exit_code(status) {
         0 => Ok(()),
@@ -219,15 +216,14 @@ async fn acquire(
 }
 
 /// Reports the other holder and ends with the exit code for a conflict. With exit code 0 the message is no error.
-fn conflict(args: &ExecArgs, text: String) -> Failed {
-    let code = args.conflict_exit_code;
-    match text.lines().next() {
-        _ if args.quiet => Failed::Reported(code),
-        Some(who) if code == 0 => {
-            note(&format!("not run: {who}"));
-            Failed::Reported(code)
+fn conflict(args: &ExecArgs, denied: Failed) -> Failed {
+    match args.conflict_exit_code {
+        code if args.quiet => Failed::Reported(code),
+        0 => {
+            note(&format!("not run: {denied}"));
+            Failed::Reported(0)
         }
-        _ => Failed::Refused(text).with_code(code),
+        code => denied.with_code(code),
     }
 }
 
@@ -261,10 +257,11 @@ async fn may_hold(client: &Client, hold: Duration) -> Result<(), Failed> {
                 .map(|(_, why)| why.rsplit_once("; it ").map_or(why.as_str(), |(_, rule)| rule))
                 .collect();
             Err(Failed::Usage(format!(
-                "the cluster cannot hold a lease for {}: a duration {}\n  make --min-hold shorter",
+                "the cluster cannot hold a lease for {}: a duration {}",
                 short(hold),
                 why.join("; ")
-            )))
+            ))
+            .hint("make --min-hold shorter"))
         }
         // Any other failure may be over when the command has ended.
         Ok(_) | Err(_) => Ok(()),

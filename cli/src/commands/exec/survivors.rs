@@ -13,10 +13,7 @@ use tenure_client::{
 };
 use tokio::time::sleep;
 
-use crate::{
-    base::{note::note, text::shown},
-    process::tree::Process,
-};
+use crate::{base::note::note_with, process::tree::Process};
 
 /// The time that processes have to end, after a signal or an attempt at one, before they are named.
 pub(super) const NOTICE_DELAY: Duration = Duration::from_secs(1);
@@ -59,7 +56,7 @@ pub(super) async fn keep(client: &Client, token: u64, duration: Duration) {
 #[derive(Debug, Default)]
 pub(super) struct Notes {
     /// The queue of the thread, and a channel that disconnects when it has ended. `None`: nothing was said yet.
-    writer: Option<(mpsc::SyncSender<String>, mpsc::Receiver<()>)>,
+    writer: Option<(mpsc::SyncSender<Note>, mpsc::Receiver<()>)>,
     /// The heading of the last list of processes.
     heading: String,
     /// The processes in that list.
@@ -68,18 +65,22 @@ pub(super) struct Notes {
 
 impl Notes {
     pub(super) fn say(&mut self, text: String) {
+        self.send((text, Vec::new()));
+    }
+
+    fn send(&mut self, note: Note) {
         let (queue, _) = self.writer.get_or_insert_with(|| {
-            let ((queue, texts), (end, ended)) = (mpsc::sync_channel::<String>(MAX_UNWRITTEN), mpsc::channel());
+            let ((queue, texts), (end, ended)) = (mpsc::sync_channel::<Note>(MAX_UNWRITTEN), mpsc::channel());
             // Without the thread the messages are lost, but the command stays under control.
             let _ = thread::Builder::new().spawn(move || {
                 let _end: mpsc::Sender<()> = end;
                 // The command may have the terminal, which would then stop this process for writing (`stty tostop`).
                 let _ = SigSet::from(Named::SIGTTOU).thread_block();
-                texts.iter().for_each(|text| note(&text));
+                texts.iter().for_each(|(text, details)| note_with(&text, &details));
             });
             (queue, ended)
         });
-        let _ = queue.try_send(text);
+        let _ = queue.try_send(note);
     }
 
     /// Lists processes under a heading, unless the last list had this heading and one of them.
@@ -88,7 +89,7 @@ impl Notes {
         if self.heading != heading || !is_same {
             heading.clone_into(&mut self.heading);
             self.named = processes.iter().map(|process| process.pid).collect();
-            self.say(format!("{heading}{}", list(processes)));
+            self.send((heading.to_owned(), list(processes)));
         }
     }
 }
@@ -103,19 +104,19 @@ impl Drop for Notes {
     }
 }
 
-/// Returns a line for each process, each after a line break.
-fn list(processes: &[Process]) -> String {
+/// A line, and the lines below it.
+type Note = (String, Vec<String>);
+
+/// Returns a line for each process.
+fn list(processes: &[Process]) -> Vec<String> {
     if processes.is_empty() {
-        return "\n  a process that /proc does not show".to_owned();
+        return vec!["a process that /proc does not show".to_owned()];
     }
     let line = |process: &Process| {
-        let name = process.name().map_or_else(|| "hidden in /proc".to_owned(), |name| shown(&name).into_owned());
+        let name = process.name().unwrap_or_else(|| "hidden in /proc".to_owned());
         let why = if process.refuses_signals() { ", which this user may not signal" } else { "" };
-        format!("\n  process {} ({name}){why}", process.pid.as_raw_nonzero())
+        format!("process {} ({name}){why}", process.pid.as_raw_nonzero())
     };
-    let mut text: String = processes.iter().take(MAX_NAMED).map(line).collect();
-    if processes.len() > MAX_NAMED {
-        text.push_str(&format!("\n  and {} more", processes.len() - MAX_NAMED));
-    }
-    text
+    let more = (processes.len() > MAX_NAMED).then(|| format!("and {} more", processes.len() - MAX_NAMED));
+    processes.iter().take(MAX_NAMED).map(line).chain(more).collect()
 }

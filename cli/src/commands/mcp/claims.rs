@@ -95,7 +95,7 @@ impl Session {
             .lease(&resource.lease)
             .namespace(&self.namespace)
             .holder(&self.holder)
-            .duration(args.detached_seconds.map_or(self.duration, |seconds| Duration::from_secs(seconds.get())))
+            .duration(args.detached_seconds.map_or(self.duration, |time| time.0))
             .renew_every(self.duration / 3)
             .data(args.note.unwrap_or_default())
             .labels(labels.clone())
@@ -142,8 +142,8 @@ impl Session {
     }
 
     /// Returns the token that a call has named, or else that of this session's claim.
-    fn token(&self, resource: &Resource, named: Option<u64>) -> Result<u64, Failed> {
-        named.or_else(|| Some(self.claims().get(&resource.text)?.lease.token())).ok_or_else(|| {
+    fn token(&self, resource: &Resource, named: Option<tools::Token>) -> Result<u64, Failed> {
+        named.map(|token| token.0).or_else(|| Some(self.claims().get(&resource.text)?.lease.token())).ok_or_else(|| {
             let text = &resource.text;
             Failed::Refused(format!("this session has not claimed {text:?}; a claim of an earlier one needs its token"))
         })

@@ -6,19 +6,23 @@ mod claims;
 mod lookup;
 mod tools;
 
-use std::{pin::pin, sync::Arc, time::Duration};
+use std::{convert::Infallible, pin::pin, sync::Arc, time::Duration};
 
 use rmcp::{
     ErrorData, RoleServer, ServerHandler, ServiceExt as _,
     model::{
         CallToolRequestParams, CallToolResponse, CallToolResult, Implementation, ListToolsResult,
-        PaginatedRequestParams, ServerCapabilities, ServerConfig,
+        PaginatedRequestParams, ProgressNotificationParam, ServerCapabilities, ServerConfig,
     },
     service::{RequestContext, ServerInitializeError},
 };
 use serde_json::{Value, json};
 use tenure_client::Client;
-use tokio::{io, sync::watch, time::timeout};
+use tokio::{
+    io,
+    sync::watch,
+    time::{sleep, timeout},
+};
 
 use self::{args::McpArgs, claims::Session, tools::parse};
 use crate::{
@@ -28,6 +32,8 @@ use crate::{
 
 /// The time that calls have for their answers after stdin has closed. Hosts send SIGTERM about 2 s after that.
 const DRAIN_TIMEOUT: Duration = Duration::from_millis(500);
+/// The time between two signs of life of a call that waits. Hosts give up on a silent call, usually after 60 s.
+const PROGRESS_INTERVAL: Duration = Duration::from_secs(5);
 const INPUT_BUFFER_BYTES: usize = 8 << 10;
 
 pub(crate) async fn serve(client: &Client, namespace: &str, args: McpArgs) -> Result<(), Failed> {
@@ -126,14 +132,31 @@ impl ServerHandler for Server {
             }
             answer
         };
+        let answer = tokio::select! {
+            biased;
+            answer = self.run(&request.name, request.arguments.unwrap_or_default().into(), cancelled) => answer,
+            never = report_progress(&context) => match never {},
+        };
         // A failure is a result and no error of the protocol, so that the model gets to read it.
-        match self.run(&request.name, request.arguments.unwrap_or_default().into(), cancelled).await {
+        match answer {
             Ok(Some(answer)) => Ok(CallToolResult::structured(with_losses(answer)).into()),
             Ok(None) => Err(ErrorData::invalid_params(format!("there is no tool {:?}", request.name), None)),
             Err(failed) => {
                 Ok(CallToolResult::structured_error(with_losses(json!({"error": failed.to_string()}))).into())
             }
         }
+    }
+}
+
+/// Tells the host again and again for how many seconds a call has waited, if it has asked for progress.
+async fn report_progress(context: &RequestContext<RoleServer>) -> Infallible {
+    let Some(token) = context.meta.get_progress_token() else { return std::future::pending().await };
+    let mut waited = Duration::ZERO;
+    loop {
+        sleep(PROGRESS_INTERVAL).await;
+        waited += PROGRESS_INTERVAL;
+        // If the host has gone, the end of stdin ends the call.
+        let _ = context.peer.notify_progress(ProgressNotificationParam::new(token.clone(), waited.as_secs_f64())).await;
     }
 }
 

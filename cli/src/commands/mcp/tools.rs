@@ -1,12 +1,15 @@
 //! The tools as a model sees them: their descriptions, and their arguments with the bounds.
 
-use std::{collections::BTreeMap, num::NonZeroU64, time::Duration};
+use std::{collections::BTreeMap, time::Duration};
 
 use rmcp::model::{Tool, ToolAnnotations, object};
 use serde::{Deserialize, de::DeserializeOwned};
 use serde_json::{Value, json};
 
-use crate::base::fail::Failed;
+use crate::base::{
+    fail::Failed,
+    text::{parse_duration, parse_token},
+};
 
 const MAX_WAIT_SECONDS: u64 = 300;
 const MAX_RESOURCE_BYTES: usize = 1_024;
@@ -37,19 +40,59 @@ impl TryFrom<String> for Resource {
     }
 }
 
+/// Reads a number of seconds, or a duration with its unit. Models also write numbers as `30.0` and `"30"`.
+fn seconds(field: &str, value: &Value) -> Result<Duration, String> {
+    let text = value.as_str().map_or_else(|| value.to_string(), str::to_owned);
+    let with_unit = if text.trim().parse::<f64>().is_ok() { format!("{text}s") } else { text };
+    parse_duration(&with_unit).map_err(|error| format!("{field} must be a number of seconds: {error}"))
+}
+
 /// The time for which a call may wait.
 #[derive(Default, Deserialize)]
-#[serde(try_from = "u64")]
+#[serde(try_from = "Value")]
 pub(super) struct WaitTime(pub(super) Duration);
 
-impl TryFrom<u64> for WaitTime {
+impl TryFrom<Value> for WaitTime {
     type Error = String;
 
-    fn try_from(seconds: u64) -> Result<Self, String> {
-        if seconds > MAX_WAIT_SECONDS {
+    fn try_from(value: Value) -> Result<Self, String> {
+        let time = seconds("wait_seconds", &value)?;
+        if time > Duration::from_secs(MAX_WAIT_SECONDS) {
             return Err(format!("wait_seconds must be at most {MAX_WAIT_SECONDS}; call again to wait longer"));
         }
-        Ok(Self(Duration::from_secs(seconds)))
+        Ok(Self(time))
+    }
+}
+
+/// The time for which a claim outlasts its session.
+#[derive(Clone, Copy, Deserialize)]
+#[serde(try_from = "Value")]
+pub(super) struct DetachedTime(pub(super) Duration);
+
+impl TryFrom<Value> for DetachedTime {
+    type Error = String;
+
+    fn try_from(value: Value) -> Result<Self, String> {
+        let time = Some(seconds("detached_seconds", &value)?).filter(|time| !time.is_zero());
+        time.map(Self).ok_or_else(|| "detached_seconds must be more than 0".to_owned())
+    }
+}
+
+/// The token of a claim. JSON Schema counts a number with a point as an integer if it is whole.
+#[derive(Clone, Copy, Deserialize)]
+#[serde(try_from = "Value")]
+pub(super) struct Token(pub(super) u64);
+
+impl TryFrom<Value> for Token {
+    type Error = String;
+
+    fn try_from(value: Value) -> Result<Self, String> {
+        let text = match (&value, value.as_f64()) {
+            (Value::String(text), _) => text.clone(),
+            (_, Some(number)) if value.is_f64() => number.to_string(),
+            _ => value.to_string(),
+        };
+        parse_token(&text).map(Self).map_err(|_| "token must be the whole number that claim has answered".to_owned())
     }
 }
 
@@ -60,7 +103,7 @@ pub(super) struct Claim {
     pub(super) note: Option<String>,
     pub(super) labels: Option<BTreeMap<String, String>>,
     pub(super) wait_seconds: Option<WaitTime>,
-    pub(super) detached_seconds: Option<NonZeroU64>,
+    pub(super) detached_seconds: Option<DetachedTime>,
 }
 
 #[derive(Deserialize)]
@@ -68,14 +111,14 @@ pub(super) struct Claim {
 pub(super) struct Renew {
     pub(super) resource: Resource,
     pub(super) note: Option<String>,
-    pub(super) token: Option<u64>,
+    pub(super) token: Option<Token>,
 }
 
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
 pub(super) struct Release {
     pub(super) resource: Resource,
-    pub(super) token: Option<u64>,
+    pub(super) token: Option<Token>,
 }
 
 #[derive(Deserialize)]
@@ -158,4 +201,35 @@ fn tool(name: &'static str, description: &'static str, arguments: &[&str]) -> To
     let hints =
         ToolAnnotations::new().read_only(matches!(name, "who" | "wait" | "list")).destructive(name == "release");
     Tool::new(name, description, object(schema)).annotate(hints)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn read<T: DeserializeOwned>(field: &str, value: &str) -> Result<T, String> {
+        parse(format!(r#"{{"resource": "a", "{field}": {value}}}"#).parse().unwrap()).map_err(|error| error.to_string())
+    }
+
+    #[test]
+    fn seconds_are_read_as_models_write_them() {
+        for value in ["90", "90.0", "9e1", "\"90\"", "\"1m30s\""] {
+            assert_eq!(read::<Wait>("wait_seconds", value).unwrap().wait_seconds.unwrap().0.as_secs(), 90, "{value}");
+            assert_eq!(read::<Claim>("detached_seconds", value).unwrap().detached_seconds.unwrap().0.as_secs(), 90);
+        }
+        for value in ["-1", "301.0", "true", "\"soon\"", "1e300"] {
+            assert!(read::<Wait>("wait_seconds", value).err().unwrap().contains("wait_seconds must be"), "{value}");
+        }
+        assert!(read::<Claim>("detached_seconds", "0.0").is_err());
+    }
+
+    #[test]
+    fn token_with_a_point_is_read_exactly() {
+        for token in 1_838_470_498_952_221_u64..1_838_470_498_952_321 {
+            for value in [format!("{token}.0"), format!("\"{token}\""), format!("{token}")] {
+                assert_eq!(read::<Release>("token", &value).unwrap().token.unwrap().0, token, "{value}");
+            }
+        }
+        assert!(read::<Release>("token", "7.5").is_err());
+    }
 }

@@ -13,7 +13,7 @@ pub(crate) async fn run(cluster: &Cluster, args: &[&str]) -> anyhow::Result<Outp
 }
 
 /// Runs `tenure` with this text on its standard input.
-async fn fed(cluster: &Cluster, args: &[&str], text: &str) -> anyhow::Result<Output> {
+pub(crate) async fn fed(cluster: &Cluster, args: &[&str], text: &str) -> anyhow::Result<Output> {
     let mut tool = Tool::start(cluster, args)?;
     tool.type_in(text).await?;
     tool.ended().await

@@ -168,12 +168,12 @@ async fn nodes_reads_single_leases_only_for_the_times_that_it_prints() -> anyhow
     ensure!((names.out.lines().count(), gets().await?) == (23, 0), "{names:?}");
     let table = Tool::start(&cluster, &["nodes"])?.ended().await?.exited(0)?;
     let with_time = table.out.lines().filter(|line| line.starts_with("left-") && line.contains("Z "));
-    ensure!((with_time.count(), gets().await?) == (3, 3), "{}", table.out);
+    ensure!((with_time.count(), gets().await?) == (3, 0), "{}", table.out);
 
     let watch = Tool::start(&cluster, &["nodes", "-w", "-o", "json"])?;
     let left = line(&watch, &[("name", "left-2"), ("state", "Left")]).await?;
     client.delete("left-2").namespace("nodes").await?;
     let deleted = line(&watch, &[("name", "left-2"), ("state", "Deleted")]).await?;
-    ensure!(left["since"].is_string() && deleted["since"] == left["since"] && gets().await? == 6, "{left} {deleted}");
+    ensure!(left["since"].is_string() && deleted["since"] == left["since"] && gets().await? == 3, "{left} {deleted}");
     cluster.passed()
 }

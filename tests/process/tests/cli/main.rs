@@ -6,5 +6,7 @@ mod elections_and_nodes;
 mod exec;
 mod exec_environment;
 mod exec_survivors;
+mod files;
 mod mcp;
+mod messages;
 mod top;

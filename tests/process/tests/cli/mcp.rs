@@ -179,3 +179,18 @@ async fn a_lost_claim_is_told_and_the_next_one_has_its_own_labels() -> anyhow::R
     ensure!(b.call("renew", on(&path)).await?["held"] == true);
     cluster.passed()
 }
+
+#[tokio::test]
+async fn call_that_waits_reports_progress_to_a_host_that_asks_for_it() -> anyhow::Result<()> {
+    let cluster = alone("mcp-progress").await?;
+    let mut agent = Agent::start(&cluster, "a", "10m").await?;
+    agent.claim(on("task")).await?;
+    let arguments = json!({"resource": "task", "wait_seconds": 300.0});
+    let params = json!({"name": "claim", "arguments": arguments, "_meta": {"progressToken": "p"}});
+    agent.send(json!({"id": 100, "method": "tools/call", "params": params})).await?;
+    let progress = |line: &str| line.parse::<Value>().ok().filter(|it| it["method"] == "notifications/progress");
+    ensure!(agent.server.line("progress", progress).await?["params"]["progressToken"] == "p");
+    agent.call("release", on("task")).await?;
+    ensure!(agent.answer(100).await?["claimed"] == true);
+    cluster.passed()
+}

@@ -13,8 +13,9 @@ use tenure_client::{
 use super::{role, settings::FINISHED_VERSION};
 use crate::{
     base::{
+        command,
         fail::{Failed, NO},
-        text::{duration, json_duration, short},
+        text::{duration, json_duration, short, shown},
     },
     output::{
         print::Printer,
@@ -137,9 +138,10 @@ pub(super) async fn upgrade(client: &Client, printer: Printer) -> Result<(), Fai
         0 => "The cluster version is not known: a member is silent.".to_owned(),
         version => {
             let finish = if needed < version && version >= FINISHED_VERSION {
-                "\nTo use all of that version, and give up the way back, run: tenure cluster upgrade --finish"
+                let finish = command::tenure(&["cluster", "upgrade", "--finish"], &[]);
+                format!("\nTo use all of that version, and give up the way back, run: {finish}")
             } else {
-                ""
+                String::new()
             };
             format!(
                 "The cluster version is {version}. Every program that supports {needed} can take a member's place.{finish}"
@@ -149,7 +151,8 @@ pub(super) async fn upgrade(client: &Client, printer: Printer) -> Result<(), Fai
     let stops =
         || (report.failure_tolerance() < Some(1)).then(|| "the cluster stops while a voter is restarted".to_owned());
     let problem = report.problem().or_else(stops);
-    let verdict =
-        problem.as_ref().map_or_else(|| "One member can be restarted now".to_owned(), |why| format!("Wait: {why}"));
+    let verdict = problem
+        .as_ref()
+        .map_or_else(|| "One member can be restarted now".to_owned(), |why| format!("Wait: {}", shown(why)));
     report.answer(printer, &format!("{table}\n{versions}\n{verdict}.\n"), problem)
 }

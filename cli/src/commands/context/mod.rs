@@ -1,21 +1,19 @@
 //! Contexts, which are saved sets of global options. The command `context` edits them, and every other command takes
 //! the options of one where the command line and the environment have none.
 
+mod file;
+
 use std::{
     collections::BTreeMap,
-    env, fmt,
-    fs::{self, OpenOptions},
-    io::{self, Write as _},
-    os::unix::fs::OpenOptionsExt as _,
+    env,
     path::{Path, PathBuf},
-    process,
 };
 
 use clap::builder::NonEmptyStringValueParser;
 use serde::{Deserialize, Serialize};
 
 use crate::{
-    base::{fail::Failed, note::note},
+    base::{fail::Failed, note::note, text::shown},
     commands::{global::Global, help},
     output::{
         print::{Output, Printer},
@@ -135,10 +133,8 @@ fn complete_from(file: &Path, global: &mut Global, is_about_nodes: bool) -> Resu
 }
 
 fn missing(name: &str, file: &Path) -> Failed {
-    Failed::Usage(format!(
-        "there is no context {name:?} in {}\n  `tenure context list` shows all, and `tenure context add` saves one",
-        file.display()
-    ))
+    Failed::Usage(format!("there is no context {name:?} in {}", file.display()))
+        .hint("`tenure context list` shows all, and `tenure context add` saves one")
 }
 
 /// Runs a command that shows or edits contexts. `global` has the options of its command line.
@@ -152,9 +148,12 @@ fn run_on(file: &Path, printer: Printer, command: &ContextArgs, global: &Global)
         ContextArgs::List => return list(printer, &all),
         ContextArgs::Add { name, replace } => {
             if all.contexts.contains_key(name) && !replace {
-                return Err(Failed::Usage(format!("there is a context {name:?} already\n  --replace replaces it")));
+                return Err(Failed::Usage(format!("there is a context {name:?} already")).hint("--replace replaces it"));
             }
             let context = Context::new(global)?;
+            for problem in context.problems() {
+                note(&format!("warning: {problem}; commands with this context fail until that is mended"));
+            }
             if all.contexts.is_empty() {
                 all.current = Some(name.clone());
             }
@@ -200,48 +199,30 @@ impl Context {
         }
         Ok(context)
     }
-}
 
-impl Contexts {
-    fn read(file: &Path) -> Result<Self, Failed> {
-        // A folder that this user may not enter is as good as none: `sudo -u` may leave the HOME of somebody else.
-        if !file.exists() {
-            return Ok(Self::default());
-        }
-        let text = fs::read_to_string(file)
-            .map_err(|error| Failed::Usage(format!("cannot read {}: {error}", file.display())))?;
-        toml::from_str(&text).map_err(|error| Failed::Usage(mistake(file, &text, &error)))
+    /// Returns what is wrong with the files. It is no error, because a script may bring them later.
+    fn problems(&self) -> Vec<String> {
+        let files = [
+            ("--ca", &self.ca, "CERTIFICATE-----", "certificate"),
+            ("--cert", &self.cert, "CERTIFICATE-----", "certificate"),
+            ("--key", &self.key, "PRIVATE KEY-----", "private key in PEM"),
+            ("--token-file", &self.token_file, "", "token"),
+        ];
+        let problem = |(flag, file, mark, content): (&str, &Option<PathBuf>, &str, &str)| {
+            let file = file.as_ref()?;
+            let problem = match tenure_text::file::bytes(file) {
+                Err(error) => format!("cannot be read: {error}"),
+                // A certificate in DER begins with a long sequence.
+                Ok(bytes) if content == "certificate" && matches!(bytes[..], [0x30, 0x81 | 0x82, ..]) => return None,
+                Ok(bytes) => {
+                    let text = tenure_text::file::text(&bytes);
+                    (text.trim().is_empty() || !text.contains(mark)).then(|| format!("has no {content}"))?
+                }
+            };
+            Some(format!("{flag} {} {problem}", file.display()))
+        };
+        files.into_iter().filter_map(problem).collect()
     }
-
-    fn write(&self, file: &Path) -> Result<(), Failed> {
-        let failed = |error: &dyn fmt::Display| Failed::Usage(format!("cannot write {}: {error}", file.display()));
-        let text = toml::to_string(self).map_err(|error| failed(&error))?;
-        replace_file(file, &text).map_err(|error| failed(&error))
-    }
-}
-
-/// Names the place of a mistake in the file.
-fn mistake(file: &Path, text: &str, error: &toml::de::Error) -> String {
-    let before = error.span().and_then(|span| text.get(..span.start)).unwrap_or_default();
-    let line = before.matches('\n').count();
-    let key = text.lines().nth(line).and_then(|line| line.split('=').next()).unwrap_or_default().trim();
-    let message = error.message().trim().replace('\n', "; ");
-    format!("{}, line {}, `{key}`: {message}", file.display(), line + 1)
-}
-
-/// Replaces a file in one step by one that only this user may read.
-fn replace_file(file: &Path, text: &str) -> io::Result<()> {
-    // A link stays a link.
-    let file = fs::canonicalize(file).unwrap_or_else(|_| file.to_owned());
-    fs::create_dir_all(file.parent().unwrap_or(&file))?;
-    let new = file.with_extension(format!("{}.new", process::id()));
-    let mut opened = OpenOptions::new().write(true).create_new(true).mode(0o600).open(&new)?;
-    let replaced =
-        opened.write_all(text.as_bytes()).and_then(|()| opened.sync_all()).and_then(|()| fs::rename(&new, &file));
-    if replaced.is_err() {
-        let _ = fs::remove_file(&new);
-    }
-    replaced
 }
 
 fn list(printer: Printer, all: &Contexts) -> Result<(), Failed> {
@@ -258,7 +239,9 @@ fn list(printer: Printer, all: &Contexts) -> Result<(), Failed> {
     });
     match printer.output {
         Some(Output::Json | Output::Yaml) => printer.document(&Views { contexts: views.collect() }),
-        Some(Output::Name) => printer.text(&views.map(|view| format!("context/{}\n", view.name)).collect::<String>()),
+        Some(Output::Name) => {
+            printer.text(&views.map(|view| format!("context/{}\n", shown(view.name))).collect::<String>())
+        }
         None | Some(Output::Table | Output::Wide) if all.contexts.is_empty() => {
             note("There are no contexts: `tenure context add NAME` saves one.");
             Ok(())
@@ -286,7 +269,7 @@ fn row(view: &View<'_>, wide: bool) -> Vec<Cell> {
 
 #[cfg(test)]
 mod tests {
-    use std::os::unix::fs::PermissionsExt as _;
+    use std::{fs, os::unix::fs::PermissionsExt as _};
 
     use clap::Parser as _;
 
@@ -360,7 +343,7 @@ mod tests {
         assert_eq!(used.token_file, Some(env::current_dir().unwrap().join("token")), "paths are absolute");
         assert_eq!(fs::metadata(folder.file()).unwrap().permissions().mode() & 0o777, 0o600);
 
-        assert!(folder.run(&["add", "a", "--endpoints", "c:1"]).unwrap_err().to_string().contains("--replace"));
+        assert!(folder.run(&["add", "a", "--endpoints", "c:1"]).unwrap_err().lines().1[0].contains("--replace"));
         folder.run(&["add", "a", "--endpoints", "c:1", "--replace"]).unwrap();
         assert_eq!(folder.complete(&["list", "--context", "a"]).unwrap().global.endpoints(), ["c:1"]);
         folder.run(&["remove", "b"]).unwrap();
@@ -378,6 +361,7 @@ mod tests {
             ("current = \"a\"\n[contexts.a]\nendpoint = [\"a:1\"]\n", "config.toml, line 3, `endpoint`: unknown field"),
             ("\n[contexts.a]\nca = 5\n", "config.toml, line 3, `ca`: invalid type"),
             ("current = a\n", "config.toml, line 1, `current`: "),
+            ("current = “a”\n", "line 1 has a typographic quotation mark (U+201C) in column 11"),
         ] {
             fs::write(folder.file(), text).unwrap();
             let error = folder.complete(&["list"]).unwrap_err();
@@ -405,5 +389,34 @@ mod tests {
             "CURRENT   NAME   ENDPOINTS   NAMESPACE\n\
              *         prod   a:1,b:1     -\n          test   a:1,b:1     -\n"
         );
+    }
+
+    #[test]
+    fn changes_keep_the_comments_of_a_file_from_any_editor() {
+        let folder = Folder::new();
+        let text = "# Mine.\ncurrent = \"b\" # usual\n\n# Careful.\n[contexts.b]\nendpoints = [ 'b:1' ] # one\n\n\
+                    [contexts.a]\nnamespace = \"a\"\n";
+        fs::create_dir_all(folder.file().parent().unwrap()).unwrap();
+        let saved = format!("\u{feff}{}", text.replace('\n', "\r\n"));
+        fs::write(folder.file(), saved.encode_utf16().flat_map(u16::to_le_bytes).collect::<Vec<_>>()).unwrap();
+        let after = |words: &[&str]| folder.run(words).map(|()| fs::read_to_string(folder.file()).unwrap()).unwrap();
+        let used = text.replace("\"b\" #", "\"a\" #");
+        assert_eq!(after(&["use", "a"]), used);
+        assert_eq!(after(&["add", "c", "-n", "c"]), format!("{used}\n[contexts.c]\nnamespace = \"c\"\n"));
+        let left = after(&["remove", "a"]);
+        assert!(left.starts_with("# Mine.\n") && left.contains("# Careful.\n[contexts.b]"), "{left}");
+        assert!(!left.contains("current") && !left.contains("contexts.a"), "{left}");
+        assert!(after(&["use", "c"]).starts_with("# Mine.\ncurrent = \"c\"\n"));
+    }
+
+    #[test]
+    fn files_that_cannot_work_are_named() {
+        let folder = Folder::new();
+        let [ca, key, missing] = ["ca.pem", "me.key", "me.pem"].map(|name| folder.0.path().join(name));
+        fs::write(&ca, "-----BEGIN CERTIFICATE-----").unwrap();
+        fs::copy(&ca, &key).unwrap();
+        let problems = Context { ca: Some(ca), cert: Some(missing), key: Some(key), ..Context::default() }.problems();
+        let [cert, key] = &problems[..] else { panic!("{problems:?}") };
+        assert!(cert.contains("me.pem cannot be read") && key.contains("me.key has no private key"), "{problems:?}");
     }
 }
