@@ -9,3 +9,5 @@ mkdir -p "$dir"
 printf '#!/usr/bin/env bash\nPYTHONPATH=%q PYTHONPYCACHEPREFIX=%q exec %q -S %q\n' \
     "$sources" "$(cd "$dir" && pwd)/cache" "$python" "$here/tests/driver.py" >"$dir/driver"
 chmod +x "$dir/driver"
+# A first run fills the cache of bytecode, or else each of many drivers would compile the same modules.
+env -u PYTHONDONTWRITEBYTECODE "$dir/driver" </dev/null
