@@ -19,7 +19,10 @@ use tonic::{
     body::Body,
     codegen::{
         BoxFuture, Bytes, Service, StdError,
-        http::{self, header::AUTHORIZATION},
+        http::{
+            self, StatusCode,
+            header::{AUTHORIZATION, CONTENT_TYPE},
+        },
     },
     transport::Channel,
 };
@@ -87,9 +90,26 @@ impl Service<http::Request<Body>> for AttemptChannel {
                 let header = token.header().await?;
                 request.headers_mut().insert(AUTHORIZATION, header);
             }
-            Ok(channel.call(request).await?)
+            let response = channel.call(request).await?;
+            if is_from_a_web_server(&response) {
+                return Err(Status::unimplemented(format!("HTTP status {}", response.status())).into());
+            }
+            Ok(response)
         })
     }
+}
+
+/// Tells whether something has turned a call away that does not speak gRPC, as the HTTP API of a replica does. gRPC
+/// would take the page for a damaged message, whose call may have had an effect.
+fn is_from_a_web_server(response: &http::Response<Body>) -> bool {
+    let headers = response.headers();
+    let is_json = headers.get(CONTENT_TYPE).is_some_and(|kind| kind.as_bytes().starts_with(b"application/json"));
+    !headers.contains_key("grpc-status")
+        && match response.status() {
+            StatusCode::NOT_FOUND | StatusCode::METHOD_NOT_ALLOWED => true,
+            StatusCode::UNAUTHORIZED => is_json,
+            _ => false,
+        }
 }
 
 /// The messages of a call. A connection reads them only once it is established.

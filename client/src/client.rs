@@ -10,8 +10,10 @@ use crate::{
     endpoints::{Dial, Endpoints},
     error::Error,
     keepalive::{Keepalive, SharedKeepalive},
+    outage::Warnings,
     random::Random,
     raw::RawClient,
+    secrets::without_credentials,
     setters::setters,
     silence::{Silence, SilenceListener},
     tls::Tls,
@@ -112,7 +114,8 @@ impl Client {
     }
 
     /// Waits until no release is under way in the background. Such releases give back the place in a queue, or the
-    /// grant, of an attempt that was dropped or has failed.
+    /// grant, of an attempt that was dropped or has failed, and complete a [`Lease::release`](crate::Lease::release)
+    /// that was dropped.
     ///
     /// A program that ends may call this with a time limit of its own. Whatever is not released by then runs out by
     /// itself.
@@ -172,14 +175,22 @@ impl ClientBuilder {
     /// Sets the endpoints of the replicas, each `host:port`. All replicas are equal: the client starts with any of
     /// them, and stays with one that works.
     pub fn endpoints<S: Into<String>>(mut self, endpoints: impl IntoIterator<Item = S>) -> Self {
-        self.endpoints = endpoints.into_iter().map(Into::into).collect();
+        self.endpoints = without_credentials(endpoints.into_iter().map(Into::into).collect());
         self
     }
 
     /// Takes the endpoints from the variable `TENURE_ENDPOINTS` (`host:port`, comma-separated), as the command line
-    /// does. If it is empty or not set, takes those of `tenured dev` on this machine.
+    /// does. If it is empty or not set, takes those of `tenured dev` on this machine, and logs a warning if
+    /// `TENURE_URLS` is set, which only the SDKs for other languages read.
     pub fn endpoints_from_env(self) -> Self {
-        self.endpoints(split_endpoints(&std::env::var("TENURE_ENDPOINTS").unwrap_or_default()))
+        let endpoints = std::env::var("TENURE_ENDPOINTS").unwrap_or_default();
+        if endpoints.trim().is_empty() && std::env::var_os("TENURE_URLS").is_some_and(|urls| !urls.is_empty()) {
+            tracing::warn!(
+                "TENURE_URLS names replicas, but this SDK reads TENURE_ENDPOINTS: set it to their ports for gRPC \
+                 clients, such as host:7400. It now uses {LOCAL_ENDPOINTS}"
+            );
+        }
+        self.endpoints(split_endpoints(&endpoints))
     }
 
     setters! {
@@ -258,12 +269,14 @@ impl ClientBuilder {
     /// # Errors
     /// [`Error::Misuse`] if there is no endpoint, if one is not `host:port`, or if a file for encrypted connections
     /// cannot be used.
-    pub fn build(self) -> Result<Client, Error> {
+    pub fn build(mut self) -> Result<Client, Error> {
         match &self.dial {
             Dial { make: Some(_), tls: Some(_), .. } => {
                 return Err(Error::misuse("tls", "the function of `dial` makes connections without it"));
             }
-            Dial { tls: Some(tls), .. } => tls.load().map(drop).map_err(|message| Error::misuse("tls", message))?,
+            Dial { tls: Some(tls), .. } => {
+                self.dial.tls = Some(tls.clone().checked().map_err(|message| Error::misuse("tls", message))?);
+            }
             Dial { tls: None, .. } if self.token.is_some() => {
                 let message = "a token is sent over TLS only, which needs the certificates of an authority";
                 return Err(Error::misuse("tls", message));
@@ -284,6 +297,7 @@ impl ClientBuilder {
             request_timeout: self.request_timeout,
             attempt_timeout: self.attempt_timeout,
             silence: self.silence,
+            warnings: Warnings::default(),
             companion: CompanionTask::new(self.discover.then_some(discovery::spawn)),
             cleanups: TaskTracker::new(),
         };

@@ -140,7 +140,7 @@ impl LeaderElection {
 
     /// Waits in the queue of the cluster until this process leads. The candidate does not poll: it is granted the lease
     /// in the same change that ends the hold before. When its replica dies, the candidate keeps its place and goes on
-    /// through another one. While no replica answers at all, it goes on trying.
+    /// through another one. While no replica answers at all, it logs warnings and goes on trying.
     ///
     /// Dropping the future withdraws the candidate.
     ///
@@ -154,7 +154,8 @@ impl LeaderElection {
                 Ok(Step::Queued { position, .. }) => tracing::debug!(election = self.name, position, "in the queue"),
                 // An attempt that waits for ever is not denied.
                 Ok(Step::Denied(_)) => {}
-                Err(error @ Error::Misuse(_)) => return Err(error),
+                // A proxy without a route answers so for a while.
+                Err(error @ Error::Misuse(_)) if !error.failure().wrong_setting => return Err(error),
                 Err(error @ Error::Refused(_)) if error.failure().retry_after.is_none() => return Err(error),
                 Err(error) => {
                     tracing::warn!(election = self.name, %error, "cannot campaign; trying again");

@@ -7,10 +7,8 @@
 use std::{
     collections::VecDeque,
     fmt, io,
-    sync::{
-        Arc, Mutex, MutexGuard, OnceLock, PoisonError,
-        atomic::{AtomicUsize, Ordering},
-    },
+    net::IpAddr,
+    sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError},
     time::Duration,
 };
 
@@ -36,6 +34,9 @@ const NEXT_ADDRESS_DELAY: Duration = Duration::from_millis(250);
 /// The number of forgotten endpoints whose addresses are kept, for messages about calls that were sent there.
 const MAX_FORGOTTEN: usize = 32;
 
+/// The address to which a channel has connected last.
+type InUse = Arc<Mutex<Option<IpAddr>>>;
+
 type MakeChannel = dyn Fn(&Endpoint) -> Channel + Send + Sync;
 
 /// The way in which connections are made: lazily over the machine's TCP, where the addresses of a name take turns, or
@@ -59,12 +60,12 @@ struct Limits {
 }
 
 impl Dial {
-    /// Makes a connection. `turn` chooses the address that is tried first, if a name has several.
-    fn channel(&self, endpoint: &Endpoint, turn: &Arc<AtomicUsize>, limits: Limits) -> Channel {
+    /// Makes a connection, which notes its address in `in_use`.
+    fn channel(&self, endpoint: &Endpoint, in_use: &InUse, limits: Limits) -> Channel {
         if let Some(make) = &self.make {
             return make(endpoint);
         }
-        let (turn, tls) = (Arc::clone(turn), self.tls.clone());
+        let (in_use, tls) = (Arc::clone(in_use), self.tls.clone());
         let handshake = if tls.is_some() { self.handshake } else { Duration::ZERO };
         // `connect` limits its steps itself, and says which one took too long. This limit is never reached.
         let all_steps = limits.lookup.saturating_add(limits.connect).saturating_add(handshake);
@@ -76,16 +77,16 @@ impl Dial {
             endpoint = endpoint.origin(Uri::from_parts(origin).expect("only the scheme of a valid URI has changed"));
         }
         endpoint.connect_with_connector_lazy(service_fn(move |uri: Uri| {
-            connect(uri, turn.load(Ordering::Relaxed), limits, handshake, tls.clone())
+            connect(uri, Arc::clone(&in_use), limits, handshake, tls.clone())
         }))
     }
 }
 
 /// Connects to one of the addresses of a name. A name may stand for all replicas (a headless service), and one of them
-/// may accept connections but never answer. So each failure of the endpoint makes another address the first.
+/// may accept connections but never answer. So each failure of the endpoint makes its address the last.
 async fn connect(
     uri: Uri,
-    turn: usize,
+    in_use: InUse,
     limits: Limits,
     handshake: Duration,
     tls: Option<Tls>,
@@ -93,20 +94,21 @@ async fn connect(
     let host = uri.host().unwrap_or_default();
     let address = format!("{host}:{}", uri.port_u16().unwrap_or_default());
     let host = host.strip_prefix('[').and_then(|host| host.strip_suffix(']')).unwrap_or(host);
-    let mut addresses = Names::shared().resolve(&address, Patience::up_to(limits.lookup)).await?;
+    let addresses = Names::shared().resolve(&address, Patience::up_to(limits.lookup)).await?;
     let count = addresses.len();
-    addresses.rotate_left(turn % count);
     // An address that does not answer at all must leave time for the others.
     let delay = NEXT_ADDRESS_DELAY.min(limits.connect / u32::try_from(count).unwrap_or(u32::MAX));
-    let tls = tls.as_ref();
+    let (tls, in_use) = (tls.as_ref(), &in_use);
     let opening = first_to_open(addresses, delay, |address| async move {
         let stream = tokio::time::timeout(limits.connect, TcpStream::connect(address)).await;
         let stream = stream.map_err(|_| io::ErrorKind::TimedOut)??;
         stream.set_nodelay(true)?;
-        match tls {
-            Some(tls) => tls.encrypt(stream, host).await,
-            None => Ok(Connection::plain(stream)),
-        }
+        let connection = match tls {
+            Some(tls) => tls.encrypt(stream, host).await?,
+            None => Connection::plain(stream),
+        };
+        *in_use.lock().unwrap_or_else(PoisonError::into_inner) = Some(address.ip());
+        Ok(connection)
     });
     tokio::time::timeout(limits.connect.saturating_add(handshake), opening)
         .await
@@ -144,8 +146,7 @@ struct KnownEndpoint {
     address: String,
     endpoint: Endpoint,
     channel: Arc<OnceLock<Channel>>,
-    /// The number of the address to try first, if the endpoint is a name; `None` if it is an address.
-    turn: Option<Arc<AtomicUsize>>,
+    in_use: InUse,
     /// Set if the endpoint was given to the builder, and not learned.
     given: bool,
     /// Set if the endpoint failed, or if no server advertises it. It is then used only when there is no other.
@@ -170,15 +171,18 @@ impl KnownEndpoint {
             .keep_alive_while_idle(true)
             .user_agent(concat!("tenure-client/", env!("CARGO_PKG_VERSION")))
             .map_err(|error| format!("endpoint {address:?}: {error}"))?;
-        let turn = name_in(bare).map(|_| Arc::default());
-        Ok(Self { id, address: bare.to_owned(), endpoint, channel: Arc::default(), turn, given, avoided: false })
+        let (channel, in_use) = Default::default();
+        Ok(Self { id, address: bare.to_owned(), endpoint, channel, in_use, given, avoided: false })
     }
 
     /// Makes the next connection go to another address of the name, if it has several. Returns false for an endpoint
     /// that is an address.
     fn next_address(&mut self) -> bool {
-        let Some(turn) = &self.turn else { return false };
-        turn.fetch_add(1, Ordering::Relaxed);
+        let Some(host) = name_in(&self.address) else { return false };
+        // Name servers change the order of their answers, so the address itself is remembered and not its place.
+        if let Some(address) = *std::mem::take(&mut self.in_use).lock().unwrap_or_else(PoisonError::into_inner) {
+            Names::shared().avoid(host, address);
+        }
         self.channel = Arc::default();
         true
     }
@@ -215,6 +219,17 @@ impl Endpoints {
         self.state().all.len()
     }
 
+    /// Tells whether a call that fails can go elsewhere: to another endpoint, or to another address of the only one.
+    pub(crate) fn has_others(&self) -> bool {
+        match &self.state().all[..] {
+            [only] => {
+                self.dial.make.is_none()
+                    && name_in(&only.address).is_some_and(|host| Names::shared().known(host).len() > 1)
+            }
+            _ => true,
+        }
+    }
+
     /// Returns the address of an endpoint for messages. Some that were forgotten are still known.
     pub(crate) fn address(&self, id: usize) -> String {
         let state = self.state();
@@ -235,18 +250,18 @@ impl Endpoints {
 
     /// Returns the number of the endpoint in use, and a connection to it. Must be called on a tokio runtime.
     pub(crate) fn current(&self) -> (usize, Channel) {
-        let (id, endpoint, turn, channel) = {
+        let (id, endpoint, in_use, channel) = {
             let state = self.state();
             let known = &state.all[state.current];
             if let Some(channel) = known.channel.get() {
                 return (known.id, channel.clone());
             }
-            (known.id, known.endpoint.clone(), known.turn.clone().unwrap_or_default(), Arc::clone(&known.channel))
+            (known.id, known.endpoint.clone(), Arc::clone(&known.in_use), Arc::clone(&known.channel))
         };
         self.look_up_unknown_names();
         let limits = Limits { lookup: self.connect_timeout, connect: self.connect_timeout };
         // The lock is released before, because the function that makes connections may be the program's.
-        (id, channel.get_or_init(|| self.dial.channel(&endpoint, &turn, limits)).clone())
+        (id, channel.get_or_init(|| self.dial.channel(&endpoint, &in_use, limits)).clone())
     }
 
     /// Starts to look up all names without a known address. The name server may be gone when the client needs them.
@@ -376,20 +391,22 @@ mod tests {
         assert_eq!(endpoints.current_address(), "a:1");
     }
 
-    #[test]
-    fn name_that_fails_is_tried_at_its_next_address() {
-        let turn =
-            |endpoints: &Endpoints| endpoints.state().all[0].turn.as_ref().map(|turn| turn.load(Ordering::Relaxed));
-        let alone = endpoints(&["all.example:1"]).unwrap();
-        alone.failed(0);
-        alone.failed(0);
-        assert_eq!(turn(&alone), Some(1), "calls that fail together on one connection count once");
-        assert_eq!(alone.address(0), "all.example:1");
-        alone.failed(1);
-        assert_eq!(turn(&alone), Some(2));
-        for address in ["127.0.0.1:1", "[::1]:1"] {
-            assert_eq!(turn(&endpoints(&[address]).unwrap()), None);
-        }
+    #[tokio::test]
+    async fn name_that_fails_is_tried_at_its_next_address() {
+        let addresses: [IpAddr; 2] = [[127, 0, 0, 1].into(), [127, 0, 0, 2].into()];
+        // No name server is asked for a name with an empty label.
+        Names::shared().remember("all..invalid", &addresses);
+        let alone = endpoints(&["all..invalid:1"]).unwrap();
+        assert!(alone.has_others() && !endpoints(&["127.0.0.1:1"]).unwrap().has_others());
+        let fail_at = async |id, address| {
+            *alone.state().all[0].in_use.lock().unwrap() = Some(address);
+            alone.failed(id);
+            Names::shared().resolve("all..invalid:1", Patience::up_to(Duration::ZERO)).await.unwrap()[0].ip()
+        };
+        assert_eq!(fail_at(0, addresses[0]).await, addresses[1]);
+        assert_eq!(fail_at(0, addresses[1]).await, addresses[1], "calls that fail together count once");
+        assert_eq!(alone.address(0), "all..invalid:1");
+        assert_eq!(fail_at(1, addresses[1]).await, addresses[0]);
     }
 
     #[test]

@@ -10,7 +10,11 @@ use tenure_proto::v1::DataError;
 use tonic::{ConnectError, Status};
 use tonic_types::{ErrorDetails, StatusExt as _};
 
-use crate::{code::Code, convert};
+use crate::{
+    code::Code,
+    convert,
+    outage::{PORT_ADVICE, is_wrong_setting},
+};
 
 /// The failure of a call.
 ///
@@ -66,6 +70,10 @@ pub struct Failure {
     /// Set if the transport made up the failure when the connection broke. Its code is then a guess, and not the
     /// answer of a server.
     pub(crate) local: bool,
+    /// Set if the endpoint has another authority, scheme or protocol than this client expects, which no wait cures.
+    pub(crate) wrong_setting: bool,
+    /// Set if each connection was closed without an answer, as the ports for replicas and for metrics do.
+    pub(crate) always_closed: bool,
 }
 
 impl Error {
@@ -137,6 +145,8 @@ impl Failure {
             earlier: Vec::new(),
             unsent: false,
             local: false,
+            wrong_setting: false,
+            always_closed: false,
         }
     }
 
@@ -157,22 +167,34 @@ impl Failure {
         failure.local = cause.is_some();
         while let Some(error) = cause {
             // A server may refuse a connection only after the client has taken it for established (see `tls`).
-            let refused =
-                error.downcast_ref::<io::Error>().map(io::Error::kind) == Some(io::ErrorKind::ConnectionRefused);
-            if refused || error.is::<ConnectError>() {
+            let of_io = error.downcast_ref::<io::Error>();
+            let refused = of_io.map(io::Error::kind) == Some(io::ErrorKind::ConnectionRefused);
+            failure.wrong_setting |= of_io.is_some_and(is_wrong_setting);
+            if refused || failure.wrong_setting || error.is::<ConnectError>() {
                 failure.unsent = true;
                 failure.code = Code::Unavailable;
                 failure.message = format!("cannot connect: {}", innermost(error));
             }
             cause = error.source();
         }
+        if failure.is_from_another_service() {
+            failure.wrong_setting = true;
+            let answer = if status.message().is_empty() { String::new() } else { format!(" ({})", status.message()) };
+            failure.message = format!("this port does not serve the call{answer}: {PORT_ADVICE}");
+        }
         failure
+    }
+
+    /// Tells whether something else than the port for clients has answered. That port gives a reason for a call that it
+    /// does not know.
+    pub(crate) fn is_from_another_service(&self) -> bool {
+        self.code == Code::Unimplemented && self.reason.is_none() && !self.local
     }
 
     /// Decides what the failure means for the call. Proxies and transports answer UNAVAILABLE too, also for calls that
     /// a server has seen, so only an answer with a reason counts as that of a server.
     pub(crate) fn conclusion(&self) -> Conclusion {
-        if self.unsent {
+        if self.unsent || self.wrong_setting {
             return Conclusion::NotApplied;
         }
         let reason = self.reason.as_deref();
@@ -227,6 +249,9 @@ impl fmt::Display for Failure {
             self.violations.iter().filter(|(field, _)| !self.message.contains(field.as_str())).collect();
         for (field, description) in unsaid {
             write!(f, "; {field}: {description}")?;
+        }
+        if self.always_closed {
+            write!(f, "; connections are closed without an answer, so check that you {PORT_ADVICE}")?;
         }
         if let Some(after) = self.retry_after {
             write!(f, " (try again in {after:?})")?;

@@ -215,6 +215,10 @@ impl Task {
                     return released;
                 }
                 reason = lease.lost() => {
+                    // Only `Client::release_all` releases the lease from outside.
+                    if matches!(reason, LostReason::Released) {
+                        break;
+                    }
                     self.fenced = matches!(reason, LostReason::Ended { reason: EndReason::Reclaimed });
                     self.status.send_replace(HeartbeatStatus::Lost(reason));
                 }
@@ -247,7 +251,7 @@ impl Task {
                     Err(error) => break error,
                 }
             };
-            if matches!(error, Error::Misuse(_)) {
+            if matches!(error, Error::Misuse(_)) && !error.failure().wrong_setting {
                 return Err(error);
             }
             tracing::warn!(%error, "no heartbeat; trying again");

@@ -12,7 +12,7 @@ use std::{
 
 use tenure_proto::v1::{Lost, RenewItem, RenewResponse, Renewed, renew_result::Result as Answer};
 use tokio::{
-    sync::mpsc,
+    sync::{mpsc, oneshot},
     task::{JoinError, JoinSet},
 };
 
@@ -59,6 +59,7 @@ pub(crate) enum FirstRenewal {
 enum Command {
     Keep(Arc<Hold>, FirstRenewal),
     Forget(u64),
+    List(oneshot::Sender<Vec<Arc<Hold>>>),
 }
 
 impl SharedKeepalive {
@@ -84,6 +85,14 @@ impl Keepalive {
         if self.commands.send(Command::Keep(Arc::clone(hold), first)).is_err() {
             hold.not_renewed();
         }
+    }
+
+    /// Returns the holds that are being renewed.
+    pub(crate) async fn holds(&self) -> Vec<Arc<Hold>> {
+        let (reply, holds) = oneshot::channel();
+        // A task that has ended has no holds.
+        let _ = self.commands.send(Command::List(reply));
+        holds.await.unwrap_or_default()
     }
 
     /// Stops renewing a hold. Does not block.
@@ -173,6 +182,9 @@ impl Task {
             }
             Command::Forget(token) => {
                 self.kept.remove(&token);
+            }
+            Command::List(reply) => {
+                let _ = reply.send(self.kept.values().map(|kept| Arc::clone(&kept.hold)).collect());
             }
         }
     }

@@ -158,17 +158,19 @@ impl Lease {
     /// Hands the lease over to the first waiter, in one change. The cancellation fires before anything is sent, so stop
     /// the work first.
     ///
-    /// The call may be repeated after an error, and after a loss; that is harmless. If the future is dropped, the
-    /// release may or may not take effect.
+    /// The call may be repeated after an error, and after a loss; that is harmless. If the future is dropped after
+    /// its first poll, the release goes on in the background, and [`Client::settled`](crate::Client::settled) waits
+    /// for it.
     ///
     /// # Errors
     /// [`Error::NotApplied`] or [`Error::OutcomeUnknown`] if no replica confirmed the release within the request
     /// timeout. The lease then runs out by itself within its duration.
     pub async fn release(&self) -> Result<(), Error> {
         self.end(LostReason::Released);
-        let (namespace, name) = (self.hold.namespace.clone(), self.hold.name.clone());
-        let request = ReleaseRequest { namespace, name, token: self.hold.token, ..ReleaseRequest::default() };
-        self.raw.release(request).await.map(drop)
+        let mut unfinished = UnfinishedRelease(Some(self));
+        let released = self.raw.release(release_of(&self.hold)).await;
+        unfinished.0 = None;
+        released.map(drop)
     }
 
     fn end(&self, reason: LostReason) {
@@ -181,4 +183,21 @@ impl Drop for Lease {
     fn drop(&mut self) {
         self.end(LostReason::Dropped);
     }
+}
+
+/// A release that is sent again in the background if its future is dropped, as by a timeout or a signal to stop.
+struct UnfinishedRelease<'a>(Option<&'a Lease>);
+
+impl Drop for UnfinishedRelease<'_> {
+    fn drop(&mut self) {
+        let (Some(lease), Ok(runtime)) = (self.0, tokio::runtime::Handle::try_current()) else { return };
+        let (raw, request) = (lease.raw.clone(), release_of(&lease.hold));
+        lease.raw.transport().cleanups.spawn_on(async move { raw.release(request).await }, &runtime);
+    }
+}
+
+/// Returns the request that ends a hold.
+pub(crate) fn release_of(hold: &Hold) -> ReleaseRequest {
+    let (namespace, name) = (hold.namespace.clone(), hold.name.clone());
+    ReleaseRequest { namespace, name, token: hold.token, ..ReleaseRequest::default() }
 }

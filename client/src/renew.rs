@@ -192,7 +192,7 @@ impl Pipeline {
     /// Carries messages on one stream until it fails, or until there is nothing left to do.
     async fn serve(&mut self) -> Result<(), Failure> {
         let (channel, timeout) = self.retry.attempt();
-        let has_others = self.transport.endpoints.len() > 1;
+        let has_others = self.transport.endpoints.has_others();
         let now = self.transport.clock.readings();
         let mut patience = self
             .unanswered

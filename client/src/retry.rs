@@ -3,15 +3,16 @@
 //!
 //! **Invariant**: a call that may have taken effect is sent again only if a second one is harmless.
 
-use std::{future::Future, sync::Arc, time::Duration};
+use std::{collections::BTreeSet, future::Future, sync::Arc, time::Duration};
 
-use tonic::{Status, Streaming};
+use tonic::{Status, Streaming, TimeoutExpired};
 
 use crate::{
     channel::{AttemptChannel, SentFlag},
     clock::Readings,
     code::Code,
     error::{Conclusion, Error, Failure},
+    outage::{PERSISTENT_FAILURES, Trouble},
     silence::{FailedAttempts, SilenceTimer},
     transport::Transport,
 };
@@ -19,6 +20,10 @@ use crate::{
 /// The first back-off; each further one is twice as long, up to [`MAX_BACKOFF`].
 const MIN_BACKOFF: Duration = Duration::from_millis(10);
 const MAX_BACKOFF: Duration = Duration::from_millis(500);
+
+/// The time for which a call goes on when the settings fit no endpoint. A file may be about to be replaced, and the
+/// listener for silent calls is told within this time.
+const WRONG_SETTING_TIMEOUT: Duration = Duration::from_millis(1500);
 
 /// The effect of sending a call twice.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -63,6 +68,10 @@ pub(crate) struct Retry {
     failures: u32,
     /// The number of endpoints in a row that said that their cluster has removed them.
     removed: usize,
+    /// The endpoints that the settings of this client do not fit.
+    unfit: BTreeSet<String>,
+    /// Set once a replica has served the call. Its settings were right then, and it has something to lose.
+    was_served: bool,
     /// Set once the call may have taken effect without an answer.
     in_doubt: bool,
     failed: FailedAttempts,
@@ -83,6 +92,8 @@ impl Retry {
             endpoint: 0,
             failures: 0,
             removed: 0,
+            unfit: BTreeSet::new(),
+            was_served: false,
             in_doubt: false,
             failed: FailedAttempts::default(),
             silence: None,
@@ -99,7 +110,10 @@ impl Retry {
         loop {
             let (channel, timeout) = self.attempt();
             match self.answer(timeout, send(channel, timeout)).await {
-                Ok(answer) => return Ok(answer),
+                Ok(answer) => {
+                    self.transport.warnings.answered();
+                    return Ok(answer);
+                }
                 Err(failure) => self.after(failure).await?,
             }
         }
@@ -141,7 +155,7 @@ impl Retry {
     ///
     /// # Errors
     /// The error of the whole call.
-    pub(crate) async fn after(&mut self, failure: Failure) -> Result<(), Error> {
+    pub(crate) async fn after(&mut self, mut failure: Failure) -> Result<(), Error> {
         let conclusion = failure.conclusion();
         match conclusion {
             Conclusion::Refused => return Err(Error::Refused(self.sum_up(failure))),
@@ -161,7 +175,8 @@ impl Retry {
         }
         self.failures += 1;
         self.removed = if failure.reason.as_deref() == Some("REMOVED_FROM_CLUSTER") { self.removed + 1 } else { 0 };
-        if self.removed >= self.transport.endpoints.len() {
+        self.note(&mut failure);
+        if self.removed >= self.transport.endpoints.len() || (failure.wrong_setting && self.is_hopeless()) {
             // No endpoint will ever take a call, however long this goes on.
             return Err(self.give_up(failure));
         }
@@ -179,6 +194,32 @@ impl Retry {
         }
         self.failed.add(failure.endpoint, failure.message);
         Ok(())
+    }
+
+    /// Remembers whether the settings fit the endpoint of a failure, and warns if the failure will not pass soon.
+    fn note(&mut self, failure: &mut Failure) {
+        if failure.wrong_setting {
+            self.unfit.insert(failure.endpoint.clone());
+            self.transport.warnings.warn(Trouble::WrongSetting, failure);
+        } else if failure.reason.is_some() {
+            self.unfit.remove(&failure.endpoint);
+        } else if self.failures >= PERSISTENT_FAILURES {
+            let was_silent = failure.message == TimeoutExpired(()).to_string();
+            failure.always_closed = failure.local && !failure.unsent && !was_silent && !self.was_served;
+            self.transport.warnings.warn(Trouble::Unreachable, failure);
+        }
+    }
+
+    fn fits_no_endpoint(&self) -> bool {
+        self.unfit.len() >= self.transport.endpoints.len()
+    }
+
+    /// Tells whether the settings have fit no endpoint for long enough, and at enough of the addresses of a name.
+    fn is_hopeless(&self) -> bool {
+        !self.was_served
+            && self.fits_no_endpoint()
+            && self.failures >= PERSISTENT_FAILURES
+            && self.transport.clock.readings().elapsed_max(self.started) >= WRONG_SETTING_TIMEOUT
     }
 
     /// Returns the time that is left for the call.
@@ -216,6 +257,8 @@ impl Retry {
     /// Forgets earlier failures after an answer that does not end the call. The time of the call runs on.
     pub(crate) fn reset_failures(&mut self) {
         (self.failures, self.removed) = (0, 0);
+        self.was_served = true;
+        self.transport.warnings.answered();
         self.failed.take();
         self.silence = None;
     }
@@ -266,7 +309,13 @@ impl Retry {
     fn give_up(&mut self, failure: Failure) -> Error {
         let unknown = self.in_doubt && self.call.effect != Effect::Read;
         let failure = self.sum_up(failure);
-        if unknown { Error::OutcomeUnknown(failure) } else { Error::NotApplied(failure) }
+        if unknown {
+            Error::OutcomeUnknown(failure)
+        } else if failure.is_from_another_service() && self.fits_no_endpoint() {
+            Error::Misuse(failure)
+        } else {
+            Error::NotApplied(failure)
+        }
     }
 
     fn sum_up(&mut self, mut failure: Failure) -> Box<Failure> {

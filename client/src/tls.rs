@@ -1,16 +1,16 @@
 //! The files for encrypted connections, and plain words for what can go wrong with them.
 //!
-//! **Invariant**: a failure is [`io::ErrorKind::ConnectionRefused`] only if the server has taken no call on that
-//! connection.
+//! **Invariant**: a failure is [`io::ErrorKind::ConnectionRefused`] or a wrong setting only if the server has taken no
+//! call on that connection.
 
 mod pem;
 mod server_id;
 
 use std::{
-    io,
+    fmt, io,
     path::PathBuf,
     pin::Pin,
-    sync::Arc,
+    sync::{Arc, Mutex, PoisonError},
     task::{Context, Poll, ready},
 };
 
@@ -25,7 +25,11 @@ use self::{
     pem::{certificates, private_key},
     server_id::ServerId,
 };
-use crate::setters::setters;
+use crate::{
+    outage::{PORT_ADVICE, wrong_setting},
+    secrets::shown,
+    setters::setters,
+};
 
 /// The first byte of a TLS alert. An HTTP/2 connection never begins with it: the first frame of a server is short, and
 /// its length comes first.
@@ -34,8 +38,8 @@ const TLS_ALERT: u8 = 0x15;
 /// The files for encrypted connections, all in PEM. [`ClientBuilder::tls`](crate::ClientBuilder::tls) takes them.
 ///
 /// The files are read for each new connection, so that replaced ones are used without a restart. Connections that are
-/// open go on.
-#[derive(Clone, Debug)]
+/// open go on. While the files cannot be used, as when only one of a pair is replaced, the last good ones count.
+#[derive(Clone)]
 #[must_use = "the files are used when a builder gets them"]
 pub struct Tls {
     ca_file: PathBuf,
@@ -43,12 +47,24 @@ pub struct Tls {
     identity: Option<(PathBuf, PathBuf)>,
     /// The pattern for the SPIFFE ids of servers. `None`: their host names count.
     server_id: Option<String>,
+    /// The last files that could be used. Only the copy that a client has made for itself has them.
+    last_good: Option<Arc<Mutex<Arc<ClientConfig>>>>,
+}
+
+impl fmt::Debug for Tls {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Tls")
+            .field("ca_file", &shown(&self.ca_file))
+            .field("identity", &self.identity.as_ref().map(|(cert, key)| (shown(cert), shown(key))))
+            .field("server_id", &self.server_id)
+            .finish_non_exhaustive()
+    }
 }
 
 impl Tls {
     /// Names the file with the certificates of the authorities that may sign the certificates of servers.
     pub fn new(ca_file: impl Into<PathBuf>) -> Self {
-        Self { ca_file: ca_file.into(), identity: None, server_id: None }
+        Self { ca_file: ca_file.into(), identity: None, server_id: None, last_good: None }
     }
 
     setters! {
@@ -61,11 +77,27 @@ impl Tls {
         server_id(id: impl Into<String>) => server_id = Some(id.into());
     }
 
-    /// Reads the files, and checks that they can be used. Blocks the thread.
+    /// Returns the copy for one client, which remembers the last good files. Blocks the thread.
     ///
     /// # Errors
     /// A message that names the file and what is wrong with it.
-    pub(crate) fn load(&self) -> Result<Arc<ClientConfig>, String> {
+    pub(crate) fn checked(self) -> Result<Self, String> {
+        Ok(Self { last_good: Some(Arc::new(Mutex::new(self.load()?))), ..self })
+    }
+
+    /// Returns the settings for a new connection. Blocks the thread.
+    fn newest(&self) -> Result<Arc<ClientConfig>, String> {
+        let Some(last_good) = &self.last_good else { return self.load() };
+        let mut last_good = last_good.lock().unwrap_or_else(PoisonError::into_inner);
+        match self.load() {
+            Ok(config) => *last_good = config,
+            Err(error) => tracing::warn!(error, "the files for TLS cannot be used; going on with the last good ones"),
+        }
+        Ok(Arc::clone(&last_good))
+    }
+
+    /// Reads the files, and checks that they can be used. Blocks the thread.
+    fn load(&self) -> Result<Arc<ClientConfig>, String> {
         let mut roots = RootCertStore::empty();
         roots.add_parsable_certificates(certificates(&self.ca_file)?);
         if roots.is_empty() {
@@ -103,9 +135,16 @@ impl Tls {
         let name = ServerName::try_from(host.to_owned())
             .map_err(|_| io::Error::other(format!("no certificate can be for the host {host:?}")))?;
         let files = self.clone();
-        let config = tokio::task::spawn_blocking(move || files.load()).await?.map_err(io::Error::other)?;
+        let config = tokio::task::spawn_blocking(move || files.newest()).await?.map_err(io::Error::other)?;
         match TlsConnector::from(config).connect(name, stream).await {
-            Ok(stream) => Ok(Connection { stream: Box::new(stream), is_encrypted: true, has_answered: false }),
+            Ok(stream) => {
+                let offers_grpc = stream.get_ref().1.alpn_protocol().is_some();
+                Ok(Connection { stream: Box::new(stream), is_encrypted: true, offers_grpc, has_answered: false })
+            }
+            // Without an error of TLS the connection has broken, which a replica that stops does, too.
+            Err(error) if error.get_ref().is_some_and(|cause| cause.is::<rustls::Error>()) => {
+                Err(wrong_setting(self.explain(&error, host)))
+            }
             Err(error) => Err(io::Error::new(error.kind(), self.explain(&error, host))),
         }
     }
@@ -117,6 +156,9 @@ impl Tls {
             Some(rustls::Error::General(why)) => return why.clone(),
             Some(rustls::Error::InvalidMessage(_)) => {
                 return "the server does not use TLS: connect without it, or ask the operator to switch it on".into();
+            }
+            Some(rustls::Error::AlertReceived(AlertDescription::NoApplicationProtocol)) => {
+                return format!("this port does not speak gRPC: {PORT_ADVICE}");
             }
             None if matches!(error.kind(), io::ErrorKind::UnexpectedEof | io::ErrorKind::ConnectionReset) => {
                 return "the server closed the connection during the TLS handshake; it may not use TLS".into();
@@ -168,24 +210,30 @@ impl<T: AsyncRead + AsyncWrite + Send + Unpin> Duplex for T {}
 pub(crate) struct Connection {
     stream: Box<dyn Duplex>,
     is_encrypted: bool,
+    /// Set if the server has chosen HTTP/2 in the handshake. The port for replicas and some proxies do not.
+    offers_grpc: bool,
     /// Set once the first read has ended.
     has_answered: bool,
 }
 
 impl Connection {
     pub(crate) fn plain(stream: TcpStream) -> Self {
-        Self { stream: Box::new(stream), is_encrypted: false, has_answered: false }
+        Self { stream: Box::new(stream), is_encrypted: false, offers_grpc: false, has_answered: false }
     }
 
     /// Returns the reason for which the server has refused the client, if the first read says so.
-    fn refusal(&self, first: &io::Result<()>, bytes: &[u8]) -> Option<String> {
-        match first {
+    fn refusal(&self, first: &io::Result<()>, bytes: &[u8]) -> Option<io::Error> {
+        let why = match first {
+            Ok(()) if bytes.starts_with(b"HTTP/1") => {
+                return Some(wrong_setting(format!("this port speaks HTTP/1 and not gRPC: {PORT_ADVICE}")));
+            }
             Ok(()) => {
-                (!self.is_encrypted && bytes.first() == Some(&TLS_ALERT)).then(|| "the server requires TLS".into())
+                let requires_tls = !self.is_encrypted && bytes.first() == Some(&TLS_ALERT);
+                return requires_tls.then(|| wrong_setting("the server requires TLS"));
             }
             Err(error) => match error.get_ref()?.downcast_ref::<rustls::Error>()? {
                 rustls::Error::AlertReceived(AlertDescription::CertificateRequired) => {
-                    Some("the server requires a certificate of this client".into())
+                    "the server requires a certificate of this client".into()
                 }
                 // In TLS 1.3 a client takes the handshake for complete before the server has seen its certificate.
                 rustls::Error::AlertReceived(
@@ -197,10 +245,14 @@ impl Connection {
                     | AlertDescription::DecryptError
                     | AlertDescription::UnknownCA
                     | AlertDescription::UnsupportedCertificate),
-                ) => Some(format!("the server does not accept the certificate of this client: {alert:?}")),
-                _ => None,
+                ) => format!("the server does not accept the certificate of this client: {alert:?}"),
+                _ => return None,
             },
-        }
+        };
+        // The call goes on for all its time, because the certificate may be about to be renewed.
+        let why =
+            if self.offers_grpc { why } else { format!("{why}; if this is the port for replicas, {PORT_ADVICE}") };
+        Some(io::Error::new(io::ErrorKind::ConnectionRefused, why))
     }
 }
 
@@ -213,7 +265,7 @@ impl AsyncRead for Connection {
         }
         self.has_answered = true;
         match self.refusal(&read, &buf.filled()[before..]) {
-            Some(why) => Poll::Ready(Err(io::Error::new(io::ErrorKind::ConnectionRefused, why))),
+            Some(error) => Poll::Ready(Err(error)),
             None => Poll::Ready(read),
         }
     }
@@ -425,10 +477,8 @@ mod tests {
         let mut connection = Connection::plain(TcpStream::connect(address).await.unwrap());
         connection.write_all(b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n").await.unwrap();
         let error = connection.read_u8().await.unwrap_err();
-        assert_eq!(
-            (error.kind(), error.to_string().as_str()),
-            (io::ErrorKind::ConnectionRefused, "the server requires TLS")
-        );
+        assert!(crate::outage::is_wrong_setting(&error));
+        assert_eq!(error.to_string(), "the server requires TLS");
     }
 
     #[tokio::test]
@@ -454,6 +504,28 @@ mod tests {
     }
 
     #[tokio::test]
+    async fn call_ends_early_only_if_the_settings_fit_no_endpoint() {
+        let (ours, other) = (Authority::new(), Authority::new());
+        ours.sign("server", &certificate_for("127.0.0.1"));
+        other.sign("server", &certificate_for("127.0.0.1"));
+        let right = serve(ours.acceptor(false), |_| Status::not_found("no such lease"), || ()).await;
+        let stranger = serve(other.acceptor(false), |_| Status::ok(""), || ()).await;
+        let other_service = serve(ours.acceptor(false), |_| Status::unimplemented(""), || ()).await;
+        let delete = async |endpoints: &[&String], seed| {
+            let builder = Client::builder().endpoints(endpoints.iter().copied()).tls(Tls::new(ours.file("ca.pem")));
+            let client = builder.request_timeout(Duration::from_secs(3_600)).seed(seed).build().unwrap();
+            tokio::time::timeout(Duration::from_secs(60), client.delete("a")).await.unwrap().unwrap_err()
+        };
+        let error = delete(&[&stranger], 0).await;
+        assert!(error.is_retryable() && error.to_string().contains("is not signed by"), "{error}");
+        let error = delete(&[&other_service], 0).await;
+        assert!(matches!(error, crate::Error::Misuse(_)) && error.to_string().contains("this port"), "{error}");
+        for seed in 0..6 {
+            assert_eq!(delete(&[&stranger, &other_service, &right], seed).await.code(), crate::Code::NotFound);
+        }
+    }
+
+    #[tokio::test]
     async fn expired_token_is_read_anew_at_once() {
         let authority = Authority::new();
         authority.sign("server", &certificate_for("127.0.0.1"));
@@ -464,7 +536,7 @@ mod tests {
             if token == "Bearer second" {
                 return Status::not_found("no such lease");
             }
-            fs::write(&file, " second\n").unwrap();
+            fs::write(&file, "\u{feff} second\r\n").unwrap();
             let mut details = ErrorDetails::with_retry_info(Some(Duration::from_millis(1)));
             details.set_error_info("CREDENTIALS_EXPIRED", "tenure.dev", HashMap::new());
             Status::with_error_details(Code::Unauthenticated, format!("{token} has expired"), details)

@@ -2,7 +2,7 @@
 
 use std::{
     error::Error,
-    fmt, fs,
+    fmt,
     path::{Path, PathBuf},
     sync::{
         Arc,
@@ -14,7 +14,10 @@ use std::{
 use tokio::sync::Mutex;
 use tonic::{Status, codegen::http::HeaderValue};
 
-use crate::clock::{Clock, Readings};
+use crate::{
+    clock::{Clock, Readings},
+    secrets::shown,
+};
 
 /// The time for which a token is used before its source is asked again.
 const REREAD_INTERVAL: Duration = Duration::from_secs(5);
@@ -39,18 +42,22 @@ impl TokenSource {
     /// Asks for the token, and makes a header of it that no log shows. Blocks the thread.
     fn read(&self) -> Result<HeaderValue, String> {
         let token = (self.0)().map_err(|error| error.to_string())?;
-        let mut header = HeaderValue::from_str(&format!("Bearer {}", token.trim()))
-            .map_err(|_| "the token has a character that no token can have")?;
+        let token = token.trim_start_matches('\u{feff}').trim();
+        if let Some((at, wrong)) = token.chars().enumerate().find(|(_, c)| !matches!(c, ' '..='~')) {
+            let what = if wrong == '\n' { "a line break".to_owned() } else { format!("U+{:04X}", u32::from(wrong)) };
+            return Err(format!("a token is one line of ASCII, but character {} of this one is {what}", at + 1));
+        }
+        let mut header = HeaderValue::from_str(&format!("Bearer {token}")).map_err(|error| error.to_string())?;
         header.set_sensitive(true);
         Ok(header)
     }
 }
 
 fn read(file: &Path) -> Result<String, Box<dyn Error + Send + Sync>> {
-    match fs::read_to_string(file) {
+    match tenure_text::file::read(file) {
         Ok(token) if token.trim().is_empty() => Err(format!("{} is empty", file.display()).into()),
         Ok(token) => Ok(token),
-        Err(error) => Err(format!("cannot read {}: {error}", file.display()).into()),
+        Err(error) => Err(format!("cannot read {}: {error}", shown(file)).into()),
     }
 }
 

@@ -16,8 +16,8 @@ use tokio_util::task::TaskTracker;
 use tonic::Request;
 
 use crate::{
-    channel::AttemptChannel, clock::HolderClock, endpoints::Endpoints, random::Random, silence::SilenceListener,
-    token::Token,
+    channel::AttemptChannel, clock::HolderClock, endpoints::Endpoints, outage::Warnings, random::Random,
+    silence::SilenceListener, token::Token,
 };
 
 /// The largest answer that is accepted. A page of a list may hold 10,000 leases with long annotations.
@@ -36,6 +36,7 @@ pub(crate) struct Transport {
     /// The time for one attempt at one endpoint.
     pub(crate) attempt_timeout: Duration,
     pub(crate) silence: SilenceListener,
+    pub(crate) warnings: Warnings,
     pub(crate) companion: CompanionTask,
     /// Background calls that release a place in a queue, or a grant that no guard took over.
     pub(crate) cleanups: TaskTracker,

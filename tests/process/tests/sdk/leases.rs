@@ -278,3 +278,23 @@ async fn one_replica_that_goes_silent_costs_no_lease() -> anyhow::Result<()> {
     }
     cluster.passed()
 }
+
+#[tokio::test]
+async fn release_all_frees_every_lease_and_ends_a_heartbeat() -> anyhow::Result<()> {
+    let cluster = Cluster::three("sdk-release-all").await?;
+    let client = client(&cluster);
+    let mut leases = Vec::new();
+    for n in 0..40 {
+        leases.push(client.lease(format!("job-{n}")).duration(600 * SECOND).acquire().await?);
+    }
+    let leadership = client.election("main").duration(600 * SECOND).campaign().await?;
+    let mut heartbeat = client.heartbeat("node-1").start()?;
+    while !matches!(soon("beating", heartbeat.changed()).await?, HeartbeatStatus::Beating { .. }) {}
+
+    client.release_all().await?;
+    ensure!(!leadership.is_leader() && leases.iter().all(|lease| !lease.is_held()));
+    while !matches!(soon("stopped", heartbeat.changed()).await?, HeartbeatStatus::Stopped(None)) {}
+    let listed = client.list().await?.leases;
+    ensure!(listed.len() == 41 && listed.iter().all(|lease| lease.holder.is_empty()), "{listed:?}");
+    cluster.passed()
+}
