@@ -68,6 +68,7 @@ export function isAboutOwnCertificate({ message, code }) {
 export function describe({ message, code = '', errors }) {
   if (errors) return errors.map(describe).join(', ');
   if (code === 'ECONNREFUSED') return `the connection was refused, so nothing listens at this port (${message})`;
+  if (message === 'socket hang up') return `the connection was closed unanswered; if all are, ${PORT_ADVICE}`;
   if (code.startsWith('HPE_')) return `the answer is not HTTP: ${PORT_ADVICE} (${message})`;
   return message || code;
 }

@@ -8,8 +8,8 @@ import { nameOf } from './names.js';
 /** @typedef {{ destroy: () => void }} Socket */
 /** @typedef {Socket & { keepAlive: boolean, freeSockets: Record<string, Socket[]> }} Agent */
 
-/** The settings of connections. A resumed session would keep the identity of a certificate that was replaced. */
-const AGENT_OPTIONS = { keepAlive: true, maxFreeSockets: 16, timeout: 30_000, maxCachedSessions: 0 };
+/** The settings of connections. An agent has one identity, because it keeps TLS sessions to resume. */
+const AGENT_OPTIONS = { keepAlive: true, maxFreeSockets: 16, timeout: 30_000 };
 
 export class Endpoint {
   #url;
