@@ -68,7 +68,7 @@ impl Forwarder {
     /// Creates a closed forwarder. `limit` bounds the commands that wait in each class, and also those that are
     /// unanswered.
     pub(super) fn new(peers: Peers, limit: usize, clients: Option<Handle>) -> Self {
-        Self { queue: CommandQueue::new(limit), peers, max_unanswered: limit, clients }
+        Self { queue: CommandQueue::for_calls(limit, clients.as_ref()), peers, max_unanswered: limit, clients }
     }
 
     /// Forwards commands until `stopping` is cancelled.

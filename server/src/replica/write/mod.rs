@@ -2,14 +2,16 @@
 //! commands into one entry.
 //!
 //! - `queue.rs`: the bounded queue in front of both
+//! - `bell.rs`: wakes the task that drains a queue, once for many commands
 //! - `proposer.rs`: drains the queue into one entry at a time, and proposes ticks
-//! - `gather.rs`: the commands that may wait for another one, to share its entry
+//! - `gather.rs`: says when commands wait a moment for others, to share their entry
 //! - `lease_clock.rs`: the stamps of entries
 //! - `forward.rs`: brings the commands of followers to the raft leader, in batches over one long-lived stream
 //! - `version.rs`: keeps commands from members that cannot read them
 //! - `metrics.rs`: the metrics and the spans of entries
 //! - `rules.rs`: the rules that a command must obey to get into the log
 
+mod bell;
 pub(crate) mod forward;
 mod gather;
 mod lease_clock;
@@ -178,8 +180,17 @@ impl Router {
     /// Submits one command and returns its outcome. Until `patience` has passed, it follows the raft leader and sends
     /// the command again if that was surely not applied, or if applying it twice is harmless: renewals, releases,
     /// acquires with a request id, and sessions.
-    pub(crate) async fn submit(&self, mut command: Command, patience: Duration) -> Result<Outcome, SubmitError> {
+    pub(crate) fn submit(
+        &self,
+        mut command: Command,
+        patience: Duration,
+    ) -> impl Future<Output = Result<Outcome, SubmitError>> {
         self.sender.stamp(&mut command);
+        // A command is large, and every future that held it would be copied with it.
+        self.submit_stamped(Arc::new(command), patience)
+    }
+
+    async fn submit_stamped(&self, command: Arc<Command>, patience: Duration) -> Result<Outcome, SubmitError> {
         let needed = Nature::of(&command).format;
         if !self.shared.versions.is_open(needed) {
             // A member would stop at an entry that it cannot read. The box keeps the future of every other command small.
@@ -187,11 +198,8 @@ impl Router {
         }
         // An earlier attempt may have been applied, or may yet be.
         let mut in_doubt = false;
-        let outcome = tokio::time::timeout(
-            patience,
-            self.shared.follow(Arc::new(command), self.source, &self.span, &mut in_doubt),
-        )
-        .await;
+        let outcome =
+            tokio::time::timeout(patience, self.shared.follow(command, self.source, &self.span, &mut in_doubt)).await;
         match outcome {
             Ok(outcome) => outcome,
             Err(_) if in_doubt => Err(SubmitError::Unknown),

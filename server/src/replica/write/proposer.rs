@@ -1,8 +1,8 @@
 //! The proposer, which turns many commands into one entry while this replica is the raft leader, and which advances the
 //! lease clock when there are no commands.
 //!
-//! Commands gather for the next entry while one is under way (natural group commit), and only those of `gather.rs` wait
-//! for others to come. An entry is stamped after its last command was drained, so that a renewal that reached the
+//! Commands gather for the next entry while one is under way (natural group commit), and `gather.rs` says when they wait
+//! for more to come. An entry is stamped after its last command was drained, so that a renewal that reached the
 //! raft leader in time is not overtaken by the expiry that it prevents. The proposer never proposes under a leader id
 //! other than that of its present [`LeaderTerm`], and nothing before the cluster's Bootstrap.
 
@@ -102,7 +102,7 @@ impl Proposer {
             applied,
             clock,
             limits: *limits,
-            queue: CommandQueue::new(limits.queue),
+            queue: CommandQueue::for_calls(limits.queue, clients.as_ref()),
             clients,
             metrics: EntryMetrics::default(),
             tracer,
@@ -223,6 +223,7 @@ impl Proposer {
                             term.in_flight -= 1;
                             term.pausing = !report.committed;
                             term.writes = writes_after(term.writes, report.took);
+                            term.expected = gather::expected(report.commands, shared.queue.commands());
                         }
                     }
                     () = shared.queue.wait(), if for_work => {}
@@ -254,6 +255,8 @@ struct LeaderTerm {
     open: bool,
     /// The time since which the commands in the queue have waited for another one.
     gathering: Option<Readings>,
+    /// The number of commands for which the next entry waits.
+    expected: usize,
 }
 
 /// Returns the number of ordinary commands that an entry may have, after one that was allowed `before` and took this
@@ -282,6 +285,8 @@ struct Proposal {
 struct Report {
     leader_term: u64,
     committed: bool,
+    /// The number of commands that were applied.
+    commands: usize,
     took: Duration,
 }
 
@@ -316,6 +321,7 @@ impl Shared {
             pausing: false,
             open: false,
             gathering: None,
+            expected: 0,
         }
     }
 
@@ -330,7 +336,7 @@ impl Shared {
         if let Some(rest) = self.time_to_gather(term) {
             return Next::Gather(rest);
         }
-        term.gathering = None;
+        (term.gathering, term.expected) = (None, 0);
         let jobs = self.queue.drain_limited(MAX_ENTRY_COMMANDS, MAX_ENTRY_BYTES, term.writes);
         if !jobs.is_empty() {
             let commands = jobs.iter().map(|job| &*job.command);
@@ -349,8 +355,12 @@ impl Shared {
 
     /// Returns the time for which the commands in the queue may still wait for another one. No tick waits for them.
     fn time_to_gather(&self, term: &mut LeaderTerm) -> Option<Duration> {
-        let commands = self.queue.few_ordinary(gather::MAX_COMMANDS)?;
-        if !commands.iter().all(|command| gather::only_queues(command, &self.applied.table.read())) {
+        let only_queue = |commands: Vec<Arc<Command>>| {
+            commands.iter().all(|command| gather::only_queues(command, &self.applied.table.read()))
+        };
+        if self.queue.commands() >= term.expected
+            && !self.queue.few_ordinary(gather::MAX_ACQUIRES).is_some_and(only_queue)
+        {
             return None;
         }
         let now = self.clock.readings();
@@ -431,7 +441,7 @@ impl Shared {
             Ok(outcomes) => {
                 failpoint::pass("propose_before_answers");
                 self.metrics.applied(proposed_at, stamp, &jobs, &self.applied, &self.consensus);
-                let mut outcomes = outcomes.into_iter();
+                let (mut outcomes, commands) = (outcomes.into_iter(), jobs.len());
                 for job in jobs {
                     let result = match outcomes.next() {
                         // The entry was committed under another raft leader, so it had no effect.
@@ -441,7 +451,7 @@ impl Shared {
                     };
                     replies.send(job.reply, result);
                 }
-                Report { leader_term, committed: true, took }
+                Report { leader_term, committed: true, commands, took }
             }
             Err(error) => {
                 self.metrics.failed.inc();
@@ -454,7 +464,7 @@ impl Shared {
                 for job in jobs {
                     replies.send(job.reply, Err(failure.clone()));
                 }
-                Report { leader_term, committed: false, took }
+                Report { leader_term, committed: false, commands: 0, took }
             }
         }
     }

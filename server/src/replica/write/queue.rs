@@ -15,10 +15,10 @@ use prost::Message;
 use tenure_proto::peer::v1::{Command, Outcome};
 use tokio::{
     runtime::Handle,
-    sync::{Notify, mpsc, oneshot},
+    sync::{mpsc, oneshot},
 };
 
-use super::rules::Violation;
+use super::{bell::Bell, rules::Violation};
 use crate::{
     base::{clock::Moment, telemetry::Span},
     ports::admission::{SourceKey, may_have},
@@ -165,7 +165,9 @@ const MAX_CLASS_BYTES: usize = 32 << 20;
 #[derive(Debug)]
 pub(super) struct CommandQueue {
     queues: Mutex<Queues>,
-    work: Notify,
+    work: Arc<Bell>,
+    /// Set if calls are served on another thread than the one that drains.
+    has_remote_calls: bool,
     limit: usize,
 }
 
@@ -239,7 +241,18 @@ impl CommandQueue {
     pub(super) fn new(limit: usize) -> Self {
         let closed = Some(SubmitFailure::NotLeader);
         let queues = Queues { priority: Queue::default(), ordinary: Queue::default(), closed };
-        Self { queues: Mutex::new(queues), work: Notify::new(), limit }
+        Self { queues: Mutex::new(queues), work: Arc::default(), has_remote_calls: false, limit }
+    }
+
+    /// Creates a closed queue for a replica. `clients` is the runtime that serves calls, if that is on another thread.
+    pub(super) fn for_calls(limit: usize, clients: Option<&Handle>) -> Self {
+        Self { has_remote_calls: clients.is_some(), ..Self::new(limit) }
+    }
+
+    /// Returns the number of commands that wait.
+    pub(super) fn commands(&self) -> usize {
+        let queues = self.queues.lock();
+        queues.priority.jobs.len() + queues.ordinary.jobs.len()
     }
 
     /// Returns the weight that waits in a class.
@@ -254,6 +267,7 @@ impl CommandQueue {
     /// Queues a command, or replies at once that it is refused.
     pub(super) fn push(&self, command: Arc<Command>, source: SourceKey, reply: Reply) {
         let (Nature { class, weight, .. }, size) = (Nature::of(&command), command.encoded_len());
+        let is_remote = self.has_remote_calls && matches!(reply.sender, Some(ReplySender::Call(_)));
         let job = Job { command, size, source, reply, queued_at: Moment::now(), class, weight };
         let mut queues = self.queues.lock();
         let closed = queues.closed.clone();
@@ -268,7 +282,7 @@ impl CommandQueue {
         }
         queue.push(job);
         drop(queues);
-        self.work.notify_one();
+        if is_remote { self.work.ring_after_this_round() } else { self.work.ring() }
     }
 
     /// Takes at most this many commands and bytes, except that the first command may exceed the bytes. An eighth is
@@ -305,13 +319,13 @@ impl CommandQueue {
     /// Resolves when there is something to drain. Only one task may wait at a time.
     pub(super) async fn wait(&self) {
         while self.waiting(Class::Priority) + self.waiting(Class::Ordinary) == 0 {
-            self.work.notified().await;
+            self.work.wait().await;
         }
     }
 
     /// Resolves when a command was queued since the last wait. Only one task may wait at a time.
     pub(super) async fn wait_for_another(&self) {
-        self.work.notified().await;
+        self.work.wait().await;
     }
 
     /// Returns all commands that wait, if they are ordinary ones, and from one to `most`.
@@ -325,7 +339,7 @@ impl CommandQueue {
     /// Resolves when there are priority commands. Only one task may wait at a time.
     pub(super) async fn wait_priority(&self) {
         while self.waiting(Class::Priority) == 0 {
-            self.work.notified().await;
+            self.work.wait().await;
         }
     }
 

@@ -1,0 +1,77 @@
+//! Wakes the task that drains a queue, once for all commands of a round of the clients' connections.
+//!
+//! To wake Raft's thread takes a system call, and a follower would then forward each command in a message of its own.
+
+use std::sync::{
+    Arc,
+    atomic::{AtomicBool, Ordering},
+};
+
+use tokio::sync::Notify;
+
+/// A signal for one waiting task. A ring that nobody waits for is kept.
+#[derive(Debug, Default)]
+pub(super) struct Bell {
+    rung: Notify,
+    /// Set while a task is about to ring.
+    is_due: AtomicBool,
+}
+
+impl Bell {
+    pub(super) fn ring(&self) {
+        self.rung.notify_one();
+    }
+
+    /// Rings when the tasks that are ready on this runtime have had their turn.
+    pub(super) fn ring_after_this_round(self: &Arc<Self>) {
+        if !self.is_due.swap(true, Ordering::AcqRel) {
+            let due = Due(Arc::clone(self));
+            tokio::spawn(async move { drop(due) });
+        }
+    }
+
+    pub(super) async fn wait(&self) {
+        self.rung.notified().await;
+    }
+}
+
+/// Rings when it is dropped, so also if its runtime has ended.
+struct Due(Arc<Bell>);
+
+impl Drop for Due {
+    fn drop(&mut self) {
+        self.0.is_due.swap(false, Ordering::AcqRel);
+        self.0.ring();
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use futures::FutureExt as _;
+
+    use super::*;
+
+    #[tokio::test]
+    async fn each_round_rings_at_its_end() {
+        let bell = Arc::new(Bell::default());
+        for _ in 0..2 {
+            bell.ring_after_this_round();
+            bell.ring_after_this_round();
+            assert!(bell.wait().now_or_never().is_none());
+            bell.wait().await;
+            assert!(bell.wait().now_or_never().is_none());
+        }
+    }
+
+    #[test]
+    fn runtime_that_ends_rings_too() {
+        let (bell, runtime) = (Arc::new(Bell::default()), tokio::runtime::Builder::new_current_thread().build());
+        let runtime = runtime.unwrap();
+        {
+            let _inside = runtime.enter();
+            bell.ring_after_this_round();
+        }
+        drop(runtime);
+        assert!(bell.wait().now_or_never().is_some());
+    }
+}
