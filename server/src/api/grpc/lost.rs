@@ -40,7 +40,8 @@ pub(super) async fn take_lost(
     // While an entry is being applied, the renewal is treated as if nothing were lost, because it must not wait for the
     // table.
     let suspicious = parts.applied_state.table.try_read().is_some_and(|table| suspect(&table));
-    if suspicious && parts.reads.barrier(CATCH_UP_TIMEOUT).await.is_ok() {
+    // The box keeps the future of every other renewal small.
+    if suspicious && Box::pin(parts.reads.barrier(CATCH_UP_TIMEOUT)).await.is_ok() {
         let table = parts.applied_state.table.read();
         let undecided = renew.tokens.iter().enumerate().filter(|(index, _)| !is_decided(*index, &lost));
         let found = undecided.filter_map(|(index, token)| {

@@ -13,6 +13,7 @@ pub(crate) mod fuzzing;
 mod header;
 mod health;
 mod holder_data;
+mod in_order;
 mod lease;
 mod list_slots;
 mod listing;
@@ -162,8 +163,8 @@ impl Service {
     }
 }
 
-async fn submit(router: &Router, command: Command, timeout: Duration) -> Result<Outcome, Status> {
-    router.submit(command, timeout).await.map_err(|error| status::submit(&error))
+fn submit(router: &Router, command: Command, timeout: Duration) -> impl Future<Output = Result<Outcome, Status>> {
+    futures::TryFutureExt::map_err(router.submit(command, timeout), |error| status::submit(&error))
 }
 
 /// Returns the name of a lease as error messages write it, `namespace/name`.

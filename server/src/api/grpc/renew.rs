@@ -15,7 +15,7 @@ use std::{
 use futures::{
     FutureExt, Stream, StreamExt,
     future::{self, BoxFuture},
-    stream::{BoxStream, FuturesOrdered, FuturesUnordered},
+    stream::{BoxStream, FuturesUnordered},
 };
 use tenure_proto::{
     peer::v1::{self as peer, command::Kind as CommandKind, outcome::Kind as OutcomeKind},
@@ -23,7 +23,9 @@ use tenure_proto::{
 };
 use tonic::{Status, Streaming};
 
-use super::{Author, DEFAULT_TIMEOUT, Service, call::Call, holder_data, lost, status, submit, validate};
+use super::{
+    Author, DEFAULT_TIMEOUT, Service, call::Call, holder_data, in_order::InOrder, lost, status, submit, validate,
+};
 use crate::{
     api::access::Permissions,
     ports::admission::{Caller, CountedMemory},
@@ -58,7 +60,7 @@ pub(super) fn renew(
         move |message| answer(&service, &router, &permissions, message, timeout)
     };
     let ahead = ReadAhead { caller, ..ReadAhead::default() };
-    Pipeline { messages: Some(messages), answers: FuturesOrdered::new(), answer, ended, ahead }.boxed()
+    Pipeline { messages: Some(messages), answers: InOrder::new(), answer, ended, ahead }.boxed()
 }
 
 fn answer(
@@ -160,7 +162,7 @@ impl ReadAhead {
 struct Pipeline<S, F> {
     /// `None` once no more messages are read.
     messages: Option<S>,
-    answers: FuturesOrdered<BoxFuture<'static, Response>>,
+    answers: InOrder<Response>,
     answer: F,
     ahead: ReadAhead,
     /// Has one future, which resolves with the status that ends the stream. This collection polls it only when it was
@@ -203,10 +205,10 @@ where
                 Poll::Pending => break,
             }
         }
-        match ready!(this.answers.poll_next_unpin(cx)) {
+        match ready!(this.answers.poll_next(cx)) {
             Some(Err(error)) => {
                 this.messages = None;
-                this.answers = FuturesOrdered::new();
+                this.answers = InOrder::new();
                 Poll::Ready(Some(Err(error)))
             }
             Some(answer) => {
@@ -252,7 +254,7 @@ mod tests {
         let (messages, ahead) = (Some(messages), ReadAhead { caller, ..ReadAhead::default() });
         let ended = stopping.clone().cancelled_owned().map(|()| status::shutting_down()).boxed();
         let ended = FuturesUnordered::from_iter([ended]);
-        (send, replies, Pipeline { messages, answers: FuturesOrdered::new(), answer, ended, ahead }.boxed())
+        (send, replies, Pipeline { messages, answers: InOrder::new(), answer, ended, ahead }.boxed())
     }
 
     fn numbered(n: u64) -> Response {

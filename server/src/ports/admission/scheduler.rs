@@ -131,6 +131,17 @@ impl Future for BudgetedCall {
     }
 }
 
+/// Lets all calls proceed that can, as far as the budget lasts. A `FuturesUnordered` gives up after two calls that wake
+/// themselves, and the answers of the others would then need writes of their own.
+fn poll_ready_calls(calls: &mut FuturesUnordered<BudgetedCall>, budget: &TurnBudget, cx: &mut Context<'_>) {
+    while let before @ 1.. = budget.calls_left() {
+        let has_ended = matches!(calls.poll_next_unpin(cx), Poll::Ready(Some(())));
+        if !has_ended && budget.calls_left() == before {
+            return;
+        }
+    }
+}
+
 /// Serves one connection and the calls on it as one future.
 async fn serve_connection<C>(
     connection: C,
@@ -157,7 +168,7 @@ where
         }
         loop {
             // Calls come first, so that their answers are written in the same turn.
-            while budget.calls_left() > 0 && matches!(Pin::new(&mut under_way).poll_next(cx), Poll::Ready(Some(()))) {}
+            poll_ready_calls(&mut under_way, &budget, cx);
             if let Poll::Ready(ended) = budget.spend(|| connection.as_mut().poll(cx)) {
                 return Poll::Ready(ended);
             }
@@ -384,6 +395,26 @@ mod tests {
         assert_eq!(order.len(), 10_001);
         let place = order.iter().position(|connection| *connection == 1).expect("it was done");
         assert!(place <= MAX_OF_CONNECTION.calls, "{place} calls of others came first");
+    }
+
+    #[test]
+    fn calls_that_wake_themselves_do_not_end_the_turn_of_the_others() {
+        let (budget, polls) = (Arc::new(TurnBudget::default()), Arc::new(AtomicUsize::new(0)));
+        budget.refill(MAX_OF_CONNECTION);
+        let call = |_| {
+            let (polls, mut is_first) = (Arc::clone(&polls), true);
+            let call = poll_fn(move |cx| {
+                polls.fetch_add(1, Ordering::Relaxed);
+                if std::mem::take(&mut is_first) {
+                    cx.waker().wake_by_ref();
+                }
+                Poll::Pending
+            });
+            BudgetedCall { call: call.boxed(), budget: Arc::clone(&budget) }
+        };
+        let mut calls = (0..16).map(call).collect();
+        poll_ready_calls(&mut calls, &budget, &mut Context::from_waker(std::task::Waker::noop()));
+        assert_eq!(polls.load(Ordering::Relaxed), 32);
     }
 
     /// A clock on which every step takes 10 ms.
