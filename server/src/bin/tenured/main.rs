@@ -18,6 +18,7 @@ use tenure_server::check::Verdict;
 
 /// The allocator. A replica does 11 to 32 % more operations a second with it than with the C library's
 /// (docs/decisions/threads.md).
+#[cfg(not(target_os = "macos"))]
 #[global_allocator]
 static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 
