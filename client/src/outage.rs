@@ -25,7 +25,10 @@ pub(crate) fn is_wrong_setting(error: &io::Error) -> bool {
 /// A reason for a warning. A later one tells more than an earlier one.
 #[derive(Clone, Copy, Debug)]
 pub(crate) enum Trouble {
-    Unreachable = 1,
+    /// An attempt has broken off or timed out. A refusal looks like that when the connection ends before it is read.
+    Unanswered = 1,
+    /// No connection could be made, and the failure says why.
+    Unreachable,
     WrongSetting,
 }
 
@@ -40,7 +43,7 @@ impl Warnings {
             return;
         }
         match trouble {
-            Trouble::Unreachable => tracing::warn!(%error, "no replica answers; trying again"),
+            Trouble::Unanswered | Trouble::Unreachable => tracing::warn!(%error, "no replica answers; trying again"),
             Trouble::WrongSetting => tracing::warn!(%error, "the settings of this client do not fit an endpoint"),
         }
     }

@@ -206,7 +206,8 @@ impl Retry {
         } else if self.failures >= PERSISTENT_FAILURES {
             let was_silent = failure.message == TimeoutExpired(()).to_string();
             failure.always_closed = failure.local && !failure.unsent && !was_silent && !self.was_served;
-            self.transport.warnings.warn(Trouble::Unreachable, failure);
+            let has_cause = failure.unsent && failure.code == Code::Unavailable;
+            self.transport.warnings.warn(if has_cause { Trouble::Unreachable } else { Trouble::Unanswered }, failure);
         }
     }
 
