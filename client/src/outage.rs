@@ -11,6 +11,9 @@ pub(crate) const PERSISTENT_FAILURES: u32 = 8;
 /// The remedy for an endpoint at which another protocol is spoken.
 pub(crate) const PORT_ADVICE: &str = "name the port for gRPC clients, which is 7400 by default";
 
+/// The words by which a failure says that a server has refused the client. Only text passes through HTTP/2.
+pub(crate) const OWN_CERTIFICATE: &str = "certificate of this client";
+
 /// Returns the failure of a connection to a server that the settings of this client do not fit, and that has taken no
 /// call on it. Only the kind and the text of an error pass through the layers of HTTP/2.
 pub(crate) fn wrong_setting(why: impl Into<String>) -> io::Error {

@@ -12,7 +12,7 @@ use crate::{
     clock::Readings,
     code::Code,
     error::{Conclusion, Error, Failure},
-    outage::{PERSISTENT_FAILURES, Trouble},
+    outage::{OWN_CERTIFICATE, PERSISTENT_FAILURES, Trouble},
     silence::{FailedAttempts, SilenceTimer},
     transport::Transport,
 };
@@ -200,6 +200,8 @@ impl Retry {
     fn note(&mut self, failure: &mut Failure) {
         if failure.wrong_setting {
             self.unfit.insert(failure.endpoint.clone());
+            self.transport.warnings.warn(Trouble::WrongSetting, failure);
+        } else if failure.unsent && failure.message.contains(OWN_CERTIFICATE) {
             self.transport.warnings.warn(Trouble::WrongSetting, failure);
         } else if failure.reason.is_some() {
             self.unfit.remove(&failure.endpoint);

@@ -26,7 +26,7 @@ use self::{
     server_id::ServerId,
 };
 use crate::{
-    outage::{PORT_ADVICE, wrong_setting},
+    outage::{OWN_CERTIFICATE, PORT_ADVICE, wrong_setting},
     secrets::shown,
     setters::setters,
 };
@@ -233,7 +233,7 @@ impl Connection {
             }
             Err(error) => match error.get_ref()?.downcast_ref::<rustls::Error>()? {
                 rustls::Error::AlertReceived(AlertDescription::CertificateRequired) => {
-                    "the server requires a certificate of this client".into()
+                    format!("the server requires a {OWN_CERTIFICATE}")
                 }
                 // In TLS 1.3 a client takes the handshake for complete before the server has seen its certificate.
                 rustls::Error::AlertReceived(
@@ -245,7 +245,7 @@ impl Connection {
                     | AlertDescription::DecryptError
                     | AlertDescription::UnknownCA
                     | AlertDescription::UnsupportedCertificate),
-                ) => format!("the server does not accept the certificate of this client: {alert:?}"),
+                ) => format!("the server does not accept the {OWN_CERTIFICATE}: {alert:?}"),
                 _ => return None,
             },
         };
