@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import contextlib
+import itertools
 import json
 import os
 import queue
@@ -20,8 +21,10 @@ Json = dict[str, Any]
 # This is longer than any call of a scene may take, so it ends only a driver that hangs.
 ANSWER_TIMEOUT = 75.0
 MAX_LINES = 2000
-# A dozen drivers that start at once must not starve the replicas and the relays, which all scenes share.
-NICENESS = 5
+
+# A driver computes most before its first answer. Few start at a time, so that a busy machine makes the run longer and
+# does not starve the cases that measure a time.
+_starting = threading.Semaphore(2)
 
 
 class Driver:
@@ -29,11 +32,13 @@ class Driver:
 
     def __init__(self, program: Path, env: Mapping[str, str]) -> None:
         inherited = {name: value for name, value in os.environ.items() if not name.startswith("TENURE_")}
+        expect(os.access(program, os.X_OK), f"the build has left no program {program}")
+        _starting.acquire()
         self._began = time.monotonic()
         self._lines: list[tuple[float, str, str]] = []
         self._answers: queue.SimpleQueue[str] = queue.SimpleQueue()
         self._process = subprocess.Popen(
-            ["nice", "-n", str(NICENESS), program],
+            [program],
             env={**inherited, **env},
             stdin=subprocess.PIPE,
             stdout=subprocess.PIPE,
@@ -50,7 +55,10 @@ class Driver:
             self._lines.append((time.monotonic() - self._began, source, line.rstrip("\n")))
 
     def _read_answers(self) -> None:
-        for line in self._process.stdout or ():
+        lines = iter(self._process.stdout or ())
+        first = list(itertools.islice(lines, 1))
+        _starting.release()
+        for line in itertools.chain(first, lines):
             self._record("answer", line)
             self._answers.put(line)
         self._answers.put("")

@@ -22,6 +22,8 @@ from .names import NameServer
 DOMAIN = "tenure.test"
 START_TIMEOUT = 60
 DEV_PORT = 7400
+# With these slow timers, idle replicas cost little, and a busy machine does not replace the raft leader.
+SLOW_RAFT = 'raft.round_trip = "500ms"'
 
 
 @dataclass
@@ -101,8 +103,7 @@ class World:
         self._start(self.plain, quiet)
         self._start(self.secure, quiet, *(f'security.{key} = "{value}"' for key, value in security.items()))
         self._start(self.behind_nat, *(_setting("advertise", self.dev, port) for port in ("client", "kube")))
-        # With these slow elections, a busy machine does not replace the raft leader.
-        cluster = stack.enter_context(Cluster('raft.round_trip = "300ms"'))
+        cluster = stack.enter_context(Cluster(SLOW_RAFT))
         self.discoverable = Replica(cluster.host, int(cluster.address(1, PORTS[0]).split(":")[1]))
         self._wait_for(self.discoverable, identities=3)
         self._wait_for(self.behind_nat, identities=1)
@@ -112,7 +113,7 @@ class World:
     def _start(self, replica: Replica, *settings: str) -> None:
         base = self.folder / replica.host
         member = 'members = [{{ node_id = 1, peer = "{}:{}" }}]'.format(*replica.address("peer"))
-        lines = ["node_id = 1", f'data_dir = "{base}"', "bootstrap = true", member, *settings]
+        lines = ["node_id = 1", f'data_dir = "{base}"', "bootstrap = true", member, SLOW_RAFT, *settings]
         Path(f"{base}.toml").write_text("\n".join(lines + [_setting("listen", replica, port) for port in PORTS]))
         with open(f"{base}.log", "wb") as log:
             process = subprocess.Popen([BIN_DIR / "tenured", "serve", "--config", f"{base}.toml"], stderr=log)
