@@ -26,6 +26,7 @@ sdk-python  | wait    | venv                             | the SDK for Python
 sdk-go      | wait    | venv                             | the SDK for Go
 sdk-js      | wait    | python3                          | the SDK for JavaScript
 sdk-java    | wait    | python3 javac                    | the SDK for Java
+sdks        | wait    | venv ip javac node openssl       | all five SDKs behave alike in the same scenes
 web         | wait    | venv chromium nginx curl jq      | the HTTP API, the console in a browser, and a proxy
 compose     | wait    | python3 strip                    | the composed cluster, in Docker
 kube        | wait    | venv                             | kubectl and the libraries of Kubernetes
@@ -174,6 +175,7 @@ step_sdk_python() { timeout 900 sdk/python/test.sh; }
 step_sdk_go() { timeout 900 sdk/go/test.sh; }
 step_sdk_js() { timeout 900 sdk/js/test.sh; }
 step_sdk_java() { timeout 900 sdk/java/test.sh; }
+step_sdks() { timeout 900 sdk-tests/behave.py; }
 step_web() { timeout 900 tests/web/test.sh; }
 step_compose() { timeout 1500 bash tests/docker/compose-test.sh; }
 step_kube() { built kube; }
