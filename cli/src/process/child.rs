@@ -20,8 +20,8 @@ use rustix::{
     fs::{Access, access},
     io::Errno,
     process::{
-        Pid, Signal, WaitId, WaitIdOptions, getpgid, getpgrp, getpid, getppid, getsid, kill_current_process_group,
-        kill_process, kill_process_group, set_parent_process_death_signal, setpgid, test_kill_process_group, waitid,
+        Pid, Signal, WaitId, WaitIdOptions, getpgid, getpgrp, getppid, kill_current_process_group, kill_process,
+        kill_process_group, set_parent_process_death_signal, setpgid, test_kill_process_group, waitid,
     },
     termios::{tcgetpgrp, tcsetpgrp},
 };
@@ -29,7 +29,7 @@ use rustix::{
 use crate::{
     base::fail::{Failed, exec_code},
     process::{
-        signals::Inherited,
+        signals::{Inherited, suspend_ourselves, under_job_control},
         tree::{Process, Tree, is_our_proc, only_zombies_in, pid_of, send},
     },
 };
@@ -345,19 +345,6 @@ impl Child {
             }
         }
     }
-}
-
-/// Stops this process, as Ctrl-Z would have done if the signal were not handled.
-pub(crate) fn suspend_ourselves() {
-    if under_job_control() {
-        let _ = kill_process(getpid(), Signal::STOP);
-    }
-}
-
-/// Tells whether a shell of this session can continue this process after it has stopped.
-fn under_job_control() -> bool {
-    let ours = getsid(None);
-    ours.is_ok() && getppid().is_some_and(|parent| getsid(Some(parent)) == ours)
 }
 
 #[cfg(test)]

@@ -9,7 +9,7 @@ use tokio::time::sleep;
 
 use crate::{
     base::note::note,
-    process::signals::{ENDING, Signals},
+    process::signals::{ENDING, Signals, suspend_ourselves},
 };
 
 /// The time after which a note says that the command is still giving up its place. A healthy cluster answers earlier.
@@ -39,7 +39,7 @@ pub(crate) async fn give_up(
                     note(&format!("left without giving up the place in the queue of {place}; {otherwise}"));
                     return;
                 }
-                Signal::TSTP => crate::process::child::suspend_ourselves(),
+                Signal::TSTP => suspend_ourselves(),
                 _ => {}
             },
             () = sleep(NOTICE_DELAY), if !noted => {

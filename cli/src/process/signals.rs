@@ -8,7 +8,7 @@
 use std::{fs, future::poll_fn, io, process, sync::mpsc, task::Poll};
 
 use nix::sys::signal::{SigSet, SigmaskHow, Signal as Named};
-use rustix::process::{Signal, getpid};
+use rustix::process::{Signal, getpid, getppid, getsid, kill_process};
 use tokio::signal::unix::{SignalKind, signal};
 
 use crate::base::fail::signalled;
@@ -107,6 +107,19 @@ pub(crate) fn handle_as_init() -> io::Result<()> {
         Ok(Some(failed)) => Err(failed.into()),
         Ok(None) | Err(_) => Ok(()),
     }
+}
+
+/// Stops this process, as Ctrl-Z would have done if the signal were not handled.
+pub(crate) fn suspend_ourselves() {
+    if under_job_control() {
+        let _ = kill_process(getpid(), Signal::STOP);
+    }
+}
+
+/// Tells whether a shell of this session can continue this process after it has stopped.
+pub(super) fn under_job_control() -> bool {
+    let ours = getsid(None);
+    ours.is_ok() && getppid().is_some_and(|parent| getsid(Some(parent)) == ours)
 }
 
 /// Returns the set of ignored signals, one bit for each. The set is empty if /proc does not say.

@@ -35,9 +35,9 @@ use crate::{
     commands::hold::{Asked, denied},
     output::rows,
     process::{
-        child::{Child, exit_code, find, suspend_ourselves},
+        child::{Child, exit_code, find},
         leave,
-        signals::{ENDING, Inherited, Signals},
+        signals::{ENDING, Inherited, Signals, suspend_ourselves},
     },
 };
 
