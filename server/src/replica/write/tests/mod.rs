@@ -80,21 +80,21 @@ async fn acquire_behind_other_waiters_shares_the_entry_of_the_next_command_and_n
     let mut cluster = Cluster::founded(1).await;
     let running = cluster.of(1);
     let token = running.acquire("db", "holder", 600_000).await;
+    let keep_session = || running.submit(Kind::KeepSession(peer::KeepSession { session: 7, close: false }));
     let wait = async |holder: String| {
-        running.submit(Kind::KeepSession(peer::KeepSession { session: 7, close: false })).await.unwrap();
         let Some(Kind::Acquire(acquire)) = acquire_command("db", &holder, 600_000).kind else { unreachable!() };
-        async move {
-            let waiting = peer::Acquire { wait_ms: 600_000, session: 7, ..acquire };
-            let outcome = running.submit(Kind::Acquire(waiting)).await.unwrap();
-            assert!(matches!(outcome, outcome::Kind::Queued(_)), "{outcome:?}");
-        }
+        let waiting = peer::Acquire { wait_ms: 600_000, session: 7, ..acquire };
+        let outcome = running.submit(Kind::Acquire(waiting)).await.unwrap();
+        assert!(matches!(outcome, outcome::Kind::Queued(_)), "{outcome:?}");
     };
-    wait("first".into()).await.await;
-    wait("alone".into()).await.await;
+    keep_session().await.unwrap();
+    wait("first".into()).await;
+    wait("alone".into()).await;
     // A tick can add an entry, and a busy machine can use up the delay.
     let mut fewest = u64::MAX;
     for round in 0..20 {
-        let acquire = wait(format!("waiter-{round}")).await;
+        keep_session().await.unwrap();
+        let acquire = wait(format!("waiter-{round}"));
         let before = running.applied.progress().index;
         let renewal = async {
             for _ in 0..4 {
