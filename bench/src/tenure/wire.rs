@@ -128,8 +128,8 @@ mod tests {
 
     #[test]
     fn successful_renewals_are_counted_and_other_answers_are_decoded() {
-        let renewed =
-            Is::Renewed(Renewed { data_error: None, duration: Some(prost_types::Duration { seconds: 15, nanos: 0 }) });
+        let duration = Some(prost_types::Duration { seconds: 15, nanos: 0 });
+        let renewed = Is::Renewed(Renewed { duration, ..Default::default() });
         for count in [0, 1, 1000] {
             assert!(
                 matches!(Answer::decode(&answer(vec![renewed.clone(); count])), Ok(Answer::AllRenewed(n)) if n == count)

@@ -132,7 +132,7 @@ async fn leases(api: &Api, namespace: &str) -> anyhow::Result<()> {
     api.lease.clone().put(edit).await?;
     api.lease
         .clone()
-        .release(v1::ReleaseRequest { namespace: namespace(), name: name(), token: 0, request_id, holder })
+        .release(v1::ReleaseRequest { namespace: namespace(), name: name(), request_id, holder, ..Default::default() })
         .await?;
     let begun = clock::now();
     while api.get(&namespace(), "expired").await?.state() != v1::lease::State::Expired {

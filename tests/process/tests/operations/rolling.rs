@@ -149,7 +149,8 @@ async fn refusals_arrive(api: &Api) -> anyhow::Result<()> {
     let bar = |namespace: &str| {
         let (namespace, name, holder, request_id) = (namespace.into(), name.clone(), "late".into(), "1".into());
         let mut lease = lease.clone();
-        async move { lease.release(v1::ReleaseRequest { namespace, name, token: 0, request_id, holder }).await }
+        let request = v1::ReleaseRequest { namespace, name, request_id, holder, ..Default::default() };
+        async move { lease.release(request).await }
     };
     tokio::try_join!(bar("a"), bar("b"), bar("c"), bar("a2"), api.release("rolled", &name, token))?;
     Ok(())
