@@ -72,7 +72,10 @@ fn open(disk: &dyn Disk, path: &Path) -> anyhow::Result<(BackupHead, impl Read +
     );
     let mut number = || anyhow::Ok(u32::from_le_bytes(next(&mut content, 4)?[..].try_into()?));
     let (format, head_length) = (number()?, number()?);
-    ensure!(format == FORMAT, "it has format {format}, and this build knows {FORMAT}: use a newer tenured");
+    ensure!(
+        format == FORMAT,
+        "it has format {format}, and this build knows {FORMAT}: use a newer tenured, or another backup if no newer one wrote it"
+    );
     Ok((BackupHead::decode(&next(&mut content, head_length.into())?[..])?, content))
 }
 

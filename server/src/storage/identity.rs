@@ -223,7 +223,8 @@ fn read(path: &Path, bytes: &[u8], node_id: u64) -> anyhow::Result<IdentityFile>
     };
     let known: IdentityFile = serde_json::from_slice(bytes).map_err(|error| damaged(&error))?;
     if known.format != FORMAT {
-        bail!("{path} has format {}; this build knows {FORMAT}: use a newer tenured", known.format);
+        let newer = format!("{path} has format {}; this build knows {FORMAT}: use a newer tenured", known.format);
+        bail!("{newer}. If no newer one has run here, {}", damaged(&"its format has changed"));
     }
     if uuid::Uuid::parse_str(&known.replica_id).is_err() {
         return Err(damaged(&"the replica id is not a UUID"));

@@ -57,7 +57,11 @@ pub(crate) enum SnapshotError {
          the data directory away, and add the replica anew with an empty one (docs: replacing a replica)"
     )]
     Damaged { path: PathBuf, why: String },
-    #[error("the snapshot {path} has format {format}; this build knows {FORMAT}: use a newer tenured")]
+    // No checksum covers the format, so damage to it looks the same.
+    #[error(
+        "the snapshot {path} has format {format}; this build knows {FORMAT}: use a newer tenured. If no newer one has run here, the file is damaged: \
+         remove this member from the cluster, move the data directory away, and add the replica anew with an empty one"
+    )]
     Format { path: PathBuf, format: u32 },
 }
 

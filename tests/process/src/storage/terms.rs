@@ -1,7 +1,10 @@
-//! Watches all replicas all the time, and checks that no term has two raft leaders.
+//! Watches all replicas all the time, and checks the order of raft leaders within a term.
+//!
+//! openraft orders votes by term and then by node, so a node with a larger id may succeed the raft leader of the same
+//! term. One with a smaller id can do so only if a voter has forgotten its vote.
 
 use std::{
-    collections::BTreeMap,
+    collections::{BTreeMap, BTreeSet},
     sync::{Arc, Mutex, PoisonError},
     time::Duration,
 };
@@ -20,7 +23,7 @@ pub struct Terms {
 
 #[derive(Debug, Default)]
 struct Seen {
-    leaders: BTreeMap<u64, u64>,
+    leaders: BTreeMap<u64, BTreeSet<u64>>,
     wrong: Vec<String>,
 }
 
@@ -45,7 +48,7 @@ impl Terms {
         Self { seen, _tasks: tasks }
     }
 
-    /// Fails if a term had two raft leaders. Returns the newest term with a raft leader.
+    /// Fails if the raft leaders of a term were out of order. Returns the newest term with a raft leader.
     pub fn sound(&self) -> anyhow::Result<u64> {
         let seen = self.seen.lock().unwrap_or_else(PoisonError::into_inner);
         ensure!(seen.wrong.is_empty(), "{}", seen.wrong.join("; "));
@@ -55,11 +58,14 @@ impl Terms {
 
 impl Seen {
     fn add(&mut self, id: u64, term: u64, leads: bool) {
-        if leads {
-            let leader = *self.leaders.entry(term).or_insert(id);
-            if leader != id {
-                self.wrong.push(format!("term {term} has two raft leaders, {leader} and {id}"));
-            }
+        if !leads {
+            return;
+        }
+        let leaders = self.leaders.entry(term).or_default();
+        if leaders.insert(id)
+            && let Some(before) = leaders.last().filter(|largest| **largest > id)
+        {
+            self.wrong.push(format!("term {term} has two raft leaders, {before} and then {id}"));
         }
     }
 }
