@@ -74,6 +74,17 @@ impl LeaseKey {
     }
 }
 
+/// Splits the name of a sublease, `NAME:NUMBER`, into the name of its lease and its number. Returns `None` for any other
+/// name.
+#[must_use]
+pub fn split_sublease(name: &str) -> Option<(&str, u32)> {
+    // Most names are rejected by their last characters, which matters to a list of a million.
+    let before = name.trim_end_matches(|c: char| c.is_ascii_digit());
+    let (lease, digits) = (before.strip_suffix(':')?, &name[before.len()..]);
+    let number = digits.parse().ok().filter(|_| digits == "0" || !digits.starts_with('0'))?;
+    Some((lease, number))
+}
+
 /// Checks that label keys (`[dns-subdomain/]name`) and values follow the rules of Kubernetes, and that there are at
 /// most 64 labels with at most 16 KiB in total. Kubernetes limits the size of the whole object instead. Here the labels
 /// themselves are limited, because every remembered change keeps a copy of them.
@@ -204,6 +215,14 @@ mod tests {
         for bad in ["", ".", "a.", ".a", "a..b", "a.-b", "Node", "a/b", &"x".repeat(254)] {
             let problem = LeaseKey::new("default", bad).expect_err(bad).to_string();
             assert!(problem.starts_with(&format!("name {} must be a DNS subdomain", quoted(bad))), "{problem}");
+        }
+    }
+
+    #[test]
+    fn a_sublease_has_one_name_for_each_number() {
+        assert_eq!((split_sublease("a-1:0"), split_sublease("a:10")), (Some(("a-1", 0)), Some(("a", 10))));
+        for name in ["a", "a1", "a:", "a:01", "a:+1", "a:-1", "a:1x", "a:4294967296"] {
+            assert_eq!(split_sublease(name), None, "{name}");
         }
     }
 

@@ -3,7 +3,7 @@
 use std::{collections::BTreeMap, ops::Range, sync::Arc};
 
 use crate::{
-    Labels, Lease, LeaseState, LeaseTable, LeaseTime, Scope, Selector,
+    Labels, Lease, LeaseState, LeaseTable, LeaseTime, Scope, Selector, Standing, split_sublease,
     table::{
         index::slots::{Cold, Hot, Slot, Slots},
         view,
@@ -56,14 +56,23 @@ impl Leases {
         selector: &'a Selector,
     ) -> impl Iterator<Item = (usize, Arc<Lease>)> + 'a {
         let there = self.slots.order().iter().enumerate().take(places.end).skip(places.start);
-        there.filter(|(_, slot)| selector.matches(&self.slots.cold(**slot).labels)).map(|(place, slot)| {
+        there.filter(|(_, slot)| self.slots.cold(**slot).is_selected_by(selector)).map(|(place, slot)| {
             let waiters = self.waiters.get(slot).copied().unwrap_or(0);
-            (place, view::lease(self.slots.hot(*slot), self.slots.cold(*slot), waiters))
+            (place, view::lease(self.slots.hot(*slot), self.slots.cold(*slot), waiters, self.clock))
         })
     }
 
-    /// Returns all leases in no particular order. Nothing is sorted or copied.
+    /// Returns all leases but subleases, in no particular order. Nothing is sorted or copied.
     pub fn iter(&self) -> impl Iterator<Item = LeaseRef<'_>> {
+        self.all().filter(|lease| split_sublease(&lease.cold.name).is_none())
+    }
+
+    /// Returns all subleases, held or not, in no particular order.
+    pub fn subleases(&self) -> impl Iterator<Item = LeaseRef<'_>> {
+        self.all().filter(|lease| split_sublease(&lease.cold.name).is_some())
+    }
+
+    fn all(&self) -> impl Iterator<Item = LeaseRef<'_>> {
         self.slots.iter().map(|(slot, hot, cold)| LeaseRef { leases: self, slot, hot, cold })
     }
 
@@ -112,7 +121,14 @@ impl<'a> LeaseRef<'a> {
     /// Returns the milliseconds until the hold expires, and those of its whole duration. `None`: nobody holds the lease.
     #[must_use]
     pub fn time_left(&self) -> Option<(u64, u32)> {
-        self.hot.held.then(|| (self.hot.deadline.remaining_at(self.leases.clock), self.hot.duration_ms))
+        let now = self.leases.clock;
+        self.hot.held.then(|| (self.hot.shown_deadline(now).remaining_at(now), self.hot.duration_ms))
+    }
+
+    /// Returns how the lease is shared, and whether its holder yields.
+    #[must_use]
+    pub fn standing(&self) -> Standing {
+        view::standing(self.hot, self.cold, self.leases.clock)
     }
 
     /// Returns the number of waiters, detached ones included.
@@ -130,7 +146,7 @@ impl<'a> LeaseRef<'a> {
     /// Returns a copy with all fields.
     #[must_use]
     pub fn to_lease(&self) -> Arc<Lease> {
-        view::lease(self.hot, self.cold, self.waiters())
+        view::lease(self.hot, self.cold, self.waiters(), self.leases.clock)
     }
 }
 

@@ -12,10 +12,12 @@ mod command;
 mod event;
 mod key;
 mod leases;
+mod options;
 mod outcome;
 mod record;
 mod selector;
 mod snapshot;
+mod standing;
 mod table;
 mod time;
 
@@ -24,13 +26,15 @@ pub use command::{
     Release, ReleaseBy, Renew, RenewItem, Replace, Revoke, Sender, SessionId, SetData, WaiterId,
 };
 pub use event::{Applied, Event, EventKind, Notice, NoticeKind};
-pub use key::{InvalidName, Labels, LeaseKey, check_annotations, check_labels, quoted};
+pub use key::{InvalidName, Labels, LeaseKey, check_annotations, check_labels, quoted, split_sublease};
 pub use leases::{LeaseRef, Leases};
+pub use options::{Options, Share, Terms};
 pub use outcome::{EndReason, Lost, Outcome, QuotaKind, QuotaScope, Refusal, ReleaseOutcome, RenewResult};
 pub use record::{Hold, Lease, LeaseState, QueuePlace};
 pub use selector::{InvalidSelector, Selector};
 pub use snapshot::{Frozen, RestoreError};
-pub use table::{COUNTER_END, Compacted, LeaseTable, QUARANTINE_HOLDER, Quarantined, Scope, Totals, Usage};
+pub use standing::{SHARED_HOLDER, Standing};
+pub use table::{COUNTER_END, Compacted, Counts, LeaseTable, QUARANTINE_HOLDER, Quarantined, Scope, Totals, Usage};
 pub use time::{LeaseTime, MAX_AHEAD_MS, UnixMillis};
 
 #[cfg(doctest)]

@@ -99,7 +99,7 @@ pub enum EndReason {
     Revoked = 4,
     /// The lease was granted from the queue and not renewed before the claim deadline.
     Unclaimed = 5,
-    /// The request was released by its id before it arrived.
+    /// The request was released by its id before it arrived. For a hold or a token, it means [`Self::PREEMPTED`].
     Barred = 6,
     /// The stream of the waiter was gone for too long.
     Detached = 7,
@@ -110,6 +110,10 @@ pub enum EndReason {
 }
 
 impl EndReason {
+    /// The hold is barred from renewals, because its holder was asked to yield and the drain time has passed. Programs
+    /// match on all variants, so this is a second name for one that no hold has otherwise. The wire has a number for each.
+    pub const PREEMPTED: Self = Self::Barred;
+
     /// Returns the reason with this number (`reason as u8`), or `None` if there is none.
     #[must_use]
     pub const fn from_number(number: u8) -> Option<Self> {
@@ -190,7 +194,8 @@ pub enum Refusal {
         /// The milliseconds of lease clock until there is room again.
         retry_ms: u64,
     },
-    /// A [`crate::Put`] or a [`crate::Replace`] would change the hold, but another holder has the lease.
+    /// A [`crate::Put`] or a [`crate::Replace`] would change the hold, but another holder has the lease. Or a
+    /// revocation, a yield or a forced deletion would end the placeholder of [`crate::SHARED_HOLDER`].
     HeldByAnother {
         /// The present holder.
         holder: Arc<str>,

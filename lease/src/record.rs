@@ -16,7 +16,8 @@ pub struct Lease {
     pub uid: u128,
     /// The labels, which selectors match.
     pub labels: Arc<Labels>,
-    /// The annotations, which hold any text.
+    /// The annotations, which hold any text. Keys that begin with a colon carry [`Self::standing`]; show
+    /// [`Self::own_annotations`] to people.
     pub annotations: Arc<Labels>,
     /// The state: free, held or expired.
     pub state: LeaseState,

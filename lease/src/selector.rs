@@ -5,7 +5,7 @@ use std::{cmp::Ordering, collections::BTreeSet, fmt, str::FromStr, sync::Arc};
 
 use crate::{
     Labels,
-    key::{check_label_key, check_label_value, quoted},
+    key::{check_label_key, check_label_value, quoted, split_sublease},
 };
 
 /// The greatest length of a selector. Every watch keeps its selector, and applies it to every change.
@@ -13,11 +13,14 @@ const MAX_BYTES: usize = 4096;
 /// The greatest number of keys, values and words such as `in` in a selector.
 const MAX_WORDS: usize = 128;
 
-/// A parsed label selector, of up to 4 KiB and 128 words. The default selector matches every lease.
+/// A parsed label selector, of up to 4 KiB and 128 words. The default selector matches every lease, and covers no
+/// sublease.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
 pub struct Selector {
     /// The conditions that the labels must all meet.
     requirements: Vec<Requirement>,
+    /// The lease whose subleases are selected. It is no part of the text of the selector.
+    subleases_of: Option<Arc<str>>,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
@@ -65,6 +68,24 @@ impl Selector {
         })
     }
 
+    /// Returns this selector for the subleases of the lease of this name, and for no other leases.
+    #[must_use]
+    pub fn with_subleases_of(self, name: &str) -> Self {
+        Self { subleases_of: Some(name.into()), ..self }
+    }
+
+    /// Returns the name that [`Self::with_subleases_of`] was given.
+    #[must_use]
+    pub fn subleases_of(&self) -> Option<&str> {
+        self.subleases_of.as_deref()
+    }
+
+    /// Tells whether a lease of this name is selected if its labels match.
+    #[must_use]
+    pub fn covers(&self, name: &str) -> bool {
+        split_sublease(name).map(|(lease, _)| lease) == self.subleases_of()
+    }
+
     /// Tells whether the selector has no condition and thus matches every lease.
     #[must_use]
     pub const fn is_empty(&self) -> bool {
@@ -108,7 +129,7 @@ impl FromStr for Selector {
         loop {
             requirements.push(parser.requirement()?);
             match parser.next() {
-                (_, Token::End) => return Ok(Self { requirements }),
+                (_, Token::End) => return Ok(Self { requirements, subleases_of: None }),
                 (_, Token::Comma) => {}
                 (at, found) => return Err(parser.expected(at, "',' or the end", found)),
             }

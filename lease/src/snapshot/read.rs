@@ -13,14 +13,14 @@ use super::{
 };
 use crate::{
     Attachment, EndReason, Event, EventKind, Hold, Labels, Lease, LeaseState, LeaseTable, LeaseTime, Limits, SessionId,
-    UnixMillis, WaiterId,
+    Share, Terms, UnixMillis, WaiterId,
     table::{
-        COUNTER_END, Presence, Waiter,
+        Bid, COUNTER_END, Presence, Waiter,
         attachments::{Attached, SharedParts},
         index::{
             ended::Ended,
             numbered::{Floor, queue_of},
-            slots::{Claim, Cold, Hot, RECENT_HOLDS, Retention},
+            slots::{Claim, Cold, Hot, Mark, RECENT_HOLDS, Rare, Retention},
             tail::{MAX_EVENTS, Tail},
         },
         requests::{NO_NAMESPACE, NamespaceKey, Numbered, RequestKey, uid},
@@ -106,6 +106,11 @@ pub(super) fn table(r: &mut dyn Read) -> Result<LeaseTable> {
         check(table.ended.remember(ended), "an ended request appears twice")?;
     }
     check_uniqueness(&table)?;
+    let has_subleases = |(_, hot, cold): (_, &Hot, &Cold)| !hot.is_placeholder() || cold.rare().subleases > 0;
+    check(table.slots.iter().all(has_subleases), "a placeholder has no subleases")?;
+    for slot in table.queues.keys().copied().collect::<Vec<_>>() {
+        table.arm_settling(slot);
+    }
     if crate::bug!("bug_tokens_reset") {
         // The counter is derived from the leases that exist, not from all changes that were made (etcd#17780: the
         // revision went back after a crash).
@@ -125,6 +130,8 @@ fn check_uniqueness(table: &LeaseTable) -> Result<()> {
         "a waiter appears twice",
     )?;
     let held = || leases().filter(|(hot, _)| hot.held).map(|(_, cold)| cold);
+    let tokens = || leases().filter(|(hot, _)| hot.held).map(|(hot, _)| hot.token);
+    check(table.subleases_held() == 0 || are_distinct(tokens()), "a placeholder has the token of another hold")?;
     check(are_distinct(held().map(|cold| cold.request)), "a request holds two leases")?;
     let has_ended = |cold: &Cold| table.ended.by_request(NamespaceKey::of(&cold.namespace), cold.request).is_some();
     check(
@@ -174,7 +181,7 @@ impl Reader<'_> {
             request: RequestKey::default(),
             fingerprint: 0,
             numbered: None,
-            claim: None,
+            rare: None,
             past: None,
             attached: None,
         };
@@ -194,9 +201,8 @@ impl Reader<'_> {
             cold.request = self.request()?;
             cold.fingerprint = self.u64()?;
             cold.numbered = self.maybe_numbered()?;
-            let claim = self.optional(|r| Ok(Claim { waiter: WaiterId(r.u64()?), session: SessionId(r.u64()?) }))?;
-            hot.unclaimed = claim.is_some();
-            cold.claim = claim.map(Box::new);
+            cold.rare = self.rare(&mut hot)?.stored();
+            check(!hot.is_placeholder() || cold.numbered.is_none(), "a placeholder has a request")?;
         }
         let holds = self.u32()? as usize;
         check(holds <= RECENT_HOLDS, "a lease has too many holds")?;
@@ -211,18 +217,50 @@ impl Reader<'_> {
         Ok((hot, cold))
     }
 
+    /// Reads the fields that few holds have, and marks the hot part to match them.
+    fn rare(&mut self, hot: &mut Hot) -> Result<Rare> {
+        let claim = self.optional(|r| Ok(Claim { waiter: WaiterId(r.u64()?), session: SessionId(r.u64()?) }))?;
+        let is_placeholder = self.format == FORMAT && self.flag()?;
+        let yield_at = if self.format == FORMAT { self.optional(Self::u64)?.map(LeaseTime) } else { None };
+        let rare = Rare { claim, bid: self.bid()?, yield_at, subleases: 0 };
+        let is_bare = rare == Rare::NONE && hot.deadline == LeaseTime(u64::MAX);
+        check(!is_placeholder || is_bare, "a placeholder has what only a holder can have")?;
+        hot.unclaimed = claim.is_some();
+        hot.mark = match yield_at {
+            _ if is_placeholder => Mark::Placeholder,
+            Some(_) => Mark::Yields,
+            None => Mark::Plain,
+        };
+        Ok(rare)
+    }
+
+    fn bid(&mut self) -> Result<Bid> {
+        if self.format != FORMAT || !self.flag()? {
+            return Ok(Bid::NONE);
+        }
+        let terms = Terms {
+            share: self.optional(|r| Ok(Share { limit: r.u32()?, weight: r.u32()? }))?,
+            priority: self.u64()?.cast_signed(),
+            preempt_after_ms: self.optional(Self::u32)?,
+            drain_ms: self.optional(Self::u32)?,
+        };
+        Ok(Bid { terms, is_successor: self.flag()? })
+    }
+
     /// Reads the waiters of a lease, and inserts the lease and its waiters into the table.
     fn queue(&mut self, table: &mut LeaseTable, hot: Hot, cold: Cold) -> Result<()> {
         let waiters = self.u32()?;
         let Some(slot) = table.insert_lease(hot, cold) else {
             return Err(RestoreError::Damaged("two leases have the same name or the same live token"));
         };
+        check(table.join_restored_group(slot), "a hold has a share, and no placeholder stands for it")?;
         let mut before = None;
         for _ in 0..waiters {
             let id = self.revision(table.counter)?;
-            check(before < Some(id), "waiters are out of order")?;
-            before = Some(id);
             let waiter = self.waiter(table.clock)?;
+            let place = Some(waiter.bid.place(WaiterId(id)));
+            check(before < place, "waiters are out of order")?;
+            before = place;
             let session = table.sessions.get(&waiter.session);
             check(session.is_some(), "a waiter has no session")?;
             let attached = waiter.presence == Presence::Attached;
@@ -246,6 +284,7 @@ impl Reader<'_> {
             request: self.request()?,
             fingerprint: self.u64()?,
             numbered: self.maybe_numbered()?,
+            bid: self.bid()?,
             principal: self.principal()?,
             holder: self.text()?,
             holder_data: self.bytes()?.into(),

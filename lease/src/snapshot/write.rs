@@ -11,7 +11,7 @@ use super::{
 use crate::{
     Attachment, Event, Hold, Labels, Lease, LeaseState, UnixMillis,
     table::{
-        Presence, Queue, Waiter,
+        Bid, Presence, Queue, Waiter,
         index::{
             ended::Ended,
             numbered::NumberedState,
@@ -126,10 +126,15 @@ fn slot_of_lease(w: &mut impl Write, format: u32, hot: &Hot, cold: &Cold) -> Res
         request(w, cold.request)?;
         u64(w, cold.fingerprint)?;
         maybe_numbered(w, format, cold.numbered.as_ref())?;
-        optional(w, cold.claim.as_deref(), |w, claim| {
+        optional(w, cold.rare().claim.as_ref(), |w, claim| {
             u64(w, claim.waiter.0)?;
             u64(w, claim.session.0)
         })?;
+        if format == FORMAT {
+            flag(w, hot.is_placeholder())?;
+            optional(w, cold.rare().yield_at.as_ref(), |w, at| u64(w, at.0))?;
+        }
+        bid(w, format, &cold.rare().bid)?;
     }
     let past = cold.past.as_ref().map_or(&[][..], |past| past);
     u32(w, past.len() as u32)?;
@@ -162,6 +167,7 @@ fn waiter(w: &mut impl Write, format: u32, waiter: &Waiter) -> Result<()> {
     request(w, waiter.request)?;
     u64(w, waiter.fingerprint)?;
     maybe_numbered(w, format, waiter.numbered.as_ref())?;
+    bid(w, format, &waiter.bid)?;
     principal(w, format, waiter.principal.as_ref())?;
     text(w, &waiter.holder)?;
     bytes(w, &waiter.holder_data)?;
@@ -178,6 +184,22 @@ fn waiter(w: &mut impl Write, format: u32, waiter: &Waiter) -> Result<()> {
     };
     u8(w, kind)?;
     u64(w, since)
+}
+
+fn bid(w: &mut impl Write, format: u32, bid: &Bid) -> Result<()> {
+    if format != FORMAT {
+        return Ok(());
+    }
+    optional(w, Some(bid).filter(|bid| **bid != Bid::NONE), |w, Bid { terms, is_successor }| {
+        optional(w, terms.share.as_ref(), |w, share| {
+            u32(w, share.limit)?;
+            u32(w, share.weight)
+        })?;
+        u64(w, terms.priority.cast_unsigned())?;
+        optional(w, terms.preempt_after_ms.as_ref(), |w, ms| u32(w, *ms))?;
+        optional(w, terms.drain_ms.as_ref(), |w, ms| u32(w, *ms))?;
+        flag(w, *is_successor)
+    })
 }
 
 fn ended(w: &mut impl Write, ended: &Ended) -> Result<()> {

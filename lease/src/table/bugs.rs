@@ -2,7 +2,7 @@
 //! them.
 
 use super::{ApplyContext, LeaseTable, Slot, WaiterId, queue::Waiter};
-use crate::{Detach, RaftLeaderId, SessionId, bug};
+use crate::{Detach, LeaseTime, RaftLeaderId, SessionId, bug};
 
 impl LeaseTable {
     /// Gives every hold its full duration again when the raft leader changes, as etcd did (etcd#9888, #9395: leases
@@ -36,6 +36,16 @@ impl LeaseTable {
     pub(super) fn bug_wait_never_ends(&mut self, slot: Slot, id: WaiterId, waiter: &Waiter) {
         if bug!("bug_wait_never_ends") && self.slots.hot(slot).held && self.sessions.contains_key(&waiter.session) {
             self.insert_waiter(slot, id, Waiter { until: self.clock.after(60_000), ..waiter.clone() });
+        }
+    }
+
+    /// Ends a hold at its yield time, although its holder may not have heard of it and relies on its deadline.
+    pub(super) fn bug_yield_shortens(&mut self, slot: Slot, yield_at: LeaseTime) {
+        if bug!("bug_yield_shortens") {
+            let hot = self.slots.hot_mut(slot);
+            hot.deadline = hot.deadline.min(yield_at);
+            self.expiries.remove(std::mem::replace(&mut hot.filed_at, hot.deadline), slot);
+            self.expiries.insert(hot.deadline, slot);
         }
     }
 

@@ -6,13 +6,15 @@ use super::{
     ApplyContext, LeaseTable,
     index::{
         ended::Ended,
-        slots::{Claim, Cold, Hot, RECENT_HOLDS, Retention, Slot},
+        slots::{Claim, Cold, Hot, Mark, RECENT_HOLDS, Rare, Retention, Slot},
     },
-    requests::{Numbered, RequestKey},
+    queue::Bid,
+    requests::{ANY_FINGERPRINT, Numbered, RequestKey},
+    settle::Ending,
     timers::{Kind, Timer},
     view,
 };
-use crate::{EndReason, EventKind, Hold, Labels, Lease, LeaseKey, NoticeKind, WaiterId};
+use crate::{EndReason, EventKind, Hold, Labels, Lease, LeaseKey, LeaseTime, NoticeKind, WaiterId};
 
 /// The time within which the holder must renew a grant from the queue for the first time, and thereby claim it.
 pub(crate) const CLAIM_TIMEOUT_MS: u64 = 2000;
@@ -29,6 +31,40 @@ pub(super) struct Grant {
     pub(super) numbered: Option<Numbered>,
     /// The waiter that is granted the lease; `None` if the request did not wait.
     pub(super) claim: Option<Claim>,
+    pub(super) bid: Bid,
+    /// The yield that the hold inherits from the one that it reclaims.
+    pub(super) yield_at: Option<LeaseTime>,
+    pub(super) is_placeholder: bool,
+}
+
+impl Grant {
+    /// Returns a grant that nobody can repeat or release by a request. It will have this token.
+    pub(super) fn without_request(principal: Option<Arc<str>>, holder: Arc<str>, duration_ms: u32, token: u64) -> Self {
+        Self::for_request(principal, holder, duration_ms, RequestKey::of_token(token), ANY_FINGERPRINT)
+    }
+
+    /// Returns a grant of the whole lease, without data, to a request that has not waited.
+    pub(super) fn for_request(
+        principal: Option<Arc<str>>,
+        holder: Arc<str>,
+        duration_ms: u32,
+        request: RequestKey,
+        fingerprint: u64,
+    ) -> Self {
+        Self {
+            principal,
+            holder,
+            holder_data: Arc::default(),
+            duration_ms,
+            request,
+            fingerprint,
+            numbered: None,
+            claim: None,
+            bid: Bid::NONE,
+            yield_at: None,
+            is_placeholder: false,
+        }
+    }
 }
 
 impl LeaseTable {
@@ -63,7 +99,7 @@ impl LeaseTable {
             request: RequestKey::default(),
             fingerprint: 0,
             numbered: None,
-            claim: None,
+            rare: None,
             past: None,
             attached: None,
         };
@@ -74,8 +110,41 @@ impl LeaseTable {
         slot
     }
 
-    /// Grants a free lease as the change `revision`. `ended` is the hold that the same change ended, if it did.
+    /// Grants a lease that has room, or one of its subleases, beginning with the change `revision`. `ended` is the hold
+    /// that the same change ended, if it did.
     pub(super) fn grant(
+        &mut self,
+        slot: Slot,
+        grant: Grant,
+        revision: u64,
+        ended: Option<Hold>,
+        context: &mut ApplyContext,
+    ) -> Arc<Lease> {
+        match grant.bid.terms.share {
+            Some(_) => self.grant_sublease(slot, grant, revision, ended, context),
+            None => self.begin_hold(slot, grant, revision, ended, context),
+        }
+    }
+
+    /// Grants a whole lease as the change `revision`. A present hold ends as RECLAIMED, and the new one inherits its
+    /// yield and its rank as a successor.
+    pub(super) fn take_over(
+        &mut self,
+        slot: Slot,
+        mut grant: Grant,
+        revision: u64,
+        context: &mut ApplyContext,
+    ) -> Arc<Lease> {
+        let before = self.slots.cold(slot).rare();
+        (grant.yield_at, grant.bid.is_successor) = (before.yield_at, before.bid.is_successor);
+        let ended = self.slots.hot(slot).held.then(|| self.close_hold(slot, EndReason::Reclaimed, revision, context));
+        let lease = self.begin_hold(slot, grant, revision, ended, context);
+        self.settle(slot, None, context);
+        lease
+    }
+
+    /// Gives a free slot its hold as the change `revision`. `ended` is the hold that the same change ended, if it did.
+    pub(super) fn begin_hold(
         &mut self,
         slot: Slot,
         grant: Grant,
@@ -89,7 +158,11 @@ impl LeaseTable {
             Some(_) => u64::from(grant.duration_ms).min(CLAIM_TIMEOUT_MS),
             None => u64::from(grant.duration_ms),
         };
-        let deadline = self.clock.after(initial_ms);
+        let (deadline, mark) = match grant.yield_at {
+            _ if grant.is_placeholder => (LeaseTime(u64::MAX), Mark::Placeholder),
+            Some(_) => (self.clock.after(initial_ms), Mark::Yields),
+            None => (self.clock.after(initial_ms), Mark::Plain),
+        };
         let hot = self.slots.hot_mut(slot);
         assert!(
             !hot.held && hot.token < revision,
@@ -105,6 +178,7 @@ impl LeaseTable {
             held: true,
             unclaimed: grant.claim.is_some(),
             expired: false,
+            mark,
         };
         let cold = self.slots.cold_mut(slot);
         let holder_changes = cold.holder.as_ref().is_some_and(|previous| *previous != grant.holder);
@@ -116,11 +190,16 @@ impl LeaseTable {
         cold.request = grant.request;
         cold.fingerprint = grant.fingerprint;
         cold.numbered = grant.numbered;
-        cold.claim = grant.claim.map(Box::new);
+        // The event of a placeholder shows the sublease that the next change grants.
+        let subleases = grant.is_placeholder.into();
+        cold.rare = Rare { claim: grant.claim, bid: grant.bid, yield_at: grant.yield_at, subleases }.stored();
         cold.revision = revision;
         self.charge(slot);
-        self.tokens.insert(slot, &self.slots);
-        self.expiries.insert(deadline, slot);
+        self.yielding += usize::from(mark == Mark::Yields);
+        if !grant.is_placeholder {
+            self.tokens.insert(slot, &self.slots);
+            self.expiries.insert(deadline, slot);
+        }
         let lease = self.view(slot);
         self.record(context, EventKind::Acquired, lease.clone(), ended);
         lease
@@ -132,13 +211,18 @@ impl LeaseTable {
         let hot = *self.slots.hot(slot);
         let hold = view::present_hold(&hot, self.slots.cold(slot)).expect("only a held lease has a hold to end");
         let hold = Hold { end_time: Some(context.wall), end_reason: Some(reason), end_revision: revision, ..hold };
-        self.tokens.remove(slot, &self.slots);
-        self.expiries.remove(hot.filed_at, slot);
+        self.yielding -= usize::from(hot.mark == Mark::Yields);
+        if !hot.is_placeholder() {
+            self.tokens.remove(slot, &self.slots);
+            self.expiries.remove(hot.filed_at, slot);
+            self.leave_group(slot);
+        }
         *self.slots.hot_mut(slot) = Hot {
             deadline: Default::default(),
             filed_at: Default::default(),
             held: false,
             unclaimed: false,
+            mark: Mark::Plain,
             renew_revision: revision,
             ..hot
         };
@@ -160,15 +244,19 @@ impl LeaseTable {
             fingerprint: std::mem::take(&mut cold.fingerprint),
             ended_at: idle_since,
         };
-        cold.claim = None;
+        cold.rare = None;
         cold.revision = revision;
         cold.idle_since = idle_since;
+        if hot.is_placeholder() {
+            return hold;
+        }
         let new = match cold.numbered.take() {
             Some(numbered) => self.ended.remember_numbered(ended, numbered),
             None => self.ended.remember(ended),
         };
         self.ended.numbered.keep_to_capacity();
-        assert!(new || crate::bug!("bug_granted_twice"), "a request is granted once");
+        let may_be_known = crate::bug!("bug_granted_twice") || crate::bug!("bug_sublease_granted_twice");
+        assert!(new || may_be_known, "a request is granted once");
         hold
     }
 
@@ -188,31 +276,21 @@ impl LeaseTable {
         expired: bool,
         context: &mut ApplyContext,
     ) {
+        let lease = self.granted_by(slot);
         let hold = self.close_hold(slot, reason, revision, context);
-        let next = self.first_attached(slot);
-        if let Some(waiter) = next {
-            self.grant_waiter(slot, waiter, revision, Some(hold), true, context);
-        } else {
-            self.slots.hot_mut(slot).expired = expired;
-            self.arm_retention(slot);
-            let lease = self.view(slot);
-            let kind = if expired { EventKind::Expired } else { EventKind::Released };
-            self.record(context, kind, lease, Some(hold));
+        self.settle(slot, Some(Ending { hold, expired }), context);
+        if lease == slot {
+            return;
         }
+        // bug_writer_beside_readers: the first reader that leaves lets the writer in (apache/curator#1138).
+        if crate::bug!("bug_writer_beside_readers") && self.slots.hot(lease).is_placeholder() {
+            return self.end_hold(lease, EndReason::Released, false, context);
+        }
+        self.settle(lease, None, context);
     }
 
-    /// Grants a free lease to its first attached waiter, if there is one.
-    pub(super) fn hand_over(&mut self, slot: Slot, context: &mut ApplyContext) {
-        if !self.slots.hot(slot).held
-            && let Some(waiter) = self.first_attached(slot)
-        {
-            let revision = self.next_revision();
-            self.grant_waiter(slot, waiter, revision, None, true, context);
-        }
-    }
-
-    /// Grants a free lease to a waiter and removes it from the queue. With `notify`, the waiter gets a notice through
-    /// its session; without, the caller returns the grant as an outcome.
+    /// Grants a lease that has room to a waiter, and removes it from the queue. With `notify`, the waiter gets a notice
+    /// through its session; without, the caller returns the grant as an outcome.
     pub(super) fn grant_waiter(
         &mut self,
         slot: Slot,
@@ -232,6 +310,9 @@ impl LeaseTable {
             fingerprint: waiter.fingerprint,
             numbered: waiter.numbered,
             claim: Some(Claim { waiter: id, session: waiter.session }),
+            bid: waiter.bid,
+            yield_at: None,
+            is_placeholder: false,
         };
         let lease = self.grant(slot, grant, revision, ended, context);
         if notify {

@@ -2,7 +2,9 @@
 
 use super::{
     LeaseTable, Presence,
+    index::{groups::Group, slots::Mark},
     requests::NamespaceKey,
+    subleases::Subleases,
     timers::{Kind, Timer},
 };
 use crate::{LeaseTime, WaiterId};
@@ -38,9 +40,19 @@ impl LeaseTable {
                 "{}",
                 cold.name
             );
-            assert_eq!(hot.unclaimed, cold.claim.is_some(), "{}", cold.name);
+            assert_eq!(hot.unclaimed, cold.rare().claim.is_some(), "{}", cold.name);
+            assert_eq!(hot.mark == Mark::Yields, cold.rare().yield_at.is_some(), "{}", cold.name);
+            assert!(hot.held || (hot.mark == Mark::Plain && cold.rare.is_none()), "{}", cold.name);
+            timers.extend(self.settling_timer(slot));
             assert!(hot.held || (!hot.unclaimed && cold.numbered.is_none()), "{}", cold.name);
-            if hot.held {
+            if hot.is_placeholder() {
+                assert_eq!(
+                    self.tokens.get(hot.token, &self.slots),
+                    None,
+                    "nobody can use the placeholder of {}",
+                    cold.name
+                );
+            } else if hot.held {
                 held += 1;
                 assert_eq!(
                     self.tokens.get(hot.token, &self.slots),
@@ -106,10 +118,28 @@ impl LeaseTable {
             }
         }
         assert_eq!(places, waiting);
+        assert_eq!(self.yielding, self.slots.iter().filter(|(_, hot, _)| hot.mark == Mark::Yields).count());
         self.check_usage();
+        self.check_subleases();
         timers.sort_unstable();
         assert!(self.timers.keys().eq(timers.iter()), "the table has exactly the timers that its state requires");
         let revisions = self.tail.events().iter().map(|event| event.revision);
         assert!(revisions.is_sorted_by(|one, next| one < next), "every change has one event");
+    }
+
+    /// Checks that placeholders and the indexes of subleases follow from the subleases that are held.
+    fn check_subleases(&self) {
+        let mut expected = Subleases::default();
+        for (slot, _, cold) in self.slots.iter() {
+            let Some((lease, number, share)) = self.as_sublease(slot) else { continue };
+            assert!(self.slots.hot(lease).is_placeholder(), "{} is held beside its lease", cold.name);
+            expected.groups.entry(lease).or_default().insert(number, share);
+            expected.by_request.insert(cold.request, slot);
+        }
+        for (slot, hot, cold) in self.slots.iter() {
+            let held = expected.groups.get(&slot).map_or(0, Group::len);
+            assert_eq!((hot.is_placeholder(), cold.rare().subleases), (held > 0, held), "{}", cold.name);
+        }
+        assert_eq!(self.subleases, expected, "the indexes of subleases follow from the slots");
     }
 }

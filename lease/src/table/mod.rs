@@ -16,6 +16,8 @@ mod refound;
 pub(crate) mod requests;
 mod restore;
 pub(crate) mod sessions;
+mod settle;
+mod subleases;
 mod timers;
 mod usage;
 pub(crate) mod view;
@@ -29,22 +31,27 @@ use index::slots::{RECENT_HOLDS, Slot, Slots};
 pub use index::tail::Compacted;
 use index::tail::Tail;
 use index::tokens::Tokens;
-pub(crate) use queue::{Presence, Queue, Waiter};
+pub(crate) use queue::{Bid, Presence, Queue, Waiter};
 pub use refound::{QUARANTINE_HOLDER, Quarantined};
 use requests::{NumberMap, RequestKey};
 use sessions::Session;
-use timers::Timer;
+use subleases::Subleases;
+use timers::{MAX_STEPS_PER_ENTRY, Timer};
 pub use usage::Usage;
 use usage::UsageTable;
 
 use crate::{
     Applied, Command, Entry, Event, EventKind, Hold, Labels, Lease, LeaseKey, LeaseTime, Limits, MAX_AHEAD_MS, Notice,
-    NoticeKind, Outcome, QueuePlace, RaftLeaderId, Refusal, Selector, Sender, SessionId, UnixMillis, WaiterId,
+    NoticeKind, Options, Outcome, QueuePlace, RaftLeaderId, Refusal, Selector, Sender, SessionId, Terms, UnixMillis,
+    WaiterId,
 };
 
 /// The upper bound of the counter of changes. Every token and revision is below it, so that JSON and JavaScript can
 /// represent it exactly.
 pub const COUNTER_END: u64 = 1 << 53;
+
+/// The cluster version that has [`Options`].
+const WITH_OPTIONS: u32 = 7;
 
 /// The lease table of a cluster: all leases, queues, sessions and remembered requests.
 #[derive(Debug, Default)]
@@ -63,7 +70,13 @@ pub struct LeaseTable {
     expiries: Expiries,
     /// All timers except expiries, each with the slot of its lease.
     timers: BTreeMap<Timer, Slot>,
+    /// The timer at which a lease is settled again, for those that have one.
+    settling: BTreeMap<Slot, Timer>,
     pub(crate) queues: BTreeMap<Slot, Arc<Queue>>,
+    subleases: Subleases,
+    /// The number of holds that yield.
+    yielding: usize,
+    counts: Counts,
     /// The waiter and the slot of each request that waits.
     requests: NumberMap<RequestKey, (WaiterId, Slot)>,
     pub(crate) sessions: BTreeMap<SessionId, Session>,
@@ -95,10 +108,17 @@ struct ApplyContext {
     sender: Sender,
     /// The labels that the present change has replaced. The event of the change takes them.
     previous_labels: Option<Arc<Labels>>,
+    /// The number of timers and further grants that the entry may still run.
+    steps_left: usize,
     applied: Applied,
 }
 
 impl ApplyContext {
+    fn new(wall: UnixMillis, want_renewals: bool) -> Self {
+        let (sender, applied) = (Sender::default(), Applied::default());
+        Self { wall, want_renewals, sender, previous_labels: None, steps_left: MAX_STEPS_PER_ENTRY, applied }
+    }
+
     fn notify(&mut self, session: SessionId, waiter: WaiterId, kind: NoticeKind) {
         self.applied.notices.push(Notice { session, waiter, kind });
     }
@@ -144,6 +164,18 @@ pub struct Totals {
     pub ended: u64,
 }
 
+/// The numbers of things that have happened since a table was made or restored. They are no replicated state.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct Counts {
+    /// The number of holds that were asked to yield.
+    pub yields: u64,
+    /// The number of those that a waiter of higher priority has asked.
+    pub preemptions: u64,
+    /// The number of times that waiters may have fallen back in a queue.
+    pub reorderings: u64,
+}
+
 impl LeaseTable {
     /// Creates an empty table, which refuses every command until [`crate::Command::Bootstrap`].
     #[must_use]
@@ -161,9 +193,19 @@ impl LeaseTable {
     /// commands. A renewal that reached the raft leader in time is therefore never overtaken by the expiry that it
     /// prevents.
     pub fn apply(&mut self, committed_by: RaftLeaderId, entry: Entry, want_renewals: bool) -> Applied {
-        let sender = Sender::default();
-        let (previous_labels, applied) = (None, Applied::default());
-        let mut context = ApplyContext { wall: entry.wall, want_renewals, sender, previous_labels, applied };
+        self.apply_with(committed_by, entry, Vec::new(), want_renewals)
+    }
+
+    /// Applies an entry like [`Self::apply`], with the options of its commands in their order. Options that are missing
+    /// at the end are the default. Any other has the effect of [`Self::use_version`] with 7.
+    pub fn apply_with(
+        &mut self,
+        committed_by: RaftLeaderId,
+        entry: Entry,
+        options: Vec<Options>,
+        want_renewals: bool,
+    ) -> Applied {
+        let mut context = ApplyContext::new(entry.wall, want_renewals);
         // bug_former_term: the entry of a deposed raft leader takes effect (etcd#15247, its second half).
         let is_of_another = entry.proposer != committed_by && !crate::bug!("bug_former_term");
         // The deliberate mistakes with the raft leader's clock stamp entries far ahead.
@@ -177,6 +219,11 @@ impl LeaseTable {
         self.clock = self.clock.max(entry.stamp);
         #[cfg(tenure_bugs)]
         self.bug_deadlines_reset(committed_by);
+        let no_options = Options::NONE;
+        if options.iter().any(|options| *options != no_options) {
+            self.use_version(WITH_OPTIONS);
+        }
+        let options_of = |n: usize| options.get(n).unwrap_or(&no_options);
         let mut senders = entry.senders;
         let mut sender_of = |n| senders.get_mut(n).map(std::mem::take).unwrap_or_default();
         let mut outcomes: Vec<Option<Outcome>> = Vec::with_capacity(entry.commands.len());
@@ -185,7 +232,7 @@ impl LeaseTable {
             // lessor and its apply queue).
             outcomes.push(if runs_before_expiry(command) && !crate::bug!("bug_expiry_first") {
                 context.sender = sender_of(n);
-                Some(self.run(command, &mut context))
+                Some(self.run(command, options_of(n), &mut context))
             } else {
                 None
             });
@@ -195,14 +242,14 @@ impl LeaseTable {
         let outcomes = outcomes.into_iter().zip(&entry.commands).enumerate().map(|(n, (outcome, command))| {
             outcome.unwrap_or_else(|| {
                 context.sender = sender_of(n);
-                self.run(command, &mut context)
+                self.run(command, options_of(n), &mut context)
             })
         });
         context.applied.outcomes = outcomes.collect();
         context.applied
     }
 
-    fn run(&mut self, command: &Command, context: &mut ApplyContext) -> Outcome {
+    fn run(&mut self, command: &Command, options: &Options, context: &mut ApplyContext) -> Outcome {
         if let Command::Bootstrap { counter_start, limits } = command {
             return self.bootstrap(*counter_start, *limits);
         }
@@ -212,14 +259,15 @@ impl LeaseTable {
         self.has_principals |= context.sender.principal.is_some();
         match command {
             Command::Renew(renew) => self.renew(renew, context),
-            Command::Release(release) => self.release(release, context),
+            Command::Release(release) => self.release(release, options.successor.as_deref(), context),
             Command::KeepSession { session, close: false } => self.keep_session(*session, context),
-            Command::KeepSession { session, close: true } => self.close_session(*session),
-            Command::Acquire(acquire) => self.acquire(acquire, context),
+            Command::KeepSession { session, close: true } => self.close_session(*session, context),
+            Command::Acquire(acquire) => self.acquire(acquire, options.terms, context),
             Command::Detach(detach) => self.detach(detach, context),
             Command::Put(put) => self.put(put, context),
             Command::Replace(replace) => self.replace(replace, context),
             Command::Delete(delete) => self.delete(delete, context),
+            Command::Revoke(hold) if options.yields => self.ask_to_yield(hold, options, context),
             Command::Revoke(revoke) => self.revoke(revoke, context),
             Command::SetData(set) => self.set_data(set, context),
             Command::SetLimits { leases_per_namespace, waiters_per_lease } => {
@@ -274,7 +322,7 @@ impl LeaseTable {
     }
 
     fn view(&self, slot: Slot) -> Arc<Lease> {
-        view::lease(self.slots.hot(slot), self.slots.cold(slot), self.queue_len(slot))
+        view::lease(self.slots.hot(slot), self.slots.cold(slot), self.queue_len(slot), self.clock)
     }
 
     /// Returns the lease clock: the largest stamp that was applied.
@@ -315,7 +363,7 @@ impl LeaseTable {
     #[must_use]
     pub fn list(&self, scope: &Scope, selector: &Selector) -> Vec<Arc<Lease>> {
         let matching = |names: &BTreeMap<Arc<str>, Slot>| {
-            let slots = names.values().filter(|slot| selector.matches(&self.slots.cold(**slot).labels));
+            let slots = names.values().filter(|slot| self.slots.cold(**slot).is_selected_by(selector));
             slots.map(|slot| self.view(*slot)).collect::<Vec<_>>()
         };
         match scope {
@@ -324,7 +372,7 @@ impl LeaseTable {
         }
     }
 
-    /// Returns the number of leases in a scope.
+    /// Returns the number of leases in a scope, subleases included.
     #[must_use]
     pub fn count(&self, scope: &Scope) -> u64 {
         match scope {
@@ -352,6 +400,25 @@ impl LeaseTable {
         queue.into_iter().flat_map(|queue| queue.iter()).take(limit).map(place).collect()
     }
 
+    /// Returns the terms of the waiters that [`Self::first_waiters`] returns, each with whether it is the successor.
+    #[must_use]
+    pub fn waiter_terms(&self, key: &LeaseKey, limit: usize) -> Vec<(Terms, bool)> {
+        let waiters = self.slot(key).and_then(|slot| self.queues.get(&slot)).into_iter().flat_map(|queue| queue.iter());
+        waiters.take(limit).map(|(_, waiter)| (waiter.bid.terms, waiter.bid.is_successor)).collect()
+    }
+
+    /// Returns the number of subleases that are held.
+    #[must_use]
+    pub fn subleases_held(&self) -> u64 {
+        self.subleases.by_request.len() as u64
+    }
+
+    /// Returns how often holds have yielded and queues have changed their order.
+    #[must_use]
+    pub const fn counts(&self) -> Counts {
+        self.counts
+    }
+
     /// Remembers for ever that the cluster uses this version. All replicas must call it at the same place of the log.
     /// Builds that do not have this method cannot read the snapshots of the table afterwards.
     pub fn use_version(&mut self, version: u32) {
@@ -375,7 +442,7 @@ impl LeaseTable {
     pub fn totals(&self) -> Totals {
         Totals {
             leases: self.slots.len() as u64,
-            held: self.tokens.len() as u64,
+            held: (self.tokens.len() + self.subleases.groups.len()) as u64,
             waiters: self.requests.len() as u64,
             ended: self.ended.len() as u64,
         }

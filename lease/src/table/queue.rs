@@ -1,10 +1,11 @@
-//! The queues of waiters, in the order in which their requests were committed. A detached waiter keeps its place and is
-//! skipped.
-//!
-//! **Invariant**: a free lease has no attached waiters. Any code that frees a lease or attaches a waiter also hands the
-//! lease over.
+//! The queues of waiters, by rank and then in the order in which their requests were committed. A detached waiter keeps
+//! its place and is skipped.
 
-use std::{collections::BTreeMap, sync::Arc};
+use std::{
+    cmp::Reverse,
+    collections::{BTreeMap, BTreeSet},
+    sync::Arc,
+};
 
 use super::{
     ApplyContext, LeaseTable,
@@ -12,13 +13,41 @@ use super::{
     requests::{Numbered, RequestKey},
     timers::{Kind, Timer},
 };
-use crate::{Detach, EndReason, LeaseTime, NoticeKind, Outcome, SessionId, WaiterId};
+use crate::{Detach, EndReason, LeaseTime, NoticeKind, Outcome, SessionId, Terms, WaiterId};
 
 /// The time for which a detached waiter keeps its place.
 pub(crate) const KEEP_PLACE_MS: u64 = 10_000;
 
+/// The identity that puts a new request behind all waiters of its priority.
+pub(super) const NEWEST_WAITER: WaiterId = WaiterId(u64::MAX);
+
 /// The cluster version from which a waiter may rely on its grant before the claim, so that no detach may end the hold.
 const WITH_VALID_FOR: u32 = 7;
+
+/// The terms and the rank of a request. They go with it from the queue into its hold.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct Bid {
+    pub(crate) terms: Terms,
+    /// True if a yield or a release has put the request above all priorities.
+    pub(crate) is_successor: bool,
+}
+
+/// Whether a request is a successor, and its priority. The greatest comes first.
+type Rank = (bool, i64);
+/// The position of a waiter among others. The smallest comes first.
+pub(crate) type Place = (Reverse<Rank>, WaiterId);
+
+impl Bid {
+    pub(crate) const NONE: Self = Self { terms: Terms::NONE, is_successor: false };
+
+    pub(super) const fn rank(&self) -> Rank {
+        (self.is_successor, self.terms.priority)
+    }
+
+    pub(crate) const fn place(&self, id: WaiterId) -> Place {
+        (Reverse(self.rank()), id)
+    }
+}
 
 /// A request that waits for a lease.
 #[derive(Clone, Debug)]
@@ -30,6 +59,7 @@ pub(crate) struct Waiter {
     pub(crate) holder: Arc<str>,
     pub(crate) holder_data: Arc<[u8]>,
     pub(crate) duration_ms: u32,
+    pub(crate) bid: Bid,
     pub(crate) session: SessionId,
     /// The beginning of the wait. `None` if the snapshots of that time could not tell it.
     pub(crate) since: Option<LeaseTime>,
@@ -52,44 +82,57 @@ pub(crate) enum Presence {
 /// The waiters of one lease; never empty.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Queue {
-    waiters: BTreeMap<WaiterId, Waiter>,
-    attached: usize,
+    waiters: BTreeMap<Place, Waiter>,
+    /// The ranks of those waiters whose rank is not the default.
+    ranks: BTreeMap<WaiterId, Rank>,
+    attached: BTreeSet<Place>,
 }
 
 impl Queue {
     pub(crate) fn iter(&self) -> impl Iterator<Item = (&WaiterId, &Waiter)> {
-        self.waiters.iter()
+        self.waiters.iter().map(|((_, id), waiter)| (id, waiter))
     }
 
     pub(crate) fn len(&self) -> usize {
         self.waiters.len()
     }
 
-    pub(crate) const fn attached(&self) -> usize {
-        self.attached
+    pub(crate) fn attached(&self) -> usize {
+        self.attached.len()
     }
 
     pub(crate) fn get(&self, id: WaiterId) -> Option<&Waiter> {
-        self.waiters.get(&id)
+        self.waiters.get(&self.place(id))
+    }
+
+    fn place(&self, id: WaiterId) -> Place {
+        (Reverse(self.ranks.get(&id).copied().unwrap_or_default()), id)
     }
 
     fn insert(&mut self, id: WaiterId, waiter: Waiter) {
-        self.attached += usize::from(waiter.presence == Presence::Attached);
-        let before = self.waiters.insert(id, waiter);
+        let place = waiter.bid.place(id);
+        if waiter.bid.rank() != Rank::default() {
+            self.ranks.insert(id, waiter.bid.rank());
+        }
+        if waiter.presence == Presence::Attached {
+            self.attached.insert(place);
+        }
+        let before = self.waiters.insert(place, waiter);
         assert!(before.is_none(), "a waiter is enqueued once");
     }
 
     fn remove(&mut self, id: WaiterId) -> Option<Waiter> {
-        let waiter = self.waiters.remove(&id)?;
-        self.attached -= usize::from(waiter.presence == Presence::Attached);
-        Some(waiter)
+        let place = self.place(id);
+        self.ranks.remove(&id);
+        self.attached.remove(&place);
+        self.waiters.remove(&place)
     }
 
-    fn set_presence(&mut self, id: WaiterId, presence: Presence) {
-        let waiter = self.waiters.get_mut(&id).expect("only a waiter has a presence");
-        self.attached -= usize::from(waiter.presence == Presence::Attached);
-        waiter.presence = presence;
-        self.attached += usize::from(presence == Presence::Attached);
+    /// Changes a waiter, and moves it to the place that it has then.
+    fn change(&mut self, id: WaiterId, change: impl FnOnce(&mut Waiter)) {
+        let mut waiter = self.remove(id).expect("only a waiter can change");
+        change(&mut waiter);
+        self.insert(id, waiter);
     }
 }
 
@@ -114,20 +157,44 @@ impl LeaseTable {
     pub(super) fn position(&self, slot: Slot, id: WaiterId) -> u32 {
         let Some(queue) = self.queues.get(&slot) else { return 0 };
         // Most calls are for a new waiter, which is the last one.
-        let last = queue.waiters.last_key_value().is_some_and(|(last, _)| *last == id);
-        let rank = if last { queue.len() } else { queue.waiters.range(..=id).count() };
-        u32::try_from(rank).unwrap_or(u32::MAX)
+        let last = queue.waiters.last_key_value().is_some_and(|((_, last), _)| *last == id);
+        let position = if last { queue.len() } else { queue.waiters.range(..=queue.place(id)).count() };
+        u32::try_from(position).unwrap_or(u32::MAX)
     }
 
-    pub(super) fn first_attached(&self, slot: Slot) -> Option<WaiterId> {
-        let queue = self.queues.get(&slot).filter(|queue| queue.attached > 0)?;
-        // bug_detached_granted: the lease is granted to a waiter whose client is gone (etcd#11456, #9921).
-        let mut present = queue
-            .iter()
-            .filter(|(_, waiter)| waiter.presence == Presence::Attached || crate::bug!("bug_detached_granted"));
+    pub(super) fn first_attached(&self, slot: Slot) -> Option<(WaiterId, &Waiter)> {
+        let queue = self.queues.get(&slot)?;
         // bug_last_first: the newest waiter is granted first (a stack instead of a queue).
-        let next = if crate::bug!("bug_last_first") { present.last() } else { present.next() };
-        next.map(|(id, _)| *id)
+        let mut place = if crate::bug!("bug_last_first") { queue.attached.last() } else { queue.attached.first() }?;
+        // bug_detached_granted: the lease is granted to a waiter whose client is gone (etcd#11456, #9921).
+        if crate::bug!("bug_detached_granted") {
+            place = queue.waiters.keys().next()?;
+        }
+        Some((place.1, &queue.waiters[place]))
+    }
+
+    /// Tells whether a request may hold now: the lease has room for it, and no attached waiter is before its place.
+    pub(super) fn is_next(&self, slot: Slot, bid: Bid, id: WaiterId) -> bool {
+        let is_before = |(first, waiter): (WaiterId, &Waiter)| waiter.bid.place(first) < bid.place(id);
+        // bug_reader_overtakes: readers that keep coming starve the writer (hazelcast/hazelcast#2443).
+        self.has_room_for(slot, bid.terms.share)
+            && (!self.first_attached(slot).is_some_and(is_before) || crate::bug!("bug_reader_overtakes"))
+    }
+
+    /// Puts the first attached waiter of this name above all priorities, in place of any earlier successor. Returns
+    /// false, and changes nothing, if there is no such waiter.
+    pub(super) fn name_successor(&mut self, slot: Slot, holder: &str) -> bool {
+        let Some(queue) = self.queues.get_mut(&slot) else { return false };
+        let is_named = |waiter: &Waiter| waiter.presence == Presence::Attached && *waiter.holder == *holder;
+        let Some((&id, _)) = queue.iter().find(|(_, waiter)| is_named(waiter)) else { return false };
+        let earlier = queue.iter().next().filter(|(_, first)| first.bid.is_successor).map(|(id, _)| *id);
+        let queue = Arc::make_mut(queue);
+        if let Some(earlier) = earlier {
+            queue.change(earlier, |waiter| waiter.bid.is_successor = false);
+        }
+        queue.change(id, |waiter| waiter.bid.is_successor = true);
+        self.counts.reorderings += 1;
+        true
     }
 
     pub(super) fn waiter(&self, slot: Slot, id: WaiterId) -> Option<&Waiter> {
@@ -162,7 +229,15 @@ impl LeaseTable {
         waiter
     }
 
-    /// Removes a waiter as a change of its own.
+    /// Settles a lease after a waiter has left its queue, because the one behind it may fit where it did not.
+    pub(super) fn settle_after_leave(&mut self, slot: Slot, context: &mut ApplyContext) {
+        // bug_next_not_woken: those behind a waiter that gives up go on waiting (golang/go#37852).
+        if !(crate::bug!("bug_next_not_woken") && self.slots.hot(slot).is_placeholder()) {
+            self.settle(slot, None, context);
+        }
+    }
+
+    /// Removes a waiter as a change of its own. The caller notifies it, and settles the lease if it was attached.
     pub(super) fn drop_waiter(&mut self, slot: Slot, id: WaiterId) -> Waiter {
         self.next_revision();
         let waiter = self.take_waiter(slot, id);
@@ -183,7 +258,7 @@ impl LeaseTable {
         for timer in queue.get(id).into_iter().flat_map(|waiter| waiter.timers(id)) {
             self.timers.remove(&timer);
         }
-        queue.set_presence(id, presence);
+        queue.change(id, |waiter| waiter.presence = presence);
         for timer in queue.get(id).into_iter().flat_map(|waiter| waiter.timers(id)) {
             self.timers.insert(timer, slot);
         }
@@ -225,12 +300,13 @@ impl LeaseTable {
         let may_end_hold = self.version < WITH_VALID_FOR || crate::bug!("bug_detach_ends_hold");
         if self.waiter(slot, detach.waiter).is_some_and(|waiter| waiter.session == detach.session) {
             self.detach_waiter(slot, detach.waiter);
+            self.settle_after_leave(slot, context);
         } else if may_end_hold
             && self
                 .slots
                 .cold(slot)
+                .rare()
                 .claim
-                .as_deref()
                 .is_some_and(|claim| claim.waiter == detach.waiter && claim.session == detach.session)
         {
             self.end_hold(slot, EndReason::Unclaimed, false, context);
@@ -245,9 +321,10 @@ impl LeaseTable {
         self.bug_wait_never_ends(slot, id, &waiter);
         let lease = self.view(slot);
         context.notify(waiter.session, id, NoticeKind::Denied(lease));
+        self.settle_after_leave(slot, context);
     }
 
-    /// Removes a waiter that was detached for too long, and notifies it.
+    /// Removes a waiter that was detached for too long, and notifies it. Nobody has waited for it.
     pub(super) fn remove_detached(&mut self, slot: Slot, id: WaiterId, context: &mut ApplyContext) {
         let waiter = self.drop_waiter(slot, id);
         context.notify(waiter.session, id, NoticeKind::Ended(EndReason::Detached));

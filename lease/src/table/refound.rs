@@ -9,9 +9,9 @@ use super::{
     ApplyContext, COUNTER_END, LeaseTable,
     hold::Grant,
     index::{slots::Slot, tail::Tail},
-    requests::{ANY_FINGERPRINT, RequestKey},
+    settle::Ending,
 };
-use crate::{Applied, EndReason, Sender, UnixMillis};
+use crate::{EndReason, UnixMillis};
 
 /// The holder of a lease in quarantine. It never renews, so its hold expires like any other.
 pub const QUARANTINE_HOLDER: &str = "tenure.dev/quarantine";
@@ -33,7 +33,8 @@ impl LeaseTable {
     /// - The counter goes on from `counter_start`, which must be beyond every number that the old cluster has used.
     /// - All waiters are dropped, and all holds are revoked, so that no old token renews or releases anything.
     /// - Each lease that was held goes to [`QUARANTINE_HOLDER`], if `quarantines` returns true for its namespace. That
-    ///   hold is as long as the longest one that the holder or a waiter had asked for.
+    ///   hold is as long as the longest one that a holder or a waiter had asked for. A shared lease gets one such hold
+    ///   for all its subleases, which also covers those that this table does not know.
     /// - All events are forgotten, so that no watch of the old cluster can resume.
     ///
     /// # Panics
@@ -41,30 +42,25 @@ impl LeaseTable {
     pub fn refound(&mut self, counter_start: u64, wall: UnixMillis, quarantines: impl Fn(&str) -> bool) -> Quarantined {
         assert!((self.counter + 1..COUNTER_END).contains(&counter_start), "the counter goes forward");
         self.counter = counter_start;
-        let (sender, applied) = (Sender::default(), Applied::default());
-        let mut context = ApplyContext { wall, want_renewals: false, sender, previous_labels: None, applied };
+        let mut context = ApplyContext::new(wall, false);
         let (holder, principal) = (Arc::<str>::from(QUARANTINE_HOLDER), Arc::<str>::from(QUARANTINE_PRINCIPAL));
         let mut quarantined = Quarantined::default();
         let slots: Vec<Slot> = self.names.values().flat_map(|names| names.values().copied()).collect();
         for slot in slots {
             let longest_of_waiters = self.drop_all_waiters(slot);
             let hot = *self.slots.hot(slot);
+            let subleases = if hot.is_placeholder() { self.held_subleases(slot) } else { Vec::new() };
+            let longest_of_holders = subleases.iter().chain([&slot]).map(|slot| self.promised_ms(*slot)).max();
+            for sublease in subleases {
+                let revision = self.next_revision();
+                let hold = self.close_hold(sublease, EndReason::Revoked, revision, &context);
+                self.settle(sublease, Some(Ending { hold, expired: false }), &mut context);
+            }
             if hot.held && quarantines(&self.slots.cold(slot).namespace) {
-                // A renewal with a shorter duration has left the deadline where it was.
-                let left = u32::try_from(hot.deadline.remaining_at(self.clock)).unwrap_or(u32::MAX);
-                let duration_ms = hot.duration_ms.max(left).max(longest_of_waiters);
+                let duration_ms = longest_of_holders.unwrap_or(0).max(longest_of_waiters);
                 let revision = self.next_revision();
                 let ended = self.close_hold(slot, EndReason::Revoked, revision, &context);
-                let grant = Grant {
-                    principal: Some(principal.clone()),
-                    holder: holder.clone(),
-                    holder_data: Arc::default(),
-                    duration_ms,
-                    request: RequestKey::of_token(revision),
-                    fingerprint: ANY_FINGERPRINT,
-                    numbered: None,
-                    claim: None,
-                };
+                let grant = Grant::without_request(Some(principal.clone()), holder.clone(), duration_ms, revision);
                 self.has_principals = true;
                 self.grant(slot, grant, revision, Some(ended), &mut context);
                 quarantined.leases += 1;
@@ -72,13 +68,22 @@ impl LeaseTable {
             } else if hot.held {
                 self.end_hold(slot, EndReason::Revoked, false, &mut context);
             }
+            self.arm_settling(slot);
             context.applied.events.clear();
         }
         for session in self.sessions.keys().copied().collect::<Vec<_>>() {
-            self.close_session(session);
+            self.close_session(session, &mut context);
         }
         self.tail = Tail::starting_at(self.counter);
         quarantined
+    }
+
+    /// Returns the longest time on which the holder of a lease may rely, in milliseconds.
+    fn promised_ms(&self, slot: Slot) -> u32 {
+        let hot = self.slots.hot(slot);
+        // A renewal with a shorter duration has left the deadline where it was.
+        let left = u32::try_from(hot.shown_deadline(self.clock).remaining_at(self.clock)).unwrap_or(u32::MAX);
+        hot.duration_ms.max(left)
     }
 
     /// Empties the queue of a lease. Returns the longest duration that a waiter had asked for, in milliseconds.

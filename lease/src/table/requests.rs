@@ -10,7 +10,7 @@ use std::{
 
 use siphasher::sip128::{Hasher128, SipHasher24};
 
-use crate::{Acquire, Labels, LeaseKey, Put, PutHold};
+use crate::{Acquire, Labels, LeaseKey, Put, PutHold, Terms};
 
 /// A hash map whose keys are numbers that the table assigned, or digests. Clients cannot choose them, so the hash needs
 /// no random seed.
@@ -119,7 +119,7 @@ impl NamespaceKey {
 
 /// Returns the digest of the parameters that must match when a request id is used again. The wait time and the session
 /// are excluded: a client that reconnects asks with the remaining wait. The result is never [`ANY_FINGERPRINT`].
-pub(crate) fn fingerprint(acquire: &Acquire) -> u64 {
+pub(crate) fn fingerprint(acquire: &Acquire, terms: Terms) -> u64 {
     let mut digest = Digest::new(2);
     digest.number(u64::from(acquire.duration_ms));
     digest.number(u64::from(acquire.reclaim));
@@ -127,6 +127,18 @@ pub(crate) fn fingerprint(acquire: &Acquire) -> u64 {
     digest.bytes(&acquire.holder_data);
     digest.labels(&acquire.labels);
     digest.labels(&acquire.annotations);
+    // Fingerprints are on disk, so a field counts only if it is set.
+    let Terms { share, priority, preempt_after_ms, drain_ms } = terms;
+    let fields = [
+        share.map(|share| (u64::from(share.limit) << 32) | u64::from(share.weight)),
+        (priority != 0).then_some(priority.cast_unsigned()),
+        preempt_after_ms.map(u64::from),
+        drain_ms.map(u64::from),
+    ];
+    for (field, value) in (1..).zip(fields).filter_map(|(field, value)| Some((field, value?))) {
+        digest.number(field);
+        digest.number(value);
+    }
     digest.finish().0.max(ANY_FINGERPRINT + 1)
 }
 

@@ -4,7 +4,7 @@ use super::{
     LeaseTable, Waiter,
     index::{
         ended::Ended,
-        slots::{Cold, Hot, Slot},
+        slots::{Cold, Hot, Mark, Slot},
     },
     requests::RequestKey,
 };
@@ -24,11 +24,22 @@ impl LeaseTable {
         let slot = self.slots.insert(hot, cold);
         self.names.entry(namespace).or_default().insert(name, slot);
         self.charge(slot);
-        if hot.held {
+        self.yielding += usize::from(hot.mark == Mark::Yields);
+        if hot.held && !hot.is_placeholder() {
             self.tokens.insert(slot, &self.slots);
             self.expiries.insert(hot.filed_at, slot);
         }
         Some(slot)
+    }
+
+    /// Adds the hold of a restored lease to its group if it has a share. A lease precedes its subleases in a snapshot.
+    /// Returns false if such a hold is not that of a sublease below a placeholder.
+    pub(crate) fn join_restored_group(&mut self, slot: Slot) -> bool {
+        if self.slots.cold(slot).rare().bid.terms.share.is_none() {
+            return true;
+        }
+        self.join_group(slot);
+        self.as_sublease(slot).is_some_and(|(lease, ..)| self.slots.hot(lease).is_placeholder())
     }
 
     /// Starts the retention of a restored lease if it is idle. The waiters of the lease must have been inserted.

@@ -54,32 +54,33 @@ impl LeaseTable {
                 self.set_presence(*slot, *waiter, Presence::Attached);
             }
         }
-        // All waiters are attached before the first grant, so that the first in each queue is granted. The order is
-        // that of the waiters, because the order of slots differs between replicas.
-        for (_, slot) in waiters {
-            self.hand_over(slot, context);
-        }
+        // All waiters are attached before the first grant, so that the first in each queue is granted.
+        self.settle_all(waiters, context);
         Outcome::Done
     }
 
     /// Closes the session of a replica that shuts down. Its waiters are detached, because no grant could reach them.
-    pub(super) fn close_session(&mut self, id: SessionId) -> Outcome {
-        for (waiter, slot) in self.end_session(id) {
-            self.detach_waiter(slot, waiter);
+    pub(super) fn close_session(&mut self, id: SessionId, context: &mut ApplyContext) -> Outcome {
+        let waiters = self.end_session(id);
+        for (waiter, slot) in &waiters {
+            self.detach_waiter(*slot, *waiter);
         }
+        self.settle_all(waiters, context);
         Outcome::Done
     }
 
     /// Ends a session that was not kept alive, and detaches its waiters until it comes back. Returns the number of
     /// waiters.
-    pub(super) fn lapse(&mut self, id: SessionId) -> usize {
+    pub(super) fn lapse(&mut self, id: SessionId, context: &mut ApplyContext) -> usize {
         let waiters = self.end_session(id);
         for (waiter, slot) in &waiters {
             if self.waiter(*slot, *waiter).is_some_and(|waiter| waiter.presence == Presence::Attached) {
                 self.set_presence(*slot, *waiter, Presence::Lapsed(self.clock));
             }
         }
-        waiters.len()
+        let count = waiters.len();
+        self.settle_all(waiters, context);
+        count
     }
 
     /// Marks a session as lapsed, or removes it if it has no waiters. Returns its waiters, which the caller detaches.

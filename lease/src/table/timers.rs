@@ -14,8 +14,9 @@ use super::{
 };
 use crate::{EndReason, EventKind, LeaseTime, SessionId, WaiterId};
 
-/// The largest number of timers that one entry runs, so that no entry blocks a replica for long.
-const MAX_TIMERS_PER_ENTRY: usize = 2000;
+/// The largest number of timers and of further grants of subleases in one entry, so that no entry blocks a replica for
+/// long.
+pub(super) const MAX_STEPS_PER_ENTRY: usize = 2000;
 /// The largest number of ended requests that one entry forgets. Forgetting is cheap.
 const MAX_FORGOTTEN_PER_ENTRY: usize = 20_000;
 
@@ -38,19 +39,19 @@ pub(crate) enum Kind {
     Expiry,
     WaitEnd,
     Retention,
+    Settle,
 }
 
 impl LeaseTable {
-    /// Runs the timers that are due, at most [`MAX_TIMERS_PER_ENTRY`].
+    /// Runs the timers that are due, at most [`MAX_STEPS_PER_ENTRY`].
     pub(super) fn run_timers(&mut self, context: &mut ApplyContext) {
-        let mut left = MAX_TIMERS_PER_ENTRY;
         while let Some((timer, slot)) = self.due() {
-            if left == 0 {
+            if context.steps_left == 0 {
                 context.applied.more_expiries = true;
                 break;
             }
             let cost = self.fire(timer, slot, context);
-            left = left.saturating_sub(cost);
+            context.steps_left = context.steps_left.saturating_sub(cost);
         }
         context.applied.more_expiries |= self.forget_ended();
     }
@@ -102,7 +103,8 @@ impl LeaseTable {
     /// Runs a timer. Returns how many timers it counts as.
     fn fire(&mut self, timer: Timer, slot: Slot, context: &mut ApplyContext) -> usize {
         match timer.kind {
-            Kind::Lapse => return self.lapse(SessionId(timer.id)).max(1),
+            Kind::Lapse => return self.lapse(SessionId(timer.id), context).max(1),
+            Kind::Settle => self.settle(slot, None, context),
             Kind::Removal => self.remove_detached(slot, WaiterId(timer.id), context),
             Kind::WaitEnd => self.deny_waiter(slot, WaiterId(timer.id), context),
             Kind::Expiry => self.expire(slot, context),
@@ -118,7 +120,12 @@ impl LeaseTable {
     /// Ends a hold whose deadline has passed.
     pub(super) fn expire(&mut self, slot: Slot, context: &mut ApplyContext) {
         context.applied.first_expired.get_or_insert(self.slots.hot(slot).deadline);
-        let reason = if self.slots.hot(slot).unclaimed { EndReason::Unclaimed } else { EndReason::Expired };
+        let Hot { unclaimed, deadline, .. } = *self.slots.hot(slot);
+        let reason = match self.slots.cold(slot).rare().yield_at {
+            _ if unclaimed => EndReason::Unclaimed,
+            Some(at) if at <= deadline => EndReason::PREEMPTED,
+            _ => EndReason::Expired,
+        };
         self.end_hold(slot, reason, true, context);
     }
 

@@ -100,12 +100,15 @@ impl LeaseTable {
         });
     }
 
-    /// Tells whether the lease is held in this name by the sender of the command. The same name of another principal is
-    /// another holder.
+    /// Tells whether the lease is held in this name by the sender of the command, who may therefore reclaim it. The same
+    /// name of another principal is another holder, and so is a holder whose time to yield has passed. Nobody reclaims
+    /// a sublease.
     pub(super) fn is_held_by(&self, slot: Slot, holder: &Arc<str>, context: &ApplyContext) -> bool {
         self.slots.hot(slot).held
             && self.slots.cold(slot).holder.as_ref() == Some(holder)
             && self.may_use_hold(slot, context.sender.principal.as_ref())
+            && !self.is_preempted(slot)
+            && self.as_sublease(slot).is_none()
     }
 
     /// Returns the refusal if the sender or the namespace would exceed a quota with this much more.
@@ -174,7 +177,7 @@ impl LeaseTable {
         self.over_quota(&replace.key, for_principal, growth, context)
     }
 
-    fn key_of(&self, slot: Slot) -> LeaseKey {
+    pub(super) fn key_of(&self, slot: Slot) -> LeaseKey {
         let cold = self.slots.cold(slot);
         LeaseKey { namespace: cold.namespace.clone(), name: cold.name.clone() }
     }

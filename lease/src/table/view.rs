@@ -6,7 +6,7 @@ use super::{
     index::slots::{Cold, Hot},
     requests::uid,
 };
-use crate::{Hold, Lease, LeaseState};
+use crate::{Hold, Lease, LeaseState, LeaseTime, Standing};
 
 pub(crate) const fn state(hot: &Hot) -> LeaseState {
     match (hot.held, hot.expired) {
@@ -16,7 +16,19 @@ pub(crate) const fn state(hot: &Hot) -> LeaseState {
     }
 }
 
-pub(crate) fn lease(hot: &Hot, cold: &Cold, waiters: usize) -> Arc<Lease> {
+pub(crate) fn standing(hot: &Hot, cold: &Cold, now: LeaseTime) -> Standing {
+    let rare = cold.rare();
+    Standing {
+        share: rare.bid.terms.share,
+        priority: rare.bid.terms.priority,
+        is_placeholder: hot.is_placeholder(),
+        subleases: rare.subleases,
+        yield_at: rare.yield_at,
+        yield_in_ms: rare.yield_at.map(|at| at.remaining_at(now)),
+    }
+}
+
+pub(crate) fn lease(hot: &Hot, cold: &Cold, waiters: usize, now: LeaseTime) -> Arc<Lease> {
     let (holder, last_holder) = if hot.held { (cold.holder.clone(), None) } else { (None, cold.holder.clone()) };
     let granted = hot.token != 0;
     Arc::new(Lease {
@@ -24,14 +36,14 @@ pub(crate) fn lease(hot: &Hot, cold: &Cold, waiters: usize) -> Arc<Lease> {
         name: cold.name.clone(),
         uid: uid(cold.create_revision, &cold.namespace, &cold.name),
         labels: cold.labels.clone(),
-        annotations: cold.annotations.clone(),
+        annotations: standing(hot, cold, now).added_to(&cold.annotations),
         state: state(hot),
         holder,
         last_holder,
         holder_data: cold.holder_data.clone(),
         token: hot.token,
         duration_ms: hot.duration_ms,
-        deadline: hot.held.then_some(hot.deadline),
+        deadline: hot.held.then(|| hot.shown_deadline(now)),
         unclaimed: hot.unclaimed,
         create_time: cold.create_time,
         acquire_time: granted.then_some(cold.acquire_time),
@@ -52,7 +64,7 @@ pub(crate) fn present_hold(hot: &Hot, cold: &Cold) -> Option<Hold> {
     let holder = cold.holder.clone().filter(|_| hot.held)?;
     Some(Hold {
         holder,
-        principal: cold.owner.clone(),
+        principal: cold.owner.clone().filter(|_| !hot.is_placeholder()),
         token: hot.token,
         acquire_time: cold.acquire_time,
         end_time: None,

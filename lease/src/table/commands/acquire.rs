@@ -1,11 +1,12 @@
 //! The acquire command: a repeated request is answered from the live state; a new one is granted, queued or denied.
 
 use crate::{
-    Acquire, EndReason, LeaseKey, NoticeKind, Outcome, Refusal, SessionId, WaiterId,
+    Acquire, EndReason, LeaseKey, NoticeKind, Outcome, Refusal, SHARED_HOLDER, SessionId, Terms, WaiterId,
     table::{
-        ApplyContext, LeaseTable, Presence, Waiter,
+        ApplyContext, Bid, LeaseTable, Presence, Waiter,
         hold::Grant,
-        index::slots::Slot,
+        index::slots::{Claim, Slot},
+        queue::NEWEST_WAITER,
         requests::{ANY_FINGERPRINT, NamespaceKey, Numbered, RequestKey, fingerprint},
         usage::{Usage, bytes_of, holder_bytes},
     },
@@ -18,11 +19,11 @@ pub(in crate::table) const REQUEST_MISMATCH: Outcome = Outcome::Refused(Refusal:
 const WITH_NUMBERED_IDS: u32 = 7;
 
 impl LeaseTable {
-    pub(in crate::table) fn acquire(&mut self, acquire: &Acquire, context: &mut ApplyContext) -> Outcome {
+    pub(in crate::table) fn acquire(&mut self, acquire: &Acquire, terms: Terms, context: &mut ApplyContext) -> Outcome {
         let request =
             RequestKey::of(&acquire.key, &acquire.holder, &acquire.request_id, context.sender.principal.as_ref());
-        let fingerprint = fingerprint(acquire);
-        if let Some(slot) = self.slot(&acquire.key) {
+        let fingerprint = fingerprint(acquire, terms);
+        if let Some(slot) = self.subleases.by_request.get(&request).copied().or_else(|| self.slot(&acquire.key)) {
             self.expire_on_touch(slot, context);
         }
         if acquire.wait_ms > 0 && self.requests.contains_key(&request) {
@@ -33,7 +34,12 @@ impl LeaseTable {
             return outcome;
         }
         match self.admit(&acquire.key, &acquire.request_id, context) {
-            Ok(numbered) => self.acquire_new(acquire, request, fingerprint, numbered, context),
+            Ok(numbered) => {
+                let (principal, holder) = (context.sender.principal.clone(), acquire.holder.clone());
+                let plain = Grant::for_request(principal, holder, acquire.duration_ms, request, fingerprint);
+                let (holder_data, bid) = (acquire.holder_data.clone(), Bid { terms, is_successor: false });
+                self.acquire_new(acquire, Grant { holder_data, numbered, bid, ..plain }, context)
+            }
             Err(outcome) => outcome,
         }
     }
@@ -61,9 +67,10 @@ impl LeaseTable {
         fingerprint: u64,
         context: &mut ApplyContext,
     ) -> Option<Outcome> {
-        if let Some(slot) = self.slot(&acquire.key)
-            && self.slots.hot(slot).held
-            && self.slots.cold(slot).request == request
+        // bug_sublease_granted_twice: a retry after a lost answer takes a second permit, and orphans the first
+        // (apache/curator#835).
+        if let Some(slot) = self.held_by_request(&acquire.key, request)
+            && !(crate::bug!("bug_sublease_granted_twice") && self.as_sublease(slot).is_some())
         {
             if self.slots.cold(slot).fingerprint != fingerprint {
                 return Some(REQUEST_MISMATCH);
@@ -101,83 +108,91 @@ impl LeaseTable {
 
     /// Answers the repeated request of a waiter, which has reconnected.
     fn answer_waiter(&mut self, acquire: &Acquire, slot: Slot, id: WaiterId, context: &mut ApplyContext) -> Outcome {
-        if !self.slots.hot(slot).held {
-            // All waiters before this one are detached, because a free lease has no attached waiters.
+        if self.waiter(slot, id).is_some_and(|waiter| self.is_next(slot, waiter.bid, id)) {
+            let request = self.waiter(slot, id).map(|waiter| waiter.request).unwrap_or_default();
             let revision = self.next_revision();
             let before = self.waiter(slot, id).map(|waiter| waiter.session);
             let lease = self.grant_waiter(slot, id, revision, None, false, context);
             if let Some(before) = before.filter(|before| *before != acquire.session) {
                 context.notify(before, id, NoticeKind::Moved);
-                self.move_claim(slot, acquire.session);
+                self.move_claim(self.held_by_request(&acquire.key, request).unwrap_or(slot), acquire.session);
             }
+            self.settle(slot, None, context);
             return Outcome::Granted { lease, must_renew: true };
         }
         if acquire.wait_ms == 0 {
             let waiter = self.drop_waiter(slot, id);
             context.notify(waiter.session, id, NoticeKind::Moved);
+            self.settle_after_leave(slot, context);
             return Outcome::Denied { lease: self.view(slot) };
         }
         self.reattach(slot, id, acquire.session, self.clock.after(acquire.wait_ms), context);
-        Outcome::Queued { position: self.position(slot, id), waiter: id, lease: self.view(slot) }
+        self.answer_queued(slot, id, context)
+    }
+
+    /// Answers a request that has just been given its place, or got it back.
+    fn answer_queued(&mut self, slot: Slot, id: WaiterId, context: &mut ApplyContext) -> Outcome {
+        let position = self.position(slot, id);
+        self.settle(slot, None, context);
+        Outcome::Queued { position, waiter: id, lease: self.view(slot) }
     }
 
     /// Ties an unclaimed grant to the session through which its client came back, so that the end of the old stream no
     /// longer ends the hold.
     fn move_claim(&mut self, slot: Slot, session: SessionId) {
-        if self.slots.cold(slot).claim.as_deref().is_some_and(|claim| claim.session != session)
-            && let Some(claim) = &mut self.slots.cold_mut(slot).claim
-        {
-            claim.session = session;
+        if let Some(claim) = self.slots.cold(slot).rare().claim.filter(|claim| claim.session != session) {
+            self.slots.cold_mut(slot).change_rare(|rare| rare.claim = Some(Claim { session, ..claim }));
         }
     }
 
-    fn acquire_new(
-        &mut self,
-        acquire: &Acquire,
-        request: RequestKey,
-        fingerprint: u64,
-        numbered: Option<Numbered>,
-        context: &mut ApplyContext,
-    ) -> Outcome {
-        let grant = Grant {
-            principal: context.sender.principal.clone(),
-            holder: acquire.holder.clone(),
-            holder_data: acquire.holder_data.clone(),
-            duration_ms: acquire.duration_ms,
-            request,
-            fingerprint,
-            numbered,
-            claim: None,
-        };
-        let Some(slot) = self.slot(&acquire.key) else {
-            let bytes = bytes_of(&acquire.key.name, [&acquire.labels, &acquire.annotations])
-                + holder_bytes(&grant.holder, &grant.holder_data);
-            let new = Usage { leases: 1, bytes, waiters: 0 };
-            if let Some(refusal) =
-                self.namespace_full(&acquire.key).or_else(|| self.over_quota(&acquire.key, new, new, context))
-            {
-                return Outcome::Refused(refusal);
-            }
-            let revision = self.next_revision();
-            let (labels, annotations) = (self.shared(&acquire.labels), self.shared(&acquire.annotations));
-            let slot = self.create(&acquire.key, labels, annotations, Some(acquire.retention_ms), context, revision);
-            let lease = self.grant(slot, grant, revision, None, context);
-            return Outcome::Granted { lease, must_renew: false };
-        };
-        let held = self.slots.hot(slot).held;
-        if !held || (acquire.reclaim && self.is_held_by(slot, &acquire.holder, context)) {
-            if let Some(refusal) = self.grant_over_quota(slot, &grant, context) {
-                return Outcome::Refused(refusal);
-            }
-            let revision = self.next_revision();
-            let ended = held.then(|| self.close_hold(slot, EndReason::Reclaimed, revision, context));
-            let lease = self.grant(slot, grant, revision, ended, context);
-            return Outcome::Granted { lease, must_renew: false };
-        }
-        if acquire.wait_ms == 0 {
+    fn acquire_new(&mut self, acquire: &Acquire, grant: Grant, context: &mut ApplyContext) -> Outcome {
+        let Some(slot) = self.slot(&acquire.key) else { return self.acquire_absent(acquire, grant, context) };
+        let shares = grant.bid.terms.share.is_some();
+        let holds_now = self.is_next(slot, grant.bid, NEWEST_WAITER)
+            || (acquire.reclaim && !shares && self.is_held_by(slot, &acquire.holder, context));
+        if !holds_now && acquire.wait_ms == 0 {
             return Outcome::Denied { lease: self.view(slot) };
         }
-        self.enqueue(slot, acquire, grant, context)
+        let refusal = if holds_now && !shares {
+            self.grant_over_quota(slot, &grant, context)
+        } else {
+            self.no_room_for_sublease(&acquire.key, &grant, Usage::default(), context)
+        };
+        if let Some(refusal) = refusal {
+            return Outcome::Refused(refusal);
+        }
+        if !holds_now {
+            return self.enqueue(slot, acquire, grant, context);
+        }
+        let revision = self.next_revision();
+        if !shares {
+            return Outcome::Granted { lease: self.take_over(slot, grant, revision, context), must_renew: false };
+        }
+        let lease = self.grant_sublease(slot, grant, revision, None, context);
+        self.settle(slot, None, context);
+        Outcome::Granted { lease, must_renew: false }
+    }
+
+    /// Creates a lease, and grants it or its first sublease.
+    fn acquire_absent(&mut self, acquire: &Acquire, grant: Grant, context: &mut ApplyContext) -> Outcome {
+        let key = &acquire.key;
+        let lease_with = |holder, data| {
+            let bytes = bytes_of(&key.name, [&acquire.labels, &acquire.annotations]) + holder_bytes(holder, data);
+            Usage { leases: 1, bytes, waiters: 0 }
+        };
+        let refusal = if grant.bid.terms.share.is_some() {
+            self.no_room_for_sublease(key, &grant, lease_with(SHARED_HOLDER, &[]), context)
+        } else {
+            let new = lease_with(&grant.holder, &grant.holder_data);
+            self.namespace_full(key, 1).or_else(|| self.over_quota(key, new, new, context))
+        };
+        if let Some(refusal) = refusal {
+            return Outcome::Refused(refusal);
+        }
+        let revision = self.next_revision();
+        let (labels, annotations) = (self.shared(&acquire.labels), self.shared(&acquire.annotations));
+        let slot = self.create(key, labels, annotations, Some(acquire.retention_ms), context, revision);
+        Outcome::Granted { lease: self.grant(slot, grant, revision, None, context), must_renew: false }
     }
 
     /// Puts a new request into the queue of a lease.
@@ -200,13 +215,15 @@ impl LeaseTable {
             holder: grant.holder,
             holder_data: grant.holder_data,
             duration_ms: grant.duration_ms,
+            bid: grant.bid,
             session: acquire.session,
             since: (self.version != 0).then_some(self.clock),
             until: self.clock.after(acquire.wait_ms),
             presence: Presence::Attached,
         };
         self.insert_waiter(slot, id, waiter);
-        Outcome::Queued { position: self.position(slot, id), waiter: id, lease: self.view(slot) }
+        self.counts.reorderings += u64::from((self.position(slot, id) as usize) < self.queue_len(slot));
+        self.answer_queued(slot, id, context)
     }
 
     /// Returns the refusal for a new request if the namespace of this lease has too many ended holds. Every hold must

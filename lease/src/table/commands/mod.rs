@@ -5,3 +5,4 @@ pub(super) mod put;
 pub(super) mod release;
 pub(super) mod renew;
 pub(super) mod replace;
+mod yielding;

@@ -54,9 +54,7 @@ impl LeaseTable {
             return Outcome::Put { lease: self.view(slot) };
         };
         let revision = self.next_revision();
-        let ended = self.slots.hot(slot).held.then(|| self.close_hold(slot, EndReason::Reclaimed, revision, context));
-        let lease = self.grant(slot, grant, revision, ended, context);
-        Outcome::Put { lease }
+        Outcome::Put { lease: self.take_over(slot, grant, revision, context) }
     }
 
     /// Returns the hold that a put declares. The error is the outcome of the put if the request is known already or
@@ -64,12 +62,10 @@ impl LeaseTable {
     fn declared_hold(&mut self, put: &Put, hold: &PutHold, context: &mut ApplyContext) -> Result<Grant, Outcome> {
         let request = RequestKey::of(&put.key, &hold.holder, &hold.request_id, context.sender.principal.as_ref());
         let fingerprint = put_fingerprint(put, hold);
-        let slot = self.slot(&put.key);
-        if let Some(slot) = slot {
+        if let Some(slot) = self.slot(&put.key) {
             self.expire_on_touch(slot, context);
         }
-        if let Some(slot) = slot.filter(|slot| self.slots.hot(*slot).held && self.slots.cold(*slot).request == request)
-        {
+        if let Some(slot) = self.held_by_request(&put.key, request) {
             // The edit of this put was made together with its grant.
             return Err(if self.slots.cold(slot).fingerprint == fingerprint {
                 Outcome::Put { lease: self.view(slot) }
@@ -84,18 +80,9 @@ impl LeaseTable {
             return Err(outcome);
         }
         let numbered = self.admit(&put.key, &hold.request_id, context)?;
-        let (holder, holder_data) = (hold.holder.clone(), hold.holder_data.clone());
         let principal = context.sender.principal.clone();
-        Ok(Grant {
-            principal,
-            holder,
-            holder_data,
-            duration_ms: hold.duration_ms,
-            request,
-            fingerprint,
-            numbered,
-            claim: None,
-        })
+        let plain = Grant::for_request(principal, hold.holder.clone(), hold.duration_ms, request, fingerprint);
+        Ok(Grant { holder_data: hold.holder_data.clone(), numbered, ..plain })
     }
 
     /// Returns the refusal for a command that grants the lease to `holder`, if another holder or a waiter comes first.
@@ -121,7 +108,8 @@ impl LeaseTable {
     pub(in crate::table) fn held_by_another(&self, slot: Slot) -> Option<Refusal> {
         let hot = self.slots.hot(slot);
         let holder = self.slots.cold(slot).holder.clone().filter(|_| hot.held)?;
-        Some(Refusal::HeldByAnother { holder, token: hot.token, left_ms: hot.deadline.remaining_at(self.clock) })
+        let left_ms = hot.shown_deadline(self.clock).remaining_at(self.clock);
+        Some(Refusal::HeldByAnother { holder, token: hot.token, left_ms })
     }
 
     /// Replaces the given fields where they differ, as part of a change whose number the caller takes. Returns whether
@@ -192,7 +180,8 @@ impl LeaseTable {
         let maps = [&put.labels, &put.annotations].map(|map| map.as_ref().unwrap_or(&self.no_labels));
         let holder = grant.as_ref().map_or(0, |grant| holder_bytes(&grant.holder, &grant.holder_data));
         let new = Usage { leases: 1, bytes: bytes_of(&put.key.name, maps) + holder, waiters: 0 };
-        if let Some(refusal) = self.namespace_full(&put.key).or_else(|| self.over_quota(&put.key, new, new, context)) {
+        if let Some(refusal) = self.namespace_full(&put.key, 1).or_else(|| self.over_quota(&put.key, new, new, context))
+        {
             return Outcome::Refused(refusal);
         }
         let revision = self.next_revision();
@@ -220,11 +209,15 @@ impl LeaseTable {
             return Outcome::Refused(Refusal::Changed { current: hot.renew_revision });
         }
         if !delete.force && (hot.held || self.queues.contains_key(&slot)) {
-            return Outcome::Refused(Refusal::InUse { until: hot.held.then_some(hot.deadline) });
+            return Outcome::Refused(Refusal::InUse { until: hot.held.then(|| hot.shown_deadline(self.clock)) });
+        }
+        if let Some(refusal) = self.placeholder_stays(slot, hot.token) {
+            return Outcome::Refused(refusal);
         }
         let lease = self.view(slot);
         let revision = self.next_revision();
         self.disarm_retention(slot);
+        let granted_by = self.granted_by(slot);
         let ended = hot.held.then(|| self.close_hold(slot, EndReason::Revoked, revision, context));
         let waiters: Vec<_> =
             self.queues.get(&slot).into_iter().flat_map(|queue| queue.iter().map(|(id, _)| *id)).collect();
@@ -234,6 +227,9 @@ impl LeaseTable {
         }
         self.remove_lease(slot);
         self.record(context, EventKind::Deleted, lease.clone(), ended);
+        if granted_by != slot {
+            self.settle(granted_by, None, context);
+        }
         Outcome::Deleted { lease }
     }
 
@@ -245,6 +241,7 @@ impl LeaseTable {
         );
         let lease = self.view(slot);
         self.disarm_retention(slot);
+        self.arm_settling(slot);
         self.discharge(slot);
         if let Some(names) = self.names.get_mut(&lease.namespace) {
             names.remove(&lease.name);
@@ -261,9 +258,10 @@ impl LeaseTable {
         wanted.filter(|wanted| *wanted != current).map(|_| Refusal::RevisionMismatch { current })
     }
 
-    pub(in crate::table) fn namespace_full(&self, key: &LeaseKey) -> Option<Refusal> {
+    /// Returns the refusal if the namespace of a lease has no room for this many more.
+    pub(in crate::table) fn namespace_full(&self, key: &LeaseKey, more: u64) -> Option<Refusal> {
         let limit = self.limits.leases_per_namespace;
         let count = self.names.get(&key.namespace).map_or(0, |names| names.len() as u64);
-        (count >= limit).then_some(Refusal::NamespaceFull { limit })
+        (count + more > limit).then_some(Refusal::NamespaceFull { limit })
     }
 }

@@ -11,15 +11,20 @@ use crate::{
 };
 
 impl LeaseTable {
-    pub(in crate::table) fn release(&mut self, release: &Release, context: &mut ApplyContext) -> Outcome {
+    pub(in crate::table) fn release(
+        &mut self,
+        release: &Release,
+        successor: Option<&str>,
+        context: &mut ApplyContext,
+    ) -> Outcome {
         let outcome = match &release.by {
-            ReleaseBy::Token(token) => self.release_token(&release.key, *token, context),
+            ReleaseBy::Token(token) => self.release_token(&release.key, *token, successor, context),
             // bug_gives_back_renewed: a replica releases a grant whose stream broke, although the holder has repeated
             // its request and renewed the hold (similar to etcd#17470).
             ReleaseBy::Undelivered(token) if self.was_renewed(*token) && !crate::bug!("bug_gives_back_renewed") => {
                 ReleaseOutcome::NotHolder
             }
-            ReleaseBy::Undelivered(token) => self.release_token(&release.key, *token, context),
+            ReleaseBy::Undelivered(token) => self.release_token(&release.key, *token, None, context),
             ReleaseBy::Request { holder, request_id } => {
                 match self.release_request(&release.key, holder, request_id, context) {
                     Ok(outcome) => outcome,
@@ -31,8 +36,11 @@ impl LeaseTable {
     }
 
     pub(in crate::table) fn revoke(&mut self, revoke: &Revoke, context: &mut ApplyContext) -> Outcome {
-        let Some(slot) = self.slot(&revoke.key) else { return Outcome::Refused(Refusal::NotFound) };
+        let Some(slot) = self.slot_for(&revoke.key, revoke.token) else { return Outcome::Refused(Refusal::NotFound) };
         self.expire_on_touch(slot, context);
+        if let Some(refusal) = self.placeholder_stays(slot, revoke.token) {
+            return Outcome::Refused(refusal);
+        }
         // bug_stale_revoke: a revocation that is sent again ends the hold of the next holder.
         let token = if crate::bug!("bug_stale_revoke") { self.slots.hot(slot).token } else { revoke.token };
         if self.tokens.get(token, &self.slots) == Some(slot) {
@@ -48,14 +56,23 @@ impl LeaseTable {
         self.tokens.get(token, &self.slots).is_some_and(|slot| self.slots.hot(slot).renew_revision > token)
     }
 
-    fn release_token(&mut self, key: &LeaseKey, token: u64, context: &mut ApplyContext) -> ReleaseOutcome {
+    fn release_token(
+        &mut self,
+        key: &LeaseKey,
+        token: u64,
+        successor: Option<&str>,
+        context: &mut ApplyContext,
+    ) -> ReleaseOutcome {
         // bug_stale_release: a former holder ends the hold of the present one (a lock that is deleted by its name, as
         // by Redis' DEL without a comparison).
         let is_newest =
             |slot: &Slot| token != 0 && (self.slots.hot(*slot).token == token || crate::bug!("bug_stale_release"));
-        match self.slot(key).filter(is_newest) {
+        match self.slot_for(key, token).filter(is_newest) {
             Some(slot) if !self.may_use_hold(slot, context.sender.principal.as_ref()) => ReleaseOutcome::NotHolder,
             Some(slot) if self.slots.hot(slot).held => {
+                if let Some(successor) = successor {
+                    self.name_successor(self.granted_by(slot), successor);
+                }
                 self.end_hold(slot, EndReason::Released, false, context);
                 ReleaseOutcome::Released
             }
@@ -76,10 +93,7 @@ impl LeaseTable {
         context: &mut ApplyContext,
     ) -> Result<ReleaseOutcome, Refusal> {
         let request = RequestKey::of(key, holder, request_id, context.sender.principal.as_ref());
-        if let Some(slot) = self.slot(key)
-            && self.slots.hot(slot).held
-            && self.slots.cold(slot).request == request
-        {
+        if let Some(slot) = self.held_by_request(key, request) {
             self.end_hold(slot, EndReason::Released, false, context);
             return Ok(ReleaseOutcome::Released);
         }
@@ -90,11 +104,12 @@ impl LeaseTable {
             context.notify(waiter.session, id, NoticeKind::Ended(EndReason::Released));
             // A copy of the request that arrives later must not queue again.
             self.ended.bar(bar(EndReason::Released, waiter.fingerprint, self.clock));
+            self.settle_after_leave(slot, context);
             return Ok(ReleaseOutcome::Released);
         }
         if let Some(ended) = self.ended.by_request(NamespaceKey::of(&key.namespace), request) {
             // A repeated release gets the same answer as the first.
-            let barred = ended.reason == EndReason::Barred;
+            let barred = ended.token == 0 && ended.reason == EndReason::Barred;
             return Ok(if barred { ReleaseOutcome::Barred } else { ReleaseOutcome::AlreadyReleased });
         }
         if let Some(refusal) = self.too_many_ended_by_first_rules() {

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use crate::{
-    EndReason, EventKind, LeaseKey, Lost, Outcome, Renew, RenewItem, RenewResult, SetData,
+    EndReason, EventKind, LeaseKey, Lost, Outcome, Renew, RenewItem, RenewResult, SetData, split_sublease,
     table::{
         ApplyContext, LeaseTable, Usage,
         index::slots::{Cold, Slot},
@@ -33,7 +33,7 @@ impl LeaseTable {
     }
 
     pub(in crate::table) fn set_data(&mut self, set: &SetData, context: &mut ApplyContext) -> Outcome {
-        if let Some(slot) = self.slot(&set.key) {
+        if let Some(slot) = self.slot_for(&set.key, set.token) {
             self.expire_on_touch(slot, context);
         }
         let held = self.tokens.get(set.token, &self.slots);
@@ -101,9 +101,13 @@ impl LeaseTable {
         }
         let is_named = |key: &LeaseKey| {
             let cold = self.slots.cold(slot);
-            key.name == cold.name && key.namespace == cold.namespace
+            let is_its_lease = || split_sublease(&cold.name).is_some_and(|(lease, _)| *key.name == *lease);
+            (key.name == cold.name || is_its_lease()) && key.namespace == cold.namespace
         };
-        if key.is_none_or(is_named) { Ok(slot) } else { Err(EndReason::WrongLease) }
+        if !key.is_none_or(is_named) {
+            return Err(EndReason::WrongLease);
+        }
+        if self.is_preempted(slot) { Err(EndReason::PREEMPTED) } else { Ok(slot) }
     }
 
     /// Renews one hold. `slot` is the one that the token holds, if any.
@@ -138,7 +142,7 @@ impl LeaseTable {
         hot.renew_revision = revision;
         hot.renew_time = context.wall;
         if std::mem::take(&mut hot.unclaimed) {
-            self.slots.cold_mut(slot).claim = None;
+            self.slots.cold_mut(slot).change_rare(|rare| rare.claim = None);
         }
         #[cfg(tenure_bugs)]
         self.bug_renewal_shortens(slot);
@@ -146,8 +150,11 @@ impl LeaseTable {
     }
 
     /// Tells whether a principal may renew or release the newest hold of a lease: it is its own, or one of the two is
-    /// unknown.
+    /// unknown. A placeholder is nobody's.
     pub(in crate::table) fn may_use_hold(&self, slot: Slot, principal: Option<&Arc<str>>) -> bool {
+        if self.slots.hot(slot).is_placeholder() {
+            return false;
+        }
         // bug_any_principal: whoever knows a token may use it (tokens are public).
         let Some(principal) = principal.filter(|_| !crate::bug!("bug_any_principal")) else { return true };
         self.slots.cold(slot).owner.as_ref().is_none_or(|owner| owner == principal)

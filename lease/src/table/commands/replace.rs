@@ -9,7 +9,6 @@ use crate::{
         ApplyContext, LeaseTable,
         hold::Grant,
         index::slots::Slot,
-        requests::{ANY_FINGERPRINT, RequestKey},
         usage::{Usage, attachment_bytes, bytes_of, holder_bytes},
     },
 };
@@ -54,6 +53,7 @@ impl LeaseTable {
             HoldChange::Renew { .. } if held.is_none() => {
                 Some(Refusal::Changed { current: slot.map_or(0, |slot| self.slots.hot(slot).renew_revision) })
             }
+            HoldChange::Renew { .. } if held.is_some_and(|slot| self.is_preempted(slot)) => self.held_by_another(held?),
             HoldChange::Renew { .. } | HoldChange::Release => {
                 let of_another = |slot: &Slot| !self.may_use_hold(*slot, context.sender.principal.as_ref());
                 held.filter(of_another).and_then(|slot| self.held_by_another(slot))
@@ -68,7 +68,7 @@ impl LeaseTable {
             + replace.hold.holder().map_or(0, |holder| holder_bytes(holder, &[]));
         let new = Usage { leases: 1, bytes, waiters: 0 };
         if let Some(refusal) =
-            self.namespace_full(&replace.key).or_else(|| self.over_quota(&replace.key, new, new, context))
+            self.namespace_full(&replace.key, 1).or_else(|| self.over_quota(&replace.key, new, new, context))
         {
             return Outcome::Refused(refusal);
         }
@@ -105,8 +105,7 @@ impl LeaseTable {
         let hands_over = ends_hold && self.first_attached(slot).is_some();
         self.attach(slot, replace.attachment.as_ref(), if hands_over { 0 } else { revision });
         if let Some(grant) = replace.hold.grant(revision, context) {
-            let ended = held.then(|| self.close_hold(slot, EndReason::Reclaimed, revision, context));
-            return Outcome::Put { lease: self.grant(slot, grant, revision, ended, context) };
+            return Outcome::Put { lease: self.take_over(slot, grant, revision, context) };
         }
         if ends_hold {
             self.end_hold_in(revision, slot, EndReason::Released, false, context);
@@ -145,15 +144,6 @@ impl HoldChange {
     /// Returns the hold that begins with the change `revision`, if one does.
     fn grant(&self, revision: u64, context: &ApplyContext) -> Option<Grant> {
         let Self::Grant { holder, duration_ms } = self else { return None };
-        Some(Grant {
-            principal: context.sender.principal.clone(),
-            holder: holder.clone(),
-            holder_data: Arc::default(),
-            duration_ms: *duration_ms,
-            request: RequestKey::of_token(revision),
-            fingerprint: ANY_FINGERPRINT,
-            numbered: None,
-            claim: None,
-        })
+        Some(Grant::without_request(context.sender.principal.clone(), holder.clone(), *duration_ms, revision))
     }
 }

@@ -3,6 +3,7 @@
 mod blocks;
 pub(crate) mod ended;
 pub(super) mod expiries;
+pub(super) mod groups;
 pub(crate) mod numbered;
 pub(crate) mod slots;
 pub(crate) mod tail;

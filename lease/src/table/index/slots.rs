@@ -7,9 +7,10 @@
 use std::sync::{Arc, OnceLock};
 
 use crate::{
-    Attachment, Hold, Labels, LeaseTime, SessionId, UnixMillis, WaiterId,
+    Attachment, Hold, Labels, LeaseTime, Selector, SessionId, UnixMillis, WaiterId,
     table::{
         attachments::Attached,
+        queue::Bid,
         requests::{Numbered, RequestKey},
     },
 };
@@ -42,6 +43,29 @@ pub(crate) struct Hot {
     pub(crate) unclaimed: bool,
     /// True if the lease is free because its last hold expired.
     pub(crate) expired: bool,
+    pub(crate) mark: Mark,
+}
+
+/// The kind of a hold, as far as a renewal must know it without reading the cold part.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(crate) enum Mark {
+    #[default]
+    Plain,
+    /// The hold has a [`Rare::yield_at`].
+    Yields,
+    /// The hold stands for those of the subleases. Neither the index of tokens nor that of expiries has it.
+    Placeholder,
+}
+
+impl Hot {
+    pub(crate) fn is_placeholder(&self) -> bool {
+        self.mark == Mark::Placeholder
+    }
+
+    /// Returns the deadline that is shown. A placeholder has none, and seems to have been renewed just now.
+    pub(crate) fn shown_deadline(&self, now: LeaseTime) -> LeaseTime {
+        if self.is_placeholder() { now.after(self.duration_ms.into()) } else { self.deadline }
+    }
 }
 
 /// All other fields of a lease.
@@ -71,11 +95,32 @@ pub(crate) struct Cold {
     pub(crate) fingerprint: u64,
     /// The number of that request, if it has one.
     pub(crate) numbered: Option<Numbered>,
-    /// The origin of a grant from the queue; `None` once the holder has renewed it.
-    pub(crate) claim: Option<Box<Claim>>,
+    /// The fields that few holds have; `None` if all have their defaults.
+    pub(crate) rare: Option<Box<Rare>>,
     /// The last holds that have ended, oldest first.
     pub(crate) past: Option<Arc<Vec<Hold>>>,
     pub(crate) attached: Option<Arc<Attached>>,
+}
+
+/// The fields that few holds have. They end with the hold.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct Rare {
+    /// The origin of a grant from the queue; `None` once the holder has renewed it.
+    pub(crate) claim: Option<Claim>,
+    pub(crate) bid: Bid,
+    /// The time after which the hold is not renewed any more.
+    pub(crate) yield_at: Option<LeaseTime>,
+    /// The number of held subleases, if the hold is a placeholder. It follows from the other slots.
+    pub(crate) subleases: u32,
+}
+
+impl Rare {
+    pub(crate) const NONE: Self = Self { claim: None, bid: Bid::NONE, yield_at: None, subleases: 0 };
+
+    /// Returns the form in which a slot stores these fields.
+    pub(crate) fn stored(self) -> Option<Box<Self>> {
+        (self != Self::NONE).then(|| Box::new(self))
+    }
 }
 
 /// The time in milliseconds for which an idle lease is kept. The largest number means for ever: an `Option` would take
@@ -94,6 +139,20 @@ impl Retention {
 }
 
 impl Cold {
+    pub(crate) fn is_selected_by(&self, selector: &Selector) -> bool {
+        selector.covers(&self.name) && selector.matches(&self.labels)
+    }
+
+    pub(crate) fn rare(&self) -> &Rare {
+        self.rare.as_deref().unwrap_or(&Rare::NONE)
+    }
+
+    pub(crate) fn change_rare(&mut self, change: impl FnOnce(&mut Rare)) {
+        let mut rare = *self.rare();
+        change(&mut rare);
+        self.rare = rare.stored();
+    }
+
     /// Estimates the memory of the texts, maps and data that the fields point to.
     fn attached_bytes(&self) -> usize {
         const ALLOCATION: usize = 32;
