@@ -9,6 +9,8 @@ const PUBLIC: &[&str] = &["tenure/v1/lease.proto", "tenure/v1/cluster.proto", "t
 const PEER: &[&str] = &["tenure/peer/v1/peer.proto", "tenure/peer/v1/log.proto", "tenure/peer/v1/pages.proto"];
 /// The messages whose deprecated fields are on the wire and not in the structs; `src/first_release.rs` says why.
 const WITH_TWINS: &[&str] = &["ResponseHeader", "Member", "AddMemberRequest"];
+/// The methods that services have gained since a release. Programs that implement a service need not have them.
+const ADDED_METHODS: &[&str] = &["r#yield"];
 
 fn main() -> Result<(), Box<dyn Error>> {
     println!("cargo::rerun-if-changed=proto");
@@ -33,7 +35,20 @@ fn main() -> Result<(), Box<dyn Error>> {
         let head = format!("pub struct {name} {{");
         code = code.replace(&head, &format!("#[prost(prost_path = \"crate::first_release::plain\")]\n{head}"));
     }
+    for method in ADDED_METHODS {
+        give_default_body(&mut code, method).ok_or(format!("the generated service has no method {method}"))?;
+    }
     Ok(fs::write(out.join("tenure.v1.rs"), code)?)
+}
+
+/// Makes a method of a service's trait answer UNIMPLEMENTED, unless it is implemented.
+fn give_default_body(code: &mut String, method: &str) -> Option<()> {
+    // The method of the client has `&mut self`, and so only that of the trait begins like this.
+    let head = format!("async fn {method}(\n            &self,");
+    let start = code.find(&head)?;
+    let end = start + code[start..].find(';')?;
+    code.replace_range(end..=end, " { let _ = request; Err(tonic::Status::unimplemented(\"\")) }");
+    Some(())
 }
 
 /// Removes the deprecated fields of the messages in [`WITH_TWINS`].

@@ -59,7 +59,7 @@ impl<S: Store> Write<'_, S> {
             key: self.key.clone(),
             if_renew_revision: lease.renew_revision,
             labels: Arc::clone(&lease.labels),
-            annotations: Arc::clone(&lease.annotations),
+            annotations: lease.own_annotations(),
             attachment: Some(Arc::new(renewal.attachment)),
             hold: HoldChange::Renew { duration_ms: hold_ms(renewal.duration_seconds.into()) },
         }));

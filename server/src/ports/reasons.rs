@@ -56,6 +56,10 @@ reasons! {
     REVISION_MISMATCH: Aborted, retry None, "Get the lease, decide anew, and send its revision (metadata: current).";
     /// The lease is held, or somebody waits for it.
     LEASE_IN_USE: FailedPrecondition, retry None, "Release it first, wait until it runs out, or set force.";
+    /// Subleases of the lease are held, so it has no hold of its own that could be ended.
+    LEASE_IS_SHARED: FailedPrecondition, retry None, "Nothing was changed. List its subleases with subleases_of, and revoke each or ask it to yield.";
+    /// Nobody of the successor's name waits for the lease, or that waiter is disconnected.
+    NO_SUCH_WAITER: FailedPrecondition, retry None, "Nothing was changed. Start the successor (metadata: successor), see it in the queue, and ask again.";
     /// The put declares a hold, and somebody else holds the lease.
     HELD_BY_ANOTHER: FailedPrecondition, retry None, "Nothing was changed. Wait until that hold is over (metadata: holder, token, expires_in_ms), or acquire with wait_for.";
     /// The put's request_id was granted once, or barred, and will not be granted again.

@@ -9,14 +9,14 @@ use std::{
 
 use bytes::Bytes;
 use parking_lot::{Mutex, RwLock};
-use tenure_lease::{Applied, Entry, LeaseTable, LeaseTime, RaftLeaderId};
+use tenure_lease::{Applied, Entry, LeaseTable, LeaseTime, Options, RaftLeaderId};
 use tokio::sync::watch;
 
 use crate::{
     base::{clock::Moment, telemetry::Durations},
     cluster::consensus::{Effects, Recovered, Replicated, SnapshotError, SnapshotFile, SnapshotWriter},
     storage::wire::{
-        entry::decode_with_version,
+        entry::{Decoded, decode_whole},
         format::{COMMON_VERSION, FIRST_REMEMBERED_VERSION, FIRST_VERSION},
     },
 };
@@ -96,14 +96,26 @@ impl AppliedState {
         })
     }
 
-    /// Applies one committed entry and tells every listener.
+    /// Applies an entry whose commands have no options, whatever its format would be.
+    #[cfg(test)]
     pub(crate) fn apply(&self, index: u64, committed_by: RaftLeaderId, entry: Option<Entry>) -> Effects {
+        self.apply_with(index, committed_by, entry, Vec::new())
+    }
+
+    /// Applies one committed entry and tells every listener.
+    fn apply_with(
+        &self,
+        index: u64,
+        committed_by: RaftLeaderId,
+        entry: Option<Entry>,
+        options: Vec<Options>,
+    ) -> Effects {
         let mut table = self.table.write();
         let mut effects = Effects::default();
         if let Some(entry) = entry {
             let want_renewals =
                 self.observer.is_some() || self.listeners.iter().any(|listener| listener.wants_renewals());
-            let mut applied = table.apply(committed_by, entry, want_renewals);
+            let mut applied = table.apply_with(committed_by, entry, options, want_renewals);
             if let Some(observer) = &self.observer {
                 observer.applied(index, committed_by, &table, &applied);
             }
@@ -172,9 +184,9 @@ impl AppliedState {
 
 impl Replicated for AppliedState {
     fn apply(&self, index: u64, committed_by: RaftLeaderId, entry: Option<&Bytes>) -> io::Result<Effects> {
-        let Some(bytes) = entry else { return Ok(Self::apply(self, index, committed_by, None)) };
+        let Some(bytes) = entry else { return Ok(self.apply_with(index, committed_by, None, Vec::new())) };
         let begun = Moment::now();
-        let (entry, version) = decode_with_version(bytes).map_err(|error| {
+        let Decoded { entry, options, format: version } = decode_whole(bytes).map_err(|error| {
             let why = format!(
                 "entry {index} of the log cannot be decoded ({error}): it was written by a newer tenured, or is damaged"
             );
@@ -190,7 +202,7 @@ impl Replicated for AppliedState {
         } else if version > COMMON_VERSION {
             self.newer_formats.lock().insert(version, index);
         }
-        let effects = Self::apply(self, index, committed_by, Some(entry));
+        let effects = self.apply_with(index, committed_by, Some(entry), options);
         self.applies.ended(begun);
         Ok(effects)
     }

@@ -149,7 +149,9 @@ impl Rights {
         if need.verb.is_of_cluster() {
             return self.cluster.contains(need.verb).then_some("");
         }
-        let rules = self.leases.matching(need.namespace).flat_map(|names| names.matching(need.name)).flatten();
+        // The rights for a lease are those for its subleases.
+        let name = need.name.map(|name| tenure_lease::split_sublease(name).map_or(name, |(lease, _)| lease));
+        let rules = self.leases.matching(need.namespace).flat_map(|names| names.matching(name)).flatten();
         let mut allowing = rules.filter(|rule| {
             let holder = |holder| rule.holders.is_empty() || rule.holders.iter().any(|allowed| allowed.matches(holder));
             rule.verbs.contains(need.verb) && need.holder.is_none_or(holder)

@@ -115,6 +115,7 @@ pub(super) fn entry(path: &str) -> Entry {
             | Method::LeaseRenew
             | Method::LeaseRelease
             | Method::LeaseRevoke
+            | Method::LeaseYield
             | Method::LeaseGet
             | Method::LeaseList
             | Method::LeaseWatch

@@ -38,7 +38,7 @@ use crate::{
     },
     storage::wire::{
         format::WITH_VALID_FOR,
-        public::{lease_to_wire, reason_to_wire},
+        public::{ended_to_wire, lease_to_wire},
     },
 };
 
@@ -421,7 +421,7 @@ impl QueuedCall {
             }
         };
         let result = match update {
-            Some(WaiterUpdate::Position(position)) => return Ok((self.moved_up(position), StreamState::Waiting(self))),
+            Some(WaiterUpdate::Position(position)) => return Ok((self.moved(position), StreamState::Waiting(self))),
             Some(WaiterUpdate::Resubmit) => return self.submit_again().await,
             Some(WaiterUpdate::Notice(NoticeKind::Granted(lease))) => {
                 record_grant(&self.call.permissions, &self.call.need(), lease.token, &self.call.acquire.request_id);
@@ -430,9 +430,7 @@ impl QueuedCall {
             Some(WaiterUpdate::Notice(NoticeKind::Denied(lease))) => {
                 AcquireResult::Denied(v1::Denied { lease: Some(self.call.lease_with_time_left(&lease)) })
             }
-            Some(WaiterUpdate::Notice(NoticeKind::Ended(reason))) => {
-                AcquireResult::Ended(v1::Ended { token: 0, reason: reason_to_wire(reason) })
-            }
+            Some(WaiterUpdate::Notice(NoticeKind::Ended(reason))) => AcquireResult::Ended(ended_to_wire(0, reason)),
             Some(WaiterUpdate::Notice(NoticeKind::Moved)) | None => {
                 self.undelivered.obtained = None;
                 return Err(status::WAIT_MOVED.status("the same request now waits through another stream"));
@@ -448,7 +446,7 @@ impl QueuedCall {
         (self.call.response(result), StreamState::Finished(self.undelivered))
     }
 
-    fn moved_up(&self, position: u32) -> v1::AcquireResponse {
+    fn moved(&self, position: u32) -> v1::AcquireResponse {
         let key = self.call.acquire.key.clone().unwrap_or_default();
         let lease = self.call.service.parts.applied_state.table.read().get(&validate::trusted(key));
         let lease = lease.map(|lease| self.call.lease_with_time_left(&lease));

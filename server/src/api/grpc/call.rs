@@ -120,6 +120,11 @@ pub(super) fn of_scope<'a>(verb: Verb, all_namespaces: bool, namespace: &'a str,
     Need { verb, namespace: (!all_namespaces).then(|| namespace_of(namespace)), name, holder: None }
 }
 
+/// Returns the name for which a watch needs its right. It is empty if the watch is of every name.
+pub(super) fn watched_name(request: &v1::WatchRequest) -> &str {
+    if request.name.is_empty() { &request.subleases_of } else { &request.name }
+}
+
 fn namespace_of(given: &str) -> &str {
     if given.is_empty() { fields::DEFAULT_NAMESPACE } else { given }
 }
@@ -149,6 +154,12 @@ impl Changing for v1::RevokeRequest {
     }
 }
 
+impl Changing for v1::YieldRequest {
+    fn need(&self) -> Need<'_> {
+        of_lease(Verb::Revoke, &self.namespace, &self.name)
+    }
+}
+
 impl Changing for v1::PutRequest {
     fn need(&self) -> Need<'_> {
         of_lease(Verb::Put, &self.namespace, &self.name)
@@ -169,13 +180,13 @@ impl Guarded for v1::GetRequest {
 
 impl Guarded for v1::ListRequest {
     fn check(&self, permissions: &Permissions) -> Result<(), Status> {
-        permissions.check(&of_scope(Verb::List, self.all_namespaces, &self.namespace, ""))
+        permissions.check(&of_scope(Verb::List, self.all_namespaces, &self.namespace, &self.subleases_of))
     }
 }
 
 impl Guarded for v1::WatchRequest {
     fn check(&self, permissions: &Permissions) -> Result<(), Status> {
-        permissions.check(&of_scope(Verb::Watch, self.all_namespaces, &self.namespace, &self.name))
+        permissions.check(&of_scope(Verb::Watch, self.all_namespaces, &self.namespace, watched_name(self)))
     }
 }
 

@@ -5,7 +5,7 @@
 
 use std::{sync::Arc, time::Duration};
 
-use tenure_lease::Refusal;
+use tenure_lease::{EndReason, Refusal};
 use tenure_proto::{
     peer::v1::{self as peer, Command, Outcome, command::Kind, outcome::Kind as OutcomeKind, replace::Hold},
     v1::{self, release_response::Outcome as Released},
@@ -142,7 +142,7 @@ impl Service {
         let table = self.parts.applied_state.table.read();
         let lease = table.get(&key)?;
         let left_ms = lease.deadline.filter(|deadline| *deadline >= table.clock())?.remaining_at(table.clock());
-        table.lost(lease.token, None, Some(principal))?;
+        table.lost(lease.token, None, Some(principal)).filter(|lost| lost.reason != EndReason::PREEMPTED)?;
         Some(Refusal::HeldByAnother { holder: lease.holder.clone()?, token: lease.token, left_ms })
     }
 }
@@ -170,7 +170,7 @@ impl<'a> Needs<'a> {
             }
             Some(Kind::Replace(_)) => [need(Verb::Put), need(Verb::Acquire)],
             Some(Kind::Delete(it)) => [need(if it.force { Verb::Revoke } else { Verb::Delete }), None],
-            Some(Kind::Revoke(_)) => [need(Verb::Revoke), None],
+            Some(Kind::Revoke(_) | Kind::Yield(_)) => [need(Verb::Revoke), None],
             // No API sends these here. They need the right of those who own the cluster, so that a mistake opens nothing.
             Some(Kind::Renew(_) | Kind::Detach(_) | Kind::KeepSession(_) | Kind::SetLimits(_) | Kind::Bootstrap(_))
             | None => [Some(Need { verb: Verb::Members, namespace: None, name: None, holder: None }), None],
@@ -242,7 +242,10 @@ fn record(permissions: &Permissions, command: &Command, needs: &[Need<'_>], outc
         (Kind::Revoke(it), OutcomeKind::Released(answer)) if answer.outcome() == Released::Released => {
             changed("REVOKED", Some(it.token), None);
         }
-        (Kind::Revoke(_), OutcomeKind::Released(_)) => changed("NOT_HOLDER", None, None),
+        (Kind::Yield(it), OutcomeKind::Released(answer)) if answer.outcome() == Released::Released => {
+            changed("ASKED_TO_YIELD", Some(it.token), None);
+        }
+        (Kind::Revoke(_) | Kind::Yield(_), OutcomeKind::Released(_)) => changed("NOT_HOLDER", None, None),
         (Kind::SetData(it), OutcomeKind::Done(_)) => changed("DATA_SET", Some(it.token), None),
         (Kind::Put(it), OutcomeKind::Put(lease)) if it.hold.is_some() => {
             changed("GRANTED", Some(lease.token), Some(lease.revision));

@@ -9,7 +9,7 @@ use crate::{
     replica::watch::Delivery,
     storage::{
         identity::Identity,
-        wire::public::{lease_to_wire, reason_to_wire, timestamp_to_wire},
+        wire::public::{hold_end_to_wire, lease_to_wire, timestamp_to_wire},
     },
 };
 
@@ -42,7 +42,7 @@ pub(super) fn hold_to_wire(hold: &Hold) -> v1::Hold {
         token: hold.token,
         acquire_time: Some(timestamp_to_wire(hold.acquire_time)),
         end_time: hold.end_time.map(timestamp_to_wire),
-        end_reason: hold.end_reason.map_or(0, reason_to_wire),
+        end_reason: hold.end_reason.map_or(0, hold_end_to_wire),
         end_revision: hold.end_revision,
     }
 }
@@ -54,7 +54,7 @@ pub(super) fn event_to_wire(delivery: &Delivery) -> v1::Event {
         r#type: delivery.kind() as i32,
         lease: Some(lease_to_wire(&delivery.lease(), None)),
         previous_holder: event.previous_holder().map(|holder| holder.as_ref().to_owned()).unwrap_or_default(),
-        reason: event.reason().map_or(0, reason_to_wire),
+        reason: event.reason().map_or(0, hold_end_to_wire),
         revision: event.revision,
         time: event.time().map(timestamp_to_wire),
     }

@@ -38,6 +38,10 @@ impl LeaseService for Leases {
         write::revoke(&self.0, request).await.map(Response::new)
     }
 
+    async fn r#yield(&self, request: Request<v1::YieldRequest>) -> Result<Response<v1::YieldResponse>, Status> {
+        write::request_yield(&self.0, request).await.map(Response::new)
+    }
+
     async fn get(&self, request: Request<v1::GetRequest>) -> Result<Response<v1::GetResponse>, Status> {
         read::get(&self.0, request).await.map(Response::new)
     }

@@ -17,7 +17,7 @@ use super::{
 use crate::{
     api::access::Verb,
     replica::history::{HistoryQuery, RecordedHolds},
-    storage::wire::public::{duration_to_wire, lease_to_wire},
+    storage::wire::public::{duration_to_wire, lease_to_wire, share_to_wire},
 };
 
 /// The greatest number of leases in a scope that is listed on the thread of the clients. Larger scopes are listed on
@@ -48,7 +48,8 @@ pub(super) async fn get(service: &Service, request: Request<v1::GetRequest>) -> 
     caught_up(service, request.min_revision, request.stale, timeout).await?;
     let (found, holds, queue, now, revision) = {
         let table = service.parts.applied_state.table.read();
-        let queue = if request.include_queue { table.first_waiters(&key, MAX_WAITERS_SHOWN) } else { Vec::new() };
+        let shown = if request.include_queue { MAX_WAITERS_SHOWN } else { 0 };
+        let queue = table.first_waiters(&key, shown).into_iter().zip(table.waiter_terms(&key, shown));
         (table.get(&key), table.recent_holds(&key), queue, table.clock(), table.revision())
     };
     let found = found.ok_or_else(|| status::not_found(&format!("{}/{}", key.namespace, key.name)))?;
@@ -57,10 +58,13 @@ pub(super) async fn get(service: &Service, request: Request<v1::GetRequest>) -> 
     if !permissions.allow(&of_lease(Verb::History, &key.namespace, &key.name)) {
         lease.recent_holds.iter_mut().filter(|hold| hold.end_revision != 0).for_each(|hold| hold.principal.clear());
     }
-    let queue = queue.into_iter().map(|place| v1::Waiter {
+    let queue = queue.map(|(place, (terms, successor))| v1::Waiter {
         holder: place.holder.to_string(),
         waited: place.waited_ms.map(duration_to_wire),
         detached: !place.is_attached,
+        share: terms.share.map(share_to_wire),
+        priority: terms.priority,
+        successor,
     });
     Ok(v1::GetResponse { header: service.headers.at(revision), lease: Some(lease), queue: queue.collect() })
 }

@@ -6,7 +6,7 @@ use std::{collections::BTreeMap, sync::Arc, time::Duration};
 use bytes::Bytes;
 use parking_lot::Mutex;
 use prost::Message as _;
-use tenure_lease::{Lease, LeaseTime, Scope};
+use tenure_lease::{Lease, LeaseTime, Scope, Selector};
 use tenure_proto::peer::v1::{PlacedLeases, ReadPageRequest, ReadPageResponse};
 use tonic::Status;
 
@@ -90,6 +90,7 @@ impl Service {
             place: place as u64,
             namespace: namespace_of(&query.scope).to_owned(),
             label_selector: query.selector.to_string(),
+            subleases_of: query.selector.subleases_of().unwrap_or_default().to_owned(),
             max_leases: u32::try_from(max_leases).unwrap_or(u32::MAX),
         };
         let mut client = self.page_client(node).ok_or(ListingError::TableGone)?;
@@ -113,8 +114,11 @@ impl Service {
     /// Answers another replica that reads a table of this one.
     pub(crate) async fn read_page(self: Arc<Self>, request: ReadPageRequest) -> Result<ReadPageResponse, Status> {
         let id = request.table[..].try_into().map_err(|_| Status::invalid_argument("table must have 16 bytes"))?;
-        let selector =
+        let mut selector: Selector =
             request.label_selector.parse().map_err(|_| Status::invalid_argument("the selector is invalid"))?;
+        if !request.subleases_of.is_empty() {
+            selector = selector.with_subleases_of(&request.subleases_of);
+        }
         let table =
             self.pages.find(PageId(u128::from_be_bytes(id))).ok_or_else(|| Status::not_found("no such table"))?;
         let scope = if request.namespace.is_empty() { Scope::All } else { Scope::Namespace(request.namespace.into()) };

@@ -116,11 +116,15 @@ fn results(
 ) -> (Vec<v1::RenewResult>, Option<prost_types::Duration>) {
     let mut lost = outcome.lost.into_iter();
     let shortest = outcome.durations_ms.iter().filter(|ms| **ms > 0).min().copied();
-    let result = |ms: u32| match ms {
+    let result = |(place, ms): (u32, u32)| match ms {
         0 => Renewed::Lost(lost.next().unwrap_or_default()),
-        ms => Renewed::Renewed(v1::Renewed { duration: Some(duration_to_wire(ms.into())), data_error: None }),
+        ms => Renewed::Renewed(v1::Renewed {
+            duration: Some(duration_to_wire(ms.into())),
+            data_error: None,
+            yield_in: outcome.yield_in_ms.get(&place).copied().map(duration_to_wire),
+        }),
     };
-    let mut results: Vec<Renewed> = outcome.durations_ms.into_iter().map(result).collect();
+    let mut results: Vec<Renewed> = (0..).zip(outcome.durations_ms).map(result).collect();
     if !known.is_empty() {
         let (mut known, mut submitted) = (known.into_iter().peekable(), results.into_iter());
         let in_order = |index| {
@@ -355,7 +359,8 @@ mod tests {
     #[test]
     fn results_keep_their_order_and_the_shortest_duration_sets_renew_within() {
         let lost = v1::Lost { reason: v1::hold::EndReason::Expired.into(), holder: "b".into(), token: 2 };
-        let answered = peer::RenewOutcome { durations_ms: vec![9_000, 0, 3_000], lost: vec![lost.clone()] };
+        let answered =
+            peer::RenewOutcome { durations_ms: vec![9_000, 0, 3_000], lost: vec![lost.clone()], ..Default::default() };
         let (results, within) = results(answered.clone(), Vec::new());
         assert_eq!(results[1].result, Some(Renewed::Lost(lost)));
         assert!(

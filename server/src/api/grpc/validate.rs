@@ -3,7 +3,7 @@
 
 use std::sync::Arc;
 
-use tenure_lease::{LeaseKey, Scope, Selector, quoted};
+use tenure_lease::{LeaseKey, Scope, Selector, quoted, split_sublease};
 use tenure_proto::{
     peer::v1::{self as peer, Command, command::Kind},
     v1,
@@ -27,7 +27,15 @@ const DEFAULT_AND_MAX_HISTORY_LIMIT: (u32, u32) = (100, 1_000);
 /// Converts the request to a `peer::Acquire`. The caller adds the session and, if it is empty, the request id.
 pub(super) fn acquire(request: v1::AcquireRequest, limits: &ServiceLimits) -> Result<peer::Acquire, Status> {
     let mut violations = Violations::default();
+    let terms = peer::Terms {
+        share: request.share,
+        priority: request.priority,
+        preempt_after_ms: violations.ms("preempt_after", request.preempt_after),
+        drain_ms: violations.ms("drain", request.drain),
+    };
     let acquire = peer::Acquire {
+        // Members of earlier releases can read a command without terms.
+        terms: Some(terms).filter(|terms| *terms != peer::Terms::default()),
         key: Some(fields::key(request.namespace, request.name)),
         holder: request.holder,
         duration_ms: violations.duration_ms("duration", request.duration, limits),
@@ -74,9 +82,9 @@ pub(super) fn renew(request: v1::RenewRequest, limits: &ServiceLimits) -> Result
 
 pub(super) fn release(request: v1::ReleaseRequest) -> Result<peer::Release, Status> {
     let mut violations = Violations::default();
-    let v1::ReleaseRequest { namespace, name, token, request_id, holder } = request;
-    let release =
-        peer::Release { key: Some(fields::key(namespace, name)), token, holder, request_id, undelivered: false };
+    let v1::ReleaseRequest { namespace, name, token, request_id, holder, successor } = request;
+    let key = Some(fields::key(namespace, name));
+    let release = peer::Release { key, token, holder, request_id, undelivered: false, successor };
     rules::release(&mut violations, &release);
     violations.into_result(release)
 }
@@ -84,8 +92,21 @@ pub(super) fn release(request: v1::ReleaseRequest) -> Result<peer::Release, Stat
 /// Converts the request to a `peer::Revoke`. If its token is 0, the caller sets that of the present hold.
 pub(super) fn revoke(request: v1::RevokeRequest) -> Result<peer::Revoke, Status> {
     let (mut violations, key) = (Violations::default(), fields::key(request.namespace, request.name));
-    violations.key("", Some(&key));
+    violations.any_key("", Some(&key));
     violations.into_result(peer::Revoke { key: Some(key), token: request.token })
+}
+
+/// Converts the request to a `peer::Yield`. If its token is 0, the caller sets that of the present hold.
+pub(super) fn ask_to_yield(request: v1::YieldRequest) -> Result<peer::Yield, Status> {
+    let mut violations = Violations::default();
+    let command = peer::Yield {
+        key: Some(fields::key(request.namespace, request.name)),
+        token: request.token,
+        drain_ms: violations.ms("drain", request.drain),
+        successor: request.successor,
+    };
+    rules::ask_to_yield(&mut violations, &command);
+    violations.into_result(command)
 }
 
 /// The fields that `Put` can set, as `update_mask` names them.
@@ -146,7 +167,7 @@ pub(super) fn delete(request: v1::DeleteRequest) -> Result<peer::Delete, Status>
 pub(super) fn get(request: &v1::GetRequest) -> Result<LeaseKey, Status> {
     let mut violations = Violations::default();
     let key = fields::key(request.namespace.clone(), request.name.clone());
-    violations.key("", Some(&key));
+    violations.any_key("", Some(&key));
     violations.revision("min_revision", request.min_revision);
     violations.into_result(trusted(key))
 }
@@ -162,6 +183,7 @@ pub(super) fn list(request: &v1::ListRequest) -> Result<(Query, usize), Status> 
     let mut violations = Violations::default();
     let scope = scope(&mut violations, request.all_namespaces, request.namespace.clone());
     let selector = violations.selector(&request.label_selector);
+    let selector = with_subleases_of(&mut violations, selector, &request.subleases_of, &scope);
     let page_size = violations.size("page_size", request.page_size, DEFAULT_AND_MAX_PAGE_SIZE);
     violations.revision("min_revision", request.min_revision);
     violations.into_result((Query { scope, selector }, page_size))
@@ -171,7 +193,7 @@ pub(super) fn list(request: &v1::ListRequest) -> Result<(Query, usize), Status> 
 pub(super) fn watch(request: v1::WatchRequest) -> Result<(Filter, Start, bool), Status> {
     let mut violations = Violations::default();
     let scope = scope(&mut violations, request.all_namespaces, request.namespace);
-    let name = if request.name.is_empty() {
+    let name: Option<Arc<str>> = if request.name.is_empty() {
         None
     } else {
         if request.all_namespaces {
@@ -179,10 +201,17 @@ pub(super) fn watch(request: v1::WatchRequest) -> Result<(Filter, Start, bool), 
                 .add("name", "name must be empty with all_namespaces, because a lease is named within its namespace");
         }
         let key = fields::key(String::new(), request.name);
-        violations.key("", Some(&key));
+        violations.any_key("", Some(&key));
         Some(Arc::from(key.name))
     };
     let selector = violations.selector(&request.label_selector);
+    if name.is_some() && !request.subleases_of.is_empty() {
+        violations.add("subleases_of", "subleases_of must be empty when name is given: a watch has one or the other");
+    }
+    let selector = match name.as_deref().and_then(split_sublease) {
+        Some((lease, _)) => selector.with_subleases_of(lease),
+        None => with_subleases_of(&mut violations, selector, &request.subleases_of, &scope),
+    };
     let after = request.after_revision;
     violations.revision("after_revision", after);
     if after != 0 && request.send_initial {
@@ -204,7 +233,7 @@ pub(super) fn watch(request: v1::WatchRequest) -> Result<(Filter, Start, bool), 
 pub(super) fn history(request: v1::HistoryRequest) -> Result<(LeaseKey, usize), Status> {
     let mut violations = Violations::default();
     let key = fields::key(request.namespace, request.name);
-    violations.key("", Some(&key));
+    violations.any_key("", Some(&key));
     let limit = violations.size("limit", request.limit, DEFAULT_AND_MAX_HISTORY_LIMIT);
     violations.into_result((trusted(key), limit))
 }
@@ -240,6 +269,20 @@ pub(super) fn set_log_level(request: &v1::SetLogLevelRequest) -> Result<peer::Se
         violations.add(field, rule);
     }
     violations.into_result(peer::SetLogLevelRequest { level: request.level.clone(), duration_ms })
+}
+
+/// Returns the selector for the subleases of a lease, or as it is if no lease is named.
+fn with_subleases_of(violations: &mut Violations, selector: Selector, lease: &str, scope: &Scope) -> Selector {
+    if lease.is_empty() {
+        return selector;
+    }
+    if *scope == Scope::All {
+        let rule = "subleases_of must be empty with all_namespaces, because a lease is named within its namespace";
+        violations.add("subleases_of", rule);
+    } else if let Err(error) = LeaseKey::check_name(lease) {
+        violations.add("subleases_of", format!("subleases_of must name a lease: {error}"));
+    }
+    selector.with_subleases_of(lease)
 }
 
 fn scope(violations: &mut Violations, all_namespaces: bool, namespace: String) -> Scope {

@@ -10,7 +10,7 @@ use tonic::{Request, Status};
 
 use super::{
     Service,
-    call::{Call, of_scope},
+    call::{Call, of_scope, watched_name},
     header::event_to_wire,
     listing::{Listing, ListingError, PieceLimits},
     status,
@@ -44,7 +44,7 @@ pub(super) async fn watch(
 ) -> Result<ResponseStream, Status> {
     let Call { request, timeout, source, permissions, .. } = service.begin(request)?;
     let timeout = timeout.min(OPEN_TIMEOUT);
-    let scope = (request.all_namespaces, request.namespace.clone(), request.name.clone());
+    let scope = (request.all_namespaces, request.namespace.clone(), watched_name(&request).to_owned());
     let (filter, start, send_initial) = validate::watch(request)?;
     let parts = &service.parts;
     match start {

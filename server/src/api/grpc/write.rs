@@ -1,12 +1,16 @@
-//! `Release`, `Revoke`, `Put` and `Delete`: each asks for one change and returns its outcome.
+//! `Release`, `Revoke`, `Yield`, `Put` and `Delete`: each asks for one change and returns its outcome.
 
+use std::time::Duration;
+
+use tenure_lease::{Refusal, quoted};
 use tenure_proto::{
-    peer::v1::{Outcome, command::Kind as CommandKind, outcome::Kind as OutcomeKind},
+    peer::v1::{Key, Outcome, command::Kind as CommandKind, outcome::Kind as OutcomeKind},
     v1,
 };
 use tonic::{Request, Status};
 
 use super::{Change, NoOutcome, Service, call::ChangeCall, lease_name, status, validate};
+use crate::storage::wire::outcome::refusal_from_wire;
 
 /// Returns the outcome of a change, or the error if it has none or was refused. The text names the lease as `lease`
 /// does.
@@ -15,6 +19,28 @@ pub(super) fn accepted(outcome: Result<Outcome, NoOutcome>, lease: &str) -> Resu
         Some(OutcomeKind::Refused(refusal)) => Err(status::refused(refusal, lease)),
         kind => kind.ok_or_else(status::unknown_answer),
     }
+}
+
+/// Returns the outcome of a change that ends the hold of anybody, like [`accepted`]. Only a placeholder withstands it.
+fn ended_by_others(outcome: Result<Outcome, NoOutcome>, lease: &str) -> Result<OutcomeKind, Status> {
+    if let Ok(Outcome { kind: Some(OutcomeKind::Refused(refusal)) }) = &outcome
+        && let Some(Refusal::HeldByAnother { .. }) = refusal_from_wire(refusal.clone())
+    {
+        let text = format!("nothing was changed: lease {lease} is shared; list its subleases, and name each of them");
+        return Err(status::LEASE_IS_SHARED.status(text));
+    }
+    accepted(outcome, lease)
+}
+
+/// Returns the token, or for 0 that of the present hold. A command always names one, so that sending it twice cannot hit
+/// the next hold.
+async fn token_or_present(service: &Service, token: u64, key: &Option<Key>, timeout: Duration) -> Result<u64, Status> {
+    if token != 0 {
+        return Ok(token);
+    }
+    service.parts.reads.barrier(timeout).await.map_err(|error| status::read(&error))?;
+    let lease = service.parts.applied_state.table.read().get(&validate::trusted(key.clone().unwrap_or_default()));
+    Ok(lease.filter(|lease| lease.holder.is_some()).map_or(0, |lease| lease.token))
 }
 
 pub(in crate::api) async fn release(
@@ -38,15 +64,9 @@ pub(in crate::api) async fn revoke(
     request: Request<v1::RevokeRequest>,
 ) -> Result<v1::RevokeResponse, Status> {
     let ChangeCall { mut command, by, timeout } = service.begin_change(request, validate::revoke)?;
-    if command.token == 0 {
-        // The command always names a token, so that sending it twice cannot end the next hold.
-        service.parts.reads.barrier(timeout).await.map_err(|error| status::read(&error))?;
-        let key = validate::trusted(command.key.clone().unwrap_or_default());
-        let lease = service.parts.applied_state.table.read().get(&key);
-        command.token = lease.filter(|lease| lease.holder.is_some()).map_or(0, |lease| lease.token);
-    }
+    command.token = token_or_present(service, command.token, &command.key, timeout).await?;
     let (token, lease) = (command.token, lease_name(command.key.as_ref()));
-    match accepted(service.change(&by, CommandKind::Revoke(command).into(), timeout).await, &lease)? {
+    match ended_by_others(service.change(&by, CommandKind::Revoke(command).into(), timeout).await, &lease)? {
         OutcomeKind::Released(answer) => {
             let revoked_token = if answer.outcome() == v1::release_response::Outcome::Released { token } else { 0 };
             Ok(v1::RevokeResponse {
@@ -55,6 +75,27 @@ pub(in crate::api) async fn revoke(
                 lease: answer.lease,
             })
         }
+        _ => Err(status::unknown_answer()),
+    }
+}
+
+pub(in crate::api) async fn request_yield(
+    service: &Service,
+    request: Request<v1::YieldRequest>,
+) -> Result<v1::YieldResponse, Status> {
+    let ChangeCall { mut command, by, timeout } = service.begin_change(request, validate::ask_to_yield)?;
+    command.token = token_or_present(service, command.token, &command.key, timeout).await?;
+    let (token, successor, lease) = (command.token, command.successor.clone(), lease_name(command.key.as_ref()));
+    match ended_by_others(service.change(&by, CommandKind::Yield(command).into(), timeout).await, &lease)? {
+        OutcomeKind::Released(answer) => Ok(v1::YieldResponse {
+            header: service.header_showing(answer.lease.as_ref()),
+            yielding_token: if answer.outcome() == v1::release_response::Outcome::Released { token } else { 0 },
+            lease: answer.lease,
+        }),
+        OutcomeKind::Denied(_) => Err(status::NO_SUCH_WAITER.with(
+            format!("nothing was changed: successor {} does not wait for lease {lease}", quoted(&successor)),
+            [("successor", successor)],
+        )),
         _ => Err(status::unknown_answer()),
     }
 }
@@ -86,7 +127,7 @@ pub(super) async fn delete(
 ) -> Result<v1::DeleteResponse, Status> {
     let ChangeCall { command, by, timeout } = service.begin_change(request, validate::delete)?;
     let lease = lease_name(command.key.as_ref());
-    match accepted(service.change(&by, CommandKind::Delete(command).into(), timeout).await, &lease)? {
+    match ended_by_others(service.change(&by, CommandKind::Delete(command).into(), timeout).await, &lease)? {
         OutcomeKind::Deleted(lease) => Ok(v1::DeleteResponse { header: service.header(), lease: Some(lease) }),
         _ => Err(status::unknown_answer()),
     }

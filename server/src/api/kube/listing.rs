@@ -80,7 +80,7 @@ pub(super) async fn namespaces(service: &Arc<Service>, caller: &Caller) -> Resul
     let found = listing.frozen(|table| {
         let (mut namespaces, mut place, none) = (Vec::new(), 0, Selector::default());
         // The leases of a namespace are next to each other, so one look at each namespace is enough.
-        while let Some((_, lease)) = table.matching(place..place + 1, &none).next() {
+        while let Some((_, lease)) = table.matching(place..usize::MAX, &none).next() {
             place = table.places(&Scope::Namespace(lease.namespace.clone())).end;
             namespaces.push(lease.namespace.clone());
         }

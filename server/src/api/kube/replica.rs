@@ -153,7 +153,9 @@ impl Store for Replica {
 
     fn read(&self, key: &LeaseKey) -> LeaseRead {
         let table = self.0.parts.applied_state.table.read();
-        LeaseRead { lease: table.get(key), revision: table.revision(), clock: table.clock() }
+        // Kubernetes knows no subleases, and no names with a colon.
+        let lease = table.get(key).filter(|lease| lease.number().is_none());
+        LeaseRead { lease, revision: table.revision(), clock: table.clock() }
     }
 
     fn list(&self, caller: &Caller, query: Query) -> Leases {

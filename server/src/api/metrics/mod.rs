@@ -116,9 +116,9 @@ impl Sources {
     }
 
     fn leases(&self, page: &mut Page<'_>) {
-        let (totals, floor, limits) = {
+        let (totals, floor, limits, subleases, counts) = {
             let table = self.applied_state.table.read();
-            (table.totals(), table.watch_floor(), table.limits())
+            (table.totals(), table.watch_floor(), table.limits(), table.subleases_held(), table.counts())
         };
         let progress = self.applied_state.progress();
         page.gauge("applied_index", "Index of the last entry that this replica has applied", progress.index);
@@ -132,6 +132,13 @@ impl Sources {
             "leases_per_namespace_limit",
             "Greatest number of leases in a namespace",
             limits.leases_per_namespace,
+        );
+        page.gauge("subleases_held", "Number of subleases that are held", subleases);
+        page.counter("yields", "Number of holds that were asked to yield", counts.yields);
+        page.counter(
+            "preemptions",
+            "Number of holds that a waiter of higher priority asked to yield",
+            counts.preemptions,
         );
         page.gauge("waiters", "Number of waiters in all queues", totals.waiters);
         page.gauge("requests_remembered", "Number of ended requests that a repeat cannot bring back", totals.ended);

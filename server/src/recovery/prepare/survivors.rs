@@ -17,7 +17,7 @@ use tenure_proto::peer::v1::{Founding, MemberNode};
 use super::{PENDING, is_prepared, set_old_data_aside, write_durably};
 use crate::{
     base::clock::{Clock as _, SystemClock},
-    cluster::consensus::{self, Member, Recovered},
+    cluster::consensus::{self, Member, Recovered, Replicated},
     ports::net::{block_on, hints},
     recovery::backup::Backup,
     replica::applied::{self, AppliedState},
@@ -59,8 +59,8 @@ impl Directory {
         let members = consensus::replay(path, &recovered, |at, bytes| {
             let entry = bytes.map(|bytes| decode_entry(bytes)).transpose().map_err(io::Error::other)?;
             last_write_ms = entry.as_ref().map(|entry| entry.wall.0).or(last_write_ms);
-            state.apply(at.index, RaftLeaderId { term: at.term, node: at.node }, entry);
-            Ok(())
+            // The bytes are applied as a replica applies them, with the rules of their format.
+            Replicated::apply(&*state, at.index, RaftLeaderId { term: at.term, node: at.node }, bytes).map(drop)
         })?;
         let written_ms = last_write_ms.unwrap_or(u64::MAX).min(SystemClock.wall_unix_ms());
         let state = Backup::take(&state, &cluster_id, written_ms).context("its replica never received any state")?;

@@ -10,7 +10,7 @@ use std::{
     collections::{HashMap, HashSet, VecDeque},
     sync::{
         Arc,
-        atomic::{AtomicBool, AtomicUsize, Ordering},
+        atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering},
     },
     time::Duration,
 };
@@ -50,6 +50,8 @@ struct Shared {
     /// True if a queue may have moved since the last lookup of positions.
     positions_outdated: AtomicBool,
     positions_due: Notify,
+    /// The number of times that waiters have fallen back, as the table has counted them. With 0 none has.
+    reorderings: AtomicU64,
 }
 
 #[derive(Default)]
@@ -113,6 +115,7 @@ impl WaiterRegistry {
             streams: Mutex::new(Streams::default()),
             positions_outdated: AtomicBool::new(false),
             positions_due: Notify::new(),
+            reorderings: AtomicU64::new(0),
         };
         Self { shared: Arc::new(shared) }
     }
@@ -174,24 +177,25 @@ impl WaiterRegistry {
     }
 
     fn send_positions_once(&self, applied_state: &AppliedState) {
-        // A stream at position 1 cannot move up any more: it gets a notice next.
+        let may_fall_back = self.shared.reorderings.load(Ordering::Relaxed) > 0;
+        // Unless it falls back, a stream at position 1 gets a notice next.
         let keys: HashSet<LeaseKey> = self
             .shared
             .streams
             .lock()
             .by_waiter
             .values()
-            .filter(|stream| stream.position > 1)
+            .filter(|stream| stream.position > 1 || may_fall_back)
             .map(|stream| stream.key.clone())
             .collect();
         for key in keys {
             let queue = applied_state.table.read().queue(&key);
             let mut streams = self.shared.streams.lock();
             for (position, (waiter, _)) in (1..).zip(queue) {
-                // No waiter falls back in a queue, so a larger number is an older one. The stream can have a newer one
+                // If no waiter falls back, a larger number is an older one. The stream can have a newer one
                 // from a raft leader that had applied more than this replica.
                 if let Some(stream) = streams.by_waiter.get_mut(&waiter)
-                    && stream.position > position
+                    && (stream.position > position || (may_fall_back && stream.position < position))
                 {
                     stream.position = position;
                     send(&stream.updates, WaiterUpdate::Position(position));
@@ -256,7 +260,9 @@ impl Shared {
 
 impl OnApplied for WaiterRegistry {
     fn applied(&self, table: &LeaseTable, applied: &Applied) {
-        if applied.notices.is_empty() {
+        let reorderings = table.counts().reorderings;
+        let is_reordered = self.shared.reorderings.swap(reorderings, Ordering::Relaxed) != reorderings;
+        if applied.notices.is_empty() && !is_reordered {
             return;
         }
         let mut streams = self.shared.streams.lock();

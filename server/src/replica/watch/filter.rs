@@ -53,6 +53,9 @@ impl Filter {
         if !is_in_scope || self.name.as_ref().is_some_and(|name| *name != lease.name) {
             return None;
         }
+        if !self.selector.covers(&lease.name) {
+            return None;
+        }
         if self.selector.is_empty() {
             return Some(Shown::AsIs);
         }

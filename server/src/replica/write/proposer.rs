@@ -37,7 +37,7 @@ use crate::{
         entry::encode_entry,
         format::{FIRST_VERSION, WITH_PUT_HOLD},
         nature::Class,
-        outcome::outcome_to_wire,
+        outcome::{add_yields, outcome_to_wire},
     },
 };
 
@@ -442,13 +442,17 @@ impl Shared {
                 failpoint::pass("propose_before_answers");
                 self.metrics.applied(proposed_at, stamp, &jobs, &self.applied, &self.consensus);
                 let (mut outcomes, commands) = (outcomes.into_iter(), jobs.len());
+                let has_yields = self.applied.table.read().has_yields();
                 for job in jobs {
-                    let result = match outcomes.next() {
+                    let mut result = match outcomes.next() {
                         // The entry was committed under another raft leader, so it had no effect.
                         Some(Outcome::Refused(Refusal::Inert)) => Err(SubmitFailure::NotLeader),
                         Some(outcome) => Ok(outcome_to_wire(outcome, stamp, &job.command)),
                         None => Err(SubmitFailure::Unknown),
                     };
+                    if has_yields && let Ok(outcome) = &mut result {
+                        add_yields(outcome, &job.command, &self.applied.table.read(), stamp);
+                    }
                     replies.send(job.reply, result);
                 }
                 Report { leader_term, committed: true, commands, took }

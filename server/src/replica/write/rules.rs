@@ -6,8 +6,11 @@
 
 use std::{collections::HashMap, fmt::Display, sync::Arc, time::Duration};
 
-use tenure_lease::{Labels, LeaseKey, check_annotations, check_labels};
-use tenure_proto::peer::v1::{self as peer, Command, command::Kind};
+use tenure_lease::{Labels, LeaseKey, check_annotations, check_labels, split_sublease};
+use tenure_proto::{
+    peer::v1::{self as peer, Command, command::Kind},
+    v1::Share,
+};
 
 use crate::{config::ServiceLimits, storage::wire::entry::can_be_logged};
 
@@ -24,6 +27,7 @@ const MIN_REPLACE_DURATION: Duration = Duration::from_secs(1);
 /// The longest retention of a lease that Acquire creates. Only Put can create a lease that is kept for ever.
 const MAX_RETENTION: Duration = Duration::from_secs(10 * 365 * 24 * 3600);
 const MAX_WAIT: Duration = Duration::from_secs(24 * 3600);
+const MAX_DRAIN: Duration = Duration::from_secs(24 * 3600);
 
 /// The largest number of violations in an answer. Nobody mends more at a time, and they travel in a header.
 const MAX_VIOLATIONS: usize = 16;
@@ -76,12 +80,20 @@ impl Violations {
 
     /// Checks a lease's key. Here and below, `at` is a prefix for the names of the fields.
     pub(crate) fn key(&mut self, at: impl Display, key: Option<&peer::Key>) {
-        let nothing = peer::Key::default();
-        let key = key.unwrap_or(&nothing);
-        self.namespace(format_args!("{at}namespace"), &key.namespace);
-        if key.name.is_empty() {
+        if let Some((lease, _)) = key.and_then(|key| split_sublease(&key.name)) {
+            let rule = "name is that of a sublease, which only its lease grants and removes";
+            self.add(format!("{at}name"), format!("{rule}: name {} instead", tenure_lease::quoted(lease)));
+        }
+        self.any_key(at, key);
+    }
+
+    /// Checks the key of a lease or of a sublease.
+    pub(crate) fn any_key(&mut self, at: impl Display, key: Option<&peer::Key>) {
+        let (namespace, name) = key.map_or(("", ""), |key| (&*key.namespace, &*key.name));
+        self.namespace(format_args!("{at}namespace"), namespace);
+        if name.is_empty() {
             self.add(format!("{at}name"), "name must be given: the lease's name, a DNS subdomain like \"api-leader\"");
-        } else if let Err(error) = LeaseKey::check_name(&key.name) {
+        } else if let Err(error) = LeaseKey::check_name(split_sublease(name).map_or(name, |(lease, _)| lease)) {
             self.add(format!("{at}name"), error.0);
         }
     }
@@ -125,6 +137,10 @@ impl Violations {
 
     fn wait(&mut self, ms: u64) {
         self.span("wait_for", ms, Duration::ZERO, MAX_WAIT);
+    }
+
+    fn drain(&mut self, ms: Option<u64>) {
+        self.span("drain", ms.unwrap_or(0), Duration::ZERO, MAX_DRAIN);
     }
 
     fn retention(&mut self, ms: Option<u64>) {
@@ -178,9 +194,10 @@ pub(crate) fn check(command: &Command, limits: &ServiceLimits) -> Result<(), Vec
         Some(Kind::Replace(it)) => replace(&mut violations, it, limits),
         Some(Kind::Delete(it)) => delete(&mut violations, it),
         Some(Kind::Detach(it)) => violations.key("", it.key.as_ref()),
-        Some(Kind::Revoke(it)) => violations.key("", it.key.as_ref()),
+        Some(Kind::Revoke(it)) => violations.any_key("", it.key.as_ref()),
+        Some(Kind::Yield(it)) => ask_to_yield(&mut violations, it),
         Some(Kind::SetData(it)) => {
-            violations.key("", it.key.as_ref());
+            violations.any_key("", it.key.as_ref());
             violations.holder_data("", &it.holder_data);
         }
         Some(Kind::SetLimits(it)) => set_limits(&mut violations, it),
@@ -218,6 +235,24 @@ pub(crate) fn acquire(violations: &mut Violations, acquire: &peer::Acquire, limi
     violations.retention(Some(acquire.retention_ms));
     violations.labels(&acquire.labels);
     violations.annotations(&acquire.annotations);
+    let Some(terms) = &acquire.terms else { return };
+    violations.span("preempt_after", terms.preempt_after_ms.unwrap_or(0), Duration::ZERO, MAX_WAIT);
+    violations.drain(terms.drain_ms);
+    let Some(Share { limit, weight }) = terms.share else { return };
+    if limit != 0 && weight > limit {
+        violations
+            .add("share.weight", format!("share.weight is {weight}; it must be at most share.limit, which is {limit}"));
+    }
+    if acquire.reclaim {
+        violations
+            .add("reclaim", "reclaim must not be set with share, because one holder name may have several subleases");
+    }
+}
+
+pub(crate) fn ask_to_yield(violations: &mut Violations, it: &peer::Yield) {
+    violations.any_key("", it.key.as_ref());
+    violations.drain(it.drain_ms);
+    violations.at_most("successor", it.successor.len(), MAX_HOLDER);
 }
 
 /// Checks a renewal whose columns have matching lengths.
@@ -235,7 +270,7 @@ pub(crate) fn renew(violations: &mut Violations, renew: &peer::Renew, limits: &S
             violations.duration(format_args!("items[{i}].duration"), (*ms).into(), limits);
         }
         match renew.keys.get(i) {
-            Some(key) if !key.name.is_empty() => violations.key(format_args!("items[{i}]."), Some(key)),
+            Some(key) if !key.name.is_empty() => violations.any_key(format_args!("items[{i}]."), Some(key)),
             Some(key) if !key.namespace.is_empty() => {
                 violations.add(format!("items[{i}].name"), "name must go with namespace: both are checked, or neither");
             }
@@ -245,7 +280,15 @@ pub(crate) fn renew(violations: &mut Violations, renew: &peer::Renew, limits: &S
 }
 
 pub(crate) fn release(violations: &mut Violations, release: &peer::Release) {
-    violations.key("", release.key.as_ref());
+    if release.token == 0 {
+        violations.key("", release.key.as_ref());
+    } else {
+        violations.any_key("", release.key.as_ref());
+    }
+    violations.at_most("successor", release.successor.len(), MAX_HOLDER);
+    if release.token == 0 && !release.successor.is_empty() {
+        violations.add("successor", "successor must go with token: only a holder names who is next");
+    }
     match (release.token, release.request_id.is_empty()) {
         (0, true) => {
             violations.add("token", "token must be given, or request_id and holder when the token never arrived")

@@ -10,8 +10,8 @@ use bytes::{Bytes, BytesMut};
 use prost::Message;
 use tenure_lease::{
     Acquire, Attachment, COUNTER_END, Command, Delete, Detach, Entry, HoldChange, Labels, LeaseKey, LeaseTime, Limits,
-    Put, PutHold, Quota, Quotas, RaftLeaderId, Release, ReleaseBy, Renew, RenewItem, Replace, Revoke, Sender,
-    SessionId, SetData, UnixMillis, WaiterId,
+    Options, Put, PutHold, Quota, Quotas, RaftLeaderId, Release, ReleaseBy, Renew, RenewItem, Replace, Revoke, Sender,
+    SessionId, SetData, Share, UnixMillis, WaiterId,
 };
 use tenure_proto::peer::v1 as peer;
 
@@ -66,21 +66,33 @@ pub(crate) fn encode_entry<'a>(
 
 /// Decodes one entry.
 pub(crate) fn decode_entry(bytes: &[u8]) -> Result<Entry, DecodeError> {
-    decode_with_version(bytes).map(|(entry, _)| entry)
+    decode_whole(bytes).map(|decoded| decoded.entry)
 }
 
-/// Decodes one entry, and returns it with its format.
-pub(crate) fn decode_with_version(bytes: &[u8]) -> Result<(Entry, u32), DecodeError> {
+/// An entry with everything that applying it needs.
+pub(crate) struct Decoded {
+    pub(crate) entry: Entry,
+    /// The options of the commands, without those at the end that have none.
+    pub(crate) options: Vec<Options>,
+    pub(crate) format: u32,
+}
+
+/// Decodes one entry, with its options and its format.
+pub(crate) fn decode_whole(bytes: &[u8]) -> Result<Decoded, DecodeError> {
     let entry = peer::Entry::decode(bytes)?;
     if !(FIRST_VERSION..=VERSION).contains(&entry.version) {
         return Err(DecodeError::Version(entry.version));
     }
-    let (mut commands, mut senders) = (Vec::with_capacity(entry.commands.len()), Vec::new());
+    let (mut commands, mut senders, mut options) = (Vec::with_capacity(entry.commands.len()), Vec::new(), Vec::new());
     for (n, mut command) in entry.commands.into_iter().enumerate() {
         if has_sender(&command) {
             senders.resize_with(n, Sender::default);
             let sender = sender_of(&mut command, senders.last())?;
             senders.push(sender);
+        }
+        if let Some(its_options) = options_of(&command) {
+            options.resize_with(n, Options::default);
+            options.push(its_options);
         }
         commands.push(command_from_wire(n, command)?);
     }
@@ -91,7 +103,30 @@ pub(crate) fn decode_with_version(bytes: &[u8]) -> Result<(Entry, u32), DecodeEr
         commands,
         senders,
     };
-    Ok((decoded, entry.version))
+    Ok(Decoded { entry: decoded, options, format: entry.version })
+}
+
+/// Returns the options of a command, if it has any.
+fn options_of(command: &peer::Command) -> Option<Options> {
+    use peer::command::Kind;
+    let ms = |ms: Option<u64>| ms.map(|ms| u32::try_from(ms).unwrap_or(u32::MAX));
+    let successor = |name: &str| (!name.is_empty()).then(|| Arc::from(name));
+    let mut options = Options::default();
+    match command.kind.as_ref()? {
+        Kind::Acquire(acquire) => {
+            let (given, terms) = (acquire.terms.as_ref()?, &mut options.terms);
+            terms.share = given.share.map(|share| Share { limit: share.limit, weight: share.weight.max(1) });
+            terms.priority = given.priority;
+            (terms.preempt_after_ms, terms.drain_ms) = (ms(given.preempt_after_ms), ms(given.drain_ms));
+        }
+        Kind::Release(release) => options.successor = Some(successor(&release.successor)?),
+        Kind::Yield(it) => {
+            (options.yields, options.successor, options.terms.drain_ms) =
+                (true, successor(&it.successor), ms(it.drain_ms));
+        }
+        _ => return None,
+    }
+    Some(options)
 }
 
 /// Returns the sender of a command. Neighbours often have the same sender, and then share its name.
@@ -170,6 +205,7 @@ fn command_from_wire(n: usize, command: peer::Command) -> Result<Command, Decode
             force: delete.force,
         })),
         Kind::Revoke(revoke) => Command::Revoke(Box::new(Revoke { key: key(revoke.key)?, token: revoke.token })),
+        Kind::Yield(it) => Command::Revoke(Box::new(Revoke { key: key(it.key)?, token: it.token })),
         Kind::SetData(set) => Command::SetData(Box::new(SetData {
             key: key(set.key)?,
             token: set.token,
@@ -212,6 +248,7 @@ pub(crate) fn can_be_logged(command: &peer::Command) -> bool {
         Some(Kind::Replace(replace)) => replace.key.is_some() && replace.hold.is_some(),
         Some(Kind::Delete(delete)) => delete.key.is_some(),
         Some(Kind::Revoke(revoke)) => revoke.key.is_some(),
+        Some(Kind::Yield(it)) => it.key.is_some(),
         Some(Kind::SetData(set)) => set.key.is_some(),
         Some(Kind::Bootstrap(bootstrap)) => bootstrap.counter_start < COUNTER_END,
     }

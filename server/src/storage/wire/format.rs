@@ -17,6 +17,8 @@ pub(super) const WITH_REVOKE: u32 = 6;
 /// A detach ends no hold, so that a waiter may act before its claim, and request ids may be numbered. These rules hold for
 /// entries of any format once one had this.
 pub(crate) const WITH_VALID_FOR: u32 = 7;
+/// An acquire may have terms, a release may name a successor, and a holder can be asked to yield.
+pub(super) const WITH_OPTIONS: u32 = 7;
 
 /// The newest format that this build reads and writes.
 pub(crate) const VERSION: u32 = WITH_VALID_FOR;

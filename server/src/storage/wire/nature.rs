@@ -4,7 +4,8 @@
 use tenure_proto::peer::v1::{Command, Key, command::Kind, replace::Hold};
 
 use super::format::{
-    FIRST_VERSION, VERSION, WITH_PUT_HOLD, WITH_REPLACE, WITH_REVOKE, WITH_SENDER, WITH_SET_LIMITS, WITH_VALID_FOR,
+    FIRST_VERSION, VERSION, WITH_OPTIONS, WITH_PUT_HOLD, WITH_REPLACE, WITH_REVOKE, WITH_SENDER, WITH_SET_LIMITS,
+    WITH_VALID_FOR,
 };
 
 /// The facts about a command that do not depend on the lease table.
@@ -62,11 +63,13 @@ impl<'a> Nature<'a> {
             Some(Kind::Release(it)) => {
                 // A release by request id may name a request that never existed, so a client can make any number.
                 let class = if it.token == 0 { Ordinary } else { Priority };
-                (FIRST_VERSION, it.key.as_ref(), class, 1, Exempt, Safe)
+                let format = if it.successor.is_empty() { FIRST_VERSION } else { WITH_OPTIONS };
+                (format, it.key.as_ref(), class, 1, Exempt, Safe)
             }
             Some(Kind::Acquire(it)) => {
                 let repeat = if it.request_id.is_empty() { Never } else { Safe };
-                (FIRST_VERSION, it.key.as_ref(), Ordinary, 1, Counts, repeat)
+                let format = if it.terms.is_some() { WITH_OPTIONS } else { FIRST_VERSION };
+                (format, it.key.as_ref(), Ordinary, 1, Counts, repeat)
             }
             Some(Kind::Detach(it)) => (FIRST_VERSION, it.key.as_ref(), Ordinary, 1, Exempt, Safe),
             Some(Kind::Put(it)) => {
@@ -85,6 +88,7 @@ impl<'a> Nature<'a> {
             Some(Kind::SetLimits(it)) if it.finish_upgrade => (WITH_VALID_FOR, None, Ordinary, 1, Exempt, Never),
             Some(Kind::SetLimits(_)) => (WITH_SET_LIMITS, None, Ordinary, 1, Exempt, Never),
             Some(Kind::Revoke(it)) => (WITH_REVOKE, it.key.as_ref(), Ordinary, 1, Exempt, Safe),
+            Some(Kind::Yield(it)) => (WITH_OPTIONS, it.key.as_ref(), Ordinary, 1, Exempt, Safe),
             Some(Kind::SetData(it)) => (WITH_REVOKE, it.key.as_ref(), Ordinary, 1, Counts, Never),
             // A new cluster has no earlier version to go back to.
             Some(Kind::Bootstrap(_)) => (VERSION, None, Ordinary, 1, Exempt, Never),
@@ -118,6 +122,8 @@ mod tests {
         let replace = |hold| Kind::Replace(peer::Replace { key: key(), hold: Some(hold), ..Default::default() });
         let delete =
             |if_renew_revision| Kind::Delete(peer::Delete { key: key(), if_renew_revision, ..Default::default() });
+        let with_terms = peer::Acquire { key: key(), terms: Some(Default::default()), ..Default::default() };
+        let with_successor = peer::Release { key: key(), token: 7, successor: "b".into(), ..Default::default() };
         let finish = Kind::SetLimits(peer::SetLimits { finish_upgrade: true, ..Default::default() });
         let renew = Kind::Renew(peer::Renew { tokens: vec![1; 250], ..Default::default() });
         for (kind, format, has_key, class, weight, quota, repeat) in [
@@ -138,6 +144,9 @@ mod tests {
             (Kind::SetLimits(Default::default()), 5, false, Ordinary, 1, Exempt, Never),
             (Kind::Revoke(peer::Revoke { key: key(), token: 7 }), 6, true, Ordinary, 1, Exempt, Safe),
             (Kind::SetData(peer::SetData { key: key(), ..Default::default() }), 6, true, Ordinary, 1, Counts, Never),
+            (Kind::Yield(peer::Yield { key: key(), ..Default::default() }), 7, true, Ordinary, 1, Exempt, Safe),
+            (Kind::Acquire(with_terms), 7, true, Ordinary, 1, Counts, Never),
+            (Kind::Release(with_successor), 7, true, Priority, 1, Exempt, Safe),
             (finish, 7, false, Ordinary, 1, Exempt, Never),
             (Kind::Bootstrap(Default::default()), VERSION, false, Ordinary, 1, Exempt, Never),
         ] {

@@ -1,11 +1,11 @@
 //! The outcomes of commands as they travel from the raft leader to the replica that took the call.
 
-use tenure_lease::{LeaseTime, Outcome, QuotaKind, QuotaScope, Refusal, ReleaseOutcome, RenewResult};
+use tenure_lease::{LeaseTable, LeaseTime, Outcome, QuotaKind, QuotaScope, Refusal, ReleaseOutcome, RenewResult};
 use tenure_proto::{peer::v1 as peer, v1};
 
 use super::{
     first_release::{refusal_from_numbers, refusal_to_numbers},
-    public::{lease_to_wire, lost_to_wire, reason_to_wire},
+    public::{ended_to_wire, lease_to_wire, lost_to_wire},
     whole::whole_lease_to_wire,
 };
 
@@ -31,7 +31,7 @@ pub(crate) fn outcome_to_wire(outcome: Outcome, now: LeaseTime, command: &peer::
             stamp_ms: Some(now.0),
         }),
         Outcome::Denied { lease } => Kind::Denied(lease_to_wire(&lease, Some(now))),
-        Outcome::Ended { token, reason } => Kind::Ended(v1::Ended { token, reason: reason_to_wire(reason) }),
+        Outcome::Ended { token, reason } => Kind::Ended(ended_to_wire(token, reason)),
         Outcome::Released { outcome, lease } => {
             let outcome = match outcome {
                 ReleaseOutcome::Released => v1::release_response::Outcome::Released,
@@ -64,7 +64,18 @@ fn renewed_to_wire(results: Vec<RenewResult>) -> peer::RenewOutcome {
             }
         }
     }
-    peer::RenewOutcome { durations_ms, lost }
+    peer::RenewOutcome { durations_ms, lost, yield_in_ms: Default::default() }
+}
+
+/// Adds to the outcome of a renewal which of its holds yield. The table must have applied the entry stamped `now`, and may
+/// be newer, because no yield is withdrawn.
+pub(crate) fn add_yields(outcome: &mut peer::Outcome, command: &peer::Command, table: &LeaseTable, now: LeaseTime) {
+    if let (Some(peer::outcome::Kind::Renewed(renewed)), Some(peer::command::Kind::Renew(renew))) =
+        (&mut outcome.kind, &command.kind)
+    {
+        let yield_in = |(place, token): (u32, &u64)| Some((place, table.yield_at(*token)?.remaining_at(now)));
+        renewed.yield_in_ms = (0..).zip(&renew.tokens).filter_map(yield_in).collect();
+    }
 }
 
 pub(super) fn refusal_to_wire(refusal: Refusal) -> peer::Refusal {

@@ -3,21 +3,31 @@
 use std::collections::HashMap;
 
 use bytes::Bytes;
-use tenure_lease::{EndReason, Labels, Lease, LeaseState, LeaseTime, Lost, UnixMillis};
+use tenure_lease::{EndReason, Labels, Lease, LeaseState, LeaseTime, Lost, Share, UnixMillis};
 use tenure_proto::v1;
 
 /// Converts the answer to a renewal of a hold that is lost.
 pub(crate) fn lost_to_wire(lost: Lost) -> v1::Lost {
     v1::Lost {
-        reason: reason_to_wire(lost.reason),
+        reason: hold_end_to_wire(lost.reason),
         holder: lost.holder.as_deref().unwrap_or_default().to_owned(),
         token: lost.token,
     }
 }
 
-/// Returns the wire number of an end reason. The numbers are the same by contract ([`EndReason`]).
-pub(crate) fn reason_to_wire(reason: EndReason) -> i32 {
-    reason as i32
+/// Returns the wire number of the reason for which a hold has ended, or a token is lost. The numbers are the same by
+/// contract, except that the table has one for two reasons ([`EndReason::PREEMPTED`]).
+pub(crate) fn hold_end_to_wire(reason: EndReason) -> i32 {
+    if reason == EndReason::PREEMPTED { v1::hold::EndReason::Preempted.into() } else { reason as i32 }
+}
+
+/// Converts the answer to a request that is over. Its token is 0 if it was never granted.
+pub(crate) fn ended_to_wire(token: u64, reason: EndReason) -> v1::Ended {
+    v1::Ended { token, reason: if token == 0 { reason as i32 } else { hold_end_to_wire(reason) } }
+}
+
+pub(crate) const fn share_to_wire(Share { limit, weight }: Share) -> v1::Share {
+    v1::Share { limit, weight }
 }
 
 /// Converts a lease to its public form, without its recent holds. `expires_in` is set if `now` is given.
@@ -27,12 +37,14 @@ pub(crate) fn lease_to_wire(lease: &Lease, now: Option<LeaseTime>) -> v1::Lease 
         LeaseState::Held => v1::lease::State::Held,
         LeaseState::Expired => v1::lease::State::Expired,
     };
+    let standing = lease.standing();
+    let yield_in_ms = now.zip(standing.yield_at).map(|(now, at)| at.remaining_at(now)).or(standing.yield_in_ms);
     v1::Lease {
         namespace: lease.namespace.as_ref().to_owned(),
         name: lease.name.as_ref().to_owned(),
         uid: uuid::Uuid::from_u128(lease.uid).to_string(),
         labels: labels_to_wire(&lease.labels),
-        annotations: labels_to_wire(&lease.annotations),
+        annotations: labels_to_wire(&lease.own_annotations()),
         state: state.into(),
         holder: lease.holder.as_deref().unwrap_or_default().to_owned(),
         last_holder: lease.last_holder.as_deref().unwrap_or_default().to_owned(),
@@ -50,6 +62,11 @@ pub(crate) fn lease_to_wire(lease: &Lease, now: Option<LeaseTime>) -> v1::Lease 
         create_revision: lease.create_revision,
         create_time: Some(timestamp_to_wire(lease.create_time)),
         recent_holds: Vec::new(),
+        number: lease.number(),
+        subleases: standing.subleases,
+        share: standing.share.map(share_to_wire),
+        priority: standing.priority,
+        yield_in: yield_in_ms.map(duration_to_wire),
     }
 }
 

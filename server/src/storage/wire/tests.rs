@@ -15,7 +15,7 @@ use super::{
     entry::{DecodeError, can_be_logged, decode_entry, encode_entry},
     format::VERSION,
     outcome::{outcome_to_wire, refusal_from_wire, refusal_to_wire},
-    public::{lease_to_wire, reason_to_wire},
+    public::{ended_to_wire, lease_to_wire},
 };
 
 const PROPOSER: RaftLeaderId = RaftLeaderId { term: 7, node: 2 };
@@ -75,6 +75,7 @@ fn every_command_survives_the_log() {
             holder: String::new(),
             request_id: String::new(),
             undelivered: false,
+            successor: String::new(),
         }),
         &Command::Release(Box::new(Release { key: core_key(), by: ReleaseBy::Token(9) })),
     );
@@ -89,6 +90,7 @@ fn every_command_survives_the_log() {
             holder: "a".to_owned(),
             request_id: "r".to_owned(),
             undelivered: false,
+            successor: String::new(),
         }),
         &Command::Release(Box::new(Release {
             key: core_key(),
@@ -110,6 +112,7 @@ fn every_command_survives_the_log() {
             holder_data: Bytes::from_static(b"10.0.0.1"),
             session: 5,
             retention_ms: 3_600_000,
+            terms: None,
             labels: wire_labels(),
             annotations: wire_labels(),
         }),
@@ -416,7 +419,8 @@ fn end_reasons_have_the_same_numbers_on_the_wire() {
         (Core::WrongLease, Wire::WrongLease),
     ];
     for (core, wire) in pairs {
-        assert_eq!(reason_to_wire(core), i32::from(wire));
+        assert_eq!(ended_to_wire(0, core).reason(), wire);
+        assert_eq!(ended_to_wire(7, core).reason(), if wire == Wire::Barred { Wire::Preempted } else { wire });
     }
 }
 

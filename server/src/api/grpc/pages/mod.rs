@@ -234,7 +234,8 @@ pub(crate) struct PageToken {
 impl PageToken {
     pub(super) fn new(node: u64, id: PageId, place: usize, query: &Query) -> Self {
         // Replicas of other builds must compute the same.
-        let query = crc32c::crc32c(format!("{} {}", namespace_of(&query.scope), query.selector).as_bytes());
+        let lease = query.selector.subleases_of().map(|lease| format!(":{lease}")).unwrap_or_default();
+        let query = crc32c::crc32c(format!("{}{lease} {}", namespace_of(&query.scope), query.selector).as_bytes());
         Self { node, id, place, query }
     }
 
@@ -261,7 +262,7 @@ impl PageToken {
         };
         if read != Self::new(read.node, read.id, read.place, query) {
             return Err(invalid(
-                "page_token belongs to a list with another namespace or label_selector; every field but page_size must be as in the first call",
+                "page_token belongs to a list with another namespace or label_selector, or another subleases_of; every field but page_size must be as in the first call",
             ));
         }
         Ok(read)
