@@ -36,11 +36,14 @@
 //!   moment by which the change certainly was committed: a simulation knows it when the first replica applies the
 //!   change, and a process test writes out a watch at the end. They may come in any order. [`HistoryEvent::Witness`]
 //!   says which changes they cover. Without a witness the checker can judge less; without its renewals, a little less.
+//! - A client that asks with a share, a priority or a drain time records its [`Terms`] first. A sublease is written
+//!   `namespace/name:number`. Beliefs and changes use that name, and calls may use either name.
 
 mod calls;
 mod jsonl;
 mod record;
 mod recorder;
+mod sharing;
 
 pub use calls::{Call, HoldChange, Invoke, LeaseState, LeaseView, Outcome, ReleaseOutcome, Return};
 pub use jsonl::{ReadError, json_line};
@@ -49,6 +52,7 @@ pub use record::{
     WatchEnd, WatchOpen, WitnessScope,
 };
 pub use recorder::Recorder;
+pub use sharing::{Place, Queue, SHARED_HOLDER, Share, Terms};
 
 /// Everything that was recorded in one run.
 #[derive(Clone, Debug, Default, PartialEq)]

@@ -7,10 +7,12 @@ use crate::{
     findings::Findings,
     history::{
         Belief, Bounds, Call, Change, ChangeKind, Committed, EndReason, History, HistoryEvent, Invoke, LeaseState,
-        LeaseView, Meta, Outcome, Record, ReleaseOutcome, Return, WatchOpen, WitnessScope,
+        LeaseView, Meta, Outcome, Place, Queue, Record, ReleaseOutcome, Return, SHARED_HOLDER, Share, Terms, WatchOpen,
+        WitnessScope,
     },
     joined_history::JoinedHistory,
     properties::ALL,
+    sublease_names,
 };
 
 pub(crate) const LEASE: &str = "n/l";
@@ -63,6 +65,21 @@ pub(crate) fn ended(
     reason: EndReason,
 ) -> Change {
     Change { previous_holder: previous.into(), reason: Some(reason), ..change(kind, revision, holder, token) }
+}
+
+/// Returns the same change of a sublease.
+pub(crate) fn of_sublease(number: u32, change: Change) -> Change {
+    Change { lease: format!("{LEASE}:{number}"), ..change }
+}
+
+/// Returns the terms of a request for a sublease.
+pub(crate) fn share(limit: u32, weight: u32) -> Terms {
+    Terms { share: Some(Share { limit, weight }), ..Terms::default() }
+}
+
+/// Returns the place of an attached waiter that has waited since the lease clock began.
+pub(crate) fn place(waiter: u64, holder: &str) -> Place {
+    Place { waiter, holder: holder.into(), since_ms: Some(0), attached: true, successor: false }
 }
 
 /// Returns an acquire without a request id that does not wait.
@@ -129,13 +146,17 @@ impl HistoryBuilder {
     }
 
     pub(crate) fn belief(&mut self, from: u64, to: u64, holder: &str, token: u64) -> &mut Self {
+        self.belief_in(LEASE, from, to, holder, token)
+    }
+
+    pub(crate) fn belief_in(&mut self, lease: &str, from: u64, to: u64, holder: &str, token: u64) -> &mut Self {
         self.ops += 1;
         let belief = self.ops;
         self.at(
             from,
             HistoryEvent::Believe(Belief {
                 belief,
-                lease: LEASE.into(),
+                lease: lease.into(),
                 holder: holder.into(),
                 token,
                 deadline: to * MS,
@@ -151,6 +172,35 @@ impl HistoryBuilder {
     /// Adds a committed change with its lease clock.
     pub(crate) fn stamped(&mut self, at: u64, clock_ms: u64, change: Change) -> &mut Self {
         self.at(at, HistoryEvent::Committed(Committed { change, clock_ms: Some(clock_ms), ..Committed::default() }))
+    }
+
+    pub(crate) fn terms(&mut self, holder: &str, terms: Terms) -> &mut Self {
+        self.at(0, HistoryEvent::Terms { lease: LEASE.into(), holder: holder.into(), terms })
+    }
+
+    pub(crate) fn successor(&mut self, at: u64, holder: &str) -> &mut Self {
+        self.at(at, HistoryEvent::Successor { lease: LEASE.into(), holder: holder.into() })
+    }
+
+    /// Adds the change that begins the placeholder of a free lease. Its time is its revision.
+    pub(crate) fn placeholder(&mut self, revision: u64) -> &mut Self {
+        self.committed(revision, change(ChangeKind::Acquired, revision, SHARED_HOLDER, revision))
+    }
+
+    /// Adds the change that grants a sublease. Its time is its token.
+    pub(crate) fn sublease(&mut self, token: u64, number: u32, holder: &str) -> &mut Self {
+        self.committed(token, of_sublease(number, change(ChangeKind::Acquired, token, holder, token)))
+    }
+
+    /// Adds the queue after an entry that has made the changes in `(after, upto]`. The lease clock shows the true time.
+    pub(crate) fn queue(&mut self, at: u64, after: u64, upto: u64, waiters: &[Place]) -> &mut Self {
+        self.queue_of(LEASE, at, after, upto, waiters)
+    }
+
+    pub(crate) fn queue_of(&mut self, lease: &str, at: u64, after: u64, upto: u64, waiters: &[Place]) -> &mut Self {
+        let (lease, waiters) = (lease.to_owned(), waiters.to_vec());
+        let queue = Queue { lease, entry: at, after, upto, clock_ms: at, may_reattach: false, waiters };
+        self.at(at, HistoryEvent::Queue(queue))
     }
 
     /// Says that the committed changes cover everything up to a revision, renewals included.
@@ -182,6 +232,7 @@ impl HistoryBuilder {
     /// Returns what a property finds in this history.
     pub(crate) fn find(&self, id: &str) -> Findings {
         let history = History::sorted(self.records.clone());
+        let history = sublease_names::resolve(&history);
         let joined = JoinedHistory::of(&history);
         let ids: HashSet<&str> = ALL.iter().map(|property| property.id).collect();
         assert_eq!(ids.len(), ALL.len(), "two properties have the same id");

@@ -2,11 +2,13 @@
 //! everything that is known of them. This module judges nothing.
 
 mod holds;
+mod sharing;
 mod witness;
 
 use std::collections::{BTreeMap, HashMap};
 
 pub use holds::Hold;
+pub use sharing::{SetCall, Sharing};
 pub use witness::Witness;
 
 use crate::{
@@ -110,6 +112,8 @@ pub struct JoinedHistory<'h> {
     pub end: u64,
     /// The committed changes.
     pub witness: Witness<'h>,
+    /// The terms of requests, the queues, and the calls for several leases.
+    pub sharing: Sharing<'h>,
     /// Every hold of which anything is known, by lease and token.
     pub holds: HashMap<&'h str, BTreeMap<u64, Hold<'h>>>,
 }
@@ -123,6 +127,7 @@ impl Op<'_> {
             | Call::Renew { lease, .. }
             | Call::Release { lease, .. }
             | Call::Revoke { lease, .. }
+            | Call::Yield { lease, .. }
             | Call::SetData { lease }
             | Call::Get { lease, .. }
             | Call::Put { lease, .. }
@@ -186,6 +191,7 @@ impl<'h> JoinedHistory<'h> {
             begin: history.records.first().map_or(0, |record| record.at),
             end: history.records.last().map_or(0, |record| record.at),
             witness: Witness::of(history),
+            sharing: Sharing::of(history),
             holds: HashMap::new(),
         };
         let (mut ops, mut watches, mut beliefs, mut faults) =
@@ -255,6 +261,12 @@ impl<'h> JoinedHistory<'h> {
                 | HistoryEvent::RaftLeader { .. }
                 | HistoryEvent::Committed(_)
                 | HistoryEvent::Witness(_)
+                | HistoryEvent::Terms { .. }
+                | HistoryEvent::Successor { .. }
+                | HistoryEvent::Yielding { .. }
+                | HistoryEvent::AcquireAll { .. }
+                | HistoryEvent::AcquiredAll { .. }
+                | HistoryEvent::Queue(_)
                 | HistoryEvent::Note { .. } => {}
             }
         }
@@ -334,4 +346,16 @@ fn deliver<'h>(
 #[must_use]
 pub fn namespace(lease: &str) -> &str {
     lease.split_once('/').map_or("", |(namespace, _)| namespace)
+}
+
+/// Returns the lease of a sublease that is written `namespace/name:number`, and any other lease as it is.
+#[must_use]
+pub fn parent(lease: &str) -> &str {
+    lease.split_once(':').map_or(lease, |(parent, _)| parent)
+}
+
+/// Returns the number of a sublease; `None` for any other lease.
+#[must_use]
+pub fn sublease_number(lease: &str) -> Option<u32> {
+    lease.split_once(':')?.1.parse().ok()
 }

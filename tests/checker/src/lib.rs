@@ -9,6 +9,7 @@ pub mod findings;
 pub mod history;
 #[cfg(test)]
 mod history_builder;
+mod holders;
 pub mod joined_history;
 pub mod model;
 mod properties;
@@ -16,6 +17,7 @@ mod report;
 pub mod save;
 pub mod search;
 pub mod spec;
+mod sublease_names;
 mod text;
 mod timeline;
 mod watch_streams;

@@ -1,7 +1,7 @@
 //! The properties. Each has a file of its own, with the claim, the reason for it, and histories written by hand: some
 //! that the property must refuse, and some that look alike and are correct.
 //!
-//! - P1 to P13 are about leases, holders and tokens, W1 to W12 about watches. They must hold at every moment.
+//! - P1 to P18 are about leases, holders and tokens, W1 to W12 about watches. They must hold at every moment.
 //! - L1 to L6 demand progress within a bound, which each history sets itself.
 
 mod l1_progress;
@@ -26,6 +26,11 @@ mod p10_waiters;
 mod p11_election;
 mod p12_edits;
 mod p13_replace;
+mod p14_shares;
+mod p15_share_tokens;
+mod p16_settled;
+mod p17_yield;
+mod p18_sets;
 mod w01_filter;
 mod w02_ordered;
 mod w03_unique;
@@ -59,6 +64,11 @@ pub const ALL: &[Property] = &[
     p11_election::PROPERTY,
     p12_edits::PROPERTY,
     p13_replace::PROPERTY,
+    p14_shares::PROPERTY,
+    p15_share_tokens::PROPERTY,
+    p16_settled::PROPERTY,
+    p17_yield::PROPERTY,
+    p18_sets::PROPERTY,
     w01_filter::PROPERTY,
     w02_ordered::PROPERTY,
     w03_unique::PROPERTY,

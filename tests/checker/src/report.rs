@@ -9,6 +9,7 @@ use crate::{
     history::History,
     joined_history::JoinedHistory,
     properties::ALL,
+    sublease_names,
 };
 
 /// The verdict on a history.
@@ -45,7 +46,8 @@ pub struct ReportLine {
 /// Checks a history against every property.
 #[must_use]
 pub fn judge(history: &History) -> Report {
-    let joined = JoinedHistory::of(history);
+    let history = sublease_names::resolve(history);
+    let joined = JoinedHistory::of(&history);
     let lines = ALL.iter().map(|property| {
         let mut findings = Findings::default();
         (property.check)(&joined, &mut findings);

@@ -8,7 +8,7 @@
 use std::collections::{HashMap, HashSet};
 
 use crate::{
-    history::{Call, EndReason, HoldChange, LeaseState, LeaseView, Outcome, ReleaseOutcome},
+    history::{Call, EndReason, HoldChange, LeaseState, LeaseView, Outcome, ReleaseOutcome, SHARED_HOLDER},
     joined_history::{JoinedHistory, Op},
 };
 
@@ -51,7 +51,7 @@ enum Transition<'h> {
     /// The lease was granted with this token.
     Grant { token: u64, repeat: bool, by_force: bool },
     /// The lease may have been granted to this holder.
-    MaybeGrant { holder: &'h str, token: Option<u64> },
+    MaybeGrant { holder: &'h str, token: Option<u64>, by_force: bool },
     /// The answer shows that this token held the lease. An empty holder matches every name.
     Held { token: u64, holder: &'h str },
     /// The answer shows that this token did not hold the lease.
@@ -210,17 +210,17 @@ impl<'a, 'h> Problem<'a, 'h> {
                     None
                 }
             }
-            Transition::MaybeGrant { token: Some(token), .. } => match current {
+            Transition::MaybeGrant { token: Some(token), by_force, .. } => match current {
                 Current::Token(now) if now == token => {
                     may_expire(token).then_some(Model { current: Current::Nobody, largest })
                 }
                 // The operation repeats a request that an earlier operation granted, and that hold is over.
                 _ if token <= largest => Some(model),
-                _ if free => becomes(Current::Token(token), token),
+                _ if free || by_force => becomes(Current::Token(token), token),
                 _ => None,
             },
-            Transition::MaybeGrant { .. } => {
-                if free {
+            Transition::MaybeGrant { by_force, .. } => {
+                if free || by_force {
                     becomes(Current::Unseen(place), 0)
                 } else {
                     None
@@ -279,15 +279,22 @@ impl<'a, 'h> Problem<'a, 'h> {
 fn transition<'h>(op: &Op<'h>) -> Option<Transition<'h>> {
     let unknown = op.answered == u64::MAX;
     match (&op.invoke.call, op.outcome) {
+        // A hold whose time to yield has passed may be over, or not yet.
+        (Call::Renew { .. }, Some(Outcome::Lost { reason: EndReason::Preempted, .. })) => None,
+        (Call::Acquire { holder, reclaim, .. }, Some(Outcome::Ended { reason: EndReason::Preempted, .. })) => {
+            Some(Transition::MaybeGrant { holder, token: None, by_force: *reclaim })
+        }
         (Call::Acquire { holder, reclaim, .. }, outcome) => match outcome {
             Some(Outcome::Granted { lease, must_renew, .. }) => {
                 Some(Transition::Grant { token: lease.token, repeat: *must_renew, by_force: *reclaim })
             }
             Some(Outcome::Ended { token, .. }) if *token > 0 => {
-                Some(Transition::MaybeGrant { holder, token: Some(*token) })
+                Some(Transition::MaybeGrant { holder, token: Some(*token), by_force: *reclaim })
             }
             Some(Outcome::Denied { lease, .. }) => held(lease),
-            None | Some(Outcome::Unknown { .. }) => Some(Transition::MaybeGrant { holder, token: None }),
+            None | Some(Outcome::Unknown { .. }) => {
+                Some(Transition::MaybeGrant { holder, token: None, by_force: *reclaim })
+            }
             _ => None,
         },
         (Call::Renew { token, .. }, Some(Outcome::Renewed { .. })) => {
@@ -326,7 +333,7 @@ fn transition<'h>(op: &Op<'h>) -> Option<Transition<'h>> {
             HoldChange::Keep => held(lease),
         },
         (Call::Replace { hold: HoldChange::Grant { holder, .. }, .. }, _) if unknown => {
-            Some(Transition::MaybeGrant { holder, token: None })
+            Some(Transition::MaybeGrant { holder, token: None, by_force: false })
         }
         (Call::Replace { hold: HoldChange::Release { token }, .. }, _) if unknown => {
             Some(Transition::MaybeRelease { token: *token })
@@ -339,6 +346,10 @@ fn transition<'h>(op: &Op<'h>) -> Option<Transition<'h>> {
 }
 
 fn held(state: &LeaseView) -> Option<Transition<'_>> {
+    // The placeholder shows that no client holds the whole lease.
+    if state.holder == SHARED_HOLDER {
+        return Some(Transition::Nobody);
+    }
     (state.state == LeaseState::Held).then_some(Transition::Held { token: state.token, holder: &state.holder })
 }
 

@@ -5,7 +5,7 @@
 //! follow the previous one.
 
 use crate::{
-    history::{Change, ChangeKind, Committed, EndReason},
+    history::{Change, ChangeKind, Committed, EndReason, SHARED_HOLDER},
     text,
 };
 
@@ -167,7 +167,8 @@ impl Lease {
                     | EndReason::Expired
                     | EndReason::Reclaimed
                     | EndReason::Unclaimed
-                    | EndReason::Revoked,
+                    | EndReason::Revoked
+                    | EndReason::Preempted,
                 ) => Ok(()),
                 Some(reason) => Err(format!(
                     "It handed the lease over for the reason {:?}, which hands nothing over.",
@@ -181,7 +182,8 @@ impl Lease {
                 Ok(())
             }
             ChangeKind::Expired
-                if matches!(reason, Some(EndReason::Expired | EndReason::Unclaimed)) && change.token == hold.token =>
+                if matches!(reason, Some(EndReason::Expired | EndReason::Unclaimed | EndReason::Preempted))
+                    && change.token == hold.token =>
             {
                 Ok(())
             }
@@ -223,7 +225,9 @@ impl Lease {
                 // Without the lease clock it is not known whether the lease was granted from the queue.
                 let unclaimed = committed.unclaimed || committed.clock_ms.is_none();
                 let lasts = if committed.unclaimed { change.duration_ms.min(CLAIM_MS) } else { change.duration_ms };
-                let deadline_ms = committed.clock_ms.map(|clock| clock.saturating_add(lasts));
+                // The placeholder has no deadline.
+                let clock_ms = committed.clock_ms.filter(|_| change.holder != SHARED_HOLDER);
+                let deadline_ms = clock_ms.map(|clock| clock.saturating_add(lasts));
                 Some(Hold { holder: change.holder.clone(), token: change.token, deadline_ms, unclaimed })
             }
             ChangeKind::Updated | ChangeKind::Renewed => {

@@ -36,6 +36,7 @@ pub(crate) const fn reason(reason: Option<EndReason>) -> &'static str {
         Some(EndReason::Detached) => "detached",
         Some(EndReason::UnknownToken) => "unknown token",
         Some(EndReason::WrongLease) => "wrong lease",
+        Some(EndReason::Preempted) => "preempted",
     }
 }
 

@@ -3,16 +3,21 @@
 
 use crate::{
     history::{Change, ChangeKind},
-    joined_history::{JoinedHistory, Watch, WatchMessage, namespace},
+    joined_history::{JoinedHistory, Watch, WatchMessage, namespace, parent, sublease_number},
 };
 
 /// Tells whether a watch covers a lease.
 #[must_use]
 pub(crate) fn covers(watch: &Watch<'_>, lease: &str) -> bool {
     let open = watch.open;
-    let name = || lease.split_once('/').map_or("", |(_, name)| name);
+    let name = lease.split_once('/').map_or("", |(_, name)| name);
+    let is_sublease = sublease_number(name).is_some();
     open.namespace.as_deref().is_none_or(|wanted| wanted == namespace(lease))
-        && open.name.as_deref().is_none_or(|wanted| wanted == name())
+        && match (&open.name, &open.subleases_of) {
+            (Some(wanted), _) => wanted == name,
+            (None, Some(wanted)) => is_sublease && wanted == parent(name),
+            (None, None) => !is_sublease,
+        }
 }
 
 /// Returns the changes of a watch with their times, without the initial list of existing leases.

@@ -73,6 +73,16 @@ pub enum Call {
         /// The token of the hold.
         token: u64,
     },
+    /// Asks a holder to step down.
+    Yield {
+        /// The lease.
+        lease: String,
+        /// The token of the hold.
+        token: u64,
+        /// The time for which the hold can still be renewed; `None` leaves it to the holder's terms or duration.
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        drain_ms: Option<u64>,
+    },
     /// Replaces the data of a hold. The renewal that carries the data is an operation of its own, with the same answer.
     SetData {
         /// The lease.
@@ -208,7 +218,7 @@ pub enum Outcome {
         #[serde(default)]
         revision: u64,
     },
-    /// The renewal was refused, because the hold is over.
+    /// The renewal was refused, because the hold is over or its time to yield has passed.
     Lost {
         /// The reason for the end.
         reason: EndReason,
@@ -226,6 +236,11 @@ pub enum Outcome {
         /// The revision in the header.
         #[serde(default)]
         revision: u64,
+    },
+    /// The yield was answered.
+    Yielded {
+        /// The token of the hold that yields; 0 if it had ended.
+        token: u64,
     },
     /// The get was answered.
     Got {

@@ -3,7 +3,10 @@
 
 use serde::{Deserialize, Serialize};
 
-use super::calls::{Invoke, Return};
+use super::{
+    calls::{Invoke, Return},
+    sharing::{Queue, Terms},
+};
 
 /// One line of a history.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
@@ -106,6 +109,43 @@ pub enum HistoryEvent {
     Committed(Committed),
     /// The range of changes that the [`HistoryEvent::Committed`] records cover.
     Witness(WitnessScope),
+    /// A client is about to ask for a lease on these terms. All requests of this holder name for the lease have them.
+    Terms {
+        /// The lease, which is never a sublease.
+        lease: String,
+        /// The name of the future holder.
+        holder: String,
+        /// The terms.
+        terms: Terms,
+    },
+    /// A client is about to name a successor, in a yield or in a release.
+    Successor {
+        /// The lease, which is never a sublease.
+        lease: String,
+        /// The holder name of the successor.
+        holder: String,
+    },
+    /// A holder has heard that it must yield.
+    Yielding {
+        /// The token of the hold.
+        token: u64,
+    },
+    /// A client is about to acquire several leases in one call.
+    AcquireAll {
+        /// The holder name of all its requests. No other call has it.
+        holder: String,
+        /// The leases in the order of the caller.
+        leases: Vec<String>,
+    },
+    /// A call for several leases has returned, or was cancelled.
+    AcquiredAll {
+        /// The holder name of the call.
+        holder: String,
+        /// The leases that it returned, in their order; empty if it failed.
+        leases: Vec<String>,
+    },
+    /// The queue of a lease after a log entry.
+    Queue(Queue),
     /// A remark for people who read the history.
     Note {
         /// The node that makes the remark.
@@ -226,6 +266,9 @@ pub struct WatchOpen {
     /// The watched lease of that namespace; `None` for all of them.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub name: Option<String>,
+    /// The lease of that namespace whose subleases are watched, and nothing else.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub subleases_of: Option<String>,
     /// True if the watch has a label selector. Then a change that does not arrive proves nothing.
     pub selected: bool,
     /// The revision after which the watch begins; 0 to begin with the present.
@@ -305,7 +348,7 @@ pub enum ChangeKind {
     Released,
     /// The hold expired, and nobody was next.
     Expired,
-    /// A put edited labels, annotations or the retention.
+    /// A put edited labels, annotations or the retention, or the holder was asked to yield.
     Updated,
     /// The lease was deleted.
     Deleted,
@@ -333,6 +376,8 @@ pub enum EndReason {
     UnknownToken,
     /// The token belongs to another lease.
     WrongLease,
+    /// The time to yield has passed. A hold that an answer says this of lasts until its release or its deadline.
+    Preempted,
 }
 
 /// A change as it was committed.
@@ -359,6 +404,9 @@ pub struct Committed {
     /// True if a replace that asked for a renewal made the change. It is an update if the replace edits the lease, too.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub by_renewing_replace: bool,
+    /// The time on the lease clock after which the hold is not renewed any more, if its holder was asked to yield.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub yield_at_ms: Option<u64>,
 }
 
 impl Committed {

@@ -2,7 +2,7 @@
 
 use std::collections::HashMap;
 
-use super::namespace;
+use super::{namespace, sublease_number};
 use crate::{
     history::{Committed, History, HistoryEvent, WitnessScope},
     spec::Lease,
@@ -21,6 +21,8 @@ pub struct Witness<'h> {
     scopes: Vec<(u64, WitnessScope)>,
     /// The places in `changes`, by revision.
     by_revision: HashMap<u64, usize>,
+    /// True if any change is that of a sublease. A witness that comes from a watch of a namespace has none.
+    has_subleases: bool,
 }
 
 impl<'h> Witness<'h> {
@@ -49,6 +51,7 @@ impl<'h> Witness<'h> {
             witness.by_lease.entry(&committed.change.lease).or_default().push(place);
             witness.by_revision.insert(committed.change.revision, place);
         }
+        witness.has_subleases = witness.by_lease.keys().any(|lease| sublease_number(lease).is_some());
         witness.changes = kept;
         witness
     }
@@ -81,7 +84,11 @@ impl<'h> Witness<'h> {
     /// Returns the widest scope that covers the namespace of this lease.
     #[must_use]
     pub fn scope_of(&self, lease: &str) -> Option<&WitnessScope> {
-        self.scope_of_namespace(Some(namespace(lease)))
+        self.scope_of_namespace(Some(namespace(lease))).filter(|_| self.may_have(lease))
+    }
+
+    fn may_have(&self, lease: &str) -> bool {
+        self.has_subleases || sublease_number(lease).is_none()
     }
 
     /// Returns the widest scope that covers a namespace, or all namespaces for `None`.
@@ -114,7 +121,7 @@ impl<'h> Witness<'h> {
     /// Tells whether the witness has everything that happened to this lease until a time.
     #[must_use]
     pub fn covers_until(&self, lease: &str, at: u64) -> bool {
-        self.widest(Some(namespace(lease))).is_some_and(|(until, _)| at <= *until)
+        self.may_have(lease) && self.widest(Some(namespace(lease))).is_some_and(|(until, _)| at <= *until)
     }
 
     /// Tells whether the witness has the change with this number if it happened to this lease.

@@ -11,7 +11,7 @@ use std::collections::HashMap;
 
 use crate::{
     findings::{Findings, Property},
-    history::EndReason,
+    history::{EndReason, SHARED_HOLDER},
     joined_history::JoinedHistory,
     spec::Lease,
     text,
@@ -33,9 +33,10 @@ fn check(history: &JoinedHistory<'_>, findings: &mut Findings) {
     for (lease, holds) in &history.holds {
         let renewals_known = history.witness.scope_of(lease).is_some_and(|scope| scope.renewals);
         for (token, hold) in holds {
-            let abandoned =
-                hold.reason.is_none_or(|reason| matches!(reason, EndReason::Expired | EndReason::Unclaimed))
-                    && hold.end_requested.is_none();
+            let abandoned = hold.reason.is_none_or(|reason| {
+                matches!(reason, EndReason::Expired | EndReason::Unclaimed | EndReason::Preempted)
+            }) && hold.holder != SHARED_HOLDER
+                && hold.end_requested.is_none();
             if hold.latest_deadline == 0 || !abandoned || (!hold.unknown_renewals.is_empty() && !renewals_known) {
                 continue;
             }
@@ -76,7 +77,7 @@ fn by_lease_clock(history: &JoinedHistory<'_>, findings: &mut Findings) {
     let mut leases: HashMap<&str, Lease> = HashMap::new();
     for (at, committed) in &history.witness.changes {
         let lease = leases.entry(&committed.change.lease).or_default();
-        if committed.change.reason == Some(EndReason::Expired)
+        if matches!(committed.change.reason, Some(EndReason::Expired | EndReason::Preempted))
             && let (Some(now), Some(hold)) = (committed.clock_ms, lease.hold())
             && let Some(deadline) = hold.deadline_ms
         {

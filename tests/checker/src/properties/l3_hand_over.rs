@@ -8,7 +8,7 @@
 use crate::{
     findings::{Findings, Property},
     history::{Call, Outcome},
-    joined_history::JoinedHistory,
+    joined_history::{JoinedHistory, parent},
     text,
 };
 
@@ -32,7 +32,9 @@ fn check(history: &JoinedHistory<'_>, findings: &mut Findings) {
         if !matches!(op.outcome, Some(Outcome::Granted { .. } | Outcome::Denied { .. } | Outcome::Ended { .. })) {
             continue;
         }
-        let Some(holds) = history.holds.get(lease.as_str()) else { continue };
+        // The end of one sublease need not make room for a waiter. P16 checks those.
+        let lease = parent(lease);
+        let Some(holds) = history.holds.get(lease) else { continue };
         for hold in holds.values() {
             // The hold ended while this request waited, so this waiter or another one must be next.
             let ended_while_waiting = |ended: &u64| *ended > queued && ended.saturating_add(bound) < op.answered;

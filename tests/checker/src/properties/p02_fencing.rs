@@ -12,7 +12,7 @@ use std::collections::{BTreeMap, HashMap};
 use crate::{
     findings::{Findings, Property},
     history::{Call, ChangeKind, Outcome},
-    joined_history::JoinedHistory,
+    joined_history::{JoinedHistory, parent},
     text,
 };
 
@@ -53,11 +53,13 @@ fn in_commit_order(history: &JoinedHistory<'_>, findings: &mut Findings) {
 
 /// Checks that a grant has the larger token if it was requested after another grant was answered.
 fn in_real_time(history: &JoinedHistory<'_>, findings: &mut Findings) {
-    // A repeated request counts from its first send. Requests are known by lease, holder and request id.
+    // A repeated request counts from its first send. Requests are known by lease, holder and request id. A lease and
+    // its subleases count as one.
     let mut first: HashMap<(&str, &str, &str), u64> = HashMap::new();
     let mut grants: BTreeMap<&str, Vec<(u64, u64, u64)>> = BTreeMap::new();
     for op in &history.ops {
         let Call::Acquire { lease, holder, request_id, .. } = &op.invoke.call else { continue };
+        let lease = parent(lease);
         let requested =
             if request_id.is_empty() { op.sent } else { *first.entry((lease, holder, request_id)).or_insert(op.sent) };
         if let Some(Outcome::Granted { lease: view, .. }) = op.outcome {

@@ -34,8 +34,7 @@ fn check(history: &JoinedHistory<'_>, findings: &mut Findings) {
             if deadline == 0 || hold.reason == Some(EndReason::Revoked) {
                 continue;
             }
-            let requested = hold.end_requested.is_some_and(|requested| requested <= ended)
-                && !matches!(hold.reason, Some(EndReason::Expired | EndReason::Unclaimed));
+            let requested = hold.end_requested.is_some_and(|requested| requested <= ended) && !ran_out(hold.reason);
             findings.check(requested || ended >= deadline, ended, lease, || {
                 format!(
                     "The {} was over by {} (reason: {}). That is {} before {}, the deadline that its last acknowledged grant or renewal promised.",
@@ -51,14 +50,16 @@ fn check(history: &JoinedHistory<'_>, findings: &mut Findings) {
     believed_deadlines(history, findings);
 }
 
+const fn ran_out(reason: Option<EndReason>) -> bool {
+    matches!(reason, Some(EndReason::Expired | EndReason::Unclaimed | EndReason::Preempted))
+}
+
 /// Checks expired holds against the deadlines that their holders recorded, however those asked for the lease.
 fn believed_deadlines(history: &JoinedHistory<'_>, findings: &mut Findings) {
     for interval in history.beliefs.iter().filter(|interval| interval.deadline != u64::MAX) {
         let (lease, token) = (interval.belief.lease.as_str(), interval.belief.token);
         let Some(hold) = history.holds.get(lease).and_then(|holds| holds.get(&token)) else { continue };
-        let (Some(ended), Some(EndReason::Expired | EndReason::Unclaimed)) = (hold.ended_before, hold.reason) else {
-            continue;
-        };
+        let Some(ended) = hold.ended_before.filter(|_| ran_out(hold.reason)) else { continue };
         findings.check(ended >= interval.deadline, ended, lease, || {
             format!(
                 "The {} had expired by {}, but its holder counted on it until {}.",
@@ -145,6 +146,18 @@ mod tests {
         ends_at(1590, 1500).fails("P3");
         assert_eq!(ends_at(700, 0).find("P3").violated, 0);
         ends_at(700, 0).belief(600, 800, "a", 1).fails("P3");
+    }
+
+    #[test]
+    fn preempted_hold_lasts_until_its_deadline() {
+        let ends_at = |at| {
+            let mut history = HistoryBuilder::default();
+            history.granted(0, 5, "a", 1).lost(100, 110, 1, EndReason::Preempted);
+            history.committed(at, ended(ChangeKind::Expired, 3, "", 1, "a", EndReason::Preempted));
+            history
+        };
+        ends_at(1000).passes("P3");
+        ends_at(900).fails("P3");
     }
 
     #[test]

@@ -12,7 +12,7 @@ use std::collections::HashMap;
 use crate::{
     findings::{Findings, Property},
     history::{Call, LeaseView, Outcome},
-    joined_history::{JoinedHistory, Op},
+    joined_history::{JoinedHistory, Op, parent},
 };
 
 pub(super) const PROPERTY: Property = Property {
@@ -44,7 +44,7 @@ fn check(history: &JoinedHistory<'_>, findings: &mut Findings) {
             known_at_send[place] = match &op.invoke.call {
                 // A repeated request may be answered with the grant that its first attempt got.
                 Call::Acquire { lease, holder, request_id, .. } if !request_id.is_empty() => {
-                    *first.entry((lease, holder, request_id)).or_insert(known)
+                    *first.entry((parent(lease), holder, request_id)).or_insert(known)
                 }
                 _ => known,
             };

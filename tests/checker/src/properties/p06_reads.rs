@@ -11,7 +11,7 @@ use std::collections::HashMap;
 use crate::{
     findings::{Findings, Property},
     history::{Call, Change, ChangeKind, LeaseState, LeaseView, Outcome},
-    joined_history::{JoinedHistory, Op, namespace},
+    joined_history::{JoinedHistory, Op, namespace, sublease_number},
     text,
 };
 
@@ -26,23 +26,23 @@ pub(super) const PROPERTY: Property = Property {
 struct ExistingLeases<'h> {
     /// The last change of each lease, and the last one that was not a renewal.
     leases: HashMap<&'h str, (&'h Change, &'h Change)>,
-    /// The number of leases in each namespace.
+    /// The number of leases in each namespace, without the subleases, which lists leave out.
     counts: HashMap<&'h str, usize>,
 }
 
 impl<'h> ExistingLeases<'h> {
     fn apply(&mut self, change: &'h Change) {
-        let namespace = namespace(&change.lease);
+        let (namespace, listed) = (namespace(&change.lease), usize::from(sublease_number(&change.lease).is_none()));
         if change.kind == ChangeKind::Deleted {
             if self.leases.remove(change.lease.as_str()).is_some() {
-                *self.counts.entry(namespace).or_default() -= 1;
+                *self.counts.entry(namespace).or_default() -= listed;
             }
             return;
         }
         let before = self.leases.get(change.lease.as_str()).map(|(_, change)| *change);
         let edit = if change.kind == ChangeKind::Renewed { before.unwrap_or(change) } else { change };
         if self.leases.insert(&change.lease, (change, edit)).is_none() {
-            *self.counts.entry(namespace).or_default() += 1;
+            *self.counts.entry(namespace).or_default() += listed;
         }
     }
 }
@@ -136,12 +136,14 @@ fn check_list(
             check_view(history, findings, read, view, changes);
         }
     }
-    let all =
-        wanted.as_deref().map_or(existing.leases.len(), |wanted| existing.counts.get(wanted).copied().unwrap_or(0));
+    let all = wanted
+        .as_deref()
+        .map_or_else(|| existing.counts.values().sum(), |wanted| existing.counts.get(wanted).copied().unwrap_or(0));
     if !selected {
         findings.check(known == all, read.answered, "", || {
             let missing = existing.leases.keys().find(|lease| {
                 wanted.as_deref().is_none_or(|wanted| namespace(lease) == wanted)
+                    && sublease_number(lease).is_none()
                     && views.iter().all(|view| view.lease != **lease)
             });
             format!(

@@ -98,8 +98,13 @@ fn check_requested(history: &JoinedHistory<'_>, findings: &mut Findings) {
             _ => {}
         }
     }
+    let mut yields: HashMap<u64, u64> = HashMap::new();
     for (at, committed) in &history.witness.changes {
         let change = &committed.change;
+        // P17 checks who has asked for a yield.
+        if committed.yield_at_ms.is_some_and(|time| yields.insert(change.token, time) != Some(time)) {
+            continue;
+        }
         let deleted = change.kind == ChangeKind::Deleted;
         if deleted
             || matches!(change.kind, ChangeKind::Created | ChangeKind::Updated)
@@ -160,6 +165,8 @@ fn check_acknowledged(history: &JoinedHistory<'_>, findings: &mut Findings, ends
         witness.change(revision).map(|(_, committed)| &committed.change).filter(|change| change.lease == lease)
     };
     match (&op.invoke.call, op.outcome) {
+        // Such a hold need not be over. P17 checks that it was asked to yield.
+        (_, Some(Outcome::Lost { reason, .. } | Outcome::Ended { reason, .. })) if *reason == EndReason::Preempted => {}
         (Call::Acquire { holder, .. }, Some(Outcome::Granted { lease: LeaseView { token, .. }, .. }))
             if witness.covers(lease, *token) =>
         {

@@ -181,6 +181,22 @@ mod tests {
     }
 
     #[test]
+    fn reclaim_with_unknown_outcome_may_have_ended_the_hold() {
+        let followed_by = |reclaim| {
+            let mut call = acquire("a");
+            if let Call::Acquire { reclaim: flag, .. } = &mut call {
+                *flag = reclaim;
+            }
+            let mut history = HistoryBuilder::default();
+            history.granted(0, 5, "a", 1).op(6, 7, "a", call, Outcome::Unknown { error: String::new() });
+            history.lost(8, 9, 1, EndReason::Reclaimed);
+            history
+        };
+        followed_by(true).passes("P6.search");
+        followed_by(false).fails("P6.search");
+    }
+
+    #[test]
     fn clocks_outside_the_promise_excuse_an_early_end() {
         let mut history = HistoryBuilder::default();
         history

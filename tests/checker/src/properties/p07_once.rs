@@ -11,7 +11,7 @@ use std::collections::{HashMap, HashSet};
 use crate::{
     findings::{Findings, Property},
     history::{Call, ChangeKind, EndReason, Outcome},
-    joined_history::JoinedHistory,
+    joined_history::{JoinedHistory, parent},
 };
 
 pub(super) const PROPERTY: Property = Property {
@@ -26,6 +26,8 @@ fn check(history: &JoinedHistory<'_>, findings: &mut Findings) {
     let mut requests: HashMap<(&str, &str), Requests<'_>> = HashMap::new();
     for op in &history.ops {
         let Call::Acquire { lease, holder, request_id, .. } = &op.invoke.call else { continue };
+        // A request is for the lease, whichever sublease it is granted.
+        let lease = parent(lease);
         let requests = requests.entry((lease, holder)).or_default();
         if request_id.is_empty() {
             requests.without_id += 1;
@@ -51,7 +53,7 @@ fn check(history: &JoinedHistory<'_>, findings: &mut Findings) {
     let mut granted: HashMap<(&str, &str), (u64, u64)> = HashMap::new();
     let grants = history.witness.changes.iter().filter(|(_, committed)| committed.change.kind == ChangeKind::Acquired);
     for (at, committed) in grants {
-        let count = granted.entry((&committed.change.lease, &committed.change.holder)).or_default();
+        let count = granted.entry((parent(&committed.change.lease), &committed.change.holder)).or_default();
         *count = (count.0 + 1, *at);
     }
     for ((lease, holder), (count, at)) in granted {
@@ -71,7 +73,7 @@ fn forgotten_requests_hold_nothing(history: &JoinedHistory<'_>, findings: &mut F
     let mut forgotten: HashMap<(&str, &str, &str), u64> = HashMap::new();
     for op in &history.ops {
         let Call::Acquire { lease, holder, request_id, .. } = &op.invoke.call else { continue };
-        let request = (lease.as_str(), holder.as_str(), request_id.as_str());
+        let request = (parent(lease), holder.as_str(), request_id.as_str());
         if forgotten.get(&request).is_some_and(|answered| *answered < op.sent) {
             findings.check(!matches!(op.outcome, Some(Outcome::Granted { .. })), op.answered, lease, || {
                 format!(

@@ -40,7 +40,7 @@ fn check(history: &JoinedHistory<'_>, findings: &mut Findings) {
             term = term.max(now);
         }
         let lease = leases.entry(&change.lease).or_default();
-        let expired = change.reason == Some(EndReason::Expired)
+        let expired = matches!(change.reason, Some(EndReason::Expired | EndReason::Preempted))
             || (change.kind == ChangeKind::Expired && change.reason == Some(EndReason::Unclaimed));
         if let (true, Some(now), Some(hold)) = (expired, committed.clock_ms, lease.hold())
             && let Some(deadline) = hold.deadline_ms

@@ -5,14 +5,14 @@
 //!
 //! A raft leader that rebuilds the queue in another order after a failover would break it, and so would an attempt that
 //! arrives late and queues a request again after it was denied. Faults are an excuse for a changed order: a waiter
-//! whose replica was silent for too long is skipped.
+//! whose replica was silent for too long is skipped. A higher priority and a successor go first by right.
 
 use std::collections::{BTreeMap, HashMap, HashSet};
 
 use crate::{
     findings::{Findings, Property},
     history::{Call, ChangeKind, EndReason, Outcome},
-    joined_history::{JoinedHistory, Op},
+    joined_history::{JoinedHistory, Op, parent},
 };
 
 pub(super) const PROPERTY: Property = Property {
@@ -44,6 +44,7 @@ fn in_order(history: &JoinedHistory<'_>, findings: &mut Findings) {
     let mut requests = HashSet::new();
     for op in &history.ops {
         let Call::Acquire { lease, holder, request_id, reclaim: false, .. } = &op.invoke.call else { continue };
+        let lease = parent(lease);
         // A repeated request is answered with the grant of its first attempt, whoever waits now.
         if !request_id.is_empty() && !requests.insert((lease, holder, request_id)) {
             continue;
@@ -66,7 +67,7 @@ fn in_order(history: &JoinedHistory<'_>, findings: &mut Findings) {
                 continue;
             }
             if let Some(earlier) = first.filter(|earlier| earlier.queued < granted.op.sent) {
-                let excused = is_excused(history, earlier, granted.op.answered);
+                let excused = is_excused(history, earlier, granted.op.answered) || outranks(history, granted, earlier);
                 findings.check(excused, granted.op.answered, lease, || overtook(history, lease, earlier, granted));
             } else if granted.queued != u64::MAX {
                 findings.checked += 1;
@@ -91,7 +92,10 @@ fn overtaken_in_vain(
 ) {
     let released = matches!(waited.op.outcome, Some(Outcome::Ended { .. }));
     let later = |granted: &&Waiter<'_, '_>| {
-        granted.token != u64::MAX && granted.op.sent > waited.queued && granted.op.answered < waited.op.answered
+        granted.token != u64::MAX
+            && granted.op.sent > waited.queued
+            && granted.op.answered < waited.op.answered
+            && !outranks(history, granted, waited)
     };
     if let Some(granted) = all.iter().filter(later).find(|granted| !was_over(history, lease, waited, granted.token)) {
         let excused = released || is_excused(history, waited, granted.op.answered);
@@ -132,6 +136,18 @@ fn overtook(history: &JoinedHistory<'_>, lease: &str, earlier: &Waiter<'_, '_>, 
     )
 }
 
+/// Tells whether a request goes before one that came earlier: it has a higher priority, or was named as the successor.
+fn outranks(history: &JoinedHistory<'_>, later: &Waiter<'_, '_>, earlier: &Waiter<'_, '_>) -> bool {
+    let (Call::Acquire { lease, holder, .. }, Call::Acquire { holder: other, .. }) =
+        (&later.op.invoke.call, &earlier.op.invoke.call)
+    else {
+        return false;
+    };
+    let sharing = &history.sharing;
+    sharing.terms(lease, holder).priority > sharing.terms(lease, other).priority
+        || sharing.was_named(lease, holder, later.op.answered)
+}
+
 fn lost_its_stream(history: &JoinedHistory<'_>, waiter: &Waiter<'_, '_>) -> bool {
     let updates = history.queue_updates.get(&waiter.op.invoke.op);
     updates.is_some_and(|updates| updates.iter().any(|(_, has_position)| !has_position))
@@ -149,7 +165,7 @@ fn none_after_its_wait(history: &JoinedHistory<'_>, findings: &mut Findings) {
     let mut requests: HashMap<(&str, &str), (HashSet<&str>, u64, u64)> = HashMap::new();
     for op in &history.ops {
         let Call::Acquire { lease, holder, request_id, .. } = &op.invoke.call else { continue };
-        let (ids, without_id, denied) = requests.entry((lease, holder)).or_default();
+        let (ids, without_id, denied) = requests.entry((parent(lease), holder)).or_default();
         let was_denied = matches!(
             op.outcome,
             Some(
@@ -169,7 +185,7 @@ fn none_after_its_wait(history: &JoinedHistory<'_>, findings: &mut Findings) {
     let mut granted: HashMap<(&str, &str), (u64, u64)> = HashMap::new();
     let grants = history.witness.changes.iter().filter(|(_, committed)| committed.change.kind == ChangeKind::Acquired);
     for (at, committed) in grants {
-        let count = granted.entry((&committed.change.lease, &committed.change.holder)).or_default();
+        let count = granted.entry((parent(&committed.change.lease), &committed.change.holder)).or_default();
         *count = (count.0 + 1, *at);
     }
     for ((lease, holder), (ids, without_id, denied)) in requests {
@@ -190,7 +206,7 @@ fn none_after_its_wait(history: &JoinedHistory<'_>, findings: &mut Findings) {
 #[cfg(test)]
 mod tests {
     use crate::{
-        history::{Call, ChangeKind, EndReason, HistoryEvent, Invoke, Outcome, Return},
+        history::{Call, ChangeKind, EndReason, HistoryEvent, Invoke, Outcome, Return, Terms},
         history_builder::{HistoryBuilder, LEASE, change, ended, state},
     };
 
@@ -233,6 +249,10 @@ mod tests {
         history.at(15, HistoryEvent::Detached { op: 11 }).passes("P10");
         let mut history = queue(6, 5, 20);
         history.at(15, HistoryEvent::Fault { fault: 1, kind: "kill".into(), nodes: vec![] }).passes("P10");
+        let first = Terms { priority: 1, ..Terms::default() };
+        queue(6, 5, 20).terms("b", first).passes("P10");
+        queue(6, 5, 20).terms("a", first).terms("b", first).fails("P10");
+        queue(6, 5, 20).successor(40, "b").passes("P10");
     }
 
     #[test]

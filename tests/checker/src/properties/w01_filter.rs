@@ -61,5 +61,21 @@ mod tests {
         open(Some("n"), Some("l")).event(1, 1, Change { lease: "n/ll".into(), ..event() }).fails("W1");
         open(Some("nn"), None).event(1, 1, event()).fails("W1");
         open(None, None).event(1, 1, change(ChangeKind::Renewed, 2, "a", 1)).fails("W1");
+        open(None, None).event(1, 1, Change { lease: "n/l:0".into(), ..event() }).fails("W1");
+        open(Some("n"), Some("l:0")).event(1, 1, Change { lease: "n/l:0".into(), ..event() }).passes("W1");
+    }
+
+    #[test]
+    fn watch_of_subleases_delivers_nothing_else() {
+        let delivers = |lease: &str| {
+            let open = WatchOpen { watch: 1, subleases_of: Some("l".into()), ..WatchOpen::default() };
+            let event = Change { lease: lease.into(), ..change(ChangeKind::Acquired, 1, "a", 1) };
+            let mut history = HistoryBuilder::default();
+            history.at(0, HistoryEvent::WatchOpen(open)).event(1, 1, event);
+            history
+        };
+        delivers("n/l:3").passes("W1");
+        delivers("n/l").fails("W1");
+        delivers("n/ll:3").fails("W1");
     }
 }
