@@ -21,8 +21,10 @@ pub(crate) struct Bug {
 /// The test that must find a mistake.
 #[derive(Clone, Copy)]
 pub(crate) enum FoundBy {
-    /// The simulation, within this number of seeds.
+    /// The simulation, within this number of the seeds whose users have no terms.
     Seeds(u64),
+    /// The simulation, within this number of the seeds whose users have terms.
+    SeedsWithTerms(u64),
     /// A test of the lease table, which must fail. Some mistakes show rarely or never in a whole cluster.
     LeaseTest(&'static str),
 }
@@ -34,7 +36,7 @@ macro_rules! bugs {
     };
 }
 
-use FoundBy::{LeaseTest, Seeds};
+use FoundBy::{LeaseTest, Seeds, SeedsWithTerms};
 
 bugs! {
     "bug_vote_unsynced" "a vote is answered before it is on disk" Seeds(60);
@@ -77,6 +79,16 @@ bugs! {
     "bug_holds_past_deadline" "the SDK ignores its deadline and holds until the cluster refuses a renewal" Seeds(60);
     "bug_believes_unclaimed" "the SDK relies on a grant from the queue before it has renewed it" Seeds(60);
     "bug_retry_is_another_request" "the SDK gives each attempt a request id of its own" Seeds(60);
+    "bug_writer_beside_readers" "the placeholder ends with the first sublease that ends" SeedsWithTerms(20);
+    "bug_own_limit_only" "the limits of the present holders are ignored" SeedsWithTerms(20);
+    "bug_sublease_granted_twice" "a repeated request gets a second sublease" SeedsWithTerms(20);
+    "bug_reader_overtakes" "a new share that fits passes attached waiters" SeedsWithTerms(20);
+    "bug_next_not_woken" "nothing is settled when a waiter leaves" SeedsWithTerms(20);
+    "bug_renews_after_yield" "a hold is renewed after its yield time" SeedsWithTerms(20);
+    "bug_yield_shortens" "a yield sets the deadline to the yield time" SeedsWithTerms(20);
+    "bug_yields_without_consent" "a waiter preempts a holder that has named no drain time" SeedsWithTerms(20);
+    "bug_acquire_all_unsorted" "the SDK acquires several leases in the order of its caller" SeedsWithTerms(20);
+    "bug_acquire_all_keeps_part" "the SDK keeps a part of several leases when its call fails" SeedsWithTerms(20);
 }
 
 static CHOSEN: OnceLock<&'static Bug> = OnceLock::new();

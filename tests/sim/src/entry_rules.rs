@@ -4,6 +4,7 @@
 
 use std::collections::BTreeMap;
 
+use tenure_checker::joined_history::parent;
 use tenure_lease::{
     Applied, EndReason, LeaseKey, LeaseTable, LeaseTime, NoticeKind, Outcome, RenewResult, Scope, Selector, WaiterId,
 };
@@ -20,8 +21,14 @@ pub(crate) struct Before {
 }
 
 impl Before {
-    /// Checks the next entry in the order of the log. Returns each broken rule with a description.
-    pub(crate) fn next(&mut self, table: &LeaseTable, applied: &Applied) -> Vec<(&'static str, String)> {
+    /// Checks the next entry in the order of the log. Returns each broken rule with a description. A run that
+    /// `has_terms` has priorities, and leaves the order of its queues to the checker.
+    pub(crate) fn next(
+        &mut self,
+        table: &LeaseTable,
+        applied: &Applied,
+        has_terms: bool,
+    ) -> Vec<(&'static str, String)> {
         let mut wrong = Vec::new();
         let (from, to) = (self.clock, table.clock());
         if to < from || to.since(from) > AHEAD_MS {
@@ -29,7 +36,7 @@ impl Before {
         }
         renewals_come_first(applied, &mut wrong);
         let queues = queues(table);
-        self.grants_are_fair(&queues, applied, &mut wrong);
+        self.grants_are_fair(&queues, applied, has_terms, &mut wrong);
         *self = Self { clock: to, queues };
         wrong
     }
@@ -39,6 +46,7 @@ impl Before {
         &self,
         after: &BTreeMap<LeaseKey, Vec<(WaiterId, bool)>>,
         applied: &Applied,
+        has_terms: bool,
         wrong: &mut Vec<(&'static str, String)>,
     ) {
         let may_come_back = |outcome: &Outcome| {
@@ -49,14 +57,16 @@ impl Before {
         }
         for notice in &applied.notices {
             let NoticeKind::Granted(lease) = &notice.kind else { continue };
-            let key = LeaseKey::trusted(lease.namespace.clone(), lease.name.clone());
+            let key = LeaseKey::trusted(lease.namespace.clone(), parent(&lease.name).into());
             let Some(before) = self.queues.get(&key) else { continue };
             if before.contains(&(notice.waiter, false)) {
                 wrong.push(("queue", format!("{} was granted to {:?}, which was detached", lease.name, notice.waiter)));
             }
             let stays =
                 |waiter: &&(WaiterId, bool)| waiter.1 && after.get(&key).is_some_and(|after| after.contains(waiter));
-            if let Some(first) = before.iter().take_while(|(waiter, _)| *waiter < notice.waiter).find(stays) {
+            if !has_terms
+                && let Some(first) = before.iter().take_while(|(waiter, _)| *waiter < notice.waiter).find(stays)
+            {
                 wrong.push((
                     "queue",
                     format!("{} was granted to {:?}, although {:?} was before it", lease.name, notice.waiter, first.0),

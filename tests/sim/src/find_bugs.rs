@@ -15,11 +15,12 @@ use anyhow::{Context as _, ensure};
 
 use crate::{
     bugs::{self, BUGS, Bug, FoundBy},
+    plan,
     verdict::{BROKEN, MARK},
 };
 
-/// The number of seeds without a mistake. They show that the build itself is sound.
-const SEEDS_WITHOUT_BUG: u64 = 4;
+/// The seeds without a mistake, the last one with terms. They show that the build itself is sound.
+const SEEDS_WITHOUT_BUG: [u64; 4] = [1, 2, 3, 7];
 
 /// The result of the search for one mistake.
 struct Search {
@@ -62,7 +63,7 @@ pub(crate) fn run(jobs: usize, within: Option<u64>, known: Option<&Path>) -> any
     let mut searches = searches.into_inner().unwrap_or_else(PoisonError::into_inner);
     searches.sort_by_key(|one| BUGS.iter().position(|bug| bug.name == one.bug.name));
     let mut failed_without_bug = 0;
-    for seed in 1..=SEEDS_WITHOUT_BUG {
+    for seed in SEEDS_WITHOUT_BUG {
         failed_without_bug += u64::from(broken(&seed_with(None, seed)?).is_some());
     }
     Ok(tell(&searches, failed_without_bug))
@@ -71,10 +72,13 @@ pub(crate) fn run(jobs: usize, within: Option<u64>, known: Option<&Path>) -> any
 fn search(bug: &'static Bug, first: Vec<u64>, within: Option<u64>) -> anyhow::Result<Search> {
     let most = match bug.found_by {
         FoundBy::LeaseTest(test) => return lease_test(bug, test),
-        FoundBy::Seeds(most) => within.unwrap_or(most),
+        FoundBy::Seeds(most) | FoundBy::SeedsWithTerms(most) => within.unwrap_or(most),
     };
+    // The users of each kind of run do what the others leave out.
+    let is_suitable = |seed: &u64| plan::has_terms(*seed) == matches!(bug.found_by, FoundBy::SeedsWithTerms(_));
+    let others = (1..).filter(|seed| is_suitable(seed) && !first.contains(seed));
     let mut seeds = 0;
-    for seed in first.iter().copied().chain((1..).filter(|seed| !first.contains(seed))).take(usize::try_from(most)?) {
+    for seed in first.iter().copied().chain(others).take(usize::try_from(most)?) {
         seeds += 1;
         if let Some(by) = broken(&seed_with(Some(bug), seed)?) {
             return Ok(Search { bug, by: Some(by), seed, seeds, most });
@@ -141,15 +145,18 @@ fn tell(searches: &[Search], failed_without_bug: u64) -> bool {
     for Search { bug, by, seed, seeds, most } in searches {
         let by = by.as_deref().unwrap_or("NOTHING");
         match bug.found_by {
-            FoundBy::Seeds(_) => println!("| `{}` | {} | {by} | {seed} | {seeds} | {most} |", bug.name, bug.what),
+            FoundBy::Seeds(_) | FoundBy::SeedsWithTerms(_) => {
+                println!("| `{}` | {} | {by} | {seed} | {seeds} | {most} |", bug.name, bug.what)
+            }
             FoundBy::LeaseTest(_) => println!("| `{}` | {} | {by} | – | – | – |", bug.name, bug.what),
         }
     }
     let found = searches.iter().filter(|one| one.by.is_some()).count();
     let seeds: u64 = searches.iter().map(|one| one.seeds).sum();
     println!(
-        "{} bugs, {found} found in {seeds} seeds; {SEEDS_WITHOUT_BUG} seeds without a bug, {failed_without_bug} of them with violations",
-        searches.len()
+        "{} bugs, {found} found in {seeds} seeds; {} seeds without a bug, {failed_without_bug} of them with violations",
+        searches.len(),
+        SEEDS_WITHOUT_BUG.len()
     );
     found == searches.len() && failed_without_bug == 0
 }

@@ -33,6 +33,7 @@ fn kind(kind: core::EventKind) -> ChangeKind {
     }
 }
 
+/// Returns the reason for the end of a hold.
 fn end_reason(reason: core::EndReason) -> EndReason {
     match reason {
         core::EndReason::Released => EndReason::Released,
@@ -40,7 +41,8 @@ fn end_reason(reason: core::EndReason) -> EndReason {
         core::EndReason::Reclaimed => EndReason::Reclaimed,
         core::EndReason::Revoked => EndReason::Revoked,
         core::EndReason::Unclaimed => EndReason::Unclaimed,
-        core::EndReason::Barred => EndReason::Barred,
+        // No hold is barred, so the table uses that reason for a preemption.
+        core::EndReason::PREEMPTED => EndReason::Preempted,
         core::EndReason::Detached => EndReason::Detached,
         core::EndReason::UnknownToken => EndReason::UnknownToken,
         core::EndReason::WrongLease => EndReason::WrongLease,

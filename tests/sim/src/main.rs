@@ -20,6 +20,7 @@ mod observer;
 mod operator;
 mod panics;
 mod plan;
+mod queues;
 mod reads;
 mod replica;
 mod returning_waiter;

@@ -15,7 +15,10 @@ use tenure_checker::history::{Committed, HistoryEvent};
 use tenure_lease::{Applied, EndReason, Event, EventKind, LeaseTable, NoticeKind, RaftLeaderId, Scope, Selector};
 use tenure_server::ApplyObserver;
 
-use crate::{clock::now, direct_calls::EDIT, entry_rules::Before, from_table, front_end, panics, run_state::RunState};
+use crate::{
+    clock::now, direct_calls::EDIT, entry_rules::Before, from_table, front_end, panics, queues::Queues,
+    run_state::RunState,
+};
 
 /// The committed part of the log, as the observers of all replicas know it.
 pub(crate) struct CommittedLog {
@@ -32,6 +35,9 @@ struct State {
     leader: RaftLeaderId,
     leader_since: u64,
     before: Before,
+    queues: Queues,
+    /// True once a waiter has made a holder yield.
+    has_preempted: bool,
     /// The largest token that each lease ever had.
     tokens: BTreeMap<String, u64>,
     revision: u64,
@@ -86,7 +92,7 @@ impl CommittedLog {
             self.run.record(HistoryEvent::RaftLeader { node: format!("n{}", leader.node), term: leader.term });
         }
         let within = now() - state.leader_since < 1_000_000_000;
-        for (rule, what) in state.before.next(table, applied) {
+        for (rule, what) in state.before.next(table, applied, self.run.plan.has_terms) {
             self.run.violation(now(), rule, format!("entry {index}: {what}"));
         }
         if applied.notices.iter().any(|notice| notice.kind == NoticeKind::Moved) {
@@ -99,6 +105,14 @@ impl CommittedLog {
             state.revision = event.revision;
             self.event(state, event, leader, within, table);
         }
+        if self.run.plan.has_terms {
+            for queue in state.queues.next(index, table, applied) {
+                self.run.record(HistoryEvent::Queue(queue));
+            }
+            if table.counts().preemptions > 0 && !std::mem::replace(&mut state.has_preempted, true) {
+                self.run.covered("yield for a higher priority");
+            }
+        }
     }
 
     fn event(&self, state: &mut State, event: &Event, leader: RaftLeaderId, within: bool, table: &LeaseTable) {
@@ -109,6 +123,10 @@ impl CommittedLog {
             match ended.end_reason {
                 Some(EndReason::Expired) if granted_by.is_some_and(|by| by != leader) => {
                     self.run.covered("expiry by a new raft leader")
+                }
+                Some(EndReason::PREEMPTED) => self.run.covered("hold ran out after its yield"),
+                Some(EndReason::Reclaimed) if lease.standing().yield_at.is_some() => {
+                    self.run.covered("reclaim during a yield")
                 }
                 Some(EndReason::Unclaimed) => self.run.covered("grant unclaimed"),
                 _ => {}
@@ -139,6 +157,7 @@ impl CommittedLog {
             deadline_ms: if held { lease.deadline.map(|deadline| deadline.0) } else { None },
             unclaimed: lease.unclaimed,
             term: Some(leader.term),
+            yield_at_ms: lease.standing().yield_at.filter(|_| held).map(|at| at.0),
             by_renewing_replace: front_end::asked_for_renewal(event),
             edit: if edited {
                 lease.labels.get(EDIT).map(ToString::to_string).unwrap_or_default()

@@ -47,6 +47,8 @@ pub(crate) struct Plan {
     pub(crate) watch_queue: usize,
     /// Tells whether the replicas authenticate their clients. Then one user tries to use the tokens of others.
     pub(crate) authenticated: bool,
+    /// Tells whether users share leases, compete with priorities and yield, in place of most of their other work.
+    pub(crate) has_terms: bool,
 }
 
 impl Plan {
@@ -69,6 +71,7 @@ impl Plan {
             quiet: [(50, 600), (300, 2_500)][rng.random_range(0..2)],
             watch_queue: [1, 2, 16, 1_024][rng.random_range(0..4)],
             authenticated: rng.random_bool(0.5),
+            has_terms: has_terms(seed),
         }
     }
 
@@ -99,8 +102,18 @@ impl Plan {
 
     /// Returns a seed for one part of the run.
     pub(crate) fn derived(&self, part: &str) -> u64 {
-        part.bytes().fold(self.seed.wrapping_mul(0x9e37_79b9_7f4a_7c15) ^ 0xcbf2_9ce4_8422_2325, |hash, byte| {
-            (hash ^ u64::from(byte)).wrapping_mul(0x100_0000_01b3)
-        })
+        derived(self.seed, part)
     }
+}
+
+/// Tells whether the run of a seed has terms, as a third of all runs do.
+pub(crate) fn has_terms(seed: u64) -> bool {
+    // The number is chosen so that no seed has terms that bugs.txt or regressions.txt needs without them.
+    (derived(seed, "terms 892") >> 32).is_multiple_of(3)
+}
+
+fn derived(seed: u64, part: &str) -> u64 {
+    part.bytes().fold(seed.wrapping_mul(0x9e37_79b9_7f4a_7c15) ^ 0xcbf2_9ce4_8422_2325, |hash, byte| {
+        (hash ^ u64::from(byte)).wrapping_mul(0x100_0000_01b3)
+    })
 }

@@ -42,7 +42,7 @@ pub(crate) struct Broken {
 }
 
 /// The things that a campaign must have seen.
-pub(crate) const COVERED: [&str; 24] = [
+pub(crate) const COVERED: [&str; 35] = [
     "expiry by a new raft leader",
     "renewal during a change of raft leader",
     "snapshot installed with live leases",
@@ -67,6 +67,17 @@ pub(crate) const COVERED: [&str; 24] = [
     "grant taken up at another replica",
     "replace came too late",
     "replace refused for another holder",
+    "sublease held beside another",
+    "request for a sublease repeated",
+    "yield for a higher priority",
+    "yield with a successor",
+    "holder stepped down",
+    "holder preempted",
+    "hold ran out after its yield",
+    "reclaim during a yield",
+    "released to a successor",
+    "several leases held",
+    "several leases denied",
 ];
 
 impl RunState {

@@ -7,7 +7,7 @@ use rand::Rng as _;
 use tenure_checker::history::HistoryEvent;
 use tenure_client::{Client, clock::Readings};
 use tenure_users::{Environment, Habits};
-use tokio::time::sleep;
+use tokio::{task::spawn_local, time::sleep};
 
 use crate::{
     clock::{MachineClock, now},
@@ -149,19 +149,37 @@ impl UserMachine {
             let seed = plan.derived(&name);
             User::new(self.machine.clone(), client.clone(), name, &habits, seed)
         };
-        let mut tasks = vec![
-            tokio::task::spawn_local(user("hold").hold()),
-            tokio::task::spawn_local(user("more").hold()),
-            tokio::task::spawn_local(user("elect").elect()),
-            tokio::task::spawn_local(user("ask").request()),
-            tokio::task::spawn_local(reads::read(user("read"))),
-            tokio::task::spawn_local(direct_calls::edit(user("edit"))),
-            tokio::task::spawn_local(direct_calls::change_replica(user("turn"))),
-            tokio::task::spawn_local(returning_waiter::come_back(user("back"))),
-            tokio::task::spawn_local(user("watch").watch()),
-        ];
-        if plan.has_front_ends() {
-            tasks.push(tokio::task::spawn_local(front_end::replace(user("whole"))));
+        let mut tasks = if plan.has_terms {
+            vec![
+                spawn_local(user("pool").take_permits()),
+                spawn_local(user("schema").read_or_write()),
+                spawn_local(user("primary").compete()),
+                spawn_local(user("several").hold_several()),
+                spawn_local(user("switch").switch_over()),
+                spawn_local(user("terms").request_on_terms()),
+                spawn_local(user("ask").request()),
+                spawn_local(reads::read(user("read"))),
+                if self.name() == "c1" {
+                    spawn_local(user("watch").watch_subleases())
+                } else {
+                    spawn_local(user("watch").watch())
+                },
+            ]
+        } else {
+            vec![
+                spawn_local(user("hold").hold()),
+                spawn_local(user("more").hold()),
+                spawn_local(user("elect").elect()),
+                spawn_local(user("ask").request()),
+                spawn_local(reads::read(user("read"))),
+                spawn_local(direct_calls::edit(user("edit"))),
+                spawn_local(direct_calls::change_replica(user("turn"))),
+                spawn_local(returning_waiter::come_back(user("back"))),
+                spawn_local(user("watch").watch()),
+            ]
+        };
+        if plan.has_front_ends() && !plan.has_terms {
+            tasks.push(spawn_local(front_end::replace(user("whole"))));
         }
         for task in tasks {
             task.await?;

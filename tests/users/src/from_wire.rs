@@ -48,6 +48,7 @@ pub const fn end_reason(reason: hold::EndReason) -> Option<EndReason> {
         hold::EndReason::Detached => EndReason::Detached,
         hold::EndReason::UnknownToken => EndReason::UnknownToken,
         hold::EndReason::WrongLease => EndReason::WrongLease,
+        hold::EndReason::Preempted => EndReason::Preempted,
     })
 }
 
@@ -152,6 +153,13 @@ pub fn renewed(answer: &v1::RenewResponse, at: usize) -> Outcome {
         },
         None => broken("a renewal without a result"),
     }
+}
+
+/// Tells whether the answer to one renewal of a message asks its holder to yield.
+#[must_use]
+pub fn asks_to_yield(answer: &v1::RenewResponse, at: usize) -> bool {
+    let result = answer.results.get(at).and_then(|result| result.result.as_ref());
+    matches!(result, Some(renew_result::Result::Renewed(renewed)) if renewed.yield_in.is_some())
 }
 
 /// Returns what the answer to a release says.

@@ -1,6 +1,6 @@
 //! Leases as most programs use them: acquired through the SDK, which keeps them alive, then released or dropped.
 
-use std::time::Duration;
+use std::{pin::pin, time::Duration};
 
 use rand::Rng as _;
 use tenure_checker::history::{Belief, HistoryEvent};
@@ -12,7 +12,7 @@ use crate::{Environment, User};
 pub const LOST: &str = "lost ";
 
 /// The time between two looks at a hold.
-const LOOK_EVERY: Duration = Duration::from_millis(4);
+pub(crate) const LOOK_EVERY: Duration = Duration::from_millis(4);
 
 impl<E: Environment> User<E> {
     /// Holds one lease after the other until the run ends.
@@ -94,7 +94,20 @@ impl<E: Environment> User<E> {
     }
 
     /// Acts as the holder of a lease for a while, and records from when to when it believes that it is one.
-    async fn believe(&self, lease: &Lease, how_long: Duration, every: Duration) {
+    pub(crate) async fn believe(&self, lease: &Lease, how_long: Duration, every: Duration) {
+        self.believe_until(lease, how_long, every, std::future::pending()).await;
+    }
+
+    /// Acts as [`Self::believe`] does, but ends early when `stop` is ready.
+    pub(crate) async fn believe_until(
+        &self,
+        lease: &Lease,
+        how_long: Duration,
+        every: Duration,
+        stop: impl Future<Output = ()>,
+    ) {
+        let mut stop = pin!(stop);
+        let number = lease.number().map(|number| format!(":{number}")).unwrap_or_default();
         let environment = &self.environment;
         let until = environment.now().saturating_add(u64::try_from(how_long.as_nanos()).unwrap_or(u64::MAX));
         let belief = environment.next_id();
@@ -111,14 +124,17 @@ impl<E: Environment> User<E> {
             let new = environment.true_time(lease.deadline());
             if new != deadline {
                 deadline = new;
-                let (name, holder, token) = (self.full_name(lease.name()), lease.holder().to_owned(), lease.token());
+                let name = self.full_name(lease.name()) + &number;
+                let (holder, token) = (lease.holder().to_owned(), lease.token());
                 environment
                     .record_at(now, HistoryEvent::Believe(Belief { belief, lease: name, holder, token, deadline }));
             }
             if now >= until || environment.is_ending() {
                 break;
             }
-            tokio::time::sleep(every).await;
+            if tokio::time::timeout(every, &mut stop).await.is_ok() {
+                break;
+            }
             // It acts without another look at the lease, as careless programs do. Fencing tokens are for that.
             environment.act_as_holder(lease).await;
         }

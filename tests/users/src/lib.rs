@@ -13,8 +13,11 @@ pub mod from_wire;
 mod holding;
 mod operations;
 mod requesting;
+mod sharing;
+mod terms;
 mod user;
 mod watching;
+mod yielding;
 
 pub use environment::Environment;
 pub use holding::LOST;

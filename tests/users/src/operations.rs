@@ -80,8 +80,12 @@ impl<E: Environment> User<E> {
 
     /// Acquires a lease, with as many attempts as the SDK makes.
     pub async fn acquire(&self, asked: &AcquireCall) -> Outcome {
-        let op = self.begin(None, asked.call());
-        let mut answers = self.client.raw().acquire(asked.request());
+        self.send_acquire(asked.call(), asked.request()).await
+    }
+
+    pub(crate) async fn send_acquire(&self, call: Call, request: v1::AcquireRequest) -> Outcome {
+        let op = self.begin(None, call);
+        let mut answers = self.client.raw().acquire(request);
         let outcome = loop {
             let answer = match answers.next().await {
                 Err(error) => break from_wire::failed(&error),
@@ -148,7 +152,12 @@ impl<E: Environment> User<E> {
         let data_sequence = if holder_data.is_some() { op } else { 0 };
         let item = v1::RenewItem { token, namespace, name: name.into(), duration, holder_data, data_sequence };
         let outcome = match self.client.raw().renew(vec![item]).await {
-            Ok(answer) => from_wire::renewed(&answer, 0),
+            Ok(answer) => {
+                if from_wire::asks_to_yield(&answer, 0) {
+                    self.environment.record(HistoryEvent::Yielding { token });
+                }
+                from_wire::renewed(&answer, 0)
+            }
             Err(error) => from_wire::failed(&error),
         };
         self.end(op, outcome)

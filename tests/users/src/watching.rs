@@ -6,7 +6,7 @@ use rand::Rng as _;
 use tenure_checker::history::{HistoryEvent, WatchEnd, WatchOpen};
 use tenure_client::{Error, WatchStream, v1};
 
-use crate::{Environment, User, from_wire};
+use crate::{Environment, User, from_wire, terms::POOL};
 
 /// One watch, from its opening to its end.
 #[derive(Clone, Copy, Debug, Default)]
@@ -16,6 +16,8 @@ struct WatchPlan {
     resumes: Option<u64>,
     send_initial: bool,
     include_renewals: bool,
+    /// The lease whose subleases are watched, in place of all leases.
+    subleases_of: Option<&'static str>,
     /// The time for which the reader reads nothing at first.
     silent: Duration,
     /// The shortest and the longest time for which it reads, in milliseconds.
@@ -24,7 +26,16 @@ struct WatchPlan {
 
 impl<E: Environment> User<E> {
     /// Watches all leases until the run ends. Closes the watch now and then, and resumes it where it was.
-    pub async fn watch(mut self) {
+    pub async fn watch(self) {
+        self.keep_watching(None).await;
+    }
+
+    /// Watches the subleases of the semaphore as [`Self::watch`] watches all leases.
+    pub async fn watch_subleases(self) {
+        self.keep_watching(Some(POOL)).await;
+    }
+
+    async fn keep_watching(mut self, subleases_of: Option<&'static str>) {
         let include_renewals = self.rng.random_bool(0.5);
         let (mut seen, mut last) = (0, None);
         while !self.environment.is_ending() {
@@ -34,6 +45,7 @@ impl<E: Environment> User<E> {
                 resumes: if after_revision == 0 { None } else { last },
                 send_initial: after_revision == 0 && self.rng.random_bool(0.3),
                 include_renewals,
+                subleases_of,
                 silent: Duration::ZERO,
                 lasts_ms: (200, 9_000),
             };
@@ -73,7 +85,8 @@ impl<E: Environment> User<E> {
 
     /// Opens a watch and follows it to its end. Returns its number, and how it ended.
     async fn watch_once(&mut self, plan: WatchPlan, seen: &mut u64) -> (u64, WatchEnd) {
-        let WatchPlan { after_revision, resumes, send_initial, include_renewals, silent, lasts_ms } = plan;
+        let WatchPlan { after_revision, resumes, send_initial, include_renewals, subleases_of, silent, lasts_ms } =
+            plan;
         let (number, namespace) = (self.environment.next_id(), self.habits.namespace.clone());
         let open = WatchOpen {
             watch: number,
@@ -83,6 +96,7 @@ impl<E: Environment> User<E> {
             send_initial,
             include_renewals,
             resumes,
+            subleases_of: subleases_of.map(str::to_owned),
             ..WatchOpen::default()
         };
         self.environment.record(HistoryEvent::WatchOpen(open));
@@ -91,6 +105,7 @@ impl<E: Environment> User<E> {
             after_revision,
             send_initial,
             include_renewals,
+            subleases_of: subleases_of.unwrap_or_default().to_owned(),
             ..v1::WatchRequest::default()
         };
         let end = match self.client.raw().watch(request).await {
