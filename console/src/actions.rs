@@ -1,83 +1,185 @@
-//! Releases and revokes holds. The address names the token, so only the hold that the viewer has seen can end.
+//! Releases and revokes holds, and asks their holders to yield. The address names the token, so only the hold that the
+//! viewer has seen is touched.
+
+use std::{sync::Arc, time::Duration};
 
 use axum::response::{IntoResponse as _, Redirect, Response};
 use bytes::Bytes;
 use http::StatusCode;
-use maud::html;
+use maud::{Markup, html};
 use tenure_lease::LeaseKey;
-use tonic::Status;
+use tonic::{Code, Status};
 
 use crate::{
     Ending, Right, Viewer,
     page::Page,
-    screen::{Screen, field},
+    screen::{self, Screen, exact_field, field},
     text,
 };
 
-impl Ending {
+/// The number of waiters that are offered as successors.
+const MAX_SUCCESSORS: usize = 100;
+
+/// A thing that a viewer can do to a hold.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Verb {
+    End(Ending),
+    Yield,
+}
+
+impl Verb {
+    pub(crate) const ALL: [Self; 3] = [Self::End(Ending::Release), Self::Yield, Self::End(Ending::Revoke)];
+
+    /// Returns the last segment of its address.
+    pub(crate) const fn segment(self) -> &'static str {
+        match self {
+            Self::End(Ending::Release) => "release",
+            Self::End(Ending::Revoke) => "revoke",
+            Self::Yield => "yield",
+        }
+    }
+
     pub(crate) const fn label(self) -> &'static str {
         match self {
-            Self::Release => "Release",
-            Self::Revoke => "Revoke",
+            Self::End(Ending::Release) => "Release",
+            Self::End(Ending::Revoke) => "Revoke",
+            Self::Yield => "Ask to yield",
         }
     }
 
     pub(crate) const fn right(self) -> Right {
         match self {
-            Self::Release => Right::Acquire,
-            Self::Revoke => Right::Revoke,
+            Self::End(Ending::Release) => Right::Acquire,
+            Self::End(Ending::Revoke) | Self::Yield => Right::Revoke,
         }
     }
 }
 
-/// A request to end a hold.
+/// A request to do something to a hold.
 pub(crate) struct Action<'a> {
     pub(crate) page: &'a Page<'a>,
     pub(crate) viewer: &'a dyn Viewer,
-    pub(crate) ending: Ending,
+    pub(crate) verb: Verb,
     pub(crate) key: LeaseKey,
 }
 
 impl Action<'_> {
-    /// Ends the hold if the form has the name of the lease, and asks for that name otherwise.
+    /// Acts if the form has the name of the lease, and asks for that name otherwise.
     pub(crate) async fn answer(self, form: Option<Bytes>) -> Result<Response, Status> {
-        let Self { page, viewer, ending, key } = &self;
+        let Self { page, viewer, verb, key } = &self;
         if !page.console.settings.is_writable {
             return Err(Status::permission_denied("this console only reads: console.mode is not \"write\""));
         }
-        for right in [Right::Get, ending.right()] {
-            viewer.check(right, Some(&key.namespace), Some(&key.name))?;
+        for right in [Right::Get, verb.right()] {
+            viewer.check(right, Some(&key.namespace), Some(screen::whole_name(&key.name)))?;
         }
         let token = field(page.head.uri.query().unwrap_or_default().as_bytes(), "token").parse().unwrap_or(0);
-        let lease = page.console.replica.lease(key, 0).map(|report| report.lease).filter(|lease| lease.token == token);
-        let Some(holder) = lease.and_then(|lease| lease.holder.clone()) else {
-            return Err(Status::aborted("this hold is over already, so nothing was changed"));
+        let holder = self.holder(token)?;
+        let Some(form) = form else { return Ok(self.question(&holder, token, &[], None)) };
+        let ask_again = |problem: &str| Ok(self.question(&holder, token, &form, Some(problem)));
+        if field(&form, "name") != *key.name {
+            return ask_again("That is not the name of the lease, so nothing was changed.");
+        }
+        let (is_done, otherwise) = match verb {
+            Verb::End(ending) => (
+                viewer.end_hold(*ending, key, token).await?,
+                "the hold is over already, or it belongs to another user and must be revoked",
+            ),
+            Verb::Yield => {
+                let drain = match drain(&form) {
+                    Ok(drain) => drain,
+                    Err(error) => return ask_again(&format!("The drain time {error}. Nothing was changed.")),
+                };
+                let successor = Some(exact_field(&form, "successor")).filter(|name| !name.is_empty());
+                match viewer.request_yield(key, token, drain, successor.as_deref()).await {
+                    Err(refusal) if matches!(refusal.code(), Code::InvalidArgument | Code::FailedPrecondition) => {
+                        return ask_again(&text::sentence(refusal.message()));
+                    }
+                    answer => (answer?, "the hold is over already"),
+                }
+            }
         };
-        if form.as_ref().is_none_or(|form| field(form, "name") != *key.name) {
-            return Ok(self.question(&holder, token, form.is_some()));
+        if !is_done {
+            return Err(Status::aborted(otherwise));
         }
-        if !viewer.end_hold(*ending, key, token).await? {
-            return Err(Status::aborted("the hold is over already, or it belongs to another user and must be revoked"));
+        for key in [key.clone(), self.whole_lease()] {
+            page.console.views.forget(&Screen::Lease(key));
         }
-        page.console.views.forget(&Screen::Lease(key.clone()));
         Ok(Redirect::to(&text::path(&key.namespace, &key.name)).into_response())
     }
 
-    fn question(&self, holder: &str, token: u64, was_mistyped: bool) -> Response {
-        let (LeaseKey { namespace, name }, label) = (&self.key, self.ending.label());
+    /// Returns who holds the lease with this token.
+    fn holder(&self, token: u64) -> Result<Arc<str>, Status> {
+        let lease = self.page.console.replica.lease(&self.key, 0).map(|report| report.lease);
+        match lease.filter(|lease| lease.token == token && lease.holder.is_some()) {
+            Some(lease) if lease.standing().is_placeholder => Err(Status::failed_precondition(
+                "this lease is shared, so nothing was changed: choose one of the subleases on its page",
+            )),
+            lease => lease
+                .and_then(|lease| lease.holder.clone())
+                .ok_or_else(|| Status::aborted("this hold is over already, so nothing was changed")),
+        }
+    }
+
+    /// Returns the lease that has the queue, which is another one for a sublease.
+    fn whole_lease(&self) -> LeaseKey {
+        LeaseKey::trusted(Arc::clone(&self.key.namespace), screen::whole_name(&self.key.name))
+    }
+
+    fn question(&self, holder: &str, token: u64, form: &[u8], problem: Option<&str>) -> Response {
+        let (LeaseKey { namespace, name }, label) = (&self.key, self.verb.label());
+        let hold = html! { strong { (text::shown(holder)) } " with token " code { (token) } };
         let content = html! {
-            @if was_mistyped { p.problem role="alert" { "That is not the name of the lease, so nothing was changed." } }
+            @if let Some(problem) = problem { p.problem role="alert" { (problem) } }
             form.card.dialog method="post" {
-                p { "This ends the hold of " strong { (text::shown(holder)) } " with token " code { (token) }
-                    ". The next waiter gets the lease at once." }
-                p { "The holder learns of it only at its next renewal. Until then two processes may act as the holder, "
-                    "and only the fencing token protects what they write to." }
+                @if self.verb == Verb::Yield {
+                    p { "This asks " (hold) " to finish its work and to release the lease. It cannot be withdrawn." }
+                    p { "After the drain time its renewals are refused. Nobody else gets the hold before it is "
+                        "released or has run out." }
+                    (self.terms_of_yield(form))
+                } @else {
+                    p { "This ends the hold of " (hold) ". The next waiter gets the lease at once." }
+                    p { "The holder learns of it only at its next renewal. Until then two processes may act as the "
+                        "holder, and only the fencing token protects what they write to." }
+                }
                 label { span { "Type " code { (name) } " to confirm" }
                     input name="name" required autofocus autocomplete="off"; }
                 button.danger { (label) } " " a.button href=(text::path(namespace, name)) { "Cancel" }
             }
         };
-        let code = if was_mistyped { StatusCode::BAD_REQUEST } else { StatusCode::OK };
-        self.page.plain(code, &format!("{label} {namespace}/{name}"), &content)
+        let code = if problem.is_some() { StatusCode::BAD_REQUEST } else { StatusCode::OK };
+        let colon = if self.verb == Verb::Yield { ":" } else { "" };
+        self.page.plain(code, &format!("{label}{colon} {namespace}/{name}"), &content)
     }
+
+    /// Returns the fields of a yield, with the values that a form had.
+    fn terms_of_yield(&self, form: &[u8]) -> Markup {
+        let report = self.page.console.replica.lease(&self.whole_lease(), MAX_SUCCESSORS);
+        let queue = report.map(|report| report.queue).unwrap_or_default();
+        let chosen = exact_field(form, "successor");
+        let mut names: Vec<&str> = Vec::new();
+        // A choice stays although its waiter has left, so that sending the form again cannot favour another one.
+        for name in queue.iter().filter(|place| place.is_attached).map(|place| &*place.holder).chain([&*chosen]) {
+            if !name.is_empty() && !names.contains(&name) {
+                names.push(name);
+            }
+        }
+        html! {
+            label { "Drain time, such as 20s"
+                input name="drain" value=(field(form, "drain")) autocomplete="off"
+                    placeholder="the holder's own, or else its duration"; }
+            label { "Successor"
+                select name="successor" {
+                    option value="" { "whoever is next in the queue" }
+                    @for name in names { option value=(name) selected[name == chosen] { (text::shown(name)) } }
+                }
+            }
+        }
+    }
+}
+
+/// Reads the drain time of a form, which may leave it empty.
+fn drain(form: &[u8]) -> Result<Option<Duration>, String> {
+    let text = field(form, "drain");
+    (!text.is_empty()).then(|| tenure_text::duration::parse(&text)).transpose()
 }

@@ -3,14 +3,14 @@
 use std::sync::Arc;
 
 use axum::response::{Html, IntoResponse as _, Response};
-use http::{StatusCode, request::Parts};
+use http::{StatusCode, header::AUTHORIZATION, request::Parts};
 use maud::{DOCTYPE, Markup, PreEscaped, html};
-use tenure_lease::LeaseKey;
+use tenure_lease::{LeaseKey, split_sublease};
 use tonic::{Code, Status};
 
 use crate::{
     Console, Viewer,
-    screen::{Filter, STATES, Screen},
+    screen::{Filter, Screen},
     screens::elections,
     session, text,
     views::View,
@@ -85,7 +85,9 @@ impl Page<'_> {
                                 }
                             }
                         }
-                        @if let Some(filter) = screen.and_then(Screen::filter) { (filter_form(filter)) }
+                        @if let Some((screen, filter)) = screen.zip(screen.and_then(Screen::filter)) {
+                            (filter_form(filter, screen.states()))
+                        }
                         (content)
                         p #toast role="status" {}
                     }
@@ -128,7 +130,9 @@ impl Page<'_> {
             Screen::Cluster => ("cluster health".to_owned(), "cluster?includeHealth=true".to_owned(), None),
             Screen::Lease(LeaseKey { namespace, name }) => {
                 let get = format!("get lease {name} -n {namespace}");
-                (get.clone(), format!("namespaces/{namespace}/leases/{name}?includeQueue=true"), Some(get))
+                // The Kubernetes API has no subleases.
+                let kubectl = split_sublease(name).is_none().then(|| get.clone());
+                (get, format!("namespaces/{namespace}/leases/{name}?includeQueue=true"), kubectl)
             }
             Screen::Leases(filter) | Screen::Elections(filter) | Screen::Heartbeats(filter) => {
                 let (mut flags, mut path) = match &*filter.namespace {
@@ -148,12 +152,29 @@ impl Page<'_> {
                 (format!("{verb} {flags}"), path, Some(format!("get leases {flags}")))
             }
         };
-        let mut commands = vec![("CLI", format!("tenure {cli}"))];
-        if let Some(api) = &self.console.settings.api_url {
-            commands.push(("curl", format!("curl '{api}/v1/{path}'")));
+        let api = self.console.settings.api_url.as_deref();
+        let (endpoints, credentials) = (self.console.replica.endpoint(), self.credentials(api));
+        let endpoints = endpoints.map(|address| format!(" --endpoints '{address}'")).unwrap_or_default();
+        let mut commands = vec![("CLI", format!("tenure {cli}{endpoints}"))];
+        if let Some(api) = api {
+            commands.push(("curl", format!("curl{credentials} '{api}/v1/{path}'")));
             commands.extend(kubectl.map(|arguments| ("kubectl", format!("kubectl {arguments} -o wide"))));
         }
         commands
+    }
+
+    /// Returns the options with which curl is admitted like the viewer. They name the variables of the command line.
+    fn credentials(&self, api: Option<&str>) -> String {
+        let has_tls = api.is_some_and(|api| api.starts_with("https:"));
+        let authority = if has_tls { r#" --cacert "$TENURE_CA""# } else { "" };
+        let identity = match self.viewer.as_ref().and_then(|viewer| viewer.name()) {
+            None => "",
+            Some(_) if session::token(self.head).is_some() || self.head.headers.contains_key(AUTHORIZATION) => {
+                r#" -H "Authorization: Bearer $(cat "$TENURE_TOKEN_FILE")""#
+            }
+            Some(_) => r#" --cert "$TENURE_CERT" --key "$TENURE_KEY""#,
+        };
+        format!("{authority}{identity}")
     }
 }
 
@@ -179,7 +200,7 @@ fn code(refusal: &Status) -> StatusCode {
     }
 }
 
-fn filter_form(filter: &Filter) -> Markup {
+fn filter_form(filter: &Filter, states: &[&str]) -> Markup {
     html! {
         form.filter role="search" {
             label { "Name or holder"
@@ -189,7 +210,7 @@ fn filter_form(filter: &Filter) -> Markup {
             label { "State"
                 select name="state" {
                     option value="" { "any" }
-                    @for state in STATES { option selected[filter.state == state] { (state) } }
+                    @for state in states { option selected[filter.state == *state] { (state) } }
                 }
             }
             button.primary { "Filter" }

@@ -3,7 +3,7 @@
 use std::{sync::Arc, time::Duration};
 
 use http::{Extensions, HeaderMap};
-use tenure_lease::{Hold, Lease, LeaseKey, LeaseTime, Leases, QueuePlace, UnixMillis};
+use tenure_lease::{Hold, Lease, LeaseKey, LeaseTime, Leases, QueuePlace, Terms, UnixMillis};
 use tenure_proto::v1;
 /// A thing that a viewer may be allowed to do.
 pub use tenure_proto::v1::check_access_request::Verb as Right;
@@ -14,7 +14,7 @@ use tonic::Status;
 pub struct Settings {
     /// The node id of the replica.
     pub node_id: u64,
-    /// True if viewers may release and revoke holds, as far as their rights allow.
+    /// True if viewers may release and revoke holds and ask holders to yield, as far as their rights allow.
     pub is_writable: bool,
     /// True if every connection has TLS.
     pub has_tls: bool,
@@ -40,12 +40,21 @@ pub trait Replica: Send + Sync {
     }
     /// Returns one lease with at most so many of its waiters. `None`: it does not exist.
     fn lease(&self, key: &LeaseKey, waiters: usize) -> Option<LeaseReport>;
+    /// Returns the same as [`Self::lease`], and what each of those waiters has asked for at the same moment, with `true`
+    /// for a successor. Waiters that have no entry ask for the whole lease, without a priority.
+    fn lease_with_terms(&self, key: &LeaseKey, waiters: usize) -> Option<(LeaseReport, Vec<(Terms, bool)>)> {
+        self.lease(key, waiters).map(|report| (report, Vec::new()))
+    }
     /// Returns at most so many holds of a lease, the newest first.
     async fn history(&self, key: &LeaseKey, limit: usize) -> Vec<Hold>;
     /// Asks the members how they are.
     async fn cluster(&self) -> ClusterReport;
     /// Returns the origins at which browsers reach the consoles of the cluster, such as `https://tenure-1:7402`.
     fn origins(&self) -> Vec<String>;
+    /// Returns the address at which the command line reaches this replica, for examples. `None`: it is not known.
+    fn endpoint(&self) -> Option<String> {
+        None
+    }
     /// Returns the time by the wall clock.
     fn wall_time(&self) -> UnixMillis;
     /// Returns the time since any fixed moment. It never goes back.
@@ -71,6 +80,19 @@ pub trait Viewer: Send + Sync {
     /// # Errors
     /// The error of the call.
     async fn end_hold(&self, ending: Ending, key: &LeaseKey, token: u64) -> Result<bool, Status>;
+    /// Asks a holder to yield, by a call of the API. Returns false if the token did not hold the lease.
+    ///
+    /// # Errors
+    /// The error of the call.
+    async fn request_yield(
+        &self,
+        _key: &LeaseKey,
+        _token: u64,
+        _drain: Option<Duration>,
+        _successor: Option<&str>,
+    ) -> Result<bool, Status> {
+        Err(Status::unimplemented("this server cannot ask a holder to yield"))
+    }
 }
 
 /// A way to end a hold.

@@ -12,8 +12,8 @@ use http::{HeaderValue, Method, header, request::Parts};
 use tonic::{Code, Status};
 
 use crate::{
-    Console, Ending,
-    actions::Action,
+    Console,
+    actions::{Action, Verb},
     live,
     page::Page,
     screen::{self, Screen},
@@ -71,9 +71,10 @@ async fn route(page: &mut Page<'_>, body: Body) -> Result<Response, Status> {
     }
     let viewer = session::viewer(page)?;
     (page.viewer, page.origins) = (Some(Arc::clone(&viewer)), console.replica.origins());
-    if let ["leases", namespace, name, verb @ ("release" | "revoke")] = segments[..] {
-        let ending = if verb == "release" { Ending::Release } else { Ending::Revoke };
-        return Action { page, viewer: &*viewer, ending, key: screen::key(namespace, name)? }.answer(form).await;
+    if let ["leases", namespace, name, last] = segments[..]
+        && let Some(verb) = Verb::ALL.into_iter().find(|verb| verb.segment() == last)
+    {
+        return Action { page, viewer: &*viewer, verb, key: screen::key(namespace, name)? }.answer(form).await;
     }
     let screen = Screen::parse(&segments, head.uri.query().unwrap_or_default())?;
     if let Err(refusal) = screen.check(&*viewer) {

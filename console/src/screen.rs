@@ -1,6 +1,6 @@
 //! The screens, their addresses, and the rights that they need.
 
-use tenure_lease::{InvalidName, LeaseKey, LeaseRef, LeaseState, Selector};
+use tenure_lease::{InvalidName, LeaseKey, LeaseRef, LeaseState, Selector, split_sublease};
 use tonic::Status;
 
 use crate::{Right, Viewer, text};
@@ -33,16 +33,42 @@ pub(crate) struct Filter {
     pub(crate) after: String,
 }
 
-/// The values of [`Filter::state`].
-pub(crate) const STATES: [&str; 4] = ["held", "contended", "free", "expired"];
+/// The values of [`Filter::state`] for nodes, and for other leases.
+pub(crate) const CONDITIONS: [&str; 4] = ["ready", "late", "gone", "left"];
+const STATES: [&str; 6] = ["held", "contended", "shared", "yielding", "free", "expired"];
 
-/// Returns a field of a query or of a form, or an empty text.
-pub(crate) fn field(form: &[u8], name: &str) -> String {
-    form_urlencoded::parse(form).find(|(key, _)| key == name).map(|(_, it)| it.trim().to_owned()).unwrap_or_default()
+/// Returns the place of a node's condition in [`CONDITIONS`]. Nodes renew after a third of their duration at the latest,
+/// so one that has used half of it is late.
+pub(crate) fn condition(node: &LeaseRef<'_>) -> usize {
+    match node.time_left() {
+        Some(_) if node.standing().is_placeholder => 0,
+        Some((left, duration)) => usize::from(2 * left < duration.into()),
+        None if node.state() == LeaseState::Expired => 2,
+        None => 3,
+    }
 }
 
+/// Returns a field of a query or of a form without the spaces around it, or an empty text.
+pub(crate) fn field(form: &[u8], name: &str) -> String {
+    exact_field(form, name).trim().to_owned()
+}
+
+/// Returns a field as it was sent.
+pub(crate) fn exact_field(form: &[u8], name: &str) -> String {
+    form_urlencoded::parse(form).find(|(key, _)| key == name).map(|(_, it)| it.into_owned()).unwrap_or_default()
+}
+
+/// Reads the key of a lease or of a sublease from two segments of a path.
 pub(crate) fn key(namespace: &str, name: &str) -> Result<LeaseKey, Status> {
-    LeaseKey::new(namespace, name).map_err(invalid)
+    // Programs that make links escape the colon.
+    let name = name.replace("%3A", ":").replace("%3a", ":");
+    let whole = LeaseKey::new(namespace, whole_name(&name)).map_err(invalid)?;
+    Ok(LeaseKey::trusted(whole.namespace, name))
+}
+
+/// Returns a name without the number of a sublease. Rights and the queue belong to that lease.
+pub(crate) fn whole_name(name: &str) -> &str {
+    split_sublease(name).map_or(name, |(whole, _)| whole)
 }
 
 fn invalid(error: InvalidName) -> Status {
@@ -84,10 +110,15 @@ impl Screen {
         }
     }
 
+    /// Returns the states that the filter of the screen offers.
+    pub(crate) const fn states(&self) -> &'static [&'static str] {
+        if matches!(self, Self::Heartbeats(_)) { &CONDITIONS } else { &STATES }
+    }
+
     /// Returns the namespace and the name for which rights are needed.
     fn scope(&self) -> (Option<&str>, Option<&str>) {
         match self {
-            Self::Lease(key) => (Some(&key.namespace), Some(&key.name)),
+            Self::Lease(key) => (Some(&key.namespace), Some(whole_name(&key.name))),
             _ => (self.filter().map(|filter| filter.namespace.as_str()).filter(|it| !it.is_empty()), None),
         }
     }
@@ -129,8 +160,9 @@ impl Filter {
         if !self.namespace.is_empty() {
             LeaseKey::check_namespace(&self.namespace).map_err(invalid)?;
         }
-        if !self.state.is_empty() && !STATES.contains(&&*self.state) {
-            return Err(Status::invalid_argument(format!("state must be one of {}", STATES.join(", "))));
+        let known = [&STATES[..], &CONDITIONS].concat();
+        if !self.state.is_empty() && !known.contains(&&*self.state) {
+            return Err(Status::invalid_argument(format!("state must be one of {}", known.join(", "))));
         }
         self.labels.parse::<Selector>().map(drop).map_err(|error| Status::invalid_argument(error.to_string()))
     }
@@ -153,7 +185,9 @@ impl Filter {
                 && match &*self.state {
                     "" => true,
                     "contended" => lease.state() == LeaseState::Held && lease.waiters() > 0,
-                    state => state == text::state(lease.state()),
+                    "shared" => lease.standing().is_placeholder,
+                    "yielding" => lease.standing().yield_at.is_some(),
+                    state => state == text::state(lease.state()) || state == CONDITIONS[condition(lease)],
                 }
         }
     }

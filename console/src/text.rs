@@ -58,6 +58,7 @@ pub(crate) const fn ending(reason: Option<EndReason>) -> (&'static str, &'static
         Some(EndReason::Reclaimed) => ("reclaimed", "A process of the same name took over."),
         Some(EndReason::Revoked) => ("revoked", "An operator ended the hold."),
         Some(EndReason::Unclaimed) => ("unclaimed", "It did not answer when its turn came."),
+        Some(EndReason::PREEMPTED) => ("preempted", "It did not step down in time."),
         Some(_) => ("ended", "The hold is over."),
     }
 }

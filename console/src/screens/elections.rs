@@ -1,9 +1,12 @@
 //! The elections: who leads each, who is next, and why the one before lost it.
 
 use maud::{Markup, html};
-use tenure_lease::{LeaseKey, Selector, UnixMillis};
+use tenure_lease::{LeaseKey, LeaseRef, Selector, UnixMillis};
 
-use super::{Selection, badge, holder, last_end, link, nothing, table, time_without_holder};
+use super::{
+    Selection, badge, holder, holder_data, last_end, link, nothing, present_holder, status, table, time_left,
+    time_without_holder,
+};
 use crate::{LeaseReport, Replica, part::Part, screen::Filter, text};
 
 /// The label that the SDKs give the leases of elections.
@@ -17,15 +20,17 @@ const COLUMNS: [(&str, &str); 6] = [
     ("Next in line", ""),
     ("Previous leader", "wide"),
     ("Changes", "medium"),
-    ("Nobody led for", "medium"),
+    ("No holder for", "medium"),
 ];
 
 pub(crate) fn render(replica: &dyn Replica, filter: &Filter) -> Vec<Part> {
     let (leases, now, label) =
         (replica.leases(), replica.wall_time(), SELECTOR.parse::<Selector>().unwrap_or_default());
+    // Those who wait for a shared lease elect nobody.
+    let is_contended = |lease: &LeaseRef<'_>| lease.waiters() > 0 && !lease.standing().is_placeholder;
     let elections = leases
         .iter()
-        .filter(|lease| label.matches(lease.labels()) || lease.waiters() > 0 || replica.is_kubernetes_election(lease));
+        .filter(|lease| label.matches(lease.labels()) || is_contended(lease) || replica.is_kubernetes_election(lease));
     let selection = Selection::of(elections.filter(filter.matcher()), filter, PAGE_SIZE);
     let keys = selection.page.iter().map(|lease| LeaseKey::trusted(lease.key().0, lease.key().1));
     let rows = html! { @for report in keys.filter_map(|key| replica.lease(&key, MAX_WAITERS)) { (row(&report, now)) } };
@@ -39,13 +44,23 @@ pub(crate) fn render(replica: &dyn Replica, filter: &Filter) -> Vec<Part> {
     vec![Part::new("", about), Part::new("pager", selection.pager(filter)), Part::new("", list)]
 }
 
-fn row(LeaseReport { lease, queue, holds, .. }: &LeaseReport, now: UnixMillis) -> Markup {
+fn row(LeaseReport { lease, queue, holds, clock }: &LeaseReport, now: UnixMillis) -> Markup {
     html! {
         tr {
             td { (link(lease)) }
             td {
-                @if let Some((name, since)) = lease.holder.as_ref().zip(lease.acquire_time) {
-                    strong { (holder(name)) } small { "for " (text::between(since, now)) }
+                @if let Some(since) = lease.holder.as_ref().and(lease.acquire_time) {
+                    strong { (present_holder(lease)) }
+                    small {
+                        @match status(lease, *clock) {
+                            "yielding" => (time_left(lease, *clock, "")),
+                            word @ ("preempted" | "quarantined") => (badge(word)),
+                            _ => {
+                                "for " (text::between(since, now))
+                                @if !lease.holder_data.is_empty() { ", " bdi { (holder_data(lease)) } }
+                            }
+                        }
+                    }
                 } @else { (badge("nobody")) }
             }
             td {

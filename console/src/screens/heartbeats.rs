@@ -1,34 +1,31 @@
 //! The grid of nodes, and the table of those whose heartbeats are late or gone.
 
 use maud::{Markup, html};
-use tenure_lease::{LeaseRef, LeaseState, UnixMillis};
+use tenure_lease::{LeaseRef, UnixMillis};
 
 use super::{Selection, badge, figures, link, nothing, table};
-use crate::{Replica, part::Part, screen::Filter, text};
+use crate::{
+    Replica,
+    part::Part,
+    screen::{CONDITIONS, Filter, condition},
+    text,
+};
 
 const PAGE_SIZE: usize = 5_000;
 /// The number of tiles in one part. A node that changes costs only its part.
 const TILES_PER_PART: usize = 100;
 const MAX_TROUBLED: usize = 50;
-const CONDITIONS: [&str; 4] = ["ready", "late", "gone", "left"];
 const COLUMNS: [(&str, &str); 3] = [("Node", ""), ("Condition", "medium"), ("Last heartbeat", "")];
-
-/// Returns the place of a node's condition in [`CONDITIONS`]. Nodes renew after a third of their duration at the latest,
-/// so one that has used half of it is late.
-fn condition(node: &LeaseRef<'_>) -> usize {
-    match node.time_left() {
-        Some((left, duration)) => usize::from(2 * left < duration.into()),
-        None if node.state() == LeaseState::Expired => 2,
-        None => 3,
-    }
-}
 
 pub(crate) fn render(replica: &dyn Replica, filter: &Filter) -> Vec<Part> {
     let (leases, mut counts) = (replica.leases(), [0; CONDITIONS.len()]);
     let nodes = leases.iter().filter(filter.matcher()).inspect(|node| counts[condition(node)] += 1);
     let selection = Selection::of(nodes, filter, PAGE_SIZE);
+    let choice = |state: &str| {
+        html! { a href=(Filter { state: state.to_owned(), ..filter.clone() }.link("")) { (badge(state)) } }
+    };
     let mut parts = vec![
-        Part::new("", figures(CONDITIONS.map(badge).into_iter().zip(counts.map(text::count)))),
+        Part::new("", figures(CONDITIONS.map(choice).into_iter().zip(counts.map(text::count)))),
         Part::new("pager", selection.pager(filter)),
     ];
     let (mut groups, prefix) = (selection.page.chunks(TILES_PER_PART), text::path(&filter.namespace, ""));

@@ -3,15 +3,15 @@
 use maud::{Markup, html};
 use tenure_lease::{Lease, LeaseState, LeaseTime};
 
-use super::{Selection, badge, figures, holder, link, nothing, table, time_left};
+use super::{Selection, badge, figures, holder_of_hold, link, nothing, present_holder, status, table, time_left};
 use crate::{Replica, part::Part, screen::Filter, text};
 
 const PAGE_SIZE: usize = 50;
 const COLUMNS: [(&str, &str); 6] = [
     ("Lease", ""),
-    ("State", "short"),
+    ("State", "medium"),
     ("Holder", ""),
-    ("Expires in", "long"),
+    ("Time left", "longer"),
     ("Waiters", "short"),
     ("Token", "long"),
 ];
@@ -37,14 +37,14 @@ fn row(lease: &Lease, clock: LeaseTime) -> Markup {
     html! {
         tr {
             td { (link(lease)) }
-            td { (badge(text::state(lease.state))) }
+            td { (badge(status(lease, clock))) }
             td {
-                @if let Some(name) = &lease.holder { (holder(name)) }
-                @if let Some(name) = &lease.last_holder { span.muted { "was " (holder(name)) } }
+                (present_holder(lease))
+                @if let Some(name) = &lease.last_holder { span.muted { "was " (holder_of_hold(name)) } }
             }
-            td { (time_left(lease, clock)) }
+            td { (time_left(lease, clock, "")) }
             td { @if lease.waiters > 0 { (lease.waiters) } }
-            td { @if lease.token > 0 { code { (lease.token) } } }
+            td { @if lease.token > 0 && !lease.standing().is_placeholder { code { (lease.token) } } }
         }
     }
 }

@@ -5,9 +5,12 @@ pub(crate) mod elections;
 pub(crate) mod heartbeats;
 pub(crate) mod lease;
 pub(crate) mod leases;
+mod subleases;
+
+use std::borrow::Cow;
 
 use maud::{Markup, html};
-use tenure_lease::{Hold, Lease, LeaseRef, LeaseTime, UnixMillis};
+use tenure_lease::{EndReason, Hold, Lease, LeaseRef, LeaseTime, QUARANTINE_HOLDER, SHARED_HOLDER, UnixMillis};
 
 use crate::{screen::Filter, text};
 
@@ -87,22 +90,83 @@ fn holder(name: &str) -> Markup {
     html! { bdi title=(name) { (name) } }
 }
 
-/// Returns the time until a hold expires, as a bar and in words.
-fn time_left(lease: &Lease, clock: LeaseTime) -> Markup {
+/// Returns the present holder of a lease, or the number of those who share it.
+fn present_holder(lease: &Lease) -> Markup {
+    let standing = lease.standing();
     html! {
-        @if let Some(left) = lease.deadline.map(|deadline| deadline.remaining_at(clock)) {
-            progress value=(left) max=(lease.duration_ms) aria-hidden="true" {} (text::span(left))
+        @if standing.is_placeholder { "shared by " (text::count(standing.subleases.into())) }
+        @else if let Some(name) = &lease.holder { (holder(name)) }
+    }
+}
+
+/// Returns the holder of a hold that may be over. Nobody remembers how many have shared it.
+fn holder_of_hold(name: &str) -> Markup {
+    if name == SHARED_HOLDER {
+        html! { "shared" }
+    } else {
+        holder(name)
+    }
+}
+
+/// Returns the word for the state of a lease, which is also the class of its colour.
+fn status(lease: &Lease, clock: LeaseTime) -> &'static str {
+    let standing = lease.standing();
+    match standing.yield_at {
+        Some(time) if time > clock => "yielding",
+        Some(_) => "preempted",
+        None if standing.is_placeholder => "shared",
+        None if lease.holder.as_deref() == Some(QUARANTINE_HOLDER) => "quarantined",
+        None => text::state(lease.state),
+    }
+}
+
+/// Returns a bar and words that count down to the end of a drain time, or else to the deadline. `after` follows the
+/// latter. A shared lease has neither.
+fn time_left(lease: &Lease, clock: LeaseTime, after: &str) -> Markup {
+    let standing = lease.standing();
+    let deadline = lease.deadline.filter(|_| !standing.is_placeholder);
+    html! {
+        @if let Some(end) = standing.yield_at.filter(|end| *end > clock) {
+            @let left = end.remaining_at(clock);
+            progress.yielding value=(left) max=(lease.duration_ms) aria-hidden="true" {}
+            (text::span(left)) " to yield"
+        } @else if let Some(left) = deadline.map(|deadline| deadline.remaining_at(clock)) {
+            progress value=(left) max=(lease.duration_ms) aria-hidden="true" {} (text::span(left)) (after)
         }
+    }
+}
+
+/// Returns the word for the end of one of these holds, and a sentence about it.
+fn ending(newest_first: &[Hold], at: usize) -> (&'static str, &'static str) {
+    let (hold, next) = (&newest_first[at], at.checked_sub(1).map(|next| &*newest_first[next].holder));
+    match (&*hold.holder, hold.end_reason) {
+        (_, Some(EndReason::Revoked)) if next == Some(QUARANTINE_HOLDER) => ("revoked", "The cluster was restored."),
+        (QUARANTINE_HOLDER, None) => ("quarantined", "Old holders may still work."),
+        (QUARANTINE_HOLDER, Some(EndReason::Expired)) => ("ended", "The quarantine is over."),
+        (SHARED_HOLDER, None) => ("shared", "Subleases are held."),
+        (SHARED_HOLDER, Some(EndReason::Released)) => ("released", "The last sublease has ended."),
+        (_, reason) => text::ending(reason),
     }
 }
 
 /// Says whose hold has ended last, when and why.
 fn last_end(holds: &[Hold], now: UnixMillis) -> Markup {
-    let Some((hold, end)) = holds.iter().find_map(|hold| Some((hold, hold.end_time?))) else {
+    let Some((at, end)) = holds.iter().enumerate().find_map(|(at, hold)| Some((at, hold.end_time?))) else {
         return html! { span.muted { "nobody" } small { "No hold has ended." } };
     };
-    let (word, why) = text::ending(hold.end_reason);
-    html! { (badge(word)) " " (holder(&hold.holder)) small { (why) " That was " (text::between(end, now)) " ago." } }
+    let (word, why) = ending(holds, at);
+    html! {
+        (badge(word)) " " (holder_of_hold(&holds[at].holder))
+        small { (why) " That was " (text::between(end, now)) " ago." }
+    }
+}
+
+/// Returns the data of a holder as text.
+fn holder_data(lease: &Lease) -> Cow<'_, str> {
+    match std::str::from_utf8(&lease.holder_data) {
+        Ok(data) => text::shown(data),
+        Err(_) => lease.holder_data.escape_ascii().to_string().into(),
+    }
 }
 
 /// Returns the milliseconds in which nobody held a lease, since the oldest of these holds began.
@@ -114,4 +178,29 @@ fn time_without_holder(newest_first: &[Hold], now: UnixMillis) -> u64 {
 /// Tells how to fill a screen that has nothing to show.
 fn nothing(what: &str, command: &str) -> Markup {
     html! { p.card.empty { "No " (what) " matches. To make one, run " code { (command) } "." } }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_restore_is_told_from_a_revocation() {
+        let hold = |holder: &str, end_reason| Hold {
+            holder: holder.into(),
+            principal: None,
+            token: 1,
+            acquire_time: UnixMillis(0),
+            end_time: None,
+            end_reason,
+            end_revision: 0,
+        };
+        let revoked = Some(EndReason::Revoked);
+        let holds = [hold(QUARANTINE_HOLDER, None), hold("second", revoked), hold("first", revoked)];
+        let sentences = [0, 1, 2].map(|at| ending(&holds, at).1);
+        assert_eq!(
+            sentences,
+            ["Old holders may still work.", "The cluster was restored.", "An operator ended the hold."]
+        );
+    }
 }

@@ -5,7 +5,7 @@ use std::{sync::Arc, time::Duration};
 use http::{Extensions, HeaderMap};
 use parking_lot::Mutex;
 use tenure_console::{ClusterReport, Ending, LeaseReport, Replica, Right, Settings, Viewer};
-use tenure_lease::{Hold, LeaseKey, LeaseTime, Leases, UnixMillis};
+use tenure_lease::{Hold, LeaseKey, LeaseTime, Leases, Terms, UnixMillis};
 use tenure_proto::v1::{self, cluster_service_server::ClusterService as _};
 use tonic::{Request, Status, metadata::MetadataMap};
 
@@ -93,9 +93,14 @@ impl Replica for ConsoleReplica {
     }
 
     fn lease(&self, key: &LeaseKey, waiters: usize) -> Option<LeaseReport> {
+        self.lease_with_terms(key, waiters).map(|(report, _)| report)
+    }
+
+    fn lease_with_terms(&self, key: &LeaseKey, waiters: usize) -> Option<(LeaseReport, Vec<(Terms, bool)>)> {
         let table = self.service.parts.applied_state.table.read();
         let (queue, holds) = (table.first_waiters(key, waiters), table.recent_holds(key));
-        Some(LeaseReport { lease: table.get(key)?, queue, holds, clock: table.clock() })
+        let report = LeaseReport { lease: table.get(key)?, queue, holds, clock: table.clock() };
+        Some((report, table.waiter_terms(key, waiters)))
     }
 
     async fn history(&self, key: &LeaseKey, limit: usize) -> Vec<Hold> {
@@ -123,6 +128,10 @@ impl Replica for ConsoleReplica {
         }
         let known = self.service.headers.leadership.borrow();
         known.nodes.values().map(|member| url(has_tls(&config.security), &member.node.http_address)).collect()
+    }
+
+    fn endpoint(&self) -> Option<String> {
+        Some(self.service.parts.config.advertise.client.clone()).filter(|address| !address.is_empty())
     }
 
     fn wall_time(&self) -> UnixMillis {
@@ -190,5 +199,20 @@ impl Viewer for ConsoleViewer {
                 write::revoke(&self.service, call).await?.revoked_token == token
             }
         })
+    }
+
+    async fn request_yield(
+        &self,
+        key: &LeaseKey,
+        token: u64,
+        drain: Option<Duration>,
+        successor: Option<&str>,
+    ) -> Result<bool, Status> {
+        let (namespace, name) = (key.namespace.to_string(), key.name.to_string());
+        // The call refuses a time that is too long, and names the limit.
+        let drain = drain.and_then(|drain| drain.min(Duration::from_secs(u32::MAX.into())).try_into().ok());
+        let successor = successor.unwrap_or_default().to_owned();
+        let call = self.call(v1::YieldRequest { namespace, name, token, drain, successor });
+        Ok(write::request_yield(&self.service, call).await?.yielding_token == token)
     }
 }

@@ -1,0 +1,92 @@
+//! The subleases of one lease: how much of its limit they use, and a tile for each of the first ones.
+//!
+//! **Invariant**: the size of the tiles is bounded, whatever the number of holders.
+
+use std::sync::Arc;
+
+use maud::{Markup, html};
+use tenure_lease::{Lease, LeaseKey, LeaseRef, LeaseState, LeaseTime, Leases, Share, split_sublease};
+
+use super::{badge, holder, status, time_left};
+use crate::text;
+
+const MAX_TILES: usize = 60;
+
+/// The held subleases of a lease at one moment.
+pub(super) struct Subleases {
+    /// The first ones, in the order of holder and number.
+    first: Vec<Arc<Lease>>,
+    count: u64,
+    /// The sum of all weights.
+    used: u64,
+    /// The smallest limit that a holder has named.
+    limit: Option<u32>,
+    clock: LeaseTime,
+}
+
+impl Subleases {
+    pub(super) fn of(leases: &Leases, key: &LeaseKey) -> Self {
+        let number = |lease: &LeaseRef<'_>| {
+            let (namespace, name) = lease.key();
+            let (whole, number) = split_sublease(name)?;
+            (lease.state() == LeaseState::Held && namespace == &*key.namespace && whole == &*key.name).then_some(number)
+        };
+        let mut held: Vec<_> = leases.subleases().filter_map(|lease| Some((number(&lease)?, lease))).collect();
+        let shares = || held.iter().filter_map(|(_, lease)| lease.standing().share);
+        let used = shares().map(|share| u64::from(share.weight)).sum();
+        let limit = shares().map(|share| share.limit).filter(|limit| *limit > 0).min();
+        held.sort_unstable_by_key(|(number, lease)| (lease.newest_holder(), *number));
+        let first = held.iter().take(MAX_TILES).map(|(_, lease)| lease.to_lease()).collect();
+        Self { first, count: held.len() as u64, used, limit, clock: leases.clock() }
+    }
+
+    /// Says how much of the limit is used.
+    pub(super) fn usage(&self) -> Markup {
+        html! {
+            @if let Some(limit) = self.limit {
+                progress value=(self.used) max=(limit) aria-hidden="true" {}
+                (text::count(self.used)) " of " (text::count(limit.into())) " used"
+            } @else { "They are readers, without a limit." }
+        }
+    }
+
+    pub(super) fn section(&self, LeaseKey { namespace, name }: &LeaseKey) -> Markup {
+        html! {
+            h2 { "Subleases" @if self.count > MAX_TILES as u64 { ": the first " (MAX_TILES) " of " (text::count(self.count)) } }
+            ul.card.subleases aria-label="Subleases" tabindex="0" {
+                @for sublease in &self.first { (tile(sublease, self.clock)) }
+                @if self.first.is_empty() { li.muted { "No sublease is held." } }
+            }
+            small.note {
+                "A shared hold is ended on the page of its sublease. "
+                code { "tenure list --subleases-of " (name) " -n " (namespace) } " shows all of them."
+            }
+        }
+    }
+}
+
+fn tile(sublease: &Lease, clock: LeaseTime) -> Markup {
+    let (word, weight) = (status(sublease, clock), sublease.standing().share.map_or(1, |share| share.weight));
+    html! {
+        li {
+            a class=(word) href=(text::path(&sublease.namespace, &sublease.name)) {
+                strong { (holder(sublease.holder.as_deref().unwrap_or_default())) }
+                small {
+                    "number " (sublease.number().unwrap_or(0)) ", weight " (weight)
+                    @if word != "held" { " " (badge(word)) }
+                }
+                small { "token " code { (sublease.token) } }
+                small { (time_left(sublease, clock, " left")) }
+            }
+        }
+    }
+}
+
+/// Says in a few words what a share is.
+pub(super) fn share(Share { limit, weight }: Share) -> String {
+    match (limit, weight.max(1)) {
+        (0, 1) => "reader".to_owned(),
+        (0, weight) => format!("reader of weight {weight}"),
+        (limit, weight) => format!("weight {weight} of {limit}"),
+    }
+}
