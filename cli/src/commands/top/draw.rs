@@ -15,7 +15,10 @@ use ratatui::{
 };
 use tenure_client::v1::{Member, StatusResponse, hold::EndReason, lease::State, member::Role};
 
-use super::model::{Change, Lease, Model, Source};
+use super::{
+    detail,
+    model::{Change, Lease, Model, SHARED_HOLDER, Source},
+};
 use crate::{
     base::text::{age, duration, shown},
     output::{
@@ -24,11 +27,11 @@ use crate::{
     },
 };
 
-const PLAIN: Style = Style::new();
+pub(super) const PLAIN: Style = Style::new();
 const GOOD: Style = Style::new().green();
-const WARNING: Style = Style::new().yellow();
+pub(super) const WARNING: Style = Style::new().yellow();
 const BAD: Style = Style::new().red().bold();
-const FAINT: Style = Style::new().dim();
+pub(super) const FAINT: Style = Style::new().dim();
 /// The width of a node's name with its state.
 const NODE_WIDTH: u16 = 38;
 
@@ -55,7 +58,13 @@ impl View {
 pub(super) fn screen(frame: &mut Frame<'_>, model: &Model, view: View, now: Timestamp) {
     let [top, body, bottom] = Layout::vertical([Length(1), Fill(1), Length(1)]).areas(frame.area());
     frame.render_widget(verdict(&model.status), top);
-    frame.render_widget(text(format!("q: quit   Tab: {:?}", view.next()), FAINT), bottom);
+    if let Some(source) = &model.detail {
+        frame.render_widget(text("q: quit   Esc: back", FAINT), bottom);
+        return detail::draw(frame, body, source, now);
+    }
+    let rows =
+        if matches!(view, View::Overview | View::Leases) { "   j, k: choose a lease   Enter: open it" } else { "" };
+    frame.render_widget(text(format!("q: quit   Tab: {:?}{rows}", view.next()), FAINT), bottom);
     match view {
         View::Leases => leases(frame, body, model, now),
         View::Changes => changes(frame, body, model, now),
@@ -73,7 +82,7 @@ pub(super) fn screen(frame: &mut Frame<'_>, model: &Model, view: View, now: Time
     }
 }
 
-fn text(text: impl AsRef<str>, style: Style) -> Span<'static> {
+pub(super) fn text(text: impl AsRef<str>, style: Style) -> Span<'static> {
     Span::styled(shown(text.as_ref()).into_owned(), style)
 }
 
@@ -100,19 +109,25 @@ fn problem(member: &Member) -> Option<&str> {
     told.or_else(|| (!member.reachable).then_some("is not reached by a raft leader"))
 }
 
+/// Draws a line with a name and a summary. Returns the room below it.
+pub(super) fn heading(frame: &mut Frame<'_>, area: Rect, name: &str, summary: &str) -> Rect {
+    let space = if summary.is_empty() { "" } else { " " };
+    let title = text(format!("{name} "), PLAIN.bold()) + text(format!("{summary}{space}"), PLAIN);
+    let block = Block::new().borders(Borders::TOP).border_style(FAINT).title(title.not_dim());
+    let inner = block.inner(area);
+    frame.render_widget(block, area);
+    inner
+}
+
 /// Draws the title of a pane and the trouble of its source. Returns the data and the room for it, if there is data.
-fn pane<'a, T>(
+pub(super) fn pane<'a, T>(
     frame: &mut Frame<'_>,
     area: Rect,
     name: &str,
     source: &'a Source<T>,
     summary: impl FnOnce(&T) -> String,
 ) -> Option<(&'a T, Rect)> {
-    let summary = source.data.as_ref().map(|data| summary(data) + " ").unwrap_or_default();
-    let title = text(format!("{name} "), PLAIN.bold()) + text(summary, PLAIN);
-    let block = Block::new().borders(Borders::TOP).border_style(FAINT).title(title.not_dim());
-    let inner = block.inner(area);
-    frame.render_widget(block, area);
+    let inner = heading(frame, area, name, &source.data.as_ref().map(summary).unwrap_or_default());
     let message = match (&source.data, &source.trouble) {
         (Some(data), None) => return Some((data, inner)),
         (Some(data), Some(trouble)) => {
@@ -128,7 +143,7 @@ fn pane<'a, T>(
 }
 
 /// Draws as many rows as fit.
-fn table<const N: usize>(
+pub(super) fn table<const N: usize>(
     frame: &mut Frame<'_>,
     area: Rect,
     columns: [(&str, Constraint); N],
@@ -232,18 +247,58 @@ fn leases(frame: &mut Frame<'_>, area: Rect, model: &Model, now: Timestamp) {
         format!("{count} in {place}{with}{}, last changed first", scope.label_selector)
     });
     let Some((leases, area)) = opened else { return };
-    let rows = leases.recent.iter().map(|lease| {
-        [
-            name(model, lease),
-            text(or_dash(&lease.holder), PLAIN),
-            text(view::state(lease.state), style(lease.state)),
-            text(lease.since.map_or_else(dash, |since| age(since, now)), PLAIN),
-            text(token(lease.token), PLAIN),
-        ]
+    let selected = model.selected_row();
+    // The selected row stays in sight, below the header.
+    let above = selected.map_or(0, |row| (row + 2).saturating_sub(area.height.into()));
+    let rows = leases.recent.iter().enumerate().skip(above).map(|(row, lease)| {
+        let [holder, state, since, token, priority] = hold(lease, now);
+        let name = if selected == Some(row) { name(model, lease).reversed() } else { name(model, lease) };
+        [name, holder, state, since, token, priority]
     });
-    let columns =
-        [("NAME", Fill(6)), ("HOLDER", Fill(5)), ("STATE", Length(7)), ("FOR", Length(5)), ("TOKEN", Length(16))];
-    table(frame, area, columns, rows);
+    let [holder, state, since, token, priority] = hold_columns(leases.recent.iter());
+    table(frame, area, [("NAME", Fill(6)), holder, state, since, token, priority], rows);
+}
+
+/// Returns the columns of [`hold`]. Yields and priorities take room only if one of these leases has them.
+pub(super) fn hold_columns<'a>(mut leases: impl Iterator<Item = &'a Lease> + Clone) -> [(&'static str, Constraint); 5] {
+    let state = if leases.clone().any(|lease| lease.yield_at.is_some()) { 12 } else { 7 };
+    let priority = if leases.any(|lease| lease.priority != 0) { 5 } else { 0 };
+    [
+        ("HOLDER", Fill(5)),
+        ("STATE", Length(state)),
+        ("FOR", Length(5)),
+        ("TOKEN", Length(16)),
+        ("PRIO", Length(priority)),
+    ]
+}
+
+/// Returns the cells that say who holds a lease, and how.
+pub(super) fn hold(lease: &Lease, now: Timestamp) -> [Span<'static>; 5] {
+    let holder = match lease.subleases {
+        count @ 1.. if lease.is_shared() => text(format!("shared by {count}"), PLAIN),
+        _ => holder(&lease.holder),
+    };
+    let state = match lease.yield_at {
+        Some(end) if end > now => text(format!("YIELD {}", age(now, end)), WARNING),
+        Some(_) => text("PREEMPTED", BAD),
+        None => text(view::state(lease.state), style(lease.state)),
+    };
+    [
+        holder,
+        state,
+        text(lease.since.map_or_else(dash, |since| age(since, now)), PLAIN),
+        // The token of a shared lease belongs to no holder.
+        text(if lease.is_shared() { dash() } else { token(lease.token) }, PLAIN),
+        priority(lease.priority),
+    ]
+}
+
+pub(super) fn priority(priority: i64) -> Span<'static> {
+    text(if priority == 0 { dash() } else { priority.to_string() }, PLAIN)
+}
+
+fn holder(name: &str) -> Span<'static> {
+    if name == SHARED_HOLDER { text("shared", PLAIN) } else { text(or_dash(name), PLAIN) }
 }
 
 fn changes(frame: &mut Frame<'_>, area: Rect, model: &Model, now: Timestamp) {
@@ -257,11 +312,11 @@ fn changes(frame: &mut Frame<'_>, area: Rect, model: &Model, now: Timestamp) {
         let style = match reason {
             EndReason::Unspecified => GOOD,
             EndReason::Released => PLAIN,
-            EndReason::Expired | EndReason::Unclaimed => BAD,
+            EndReason::Expired | EndReason::Unclaimed | EndReason::Preempted => BAD,
             _ => WARNING,
         };
         let why = text(view::reason(*reason).unwrap_or("ACQUIRED"), style);
-        [ago, name(model, lease), text(or_dash(from), PLAIN), text(or_dash(&lease.holder), PLAIN), why]
+        [ago, name(model, lease), holder(from), holder(&lease.holder), why]
     });
     let columns = [("AGO", Length(5)), ("NAME", Fill(6)), ("FROM", Fill(5)), ("TO", Fill(5)), ("WHY", Length(9))];
     table(frame, area, columns, rows);

@@ -1,14 +1,18 @@
 //! Keeps the model up to date. Leases are listed once, up to a bound, and then watched without their renewals.
+//! Waiters and the holders of a shared lease come and go without an event, so they are asked for.
 
 use std::{cell::RefCell, convert::Infallible, pin::pin, time::Duration};
 
 use tenure_client::{
     Client, Error,
-    v1::{ListRequest, StatusRequest, WatchRequest},
+    v1::{GetRequest, ListRequest, StatusRequest, WatchRequest},
 };
-use tokio::time::{sleep, timeout};
+use tokio::{
+    sync::Notify,
+    time::{sleep, timeout},
+};
 
-use super::model::{Follower, Model, Source};
+use super::model::{Detail, Follower, Key, Model, Source};
 use crate::base::clock;
 
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
@@ -17,6 +21,9 @@ const MAX_SILENCE: Duration = Duration::from_secs(2);
 const RETRY_DELAY: Duration = Duration::from_secs(5);
 /// The pause after a refusal, which lasts until somebody changes the policy, and which the audit log records.
 const REFUSED_DELAY: Duration = Duration::from_secs(30);
+/// The size of a page of subleases, and the number of pages that are read for one detail.
+const SUBLEASES_PER_PAGE: u32 = 1_000;
+const MAX_PAGES: usize = 10;
 
 pub(super) async fn poll_status(client: &Client, model: &RefCell<Model>) -> Infallible {
     loop {
@@ -29,10 +36,84 @@ pub(super) async fn poll_status(client: &Client, model: &RefCell<Model>) -> Infa
                 call.await
             }
         };
-        let pause = if matches!(answer, Err(Error::Refused(_))) { REFUSED_DELAY } else { POLL_INTERVAL };
+        let pause = pause_after(&answer);
         model.borrow_mut().status = Source { trouble: answer.as_ref().err().map(trouble), data: answer.ok() };
         sleep(pause).await;
     }
+}
+
+/// Returns the time until a call is made again. A lease that was not found may exist at any moment.
+fn pause_after<T>(answer: &Result<T, Error>) -> Duration {
+    match answer {
+        Err(error @ Error::Refused(_)) if error.reason() != Some("LEASE_NOT_FOUND") => REFUSED_DELAY,
+        _ => POLL_INTERVAL,
+    }
+}
+
+/// Keeps the numbers of holders of the shared leases current. A number that cannot be read is not shown.
+pub(super) async fn count_holders(client: &Client, model: &RefCell<Model>) -> Infallible {
+    loop {
+        let keys = model.borrow_mut().leases.data.as_mut().map(|leases| leases.shared_to_count()).unwrap_or_default();
+        let mut pause = POLL_INTERVAL;
+        for key in keys {
+            let answer = client.raw().get(get(&key)).await;
+            pause = pause.max(pause_after(&answer));
+            let subleases = answer.ok().and_then(|answer| answer.lease).map_or(0, |lease| lease.subleases);
+            if let Some(leases) = &mut model.borrow_mut().leases.data {
+                leases.set_count(&key, subleases);
+            }
+        }
+        sleep(pause).await;
+    }
+}
+
+/// Keeps the detail current while it is open. `opened` tells that the user has opened one.
+pub(super) async fn poll_detail(client: &Client, model: &RefCell<Model>, opened: &Notify) -> Infallible {
+    loop {
+        tokio::select! {
+            biased;
+            // An answer about the lease before is dropped with its call.
+            () = opened.notified() => {}
+            () = refresh_detail(client, model) => {}
+        }
+    }
+}
+
+/// Reads the detail once if it is open, and pauses.
+async fn refresh_detail(client: &Client, model: &RefCell<Model>) {
+    let key = Some(model.borrow()).filter(|model| model.detail.is_some()).and_then(|model| model.selected.clone());
+    let Some(key) = key else { return std::future::pending().await };
+    let answer = read_detail(client, &key).await;
+    let pause = pause_after(&answer);
+    if let Some(detail) = &mut model.borrow_mut().detail {
+        detail.trouble = answer.as_ref().err().map(trouble);
+        detail.data = answer.ok().or(detail.data.take());
+    }
+    sleep(pause).await;
+}
+
+async fn read_detail(client: &Client, key: &Key) -> Result<Detail, Error> {
+    let answer = client.raw().get(GetRequest { include_queue: true, ..get(key) }).await?;
+    let mut detail = Detail::new(answer, clock::now());
+    if !detail.lease.is_shared() {
+        return Ok(detail);
+    }
+    let (namespace, subleases_of) = key.clone();
+    let mut request =
+        ListRequest { namespace, subleases_of, stale: true, page_size: SUBLEASES_PER_PAGE, ..Default::default() };
+    for _ in 0..MAX_PAGES {
+        let page = client.raw().list(request.clone()).await?;
+        request.page_token = page.next_page_token;
+        detail.add_page(page.leases, !request.page_token.is_empty(), clock::now());
+        if !detail.partial {
+            break;
+        }
+    }
+    Ok(detail)
+}
+
+fn get((namespace, name): &Key) -> GetRequest {
+    GetRequest { namespace: namespace.clone(), name: name.clone(), stale: true, ..Default::default() }
 }
 
 /// Follows the leases of a scope into one part of the model. Returns only if the request itself is wrong.
@@ -65,7 +146,7 @@ async fn list_and_watch<T: Follower>(
     let after_revision = loop {
         let page = client.raw().list(request.clone()).await?;
         request.page_token = page.next_page_token;
-        if !listed.add_page(page.leases, !request.page_token.is_empty()) {
+        if !listed.add_page(page.leases, !request.page_token.is_empty(), clock::now()) {
             break page.header.unwrap_or_default().revision;
         }
     };

@@ -1,7 +1,9 @@
 //! The `top` command: shows leases, their changes, heartbeats and the replicas on one screen, live.
 //!
-//! `feed` brings the answers of the cluster into the `model`, and `draw` makes a screen of it.
+//! `feed` brings the answers of the cluster into the `model`, and `draw` makes a screen of it. `detail` draws
+//! the one lease that the user has opened.
 
+mod detail;
 mod draw;
 mod feed;
 mod model;
@@ -13,8 +15,13 @@ use std::{cell::RefCell, time::Duration};
 
 use ratatui::crossterm::event::{Event, KeyCode, KeyModifiers};
 use tenure_client::{Client, v1::ListRequest};
+use tokio::sync::Notify;
 
-use self::{draw::View, model::Model, terminal::Screen};
+use self::{
+    draw::View,
+    model::{Model, Source},
+    terminal::Screen,
+};
 use crate::{
     base::{clock, fail::Failed},
     commands::read::Scope,
@@ -44,17 +51,20 @@ pub(crate) async fn top(client: &Client, namespace: &str, args: TopArgs) -> Resu
     let model = RefCell::new(Model { scope: leases.clone(), ..Model::default() });
     let mut signals = Signals::listen(ENDING)?;
     let mut screen = Screen::open()?;
+    let opened = Notify::new();
     tokio::select! {
-        shown = show(&mut screen, &model) => shown,
+        shown = show(&mut screen, &model, &opened) => shown,
         _ = signals.next() => Ok(()),
         never = feed::poll_status(client, &model) => match never {},
+        never = feed::count_holders(client, &model) => match never {},
+        never = feed::poll_detail(client, &model, &opened) => match never {},
         error = feed::follow(client, leases, &model, |model| &mut model.leases) => Err(error.into()),
         error = feed::follow(client, nodes, &model, |model| &mut model.nodes) => Err(error.into()),
     }
 }
 
 /// Draws the model again and again, until the user quits.
-async fn show(screen: &mut Screen, model: &RefCell<Model>) -> Result<(), Failed> {
+async fn show(screen: &mut Screen, model: &RefCell<Model>, opened: &Notify) -> Result<(), Failed> {
     let mut input = terminal::input();
     let mut view = View::Overview;
     loop {
@@ -64,10 +74,28 @@ async fn show(screen: &mut Screen, model: &RefCell<Model>) -> Result<(), Failed>
             Ok(Some(Event::Key(key))) => match key.code {
                 KeyCode::Char('q') => return Ok(()),
                 KeyCode::Char('c') if key.modifiers.contains(KeyModifiers::CONTROL) => return Ok(()),
-                KeyCode::Tab => view = view.next(),
-                _ => {}
+                code => view = press(code, view, &mut model.borrow_mut(), opened),
             },
             Ok(Some(_)) | Err(_) => {}
         }
     }
+}
+
+/// Follows a key that does not quit, and returns the view after it.
+fn press(key: KeyCode, view: View, model: &mut Model, opened: &Notify) -> View {
+    let (is_open, has_rows) = (model.detail.is_some(), matches!(view, View::Overview | View::Leases));
+    match key {
+        KeyCode::Esc | KeyCode::Enter | KeyCode::Tab if is_open => model.detail = None,
+        KeyCode::Tab => return view.next(),
+        _ if is_open || !has_rows => {}
+        KeyCode::Down | KeyCode::Char('j') => model.select(1),
+        KeyCode::Up | KeyCode::Char('k') => model.select(-1),
+        KeyCode::Enter => {
+            model.select(0);
+            model.detail = model.selected_row().map(|_| Source::default());
+            opened.notify_one();
+        }
+        _ => {}
+    }
+    view
 }

@@ -1,12 +1,14 @@
 //! The screens of `top` for given answers of a cluster.
 
 use jiff::Timestamp;
-use ratatui::{Terminal, backend::TestBackend};
+use ratatui::{Terminal, backend::TestBackend, crossterm::event::KeyCode};
 use tenure_client::v1::{self, event::Type, hold::EndReason, lease::State, member::Role};
+use tokio::sync::Notify;
 
 use super::{
     draw::{self, View},
-    model::{Follower as _, Leases, MAX_NODES, MAX_ROWS, Model, Nodes, Source},
+    model::{Detail, Follower as _, Leases, MAX_COUNTED, MAX_NODES, MAX_ROWS, Model, Nodes, SHARED_HOLDER, Source},
+    press,
 };
 
 const NOW: Timestamp = Timestamp::constant(100, 0);
@@ -48,7 +50,7 @@ fn model(reached: u64, event: v1::Event) -> Model {
     model.leases.data.insert(Leases::default()).apply(event, NOW);
     let mut nodes: Vec<_> = (0..50).map(|n| lease(&format!("node-{n}"), "node", State::Held)).collect();
     nodes.push(lease("silent", "", State::Expired));
-    model.nodes.data.insert(Nodes::default()).add_page(nodes, false);
+    model.nodes.data.insert(Nodes::default()).add_page(nodes, false, NOW);
     model
 }
 
@@ -123,4 +125,102 @@ fn the_model_is_bounded_and_says_so() {
     }
     assert_eq!((leases.recent.len(), leases.changes.len(), nodes.known.len()), (MAX_ROWS, MAX_ROWS, MAX_NODES));
     assert_shows(&model, &["a part of those", "further nodes are not followed"]);
+}
+
+fn seconds(seconds: i64) -> Option<prost_types::Duration> {
+    Some(prost_types::Duration { seconds, nanos: 0 })
+}
+
+fn shared(name: &str, subleases: u32) -> v1::Lease {
+    v1::Lease { subleases, ..lease(name, SHARED_HOLDER, State::Held) }
+}
+
+fn changed(kind: Type, lease: v1::Lease) -> v1::Event {
+    v1::Event { r#type: kind.into(), lease: Some(lease), ..Default::default() }
+}
+
+fn sublease(number: u32, limit: u32, weight: u32) -> v1::Lease {
+    v1::Lease {
+        number: Some(number),
+        share: Some(v1::Share { limit, weight }),
+        expires_in: seconds(12),
+        ..lease(&format!("gpus:{number}"), &format!("trainer-{number}"), State::Held)
+    }
+}
+
+/// Returns a model in which the user has opened a lease with these subleases and two waiters.
+fn opened(subleases: Vec<v1::Lease>, more: bool) -> Model {
+    let heavy = Some(v1::Share { limit: 8, weight: 4 });
+    let queue = vec![
+        v1::Waiter { holder: "heir".into(), successor: true, waited: seconds(3), ..Default::default() },
+        v1::Waiter { holder: "heavy".into(), share: heavy, priority: -5, ..Default::default() },
+    ];
+    let held = subleases.iter().filter(|sublease| sublease.state() == State::Held).count();
+    let lease = Some(v1::Lease { waiters: 2, ..shared("gpus", held.try_into().unwrap()) });
+    let mut detail = Detail::new(v1::GetResponse { lease, queue, ..Default::default() }, NOW);
+    detail.add_page(subleases, more, NOW);
+    Model { detail: Some(Source { data: Some(detail), trouble: None }), ..Model::default() }
+}
+
+#[test]
+fn a_shared_lease_shows_its_count_only_while_that_is_followed() {
+    let mut model = model(3, changed(Type::Acquired, shared("gpus", 1)));
+    assert_shows(&model, &["gpus shared by 1 HELD 40s -", "gpus - shared ACQUIRED"]);
+    let leases = model.leases.data.as_mut().unwrap();
+    let keys = leases.shared_to_count();
+    leases.set_count(&keys[0], 7);
+    assert_shows(&model, &["gpus shared by 7 HELD"]);
+
+    let leases = model.leases.data.as_mut().unwrap();
+    (0..MAX_COUNTED).for_each(|n| leases.apply(changed(Type::Acquired, shared(&n.to_string(), 1)), NOW));
+    assert_eq!(leases.shared_to_count().len(), MAX_COUNTED);
+    model.selected = keys.into_iter().next();
+    assert_shows(&model, &["gpus shared HELD"]);
+}
+
+#[test]
+fn a_yield_counts_down_and_ends_as_a_preemption() {
+    let asked =
+        changed(Type::Updated, v1::Lease { yield_in: seconds(20), priority: 10, ..lease("db", "a", State::Held) });
+    let mut model = model(3, asked.clone());
+    assert_shows(&model, &["db a YIELD 20s 40s 1838470498952221 10"]);
+    for (second, state) in [(85, "db a YIELD 5s"), (80, "db a PREEMPTED")] {
+        model.leases.data.as_mut().unwrap().apply(asked.clone(), Timestamp::constant(second, 0));
+        assert_shows(&model, &[state]);
+    }
+}
+
+#[test]
+fn the_detail_shows_subleases_by_number_and_the_queue() {
+    let free = v1::Lease { state: State::Free.into(), ..sublease(1, 2, 2) };
+    let yielding = v1::Lease { yield_in: seconds(9), ..sublease(2, 8, 3) };
+    let model = opened(vec![free, sublease(10, 16, 2), yielding], false);
+    let subleases = "2 trainer-2 3 YIELD 9s 12s 1838470498952221 \" \"10 trainer-10 2 HELD 12s";
+    assert_shows(&model, &["shared by 2", "2 held, 5 of 8 used", subleases]);
+    assert_shows(&model, &["2 waiting", "heir exclusive - 3s SUCCESSOR", "heavy weight 4 of 8 -5"]);
+    for (width, height) in [(1, 1), (3, 30), (20, 5), (300, 90)] {
+        screen(&model, View::Overview, width, height);
+    }
+}
+
+#[test]
+fn the_detail_of_many_holders_is_bounded_and_leaves_room_for_the_queue() {
+    let model = opened((0..10_000).map(|number| sublease(number, 20_000, 1)).collect(), true);
+    assert_shows(&model, &["10000 held, at least 10000 of 20000 used", "heir exclusive", "heavy weight"]);
+    assert_eq!(model.detail.unwrap().data.unwrap().subleases.len(), MAX_ROWS);
+}
+
+#[test]
+fn keys_choose_and_open_a_lease_while_the_rows_move() {
+    let (mut model, opened) = (model(3, handed_over("older", "a")), Notify::new());
+    model.leases.data.as_mut().unwrap().apply(handed_over("newer", "b"), NOW);
+    for key in [KeyCode::Down, KeyCode::Char('j'), KeyCode::Down] {
+        press(key, View::Leases, &mut model, &opened);
+    }
+    model.leases.data.as_mut().unwrap().apply(handed_over("newest", "c"), NOW);
+    press(KeyCode::Enter, View::Leases, &mut model, &opened);
+    assert_eq!(model.selected.as_ref().map(|(_, name)| name.as_str()), Some("older"));
+    assert_shows(&model, &["No answer yet", "Esc: back"]);
+    press(KeyCode::Esc, View::Leases, &mut model, &opened);
+    assert_shows(&model, &["newest c HELD"]);
 }

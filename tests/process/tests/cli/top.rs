@@ -4,7 +4,7 @@ use std::{fs, path::Path, time::Duration};
 
 use anyhow::{Context as _, ensure};
 use rustix::process::{Pid, Signal, kill_process};
-use tenure_tests::{Cluster, Tool, binaries, replica::HANG_TIMEOUT};
+use tenure_tests::{Cluster, Settings, Tool, binaries, replica::HANG_TIMEOUT};
 use tokio::process::Command;
 
 use crate::commands::run;
@@ -35,6 +35,24 @@ async fn restores_the_terminal(top: Tool) -> anyhow::Result<()> {
     ensure!(out.contains("\u{1b}[?1049l\u{1b}[?25hexit 0"), "the screen or the cursor is not back: {out:?}");
     ensure!(out.lines().next() == out.lines().last(), "the modes differ: {out:?}");
     Ok(())
+}
+
+#[tokio::test]
+async fn top_opens_a_shared_lease_and_follows_its_subleases() -> anyhow::Result<()> {
+    let cluster = Cluster::start("cli-top-shared", Settings { replicas: 1, ..Settings::default() }).await?;
+    let acquire = |holder| ["acquire", "gpus", "--holder", holder, "--limit", "8", "--weight", "3", "--duration", "10m"];
+    run(&cluster, &acquire("ZZZ")).await?.exited(0)?;
+    let record = cluster.dir().join("shared");
+    let mut top = start(&cluster, &record)?;
+    shows(&record, "shared").await?;
+    top.type_in("\r").await?;
+    // A screen repeats no letter that is in its place already, so the names have letters that it has nowhere else.
+    shows(&record, "ZZZ").await?;
+    run(&cluster, &acquire("JJJ")).await?.exited(0)?;
+    shows(&record, "JJJ").await?;
+    top.type_in("q").await?;
+    restores_the_terminal(top).await?;
+    cluster.passed()
 }
 
 #[tokio::test]
