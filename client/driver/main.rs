@@ -5,8 +5,10 @@
 use std::{collections::HashMap, future::poll_fn, io, pin::pin, task::Poll, time::Duration};
 
 use serde_json::{Value, json};
-use tenure_client::{Acquired, Client, Leadership, Lease, Tls};
-use tokio::runtime::Builder;
+use tenure_client::{
+    Acquired, Client, ElectionBuilder, Leadership, Lease, LeaseBuilder, LeaseState, RequestYield, Tls,
+};
+use tokio::{runtime::Builder, time::timeout};
 
 type Answer = Result<Value, Box<dyn std::error::Error>>;
 
@@ -48,14 +50,36 @@ impl Driver {
         let kept = match command["do"].as_str().unwrap_or_default() {
             "connect" => return Ok(json!({"shown": format!("{:?}", self.client.insert(connect(command)?))})),
             "acquire" => Kept::Lease(acquire(self.client()?, name, command).await?),
+            "acquire_all" => return self.acquire_all(command).await,
             "campaign" => Kept::Leadership(campaign(self.client()?, name, command).await?),
             "held" => return Ok(json!({"held": self.lease(name)?.is_held()})),
-            "release" => return Ok(self.lease(name)?.release().await.map(|()| json!({}))?),
+            "yielding" => return Ok(yielding(self.lease(name)?, command).await),
+            "lost" => return Ok(lost(self.lease(name)?, command).await),
+            "release" => return release(self.lease(name)?, command).await,
+            "yield" => return request_yield(self.client()?, name, command).await,
+            "subleases" => return subleases(self.client()?, name).await,
             "cancelled" => return cancelled(name, command).await,
             other => return Err(format!("{other:?} is no command").into()),
         };
-        self.kept.insert(name.to_owned(), kept);
-        Ok(json!({"token": self.lease(name)?.token()}))
+        let key = command["as"].as_str().unwrap_or(name);
+        self.kept.insert(key.to_owned(), kept);
+        let lease = self.lease(key)?;
+        Ok(json!({"token": lease.token(), "number": lease.number()}))
+    }
+
+    async fn acquire_all(&mut self, command: &Value) -> Answer {
+        let (client, wait) = (self.client()?, duration(&command["wait_ms"]).unwrap_or_default());
+        let wanted = command["leases"].as_array().ok_or("leases must be a list")?;
+        let mut builders = Vec::new();
+        for options in wanted {
+            builders.push(builder(client, options["name"].as_str().unwrap_or_default(), options)?.wait_for(wait));
+        }
+        let mut tokens = Vec::new();
+        for (lease, options) in Client::acquire_all(builders).await?.into_iter().zip(wanted) {
+            tokens.push(lease.token());
+            self.kept.insert(options["as"].as_str().unwrap_or(lease.name()).to_owned(), Kept::Lease(lease));
+        }
+        Ok(json!({"tokens": tokens}))
     }
 
     fn client(&self) -> Result<&Client, &'static str> {
@@ -104,16 +128,36 @@ fn connect(command: &Value) -> Result<Client, tenure_client::Error> {
     builder.build()
 }
 
-async fn acquire(client: &Client, name: &str, command: &Value) -> Result<Lease, Box<dyn std::error::Error>> {
+/// Calls a setter of a builder if the command has a value for it.
+fn set<B, T>(builder: B, value: Option<T>, setter: impl FnOnce(B, T) -> B) -> B {
+    match value {
+        Some(value) => setter(builder, value),
+        None => builder,
+    }
+}
+
+/// Reads a number that must fit the type which the SDK takes.
+fn count(command: &Value, option: &str) -> Result<Option<u32>, String> {
+    serde_json::from_value(command[option].clone()).map_err(|error| format!("{option}: {error}"))
+}
+
+fn builder(client: &Client, name: &str, command: &Value) -> Result<LeaseBuilder, String> {
     let mut builder = client.lease(name);
-    if let Some(holder) = command["holder"].as_str() {
-        builder = builder.holder(holder);
-    }
-    if let Some(reclaim) = command["reclaim"].as_bool() {
-        builder = builder.reclaim(reclaim);
-    }
-    if let Some(duration) = duration(&command["duration_ms"]) {
-        builder = builder.duration(duration);
+    builder = set(builder, command["holder"].as_str(), LeaseBuilder::holder);
+    builder = set(builder, command["reclaim"].as_bool(), LeaseBuilder::reclaim);
+    builder = set(builder, duration(&command["duration_ms"]), LeaseBuilder::duration);
+    builder = set(builder, count(command, "limit")?, LeaseBuilder::limit);
+    builder = set(builder, count(command, "weight")?, LeaseBuilder::weight);
+    builder = set(builder, command["priority"].as_i64(), LeaseBuilder::priority);
+    builder = set(builder, duration(&command["preempt_after_ms"]), LeaseBuilder::preempt_after);
+    builder = set(builder, duration(&command["drain_ms"]), LeaseBuilder::drain);
+    Ok(if command["shared"] == true { builder.shared() } else { builder })
+}
+
+async fn acquire(client: &Client, name: &str, command: &Value) -> Result<Lease, Box<dyn std::error::Error>> {
+    let builder = builder(client, name, command)?;
+    if let Some(wait) = duration(&command["wait_ms"]) {
+        return Ok(builder.wait_for(wait).acquire().await?);
     }
     match builder.try_acquire().await? {
         Acquired::Held(lease) => Ok(lease),
@@ -122,17 +166,47 @@ async fn acquire(client: &Client, name: &str, command: &Value) -> Result<Lease, 
 }
 
 async fn campaign(client: &Client, name: &str, command: &Value) -> Result<Leadership, Box<dyn std::error::Error>> {
-    if !command["reclaim"].is_null() {
-        return Err("an election has no option reclaim".into());
+    if let Some(option) = ["reclaim", "limit", "weight", "shared"].iter().find(|option| !command[option].is_null()) {
+        return Err(format!("an election has no option {option}").into());
     }
     let mut builder = client.election(name);
-    if let Some(holder) = command["holder"].as_str() {
-        builder = builder.holder(holder);
+    builder = set(builder, command["holder"].as_str(), ElectionBuilder::holder);
+    builder = set(builder, duration(&command["duration_ms"]), ElectionBuilder::duration);
+    builder = set(builder, command["priority"].as_i64(), ElectionBuilder::priority);
+    builder = set(builder, duration(&command["preempt_after_ms"]), ElectionBuilder::preempt_after);
+    builder = set(builder, duration(&command["drain_ms"]), ElectionBuilder::drain);
+    Ok(timeout(duration(&command["wait_ms"]).unwrap_or(Duration::MAX), builder.campaign()).await??)
+}
+
+async fn yielding(lease: &Lease, command: &Value) -> Value {
+    let requested = timeout(duration(&command["wait_ms"]).unwrap_or_default(), lease.yield_requested()).await.is_ok();
+    json!({"requested": requested, "yield_in_ms": lease.yield_in().map(|time| time.as_secs_f64() * 1000.0)})
+}
+
+async fn lost(lease: &Lease, command: &Value) -> Value {
+    let reason = timeout(duration(&command["wait_ms"]).unwrap_or_default(), lease.lost()).await.ok();
+    json!({"lost": reason.is_some(), "reason": reason.map(|reason| reason.to_string())})
+}
+
+async fn release(lease: &Lease, command: &Value) -> Answer {
+    match command["successor"].as_str() {
+        Some(successor) => lease.release_to(successor).await?,
+        None => lease.release().await?,
     }
-    if let Some(duration) = duration(&command["duration_ms"]) {
-        builder = builder.duration(duration);
-    }
-    Ok(builder.campaign().await?)
+    Ok(json!({}))
+}
+
+async fn request_yield(client: &Client, name: &str, command: &Value) -> Answer {
+    let request = set(client.request_yield(name), duration(&command["drain_ms"]), RequestYield::drain);
+    Ok(json!({"token": set(request, command["successor"].as_str(), RequestYield::successor).await?}))
+}
+
+async fn subleases(client: &Client, name: &str) -> Answer {
+    let held = client.list().subleases_of(name).await?.leases.into_iter().filter(|it| it.state == LeaseState::Held);
+    let holders: Value = held
+        .map(|it| json!({"number": it.number, "holder": it.holder, "weight": it.share.map(|share| share.weight)}))
+        .collect();
+    Ok(json!({"holders": holders}))
 }
 
 async fn cancelled(name: &str, command: &Value) -> Answer {

@@ -8,6 +8,7 @@ use std::time::Duration;
 use tenure_proto::v1::{
     AcquireRequest, AcquireResponse, ReleaseRequest, acquire_response::Result as Answer, hold::EndReason,
 };
+use tokio::task::JoinHandle;
 use tonic::{Request, Status, Streaming};
 
 use crate::{
@@ -15,6 +16,7 @@ use crate::{
     clock::Readings,
     convert::duration,
     error::Error,
+    options::{ignored_field, too_old},
     raw::RawClient,
     retry::{Call, Effect, Retry},
     transport::{lease_service, with_timeout},
@@ -48,6 +50,8 @@ pub struct AcquireStream {
     /// Set until the open stream brings an answer.
     fresh: bool,
     decided: bool,
+    /// The field that a grant has ignored, and the release of that grant.
+    unwanted: Option<(&'static str, JoinHandle<bool>)>,
 }
 
 impl RawClient {
@@ -77,6 +81,7 @@ impl RawClient {
             repeated: false,
             fresh: true,
             decided: false,
+            unwanted: None,
         }
     }
 }
@@ -116,7 +121,8 @@ impl AcquireStream {
     /// # Errors
     /// [`Error::NotApplied`] if no replica answered in time, [`Error::Refused`] if the queue is full, for example, and
     /// [`Error::Misuse`] for a wrong request. After [`Error::OutcomeUnknown`] the lease may be held;
-    /// [`AcquireStream::give_up`] ends that.
+    /// [`AcquireStream::give_up`] ends that. A grant that does not repeat the `share` and the `priority` of the request
+    /// comes from a replica that is too old: it is released, and the error is [`Error::Refused`].
     pub async fn next(&mut self) -> Result<Option<AcquireResponse>, Error> {
         while !self.decided {
             let Some(stream) = &mut self.stream else {
@@ -160,13 +166,22 @@ impl AcquireStream {
             if self.decided {
                 self.read_to_the_end();
                 self.bar_late_attempts(&answer);
+                self.unwanted = self.release_if_unwanted(&answer);
+                if self.unwanted.is_some() {
+                    break;
+                }
             } else {
                 // A place in the queue outlives its stream, and can be granted.
                 self.retry.set_in_doubt();
             }
             return Ok(Some(answer));
         }
-        Ok(None)
+        let Some((field, release)) = &mut self.unwanted else { return Ok(None) };
+        // A grant that cannot be released runs out by itself, because nobody renews it.
+        let _ = release.await;
+        let error = too_old(format!("acquire {}/{}", self.request.namespace, self.request.name), field);
+        self.unwanted = None;
+        Err(error)
     }
 
     /// Waits for the decision: granted, denied or ended, but never queued.
@@ -262,6 +277,16 @@ impl AcquireStream {
         }
     }
 
+    /// Begins to release a grant that has ignored a field of the request, and returns that field with the release.
+    fn release_if_unwanted(&self, answer: &AcquireResponse) -> Option<(&'static str, JoinHandle<bool>)> {
+        let Some(Answer::Granted(granted)) = &answer.result else { return None };
+        let lease = granted.lease.as_ref()?;
+        let field = ignored_field(&self.request, lease)?;
+        let (raw, namespace, name) = (self.raw.clone(), self.request.namespace.clone(), self.request.name.clone());
+        let request = ReleaseRequest { namespace, name, token: lease.token, ..ReleaseRequest::default() };
+        Some((field, self.raw.transport().cleanups.spawn(async move { raw.release(request).await.is_ok() })))
+    }
+
     /// Reads the stream to its end in the background. A stream that is dropped earlier is reset, and servers end
     /// connections with too many resets.
     fn read_to_the_end(&mut self) {
@@ -273,5 +298,5 @@ impl AcquireStream {
 
 fn release_of(request: AcquireRequest) -> ReleaseRequest {
     let AcquireRequest { namespace, name, holder, request_id, .. } = request;
-    ReleaseRequest { namespace, name, holder, request_id, token: 0 }
+    ReleaseRequest { namespace, name, holder, request_id, ..ReleaseRequest::default() }
 }

@@ -63,6 +63,8 @@ pub struct LeaseAttempt {
     terms: Terms,
     wait: Wait,
     begun: Readings,
+    /// The number of the sublease that was granted last.
+    number: Option<u32>,
     state: State,
 }
 
@@ -85,7 +87,7 @@ impl LeaseAttempt {
         wait: Wait,
     ) -> Self {
         let begun = raw.transport().clock.readings();
-        Self { raw, keepalive, request, duration, terms, wait, begun, state: State::Begin }
+        Self { raw, keepalive, request, duration, terms, wait, begun, number: None, state: State::Begin }
     }
 
     /// Returns the holder name of this attempt.
@@ -142,10 +144,12 @@ impl LeaseAttempt {
                 lease: Box::new(convert::lease(queued.lease.unwrap_or_default())),
             })),
             Some(Answer::Granted(Granted { lease: Some(lease), must_renew, valid_for })) => {
+                self.number = lease.number;
+                let yield_in = convert::duration(lease.yield_in);
                 if bug!("bug_believes_unclaimed") && must_renew {
                     // A grant from the queue, however old, counts from its arrival (etcd's lock recipe, #11456).
                     let now = now();
-                    return Ok(Some(Step::Held(self.held(lease.token, now, self.duration))));
+                    return Ok(Some(Step::Held(self.held(lease.token, now, self.duration, yield_in))));
                 }
                 if let Some(valid_for) = convert::duration(valid_for)
                     && !self.terms.claim_first
@@ -157,12 +161,12 @@ impl LeaseAttempt {
                     )
                 {
                     let claim = FirstRenewal::At(now().plus(CLAIM_DELAY.min(self.terms.renew_every / 4)));
-                    return Ok(Some(Step::Held(self.guard(lease.token, attempt_sent, valid_for, claim))));
+                    return Ok(Some(Step::Held(self.guard(lease.token, attempt_sent, valid_for, yield_in, claim))));
                 }
                 // After a grant that took long, little of its duration is left: renew it before relying on it.
                 let late = now().elapsed_max(sent) > self.duration / 2;
                 if !must_renew && !late {
-                    return Ok(Some(Step::Held(self.held(lease.token, sent, self.duration))));
+                    return Ok(Some(Step::Held(self.held(lease.token, sent, self.duration, yield_in))));
                 }
                 self.state = State::Claiming(lease.token);
                 Ok(None)
@@ -240,25 +244,42 @@ impl LeaseAttempt {
                 let duration = convert::duration(renewed.duration).unwrap_or_default();
                 // An answer that took long leaves little time: renew once more.
                 let late = transport.clock.readings().elapsed_max(sent) > duration / 2;
-                if late { Box::pin(self.claim(token)).await } else { Ok(Some(self.held(token, sent, duration))) }
+                if late {
+                    return Box::pin(self.claim(token)).await;
+                }
+                Ok(Some(self.held(token, sent, duration, convert::duration(renewed.yield_in))))
             }
-            Ok(Some(renew_result::Result::Lost(_))) => Ok(None),
+            Ok(Some(renew_result::Result::Lost(lost))) => {
+                // A preempted grant would keep the others waiting until it runs out.
+                if convert::end_reason(lost.reason) == Some(EndReason::Preempted) {
+                    self.release_in_background();
+                }
+                Ok(None)
+            }
             Ok(None) => Err(self.failed(refused(self.text(), "the answer to the claim is empty".into()))),
             Err(error) => Err(self.failed(error)),
         }
     }
 
     /// Makes the guard of a lease. `sent` is the time before the request was sent that was answered with `duration`.
-    fn held(&mut self, token: u64, sent: Readings, duration: Duration) -> Lease {
-        self.guard(token, sent, duration, FirstRenewal::IntervalAfter(sent))
+    fn held(&mut self, token: u64, sent: Readings, duration: Duration, yield_in: Option<Duration>) -> Lease {
+        self.guard(token, sent, duration, yield_in, FirstRenewal::IntervalAfter(sent))
     }
 
-    fn guard(&mut self, token: u64, sent: Readings, duration: Duration, first: FirstRenewal) -> Lease {
+    fn guard(
+        &mut self,
+        token: u64,
+        sent: Readings,
+        duration: Duration,
+        yield_in: Option<Duration>,
+        first: FirstRenewal,
+    ) -> Lease {
         self.state = State::Decided;
         let AcquireRequest { namespace, name, holder, .. } = self.request.clone();
         let clock = Arc::clone(&self.raw.transport().clock);
         let hold = Hold::new(HoldKey { namespace, name, holder, token }, self.terms, clock, sent, duration);
-        Lease::keep(self.raw.clone(), Arc::clone(&self.keepalive), hold, first)
+        hold.note_yield(sent, yield_in);
+        Lease::keep(self.raw.clone(), Arc::clone(&self.keepalive), hold, self.number, first)
     }
 
     /// Releases whatever may have been granted, and makes the next step begin a new attempt.

@@ -9,7 +9,7 @@ use crate::{
     code::Code,
     info::{
         Access, ClusterMember, ClusterStatus, Credential, EndReason, EventKind, HoldInfo, Identity, LeaseEvent,
-        LeaseHistory, LeaseInfo, LeaseList, LeaseState, ReleaseOutcome, Verb, Waiter,
+        LeaseHistory, LeaseInfo, LeaseList, LeaseState, ReleaseOutcome, Share, Verb, Waiter,
     },
 };
 
@@ -77,11 +77,27 @@ pub(crate) fn lease(wire: v1::Lease) -> LeaseInfo {
         create_revision: wire.create_revision,
         recent_holds: wire.recent_holds.into_iter().map(hold).collect(),
         queue: Vec::new(),
+        number: wire.number,
+        subleases: wire.subleases,
+        share: wire.share.map(share),
+        priority: wire.priority,
+        yield_in: duration(wire.yield_in),
     }
 }
 
+fn share(wire: v1::Share) -> Share {
+    Share { limit: (wire.limit != 0).then_some(wire.limit), weight: wire.weight.max(1) }
+}
+
 pub(crate) fn lease_with_queue(wire: v1::GetResponse) -> LeaseInfo {
-    let waiter = |v1::Waiter { holder, waited, detached }| Waiter { holder, waited: duration(waited), detached };
+    let waiter = |wire: v1::Waiter| Waiter {
+        holder: wire.holder,
+        waited: duration(wire.waited),
+        detached: wire.detached,
+        share: wire.share.map(share),
+        priority: wire.priority,
+        successor: wire.successor,
+    };
     LeaseInfo { queue: wire.queue.into_iter().map(waiter).collect(), ..lease(wire.lease.unwrap_or_default()) }
 }
 
@@ -110,6 +126,7 @@ pub(crate) fn end_reason(wire: i32) -> Option<EndReason> {
         Ok(v1::hold::EndReason::Detached) => EndReason::Detached,
         Ok(v1::hold::EndReason::UnknownToken) => EndReason::UnknownToken,
         Ok(v1::hold::EndReason::WrongLease) => EndReason::WrongLease,
+        Ok(v1::hold::EndReason::Preempted) => EndReason::Preempted,
         Err(_) => EndReason::Other,
     })
 }
@@ -272,6 +289,11 @@ mod to_wire {
                 renew_revision: lease.renew_revision,
                 create_revision: lease.create_revision,
                 recent_holds: lease.recent_holds.into_iter().map(hold).collect(),
+                number: lease.number,
+                subleases: lease.subleases,
+                share: lease.share.map(|share| v1::Share { limit: share.limit.unwrap_or(0), weight: share.weight }),
+                priority: lease.priority,
+                yield_in: lease.yield_in.and_then(|duration| duration.try_into().ok()),
             }
         }
     }
@@ -299,6 +321,7 @@ mod to_wire {
             EndReason::Detached => v1::hold::EndReason::Detached,
             EndReason::UnknownToken => v1::hold::EndReason::UnknownToken,
             EndReason::WrongLease => v1::hold::EndReason::WrongLease,
+            EndReason::Preempted => v1::hold::EndReason::Preempted,
             EndReason::Other => v1::hold::EndReason::Unspecified,
         }
     }
@@ -337,6 +360,8 @@ mod tests {
         info.renew_time = Some(SystemTime::UNIX_EPOCH + Duration::from_millis(12_345));
         let hold = HoldInfo { end_reason: Some(EndReason::Expired), principal: "user:a".into(), ..HoldInfo::default() };
         info.recent_holds = vec![hold];
+        (info.number, info.subleases, info.priority) = (Some(0), 2, -1);
+        (info.share, info.yield_in) = (Some(Share { limit: None, weight: 1 }), Some(Duration::ZERO));
         assert_eq!(LeaseInfo::from(v1::Lease::from(info.clone())), info);
     }
 }

@@ -15,6 +15,7 @@ use crate::{
     leader_watch::{Leader, LeaderWatch},
     lease::Lease,
     lease_builder::{DEFAULT_NAMESPACE, LeaseBuilder},
+    options::Options,
     setters::setters,
 };
 
@@ -37,6 +38,7 @@ pub struct ElectionBuilder {
     duration: Duration,
     renew_deadline: Option<Duration>,
     retry_period: Option<Duration>,
+    options: Options,
 }
 
 impl Client {
@@ -55,6 +57,7 @@ impl Client {
             duration: DEFAULT_DURATION,
             renew_deadline: None,
             retry_period: None,
+            options: Options::default(),
         }
     }
 }
@@ -78,6 +81,14 @@ impl ElectionBuilder {
         /// Sets the longest time between renewals, and the pause after the cluster refused a campaign. Default: 2/15 of
         /// the duration (2 s).
         retry_period(period: Duration) => retry_period = Some(period);
+        /// Sets the rank among the candidates that wait; the highest is elected first. Default: 0.
+        priority(priority: i64) => options.priority = priority;
+        /// Asks the elected leader to yield once this candidate has waited so long, if it is the first in the queue and
+        /// the elected leader has a lower priority and has named a [`drain`](Self::drain) time. Default: never.
+        preempt_after(wait: Duration) => options.preempt_after = Some(wait);
+        /// Agrees to yield to a candidate of higher priority, and names the time that this one needs to step down.
+        /// Default: only [`Client::request_yield`] makes it yield.
+        drain(time: Duration) => options.drain = Some(time);
     }
 
     /// Waits until this process leads. Dropping the future withdraws the candidate.
@@ -91,8 +102,8 @@ impl ElectionBuilder {
     /// Checks the settings, and makes the candidate. Sends nothing.
     ///
     /// # Errors
-    /// [`Error::Misuse`] unless duration > renew deadline > 1.2 × retry period > 0, and neither the name nor the holder
-    /// is empty.
+    /// [`Error::Misuse`] unless duration > renew deadline > 1.2 × retry period > 0, neither the name nor the holder is
+    /// empty, and neither `drain` nor `preempt_after` is above 24 h.
     pub fn build(self) -> Result<LeaderElection, Error> {
         let renew_deadline = self.renew_deadline.unwrap_or(self.duration * 2 / 3);
         let retry_period = self.retry_period.unwrap_or(self.duration * 2 / 15);
@@ -111,9 +122,10 @@ impl ElectionBuilder {
                 "renew_deadline ({renew_deadline:?}) must be greater than 1.2 × retry_period ({retry_period:?}), and that than zero"
             ));
         }
+        self.options.check("election", false)?;
         let holder = self.holder.unwrap_or_else(|| self.client.unique_holder());
-        let Self { client, namespace, name, data, duration, .. } = self;
-        Ok(LeaderElection { client, namespace, name, holder, data, duration, renew_deadline, retry_period })
+        let Self { client, namespace, name, data, duration, options, .. } = self;
+        Ok(LeaderElection { client, namespace, name, holder, data, duration, renew_deadline, retry_period, options })
     }
 }
 
@@ -129,6 +141,7 @@ pub struct LeaderElection {
     duration: Duration,
     renew_deadline: Duration,
     retry_period: Duration,
+    options: Options,
 }
 
 impl LeaderElection {
@@ -166,8 +179,9 @@ impl LeaderElection {
     }
 
     fn lease(&self) -> LeaseBuilder {
-        self.client
-            .lease(&self.name)
+        let mut lease = self.client.lease(&self.name);
+        lease.options = self.options;
+        lease
             .namespace(&self.namespace)
             .holder(&self.holder)
             .duration(self.duration)
@@ -188,8 +202,8 @@ impl LeaderElection {
     /// Campaigns, and leads once, with callbacks as in client-go's `LeaderElector.Run`:
     ///
     /// - `on_started(stop, token)` is spawned when this process is elected. It must end when `stop` fires: when the
-    ///   leadership is lost (before anybody else may lead) and when `cancel` completes. When it ends, the leadership
-    ///   is resigned, so that no process leads without working.
+    ///   leadership is lost (before anybody else may lead), when it is asked to yield, and when `cancel` completes.
+    ///   When it ends, the leadership is resigned, so that no process leads without working.
     /// - `on_stopped()` is called after that, once, and only if this candidate led.
     /// - `on_new_leader(leader)` is called for each new elected leader. If that is this candidate, the call may come
     ///   before `on_started`.
@@ -199,6 +213,9 @@ impl LeaderElection {
     /// fired, or by the deadline of a lost lease, is aborted at its next await. If it never reaches one, the lease is
     /// left to run out, and the error is [`RunError::StillRunning`]. On a current-thread runtime such work stops this
     /// future too; the lease runs out all the same, and [`Leadership::is_leader`] reads the clock.
+    ///
+    /// After a request to yield, the work has the whole drain time to end, and the outcome is [`RunOutcome::Lost`] with
+    /// [`LostReason::Yielded`]. So a program that runs again after a loss also queues again after a yield.
     ///
     /// Dropping the future tells the work to stop, and aborts it.
     ///
@@ -234,7 +251,8 @@ impl LeaderElection {
             }
             Err(panicked) => Err(panicked),
         };
-        let resign = !matches!(outcome, Err(RunError::StillRunning)) && leadership.lease.lost_reason().is_none();
+        let resign = !matches!(outcome, Err(RunError::StillRunning))
+            && leadership.lease.lost_reason().is_none_or(|reason| reason.is_preempted());
         if resign && let Err(error) = leadership.resign().await {
             tracing::warn!(election = self.name, %error, "cannot resign; the lease runs out by itself");
         }
@@ -252,9 +270,9 @@ impl LeaderElection {
     ) -> Result<RunOutcome, RunError> {
         let clock = &self.client.transport().clock;
         let mut outcome = Ok(RunOutcome::WorkEnded);
-        // The time at which the work was told to stop.
+        // The time at which the work was told to stop. A yield does not count: the loss at its end bounds the work.
         let mut stopped: Option<Readings> = None;
-        let (mut lost, mut aborted) = (false, false);
+        let (mut lost, mut aborted, mut yields) = (false, false, false);
         loop {
             let grace = stopped.map(|since| {
                 let until_deadline = leadership.lease.remaining();
@@ -281,6 +299,11 @@ impl LeaderElection {
                     lost = true;
                     stopped.get_or_insert_with(|| clock.readings());
                     outcome = outcome.map(|_| RunOutcome::Lost(reason));
+                }
+                () = leadership.yield_requested(), if !yields && stopped.is_none() => {
+                    yields = true;
+                    outcome = Ok(RunOutcome::Lost(LostReason::Yielded));
+                    work.stop.fire();
                 }
                 () = tokio::time::sleep(grace.unwrap_or_default()), if grace.is_some() => {
                     if aborted {
@@ -367,7 +390,7 @@ pub enum RunOutcome {
     Cancelled,
     /// `on_started` ended by itself. The lease was released.
     WorkEnded,
-    /// The lease was lost while `on_started` ran, which has ended since.
+    /// The lease was lost, or was asked to yield, while `on_started` ran, which has ended since.
     Lost(LostReason),
 }
 
@@ -415,6 +438,12 @@ impl Leadership {
         self.lease.lost().await
     }
 
+    /// Waits until this process hears that it is asked to step down: finish the work, and resign. It leads meanwhile,
+    /// as [`Lease::yield_requested`] describes.
+    pub async fn yield_requested(&self) {
+        self.lease.yield_requested().await;
+    }
+
     /// Returns a signal that fires when the leadership ends, before anybody else leads.
     #[must_use]
     pub fn cancellation(&self) -> Cancellation {
@@ -442,5 +471,13 @@ impl Leadership {
     /// The errors of [`Lease::release`]; the lease then runs out by itself.
     pub async fn resign(&self) -> Result<(), Error> {
         self.lease.release().await
+    }
+
+    /// Hands over to the candidate of this name, or to the first in the queue if that one does not wait.
+    ///
+    /// # Errors
+    /// The errors of [`Lease::release_to`].
+    pub async fn resign_to(&self, successor: impl Into<String>) -> Result<(), Error> {
+        self.lease.release_to(successor).await
     }
 }

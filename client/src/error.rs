@@ -117,6 +117,13 @@ impl Error {
     pub(crate) fn misuse(call: impl Into<String>, message: impl Into<String>) -> Self {
         Self::Misuse(Box::new(Failure::new(call.into(), String::new(), Code::InvalidArgument, message.into())))
     }
+
+    /// Returns the error for an option that this crate refuses itself. `why` continues a sentence about the option.
+    pub(crate) fn wrong_option(call: &str, option: &str, why: &str) -> Self {
+        let mut failure = Failure::new(call.into(), String::new(), Code::InvalidArgument, format!("{option} {why}"));
+        failure.violations.push((option.to_owned(), why.to_owned()));
+        Self::Misuse(Box::new(failure))
+    }
 }
 
 /// The domain of every `google.rpc.ErrorInfo` that a replica sends.

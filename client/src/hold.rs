@@ -25,7 +25,8 @@ pub enum LostReason {
     /// No renewal succeeded in time. Carries the last error, if there was one. Whether the cluster has ended the hold
     /// is not known.
     NotRenewed(Option<Box<Error>>),
-    /// The cluster said that the hold has ended. Somebody else may have been granted the lease already.
+    /// The cluster said that the hold has ended. Somebody else may have been granted the lease already, unless the
+    /// reason is [`EndReason::Preempted`]: such a hold lasts until it is released, or until its deadline.
     Ended {
         /// The reason that the cluster gave.
         reason: EndReason,
@@ -34,9 +35,19 @@ pub enum LostReason {
     Released,
     /// This process dropped the guard. The cluster ends the hold when it runs out.
     Dropped,
+    /// The elected leader was asked to yield, and [`LeaderElection::run`](crate::LeaderElection::run) has stopped its
+    /// work and resigned.
+    Yielded,
     #[doc(hidden)]
     #[deprecated(note = "`Leadership::proclaim` keeps its token, so this never happens")]
     Superseded,
+}
+
+impl LostReason {
+    /// Tells whether the cluster refuses renewals, but keeps the hold until its release or its deadline.
+    pub(crate) fn is_preempted(&self) -> bool {
+        matches!(self, Self::Ended { reason: EndReason::Preempted })
+    }
 }
 
 impl fmt::Display for LostReason {
@@ -45,9 +56,13 @@ impl fmt::Display for LostReason {
             Self::NotRenewed(None) => f.write_str("it was not renewed in time"),
             // Only the failure is shown: advice to repeat the renewal would come too late.
             Self::NotRenewed(Some(error)) => write!(f, "it was not renewed in time: {}", error.failure()),
+            Self::Ended { reason: EndReason::Preempted } => {
+                f.write_str("it was asked to yield, and its drain time is over: PREEMPTED")
+            }
             Self::Ended { reason } => write!(f, "the cluster ended it: {reason}"),
             Self::Released => f.write_str("it was released"),
             Self::Dropped => f.write_str("its guard was dropped"),
+            Self::Yielded => f.write_str("it was asked to yield, and has stepped down"),
             #[allow(deprecated, reason = "programs of the first release match on it")]
             Self::Superseded => f.write_str("it was superseded"),
         }
@@ -104,6 +119,7 @@ pub(crate) struct Hold {
     clock: Arc<HolderClock>,
     state: Mutex<State>,
     ended: CancellationToken,
+    yield_requested: CancellationToken,
 }
 
 #[derive(Debug)]
@@ -112,6 +128,10 @@ struct State {
     /// The deadline on the clock that the user can read. Only renewals change it, so programs notice them by it.
     shown_deadline: Readings,
     lost: Option<LostReason>,
+    /// Set once the program has released the hold, which it may do after a loss.
+    released: bool,
+    /// The time until which the hold can be renewed, if its holder was asked to yield.
+    yield_at: Option<Readings>,
     /// The last failure of a renewal, if none succeeded since.
     error: Option<Box<Error>>,
 }
@@ -132,8 +152,9 @@ impl Hold {
         let sent = if bug!("bug_counts_from_answer") { clock.readings() } else { sent };
         let deadline = sent.plus(safe_duration(duration));
         let shown_deadline = clock.source_readings_at(deadline);
-        let state = Mutex::new(State { deadline, shown_deadline, lost: None, error: None });
-        Self { namespace, name, holder, token, terms, clock, state, ended: CancellationToken::new() }
+        let state = State { deadline, shown_deadline, lost: None, released: false, yield_at: None, error: None };
+        let (state, ended, yield_requested) = (Mutex::new(state), CancellationToken::new(), CancellationToken::new());
+        Self { namespace, name, holder, token, terms, clock, state, ended, yield_requested }
     }
 
     fn state(&self) -> MutexGuard<'_, State> {
@@ -145,6 +166,33 @@ impl Hold {
         &self.ended
     }
 
+    /// Returns the token that is cancelled when the holder hears that it is asked to yield.
+    pub(crate) fn yield_requested(&self) -> &CancellationToken {
+        &self.yield_requested
+    }
+
+    /// Returns the time for which the hold can still be renewed, if its holder was asked to yield.
+    pub(crate) fn yield_in(&self) -> Option<Duration> {
+        let state = self.state();
+        let left = self.clock.readings().until(state.yield_at?);
+        Some(if state.lost.is_some() { Duration::ZERO } else { left })
+    }
+
+    /// Notes the `yield_in` of the answer to a request that was sent at `sent`. A yield is never postponed.
+    pub(crate) fn note_yield(&self, sent: Readings, yield_in: Option<Duration>) {
+        let Some(yield_at) = yield_in.map(|time| sent.plus(time)) else { return };
+        let mut state = self.state();
+        // A program that waits for both signals must not go on working because it hears of the yield after the loss.
+        if state.lost.is_some() {
+            return;
+        }
+        if state.yield_at.is_none_or(|known| sent.until(yield_at) < sent.until(known)) {
+            state.yield_at = Some(yield_at);
+        }
+        drop(state);
+        self.yield_requested.cancel();
+    }
+
     #[expect(clippy::misnamed_getters, reason = "the other deadline is on a clock that the user cannot read")]
     pub(crate) fn deadline(&self) -> Readings {
         self.state().shown_deadline
@@ -153,10 +201,10 @@ impl Hold {
     /// Returns the time until somebody else may be granted the lease; zero if that may have happened.
     pub(crate) fn until_deadline(&self) -> Duration {
         let state = self.state();
-        match state.lost {
-            None | Some(LostReason::NotRenewed(_) | LostReason::Dropped) => self.clock.readings().until(state.deadline),
-            Some(_) => Duration::ZERO,
-        }
+        let lasts = state.lost.as_ref().is_none_or(|reason| {
+            matches!(reason, LostReason::NotRenewed(_) | LostReason::Dropped) || reason.is_preempted()
+        });
+        if lasts && !state.released { self.clock.readings().until(state.deadline) } else { Duration::ZERO }
     }
 
     /// Returns the time until the hold is given up, if nothing renews it; zero if it has ended.
@@ -213,7 +261,10 @@ impl Hold {
 
     /// Ends the hold. The first reason stays.
     pub(crate) fn lose(&self, reason: LostReason) {
-        self.state().lost.get_or_insert(reason);
+        let mut state = self.state();
+        state.released |= matches!(reason, LostReason::Released);
+        state.lost.get_or_insert(reason);
+        drop(state);
         self.ended.cancel();
     }
 }
@@ -266,6 +317,34 @@ mod tests {
         assert_eq!(hold.until_deadline(), Duration::from_millis(2_979), "nobody else is granted the lease before that");
         hold.renewed(clock.readings(), 10 * SECOND);
         assert!(hold.until_give_up().is_zero());
+    }
+
+    #[test]
+    fn yield_counts_from_the_send_and_is_never_postponed() {
+        let clock = Arc::new(ManualClock::default());
+        let hold = hold(&clock, Duration::ZERO);
+        let sent = clock.readings();
+        hold.note_yield(sent, None);
+        assert!(hold.yield_in().is_none() && !hold.yield_requested().is_cancelled());
+        clock.advance(SECOND);
+        hold.note_yield(sent, Some(5 * SECOND));
+        hold.note_yield(clock.readings(), Some(9 * SECOND));
+        assert_eq!(hold.yield_in(), Some(4 * SECOND));
+        hold.note_yield(clock.readings(), Some(Duration::ZERO));
+        assert_eq!(hold.yield_in(), Some(Duration::ZERO));
+        assert!(hold.yield_requested().is_cancelled() && !hold.until_give_up().is_zero());
+    }
+
+    #[test]
+    fn preempted_hold_has_the_time_until_its_deadline_unless_it_is_released() {
+        let clock = Arc::new(ManualClock::default());
+        let hold = hold(&clock, Duration::ZERO);
+        hold.lose(LostReason::Ended { reason: EndReason::Preempted });
+        hold.note_yield(clock.readings(), Some(SECOND));
+        assert!(hold.until_give_up().is_zero() && !hold.yield_requested().is_cancelled());
+        assert_eq!(hold.until_deadline(), Duration::from_millis(9_979));
+        hold.lose(LostReason::Released);
+        assert!(hold.until_deadline().is_zero());
     }
 
     #[test]

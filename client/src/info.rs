@@ -14,7 +14,7 @@ use std::{
 pub struct LeaseInfo {
     /// The namespace of the lease.
     pub namespace: String,
-    /// The name of the lease in its namespace.
+    /// The name of the lease in its namespace. A sublease is named `NAME:NUMBER`.
     pub name: String,
     /// The id of this lease. A lease that is deleted and created again gets another one.
     pub uid: String,
@@ -24,7 +24,7 @@ pub struct LeaseInfo {
     pub annotations: BTreeMap<String, String>,
     /// The state: free, held or expired.
     pub state: LeaseState,
-    /// The present holder; empty unless the lease is held.
+    /// The present holder; empty unless the lease is held. It is `tenure.dev/shared` while subleases are held.
     pub holder: String,
     /// The last holder; empty while the lease is held, and if it never was.
     pub last_holder: String,
@@ -59,6 +59,26 @@ pub struct LeaseInfo {
     pub recent_holds: Vec<HoldInfo>,
     /// The first 100 waiters, in order. Set with [`GetLease::include_queue`](crate::GetLease::include_queue) only.
     pub queue: Vec<Waiter>,
+    /// The number of a sublease, from 0. `None` for any other lease.
+    pub number: Option<u32>,
+    /// The number of subleases of this lease that are held.
+    pub subleases: u32,
+    /// The share with which a sublease is held.
+    pub share: Option<Share>,
+    /// The priority with which the present holder has asked.
+    pub priority: i64,
+    /// The time for which the present hold can still be renewed. `None` unless its holder was asked to yield.
+    pub yield_in: Option<Duration>,
+}
+
+/// The part of a lease that one of several holders has, or asks for.
+#[non_exhaustive]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+pub struct Share {
+    /// The largest sum of the weights of all holders. `None` for a reader, which admits any number.
+    pub limit: Option<u32>,
+    /// The part of the limit that this holder takes; at least 1.
+    pub weight: u32,
 }
 
 /// One place in the queue of a lease.
@@ -71,6 +91,12 @@ pub struct Waiter {
     pub waited: Option<Duration>,
     /// Set if its stream is gone. It keeps its place for 10 s, and is skipped until it comes back.
     pub detached: bool,
+    /// The share for which it has asked. `None` if it waits for the whole lease.
+    pub share: Option<Share>,
+    /// The priority with which it has asked.
+    pub priority: i64,
+    /// Set if a yield or a release has named it as the successor.
+    pub successor: bool,
 }
 
 /// The state of a lease.
@@ -131,6 +157,8 @@ pub enum EndReason {
     WrongLease,
     /// This version of the crate does not know the reason.
     Other,
+    /// The holder was asked to yield, and its drain time has passed.
+    Preempted,
 }
 
 impl fmt::Display for EndReason {
@@ -145,6 +173,7 @@ impl fmt::Display for EndReason {
             Self::Detached => "DETACHED",
             Self::UnknownToken => "UNKNOWN_TOKEN",
             Self::WrongLease => "WRONG_LEASE",
+            Self::Preempted => "PREEMPTED",
             Self::Other => "UNKNOWN",
         })
     }
@@ -183,7 +212,7 @@ pub enum EventKind {
     Released,
     /// The hold ran out, and nobody waited for the lease.
     Expired,
-    /// Labels, annotations, retention or the data of the holder were edited.
+    /// Labels, annotations, retention or the data of the holder were edited, or the holder was asked to yield.
     Updated,
     /// The lease was deleted, or its labels do not match the selector any more.
     Deleted,

@@ -255,9 +255,10 @@ impl Task {
         for (at, token) in tokens.into_iter().enumerate() {
             let Some(kept) = self.kept.get_mut(&token) else { continue };
             match results.as_ref().map(|results| results.get(at).and_then(|result| result.result.as_ref())) {
-                Ok(Some(Answer::Renewed(Renewed { duration, .. }))) => {
+                Ok(Some(Answer::Renewed(Renewed { duration, yield_in, .. }))) => {
                     let duration = convert::duration(*duration).unwrap_or_default();
                     kept.hold.renewed(sent, duration);
+                    kept.hold.note_yield(sent, convert::duration(*yield_in));
                     // The field renew_within is a third of the shortest duration in the message; this lease may have
                     // more time.
                     let interval = kept.hold.terms.renew_every.min(duration / 3);

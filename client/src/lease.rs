@@ -6,7 +6,7 @@
 use std::{sync::Arc, time::Duration};
 
 use tenure_proto::v1::{ReleaseRequest, RenewItem, renew_result::Result as Answer};
-use tokio::sync::Mutex;
+use tokio::{runtime::Handle, sync::Mutex, task::JoinHandle};
 
 use crate::{
     attempt::refused,
@@ -17,6 +17,7 @@ use crate::{
     hold::{Hold, LostReason},
     info::EndReason,
     keepalive::{FirstRenewal, Keepalive},
+    options::check_successor,
     raw::RawClient,
 };
 
@@ -25,6 +26,7 @@ use crate::{
 /// - End the work under the lease when [`Lease::cancellation`] fires, or when [`Lease::lost`] returns.
 /// - Send [`Lease::token`] with every write that matters, so that its receiver can refuse an earlier holder
 ///   ([`FencedWriter`](crate::FencedWriter)).
+/// - Finish the work and release the lease when [`Lease::yield_requested`] returns.
 /// - End with [`Lease::release`], which hands the lease over at once. Dropping the guard only stops the renewals:
 ///   nobody else gets the lease before it runs out. A grant from the queue runs out after 2 s until its first renewal,
 ///   which is sent 50 ms after the guard was made.
@@ -34,15 +36,22 @@ pub struct Lease {
     raw: RawClient,
     keepalive: Arc<Keepalive>,
     hold: Arc<Hold>,
+    number: Option<u32>,
     /// The number of the newest data. Its lock makes newer data wait for the answer to older data.
     data_sequence: Mutex<u64>,
 }
 
 impl Lease {
-    pub(crate) fn keep(raw: RawClient, keepalive: Arc<Keepalive>, hold: Hold, first: FirstRenewal) -> Self {
+    pub(crate) fn keep(
+        raw: RawClient,
+        keepalive: Arc<Keepalive>,
+        hold: Hold,
+        number: Option<u32>,
+        first: FirstRenewal,
+    ) -> Self {
         let hold = Arc::new(hold);
         keepalive.keep(&hold, first);
-        Self { raw, keepalive, hold, data_sequence: Mutex::new(0) }
+        Self { raw, keepalive, hold, number, data_sequence: Mutex::new(0) }
     }
 
     /// Returns the namespace of the lease.
@@ -51,10 +60,17 @@ impl Lease {
         &self.hold.namespace
     }
 
-    /// Returns the name of the lease.
+    /// Returns the name of the lease as it was asked for, and so without the number of a sublease.
     #[must_use]
     pub fn name(&self) -> &str {
         &self.hold.name
+    }
+
+    /// Returns the number of the sublease, if the lease was asked for with a [`limit`](crate::LeaseBuilder::limit) or
+    /// [`shared`](crate::LeaseBuilder::shared). It is below the limit, and no other present holder has it.
+    #[must_use]
+    pub fn number(&self) -> Option<u32> {
+        self.number
     }
 
     /// Returns the name under which this process holds the lease.
@@ -93,6 +109,22 @@ impl Lease {
         self.hold.lost()
     }
 
+    /// Waits until this process hears that it is asked to yield, which it does at a renewal. The lease stays held, and
+    /// is renewed for [`Lease::yield_in`]: finish the work, and release it. After that time it is lost with
+    /// [`EndReason::Preempted`].
+    ///
+    /// A lease can be lost without this signal, for example after a short drain time, so wait for [`Lease::lost`] as
+    /// well. Later calls return at once. The future may be dropped at any time.
+    pub async fn yield_requested(&self) {
+        self.hold.yield_requested().cancelled().await;
+    }
+
+    /// Returns the time for which the lease can still be renewed; `None` unless [`Lease::yield_requested`] has fired.
+    #[must_use]
+    pub fn yield_in(&self) -> Option<Duration> {
+        self.hold.yield_in()
+    }
+
     /// Returns a signal that fires when the lease is lost, released or dropped.
     ///
     /// If renewals fail, it fires [`stop_before`](crate::LeaseBuilder::stop_before) the deadline, and so before anybody
@@ -116,7 +148,7 @@ impl Lease {
     }
 
     /// Returns the time until [`Lease::deadline`]; zero after it, and as soon as the lease was released or the cluster
-    /// has ended it. After a loss because of failed renewals, this is the time that is left to stop.
+    /// has ended it. After a loss because of failed renewals or a preemption, this is the time that is left to stop.
     #[must_use]
     pub fn remaining(&self) -> Duration {
         self.hold.until_deadline()
@@ -140,9 +172,13 @@ impl Lease {
         *sequence += 1;
         let item = RenewItem { token, duration: None, namespace, name, holder_data, data_sequence: *sequence };
         if self.is_held() {
+            let sent = self.raw.transport().clock.readings();
             // Each attempt is a renewal, and a lease that was given up must not be renewed.
             match self.hold.ended().run_until_cancelled(self.raw.publish(item)).await.transpose()? {
-                Some(Answer::Renewed(_)) => return Ok(()),
+                Some(Answer::Renewed(renewed)) => {
+                    self.hold.note_yield(sent, convert::duration(renewed.yield_in));
+                    return Ok(());
+                }
                 Some(Answer::Lost(lost)) => {
                     self.end(LostReason::Ended {
                         reason: convert::end_reason(lost.reason).unwrap_or(EndReason::Other),
@@ -158,17 +194,45 @@ impl Lease {
     /// Hands the lease over to the first waiter, in one change. The cancellation fires before anything is sent, so stop
     /// the work first.
     ///
-    /// The call may be repeated after an error, and after a loss; that is harmless. If the future is dropped after
-    /// its first poll, the release goes on in the background, and [`Client::settled`](crate::Client::settled) waits
-    /// for it.
+    /// The call may be repeated after an error, and after a loss; that is harmless, and after a preemption it spares
+    /// the next holder the wait for the deadline. If the future is dropped after its first poll, the release goes on in
+    /// the background, and [`Client::settled`](crate::Client::settled) waits for it.
     ///
     /// # Errors
     /// [`Error::NotApplied`] or [`Error::OutcomeUnknown`] if no replica confirmed the release within the request
     /// timeout. The lease then runs out by itself within its duration.
     pub async fn release(&self) -> Result<(), Error> {
+        self.send_release(release_of(&self.hold)).await
+    }
+
+    /// Releases the lease as [`Lease::release`] does, and moves the waiter with this holder name to the front of the
+    /// queue. If nobody of that name waits, the first waiter is next as always. The same holds with a replica that does
+    /// not know successors.
+    ///
+    /// # Errors
+    /// [`Error::Misuse`] if the name is empty or too long; the lease then stays held. [`Error::Refused`] if the cluster
+    /// version is below 7; call [`Lease::release`] then. Otherwise the errors of that call.
+    pub async fn release_to(&self, successor: impl Into<String>) -> Result<(), Error> {
+        let successor = successor.into();
+        check_successor("release", &successor)?;
+        self.send_release(ReleaseRequest { successor, ..release_of(&self.hold) }).await
+    }
+
+    /// Ends the hold here at once, and releases it in the background. Without a runtime it is left to run out.
+    pub(crate) fn release_in_background(self) -> Option<JoinHandle<Result<(), Error>>> {
         self.end(LostReason::Released);
-        let mut unfinished = UnfinishedRelease(Some(self));
-        let released = self.raw.release(release_of(&self.hold)).await;
+        self.spawn_release(release_of(&self.hold))
+    }
+
+    fn spawn_release(&self, request: ReleaseRequest) -> Option<JoinHandle<Result<(), Error>>> {
+        let (raw, runtime) = (self.raw.clone(), Handle::try_current().ok()?);
+        Some(self.raw.transport().cleanups.spawn_on(async move { raw.release(request).await.map(drop) }, &runtime))
+    }
+
+    async fn send_release(&self, request: ReleaseRequest) -> Result<(), Error> {
+        self.end(LostReason::Released);
+        let mut unfinished = UnfinishedRelease(Some((self, request.clone())));
+        let released = self.raw.release(request).await;
         unfinished.0 = None;
         released.map(drop)
     }
@@ -186,13 +250,13 @@ impl Drop for Lease {
 }
 
 /// A release that is sent again in the background if its future is dropped, as by a timeout or a signal to stop.
-struct UnfinishedRelease<'a>(Option<&'a Lease>);
+struct UnfinishedRelease<'a>(Option<(&'a Lease, ReleaseRequest)>);
 
 impl Drop for UnfinishedRelease<'_> {
     fn drop(&mut self) {
-        let (Some(lease), Ok(runtime)) = (self.0, tokio::runtime::Handle::try_current()) else { return };
-        let (raw, request) = (lease.raw.clone(), release_of(&lease.hold));
-        lease.raw.transport().cleanups.spawn_on(async move { raw.release(request).await }, &runtime);
+        if let Some((lease, request)) = self.0.take() {
+            lease.spawn_release(request);
+        }
     }
 }
 

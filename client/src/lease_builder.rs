@@ -12,6 +12,7 @@ use crate::{
     hold::{Terms, safe_duration},
     info::LeaseInfo,
     lease::Lease,
+    options::Options,
     setters::setters,
 };
 
@@ -26,10 +27,11 @@ const MAX_DEFAULT_STOP_BEFORE: Duration = Duration::from_millis(250);
 #[derive(Clone, Debug)]
 #[must_use = "nothing is asked for before `acquire`, `try_acquire` or `begin`"]
 pub struct LeaseBuilder {
-    client: Client,
-    request: AcquireRequest,
+    pub(crate) client: Client,
+    pub(crate) request: AcquireRequest,
+    pub(crate) options: Options,
     duration: Duration,
-    wait: Wait,
+    pub(crate) wait: Wait,
     stop_before: Option<Duration>,
     renew_every: Option<Duration>,
     jitter: f64,
@@ -61,6 +63,7 @@ impl Client {
         LeaseBuilder {
             client: self.clone(),
             request,
+            options: Options::default(),
             duration: DEFAULT_DURATION,
             wait: Wait::No,
             stop_before: None,
@@ -137,6 +140,31 @@ impl LeaseBuilder {
         claim_first(claim_first: bool) => claim_first = Some(claim_first);
     }
 
+    /// Asks as a reader: any number of readers hold the lease at once, but none beside a holder of the whole lease.
+    /// Each gets a sublease with a token of its own. It excludes [`limit`](Self::limit) and [`reclaim`](Self::reclaim).
+    pub fn shared(mut self) -> Self {
+        self.options.shared = true;
+        self
+    }
+
+    setters! {
+        /// Makes the lease a semaphore: the weights of all holders stay within the smallest limit that one of them has
+        /// named. Each gets a sublease with a [number](Lease::number) and a token of its own. It is at least 1, and
+        /// excludes [`reclaim`](Self::reclaim). Default: the whole lease for one holder.
+        limit(limit: u32) => options.limit = Some(limit);
+        /// Sets how much of the [`limit`](Self::limit) this holder takes, from 1 to that limit. Default: 1.
+        weight(weight: u32) => options.weight = Some(weight);
+        /// Sets the rank in the queue, which is ordered by priority, the highest first, and then by arrival. Default: 0.
+        priority(priority: i64) => options.priority = priority;
+        /// Asks the holder to yield once this attempt has waited so long, if it is the first in the queue and the holder
+        /// has a lower priority and has named a [`drain`](Self::drain) time. At most 24 h. Default: never.
+        preempt_after(wait: Duration) => options.preempt_after = Some(wait);
+        /// Agrees to [yield](Lease::yield_requested) to a waiter of higher priority, and names the time that this holder
+        /// needs to step down. The holder hears of it at its next renewal, so allow for a third of the duration. At
+        /// most 24 h. Default: only [`Client::request_yield`] makes it yield.
+        drain(time: Duration) => options.drain = Some(time);
+    }
+
     /// Waits until this process holds the lease, for ever unless [`LeaseBuilder::wait_for`] was set.
     ///
     /// # Errors
@@ -176,18 +204,20 @@ impl LeaseBuilder {
     /// called on a tokio runtime.
     ///
     /// # Errors
-    /// [`Error::Misuse`] if the durations do not fit together.
+    /// [`Error::Misuse`] if the durations or the other options do not fit together.
     pub fn begin(self) -> Result<LeaseAttempt, Error> {
         let terms = self.terms()?;
         let mut request = self.request;
+        self.options.write_to(&mut request);
         request.duration =
             Some(self.duration.try_into().map_err(|_| Error::misuse("acquire", "the duration is too long"))?);
         let (raw, keepalive) = (self.client.raw_calls().clone(), self.client.keepalive());
         Ok(LeaseAttempt::new(raw, keepalive, request, self.duration, terms, self.wait))
     }
 
-    /// Returns the settings of the hold, with defaults for those that are not set.
+    /// Checks the settings, and returns those of the hold, with defaults for those that are not set.
     pub(crate) fn terms(&self) -> Result<Terms, Error> {
+        self.options.check("acquire", self.request.reclaim)?;
         let safe_duration = safe_duration(self.duration);
         let stop_before = self.stop_before.unwrap_or_else(|| (self.duration / 20).min(MAX_DEFAULT_STOP_BEFORE));
         if stop_before >= safe_duration {

@@ -34,6 +34,26 @@
 //! The [token](Lease::token) grows with every grant. Send it with every write, so that the receiver can refuse a holder
 //! that was paused and writes too late; [`FencedWriter`] does this for files.
 //!
+//! # Several holders, several leases, and stepping down
+//! A [`limit`](LeaseBuilder::limit) makes a semaphore, and [`shared`](LeaseBuilder::shared) a reader.
+//! [`Client::acquire_all`] takes several leases without deadlock. A holder that names a [`drain`](LeaseBuilder::drain)
+//! time agrees to yield to a waiter of higher [`priority`](LeaseBuilder::priority):
+//!
+//! ```no_run
+//! # use std::time::Duration;
+//! # use tenure_client::Client;
+//! # async fn example(client: Client) -> Result<(), tenure_client::Error> {
+//! let gpu = client.lease("gpus").limit(8).weight(2).acquire().await?; // gpu.number() is below 8
+//! let both = Client::acquire_all([client.lease("b"), client.lease("a").shared()]).await?;
+//! let db = client.lease("db").priority(10).drain(Duration::from_secs(20)).acquire().await?;
+//! tokio::select! { () = db.yield_requested() => finish_work().await, _ = db.lost() => stop_now() }
+//! db.release().await?;
+//! # Ok(())
+//! # }
+//! # async fn finish_work() {}
+//! # fn stop_now() {}
+//! ```
+//!
 //! # An election
 //! [`Client::election`] waits until this process leads:
 //!
@@ -67,9 +87,9 @@
 //!
 //! # Single calls
 //! [`Client::get`], [`list`](Client::list), [`watch`](Client::watch), [`put`](Client::put),
-//! [`delete`](Client::delete), [`release`](Client::release), [`revoke`](Client::revoke) and
-//! [`history`](Client::history) are sent when they are awaited. [`Client::cluster`] shows and changes the members of
-//! the cluster. [`safe_name()`] makes a lease name of any string.
+//! [`delete`](Client::delete), [`release`](Client::release), [`revoke`](Client::revoke),
+//! [`request_yield`](Client::request_yield) and [`history`](Client::history) are sent when they are awaited.
+//! [`Client::cluster`] shows and changes the members of the cluster. [`safe_name()`] makes a lease name of any string.
 //!
 //! # Security
 //! [`ClientBuilder::tls`] encrypts connections, and shows the certificate of this client to servers.
@@ -129,7 +149,9 @@ mod keepalive;
 mod leader_watch;
 mod lease;
 mod lease_builder;
+mod lease_set;
 mod nodes;
+mod options;
 mod outage;
 mod random;
 mod raw;
@@ -148,6 +170,7 @@ mod transport;
 #[cfg(test)]
 mod vectors;
 mod watch;
+mod yielding;
 
 pub use access::CheckAccess;
 pub use attempt::{LeaseAttempt, Step};
@@ -164,17 +187,19 @@ pub use heartbeat::{Heartbeat, HeartbeatBuilder, HeartbeatStatus};
 pub use hold::LostReason;
 pub use info::{
     Access, ClusterMember, ClusterStatus, Credential, EndReason, EventKind, HoldInfo, Identity, LeaseEvent,
-    LeaseHistory, LeaseInfo, LeaseList, LeaseState, ReleaseOutcome, Verb, Waiter,
+    LeaseHistory, LeaseInfo, LeaseList, LeaseState, ReleaseOutcome, Share, Verb, Waiter,
 };
 pub use leader_watch::{Leader, LeaderWatch};
 pub use lease::Lease;
 pub use lease_builder::{Acquired, LeaseBuilder};
+pub use lease_set::{LeaseSetAttempt, SetStep};
 pub use nodes::{NODES_NAMESPACE, Node, NodeChange, NodeChanges, NodeCondition, Nodes, NodesBuilder, NodesView};
 pub use requests::{DeleteLease, GetHistory, GetLease, ListLeases, PutLease, ReleaseLease, Watch, WatchLeases};
 pub use revoke::RevokeLease;
 pub use safe_name::safe_name;
 pub use silence::Silence;
 pub use tls::Tls;
+pub use yielding::RequestYield;
 
 /// The generated messages of the API.
 #[cfg(feature = "raw")]

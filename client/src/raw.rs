@@ -8,6 +8,7 @@ use tonic::{Request, Response, Status, Streaming};
 use crate::{
     channel::AttemptChannel,
     error::{Error, data_status},
+    options::check_subleases,
     retry::{Call, Effect, Retry, next_message},
     transport::{Transport, access_service, cluster_service, lease_service, with_timeout},
 };
@@ -70,11 +71,15 @@ impl RawClient {
     /// begin the list anew.
     pub async fn list(&self, request: v1::ListRequest) -> Result<v1::ListResponse, Error> {
         let call = Call::new("list", &request.namespace, "", Effect::Read);
-        self.unary(call, request, async |channel, request| lease_service(channel).list(request).await).await
+        let subleases_of = request.subleases_of.clone();
+        let page =
+            self.unary(call, request, async |channel, request| lease_service(channel).list(request).await).await?;
+        check_subleases("list", &subleases_of, &page.leases)?;
+        Ok(page)
     }
 
     /// Returns all pages of a list as one answer, with the revision of the first page: a watch after that revision
-    /// misses nothing.
+    /// misses nothing. Subleases are ordered by their numbers.
     ///
     /// # Errors
     /// The errors of every read.
@@ -96,6 +101,10 @@ impl RawClient {
                 }
                 Err(error) => return Err(error),
             }
+        }
+        if !request.subleases_of.is_empty() {
+            // The cluster orders names as text, with 10 before 2.
+            all.leases.sort_by(|left, right| (&left.namespace, left.number).cmp(&(&right.namespace, right.number)));
         }
         Ok(all)
     }

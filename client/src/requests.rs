@@ -182,6 +182,9 @@ impl ListLeases {
         /// Lists only leases whose labels match, in the syntax of Kubernetes: `app=web,tier in (a,b),!old`. Default:
         /// all.
         selector(selector: impl Into<String>) => request.label_selector = selector.into();
+        /// Lists the subleases of the lease of this name, ordered by number, and no other leases. Free ones are kept
+        /// for an hour. Default: no subleases are listed.
+        subleases_of(name: impl Into<String>) => request.subleases_of = name.into();
         /// Reads from the state of one replica, without asking the raft leader whether it is the newest. Default: no.
         stale(stale: bool) => request.stale = stale;
     }
@@ -213,8 +216,11 @@ impl WatchLeases {
         namespace(namespace: impl Into<String>) => request.namespace = namespace.into();
         /// Watches the leases of all namespaces. Default: no.
         all_namespaces(all: bool) => request.all_namespaces = all;
-        /// Watches only the lease of this name. Default: all of the namespace.
+        /// Watches only the lease or sublease of this name. Default: all leases of the namespace.
         name(name: impl Into<String>) => request.name = name.into();
+        /// Watches the subleases of the lease of this name, and no other leases. It excludes [`name`](Self::name).
+        /// Default: no subleases are watched.
+        subleases_of(name: impl Into<String>) => request.subleases_of = name.into();
         /// Watches only leases whose labels match, in the syntax of Kubernetes. Default: all.
         selector(selector: impl Into<String>) => request.label_selector = selector.into();
         /// Begins with the first change after this revision. Default: with the first change after the watch has begun.
@@ -382,6 +388,9 @@ impl ReleaseLease {
         /// Names an attempt whose token never arrived, together with [`holder`](Self::holder). Should the attempt reach
         /// the cluster late, it is not granted.
         request_id(id: impl Into<String>) => request.request_id = id.into();
+        /// Names the waiter that shall be next, by its holder name. It goes with [`token`](Self::token). The release is
+        /// made even if nobody of that name waits. Default: the first waiter.
+        successor(holder: impl Into<String>) => request.successor = holder.into();
     }
 }
 

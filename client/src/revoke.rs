@@ -16,7 +16,28 @@ use crate::{
     transport::lease_service,
 };
 
+/// The hold that a call without a token is about.
+pub(crate) enum PresentHold {
+    Token(u64),
+    /// Nobody holds the lease.
+    None(Box<GetResponse>),
+    /// The caller may not read the lease, and may have the right to revoke all the same.
+    Hidden,
+}
+
 impl RawClient {
+    /// Reads which hold a lease has, so that a call which is repeated cannot hit the next one.
+    pub(crate) async fn present_hold(&self, namespace: &str, name: &str) -> Result<PresentHold, Error> {
+        match self.get(GetRequest { namespace: namespace.into(), name: name.into(), ..GetRequest::default() }).await {
+            Ok(GetResponse { lease: Some(lease), .. }) if lease.state() == State::Held => {
+                Ok(PresentHold::Token(lease.token))
+            }
+            Ok(answer) => Ok(PresentHold::None(Box::new(answer))),
+            Err(error) if error.reason() == Some("RIGHT_MISSING") => Ok(PresentHold::Hidden),
+            Err(error) => Err(error),
+        }
+    }
+
     /// Ends a hold without the consent of its holder. If the request has no token, the present one is read first, so
     /// that a repeat cannot end the next hold.
     ///
@@ -24,15 +45,12 @@ impl RawClient {
     /// The errors of [`Client::revoke`].
     pub async fn revoke(&self, mut request: RevokeRequest) -> Result<RevokeResponse, Error> {
         if request.token == 0 {
-            let (namespace, name) = (request.namespace.clone(), request.name.clone());
-            match self.get(GetRequest { namespace, name, ..GetRequest::default() }).await {
-                Ok(GetResponse { lease: Some(lease), .. }) if lease.state() == State::Held => {
-                    request.token = lease.token
+            match self.present_hold(&request.namespace, &request.name).await? {
+                PresentHold::Token(token) => request.token = token,
+                PresentHold::None(answer) => {
+                    return Ok(RevokeResponse { header: answer.header, revoked_token: 0, lease: answer.lease });
                 }
-                Ok(GetResponse { header, lease, .. }) => return Ok(RevokeResponse { header, revoked_token: 0, lease }),
-                // A caller may have the right to revoke without the right to read.
-                Err(error) if error.reason() == Some("RIGHT_MISSING") => {}
-                Err(error) => return Err(error),
+                PresentHold::Hidden => {}
             }
         }
         let effect = if request.token == 0 { Effect::Once } else { Effect::Idempotent };
@@ -49,9 +67,10 @@ impl Client {
     /// that time only the fencing token protects a resource.
     ///
     /// # Errors
-    /// [`Error::Refused`] if there is no such lease, or if the cluster version is below 6. The request is repeated
-    /// until the request timeout, and then fails with [`Error::NotApplied`] or [`Error::OutcomeUnknown`]. It is sent
-    /// only once if it has no token and this client may not read the lease.
+    /// [`Error::Refused`] if there is no such lease, if the cluster version is below 6, and with the reason
+    /// `LEASE_IS_SHARED` if subleases are held: revoke those, as `NAME:NUMBER`. The request is repeated until the
+    /// request timeout, and then fails with [`Error::NotApplied`] or [`Error::OutcomeUnknown`]. It is sent only once if
+    /// it has no token and this client may not read the lease.
     pub fn revoke(&self, name: impl Into<String>) -> RevokeLease {
         let request = RevokeRequest { name: name.into(), ..RevokeRequest::default() };
         RevokeLease { raw: self.raw_calls().clone(), request }

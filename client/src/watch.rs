@@ -9,6 +9,7 @@ use tonic::Streaming;
 use crate::{
     code::Code,
     error::{Error, Failure},
+    options::check_subleases,
     raw::RawClient,
     retry::{Call, Effect, Retry, next_message},
     transport::lease_service,
@@ -86,6 +87,11 @@ impl WatchStream {
             let timeout = if self.fresh { self.retry.attempt_timeout() } else { MAX_SILENCE };
             match self.retry.answer(timeout, next_message(stream)).await {
                 Ok(answer) => {
+                    let leases = answer.events.iter().filter_map(|event| event.lease.as_ref());
+                    if let Err(error) = check_subleases("watch", &self.request.subleases_of, leases) {
+                        self.stream = None;
+                        return Err(error);
+                    }
                     self.fresh = false;
                     self.retry.succeeded();
                     self.take(answer);
