@@ -23,7 +23,7 @@ use crate::{
     base::{command, fail::Failed},
     commands::{
         access, apply, cluster, context, elect, exec, heartbeat, hold, kubeconfig, kubernetes, mcp, nodes, read,
-        revoke, top,
+        revoke, top, yielding,
     },
     output::print::Printer,
     process::signals::{self, Inherited},
@@ -138,6 +138,7 @@ async fn dispatch(
         Command::Renew(args) => hold::renew(client, printer, namespace, args).await,
         Command::Release(args) => hold::release(client, printer, namespace, args).await,
         Command::Revoke(args) => revoke::revoke(client, printer, namespace, args).await,
+        Command::Yield(args) => yielding::run(client, printer, namespace, args).await,
         Command::Watch(args) => read::watch(client, printer, namespace, args).await,
         Command::Apply(args) => apply::apply(client, printer, namespace, args).await,
         Command::Delete(args) => hold::delete(client, printer, namespace, args).await,

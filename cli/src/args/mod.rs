@@ -17,7 +17,7 @@ use crate::{
     },
     commands::{
         access, apply, context, elect, exec, global::Global, heartbeat, help, hold, kubeconfig, kubernetes, mcp, nodes,
-        read, revoke, top,
+        read, revoke, top, yielding,
     },
 };
 
@@ -67,10 +67,10 @@ fn chosen<'a>(command: &'a clap::Command, matches: &clap::ArgMatches) -> &'a cla
 }
 
 /// Adds a tip to the error of `tenure exec job date`. `env` and `timeout` take a command without `--`; `exec` does not,
-/// because it would take the command's flags for its own.
+/// because it would take the command for a lease, and the command's flags for its own.
 fn with_tip(mut error: clap::Error, words: &[OsString]) -> clap::Error {
     let runs = words.iter().any(|word| word == "exec") && !words.iter().any(|word| word == "--");
-    if runs && error.kind() == ErrorKind::UnknownArgument {
+    if runs && matches!(error.kind(), ErrorKind::UnknownArgument | ErrorKind::MissingRequiredArgument) {
         let tip = "put -- before the command: tenure exec NAME -- CMD...".to_owned();
         error.insert(ContextKind::Suggested, ContextValue::StyledStrs(vec![tip.into()]));
     }
@@ -119,6 +119,9 @@ pub(crate) enum Command {
     /// End a hold without the consent of its holder, and grant the lease to the next waiter
     #[command(after_help = help::REVOKE)]
     Revoke(revoke::RevokeArgs),
+    /// Ask the holder to step down, and wait for the next one
+    #[command(after_help = help::YIELD)]
+    Yield(yielding::YieldArgs),
     /// Print changes of leases as they happen
     #[command(after_help = help::WATCH)]
     Watch(read::WatchArgs),

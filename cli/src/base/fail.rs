@@ -12,7 +12,7 @@ use crate::base::{hint, note::note_with};
 pub(crate) mod exec_code {
     /// Somebody else holds the lease, so the command was not run.
     pub(crate) const NOT_ACQUIRED: u8 = 121;
-    /// The lease was lost, so the command was stopped.
+    /// The lease was lost or asked to yield, so the command was stopped.
     pub(crate) const LOST: u8 = 122;
     /// The cluster did not decide about the lease, or the command could not be started.
     pub(crate) const NOT_RUN: u8 = 125;

@@ -1,12 +1,13 @@
 //! The `elect` command: campaigns as one candidate, and prints who the elected leader is.
 //!
-//! It does no work as the elected leader, so a loss of the lease only adds a line to its output.
+//! It does no work as the elected leader, so a loss of the lease only adds a line to its output, and it resigns at
+//! once when it is asked to yield.
 
 use std::pin::Pin;
 
 use rustix::process::Signal;
 use serde::Serialize;
-use tenure_client::{Client, Error, LeaderElection, LeaderWatch, Leadership};
+use tenure_client::{Client, EndReason, Error, LeaderElection, LeaderWatch, Leadership, LostReason};
 use tokio::time::{Duration, Sleep, sleep};
 
 use crate::{
@@ -16,6 +17,7 @@ use crate::{
         note::note,
         text::{parse_duration, shown, to_the_second},
     },
+    commands::terms::RankArgs,
     output::{
         print::{Lines, Output, Printer},
         rows,
@@ -45,8 +47,10 @@ pub(crate) struct ElectArgs {
     /// Text that others can read while this candidate leads, such as an address (up to 4 KiB)
     #[arg(long, value_name = "TEXT", conflicts_with = "observe")]
     pub(crate) data: Option<String>,
+    #[command(flatten)]
+    pub(crate) rank: RankArgs,
     /// Print who leads without being a candidate
-    #[arg(long)]
+    #[arg(long, conflicts_with_all = ["priority", "preempt_after", "drain"])]
     pub(crate) observe: bool,
 }
 
@@ -69,7 +73,7 @@ struct Change {
 }
 
 pub(crate) async fn elect(client: &Client, printer: Printer, namespace: &str, args: ElectArgs) -> Result<(), Failed> {
-    let mut builder = client.election(&args.name).namespace(namespace).duration(args.duration);
+    let mut builder = args.rank.election(client.election(&args.name).namespace(namespace).duration(args.duration));
     if let Some(holder) = &args.holder {
         builder = builder.holder(holder);
     }
@@ -95,15 +99,10 @@ pub(crate) async fn elect(client: &Client, printer: Printer, namespace: &str, ar
     let mut leadership: Option<Leadership> = None;
     let mut doubt: Option<Pin<Box<Sleep>>> = None;
     let result = {
-        let campaign = campaign(&election, args.observe);
+        let campaign = campaign(&election, args.observe, None);
         tokio::pin!(campaign);
         loop {
-            let led = async {
-                match &leadership {
-                    Some(leadership) => leadership.lost().await,
-                    None => std::future::pending().await,
-                }
-            };
+            let led = end_of(leadership.as_ref());
             let doubted = async {
                 match &mut doubt {
                     Some(doubt) => doubt.await,
@@ -116,9 +115,9 @@ pub(crate) async fn elect(client: &Client, printer: Printer, namespace: &str, ar
                 failed = shown.lines.failed() => break Err(failed),
                 reason = led => {
                     note(&format!("this process does not lead any more: {reason}; it campaigns again"));
-                    leadership = None;
+                    let lasts = matches!(reason, LostReason::Yielded | LostReason::Ended { reason: EndReason::Preempted });
                     shown.lost();
-                    campaign.set(self::campaign(&election, false));
+                    campaign.set(self::campaign(&election, false, leadership.take().filter(|_| lasts)));
                 }
                 elected = &mut campaign, if leadership.is_none() => match elected {
                     Ok(elected) => {
@@ -153,7 +152,23 @@ pub(crate) async fn elect(client: &Client, printer: Printer, namespace: &str, ar
     result
 }
 
-async fn campaign(election: &LeaderElection, observe: bool) -> Result<Leadership, Error> {
+/// Waits until a leadership is lost or asked to yield, and for ever if there is none.
+async fn end_of(leadership: Option<&Leadership>) -> LostReason {
+    let Some(leadership) = leadership else { return std::future::pending().await };
+    tokio::select! {
+        biased;
+        reason = leadership.lost() => reason,
+        () = leadership.yield_requested() => LostReason::Yielded,
+    }
+}
+
+/// Resigns the leadership that has yielded, if there is one, and waits until this process leads.
+async fn campaign(election: &LeaderElection, observe: bool, yielded: Option<Leadership>) -> Result<Leadership, Error> {
+    if let Some(leadership) = yielded
+        && let Err(error) = leadership.resign().await
+    {
+        note(&format!("the lease could not be released, and runs out by itself: {error}"));
+    }
     if observe { std::future::pending().await } else { election.campaign().await }
 }
 

@@ -19,13 +19,15 @@ Examples:
 pub(crate) const LIST: &str = "\
 Examples:
   tenure list -A                                Show all leases of the cluster
-  tenure list -n jobs -o yaml > jobs.yaml       Export a namespace for `tenure apply`";
+  tenure list -n jobs -o yaml > jobs.yaml       Export a namespace for `tenure apply`
+  tenure list --subleases-of gpus -o wide       Show who shares a lease";
 pub(crate) const ACQUIRE: &str = "\
 Examples:
   TOKEN=$(tenure acquire report-job --duration 60s)    Take the lease for a minute
   tenure renew report-job --token $TOKEN               Hold it for another minute
   tenure release report-job --token $TOKEN             Give it back
   tenure acquire report-job --wait 30s                 Wait for it if somebody else holds it
+  tenure acquire gpus --limit 8 --weight 2             Take two of eight places
 `tenure exec` does all of this around a command.";
 pub(crate) const RENEW: &str = "\
 Examples:
@@ -36,6 +38,17 @@ Example:
   tenure revoke report-job
 The old holder may go on until its next renewal, or until its deadline if it cannot reach the cluster.
 Until then only the fencing token protects a resource.";
+pub(crate) const YIELD: &str = "\
+Examples:
+  tenure yield db --to node-2 --drain 20s       Hand the lease to this waiter, and print the new holder
+  tenure yield gpus:3 --no-wait                 Ask one holder of a shared lease to leave
+The holder hears of it at its next renewal. Its hold ends only by its release or at its deadline, so two never work at once.
+
+Exit codes:
+  0    the hold has ended; with --no-wait, the holder is asked
+  1    nobody was asked; or the hold has ended, but the successor did not get the lease
+  4    the holder may be asked, but the end of its hold was not seen
+  The others are those of `tenure --help`.";
 pub(crate) const TOP: &str = "\
 Examples:
   tenure top -A                                 Show the leases of every namespace
@@ -60,6 +73,7 @@ Examples:
 pub(crate) const ELECT: &str = "\
 Examples:
   tenure elect main --data 10.0.0.7:8080        Campaign, and lead until Ctrl-C
+  tenure elect db --priority 10 --preempt-after 1m --drain 20s    Take over from a candidate of lower priority
   tenure elect main --observe                   Print who leads
 To run a command on the elected leader only: tenure exec main -- CMD...";
 pub(crate) const HEARTBEAT: &str = "\
@@ -112,14 +126,19 @@ pub(crate) const EXEC: &str = "\
 Examples:
   tenure exec nightly-report -- ./report.sh             Wait for the lease, then run the command
   tenure exec nightly-report --no-wait -- ./report.sh   Run the command unless it runs elsewhere
+  tenure exec gpus --limit 8 --weight 2 -- ./train      Take two of eight places
+  tenure exec schema --shared -- ./read                 Run beside other readers; without --shared it is the writer
+  tenure exec account-7 account-3 -- ./transfer         Run with both leases, or not at all
 
-The command gets TENURE_TOKEN, TENURE_LEASE (NAMESPACE/NAME) and TENURE_HOLDER in its environment.
+The command gets TENURE_TOKEN, TENURE_LEASE (NAMESPACE/NAME) and TENURE_HOLDER in its environment, and TENURE_NUMBER with
+--limit or --shared. They are those of the first NAME; TENURE_TOKENS, TENURE_LEASES and TENURE_NUMBERS have all.
+When a lease is asked to yield, the command gets TERM, and the leases are released once it has ended.
 While no replica answers, `tenure exec` keeps trying; with --no-wait it gives up after --timeout.
 
 Exit codes:
   Exit code of the command; 128+N if signal N ended the command or the wait
   121  not run: somebody else holds the lease (see --conflict-exit-code)
-  122  the lease was lost, and the command was stopped
+  122  the lease was lost or asked to yield, and the command was stopped
   125  not run: no replica answered in time, or a value is wrong
   126  the command cannot be executed
   127  the command was not found";

@@ -12,16 +12,23 @@ use crate::{
         note::note,
         text::{duration, json_duration, parse_duration, parse_pair, parse_retention, parse_token, short, wire},
     },
-    commands::read::names,
+    commands::{
+        read::names,
+        revoke::revoke_subleases,
+        terms::{RankArgs, ShareArgs},
+    },
     output::{
         print::{Output, Printer, goes_nowhere},
-        rows, view,
+        rows,
+        sharing::{held_now, holders},
+        view,
     },
     process::{
         leave,
         signals::{ENDING, Signals},
     },
 };
+use clap::builder::NonEmptyStringValueParser;
 use serde::Serialize;
 use tenure_client::{
     AcquireStream, Client, Error,
@@ -34,6 +41,8 @@ use tenure_client::{
 
 /// The shortest rest of a wait for which a request is sent again.
 const MIN_REST_OF_WAIT: Duration = Duration::from_millis(10);
+/// The number of times that `delete --force` revokes the holders of a shared lease, whose places waiters take.
+const MAX_REVOKE_ROUNDS: u32 = 100;
 
 #[derive(clap::Args, Debug)]
 pub(crate) struct AcquireArgs {
@@ -66,6 +75,10 @@ pub(crate) struct AcquireArgs {
     /// Time until an unused lease is deleted, if this command creates it [default: 1h]
     #[arg(long, value_parser = parse_retention, value_name = "DURATION")]
     pub(crate) retention: Option<Duration>,
+    #[command(flatten)]
+    pub(crate) share: ShareArgs,
+    #[command(flatten)]
+    pub(crate) rank: RankArgs,
 }
 
 #[derive(clap::Args, Debug)]
@@ -97,6 +110,9 @@ pub(crate) struct ReleaseArgs {
     /// Holder name that this `acquire` used [default: this machine's host name]
     #[arg(long, conflicts_with = "token")]
     pub(crate) holder: Option<String>,
+    /// Holder name of the waiter that shall be next, if it waits [default: the first waiter]
+    #[arg(long, value_name = "SUCCESSOR", value_parser = NonEmptyStringValueParser::new(), conflicts_with = "request_id")]
+    pub(crate) to: Option<String>,
 }
 
 #[derive(clap::Args, Debug)]
@@ -104,7 +120,7 @@ pub(crate) struct DeleteArgs {
     /// Lease names. The word `lease` before them is allowed, as kubectl has it
     #[arg(required = true, value_name = "NAME")]
     pub(crate) names: Vec<String>,
-    /// Delete the lease even if it is held or waited for; the holder's token becomes invalid
+    /// Delete the lease even if it is held or waited for; the tokens of all its holders become invalid
     #[arg(long)]
     pub(crate) force: bool,
 }
@@ -125,6 +141,8 @@ struct Renewed {
     duration: Option<Duration>,
     #[serde(serialize_with = "optional_duration")]
     renew_within: Option<Duration>,
+    #[serde(serialize_with = "optional_duration", skip_serializing_if = "Option::is_none")]
+    yield_in: Option<Duration>,
 }
 
 fn optional_duration<S: serde::Serializer>(duration: &Option<Duration>, to: S) -> Result<S::Ok, S::Error> {
@@ -150,8 +168,9 @@ pub(crate) async fn acquire(
     args: AcquireArgs,
 ) -> Result<(), Failed> {
     let place = format!("{namespace}/{}", args.name);
+    args.share.check()?;
     let holder = args.holder.unwrap_or_else(host_name);
-    let request = AcquireRequest {
+    let mut request = AcquireRequest {
         namespace: namespace.into(),
         name: args.name.clone(),
         holder: holder.clone(),
@@ -162,8 +181,10 @@ pub(crate) async fn acquire(
         holder_data: args.data.unwrap_or_default().into_bytes().into(),
         retention: args.retention.map(wire),
         labels: args.labels.into_iter().collect(),
-        annotations: Default::default(),
+        ..Default::default()
     };
+    args.share.write_to(&mut request);
+    args.rank.write_to(&mut request);
     let mut signals = Signals::listen(ENDING)?;
     let mut acquiring = client.raw().acquire(request.clone());
     let asked = Asked { place: &place, holder: &holder, wait: args.wait };
@@ -189,18 +210,9 @@ pub(crate) async fn acquire(
             return Err(failed);
         }
     };
-    let printed = match printer.output {
-        None => printer.line(&lease.token.to_string()),
-        Some(Output::Name) => printer.line(&format!("lease/{}", lease.name)),
-        Some(Output::Json | Output::Yaml) => {
-            printer.document(&Acquired { token: lease.token, request_id, lease: view::Lease::from(&lease) })
-        }
-        Some(Output::Table | Output::Wide) => {
-            let headers = if printer.is_wide() { rows::LEASE_WIDE } else { rows::LEASE };
-            printer.text(&printer.table(headers).print(&[rows::lease(&lease, printer.is_wide(), clock::now(), false)]))
-        }
-    };
-    match printed {
+    // The name of a sublease has its number.
+    let place = format!("{namespace}/{}", lease.name);
+    match print_grant(printer, &lease, request_id) {
         Err(Failed::Output(error)) => {
             return Err(take_back(client, namespace, &place, &lease, args.duration, &error).await);
         }
@@ -211,6 +223,20 @@ pub(crate) async fn acquire(
         note(&format!("{place} acquired{with_token}: {holder} holds it for {}, unless renewed", short(args.duration)));
     }
     Ok(())
+}
+
+fn print_grant(printer: Printer, lease: &v1::Lease, request_id: String) -> Result<(), Failed> {
+    match printer.output {
+        None => printer.line(&lease.token.to_string()),
+        Some(Output::Name) => printer.line(&format!("lease/{}", lease.name)),
+        Some(Output::Json | Output::Yaml) => {
+            printer.document(&Acquired { token: lease.token, request_id, lease: view::Lease::from(lease) })
+        }
+        Some(Output::Table | Output::Wide) => {
+            let headers = if printer.is_wide() { rows::LEASE_WIDE } else { rows::LEASE };
+            printer.text(&printer.table(headers).print(&[rows::lease(lease, printer.is_wide(), clock::now(), false)]))
+        }
+    }
 }
 
 /// Releases a lease whose token could not be printed, since nobody else could renew or release it.
@@ -267,7 +293,7 @@ async fn decide(
                     last_position = queued.position;
                     note(&format!(
                         "waiting for {place}: position {last_position}, held by {}",
-                        rows::or_dash(&lease.holder)
+                        holders(&lease.holder, lease.subleases)
                     ));
                 }
             }
@@ -318,10 +344,16 @@ pub(crate) async fn denied(client: &Client, asked: &Asked<'_>, mut lease: v1::Le
         return Failed::Refused(format!("{waited}{place} was not granted: another waiter was first"))
             .hint("make --wait longer");
     }
+    let wait = if asked.wait.is_some() { "make --wait longer" } else { "--wait 30s waits for it in the queue" };
+    if lease.subleases > 0 {
+        let holders = holders(&lease.holder, lease.subleases);
+        let first = if lease.waiters > 0 { ", or others wait before it" } else { "" };
+        return Failed::Refused(format!("{waited}{place} is held by {holders}, and this request does not fit{first}"))
+            .hint(wait);
+    }
     let left = duration(lease.expires_in.as_ref())
         .map_or_else(String::new, |left| format!(" for another {} unless renewed", short(left)));
-    let wait = if asked.wait.is_some() { "make --wait longer" } else { "--wait 30s waits for it in the queue" };
-    let reclaim = if lease.holder == asked.holder {
+    let reclaim = if lease.holder == asked.holder && lease.yield_in.is_none() {
         "; --reclaim takes it over, because its holder has the same name"
     } else {
         ""
@@ -338,7 +370,11 @@ async fn renewed(client: &Client, place: &str, item: RenewItem) -> Result<Renewe
     match answer.results.into_iter().next().and_then(|result| result.result) {
         Some(Renewal::Renewed(v1::Renewed { data_error: Some(error), .. })) => Err(unpublished(place, &error)),
         Some(Renewal::Renewed(renewed)) => {
-            Ok(Renewed { token, duration: duration(renewed.duration.as_ref()), renew_within })
+            let yield_in = duration(renewed.yield_in.as_ref());
+            if let Some(left) = yield_in {
+                note(&format!("{place} is asked to yield: release it, since renewals fail after {}", short(left)));
+            }
+            Ok(Renewed { token, duration: duration(renewed.duration.as_ref()), renew_within, yield_in })
         }
         Some(Renewal::Lost(lost)) => {
             let now = if lost.holder.is_empty() { String::new() } else { format!("; {} holds it now", lost.holder) };
@@ -347,6 +383,10 @@ async fn renewed(client: &Client, place: &str, item: RenewItem) -> Result<Renewe
                     "token {token} is not known: this cluster never granted it, or it ended more than 5 minutes ago"
                 ))
                 .hints(hint::change(&["--token"])),
+                EndReason::Preempted => {
+                    Failed::Refused(format!("{place} was asked to yield, and cannot be renewed any more (PREEMPTED)"))
+                        .hint("stop the work and release the lease, so that the next holder need not wait for its end")
+                }
                 EndReason::WrongLease => {
                     Failed::Refused(format!("token {token} belongs to another lease than {place}"))
                         .hints(hint::change(&["NAME", "--token"]))
@@ -418,13 +458,16 @@ pub(crate) async fn release(
         token: args.token.unwrap_or_default(),
         request_id: args.request_id.unwrap_or_default(),
         holder,
+        successor: args.to.unwrap_or_default(),
     };
+    let has_successor = !request.successor.is_empty();
     let answer = client.raw().release(request).await?;
     let lease = answer.lease.as_ref();
     if printer.is_document() {
         printer.document(&Released { outcome: answer.outcome().as_str_name(), lease: lease.map(view::Lease::from) })?;
     }
     let text = match answer.outcome() {
+        Outcome::Released if has_successor => format!("{place} released; {}", held_now(lease)),
         Outcome::Released => format!("{place} released"),
         Outcome::AlreadyReleased => match ended(client, lease, args.token).await {
             Some(EndReason::Released) => format!("{place} was released before"),
@@ -462,6 +505,10 @@ async fn ended(client: &Client, lease: Option<&v1::Lease>, token: Option<u64>) -
 async fn in_use(client: &Client, namespace: &str, name: &str, error: Error) -> Failed {
     let request = GetRequest { namespace: namespace.into(), name: name.into(), ..Default::default() };
     match client.raw().get(request).await.map(|answer| answer.lease) {
+        Ok(Some(lease)) if lease.subleases > 0 => {
+            Failed::Refused(format!("{namespace}/{name} is held by {}", holders(&lease.holder, lease.subleases)))
+                .hint("--force deletes it all the same; the tokens of its holders become invalid")
+        }
         Ok(Some(lease)) if lease.state() == State::Held => {
             let left = duration(lease.expires_in.as_ref())
                 .map_or_else(String::new, |left| format!(" for another {} unless renewed", short(left)));
@@ -473,6 +520,31 @@ async fn in_use(client: &Client, namespace: &str, name: &str, error: Error) -> F
     }
 }
 
+/// Deletes a lease, and returns it as it was. With `force`, the subleases of a shared one are revoked first.
+async fn delete_one(client: &Client, namespace: &str, name: &str, force: bool) -> Result<v1::Lease, Failed> {
+    let request = DeleteRequest { namespace: namespace.into(), name: name.into(), force, ..Default::default() };
+    let mut revoked = Vec::new();
+    let mut why = "it gets new holders again and again".to_owned();
+    for _ in 0..MAX_REVOKE_ROUNDS {
+        match client.raw().delete(request.clone()).await {
+            Ok(answer) => return Ok(answer.lease.unwrap_or_default()),
+            Err(error) if force && error.reason() == Some("LEASE_IS_SHARED") => {
+                revoke_subleases(client, namespace, name, &mut revoked).await?;
+            }
+            Err(error) if !revoked.is_empty() => {
+                why = error.failure().to_string();
+                break;
+            }
+            Err(error) if matches!(error.reason(), Some("LEASE_IN_USE" | "LEASE_IS_SHARED")) => {
+                return Err(in_use(client, namespace, name, error).await);
+            }
+            Err(error) => return Err(error.into()),
+        }
+    }
+    let count = revoked.len();
+    Err(Failed::Unknown(format!("{count} holds of {namespace}/{name} are revoked, but it may still exist: {why}")))
+}
+
 pub(crate) async fn delete(client: &Client, printer: Printer, namespace: &str, args: DeleteArgs) -> Result<(), Failed> {
     let names = names(&args.names);
     if names.is_empty() {
@@ -480,12 +552,7 @@ pub(crate) async fn delete(client: &Client, printer: Printer, namespace: &str, a
     }
     let mut tally = Tally::default();
     for name in names {
-        let request =
-            DeleteRequest { namespace: namespace.into(), name: name.clone(), force: args.force, ..Default::default() };
-        let deleted = match client.raw().delete(request).await.map(|answer| answer.lease.unwrap_or_default()) {
-            Err(error) if error.reason() == Some("LEASE_IN_USE") => Err(in_use(client, namespace, &name, error).await),
-            deleted => deleted.map_err(Failed::from),
-        };
+        let deleted = delete_one(client, namespace, &name, args.force).await;
         tally.add(deleted.and_then(|lease| match printer.output {
             Some(Output::Json | Output::Yaml) => printer.one_of_many(&view::Lease::from(&lease)),
             Some(Output::Name) => printer.line(&format!("lease/{name}")),

@@ -17,4 +17,6 @@ pub(crate) mod mcp;
 pub(crate) mod nodes;
 pub(crate) mod read;
 pub(crate) mod revoke;
+pub(crate) mod terms;
 pub(crate) mod top;
+pub(crate) mod yielding;

@@ -1,9 +1,10 @@
 //! The commands `get`, `list`, `watch` and `history`, which only read.
 
+use clap::builder::NonEmptyStringValueParser;
 use jiff::Timestamp;
 use tenure_client::{
     Client, Error,
-    v1::{self, GetRequest, HistoryRequest, ListRequest, WatchRequest, event},
+    v1::{self, GetRequest, HistoryRequest, ListRequest, WatchRequest, event, lease::State},
 };
 
 use crate::{
@@ -16,10 +17,16 @@ use crate::{
     output::{
         print::{Output, Printer},
         rows,
+        sharing::{self, Total},
         table::Table,
         view,
     },
 };
+
+/// The number of leases in one page of a list.
+const PAGE_SIZE: u32 = 5_000;
+/// The number of subleases that `get` shows below their lease.
+const MAX_SHOWN_SUBLEASES: usize = 100;
 
 #[derive(clap::Args, Clone, Debug)]
 pub(crate) struct Scope {
@@ -33,7 +40,7 @@ pub(crate) struct Scope {
 
 #[derive(clap::Args, Debug)]
 pub(crate) struct GetArgs {
-    /// Lease names; all leases without one. The word `lease` before them is allowed, as kubectl has it
+    /// Lease names, or NAME:NUMBER for a sublease; all leases without one. The word `lease` before them is allowed, as kubectl has it
     #[arg(value_name = "NAME")]
     pub(crate) what: Vec<String>,
     #[command(flatten)]
@@ -44,6 +51,10 @@ pub(crate) struct GetArgs {
 pub(crate) struct ListArgs {
     #[command(flatten)]
     pub(crate) scope: Scope,
+    /// Show the subleases of this lease, and no other leases
+    #[arg(long, value_name = "NAME", value_parser = NonEmptyStringValueParser::new())]
+    #[arg(conflicts_with_all = ["all_namespaces", "selector"])]
+    pub(crate) subleases_of: Option<String>,
     /// Keep watching: print changes after the present state
     #[arg(short, long)]
     pub(crate) watch: bool,
@@ -54,10 +65,14 @@ pub(crate) struct ListArgs {
 
 #[derive(clap::Args, Debug)]
 pub(crate) struct WatchArgs {
-    /// Lease name; every lease of the namespace without one
+    /// Lease name, or NAME:NUMBER for a sublease; every lease of the namespace without one
     pub(crate) name: Option<String>,
     #[command(flatten)]
     pub(crate) scope: Scope,
+    /// Watch the subleases of this lease, and no other leases
+    #[arg(long, value_name = "NAME", value_parser = NonEmptyStringValueParser::new())]
+    #[arg(conflicts_with_all = ["name", "all_namespaces", "selector"])]
+    pub(crate) subleases_of: Option<String>,
     /// Start with the first change after this revision [default: the present]
     #[arg(long, value_name = "REVISION")]
     pub(crate) after: Option<u64>,
@@ -71,7 +86,7 @@ pub(crate) struct WatchArgs {
 
 #[derive(clap::Args, Debug)]
 pub(crate) struct HistoryArgs {
-    /// Lease name
+    /// Lease name, or NAME:NUMBER for a sublease
     pub(crate) name: String,
     /// Number of holds to show, beginning with the newest
     #[arg(long, default_value_t = 100, value_parser = clap::value_parser!(u32).range(1..=1000))]
@@ -102,6 +117,9 @@ pub(crate) async fn get(client: &Client, printer: Printer, namespace: &str, args
     if args.scope.all_namespaces || args.scope.selector.is_some() {
         return Err(Failed::Usage("NAME cannot be used with -A or -l".into()).hint("leave NAME out to list leases"));
     }
+    if args.subleases_of.is_some() {
+        return Err(Failed::Usage("NAME cannot be used with --subleases-of".into()).hint("leave one of them out"));
+    }
     if args.watch {
         let [name] = names.as_slice() else {
             return Err(Failed::Usage("-w takes one NAME, or none to watch all leases".into()));
@@ -126,32 +144,76 @@ pub(crate) async fn get(client: &Client, printer: Printer, namespace: &str, args
             Err(error) => tally.add(Err(error.into()))?,
         }
     }
-    if printer.is_document() && names.len() == 1 {
-        for lease in &found {
-            printer.document(&view::Lease::from(lease).with_queue(&queue))?;
-        }
-    } else if !found.is_empty() {
-        let revision = found.iter().map(|lease| lease.renew_revision).max().unwrap_or_default();
-        print_leases(printer, &found, revision)?;
-        // Scripts that read the table expect one row for a lease.
-        if printer.watched && printer.output != Some(Output::Name) && !queue.is_empty() {
-            let rows: Vec<_> = (1..).zip(&queue).map(|(position, waiter)| rows::waiter(position, waiter)).collect();
-            printer.text(&format!("\n{}", printer.table(rows::WAITER).print(&rows)))?;
-        }
+    match found.as_slice() {
+        [] => {}
+        [lease] if names.len() == 1 => print_one(client, printer, lease, &queue, args.stale).await?,
+        _ => print_leases(printer, &found, found.iter().map(|lease| lease.renew_revision).max().unwrap_or_default())?,
     }
     tally.end()
 }
 
+/// Prints the only lease that was asked for, with its subleases and its queue.
+async fn print_one(
+    client: &Client,
+    printer: Printer,
+    lease: &v1::Lease,
+    queue: &[v1::Waiter],
+    stale: bool,
+) -> Result<(), Failed> {
+    if printer.output == Some(Output::Name) {
+        return printer.line(&format!("lease/{}", lease.name));
+    }
+    let mut subleases = Vec::new();
+    if lease.subleases > 0 {
+        // The lease is shown all the same to somebody who may not list.
+        subleases = held_subleases(client, &lease.namespace, &lease.name, stale).await.unwrap_or_else(|error| {
+            note(&format!("the subleases cannot be listed: {error}"));
+            Vec::new()
+        });
+    }
+    let total = Total::of(&subleases);
+    if printer.is_document() {
+        return printer.document(&view::Lease::from(lease).with_queue(queue).with_total(total));
+    }
+    print_leases(printer, std::slice::from_ref(lease), lease.renew_revision)?;
+    sharing::remarks(lease, total).iter().for_each(|remark| note(remark));
+    // Scripts that read the table expect one row for a lease.
+    if printer.watched && !subleases.is_empty() {
+        let rows: Vec<_> = subleases.iter().take(MAX_SHOWN_SUBLEASES).map(sharing::sublease).collect();
+        printer.text(&format!("\n{}", printer.table(sharing::SUBLEASE).fitting(printer.screen()).print(&rows)))?;
+    }
+    if printer.watched && !queue.is_empty() {
+        let rows: Vec<_> = (1..).zip(queue).map(|(position, waiter)| rows::waiter(position, waiter)).collect();
+        printer.text(&format!("\n{}", printer.table(rows::WAITER).print(&rows)))?;
+    }
+    Ok(())
+}
+
+/// Returns the subleases of a lease that are held, ordered by number.
+pub(crate) async fn held_subleases(
+    client: &Client,
+    namespace: &str,
+    name: &str,
+    stale: bool,
+) -> Result<Vec<v1::Lease>, Error> {
+    let (namespace, subleases_of) = (namespace.to_owned(), name.to_owned());
+    let request = ListRequest { namespace, subleases_of, stale, page_size: PAGE_SIZE, ..Default::default() };
+    let mut subleases = client.raw().list_all(request).await?.leases;
+    subleases.retain(|lease| lease.state() == State::Held);
+    Ok(subleases)
+}
+
 pub(crate) async fn list(client: &Client, printer: Printer, namespace: &str, args: ListArgs) -> Result<(), Failed> {
-    let ListArgs { scope: Scope { all_namespaces, selector }, watch, stale } = args;
+    let ListArgs { scope: Scope { all_namespaces, selector }, subleases_of, watch, stale } = args;
     let namespace = if all_namespaces { String::new() } else { namespace.to_owned() };
-    let selector = selector.unwrap_or_default();
+    let (selector, subleases_of) = (selector.unwrap_or_default(), subleases_of.unwrap_or_default());
     let request = ListRequest {
         namespace: namespace.clone(),
         all_namespaces,
         label_selector: selector.clone(),
+        subleases_of: subleases_of.clone(),
         stale,
-        page_size: 5_000,
+        page_size: PAGE_SIZE,
         ..Default::default()
     };
     let all = client.raw().list_all(request).await?;
@@ -160,7 +222,9 @@ pub(crate) async fn list(client: &Client, printer: Printer, namespace: &str, arg
         if all.leases.is_empty() && !printer.is_document() {
             let place = if all_namespaces { "any namespace".to_owned() } else { format!("namespace {namespace}") };
             let labelled = if selector.is_empty() { String::new() } else { format!(" with labels {selector}") };
-            note(&format!("No leases found in {place}{labelled}."));
+            let what =
+                if subleases_of.is_empty() { "leases".to_owned() } else { format!("subleases of {subleases_of}") };
+            note(&format!("No {what} found in {place}{labelled}."));
             return Ok(());
         }
         return print_leases(printer, &all.leases, revision);
@@ -171,6 +235,7 @@ pub(crate) async fn list(client: &Client, printer: Printer, namespace: &str, arg
         namespace,
         all_namespaces,
         label_selector: selector,
+        subleases_of,
         after_revision: revision,
         ..Default::default()
     };
@@ -178,7 +243,7 @@ pub(crate) async fn list(client: &Client, printer: Printer, namespace: &str, arg
 }
 
 pub(crate) async fn watch(client: &Client, printer: Printer, namespace: &str, args: WatchArgs) -> Result<(), Failed> {
-    let WatchArgs { name, scope: Scope { all_namespaces, selector }, after, renewals, watch: _ } = args;
+    let WatchArgs { name, scope: Scope { all_namespaces, selector }, subleases_of, after, renewals, watch: _ } = args;
     if name.is_some() && (all_namespaces || selector.is_some()) {
         return Err(
             Failed::Usage("NAME cannot be used with -A or -l".into()).hint("leave NAME out to watch many leases")
@@ -192,6 +257,7 @@ pub(crate) async fn watch(client: &Client, printer: Printer, namespace: &str, ar
         after_revision: after.unwrap_or_default(),
         send_initial: false,
         include_renewals: renewals,
+        subleases_of: subleases_of.unwrap_or_default(),
     };
     let mut table = printer.table(if printer.is_wide() { rows::EVENT_WIDE } else { rows::EVENT }).streaming();
     table.widen("NAMESPACE", &request.namespace);
@@ -343,6 +409,9 @@ async fn follow(
 ) -> Result<(), Failed> {
     let place = match (request.all_namespaces, request.name.as_str()) {
         (true, _) => "all namespaces".to_owned(),
+        _ if !request.subleases_of.is_empty() => {
+            format!("the subleases of {}/{}", request.namespace, request.subleases_of)
+        }
         (false, "") => format!("namespace {}", request.namespace),
         (false, name) => format!("{}/{name}", request.namespace),
     };

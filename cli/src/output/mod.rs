@@ -3,5 +3,6 @@
 pub(crate) mod first_release;
 pub(crate) mod print;
 pub(crate) mod rows;
+pub(crate) mod sharing;
 pub(crate) mod table;
 pub(crate) mod view;

@@ -6,6 +6,7 @@ use tenure_client::v1::{self, event, lease::State};
 use crate::{
     base::text::{age, between, duration, short, timestamp, to_the_second},
     output::{
+        sharing,
         table::{Cell, Paint},
         view,
     },
@@ -25,6 +26,10 @@ pub(crate) const LEASE_WIDE: &[&str] = &[
     "TRANSITIONS",
     "WAITERS",
     "LABELS",
+    "SUBLEASES",
+    "SHARE",
+    "PRIORITY",
+    "YIELD-IN",
 ];
 pub(crate) const EVENT: &[&str] = &["TIME", "REVISION", "EVENT", "NAMESPACE", "NAME", "HOLDER", "TOKEN", "REASON"];
 pub(crate) const EVENT_WIDE: &[&str] = &[
@@ -42,7 +47,7 @@ pub(crate) const EVENT_WIDE: &[&str] = &[
 ];
 pub(crate) const HOLD: &[&str] = &["HOLDER", "TOKEN", "ACQUIRED", "ENDED", "HELD-FOR", "REASON"];
 pub(crate) const HOLD_WIDE: &[&str] = &["HOLDER", "TOKEN", "ACQUIRED", "ENDED", "HELD-FOR", "REASON", "PRINCIPAL"];
-pub(crate) const WAITER: &[&str] = &["POSITION", "WAITER", "WAITED", "STATE"];
+pub(crate) const WAITER: &[&str] = &["POSITION", "WAITER", "WAITED", "STATE", "SHARE", "PRIORITY"];
 
 /// Formats a lease. `deleted` marks the last state of a lease that was deleted.
 pub(crate) fn lease(lease: &v1::Lease, wide: bool, now: Timestamp, deleted: bool) -> Vec<Cell> {
@@ -75,6 +80,10 @@ pub(crate) fn lease(lease: &v1::Lease, wide: bool, now: Timestamp, deleted: bool
             lease.transitions.to_string().into(),
             lease.waiters.to_string().into(),
             labels(lease).into(),
+            lease.subleases.to_string().into(),
+            sharing::share(lease.share).into(),
+            lease.priority.to_string().into(),
+            sharing::yield_in(lease).into(),
         ]);
     }
     row
@@ -92,6 +101,7 @@ pub(crate) fn event(event: &v1::Event, wide: bool, seen: Timestamp) -> Vec<Cell>
     };
     // After the end of a hold, the column names the previous holder.
     let holder = if lease.holder.is_empty() { &event.previous_holder } else { &lease.holder };
+    let yielding = (event.r#type() == event::Type::Updated && lease.yield_in.is_some()).then_some("YIELDING");
     let mut row: Vec<Cell> = vec![
         to_the_second(view::happened(event, seen)).into(),
         event.revision.to_string().into(),
@@ -100,7 +110,7 @@ pub(crate) fn event(event: &v1::Event, wide: bool, seen: Timestamp) -> Vec<Cell>
         lease.name.as_str().into(),
         or_dash(holder).into(),
         token(lease.token).into(),
-        view::reason(event.reason()).map_or_else(dash, str::to_owned).into(),
+        view::reason(event.reason()).or(yielding).map_or_else(dash, str::to_owned).into(),
     ];
     if wide {
         row.extend([
@@ -137,7 +147,13 @@ pub(crate) fn waiter(position: usize, waiter: &v1::Waiter) -> Vec<Cell> {
         position.to_string().into(),
         waiter.holder.as_str().into(),
         duration(waiter.waited.as_ref()).map_or_else(dash, short).into(),
-        if waiter.detached { Cell("DETACHED".into(), Paint::Dim) } else { "WAITING".into() },
+        match (waiter.detached, waiter.successor) {
+            (true, _) => Cell("DETACHED".into(), Paint::Dim),
+            (false, true) => Cell("SUCCESSOR".into(), Paint::Green),
+            (false, false) => "WAITING".into(),
+        },
+        sharing::share(waiter.share).into(),
+        waiter.priority.to_string().into(),
     ]
 }
 
@@ -232,9 +248,9 @@ mod tests {
         let rows: Vec<_> = three()[..2].iter().map(|l| lease(l, true, now, false)).collect();
         assert_eq!(
             print(LEASE_WIDE, &rows),
-            "NAMESPACE         NAME     HOLDER   STATE     EXPIRES-IN   TOKEN           AGE   LAST-HOLDER   DURATION   TRANSITIONS   WAITERS   LABELS\n\
-             kube-node-lease   node-1   node-1   HELD      31.3s        1790000000001   5d    -             40.3s      2             0         spot,zone=b\n\
-             kube-node-lease   node-2   -        EXPIRED   -            1790000000001   5d    node-2        40.3s      2             0         -\n"
+            "NAMESPACE         NAME     HOLDER   STATE     EXPIRES-IN   TOKEN           AGE   LAST-HOLDER   DURATION   TRANSITIONS   WAITERS   LABELS        SUBLEASES   SHARE   PRIORITY   YIELD-IN\n\
+             kube-node-lease   node-1   node-1   HELD      31.3s        1790000000001   5d    -             40.3s      2             0         spot,zone=b   0           -       0          -\n\
+             kube-node-lease   node-2   -        EXPIRED   -            1790000000001   5d    node-2        40.3s      2             0         -             0           -       0          -\n"
         );
     }
 

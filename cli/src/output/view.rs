@@ -13,7 +13,10 @@ use tenure_client::v1::{self, event, hold::EndReason, lease::State};
 use crate::{
     base::text::{duration, json_duration, timestamp, to_the_millisecond},
     manifest,
-    output::first_release::{FlatLease, FlatLeases},
+    output::{
+        first_release::{FlatLease, FlatLeases},
+        sharing::Total,
+    },
 };
 
 /// A lease as it is printed alone: its manifest, and the same values side by side.
@@ -34,7 +37,60 @@ struct Manifest {
     kind: &'static str,
     metadata: Metadata,
     spec: Spec,
-    status: Status,
+    status: WholeStatus,
+}
+
+#[derive(Debug, Serialize)]
+struct WholeStatus {
+    #[serde(flatten)]
+    copied: Status,
+    #[serde(flatten)]
+    standing: Standing,
+}
+
+/// The part of the status that has no deprecated copy beside the manifest: the `apply` of a release would refuse one.
+#[derive(Debug, Serialize)]
+#[serde(rename_all = "camelCase")]
+struct Standing {
+    #[serde(skip_serializing_if = "Option::is_none")]
+    number: Option<u32>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    share: Option<Share>,
+    #[serde(skip_serializing_if = "is_zero")]
+    subleases: u32,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    sublease_total: Option<Total>,
+    #[serde(skip_serializing_if = "is_zero")]
+    priority: i64,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    yield_in: Option<String>,
+}
+
+/// The share of a holder or a waiter. That of a reader has no limit.
+#[derive(Debug, Serialize)]
+struct Share {
+    #[serde(skip_serializing_if = "is_zero")]
+    limit: u32,
+    weight: u32,
+}
+
+impl From<v1::Share> for Share {
+    fn from(v1::Share { limit, weight }: v1::Share) -> Self {
+        Self { limit, weight: weight.max(1) }
+    }
+}
+
+impl From<&v1::Lease> for Standing {
+    fn from(lease: &v1::Lease) -> Self {
+        Self {
+            number: lease.number,
+            share: lease.share.map(Share::from),
+            subleases: lease.subleases,
+            sublease_total: None,
+            priority: lease.priority,
+            yield_in: duration(lease.yield_in.as_ref()).map(json_duration),
+        }
+    }
 }
 
 /// The metadata of a lease. Empty labels and annotations are printed, too, because `apply` changes only the fields that
@@ -98,6 +154,12 @@ struct Waiter {
     #[serde(skip_serializing_if = "Option::is_none")]
     waited: Option<String>,
     detached: bool,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    share: Option<Share>,
+    #[serde(skip_serializing_if = "is_zero")]
+    priority: i64,
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    successor: bool,
 }
 
 impl Lease {
@@ -106,8 +168,16 @@ impl Lease {
             holder: waiter.holder.clone(),
             waited: duration(waiter.waited.as_ref()).map(json_duration),
             detached: waiter.detached,
+            share: waiter.share.map(Share::from),
+            priority: waiter.priority,
+            successor: waiter.successor,
         };
-        self.manifest.status.queue = queue.iter().map(waiter).collect();
+        self.manifest.status.copied.queue = queue.iter().map(waiter).collect();
+        self
+    }
+
+    pub(crate) fn with_total(mut self, total: Option<Total>) -> Self {
+        self.manifest.status.standing.sublease_total = total;
         self
     }
 }
@@ -133,7 +203,7 @@ impl From<&v1::Lease> for Manifest {
                 retention: duration(lease.retention.as_ref())
                     .map_or_else(|| manifest::FOREVER.to_owned(), json_duration),
             },
-            status: lease.into(),
+            status: WholeStatus { copied: lease.into(), standing: lease.into() },
         }
     }
 }
@@ -296,9 +366,8 @@ fn time(wire: Option<&prost_types::Timestamp>) -> Option<String> {
     timestamp(wire).map(|time| time.to_string())
 }
 
-#[expect(clippy::trivially_copy_pass_by_ref, reason = "serde passes a reference")]
-fn is_zero(n: &u64) -> bool {
-    *n == 0
+fn is_zero<N: Default + PartialEq>(n: &N) -> bool {
+    *n == N::default()
 }
 
 pub(crate) fn base64(bytes: &[u8]) -> String {

@@ -115,16 +115,23 @@ pub(crate) struct Child {
 }
 
 impl Child {
+    /// Starts a command. A variable without a value is removed from its environment.
     pub(crate) fn spawn(
         command: &[OsString],
-        environment: &[(&str, String)],
+        environment: &[(&str, Option<String>)],
         inherited: Inherited,
     ) -> io::Result<Self> {
         let tree = Tree::adopt();
         // An upgrade may have replaced the file of this program during the wait. This link still leads to the old one.
         let mut shim = Command::new("/proc/self/exe");
         shim.arg(SHIM).arg(process::id().to_string()).args(command);
-        shim.envs(environment.iter().map(|(key, value)| (key, value))).process_group(0);
+        for (key, value) in environment {
+            match value {
+                Some(value) => shim.env(key, value),
+                None => shim.env_remove(key),
+            };
+        }
+        shim.process_group(0);
         let process = inherited.lend(|| shim.spawn())?;
         Ok(Self {
             group: pid_of(&process)?,

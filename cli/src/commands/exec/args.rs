@@ -2,15 +2,19 @@
 
 use std::{ffi::OsString, time::Duration};
 
-use crate::base::{
-    fail::exec_code,
-    text::{parse_duration, parse_pair, parse_retention},
+use crate::{
+    base::{
+        fail::exec_code,
+        text::{parse_duration, parse_pair, parse_retention},
+    },
+    commands::terms::{RankArgs, ShareArgs},
 };
 
 #[derive(clap::Args, Debug)]
 pub(crate) struct ExecArgs {
-    /// Lease name
-    pub(crate) name: String,
+    /// Lease names; the command runs with all of them or not at all, and the options count for each
+    #[arg(required = true, value_name = "NAME")]
+    pub(crate) names: Vec<String>,
     /// Name to hold the lease under [default: host name and a random UUID]
     #[arg(long)]
     pub(crate) holder: Option<String>,
@@ -29,7 +33,7 @@ pub(crate) struct ExecArgs {
     /// Stop the command (TERM, then KILL) this long before the lease would expire [default: a third of --duration]
     #[arg(long, value_parser = parse_duration, value_name = "DURATION")]
     pub(crate) stop_before: Option<Duration>,
-    /// Kill the command and all that it started if it still runs this long after INT, TERM, HUP or QUIT
+    /// Kill the command and all that it started if it still runs this long after INT, TERM, HUP, QUIT or a yield
     /// [default: never]
     #[arg(long, value_parser = parse_duration, value_name = "DURATION")]
     pub(crate) kill_after: Option<Duration>,
@@ -54,6 +58,10 @@ pub(crate) struct ExecArgs {
     /// Time until an unused lease is deleted, if this command creates it [default: 1h]
     #[arg(long, value_parser = parse_retention, value_name = "DURATION")]
     pub(crate) retention: Option<Duration>,
+    #[command(flatten)]
+    pub(crate) share: ShareArgs,
+    #[command(flatten)]
+    pub(crate) rank: RankArgs,
     /// Command to run, with its arguments
     #[arg(required = true, last = true, value_name = "CMD")]
     pub(crate) command: Vec<OsString>,

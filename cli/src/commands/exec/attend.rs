@@ -6,13 +6,14 @@
 use std::{os::unix::process::ExitStatusExt as _, pin::pin, process::ExitStatus, time::Duration};
 
 use rustix::process::Signal;
-use tenure_client::{Client, Lease, LostReason, clock::Readings};
+use tenure_client::{Client, LostReason, clock::Readings};
 use tokio::time::sleep;
 
 use super::{
     MAX_SLEEP,
     args::ExecArgs,
     guard::Guard,
+    leases::{Leases, place_of},
     stop_before,
     survivors::{DYING_TIME, NOTICE_DELAY, Notes, keep, poll_interval},
 };
@@ -41,19 +42,23 @@ const FOLLOW_TIME: Duration = Duration::from_millis(100);
 pub(super) enum Ended {
     /// The command has ended under its lease.
     Held(ExitStatus),
-    /// The lease was lost. `how` says what became of the command, as the rest of a sentence about it.
-    Lost { reason: LostReason, how: &'static str },
+    /// A lease was lost or asked to yield. `why` says so, and what became of the command. `is_gone` is set unless a
+    /// part of it still runs.
+    Stopped { why: String, is_gone: bool },
 }
 
 /// A command under its lease, and what has happened to both so far.
 pub(super) struct Attendant<'a> {
-    lease: &'a Lease,
+    leases: &'a Leases,
     place: &'a str,
     args: &'a ExecArgs,
     child: Child,
     guard: Guard,
     notes: Notes,
-    lost: Option<LostReason>,
+    /// The first lease that was lost, with the reason.
+    lost: Option<(String, LostReason)>,
+    /// The first lease that was asked to yield, once the command was told.
+    yielded: Option<String>,
     /// The time at which the command was first made to end, for whatever reason.
     stopping: Option<Readings>,
     /// The first signal that this process passed on and that asks the command to end, with its time.
@@ -64,7 +69,7 @@ pub(super) struct Attendant<'a> {
     /// True if a process has refused a signal, or has outlasted KILL.
     resisted: bool,
     has_named_survivors: bool,
-    /// True if the cluster has said that the hold is over, so that no renewal can keep it.
+    /// True if the cluster has said that all holds are over, so that no renewal can keep one.
     is_over: bool,
 }
 
@@ -73,15 +78,16 @@ fn since(then: Readings) -> Duration {
 }
 
 impl<'a> Attendant<'a> {
-    pub(super) fn new(lease: &'a Lease, place: &'a str, args: &'a ExecArgs, child: Child) -> Self {
+    pub(super) fn new(leases: &'a Leases, place: &'a str, args: &'a ExecArgs, child: Child) -> Self {
         Self {
-            lease,
+            leases,
             place,
             args,
             child,
-            guard: Guard::new(lease.token()),
+            guard: Guard::new(leases.tokens()),
             notes: Notes::default(),
             lost: None,
+            yielded: None,
             stopping: None,
             asked: None,
             killed: None,
@@ -95,25 +101,28 @@ impl<'a> Attendant<'a> {
 
     /// Returns when the command has ended, with all of its processes that must end with it.
     pub(super) async fn run(mut self, client: &Client, signals: &mut Signals) -> Ended {
-        let mut keeping = pin!(keep(client, self.lease.token(), self.args.duration));
+        let mut keeping = pin!(keep(client, self.leases.tokens(), self.args.duration));
         let ended = loop {
             // Must come first: this process may have been stopped for an hour.
             self.stop_if_due();
             if let Some(status) = self.status_if_done() {
                 break self.outcome(status);
             }
+            self.stop_if_yielding();
             self.guard.ensure(&mut self.child, &mut self.notes);
             self.look_for_survivors();
             let pause = self.pause();
             tokio::select! {
                 biased;
-                _ = self.lease.lost(), if self.lost.is_none() => {}
+                () = self.leases.lost(), if self.lost.is_none() => {}
+                () = self.leases.yield_requested(), if self.lost.is_none() && self.yielded.is_none() => {}
                 signal = signals.next() => {
                     // Staying keeps no lease any more.
                     let may_leave = self.is_over && self.has_named_survivors;
-                    if let Some(reason) = self.lost.clone().filter(|_| may_leave && ENDING.contains(&signal)) {
+                    if let Some(cause) = self.cause().filter(|_| may_leave && ENDING.contains(&signal)) {
                         self.look_for_survivors();
-                        break Ended::Lost { reason, how: "could not be stopped, and a part of it still runs" };
+                        let why = format!("{cause}; the command could not be stopped, and a part of it still runs");
+                        break Ended::Stopped { why, is_gone: false };
                     }
                     self.handle(signal);
                 }
@@ -132,18 +141,20 @@ impl<'a> Attendant<'a> {
 
     /// Sends TERM when the lease is lost, and KILL when the time to stop is over.
     fn stop_if_due(&mut self) {
-        if self.lost.is_none() && !self.lease.is_held() {
-            let reason = self.lease.lost_reason().unwrap_or(LostReason::NotRenewed(None));
-            self.is_over = matches!(reason, LostReason::Ended { .. });
-            self.lost = Some(reason);
+        if self.lost.is_none()
+            && let Some((lease, reason)) = self.leases.loss()
+        {
+            self.is_over = self.leases.are_over();
+            self.lost = Some((place_of(lease), reason));
             self.stopping.get_or_insert_with(clock::readings);
-            if self.lease.remaining() > self.kill_before() {
+            // Many programs take a second TERM as the order to stop without cleaning up.
+            if self.yielded.is_none() && self.leases.remaining() > self.kill_before() {
                 self.child.signal(Signal::TERM);
                 // A stopped process handles TERM only after it is continued.
                 self.child.signal(Signal::CONT);
             }
         }
-        let too_late = self.lost.is_some() && self.lease.remaining() <= self.kill_before();
+        let too_late = self.lost.is_some() && self.leases.remaining() <= self.kill_before();
         let too_long = self.asked.zip(self.args.kill_after).is_some_and(|((_, at), limit)| since(at) >= limit);
         let cleans_up = self.ended.zip(self.stopping).map(|((_, ended), stopping)| since(ended).min(since(stopping)));
         let never_ends = self.lost.is_none() && cleans_up.is_some_and(|time| time >= CLEANUP_TIMEOUT);
@@ -153,6 +164,22 @@ impl<'a> Attendant<'a> {
         if self.killed.is_some() {
             // Repeated, because processes that were being started were missed.
             self.child.kill();
+        }
+    }
+
+    /// Sends TERM when a lease is asked to yield. The command keeps its leases until it has ended, or until the loss
+    /// at the end of the drain time.
+    fn stop_if_yielding(&mut self) {
+        let Some(lease) = self.leases.yielding().filter(|_| self.lost.is_none() && self.yielded.is_none()) else {
+            return;
+        };
+        self.yielded = Some(place_of(lease));
+        if !self.args.quiet {
+            self.notes.say(format!("{} is asked to yield, so the command gets TERM", place_of(lease)));
+        }
+        if !matches!(self.asked, Some((Signal::TERM, _))) {
+            self.handle(Signal::TERM);
+            self.child.signal(Signal::CONT);
         }
     }
 
@@ -226,8 +253,10 @@ impl<'a> Attendant<'a> {
             self.has_named_survivors = true;
             let lease = match &self.lost {
                 None => "is held until that has ended".to_owned(),
-                Some(reason) if self.is_over => format!("is lost ({reason}), so somebody else may be running, too"),
-                Some(reason) => format!("may be lost ({reason}), and is renewed if that is still possible"),
+                Some((_, reason)) if self.is_over => {
+                    format!("is lost ({reason}), so somebody else may be running, too")
+                }
+                Some((_, reason)) => format!("may be lost ({reason}), and is renewed if that is still possible"),
             };
             self.notes
                 .name(&format!("a part of the command cannot be stopped and still runs; {place} {lease}:"), &left);
@@ -239,7 +268,7 @@ impl<'a> Attendant<'a> {
         if let Some(killed) = self.killed {
             return Some(poll_interval(since(killed)));
         }
-        let until_kill = self.lost.as_ref().map(|_| self.lease.remaining().saturating_sub(self.kill_before()));
+        let until_kill = self.lost.as_ref().map(|_| self.leases.remaining().saturating_sub(self.kill_before()));
         let until_late = self.asked.zip(self.args.kill_after).map(|((_, at), limit)| limit.saturating_sub(since(at)));
         let deadlines = until_kill.into_iter().chain(until_late).map(|until| until.min(MAX_SLEEP));
         let look = self.ended.map(|(_, at)| at).or(self.stopping).map(|at| poll_interval(since(at)));
@@ -250,7 +279,7 @@ impl<'a> Attendant<'a> {
         match signal {
             Signal::CHILD => {}
             Signal::TSTP => self.child.suspend(),
-            Signal::CONT if self.lease.is_held() => self.child.resume(),
+            Signal::CONT if self.leases.loss().is_none() => self.child.resume(),
             Signal::CONT => {}
             signal => {
                 if ENDING.contains(&signal) {
@@ -265,8 +294,14 @@ impl<'a> Attendant<'a> {
         }
     }
 
+    /// Says which lease has made the command stop, if one has.
+    fn cause(&self) -> Option<String> {
+        let lost = self.lost.as_ref().map(|(place, reason)| format!("{place} is lost ({reason})"));
+        lost.or_else(|| self.yielded.as_ref().map(|place| format!("{place} was asked to yield")))
+    }
+
     fn outcome(&self, status: ExitStatus) -> Ended {
-        let Some(reason) = self.lost.clone() else { return Ended::Held(status) };
+        let Some(cause) = self.cause() else { return Ended::Held(status) };
         let how = match self.killed {
             Some(at) if self.child.has_refused_kill() || since(at) >= NOTICE_DELAY => {
                 "could not be stopped in time, and has ended only now"
@@ -275,6 +310,6 @@ impl<'a> Attendant<'a> {
             None if self.resisted => "has ended",
             None => "was stopped with TERM",
         };
-        Ended::Lost { reason, how }
+        Ended::Stopped { why: format!("{cause}; the command {how}"), is_gone: true }
     }
 }

@@ -18,7 +18,10 @@ use rustix::process::{Pid, Signal, getpid};
 use tenure_client::Client;
 use tokio::time::sleep;
 
-use super::survivors::{DYING_TIME, NOTICE_DELAY, Notes, keep, poll_interval};
+use super::{
+    described,
+    survivors::{DYING_TIME, NOTICE_DELAY, Notes, keep, poll_interval},
+};
 use crate::{
     base::{clock, fail::Failed},
     process::{
@@ -28,7 +31,7 @@ use crate::{
     },
 };
 
-/// The variable that makes `tenure exec` a guard. It has the token, and the process ids of the guarded
+/// The variable that makes `tenure exec` a guard. It has the tokens, and the process ids of the guarded
 /// `tenure exec`, of its command, and of its descendants that are older than that. Users never set it.
 const VARIABLE: &str = "TENURE_EXEC_GUARD";
 /// The time between two looks at the processes of the command while `tenure exec` lives.
@@ -39,15 +42,15 @@ const MAX_GUARDS: u32 = 10;
 /// The guard of a command, as `tenure exec` sees it.
 #[derive(Debug)]
 pub(super) struct Guard {
-    token: u64,
+    tokens: Vec<u64>,
     /// The pipe whose end wakes the guard.
     pipe: Option<ChildStdin>,
     started: u32,
 }
 
 impl Guard {
-    pub(super) fn new(token: u64) -> Self {
-        Self { token, pipe: None, started: 0 }
+    pub(super) fn new(tokens: Vec<u64>) -> Self {
+        Self { tokens, pipe: None, started: 0 }
     }
 
     /// Starts a guard unless there is one. Must be called after each SIGCHLD.
@@ -75,7 +78,8 @@ impl Guard {
         // The name and the process group keep the guard out of the way of a KILL that is meant for `tenure exec`.
         guard.arg0("tenure-guard").args(std::env::args_os().skip(1)).process_group(0);
         let pids = [getpid()].into_iter().chain(child.group_and_foreign()).map(|pid| pid.as_raw_nonzero().to_string());
-        guard.env(VARIABLE, format!("{} {}", self.token, pids.collect::<Vec<_>>().join(" ")));
+        let tokens: Vec<_> = self.tokens.iter().map(u64::to_string).collect();
+        guard.env(VARIABLE, format!("{} {}", tokens.join(","), pids.collect::<Vec<_>>().join(" ")));
         let mut process = guard.stdin(Stdio::piped()).stdout(Stdio::null()).spawn()?;
         self.pipe = process.stdin.take();
         child.set_guard(pid_of(&process)?);
@@ -89,7 +93,7 @@ pub(super) struct Guarded {
     exec: Pid,
     group: Pid,
     foreign: Vec<Pid>,
-    token: u64,
+    tokens: Vec<u64>,
 }
 
 impl Guarded {
@@ -97,13 +101,13 @@ impl Guarded {
     pub(super) fn from_environment() -> Option<Self> {
         let text = std::env::var(VARIABLE).ok()?;
         let mut words = text.split(' ');
-        let token = words.next()?.parse().ok()?;
+        let tokens = words.next()?.split(',').map(|token| token.parse().ok()).collect::<Option<_>>()?;
         let mut pids = words.map_while(|word| Pid::from_raw(word.parse().ok().filter(|number| *number > 1)?));
-        Some(Self { token, exec: pids.next()?, group: pids.next()?, foreign: pids.collect() })
+        Some(Self { tokens, exec: pids.next()?, group: pids.next()?, foreign: pids.collect() })
     }
 
     /// Waits until `tenure exec` has died, and then until nothing of its command is left.
-    pub(super) async fn run(self, client: &Client, place: &str, duration: Duration) -> Result<(), Failed> {
+    pub(super) async fn run(self, client: &Client, places: &[String], duration: Duration) -> Result<(), Failed> {
         // A signal to all processes of a service must leave the guard in place.
         let _ignored =
             Signals::listen(&[Signal::INT, Signal::TERM, Signal::HUP, Signal::QUIT, Signal::USR1, Signal::USR2])?;
@@ -117,9 +121,12 @@ impl Guarded {
                 () = sleep(TRACKING_INTERVAL) => {}
             }
         }
-        orphans.add_marked(&[format!("TENURE_TOKEN={}", self.token), format!("TENURE_LEASE={place}")]);
+        if let Some((token, place)) = self.tokens.first().zip(places.first()) {
+            orphans.add_marked(&[format!("TENURE_TOKEN={token}"), format!("TENURE_LEASE={place}")]);
+        }
+        let place = described(places);
         let (begun, mut notes, mut is_lost) = (clock::readings(), Notes::default(), false);
-        let mut keeping = pin!(keep(client, self.token, duration));
+        let mut keeping = pin!(keep(client, self.tokens, duration));
         while let Some(left) = orphans.kill() {
             let waited = clock::readings().elapsed_max(begun);
             if waited >= NOTICE_DELAY {

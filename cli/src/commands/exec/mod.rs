@@ -1,4 +1,4 @@
-//! The `exec` command: runs a command while its lease is held.
+//! The `exec` command: runs a command while its leases are held.
 //!
 //! **Invariant**: as far as the clocks of this process can tell, the command does not run when somebody else can hold
 //! the lease. Whatever wakes the loop in `attend.rs`, it checks the lease first. A process that is paused cannot check
@@ -9,13 +9,14 @@
 pub(crate) mod args;
 mod attend;
 mod guard;
+mod leases;
 mod survivors;
 
 use std::time::Duration;
 
 use rustix::process::Signal;
 use tenure_client::{
-    Client, Error, Lease, LeaseAttempt, Step,
+    Client, EndReason, Error, LeaseBuilder, LeaseSetAttempt, LostReason, SetStep,
     v1::{self, RenewItem, renew_result::Result as Renewal},
 };
 use tokio::time::{sleep, timeout};
@@ -24,6 +25,7 @@ use self::{
     args::ExecArgs,
     attend::{Attendant, Ended},
     guard::Guarded,
+    leases::{Leases, place_of},
 };
 use crate::{
     base::{
@@ -32,8 +34,11 @@ use crate::{
         note::{note, note_with},
         text::{short, wire},
     },
-    commands::hold::{Asked, denied},
-    output::rows,
+    commands::{
+        hold::{Asked, denied},
+        terms::set,
+    },
+    output::sharing::holders,
     process::{
         child::{Child, exit_code, find},
         leave,
@@ -58,16 +63,19 @@ const HANDLED: &[Signal] = &[
 const MAX_SLEEP: Duration = Duration::from_millis(100);
 /// The time between a failed request and the next attempt.
 const RETRY_DELAY: Duration = Duration::from_secs(1);
+/// The time for the releases after a loss, whose cause may be that no replica answers.
+const LATE_RELEASE_TIMEOUT: Duration = Duration::from_secs(2);
 /// A token that no lease has, because a cluster begins to count far above it.
 const UNUSED_TOKEN: u64 = 1;
 /// The longest time that a lease can be held without a renewal.
 const MAX_HOLD: Duration = Duration::from_secs(24 * 3600);
 
 pub(crate) async fn exec(client: &Client, namespace: &str, args: ExecArgs, inherited: Inherited) -> Result<(), Failed> {
-    let place = format!("{namespace}/{}", args.name);
+    let places: Vec<_> = args.names.iter().map(|name| format!("{namespace}/{name}")).collect();
     if let Some(guarded) = Guarded::from_environment() {
-        return guarded.run(client, &place, args.duration).await;
+        return guarded.run(client, &places, args.duration).await;
     }
+    let place = described(&places);
     let not_run = |failed: Failed| match failed {
         reported @ Failed::Reported(_) => reported,
         failed => failed.with_code(exec_code::NOT_RUN),
@@ -75,48 +83,53 @@ pub(crate) async fn exec(client: &Client, namespace: &str, args: ExecArgs, inher
     check(&args).map_err(not_run)?;
     find(&args.command[0])?;
     let mut signals = Signals::listen(HANDLED)?;
-    let lease = acquire(client, namespace, &place, &args, &mut signals).await.map_err(not_run)?;
+    let leases = acquire(client, namespace, &place, &args, &mut signals).await.map_err(not_run)?;
     // The grant came a little earlier, so the lease is held for slightly longer than `--min-hold`.
     let begun = clock::readings();
-    let environment = [
-        ("TENURE_TOKEN", lease.token().to_string()),
-        ("TENURE_LEASE", place.clone()),
-        ("TENURE_HOLDER", lease.holder().to_owned()),
-    ];
     if let Some(hold) = args.min_hold.filter(|hold| *hold > args.duration)
         && let Err(failed) = may_hold(client, hold).await
     {
-        give_back(&lease, &place).await;
+        give_back(&leases, &place).await;
         return Err(not_run(failed));
     }
-    if !lease.is_held() {
-        return Err(not_run(Failed::NotDone(format!("{place} was lost before the command was started"))));
+    if let Some((lease, _)) = leases.loss() {
+        release_rest(&leases).await;
+        return Err(not_run(Failed::NotDone(format!("{} was lost before the command was started", place_of(lease)))));
     }
-    let child = match Child::spawn(&args.command, &environment, inherited) {
+    let child = match Child::spawn(&args.command, &leases.environment(), inherited) {
         Ok(child) => child,
         Err(error) => {
-            give_back(&lease, &place).await;
+            give_back(&leases, &place).await;
             return Err(not_run(Failed::Usage(format!("cannot start a process: {error}"))));
         }
     };
-    let status = match Attendant::new(&lease, &place, &args, child).run(client, &mut signals).await {
+    let status = match Attendant::new(&leases, &place, &args, child).run(client, &mut signals).await {
         Ended::Held(status) => status,
-        Ended::Lost { reason, how } => {
-            return Err(
-                Failed::Refused(format!("{place} is lost ({reason}); the command {how}")).with_code(exec_code::LOST)
-            );
+        Ended::Stopped { why, is_gone } => {
+            if is_gone {
+                release_rest(&leases).await;
+            }
+            return Err(Failed::Refused(why).with_code(exec_code::LOST));
         }
     };
     let left =
         || args.min_hold.map_or(Duration::ZERO, |hold| hold.saturating_sub(clock::readings().elapsed_max(begun)));
     let hold = left();
-    if let Err(failed) = let_go(client, lease, left, &mut signals).await {
+    if let Err(failed) = let_go(client, leases, left, &mut signals).await {
         let ((why, hints), wanted) = (failed.lines(), if hold.is_zero() { "released" } else { "held on" });
         note_with(&format!("the command has ended, but {place} could not be {wanted}: {why}"), &hints);
     }
     match exit_code(status) {
         0 => Ok(()),
         code => Err(Failed::Reported(code)),
+    }
+}
+
+/// Names the leases of a command as the one subject of a sentence.
+fn described(places: &[String]) -> String {
+    match places {
+        [place] => place.clone(),
+        _ => format!("the set of {}", places.join(" and ")),
     }
 }
 
@@ -133,48 +146,44 @@ fn check(args: &ExecArgs) -> Result<(), Failed> {
     if args.min_hold.is_some_and(|hold| hold > MAX_HOLD) {
         return Err(Failed::Usage("--min-hold must be 24h or less".into()));
     }
-    Ok(())
+    args.share.check()
 }
 
-/// Waits for the lease, for as long as the flags say. A signal that ends this process gives up the place in the queue.
+/// Returns the request for one of the leases.
+fn request(client: &Client, namespace: &str, name: &str, holder: &str, args: &ExecArgs) -> LeaseBuilder {
+    let lease = client
+        .lease(name)
+        .namespace(namespace)
+        .holder(holder)
+        .duration(args.duration)
+        .stop_before(stop_before(args))
+        .reclaim(args.reclaim)
+        .labels(args.labels.iter().cloned());
+    let lease = set(lease, args.data.as_deref(), LeaseBuilder::data);
+    let lease = set(lease, args.retention, LeaseBuilder::retention);
+    let lease = set(lease, args.wait.or(args.no_wait.then_some(Duration::ZERO)), LeaseBuilder::wait_for);
+    args.rank.lease(args.share.lease(lease))
+}
+
+/// Waits for the leases, for as long as the flags say. A signal that ends this process gives up the place in the queue.
 async fn acquire(
     client: &Client,
     namespace: &str,
     place: &str,
     args: &ExecArgs,
     signals: &mut Signals,
-) -> Result<Lease, Failed> {
-    let mut builder = client
-        .lease(&args.name)
-        .namespace(namespace)
-        .duration(args.duration)
-        .stop_before(stop_before(args))
-        .reclaim(args.reclaim);
+) -> Result<Leases, Failed> {
     let say = |text: &str| {
         if !args.quiet {
             note(text)
         }
     };
-    if let Some(holder) = &args.holder {
-        builder = builder.holder(holder);
-    }
-    if let Some(data) = &args.data {
-        builder = builder.data(data.as_bytes());
-    }
-    if let Some(retention) = args.retention {
-        builder = builder.retention(retention);
-    }
-    for (key, value) in &args.labels {
-        builder = builder.label(key, value);
-    }
     let for_ever = !args.no_wait && args.wait.is_none();
     let wait = args.wait.unwrap_or_default();
-    builder = if for_ever { builder.wait_forever() } else { builder.wait_for(wait) };
-    let mut asking = builder.begin()?;
-    let holder = asking.holder().to_owned();
-    let asked = Asked { place, holder: &holder, wait: args.wait };
+    let holder = args.holder.clone().unwrap_or_else(|| client.unique_holder());
+    let mut asking = Client::begin_all(args.names.iter().map(|name| request(client, namespace, name, &holder, args)))?;
     let begun = clock::readings();
-    let mut last_position = 0;
+    let mut last_place = (String::new(), 0);
     loop {
         let step = tokio::select! {
             biased;
@@ -190,14 +199,19 @@ async fn acquire(
             step = asking.next() => step,
         };
         match step {
-            Ok(Step::Held(lease)) => return Ok(lease),
-            Ok(Step::Queued { position, lease }) => {
-                if position != last_position {
-                    last_position = position;
-                    say(&format!("waiting for {place}: position {position}, held by {}", rows::or_dash(&lease.holder)));
+            Ok(SetStep::Held(leases)) => return Ok(Leases::new(leases)),
+            Ok(SetStep::Queued { position, lease }) => {
+                if (&last_place.0, last_place.1) != (&lease.name, position) {
+                    let (name, holders) = (&lease.name, holders(&lease.holder, lease.subleases));
+                    say(&format!("waiting for {namespace}/{name}: position {position}, held by {holders}"));
+                    last_place = (lease.name, position);
                 }
             }
-            Ok(Step::Denied(lease)) => {
+            Ok(SetStep::Denied(lease)) => {
+                // The denial of a lease that was deleted may have no name.
+                let named =
+                    if lease.name.is_empty() { place.to_owned() } else { format!("{namespace}/{}", lease.name) };
+                let asked = Asked { place: &named, holder: &holder, wait: args.wait };
                 return Err(conflict(args, denied(client, &asked, (*lease).into()).await));
             }
             Err(error) => {
@@ -227,7 +241,7 @@ fn conflict(args: &ExecArgs, denied: Failed) -> Failed {
     }
 }
 
-async fn leave(place: &str, args: &ExecArgs, asking: LeaseAttempt, signal: Signal, signals: &mut Signals) -> Failed {
+async fn leave(place: &str, args: &ExecArgs, asking: LeaseSetAttempt, signal: Signal, signals: &mut Signals) -> Failed {
     let left = format!("whatever it got runs out within {}", short(args.duration));
     leave::give_up(place, &left, asking.give_up(), signals).await;
     Failed::Reported(signalled(signal))
@@ -238,10 +252,17 @@ fn may_pass(error: &Error) -> bool {
     matches!(error, Error::NotApplied(_) | Error::OutcomeUnknown(_))
 }
 
-/// Releases a lease whose command was not started.
-async fn give_back(lease: &Lease, place: &str) {
-    if let Err(error) = lease.release().await {
+/// Releases leases whose command was not started.
+async fn give_back(leases: &Leases, place: &str) {
+    if let Err(error) = leases.release().await {
         note(&format!("{place} could not be released, and runs out by itself: {error}"));
+    }
+}
+
+/// Hands over what is still held after a loss or a yield, once nothing of the command is left.
+async fn release_rest(leases: &Leases) {
+    if !matches!(timeout(LATE_RELEASE_TIMEOUT, leases.release_rest()).await, Ok(Ok(()))) {
+        note("no replica has confirmed the release; what is still held runs out by itself");
     }
 }
 
@@ -268,30 +289,22 @@ async fn may_hold(client: &Client, hold: Duration) -> Result<(), Failed> {
     }
 }
 
-/// Releases the lease, or holds it for what is `left` of `--min-hold`.
+/// Releases the leases, or holds them for what is `left` of `--min-hold`. A request to yield ends that time.
 ///
-/// One last renewal of that length holds the lease without a process. If the lease lasts longer already, or the cluster
-/// refuses that renewal, this process stays and releases the lease when the time is over.
+/// One last renewal of that length holds the leases without a process. If they last longer already, or the cluster
+/// refuses that renewal, this process stays and releases them when the time is over.
 async fn let_go(
     client: &Client,
-    lease: Lease,
+    leases: Leases,
     left: impl Fn() -> Duration,
     signals: &mut Signals,
 ) -> Result<(), Failed> {
+    let left = || if leases.yielding().is_some() { Duration::ZERO } else { left() };
     let hold = left();
-    if hold > lease.remaining() {
-        let item = RenewItem { token: lease.token(), duration: Some(wire(hold)), ..RenewItem::default() };
-        match client
-            .raw()
-            .renew(vec![item])
-            .await
-            .map(|answer| answer.results.into_iter().next().and_then(|result| result.result))
-        {
-            Ok(Some(Renewal::Renewed(_))) => return Ok(()),
-            Ok(Some(Renewal::Lost(v1::Lost { holder, .. }))) if !holder.is_empty() => {
-                return Err(Failed::Refused(format!("{holder} holds it now")));
-            }
-            Ok(_) => return Err(Failed::Refused("it had ended".into())),
+    if hold > leases.remaining() {
+        let item = |token| RenewItem { token, duration: Some(wire(hold)), ..RenewItem::default() };
+        match client.raw().renew(leases.tokens().into_iter().map(item).collect()).await {
+            Ok(answer) => return after_last_renewal(&leases, answer).await,
             Err(error) => note(&format!(
                 "this process stays and renews for another {}, as one long renewal failed: {error}",
                 short(hold)
@@ -301,14 +314,37 @@ async fn let_go(
     loop {
         let hold = left();
         if hold.is_zero() {
-            return Ok(lease.release().await?);
+            return Ok(leases.release().await?);
+        }
+        match leases.loss() {
+            Some((_, LostReason::Ended { reason: EndReason::Preempted })) => return Ok(leases.release().await?),
+            Some((_, reason)) => return Err(Failed::Refused(reason.to_string())),
+            None => {}
         }
         tokio::select! {
             biased;
-            reason = lease.lost() => return Err(Failed::Refused(reason.to_string())),
             // The lease is not released, so that `--min-hold` is kept as far as possible. It expires by itself.
             signal = signals.next() => if ENDING.contains(&signal) { return Ok(()) },
             () = sleep(hold.min(MAX_SLEEP)) => {}
         }
     }
+}
+
+/// Judges the answer to the renewal for `--min-hold`. No process would be left to follow a request to yield.
+async fn after_last_renewal(leases: &Leases, answer: v1::RenewResponse) -> Result<(), Failed> {
+    let mut held = Ok(());
+    for result in answer.results {
+        match result.result {
+            Some(Renewal::Renewed(renewed)) if renewed.yield_in.is_none() => {}
+            Some(Renewal::Renewed(_)) => return Ok(leases.release().await?),
+            Some(Renewal::Lost(lost)) if lost.reason() == v1::hold::EndReason::Preempted => {
+                return Ok(leases.release().await?);
+            }
+            Some(Renewal::Lost(v1::Lost { holder, .. })) if !holder.is_empty() => {
+                held = Err(Failed::Refused(format!("{holder} holds it now")));
+            }
+            Some(Renewal::Lost(_)) | None => held = Err(Failed::Refused("it had ended".into())),
+        }
+    }
+    held
 }

@@ -37,17 +37,20 @@ pub(super) fn poll_interval(waited: Duration) -> Duration {
     if waited < 2 * NOTICE_DELAY { POLL_INTERVAL } else { SLOW_POLL_INTERVAL }
 }
 
-/// Renews a hold by its token. Returns only when the cluster says that the hold has ended.
+/// Renews holds by their tokens. Returns only when the cluster says that all of them have ended.
 ///
 /// A holder gives a lease up before the cluster ends it, so a renewal may still succeed. That does not make the work
 /// safe again, but it keeps the next holder waiting.
-pub(super) async fn keep(client: &Client, token: u64, duration: Duration) {
+pub(super) async fn keep(client: &Client, tokens: Vec<u64>, duration: Duration) {
+    let items: Vec<_> = tokens.into_iter().map(|token| RenewItem { token, ..RenewItem::default() }).collect();
     loop {
-        let answer = client.raw().renew(vec![RenewItem { token, ..RenewItem::default() }]).await;
-        match answer.ok().and_then(|answer| answer.results.into_iter().next()?.result) {
-            Some(Renewal::Lost(_)) => return,
-            Some(Renewal::Renewed(_)) => sleep(duration / 3).await,
-            None => sleep(RETRY_DELAY).await,
+        let results = client.raw().renew(items.clone()).await.map(|answer| answer.results).unwrap_or_default();
+        if results.len() < items.len() {
+            sleep(RETRY_DELAY).await;
+        } else if results.iter().all(|result| matches!(result.result, Some(Renewal::Lost(_)))) {
+            return;
+        } else {
+            sleep(duration / 3).await;
         }
     }
 }

@@ -83,6 +83,16 @@ impl Session {
         self.claims().iter().filter_map(told).collect()
     }
 
+    /// Returns the claims that are held and asked to yield, which every answer names.
+    pub(super) fn yields(&self) -> Vec<Value> {
+        let advice = "Finish or stop your work on it, and release it. It is lost when the time is over.";
+        let told = |(resource, claim): (&String, &Claim)| {
+            let left = claim.lease.yield_in().filter(|_| claim.loss().is_none())?;
+            Some(json!({"resource": resource, "yield_in_seconds": left.as_secs(), "advice": advice}))
+        };
+        self.claims().iter().filter_map(told).collect()
+    }
+
     pub(super) async fn claim(&self, args: tools::Claim, cancelled: impl Future<Output = ()>) -> Result<Value, Failed> {
         if self.claims().len() >= MAX_CLAIMS {
             return Err(Failed::Refused(format!("this session has {MAX_CLAIMS} claims; release some of them")));
@@ -165,6 +175,9 @@ impl Session {
                 if !self.holds(token) {
                     answer["renew_within_seconds"] = (renewed.duration.unwrap_or_default().seconds / 3).into();
                 }
+                if let Some(left) = renewed.yield_in {
+                    answer["yield_in_seconds"] = left.seconds.into();
+                }
                 if let Some(error) = renewed.data_error {
                     answer["warning"] = format!("others may still see the old note: {}", error.message).into();
                 }
@@ -202,13 +215,14 @@ impl Session {
         })
     }
 
-    /// Releases all claims but the detached ones. Those are renewed once more, so that their time counts from now.
+    /// Releases all claims but the detached ones. Those are renewed once more, so that their time counts from now,
+    /// unless they are asked to yield.
     pub(super) async fn close(&self) -> Result<(), Failed> {
         let mut calls = JoinSet::<Result<(), Error>>::new();
         for claim in std::mem::take(&mut *self.claims()).into_values() {
             let client = self.client.clone();
             calls.spawn(async move {
-                if !claim.detached || claim.loss().is_some() {
+                if !claim.detached || claim.loss().is_some() || claim.lease.yield_in().is_some() {
                     return claim.lease.release().await;
                 }
                 let item = RenewItem { token: claim.lease.token(), ..RenewItem::default() };

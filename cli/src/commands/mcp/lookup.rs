@@ -31,7 +31,7 @@ impl Session {
         }
         let mut labels = lease.labels.clone();
         labels.remove(KIND_LABEL);
-        json!({
+        let mut answer = json!({
             "resource": resource,
             "held": true,
             "holder": lease.holder,
@@ -39,7 +39,17 @@ impl Session {
             "note": String::from_utf8_lossy(&lease.data),
             "labels": labels,
             "waiters": lease.waiters,
-        })
+        });
+        if lease.subleases > 0 {
+            answer["subleases"] = lease.subleases.into();
+        }
+        if lease.priority != 0 {
+            answer["priority"] = lease.priority.into();
+        }
+        if let Some(left) = lease.yield_in {
+            answer["yield_in_seconds"] = left.as_secs().into();
+        }
+        answer
     }
 
     pub(super) async fn who(&self, resource: &Resource) -> Result<Value, Failed> {

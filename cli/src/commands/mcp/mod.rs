@@ -130,6 +130,10 @@ impl ServerHandler for Server {
             if !lost.is_empty() {
                 answer["lost"] = lost.into();
             }
+            let yields = self.session.yields();
+            if !yields.is_empty() {
+                answer["asked_to_yield"] = yields.into();
+            }
             answer
         };
         let answer = tokio::select! {
