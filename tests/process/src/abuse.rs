@@ -19,6 +19,7 @@ mod scenarios;
 use std::{future::Future, pin::Pin};
 
 pub use attacks::{AttackReport, Orders};
+pub use certificates::UserFiles;
 pub use report::{Figures, Row, table};
 pub use run::{Plan, run};
 pub use scenarios::ALL;

@@ -9,6 +9,7 @@ use tonic::{
     Code, Status,
     transport::{Channel, Endpoint},
 };
+use tonic_types::StatusExt as _;
 
 /// Clients of both services of one replica. Cheap to clone. Connects at the first call, and again when the connection
 /// breaks.
@@ -88,6 +89,53 @@ impl Api {
         answers.message().await?.ok_or_else(|| Status::unavailable("Renew ended without an answer"))
     }
 
+    /// Renews one token, and returns what the replica says of it.
+    pub async fn renew_one(&self, token: u64) -> anyhow::Result<v1::renew_result::Result> {
+        let result = self.renew(vec![renewal(token)]).await?.results.pop();
+        result.and_then(|result| result.result).context("the answer has no result")
+    }
+
+    /// Renews one token. Fails if it is lost.
+    pub async fn renewed(&self, token: u64) -> anyhow::Result<v1::Renewed> {
+        match self.renew_one(token).await? {
+            v1::renew_result::Result::Renewed(renewed) => Ok(renewed),
+            v1::renew_result::Result::Lost(lost) => anyhow::bail!("token {token} is lost: {lost:?}"),
+        }
+    }
+
+    /// Renews a token whose drain time is over until it is lost as preempted. Renewals succeed in the last millisecond.
+    pub async fn preempted(&self, token: u64) -> anyhow::Result<()> {
+        for _ in 0..1_000 {
+            match self.renew_one(token).await? {
+                v1::renew_result::Result::Lost(lost) if lost.reason() == v1::hold::EndReason::Preempted => {
+                    return Ok(());
+                }
+                v1::renew_result::Result::Renewed(renewed) if renewed.yield_in == seconds(0) => {}
+                other => anyhow::bail!("token {token} is not preempted: {other:?}"),
+            }
+        }
+        anyhow::bail!("token {token} is still renewed after its drain time")
+    }
+
+    /// Asks the present holder of a lease in the default namespace to yield.
+    pub async fn request_yield(&self, name: &str, drain_ms: u64, successor: &str) -> Result<v1::YieldResponse, Status> {
+        let (name, successor) = (name.into(), successor.into());
+        let request = v1::YieldRequest { name, drain: millis(drain_ms), successor, ..Default::default() };
+        Ok(self.lease.clone().r#yield(request).await?.into_inner())
+    }
+
+    /// Returns the waiters of a lease in the default namespace.
+    pub async fn queue(&self, name: &str) -> Result<Vec<v1::Waiter>, Status> {
+        let request = v1::GetRequest { name: name.into(), include_queue: true, ..Default::default() };
+        Ok(self.lease.clone().get(request).await?.into_inner().queue)
+    }
+
+    /// Lists up to a thousand subleases of a lease in the default namespace.
+    pub async fn subleases(&self, name: &str) -> Result<Vec<v1::Lease>, Status> {
+        let request = v1::ListRequest { subleases_of: name.into(), ..Default::default() };
+        Ok(self.lease.clone().list(request).await?.into_inner().leases)
+    }
+
     /// Releases a hold by its token.
     pub async fn release(&self, namespace: &str, name: &str, token: u64) -> Result<v1::ReleaseResponse, Status> {
         let request =
@@ -140,6 +188,26 @@ pub fn acquire(namespace: &str, name: &str, holder: &str, duration_ms: u64) -> v
         duration: millis(duration_ms),
         ..Default::default()
     }
+}
+
+/// Returns a request for the whole of a lease in the default namespace, for longer than any test takes.
+#[must_use]
+pub fn whole(name: &str, holder: &str) -> v1::AcquireRequest {
+    acquire("default", name, holder, 600_000)
+}
+
+/// Returns the same for a sublease. The limit 0 makes a reader.
+#[must_use]
+pub fn shared(name: &str, holder: &str, limit: u32, weight: u32) -> v1::AcquireRequest {
+    v1::AcquireRequest { share: Some(v1::Share { limit, weight }), ..whole(name, holder) }
+}
+
+/// Fails unless a call was refused with this code and this reason.
+pub fn refused_as<T: std::fmt::Debug>(answer: Result<T, Status>, code: Code, reason: &str) -> anyhow::Result<()> {
+    let has_reason = |status: &Status| status.get_details_error_info().is_some_and(|info| info.reason == reason);
+    let is_refused = answer.as_ref().is_err_and(|status| status.code() == code && has_reason(status));
+    anyhow::ensure!(is_refused, "not {reason}, but {answer:?}");
+    Ok(())
 }
 
 /// Returns a renewal that keeps the duration.

@@ -215,6 +215,13 @@ impl Cluster {
         bail!("no raft leader after {HANG_TIMEOUT:?}")
     }
 
+    /// Returns a client of each replica: first the followers, and last the raft leader.
+    pub async fn followers_first(&self) -> anyhow::Result<Vec<Api>> {
+        let (raft_leader, mut replicas) = (self.raft_leader().await?, Vec::from_iter(&self.replicas));
+        replicas.sort_by_key(|replica| replica.id == raft_leader);
+        Ok(replicas.into_iter().map(|replica| replica.api.clone()).collect())
+    }
+
     /// Waits until all running replicas have applied the same entries. Returns their statuses.
     pub async fn settled(&self) -> anyhow::Result<Vec<v1::StatusResponse>> {
         let begun = clock::now();

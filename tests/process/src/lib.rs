@@ -23,6 +23,7 @@ mod skip;
 pub mod storage;
 pub mod stored;
 pub mod tool;
+pub mod waiter;
 pub mod watcher;
 pub mod workload;
 
@@ -33,3 +34,4 @@ pub use skip::skip;
 pub use tenure_launch::{page, ports};
 pub use tenure_proto::v1;
 pub use tool::Tool;
+pub use waiter::Waiter;

@@ -118,12 +118,7 @@ impl Certificates {
 
     /// Returns the files of a user.
     pub(super) fn user(&self, name: &str) -> UserFiles {
-        let file = |name: String| self.0.join(name);
-        UserFiles {
-            ca: file("ca.pem".into()),
-            cert: file(format!("user-{name}.pem")),
-            key: file(format!("user-{name}.key")),
-        }
+        UserFiles::of(&self.0, name)
     }
 }
 
@@ -136,6 +131,13 @@ pub struct UserFiles {
 }
 
 impl UserFiles {
+    /// Returns the files that `tenured cert` makes for a user in a folder.
+    #[must_use]
+    pub fn of(dir: &Path, user: &str) -> Self {
+        let [cert, key] = ["pem", "key"].map(|extension| dir.join(format!("user-{user}.{extension}")));
+        Self { ca: dir.join("ca.pem"), cert, key }
+    }
+
     /// Returns the files as the SDK takes them.
     pub(super) fn for_sdk(&self) -> Tls {
         Tls::new(&self.ca).certificate(&self.cert, &self.key)
@@ -160,7 +162,7 @@ impl UserFiles {
 
     /// Returns the generated clients of a replica. They try each call once, so that a failed one shows. The SDK would
     /// send it again.
-    fn api(&self, addr: &str) -> anyhow::Result<Api> {
+    pub fn api(&self, addr: &str) -> anyhow::Result<Api> {
         let connector = TlsConnector::from(self.config()?);
         let connect = move |uri: Uri| {
             let connector = connector.clone();

@@ -43,7 +43,12 @@ impl Bystander {
 }
 
 /// Fails unless the call was refused with this code and names the broken field.
-fn refused<T: std::fmt::Debug>(what: &str, result: Result<T, Status>, code: Code, field: &str) -> anyhow::Result<()> {
+pub(crate) fn refused<T: std::fmt::Debug>(
+    what: &str,
+    result: Result<T, Status>,
+    code: Code,
+    field: &str,
+) -> anyhow::Result<()> {
     let status = match result {
         Ok(answer) => anyhow::bail!("{what}: accepted: {answer:?}"),
         Err(status) => status,

@@ -15,4 +15,5 @@ mod reflection;
 mod refused_starts;
 mod security;
 mod server_identity;
+mod sharing;
 mod watches;

@@ -18,7 +18,7 @@ use tokio_util::sync::CancellationToken;
 /// A folder of certificates, as `tenured cert` makes it.
 struct Certificates(PathBuf);
 
-async fn tenured(args: &[&str]) -> anyhow::Result<String> {
+pub(crate) async fn tenured(args: &[&str]) -> anyhow::Result<String> {
     let made = Command::new(binaries::tenured()?).args(args).output().await?;
     ensure!(made.status.success(), "{args:?}: {}", String::from_utf8_lossy(&made.stderr));
     Ok(String::from_utf8(made.stdout)?)

@@ -15,7 +15,7 @@ use tokio::process::Command;
 use crate::operator::{cluster_id, configure, eventually, logged, metric, says, tenure, tenured};
 
 /// Kills the cluster, deletes its data, and starts it again from a backup that these replicas get.
-async fn restore(cluster: &mut Cluster, file_and_flags: &str, to: &[u64]) -> anyhow::Result<()> {
+pub(crate) async fn restore(cluster: &mut Cluster, file_and_flags: &str, to: &[u64]) -> anyhow::Result<()> {
     cluster.kill_all()?;
     cluster.replicas.iter().try_for_each(|replica| replica.wipe())?;
     for id in to {

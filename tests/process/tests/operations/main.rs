@@ -10,6 +10,7 @@ mod operator;
 mod recovery;
 mod reload;
 mod rolling;
+mod sharing;
 mod stored_data;
 mod stores;
 mod traces;

@@ -7,6 +7,7 @@ use tenure_tests::{
     Cluster, Tool, binaries, clock,
     replica::{HANG_TIMEOUT, Replica},
     tool::Output,
+    v1,
 };
 use tokio::process::Command;
 
@@ -50,6 +51,32 @@ pub(crate) async fn eventually<T>(mut check: impl AsyncFnMut() -> anyhow::Result
 pub(crate) async fn logged(replica: &Replica, words: &str) -> anyhow::Result<()> {
     eventually(async || {
         replica.log_text()?.contains(words).then_some(()).with_context(|| format!("{words:?} is not logged"))
+    })
+    .await
+}
+
+/// Returns how often all replicas together have logged these words.
+pub(crate) fn times_logged(cluster: &Cluster, words: &str) -> anyhow::Result<usize> {
+    cluster.replicas.iter().map(|replica| Ok(replica.log_text()?.matches(words).count())).sum()
+}
+
+/// Writes until the raft leader tries to send a snapshot to a stopped replica. No number of writes ensures that,
+/// because the raft leader keeps the entries that it is trying to send.
+pub(crate) async fn write_until_snapshot_is_needed(cluster: &mut Cluster, id: u64) -> anyhow::Result<()> {
+    let (other, words) = (cluster.replica(id % 3 + 1)?.api.clone(), format!("sending a snapshot peer={id}"));
+    let before = times_logged(cluster, &words)?;
+    // A put that changes nothing fills the log, and not the snapshots.
+    let annotations = [("text".to_owned(), "x".repeat(1_000))].into();
+    let put = v1::PutRequest { name: "filler".into(), annotations, ..Default::default() };
+    eventually(async || {
+        for _ in 0..200 {
+            other.lease.clone().put(put.clone()).await?;
+        }
+        ensure!(
+            times_logged(cluster, &words)? > before,
+            "the raft leader still has the entries that replica {id} lacks"
+        );
+        Ok(())
     })
     .await
 }

@@ -18,7 +18,8 @@ use tokio::task::JoinSet;
 use tonic::Code;
 
 use crate::{
-    operator::{eventually, says, tenure},
+    operator::{eventually, says, tenure, times_logged, write_until_snapshot_is_needed},
+    sharing::{sdk_fails_and_holds_nothing, sharing_is_refused, sharing_works},
     upgrade::{NEWEST, later_writes},
 };
 
@@ -45,37 +46,15 @@ impl Roll {
         .await
     }
 
-    fn logged(&self, words: &str) -> anyhow::Result<usize> {
-        self.cluster.replicas.iter().map(|replica| Ok(replica.log_text()?.matches(words).count())).sum()
-    }
-
-    /// Writes until the raft leader tries to send a snapshot to a stopped replica. No number of writes ensures that,
-    /// because the raft leader keeps the entries that it is trying to send.
-    async fn write_until_snapshot_is_needed(&mut self, id: u64) -> anyhow::Result<()> {
-        let (other, words) = (self.cluster.replica(id % 3 + 1)?.api.clone(), format!("sending a snapshot peer={id}"));
-        let before = self.logged(&words)?;
-        // A put that changes nothing fills the log, and not the snapshots.
-        let annotations = [("text".to_owned(), "x".repeat(1_000))].into();
-        let put = v1::PutRequest { name: "filler".into(), annotations, ..Default::default() };
-        eventually(async || {
-            for _ in 0..200 {
-                other.lease.clone().put(put.clone()).await?;
-            }
-            ensure!(self.logged(&words)? > before, "the raft leader still has the entries that replica {id} lacks");
-            Ok(())
-        })
-        .await
-    }
-
     /// Starts a stopped replica with this build or with the release, after so many writes that it needs a snapshot.
     async fn start_behind(&mut self, id: u64, upgraded: bool) -> anyhow::Result<()> {
-        let before = self.logged("snapshot received")?;
-        self.write_until_snapshot_is_needed(id).await?;
+        let before = times_logged(&self.cluster, "snapshot received")?;
+        write_until_snapshot_is_needed(&mut self.cluster, id).await?;
         eventually(async || tenure(&self.cluster, "cluster upgrade --check", 1).await).await?;
         releases::install(self.cluster.replica(id)?, (!upgraded).then_some(&self.release))?;
         self.cluster.start_all().await?;
         self.compare_states().await?;
-        ensure!(self.logged("snapshot received")? > before, "replica {id} needed no snapshot");
+        ensure!(times_logged(&self.cluster, "snapshot received")? > before, "replica {id} needed no snapshot");
         Ok(())
     }
 
@@ -119,6 +98,12 @@ impl Roll {
                         at()
                     );
                 }
+            }
+            if supported != [NEWEST; 3] {
+                if self.is_upgraded(replica.id) {
+                    sharing_is_refused(&replica.api, "rolled", "lease-0").await.with_context(at)?;
+                }
+                sdk_fails_and_holds_nothing(&replica.api).await.with_context(at)?;
             }
             if self.is_upgraded(raft_leader) {
                 eventually(async || broken_rule_is_refused(&replica.api).await).await.with_context(at)?;
@@ -253,6 +238,9 @@ async fn roll_from(release: Release) -> anyhow::Result<()> {
     eventually(async || says(&check().await?, "upgrade --finish")).await?;
     eventually(async || tenure(&roll.cluster, "cluster upgrade --finish", 0).await).await?;
     eventually(async || says(&check().await?, &format!("that supports {NEWEST}"))).await?;
+    for api in roll.cluster.apis() {
+        sharing_works(&api).await?;
+    }
     roll.compare_states().await?;
 
     ensure!(waiters.try_join_next().is_none(), "a wait has ended before the hold");

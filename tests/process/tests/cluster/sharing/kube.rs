@@ -1,0 +1,102 @@
+//! Shared leases and yields, as a Kubernetes client sees them.
+
+use anyhow::ensure;
+use serde_json::{Value, json};
+use tenure_tests::{
+    Cluster,
+    api::shared,
+    kube::{KubeApi, leases},
+};
+
+use super::PLACEHOLDER;
+
+/// Starts three replicas, and returns a client of the Kubernetes API of a follower.
+async fn at_follower(test: &str) -> anyhow::Result<(Cluster, KubeApi)> {
+    let mut cluster = Cluster::three(test).await?;
+    let follower = cluster.raft_leader().await? % 3 + 1;
+    let kube = KubeApi::new(&cluster.replica(follower)?.kube.addr());
+    Ok((cluster, kube))
+}
+
+/// Reads a lease, and writes it back with other fields in its spec, as client-go does. Returns the status.
+async fn update(kube: &KubeApi, path: &str, fields: &[(&str, Value)]) -> anyhow::Result<u16> {
+    let (_, mut lease) = kube.send("GET", path, &Value::Null).await?;
+    ensure!(lease["metadata"]["annotations"].is_null(), "{lease}");
+    for (field, value) in fields {
+        lease["spec"][*field] = value.clone();
+    }
+    Ok(kube.send("PUT", path, &lease).await?.0.as_u16())
+}
+
+fn renewed_at(second: u32) -> (&'static str, Value) {
+    ("renewTime", json!(format!("2030-01-01T00:00:{second:02}.000000Z")))
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn kubernetes_client_sees_no_sublease_and_cannot_end_the_placeholder() -> anyhow::Result<()> {
+    let (cluster, kube) = at_follower("kube-readers").await?;
+    let (api, path) = (cluster.api(), format!("{}/schema", leases("default")));
+    let first = api.grant(shared("schema", "first", 0, 0)).await?;
+    let second = api.grant(shared("schema", "second", 0, 0)).await?;
+
+    let (_, list) = kube.send("GET", &leases("default"), &Value::Null).await?;
+    ensure!(list["items"].as_array().is_some_and(|items| items.len() == 1), "{list}");
+    ensure!(list["items"][0]["spec"]["holderIdentity"] == PLACEHOLDER, "{list}");
+    for method in ["GET", "DELETE"] {
+        let (status, answer) = kube.send(method, &format!("{path}:0"), &json!({})).await?;
+        ensure!(status.is_client_error(), "{method}: {answer}");
+    }
+    for fields in [
+        &[("holderIdentity", json!("pod")), renewed_at(1)][..],
+        &[("holderIdentity", json!(""))],
+        &[("holderIdentity", Value::Null)],
+        &[renewed_at(1)],
+        &[("acquireTime", renewed_at(1).1)],
+    ] {
+        let status = update(&kube, &path, fields).await?;
+        ensure!(status == 409, "{fields:?}: {status}");
+    }
+    let (status, answer) = kube.send("DELETE", &path, &json!({})).await?;
+    ensure!(status == 409, "{answer}");
+    kube.send("DELETE", &leases("default"), &json!({})).await?;
+    let (status, edited) = kube.send("PATCH", &path, &json!({ "metadata": { "labels": { "app": "db" } } })).await?;
+    ensure!(status == 200 && edited["metadata"]["annotations"].is_null(), "{edited}");
+    let parent = api.get("default", "schema").await?;
+    ensure!((&*parent.holder, parent.subleases, parent.labels.len()) == (PLACEHOLDER, 2, 1), "{parent:?}");
+
+    for reader in [&first, &second] {
+        api.renewed(reader.token).await?;
+        api.release("default", "schema", reader.token).await?;
+    }
+    let taken = [("holderIdentity", json!("pod")), ("leaseDurationSeconds", json!(600)), renewed_at(2)];
+    ensure!(update(&kube, &path, &taken).await? == 200);
+    ensure!(super::denied(&api, shared("schema", "late", 0, 0)).await?.holder == "pod");
+    let last = api.get("default", "schema").await?.renew_revision;
+    for (_, lease) in kube.watch("default", first.revision, last).await? {
+        ensure!(lease["metadata"]["name"] == "schema" && lease["metadata"]["annotations"].is_null(), "{lease}");
+    }
+    cluster.passed()
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn kubernetes_holder_renews_until_the_time_of_a_yield_and_then_gets_a_conflict() -> anyhow::Result<()> {
+    let (cluster, kube) = at_follower("kube-yield").await?;
+    let (api, path) = (cluster.api(), format!("{}/db", leases("default")));
+    let spec = json!({ "holderIdentity": "pod", "leaseDurationSeconds": 600, "renewTime": renewed_at(0).1 });
+    ensure!(kube.send("PUT", &path, &json!({ "metadata": { "name": "db" }, "spec": spec })).await?.0 == 201);
+
+    let token = api.request_yield("db", 600_000, "").await?.yielding_token;
+    ensure!(update(&kube, &path, &[renewed_at(1)]).await? == 200);
+    ensure!(api.get("default", "db").await?.yield_in.is_some(), "a renewal has withdrawn the yield");
+    api.request_yield("db", 0, "").await?;
+    api.preempted(token).await?;
+    ensure!(update(&kube, &path, &[renewed_at(2)]).await? == 409);
+    // Another acquireTime would take the lease anew, and another candidate must wait for the deadline.
+    ensure!(update(&kube, &path, &[("acquireTime", renewed_at(3).1), renewed_at(3)]).await? == 409);
+    ensure!(update(&kube, &path, &[("holderIdentity", json!("other")), renewed_at(4)]).await? == 409);
+    let lease = api.get("default", "db").await?;
+    ensure!((&*lease.holder, lease.token) == ("pod", token), "{lease:?}");
+    ensure!(update(&kube, &path, &[("holderIdentity", json!(""))]).await? == 200);
+    api.grant(shared("db", "reader", 0, 0)).await?;
+    cluster.passed()
+}

@@ -1,0 +1,136 @@
+//! The rights, the quotas and the audit of subleases and yields.
+
+use std::{fs, time::Duration};
+
+use anyhow::{Context as _, ensure};
+use serde_json::Value;
+use tenure_tests::{
+    Api, Cluster, Waiter,
+    abuse::UserFiles,
+    api::{self, refused_as, shared},
+    v1::{self, release_response::Outcome},
+};
+use tonic::{Code, Status};
+
+use super::{Watch, quiet};
+use crate::security::tenured;
+
+const POLICY: &str = r#"
+role = [
+    { name = "user", allow = [{ namespaces = ["default"], names = ["gpus"], verbs = ["acquire", "get", "list", "watch", "history"] }] },
+    { name = "operator", allow = [{ namespaces = ["default"], names = ["gpus"], verbs = ["revoke"] }] },
+    { name = "neighbour", allow = [{ namespaces = ["default"], names = ["gpus-*"], verbs = ["*"] }] },
+]
+grant = [
+    { role = "user", to = ["user:alice", "user:bob"] },
+    { role = "operator", to = ["user:operator"] },
+    { role = "neighbour", to = ["user:neighbour"] },
+]
+
+[quota."user:bob"]
+leases = 2
+"#;
+const USERS: [&str; 4] = ["alice", "bob", "operator", "neighbour"];
+
+/// Starts one replica with the policy and an audit, and returns a client for each user.
+async fn secured(test: &str) -> anyhow::Result<(Cluster, [Api; 4])> {
+    let mut cluster = Cluster::prepare(test, quiet())?;
+    let folder = cluster.dir().to_owned();
+    let dir = folder.to_str().context("is UTF-8")?;
+    tenured(&["cert", "init", "--dir", dir]).await?;
+    tenured(&["cert", "member", "--dir", dir, "--cluster", "prod", "1"]).await?;
+    tenured(&[&["cert", "user", "--dir", dir, "--cluster", "prod"][..], &USERS].concat()).await?;
+    fs::write(folder.join("policy"), POLICY)?;
+    let section = format!(
+        "[security]\ncluster = 'prod'\nca = '{dir}/ca.pem'\ncert = '{dir}/member-1.pem'\nkey = '{dir}/member-1.key'\n\
+         client = {{ policy = '{dir}/policy' }}\naudit = {{ file = '{dir}/audit' }}\n"
+    );
+    let replica = cluster.replica(1)?;
+    fs::write(&replica.config, fs::read_to_string(&replica.config)? + &section)?;
+    let [alice, bob, operator, neighbour] = USERS.map(|user| UserFiles::of(&folder, user).api(&replica.client.addr()));
+    let apis = [alice?, bob?, operator?, neighbour?];
+    replica.api = apis[0].clone();
+    cluster.start_all().await?;
+    Ok((cluster, apis))
+}
+
+fn lacks_right<T: std::fmt::Debug>(answer: Result<T, Status>) -> anyhow::Result<()> {
+    refused_as(answer, Code::PermissionDenied, "RIGHT_MISSING")
+}
+
+/// Waits for a line of the audit that `is_wanted` accepts.
+async fn audited(cluster: &Cluster, is_wanted: impl Fn(&Value) -> bool) -> anyhow::Result<Value> {
+    let mut text = String::new();
+    for _ in 0..600 {
+        text = fs::read_to_string(cluster.dir().join("audit"))?;
+        if let Some(record) = text.lines().filter_map(|line| serde_json::from_str(line).ok()).find(&is_wanted) {
+            return Ok(record);
+        }
+        tokio::time::sleep(Duration::from_millis(50)).await;
+    }
+    anyhow::bail!("the audit lacks a record:\n{text}")
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn rights_count_for_the_name_before_the_colon_and_a_yield_needs_the_right_to_revoke() -> anyhow::Result<()> {
+    let (cluster, [alice, bob, operator, neighbour]) = secured("sharing-rights").await?;
+    let held = alice.grant(shared("gpus", "web", 2, 1)).await?;
+    let history = || v1::HistoryRequest { name: "gpus:0".into(), ..Default::default() };
+    let watches = [
+        v1::WatchRequest { subleases_of: "gpus".into(), ..Default::default() },
+        v1::WatchRequest { name: "gpus:0".into(), ..Default::default() },
+    ];
+    alice.renewed(held.token).await?;
+    ensure!(alice.get("default", "gpus:0").await?.token == held.token && alice.subleases("gpus").await?.len() == 1);
+    ensure!(alice.lease.clone().history(history()).await?.into_inner().holds[0].principal == "user:alice");
+    lacks_right(alice.list("default", "").await)?;
+    lacks_right(alice.subleases("gpus-2").await)?;
+    lacks_right(neighbour.acquire(shared("gpus", "web", 2, 1)).await)?;
+    lacks_right(neighbour.get("default", "gpus:0").await)?;
+    lacks_right(neighbour.subleases("gpus").await)?;
+    lacks_right(neighbour.lease.clone().history(history()).await)?;
+    for watch in watches {
+        lacks_right(neighbour.lease.clone().watch(watch.clone()).await)?;
+        Watch::open(&alice, watch).await?;
+    }
+
+    // A sublease belongs to the user who has acquired it, and a right to one lease reaches no token of another.
+    ensure!(bob.renewed(held.token).await.is_err(), "another user has renewed the sublease");
+    ensure!(bob.release("default", "gpus", held.token).await?.outcome() == Outcome::NotHolder);
+    neighbour.grant(shared("gpus-2", "web", 2, 1)).await?;
+    let foreign = v1::YieldRequest { name: "gpus-2".into(), token: held.token, ..Default::default() };
+    ensure!(neighbour.lease.clone().r#yield(foreign).await?.into_inner().yielding_token == 0);
+    lacks_right(alice.request_yield("gpus:0", 0, "").await)?;
+    lacks_right(neighbour.request_yield("gpus:0", 0, "").await)?;
+    ensure!(alice.renewed(held.token).await?.yield_in.is_none());
+    ensure!(operator.request_yield("gpus:0", 600_000, "").await?.yielding_token == held.token);
+    ensure!(alice.renewed(held.token).await?.yield_in.is_some());
+    ensure!(alice.release("default", "gpus:0", held.token).await?.outcome() == Outcome::Released);
+
+    for outcome in ["GRANTED", "RELEASED"] {
+        let record = audited(&cluster, |it| it["outcome"] == outcome && it["token"] == held.token).await?;
+        ensure!(record["principal"] == "user:alice", "{record}");
+    }
+    let asked = audited(&cluster, |it| it["principal"] == "user:operator" && it["token"] == held.token).await?;
+    ensure!(asked["verb"] == "revoke" && asked["allowed"] == true && asked["outcome"] == "ASKED_TO_YIELD", "{asked}");
+    audited(&cluster, |it| it["principal"] == "user:alice" && it["verb"] == "revoke" && it["allowed"] == false).await?;
+    cluster.passed()
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn sublease_counts_as_a_lease_of_its_holder_also_when_the_request_would_wait() -> anyhow::Result<()> {
+    let (cluster, [alice, bob, ..]) = secured("sharing-quota").await?;
+    let request = || shared("gpus", "job", 4, 1);
+    alice.grant(request()).await?;
+    bob.grant(request()).await?;
+    bob.grant(request()).await?;
+    refused_as(bob.acquire(request()).await, Code::ResourceExhausted, "QUOTA_EXCEEDED")?;
+    alice.grant(request()).await?;
+    let waiting = v1::AcquireRequest { wait_for: api::seconds(60), ..request() };
+    refused_as(bob.acquire(waiting).await, Code::ResourceExhausted, "QUOTA_EXCEEDED")?;
+    let waiter = Waiter::join(&alice, request()).await?;
+    let parent = alice.get("default", "gpus").await?;
+    ensure!((parent.subleases, parent.waiters, waiter.queued.position) == (4, 1, 1), "{parent:?}");
+    audited(&cluster, |it| it["principal"] == "user:bob" && it["allowed"] == false).await?;
+    cluster.passed()
+}

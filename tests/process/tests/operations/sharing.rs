@@ -1,0 +1,224 @@
+//! Subleases and yields across restarts, snapshots, restores and upgrades, and their metrics.
+
+use anyhow::{Context as _, ensure};
+use tenure_client::Client;
+use tenure_tests::{
+    Api, Cluster, Settings, Waiter,
+    api::{self, refused_as, shared, whole},
+    clock, releases,
+    replica::HANG_TIMEOUT,
+    v1::{self, lease::State},
+};
+use tonic::Code;
+
+use crate::{
+    backups::restore,
+    operator::{eventually, logged, metric, says, tenure, write_until_snapshot_is_needed},
+};
+
+/// The last release without subleases and yields.
+const BEFORE_SHARING: &str = "6c21122";
+const TOO_OLD: &str = "CLUSTER_VERSION_TOO_OLD";
+
+fn alone() -> Settings {
+    Settings { replicas: 1, ..Settings::default() }
+}
+
+fn fresh_name() -> String {
+    format!("new-{}", clock::now())
+}
+
+/// Checks that a replica of this build refuses each new field while a member is older. `held` is a lease that is held.
+pub(crate) async fn sharing_is_refused(api: &Api, namespace: &str, held: &str) -> anyhow::Result<()> {
+    let name = &fresh_name();
+    // A change of the raft leader may cause another refusal first.
+    eventually(async || {
+        for request in [
+            shared(name, "new", 0, 0),
+            v1::AcquireRequest { priority: 1, ..whole(name, "new") },
+            v1::AcquireRequest { drain: api::seconds(0), ..whole(name, "new") },
+            v1::AcquireRequest { preempt_after: api::seconds(0), ..whole(name, "new") },
+        ] {
+            refused_as(api.acquire(request).await, Code::FailedPrecondition, TOO_OLD)?;
+        }
+        refused_as(api.get("default", name).await, Code::NotFound, "LEASE_NOT_FOUND")?;
+        let v1::Lease { namespace, name, token, .. } = api.get(namespace, held).await?;
+        let asked = v1::YieldRequest { namespace: namespace.clone(), name: name.clone(), ..Default::default() };
+        refused_as(api.lease.clone().r#yield(asked).await, Code::FailedPrecondition, TOO_OLD)?;
+        let release = v1::ReleaseRequest { namespace, name, token, successor: "next".into(), ..Default::default() };
+        refused_as(api.lease.clone().release(release).await, Code::FailedPrecondition, TOO_OLD)
+    })
+    .await
+}
+
+/// Checks that the SDK gets neither a sublease nor a priority from a cluster with an older member, and says why.
+pub(crate) async fn sdk_fails_and_holds_nothing(api: &Api) -> anyhow::Result<()> {
+    let client = Client::builder().endpoints([&api.addr]).request_timeout(HANG_TIMEOUT).build()?;
+    let names = [fresh_name(), fresh_name()];
+    for request in [client.lease(&names[0]).limit(2), client.lease(&names[1]).priority(1)] {
+        let error = request.duration(HANG_TIMEOUT * 20).acquire().await.err().context("the lease was granted")?;
+        ensure!(error.reason() == Some(TOO_OLD) || error.to_string().contains("too old"), "{error}");
+    }
+    client.settled().await;
+    let leases = eventually(async || Ok(api.list("default", "").await?)).await?;
+    let held = leases.iter().find(|lease| names.contains(&lease.name) && lease.state() == State::Held);
+    ensure!(held.is_none(), "the SDK has left a hold: {held:?}");
+    Ok(())
+}
+
+/// Checks that readers share a lease, and that they yield it to a client that knows nothing of them.
+pub(crate) async fn sharing_works(api: &Api) -> anyhow::Result<()> {
+    let name = &fresh_name();
+    let readers = [api.grant(shared(name, "first", 0, 0)).await?, api.grant(shared(name, "second", 0, 0)).await?];
+    let writer = Waiter::join(api, whole(name, "old")).await?;
+    for reader in readers {
+        ensure!(api.get("default", name).await?.waiters == 1, "the writer holds the lease beside a reader");
+        api.request_yield(&reader.name, 600_000, "").await?;
+        ensure!(api.renewed(reader.token).await?.yield_in.is_some());
+        api.release("default", name, reader.token).await?;
+    }
+    writer.granted().await.map(drop)
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn old_replica_shares_nothing_and_its_holder_is_a_writer_after_the_upgrade() -> anyhow::Result<()> {
+    let mut cluster = Cluster::prepare("before-sharing", alone())?;
+    releases::install(cluster.replica(1)?, Some(&releases::named(BEFORE_SHARING)?))?;
+    cluster.start_all().await?;
+    let api = cluster.api();
+    sdk_fails_and_holds_nothing(&api).await?;
+    let old = api.grant(whole("schema", "old")).await?;
+    let client = Client::builder().endpoints([&api.addr]).request_timeout(HANG_TIMEOUT).build()?;
+    let asked = client.request_yield("schema").await;
+    ensure!(asked.as_ref().is_err_and(|error| !error.outcome_unknown()), "{asked:?}");
+
+    // The first use raises the cluster version, without `cluster upgrade --finish`.
+    cluster.kill_all()?;
+    releases::install(cluster.replica(1)?, None)?;
+    cluster.start_all().await?;
+    let reader = Waiter::join(&api, v1::AcquireRequest { priority: 1, ..shared("schema", "new", 0, 0) }).await?;
+    ensure!(api.renewed(old.token).await?.yield_in.is_none());
+    api.release("default", "schema", old.token).await?;
+    ensure!(reader.granted().await?.token > old.token);
+    eventually(async || says(&tenure(&cluster, "cluster upgrade --check", 0).await?, "that supports 7")).await?;
+    cluster.passed()
+}
+
+/// Returns what a replica has of the holds and the queues of `db` and `gpus`, without the times that run.
+async fn standing(api: &Api) -> anyhow::Result<Vec<String>> {
+    let mut lines = Vec::new();
+    for name in ["db", "gpus", "gpus:0", "gpus:1"] {
+        let v1::Lease { holder, token, subleases, share, priority, yield_in, .. } = api.get("default", name).await?;
+        lines.push(format!("{name}: {holder} {token} {subleases} {share:?} {priority} {}", yield_in.is_some()));
+        for v1::Waiter { holder, share, priority, successor, .. } in api.queue(name).await? {
+            lines.push(format!("{name} has the waiter {holder} {share:?} {priority} {successor}"));
+        }
+    }
+    Ok(lines)
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn log_and_snapshot_keep_subleases_priorities_yields_and_successors() -> anyhow::Result<()> {
+    let settings = Settings { snapshot_log_bytes: "64KiB", ..Settings::default() };
+    let mut cluster = Cluster::start("sharing-restart", settings).await?;
+    let api = cluster.api();
+    let join = async || {
+        let join = async |request: v1::AcquireRequest| {
+            Waiter::join(&api, v1::AcquireRequest { request_id: request.holder.clone(), ..request }).await
+        };
+        anyhow::Ok([
+            join(v1::AcquireRequest { priority: 9, preempt_after: api::seconds(0), ..whole("db", "high") }).await?,
+            join(v1::AcquireRequest { drain: api::seconds(0), ..whole("db", "chosen") }).await?,
+            join(shared("gpus", "heavy", 8, 3)).await?,
+        ])
+    };
+    let db = api.grant(v1::AcquireRequest { priority: 2, ..whole("db", "holder") }).await?;
+    api.grant(v1::AcquireRequest { priority: -1, ..shared("gpus", "light", 4, 1) }).await?;
+    let double = api.grant(shared("gpus", "double", 8, 2)).await?;
+    let mut waiters = join().await?;
+    api.request_yield("db", 600_000, "chosen").await?;
+    api.request_yield("gpus:1", 600_000, "").await?;
+    let before = standing(&api).await?;
+
+    for from_snapshot in [false, true] {
+        if from_snapshot {
+            cluster.replica(3)?.terminate().await?;
+            write_until_snapshot_is_needed(&mut cluster, 3).await?;
+            cluster.start_all().await?;
+            logged(cluster.replica(3)?, "snapshot received").await?;
+        }
+        cluster.kill_all()?;
+        cluster.start_all().await?;
+        waiters = eventually(async || join().await).await?;
+        for replica in cluster.apis() {
+            let after = eventually(async || standing(&replica).await).await?;
+            ensure!(after == before, "{after:#?} instead of {before:#?}");
+        }
+        let statuses = cluster.settled().await?;
+        ensure!(statuses.iter().all(|status| status.state_hash == statuses[0].state_hash), "{statuses:?}");
+    }
+
+    // No priority preempts a successor, and the smallest limit still counts.
+    let [_high, chosen, heavy] = waiters;
+    ensure!(api.renewed(db.token).await?.yield_in.is_some());
+    api.release("default", "db", db.token).await?;
+    ensure!(api.renewed(chosen.granted().await?.token).await?.yield_in.is_none());
+    api.release("default", "gpus", double.token).await?;
+    ensure!(heavy.granted().await?.number == Some(1));
+    ensure!(api.grant(shared("gpus", "more", 8, 1)).await.is_err(), "the weights are above the limit of a holder");
+    cluster.passed()
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn restore_revokes_all_subleases_and_gives_their_lease_one_quarantine() -> anyhow::Result<()> {
+    let mut cluster = Cluster::start("sharing-restore", alone()).await?;
+    let api = cluster.api();
+    let lasting = |seconds| v1::AcquireRequest { duration: api::seconds(seconds), ..shared("gpus", "old", 2, 1) };
+    let holds = [api.grant(lasting(600)).await?, api.grant(lasting(900)).await?];
+    let _waiter = Waiter::join(&api, lasting(1_200)).await?;
+    api.grant(v1::AcquireRequest { priority: 7, ..whole("db", "old") }).await?;
+    api.request_yield("db", 0, "").await?;
+    tenure(&cluster, "cluster backup file", 0).await?;
+    restore(&mut cluster, "file", &[1]).await?;
+
+    for (name, seconds) in [("gpus", 1_200), ("db", 600)] {
+        let lease = api.get("default", name).await?;
+        ensure!(lease.holder == "tenure.dev/quarantine" && lease.duration == api::seconds(seconds), "{lease:?}");
+        ensure!((lease.subleases, lease.waiters, lease.priority, lease.yield_in) == (0, 0, 0, None), "{lease:?}");
+    }
+    for hold in &holds {
+        let sublease = api.get("default", &hold.name).await?;
+        let reason = sublease.recent_holds.first().map(v1::Hold::end_reason);
+        ensure!(sublease.state() != State::Held && reason == Some(v1::hold::EndReason::Revoked), "{sublease:?}");
+        ensure!(api.renewed(hold.token).await.is_err(), "a sublease has outlived the restore");
+    }
+    let waiter = Waiter::join(&api, shared("gpus", "new", 2, 1)).await?;
+    api.lease.clone().revoke(v1::RevokeRequest { name: "gpus".into(), ..Default::default() }).await?;
+    let new = waiter.granted().await?;
+    ensure!(new.number == Some(0) && new.token > holds[1].token, "{new:?}");
+    cluster.passed()
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn metrics_count_subleases_yields_and_those_that_a_priority_has_asked_for() -> anyhow::Result<()> {
+    let cluster = Cluster::start("sharing-metrics", alone()).await?;
+    let api = cluster.api();
+    let are = async |wanted: [f64; 3]| {
+        for (name, wanted) in ["subleases_held", "yields_total", "preemptions_total"].into_iter().zip(wanted) {
+            let value = metric(&cluster.replicas[0], &format!("tenure_{name}")).await.context(name)?;
+            ensure!(value == wanted, "tenure_{name} is {value}, and not {wanted}");
+        }
+        Ok(())
+    };
+    are([0.0; 3]).await?;
+    let polite = api.grant(shared("gpus", "polite", 3, 2)).await?;
+    api.grant(shared("schema", "reader", 0, 0)).await?;
+    api.request_yield(&polite.name, 600_000, "").await?;
+    eventually(async || are([2.0, 1.0, 0.0]).await).await?;
+    api.release("default", "gpus", polite.token).await?;
+    api.grant(v1::AcquireRequest { drain: api::seconds(600), ..whole("db", "low") }).await?;
+    let urgent = v1::AcquireRequest { priority: 1, preempt_after: api::seconds(0), ..whole("db", "high") };
+    let _waiter = Waiter::join(&api, urgent).await?;
+    eventually(async || are([1.0, 2.0, 1.0]).await).await?;
+    cluster.passed()
+}
