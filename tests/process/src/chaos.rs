@@ -14,6 +14,7 @@ mod setup;
 mod store;
 pub mod user;
 mod user_processes;
+pub mod workers;
 
 use std::{future::Future, pin::Pin};
 

@@ -3,13 +3,20 @@
 //!
 //! This is a test binary of its own, because a busy machine would serve too few operations.
 
-use std::process::Command;
+use std::{path::Path, process::Command, time::Duration};
 
 use anyhow::ensure;
+use tenure_tests::{
+    Cluster, Settings,
+    chaos::workers::{Habit, Orders, Role, Work, Worker, violations, works_of},
+    clock,
+    netns::Place,
+    replica::HANG_TIMEOUT,
+};
 
 #[test]
 fn chaos_on_hosts_of_its_own_violates_nothing() -> anyhow::Result<()> {
-    let scenarios = "kill-leader,leader-isolated-from-peers,healthy-soak,kube-elections,sdk-elections";
+    let scenarios = "kill-leader,leader-isolated-from-peers,healthy-soak,kube-elections,sdk-elections,sharing";
     let mut command = Command::new(env!("CARGO_BIN_EXE_chaos"));
     let output = command.args(["all", "--seconds", "6", "--only", scenarios]).output()?;
     let text = String::from_utf8_lossy(&output.stdout);
@@ -28,4 +35,44 @@ fn page_about_chaos_has_every_scenario_as_it_is() -> anyhow::Result<()> {
     let table = tenure_tests::chaos::table();
     ensure!(page.contains(&table), "`chaos list --markdown` prints what belongs there:\n{table}");
     Ok(())
+}
+
+#[tokio::test]
+async fn judge_of_sharing_finds_processes_that_work_after_their_release() -> anyhow::Result<()> {
+    let cluster = Cluster::start("careless", Settings { replicas: 1, ..Settings::default() }).await?;
+    let heavy = ("gpus", Role::Permit { limit: 3, weight: 2 });
+    let mut workers = Vec::new();
+    for (seed, (lease, role)) in (0..).zip([heavy, heavy, ("schema", Role::Reader), ("schema", Role::Writer)]) {
+        let (name, endpoints) = (format!("worker-{seed}"), cluster.endpoints());
+        let journal = cluster.dir().join(&name);
+        let orders = Orders { name, lease: lease.into(), role, habit: Habit::Careless, seed, endpoints, journal };
+        workers.push(Worker::start(Path::new(env!("CARGO_BIN_EXE_chaos")), Place::default(), orders)?);
+    }
+    let begun = clock::now();
+    for (lease, words) in [("gpus", "the weights are above the limit"), ("schema", "a writer works beside another")] {
+        while !violations(&works_of(&workers, lease)).iter().any(|found| found.starts_with(words)) {
+            ensure!(clock::since(begun) < HANG_TIMEOUT, "the judge does not find that {words}");
+            tokio::time::sleep(Duration::from_millis(50)).await;
+            workers.iter_mut().try_for_each(Worker::read)?;
+        }
+    }
+    drop(workers);
+    cluster.passed()
+}
+
+#[test]
+fn judge_of_sharing_finds_wrong_numbers_and_tokens_and_accepts_readers_in_any_order() {
+    let work = |role, token, number, from| Work { worker: String::new(), role, token, number, from, until: from + 9 };
+    let reader = |token, number, from| work(Role::Reader, token, Some(number), from);
+    for (works, words) in [
+        ([reader(1, 0, 0), reader(2, 0, 5)], "two work with one number"),
+        ([reader(1, 0, 0), work(Role::Permit { limit: 2, weight: 1 }, 2, Some(2), 5)], "the number does not fit"),
+        ([reader(1, 0, 0), work(Role::Reader, 2, None, 10)], "the number does not fit"),
+        ([reader(2, 0, 0), work(Role::Writer, 1, None, 10)], "the token does not grow"),
+        ([reader(2, 0, 0), reader(1, 0, 10)], "the token does not grow"),
+    ] {
+        let found = violations(&works);
+        assert!(found.len() == 1 && found[0].starts_with(words), "{words}: {found:?}");
+    }
+    assert_eq!(violations(&[reader(2, 1, 0), reader(1, 0, 5), work(Role::Writer, 3, None, 15)]), [""; 0]);
 }

@@ -10,7 +10,7 @@ use std::{
 use anyhow::Context as _;
 use clap::{Parser, Subcommand};
 use tenure_tests::{
-    chaos::{self, Need, Plan, Scenario, campaign, user},
+    chaos::{self, Need, Plan, Scenario, campaign, user, workers},
     clock, faketime,
     kube::Library,
     netns,
@@ -58,6 +58,12 @@ enum Sub {
         /// The configuration of the user as JSON.
         orders: String,
     },
+    /// Runs one worker of the scenario `sharing`, which starts these processes.
+    #[command(hide = true)]
+    Worker {
+        /// The configuration of the worker as JSON.
+        orders: String,
+    },
 }
 
 #[derive(clap::Args, Clone, Copy)]
@@ -84,6 +90,7 @@ fn main() -> ExitCode {
         Sub::Run { name, how, owner } => find(&name).and_then(|scenario| one(scenario, how, owner)),
         Sub::All { how, times, only } => all(how, times, &only),
         Sub::User { orders } => use_it(&orders),
+        Sub::Worker { orders } => work(&orders),
     };
     result.unwrap_or_else(|error| {
         eprintln!("chaos: {error:#}");
@@ -212,5 +219,12 @@ fn use_it(orders: &str) -> anyhow::Result<ExitCode> {
     let orders = serde_json::from_str(orders).context("orders are JSON")?;
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
     runtime.block_on(user::run(orders))?;
+    Ok(ExitCode::SUCCESS)
+}
+
+fn work(orders: &str) -> anyhow::Result<ExitCode> {
+    let orders = serde_json::from_str(orders).context("orders are JSON")?;
+    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
+    runtime.block_on(workers::work(orders))?;
     Ok(ExitCode::SUCCESS)
 }

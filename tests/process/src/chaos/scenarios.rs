@@ -9,6 +9,7 @@ mod network;
 mod operations;
 mod pauses;
 mod sdks;
+mod sharing;
 mod work;
 
 use super::Scenario;
@@ -25,4 +26,5 @@ pub const ALL: &[&[Scenario]] = &[
     work::ALL,
     kube::ALL,
     sdks::ALL,
+    sharing::ALL,
 ];
