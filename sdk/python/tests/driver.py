@@ -14,11 +14,21 @@ import tenure
 
 Json = dict[str, Any]
 
-DURATIONS = {"timeout_ms": "request_timeout", "duration_ms": "duration"}
+DURATIONS = {
+    "timeout_ms": "request_timeout",
+    "duration_ms": "duration",
+    "preempt_after_ms": "preempt_after",
+    "drain_ms": "drain",
+}
+NO_OPTIONS = ("do", "name", "as", "wait_ms", "steps", "typed", "extra")
+
+
+def wait_of(command: Json) -> float:
+    return command.get("wait_ms", 0) / 1e3
 
 
 def options_of(command: Json) -> Json:
-    options = {key: value for key, value in command.items() if key not in ("do", "name", "steps", "typed", "extra")}
+    options = {key: value for key, value in command.items() if key not in NO_OPTIONS}
     for field, option in DURATIONS.items():
         if field in options:
             milliseconds = options.pop(field)
@@ -37,20 +47,46 @@ class Driver:
         return {"shown": repr(self.client)}
 
     def acquire(self, command: Json) -> Json:
-        lease = self.client.lease(command["name"], timeout=0, **options_of(command)).__enter__()
-        self.leases[command["name"]] = lease
-        return {"token": lease.token}
+        lease = self.client.lease(command["name"], timeout=wait_of(command), **options_of(command)).__enter__()
+        self.leases[command.get("as", command["name"])] = lease
+        # The leases of a release have no number.
+        return {"token": lease.token, "number": getattr(lease, "number", None)}
+
+    def acquire_all(self, command: Json) -> Json:
+        locks = [self.client.lease(wanted["name"], **options_of(wanted)) for wanted in command["leases"]]
+        if not (leases := self.client.acquire_all(locks, wait_of(command))):
+            raise tenure.NotAcquired("somebody else holds one of the leases")
+        self.leases.update((lease.name, lease) for lease in leases)
+        return {"tokens": [lease.token for lease in leases]}
 
     def campaign(self, command: Json) -> Json:
-        lease = self.leases[command["name"]] = self.client.election(command["name"], **options_of(command)).campaign()
+        lease = self.client.election(command["name"], **options_of(command)).campaign()
+        self.leases[command.get("as", command["name"])] = lease
         return {"token": lease.token}
 
     def held(self, command: Json) -> Json:
         return {"held": self.leases[command["name"]].valid}
 
+    def lost(self, command: Json) -> Json:
+        lease = self.leases[command["name"]]
+        return {"lost": lease.lost.wait(wait_of(command)), "reason": lease.lost_reason}
+
+    def yielding(self, command: Json) -> Json:
+        lease = self.leases[command["name"]]
+        requested, left = lease.yield_requested.wait(wait_of(command)), lease.yield_in
+        return {"requested": requested, "yield_in_ms": None if left is None else left * 1e3}
+
     def release(self, command: Json) -> Json:
-        self.leases[command["name"]].release()
+        self.leases[command["name"]].release(**options_of(command))
         return {}
+
+    def request_yield(self, command: Json) -> Json:
+        self.client.request_yield(command["name"], **options_of(command))
+        return {}
+
+    def subleases(self, command: Json) -> Json:
+        held = (lease for lease in self.client.list(subleases_of=command["name"]) if lease.held)
+        return {"holders": [{"number": it.number, "holder": it.holder, "weight": it.weight} for it in held]}
 
     def cancelled(self, command: Json) -> Json:
         async def main() -> None:
@@ -72,7 +108,8 @@ def main() -> None:
     for line in sys.stdin:
         command = json.loads(line)
         try:
-            answer = {"ok": True, **getattr(driver, command["do"])(command)}
+            method = "request_yield" if command["do"] == "yield" else command["do"]
+            answer = {"ok": True, **getattr(driver, method)(command)}
         except Exception:
             # A limit of 0 leaves out the lines of source, whose words a scene would take for those of the error.
             answer = {"ok": False, "error": traceback.format_exc(limit=0)}

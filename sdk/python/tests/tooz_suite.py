@@ -6,7 +6,7 @@ import sys
 import unittest
 
 TESTS = 98
-MAX_SKIPPED = 7
+MAX_SKIPPED = 2
 # The seconds after which the run ends. Some of the tests loop for ever if an event does not come.
 TIMEOUT = 600
 

@@ -12,7 +12,7 @@ from ._errors import LeaseLost, Misuse, NotAcquired, NotApplied, OutcomeUnknown,
 from ._info import Event, HoldInfo, Leader, LeaseInfo, Listing, Node, Waiter
 from ._names import safe_name
 from ._sync.client import Client
-from ._sync.lease import Lease, Lock, Lost
+from ._sync.lease import Lease, Lock, Lost, YieldRequested
 from ._sync.recipes import Election, Heartbeat, Members, Nodes, Shards, Watch
 
 __all__ = [
@@ -50,6 +50,7 @@ __all__ = [
     "Waiter",
     "Watch",
     "WatchOptions",
+    "YieldRequested",
     "aio",
     "current_lease",
     "safe_name",

@@ -8,11 +8,12 @@ from collections.abc import Callable, Iterable, Iterator, Sequence
 from contextlib import contextmanager
 from typing import TYPE_CHECKING, Generic, overload
 
-from ._core import calls
+from ._core import calls, several
 from ._core.acquire import Spec, acquire, campaign
 from ._core.green import Hub
 from ._core.hold import Hold
 from ._core.keepalive import lost_error
+from ._core.rank import successor_field
 from ._core.runtime import Coro, T, log, process
 from ._core.session import Job, Session
 from ._core.settings import ClientArguments, ClientOptions, Settings
@@ -68,24 +69,51 @@ class BaseClient:
     def _call(self, call: Callable[Concatenate[Session, P], Coro[T]], *args: P.args, **kwargs: P.kwargs) -> Job[T]:
         return Job.call(self._session, call(self._session, *args, **kwargs))
 
+    def _acquire_all(
+        self, owner: object, locks: Sequence[BaseLock[L]], timeout: float | Timespan | None
+    ) -> Job[list[Hold] | None]:
+        for lock in locks:
+            if not isinstance(lock, BaseLock) or lock._client is not self:
+                raise Misuse("locks must come from the method lease of this client, such as [client.lease('a')]")
+            if lock._reentrant:
+                raise Misuse(f"acquire_all cannot enter a lock again; leave reentrant out for {lock._spec.name}")
+        session, specs = self._session, [lock._spec for lock in locks]
+        several.check_set(specs)
+        wait = _wait_of(optional_seconds("timeout", timeout))
+        for lock in locks:
+            lock._begin(owner, wait)
+        work = several.acquire_all(session, specs, wait)
+        return Job.call(session, work, lambda taken: [session.release(hold) for hold in taken or ()])
+
+
+def _wait_of(timeout: float | None) -> float:
+    return math.inf if timeout is None or timeout == -1 else max(timeout, 0)
+
 
 class BaseLease:
-    """One hold of the lease `namespace`/`name` by `holder`, with its fencing `token`."""
+    """One hold of the lease `namespace`/`name` by `holder`, with its fencing `token`.
+
+    `number` is that of the sublease of a reader or of a holder with a limit, and otherwise None.
+    """
 
     def __init__(self, session: Session, hold: Hold) -> None:
         self.namespace, self.name, self.holder, self.token = hold.namespace, hold.name, hold.holder, hold.token
+        self.number = hold.number
         self._session, self._hold = session, hold
+        # The work of an election knows only how to stop at a loss, so it is told of a yield as of a loss. The hold is
+        # renewed until that work has ended.
+        self._ends_at_yield = False
         # The thread or task that is in the block of this object, if one is.
         self._block_owner: object = None
         # The entry of a lock that this object stands for.
         self._entry = object()
 
     def __repr__(self) -> str:
-        return f"<Lease {self.namespace}/{self.name} token={self.token} {self.lost_reason or 'HELD'}>"
+        return f"<Lease {self.namespace}/{self._hold.own_name} token={self.token} {self.lost_reason or 'HELD'}>"
 
     def remaining(self) -> float:
         """Returns the seconds for which you may rely on the lease without a renewal. 0 is final."""
-        return self._hold.remaining()
+        return 0.0 if self._has_yielded() else self._hold.remaining()
 
     @property
     def valid(self) -> bool:
@@ -95,12 +123,17 @@ class BaseLease:
     @property
     def lost_reason(self) -> str | None:
         """Returns why the hold is over, or None. The README lists the reasons."""
-        return self._hold.reason()
+        return "YIELDED" if self._has_yielded() else self._hold.reason()
+
+    @property
+    def yield_in(self) -> float | None:
+        """Returns the seconds after which renewals are refused, or None unless the holder was asked to yield."""
+        return self._hold.yield_in()
 
     def check(self) -> None:
         """Raises LeaseLost unless you may rely on the lease now."""
         if not self.valid:
-            raise lost_error(self._hold)
+            raise self._lost_error()
 
     def on_lost(self, callback: Callable[[], object]) -> None:
         """Calls a function on a thread of its own once the lease is lost. Your own release is no loss."""
@@ -108,22 +141,42 @@ class BaseLease:
         Hub.current()
         self._at_loss(lambda: start_callback(callback, "tenure-lost"))
 
+    def on_yield(self, callback: Callable[[], object]) -> None:
+        """Calls a function on a thread of its own once the holder is asked to finish its work and release."""
+        Hub.current()
+
+        def start() -> None:
+            if self._hold.yields:
+                start_callback(callback, "tenure-yield")
+
+        self._hold.listen(start, or_yield=True)
+
     def _at_loss(self, start: Callable[[], object]) -> None:
-        self._hold.listen(lambda: self._was_lost() and start())
+        self._hold.listen(lambda: self._was_lost() and start(), or_yield=self._ends_at_yield)
+
+    def _has_yielded(self) -> bool:
+        return self._ends_at_yield and self._hold.yields
+
+    def _lost_error(self) -> LeaseLost:
+        if self._has_yielded():
+            return LeaseLost(f"this process was asked to yield {self.namespace}/{self.name} (YIELDED)", "YIELDED")
+        return lost_error(self._hold)
 
     def _has_left(self) -> bool:
         """Tells whether this entry of a reentrant lock was released, while others go on."""
         return bool(self._hold.entries) and self._entry not in self._hold.entries
 
-    def _release(self, *, as_loss: bool = False) -> Job[bool]:
+    def _release(self, *, as_loss: bool = False, successor: str = "") -> Job[bool]:
+        # A wrong name must leave the lease held.
+        successor_field(successor)
         was_entered = self._entry in self._hold.entries
         self._hold.entries.discard(self._entry)
         if self._hold.entries:
             return Job.done(was_entered and self.valid)
-        return self._session.release(self._hold, as_loss=as_loss)
+        return self._session.release(self._hold, as_loss=as_loss, successor=successor)
 
     def _was_lost(self) -> bool:
-        return not self.valid and not self._hold.resigned
+        return self._has_yielded() or (not self.valid and not self._hold.resigned)
 
     def _publish(self, data: str | bytes) -> Job[None]:
         self.check()
@@ -139,18 +192,31 @@ class BaseLease:
         except TenureError as error:
             log.warning("The release of %s has failed, so the lease runs out by itself: %s", self.name, error)
         if raise_on_loss and self._was_lost():
-            raise lost_error(self._hold)
+            raise self._lost_error()
 
 
 class BaseLost:
     """The signal that a hold is over, by a loss or by its release."""
 
+    def __init__(self, hold: Hold, or_yield: bool = False) -> None:
+        self._hold, self._or_yield = hold, or_yield
+
+    def is_set(self) -> bool:
+        """Tells whether the hold is over, by the clock."""
+        return self._hold.is_over(or_yield=self._or_yield)
+
+    __bool__ = is_set
+
+
+class BaseYieldRequested:
+    """The signal that the holder is asked to finish its work and release."""
+
     def __init__(self, hold: Hold) -> None:
         self._hold = hold
 
     def is_set(self) -> bool:
-        """Tells whether the hold is over, by the clock."""
-        return not self._hold.remaining()
+        """Tells whether the holder was asked to yield."""
+        return self._hold.yields
 
     __bool__ = is_set
 
@@ -173,20 +239,31 @@ class BaseLock(Generic[L]):
     ) -> Job[Hold | None]:
         session = self._client._session
         limit = self._timeout if timeout is None else optional_seconds("timeout", timeout)
-        wait = 0 if not blocking else math.inf if limit is None or limit == -1 else max(limit, 0)
-        self._acquired.begins_acquire(owner)
-        own = holds.get(self._key(owner))
-        if own and not own.given_back and not own.inherited:
-            if self._reentrant:
-                if not own.remaining():
-                    raise lost_error(own)
-                return Job.done(own)
-            if wait and own.remaining():
-                log.warning(
-                    "A thread or task waits for %s, which it holds itself. Release it first, or pass reentrant=True.",
-                    self._spec.name,
-                )
+        wait = _wait_of(limit) if blocking else 0
+        if own := self._begin(owner, wait):
+            return Job.done(own)
         return Job.call(session, acquire(session, self._spec, wait), lambda hold: hold and session.release(hold))
+
+    def _begin(self, owner: object, wait: float) -> Hold | None:
+        """Notes that an owner begins to acquire. Returns the hold that it enters again, if it does."""
+        self._acquired.begins_acquire(owner)
+        own, name, share = holds.get(self._key(owner)), self._spec.name, self._spec.rank.share
+        if not own or own.given_back or own.inherited:
+            return None
+        if self._reentrant:
+            if not own.remaining():
+                raise lost_error(own)
+            if own.share != share:
+                raise Misuse(f"{name} is held with another limit, weight or shared; release it before you change those")
+            return own
+        if wait and own.remaining() and not (own.share and share):
+            log.warning(
+                "A thread or task waits for %s, which it holds itself. Release it first, or pass reentrant=True.", name
+            )
+        return None
+
+    def _hand_out(self, owner: object, hold: Hold) -> L:
+        return self._acquired.acquired(owner, self._enter(owner, hold))
 
     def _key(self, owner: object) -> tuple[object, tuple[str, ...], str]:
         return owner, self._client._settings.urls, self._spec.path
@@ -234,12 +311,15 @@ class BaseElection:
 
     @contextmanager
     def _until_lost(self, lease: BaseLease) -> Iterator[None]:
+        lease._ends_at_yield = True
         try:
             yield
         except LeaseLost as error:
             # The work may have lost some other lease.
             if not lease._was_lost():
                 raise
+            # A yield that came with the grant has kept the block from beginning, and so from releasing.
+            lease._release()
             log.warning("The elected leader of %s campaigns again: %s", lease.name, error)
 
 

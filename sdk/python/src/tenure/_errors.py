@@ -6,6 +6,10 @@ from typing import Any
 
 _MISUSE_CODES = {"INVALID_ARGUMENT", "UNIMPLEMENTED"}
 _UNKNOWN_CODES = {"DEADLINE_EXCEEDED", "INTERNAL", "UNKNOWN", "CANCELLED", "DATA_LOSS"}
+# A replica has these words for a field of a body, and of a query, that it does not know.
+_UNKNOWN_FIELD = ("unrecognized field name", "has no such parameter")
+
+TOO_OLD = "the replica is too old for this, so upgrade the cluster"
 
 
 class TenureError(Exception):
@@ -74,4 +78,7 @@ def error_of(http_status: int, body: Any) -> TenureError:
         kind = NotApplied
     elif code == "OUT_OF_RANGE":
         kind = Relist
-    return kind(f"{error.get('message', '')} ({reason})", reason, delay, info.get("metadata"))
+    text = f"{error.get('message', '')} ({reason})"
+    if kind is Misuse and any(words in text for words in _UNKNOWN_FIELD):
+        text += f"; {TOO_OLD}"
+    return kind(text, reason, delay, info.get("metadata"))

@@ -12,11 +12,18 @@ Json = dict[str, Any]
 
 @dataclass(frozen=True)
 class Waiter:
-    """A place in a queue. A detached waiter has lost its connection, and is skipped until it comes back."""
+    """A place in a queue. A detached waiter has lost its connection, and is skipped until it comes back.
+
+    `weight` is None if it waits for the whole lease, and `limit` is None for a reader as well.
+    """
 
     holder: str
     waited: float | None
     detached: bool
+    limit: int | None = None
+    weight: int | None = None
+    priority: int = 0
+    successor: bool = False
 
 
 @dataclass(frozen=True)
@@ -24,6 +31,9 @@ class LeaseInfo:
     """A lease as the cluster saw it. `state` is FREE, HELD or EXPIRED, and `data` is what its holder has published.
 
     It may be out of date when it arrives, so only a `Lease` tells whether you hold the lease.
+
+    A shared lease is held by `tenure.dev/shared`, and counts its held `subleases`. Each of those has a `number`, and
+    the `weight` and `limit` of its holder. A reader has no limit. `yield_in` is None unless the holder is to yield.
     """
 
     namespace: str
@@ -45,6 +55,12 @@ class LeaseInfo:
     revision: int
     waiters: int
     queue: tuple[Waiter, ...]
+    number: int | None = None
+    subleases: int = 0
+    limit: int | None = None
+    weight: int | None = None
+    priority: int = 0
+    yield_in: float | None = None
 
     @property
     def held(self) -> bool:
@@ -104,6 +120,7 @@ class Node:
 
 def lease_of(lease: Json, queue: list[Json] | None = None) -> LeaseInfo:
     """Reads a Lease message, and the waiters that came with it."""
+    limit, weight = _share_of(lease)
     return LeaseInfo(
         namespace=lease["namespace"],
         name=lease["name"],
@@ -123,7 +140,13 @@ def lease_of(lease: Json, queue: list[Json] | None = None) -> LeaseInfo:
         transitions=int(lease.get("transitions", 0)),
         revision=int(lease.get("revision", 0)),
         waiters=lease.get("waiters", 0),
-        queue=tuple(Waiter(w["holder"], seconds_of(w.get("waited")), w.get("detached", False)) for w in queue or ()),
+        queue=tuple(map(_waiter_of, queue or ())),
+        number=lease.get("number"),
+        subleases=lease.get("subleases", 0),
+        limit=limit,
+        weight=weight,
+        priority=int(lease.get("priority", 0)),
+        yield_in=seconds_of(lease.get("yieldIn")),
     )
 
 
@@ -152,6 +175,16 @@ def seconds_of(duration: str | None) -> float | None:
 def duration_of(seconds: float) -> str:
     """Writes a duration in whole milliseconds, in which the cluster counts."""
     return f"{seconds:.3f}s"
+
+
+def _waiter_of(waiter: Json) -> Waiter:
+    place = waiter["holder"], seconds_of(waiter.get("waited")), waiter.get("detached", False)
+    return Waiter(*place, *_share_of(waiter), int(waiter.get("priority", 0)), waiter.get("successor", False))
+
+
+def _share_of(message: Json) -> tuple[int | None, int | None]:
+    share = message.get("share")
+    return (None, None) if share is None else (share.get("limit"), share.get("weight", 1))
 
 
 def _time_of(text: str | None) -> datetime | None:

@@ -45,17 +45,21 @@ class Owned(Generic[L]):
         self._empty_handed.discard(owner)
 
     def acquired(self, owner: object, lease: L) -> L:
-        """Notes a lease, and forgets the earlier holds of its owner and those that were released without the lock."""
+        """Notes a lease, and forgets the earlier holds of its owner and those that were released without the lock.
+
+        An owner may have several subleases, so those stay.
+        """
         self.ends_acquire(owner)
         for earlier, other in self._entries.copy().items():
-            if (other is owner and earlier._hold is not lease._hold) or earlier._hold.given_back or earlier._has_left():
+            is_replaced = other is owner and earlier._hold is not lease._hold and None in (earlier.number, lease.number)
+            if is_replaced or earlier._hold.given_back or earlier._has_left():
                 self._entries.pop(earlier, None)
         return self.add(owner, lease)
 
-    def find(self, owner: object) -> L | None:
+    def find(self, owner: object, *, only_own: bool = False) -> L | None:
         """Returns the newest lease of this owner, or else the oldest of another."""
         entries = {lease: other for lease, other in self._entries.copy().items() if not lease._has_left()}
-        fallback = None if self._reentrant else next(iter(entries), None)
+        fallback = None if self._reentrant or only_own else next(iter(entries), None)
         return next((lease for lease in reversed(entries) if entries[lease] is owner), fallback)
 
     def take(self, owner: object) -> L:
@@ -69,6 +73,7 @@ class Owned(Generic[L]):
         """Releases what `take` returns. Another owner whose lease this ends by mistake keeps it, or is told."""
         has_failed = owner in self._empty_handed
         self._empty_handed.discard(owner)
+        self._forget_released(owner)
         lease = self.find(owner)
         is_foreign = lease is not None and self._entries.get(lease, owner) is not owner
         if lease and is_foreign and lease._block_owner not in (None, owner):
@@ -83,3 +88,10 @@ class Owned(Generic[L]):
                 lease.name,
             )
         return lease._release(as_loss=as_loss)
+
+    def _forget_released(self, owner: object) -> None:
+        """Keeps the subleases that an owner has released without the lock from hiding those that it still has."""
+        own = [lease for lease, other in self._entries.copy().items() if other is owner]
+        released = [lease for lease in own if lease._hold.given_back]
+        for lease in released if len(released) < len(own) else ():
+            self._entries.pop(lease, None)

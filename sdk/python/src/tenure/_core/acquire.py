@@ -22,6 +22,7 @@ from .hold import CLAIM_TIMEOUT, Hold, Terms
 from .http import Request
 from .keepalive import renew
 from .options import checked
+from .rank import Rank
 from .runtime import in_thread, log
 from .session import Session
 from .threads import start_callback
@@ -52,6 +53,14 @@ class _LeaseFields(TypedDict, total=False):
     """The annotations of the lease, if this creates it."""
     on_queued: Callable[[int, LeaseInfo], object]
     """A function that gets each new position in the queue (1 is next) and the lease, on another thread."""
+    limit: int
+    """The largest sum of the weights of all holders, which makes the lease a semaphore. It excludes `reclaim`."""
+    weight: int
+    """The part of the limit that this holder takes. Default: 1."""
+    shared: bool
+    """True for a reader, which holds the lease beside other readers. It excludes `limit` and `reclaim`."""
+    priority: int
+    """The rank in the queue, in which the highest is first. Default: 0."""
 
 
 class LeaseOptions(_LeaseFields, total=False):
@@ -68,6 +77,10 @@ class LeaseOptions(_LeaseFields, total=False):
     """The seconds between renewals. Default and maximum: a third of the duration, or less with a long stop_before."""
     retention: float
     """The seconds for which the lease is kept without a holder, if this creates it. Default: 3600."""
+    preempt_after: float
+    """The seconds of waiting after which a holder of lower priority yields, if it has a `drain`. Default: never."""
+    drain: float
+    """The seconds that this holder needs to step down. It thereby agrees to yield to a waiter of higher priority."""
 
 
 class LeaseArguments(_LeaseFields, total=False):
@@ -81,6 +94,8 @@ class LeaseArguments(_LeaseFields, total=False):
     stop_before: float | Timespan
     renew_every: float | Timespan
     retention: float | Timespan
+    preempt_after: float | Timespan
+    drain: float | Timespan
 
 
 class Spec:
@@ -92,6 +107,7 @@ class Spec:
         self.path = lease_path(self.namespace, name)
         duration = options.get("duration", DEFAULT_DURATION)
         self.terms = Terms.of(duration, options.get("stop_before"), options.get("renew_every"))
+        self.rank = Rank(options)
 
     def but(self, options: LeaseOptions) -> Spec:
         """Returns a copy in which these options are replaced."""
@@ -107,6 +123,7 @@ class Spec:
             "holderData": b64encode(as_bytes(self.options.get("data", b""))).decode(),
             "labels": dict(self.options.get("labels", {})),
             "annotations": dict(self.options.get("annotations", {})),
+            **self.rank.fields,
         }
         if (retention := self.options.get("retention")) is not None:
             fields["retention"] = duration_of(retention)
@@ -168,20 +185,24 @@ class _Acquire:
         self.denied = "denied" in decision
         if not (granted := decision.get("granted")):
             return None
-        token = int(granted["lease"]["token"])
+        lease = granted["lease"]
+        spec.rank.check_grant(lease)
         valid_for = seconds_of(granted.get("validFor")) or 0
         if spec.terms.may_act_before_claim(valid_for, clock.since(self._attempt_sent)):
             claim_at = clock.now().plus(min(CLAIM_DELAY, spec.terms.renew_every / 4))
-            return self._keep(token, self._attempt_sent, claim_at, valid_for)
+            return self._keep(lease, self._attempt_sent, claim_at, valid_for)
         if granted.get("mustRenew") or self._position or self._is_late(sent):
-            if not (claimed := await self._claim(token)):
+            if not (claimed := await self._claim(int(lease["token"]))):
                 return None
-            sent = claimed
-        return self._keep(token, sent, sent.plus(spec.terms.renew_every))
+            sent, renewed = claimed
+            lease = {**lease, "yieldIn": renewed.get("yieldIn")}
+        return self._keep(lease, sent, sent.plus(spec.terms.renew_every))
 
-    def _keep(self, token: int, sent: Instant, due: Instant, valid_for: float = 0) -> Hold:
+    def _keep(self, lease: Json, sent: Instant, due: Instant, valid_for: float = 0) -> Hold:
         spec = self._spec
-        hold = Hold(spec.namespace, spec.name, self._fields["holder"], token, spec.terms, sent, valid_for)
+        hold = Hold(spec.namespace, spec.name, self._fields["holder"], int(lease["token"]), spec.terms, sent, valid_for)
+        hold.number, hold.share = lease.get("number"), spec.rank.share
+        hold.asked_to_yield(sent, seconds_of(lease.get("yieldIn")))
         self._session.keepalive.plan(hold, due)
         return hold
 
@@ -230,7 +251,7 @@ class _Acquire:
 
         self._report = self._session.spawn(report(self._report))
 
-    async def _claim(self, token: int) -> Instant | None:
+    async def _claim(self, token: int) -> tuple[Instant, Json] | None:
         # The lease clock stands still during an outage, so the grant may be claimed until the cluster says otherwise.
         begun, useful_for = clock.now(), min(self._spec.terms.duration, CLAIM_TIMEOUT)
         while clock.since(begun) < self._session.settings.request_timeout:
@@ -244,5 +265,5 @@ class _Acquire:
             if "lost" in result:
                 return None
             if not self._is_late(sent):
-                return sent
+                return sent, result["renewed"]
         raise OutcomeUnknown(f"no replica has confirmed the grant of {self._spec.name} in time; acquire it again")

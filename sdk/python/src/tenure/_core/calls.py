@@ -5,11 +5,12 @@ from __future__ import annotations
 from collections.abc import Mapping
 from typing import TypedDict
 
-from .._durations import Timespan
-from .._errors import OutcomeUnknown, Refused, Relist
+from .._durations import Timespan, optional_seconds
+from .._errors import TOO_OLD, Misuse, OutcomeUnknown, Refused, Relist
 from .._info import HoldInfo, Json, LeaseInfo, Listing, duration_of, hold_of, lease_of
 from .http import Request
 from .options import checked
+from .rank import delay_of, successor_field
 from .transport import Call, Transport, namespace_path
 
 PAGE_SIZE = 1_000
@@ -46,10 +47,11 @@ async def get(transport: Transport, path: str, queue: bool, stale: bool) -> Leas
     return lease_of(answer["lease"], answer.get("queue")) if answer else None
 
 
-async def listing(transport: Transport, namespace: str, selector: str, stale: bool) -> Listing:
+async def listing(transport: Transport, namespace: str, selector: str, stale: bool, subleases_of: str = "") -> Listing:
     """Returns all pages. Only one replica has them, so the list begins again if that one fails."""
     path, leases, page_token, restarts = namespace_path(namespace) + "/leases", Listing(), "", 0
     fields = {"allNamespaces": namespace == "*", "labelSelector": selector, "stale": stale, "pageSize": PAGE_SIZE}
+    fields["subleasesOf"] = subleases_of
     while True:
         try:
             page = await Call(transport).unary(Request("GET", path, {**fields, "pageToken": page_token}))
@@ -99,6 +101,22 @@ async def revoke(transport: Transport, path: str, token: int) -> int | None:
     call = Call(transport, repeatable=bool(token))
     answer = await _if_found(call, Request("POST", path + "/revoke", {"token": token}))
     return int(answer.get("revokedToken", 0)) or None
+
+
+async def request_yield(
+    transport: Transport, path: str, token: int, drain: float | Timespan | None, successor: str
+) -> int | None:
+    """Asks a holder to step down, and returns its token. A repeat without a token could ask the next holder, too."""
+    fields = {"token": token, **successor_field(successor)}
+    if (seconds := optional_seconds("drain", drain)) is not None:
+        fields["drain"] = delay_of("drain", seconds)
+    try:
+        answer = await _if_found(Call(transport, repeatable=bool(token)), Request("POST", path + "/yield", fields))
+    except Misuse as error:
+        if error.reason == "UNKNOWN_CALL":
+            raise Misuse(f"{error}; {TOO_OLD}", error.reason) from None
+        raise
+    return int(answer.get("yieldingToken", 0)) or None
 
 
 async def history(transport: Transport, path: str, limit: int) -> list[HoldInfo]:

@@ -14,6 +14,7 @@ from typing import NamedTuple
 from .._errors import Misuse
 from . import clock
 from .clock import MAX_SLEEP, Instant
+from .rank import Share
 from .runtime import process
 from .threads import Signal
 
@@ -69,6 +70,9 @@ class Hold:
         self, namespace: str, name: str, holder: str, token: int, terms: Terms, sent: Instant, valid_for: float = 0
     ) -> None:
         self.namespace, self.name, self.holder, self.token, self.terms = namespace, name, holder, token, terms
+        # Only the hold of a sublease has these two.
+        self.number: int | None = None
+        self.share: Share | None = None
         # The flag is set once a release is sent.
         self.given_back = False
         # The entries of a lock that have not been left. Only a reentrant lock has more than one.
@@ -82,7 +86,18 @@ class Hold:
         self._process = process()
         # The only key is None. A dictionary can note the first of several ends in one step.
         self._ends: dict[None, _End] = {}
-        self._over = Signal()
+        self._yield_at: Instant | None = None
+        self._over, self._over_or_asked = Signal(), Signal()
+
+    @property
+    def own_name(self) -> str:
+        """Returns the name under which reads show this hold, which is that of its sublease if it has one."""
+        return self.name if self.number is None else f"{self.name}:{self.number}"
+
+    @property
+    def yields(self) -> bool:
+        """Tells whether the holder was asked to yield while the hold lasted."""
+        return self._yield_at is not None
 
     @property
     def resigned(self) -> bool:
@@ -113,6 +128,16 @@ class Hold:
             self._give_up = max(self._give_up, sent.plus(safe_duration(duration) - self.terms.stop_before))
             self.last_error = None
 
+    def asked_to_yield(self, sent: Instant, yield_in: float | None) -> None:
+        """Notes the `yield_in` of an answer, if it has one. Only the background thread calls this."""
+        if yield_in is not None and self.remaining():
+            self._yield_at = sent.plus(yield_in)
+            self._over_or_asked.set()
+
+    def yield_in(self) -> float | None:
+        """Returns the seconds for which a hold that yields is still renewed, or None if nobody has asked it to."""
+        return None if self._yield_at is None else max(0.0, clock.now().until(self._yield_at))
+
     def end(self, reason: str, *, resigned: bool = False) -> bool:
         """Ends the hold, and tells whether it lasted until now."""
         return self.remaining() > 0 and self._end(_End(reason, resigned))
@@ -122,26 +147,33 @@ class Hold:
         if self.resigned:
             self._ends[None] = _End("NOT_HOLDER", False)
 
-    def listen(self, listener: Callable[[], object]) -> None:
+    def is_over(self, *, or_yield: bool = False) -> bool:
+        """Tells whether the hold is over. With `or_yield`, here and below, a request to yield counts as well."""
+        return not self.remaining() or (or_yield and self.yields)
+
+    def listen(self, listener: Callable[[], object], *, or_yield: bool = False) -> None:
         """Calls a function, which must not block, once the hold is over."""
         if self.remaining():
-            self._over.listen(listener)
+            self._signal(or_yield).listen(listener)
         else:
             listener()
 
-    def wait(self, timeout: float | None) -> bool:
+    def wait(self, timeout: float | None, *, or_yield: bool = False) -> bool:
         """Blocks until the hold is over or the timeout has passed, and tells whether it is over."""
         begun = clock.now()
-        while (pause := self._pause(begun, timeout)) > 0:
-            self._over.wait(pause)
-        return not self.remaining()
+        while not self.is_over(or_yield=or_yield) and (pause := self._pause(begun, timeout)) > 0:
+            self._signal(or_yield).wait(pause)
+        return self.is_over(or_yield=or_yield)
 
-    async def ended(self, timeout: float | None = None) -> bool:
+    async def ended(self, timeout: float | None = None, *, or_yield: bool = False) -> bool:
         """Does the same as `wait` on any event loop."""
         begun = clock.now()
-        while (pause := self._pause(begun, timeout)) > 0:
-            await self._over.arrived(pause)
-        return not self.remaining()
+        while not self.is_over(or_yield=or_yield) and (pause := self._pause(begun, timeout)) > 0:
+            await self._signal(or_yield).arrived(pause)
+        return self.is_over(or_yield=or_yield)
+
+    def _signal(self, or_yield: bool) -> Signal:
+        return self._over_or_asked if or_yield else self._over
 
     def _pause(self, begun: Instant, timeout: float | None) -> float:
         return min(self.remaining(), MAX_SLEEP, math.inf if timeout is None else timeout - clock.since(begun))
@@ -149,4 +181,5 @@ class Hold:
     def _end(self, end: _End) -> bool:
         is_first = self._ends.setdefault(None, end) is end
         self._over.set()
+        self._over_or_asked.set()
         return is_first

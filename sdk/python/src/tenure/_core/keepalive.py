@@ -130,5 +130,6 @@ class Keepalive:
 def _apply(hold: Hold, sent: Instant, result: Json) -> None:
     if "renewed" in result:
         hold.renewed(sent, seconds_of(result["renewed"].get("duration")) or 0)
+        hold.asked_to_yield(sent, seconds_of(result["renewed"].get("yieldIn")))
     else:
         hold.end(result["lost"].get("reason", "UNKNOWN_TOKEN"))

@@ -9,9 +9,9 @@ from .._durations import seconds
 
 Options = TypeVar("Options")
 
-_DURATIONS = {"duration", "stop_before", "renew_every", "retention", "request_timeout", "attempt_timeout"}
 # None stands for the default of these, or for no limit.
-_OPTIONAL = {"stop_before", "renew_every", "retention"}
+_OPTIONAL = {"stop_before", "renew_every", "retention", "preempt_after", "drain"}
+_DURATIONS = {"duration", "request_timeout", "attempt_timeout", *_OPTIONAL}
 
 
 def checked(options: Mapping[str, Any], known: type[Options]) -> Options:

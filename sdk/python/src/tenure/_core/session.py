@@ -8,10 +8,11 @@ import os
 from collections.abc import Callable
 from typing import Any, Generic
 
-from .._errors import Misuse, TenureError
+from .._errors import Misuse, Refused, TenureError
 from .hold import Hold
 from .http import Request
 from .keepalive import Keepalive
+from .rank import successor_field
 from .runtime import Coro, Outcome, Runtime, T, drain, keep, process
 from .settings import Settings
 from .transport import Call, Transport, lease_path
@@ -48,7 +49,7 @@ class Session(Transport):
         """Runs a task for which `close` waits, and briefly also the end of the process."""
         return keep(keep(asyncio.create_task(work), self.cleanups), self.runtime.cleanups)
 
-    def release(self, hold: Hold, *, as_loss: bool = False) -> Job[bool]:
+    def release(self, hold: Hold, *, as_loss: bool = False, successor: str = "") -> Job[bool]:
         """Ends the belief at once, and then the hold. The job tells whether the hold lasted until now.
 
         With `as_loss` the holder is told, and has its `stop_before` before anybody else gets the lease.
@@ -57,7 +58,7 @@ class Session(Transport):
         if hold.inherited or hold.given_back:
             return Job.done(False)
         hold.given_back = True
-        job = Job.cleanup(self, self.give_back(hold, hold.terms.stop_before if as_loss and lasted else 0))
+        job = Job.cleanup(self, self.give_back(hold, hold.terms.stop_before if as_loss and lasted else 0, successor))
         # A hold is mostly lost because no replica answers, so nobody waits for its release.
         return job if lasted else Job.done(False)
 
@@ -81,31 +82,38 @@ class Session(Transport):
         for endpoint in self.endpoints:
             endpoint.disconnect()
 
-    async def give_back(self, hold: Hold, delay: float = 0) -> bool:
+    async def give_back(self, hold: Hold, delay: float = 0, successor: str = "") -> bool:
         """Releases a hold in which nobody believes after `delay` seconds, and tells whether it was still held."""
         hold.given_back = True
         self.runtime.last_release = max(self.runtime.last_release, self.runtime.loop.time() + delay)
         await asyncio.sleep(delay)
         call, path = Call(self), lease_path(hold.namespace, hold.name)
-        outcome = (await call.unary(Request("POST", path + "/release", {"token": hold.token}))).get("outcome")
-        if outcome == "RELEASED":
+        plain = Request("POST", path + "/release", {"token": hold.token})
+        try:
+            answer = await call.unary(plain._replace(fields={**plain.fields, **successor_field(successor)}))
+        except (Misuse, Refused):
+            if successor:
+                # A cluster that is too old for a successor must not keep the lease until it runs out.
+                await call.unary(plain)
+            raise
+        if answer.get("outcome") == "RELEASED":
             return True
-        if outcome == "ALREADY_RELEASED" and (call.in_doubt or await self._was_released_last(path, hold.token)):
+        if answer.get("outcome") == "ALREADY_RELEASED" and (call.in_doubt or await self._was_released_last(hold)):
             return True
         hold.ended_unnoticed()
         return False
 
-    async def _was_released_last(self, path: str, token: int) -> bool:
+    async def _was_released_last(self, hold: Hold) -> bool:
         """Tells whether a hold has ended by a release, and nobody has held the lease since.
 
         A replica repeats a release when its raft leader dies, and then answers that the hold was over before.
         """
         try:
-            lease = (await Call(self).unary(Request("GET", path, {})))["lease"]
+            lease = (await Call(self).unary(Request("GET", lease_path(hold.namespace, hold.own_name), {})))["lease"]
         except TenureError:
             return False
         newest: dict[str, Any] = next(iter(lease.get("recentHolds", [])), {})
-        return int(newest.get("token", 0)) == token and newest.get("endReason") == "RELEASED"
+        return int(newest.get("token", 0)) == hold.token and newest.get("endReason") == "RELEASED"
 
 
 class Job(Generic[T]):

@@ -13,6 +13,7 @@ from .._names import digest, safe_name, unique_holder
 from .acquire import DEFAULT_DURATION, RETRY_DELAY, LeaseOptions, Spec, campaign
 from .hold import Hold
 from .options import checked
+from .rank import refuse_share
 from .runtime import log
 from .session import Session
 from .watch import Views
@@ -25,6 +26,7 @@ _CONDITIONS = {"HELD": "READY", "EXPIRED": "UNKNOWN"}
 def election_spec(namespace: str, name: str, options: LeaseOptions) -> Spec:
     """Describes the lease of an election. The default times have the proportions of client-go."""
     options = checked(options, LeaseOptions)
+    refuse_share(options, "an election")
     if options.get("reclaim"):
         raise Misuse("an election cannot reclaim, because two candidates would lead; leave reclaim out")
     duration = options.get("duration", DEFAULT_DURATION)
@@ -36,6 +38,7 @@ def election_spec(namespace: str, name: str, options: LeaseOptions) -> Spec:
 def heartbeat_spec(node: str, options: LeaseOptions) -> Spec:
     """Describes the lease of a node. The default times are those of the kubelet."""
     options = checked(options, LeaseOptions)
+    refuse_share(options, "a heartbeat")
     node, duration = node or socket.gethostname().lower(), options.get("duration", 40.0)
     defaults: LeaseOptions = {"holder": node, "duration": duration, "renew_every": duration / 4, "reclaim": True}
     return Spec(NODES_NAMESPACE, node, {**defaults, **options})
@@ -43,6 +46,7 @@ def heartbeat_spec(node: str, options: LeaseOptions) -> Spec:
 
 def member_spec(namespace: str, group: str, member: str, options: LeaseOptions) -> Spec:
     """Describes the lease of a member of a group."""
+    refuse_share(options, "the lease of a member or a shard")
     member = member or options.get("holder") or unique_holder()
     labels = {**options.get("labels", {}), _GROUP_LABEL: digest(group)}
     name = safe_name(f"{group}.member-{digest(member)}")

@@ -36,6 +36,8 @@ class WatchOptions(TypedDict, total=False):
     """True to begin with a CREATED event for each lease that exists."""
     renewals: bool
     """True to get RENEWED events as well. Those during a reconnect are left out."""
+    subleases_of: str
+    """The name of a lease, to watch its subleases and nothing else. Other watches leave subleases out."""
 
 
 class Source(Protocol[T]):
@@ -99,6 +101,7 @@ class Events:
             "afterRevision": self.revision,
             "sendInitial": self._options.get("initial") and not self.revision,
             "includeRenewals": self._options.get("renewals"),
+            "subleasesOf": self._options.get("subleases_of"),
         }
         return Request("GET", namespace_path(namespace) + "/watch", fields)
 

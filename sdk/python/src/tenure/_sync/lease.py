@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from .._base import BaseLease, BaseLock, BaseLost
+from .._base import BaseLease, BaseLock, BaseLost, BaseYieldRequested
 from .._core.threads import caller
 from .._durations import Timespan, optional_seconds
 
@@ -12,7 +12,16 @@ class Lost(BaseLost):
 
     def wait(self, timeout: float | Timespan | None = None) -> bool:
         """Waits for at most `timeout` seconds, and tells whether the hold is over."""
-        return self._hold.wait(optional_seconds("timeout", timeout))
+        return self._hold.wait(optional_seconds("timeout", timeout), or_yield=self._or_yield)
+
+
+class YieldRequested(BaseYieldRequested):
+    """An event that is set once the holder is asked to finish its work and release."""
+
+    def wait(self, timeout: float | Timespan | None = None) -> bool:
+        """Waits for at most `timeout` seconds and until the hold is over, and tells whether the event is set."""
+        self._hold.wait(optional_seconds("timeout", timeout), or_yield=True)
+        return self.is_set()
 
 
 class Lease(BaseLease):
@@ -24,15 +33,23 @@ class Lease(BaseLease):
     @property
     def lost(self) -> Lost:
         """Returns the event that is set `stop_before` seconds before the deadline at the latest."""
-        return Lost(self._hold)
+        return Lost(self._hold, self._ends_at_yield)
+
+    @property
+    def yield_requested(self) -> YieldRequested:
+        """Returns the event that asks the holder to step down. The lease is still renewed for `yield_in` seconds."""
+        return YieldRequested(self._hold)
 
     def publish(self, data: str | bytes) -> None:
         """Replaces the data that others see, at most 4 KiB, and keeps the token. Raises LeaseLost after a loss."""
         self._publish(data).wait()
 
-    def release(self) -> bool:
-        """Ends the hold, and tells whether it lasted until now. After an error the lease runs out by itself."""
-        return self._release().wait()
+    def release(self, *, successor: str = "") -> bool:
+        """Ends the hold, and tells whether it lasted until now. After an error the lease runs out by itself.
+
+        The waiter with the holder name `successor` is next, if there is one.
+        """
+        return self._release(successor=successor).wait()
 
     def __enter__(self) -> Lease:
         self.check()
@@ -61,7 +78,7 @@ class Lock(BaseLock[Lease]):
         owner = caller()
         if not (hold := self._acquire(owner, blocking, timeout).wait()):
             return None
-        return self._acquired.acquired(owner, self._enter(owner, hold))
+        return self._hand_out(owner, hold)
 
     def release(self) -> bool:
         """Releases what `acquire` has returned, and tells whether it lasted until now. Raises Misuse without one."""

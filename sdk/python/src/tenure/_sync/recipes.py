@@ -47,7 +47,7 @@ class Watch(BaseWatch[T]):
 
 
 class Election(BaseElection):
-    """An election, in which one candidate leads and the others wait in the order of their arrival."""
+    """An election, in which one candidate leads and the others wait by priority and then by arrival."""
 
     def campaign(self) -> Lease:
         """Waits until this candidate leads, through any outage. Release the lease to resign. Raises Refused."""
@@ -57,6 +57,7 @@ class Election(BaseElection):
         """Calls `work` whenever this candidate leads. The work must end once `lease.lost` is set.
 
         Campaigns again after a loss. If the work ends while it leads, resigns and passes on its result or its error.
+        The work is told of a yield as of a loss, and the lease is renewed until it has ended or the drain time is over.
         """
         while True:
             lease = self.campaign()

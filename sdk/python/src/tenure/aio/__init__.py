@@ -1,7 +1,19 @@
 """The classes for asyncio. Errors, options and values are those of `tenure`."""
 
 from ._client import Client
-from ._lease import Lease, Lock, Lost
+from ._lease import Lease, Lock, Lost, YieldRequested
 from ._recipes import Election, Heartbeat, Members, Nodes, Shards, Watch
 
-__all__ = ["Client", "Election", "Heartbeat", "Lease", "Lock", "Lost", "Members", "Nodes", "Shards", "Watch"]
+__all__ = [
+    "Client",
+    "Election",
+    "Heartbeat",
+    "Lease",
+    "Lock",
+    "Lost",
+    "Members",
+    "Nodes",
+    "Shards",
+    "Watch",
+    "YieldRequested",
+]

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import builtins
 import functools
-from collections.abc import Awaitable, Callable
+from collections.abc import Awaitable, Callable, Iterable
 from typing import TYPE_CHECKING, overload
 
 from .._base import BaseClient
@@ -18,7 +18,7 @@ from .._core.watch import Events, WatchOptions
 from .._current import running_under
 from .._durations import Timespan
 from .._info import Event, HoldInfo, LeaseInfo, Listing
-from ._lease import Lock
+from ._lease import Lease, Lock, _task
 from ._recipes import Election, Heartbeat, Members, Nodes, Shards, Watch
 
 if TYPE_CHECKING:
@@ -71,6 +71,19 @@ class Client(BaseClient):
         A task that holds the lease may enter a `reentrant` lock again, and must leave it as often.
         """
         return Lock(self, Spec(self.namespace, name, options), timeout, raise_on_loss, reentrant)
+
+    async def acquire_all(
+        self, locks: Iterable[Lock], timeout: float | Timespan | None = None
+    ) -> builtins.list[Lease] | None:
+        """Returns the leases of all locks in the given order, or None after `timeout` seconds (default: for ever).
+
+        All callers take leases in one order, so they cannot wait for each other in a circle. The timeouts of the
+        locks do not count. A call that fails or is cancelled releases what it has got.
+        """
+        owner, wanted = _task(), [*locks]
+        if not (holds := await self._acquire_all(owner, wanted, timeout).result()):
+            return None
+        return [lock._hand_out(owner, hold) for lock, hold in zip(wanted, holds)]
 
     @overload
     def singleton(
@@ -142,9 +155,14 @@ class Client(BaseClient):
         """Returns a lease, or None. `queue` adds its first 100 waiters, and a `stale` read needs no raft leader."""
         return await self._call(calls.get, self._path(name, namespace), queue, stale).result()
 
-    async def list(self, *, namespace: str = "", selector: str = "", stale: bool = False) -> Listing:
-        """Returns the leases whose labels match a selector such as `app=web`. The namespace `*` means all."""
-        return await self._call(calls.listing, namespace or self.namespace, selector, stale).result()
+    async def list(
+        self, *, namespace: str = "", selector: str = "", stale: bool = False, subleases_of: str = ""
+    ) -> Listing:
+        """Returns the leases whose labels match a selector such as `app=web`. The namespace `*` means all.
+
+        With `subleases_of` it returns the subleases of that lease, which it leaves out otherwise.
+        """
+        return await self._call(calls.listing, namespace or self.namespace, selector, stale, subleases_of).result()
 
     def watch(self, name: str = "", **options: Unpack[WatchOptions]) -> Watch[Event]:
         """Watches the changes of one lease, or of all in a namespace, in order and without gaps."""
@@ -168,6 +186,22 @@ class Client(BaseClient):
         The holder believes in its lease until its next renewal, so only the fencing token protects a resource.
         """
         return await self._call(calls.revoke, self._path(name, namespace), token).result()
+
+    async def request_yield(
+        self,
+        name: str,
+        *,
+        namespace: str = "",
+        token: int = 0,
+        drain: float | Timespan | None = None,
+        successor: str = "",
+    ) -> int | None:
+        """Asks the hold with this token, or else the present one, to end. Returns its token, or None if there is none.
+
+        It is renewed for `drain` more seconds (default: its own drain, or else its duration). The waiter with the
+        holder name `successor` is next. Raises Refused with NO_SUCH_WAITER if nobody of that name waits.
+        """
+        return await self._call(calls.request_yield, self._path(name, namespace), token, drain, successor).result()
 
     async def history(self, name: str, *, namespace: str = "", limit: int = 100) -> builtins.list[HoldInfo]:
         """Returns up to `limit` holds of a lease (at most 1,000), the newest first."""

@@ -5,7 +5,7 @@ from __future__ import annotations
 import asyncio
 import sys
 
-from .._base import BaseLease, BaseLock, BaseLost
+from .._base import BaseLease, BaseLock, BaseLost, BaseYieldRequested
 from .._core.threads import caller
 from .._durations import Timespan, optional_seconds
 
@@ -15,7 +15,16 @@ class Lost(BaseLost):
 
     async def wait(self, timeout: float | Timespan | None = None) -> bool:
         """Waits for at most `timeout` seconds, and tells whether the hold is over."""
-        return await self._hold.ended(optional_seconds("timeout", timeout))
+        return await self._hold.ended(optional_seconds("timeout", timeout), or_yield=self._or_yield)
+
+
+class YieldRequested(BaseYieldRequested):
+    """An event that is set once the holder is asked to finish its work and release."""
+
+    async def wait(self, timeout: float | Timespan | None = None) -> bool:
+        """Waits for at most `timeout` seconds and until the hold is over, and tells whether the event is set."""
+        await self._hold.ended(optional_seconds("timeout", timeout), or_yield=True)
+        return self.is_set()
 
 
 class Lease(BaseLease):
@@ -29,15 +38,23 @@ class Lease(BaseLease):
     @property
     def lost(self) -> Lost:
         """Returns the event that is set `stop_before` seconds before the deadline at the latest."""
-        return Lost(self._hold)
+        return Lost(self._hold, self._ends_at_yield)
+
+    @property
+    def yield_requested(self) -> YieldRequested:
+        """Returns the event that asks the holder to step down. The lease is still renewed for `yield_in` seconds."""
+        return YieldRequested(self._hold)
 
     async def publish(self, data: str | bytes) -> None:
         """Replaces the data that others see, at most 4 KiB, and keeps the token. Raises LeaseLost after a loss."""
         await self._publish(data).result()
 
-    async def release(self) -> bool:
-        """Ends the hold, and tells whether it lasted until now. After an error the lease runs out by itself."""
-        return await self._release().result()
+    async def release(self, *, successor: str = "") -> bool:
+        """Ends the hold, and tells whether it lasted until now. After an error the lease runs out by itself.
+
+        The waiter with the holder name `successor` is next, if there is one.
+        """
+        return await self._release(successor=successor).result()
 
     async def __aenter__(self) -> Lease:
         self.check()
@@ -94,7 +111,7 @@ class Lock(BaseLock[Lease]):
         owner = _task()
         if not (hold := await self._acquire(owner, blocking, timeout).result()):
             return None
-        return self._acquired.acquired(owner, self._enter(owner, hold))
+        return self._hand_out(owner, hold)
 
     async def release(self) -> bool:
         """Releases what `acquire` has returned, and tells whether it lasted until now. Raises Misuse without one."""

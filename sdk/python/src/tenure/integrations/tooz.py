@@ -65,11 +65,13 @@ def _id_of(lease: LeaseInfo) -> bytes:
 def _revoke(client: Client, name: str) -> bool:
     # The token makes the call safe to repeat.
     lease = client.get(name)
-    return bool(lease and lease.held and client.revoke(name, token=lease.token))
+    holds = client.list(subleases_of=name) if lease and lease.subleases else [lease]
+    revoked = [client.revoke(hold.name, token=hold.token) for hold in holds if hold and hold.held]
+    return any(revoked)
 
 
 class TenureLock(locking.Lock):
-    """An exclusive lock that is renewed in the background, and granted to waiters in order."""
+    """An exclusive or shared lock that is renewed in the background, and granted to waiters in order."""
 
     def __init__(self, name: bytes, driver: TenureDriver) -> None:
         super().__init__(name)
@@ -87,12 +89,17 @@ class TenureLock(locking.Lock):
         return (lease := self.lease) is not None and lease.valid
 
     def acquire(self, blocking: bool | float = True, shared: bool = False, timeout: float | None = None) -> bool:
-        if shared:
-            raise tooz.NotImplemented("Tenure has no shared locks")
         self._leases.begins_acquire(caller())
-        with _translated():
-            lock = self._driver.client.lease(_name("lock", self.name), duration=self._driver.duration)
-            lease = lock.acquire(*utils.convert_blocking(blocking, timeout))
+        lease = self._leases.find(caller(), only_own=True)
+        if shared and lease and lease.number is not None and lease.valid:
+            # A new request would queue behind a writer that waits for this very thread.
+            lease = Lease(lease._session, lease._hold)
+            lease._hold.entries.add(lease._entry)
+        else:
+            with _translated():
+                name = _name("lock", self.name)
+                lock = self._driver.client.lease(name, duration=self._driver.duration, shared=bool(shared))
+                lease = lock.acquire(*utils.convert_blocking(blocking, timeout))
         if lease:
             self._leases.acquired(caller(), lease)
         return lease is not None
@@ -121,7 +128,7 @@ class TenureLock(locking.Lock):
         if (mine := self.lease) is None or not mine.valid:
             return False
         with _translated():
-            present = self._driver.client.get(mine.name)
+            present = self._driver.client.get(mine._hold.own_name)
         return present is not None and present.held and present.token == mine.token and mine.valid
 
     def heartbeat(self) -> bool:
