@@ -99,7 +99,12 @@ class Driver:
 
     def must(self, do: str, **fields: object) -> Json:
         """Returns the answer to a command that must succeed."""
-        answer = self.ask(do, **fields)
+        self.send(do, **fields)
+        return self.success(do)
+
+    def success(self, do: str) -> Json:
+        """Waits for the answer to a command that was sent, and must succeed."""
+        answer = self.answer()
         expect(answer["ok"], f"{do} has failed: {answer.get('error')}")
         return answer
 

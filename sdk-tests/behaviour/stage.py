@@ -14,17 +14,27 @@ from typing import Any
 from .checks import POLL_INTERVAL, expect
 from .driver import Driver
 from .names import Name
+from .old_replica import OldReplica
 from .relay import PORT, Address, Relay
+from .rival import Rival
 from .world import DOMAIN, Replica, World
 
 # The duration of the leases that must outlast a fault, in seconds.
 HOLD = 10
+# The duration of leases and waits that must not end during a case.
+LONG_MS = 120_000
 # The timeout of calls that must succeed, which only a busy machine needs.
 PATIENT_MS = 30_000
 
 Play = Callable[..., None]
 
 _numbers = itertools.count(1)
+
+
+def _new_host() -> str:
+    # Resolvers sort by the prefix in common with 127.0.0.1. It is the same for all these, so their order stays.
+    number = next(_numbers)
+    return f"127.1.{number // 250}.{number % 250 + 1}"
 
 
 class Stage:
@@ -72,11 +82,22 @@ class Stage:
 
     def relay(self, replica: Replica | None = None) -> Relay:
         """Returns a new address, which leads to a replica or refuses connections."""
-        # Resolvers sort by the prefix in common with 127.0.0.1. It is the same for all these, so their order stays.
-        number = next(_numbers)
-        relay = Relay(f"127.1.{number // 250}.{number % 250 + 1}")
+        relay = Relay(_new_host())
         self._stack.callback(relay.close)
         return relay.open(self.api(replica)) if replica else relay
+
+    def old_replica(self, replica: Replica, *, drops: bool) -> Relay:
+        """Returns a new address at which a replica behaves like one of the release 6c21122."""
+        relay = OldReplica(_new_host())
+        relay.drops = drops
+        self._stack.callback(relay.close)
+        return relay.open(self.api(replica))
+
+    def rival(self, name: str, holder: str, **fields: object) -> Rival:
+        """Returns a holder or a waiter of a lease of the plain replica."""
+        rival = Rival(self.world.plain, name, holder, fields)
+        self._stack.callback(rival.release)
+        return rival
 
     def name(self, *relays: Relay, label: str = "host", domain: str = DOMAIN) -> Name:
         """Returns a new host name with the addresses of these relays."""

@@ -9,6 +9,7 @@ import urllib.error
 import urllib.request
 from contextlib import ExitStack
 from dataclasses import dataclass, field
+from http.client import HTTPResponse
 from pathlib import Path
 
 from cluster import BIN_DIR, PORTS, Cluster
@@ -39,13 +40,23 @@ class Replica:
         """Returns the address of one of the `PORTS`."""
         return self.host, self.first_port + PORTS.index(port)
 
-    def get(self, path: str) -> Json:
-        """Returns the answer of the HTTP API, which is empty if the thing does not exist."""
+    def open(self, path: str, fields: Json | None = None) -> HTTPResponse:
+        """Returns a response of the HTTP API. The request is a POST if it has fields."""
         url = "{}://{}:{}/v1/{}".format("https" if self.tls else "http", *self.address("kube"), path)
         handlers = urllib.request.ProxyHandler({}), urllib.request.HTTPSHandler(context=self.tls)
+        request = urllib.request.Request(url, None if fields is None else json.dumps(fields).encode(), self.headers)
+        response: HTTPResponse = urllib.request.build_opener(*handlers).open(request, timeout=30)
+        return response
+
+    def post(self, path: str, fields: Json) -> Json:
+        """Returns the answer to a call that must succeed."""
+        with self.open(path, fields) as response:
+            return dict(json.load(response))
+
+    def get(self, path: str) -> Json:
+        """Returns the answer of the HTTP API, which is empty if the thing does not exist."""
         try:
-            request = urllib.request.Request(url, headers=self.headers)
-            with urllib.request.build_opener(*handlers).open(request, timeout=30) as response:
+            with self.open(path) as response:
                 return dict(json.load(response))
         except urllib.error.HTTPError as error:
             if error.code == 404:

@@ -1,5 +1,5 @@
 """The scenes. Importing a module registers its scenes, and those that wait longest come first."""
 
-from . import addresses, causes, credentials, holds, options
+from . import addresses, causes, credentials, handover, holds, options, sharing
 
-__all__ = ["addresses", "causes", "credentials", "holds", "options"]
+__all__ = ["addresses", "causes", "credentials", "handover", "holds", "options", "sharing"]

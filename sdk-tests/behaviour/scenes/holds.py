@@ -3,9 +3,8 @@
 from __future__ import annotations
 
 from ..checks import eventually, expect
-from ..stage import HOLD, Stage, scene
+from ..stage import HOLD, LONG_MS, Stage, scene
 
-LONG_MS = 120_000
 RELEASE_TIMEOUT = 15
 
 

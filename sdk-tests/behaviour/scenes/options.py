@@ -2,20 +2,23 @@
 
 from __future__ import annotations
 
-import re
-
-from ..checks import eventually, expect
+from ..checks import eventually, expect, expect_named
+from ..driver import Json
 from ..stage import PATIENT_MS, Stage, scene
 
 # The compilers of the other languages refuse unknown options and values of a wrong type.
 DURATION_OPTION = {"python": "duration", "js": "durationMs"}
 # The default timeout of every SDK is longer.
 TIMEOUT_LIMIT = 9
-
-
-def expect_named(error: str, word: str) -> None:
-    """Fails unless an error has a word that begins like this."""
-    expect(re.search(rf"\b{word}", error, re.IGNORECASE), f"the failure does not name {word}: {error}")
+TOO_LONG_MS = 25 * 3600 * 1000
+WRONG_SHARES: list[tuple[str, Json]] = [
+    ("weight", {"limit": 2, "weight": 3}),
+    ("weight", {"weight": 2}),
+    ("weight", {"shared": True, "weight": 2}),
+    ("shared", {"shared": True, "limit": 2}),
+    ("reclaim", {"limit": 2, "reclaim": True, "holder": "web-1"}),
+    ("reclaim", {"shared": True, "reclaim": True, "holder": "web-1"}),
+]
 
 
 @scene("wrong-options")
@@ -30,6 +33,20 @@ def wrong_option_is_refused_by_name(stage: Stage) -> None:
     if stage.sdk in DURATION_OPTION:
         expect_named(driver.must_fail("connect", extra={"address": url}), "address")
     expect(not stage.world.plain.lease(name), "a call with a wrong option has made the lease")
+
+
+@scene("wrong-options")
+def wrong_share_or_time_is_refused_before_anything_is_sent(stage: Stage) -> None:
+    # Nothing listens at this address, so only the SDK itself can name an option.
+    driver, name = stage.connected(stage.url(stage.relay().host), timeout_ms=1000), stage.lease_name()
+    for option, options in WRONG_SHARES:
+        expect_named(driver.must_fail("acquire", name=name, **options), option)
+    for do in "acquire", "campaign":
+        expect_named(driver.must_fail(do, name=name, drain_ms=TOO_LONG_MS), "drain")
+        expect_named(driver.must_fail(do, name=name, preempt_after_ms=TOO_LONG_MS), "preempt")
+    # The wrong request comes second in the order, and must not wait for the first.
+    leases = [{"name": name}, {"name": f"{name}-b", "limit": 2, "weight": 3}]
+    expect_named(driver.must_fail("acquire_all", leases=leases, wait_ms=0), "weight")
 
 
 @scene("durations")

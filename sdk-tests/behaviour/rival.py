@@ -1,0 +1,67 @@
+"""Holders and waiters of the runner's own, which compete with an SDK and cost no process."""
+
+from __future__ import annotations
+
+import contextlib
+import json
+import threading
+
+from .checks import eventually, expect
+from .driver import Json
+from .world import Replica
+
+# A rival renews only to claim its grant, so its hold must outlast any case.
+DURATION = "600s"
+# The seconds within which something that must happen does, even on a busy machine.
+SOON = 20
+
+
+class Rival:
+    """One request over HTTP, with any fields of the API. It holds the lease or waits for it once it is made."""
+
+    def __init__(self, replica: Replica, name: str, holder: str, fields: Json) -> None:
+        self.token = 0
+        self._replica, self._path = replica, f"namespaces/default/leases/{name}"
+        self._request = {"holder": holder, "requestId": f"{name}/{holder}"}
+        self._answered = threading.Event()
+        request = {**self._request, "duration": DURATION, "waitFor": DURATION, **fields}
+        self._stream = replica.open(self._path + "/acquire", request)
+        threading.Thread(target=self._follow, daemon=True).start()
+        expect(self._answered.wait(SOON), f"the replica has not answered the request of {holder}")
+
+    def _follow(self) -> None:
+        with contextlib.suppress(OSError), self._stream:
+            for message in map(json.loads, self._stream):
+                if granted := message.get("granted"):
+                    token = int(granted["lease"]["token"])
+                    if "renewed" in self._replica.post("renew", {"items": [{"token": token}]})["results"][0]:
+                        self.token = token
+                self._answered.set()
+
+    def expect_granted(self) -> int:
+        """Waits until the rival holds the lease, and returns its token."""
+        eventually(lambda: self.token, SOON, f"{self._request['holder']} has not got the lease")
+        return self.token
+
+    def expect_yielding(self) -> None:
+        """Waits until the holder of the lease is asked to yield."""
+        eventually(lambda: "yieldIn" in self._replica.get(self._path)["lease"], SOON, "nobody was asked to yield")
+
+    def release(self) -> None:
+        """Ends the hold, or gives up the place in the queue."""
+        self._replica.post(self._path + "/release", self._request)
+
+
+def expect_queue(replica: Replica, name: str, *holders: str) -> None:
+    """Waits until just these holders wait for a lease, in this order."""
+
+    def waiting() -> tuple[str, ...]:
+        answer = replica.get(f"namespaces/default/leases/{name}?includeQueue=true")
+        return tuple(waiter["holder"] for waiter in answer.get("queue", []))
+
+    eventually(lambda: waiting() == holders, SOON, f"the queue of {name} has not become {list(holders)}")
+
+
+def expect_free(replica: Replica, name: str) -> None:
+    """Waits until nobody holds a lease or waits for it."""
+    eventually(lambda: replica.lease(name).get("state") != "HELD", SOON, f"{name} was not released")
