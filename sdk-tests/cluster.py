@@ -27,7 +27,7 @@ PORTS = ("client", "peer", "http", "kube")
 class Cluster:
     """Three replicas on a loopback address of their own. Leaving the `with` block kills them."""
 
-    def __init__(self, more_config: str = "") -> None:
+    def __init__(self, more_config: str = "", program: Path = BIN_DIR / "tenured") -> None:
         self.host = "127." + ".".join(str(random.SystemRandom().randint(1, 254)) for _ in range(3))
         self.processes: dict[int, subprocess.Popen[bytes]] = {}
         self.urls = [f"http://{self.address(node, 'kube')}" for node in NODES]
@@ -35,7 +35,7 @@ class Cluster:
             "TENURE_URLS": ",".join(self.urls),
             "TENURE_ENDPOINTS": ",".join(self.address(node, "client") for node in NODES),
         }
-        self._more_config = more_config
+        self._more_config, self._program = more_config, program
         self._temporary = tempfile.TemporaryDirectory(prefix="tenure-")
         self.dir = Path(self._temporary.name)
 
@@ -66,7 +66,7 @@ class Cluster:
         config = self.dir / f"{node}.toml"
         config.write_text("\n".join(lines))
         with open(self.dir / f"{node}.log", "ab") as log:
-            command = [str(BIN_DIR / "tenured"), "serve", "--config", str(config)]
+            command = [str(self._program), "serve", "--config", str(config)]
             self.processes[node] = subprocess.Popen(command, stdout=log, stderr=log)
 
     def kill(self, node: int) -> None:
