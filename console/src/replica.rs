@@ -40,7 +40,7 @@ pub trait Replica: Send + Sync {
     }
     /// Returns one lease with at most so many of its waiters. `None`: it does not exist.
     fn lease(&self, key: &LeaseKey, waiters: usize) -> Option<LeaseReport>;
-    /// Returns the same as [`Self::lease`], and what each of those waiters has asked for at the same moment, with `true`
+    /// Returns the same as [`Self::lease`], and what each of those waiters asks for at the same moment, with `true`
     /// for a successor. Waiters that have no entry ask for the whole lease, without a priority.
     fn lease_with_terms(&self, key: &LeaseKey, waiters: usize) -> Option<(LeaseReport, Vec<(Terms, bool)>)> {
         self.lease(key, waiters).map(|report| (report, Vec::new()))

@@ -37,8 +37,8 @@ pub(crate) struct Filter {
 pub(crate) const CONDITIONS: [&str; 4] = ["ready", "late", "gone", "left"];
 const STATES: [&str; 6] = ["held", "contended", "shared", "yielding", "free", "expired"];
 
-/// Returns the place of a node's condition in [`CONDITIONS`]. Nodes renew after a third of their duration at the latest,
-/// so one that has used half of it is late.
+/// Returns the place of a node's condition in [`CONDITIONS`]. Nodes renew after a third of their duration at the
+/// latest, so one that has used half of it is late.
 pub(crate) fn condition(node: &LeaseRef<'_>) -> usize {
     match node.time_left() {
         Some(_) if node.standing().is_placeholder => 0,

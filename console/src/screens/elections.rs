@@ -16,7 +16,7 @@ const PAGE_SIZE: usize = 50;
 const MAX_WAITERS: usize = 32;
 const COLUMNS: [(&str, &str); 6] = [
     ("Election", ""),
-    ("Elected leader", ""),
+    ("Elected leader", "longer"),
     ("Next in line", ""),
     ("Previous leader", "wide"),
     ("Changes", "medium"),

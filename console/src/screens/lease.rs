@@ -28,7 +28,7 @@ pub(crate) fn render(replica: &dyn Replica, key: &LeaseKey, history: &[Hold]) ->
     let whole =
         split_sublease(&key.name).and_then(|(name, _)| replica.lease_with_terms(&lease_named(name), MAX_WAITERS));
     let (report, line) = (own.as_ref().map(|(report, _)| report), whole.as_ref().or(own.as_ref()));
-    // The section stays while a writer has its turn, so that nothing moves. The first sublease tells that there were some.
+    // The section stays while a writer has its turn, so that nothing moves. Number 0 tells that there were readers.
     let was_shared = || replica.lease(&lease_named(&format!("{}:0", key.name)), 0).is_some();
     let is_shared = report.is_some_and(|report| report.lease.standing().is_placeholder || was_shared());
     let subleases = is_shared.then(|| Subleases::of(&replica.leases(), key));
@@ -53,7 +53,8 @@ fn link_to_whole(LeaseKey { namespace, name }: &LeaseKey) -> Markup {
     html! {
         @if let Some((whole, number)) = split_sublease(name) {
             p.whole.muted {
-                "This is sublease " (number) " of " a href=(text::path(namespace, whole)) { (namespace) "/" (whole) } "."
+                "This is sublease " (number) " of "
+                a href=(text::path(namespace, whole)) { (namespace) "/" (whole) } "."
             }
         }
     }
@@ -106,7 +107,8 @@ fn details(lease: &Lease) -> Markup {
             h2 { "Details" }
             dl.card.facts.pane tabindex="0" {
                 // The token and the duration of a placeholder belong to no holder.
-                dt { "Fencing token" } dd { @if standing.is_placeholder { "one for each sublease" } @else { code { (lease.token) } } }
+                dt { "Fencing token" }
+                dd { @if standing.is_placeholder { "one for each sublease" } @else { code { (lease.token) } } }
                 dt { "Holder data" } dd { code { (holder_data(lease)) } }
                 dt { "Duration" } dd { @if !standing.is_placeholder { (text::span(lease.duration_ms.into())) } }
                 @if let Some(own) = standing.share { dt { "Share" } dd { (share(own)) } }
@@ -140,7 +142,9 @@ fn queue(LeaseReport { lease, queue, .. }: &LeaseReport, terms: &[(Terms, bool)]
                             @else if has_shares { " " (badge("exclusive")) }
                             @if terms.priority != 0 { " " span.badge.priority { "priority " (terms.priority) } }
                             @if !place.is_attached { " " (badge("disconnected")) }
-                            @if let Some(waited) = place.waited_ms { span.muted { " has waited " (text::span(waited)) } }
+                            @if let Some(waited) = place.waited_ms {
+                                span.muted { " has waited " (text::span(waited)) }
+                            }
                         }
                     }
                 }
@@ -181,7 +185,10 @@ fn holds(holds: &[Hold], now: UnixMillis) -> Markup {
                 // A browser takes a rectangle that moves for a shift of the layout, but not one that is transformed.
                 @let bar = |from: u64, width: u64| format!("translate({from}) scale({width} 1)");
                 g class=(word) {
-                    title { @if *hold.holder == *SHARED_HOLDER { "shared" } @else { (text::shown(&hold.holder)) } ": " (word) }
+                    title {
+                        @if *hold.holder == *SHARED_HOLDER { "shared" } @else { (text::shown(&hold.holder)) }
+                        ": " (word)
+                    }
                     rect.hold width="1" height="1" transform=(bar(from, width)) {}
                     @if hold.end_time.is_some() {
                         @let mark = width.min(END_WIDTH);

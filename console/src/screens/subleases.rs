@@ -52,7 +52,10 @@ impl Subleases {
 
     pub(super) fn section(&self, LeaseKey { namespace, name }: &LeaseKey) -> Markup {
         html! {
-            h2 { "Subleases" @if self.count > MAX_TILES as u64 { ": the first " (MAX_TILES) " of " (text::count(self.count)) } }
+            h2 {
+                "Subleases"
+                @if self.count > MAX_TILES as u64 { ": the first " (MAX_TILES) " of " (text::count(self.count)) }
+            }
             ul.card.subleases aria-label="Subleases" tabindex="0" {
                 @for sublease in &self.first { (tile(sublease, self.clock)) }
                 @if self.first.is_empty() { li.muted { "No sublease is held." } }

@@ -198,8 +198,8 @@ pub(super) struct Leases {
 }
 
 impl Leases {
-    /// Returns the first shared leases, whose holders are to be counted. It forgets the counts of the others, because no
-    /// event would correct them.
+    /// Returns the first shared leases, whose holders are to be counted. It forgets the counts of the others, because
+    /// no event would correct them.
     pub(super) fn shared_to_count(&mut self) -> Vec<Key> {
         let mut shared = self.recent.iter_mut().filter(|lease| lease.is_shared());
         let first = shared.by_ref().take(MAX_COUNTED).map(|lease| lease.key()).collect();
