@@ -98,6 +98,9 @@ class Json(Driver):
     def revoke(self):
         return self.answers("revokedToken", "POST", f"{path(self.key)}/revoke")
 
+    def request_yield(self):
+        return self.answers("yieldingToken", "POST", f"{path(self.key)}/yield")
+
 
 class Kubernetes(Driver):
     query = ""
@@ -151,3 +154,6 @@ class Console(Driver):
 
     def revoke(self):
         return self.end("revoke")
+
+    def request_yield(self):
+        return self.end("yield")

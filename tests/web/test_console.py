@@ -64,7 +64,7 @@ def test_keys(api, page):
         expect(page.locator("h1")).to_have_text(title)
 
 
-def test_copied_commands(api, page):
+def test_copied_commands(cluster, api, page):
     def copy(tool, program):
         page.get_by_role("button", name=f"Copy as {tool}").click()
         until(lambda: page.evaluate("navigator.clipboard.readText()").startswith(program))
@@ -72,7 +72,7 @@ def test_copied_commands(api, page):
 
     api.acquire("copied/job", "web-1")
     page.goto("/ui/leases/copied/job")
-    assert copy("CLI", "tenure") == "tenure get lease job -n copied"
+    assert copy("CLI", "tenure") == f"tenure get lease job -n copied --endpoints '{cluster.address(1, 'client')}'"
     assert copy("kubectl", "kubectl") == "kubectl get lease job -n copied -o wide"
     output = subprocess.check_output(copy("curl", "curl") + " --fail --retry 5", shell=True, timeout=TIMEOUT)
     assert json.loads(output)["lease"]["holder"] == "web-1"
@@ -131,3 +131,12 @@ def test_markup_in_an_address_shows_as_text(page):
         assert page.locator(INJECTED).count() == 0
         if field not in ("state", "after"):
             expect(page.locator(f"input[name={field}]")).to_have_value(MARKUP)
+
+
+def test_the_counts_of_nodes_are_links_to_the_filter(api, page):
+    api.acquire("fleet/alive", "alive")
+    api.release("fleet/retired", api.acquire("fleet/retired", "retired"))
+    page.goto("/ui/heartbeats?namespace=fleet")
+    page.get_by_role("link", name="left").click()
+    expect(page.get_by_label("State")).to_have_value("left")
+    expect(page.locator(".tiles a")).to_have_attribute("title", "retired")

@@ -47,6 +47,7 @@ ON_A_HOLD = [
     ("reclaim", (), {"owner"}),
     ("release", (), {"owner"}),
     ("revoke", (), {"operator"}),
+    ("request_yield", (), {"operator"}),
 ]
 # The acquisitions of a new lease: its namespace, the duration in seconds, and who succeeds.
 OF_A_NEW_LEASE = [
@@ -78,7 +79,7 @@ class MatrixCluster(GuardedCluster):
     def lease(self, key):
         """Returns what an operator sees of a lease, without the time that is left."""
         lease = json.loads(self.client("operator").send("GET", path(key)).text).get("lease", {})
-        return {field: value for field, value in lease.items() if field != "expiresIn"}
+        return {field: value for field, value in lease.items() if field not in ("expiresIn", "yieldIn")}
 
     def refusals(self, user):
         """Returns the refusals of a user in the audit, once all earlier records are written."""

@@ -1,7 +1,12 @@
 """The HTTP API and the console obey the policy."""
 
+import os
+import re
+import subprocess
+from html import unescape
+
 import pytest
-from api import encoded, events, path, until
+from api import TIMEOUT, encoded, events, path, until
 from guarded import OPERATOR_POLICY, POLICY
 from playwright.sync_api import expect
 
@@ -64,9 +69,9 @@ def test_a_token_signs_in_and_shows_only_what_it_allows(guarded, new_page):
     with console.open("GET", f"/ui/leases/{key}", headers=STREAM) as response:
         event = next(event["data"] for event in events(response) if "present" in event["data"])
     for html in (page.content(), event):
-        assert "secret-holder" not in html and "Revoke" not in html
+        assert "secret-holder" not in html and "Revoke" not in html and "Ask to yield" not in html
 
-    for verb, status in (("revoke", 403), ("release", 409)):
+    for verb, status in (("revoke", 403), ("yield", 403), ("release", 409)):
         answer = console.send("POST", f"/ui/leases/{key}/{verb}?token={token}", "name=shared", {"Origin": console.url})
         assert answer.status == status
     assert "renewed" in alice.renew(token)
@@ -95,3 +100,31 @@ def test_a_stream_ends_when_its_right_is_taken_away(guarded):
     finally:
         guarded.set_policy(POLICY)
         until(lambda: console.send("GET", screen).status == 200)
+
+
+def test_a_sublease_has_the_rights_of_its_lease(guarded):
+    console, alice = guarded.client("ci", "http"), guarded.client("alice")
+    for name in ("open", "closed"):
+        alice.acquire(f"named/{name}", "reader", share={})
+    rule = '{ namespaces = ["named"], names = ["open"], verbs = ["get", "revoke"] }, '
+    try:
+        guarded.set_policy(POLICY.replace('{ namespaces = ["builds"', rule + '{ namespaces = ["builds"'))
+        until(lambda: console.send("GET", "/ui/leases/named/open:0").status == 200)
+        assert console.send("GET", "/ui/leases/named/closed:0").status == 403
+        for name, status in (("open:0", 303), ("closed:0", 403)):
+            target = f"/ui/leases/named/{name}/yield?token={alice.lease(f'named/{name}')['token']}"
+            assert console.send("POST", target, f"name={name}", {"Origin": console.url}).status == status
+            assert ("yieldIn" in alice.lease(f"named/{name}")) == (status == 303)
+    finally:
+        guarded.set_policy(POLICY)
+
+
+@pytest.mark.parametrize("user", ["alice", "ci"])
+def test_the_copied_curl_command_has_the_credentials_of_the_command_line(guarded, user):
+    guarded.client("alice").acquire(f"builds/copied-{user}", "runner")
+    page = guarded.client(user, "http").send("GET", f"/ui/leases/builds/copied-{user}").text
+    [command] = re.findall(r'data-copy="(curl [^"]*)"', page)
+    files = {"CA": "ca.pem", "CERT": "user-alice.pem", "KEY": "user-alice.key", "TOKEN_FILE": "token"}
+    env = {**os.environ, **{f"TENURE_{name}": str(guarded.secrets / file) for name, file in files.items()}}
+    output = subprocess.check_output(f"{unescape(command)} -f --retry 5", shell=True, env=env, timeout=TIMEOUT)
+    assert b"runner" in output

@@ -2,38 +2,27 @@
 
 import os
 import re
-import threading
-from contextlib import suppress
-from http.client import HTTPException
 
 import pytest
-from api import ROOT, acquire_request, encoded, path, until
+from api import ROOT, encoded, path, until
 from axe_playwright_python.sync_playwright import Axe
 from playwright.sync_api import expect
+from waiters import enqueue
 
 SCREENSHOTS = ROOT / os.environ.get("CARGO_TARGET_DIR", "target") / "web/screenshots"
 WINDOWS = {"wide": {"width": 1280, "height": 820}, "narrow": {"width": 375, "height": 720}}
 ELECTION = {"tenure.dev/kind": "election"}
 SCHEDULER = "billing/scheduler"
+GPUS = "ml/gpus"
 # The address of each screen, and texts that it must show.
 SCREENS = {
-    "leases": ("leases", ["scheduler-4", "was backup-1"]),
+    "leases": ("leases", ["scheduler-4", "was backup-1", "shared by 5", "to yield"]),
     "lease": (f"leases/{SCHEDULER}", ["10.0.3.14:8080", "scheduler-6 has waited", "expired", "released", "revoked"]),
-    "elections": ("elections", ["scheduler-4", "scheduler-5", "expired scheduler-3", "It did not renew in time."]),
+    "shared": (f"leases/{GPUS}", ["shared by 5", "15 of 16 used", "to yield", "priority 10", "weight 8 of 16"]),
+    "elections": ("elections", ["scheduler-4", "10.0.3.14:8080", "to yield", "scheduler-5", "expired scheduler-3", "did not renew"]),
     "heartbeats": ("heartbeats", ["of 5,000", "nodes/node-0137"]),
     "cluster": ("cluster", ["3 of 3", "raft leader", re.compile(r"in the last [\d.]+ (s|min)")]),
 }
-
-
-def enqueue(api, key, holder):
-    """Adds a waiter that stays until the cluster ends."""
-
-    def wait():
-        with suppress(OSError, HTTPException, ValueError):
-            list(api.wait(key, acquire_request(holder)))
-
-    threading.Thread(target=wait, daemon=True).start()
-    until(lambda: holder in [waiter["holder"] for waiter in api.queue(key)])
 
 
 @pytest.fixture(scope="module", autouse=True)
@@ -64,6 +53,14 @@ def scene(api):
         enqueue(api, key, f"{name}-3")
     api.acquire("ci/deploy-production", "pipeline-8807", duration="600s")
     api.acquire("db/schema-migration", "api-7d9f4-x2k8q", duration="120s")
+    api.call("POST", f"{path('kafka/rebalancer')}/yield", {"drain": "900s", "successor": "rebalancer-3"})
+    api.release(GPUS, api.acquire(GPUS, "driver-update"))
+    for holder, weight in (("train-llm", 8), ("eval-nightly", 2), ("notebook-ada", 1), ("render", 2), ("render", 2)):
+        api.acquire(GPUS, holder, share={"limit": 16, "weight": weight})
+    api.call("POST", f"{path(GPUS)}:2/yield", {"drain": "600s"})
+    enqueue(api, GPUS, "train-vision", share={"limit": 16, "weight": 8})
+    enqueue(api, GPUS, "driver-update")
+    enqueue(api, GPUS, "hotfix-eval", share={"limit": 16, "weight": 4}, priority=10)
     until(lambda: api.lease(SCHEDULER)["state"] == "EXPIRED")
     api.acquire(SCHEDULER, "scheduler-4", holderData=encoded("10.0.3.14:8080"))
     for holder in ("scheduler-5", "scheduler-6", "scheduler-1"):
