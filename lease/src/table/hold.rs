@@ -5,10 +5,10 @@ use std::sync::Arc;
 use super::{
     ApplyContext, LeaseTable,
     index::{
+        bid::Bid,
         ended::Ended,
         slots::{Claim, Cold, Hot, Mark, RECENT_HOLDS, Rare, Retention, Slot},
     },
-    queue::Bid,
     requests::{ANY_FINGERPRINT, Numbered, RequestKey},
     settle::Ending,
     timers::{Kind, Timer},

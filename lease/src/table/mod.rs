@@ -25,13 +25,14 @@ pub(crate) mod view;
 use std::{collections::BTreeMap, sync::Arc};
 
 use attachments::SharedParts;
+pub(crate) use index::bid::Bid;
 use index::ended::EndedRequests;
 use index::expiries::Expiries;
 use index::slots::{RECENT_HOLDS, Slot, Slots};
 pub use index::tail::Compacted;
 use index::tail::Tail;
 use index::tokens::Tokens;
-pub(crate) use queue::{Bid, Presence, Queue, Waiter};
+pub(crate) use queue::{Presence, Queue, Waiter};
 pub use refound::{QUARANTINE_HOLDER, Quarantined};
 use requests::{NumberMap, RequestKey};
 use sessions::Session;

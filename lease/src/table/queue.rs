@@ -9,11 +9,14 @@ use std::{
 
 use super::{
     ApplyContext, LeaseTable,
-    index::slots::Slot,
+    index::{
+        bid::{Bid, Place, Rank},
+        slots::Slot,
+    },
     requests::{Numbered, RequestKey},
     timers::{Kind, Timer},
 };
-use crate::{Detach, EndReason, LeaseTime, NoticeKind, Outcome, SessionId, Terms, WaiterId};
+use crate::{Detach, EndReason, LeaseTime, NoticeKind, Outcome, SessionId, WaiterId};
 
 /// The time for which a detached waiter keeps its place.
 pub(crate) const KEEP_PLACE_MS: u64 = 10_000;
@@ -23,31 +26,6 @@ pub(super) const NEWEST_WAITER: WaiterId = WaiterId(u64::MAX);
 
 /// The cluster version from which a waiter may rely on its grant before the claim, so that no detach may end the hold.
 const WITH_VALID_FOR: u32 = 7;
-
-/// The terms and the rank of a request. They go with it from the queue into its hold.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct Bid {
-    pub(crate) terms: Terms,
-    /// True if a yield or a release has put the request above all priorities.
-    pub(crate) is_successor: bool,
-}
-
-/// Whether a request is a successor, and its priority. The greatest comes first.
-type Rank = (bool, i64);
-/// The position of a waiter among others. The smallest comes first.
-pub(crate) type Place = (Reverse<Rank>, WaiterId);
-
-impl Bid {
-    pub(crate) const NONE: Self = Self { terms: Terms::NONE, is_successor: false };
-
-    pub(super) const fn rank(&self) -> Rank {
-        (self.is_successor, self.terms.priority)
-    }
-
-    pub(crate) const fn place(&self, id: WaiterId) -> Place {
-        (Reverse(self.rank()), id)
-    }
-}
 
 /// A request that waits for a lease.
 #[derive(Clone, Debug)]

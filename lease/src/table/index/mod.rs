@@ -1,5 +1,6 @@
 //! The structures in which the table keeps and finds things. They know no rule about leases.
 
+pub(crate) mod bid;
 mod blocks;
 pub(crate) mod ended;
 pub(super) mod expiries;

@@ -10,7 +10,7 @@ use crate::{
     Attachment, Hold, Labels, LeaseTime, Selector, SessionId, UnixMillis, WaiterId,
     table::{
         attachments::Attached,
-        queue::Bid,
+        index::bid::Bid,
         requests::{Numbered, RequestKey},
     },
 };
