@@ -5,7 +5,9 @@ import (
 	"context"
 	"crypto/rand"
 	"fmt"
+	"maps"
 	"os"
+	"sync"
 	"sync/atomic"
 	"time"
 )
@@ -38,6 +40,22 @@ type LeaseOptions struct {
 	Reclaim bool
 	// OnQueued is told each new position in the queue, where 1 is next. It must not block.
 	OnQueued func(position int)
+	// Limit makes the lease a semaphore: the weights of its holders add up to at most this number. If holders name
+	// different limits, the smallest counts. It excludes Shared and Reclaim, and elections refuse it.
+	Limit int
+	// Weight is the part of Limit that this holder takes. The default is 1.
+	Weight int
+	// Shared makes a reader: any number of them hold the lease together, but never beside a request with neither
+	// Shared nor Limit, which is the writer. It excludes Reclaim, and elections refuse it.
+	Shared bool
+	// Priority is the rank in the queue, where the highest is first. It may be negative.
+	Priority int64
+	// PreemptAfter is the wait after which a holder is asked to yield, if it has a lower priority and has set Drain.
+	// It is at most 24 h, and may be [AtOnce]. The default is never.
+	PreemptAfter time.Duration
+	// Drain agrees to yield to a waiter of higher priority, and is the time that this holder needs to step down. It is
+	// at most 24 h, and may be [AtOnce]. By default only [Client.Yield] asks this holder to yield.
+	Drain time.Duration
 }
 
 // Acquire waits in the queue until this process holds the lease. If ctx ends or the call fails, the place or the grant
@@ -67,14 +85,23 @@ func numberedID() string {
 	return fmt.Sprintf("tenure.dev/%s/%d/%s", requests.client, requests.count.Add(1), rand.Text())
 }
 
-func (c *Client) acquire(ctx context.Context, name string, options LeaseOptions, wait bool) (*Lease, error) {
-	options.Holder = cmp.Or(options.Holder, uniqueHolder())
-	if options.Duration != 0 && options.Duration < time.Millisecond {
-		return nil, errorf(Misuse, "Duration is %v, but must be 1ms or more, as 15*time.Second is", options.Duration)
+// complete checks the options, and returns them with their defaults.
+func (o LeaseOptions) complete() (LeaseOptions, error) {
+	o.Holder = cmp.Or(o.Holder, uniqueHolder())
+	if o.Duration != 0 && o.Duration < time.Millisecond {
+		return o, errorf(Misuse, "Duration is %v, but must be 1ms or more, as 15*time.Second is", o.Duration)
 	}
-	options.Duration = cmp.Or(options.Duration, 15*time.Second).Truncate(time.Millisecond)
-	if options.StopBefore < 0 || options.StopBefore > options.Duration/3 {
-		return nil, errorf(Misuse, "StopBefore is %v, but must be from 0 to a third of Duration", options.StopBefore)
+	o.Duration = cmp.Or(o.Duration, 15*time.Second).Truncate(time.Millisecond)
+	if o.StopBefore < 0 || o.StopBefore > o.Duration/3 {
+		return o, errorf(Misuse, "StopBefore is %v, but must be from 0 to a third of Duration", o.StopBefore)
+	}
+	return o, cmp.Or(o.checkShare(), checkDelay("PreemptAfter", o.PreemptAfter), checkDelay("Drain", o.Drain))
+}
+
+func (c *Client) acquire(ctx context.Context, name string, options LeaseOptions, wait bool) (*Lease, error) {
+	options, err := options.complete()
+	if err != nil {
+		return nil, err
 	}
 	if !c.beginTask() {
 		return nil, ErrClosed
@@ -82,19 +109,29 @@ func (c *Client) acquire(ctx context.Context, name string, options LeaseOptions,
 	defer c.tasks.Done()
 	ctx, cancel := c.whileOpen(ctx)
 	defer cancel()
+	return c.obtain(ctx, name, options, wait, new(sync.WaitGroup))
+}
+
+// obtain sends requests with complete options until one is decided. releases counts those that it is giving up.
+func (c *Client) obtain(
+	ctx context.Context, name string, options LeaseOptions, wait bool, releases *sync.WaitGroup,
+) (*Lease, error) {
 	// Further ids are free-form, so that later requests of this process cannot overtake them.
 	for id := numberedID(); ; id = rand.Text() {
-		if lease, err := c.request(ctx, name, id, options, wait); lease != nil || err != nil {
+		if lease, err := c.request(ctx, name, id, options, wait, releases); lease != nil || err != nil {
 			return lease, err
 		}
 	}
 }
 
 // request follows one request id to its end. It returns neither a lease nor an error if a new id is needed.
-func (c *Client) request(ctx context.Context, name, id string, o LeaseOptions, wait bool) (lease *Lease, err error) {
+func (c *Client) request(
+	ctx context.Context, name, id string, o LeaseOptions, wait bool, releases *sync.WaitGroup,
+) (lease *Lease, err error) {
 	sent, attemptSent, position, answer := now(), now(), 0, &message{}
 	body := object{"holder": o.Holder, "requestId": id, "duration": seconds(o.Duration).String()}
 	body["holderData"], body["labels"], body["reclaim"] = o.Data, o.Labels, o.Reclaim
+	maps.Copy(body, o.standing())
 	stream := &call{maxSilence: maxQueueSilence}
 	if wait {
 		body["waitFor"], stream.retryUntil = seconds(maxWait).String(), sent+maxWait
@@ -116,7 +153,7 @@ func (c *Client) request(ctx context.Context, name, id string, o LeaseOptions, w
 	defer func() {
 		// Even after a denial, an attempt that was cut off may still arrive and be granted.
 		if lease == nil && (stream.inDoubt || answer.Granted != nil || answer.Queued != nil) {
-			c.giveUp(name, o.Holder, id)
+			c.giveUp(name, object{"holder": o.Holder, "requestId": id}, releases)
 		}
 	}()
 	if err := c.transport.run(ctx, stream); err != nil {
@@ -127,15 +164,22 @@ func (c *Client) request(ctx context.Context, name, id string, o LeaseOptions, w
 	} else if answer.Granted == nil {
 		return nil, nil
 	}
-	token := answer.Granted.Lease.Token
+	granted := answer.Granted.Lease.info()
+	if err := o.checkGrant(granted); err != nil {
+		return nil, err
+	}
 	validFor := time.Duration(answer.Granted.ValidFor)
 	h := unclaimedHold(newTerms(o.Duration, o.StopBefore), o.Duration, validFor, attemptSent, now())
 	if h == nil {
-		if h, err = c.claim(ctx, token, o, sent, answer.Granted.MustRenew); h == nil {
+		if h, err = c.claim(ctx, granted.Token, o, sent, answer.Granted.MustRenew); h == nil {
 			return nil, err
 		}
 	}
-	lease = &Lease{client: c, name: name, holder: o.Holder, token: token, hold: h, publishing: make(chan struct{}, 1)}
+	h.askToYield(attemptSent, answer.Granted.Lease.YieldIn)
+	lease = &Lease{
+		client: c, name: name, holder: o.Holder, token: granted.Token, number: granted.Number, hold: h,
+		publishing: make(chan struct{}, 1),
+	}
 	c.keeper.keep(lease)
 	return lease, nil
 }
@@ -143,6 +187,7 @@ func (c *Client) request(ctx context.Context, name, id string, o LeaseOptions, w
 // claim renews a grant if the cluster demands it, or if little of it is left. It returns nil if the grant is over.
 func (c *Client) claim(ctx context.Context, token uint64, o LeaseOptions, sent time.Duration, due bool) (*hold, error) {
 	terms, duration := newTerms(o.Duration, o.StopBefore), o.Duration
+	var yieldIn *seconds
 	for ; due || now()-sent > duration/2; due = false {
 		var results []renewResult
 		renewal := renewCall([]object{{"token": token}}, &results)
@@ -150,17 +195,20 @@ func (c *Client) claim(ctx context.Context, token uint64, o LeaseOptions, sent t
 		if err := c.transport.run(ctx, renewal); err != nil || results[0].Lost != nil {
 			return nil, err
 		}
-		duration = time.Duration(results[0].Renewed.Duration)
+		duration, yieldIn = time.Duration(results[0].Renewed.Duration), results[0].Renewed.YieldIn
 	}
-	return newHold(terms, sent, duration), nil
+	h := newHold(terms, sent, duration)
+	h.askToYield(sent, yieldIn)
+	return h, nil
 }
 
-// giveUp releases a request id in the background. If that fails, its place or its grant runs out.
-func (c *Client) giveUp(name, holder, id string) {
+// giveUp releases a request id or a token in the background. If that fails, the place or the grant runs out.
+func (c *Client) giveUp(name string, body object, releases *sync.WaitGroup) {
 	c.tasks.Add(1)
+	releases.Add(1)
 	go func() {
 		defer c.tasks.Done()
-		body := object{"holder": holder, "requestId": id}
+		defer releases.Done()
 		_, _ = c.transport.unary(context.Background(), c.path(name)+"/release", body)
 	}()
 }

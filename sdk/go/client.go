@@ -52,7 +52,7 @@ func (c *Client) Close() error {
 	c.mutex.Unlock()
 	c.tasks.Wait()
 	for _, lease := range c.keeper.endAll() {
-		if err := lease.release(context.Background(), 0); err != nil {
+		if err := lease.release(context.Background(), 0, ""); err != nil {
 			return err
 		}
 	}
@@ -75,11 +75,16 @@ type ListOptions struct {
 	AllNamespaces bool
 	// PageSize is the number of leases in one response. The default is 1,000.
 	PageSize int
+	// SubleasesOf selects the subleases of the lease of this name, free ones too. Other lists leave all subleases out.
+	SubleasesOf string
 }
 
 // List returns the leases of all pages, and the revision after which a watch misses nothing.
 func (c *Client) List(ctx context.Context, options ListOptions) (leases []LeaseInfo, revision uint64, err error) {
 	query := object{"labelSelector": options.LabelSelector, "pageSize": options.PageSize}
+	if options.SubleasesOf != "" {
+		query["subleasesOf"] = options.SubleasesOf
+	}
 	for restarts := 0; ; {
 		page, err := c.transport.unary(ctx, c.queryPath("leases", options.AllNamespaces, query), nil)
 		// Only the replica that served the first page has the others.

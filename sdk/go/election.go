@@ -43,6 +43,8 @@ func (c *Client) Election(name string, options LeaseOptions) *Election {
 func (e *Election) Campaign(ctx context.Context) (*Lease, error) {
 	if e.options.Reclaim {
 		return nil, errorf(Misuse, "an election cannot reclaim, because two candidates would lead: leave Reclaim out")
+	} else if e.options.hasShare() || e.options.Weight != 0 {
+		return nil, errorf(Misuse, "an election has one elected leader: leave Limit, Weight and Shared out")
 	}
 	for {
 		lease, err := e.client.Acquire(ctx, e.name, e.options)
@@ -54,20 +56,21 @@ func (e *Election) Campaign(ctx context.Context) (*Lease, error) {
 	}
 }
 
-// Run campaigns, calls work once, and resigns when work has returned. The context of work ends with ctx and with the
-// hold, and work must then return. After the end of ctx, the lease is renewed until it has done so.
+// Run campaigns, calls work once, and resigns when work has returned. The context of work ends with ctx, with the hold,
+// and when the elected leader is asked to yield. Work must then return, and the lease is renewed until it has done so.
 //
-// Run returns the error of the campaign or of work, joined with a [*LostError] if the hold ended first.
+// Run returns the error of the campaign or of work, joined with a [*LostError] if the hold ended or yielded first. The
+// reason for a yield is YIELDED.
 func (e *Election) Run(ctx context.Context, work func(context.Context, *Lease) error) error {
 	lease, err := e.Campaign(ctx)
 	if err != nil {
 		return err
 	}
 	defer e.resign(lease)
-	ctx, cancel := lease.whileHeld(ctx)
+	ctx, cancel := endingWith(ctx, lease.hold.wanted)
 	defer cancel()
 	err = work(ctx, lease)
-	if lost := lease.Err(); lost != nil && !errors.Is(err, lost) {
+	if lost := lease.stepDown(); lost != nil && !errors.Is(err, lost) {
 		return errors.Join(lost, err)
 	}
 	return err
@@ -82,7 +85,7 @@ func (e *Election) resign(lease *Lease) {
 	ctx, cancel := context.WithTimeout(context.Background(), timeout)
 	defer cancel()
 	lease.end()
-	_ = lease.release(ctx, 0)
+	_ = lease.release(ctx, 0, "")
 }
 
 // Observe yields the present elected leader, and then each change of it or of its data. An error ends the sequence.

@@ -5,8 +5,11 @@ import (
 	"errors"
 	"fmt"
 	"net/http"
+	"strings"
 	"time"
 )
+
+const tooOld = "the replica is too old for this, so upgrade the cluster"
 
 // Kind says what an [Error] lets the caller conclude.
 type Kind string
@@ -54,7 +57,8 @@ func (e *HeldError) Error() string {
 
 // LostError says that a hold is over, which is final.
 type LostError struct {
-	// Reason is "NOT_RENEWED" if the time ran out here, or else a reason of the cluster, such as "REVOKED".
+	// Reason is "NOT_RENEWED" if the time ran out here, or else a reason of the cluster, such as "REVOKED" or
+	// "PREEMPTED". It is "YIELDED" if [Election.Run] or [Client.TryAcquireAll] has stepped down at a yield.
 	Reason string
 	// Cause is the failure of the last renewal, or nil.
 	Cause error
@@ -95,6 +99,11 @@ func replicaError(status, reason, message string, retryAfter time.Duration) *Err
 		if reason != "OUTCOME_UNKNOWN" {
 			kind = NotApplied
 		}
+	}
+	// These are the words with which released replicas refuse a field that they do not know.
+	unknown := strings.Contains(message, "unrecognized field name") || strings.Contains(message, "no such parameter")
+	if kind == Misuse && unknown {
+		message += "; " + tooOld
 	}
 	return &Error{Kind: kind, Reason: reason, Status: status, Message: message, RetryAfter: retryAfter}
 }

@@ -38,17 +38,25 @@ type hold struct {
 	terms
 	ctx    context.Context
 	cancel context.CancelCauseFunc
+	// wanted ends with ctx, and when the holder is asked to yield. Only the latter closes yielded.
+	wanted   context.Context
+	unwanted context.CancelCauseFunc
+	yielded  chan struct{}
 	// due is the time of the next renewal. The mutex of the keeper guards it.
 	due time.Duration
 
 	mutex    sync.Mutex
 	deadline time.Duration
 	failure  error
+	// yieldAt is the time after which renewals are refused. It is nil unless the holder is asked to yield.
+	yieldAt *time.Duration
 }
 
 func newHold(terms terms, sent, duration time.Duration) *hold {
 	h := &hold{terms: terms, deadline: sent + safeDuration(duration), due: sent + terms.renewEvery}
 	h.ctx, h.cancel = context.WithCancelCause(context.Background())
+	h.wanted, h.unwanted = context.WithCancelCause(h.ctx)
+	h.yielded = make(chan struct{})
 	return h
 }
 
@@ -96,5 +104,6 @@ func (h *hold) apply(result renewResult, sent time.Duration) {
 		h.end(result.Lost.Reason)
 	} else {
 		h.renewed(now(), sent, time.Duration(result.Renewed.Duration))
+		h.askToYield(sent, result.Renewed.YieldIn)
 	}
 }

@@ -1,6 +1,7 @@
 package tenure
 
 import (
+	"cmp"
 	"context"
 	"encoding/base64"
 	"errors"
@@ -15,6 +16,7 @@ type Lease struct {
 	client       *Client
 	name, holder string
 	token        uint64
+	number       *int
 	hold         *hold
 	// publishing has an element while data is on its way, because newer data must wait for the answer.
 	publishing chan struct{}
@@ -22,7 +24,7 @@ type Lease struct {
 	dataSequence uint64
 }
 
-// Name returns the name of the lease.
+// Name returns the name that was asked for, which for a sublease is that of its lease.
 func (l *Lease) Name() string { return l.name }
 
 // Holder returns the name under which this process holds the lease.
@@ -30,6 +32,15 @@ func (l *Lease) Holder() string { return l.holder }
 
 // Token returns the fencing token, which is larger than those of all earlier grants.
 func (l *Lease) Token() uint64 { return l.token }
+
+// Number returns the number of a sublease, which no other present holder has. It is from 0, and below Limit. The
+// result is false for a lease that was acquired with neither Limit nor Shared.
+func (l *Lease) Number() (int, bool) {
+	if l.number == nil {
+		return 0, false
+	}
+	return *l.number, true
+}
 
 // Remaining reads the clock, and returns the time for which this process may rely on the lease. A result of 0 is final.
 func (l *Lease) Remaining() time.Duration { return l.hold.remaining(now()) }
@@ -53,7 +64,7 @@ func (l *Lease) Lost() <-chan struct{} { return l.Context().Done() }
 // Publish replaces the holder data (at most 4 KiB), and keeps the token. It fails with a [*LostError] if the hold is
 // over. Other errors do not end the hold.
 func (l *Lease) Publish(ctx context.Context, data []byte) error {
-	ctx, cancel := l.whileHeld(ctx)
+	ctx, cancel := endingWith(ctx, l.hold.ctx)
 	defer cancel()
 	select {
 	case l.publishing <- struct{}{}:
@@ -81,7 +92,12 @@ func (l *Lease) Publish(ctx context.Context, data []byte) error {
 // The end of ctx does not prevent the release. If ctx has ended before, as that of a deferred call often has, Release
 // takes up to 3 s. If it ends during the call, the release goes on for that time in the background, and
 // [Client.Close] waits for it.
-func (l *Lease) Release(ctx context.Context) error {
+func (l *Lease) Release(ctx context.Context) error { return l.ReleaseTo(ctx, "") }
+
+// ReleaseTo is [Lease.Release], but the waiter with this holder name is next, whatever its place. If none of that name
+// waits, the first waiter is next. If the cluster refuses the successor, the lease is released without one, and the
+// call returns the refusal.
+func (l *Lease) ReleaseTo(ctx context.Context, successor string) error {
 	l.end()
 	detached, cancel := context.WithCancelCause(context.WithoutCancel(ctx))
 	stop := context.AfterFunc(ctx, func() {
@@ -95,7 +111,7 @@ func (l *Lease) Release(ctx context.Context) error {
 	}
 	counted, result := l.client.beginTask(), make(chan error, 1)
 	go func() {
-		result <- l.release(detached, perReplica)
+		result <- l.release(detached, perReplica, successor)
 		stop()
 		cancel(nil)
 		if counted {
@@ -120,17 +136,27 @@ func (l *Lease) end() {
 }
 
 // release tells the cluster that the hold has ended. A perReplica of 0 gives each replica the usual time.
-func (l *Lease) release(ctx context.Context, perReplica time.Duration) error {
-	return l.client.transport.run(ctx, &call{
-		request:        func() (string, object) { return l.client.path(l.name) + "/release", object{"token": l.token} },
+func (l *Lease) release(ctx context.Context, perReplica time.Duration, successor string) error {
+	body := object{"token": l.token}
+	if successor != "" {
+		body["successor"] = successor
+	}
+	err := l.client.transport.run(ctx, &call{
+		request:        func() (string, object) { return l.client.path(l.name) + "/release", body },
 		read:           func(*message) (bool, *Error) { return true, nil },
 		attemptTimeout: perReplica,
 	})
+	// The hold has ended here, so others must not wait for its deadline.
+	if refusal := details(err); successor != "" && (refusal.Kind == Misuse || refusal.Kind == Refused) {
+		refusal.Message = "the lease is released, but without a successor: " + refusal.Message
+		return cmp.Or(l.release(ctx, perReplica, ""), err)
+	}
+	return err
 }
 
-// whileHeld returns a context that also ends with the hold.
-func (l *Lease) whileHeld(ctx context.Context) (context.Context, func()) {
+// endingWith returns a context that also ends with another, and then has its cause.
+func endingWith(ctx, other context.Context) (context.Context, func()) {
 	ctx, cancel := context.WithCancelCause(ctx)
-	stop := context.AfterFunc(l.hold.ctx, func() { cancel(l.Err()) })
+	stop := context.AfterFunc(other, func() { cancel(context.Cause(other)) })
 	return ctx, func() { stop(); cancel(nil) }
 }

@@ -158,14 +158,18 @@ func TestTLSChecksBothSides(t *testing.T) {
 	equal(t, details(try(Config{BearerToken: "wrong"})).Reason, "CREDENTIALS_INVALID")
 }
 
-func TestTheExampleOfTheReadmeRuns(t *testing.T) {
+func TestTheExamplesOfTheReadmeRun(t *testing.T) {
 	needReplicas(t)
-	_, source, _ := strings.Cut(string(must(os.ReadFile("README.md"))), "```go\n")
-	source, _, _ = strings.Cut(source, "```")
-	file := t.TempDir() + "/main.go"
-	check(os.WriteFile(file, []byte(source), 0o600))
-	output, err := exec.Command("go", "run", file).CombinedOutput()
-	if err != nil || !strings.Contains(string(output), "step 3 with token") {
-		t.Fatalf("%v: %s", err, output)
+	blocks := strings.Split(string(must(os.ReadFile("README.md"))), "```go\n")[1:]
+	lastWords := []string{"step 3 with token", "stepping down"}
+	equal(t, len(blocks), len(lastWords))
+	for i, block := range blocks {
+		source, _, _ := strings.Cut(block, "```")
+		file := t.TempDir() + "/main.go"
+		check(os.WriteFile(file, []byte(source), 0o600))
+		output, err := exec.Command("go", "run", file).CombinedOutput()
+		if err != nil || !strings.Contains(string(output), lastWords[i]) {
+			t.Fatalf("%v: %s", err, output)
+		}
 	}
 }

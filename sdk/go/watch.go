@@ -20,6 +20,9 @@ type WatchOptions struct {
 	AfterRevision uint64
 	// SendInitial puts all leases that exist into the first update, as CREATED. It is ignored with AfterRevision.
 	SendInitial bool
+	// SubleasesOf selects the subleases of the lease of this name, and excludes Name. Other watches leave subleases
+	// out, unless Name is that of one.
+	SubleasesOf string
 }
 
 // Event is one change of one lease.
@@ -53,10 +56,14 @@ func (c *Client) Watch(ctx context.Context, options WatchOptions) iter.Seq2[Upda
 		stream := &call{maxSilence: maxWatchSilence}
 		stream.request = func() (string, object) {
 			events = nil
-			return c.queryPath("watch", options.AllNamespaces, object{
+			query := object{
 				"name": options.Name, "labelSelector": options.LabelSelector,
 				"afterRevision": seen, "sendInitial": options.SendInitial && seen == 0,
-			}), nil
+			}
+			if options.SubleasesOf != "" {
+				query["subleasesOf"] = options.SubleasesOf
+			}
+			return c.queryPath("watch", options.AllNamespaces, query), nil
 		}
 		stream.read = func(answer *message) (bool, *Error) {
 			for _, event := range answer.Events {

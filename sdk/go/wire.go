@@ -11,7 +11,7 @@ type LeaseInfo struct {
 	Namespace, Name string
 	// State is "FREE", "HELD" or "EXPIRED".
 	State string
-	// Holder is empty unless the lease is held.
+	// Holder is empty unless the lease is held. It is "tenure.dev/shared" while subleases are held.
 	Holder     string
 	HolderData []byte
 	// Token is the fencing token of the newest grant.
@@ -25,16 +25,29 @@ type LeaseInfo struct {
 	Waiters int
 	// Revision is the last change other than a renewal.
 	Revision uint64 `json:",string"`
+	// Number is the number of a sublease, whose Name is NAME:NUMBER. It is nil for any other lease.
+	Number *int
+	// Subleases is the number of subleases of this lease that are held.
+	Subleases int
+	// Limit and Weight are those with which a sublease is held. A reader has the Limit 0.
+	Limit, Weight int
+	// Priority is the one with which the present holder has asked.
+	Priority int64 `json:",string"`
+	// YieldIn is the time for which the present hold can still be renewed. It is nil unless the hold yields.
+	YieldIn *time.Duration
 }
 
-// wireLease is a lease whose durations have the form of the API.
+// wireLease is a lease whose durations and share have the form of the API.
 type wireLease struct {
 	LeaseInfo
 	Duration, ExpiresIn seconds
+	YieldIn             *seconds
+	Share               struct{ Limit, Weight uint32 }
 }
 
 func (w wireLease) info() LeaseInfo {
 	w.LeaseInfo.Duration, w.LeaseInfo.ExpiresIn = time.Duration(w.Duration), time.Duration(w.ExpiresIn)
+	w.LeaseInfo.YieldIn, w.Limit, w.Weight = (*time.Duration)(w.YieldIn), int(w.Share.Limit), int(w.Share.Weight)
 	return w.LeaseInfo
 }
 
@@ -69,6 +82,7 @@ type message struct {
 	Leases        []wireLease
 	NextPageToken string
 	RevokedToken  uint64 `json:",string"`
+	YieldingToken uint64 `json:",string"`
 	Bookmark      uint64 `json:",string"`
 	Events        []struct {
 		Event
@@ -79,6 +93,7 @@ type message struct {
 type renewResult struct {
 	Renewed *struct {
 		Duration  seconds
+		YieldIn   *seconds
 		DataError *struct {
 			Code            int
 			Reason, Message string

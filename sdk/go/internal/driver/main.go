@@ -2,6 +2,7 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
@@ -10,7 +11,6 @@ import (
 	"log"
 	"math"
 	"os"
-	"reflect"
 	"slices"
 	"time"
 
@@ -25,6 +25,23 @@ type command struct {
 	Timeout              float64 `json:"timeout_ms"`
 	Duration             float64 `json:"duration_ms"`
 	Discovery, Reclaim   bool
+	As, Successor        string
+	Limit, Weight        int
+	Shared               bool
+	Priority             int64
+	PreemptAfter         *float64 `json:"preempt_after_ms"`
+	Drain                *float64 `json:"drain_ms"`
+	Wait                 float64  `json:"wait_ms"`
+	Leases               []command
+}
+
+func (c command) options() tenure.LeaseOptions {
+	options := tenure.LeaseOptions{Holder: c.Holder, Duration: millis(c.Duration)}
+	set(&options, fields{
+		"Reclaim": c.Reclaim, "Limit": c.Limit, "Weight": c.Weight, "Shared": c.Shared, "Priority": c.Priority,
+		"PreemptAfter": delay(c.PreemptAfter), "Drain": delay(c.Drain),
+	})
+	return options
 }
 
 type answer = map[string]any
@@ -45,7 +62,7 @@ func main() {
 		}
 		result := answer{"ok": true}
 		if err := d.run(c, result); err != nil {
-			result = answer{"ok": false, "error": err.Error()}
+			result = answer{"ok": false, "error": describe(err)}
 		}
 		if err := json.NewEncoder(os.Stdout).Encode(result); err != nil {
 			log.Fatal(err)
@@ -57,31 +74,95 @@ func main() {
 }
 
 func (d *driver) run(c command, result answer) (err error) {
+	defer failIfLacking(&err)
 	ctx, lease := context.Background(), d.leases[c.Name]
-	options := tenure.LeaseOptions{Holder: c.Holder, Duration: millis(c.Duration)}
-	if err := switchOn(&options, "Reclaim", c.Reclaim); err != nil {
-		return err
-	}
+	waiting, cancel := context.WithTimeout(ctx, millis(c.Wait))
+	defer cancel()
 	switch {
 	case c.Do == "connect":
 		return d.connect(c, result)
 	case c.Do == "cancelled":
-		return cancelled(c, options)
-	case c.Do == "acquire" && d.client != nil:
-		lease, err = d.client.TryAcquire(ctx, c.Name, options)
-	case c.Do == "campaign" && d.client != nil:
-		lease, err = d.client.Election(c.Name, options).Campaign(ctx)
-	case c.Do == "held" && lease != nil:
-		result["held"] = lease.Err() == nil
-		return nil
-	case c.Do == "release" && lease != nil:
-		return lease.Release(ctx)
+		return cancelled(c, c.options())
+	case d.client == nil:
+		return errors.New("the driver has no client")
+	case c.Do == "acquire" && c.Wait > 0:
+		lease, err = d.client.Acquire(waiting, c.Name, c.options())
+	case c.Do == "acquire":
+		lease, err = d.client.TryAcquire(ctx, c.Name, c.options())
+	case c.Do == "campaign":
+		lease, err = d.client.Election(c.Name, c.options()).Campaign(ctx)
+	case c.Do == "acquire_all" && c.Wait > 0:
+		return d.acquireAll(waiting, "AcquireAll", c.Leases, result)
+	case c.Do == "acquire_all":
+		return d.acquireAll(ctx, "TryAcquireAll", c.Leases, result)
+	case c.Do == "yield":
+		options := fields{"Drain": delay(c.Drain), "Successor": c.Successor}
+		err, _ = call(d.client, "Yield", ctx, c.Name, options)[1].(error)
+		return err
+	case c.Do == "subleases":
+		return d.subleases(c.Name, result)
+	case lease != nil:
+		return use(waiting, lease, c, result)
 	default:
 		return fmt.Errorf("the driver cannot do %q now", c.Do)
 	}
 	if err == nil {
-		d.leases[c.Name], result["token"] = lease, lease.Token()
+		d.leases[cmp.Or(c.As, c.Name)], result["token"], result["number"] = lease, lease.Token(), number(lease)
 	}
+	return err
+}
+
+// use runs a command for a lease that the driver keeps.
+func use(waiting context.Context, lease *tenure.Lease, c command, result answer) (err error) {
+	switch {
+	case c.Do == "held":
+		result["held"] = lease.Err() == nil
+	case c.Do == "release" && c.Successor != "":
+		err, _ = call(lease, "ReleaseTo", context.Background(), c.Successor)[0].(error)
+	case c.Do == "release":
+		err = lease.Release(context.Background())
+	case c.Do == "yielding":
+		result["requested"] = isClosed(waiting, call(lease, "YieldRequested")[0].(<-chan struct{}))
+		result["yield_in_ms"] = nil
+		if left := call(lease, "YieldIn"); left[1] == true {
+			result["yield_in_ms"] = left[0].(time.Duration).Milliseconds()
+		}
+	case c.Do == "lost":
+		result["lost"], result["reason"] = isClosed(waiting, lease.Lost()), nil
+		if lost := lease.Err(); lost != nil {
+			result["reason"] = lost.Error()
+		}
+	default:
+		err = fmt.Errorf("the driver cannot do %q now", c.Do)
+	}
+	return err
+}
+
+func (d *driver) acquireAll(ctx context.Context, method string, requests []command, result answer) error {
+	arguments, tokens := []any{ctx}, []uint64{}
+	for _, request := range requests {
+		arguments = append(arguments, fields{"Name": request.Name, "Options": request.options()})
+	}
+	results := call(d.client, method, arguments...)
+	for i, lease := range results[0].([]*tenure.Lease) {
+		d.leases[cmp.Or(requests[i].As, requests[i].Name)], tokens = lease, append(tokens, lease.Token())
+	}
+	result["tokens"] = tokens
+	err, _ := results[1].(error)
+	return err
+}
+
+func (d *driver) subleases(name string, result answer) error {
+	options, holders := tenure.ListOptions{}, []answer{}
+	set(&options, fields{"SubleasesOf": name})
+	leases, _, err := d.client.List(context.Background(), options)
+	for _, lease := range leases {
+		if lease.State == "HELD" {
+			number, weight := get(lease, "Number"), get(lease, "Weight")
+			holders = append(holders, answer{"number": number, "holder": lease.Holder, "weight": weight})
+		}
+	}
+	result["holders"] = holders
 	return err
 }
 
@@ -90,9 +171,7 @@ func (d *driver) connect(c command, result answer) (err error) {
 		URLs: c.URLs, Timeout: millis(c.Timeout), CAFile: c.CA, CertFile: c.Cert, KeyFile: c.Key,
 		BearerToken: c.Token, TokenFile: c.TokenFile,
 	}
-	if err := switchOn(&config, "Discovery", c.Discovery); err != nil {
-		return err
-	}
+	set(&config, fields{"Discovery": c.Discovery})
 	d.client, err = tenure.New(config)
 	result["shown"] = fmt.Sprintf("%+v", d.client)
 	return err
@@ -119,14 +198,35 @@ func cancelled(c command, options tenure.LeaseOptions) error {
 	return nil
 }
 
-// switchOn sets an option by its name, so that the driver also builds against a release that lacks it.
-func switchOn(options any, name string, wanted bool) error {
-	if field := reflect.ValueOf(options).Elem().FieldByName(name); field.IsValid() {
-		field.SetBool(wanted)
-	} else if wanted {
-		return errors.New("this SDK lacks an option of the command")
+// describe returns the text of an error, with the reason that a replica gave.
+func describe(err error) string {
+	var failure *tenure.Error
+	if errors.As(err, &failure) && failure.Reason != "" {
+		return fmt.Sprintf("%v: %s", err, failure.Reason)
 	}
-	return nil
+	return err.Error()
+}
+
+// isClosed waits for a signal until the context ends, and tells whether it has come.
+func isClosed(waiting context.Context, signal <-chan struct{}) bool {
+	select {
+	case <-signal:
+	case <-waiting.Done():
+	}
+	select {
+	case <-signal:
+		return true
+	default:
+		return false
+	}
+}
+
+// delay translates an option that may be missing or 0.
+func delay(number *float64) time.Duration {
+	if number == nil {
+		return 0
+	}
+	return cmp.Or(millis(*number), atOnce)
 }
 
 func millis(number float64) time.Duration { return time.Duration(math.Round(number * 1e6)) }
