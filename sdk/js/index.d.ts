@@ -52,6 +52,60 @@ export interface LeaseOptions {
   labels?: Record<string, string>;
   /** Takes each new position in the queue, where 1 is next. */
   onQueued?: (position: number) => void;
+  /**
+   * Makes the lease a semaphore: the weights of its holders add up to at most this number. If holders name different
+   * limits, the smallest counts. It excludes `shared` and `reclaim`, and an election refuses it.
+   */
+  limit?: number;
+  /** The part of `limit` that this holder takes. The default is 1. */
+  weight?: number;
+  /**
+   * Makes a reader: any number of them hold the lease together, but never beside a request with neither `shared` nor
+   * `limit`, which is the writer. It excludes `reclaim`, and an election refuses it.
+   */
+  shared?: boolean;
+  /** The rank in the queue, where the highest is first. It is a safe integer, and the default is 0. */
+  priority?: number;
+  /**
+   * The wait after which a holder is asked to yield, if it has a lower priority and has set `drainMs`. It is at most
+   * 24 hours. The default is never.
+   */
+  preemptAfterMs?: number;
+  /**
+   * Agrees to yield to a waiter of higher priority, and is the time that this holder needs to step down. It is at most
+   * 24 hours. By default only {@link Client.requestYield} asks this holder to yield.
+   */
+  drainMs?: number;
+}
+
+/** One of the leases of {@link Client.acquireAll}. */
+export interface LeaseRequest extends LeaseOptions {
+  name: string;
+}
+
+/** The settings of a release. */
+export interface ReleaseOptions extends Abortable {
+  /**
+   * The holder name of the waiter that shall be next, whatever its place. If none of that name waits, the first waiter
+   * is next. If the cluster refuses the successor, the lease is released without one, and the call rejects.
+   */
+  successor?: string;
+}
+
+/** The settings of {@link Client.requestYield}. */
+export interface YieldOptions extends Abortable {
+  /**
+   * The fencing token of the hold. By default the call first reads the token of the present hold, so that a repeat
+   * after a failure cannot reach the next holder.
+   */
+  token?: number;
+  /**
+   * The time for which the hold can still be renewed, at most 24 hours. The default is the `drainMs` of the holder, or
+   * else its duration.
+   */
+  drainMs?: number;
+  /** The holder name of the waiter that shall be next. If none of that name waits, the reason is NO_SUCH_WAITER. */
+  successor?: string;
 }
 
 /** A selection of leases. */
@@ -59,6 +113,11 @@ export interface Selection extends Abortable {
   /** A selector in the syntax of Kubernetes: "app=web,tier in (a,b)". */
   labelSelector?: string;
   allNamespaces?: boolean;
+  /**
+   * Selects the subleases of the lease of this name, free ones too. Without it they are left out, unless a watch names
+   * one, such as "gpus:3".
+   */
+  subleasesOf?: string;
 }
 
 /** The leases and the beginning of a watch. */
@@ -76,7 +135,7 @@ export interface LeaseInfo {
   namespace: string;
   name: string;
   state: 'FREE' | 'HELD' | 'EXPIRED';
-  /** The holder, which is empty unless the lease is held. */
+  /** The holder, which is empty unless the lease is held. It is "tenure.dev/shared" while subleases are held. */
   holder: string;
   holderData: Uint8Array;
   /** The fencing token of the newest grant. */
@@ -90,6 +149,18 @@ export interface LeaseInfo {
   waiters: number;
   /** The last change other than a renewal. */
   revision: number;
+  /** The number of a sublease, whose name is NAME:NUMBER. Other leases have none. */
+  number?: number;
+  /** The number of subleases of this lease that are held. */
+  subleases: number;
+  /** The limit with which a sublease is held. It is 0 for a reader, and for any other lease. */
+  limit: number;
+  /** The weight with which a sublease is held, or 0. */
+  weight: number;
+  /** The priority with which the present holder has asked. One beyond 2^53 is rounded. */
+  priority: number;
+  /** The time for which the present hold can still be renewed, if its holder is asked to yield. */
+  yieldInMs?: number;
 }
 
 /** One change of one lease. */
@@ -119,6 +190,18 @@ export class Client {
   /** Acquires a lease without waiting. Rejects with a {@link LeaseHeldError} if somebody else holds it. */
   tryAcquire(name: string, options?: LeaseOptions & Abortable): Promise<Lease>;
   /**
+   * Waits until this process holds all the leases, and returns them in the order of the requests. It acquires them in
+   * the order of their names, so that its callers cannot deadlock with each other. If one is lost or asked to yield
+   * before the last is granted, it releases all and begins again. Before it rejects, it gives up all grants and places,
+   * and waits up to 3 s for that.
+   */
+  acquireAll(requests: readonly LeaseRequest[], options?: Abortable): Promise<Lease[]>;
+  /**
+   * Acquires all the leases without waiting, or none. Rejects with a {@link LeaseHeldError} if somebody else holds one,
+   * and with a {@link LeaseLostError} if one is lost or asked to yield meanwhile.
+   */
+  tryAcquireAll(requests: readonly LeaseRequest[], options?: Abortable): Promise<Lease[]>;
+  /**
    * Prepares a candidate, and sends nothing. No two candidates may have the same holder name. A `signal` among the
    * options counts for those calls of the candidate that have none.
    */
@@ -138,6 +221,12 @@ export class Client {
    * its next renewal or its deadline. In that time only the fencing token protects a resource.
    */
   revoke(name: string, token: number, options?: Abortable): Promise<boolean>;
+  /**
+   * Asks the holder of a lease, or of a sublease such as "gpus:3", to step down. Returns false if there is no such
+   * hold, and does not wait for the next holder. The hold ends only by its release or at its deadline, so two never
+   * hold the lease at once.
+   */
+  requestYield(name: string, options?: YieldOptions): Promise<boolean>;
   /** Lets the process end while this client holds leases, now and later. They then run out. */
   unref(): this;
   /** Undoes {@link Client.unref}. */
@@ -151,14 +240,27 @@ export class Client {
 
 /** A hold of this process. It is renewed, and keeps the process alive, until it is released or lost. */
 export interface Lease {
+  /** The name that was asked for, which for a sublease is that of its lease. */
   readonly name: string;
   readonly holder: string;
   /** The fencing token, which is larger than those of all earlier grants, and below 2^53. */
   readonly token: number;
+  /** The number of a sublease, which no other present holder has. It is from 0, and below `limit`. */
+  readonly number?: number;
   /** A signal that is aborted with a {@link LeaseLostError} when the hold ends. A blocked event loop delays it. */
   readonly signal: AbortSignal;
   /** A promise that is fulfilled when the hold ends, also by a release. It never rejects. */
   readonly lost: Promise<LeaseLostError>;
+  /**
+   * A signal that is aborted when a renewal tells that this holder shall finish its work and release the lease. Its
+   * reason is a {@link LeaseLostError} with the reason YIELDED, but the lease stays held for `yieldInMs()`, and is then
+   * lost with the reason PREEMPTED. A loss does not abort this signal, so listen to `signal` too.
+   */
+  readonly yieldSignal: AbortSignal;
+  /** A promise that is fulfilled when `yieldSignal` is aborted. It never rejects. */
+  readonly yieldRequested: Promise<void>;
+  /** Returns the time for which the lease can still be renewed, or nothing if nobody has asked it to yield. */
+  yieldInMs(): number | undefined;
   /** Reads the clock, and returns the time for which this process may rely on the lease. A result of 0 is final. */
   remainingMs(): number;
   /** Reads the clock, and throws a {@link LeaseLostError} if the hold is over. */
@@ -169,7 +271,7 @@ export interface Lease {
    * Ends the hold here, and then tells the cluster. A repeat is harmless. After an error the lease runs out. The
    * release goes on for 2 s after the signal is aborted. The call waits for that if the signal was aborted before it.
    */
-  release(options?: Abortable): Promise<void>;
+  release(options?: Abortable | ReleaseOptions): Promise<void>;
   /** Lets the process end while it holds this lease, which then runs out. It is renewed until then. */
   unref(): this;
   /** Undoes {@link Lease.unref}. */
@@ -189,8 +291,8 @@ export interface Election {
   campaign(options?: Abortable): Promise<Lease>;
   /**
    * Campaigns, calls `work` once, and resigns when it has settled. It must stop when its signal is aborted, which
-   * happens with the signal of the call and with the end of the hold. Rejects with a {@link LeaseLostError} if the hold
-   * ended first.
+   * happens with the signal of the call, with the end of the hold, and when the elected leader is asked to yield.
+   * Rejects with a {@link LeaseLostError} if the hold ended or yielded first. The reason for a yield is YIELDED.
    */
   run<T>(work: (signal: AbortSignal, lease: Lease) => T | Promise<T>, options?: Abortable): Promise<T>;
   /**
@@ -222,7 +324,10 @@ export class LeaseHeldError extends Error {
 /** The end of a hold, which is final. Its `cause` is the failure of the last renewal, if there was one. */
 export class LeaseLostError extends Error {
   private constructor();
-  /** The reason: "NOT_RENEWED" if the time ran out here, or else one of the cluster, such as "REVOKED". */
+  /**
+   * The reason: "NOT_RENEWED" if the time ran out here, "YIELDED" if the holder is asked to step down, or else one of
+   * the cluster, such as "REVOKED" or "PREEMPTED".
+   */
   readonly reason: string;
 }
 

@@ -5,6 +5,7 @@ import { LeaseHeldError, misuse } from './errors.js';
 import { Hold, termsOf, unclaimedHold } from './hold.js';
 import { renewCall } from './keeper.js';
 import { Lease } from './lease.js';
+import { checkGrant, standingOf } from './standing.js';
 import { first } from './transport.js';
 import { base64, leaseInfo, millis, seconds } from './wire.js';
 
@@ -24,29 +25,34 @@ let requests = 0;
 /** Returns a request id whose hold takes no room in the cluster once it has ended. */
 export const numberedId = () => `tenure.dev/${CLIENT}/${++requests}/${randomUUID()}`;
 
-/** Returns a lease that is being renewed. `target` has the lease, the signal and the parts of the client. */
-export async function acquire(target, options) {
+/** Checks options against each other, and returns the terms of the hold and the body of its requests. */
+export function planOf(options) {
   const { holder = uniqueHolder(), durationMs = 15_000, stopBeforeMs, data = '', labels, onQueued } = options;
   const terms = termsOf(Math.floor(durationMs), stopBeforeMs);
   if (!(terms.duration > 0 && terms.stopBefore >= 0 && terms.stopBefore <= durationMs / 3)) {
     throw misuse('durationMs must be positive, and stopBeforeMs between 0 and a third of it');
   }
-  // A program that blocks the event loop right after its acquire could not claim within the 2 s of a grant.
-  target.claimFirst = options.claimFirst ?? true;
   const body = { holder, labels: { ...labels }, duration: seconds(terms.duration), holderData: base64(data) };
   if (options.reclaim) body.reclaim = true;
-  if (target.wait) body.waitFor = seconds(MAX_WAIT_MS);
+  // A program that blocks the event loop right after its acquire could not claim within the 2 s of a grant.
+  return { terms, body: { ...body, ...standingOf(options) }, onQueued, claimFirst: options.claimFirst ?? true };
+}
+
+/** Returns a lease that is being renewed. `target` has the lease, the signal and the parts of the client. */
+export async function acquire(target, { terms, body, onQueued, claimFirst }) {
+  target.claimFirst = claimFirst;
+  if (target.wait) body = { ...body, waitFor: seconds(MAX_WAIT_MS) };
   let hold = await request(target, { ...body, requestId: numberedId() }, terms, onQueued);
   // Further ids are free-form, so that later requests of this process cannot overtake them.
   while (!hold) hold = await request(target, { ...body, requestId: randomUUID() }, terms, onQueued);
-  const lease = new Lease({ ...target, holder }, hold);
+  const lease = new Lease({ ...target, holder: body.holder }, hold);
   target.keeper.keep(hold, lease);
   return lease;
 }
 
 /** Follows one request id to its end. Returns nothing if a new id is needed. */
 async function request(target, body, terms, onQueued) {
-  const { transport, path, signal, wait, track } = target;
+  const { transport, path, signal, wait, track, onRelease } = target;
   const sent = now();
   let attemptSent;
   const beginAttempt = () => {
@@ -65,14 +71,19 @@ async function request(target, body, terms, onQueued) {
     if (answer.denied && !wait) throw new LeaseHeldError(leaseInfo(answer.denied.lease));
     if (answer.granted) {
       const { lease, validFor } = answer.granted;
-      if (!target.claimFirst) hold = unclaimedHold(Number(lease.token), terms, millis(validFor), attemptSent, now());
+      const granted = leaseInfo(lease);
+      checkGrant(body, granted);
+      if (!target.claimFirst) hold = unclaimedHold(granted.token, terms, millis(validFor), attemptSent, now());
       hold ??= await claim(target, answer.granted, terms, sent);
+      hold?.askToYield(attemptSent, lease.yieldIn);
+      if (hold) hold.number = granted.number;
     }
     return hold;
   } finally {
     // Even after a denial, an attempt that was cut off may still arrive and be granted.
     if (!hold && (call.inDoubt || answer?.granted || answer?.queued)) {
-      track(transport.unary(`${path}/release`, { holder: body.holder, requestId: body.requestId }));
+      const release = track(transport.unary(`${path}/release`, { holder: body.holder, requestId: body.requestId }));
+      onRelease?.(release);
     }
   }
 }
@@ -86,11 +97,15 @@ async function claim({ transport, signal }, granted, terms, sent) {
   const token = Number(granted.lease.token);
   const attemptTimeoutMs = Math.min(CLAIM_TIMEOUT_MS, terms.renewTimeout);
   let { duration } = terms;
+  let yieldIn;
   for (let due = granted.mustRenew; due || now() - sent > duration / 2; due = false) {
     sent = now();
     const { results } = await first(transport.run(renewCall([{ token }], { signal, attemptTimeoutMs })));
     if (results[0].lost) return undefined;
     duration = millis(results[0].renewed.duration);
+    yieldIn = results[0].renewed.yieldIn;
   }
-  return new Hold(token, terms, sent, duration);
+  const hold = new Hold(token, terms, sent, duration);
+  hold.askToYield(sent, yieldIn);
+  return hold;
 }

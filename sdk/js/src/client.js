@@ -1,11 +1,13 @@
 import { setMaxListeners } from 'node:events';
-import { acquire } from './acquire.js';
+import { acquire, planOf } from './acquire.js';
 import { configure } from './config.js';
 import { Election } from './election.js';
-import { misuse } from './errors.js';
+import { misuse, TenureError, TOO_OLD } from './errors.js';
 import { Keeper } from './keeper.js';
-import { CLIENT, checkOptions, LEASE, LIST, WATCH } from './options.js';
+import { CLIENT, checkOptions, LEASE, LIST, REQUEST, WATCH, YIELD } from './options.js';
+import { acquireAll } from './several.js';
 import { link } from './signals.js';
+import { delayOf } from './standing.js';
 import { Transport } from './transport.js';
 import { leaseEvent, leaseInfo } from './wire.js';
 
@@ -38,6 +40,14 @@ export class Client {
     return this.#acquire(name, options, false);
   }
 
+  acquireAll(requests, options) {
+    return this.#acquireAll(requests, options, true);
+  }
+
+  tryAcquireAll(requests, options) {
+    return this.#acquireAll(requests, options, false);
+  }
+
   election(name, options = {}) {
     return new Election(this, checked(name), options);
   }
@@ -53,13 +63,13 @@ export class Client {
   }
 
   async list(options) {
-    const { labelSelector, allNamespaces, pageSize, signal } = checkOptions('list', options, LIST);
+    const { labelSelector, allNamespaces, subleasesOf, pageSize, signal } = checkOptions('list', options, LIST);
     for (let restarts = 0; ; restarts++) {
       const leases = [];
       let page;
       try {
         do {
-          const query = { labelSelector, allNamespaces, pageSize, pageToken: page?.nextPageToken };
+          const query = { labelSelector, allNamespaces, subleasesOf, pageSize, pageToken: page?.nextPageToken };
           page = await this.#transport.unary(this.#queryPath('leases', query), undefined, signal);
           leases.push(...(page.leases ?? []).map(leaseInfo));
         } while (page.nextPageToken);
@@ -73,13 +83,13 @@ export class Client {
 
   async *watch(options) {
     options = checkOptions('watch', options, WATCH);
-    let { name, labelSelector, allNamespaces, afterRevision = 0, sendInitial } = options;
+    let { name, labelSelector, allNamespaces, subleasesOf, afterRevision = 0, sendInitial } = options;
     const { signal, unlink } = link(options.signal, this.#closed.signal);
     let events;
     const path = () => {
       events = [];
       sendInitial &&= !afterRevision;
-      return this.#queryPath('watch', { name, labelSelector, allNamespaces, afterRevision, sendInitial });
+      return this.#queryPath('watch', { name, labelSelector, allNamespaces, subleasesOf, afterRevision, sendInitial });
     };
     try {
       for await (const message of this.#transport.run({ path, signal, maxSilenceMs: MAX_WATCH_SILENCE_MS })) {
@@ -98,6 +108,24 @@ export class Client {
     const { signal } = checkOptions('revoke', options);
     if (!(Number.isSafeInteger(token) && token > 0)) throw misuse('token must name the hold to revoke: get shows it');
     return 'revokedToken' in (await this.#transport.unary(`${this.#path(name)}/revoke`, { token }, signal));
+  }
+
+  async requestYield(name, options) {
+    let { token, drainMs, successor, signal } = checkOptions('requestYield', options, YIELD);
+    const path = this.#path(name);
+    // A repeat without a token could reach the next holder.
+    if (!token) {
+      const present = leaseInfo((await this.#transport.unary(path, undefined, signal)).lease);
+      if (present.state !== 'HELD') return false;
+      token = present.token;
+    }
+    try {
+      const body = { token, drain: delayOf(drainMs), successor: successor || undefined };
+      return 'yieldingToken' in (await this.#transport.unary(`${path}/yield`, body, signal));
+    } catch (error) {
+      if (error?.status !== 'UNIMPLEMENTED') throw error;
+      throw new TenureError(error.kind, `${error.message}; ${TOO_OLD}`, error);
+    }
   }
 
   ref() {
@@ -122,10 +150,30 @@ export class Client {
 
   async #acquire(name, given, wait) {
     const options = checkOptions(wait ? 'acquire' : 'tryAcquire', given, LEASE);
-    const path = this.#path(name);
+    const request = this.#prepare(name, options, given, wait);
     const { signal, unlink } = link(options.signal, this.#closed.signal);
+    return this.#track(request.acquire(signal).finally(unlink));
+  }
+
+  async #acquireAll(list, options, wait) {
+    const call = wait ? 'acquireAll' : 'tryAcquireAll';
+    const outer = checkOptions(call, options).signal;
+    if (!Array.isArray(list)) throw misuse(`the requests of ${call} must be an array of objects, each with a name`);
+    if (list.length === 0) throw misuse('the list of requests is empty: name at least one lease');
+    const requests = Array.from(list, (given) => {
+      const request = checkOptions(`a request of ${call}`, given, REQUEST);
+      return this.#prepare(request.name, request, given, wait);
+    });
+    const { signal, unlink } = link(outer, this.#closed.signal);
+    return this.#track(acquireAll(requests, wait, signal).finally(unlink));
+  }
+
+  /** Checks a request, and sends nothing. `onRelease` gets the releases of the places and grants that it gives up. */
+  #prepare(name, options, given, wait) {
+    const [path, plan] = [this.#path(name), planOf(options)];
     const parts = { transport: this.#transport, keeper: this.#keeper, track: (task) => this.#track(task) };
-    return this.#track(acquire({ ...parts, name, path, wait, signal, options: given }, options).finally(unlink));
+    const target = { ...parts, name, path, wait, options: given };
+    return { name, acquire: (signal, onRelease) => acquire({ ...target, signal, onRelease }, plan) };
   }
 
   #track(task) {

@@ -18,6 +18,9 @@ export class Election {
   constructor(client, name, given) {
     const { holder = uniqueHolder(), labels, ...options } = checkOptions('election', given, LEASE);
     if (options.reclaim) throw misuse('an election cannot reclaim, as two candidates would lead: leave reclaim out');
+    if (options.limit || options.weight || options.shared) {
+      throw misuse('an election has one elected leader: leave limit, weight and shared out');
+    }
     this.#given = given;
     this.#client = client;
     this.#name = name;
@@ -43,14 +46,14 @@ export class Election {
   async run(work, options = {}) {
     const outer = this.#signalOf('run', options);
     const lease = await this.campaign({ signal: outer });
-    const { signal, unlink } = link(outer, lease.signal);
+    const { signal, unlink } = link(outer, lease.signal, lease.yieldSignal);
     try {
       signal.throwIfAborted();
       const result = await work(signal, lease);
-      lease.check();
+      checkWanted(lease);
       return result;
     } catch (error) {
-      lease.check();
+      checkWanted(lease);
       throw error;
     } finally {
       const limit = lease.signal.aborted ? AbortSignal.timeout(LOST_RELEASE_TIMEOUT_MS) : undefined;
@@ -78,6 +81,12 @@ export class Election {
       }
     }
   }
+}
+
+/** Throws a LeaseLostError if the hold is over, or if its holder is asked to yield. */
+function checkWanted(lease) {
+  lease.check();
+  lease.yieldSignal.throwIfAborted();
 }
 
 function leaderAfter({ type, lease: { state, holder, token, holderData } }) {

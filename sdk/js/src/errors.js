@@ -7,6 +7,10 @@ const STATUS_NAMES = [
   'INTERNAL', 'UNAVAILABLE', 'DATA_LOSS', 'UNAUTHENTICATED',
 ];
 
+export const TOO_OLD = 'the replica is too old for this, so upgrade the cluster';
+/** The words with which released replicas refuse a field that they do not know. */
+const UNKNOWN_FIELD = /unrecognized field name|no such parameter/;
+
 export class TenureError extends Error {
   name = 'TenureError';
 
@@ -29,7 +33,7 @@ export class LeaseLostError extends Error {
   name = 'LeaseLostError';
 
   constructor(reason, cause) {
-    super(`the hold is over: ${reason}`, cause && { cause });
+    super(`${reason === 'YIELDED' ? 'the holder must step down' : 'the hold is over'}: ${reason}`, cause && { cause });
     this.reason = reason;
   }
 }
@@ -55,6 +59,7 @@ function kindOf(status, reason, retryAfterMs) {
 /** Makes the error that a replica has described, for a call or for the data of a renewal. */
 export function replicaError({ code, status = STATUS_NAMES[code], reason, message, retryDelay }) {
   const retryAfterMs = millis(retryDelay);
+  if (status === 'INVALID_ARGUMENT' && UNKNOWN_FIELD.test(message)) message += `; ${TOO_OLD}`;
   return new TenureError(kindOf(status, reason, retryAfterMs), message, { status, reason, retryAfterMs });
 }
 

@@ -35,6 +35,12 @@ export class Hold {
   signal = this.#ended.signal;
   /** The error of the last renewal, if that failed. */
   failure;
+  #yielded = new AbortController();
+  yieldSignal = this.#yielded.signal;
+  /** The time after which renewals are refused, if the holder is asked to yield. */
+  yieldAt;
+  /** The number of a sublease. */
+  number;
 
   constructor(token, terms, sent, duration) {
     this.token = token;
@@ -60,8 +66,16 @@ export class Hold {
     if (!this.signal.aborted) this.#ended.abort(new LeaseLostError(reason, cause));
   }
 
+  /** Takes the `yieldIn` of the answer to a message, which is missing unless the hold yields. */
+  askToYield(sent, yieldIn) {
+    if (!yieldIn) return;
+    this.yieldAt = Math.min(this.yieldAt ?? Infinity, sent + millis(yieldIn));
+    if (!this.yieldSignal.aborted) this.#yielded.abort(new LeaseLostError('YIELDED'));
+  }
+
   apply({ renewed, lost }, sent) {
     if (lost) this.end(lost.reason);
     else this.renewed(now(), sent, millis(renewed.duration));
+    this.askToYield(sent, renewed?.yieldIn);
   }
 }

@@ -1,7 +1,8 @@
 import { once } from 'node:events';
 import { now } from './clock.js';
+import { TenureError } from './errors.js';
 import { renewCall } from './keeper.js';
-import { ABORTABLE, checkOptions } from './options.js';
+import { ABORTABLE, checkOptions, RELEASE } from './options.js';
 import { delayed, link, unlessAborted } from './signals.js';
 import { first } from './transport.js';
 import { base64 } from './wire.js';
@@ -34,6 +35,12 @@ export class Lease {
     this.name = name;
     this.holder = holder;
     this.token = hold.token;
+    this.number = hold.number;
+    this.yieldSignal = hold.yieldSignal;
+    this.yieldRequested = new Promise((resolve) => {
+      if (hold.yieldSignal.aborted) resolve();
+      else hold.yieldSignal.addEventListener('abort', () => resolve());
+    });
     this.lost = once(hold.signal, 'abort').then(() => hold.signal.reason);
     Object.freeze(this);
   }
@@ -45,6 +52,11 @@ export class Lease {
 
   remainingMs() {
     return this.#hold.remaining(now());
+  }
+
+  yieldInMs() {
+    const { yieldAt } = this.#hold;
+    return yieldAt === undefined ? undefined : Math.max(yieldAt - now(), 0);
   }
 
   check() {
@@ -76,13 +88,24 @@ export class Lease {
   }
 
   async release(options = {}) {
-    const { signal } = checkOptions('release', options, ABORTABLE, this.#options);
+    const { signal, successor } = checkOptions('release', options, RELEASE, this.#options);
     if (this.remainingMs() > 0) this.#hold.end('RELEASED');
     // Programs release in a `finally` block, where the signal of their work has often been aborted.
     const grace = delayed(signal, RELEASE_GRACE_MS);
     const call = { path: () => `${this.#path}/release`, body: { token: this.token }, signal: grace.signal };
     if (signal?.aborted) call.attemptTimeoutMs = HURRIED_ATTEMPT_TIMEOUT_MS;
-    const released = this.#track(first(this.#transport.run(call)).finally(grace.unlink));
+    const released = this.#track(this.#sendRelease(call, successor).finally(grace.unlink));
     await (signal?.aborted ? released : unlessAborted(released, signal));
+  }
+
+  async #sendRelease(call, successor) {
+    try {
+      await first(this.#transport.run(successor ? { ...call, body: { ...call.body, successor } } : call));
+    } catch (error) {
+      if (!successor || !['misuse', 'refused'].includes(error?.kind)) throw error;
+      // The hold has ended here, so others must not wait for its deadline.
+      await first(this.#transport.run(call));
+      throw new TenureError(error.kind, `the lease is released, but without a successor: ${error.message}`, error);
+    }
   }
 }

@@ -4,13 +4,21 @@ import { misuse } from './errors.js';
 /** @typedef {(value: unknown, name: string) => unknown} Check Returns the value to use, or throws. */
 /** @typedef {Record<string, Check>} Checks The options of a call, by name. */
 
+const MAX_LIMIT = 2 ** 32 - 1;
+const MAX_DELAY_MS = 24 * 3600 * 1000;
+
+/**
+ * Reads a string as a number, because variables of the environment are strings.
+ * @param {unknown} value
+ */
+const numeric = (value) => (typeof value === 'string' && value.trim() !== '' ? Number(value) : value);
+
 /** @type {Check} */
 const unchecked = (value) => value;
 
 /** @type {Check} */
 function milliseconds(value, name) {
-  // Variables of the environment are strings.
-  const number = typeof value === 'string' && value.trim() !== '' ? Number(value) : value;
+  const number = numeric(value);
   if (typeof number === 'number' && !Number.isNaN(number)) return number;
   throw misuse(`the duration ${name} must be a number of milliseconds, such as 15_000`);
 }
@@ -25,9 +33,28 @@ const mustBe = (what, holds) => (value, name) => {
   throw misuse(`the option ${name} must be ${what}`);
 };
 
+/** @type {Check} */
+function delay(value, name) {
+  const number = Number(milliseconds(value, name));
+  if (number >= 0 && number <= MAX_DELAY_MS) return number;
+  throw misuse(`the duration ${name} must be from 0 to 24 hours`);
+}
+
+/**
+ * @param {number} least
+ * @param {number} most
+ * @returns {Check}
+ */
+const whole = (least, most) => (value, name) => {
+  const number = numeric(value);
+  if (typeof number === 'number' && Number.isInteger(number) && number >= least && number <= most) return number;
+  throw misuse(`the option ${name} must be a whole number from ${least} to ${most}`);
+};
+
 /** @param {unknown} value */
 const isSignal = (value) => typeof Object(value).throwIfAborted === 'function';
 const flag = mustBe('true or false', (value) => typeof value === 'boolean');
+const text = mustBe('a string', (value) => typeof value === 'string');
 
 /** @type {Checks} */
 export const ABORTABLE = { signal: mustBe('an AbortSignal, such as AbortSignal.timeout(60_000)', isSignal) };
@@ -44,7 +71,7 @@ export const CLIENT = {
   discovery: flag,
 };
 /** @type {Checks} */
-export const LEASE = {
+const HOLD = {
   holder: unchecked,
   durationMs: milliseconds,
   stopBeforeMs: milliseconds,
@@ -53,10 +80,29 @@ export const LEASE = {
   data: unchecked,
   labels: unchecked,
   onQueued: mustBe('a function', (value) => typeof value === 'function'),
-  ...ABORTABLE,
+  limit: whole(1, MAX_LIMIT),
+  weight: whole(1, MAX_LIMIT),
+  shared: flag,
+  priority: whole(Number.MIN_SAFE_INTEGER, Number.MAX_SAFE_INTEGER),
+  preemptAfterMs: delay,
+  drainMs: delay,
 };
 /** @type {Checks} */
-export const LIST = { labelSelector: unchecked, allNamespaces: unchecked, pageSize: unchecked, ...ABORTABLE };
+export const LEASE = { ...HOLD, ...ABORTABLE };
+/** @type {Checks} One of several leases has no signal of its own. */
+export const REQUEST = { name: unchecked, ...HOLD };
+/** @type {Checks} */
+export const RELEASE = { successor: text, ...ABORTABLE };
+/** @type {Checks} */
+export const YIELD = { token: whole(1, Number.MAX_SAFE_INTEGER), drainMs: delay, ...RELEASE };
+/** @type {Checks} */
+export const LIST = {
+  labelSelector: unchecked,
+  allNamespaces: unchecked,
+  subleasesOf: text,
+  pageSize: unchecked,
+  ...ABORTABLE,
+};
 /** @type {Checks} A watch has no pages, but programs give it the selection of the list before it. */
 export const WATCH = { name: unchecked, afterRevision: unchecked, sendInitial: unchecked, ...LIST };
 

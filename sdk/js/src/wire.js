@@ -13,6 +13,12 @@ export function leaseInfo(lease = {}) {
     revision: Number(lease.revision ?? 0),
     durationMs: millis(lease.duration),
     expiresInMs: millis(lease.expiresIn),
+    number: lease.number,
+    subleases: lease.subleases ?? 0,
+    limit: lease.share?.limit ?? 0,
+    weight: lease.share?.weight ?? 0,
+    priority: Number(lease.priority ?? 0),
+    yieldInMs: lease.yieldIn ? millis(lease.yieldIn) : undefined,
   };
 }
 

@@ -1,5 +1,6 @@
 // Translates the commands of the suite of behaviour (sdk-tests/README.md) into calls of the SDK.
 import { createInterface } from 'node:readline';
+import { setTimeout } from 'node:timers/promises';
 import { inspect } from 'node:util';
 import { Client } from '../index.js';
 
@@ -13,7 +14,18 @@ const CLIENT_OPTIONS = {
   token: 'bearerToken',
   discovery: 'discovery',
 };
-const LEASE_OPTIONS = { holder: 'holder', reclaim: 'reclaim', duration_ms: 'durationMs' };
+const LEASE_OPTIONS = {
+  holder: 'holder',
+  reclaim: 'reclaim',
+  duration_ms: 'durationMs',
+  limit: 'limit',
+  weight: 'weight',
+  shared: 'shared',
+  priority: 'priority',
+  preempt_after_ms: 'preemptAfterMs',
+  drain_ms: 'drainMs',
+};
+const YIELD_OPTIONS = { drain_ms: 'drainMs', successor: 'successor' };
 
 let client;
 const leases = new Map();
@@ -23,20 +35,52 @@ function optionsOf(command, names) {
   return { ...Object.fromEntries(given.map(([field, option]) => [option, command[field]])), ...command.extra };
 }
 
-function keep(lease) {
-  leases.set(lease.name, lease);
-  return { token: lease.token };
+function keep(command, lease) {
+  leases.set(command.as ?? command.name, lease);
+  return { token: lease.token, number: lease.number ?? null };
 }
+
+/** Tells whether a promise is fulfilled within a time. */
+const comes = (promise, waitMs) => Promise.race([promise.then(() => true), setTimeout(waitMs, false)]);
 
 const COMMANDS = {
   connect(command) {
     client = new Client(optionsOf(command, CLIENT_OPTIONS));
     return { shown: inspect(client, { depth: null, showHidden: true }) };
   },
-  acquire: async (command) => keep(await client.tryAcquire(command.name, optionsOf(command, LEASE_OPTIONS))),
-  campaign: async (command) => keep(await client.election(command.name, optionsOf(command, LEASE_OPTIONS)).campaign()),
+  async acquire(command) {
+    const { name, wait_ms } = command;
+    const options = optionsOf(command, LEASE_OPTIONS);
+    if (!wait_ms) return keep(command, await client.tryAcquire(name, options));
+    return keep(command, await client.acquire(name, { ...options, signal: AbortSignal.timeout(wait_ms) }));
+  },
+  async acquire_all({ leases: wanted, wait_ms }) {
+    const requests = wanted.map((each) => ({ name: each.name, ...optionsOf(each, LEASE_OPTIONS) }));
+    const granted = wait_ms
+      ? await client.acquireAll(requests, { signal: AbortSignal.timeout(wait_ms) })
+      : await client.tryAcquireAll(requests);
+    return { tokens: granted.map((lease, at) => keep(wanted[at], lease).token) };
+  },
+  async campaign(command) {
+    return keep(command, await client.election(command.name, optionsOf(command, LEASE_OPTIONS)).campaign());
+  },
   held: ({ name }) => ({ held: leases.get(name).remainingMs() > 0 }),
-  release: ({ name }) => leases.get(name).release(),
+  async yielding({ name, wait_ms }) {
+    const lease = leases.get(name);
+    return { requested: await comes(lease.yieldRequested, wait_ms), yield_in_ms: lease.yieldInMs() ?? null };
+  },
+  async lost({ name, wait_ms }) {
+    const lease = leases.get(name);
+    return { lost: await comes(lease.lost, wait_ms), reason: lease.signal.reason?.message ?? null };
+  },
+  release: ({ name, successor }) => leases.get(name).release({ successor }),
+  async yield(command) {
+    await client.requestYield(command.name, optionsOf(command, YIELD_OPTIONS));
+  },
+  async subleases({ name }) {
+    const held = (await client.list({ subleasesOf: name })).leases.filter(({ state }) => state === 'HELD');
+    return { holders: held.map(({ number, holder, weight }) => ({ number, holder, weight })) };
+  },
   async cancelled({ name, duration_ms, steps }) {
     const [own, context] = [new Client(), new AbortController()];
     const { signal } = context;

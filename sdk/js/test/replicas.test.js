@@ -180,9 +180,64 @@ test('TLS checks both sides', async (t) => {
   assert.throws(() => new Client({ bearerToken: 'without-tls' }), { kind: 'misuse' });
 });
 
-test('the example of the README runs, and its process ends', () => {
+test('an aborted acquireAll leaves no hold and no waiter', async (t) => {
+  const [client, waiter, controller] = [connect(t), connect(t), new AbortController()];
+  await client.tryAcquire('cancel-all-b', LONG);
+  const requests = [{ name: 'cancel-all-b', onQueued: () => controller.abort() }, { name: 'cancel-all-a', ...LONG }];
+  await assert.rejects(waiter.acquireAll(requests, { signal: controller.signal }), { name: 'AbortError' });
+  // A busy machine may not finish the releases within the call.
+  for (let round = 0; ; round++) {
+    const [first, last] = [await client.get('cancel-all-a'), await client.get('cancel-all-b')];
+    if (first.state === 'FREE' && last.waiters === 0) break;
+    assert.ok(round < 100, `The first lease is ${first.state}, and the last has ${last.waiters} waiters.`);
+    await setTimeout(100);
+  }
+});
+
+test('an elected leader that yields holds the lease until its work has stopped', async (t) => {
+  const client = connect(t);
+  let waiter, seen;
+  const run = client.election('step-down', LONG).run(async (signal, lease) => {
+    waiter = await enqueue(client, 'step-down');
+    await client.requestYield('step-down', { drainMs: 3_600_000 });
+    // Publishing is a renewal, so it brings the news at once.
+    await lease.publish('asked');
+    const { aborted } = signal;
+    await lease.publish('stopping');
+    const { token, yieldInMs } = await client.get('step-down');
+    seen = [aborted, token === lease.token, yieldInMs > 60_000];
+  });
+  await assert.rejects(run, { name: 'LeaseLostError', reason: 'YIELDED' });
+  assert.deepEqual(seen, [true, true, true]);
+  assert.equal((await client.get('step-down')).token, (await waiter.granted).token);
+});
+
+test('a watch shows subleases', async (t) => {
+  const client = connect(t);
+  const watch = client.watch({ subleasesOf: 'watched', sendInitial: true });
+  const { events } = await next(watch);
+  await client.tryAcquire('watched', { limit: 3, weight: 2, priority: -7 });
+  while (events.at(-1)?.lease.state !== 'HELD') events.push(...(await next(watch)).events);
+  const { name, number, limit, weight, priority } = events.at(-1).lease;
+  assert.deepEqual([name, number, limit, weight, priority], ['watched:0', 0, 3, 2, -7]);
+  const parent = await client.get('watched');
+  assert.deepEqual([parent.subleases, parent.number, parent.yieldInMs], [1, undefined, undefined]);
+});
+
+test('a lease is released although its successor is refused', async (t) => {
+  const client = connect(t);
+  const lease = await client.tryAcquire('no-heir', LONG);
+  await assert.rejects(lease.release({ successor: 'x'.repeat(5000) }), { kind: 'misuse', message: /without a succ/ });
+  assert.equal((await client.get('no-heir')).state, 'FREE');
+});
+
+test('the examples of the README run, and their processes end', () => {
   const cwd = new URL('..', import.meta.url);
-  const [, input] = readFileSync(new URL('README.md', cwd), 'utf8').match(/```js\n(.*?)```/s);
-  const output = execFileSync(process.execPath, ['--input-type=module'], { cwd, input, timeout: 25_000 });
-  assert.match(String(output), /step 3 with token/);
+  const blocks = [...readFileSync(new URL('README.md', cwd), 'utf8').matchAll(/```js\n(.*?)```/gs)];
+  const lastWords = [/step 3 with token/, /stepping down/];
+  assert.equal(blocks.length, lastWords.length);
+  for (const [at, [, input]] of blocks.entries()) {
+    const output = execFileSync(process.execPath, ['--input-type=module'], { cwd, input, timeout: 25_000 });
+    assert.match(String(output), lastWords[at]);
+  }
 });

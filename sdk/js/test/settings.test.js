@@ -6,6 +6,7 @@ import { tmpdir } from 'node:os';
 import { test } from 'node:test';
 import { promisify } from 'node:util';
 import { Client } from '../index.js';
+import { checkGrant, standingOf } from '../src/standing.js';
 
 const { TEST_SECRETS, TEST_SECURE_URLS, TEST_SILENT_URL } = process.env;
 const urls = TEST_SECURE_URLS.split(',');
@@ -64,6 +65,9 @@ test('every call refuses an option that it would ignore', async (t) => {
     (options) => new Client(options),
     (options) => client.acquire('never', options),
     (options) => client.tryAcquire('never', options),
+    (options) => client.acquireAll([{ name: 'never' }], options),
+    (options) => client.tryAcquireAll([options]),
+    (options) => client.requestYield('never', options),
     (options) => client.election('never', options),
     (options) => client.get('never', options),
     (options) => client.list(options),
@@ -86,6 +90,14 @@ test('every call refuses an option that it would ignore', async (t) => {
   }
   await assert.rejects(election.campaign({ durationMs: 1000 }), /no option "durationMs"/);
   assert.equal(await client.get('never'), null);
+});
+
+test('a grant must repeat share and priority', () => {
+  const request = standingOf({ limit: 3, priority: 5 });
+  checkGrant(request, { number: 0, limit: 3, weight: 1, priority: 5 });
+  for (const granted of [{ limit: 0, weight: 0, priority: 5 }, { number: 0, limit: 3, weight: 1, priority: 0 }]) {
+    assert.throws(() => checkGrant(request, granted), { kind: 'refused', message: /too old/ });
+  }
 });
 
 test('one object of options serves an acquire and the calls that follow it', async (t) => {
