@@ -6,14 +6,16 @@ import java.util.List;
 import java.util.Map;
 import java.util.Optional;
 import java.util.UUID;
+import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.atomic.AtomicLong;
+import java.util.function.Consumer;
 import java.util.function.IntConsumer;
 import java.util.stream.Stream;
 
 /** The way to a lease: the queue, the claim of the grant, and the release of whatever no {@link Lease} takes over. */
 record Acquire(
         Client client, String name, String holder, Duration duration, Hold.Terms terms, byte[] data,
-        Map<String, String> labels, boolean reclaim, IntConsumer onQueued) {
+        Map<String, String> labels, boolean reclaim, Standing standing, IntConsumer onQueued) {
 
     /** The longest wait of one request. Longer waits are made of several. */
     private static final long MAX_WAIT = 24 * 3600 * Clock.SECOND;
@@ -30,8 +32,19 @@ record Acquire(
         return "tenure.dev/" + CLIENT + "/" + REQUESTS.incrementAndGet() + "/" + UUID.randomUUID();
     }
 
-    /** Returns the lease, or nothing after the wait. Each turn of the loop follows one request id to its end. */
+    /** Returns the lease, or nothing after the wait. */
     Optional<Lease> run(long wait) throws InterruptedException {
+        return run(wait, new CompletableFuture<>(), release -> {});
+    }
+
+    /**
+     * Returns the lease, or nothing after the wait. Each turn of the loop follows one request id to its end.
+     *
+     * @param abandoned a future that ends the call as the closing of the client does
+     * @param onRelease the receiver of the releases of the places and grants that are given up
+     */
+    Optional<Lease> run(long wait, CompletableFuture<Void> abandoned, Consumer<CompletableFuture<Void>> onRelease)
+            throws InterruptedException {
         long begun = Clock.now();
         for (boolean first = true; ; first = false) {
             // Further ids are free-form, so that later requests of this process cannot overtake them.
@@ -40,25 +53,27 @@ record Acquire(
             Call call = prepare(id, Math.min(wait - (sent - begun), MAX_WAIT));
             boolean mustGiveUp = false;
             client.beginAcquire(call);
+            abandoned.thenRun(call::close);
             try (call) {
                 Json answer = call.next();
                 mustGiveUp = true;
                 answer = decision(call, answer);
-                Hold hold = answer.has("granted") ? claim(call, answer.get("granted"), sent) : null;
-                if (hold != null) {
-                    var lease = new Lease(client, name, holder, hold);
-                    client.keeper.keep(hold, lease);
-                    mustGiveUp = call.inDoubt = false;
-                    return Optional.of(lease);
+                if (answer.has("granted")) {
+                    Optional<Lease> lease = accept(call, answer.get("granted"), sent);
+                    if (lease.isPresent()) {
+                        mustGiveUp = call.inDoubt = false;
+                        return lease;
+                    }
                 }
-                mustGiveUp = false;
+                // A grant whose claim is answered with PREEMPTED lasts until it is released.
+                mustGiveUp = answer.has("granted");
                 if (answer.has("denied") && Clock.now() - begun >= wait) {
                     return Optional.empty();
                 }
             } finally {
                 // Even after a denial, an attempt that was cut off may still arrive and be granted.
                 if (mustGiveUp || call.inDoubt) {
-                    Transport.THREADS.execute(() -> giveUp(call, id));
+                    onRelease.accept(CompletableFuture.runAsync(() -> giveUp(call, id), Transport.THREADS));
                 } else {
                     client.end(call);
                 }
@@ -71,6 +86,7 @@ record Acquire(
         var body = new HashMap<String, Object>(
                 Map.of("holder", holder, "requestId", id, "duration", duration, "holderData", data, "labels", labels));
         body.put("reclaim", reclaim);
+        body.putAll(standing.fields());
         var call = new Call(client.transport, () -> {
             if (wait > 0) {
                 body.put("waitFor", Duration.ofNanos(Math.max(until - Clock.now(), Clock.MILLISECOND)));
@@ -90,7 +106,7 @@ record Acquire(
     private Json decision(Call call, Json answer) throws InterruptedException {
         for (int told = 0; answer.has("queued"); answer = call.next()) {
             int position = (int) answer.get("queued").number("position");
-            if (told == 0 && client.keeper.isHeldByThisThread(name)) {
+            if (told == 0 && standing.limit() == null && client.keeper.isHeldByThisThread(name)) {
                 client.transport.warnings.warn("entered twice", "this thread waits for the lease " + Json.write(name)
                         + ", which it has acquired itself: leases are not re-entrant, so pass the Lease on");
             }
@@ -100,6 +116,20 @@ record Acquire(
             told = position;
         }
         return answer;
+    }
+
+    /** Returns the lease of a grant, which is then being renewed, or nothing if the grant is over. */
+    private Optional<Lease> accept(Call call, Json granted, long sent) throws InterruptedException {
+        LeaseInfo info = LeaseInfo.of(granted.get("lease"));
+        standing.checkGrant(info);
+        Hold hold = claim(call, granted, sent);
+        if (hold == null) {
+            return Optional.empty();
+        }
+        hold.askToYield(granted.get("lease"), call.attemptSent);
+        var lease = new Lease(client, name, holder, info.number(), hold);
+        client.keeper.keep(hold, lease);
+        return Optional.of(lease);
     }
 
     /** Renews a grant if the cluster demands it, or if little of it is left. Returns null if the grant is over. */
@@ -112,6 +142,7 @@ record Acquire(
             hold.due = Clock.now() + terms.claimDelay();
             return hold;
         }
+        var renewed = new Json(null);
         for (boolean due = granted.has("mustRenew"); due || Clock.now() - sent > lasts / 2; due = false) {
             sent = Clock.now();
             Call renewal = Call.renew(client.transport, List.of(Map.of("token", token)), call::checkOpen);
@@ -120,9 +151,12 @@ record Acquire(
             if (result.has("lost")) {
                 return null;
             }
-            lasts = result.get("renewed").duration("duration").toNanos();
+            renewed = result.get("renewed");
+            lasts = renewed.duration("duration").toNanos();
         }
-        return new Hold(token, terms, sent, lasts);
+        var hold = new Hold(token, terms, sent, lasts);
+        hold.askToYield(renewed, sent);
+        return hold;
     }
 
     private void giveUp(Call call, String id) {

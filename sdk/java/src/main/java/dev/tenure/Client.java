@@ -1,11 +1,15 @@
 package dev.tenure;
 
+import java.time.Duration;
 import java.util.ArrayList;
+import java.util.HashMap;
 import java.util.HashSet;
 import java.util.List;
 import java.util.Map;
 import java.util.Optional;
 import java.util.Set;
+import java.util.concurrent.CompletableFuture;
+import java.util.concurrent.TimeUnit;
 
 /**
  * A client for one namespace of a Tenure cluster. Threads may share it. Calls block, end when their thread is
@@ -19,6 +23,7 @@ public final class Client implements AutoCloseable {
 
     final Transport transport;
     final Keeper keeper;
+    final String namespace;
     /** The path of the namespace. */
     private final String prefix;
     /** The acquires and watches that closing ends. */
@@ -29,6 +34,7 @@ public final class Client implements AutoCloseable {
 
     Client(Transport transport, String namespace) {
         this.transport = transport;
+        this.namespace = namespace;
         keeper = new Keeper(transport);
         prefix = "/v1/namespaces/" + Selection.encode(namespace);
     }
@@ -44,6 +50,25 @@ public final class Client implements AutoCloseable {
             throw TenureException.misuse("the name of a lease must not be empty");
         }
         return new LeaseBuilder(this, name);
+    }
+
+    /**
+     * Waits until this process holds all the leases, and returns them in the order of the requests, which may be those
+     * of several clients. It acquires them in the order of their namespaces and names, so that its callers cannot
+     * deadlock with each other. If one is lost or asked to yield before the last is granted, it releases all and begins
+     * again. If the call is interrupted or fails, it gives up all grants and places, and waits up to 3 s for that.
+     */
+    public static List<Lease> acquireAll(List<LeaseBuilder> requests) throws InterruptedException {
+        return AcquireAll.run(requests, Long.MAX_VALUE).orElseThrow();
+    }
+
+    /**
+     * Does what {@link #acquireAll} does, but returns nothing and holds nothing after one wait for all leases together,
+     * which may be zero. Replicas that fail can make it take longer.
+     */
+    public static Optional<List<Lease>> tryAcquireAll(List<LeaseBuilder> requests, Duration wait)
+            throws InterruptedException {
+        return AcquireAll.run(requests, Math.max(TimeUnit.NANOSECONDS.convert(wait), 0));
     }
 
     /** Shows a lease, or returns nothing if there is none. */
@@ -104,6 +129,36 @@ public final class Client implements AutoCloseable {
         return transport.unary(path(name) + "/revoke", Map.of("token", token)).has("revokedToken");
     }
 
+    /** Calls {@link #requestYield(String, YieldOptions)} with the default settings. */
+    public boolean requestYield(String name) throws InterruptedException {
+        return requestYield(name, new YieldOptions());
+    }
+
+    /**
+     * Asks the holder of a lease, or of a sublease such as "gpus:3", to step down. It returns false if there is no such
+     * hold, and does not wait for the next holder. The hold ends only by its release or at its deadline, so two never
+     * hold the lease at once.
+     */
+    public boolean requestYield(String name, YieldOptions options) throws InterruptedException {
+        var body = new HashMap<String, Object>(Map.of("token", options.token, "successor", options.successor));
+        if (options.token == 0) {
+            LeaseInfo present = LeaseInfo.of(transport.unary(path(name), null).get("lease"));
+            if (!present.state().equals("HELD")) {
+                return false;
+            }
+            body.put("token", present.token());
+        }
+        if (options.drain != null) {
+            body.put("drain", options.drain);
+        }
+        try {
+            return transport.unary(path(name) + "/yield", body).has("yieldingToken");
+        } catch (TenureException failure) {
+            boolean isOld = failure.status().equals("UNIMPLEMENTED");
+            throw isOld ? failure.reworded(failure.getMessage() + "; " + TenureException.TOO_OLD) : failure;
+        }
+    }
+
     /**
      * Ends all waits and watches, and releases all leases. Stop the work under them first. If a release fails, the
      * remaining leases run out by themselves.
@@ -148,9 +203,9 @@ public final class Client implements AutoCloseable {
     }
 
     /** Finishes a release on another thread. If that fails, the lease runs out by itself. */
-    synchronized void finishInBackground(Call release) {
+    synchronized CompletableFuture<Void> finishInBackground(Call release) {
         acquires.add(release);
-        Transport.THREADS.execute(() -> {
+        return CompletableFuture.runAsync(() -> {
             try {
                 release.only();
             } catch (TenureException | InterruptedException failure) {
@@ -158,7 +213,7 @@ public final class Client implements AutoCloseable {
             } finally {
                 end(release);
             }
-        });
+        }, Transport.THREADS);
     }
 
     synchronized void end(Call call) {

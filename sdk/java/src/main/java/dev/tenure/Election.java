@@ -58,19 +58,21 @@ public final class Election {
     /**
      * Campaigns, runs the work once on this thread, and resigns when it has ended.
      *
-     * @throws LeaseLostException if the hold ended first. The work was interrupted, and the interrupt is cleared.
+     * @throws LeaseLostException if the hold ended first, or with the reason YIELDED if the elected leader was asked to
+     *     yield. The work was interrupted, and the interrupt is cleared.
      */
     public <E extends Exception> void run(Work<E> work) throws E, InterruptedException {
         try (Lease lease = campaign(); var interrupter = new Interrupter()) {
             lease.lost().thenRun(interrupter::interrupt);
+            lease.yieldRequested().thenRun(interrupter::interrupt);
             try {
-                lease.check();
+                checkWanted(lease);
                 work.run(lease);
             } catch (InterruptedException interrupted) {
-                lease.check();
+                checkWanted(lease);
                 throw interrupted;
             }
-            lease.check();
+            checkWanted(lease);
         }
     }
 
@@ -98,6 +100,13 @@ public final class Election {
                     throw failure;
                 }
             }
+        }
+    }
+
+    private static void checkWanted(Lease lease) {
+        lease.check();
+        if (lease.yieldIn().isPresent()) {
+            throw new LeaseLostException("YIELDED", null);
         }
     }
 

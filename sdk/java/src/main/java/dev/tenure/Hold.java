@@ -1,6 +1,7 @@
 package dev.tenure;
 
 import java.time.Duration;
+import java.util.Optional;
 import java.util.concurrent.CompletableFuture;
 
 /** The deadline of one grant. Its end is final. */
@@ -40,11 +41,15 @@ final class Hold {
     final Terms terms;
     /** The reason of the end. Code of the program must depend on it asynchronously, or it would block the keeper. */
     final CompletableFuture<String> ended = new CompletableFuture<>();
+    /** A future that completes when the holder is asked to yield. The same rule holds for it. */
+    final CompletableFuture<Void> yielded = new CompletableFuture<>();
     /** The time of the next renewal. The monitor of the keeper guards it. */
     long due;
     /** The error of the last renewal, or null. */
     volatile Exception failure;
     private long deadline;
+    /** The time after which renewals are refused, once the holder is asked to yield. */
+    private long yieldAt = Long.MAX_VALUE;
 
     Hold(long token, Terms terms, long sent, long duration) {
         this.token = token;
@@ -79,11 +84,24 @@ final class Hold {
         return remaining(Clock.now()) > 0 && ended.complete("RELEASED");
     }
 
+    /** Reads from the lease of a grant, or from the result of a renewal, whether the hold yields. */
+    synchronized void askToYield(Json answer, long sent) {
+        if (answer.has("yieldIn")) {
+            yieldAt = Math.min(yieldAt, sent + answer.duration("yieldIn").toNanos());
+            yielded.complete(null);
+        }
+    }
+
+    synchronized Optional<Duration> yieldIn(long at) {
+        return yielded.isDone() ? Optional.of(Duration.ofNanos(Math.max(yieldAt - at, 0))) : Optional.empty();
+    }
+
     void apply(Json result, long sent) {
         if (result.has("lost")) {
             ended.complete(result.get("lost").text("reason"));
         } else {
             renewed(Clock.now(), sent, result.get("renewed").duration("duration").toNanos());
+            askToYield(result.get("renewed"), sent);
         }
     }
 }

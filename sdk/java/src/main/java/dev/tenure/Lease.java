@@ -1,35 +1,40 @@
 package dev.tenure;
 
 import java.time.Duration;
+import java.util.HashMap;
 import java.util.List;
 import java.util.Map;
+import java.util.Optional;
+import java.util.OptionalInt;
 import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.locks.ReentrantLock;
 
 /** A hold of this process. It is renewed in the background until it is released or lost. Threads may share it. */
 public final class Lease implements AutoCloseable {
     /** The time for which a release goes on after an interrupt. */
-    private static final long RELEASE_GRACE = 3 * Clock.SECOND;
+    static final long RELEASE_GRACE = 3 * Clock.SECOND;
 
     /** The thread that has acquired the lease. */
     final Thread acquirer = Thread.currentThread();
     private final Client client;
     private final String name;
     private final String holder;
+    private final OptionalInt number;
     private final Hold hold;
     /** The lock that makes newer data wait for the answer to older data. */
     private final ReentrantLock publishing = new ReentrantLock(true);
     /** The number of the newest data, by which the cluster ignores late attempts. */
     private long dataSequence;
 
-    Lease(Client client, String name, String holder, Hold hold) {
+    Lease(Client client, String name, String holder, OptionalInt number, Hold hold) {
         this.client = client;
         this.name = name;
         this.holder = holder;
+        this.number = number;
         this.hold = hold;
     }
 
-    /** Returns the name of the lease. */
+    /** Returns the name that was asked for, which for a sublease is that of its lease. */
     public String name() {
         return name;
     }
@@ -42,6 +47,11 @@ public final class Lease implements AutoCloseable {
     /** Returns the fencing token, which is larger than those of all earlier grants. */
     public long token() {
         return hold.token;
+    }
+
+    /** Returns the number of a sublease, which no other present holder has. It is from 0, and below the limit. */
+    public OptionalInt number() {
+        return number;
     }
 
     /** Reads the clock, and returns the time for which this process may rely on the lease. Zero is final. */
@@ -62,6 +72,20 @@ public final class Lease implements AutoCloseable {
      */
     public CompletableFuture<LeaseLostException> lost() {
         return hold.ended.thenApplyAsync(reason -> new LeaseLostException(reason, hold.failure), Transport.THREADS);
+    }
+
+    /**
+     * Returns a new future that completes on a thread of its own when a renewal tells that this holder shall finish its
+     * work and release the lease. The lease stays held for {@link #yieldIn}, and is then lost with the reason
+     * PREEMPTED. A loss does not complete this future, so wait for {@link #lost} too.
+     */
+    public CompletableFuture<Void> yieldRequested() {
+        return hold.yielded.thenRunAsync(() -> {}, Transport.THREADS);
+    }
+
+    /** Returns the time for which the lease can still be renewed, or nothing if nobody has asked it to yield. */
+    public Optional<Duration> yieldIn() {
+        return hold.yieldIn(Clock.now());
     }
 
     /**
@@ -92,19 +116,61 @@ public final class Lease implements AutoCloseable {
      * @throws TenureException if no replica confirmed it, so that the lease runs out by itself
      */
     public void release() throws InterruptedException {
+        tellRelease("");
+    }
+
+    /**
+     * Does what {@link #release} does, but the waiter with this holder name is next, whatever its place. If none of
+     * that name waits, the first waiter is next.
+     *
+     * @throws TenureException also if the cluster refuses the successor. The lease is then released without one.
+     */
+    public void releaseTo(String successor) throws InterruptedException {
+        checkedSuccessor(successor);
+        try {
+            tellRelease(successor);
+        } catch (TenureException failure) {
+            if (successor.isEmpty() || failure.isTemporary() || failure.status().isEmpty()) {
+                throw failure;
+            }
+            // The hold has ended here, so others must not wait for its deadline.
+            release();
+            throw failure.reworded("the lease is released, but without a successor: " + failure.getMessage());
+        }
+    }
+
+    static String checkedSuccessor(String successor) {
+        if (successor == null) {
+            throw TenureException.misuse("successor is null, but must be the holder name of a waiter");
+        }
+        return successor;
+    }
+
+    private void tellRelease(String successor) throws InterruptedException {
         hold.release();
         if (Thread.currentThread().isInterrupted()) {
-            if (!releaseQuietly(RELEASE_GRACE) && Thread.interrupted()) {
+            try {
+                releaseDespiteInterrupts(RELEASE_GRACE, successor);
+            } catch (TenureException failure) {
+                if (!successor.isEmpty() && !failure.isTemporary()) {
+                    throw failure;
+                }
+                Thread.interrupted();
                 throw new InterruptedException("no replica has confirmed the release");
             }
             return;
         }
         try {
-            releaseCall(client.transport.timeout).only();
+            releaseCall(client.transport.timeout, successor).only();
         } catch (InterruptedException interrupted) {
-            client.finishInBackground(releaseCall(RELEASE_GRACE));
+            client.finishInBackground(releaseCall(RELEASE_GRACE, successor));
             throw interrupted;
         }
+    }
+
+    CompletableFuture<Void> releaseInBackground() {
+        hold.release();
+        return client.finishInBackground(releaseCall(client.transport.timeout, ""));
     }
 
     /** Releases the lease, also on an interrupted thread, and throws nothing. If that fails, the lease runs out. */
@@ -117,21 +183,28 @@ public final class Lease implements AutoCloseable {
     /** Releases the lease despite interrupts, and tells whether the cluster has confirmed it. */
     boolean releaseQuietly(long timeout) {
         hold.release();
+        try {
+            releaseDespiteInterrupts(timeout, "");
+            return true;
+        } catch (TenureException failure) {
+            return false;
+        }
+    }
+
+    private void releaseDespiteInterrupts(long timeout, String successor) {
         boolean interrupted = Thread.interrupted();
         long deadline = Clock.now() + timeout;
         try {
             for (long left = timeout; left > 0; left = deadline - Clock.now()) {
                 try {
-                    releaseCall(left).only();
-                    return true;
+                    releaseCall(left, successor).only();
+                    return;
                 } catch (InterruptedException postponed) {
                     interrupted = true;
                     deadline = Math.min(deadline, Clock.now() + RELEASE_GRACE);
                 }
             }
-            return false;
-        } catch (TenureException failure) {
-            return false;
+            throw TenureException.unknown("no replica has confirmed the release");
         } finally {
             if (interrupted) {
                 Thread.currentThread().interrupt();
@@ -139,8 +212,12 @@ public final class Lease implements AutoCloseable {
         }
     }
 
-    private Call releaseCall(long timeout) {
-        var call = new Call(client.transport, () -> client.path(name) + "/release", Map.of("token", hold.token));
+    private Call releaseCall(long timeout, String successor) {
+        var body = new HashMap<String, Object>(Map.of("token", hold.token));
+        if (!successor.isEmpty()) {
+            body.put("successor", successor);
+        }
+        var call = new Call(client.transport, () -> client.path(name) + "/release", body);
         call.timeout = Math.min(timeout, call.timeout);
         call.attemptTimeout = Math.min(call.attemptTimeout, Math.max(timeout / 3, Clock.SECOND));
         return call;

@@ -23,6 +23,12 @@ public final class LeaseBuilder {
     private byte[] data = {};
     private Map<String, String> labels = Map.of();
     private boolean reclaim;
+    private Long limit;
+    private Long weight;
+    private boolean shared;
+    private long priority;
+    private Duration preemptAfter;
+    private Duration drain;
     private IntConsumer onQueued = position -> {};
 
     LeaseBuilder(Client client, String name) {
@@ -73,6 +79,54 @@ public final class LeaseBuilder {
         return this;
     }
 
+    /**
+     * Makes the lease a semaphore: the weights of its holders add up to at most this number. If holders name different
+     * limits, the smallest counts. It excludes {@link #shared} and {@link #reclaim}, and elections refuse it.
+     */
+    public LeaseBuilder limit(long limit) {
+        this.limit = limit;
+        return this;
+    }
+
+    /** Sets the part of the {@link #limit} that this holder takes. The default is 1. */
+    public LeaseBuilder weight(long weight) {
+        this.weight = weight;
+        return this;
+    }
+
+    /**
+     * Makes a reader: any number of them hold the lease together, but never beside a request with neither this nor a
+     * {@link #limit}, which is the writer. It excludes {@link #reclaim}, and elections refuse it.
+     */
+    public LeaseBuilder shared(boolean shared) {
+        this.shared = shared;
+        return this;
+    }
+
+    /** Sets the rank in the queue, where the highest is first. The default is 0. */
+    public LeaseBuilder priority(long priority) {
+        this.priority = priority;
+        return this;
+    }
+
+    /**
+     * Sets the wait after which a holder is asked to yield, if it has a lower priority and has set a {@link #drain}
+     * time. It is at most 24 h. The default is never.
+     */
+    public LeaseBuilder preemptAfter(Duration preemptAfter) {
+        this.preemptAfter = preemptAfter;
+        return this;
+    }
+
+    /**
+     * Agrees to yield to a waiter of higher priority, and sets the time that this holder needs to step down. It is at
+     * most 24 h. By default only {@link Client#requestYield(String)} asks this holder to yield.
+     */
+    public LeaseBuilder drain(Duration drain) {
+        this.drain = drain;
+        return this;
+    }
+
     /** Sets the receiver of each new position in the queue, where 1 is next. It must not block. */
     public LeaseBuilder onQueued(IntConsumer onQueued) {
         this.onQueued = onQueued;
@@ -81,7 +135,7 @@ public final class LeaseBuilder {
 
     /** Waits in the queue until this process holds the lease. */
     public Lease acquire() throws InterruptedException {
-        return prepare(labels).run(Long.MAX_VALUE).orElseThrow();
+        return prepare().run(Long.MAX_VALUE).orElseThrow();
     }
 
     /** Acquires the lease without waiting, or returns nothing if somebody else holds it. */
@@ -91,17 +145,23 @@ public final class LeaseBuilder {
 
     /** Waits in the queue for this time, and returns nothing after it. Replicas that fail can make it take longer. */
     public Optional<Lease> tryAcquire(Duration wait) throws InterruptedException {
-        return prepare(labels).run(Math.max(TimeUnit.NANOSECONDS.convert(wait), 0));
+        return prepare().run(Math.max(TimeUnit.NANOSECONDS.convert(wait), 0));
     }
 
     /** Prepares a candidate with these settings, and sends nothing. No two may have the same holder name. */
     public Election election() {
         if (reclaim) {
             throw TenureException.misuse("an election cannot reclaim, because two candidates would lead: leave it out");
+        } else if (limit != null || weight != null || shared) {
+            throw TenureException.misuse("an election has one elected leader: leave limit, weight and shared out");
         }
         var all = new HashMap<>(labels);
         all.putIfAbsent("tenure.dev/kind", "election");
         return new Election(prepare(all));
+    }
+
+    Acquire prepare() {
+        return prepare(labels);
     }
 
     private Acquire prepare(Map<String, String> labels) {
@@ -109,7 +169,12 @@ public final class LeaseBuilder {
         if (stopBefore != null && Durations.nanos("stopBefore", stopBefore, 0) > nanos / 3) {
             throw TenureException.misuse("stopBefore is " + stopBefore + ", which is over a third of the duration");
         }
+        var standing = new Standing(limit, weight, shared, priority, preemptAfter, drain);
+        if (reclaim && standing.hasShare()) {
+            throw TenureException.misuse("reclaim excludes limit and shared, as a name may hold several subleases");
+        }
         var terms = Hold.Terms.of(nanos, stopBefore);
-        return new Acquire(client, name, holder, Duration.ofNanos(nanos), terms, data, labels, reclaim, onQueued);
+        return new Acquire(
+                client, name, holder, Duration.ofNanos(nanos), terms, data, labels, reclaim, standing, onQueued);
     }
 }

@@ -3,27 +3,49 @@ package dev.tenure;
 import java.time.Duration;
 import java.util.Base64;
 import java.util.Map;
+import java.util.Optional;
+import java.util.OptionalInt;
 
 /**
  * A lease as the cluster saw it. Only a {@link Lease} proves that this process holds one.
  *
  * @param state "FREE", "HELD" or "EXPIRED"
- * @param holder the holder, which is empty unless the lease is held
+ * @param holder the holder, which is empty unless the lease is held, and "tenure.dev/shared" while subleases are
  * @param token the fencing token of the newest grant
  * @param expiresIn the rest of the present hold, which is zero in events
  * @param waiters the number of places in the queue
  * @param revision the last change other than a renewal
+ * @param number the number of a sublease, whose name is NAME:NUMBER
+ * @param subleases the number of subleases of this lease that are held
+ * @param limit the limit with which a sublease is held, which is 0 for a reader and for any other lease
+ * @param weight the weight with which a sublease is held, or 0
+ * @param priority the priority with which the present holder has asked
+ * @param yieldIn the time for which the present hold can still be renewed, if its holder is asked to yield
  */
 public record LeaseInfo(
         String namespace, String name, String state, String holder, byte[] holderData, long token,
         Map<String, String> labels, Map<String, String> annotations, Duration duration, Duration expiresIn,
-        int waiters, long revision) {
+        int waiters, long revision, OptionalInt number, int subleases, long limit, long weight, long priority,
+        Optional<Duration> yieldIn) {
+
+    /** Describes a lease that is not shared, has no priority, and does not yield. */
+    public LeaseInfo(
+            String namespace, String name, String state, String holder, byte[] holderData, long token,
+            Map<String, String> labels, Map<String, String> annotations, Duration duration, Duration expiresIn,
+            int waiters, long revision) {
+        this(namespace, name, state, holder, holderData, token, labels, annotations, duration, expiresIn, waiters,
+                revision, OptionalInt.empty(), 0, 0, 0, 0, Optional.empty());
+    }
 
     static LeaseInfo of(Json lease) {
         return new LeaseInfo(
                 lease.text("namespace"), lease.text("name"), lease.text("state"), lease.text("holder"),
                 Base64.getDecoder().decode(lease.text("holderData")), lease.number("token"),
                 lease.strings("labels"), lease.strings("annotations"), lease.duration("duration"),
-                lease.duration("expiresIn"), (int) lease.number("waiters"), lease.number("revision"));
+                lease.duration("expiresIn"), (int) lease.number("waiters"), lease.number("revision"),
+                lease.has("number") ? OptionalInt.of((int) lease.number("number")) : OptionalInt.empty(),
+                (int) lease.number("subleases"), lease.get("share").number("limit"),
+                lease.get("share").number("weight"), lease.number("priority"),
+                lease.has("yieldIn") ? Optional.of(lease.duration("yieldIn")) : Optional.empty());
     }
 }

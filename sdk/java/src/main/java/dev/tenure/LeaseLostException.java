@@ -10,7 +10,10 @@ public final class LeaseLostException extends RuntimeException {
         this.reason = reason;
     }
 
-    /** Returns "NOT_RENEWED" if the time ran out here, or else a reason of the cluster, such as "REVOKED". */
+    /**
+     * Returns "NOT_RENEWED" if the time ran out here, "YIELDED" if {@link Election#run} has stepped down at a yield, or
+     * else a reason of the cluster, such as "REVOKED" or "PREEMPTED".
+     */
     public String reason() {
         return reason;
     }

@@ -17,6 +17,8 @@ public final class TenureException extends RuntimeException {
         OUTCOME_UNKNOWN
     }
 
+    static final String TOO_OLD = "the replica is too old for this, so upgrade the cluster";
+
     private static final long serialVersionUID = 1;
     private static final List<String> STATUS_NAMES = List.of(
             "OK", "CANCELLED", "UNKNOWN", "INVALID_ARGUMENT", "DEADLINE_EXCEEDED", "NOT_FOUND", "ALREADY_EXISTS",
@@ -80,6 +82,11 @@ public final class TenureException extends RuntimeException {
         return this;
     }
 
+    /** Returns the refusal of a replica with another message. */
+    TenureException reworded(String message) {
+        return new TenureException(status, reason, message, retryAfter);
+    }
+
     static TenureException misuse(String message) {
         return new TenureException(Kind.MISUSE, message, null);
     }
@@ -102,7 +109,11 @@ public final class TenureException extends RuntimeException {
         } else if (reason.isEmpty()) {
             return unknown(url + ": the answer with HTTP status " + httpStatus + " is not from a replica");
         }
-        return new TenureException(error.text("status"), reason, url + ": " + error.text("message"), delay);
+        String message = error.text("message");
+        // These are the words with which released replicas refuse a field that they do not know.
+        boolean isUnknown = message.contains("unrecognized field name") || message.contains("no such parameter");
+        String advice = isUnknown && error.text("status").equals("INVALID_ARGUMENT") ? "; " + TOO_OLD : "";
+        return new TenureException(error.text("status"), reason, url + ": " + message + advice, delay);
     }
 
     static TenureException ofData(Json error) {

@@ -6,13 +6,21 @@ import java.io.InputStreamReader;
 import java.io.PrintStream;
 import java.io.PrintWriter;
 import java.io.StringWriter;
+import java.lang.reflect.InvocationTargetException;
+import java.lang.reflect.Method;
 import java.math.BigDecimal;
 import java.nio.charset.StandardCharsets;
 import java.nio.file.Path;
 import java.time.Duration;
+import java.util.ArrayList;
 import java.util.HashMap;
 import java.util.List;
 import java.util.Map;
+import java.util.Optional;
+import java.util.OptionalInt;
+import java.util.concurrent.Future;
+import java.util.concurrent.TimeUnit;
+import java.util.concurrent.TimeoutException;
 
 /** Translates the commands of the suite of behaviour, which sdk-tests/README.md describes, into calls. */
 final class Driver {
@@ -41,6 +49,7 @@ final class Driver {
             // The frames are left out, because a scene would find its words in the names of classes.
             var text = new StringWriter();
             error.printStackTrace(new PrintWriter(text));
+            text.append(error instanceof TenureException failure ? failure.reason() : "");
             return Map.of("ok", false, "error", text.toString().replaceAll("\\R\\s+(at |\\.\\.\\. ).*", ""));
         }
     }
@@ -53,28 +62,86 @@ final class Driver {
                 return Map.of("shown", client.toString());
             }
             case "acquire" -> {
-                return keep(options(client, command).tryAcquire()
-                        .orElseThrow(() -> new IllegalStateException("somebody else holds the lease")));
+                return keep(command, granted(options(client, command).tryAcquire(patience(command))));
+            }
+            case "acquire_all" -> {
+                return Map.of("tokens", acquireAll(command));
             }
             case "campaign" -> {
-                return keep(options(client, command).election().campaign());
+                return keep(command, options(client, command).election().campaign());
             }
             case "held" -> {
                 return Map.of("held", !leases.get(name).remaining().isZero());
             }
-            case "release" -> leases.get(name).release();
+            case "yielding" -> {
+                Lease lease = leases.get(name);
+                boolean requested = comes((Future<?>) call(lease, "yieldRequested"), command);
+                Optional<?> left = (Optional<?>) call(lease, "yieldIn");
+                return with("requested", requested, "yield_in_ms", left.map(time -> ((Duration) time).toMillis()));
+            }
+            case "lost" -> {
+                var lost = leases.get(name).lost();
+                boolean isLost = comes(lost, command);
+                return with("lost", isLost, "reason", isLost ? Optional.of(lost.get().getMessage()) : Optional.empty());
+            }
+            case "subleases" -> {
+                return Map.of("holders", subleases(name));
+            }
+            case "release" -> {
+                if (command.has("successor")) {
+                    call(leases.get(name), "releaseTo", command.text("successor"));
+                } else {
+                    leases.get(name).release();
+                }
+            }
+            case "yield" -> requestYield(command);
             case "cancelled" -> cancelled(command);
             default -> throw new IllegalArgumentException("the driver cannot do " + command.text("do"));
         }
         return Map.of();
     }
 
-    private Map<String, Object> keep(Lease lease) {
-        leases.put(lease.name(), lease);
-        return Map.of("token", lease.token());
+    private Map<String, Object> keep(Json command, Lease lease) throws Exception {
+        leases.put(command.text(command.has("as") ? "as" : "name"), lease);
+        boolean hasNumbers = method(lease, "number", 0) != null;
+        OptionalInt number = hasNumbers ? (OptionalInt) call(lease, "number") : OptionalInt.empty();
+        return with("token", lease.token(), "number", number.stream().boxed().findAny());
     }
 
-    private static Client connect(Json command) throws ReflectiveOperationException {
+    private List<Object> acquireAll(Json command) throws Exception {
+        var requests = new ArrayList<LeaseBuilder>();
+        for (Json each : command.list("leases")) {
+            requests.add(options(client, each));
+        }
+        var all = (List<?>) granted((Optional<?>) call(client, "tryAcquireAll", requests, patience(command)));
+        var tokens = new ArrayList<Object>();
+        for (Json each : command.list("leases")) {
+            tokens.add(keep(each, (Lease) all.get(tokens.size())).get("token"));
+        }
+        return tokens;
+    }
+
+    private void requestYield(Json command) throws Exception {
+        Object options = Class.forName("dev.tenure.YieldOptions").getConstructor().newInstance();
+        if (command.has("drain_ms")) {
+            call(options, "drain", millis(command, "drain_ms"));
+        }
+        call(options, "successor", command.text("successor"));
+        call(client, "requestYield", command.text("name"), options);
+    }
+
+    private List<Object> subleases(String name) throws Exception {
+        var holders = new ArrayList<Object>();
+        for (LeaseInfo lease : client.list((Selection) call(Selection.all(), "subleasesOf", name)).leases()) {
+            if (lease.state().equals("HELD")) {
+                int number = ((OptionalInt) call(lease, "number")).orElseThrow();
+                holders.add(Map.of("number", number, "holder", lease.holder(), "weight", call(lease, "weight")));
+            }
+        }
+        return holders;
+    }
+
+    private static Client connect(Json command) throws Exception {
         ClientBuilder builder = Client.builder();
         if (command.has("urls")) {
             builder.urls(texts(command, "urls").toArray(String[]::new));
@@ -98,7 +165,7 @@ final class Driver {
         return builder.build();
     }
 
-    private static LeaseBuilder options(Client client, Json command) throws ReflectiveOperationException {
+    private static LeaseBuilder options(Client client, Json command) throws Exception {
         LeaseBuilder builder = client.lease(command.text("name"));
         if (command.has("holder")) {
             builder.holder(command.text("holder"));
@@ -107,6 +174,18 @@ final class Driver {
             builder.duration(millis(command, "duration_ms"));
         }
         switchOn(builder, command, "reclaim");
+        switchOn(builder, command, "shared");
+        for (String option : List.of("limit", "weight", "priority")) {
+            if (command.has(option)) {
+                call(builder, option, command.number(option));
+            }
+        }
+        if (command.has("preempt_after_ms")) {
+            call(builder, "preemptAfter", millis(command, "preempt_after_ms"));
+        }
+        if (command.has("drain_ms")) {
+            call(builder, "drain", millis(command, "drain_ms"));
+        }
         return builder;
     }
 
@@ -128,15 +207,57 @@ final class Driver {
         Thread.interrupted();
     }
 
-    /** Sets an option by its name, so that the driver also builds against a release that lacks it. */
-    private static void switchOn(Object builder, Json command, String option) throws ReflectiveOperationException {
+    private static void switchOn(Object builder, Json command, String option) throws Exception {
         if (command.text(option).equals("true")) {
-            try {
-                builder.getClass().getMethod(option, boolean.class).invoke(builder, true);
-            } catch (NoSuchMethodException missing) {
-                throw new NoSuchMethodException("this SDK lacks an option of the command");
+            call(builder, option, true);
+        }
+    }
+
+    /** Calls a method by its name, so that the driver also builds against a release that lacks it. */
+    private static Object call(Object target, String name, Object... arguments) throws Exception {
+        Method method = method(target, name, arguments.length);
+        if (method == null) {
+            throw new NoSuchMethodException("this SDK lacks an option or a call of the command");
+        }
+        try {
+            return method.invoke(target, arguments);
+        } catch (InvocationTargetException wrapped) {
+            throw wrapped.getCause() instanceof Exception cause ? cause : wrapped;
+        }
+    }
+
+    private static Method method(Object target, String name, int parameters) {
+        for (Method method : target.getClass().getMethods()) {
+            if (method.getName().equals(name) && method.getParameterCount() == parameters) {
+                return method;
             }
         }
+        return null;
+    }
+
+    private static <T> T granted(Optional<T> answer) {
+        return answer.orElseThrow(() -> new IllegalStateException("somebody else holds the lease"));
+    }
+
+    /** Tells whether a future completes within the wait of a command. */
+    private static boolean comes(Future<?> future, Json command) throws Exception {
+        try {
+            future.get(patience(command).toNanos(), TimeUnit.NANOSECONDS);
+            return true;
+        } catch (TimeoutException over) {
+            return false;
+        }
+    }
+
+    /** Returns an answer whose second field may be null. */
+    private static Map<String, Object> with(String field, Object value, String other, Optional<?> optional) {
+        var answer = new HashMap<String, Object>(Map.of(field, value));
+        answer.put(other, optional.orElse(null));
+        return answer;
+    }
+
+    private static Duration patience(Json command) {
+        return command.has("wait_ms") ? millis(command, "wait_ms") : Duration.ZERO;
     }
 
     private static List<String> texts(Json command, String field) {

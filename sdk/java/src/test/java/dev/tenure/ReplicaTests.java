@@ -26,9 +26,9 @@ import java.util.logging.Logger;
 /** Runs the client against the replicas that test.sh starts. */
 final class ReplicaTests {
     /** A duration that no test outlasts. */
-    private static final Duration LONG = Duration.ofMinutes(1);
+    static final Duration LONG = Duration.ofMinutes(1);
     private static final Duration SHORT = Duration.ofSeconds(3);
-    private static final String URLS = System.getenv("TENURE_URLS");
+    static final String URLS = System.getenv("TENURE_URLS");
     private static final byte[] DATA = {-1, -2};
 
     public static void aLeaseHasOneHolderWhoPublishesAndReleases() throws Exception {
@@ -226,29 +226,34 @@ final class ReplicaTests {
         equal(fails(TenureException.class, Client.builder().bearerToken("without-tls")::build).kind(), Kind.MISUSE);
     }
 
-    public static void theExampleOfTheReadmeRuns() throws Exception {
-        String readme = Files.readString(Path.of(System.getProperty("sdk.dir"), "README.md"));
+    public static void theExamplesOfTheReadmeRun() throws Exception {
+        String[] blocks = Files.readString(Path.of(System.getProperty("sdk.dir"), "README.md")).split("```java\n");
+        List<String> lastWords = List.of("step 3 with token", "stepping down");
+        equal(blocks.length - 1, lastWords.size());
         String classes = System.getProperty("java.class.path");
-        Path file = Files.writeString(Path.of(classes, "Report.java"), readme.split("```java\n")[1].split("```")[0]);
-        Process java = new ProcessBuilder("java", "-XX:TieredStopAtLevel=1", "-cp", classes, file.toString())
-                .redirectError(ProcessBuilder.Redirect.INHERIT).start();
-        Runner.CLEANUPS.push(java::destroy);
-        equal(java.waitFor(), 0);
-        equal(java.inputReader().lines().anyMatch(line -> line.startsWith("step 3 with token")), true);
+        for (int at = 1; at < blocks.length; at++) {
+            Path file = Files.writeString(Path.of(classes, "Example.java"), blocks[at].split("```")[0]);
+            Process java = new ProcessBuilder("java", "-XX:TieredStopAtLevel=1", "-cp", classes, file.toString())
+                    .redirectError(ProcessBuilder.Redirect.INHERIT).start();
+            Runner.CLEANUPS.push(java::destroy);
+            equal(java.waitFor(), 0);
+            String words = lastWords.get(at - 1);
+            equal(java.inputReader().lines().anyMatch(line -> line.startsWith(words)), true);
+        }
     }
 
-    private static Client connect(String... urls) {
+    static Client connect(String... urls) {
         Client client = Client.builder().urls(urls).timeout(Duration.ofSeconds(30)).build();
         Runner.CLEANUPS.push(client::close);
         return client;
     }
 
-    private static LeaseInfo info(Client client, String name) throws InterruptedException {
+    static LeaseInfo info(Client client, String name) throws InterruptedException {
         return client.get(name).orElseThrow();
     }
 
     /** Returns once a new waiter is the first in the queue. */
-    private static Future<Lease> enqueue(Client client, String name) throws Exception {
+    static Future<Lease> enqueue(Client client, String name) throws Exception {
         var position = new CompletableFuture<Integer>();
         Future<Lease> granted = spawn(client.lease(name).duration(LONG).onQueued(position::complete)::acquire);
         equal(position.get(), 1);

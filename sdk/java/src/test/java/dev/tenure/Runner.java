@@ -27,7 +27,8 @@ final class Runner {
         System.setProperty("jdk.net.hosts.file", ConnectionTests.hostsFile().toString());
         var selected = Pattern.compile(args.length == 0 ? "" : args[0]).asPredicate();
         List<Method> tests = Stream
-                .of(VectorTests.class, ReplicaTests.class, ConnectionTests.class, SettingsTests.class)
+                .of(VectorTests.class, ReplicaTests.class, SharingTests.class, ConnectionTests.class,
+                        SettingsTests.class)
                 .flatMap(tested -> Stream.of(tested.getDeclaredMethods()))
                 .filter(method -> Modifier.isPublic(method.getModifiers()) && selected.test(method.getName()))
                 .sorted(Comparator.comparing(Method::getName)).toList();
