@@ -19,3 +19,7 @@ mod requests;
 mod revoke_and_data;
 mod sessions;
 mod snapshots;
+mod sublease_limits;
+mod subleases;
+mod terms;
+mod yields;

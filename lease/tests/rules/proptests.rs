@@ -5,15 +5,16 @@ use super::{
     fixture::{LEADER, START, entry, ticks_before},
     naive::NaiveTable,
     random_commands::{
-        CAPACITIES, LIMITS, NAMES, RandomCommand, Round, bootstrapped, bytes, command, compare_with_naive_table,
-        lease_summaries, restore,
+        CAPACITIES, LEASES, LIMITS, NAMES, RandomCommand, Round, TERMS, bootstrapped, bytes, commands,
+        compare_with_naive_table, lease_summaries, restore,
     },
 };
 use proptest::{collection::vec, prelude::*, sample::Index};
 use tenure_lease::{HoldChange, LeaseTable, UnixMillis};
 
-fn random_command() -> impl Strategy<Value = RandomCommand> {
-    let name = 0..NAMES.len();
+/// Returns commands without options, for so many leases.
+fn plain_command(leases: usize) -> impl Strategy<Value = RandomCommand> {
+    let name = 0..leases;
     let duration = prop_oneof![Just(None), Just(Some(300)), Just(Some(4000))];
     let wait = prop_oneof![2 => Just(0_u64), 4 => Just(20_000), 1 => Just(900)];
     let hold = prop_oneof![
@@ -38,7 +39,7 @@ fn random_command() -> impl Strategy<Value = RandomCommand> {
             (prop::bool::weighted(0.05), wait, prop::bool::weighted(0.15)),
         )
             .prop_map(|((name, holder, id, session), (odd, wait, reclaim))| {
-                RandomCommand::Acquire { name, holder, id, odd, wait, reclaim, session }
+                RandomCommand::Acquire { name, holder, id, odd, wait, reclaim, session, terms: 0 }
             }),
         3 => (any::<u16>(), 1..4_u64).prop_map(|(waiter, session)| RandomCommand::Detach { waiter, session }),
         1 => (name.clone(), retention, prop::bool::weighted(0.2), prop::bool::weighted(0.2)).prop_map(
@@ -56,6 +57,62 @@ fn random_command() -> impl Strategy<Value = RandomCommand> {
     ]
 }
 
+/// Returns commands of all kinds, most of which share the first lease and compete for it.
+fn sharing_command() -> impl Strategy<Value = RandomCommand> {
+    let lease = || prop_oneof![6 => Just(0), 1 => Just(1), 1 => Just(LEASES - 1)];
+    let name = || prop_oneof![5 => lease(), 1 => LEASES..NAMES.len()];
+    let wait = || prop_oneof![1 => Just(0_u64), 6 => Just(20_000), 1 => Just(900)];
+    let drain = prop_oneof![Just(None), Just(Some(0)), Just(Some(500))];
+    prop_oneof![
+        4 => plain_command(1),
+        1 => plain_command(LEASES),
+        8 => ((lease(), 0..3_usize, 0..60_usize, 1..3_u64), (wait(), prop::bool::weighted(0.15), 0..TERMS)).prop_map(
+            |((name, holder, id, session), (wait, reclaim, terms))| {
+                RandomCommand::Acquire { name, holder, id, odd: false, wait, reclaim, session, terms }
+            },
+        ),
+        2 => (any::<u16>(), wait(), 1..3_u64)
+            .prop_map(|(request, wait, session)| RandomCommand::Repeat { request, wait, session }),
+        3 => (any::<u16>(), proptest::option::of(name()))
+            .prop_map(|(token, name)| RandomCommand::Renew { token, duration: None, name }),
+        2 => (name(), any::<u16>(), 0..4_usize)
+            .prop_map(|(name, token, successor)| RandomCommand::ReleaseTo { name, token, successor }),
+        2 => (name(), any::<u16>(), drain, proptest::option::of(0..3_usize))
+            .prop_map(|(name, token, drain, successor)| RandomCommand::Yield { name, token, drain, successor }),
+        1 => (name(), any::<u16>(), any::<bool>()).prop_map(|(name, token, revokes)| match revokes {
+            true => RandomCommand::Revoke { name, token },
+            false => RandomCommand::SetData { name, token, bytes: 1, sequence: 0 },
+        }),
+        3 => (1..3_u64).prop_map(|session| RandomCommand::Keep { session, close: false }),
+    ]
+}
+
+/// Returns a run that begins without options, as a cluster does before its upgrade, and then makes room for subleases.
+fn sharing_rounds(longest: usize) -> impl Strategy<Value = Vec<Round>> {
+    let elapsed_ms = prop_oneof![
+        20 => 0..3_u64,
+        10 => 100..900_u64,
+        6 => Just(500_u64),
+        4 => 900..2100_u64,
+        1 => prop_oneof![8 => 2001..11_000_u64, 1 => Just(3_600_000_u64)],
+    ];
+    let principal = prop_oneof![1 => 0..3_usize, 4 => Just(3_usize)];
+    let shared = (elapsed_ms, vec(sharing_command(), 0..5), principal, prop::bool::weighted(0.15)).prop_map(
+        |(elapsed_ms, commands, principal, restore)| Round { elapsed_ms, commands, principal, restore, inert: false },
+    );
+    (vec(round(), 0..4), 4..12_u64, vec(shared, 1..longest)).prop_map(|(mut rounds, leases, shared)| {
+        let commands = vec![RandomCommand::SetLimits { leases: Some(leases), waiters: Some(6) }];
+        rounds.push(Round { elapsed_ms: 0, commands, principal: 3, restore: false, inert: false });
+        rounds.extend(shared);
+        rounds
+    })
+}
+
+/// Returns a short run of either kind.
+fn any_rounds() -> impl Strategy<Value = Vec<Round>> {
+    prop_oneof![vec(round(), 1..20), sharing_rounds(20)]
+}
+
 fn round() -> impl Strategy<Value = Round> {
     let elapsed_ms = prop_oneof![
         4 => 0..3_u64,
@@ -65,7 +122,7 @@ fn round() -> impl Strategy<Value = Round> {
         1 => Just(1000_u64),
         1 => 299_000..302_000_u64,
     ];
-    (elapsed_ms, vec(random_command(), 0..5), 0..6_usize, prop::bool::weighted(0.15), prop::bool::weighted(0.05))
+    (elapsed_ms, vec(plain_command(LEASES), 0..5), 0..6_usize, prop::bool::weighted(0.15), prop::bool::weighted(0.05))
         .prop_map(|(elapsed_ms, commands, principal, restore, inert)| Round {
             elapsed_ms,
             commands,
@@ -77,7 +134,7 @@ fn round() -> impl Strategy<Value = Round> {
 
 fn table_after(rounds: &[Round]) -> LeaseTable {
     let mut table = bootstrapped(CAPACITIES[0]);
-    let naive = NaiveTable::new(START, LIMITS, CAPACITIES[0]);
+    let mut naive = NaiveTable::new(START, LIMITS, CAPACITIES[0]);
     if rounds.len().is_multiple_of(2) {
         table.use_version(7);
         table.set_numbered_capacity(2);
@@ -88,7 +145,10 @@ fn table_after(rounds: &[Round]) -> LeaseTable {
         for tick in ticks_before(table.clock(), now) {
             table.apply(LEADER, entry(tick, []), false);
         }
-        table.apply(LEADER, entry(now, round.commands.iter().map(|random| command(random, &naive))), false);
+        let (commands, options) = commands(round, &naive);
+        // The naive table only supplies tokens and waiters that are likely to exist.
+        naive.apply(now, &commands, &options, &[]);
+        table.apply_with(LEADER, entry(now, commands), options, false);
     }
     table
 }
@@ -103,18 +163,60 @@ proptest! {
     ) {
         compare_with_naive_table(&rounds, CAPACITIES[capacity]);
     }
+
+    #[test]
+    fn table_shares_and_yields_as_the_naive_one_does(rounds in sharing_rounds(60), is_small in prop::bool::weighted(0.2)) {
+        compare_with_naive_table(&rounds, CAPACITIES[usize::from(is_small)]);
+    }
+}
+
+/// A process can make only one mistake, so the test starts itself again for each. The runs are the same every time.
+#[cfg(tenure_bugs)]
+#[test]
+fn comparison_notices_each_deliberate_mistake_in_sharing_and_yielding() {
+    use proptest::{strategy::ValueTree as _, test_runner::TestRunner};
+
+    if let Ok(bug) = std::env::var("TENURE_BUG") {
+        tenure_lease::bugs::choose(bug.leak());
+        let mut runner = TestRunner::deterministic();
+        for _ in 0..400 {
+            let rounds = sharing_rounds(60).new_tree(&mut runner).expect("the strategy rejects nothing");
+            compare_with_naive_table(&rounds.current(), CAPACITIES[0]);
+        }
+        return;
+    }
+    for bug in [
+        "bug_writer_beside_readers",
+        "bug_own_limit_only",
+        "bug_sublease_granted_twice",
+        "bug_reader_overtakes",
+        "bug_next_not_woken",
+        "bug_renews_after_yield",
+        "bug_yield_shortens",
+        "bug_yields_without_consent",
+    ] {
+        let output = std::process::Command::new(std::env::current_exe().expect("the test knows its program"))
+            .args(["comparison_notices_each_deliberate_mistake_in_sharing_and_yielding", "--nocapture"])
+            .env("TENURE_BUG", bug)
+            .output()
+            .expect("the test can start itself");
+        let errors = String::from_utf8_lossy(&output.stderr);
+        let differs = ["outcomes", "notices", "events", "leases"].map(|part| format!("failed: {part} at "));
+        assert!(differs.iter().any(|text| errors.contains(text)), "the tables agree in spite of {bug}:\n{errors}");
+    }
 }
 
 proptest! {
     #![proptest_config(ProptestConfig { cases: 400, failure_persistence: None, ..ProptestConfig::default() })]
 
     #[test]
-    fn any_table_can_be_the_first_of_a_new_cluster(rounds in vec(round(), 1..20), quarantine in any::<bool>()) {
+    fn any_table_can_be_the_first_of_a_new_cluster(rounds in any_rounds(), quarantine in any::<bool>()) {
         let mut table = table_after(&rounds);
         let before = table.totals();
+        let subleases = table.subleases_held();
         table.refound(1 << 40, UnixMillis(0), |_| quarantine);
         table.check_invariants();
-        let (after, held) = (table.totals(), if quarantine { before.held } else { 0 });
+        let (after, held) = (table.totals(), if quarantine { before.held - subleases } else { 0 });
         prop_assert_eq!((after.leases, after.held, after.waiters), (before.leases, held, 0));
         prop_assert_eq!(restore(&bytes(&table)).expect("it is sound").state_hash(), table.state_hash());
     }
@@ -131,7 +233,7 @@ proptest! {
 
     #[test]
     fn no_damage_makes_the_snapshot_reader_panic(
-        rounds in vec(round(), 1..20),
+        rounds in any_rounds(),
         damage in vec((any::<Index>(), any::<u8>()), 1..4),
     ) {
         let table = table_after(&rounds);

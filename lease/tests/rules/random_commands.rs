@@ -5,17 +5,22 @@ use std::sync::Arc;
 
 use tenure_lease::{
     Acquire, Applied, Attachment, Command, Delete, Detach, Entry, HoldChange, LeaseState, LeaseTable, Limits,
-    NoticeKind, Outcome, Put, RaftLeaderId, Refusal, Release, ReleaseBy, Renew, RenewItem, RenewResult, Replace,
-    RestoreError, Revoke, Scope, Selector, Sender, SessionId, SetData, WaiterId,
+    NoticeKind, Options, Outcome, Put, RaftLeaderId, Refusal, Release, ReleaseBy, Renew, RenewItem, RenewResult,
+    Replace, RestoreError, Revoke, Scope, Selector, Sender, SessionId, SetData, Share, Terms, WaiterId,
 };
 
 use super::{
-    fixture::{LEADER, START, close, entry, keep, key, ticks_before},
+    fixture::{LEADER, START, close, entry, keep, key, release, ticks_before},
     naive::{EventSummary, LeaseSummary, NaiveTable, NoticeSummary, OutcomeSummary},
 };
 
 pub(crate) const LIMITS: Limits = Limits { leases_per_namespace: 3, waiters_per_lease: 3 };
-pub(crate) const NAMES: [&str; 5] = ["a", "b", "c", "d", "other.a"];
+/// The names of leases, and then of subleases. Only commands with a token may name the latter.
+pub(crate) const NAMES: [&str; 7] = ["a", "b", "c", "d", "other.a", "a:0", "a:1"];
+/// The number of [`NAMES`] that are no subleases.
+pub(crate) const LEASES: usize = 5;
+/// The number of terms that [`terms`] knows.
+pub(crate) const TERMS: usize = 7 * 3 * 3 * 3;
 /// The largest numbers of ended holds and of bars to remember: those of production, and some that random commands
 /// reach. Two thirds as many holds of numbered requests as bars are remembered.
 pub(crate) const CAPACITIES: [(usize, usize); 2] = [(3_000_000, 300_000), (9, 6)];
@@ -25,9 +30,12 @@ pub(crate) const CAPACITIES: [(usize, usize); 2] = [(3_000_000, 300_000), (9, 6)
 pub(crate) enum RandomCommand {
     Renew { token: u16, duration: Option<u32>, name: Option<usize> },
     ReleaseToken { name: usize, token: u16, undelivered: bool },
+    ReleaseTo { name: usize, token: u16, successor: usize },
     ReleaseRequest { name: usize, holder: usize, id: usize },
     Keep { session: u64, close: bool },
-    Acquire { name: usize, holder: usize, id: usize, odd: bool, wait: u64, reclaim: bool, session: u64 },
+    Acquire { name: usize, holder: usize, id: usize, odd: bool, wait: u64, reclaim: bool, session: u64, terms: usize },
+    Repeat { request: u16, wait: u64, session: u64 },
+    Yield { name: usize, token: u16, drain: Option<u32>, successor: Option<usize> },
     Detach { waiter: u16, session: u64 },
     Put { name: usize, retention: Option<Option<u64>>, must_not_exist: bool, stale: bool },
     Delete { name: usize, force: bool, stale: bool },
@@ -67,6 +75,23 @@ fn recent<T: Clone>(all: &[T], index: u16) -> Option<T> {
     (!all.is_empty()).then(|| all[from..][usize::from(index) % (all.len() - from)].clone())
 }
 
+/// Picks a token that is live, or else a recent one. Returns 0 if there is none.
+fn pick_token(naive: &NaiveTable, index: u16) -> u64 {
+    let live = recent(&naive.live_tokens(), index / 2).filter(|_| index.is_multiple_of(2));
+    live.or_else(|| recent(&naive.tokens, index / 2)).unwrap_or(0)
+}
+
+/// Returns the terms with this number. Those with the number 0 are the default.
+fn terms(number: usize) -> Terms {
+    let share = [None, None, None, Some((0, 1)), Some((0, 2)), Some((2, 1)), Some((3, 2))][number % 7];
+    let mut terms = Terms::default();
+    terms.share = share.map(|(limit, weight)| Share { limit, weight });
+    terms.priority = [0, 1, -1][number / 7 % 3];
+    terms.preempt_after_ms = [None, Some(0), Some(500)][number / 21 % 3];
+    terms.drain_ms = [None, Some(0), Some(1000)][number / 63 % 3];
+    terms
+}
+
 /// Returns a request id. One in three is free-form, and the others are numbered by two clients.
 fn request_id(id: usize) -> Arc<str> {
     if id.is_multiple_of(3) { format!("r{id}") } else { format!("tenure.dev/c{}/{id}/x", id % 3) }.into()
@@ -77,10 +102,32 @@ fn set_capacity(table: &mut LeaseTable, (holds, bars): (usize, usize)) {
     table.set_numbered_capacity(bars / 3 * 2);
 }
 
-pub(crate) fn command(random: &RandomCommand, naive: &NaiveTable) -> Command {
+/// Returns the commands of a round, and the options of each.
+pub(crate) fn commands(round: &Round, naive: &NaiveTable) -> (Vec<Command>, Vec<Options>) {
+    round.commands.iter().map(|random| (command(random, naive), options(random, naive))).unzip()
+}
+
+fn options(random: &RandomCommand, naive: &NaiveTable) -> Options {
+    let mut options = Options::default();
+    match *random {
+        RandomCommand::Acquire { terms: number, .. } => options.terms = terms(number),
+        RandomCommand::Repeat { request, .. } => {
+            options.terms = recent(&naive.requests, request).map(|(_, terms)| terms).unwrap_or_default();
+        }
+        RandomCommand::ReleaseTo { successor, .. } => options.successor = Some(format!("h{successor}").into()),
+        RandomCommand::Yield { drain, successor, .. } => {
+            (options.yields, options.terms.drain_ms) = (true, drain);
+            options.successor = successor.map(|holder| format!("h{holder}").into());
+        }
+        _ => {}
+    }
+    options
+}
+
+fn command(random: &RandomCommand, naive: &NaiveTable) -> Command {
     match random.clone() {
         RandomCommand::Renew { token, duration, name } => {
-            let token = recent(&naive.tokens, token).unwrap_or(7);
+            let token = pick_token(naive, token).max(7);
             Command::Renew(Renew {
                 items: vec![RenewItem {
                     token,
@@ -90,21 +137,26 @@ pub(crate) fn command(random: &RandomCommand, naive: &NaiveTable) -> Command {
             })
         }
         RandomCommand::ReleaseToken { name, token, undelivered } => {
-            let token = recent(&naive.tokens, token).unwrap_or(0);
+            let token = pick_token(naive, token);
             let by = if undelivered { ReleaseBy::Undelivered(token) } else { ReleaseBy::Token(token) };
             Command::Release(Box::new(Release { key: key(NAMES[name]), by }))
+        }
+        RandomCommand::ReleaseTo { name, token, .. } => release(NAMES[name], pick_token(naive, token)),
+        RandomCommand::Repeat { request, wait, session } => {
+            let Some((acquire, _)) = recent(&naive.requests, request) else { return keep(session) };
+            let session = SessionId(if wait == 0 { 0 } else { session });
+            Command::Acquire(Box::new(Acquire { wait_ms: wait, session, ..acquire }))
         }
         RandomCommand::ReleaseRequest { name, holder, id } => {
             let by = ReleaseBy::Request { holder: format!("h{holder}").into(), request_id: request_id(id) };
             Command::Release(Box::new(Release { key: key(NAMES[name]), by }))
         }
-        RandomCommand::Revoke { name, token } => Command::Revoke(Box::new(Revoke {
-            key: key(NAMES[name]),
-            token: recent(&naive.tokens, token).unwrap_or(0),
-        })),
+        RandomCommand::Revoke { name, token } | RandomCommand::Yield { name, token, .. } => {
+            Command::Revoke(Box::new(Revoke { key: key(NAMES[name]), token: pick_token(naive, token) }))
+        }
         RandomCommand::SetData { name, token, bytes, sequence } => Command::SetData(Box::new(SetData {
             key: key(NAMES[name]),
-            token: recent(&naive.tokens, token).unwrap_or(0),
+            token: pick_token(naive, token),
             holder_data: vec![b'x'; bytes].into(),
             sequence,
         })),
@@ -113,7 +165,7 @@ pub(crate) fn command(random: &RandomCommand, naive: &NaiveTable) -> Command {
         }
         RandomCommand::Keep { session, close: false } => keep(session),
         RandomCommand::Keep { session, close: true } => close(session),
-        RandomCommand::Acquire { name, holder, id, odd, wait, reclaim, session } => {
+        RandomCommand::Acquire { name, holder, id, odd, wait, reclaim, session, .. } => {
             Command::Acquire(Box::new(Acquire {
                 key: key(NAMES[name]),
                 holder: format!("h{holder}").into(),
@@ -212,7 +264,9 @@ fn event_summaries(applied: &Applied) -> Vec<EventSummary> {
 }
 
 pub(crate) fn lease_summaries(table: &LeaseTable) -> Vec<LeaseSummary> {
-    let leases = table.list(&Scope::All, &Selector::default());
+    let mut leases = table.list(&Scope::All, &Selector::default());
+    leases.extend(table.leases().subleases().map(|sublease| sublease.to_lease()));
+    leases.sort_by(|one, other| one.name.cmp(&other.name));
     let one = |lease: Arc<tenure_lease::Lease>| LeaseSummary {
         name: lease.name.to_string(),
         holder: lease.holder.as_ref().map(ToString::to_string),
@@ -230,6 +284,11 @@ pub(crate) fn lease_summaries(table: &LeaseTable) -> Vec<LeaseSummary> {
         create_revision: lease.create_revision,
         attachment: lease.attachment.clone(),
         attachment_revision: lease.attachment_revision,
+        share: lease.standing().share,
+        priority: lease.standing().priority,
+        subleases: lease.standing().is_placeholder.then(|| lease.standing().subleases),
+        yield_at: lease.standing().yield_at.map(|time| time.0),
+        waiter_terms: table.waiter_terms(&key(&lease.name), usize::MAX),
     };
     leases.into_iter().map(one).collect()
 }
@@ -259,7 +318,7 @@ pub(crate) fn compare_with_naive_table(rounds: &[Round], capacity: (usize, usize
     let mut now = 0;
     for round in rounds {
         now += round.elapsed_ms;
-        let commands: Vec<Command> = round.commands.iter().map(|random| command(random, &naive)).collect();
+        let (commands, options) = commands(round, &naive);
         // The format of snapshots changes in the middle of a run, as it does in a cluster that was upgraded.
         let version = |command: &Command| match command {
             Command::Revoke(_) => 6,
@@ -271,7 +330,8 @@ pub(crate) fn compare_with_naive_table(rounds: &[Round], capacity: (usize, usize
         twin.use_version(naive.version);
         if round.inert {
             let hash = table.state_hash();
-            let applied = table.apply(RaftLeaderId { term: 9, node: 9 }, entry(now + 1_000_000, commands), false);
+            let another = RaftLeaderId { term: 9, node: 9 };
+            let applied = table.apply_with(another, entry(now + 1_000_000, commands), options, false);
             assert!(applied.outcomes.iter().all(|outcome| *outcome == Outcome::Refused(Refusal::Inert)));
             assert_eq!(table.state_hash(), hash);
             continue;
@@ -279,11 +339,11 @@ pub(crate) fn compare_with_naive_table(rounds: &[Round], capacity: (usize, usize
         let ticks = ticks_before(table.clock(), now).map(|tick| (tick, Vec::new(), Vec::new())).collect::<Vec<_>>();
         for (now, commands, senders) in ticks.into_iter().chain([(now, commands, round.senders())]) {
             let next_timer = twin.next_timer();
-            let (outcomes, notices, events) = naive.apply(now, &commands, &senders);
+            let options = &options[..commands.len()];
+            let (outcomes, notices, events) = naive.apply(now, &commands, options, &senders);
             let entry = Entry { senders, ..entry(now, commands.clone()) };
-            let applied = table.apply(LEADER, entry.clone(), false);
-            let by_twin = twin.apply(LEADER, entry, false);
-            table.check_invariants();
+            let applied = table.apply_with(LEADER, entry.clone(), options.to_vec(), false);
+            let by_twin = twin.apply_with(LEADER, entry, options.to_vec(), false);
             if commands.is_empty() && next_timer.is_none_or(|timer| now <= timer.0) {
                 assert!(
                     applied.events.is_empty() && applied.notices.is_empty(),
@@ -301,6 +361,7 @@ pub(crate) fn compare_with_naive_table(rounds: &[Round], capacity: (usize, usize
                 (&by_twin.outcomes, &by_twin.events, &by_twin.notices)
             );
             assert_eq!(table.state_hash(), twin.state_hash(), "state at {now} after {commands:?}");
+            table.check_invariants();
         }
         if round.restore {
             let written = bytes(&table);

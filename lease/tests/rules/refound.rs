@@ -2,7 +2,10 @@
 
 use tenure_lease::{Acquire, EndReason, Outcome, QUARANTINE_HOLDER, Quarantined, RenewResult, UnixMillis};
 
-use super::fixture::{Fixture, acquire, granted, release, renew_for, waiting};
+use super::{
+    fixture::{Fixture, acquire, granted, release, renew_for, waiting},
+    terms::{reader, request, share},
+};
 
 const NEW_START: u64 = 1 << 40;
 
@@ -53,4 +56,22 @@ fn without_quarantine_leases_are_free_and_no_old_watch_resumes_either() {
         assert!(fixture.table.events_after(seen).is_err(), "{seen}");
     }
     assert!(fixture.grant(0, "a", "new") > NEW_START);
+}
+
+#[test]
+fn shared_lease_gets_one_quarantine_as_long_as_its_longest_holder_or_waiter() {
+    for (of_holder, of_waiter) in [(7_000, 4_000), (4_000, 7_000)] {
+        let mut fixture = Fixture::new();
+        let first = fixture.holds(0, "first", share(2, 1)).token;
+        let second = granted(&fixture.ask(0, Acquire { duration_ms: of_holder, ..request("second") }, share(2, 1)));
+        fixture.ask(0, Acquire { duration_ms: of_waiter, ..request("third") }, share(2, 1));
+        assert_eq!(refound(&mut fixture, true), Quarantined { leases: 1, longest_ms: 7_000 });
+        fixture.go_through_snapshot();
+        assert_eq!((fixture.holder("a").as_deref(), fixture.table.subleases_held()), (Some(QUARANTINE_HOLDER), 0));
+        for token in [first, second] {
+            assert!(matches!(fixture.renew(1, token), RenewResult::Lost(lost) if lost.reason == EndReason::Revoked));
+        }
+        assert!(matches!(fixture.ask(7_000, acquire("a", "new", "early"), reader()), Outcome::Denied { .. }));
+        assert!(fixture.holds(7_001, "new", reader()).token > NEW_START);
+    }
 }

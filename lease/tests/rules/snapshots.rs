@@ -8,6 +8,7 @@ use super::{
         renew, waiting,
     },
     random_commands::{bytes, restore},
+    terms::{ranked, reader, share, writer},
 };
 
 /// Returns a table with leases in all states, waiters in all states, sessions and ended requests.
@@ -208,4 +209,57 @@ fn empty_table_can_be_restored() {
     let restored = restore(&bytes(&LeaseTable::new())).expect("a written snapshot can be restored");
     assert!(!restored.is_bootstrapped());
     assert_eq!(restored.state_hash(), LeaseTable::new().state_hash());
+}
+
+/// Returns a table with held and free subleases, yields, a successor, priorities, and a preemption that is to come.
+fn shared_table() -> Fixture {
+    let mut fixture = Fixture::new();
+    let tokens = ["p", "q", "r"].map(|holder| fixture.holds(0, holder, share(5, 1)).token);
+    fixture.one(1, release("a", tokens[1]));
+    fixture.waits(1, "heavy", share(5, 4));
+    fixture.waits(1, "chosen", ranked(-3, None, Some(5)));
+    fixture.waits(1, "reader", reader());
+    fixture.waits(1, "high", ranked(7, Some(9), None));
+    fixture.yields(2, tokens[2], Some(700), Some("chosen"));
+    granted(&fixture.ask(2, acquire("b", "x", "1"), ranked(1, None, Some(200))));
+    queued(&fixture.ask(2, waiting("b", "y", "1", 9000, 1), ranked(2, Some(1000), None)));
+    fixture
+}
+
+#[test]
+fn restored_table_with_subleases_and_yields_has_the_same_future() {
+    let (mut fixture, mut twin) = (shared_table(), shared_table());
+    for now in (100..15_000).step_by(300) {
+        twin.go_through_snapshot();
+        let (one, other) = (fixture.keep(now, 1), twin.keep(now, 1));
+        assert_eq!((one.events, one.notices), (other.events, other.notices), "at {now}");
+        assert!(bytes(&fixture.table) == bytes(&twin.table), "at {now}");
+    }
+    assert_eq!(fixture.table.totals().waiters, 0, "every waiter has had its turn");
+}
+
+#[test]
+fn table_with_subleases_and_a_changed_byte_is_refused_or_sound() {
+    let written = bytes(&shared_table().table);
+    for at in 0..written.len() {
+        for change in [1, 0xff] {
+            let mut damaged = written.clone();
+            damaged[at] ^= change;
+            if let Ok(table) = restore(&damaged) {
+                table.check_invariants();
+                let now = table.clock().0.saturating_add(4000);
+                Fixture { table }.keep(now, 1);
+            }
+        }
+    }
+}
+
+/// A request that is repeated across an upgrade would be a mismatch otherwise.
+#[test]
+fn request_without_terms_has_the_fingerprint_that_earlier_releases_wrote() {
+    const FINGERPRINT: u64 = 0xf113_1393_b381_5222;
+    let mut fixture = Fixture::new();
+    fixture.table.use_version(7);
+    fixture.holds(0, "x", writer());
+    assert!(bytes(&fixture.table).windows(8).any(|window| window == FINGERPRINT.to_le_bytes()));
 }

@@ -1,11 +1,11 @@
 //! The acquire command of the naive table.
 
-use tenure_lease::{Acquire, EndReason, Refusal};
+use tenure_lease::{Acquire, EndReason, Refusal, Terms};
 
-use super::{Lease, NaiveTable, NoticeSummary, OutcomeSummary, Request, Waiter};
+use super::{Lease, NaiveTable, NoticeSummary, OutcomeSummary, Request, Waiter, sharing::place};
 
 impl NaiveTable {
-    pub(super) fn acquire(&mut self, acquire: &Acquire) -> OutcomeSummary {
+    pub(super) fn acquire(&mut self, acquire: &Acquire, terms: Terms) -> OutcomeSummary {
         let name = &*acquire.key.name;
         let request = Request {
             principal: self.sender.clone(),
@@ -14,6 +14,7 @@ impl NaiveTable {
             duration: acquire.duration_ms,
             reclaim: acquire.reclaim,
             retention: acquire.retention_ms,
+            terms,
             number: self.number_of(&acquire.request_id),
         };
         if acquire.wait_ms > 0 && self.find_waiter(name, &request).is_some() {
@@ -28,7 +29,11 @@ impl NaiveTable {
         if let Some(refused) = self.too_many_ended(name) {
             return refused;
         }
-        self.acquire_new(acquire, request)
+        let outcome = self.acquire_new(acquire, request);
+        if matches!(outcome, OutcomeSummary::Granted { .. } | OutcomeSummary::Queued { .. }) {
+            self.requests.push((acquire.clone(), terms));
+        }
+        outcome
     }
 
     fn find_waiter(&self, name: &str, request: &Request) -> Option<Waiter> {
@@ -39,16 +44,15 @@ impl NaiveTable {
     fn answer_repeat(&mut self, acquire: &Acquire, request: &Request) -> Option<OutcomeSummary> {
         const MISMATCH: OutcomeSummary = OutcomeSummary::Refused(Refusal::RequestMismatch);
         let name = &*acquire.key.name;
-        if let Some(lease) = self.leases.get_mut(name)
-            && let Some(hold) = lease.hold.as_mut().filter(|hold| hold.request.has_id_of(request))
-        {
+        if let Some((held, _)) = self.holds(name).into_iter().find(|(_, hold)| hold.request.has_id_of(request)) {
+            let hold = self.hold(&held);
             if hold.request != *request {
                 return Some(MISMATCH);
             }
             if let Some((_, session)) = &mut hold.claim {
                 *session = acquire.session.0;
             }
-            return Some(OutcomeSummary::Granted { token: lease.token, must_renew: true });
+            return Some(OutcomeSummary::Granted { token: self.lease(&held).token, must_renew: true });
         }
         if let Some(waiter) = self.find_waiter(name, request) {
             return Some(if waiter.request == *request { self.answer_waiter(acquire, waiter) } else { MISMATCH });
@@ -64,72 +68,84 @@ impl NaiveTable {
     fn answer_waiter(&mut self, acquire: &Acquire, waiter: Waiter) -> OutcomeSummary {
         let (name, session) = (&*acquire.key.name, acquire.session.0);
         let moved = NoticeSummary::Moved(waiter.session, waiter.id);
-        if self.lease(name).hold.is_none() {
-            let revision = self.next_revision();
-            self.remove_waiter(name, waiter.id);
-            self.grant(name, waiter.request, Some((waiter.id, session)), revision, None);
+        if self.is_next(name, waiter.request.terms.share, waiter.place()) {
+            let token = self.grant_waiter(name, waiter.id, session, None);
             if waiter.session != session {
                 self.notices.push(moved);
             }
-            return OutcomeSummary::Granted { token: revision, must_renew: true };
+            self.settle(name, None);
+            return OutcomeSummary::Granted { token, must_renew: true };
         }
         if acquire.wait_ms == 0 {
             self.next_revision();
             self.remove_waiter(name, waiter.id);
             self.notices.push(moved);
+            self.settle(name, None);
             return self.denied(name);
         }
         if waiter.session != session {
             self.notices.push(moved);
         }
         let until = self.clock + acquire.wait_ms;
-        let lease = self.lease(name);
-        let at = lease.waiters.iter().position(|other| other.id == waiter.id).expect("the waiter exists");
-        lease.waiters[at] = Waiter { session, until, detached: None, ..waiter };
-        OutcomeSummary::Queued { position: at as u32 + 1, waiter: lease.waiters[at].id, token: lease.token }
+        self.lease(name).waiters.retain(|other| other.id != waiter.id);
+        self.enqueue(name, Waiter { session, until, detached: None, ..waiter })
+    }
+
+    fn enqueue(&mut self, name: &str, waiter: Waiter) -> OutcomeSummary {
+        let (id, lease) = (waiter.id, self.lease(name));
+        let at = lease.waiters.iter().filter(|other| other.place() < waiter.place()).count();
+        lease.waiters.insert(at, waiter);
+        self.settle(name, None);
+        OutcomeSummary::Queued { position: at as u32 + 1, waiter: id, token: self.lease(name).token }
     }
 
     fn acquire_new(&mut self, acquire: &Acquire, request: Request) -> OutcomeSummary {
-        let name = &*acquire.key.name;
-        let granted = |revision| OutcomeSummary::Granted { token: revision, must_renew: false };
+        let (name, share) = (&*acquire.key.name, request.terms.share);
         let Some(lease) = self.leases.get(name) else {
-            if let Some(refused) = self.namespace_full(name) {
+            let full = share.map_or(self.namespace_full(name, 1), |share| self.no_room_for_sublease(name, share, 0));
+            if let Some(refused) = full {
                 return refused;
             }
-            let revision = self.next_revision();
-            let retention = Some(acquire.retention_ms);
-            let lease = Lease { create_revision: revision, retention, idle_since: self.clock, ..Lease::default() };
+            let lease = Lease { retention: Some(acquire.retention_ms), ..self.new_lease(self.counter + 1) };
             self.leases.insert(name.into(), lease);
-            self.grant(name, request, None, revision, None);
-            return granted(revision);
+            return self.grant_at_once(name, request);
         };
-        let Some(hold) = &lease.hold else {
-            let revision = self.next_revision();
-            self.grant(name, request, None, revision, None);
-            return granted(revision);
-        };
-        if acquire.reclaim && hold.request.holder == request.holder && self.may_use(lease) {
-            let revision = self.next_revision();
-            let ended = self.close_hold(name, EndReason::Reclaimed, revision);
-            self.grant(name, request, None, revision, Some(ended));
-            return granted(revision);
-        }
-        if acquire.wait_ms == 0 {
+        let is_its_own = lease.hold.as_ref().is_some_and(|hold| {
+            hold.request.holder == request.holder && self.may_use(lease) && !hold.is_preempted(self.clock)
+        });
+        let holds_now = self.is_next(name, share, place(false, request.terms, u64::MAX))
+            || (acquire.reclaim && share.is_none() && is_its_own);
+        if !holds_now && acquire.wait_ms == 0 {
             return self.denied(name);
+        }
+        let ahead = if holds_now { 0 } else { lease.waiters.len() };
+        if let Some(refused) = share.and_then(|share| self.no_room_for_sublease(name, share, ahead)) {
+            return refused;
+        }
+        if holds_now {
+            return self.grant_at_once(name, request);
         }
         if lease.waiters.len() >= self.limits.waiters_per_lease as usize {
             return OutcomeSummary::Refused(Refusal::QueueFull { limit: self.limits.waiters_per_lease });
         }
-        self.keep_session(acquire.session.0);
+        let session = acquire.session.0;
+        self.keep_session(session);
         let id = self.next_revision();
         self.waiters.push((name.into(), id));
-        let until = self.clock + acquire.wait_ms;
-        let lease = self.lease(name);
-        lease.waiters.push(Waiter { id, request, session: acquire.session.0, until, detached: None });
-        OutcomeSummary::Queued { position: lease.waiters.len() as u32, waiter: id, token: lease.token }
+        let (since, until) = (self.clock, self.clock + acquire.wait_ms);
+        self.enqueue(name, Waiter { id, request, session, since, until, is_successor: false, detached: None })
     }
 
-    fn denied(&mut self, name: &str) -> OutcomeSummary {
+    fn grant_at_once(&mut self, name: &str, request: Request) -> OutcomeSummary {
+        if request.terms.share.is_none() {
+            return OutcomeSummary::Granted { token: self.take_over(name, request), must_renew: false };
+        }
+        let revision = self.next_revision();
+        let held = self.grant(name, request, None, revision, None);
+        OutcomeSummary::Granted { token: self.lease(&held).token, must_renew: false }
+    }
+
+    pub(super) fn denied(&mut self, name: &str) -> OutcomeSummary {
         let lease = self.lease(name);
         OutcomeSummary::Denied { token: lease.token, waiters: lease.waiters.len() as u32 }
     }

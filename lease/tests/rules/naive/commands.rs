@@ -1,13 +1,16 @@
-//! All commands of the naive table except acquire.
+//! All commands of the naive table except acquire, replace and yield.
 
 use tenure_lease::{
-    Command, Delete, Detach, EndReason, LeaseTime, Put, Refusal, Release, ReleaseBy, ReleaseOutcome, Revoke, SetData,
+    Command, Delete, Detach, EndReason, LeaseTime, Options, Put, Refusal, Release, ReleaseBy, ReleaseOutcome, Revoke,
+    SetData,
 };
 
-use super::{CREATED, DELETED, Ended, Lease, NaiveTable, NoticeSummary, OutcomeSummary, Request, UPDATED};
+use super::{
+    CREATED, DELETED, Ended, Lease, NaiveTable, NoticeSummary, OutcomeSummary, Request, UPDATED, sharing::parent,
+};
 
 impl NaiveTable {
-    pub(super) fn run(&mut self, command: &Command) -> OutcomeSummary {
+    pub(super) fn run(&mut self, command: &Command, options: &Options) -> OutcomeSummary {
         match command {
             Command::Renew(renew) => {
                 let items = renew.items.iter();
@@ -15,7 +18,7 @@ impl NaiveTable {
                     items.map(|item| self.renew(item.token, item.duration_ms, item.key.as_ref().map(|key| &*key.name)));
                 OutcomeSummary::Renewed(results.collect())
             }
-            Command::Release(release) => self.release(release),
+            Command::Release(release) => self.release(release, options.successor.as_deref()),
             Command::KeepSession { session, close: false } => {
                 self.keep_session(session.0);
                 OutcomeSummary::Done
@@ -24,7 +27,7 @@ impl NaiveTable {
                 self.close_session(session.0);
                 OutcomeSummary::Done
             }
-            Command::Acquire(acquire) => self.acquire(acquire),
+            Command::Acquire(acquire) => self.acquire(acquire, options.terms),
             Command::Detach(detach) => {
                 self.detach(detach);
                 OutcomeSummary::Done
@@ -32,6 +35,7 @@ impl NaiveTable {
             Command::Put(put) => self.put(put),
             Command::Replace(replace) => self.replace(replace),
             Command::Delete(delete) => self.delete(delete),
+            Command::Revoke(hold) if options.yields => self.ask_to_yield(hold, options),
             Command::Revoke(revoke) => self.revoke(revoke),
             Command::SetData(set) => self.set_data(set),
             Command::SetLimits { leases_per_namespace, waiters_per_lease } => {
@@ -53,17 +57,8 @@ impl NaiveTable {
         duration: Option<u32>,
         named: Option<&str>,
     ) -> Result<u32, (EndReason, Option<String>)> {
-        let mut held = self.leases.iter().filter(|(_, lease)| lease.hold.is_some());
-        let live = held.find(|(_, lease)| lease.token == token && self.may_use(lease));
-        let live = live.map(|(name, _)| name.clone());
         let holder = named.and_then(|name| Some(self.leases.get(name)?.hold.as_ref()?.request.holder.clone()));
-        let Some(name) = live else {
-            let ended = self.ended.iter().find(|ended| ended.token == token && token != 0);
-            return Err((ended.map_or(EndReason::UnknownToken, |ended| ended.reason), holder));
-        };
-        if named.is_some_and(|named| named != name) {
-            return Err((EndReason::WrongLease, holder));
-        }
+        let name = self.renewable(token, named).map_err(|reason| (reason, holder))?;
         let (now, revision) = (self.clock, self.next_revision());
         let lease = self.lease(&name);
         let duration = duration.unwrap_or(lease.duration);
@@ -75,20 +70,36 @@ impl NaiveTable {
         Ok(duration)
     }
 
-    fn release(&mut self, release: &Release) -> OutcomeSummary {
+    /// Returns the name of the lease that a renewal changes, or the reason for which the hold is lost.
+    fn renewable(&self, token: u64, named: Option<&str>) -> Result<String, EndReason> {
+        let mut held = self.leases.iter().filter_map(|(name, lease)| Some((name, lease, lease.hold.as_ref()?)));
+        let Some((name, _, hold)) = held.find(|(_, lease, _)| lease.token == token && self.may_use(lease)) else {
+            let ended = self.ended.iter().find(|ended| ended.token == token && token != 0);
+            return Err(ended.map_or(EndReason::UnknownToken, |ended| ended.reason));
+        };
+        if named.is_some_and(|named| named != name && named != parent(name)) {
+            return Err(EndReason::WrongLease);
+        }
+        if hold.is_preempted(self.clock) { Err(EndReason::PREEMPTED) } else { Ok(name.clone()) }
+    }
+
+    fn release(&mut self, release: &Release, successor: Option<&str>) -> OutcomeSummary {
         let name = &*release.key.name;
         let outcome = match &release.by {
-            ReleaseBy::Token(token) => self.release_token(name, *token),
+            ReleaseBy::Token(token) => self.release_token(name, *token, successor),
             ReleaseBy::Undelivered(token) if self.was_renewed(*token) => ReleaseOutcome::NotHolder,
-            ReleaseBy::Undelivered(token) => self.release_token(name, *token),
+            ReleaseBy::Undelivered(token) => self.release_token(name, *token, None),
             ReleaseBy::Request { holder, request_id } => self.release_request(name, holder, request_id),
         };
         OutcomeSummary::Released { outcome, token: self.leases.get(name).map(|lease| lease.token) }
     }
 
     fn revoke(&mut self, revoke: &Revoke) -> OutcomeSummary {
-        let (name, token) = (&*revoke.key.name, revoke.token);
+        let (name, token) = (&self.meant(&revoke.key.name, revoke.token), revoke.token);
         let Some(lease) = self.leases.get(name) else { return OutcomeSummary::Refused(Refusal::NotFound) };
+        if lease.is_shared() && lease.token == token {
+            return OutcomeSummary::Refused(self.held_by_another(lease));
+        }
         if lease.hold.is_some() && lease.token == token {
             self.end_hold(name, EndReason::Revoked, false);
         }
@@ -98,11 +109,10 @@ impl NaiveTable {
     }
 
     fn set_data(&mut self, set: &SetData) -> OutcomeSummary {
-        let (name, token) = (&*set.key.name, set.token);
-        if !self.leases.get(name).is_some_and(|it| it.hold.is_some() && it.token == token && self.may_use(it)) {
-            let (reason, _) = self.renew(token, None, Some(name)).expect_err("the token does not hold the lease");
-            return OutcomeSummary::Ended { token, reason };
-        }
+        let name = &match self.renewable(set.token, Some(&set.key.name)) {
+            Ok(name) => name,
+            Err(reason) => return OutcomeSummary::Ended { token: set.token, reason },
+        };
         let is_late = set.sequence != 0 && self.lease(name).data_sequences.iter().any(|seen| *seen > set.sequence);
         if self.version != 0 {
             self.lease(name).data_sequences.push(set.sequence);
@@ -120,7 +130,8 @@ impl NaiveTable {
         self.leases.values().any(|lease| lease.hold.is_some() && lease.token == token && lease.renew_revision > token)
     }
 
-    fn release_token(&mut self, name: &str, token: u64) -> ReleaseOutcome {
+    fn release_token(&mut self, name: &str, token: u64, successor: Option<&str>) -> ReleaseOutcome {
+        let name = &self.meant(name, token);
         let was_released = |ended: &Ended| ended.token == token && ended.reason == EndReason::Released;
         match self.leases.get(name) {
             Some(lease) if lease.token == token && token != 0 => {
@@ -129,6 +140,9 @@ impl NaiveTable {
                 }
                 if lease.hold.is_none() {
                     return ReleaseOutcome::AlreadyReleased;
+                }
+                if let Some(successor) = successor {
+                    self.name_successor(parent(name), successor);
                 }
                 self.end_hold(name, EndReason::Released, false);
                 ReleaseOutcome::Released
@@ -141,12 +155,11 @@ impl NaiveTable {
     fn release_request(&mut self, name: &str, holder: &str, id: &str) -> ReleaseOutcome {
         let sender = self.sender.clone();
         let is_named = |request: &Request| request.principal == sender && request.holder == holder && request.id == id;
-        let lease = self.leases.get(name);
-        if lease.and_then(|lease| lease.hold.as_ref()).is_some_and(|hold| is_named(&hold.request)) {
-            self.end_hold(name, EndReason::Released, false);
+        if let Some((held, _)) = self.holds(name).into_iter().find(|(_, hold)| is_named(&hold.request)) {
+            self.end_hold(&held, EndReason::Released, false);
             return ReleaseOutcome::Released;
         }
-        let waiter = lease.and_then(|lease| lease.waiters.iter().find(|waiter| is_named(&waiter.request)));
+        let waiter = self.leases.get(name).and_then(|lease| lease.waiters.iter().find(|it| is_named(&it.request)));
         let bar = |request, reason, at| Ended {
             name: name.into(),
             principal: sender.clone(),
@@ -163,10 +176,11 @@ impl NaiveTable {
             let removed = self.remove_waiter(name, waiter);
             self.notices.push(NoticeSummary::Ended(removed.session, waiter, EndReason::Released));
             self.bar(bar(Some(removed.request), EndReason::Released, self.clock));
+            self.settle(name, None);
             return ReleaseOutcome::Released;
         }
         if let Some(ended) = self.find_ended(name, holder, id) {
-            let barred = ended.reason == EndReason::Barred;
+            let barred = ended.request.is_none();
             return if barred { ReleaseOutcome::Barred } else { ReleaseOutcome::AlreadyReleased };
         }
         self.bar(bar(None, EndReason::Barred, self.clock));
@@ -178,21 +192,11 @@ impl NaiveTable {
         if !had_lapsed {
             return;
         }
-        let mut attached: Vec<(u64, String)> = Vec::new();
-        for (name, lease) in &mut self.leases {
-            for waiter in lease.waiters.iter_mut().filter(|waiter| waiter.session == session) {
-                if waiter.detached.is_some_and(|detached| detached.by_lapse) {
-                    waiter.detached = None;
-                    attached.push((waiter.id, name.clone()));
-                }
-            }
+        let waiters = self.leases.values_mut().flat_map(|lease| &mut lease.waiters);
+        for waiter in waiters.filter(|waiter| waiter.session == session) {
+            waiter.detached.take_if(|detached| detached.by_lapse);
         }
-        attached.sort();
-        for (_, name) in attached {
-            if self.lease(&name).hold.is_none() {
-                self.hand_over(&name, None, None);
-            }
-        }
+        self.settle_session(session);
     }
 
     fn close_session(&mut self, session: u64) {
@@ -202,6 +206,7 @@ impl NaiveTable {
         if let Some((_, lapsed)) = self.sessions.get_mut(&session) {
             *lapsed = true;
         }
+        self.settle_session(session);
     }
 
     fn detach(&mut self, detach: &Detach) {
@@ -211,6 +216,7 @@ impl NaiveTable {
         if let Some(waiter) = lease.waiters.iter_mut().find(|waiter| waiter.id == id) {
             if waiter.session == session {
                 waiter.detach(now);
+                self.settle(name, None);
             }
         } else if self.version < 7 && lease.hold.as_ref().is_some_and(|hold| hold.claim == Some((id, session))) {
             self.end_hold(name, EndReason::Unclaimed, false);
@@ -223,18 +229,12 @@ impl NaiveTable {
             if put.if_revision.is_some() {
                 return OutcomeSummary::Refused(Refusal::NotFound);
             }
-            if let Some(refused) = self.namespace_full(name) {
+            if let Some(refused) = self.namespace_full(name, 1) {
                 return refused;
             }
             let revision = self.next_revision();
-            let lease = Lease {
-                revision,
-                renew_revision: revision,
-                create_revision: revision,
-                retention: put.retention_ms.flatten(),
-                idle_since: now,
-                ..Lease::default()
-            };
+            let retention = put.retention_ms.flatten();
+            let lease = Lease { revision, renew_revision: revision, retention, ..self.new_lease(revision) };
             self.leases.insert(name.into(), lease);
             self.events.push((revision, CREATED, name.into(), None));
             return OutcomeSummary::Put { revision };
@@ -271,8 +271,10 @@ impl NaiveTable {
             return OutcomeSummary::Refused(Refusal::Changed { current: lease.renew_revision });
         }
         if !delete.force && (lease.hold.is_some() || !lease.waiters.is_empty()) {
-            let until = lease.hold.map(|hold| LeaseTime(hold.deadline));
-            return OutcomeSummary::Refused(Refusal::InUse { until });
+            return OutcomeSummary::Refused(Refusal::InUse { until: lease.deadline(self.clock).map(LeaseTime) });
+        }
+        if lease.is_shared() {
+            return OutcomeSummary::Refused(self.held_by_another(&lease));
         }
         let revision = self.next_revision();
         let ended = lease.hold.is_some().then(|| self.close_hold(name, EndReason::Revoked, revision));

@@ -3,12 +3,13 @@
 use tenure_lease::{EndReason, Refusal};
 
 use super::{
-    ACQUIRED, EXPIRED, Ended, Hold, NaiveTable, NoticeSummary, OutcomeSummary, RELEASED, Request, Waiter, namespace,
+    ACQUIRED, Ended, Hold, NaiveTable, OutcomeSummary, Request, Waiter, namespace,
+    sharing::{Ending, parent},
 };
 
 impl NaiveTable {
-    /// Grants a free lease as the change `revision`, which may have ended a hold.
-    pub(super) fn grant(
+    /// Gives a free lease or sublease its hold as the change `revision`, which may have ended a hold.
+    pub(super) fn begin_hold(
         &mut self,
         name: &str,
         request: Request,
@@ -31,7 +32,9 @@ impl NaiveTable {
         lease.expired = false;
         lease.data.clear();
         lease.data_sequences.clear();
-        lease.hold = Some(Hold { request, deadline: now + u64::from(initial), claim });
+        let deadline = now + u64::from(initial);
+        lease.hold =
+            Some(Hold { request, deadline, claim, yield_at: None, is_successor: false, is_placeholder: false });
         self.tokens.push(revision);
         self.events.push((revision, ACQUIRED, name.into(), ended));
     }
@@ -45,10 +48,13 @@ impl NaiveTable {
         lease.idle_since = now;
         lease.revision = revision;
         lease.renew_revision = revision;
+        if hold.is_placeholder {
+            return (token, reason);
+        }
         let Request { principal, holder, id, number, .. } = hold.request.clone();
         let request = Some(hold.request);
         self.ended.push(Ended {
-            name: name.into(),
+            name: parent(name).into(),
             principal,
             holder,
             id,
@@ -62,26 +68,13 @@ impl NaiveTable {
         (token, reason)
     }
 
-    /// Ends a hold and grants the lease to the next attached waiter, in one change.
+    /// Ends a hold and grants a whole lease to the next attached waiter, in one change. The end of a sublease is a
+    /// change of its own.
     pub(super) fn end_hold(&mut self, name: &str, reason: EndReason, expired: bool) {
         let revision = self.next_revision();
-        let ended = self.close_hold(name, reason, revision);
-        if !self.hand_over(name, Some(revision), Some(ended)) {
-            self.lease(name).expired = expired;
-            self.events.push((revision, if expired { EXPIRED } else { RELEASED }, name.into(), Some(ended)));
-        }
-    }
-
-    /// Grants a free lease to its first attached waiter. Returns false if there is none.
-    pub(super) fn hand_over(&mut self, name: &str, revision: Option<u64>, ended: Option<(u64, EndReason)>) -> bool {
-        let Some(next) = self.lease(name).waiters.iter().find(|waiter| waiter.detached.is_none()).cloned() else {
-            return false;
-        };
-        let revision = revision.unwrap_or_else(|| self.next_revision());
-        self.remove_waiter(name, next.id);
-        self.grant(name, next.request, Some((next.id, next.session)), revision, ended);
-        self.notices.push(NoticeSummary::Granted(next.session, next.id, revision));
-        true
+        let hold = self.close_hold(name, reason, revision);
+        self.settle(name, Some(Ending { revision, hold, expired }));
+        self.settle(parent(name), None);
     }
 
     pub(super) fn remove_waiter(&mut self, name: &str, id: u64) -> Waiter {

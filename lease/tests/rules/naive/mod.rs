@@ -6,11 +6,15 @@ mod commands;
 mod holds;
 mod numbered;
 mod replace;
+mod sharing;
 mod timers;
+mod yields;
 
 use std::{collections::BTreeMap, sync::Arc};
 
-use tenure_lease::{Attachment, Command, EndReason, HoldChange, Limits, Refusal, ReleaseOutcome, Sender};
+use tenure_lease::{
+    Acquire, Attachment, Command, EndReason, HoldChange, Limits, Options, Refusal, ReleaseOutcome, Sender, Share, Terms,
+};
 
 use super::fixture::namespace;
 
@@ -61,6 +65,13 @@ pub(crate) struct LeaseSummary {
     pub(crate) create_revision: u64,
     pub(crate) attachment: Option<Arc<Attachment>>,
     pub(crate) attachment_revision: u64,
+    pub(crate) share: Option<Share>,
+    pub(crate) priority: i64,
+    /// The number of held subleases, if the hold is a placeholder.
+    pub(crate) subleases: Option<u32>,
+    pub(crate) yield_at: Option<u64>,
+    /// The terms of each waiter, and whether it is the successor.
+    pub(crate) waiter_terms: Vec<(Terms, bool)>,
 }
 
 /// The parameters of an acquire.
@@ -72,6 +83,7 @@ struct Request {
     duration: u32,
     reclaim: bool,
     retention: u64,
+    terms: Terms,
     /// The client and the number in the id, if the request was new at version 7.
     number: Number,
 }
@@ -87,6 +99,12 @@ impl PartialEq for Number {
 }
 
 impl Request {
+    /// Returns the request of a grant that nobody can repeat. The grant will have this token.
+    fn without_id(principal: Option<String>, holder: &str, duration: u32, token: u64) -> Self {
+        let (id, terms, number) = (format!("token-{token}"), Terms::default(), Number(None));
+        Self { principal, holder: holder.into(), id, duration, reclaim: false, retention: 0, terms, number }
+    }
+
     /// Tells whether the two are attempts of the same request, even if their parameters differ.
     fn has_id_of(&self, other: &Self) -> bool {
         self.principal == other.principal && self.holder == other.holder && self.id == other.id
@@ -98,7 +116,9 @@ struct Waiter {
     id: u64,
     request: Request,
     session: u64,
+    since: u64,
     until: u64,
+    is_successor: bool,
     detached: Option<Detached>,
 }
 
@@ -123,6 +143,17 @@ struct Hold {
     deadline: u64,
     /// The waiter and the session of a grant from the queue that was not renewed yet.
     claim: Option<(u64, u64)>,
+    yield_at: Option<u64>,
+    is_successor: bool,
+    /// True if the hold stands for those of the subleases. Its deadline means nothing then.
+    is_placeholder: bool,
+}
+
+impl Hold {
+    /// Tells whether the time of a yield has passed.
+    fn is_preempted(&self, now: u64) -> bool {
+        self.yield_at.is_some_and(|time| now > time)
+    }
 }
 
 #[derive(Clone, Debug, Default)]
@@ -133,7 +164,7 @@ struct Lease {
     token: u64,
     duration: u32,
     last_holder: Option<String>,
-    /// The principal of the newest grant.
+    /// The principal of the newest grant other than a placeholder, or else of the creation.
     owner: Option<String>,
     expired: bool,
     transitions: u64,
@@ -145,6 +176,17 @@ struct Lease {
     create_revision: u64,
     attachment: Option<Arc<Attachment>>,
     attachment_revision: u64,
+}
+
+impl Lease {
+    fn is_shared(&self) -> bool {
+        self.hold.as_ref().is_some_and(|hold| hold.is_placeholder)
+    }
+
+    /// Returns the deadline that is shown. That of a placeholder is always a whole duration away.
+    fn deadline(&self, now: u64) -> Option<u64> {
+        self.hold.as_ref().map(|hold| if hold.is_placeholder { now + u64::from(self.duration) } else { hold.deadline })
+    }
 }
 
 /// An ended hold, or a bar if its token is 0.
@@ -194,6 +236,8 @@ pub(crate) struct NaiveTable {
     pub(crate) tokens: Vec<u64>,
     /// All waiters that were ever queued, each with the name of its lease.
     pub(crate) waiters: Vec<(String, u64)>,
+    /// All acquires that were ever granted or queued.
+    pub(crate) requests: Vec<(Acquire, Terms)>,
 }
 
 const CREATED: u8 = 1;
@@ -216,9 +260,13 @@ impl NaiveTable {
         &mut self,
         stamp: u64,
         commands: &[Command],
+        options: &[Options],
         senders: &[Sender],
     ) -> (Vec<OutcomeSummary>, Vec<NoticeSummary>, Vec<EventSummary>) {
         self.clock = self.clock.max(stamp);
+        if options.iter().any(|options| *options != Options::default()) {
+            self.version = 7;
+        }
         let runs_first = |command: &Command| match command {
             Command::Replace(replace) => matches!(replace.hold, HoldChange::Renew { .. } | HoldChange::Release),
             _ => matches!(command, Command::Renew(_) | Command::Release(_) | Command::KeepSession { .. }),
@@ -226,12 +274,12 @@ impl NaiveTable {
         let mut outcomes: Vec<(usize, OutcomeSummary)> = Vec::new();
         for (at, command) in commands.iter().enumerate().filter(|(_, command)| runs_first(command)) {
             self.sender = principal(senders, at);
-            outcomes.push((at, self.run(command)));
+            outcomes.push((at, self.run(command, &options[at])));
         }
         self.run_timers();
         for (at, command) in commands.iter().enumerate().filter(|(_, command)| !runs_first(command)) {
             self.sender = principal(senders, at);
-            outcomes.push((at, self.run(command)));
+            outcomes.push((at, self.run(command, &options[at])));
         }
         outcomes.sort_by_key(|(at, _)| *at);
         (
@@ -247,7 +295,7 @@ impl NaiveTable {
             holder: lease.hold.as_ref().map(|hold| hold.request.holder.clone()),
             last_holder: lease.last_holder.clone().filter(|_| lease.hold.is_none()),
             token: lease.token,
-            deadline: lease.hold.as_ref().map(|hold| hold.deadline),
+            deadline: lease.deadline(self.clock),
             duration: lease.duration,
             unclaimed: lease.hold.as_ref().is_some_and(|hold| hold.claim.is_some()),
             expired: lease.expired && lease.hold.is_none(),
@@ -259,8 +307,18 @@ impl NaiveTable {
             create_revision: lease.create_revision,
             attachment: lease.attachment.clone(),
             attachment_revision: lease.attachment_revision,
+            share: lease.hold.as_ref().and_then(|hold| hold.request.terms.share),
+            priority: lease.hold.as_ref().map_or(0, |hold| hold.request.terms.priority),
+            subleases: lease.is_shared().then(|| self.holds(name).len() as u32),
+            yield_at: lease.hold.as_ref().and_then(|hold| hold.yield_at),
+            waiter_terms: lease.waiters.iter().map(|waiter| (waiter.request.terms, waiter.is_successor)).collect(),
         };
         self.leases.iter().map(summary).collect()
+    }
+
+    /// Returns the tokens of all holds, placeholders included.
+    pub(crate) fn live_tokens(&self) -> Vec<u64> {
+        self.leases.values().filter(|lease| lease.hold.is_some()).map(|lease| lease.token).collect()
     }
 
     pub(crate) fn ended_count(&self) -> u64 {
@@ -275,16 +333,32 @@ impl NaiveTable {
 
     /// Tells whether the sender of the present command may renew or release the newest hold of a lease.
     fn may_use(&self, lease: &Lease) -> bool {
-        lease.owner.is_none() || self.sender.is_none() || lease.owner == self.sender
+        !lease.is_shared() && (lease.owner.is_none() || self.sender.is_none() || lease.owner == self.sender)
     }
 
     fn lease(&mut self, name: &str) -> &mut Lease {
         self.leases.get_mut(name).expect("the lease exists")
     }
 
-    fn namespace_full(&self, name: &str) -> Option<OutcomeSummary> {
+    fn hold(&mut self, name: &str) -> &mut Hold {
+        self.lease(name).hold.as_mut().expect("the lease is held")
+    }
+
+    /// Returns a lease that the sender of the present command creates as the change `revision`.
+    fn new_lease(&self, revision: u64) -> Lease {
+        Lease { create_revision: revision, idle_since: self.clock, owner: self.sender.clone(), ..Lease::default() }
+    }
+
+    fn held_by_another(&self, lease: &Lease) -> Refusal {
+        let holder = lease.last_holder.as_deref().unwrap_or_default().into();
+        let left_ms = lease.deadline(self.clock).unwrap_or(0).saturating_sub(self.clock);
+        Refusal::HeldByAnother { holder, token: lease.token, left_ms }
+    }
+
+    /// Returns the refusal if the namespace of a lease has no room for this many more.
+    fn namespace_full(&self, name: &str, more: u64) -> Option<OutcomeSummary> {
         let limit = self.limits.leases_per_namespace;
         let count = self.leases.keys().filter(|other| namespace(other) == namespace(name)).count() as u64;
-        (count >= limit).then_some(OutcomeSummary::Refused(Refusal::NamespaceFull { limit }))
+        (count + more > limit).then_some(OutcomeSummary::Refused(Refusal::NamespaceFull { limit }))
     }
 }

@@ -2,7 +2,7 @@
 
 use tenure_lease::{EndReason, HoldChange, Refusal, Replace};
 
-use super::{CREATED, Lease, NaiveTable, OutcomeSummary, Request, UPDATED};
+use super::{CREATED, NaiveTable, OutcomeSummary, Request, UPDATED};
 
 impl NaiveTable {
     /// Returns the `renew_revision` of a lease, or 0 if it does not exist.
@@ -22,11 +22,10 @@ impl NaiveTable {
         }
         let is_new = !self.leases.contains_key(name);
         if is_new {
-            if let Some(refused) = self.namespace_full(name) {
+            if let Some(refused) = self.namespace_full(name, 1) {
                 return refused;
             }
-            let create_revision = self.counter + 1;
-            self.leases.insert(name.into(), Lease { create_revision, idle_since: self.clock, ..Lease::default() });
+            self.leases.insert(name.into(), self.new_lease(self.counter + 1));
         }
         let now = self.clock;
         let lease = self.lease(name);
@@ -43,12 +42,14 @@ impl NaiveTable {
             && lease.hold.is_some()
             && lease.waiters.iter().any(|waiter| waiter.detached.is_none());
         lease.attachment = replace.attachment.clone();
-        // Every branch below makes exactly one change, which has this number.
+        // Every branch below begins with a change of this lease, which has this number.
         let revision = self.counter + 1;
         let is_kept = replace.attachment.is_some() && !hands_over;
         self.lease(name).attachment_revision = if is_kept { revision } else { 0 };
         match &replace.hold {
-            HoldChange::Grant { holder, duration_ms } => self.grant_by_replace(name, holder, *duration_ms),
+            HoldChange::Grant { holder, duration_ms } => {
+                self.take_over(name, Request::without_id(self.sender.clone(), holder, *duration_ms, revision));
+            }
             HoldChange::Renew { duration_ms } => {
                 let token = self.lease(name).token;
                 assert_eq!(self.renew(token, Some(*duration_ms), None), Ok(*duration_ms));
@@ -75,7 +76,7 @@ impl NaiveTable {
         }
         let lease = self.leases.get(name).cloned().unwrap_or_default();
         let may_use = self.may_use(&lease);
-        let Some(hold) = lease.hold else {
+        let Some(hold) = &lease.hold else {
             return match replace.hold {
                 HoldChange::Grant { .. } if !lease.waiters.is_empty() => {
                     Some(Refusal::WaitedFor { waiters: lease.waiters.len() as u32 })
@@ -84,32 +85,13 @@ impl NaiveTable {
                 _ => None,
             };
         };
+        let may_go_on = may_use && !hold.is_preempted(self.clock);
         let is_allowed = match &replace.hold {
             HoldChange::Keep => true,
-            HoldChange::Grant { holder, .. } => **holder == hold.request.holder && may_use,
-            HoldChange::Renew { .. } | HoldChange::Release => may_use,
+            HoldChange::Grant { holder, .. } => **holder == hold.request.holder && may_go_on,
+            HoldChange::Renew { .. } => may_go_on,
+            HoldChange::Release => may_use,
         };
-        let left_ms = hold.deadline.saturating_sub(self.clock);
-        (!is_allowed).then(|| Refusal::HeldByAnother {
-            holder: hold.request.holder.into(),
-            token: lease.token,
-            left_ms,
-        })
-    }
-
-    fn grant_by_replace(&mut self, name: &str, holder: &str, duration: u32) {
-        let revision = self.next_revision();
-        let ended = self.lease(name).hold.is_some().then(|| self.close_hold(name, EndReason::Reclaimed, revision));
-        let request = Request {
-            principal: self.sender.clone(),
-            holder: holder.into(),
-            // No other request has this id.
-            id: format!("replace-{revision}"),
-            duration,
-            reclaim: false,
-            retention: 0,
-            number: super::Number(None),
-        };
-        self.grant(name, request, None, revision, ended);
+        (!is_allowed).then(|| self.held_by_another(&lease))
     }
 }

@@ -12,6 +12,7 @@ enum Kind {
     Expiry,
     WaitEnd,
     Retention,
+    Preemption,
 }
 
 impl NaiveTable {
@@ -29,11 +30,18 @@ impl NaiveTable {
                     self.next_revision();
                     let session = self.remove_waiter(&name, id).session;
                     self.notices.push(NoticeSummary::Denied(session, id));
+                    self.settle(&name, None);
                 }
                 Kind::Expiry => {
-                    let unclaimed = self.lease(&name).hold.as_ref().is_some_and(|hold| hold.claim.is_some());
-                    self.end_hold(&name, if unclaimed { EndReason::Unclaimed } else { EndReason::Expired }, true);
+                    let hold = self.hold(&name);
+                    let reason = match (hold.claim, hold.yield_at) {
+                        (Some(_), _) => EndReason::Unclaimed,
+                        (None, Some(time)) if time <= hold.deadline => EndReason::PREEMPTED,
+                        (None, _) => EndReason::Expired,
+                    };
+                    self.end_hold(&name, reason, true);
                 }
+                Kind::Preemption => self.begin_yield(&name, None),
                 Kind::Retention => {
                     let revision = self.next_revision();
                     self.leases.remove(&name);
@@ -61,7 +69,11 @@ impl NaiveTable {
                 }
                 timers.push((waiter.until, Kind::WaitEnd, waiter.id, name.clone()));
             }
-            if let Some(hold) = &lease.hold {
+            if let Some(time) = self.preemption_time(name) {
+                // The other timers run after their time, and this one runs at it.
+                timers.push((time.saturating_sub(1), Kind::Preemption, lease.create_revision, name.clone()));
+            }
+            if let Some(hold) = lease.hold.as_ref().filter(|hold| !hold.is_placeholder) {
                 timers.push((hold.deadline, Kind::Expiry, lease.token, name.clone()));
             }
             if let (None, true, Some(retention)) = (&lease.hold, lease.waiters.is_empty(), lease.retention) {
@@ -80,5 +92,6 @@ impl NaiveTable {
         if let Some((_, lapsed)) = self.sessions.get_mut(&session) {
             *lapsed = true;
         }
+        self.settle_session(session);
     }
 }
