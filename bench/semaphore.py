@@ -25,7 +25,7 @@ from concurrent.futures import ProcessPoolExecutor, ThreadPoolExecutor
 from contextlib import AbstractContextManager, ExitStack, contextmanager
 from dataclasses import dataclass
 from pathlib import Path
-from typing import Any
+from typing import Any, cast
 
 from kazoo.client import KazooClient  # type: ignore[import-not-found]
 
@@ -69,12 +69,11 @@ class Workload:
     def lock(self, kind: str) -> AbstractContextManager[object]:
         """Returns the lock of one contender."""
         client = self.client(kind == ZOOKEEPER)
-        lock: AbstractContextManager[object]
         if kind == ZOOKEEPER:
             lock = client.Semaphore("/semaphore", max_leases=self.limit)
         else:
             lock = client.lease(kind, limit=self.limit) if kind == SEMAPHORE else client.lease(kind)
-        return lock
+        return cast(AbstractContextManager[object], lock)
 
 
 def connect(workload: Workload) -> None:

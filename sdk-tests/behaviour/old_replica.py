@@ -58,10 +58,10 @@ def _refusal(field: str, request: bytes) -> bytes:
     kind, reason = "type.googleapis.com/google.rpc.", "INVALID_REQUEST"
     details = [
         {"@type": kind + "ErrorInfo", "reason": reason, "domain": "tenure.dev", "metadata": {}},
-        {"@type": kind + "BadRequest", "fieldViolations": [{"field": field, "description": text}]},
+        {"@type": kind + "BadRequest", "fieldViolations": [{"field": "body", "description": text}]},
     ]
-    error = {"code": 400, "status": "INVALID_ARGUMENT", "reason": reason, "message": text, "details": details}
-    body = json.dumps({"error": error}) + "\n"
+    error = {"code": 400, "status": "INVALID_ARGUMENT", "reason": reason, "message": f"body: {text}"}
+    body = json.dumps({"error": {**error, "details": details}}) + "\n"
     head = f"HTTP/1.1 400 Bad Request\r\ncontent-type: application/json\r\ncontent-length: {len(body)}\r\n\r\n"
     return (head + body).encode()
 
