@@ -4,7 +4,9 @@ use std::path::PathBuf;
 
 use clap::{Parser, Subcommand};
 
-use crate::{against::Against, apiserver::Apiserver, cluster::Target, compare::Compare, connect::TlsFiles};
+use crate::{
+    against::Against, apiserver::Apiserver, cluster::Target, compare::Compare, connect::TlsFiles, sharing::Sharing,
+};
 
 /// Measure a Tenure cluster under load, and etcd under the same load.
 #[derive(Debug, Parser)]
@@ -71,6 +73,9 @@ pub(crate) enum Command {
     Against(Against),
     /// Renew the leases of nodes through a real kube-apiserver, in turns with Leases in Tenure and in etcd.
     KubeApiserver(Apiserver),
+    /// Measure semaphores, readers and writers, sets of leases and switchovers, and print each figure with its goal.
+    /// This takes about two minutes.
+    Sharing(Sharing),
     /// Kill the raft leader with kill -9 under many clients of the SDK, each with a certificate, a connection and a
     /// lease. This implies --secure.
     Reconnect {

@@ -155,12 +155,18 @@ impl Running {
     }
 
     /// Ends the load. Every client finishes its last request first.
-    pub(crate) async fn end(mut self) -> anyhow::Result<()> {
+    pub(crate) async fn end(self) -> anyhow::Result<()> {
+        self.finish().await.map(drop)
+    }
+
+    /// Ends the load in the same way, and returns the latencies with those of the last requests. So a request that
+    /// has waited all the time is among them.
+    pub(crate) async fn finish(mut self) -> anyhow::Result<Histogram<u64>> {
         self.shared.over.set(true);
         while let Some(ended) = self.tasks.join_next().await {
             ended??;
         }
-        Ok(())
+        self.take()
     }
 }
 

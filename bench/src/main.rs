@@ -17,6 +17,7 @@ mod load;
 mod report;
 mod scenario;
 mod sdk;
+mod sharing;
 mod tenure;
 mod turns;
 mod usage;
@@ -32,7 +33,7 @@ use tokio::{
 
 use crate::{
     cli::{Args, Command, Setup},
-    cluster::{Binaries, Target},
+    cluster::{Binaries, Cluster, Target},
     cluster_factory::ClusterFactory,
     connect::Address,
     load::Plan,
@@ -90,6 +91,7 @@ async fn run(Args { setup, command }: Args) -> anyhow::Result<()> {
         Command::Compare(compare) => compare.run(&factory, setup.seconds, setup.rounds).await,
         Command::Against(against) => against.run(&factory.binaries, plan, setup.json).await,
         Command::KubeApiserver(apiserver) => apiserver.run(&factory.binaries, plan, setup.json).await,
+        Command::Sharing(sharing) => sharing.run(&cluster_for_sdk(&factory, &setup).await?, plan, setup.json).await,
         Command::Handover { .. } | Command::Takeover { .. } | Command::Keep { .. } | Command::Sdk => {
             for command in one_by_one(command) {
                 through_sdk(command, &factory, &setup).await?;
@@ -241,10 +243,14 @@ fn one_by_one(command: Command) -> Vec<Command> {
     }
 }
 
-async fn through_sdk(command: Command, factory: &ClusterFactory, setup: &Setup) -> anyhow::Result<()> {
+async fn cluster_for_sdk(factory: &ClusterFactory, setup: &Setup) -> anyhow::Result<Cluster> {
     ensure!(setup.target == [Target::Tenure], "this command measures the SDK of Tenure, so --target must be tenure");
     ensure!(!setup.secure, "this command measures the SDK without TLS, so leave out --secure");
-    let cluster = factory.cluster(Target::Tenure).await?;
+    factory.cluster(Target::Tenure).await
+}
+
+async fn through_sdk(command: Command, factory: &ClusterFactory, setup: &Setup) -> anyhow::Result<()> {
+    let cluster = cluster_for_sdk(factory, setup).await?;
     let endpoints: Vec<String> = cluster.endpoints().into_iter().map(|address| address.at).collect();
     match command {
         Command::Handover { waiters, rounds_each } => {

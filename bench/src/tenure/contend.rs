@@ -4,9 +4,14 @@ use std::time::Duration;
 
 use anyhow::{Context as _, bail};
 use tenure_proto::v1::{self, AcquireRequest, acquire_response::Result as Answer};
+use tonic::transport::Channel;
 
 use super::{Client, HOLDER, NAMESPACE, acquire, duration, pair::release, renew::Renewals, request_id};
-use crate::{clock, exclusive::Exclusive, load::Op};
+use crate::{
+    clock::{self, Moment},
+    exclusive::Exclusive,
+    load::Op,
+};
 
 const LEASE: Duration = Duration::from_secs(60);
 const WAIT: Duration = Duration::from_secs(300);
@@ -23,24 +28,43 @@ fn may_act_before_claim(valid_for: Option<prost_types::Duration>, elapsed: Durat
     (CLAIM_TIME / 2 + STOP_BEFORE..=CLAIM_TIME).contains(&left)
 }
 
-/// A client that wants the lease.
+/// Returns a request that waits in the queue.
+pub(crate) fn waiting(name: &str, who: usize, share: Option<v1::Share>) -> anyhow::Result<AcquireRequest> {
+    Ok(AcquireRequest {
+        namespace: NAMESPACE.to_owned(),
+        name: name.to_owned(),
+        holder: format!("{HOLDER}-{who}"),
+        duration: duration(LEASE)?,
+        request_id: request_id(),
+        wait_for: duration(WAIT)?,
+        share,
+        ..Default::default()
+    })
+}
+
+/// A grant, with the times of its request.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Grant {
+    pub(crate) token: u64,
+    /// The number of the sublease, if it is one.
+    pub(crate) number: Option<u32>,
+    pub(crate) sent: Moment,
+    /// The time at which the client heard that it waits. `None` if it did not have to.
+    pub(crate) queued: Option<Moment>,
+}
+
+/// A client that waits for leases, one after the other.
 #[derive(Debug)]
-pub(crate) struct Contender {
-    client: Client,
-    lease: Exclusive,
+pub(crate) struct Waiter {
+    pub(crate) client: Client,
     who: usize,
     /// A stream for the first renewal that claims a grant from the queue, where the SDK would send one before it acts.
     /// `None` without claims.
     claims: Option<Renewals>,
 }
 
-impl Contender {
-    pub(crate) async fn new(
-        channel: tonic::transport::Channel,
-        lease: &Exclusive,
-        who: usize,
-        claim: bool,
-    ) -> anyhow::Result<Self> {
+impl Waiter {
+    pub(crate) async fn new(channel: Channel, who: usize, claim: bool) -> anyhow::Result<Self> {
         let mut client = Client::new(channel.clone());
         let claims = match claim {
             // A stream needs a lease to open, so this client acquires another one that nobody else wants.
@@ -53,24 +77,17 @@ impl Contender {
             ),
             false => None,
         };
-        Ok(Self { client, lease: lease.clone(), who, claims })
+        Ok(Self { client, who, claims })
     }
 
-    async fn acquire(&mut self) -> anyhow::Result<u64> {
-        let request = AcquireRequest {
-            namespace: NAMESPACE.to_owned(),
-            name: NAME.to_owned(),
-            holder: format!("{HOLDER}-{}", self.who),
-            duration: duration(LEASE)?,
-            request_id: request_id(),
-            wait_for: duration(WAIT)?,
-            ..Default::default()
-        };
-        let sent = clock::now();
+    /// Waits until this client may act as a holder.
+    pub(crate) async fn acquire(&mut self, name: &str, share: Option<v1::Share>) -> anyhow::Result<Grant> {
+        let request = waiting(name, self.who, share)?;
+        let (sent, mut queued) = (clock::now(), None);
         let mut answers = self.client.acquire(request).await?.into_inner();
         loop {
             match answers.message().await?.context("the queue has ended")?.result {
-                Some(Answer::Queued(_)) => {}
+                Some(Answer::Queued(_)) => queued = queued.or_else(|| Some(clock::now())),
                 Some(Answer::Granted(v1::Granted { lease: Some(lease), must_renew, valid_for })) => {
                     let must_claim = must_renew && !may_act_before_claim(valid_for, sent.passed());
                     if let (true, Some(claims)) = (must_claim, &mut self.claims) {
@@ -78,7 +95,7 @@ impl Contender {
                     }
                     // Reads the stream to its end, because it would be reset otherwise.
                     while answers.message().await?.is_some() {}
-                    return Ok(lease.token);
+                    return Ok(Grant { token: lease.token, number: lease.number, sent, queued });
                 }
                 other => bail!("neither granted nor queued: {other:?}"),
             }
@@ -86,13 +103,26 @@ impl Contender {
     }
 }
 
+/// A client that wants the lease.
+#[derive(Debug)]
+pub(crate) struct Contender {
+    waiter: Waiter,
+    lease: Exclusive,
+}
+
+impl Contender {
+    pub(crate) async fn new(channel: Channel, lease: &Exclusive, who: usize, claim: bool) -> anyhow::Result<Self> {
+        Ok(Self { waiter: Waiter::new(channel, who, claim).await?, lease: lease.clone() })
+    }
+}
+
 impl Op for Contender {
     /// Returns the time from the release by the previous holder until this client holds the lease.
     async fn once(&mut self) -> anyhow::Result<Option<Duration>> {
-        let token = self.acquire().await?;
-        let took = self.lease.enter(self.who, token)?;
-        self.lease.leave(self.who)?;
-        release(&mut self.client, NAME, token).await?;
+        let token = self.waiter.acquire(NAME, None).await?.token;
+        let took = self.lease.enter(self.waiter.who, token)?;
+        self.lease.leave(self.waiter.who)?;
+        release(&mut self.waiter.client, NAME, token).await?;
         Ok(Some(took))
     }
 }

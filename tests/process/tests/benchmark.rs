@@ -107,6 +107,19 @@ fn endurance_reports_refusals_and_the_memory_of_each_replica() -> anyhow::Result
     Ok(())
 }
 
+#[test]
+fn sharing_reports_each_figure_with_its_goal() -> anyhow::Result<()> {
+    let rows = measured(&["sharing", "--quick"])?;
+    let with_goal = rows.iter().filter(|row| row["goal"] != "–");
+    ensure!(rows.len() == 14 && with_goal.count() == 8, "{rows:?}");
+    // The number of readers that overtake a writer depends on no time.
+    ensure!(rows[0]["value"] == 0.0, "{}", rows[0]);
+    for row in &rows[1..] {
+        ensure!(row["value"].as_f64() > Some(0.0) && row["verdict"] == "not judged", "{row}");
+    }
+    Ok(())
+}
+
 /// Runs every measurement of `compare` at a size that says nothing about speed. The command checks every answer and
 /// every count itself. etcd is not available here.
 #[test]
