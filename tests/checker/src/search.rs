@@ -281,9 +281,6 @@ fn transition<'h>(op: &Op<'h>) -> Option<Transition<'h>> {
     match (&op.invoke.call, op.outcome) {
         // A hold whose time to yield has passed may be over, or not yet.
         (Call::Renew { .. }, Some(Outcome::Lost { reason: EndReason::Preempted, .. })) => None,
-        (Call::Acquire { holder, reclaim, .. }, Some(Outcome::Ended { reason: EndReason::Preempted, .. })) => {
-            Some(Transition::MaybeGrant { holder, token: None, by_force: *reclaim })
-        }
         (Call::Acquire { holder, reclaim, .. }, outcome) => match outcome {
             Some(Outcome::Granted { lease, must_renew, .. }) => {
                 Some(Transition::Grant { token: lease.token, repeat: *must_renew, by_force: *reclaim })

@@ -57,7 +57,7 @@ impl Before {
         }
         for notice in &applied.notices {
             let NoticeKind::Granted(lease) = &notice.kind else { continue };
-            let key = LeaseKey::trusted(lease.namespace.clone(), parent(&lease.name).into());
+            let key = LeaseKey::trusted(lease.namespace.clone(), parent(&lease.name));
             let Some(before) = self.queues.get(&key) else { continue };
             if before.contains(&(notice.waiter, false)) {
                 wrong.push(("queue", format!("{} was granted to {:?}, which was detached", lease.name, notice.waiter)));

@@ -116,5 +116,7 @@ impl<E: Environment> User<E> {
                 drop(lease.release().await);
             }
         }
+        // The releases of a cancelled call would end with the process.
+        let _ = timeout(Duration::from_secs(5), self.client.settled()).await;
     }
 }

@@ -376,7 +376,7 @@ pub enum EndReason {
     UnknownToken,
     /// The token belongs to another lease.
     WrongLease,
-    /// The time to yield has passed. A hold that an answer says this of lasts until its release or its deadline.
+    /// The time to yield has passed. A hold whose renewal is refused for it lasts until its release or its deadline.
     Preempted,
 }
 

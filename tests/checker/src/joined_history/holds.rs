@@ -140,8 +140,8 @@ fn learn_from_change<'h>(holds: &mut Holds<'h>, at: u64, change: &'h Change) {
 
 fn learn_from_answer<'h>(holds: &mut Holds<'h>, granted: &mut Requests<'h>, op: &Op<'h>) {
     match (&op.invoke.call, op.outcome) {
-        // A hold whose time to yield has passed is not over yet.
-        (_, Some(Outcome::Lost { reason, .. } | Outcome::Ended { reason, .. })) if *reason == EndReason::Preempted => {}
+        // A hold whose time to yield has passed need not be over yet.
+        (_, Some(Outcome::Lost { reason: EndReason::Preempted, .. })) => {}
         (
             Call::Acquire { lease, holder, request_id, duration_ms, .. },
             Some(Outcome::Granted { lease: view, must_renew, valid_for_ms, .. }),

@@ -166,7 +166,7 @@ fn check_acknowledged(history: &JoinedHistory<'_>, findings: &mut Findings, ends
     };
     match (&op.invoke.call, op.outcome) {
         // Such a hold need not be over. P17 checks that it was asked to yield.
-        (_, Some(Outcome::Lost { reason, .. } | Outcome::Ended { reason, .. })) if *reason == EndReason::Preempted => {}
+        (_, Some(Outcome::Lost { reason: EndReason::Preempted, .. })) => {}
         (Call::Acquire { holder, .. }, Some(Outcome::Granted { lease: LeaseView { token, .. }, .. }))
             if witness.covers(lease, *token) =>
         {
