@@ -1,4 +1,4 @@
-//! Shared leases and yields, as a Kubernetes client sees them.
+//! The view that a Kubernetes client has of shared leases and yields.
 
 use anyhow::ensure;
 use serde_json::{Value, json};
@@ -18,10 +18,15 @@ async fn at_follower(test: &str) -> anyhow::Result<(Cluster, KubeApi)> {
     Ok((cluster, kube))
 }
 
+/// Tells whether a lease shows one of the annotations in which the lease table keeps shares and yields.
+fn shows_inner_key(lease: &Value) -> bool {
+    lease["metadata"]["annotations"].as_object().is_some_and(|all| all.keys().any(|key| key.starts_with(':')))
+}
+
 /// Reads a lease, and writes it back with other fields in its spec, as client-go does. Returns the status.
 async fn update(kube: &KubeApi, path: &str, fields: &[(&str, Value)]) -> anyhow::Result<u16> {
     let (_, mut lease) = kube.send("GET", path, &Value::Null).await?;
-    ensure!(lease["metadata"]["annotations"].is_null(), "{lease}");
+    ensure!(!shows_inner_key(&lease), "{lease}");
     for (field, value) in fields {
         lease["spec"][*field] = value.clone();
     }
@@ -60,7 +65,7 @@ async fn kubernetes_client_sees_no_sublease_and_cannot_end_the_placeholder() -> 
     ensure!(status == 409, "{answer}");
     kube.send("DELETE", &leases("default"), &json!({})).await?;
     let (status, edited) = kube.send("PATCH", &path, &json!({ "metadata": { "labels": { "app": "db" } } })).await?;
-    ensure!(status == 200 && edited["metadata"]["annotations"].is_null(), "{edited}");
+    ensure!(status == 200 && !shows_inner_key(&edited), "{edited}");
     let parent = api.get("default", "schema").await?;
     ensure!((&*parent.holder, parent.subleases, parent.labels.len()) == (PLACEHOLDER, 2, 1), "{parent:?}");
 
@@ -73,7 +78,7 @@ async fn kubernetes_client_sees_no_sublease_and_cannot_end_the_placeholder() -> 
     ensure!(super::denied(&api, shared("schema", "late", 0, 0)).await?.holder == "pod");
     let last = api.get("default", "schema").await?.renew_revision;
     for (_, lease) in kube.watch("default", first.revision, last).await? {
-        ensure!(lease["metadata"]["name"] == "schema" && lease["metadata"]["annotations"].is_null(), "{lease}");
+        ensure!(lease["metadata"]["name"] == "schema" && !shows_inner_key(&lease), "{lease}");
     }
     cluster.passed()
 }
