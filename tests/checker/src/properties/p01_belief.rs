@@ -60,7 +60,11 @@ fn check(history: &JoinedHistory<'_>, findings: &mut Findings) {
 /// Tells whether the later holder got the lease by a reclaim under the same name, or after a delete by force. Both
 /// fence the earlier holder without asking it.
 fn taken_by_force(history: &JoinedHistory<'_>, earlier: &BeliefInterval<'_>, later: &BeliefInterval<'_>) -> bool {
-    if history.was_revoked(&earlier.belief.lease, earlier.belief.token) {
+    // The answer to a revoked holder may arrive after that to the next one.
+    let is_late = later.belief.token < earlier.belief.token;
+    if history.was_revoked(&earlier.belief.lease, earlier.belief.token)
+        || (is_late && history.was_revoked(&later.belief.lease, later.belief.token))
+    {
         return true;
     }
     history.ops.iter().take_while(|op| op.sent <= later.from).any(|op| match &op.invoke.call {
@@ -105,17 +109,19 @@ mod tests {
 
     #[test]
     fn hold_that_was_revoked_before_its_grant_arrived_is_accepted() {
-        let ended_by = |reason| {
+        let ended_by = |reason, believes_from| {
             let mut history = HistoryBuilder::default();
             history
                 .watch(0, 1, 0)
                 .event(3, 1, ended(ChangeKind::Deleted, 2, "", 1, "a", reason))
-                .belief(5, 20, "a", 1)
+                .belief(believes_from, 20, "a", 1)
                 .belief(10, 30, "b", 3);
             history
         };
-        ended_by(EndReason::Revoked).passes("P1");
-        ended_by(EndReason::Expired).fails("P1");
+        for believes_from in [5, 15] {
+            ended_by(EndReason::Revoked, believes_from).passes("P1");
+            ended_by(EndReason::Expired, believes_from).fails("P1");
+        }
     }
 
     #[test]

@@ -1,7 +1,7 @@
 //! **P18. Calls for several leases never wait for each other in a circle, and one that fails leaves nothing behind.**
 //!
 //! `acquire_all` returns all leases in the order of its caller, or none. A release may be lost, so a hold that a caller
-//! has given up counts for no circle: only a hold does that is renewed for a whole duration of its caller's wait.
+//! has given up counts for no circle: only a hold does that was renewed after its caller began to wait.
 //!
 //! An SDK that acquires in the order of the caller would break it, and so would one that keeps what it has when the next
 //! lease is denied.
@@ -64,9 +64,10 @@ fn circle<'h>(history: &JoinedHistory<'_>, leases: &Leases<'h>, start: &'h str) 
     while let Some(caller) = next.pop() {
         let blockers = waits(leases, caller).flat_map(|(_, holds)| holds).filter(|held| {
             let holder = held.change.holder.as_str();
-            let kept_since = held.deadline_ms.map(|deadline| deadline.saturating_sub(2 * held.change.duration_ms));
-            let is_kept =
-                |(place, _): (&Place, _)| place.since_ms.zip(kept_since).is_some_and(|(wait, kept)| wait < kept);
+            let renewed_at = held.deadline_ms.map(|deadline| deadline.saturating_sub(held.change.duration_ms));
+            let is_kept = |(place, _): (&Place, _)| {
+                place.since_ms.zip(renewed_at).is_some_and(|(since, renewed)| since < renewed)
+            };
             history.sharing.sets.contains_key(holder) && waits(leases, holder).any(is_kept)
         });
         next.extend(blockers.map(|held| held.change.holder.as_str()).filter(|holder| reached.insert(*holder)));
@@ -148,10 +149,10 @@ mod tests {
             history.queue_of(OTHER, renewed_at, 0, 2, &[place(4, if both_wait { "a" } else { "c" })]);
             history
         };
-        assert!(crossed(1001, true).fails("P18").contains("in a circle: a, b"));
-        crossed(1001, false).passes("P18");
+        assert!(crossed(500, true).fails("P18").contains("in a circle: a, b"));
+        crossed(500, false).passes("P18");
         // Their releases may have been lost.
-        crossed(1000, true).passes("P18");
+        crossed(0, true).passes("P18");
     }
 
     #[test]
