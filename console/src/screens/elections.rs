@@ -17,7 +17,7 @@ const MAX_WAITERS: usize = 32;
 const COLUMNS: [(&str, &str); 6] = [
     ("Election", ""),
     ("Elected leader", "longer"),
-    ("Next in line", ""),
+    ("Next in line", "medium"),
     ("Previous leader", "wide"),
     ("Changes", "medium"),
     ("No holder for", "medium"),

@@ -182,7 +182,7 @@ impl Lease {
 
 pub(super) enum Change {
     /// A hold began or ended, or both. The lease has the next holder.
-    Holder { lease: Lease, from: String, reason: EndReason },
+    Holder { lease: Box<Lease>, from: String, reason: EndReason },
     /// The watch broke, so changes may be missing here.
     Gap,
 }
@@ -240,7 +240,7 @@ impl Follower for Leases {
             self.recent.truncate(MAX_ROWS);
         }
         if kind == Type::Acquired || reason != EndReason::Unspecified {
-            self.record(time, Change::Holder { lease, from: event.previous_holder, reason });
+            self.record(time, Change::Holder { lease: Box::new(lease), from: event.previous_holder, reason });
         }
     }
 
