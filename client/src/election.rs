@@ -259,6 +259,18 @@ impl LeaderElection {
         catch_panic(on_stopped).and(outcome)
     }
 
+    /// Returns the time that work which was told to stop at `since` has until it is aborted, or until it is given up.
+    fn grace(&self, leadership: &Leadership, since: Readings, aborted: bool, lost: bool) -> Duration {
+        let (until_deadline, clock) = (leadership.lease.remaining(), &self.client.transport().clock);
+        match (aborted, lost) {
+            (false, false) => self.renew_deadline.saturating_sub(clock.readings().elapsed_max(since)),
+            // The last tenth of the time to stop is kept for the abort.
+            (false, true) => until_deadline.saturating_sub((self.duration - self.renew_deadline) / 10),
+            (true, false) => ABORT_TIMEOUT,
+            (true, true) => until_deadline.clamp(ABORT_TIMEOUT / 10, ABORT_TIMEOUT),
+        }
+    }
+
     /// Waits until the work has ended, and makes it end when the leadership does.
     async fn lead(
         &self,
@@ -274,16 +286,7 @@ impl LeaderElection {
         let mut stopped: Option<Readings> = None;
         let (mut lost, mut aborted, mut yields) = (false, false, false);
         loop {
-            let grace = stopped.map(|since| {
-                let until_deadline = leadership.lease.remaining();
-                match (aborted, lost) {
-                    (false, false) => self.renew_deadline.saturating_sub(clock.readings().elapsed_max(since)),
-                    // The last tenth of the time to stop is kept for the abort.
-                    (false, true) => until_deadline.saturating_sub((self.duration - self.renew_deadline) / 10),
-                    (true, false) => ABORT_TIMEOUT,
-                    (true, true) => until_deadline.clamp(ABORT_TIMEOUT / 10, ABORT_TIMEOUT),
-                }
-            });
+            let grace = stopped.map(|since| self.grace(leadership, since, aborted, lost));
             tokio::select! {
                 biased;
                 ended = &mut work.task => return match ended {

@@ -154,14 +154,15 @@ impl LeaseBuilder {
         limit(limit: u32) => options.limit = Some(limit);
         /// Sets how much of the [`limit`](Self::limit) this holder takes, from 1 to that limit. Default: 1.
         weight(weight: u32) => options.weight = Some(weight);
-        /// Sets the rank in the queue, which is ordered by priority, the highest first, and then by arrival. Default: 0.
+        /// Sets the rank in the queue, which is ordered by priority, the highest first, and then by arrival.
+        /// Default: 0.
         priority(priority: i64) => options.priority = priority;
-        /// Asks the holder to yield once this attempt has waited so long, if it is the first in the queue and the holder
-        /// has a lower priority and has named a [`drain`](Self::drain) time. At most 24 h. Default: never.
+        /// Asks the holder to yield once this attempt has waited so long, if it is the first in the queue and the
+        /// holder has a lower priority and has named a [`drain`](Self::drain) time. At most 24 h. Default: never.
         preempt_after(wait: Duration) => options.preempt_after = Some(wait);
-        /// Agrees to [yield](Lease::yield_requested) to a waiter of higher priority, and names the time that this holder
-        /// needs to step down. The holder hears of it at its next renewal, so allow for a third of the duration. At
-        /// most 24 h. Default: only [`Client::request_yield`] makes it yield.
+        /// Agrees to [yield](Lease::yield_requested) to a waiter of higher priority, and names the time that this
+        /// holder needs to step down. It hears of the yield at its next renewal, so allow for a third of the duration.
+        /// At most 24 h. Default: only [`Client::request_yield`] makes it yield.
         drain(time: Duration) => options.drain = Some(time);
     }
 

@@ -29,8 +29,8 @@ impl Client {
     ///
     /// The leases are acquired one after the other, sorted by namespace and name, so callers cannot deadlock with each
     /// other. If one is lost or asked to yield meanwhile, all are released, and the call begins again. Others can see a
-    /// part of the set held. The whole call has one time limit: the shortest [`wait_for`](LeaseBuilder::wait_for) of the
-    /// builders, or none. Dropping the future releases everything in the background.
+    /// part of the set held. The whole call has one time limit: the shortest [`wait_for`](LeaseBuilder::wait_for) of
+    /// the builders, or none. Dropping the future releases everything in the background.
     ///
     /// ```no_run
     /// # use tenure_client::Client;

@@ -78,8 +78,8 @@ impl RequestYield {
         namespace(namespace: impl Into<String>) => request.namespace = namespace.into();
         /// Names the hold by its fencing token. Default: the hold that the lease has when the request is awaited.
         token(token: u64) => request.token = token;
-        /// Sets how long the hold can still be renewed; at most 24 h. Default: the drain time that the holder has named,
-        /// or else its duration.
+        /// Sets how long the hold can still be renewed; at most 24 h. Default: the drain time that the holder has
+        /// named, or else its duration.
         drain(time: Duration) => drain = Some(time);
         /// Names the waiter that shall be next, by its holder name. No priority preempts its hold. Default: the first
         /// waiter.

@@ -115,7 +115,8 @@ pub(crate) async fn elect(client: &Client, printer: Printer, namespace: &str, ar
                 failed = shown.lines.failed() => break Err(failed),
                 reason = led => {
                     note(&format!("this process does not lead any more: {reason}; it campaigns again"));
-                    let lasts = matches!(reason, LostReason::Yielded | LostReason::Ended { reason: EndReason::Preempted });
+                    let lasts =
+                        matches!(reason, LostReason::Yielded | LostReason::Ended { reason: EndReason::Preempted });
                     shown.lost();
                     campaign.set(self::campaign(&election, false, leadership.take().filter(|_| lasts)));
                 }

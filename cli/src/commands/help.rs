@@ -42,7 +42,8 @@ pub(crate) const YIELD: &str = "\
 Examples:
   tenure yield db --to node-2 --drain 20s       Hand the lease to this waiter, and print the new holder
   tenure yield gpus:3 --no-wait                 Ask one holder of a shared lease to leave
-The holder hears of it at its next renewal. Its hold ends only by its release or at its deadline, so two never work at once.
+The holder hears of it at its next renewal. Its hold ends only by its release or at its deadline,
+so two never work at once.
 
 Exit codes:
   0    the hold has ended; with --no-wait, the holder is asked
@@ -130,8 +131,8 @@ Examples:
   tenure exec schema --shared -- ./read                 Run beside other readers; without --shared it is the writer
   tenure exec account-7 account-3 -- ./transfer         Run with both leases, or not at all
 
-The command gets TENURE_TOKEN, TENURE_LEASE (NAMESPACE/NAME) and TENURE_HOLDER in its environment, and TENURE_NUMBER with
---limit or --shared. They are those of the first NAME; TENURE_TOKENS, TENURE_LEASES and TENURE_NUMBERS have all.
+The command gets TENURE_TOKEN, TENURE_LEASE (NAMESPACE/NAME) and TENURE_HOLDER in its environment, and TENURE_NUMBER
+with --limit or --shared. They are those of the first NAME; TENURE_TOKENS, TENURE_LEASES and TENURE_NUMBERS have all.
 When a lease is asked to yield, the command gets TERM, and the leases are released once it has ended.
 While no replica answers, `tenure exec` keeps trying; with --no-wait it gives up after --timeout.
 

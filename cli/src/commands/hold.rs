@@ -111,7 +111,8 @@ pub(crate) struct ReleaseArgs {
     #[arg(long, conflicts_with = "token")]
     pub(crate) holder: Option<String>,
     /// Holder name of the waiter that shall be next, if it waits [default: the first waiter]
-    #[arg(long, value_name = "SUCCESSOR", value_parser = NonEmptyStringValueParser::new(), conflicts_with = "request_id")]
+    #[arg(long, value_name = "SUCCESSOR", value_parser = NonEmptyStringValueParser::new())]
+    #[arg(conflicts_with = "request_id")]
     pub(crate) to: Option<String>,
 }
 
@@ -161,6 +162,26 @@ pub(crate) fn host_name() -> String {
     if name.is_empty() { "localhost".into() } else { name }
 }
 
+fn acquire_request(namespace: &str, args: &AcquireArgs) -> Result<AcquireRequest, Failed> {
+    args.share.check()?;
+    let mut request = AcquireRequest {
+        namespace: namespace.into(),
+        name: args.name.clone(),
+        holder: args.holder.clone().unwrap_or_else(host_name),
+        duration: Some(wire(args.duration)),
+        request_id: args.request_id.clone().unwrap_or_default(),
+        wait_for: args.wait.filter(|_| !args.no_wait).map(wire),
+        reclaim: args.reclaim,
+        holder_data: args.data.clone().unwrap_or_default().into_bytes().into(),
+        retention: args.retention.map(wire),
+        labels: args.labels.iter().cloned().collect(),
+        ..Default::default()
+    };
+    args.share.write_to(&mut request);
+    args.rank.write_to(&mut request);
+    Ok(request)
+}
+
 pub(crate) async fn acquire(
     client: &Client,
     printer: Printer,
@@ -168,23 +189,8 @@ pub(crate) async fn acquire(
     args: AcquireArgs,
 ) -> Result<(), Failed> {
     let place = format!("{namespace}/{}", args.name);
-    args.share.check()?;
-    let holder = args.holder.unwrap_or_else(host_name);
-    let mut request = AcquireRequest {
-        namespace: namespace.into(),
-        name: args.name.clone(),
-        holder: holder.clone(),
-        duration: Some(wire(args.duration)),
-        request_id: args.request_id.unwrap_or_default(),
-        wait_for: args.wait.filter(|_| !args.no_wait).map(wire),
-        reclaim: args.reclaim,
-        holder_data: args.data.unwrap_or_default().into_bytes().into(),
-        retention: args.retention.map(wire),
-        labels: args.labels.into_iter().collect(),
-        ..Default::default()
-    };
-    args.share.write_to(&mut request);
-    args.rank.write_to(&mut request);
+    let request = acquire_request(namespace, &args)?;
+    let holder = request.holder.clone();
     let mut signals = Signals::listen(ENDING)?;
     let mut acquiring = client.raw().acquire(request.clone());
     let asked = Asked { place: &place, holder: &holder, wait: args.wait };

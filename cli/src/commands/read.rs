@@ -40,7 +40,8 @@ pub(crate) struct Scope {
 
 #[derive(clap::Args, Debug)]
 pub(crate) struct GetArgs {
-    /// Lease names, or NAME:NUMBER for a sublease; all leases without one. The word `lease` before them is allowed, as kubectl has it
+    /// Lease names, or NAME:NUMBER for a sublease; all leases without one. The word `lease` before them is allowed, as
+    /// kubectl has it
     #[arg(value_name = "NAME")]
     pub(crate) what: Vec<String>,
     #[command(flatten)]

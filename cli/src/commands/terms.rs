@@ -19,7 +19,8 @@ const MAX_TIME: Duration = Duration::from_secs(24 * 3600);
 #[derive(clap::Args, Debug)]
 pub(crate) struct ShareArgs {
     /// Hold the lease together with others, whose weights add up to this limit at most (a semaphore)
-    #[arg(long, value_parser = value_parser!(u32).range(1..), allow_negative_numbers = true, conflicts_with = "reclaim")]
+    #[arg(long, value_parser = value_parser!(u32).range(1..), allow_negative_numbers = true)]
+    #[arg(conflicts_with = "reclaim")]
     limit: Option<u32>,
     /// Part of --limit that this holder takes [default: 1]
     #[arg(

@@ -207,13 +207,7 @@ async fn acquire(
                     last_place = (lease.name, position);
                 }
             }
-            Ok(SetStep::Denied(lease)) => {
-                // The denial of a lease that was deleted may have no name.
-                let named =
-                    if lease.name.is_empty() { place.to_owned() } else { format!("{namespace}/{}", lease.name) };
-                let asked = Asked { place: &named, holder: &holder, wait: args.wait };
-                return Err(conflict(args, denied(client, &asked, (*lease).into()).await));
-            }
+            Ok(SetStep::Denied(lease)) => return Err(conflict(client, place, &holder, args, (*lease).into()).await),
             Err(error) => {
                 let left = wait.saturating_sub(clock::readings().elapsed_max(begun));
                 if !may_pass(&error) || (!for_ever && left.is_zero()) {
@@ -230,7 +224,10 @@ async fn acquire(
 }
 
 /// Reports the other holder and ends with the exit code for a conflict. With exit code 0 the message is no error.
-fn conflict(args: &ExecArgs, denied: Failed) -> Failed {
+async fn conflict(client: &Client, place: &str, holder: &str, args: &ExecArgs, lease: v1::Lease) -> Failed {
+    // The denial of a lease that was deleted may have no name.
+    let place = if lease.name.is_empty() { place.to_owned() } else { format!("{}/{}", lease.namespace, lease.name) };
+    let denied = denied(client, &Asked { place: &place, holder, wait: args.wait }, lease).await;
     match args.conflict_exit_code {
         code if args.quiet => Failed::Reported(code),
         0 => {
