@@ -9,4 +9,6 @@ mod exec_survivors;
 mod files;
 mod mcp;
 mod messages;
+mod sharing;
 mod top;
+mod yielding;

@@ -194,3 +194,31 @@ async fn call_that_waits_reports_progress_to_a_host_that_asks_for_it() -> anyhow
     ensure!(agent.answer(100).await?["claimed"] == true);
     cluster.passed()
 }
+
+#[tokio::test]
+async fn agent_sees_subleases_and_priority_and_hears_that_it_is_asked_to_yield() -> anyhow::Result<()> {
+    let cluster = alone("mcp-yield").await?;
+    let mut agent = Agent::start(&cluster, "agent", "4s").await?;
+    run(&cluster, &["acquire", "gpus", "--limit", "8", "--duration", "10m"]).await?.exited(0)?;
+    run(&cluster, &["acquire", "db", "--priority", "3", "--duration", "10m"]).await?.exited(0)?;
+    ensure!(agent.call("claim", on("gpus")).await?["in_the_way"]["subleases"] == 1);
+    ensure!(agent.call("who", on("db")).await?["priority"] == 3);
+
+    agent.claim(on("task")).await?;
+    run(&cluster, &["yield", "task", "--drain", "10m", "--no-wait"]).await?.exited(0)?;
+    let renewed = agent.call("renew", on("task")).await?;
+    ensure!(renewed["held"] == true && renewed["yield_in_seconds"].is_u64(), "{renewed}");
+    let polling = async {
+        loop {
+            let answer = agent.call("who", on("task")).await?;
+            if answer["asked_to_yield"][0]["resource"] == "task" {
+                return anyhow::Ok(answer);
+            }
+            tokio::time::sleep(Duration::from_millis(20)).await;
+        }
+    };
+    ensure!(tokio::time::timeout(HANG_TIMEOUT, polling).await??["yield_in_seconds"].is_u64());
+    let released = agent.call("release", on("task")).await?;
+    ensure!(released["released"] == true && released.get("asked_to_yield").is_none(), "{released}");
+    cluster.passed()
+}

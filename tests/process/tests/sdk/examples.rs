@@ -7,7 +7,7 @@ use rustix::process::Signal;
 use tenure_tests::{Cluster, binaries, clock, program::Program, replica::HANG_TIMEOUT};
 
 /// The examples. Each has a test below.
-const EXAMPLES: [&str; 6] = ["fencing", "fencing_sqlite", "heartbeat", "leader_election", "lock", "nodes"];
+const EXAMPLES: [&str; 7] = ["fencing", "fencing_sqlite", "heartbeat", "leader_election", "lock", "nodes", "semaphore"];
 
 fn start(cluster: &Cluster, example: &str, args: &[&str]) -> anyhow::Result<Program> {
     Program::start(&binaries::examples()?.join(example), &cluster.endpoints(), cluster.dir(), args)
@@ -134,4 +134,18 @@ async fn leads(programs: &mut [Program]) -> anyhow::Result<(usize, u64)> {
         })
     });
     Ok(futures::future::select_ok(waiting).await?.0)
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn semaphore_example_makes_room_when_it_is_asked_to() -> anyhow::Result<()> {
+    let cluster = crate::sharing::alone("examples-semaphore").await?;
+    let mut first = start(&cluster, "semaphore", &[])?;
+    first.line("working on GPU 0").await?;
+    let mut second = start(&cluster, "semaphore", &[])?;
+    second.line("working on GPU 1").await?;
+    let mut third = start(&cluster, "semaphore", &[])?;
+    crate::leases::client(&cluster).request_yield("gpus:0").drain(Duration::from_secs(60)).await?;
+    ensure!(output(first).await?.contains("asked to yield"));
+    third.line("working on GPU 0").await?;
+    cluster.passed()
 }

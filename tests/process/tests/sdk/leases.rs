@@ -6,12 +6,12 @@ use anyhow::{bail, ensure};
 use tenure_client::{Acquired, Client, EndReason, HeartbeatStatus, LostReason, Step};
 use tenure_tests::{Cluster, clock, proxy::Proxy, replica::HANG_TIMEOUT};
 
-fn client(cluster: &Cluster) -> Client {
+pub(crate) fn client(cluster: &Cluster) -> Client {
     let endpoints: Vec<_> = cluster.replicas.iter().map(|replica| replica.client.addr()).collect();
     Client::builder().endpoints(endpoints).build().expect("they are addresses")
 }
 
-async fn soon<T>(what: &str, future: impl Future<Output = T>) -> anyhow::Result<T> {
+pub(crate) async fn soon<T>(what: &str, future: impl Future<Output = T>) -> anyhow::Result<T> {
     tokio::time::timeout(HANG_TIMEOUT, future).await.map_err(|_| anyhow::anyhow!("{what}: not within {HANG_TIMEOUT:?}"))
 }
 

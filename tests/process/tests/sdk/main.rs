@@ -11,3 +11,5 @@ mod names;
 mod nodes;
 mod partition;
 mod rolling_restart;
+mod sharing;
+mod yielding;
