@@ -40,7 +40,8 @@ async fn restores_the_terminal(top: Tool) -> anyhow::Result<()> {
 #[tokio::test]
 async fn top_opens_a_shared_lease_and_follows_its_subleases() -> anyhow::Result<()> {
     let cluster = Cluster::start("cli-top-shared", Settings { replicas: 1, ..Settings::default() }).await?;
-    let acquire = |holder| ["acquire", "gpus", "--holder", holder, "--limit", "8", "--weight", "3", "--duration", "10m"];
+    let acquire =
+        |holder| ["acquire", "gpus", "--holder", holder, "--limit", "8", "--weight", "3", "--duration", "10m"];
     run(&cluster, &acquire("ZZZ")).await?.exited(0)?;
     let record = cluster.dir().join("shared");
     let mut top = start(&cluster, &record)?;
