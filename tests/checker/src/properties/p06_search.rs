@@ -181,14 +181,14 @@ mod tests {
     }
 
     #[test]
-    fn reclaim_with_unknown_outcome_may_have_ended_the_hold() {
+    fn reclaim_whose_own_hold_is_over_has_ended_the_hold_before_it() {
         let followed_by = |reclaim| {
             let mut call = acquire("a");
             if let Call::Acquire { reclaim: flag, .. } = &mut call {
                 *flag = reclaim;
             }
             let mut history = HistoryBuilder::default();
-            history.granted(0, 5, "a", 1).op(6, 7, "a", call, Outcome::Unknown { error: String::new() });
+            history.granted(0, 5, "a", 1).op(6, 7, "a", call, Outcome::Ended { token: 2, reason: EndReason::Released });
             history.lost(8, 9, 1, EndReason::Reclaimed);
             history
         };
