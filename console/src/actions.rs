@@ -11,49 +11,15 @@ use tenure_lease::LeaseKey;
 use tonic::{Code, Status};
 
 use crate::{
-    Ending, Right, Viewer,
+    Right, Viewer,
     page::Page,
     screen::{self, Screen, exact_field, field},
     text,
+    verb::Verb,
 };
 
 /// The number of waiters that are offered as successors.
 const MAX_SUCCESSORS: usize = 100;
-
-/// A thing that a viewer can do to a hold.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Verb {
-    End(Ending),
-    Yield,
-}
-
-impl Verb {
-    pub(crate) const ALL: [Self; 3] = [Self::End(Ending::Release), Self::Yield, Self::End(Ending::Revoke)];
-
-    /// Returns the last segment of its address.
-    pub(crate) const fn segment(self) -> &'static str {
-        match self {
-            Self::End(Ending::Release) => "release",
-            Self::End(Ending::Revoke) => "revoke",
-            Self::Yield => "yield",
-        }
-    }
-
-    pub(crate) const fn label(self) -> &'static str {
-        match self {
-            Self::End(Ending::Release) => "Release",
-            Self::End(Ending::Revoke) => "Revoke",
-            Self::Yield => "Ask to yield",
-        }
-    }
-
-    pub(crate) const fn right(self) -> Right {
-        match self {
-            Self::End(Ending::Release) => Right::Acquire,
-            Self::End(Ending::Revoke) | Self::Yield => Right::Revoke,
-        }
-    }
-}
 
 /// A request to do something to a hold.
 pub(crate) struct Action<'a> {

@@ -16,6 +16,7 @@ mod screen;
 mod screens;
 mod session;
 mod text;
+mod verb;
 mod views;
 
 use std::sync::Arc;

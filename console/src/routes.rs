@@ -13,11 +13,12 @@ use tonic::{Code, Status};
 
 use crate::{
     Console,
-    actions::{Action, Verb},
+    actions::Action,
     live,
     page::Page,
     screen::{self, Screen},
     session,
+    verb::Verb,
 };
 
 /// The bytes that every request counts for. They cover an asset, and limit requests to about a thousand a second.

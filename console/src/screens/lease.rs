@@ -8,7 +8,7 @@ use super::{
     subleases::{Subleases, share},
     table, time_left, time_without_holder,
 };
-use crate::{LeaseReport, Replica, Right, actions::Verb, part::Part, text};
+use crate::{LeaseReport, Replica, Right, part::Part, text, verb::Verb};
 
 /// The number of holds in the history.
 pub(crate) const MAX_HOLDS: usize = 50;
