@@ -5,13 +5,22 @@
 //! raft leader's lease clock, a proposer with one entry in flight, and the SDK's computation of a deadline.
 //!
 //! Time has no unit: a lease lasts [`DURATION`] steps, and a clock may be one step ahead of true time.
+//!
+//! That is [`Protocol`]. Two more models build on it: [`Sharing`] explores subleases, priorities and yields, and
+//! [`Several`] explores calls that take several leases.
 
 mod holder;
 mod messages;
 mod replicated;
+mod several;
+mod sharing;
 mod state;
+mod stored;
+mod unseen;
 
 pub use holder::{DURATION, Holder};
+pub use several::{Several, SeveralAction, SeveralBug, SeveralState};
+pub use sharing::{Kind, Rule, Sharing, SharingAction, SharingState};
 pub use state::{Action, ModelState};
 use stateright::{Model, Property};
 

@@ -1,53 +1,86 @@
-//! `tenure-model`: explores the protocol completely, and then shows that each deliberate mistake is noticed.
+//! `tenure-model`: explores each model completely, and then shows that the deliberate mistakes of the models are
+//! noticed. The test `exhaustive` does the same for those of the lease table.
 
-use std::process::ExitCode;
+use std::{fmt::Debug, hash::Hash, process::ExitCode};
 
-use stateright::{
-    Checker as _, DiscoveryClassification::Counterexample, HasDiscoveries, Model as _, report::WriteReporter,
-};
-use tenure_model::{Bounds, Bug, Protocol};
+use stateright::{Checker as _, DiscoveryClassification::Counterexample, HasDiscoveries, Model, report::WriteReporter};
+use tenure_model::{Bounds, Bug, Protocol, Several, SeveralBug, Sharing};
 
-fn main() -> ExitCode {
-    let (mut states, mut violations, mut missing) = (0, 0, 0);
-    for bounds in [Bounds::CLOCKS, Bounds::ANSWERS, Bounds::REPLACES] {
-        println!("exploring {bounds:?}");
-        let protocol = Protocol { bounds, bug: None };
-        let checker = protocol.checker().threads(2).spawn_bfs().report(&mut WriteReporter::new(&mut std::io::stderr()));
-        states += checker.unique_state_count();
+#[derive(Default)]
+struct Tally {
+    states: usize,
+    violations: usize,
+    missing: usize,
+    mistakes: usize,
+    undetected: usize,
+}
+
+impl Tally {
+    /// Explores a correct model, and prints what is wrong with it.
+    fn explore<M>(&mut self, model: M)
+    where
+        M: Model + Copy + Debug + Send + Sync + 'static,
+        M::State: Clone + Debug + Hash + PartialEq + Send + Sync + 'static,
+        M::Action: Clone + Debug + PartialEq,
+    {
+        println!("exploring {model:?}");
+        let checker = model.checker().threads(2).spawn_bfs().report(&mut WriteReporter::new(&mut std::io::stderr()));
+        self.states += checker.unique_state_count();
         let discoveries = checker.discoveries();
-        for property in protocol.properties() {
+        for property in model.properties() {
             match discoveries.get(property.name) {
                 Some(path) if matches!(checker.discovery_classification(property.name), Counterexample) => {
-                    violations += 1;
+                    self.violations += 1;
                     println!("VIOLATED: {}\n{path}", property.name);
                 }
                 None if property.expectation == stateright::Expectation::Sometimes => {
-                    missing += 1;
+                    self.missing += 1;
                     println!("NEVER HAPPENED: {}", property.name);
                 }
                 _ => {}
             }
         }
     }
-    let mut undetected = 0;
-    for bug in Bug::ALL {
-        let checker = Protocol { bounds: Bounds::CLOCKS, bug: Some(bug) }
-            .checker()
-            .threads(2)
-            .finish_when(HasDiscoveries::AnyFailures)
-            .spawn_bfs()
-            .join();
+
+    /// Explores a model with a mistake until a property is violated.
+    fn notice<M>(&mut self, bug: impl Debug, model: M)
+    where
+        M: Model + Send + Sync + 'static,
+        M::State: Clone + Debug + Hash + PartialEq + Send + Sync + 'static,
+        M::Action: Clone + Debug + PartialEq,
+    {
+        let checker = model.checker().threads(2).finish_when(HasDiscoveries::AnyFailures).spawn_bfs().join();
         let found = checker
             .discoveries()
             .into_keys()
             .find(|name| matches!(checker.discovery_classification(name), Counterexample));
         println!("bug {bug:?}: {} after {} states", found.unwrap_or("NOT FOUND"), checker.unique_state_count());
-        undetected += usize::from(found.is_none());
+        self.mistakes += 1;
+        self.undetected += usize::from(found.is_none());
     }
+}
+
+fn main() -> ExitCode {
+    let mut tally = Tally::default();
+    for bounds in [Bounds::CLOCKS, Bounds::ANSWERS, Bounds::REPLACES] {
+        tally.explore(Protocol { bounds, bug: None });
+    }
+    for model in [Sharing::SHARES, Sharing::RANKS, Sharing::MIXED] {
+        tally.explore(model);
+    }
+    for model in [Several::CIRCLE, Several::SHARED, Several::AGAIN] {
+        tally.explore(Several { attempts: model.attempts + 1, ..model });
+    }
+    for bug in Bug::ALL {
+        tally.notice(bug, Protocol { bounds: Bounds::CLOCKS, bug: Some(bug) });
+    }
+    for bug in SeveralBug::ALL {
+        tally.notice(bug, Several { bug: Some(bug), ..Several::CIRCLE });
+    }
+    let Tally { states, violations, missing, mistakes, undetected } = tally;
     println!(
-        "{states} states, {violations} violations, {missing} expected situations never happened; {} deliberate mistakes, \
-         {undetected} not found",
-        Bug::ALL.len()
+        "{states} states, {violations} violations, {missing} expected situations never happened; {mistakes} deliberate \
+         mistakes, {undetected} not found"
     );
     if violations + missing + undetected == 0 { ExitCode::SUCCESS } else { ExitCode::FAILURE }
 }

@@ -1,0 +1,54 @@
+//! The real lease table for the models that apply one command at a time. It goes through a snapshot at every step.
+
+use std::sync::Arc;
+
+use tenure_lease::{Acquire, Applied, Command, Entry, LeaseKey, LeaseTable, LeaseTime, Options, SessionId};
+
+use crate::replicated::{ReplicatedTable, raft_leader};
+
+/// The session of all waiters. No path is long enough for it to lapse.
+pub(crate) const SESSION: SessionId = SessionId(1);
+
+/// A lease table as the bytes of its snapshot.
+#[derive(Clone)]
+pub(crate) struct StoredTable(Arc<[u8]>);
+
+impl StoredTable {
+    pub(crate) fn new() -> Self {
+        Self::of(&ReplicatedTable::new().table())
+    }
+
+    pub(crate) fn of(table: &LeaseTable) -> Self {
+        let mut bytes = Vec::new();
+        table.freeze().write_to(&mut bytes).expect("writing to a Vec cannot fail");
+        Self(bytes.into())
+    }
+
+    pub(crate) fn table(&self) -> LeaseTable {
+        LeaseTable::restore(&mut &*self.0).expect("a written snapshot can be restored")
+    }
+}
+
+/// Applies one command at the present time. Without a command, the lease clock advances by a step.
+pub(crate) fn apply(table: &mut LeaseTable, command: Option<Command>, options: Options) -> Applied {
+    let stamp = LeaseTime(table.clock().0 + u64::from(command.is_none()));
+    let entry = Entry { proposer: raft_leader(1), stamp, commands: command.into_iter().collect(), ..Entry::default() };
+    table.apply_with(raft_leader(1), entry, vec![options], false)
+}
+
+/// Returns a request that waits for longer than any path lasts.
+pub(crate) fn request(key: LeaseKey, holder: &str, request_id: &str, duration_ms: u32) -> Acquire {
+    Acquire {
+        key,
+        holder: holder.into(),
+        duration_ms,
+        request_id: request_id.into(),
+        wait_ms: 1_000_000,
+        reclaim: false,
+        holder_data: Arc::default(),
+        session: SESSION,
+        retention_ms: 1_000_000,
+        labels: Arc::default(),
+        annotations: Arc::default(),
+    }
+}
