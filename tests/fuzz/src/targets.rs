@@ -14,6 +14,7 @@ mod peers;
 mod requests;
 pub mod seeds;
 mod selector;
+mod shared_seeds;
 mod snapshot;
 mod table;
 mod texts;
@@ -77,6 +78,10 @@ const LEASE_WORDS: &[&str] = &[
     "default",
     "kube-node-lease",
     "job",
+    "pool",
+    "pool:0",
+    "pool:1",
+    "tenure.dev/shared",
     "worker-1",
     "a.b.c",
     "r-1",

@@ -14,7 +14,7 @@ use super::{pages, validate};
 use crate::config::ServiceLimits;
 
 /// The requests that [`request`] can decode; an index into this list selects one.
-pub const REQUESTS: [&str; 11] = [
+pub const REQUESTS: [&str; 13] = [
     "AcquireRequest",
     "RenewRequest",
     "ReleaseRequest",
@@ -26,6 +26,8 @@ pub const REQUESTS: [&str; 11] = [
     "HistoryRequest",
     "AddMemberRequest",
     "RemoveMemberRequest",
+    "RevokeRequest",
+    "YieldRequest",
 ];
 
 /// The result of a request that keeps to every rule.
@@ -58,7 +60,9 @@ pub fn request(kind: usize, bytes: &[u8]) -> Option<Result<Checked, Status>> {
         7 => checked(bytes, |request| read(validate::watch(request))),
         8 => checked(bytes, |request| read(validate::history(request))),
         9 => checked(bytes, |request| read(validate::add_member(request))),
-        _ => checked(bytes, |request: v1::RemoveMemberRequest| read(validate::remove_member(&request))),
+        10 => checked(bytes, |request: v1::RemoveMemberRequest| read(validate::remove_member(&request))),
+        11 => checked(bytes, |request| command(validate::revoke(request), Kind::Revoke)),
+        _ => checked(bytes, |request| command(validate::ask_to_yield(request), Kind::Yield)),
     }
 }
 

@@ -12,7 +12,7 @@ mod random_commands;
 
 use tenure_lease::HoldChange;
 
-use self::random_commands::{CAPACITIES, NAMES, RandomCommand, Round};
+use self::random_commands::{CAPACITIES, LEASES, NAMES, RandomCommand, Round, TERMS};
 use super::{Shape, Target};
 
 pub(super) const TARGET: Target = Target {
@@ -73,8 +73,8 @@ impl Bytes<'_> {
     }
 
     fn command(&mut self) -> RandomCommand {
-        let name = self.below(NAMES.len());
-        match self.below(14) {
+        let name = self.below(LEASES);
+        match self.below(20) {
             0 | 1 => {
                 let named = self.one_in(5).then_some(name);
                 RandomCommand::Renew {
@@ -110,7 +110,27 @@ impl Bytes<'_> {
                 bytes: self.below(3),
                 sequence: self.below(4) as u64,
             },
-            _ => RandomCommand::Acquire {
+            14 => RandomCommand::Yield {
+                name: self.below(NAMES.len()),
+                token: self.next().into(),
+                drain: self.of(&[None, Some(0), Some(500)]),
+                successor: self.of(&[None, None, Some(0), Some(1), Some(2)]),
+            },
+            15 => RandomCommand::ReleaseTo {
+                name: self.below(NAMES.len()),
+                token: self.next().into(),
+                successor: self.below(4),
+            },
+            16 => RandomCommand::Repeat {
+                request: self.next().into(),
+                wait: self.of(&[20_000, 0]),
+                session: self.session(),
+            },
+            17 => RandomCommand::SetLimits {
+                leases: self.of(&[Some(9), Some(4), None]),
+                waiters: self.of(&[Some(6), None]),
+            },
+            kind => RandomCommand::Acquire {
                 name,
                 holder: self.below(3),
                 id: self.below(6),
@@ -118,6 +138,7 @@ impl Bytes<'_> {
                 wait: self.of(&[20_000, 0, 20_000, 900]),
                 reclaim: self.one_in(6),
                 session: self.session(),
+                terms: if kind < 18 { 0 } else { self.below(TERMS) },
             },
         }
     }

@@ -3,8 +3,8 @@
 //! A refusal must be an answer that every client can receive. An accepted command must obey the limits, which this file
 //! states a second time. It must also be readable from the log, and must leave the lease table sound.
 
-use tenure_lease::{LeaseKey, check_annotations, check_labels};
-use tenure_proto::peer::v1::{Acquire, Command, Key, Put, Release, Renew, command::Kind};
+use tenure_lease::{LeaseKey, check_annotations, check_labels, split_sublease};
+use tenure_proto::peer::v1::{Acquire, Command, Key, Put, Release, Renew, Terms, Yield, command::Kind};
 use tenure_server::fuzzing::{self as server, Checked, REQUESTS};
 use tonic::{Code, Status};
 
@@ -70,6 +70,8 @@ fn check_limits(command: &Command) {
             labels,
             annotations,
             session,
+            reclaim,
+            terms,
             ..
         }) => {
             check_name(key.as_ref());
@@ -78,14 +80,16 @@ fn check_limits(command: &Command) {
             assert!(*wait_ms <= 86_400_000 && *retention_ms <= 10 * 365 * 86_400_000 && *session == 0);
             check_labels(&table::labels(labels)).expect("an accepted command has valid labels");
             check_annotations(&table::labels(annotations)).expect("an accepted command has valid annotations");
+            terms.iter().for_each(|terms| check_terms(terms, *reclaim));
         }
         Kind::Renew(Renew { tokens, durations_ms, keys }) => {
             assert!(tokens.len() <= 10_000 && tokens.iter().all(|token| *token != 0));
             durations_ms.iter().filter(|ms| **ms != 0).for_each(|ms| check_duration(*ms));
-            keys.iter().filter(|key| !key.name.is_empty()).for_each(|key| check_name(Some(key)));
+            keys.iter().filter(|key| !key.name.is_empty()).for_each(|key| check_any_name(Some(key)));
         }
-        Kind::Release(Release { key, token, holder, request_id, undelivered }) => {
-            check_name(key.as_ref());
+        Kind::Release(Release { key, token, holder, request_id, undelivered, successor }) => {
+            (if *token == 0 { check_name } else { check_any_name })(key.as_ref());
+            assert!(successor.len() <= 256 && (successor.is_empty() || *token != 0));
             assert!(!undelivered, "only a replica may mark a release as undelivered");
             assert!(if *token == 0 { !request_id.is_empty() && !holder.is_empty() } else { request_id.is_empty() });
         }
@@ -96,8 +100,12 @@ fn check_limits(command: &Command) {
             assert!(!(*must_not_exist && *if_revision != 0));
         }
         Kind::Delete(delete) => check_name(delete.key.as_ref()),
-        Kind::Revoke(revoke) => check_name(revoke.key.as_ref()),
-        Kind::SetData(set) => check_name(set.key.as_ref()),
+        Kind::Revoke(revoke) => check_any_name(revoke.key.as_ref()),
+        Kind::Yield(Yield { key, drain_ms, successor, .. }) => {
+            check_any_name(key.as_ref());
+            assert!(drain_ms.unwrap_or(0) <= 86_400_000 && successor.len() <= 256);
+        }
+        Kind::SetData(set) => check_any_name(set.key.as_ref()),
         Kind::KeepSession(_) | Kind::Detach(_) | Kind::Replace(_) | Kind::SetLimits(_) | Kind::Bootstrap(_) => {
             panic!("no request of a client may become this command: {command:?}")
         }
@@ -107,6 +115,19 @@ fn check_limits(command: &Command) {
 fn check_name(key: Option<&Key>) {
     let Key { namespace, name } = key.expect("a command names its lease");
     LeaseKey::new(namespace, name).expect("an accepted command has a valid name");
+}
+
+/// Checks the name of a lease or of a sublease.
+fn check_any_name(key: Option<&Key>) {
+    let Key { namespace, name } = key.expect("a command names its lease");
+    let lease = split_sublease(name).map_or(name.as_str(), |(lease, _)| lease);
+    LeaseKey::new(namespace, lease).expect("an accepted command has a valid name");
+}
+
+fn check_terms(terms: &Terms, reclaim: bool) {
+    assert_ne!(*terms, Terms::default(), "a request without terms must stay readable for earlier releases");
+    assert!(terms.preempt_after_ms.max(terms.drain_ms).unwrap_or(0) <= 86_400_000);
+    assert!(terms.share.is_none_or(|share| !reclaim && (share.limit == 0 || share.weight <= share.limit)));
 }
 
 fn check_duration(ms: u32) {

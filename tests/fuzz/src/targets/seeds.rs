@@ -16,17 +16,17 @@ use tenure_server::{
 
 use tonic_types::StatusExt as _;
 
-use super::{Target, log, table};
+use super::{Target, log, shared_seeds, table};
 
 const RAFT_LEADER: RaftLeaderId = RaftLeaderId { term: 1, node: 1 };
 
 /// Inputs with their names.
-type NamedInputs = Vec<(&'static str, Vec<u8>)>;
+pub(super) type NamedInputs = Vec<(&'static str, Vec<u8>)>;
 
 /// Returns the valid inputs of a target. The valid inputs of targets that read text are files that people wrote.
 #[must_use]
 pub fn of(target: &Target) -> NamedInputs {
-    match target.name {
+    let plain = match target.name {
         "requests" => requests(),
         "peers" => peers(),
         "entries" => {
@@ -60,7 +60,8 @@ pub fn of(target: &Target) -> NamedInputs {
             ("hold", [&[1, 1][..], &[10, 1, b'a', 16, 7, 24, 5, 32, 9, 40, 2, 48, 8]].concat()),
         ],
         _ => Vec::new(),
-    }
+    };
+    [plain, shared_seeds::of(target.name)].concat()
 }
 
 /// Returns the log entries that make the sample table.
@@ -68,11 +69,11 @@ pub fn of(target: &Target) -> NamedInputs {
 pub fn entries() -> Vec<Entry> {
     [entry_with_every_command(), entry(2_000, &[keep(7)])]
         .iter()
-        .map(|bytes| server::entry(bytes).expect("a written entry can be read"))
+        .map(|bytes| server::entry(bytes).expect("a written entry can be read").0)
         .collect()
 }
 
-fn entry(stamp: u64, commands: &[Kind]) -> Vec<u8> {
+pub(super) fn entry(stamp: u64, commands: &[Kind]) -> Vec<u8> {
     let commands: Vec<_> = commands.iter().map(|kind| peer::Command::from(kind.clone())).collect();
     server::entry_bytes(RAFT_LEADER, LeaseTime(stamp), &commands)
 }
@@ -139,12 +140,12 @@ fn replaces() -> Vec<Kind> {
 /// Returns the sample table after these commands.
 fn with_attachments() -> tenure_lease::LeaseTable {
     let mut table = table::sample();
-    let entry = server::entry(&entry(3_000, &replaces())).expect("a written entry can be read");
+    let (entry, _) = server::entry(&entry(3_000, &replaces())).expect("a written entry can be read");
     table.apply(entry.proposer, entry, false);
     table
 }
 
-fn key(name: &str) -> Option<peer::Key> {
+pub(super) fn key(name: &str) -> Option<peer::Key> {
     Some(peer::Key { namespace: "default".into(), name: name.into() })
 }
 
@@ -152,7 +153,7 @@ fn keep(session: u64) -> Kind {
     Kind::KeepSession(peer::KeepSession { session, close: false })
 }
 
-fn acquire(name: &str, holder: &str, request_id: &str, wait_ms: u64) -> Kind {
+pub(super) fn acquire(name: &str, holder: &str, request_id: &str, wait_ms: u64) -> Kind {
     Kind::Acquire(peer::Acquire {
         key: key(name),
         holder: holder.into(),
@@ -168,11 +169,11 @@ fn acquire(name: &str, holder: &str, request_id: &str, wait_ms: u64) -> Kind {
 }
 
 /// Puts the byte that chooses the type of a message before its encoding.
-fn with_kind(kind: u8, bytes: &[u8]) -> Vec<u8> {
+pub(super) fn with_kind(kind: u8, bytes: &[u8]) -> Vec<u8> {
     [&[kind], bytes].concat()
 }
 
-fn seconds(seconds: i64) -> Option<prost_types::Duration> {
+pub(super) fn seconds(seconds: i64) -> Option<prost_types::Duration> {
     Some(prost_types::Duration { seconds, nanos: 0 })
 }
 
@@ -190,6 +191,7 @@ fn requests() -> NamedInputs {
         retention: seconds(3_600),
         labels: [("app".into(), "web".into())].into(),
         annotations: [("example.com/note".into(), "any text".into())].into(),
+        ..Default::default()
     };
     let item = v1::RenewItem {
         holder_data: None,
@@ -344,6 +346,7 @@ fn peers() -> NamedInputs {
         kind: Some(peer::outcome::Kind::Renewed(peer::RenewOutcome {
             durations_ms: vec![0, 5],
             lost: vec![v1::Lost::default()],
+            yield_in_ms: [(1, 700)].into(),
         })),
     };
     let result = peer::JobResult { id: 1, result: Some(peer::job_result::Result::Outcome(outcome)) };

@@ -1,13 +1,16 @@
 //! Lease tables in the encoding of snapshots. A table that can be restored must be sound, and must stay sound while
 //! time passes. Other targets use the checks of this file too.
 
-use std::{collections::HashMap, sync::Arc};
+use std::{
+    collections::HashMap,
+    sync::{Arc, LazyLock},
+};
 
 use tenure_lease::{Entry, Labels, LeaseTable, LeaseTime, MAX_AHEAD_MS, RaftLeaderId, Scope, Selector, UnixMillis};
 use tenure_proto::peer::v1 as peer;
 use tenure_server::fuzzing as server;
 
-use super::{LEASE_WORDS, Shape, Target, seeds};
+use super::{LEASE_WORDS, Shape, Target, seeds, shared_seeds};
 
 pub(super) const TARGET: Target = Target {
     name: "table",
@@ -61,14 +64,30 @@ pub(super) fn sample() -> LeaseTable {
     table
 }
 
-/// Writes commands into a log entry, reads them back, and applies them to the sample table.
+/// Returns the sample table after it has got subleases, priorities and yields.
+pub(super) fn shared_sample() -> LeaseTable {
+    static ENTRY: LazyLock<Vec<u8>> = LazyLock::new(shared_seeds::sample_entry);
+    let (mut table, (entry, options)) = (sample(), server::entry(&ENTRY).expect("a written entry can be read"));
+    table.apply_with(entry.proposer, entry, options, false);
+    assert!(table.subleases_held() == 2 && table.counts().yields == 1, "the sample has what it is meant to have");
+    table
+}
+
+/// Returns the sample table for an encoded entry: the one with subleases if the entry names their leases.
+pub(super) fn sample_for(entry: &[u8]) -> LeaseTable {
+    let names = |name: &str| entry.windows(name.len()).any(|window| window == name.as_bytes());
+    if names("pool") || names("db") { shared_sample() } else { sample() }
+}
+
+/// Writes commands into a log entry, reads them back, and applies them to a sample table.
 pub(super) fn check_commands(commands: &[peer::Command]) {
-    let mut table = sample();
-    let stamp = LeaseTime(table.clock().0 + 5);
-    let entry = server::entry(&server::entry_bytes(RAFT_LEADER, stamp, commands))
-        .expect("an accepted command can be read from the log");
+    // The clocks of both samples stand at 2,000.
+    let stamp = LeaseTime(2_005);
+    let logged = server::entry_bytes(RAFT_LEADER, stamp, commands);
+    let (entry, options) = server::entry(&logged).expect("an accepted command can be read from the log");
+    let mut table = sample_for(&logged);
     assert_eq!(entry.commands.len(), commands.len());
-    let applied = table.apply(RAFT_LEADER, entry, true);
+    let applied = table.apply_with(RAFT_LEADER, entry, options, true);
     assert_eq!(applied.outcomes.len(), commands.len(), "each command has its outcome");
     for (outcome, command) in applied.outcomes.into_iter().zip(commands) {
         let _encoded = server::outcome(outcome, stamp, command);
