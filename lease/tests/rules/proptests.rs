@@ -165,7 +165,10 @@ proptest! {
     }
 
     #[test]
-    fn table_shares_and_yields_as_the_naive_one_does(rounds in sharing_rounds(60), is_small in prop::bool::weighted(0.2)) {
+    fn table_shares_and_yields_as_the_naive_one_does(
+        rounds in sharing_rounds(60),
+        is_small in prop::bool::weighted(0.2),
+    ) {
         compare_with_naive_table(&rounds, CAPACITIES[usize::from(is_small)]);
     }
 }

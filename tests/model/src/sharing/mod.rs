@@ -1,7 +1,7 @@
 //! The model of one lease with subleases, priorities and yields, around the real lease table.
 //!
-//! Requests come, wait, leave, lose their streams and are repeated. Holders renew, release, reclaim, fall silent and are
-//! asked to yield. Each holder relies on its hold until the last moment that the table has promised, even after a
+//! Requests come, wait, leave, lose their streams and are repeated. Holders renew, release, reclaim, fall silent and
+//! are asked to yield. Each holder relies on its hold until the last moment that the table has promised, even after a
 //! refused renewal. [`crate::Protocol`] shows that no holder with a drifting clock or a late response relies on more.
 //!
 //! A state has only times relative to the present, so any number of steps and of successive requests is covered.
