@@ -63,7 +63,8 @@ fn every_test_that_a_page_names_exists() {
                 && word.chars().all(|c| c.is_ascii_lowercase() || c.is_ascii_digit() || c == '_')
         };
         for claim in text.split('`').skip(1).step_by(2).filter(claim) {
-            assert!(sources.contains(&format!("fn {claim}(")), "{} names {claim}, which is nowhere", page.display());
+            let form = if claim.starts_with("bug_") { format!("bug!(\"{claim}\")") } else { format!("fn {claim}(") };
+            assert!(sources.contains(&form), "{} names {claim}, which is nowhere", page.display());
             named += 1;
         }
     }
