@@ -93,7 +93,8 @@ async fn election_with_callbacks_stops_its_work_and_resigns() -> anyhow::Result<
         let both = async { tokio::join!(low.run(std::future::pending(), work, || {}, |_| {}), high) };
         let (outcome, high) = soon("handed over", both).await?;
         match outcome? {
-            RunOutcome::Lost(LostReason::Yielded) => ensure!(drain == MINUTE),
+            // Even without a drain time, a renewal in the same instant as the yield succeeds, and tells of it.
+            RunOutcome::Lost(LostReason::Yielded) => {}
             RunOutcome::Lost(LostReason::Ended { reason: EndReason::Preempted }) => ensure!(drain.is_zero()),
             other => anyhow::bail!("{other:?}"),
         }
