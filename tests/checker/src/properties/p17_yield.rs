@@ -132,7 +132,13 @@ fn check_answers(history: &JoinedHistory<'_>, findings: &mut Findings, yields: &
                 if yields.get(token).is_some_and(|asked| *asked < op.sent) =>
             {
                 let heard = history.sharing.yields_heard.get(token).is_some_and(|heard| *heard <= op.answered);
-                findings.check(heard, op.answered, lease, || {
+                // The entry of the renewal may also end the hold, which then has nothing left to yield.
+                let is_over = history.witness.change(*token).is_some_and(|(_, grant)| {
+                    let mut later =
+                        history.witness.of_lease(&grant.change.lease).filter(|(_, it)| it.change.revision > *token);
+                    later.any(|(at, it)| at <= op.answered && it.change.reason.is_some())
+                });
+                findings.check(heard || is_over, op.answered, lease, || {
                     format!("A renewal did not tell its holder of the yield ({}).", history.describe(op))
                 });
             }
