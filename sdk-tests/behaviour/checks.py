@@ -29,6 +29,11 @@ def expect_named(error: str, word: str) -> None:
     expect(re.search(rf"\b{word}", error, re.IGNORECASE), f"the failure does not name {word}: {error}")
 
 
+def expect_too_old(error: str) -> None:
+    """Fails unless an error says that the replica is too old."""
+    expect(re.search(r"too\s+old", error, re.IGNORECASE), f"the failure does not say too old: {error}")
+
+
 def eventually(condition: Callable[[], object], seconds: float, otherwise: str) -> None:
     """Fails the scene unless the condition holds within so many seconds."""
     deadline = time.monotonic() + seconds

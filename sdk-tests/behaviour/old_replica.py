@@ -1,4 +1,4 @@
-"""A relay that makes a replica look like one of the release 6c21122, which knows no sharing, priority or yielding."""
+"""A relay that makes a replica look like one of the release 6c21122, which knows no subleases, yields or due times."""
 
 from __future__ import annotations
 
@@ -11,9 +11,9 @@ from io import BufferedReader
 
 from .relay import Relay
 
-NEW_NAMES = ("share", "priority", "preemptAfter", "preempt_after", "drain", "successor")
+NEW_NAMES = ("share", "priority", "preemptAfter", "preempt_after", "drain", "successor", "shards", "dueTime", "due_time")
 # These fields of AcquireRequest have numbers that no other request of a holder uses.
-NEW_NUMBERS = (12, 14, 15, 16)
+NEW_NUMBERS = (12, 13, 14, 15, 16, 17)
 HTTP2_PREFACE_BYTES = 24
 FRAME_HEADER_BYTES = 9
 MESSAGE_PREFIX_BYTES = 5

@@ -16,7 +16,7 @@ from .driver import Driver
 from .names import Name
 from .old_replica import OldReplica
 from .relay import PORT, Address, Relay
-from .rival import Rival
+from .rival import Rival, Worker
 from .world import DOMAIN, Replica, World
 
 # The duration of the leases that must outlast a fault, in seconds.
@@ -98,6 +98,12 @@ class Stage:
         rival = Rival(self.world.plain, name, holder, fields)
         self._stack.callback(rival.release)
         return rival
+
+    def worker(self, name: str, holder: str, count: int) -> Worker:
+        """Returns a worker in a group of the plain replica."""
+        worker = Worker(self.world.plain, name, holder, count)
+        self._stack.callback(worker.release)
+        return worker
 
     def name(self, *relays: Relay, label: str = "host", domain: str = DOMAIN) -> Name:
         """Returns a new host name with the addresses of these relays."""

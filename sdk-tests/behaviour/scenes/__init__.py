@@ -1,5 +1,5 @@
 """The scenes. Importing a module registers its scenes, and those that wait longest come first."""
 
-from . import addresses, causes, credentials, handover, holds, options, sharing
+from . import addresses, causes, credentials, handover, holds, options, runs, shards, sharing
 
-__all__ = ["addresses", "causes", "credentials", "handover", "holds", "options", "sharing"]
+__all__ = ["addresses", "causes", "credentials", "handover", "holds", "options", "runs", "shards", "sharing"]

@@ -2,9 +2,7 @@
 
 from __future__ import annotations
 
-import re
-
-from ..checks import expect, expect_equal, expect_named
+from ..checks import expect, expect_equal, expect_named, expect_too_old
 from ..driver import Driver, Json
 from ..rival import expect_free, expect_queue
 from ..stage import HOLD, LONG_MS, Stage, scene
@@ -147,8 +145,7 @@ def call_fails_clearly_and_holds_nothing(stage: Stage) -> None:
         for do, options in requests:
             name = stage.lease_name()
             # The call has more time than its answer, so it fails only if the SDK does not try again.
-            error = driver.must_fail(do, name=name, duration_ms=LONG_MS, **options)
-            expect(re.search(r"too\s+old", error, re.IGNORECASE), f"the failure does not say too old: {error}")
+            expect_too_old(driver.must_fail(do, name=name, duration_ms=LONG_MS, **options))
             expect_free(replica, name)
         names = sorted([stage.lease_name(), stage.lease_name()])
         driver.must_fail("acquire_all", leases=wanted(names[0]) + wanted(names[1], limit=2), wait_ms=LONG_MS)
