@@ -70,7 +70,8 @@ pub struct Notice {
     pub kind: NoticeKind,
 }
 
-/// The content of a [`Notice`]. Every kind except `Moved` is the last notice that a session gets for the waiter.
+/// The content of a [`Notice`]. Every kind except `Moved` is the last notice that a session gets for the waiter, but a
+/// worker keeps its place after the grant of a shard.
 #[derive(Clone, Debug, PartialEq)]
 pub enum NoticeKind {
     /// The waiter was granted the lease. The hold ends at the claim deadline unless it is renewed before.

@@ -28,9 +28,9 @@ pub use command::{
 pub use event::{Applied, Event, EventKind, Notice, NoticeKind};
 pub use key::{InvalidName, Labels, LeaseKey, check_annotations, check_labels, quoted, split_sublease};
 pub use leases::{LeaseRef, Leases};
-pub use options::{Options, Share, Terms};
+pub use options::{MAX_SHARDS, Options, Share, Terms};
 pub use outcome::{EndReason, Lost, Outcome, QuotaKind, QuotaScope, Refusal, ReleaseOutcome, RenewResult};
-pub use record::{Hold, Lease, LeaseState, QueuePlace};
+pub use record::{Hold, HoldFacts, Lease, LeaseState, QueuePlace};
 pub use selector::{InvalidSelector, Selector};
 pub use snapshot::{Frozen, RestoreError};
 pub use standing::{SHARED_HOLDER, Standing};

@@ -1,7 +1,12 @@
-//! The parameters of commands for sharing, priority and yielding. They travel beside the commands, because programs
-//! build those field by field, and so no command can gain one.
+//! The parameters of commands for sharing, priority, yielding, shards and runs. They travel beside the commands, because
+//! programs build those field by field, and so no command can gain one.
 
 use std::sync::Arc;
+
+use crate::UnixMillis;
+
+/// The largest number of shards in a group. The caller checks it.
+pub const MAX_SHARDS: u32 = 131_072;
 
 /// The further parameters of one command; see [`crate::LeaseTable::apply_with`]. Start from the default, and set fields.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -18,11 +23,18 @@ pub struct Options {
     /// The outcome is [`crate::Outcome::Released`]. It says "released" if the hold yields, and "not holder" if the token
     /// is not live. It is [`crate::Outcome::Denied`], and nothing changes, if the successor is no attached waiter.
     pub yields: bool,
+    /// True to turn a [`crate::Command::Revoke`] into the completion of a run: no request with the due time of the hold, or
+    /// an earlier one, is granted any more. The hold goes on.
+    ///
+    /// The outcome is [`crate::Outcome::Put`], also if one of the lease's recent holds has this token and was completed. It
+    /// is [`crate::Outcome::Ended`] for any other token that is not live, and [`crate::Outcome::Denied`] for a hold without
+    /// a due time.
+    pub completes: bool,
 }
 
 impl Options {
     /// The options of a command that has none.
-    pub(crate) const NONE: Self = Self { terms: Terms::NONE, successor: None, yields: false };
+    pub(crate) const NONE: Self = Self { terms: Terms::NONE, successor: None, yields: false, completes: false };
 }
 
 /// The way in which a request shares a lease and competes for it.
@@ -37,10 +49,24 @@ pub struct Terms {
     pub preempt_after_ms: Option<u32>,
     /// The milliseconds that the holder needs to step down. With `None`, no waiter can make it yield.
     pub drain_ms: Option<u32>,
+    /// The number of shards in the group that the request joins as a worker; 0 if it is none. A worker keeps its place
+    /// after a grant, and gets a [`crate::NoticeKind::Granted`] for each shard. Of the other terms only `drain_ms` counts.
+    pub shards: u32,
+    /// The due time of the run for which the request asks. It does not count together with `share`.
+    pub due_time: Option<UnixMillis>,
 }
 
 impl Terms {
-    pub(crate) const NONE: Self = Self { share: None, priority: 0, preempt_after_ms: None, drain_ms: None };
+    pub(crate) const NONE: Self =
+        Self { share: None, priority: 0, preempt_after_ms: None, drain_ms: None, shards: 0, due_time: None };
+
+    /// Returns these terms without those that do not count together with others.
+    pub(crate) fn consistent(self) -> Self {
+        if self.shards != 0 {
+            return Self { shards: self.shards, drain_ms: self.drain_ms, ..Self::NONE };
+        }
+        Self { due_time: self.due_time.filter(|due| self.share.is_none() && due.0 != 0), ..self }
+    }
 }
 
 /// The part of a lease that one of several holders has.

@@ -105,7 +105,7 @@ pub enum EndReason {
     Detached = 7,
     /// The token does not exist, or is no longer remembered.
     UnknownToken = 8,
-    /// The token holds another lease than the one that the caller named.
+    /// The token holds another lease than the one that the caller named. For a request, it means [`Self::ALREADY_DONE`].
     WrongLease = 9,
 }
 
@@ -113,6 +113,10 @@ impl EndReason {
     /// The hold is barred from renewals, because its holder was asked to yield and the drain time has passed. Programs
     /// match on all variants, so this is a second name for one that no hold has otherwise. The wire has a number for each.
     pub const PREEMPTED: Self = Self::Barred;
+
+    /// The due time of a request that was never granted is done. This is a second name for a reason that no such request
+    /// has otherwise.
+    pub const ALREADY_DONE: Self = Self::WrongLease;
 
     /// Returns the reason with this number (`reason as u8`), or `None` if there is none.
     #[must_use]
@@ -160,7 +164,7 @@ pub enum Refusal {
     NotFound,
     /// The lease exists, and the command said `must_not_exist`.
     AlreadyExists,
-    /// The lease has another revision than `if_revision`.
+    /// The lease has another revision than `if_revision`. For an acquire, it means [`Self::shards_mismatch`].
     RevisionMismatch {
         /// The revision of the lease.
         current: u64,
@@ -218,6 +222,16 @@ pub enum Refusal {
         /// The quota.
         limit: u64,
     },
+}
+
+impl Refusal {
+    /// Returns the refusal of an acquire that names another number of shards than the one with which its lease is in use.
+    /// That number is 0 for a lease that is no group. Programs match on all variants, so this is one that no acquire
+    /// gets otherwise.
+    #[must_use]
+    pub fn shards_mismatch(in_use: u32) -> Self {
+        Self::RevisionMismatch { current: in_use.into() }
+    }
 }
 
 /// The owner of a [`crate::Quota`].

@@ -92,6 +92,18 @@ pub struct Hold {
     pub end_revision: u64,
 }
 
+/// The further facts about a [`Hold`], which cannot gain a field; see [`crate::LeaseTable::hold_facts`].
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct HoldFacts {
+    /// The due time of the run for which the lease was held.
+    pub due_time: Option<UnixMillis>,
+    /// True if the hold has completed its due time.
+    pub is_done: bool,
+    /// The wall-clock time of the last grant or renewal of a hold that ran out. It is known from cluster version 7 on.
+    pub renew_time: Option<UnixMillis>,
+}
+
 /// One place in the queue of a lease.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct QueuePlace {

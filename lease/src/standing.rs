@@ -1,11 +1,11 @@
-//! The facts about a lease that concern sharing, priority and yielding.
+//! The facts about a lease that concern sharing, priority, yielding, shards and runs.
 //!
 //! Programs build and match [`Lease`] field by field, so it cannot gain one. These facts therefore travel in its
 //! annotations, under keys that no client can write. Nothing outside this file knows that form.
 
 use std::{str::FromStr, sync::Arc};
 
-use crate::{Labels, Lease, LeaseTime, Share, split_sublease};
+use crate::{Labels, Lease, LeaseTime, Share, UnixMillis, split_sublease};
 
 /// The holder of a lease while its subleases are held. Nobody can renew, release, reclaim or revoke this placeholder.
 pub const SHARED_HOLDER: &str = "tenure.dev/shared";
@@ -18,8 +18,11 @@ const PRIORITY: &str = ":priority";
 const SUBLEASES: &str = ":subleases";
 const YIELD_AT: &str = ":yield-at";
 const YIELD_IN: &str = ":yield-in";
+const SHARDS: &str = ":shards";
+const DUE_TIME: &str = ":due-time";
+const DONE_UNTIL: &str = ":done-until";
 
-/// The standing of the present hold of a lease. A lease without a holder has the default.
+/// The standing of the present hold of a lease. A lease without a holder has the default, except for `done_until`.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Standing {
@@ -35,6 +38,12 @@ pub struct Standing {
     pub yield_at: Option<LeaseTime>,
     /// The milliseconds that were left until `yield_at` when this copy of the lease was made.
     pub yield_in_ms: Option<u64>,
+    /// The number of shards in the group, if the hold is the placeholder of a group or one of its shards; otherwise 0.
+    pub shards: u32,
+    /// The due time of the run for which the holder has asked.
+    pub due_time: Option<UnixMillis>,
+    /// The newest due time that was completed.
+    pub done_until: Option<UnixMillis>,
 }
 
 impl Standing {
@@ -50,6 +59,9 @@ impl Standing {
             (SUBLEASES, self.is_placeholder.then(|| self.subleases.to_string())),
             (YIELD_AT, self.yield_at.map(|at| at.0.to_string())),
             (YIELD_IN, self.yield_in_ms.map(|ms| ms.to_string())),
+            (SHARDS, (self.shards != 0).then(|| self.shards.to_string())),
+            (DUE_TIME, self.due_time.map(|time| time.0.to_string())),
+            (DONE_UNTIL, self.done_until.map(|time| time.0.to_string())),
         ];
         let mut all = Labels::clone(annotations);
         all.extend(facts.into_iter().filter_map(|(key, value)| Some((key.into(), value?.into()))));
@@ -72,6 +84,9 @@ impl Lease {
             subleases: subleases.unwrap_or(0),
             yield_at: self.fact(YIELD_AT).map(LeaseTime),
             yield_in_ms: self.fact(YIELD_IN),
+            shards: self.fact(SHARDS).unwrap_or(0),
+            due_time: self.fact(DUE_TIME).map(UnixMillis),
+            done_until: self.fact(DONE_UNTIL).map(UnixMillis),
         }
     }
 

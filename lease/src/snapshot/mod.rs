@@ -2,6 +2,7 @@
 //! equal bytes.
 
 mod read;
+mod reader;
 mod write;
 
 use std::{
@@ -32,7 +33,7 @@ const FORMAT_WITHOUT_ATTACHMENTS: u32 = 2;
 const FORMAT_WITHOUT_VERSION: u32 = 3;
 /// The format of tables that know their cluster version, since when each waiter waits, and the order of holder data.
 const FORMAT_WITHOUT_NUMBERS: u32 = 4;
-/// The format of tables that tell numbered requests from others, and have subleases, priorities and yields.
+/// The format of tables that tell numbered requests from others, and have subleases, yields, shards and runs.
 const FORMAT: u32 = 5;
 /// The cluster version from which tables have [`FORMAT`].
 const VERSION_OF_FORMAT: u32 = 7;

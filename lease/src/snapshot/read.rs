@@ -2,7 +2,6 @@
 //! data that would break an invariant of the table is reported as damage.
 
 use std::{
-    collections::HashMap,
     io::{ErrorKind, Read},
     sync::Arc,
 };
@@ -10,16 +9,18 @@ use std::{
 use super::{
     ADDITIONS, END, FORMAT, FORMAT_WITHOUT_NUMBERS, FORMAT_WITHOUT_PRINCIPALS, FORMAT_WITHOUT_VERSION, RestoreError,
     VERSION_OF_FORMAT,
+    reader::{Reader, Result, check},
 };
 use crate::{
-    Attachment, EndReason, Event, EventKind, Hold, Labels, Lease, LeaseState, LeaseTable, LeaseTime, Limits, SessionId,
-    Share, Terms, UnixMillis, WaiterId,
+    Attachment, Event, EventKind, Hold, HoldFacts, Lease, LeaseState, LeaseTable, LeaseTime, Limits, SessionId, Share,
+    Terms, WaiterId,
     table::{
         Bid, COUNTER_END, Presence, Waiter,
-        attachments::{Attached, SharedParts},
+        attachments::Attached,
         index::{
             ended::Ended,
             numbered::{Floor, queue_of},
+            past::PastHold,
             slots::{Claim, Cold, Hot, Mark, RECENT_HOLDS, Rare, Retention},
             tail::{MAX_EVENTS, Tail},
         },
@@ -28,24 +29,8 @@ use crate::{
     },
 };
 
-/// The largest size of one text or blob. No message can carry a larger one.
-const MAX_BYTES: u32 = 4 << 20;
-
-type Result<T> = std::result::Result<T, RestoreError>;
-
-fn check(good: bool, problem: &'static str) -> Result<()> {
-    if good { Ok(()) } else { Err(RestoreError::Damaged(problem)) }
-}
-
 pub(super) fn table(r: &mut dyn Read) -> Result<LeaseTable> {
-    let mut r = Reader {
-        r,
-        format: 0,
-        scratch: Vec::new(),
-        texts: HashMap::new(),
-        no_labels: Arc::default(),
-        shared_parts: SharedParts::default(),
-    };
+    let mut r = Reader::new(r);
     r.format = r.u32()?;
     if !(FORMAT_WITHOUT_PRINCIPALS..=FORMAT).contains(&r.format) {
         return Err(RestoreError::Version(r.format, FORMAT));
@@ -106,8 +91,7 @@ pub(super) fn table(r: &mut dyn Read) -> Result<LeaseTable> {
         check(table.ended.remember(ended), "an ended request appears twice")?;
     }
     check_uniqueness(&table)?;
-    let has_subleases = |(_, hot, cold): (_, &Hot, &Cold)| !hot.is_placeholder() || cold.rare().subleases > 0;
-    check(table.slots.iter().all(has_subleases), "a placeholder has no subleases")?;
+    check(table.are_placeholders_used(), "a placeholder has no subleases")?;
     for slot in table.queues.keys().copied().collect::<Vec<_>>() {
         table.arm_settling(slot);
     }
@@ -144,16 +128,6 @@ fn are_distinct<T: Ord>(all: impl Iterator<Item = T>) -> bool {
     let mut all: Vec<T> = all.collect();
     all.sort_unstable();
     all.is_sorted_by(|one, next| one < next)
-}
-
-struct Reader<'a> {
-    r: &'a mut dyn Read,
-    format: u32,
-    scratch: Vec<u8>,
-    /// The texts that many leases share, such as namespaces.
-    texts: HashMap<Box<str>, Arc<str>>,
-    no_labels: Arc<Labels>,
-    shared_parts: SharedParts,
 }
 
 impl Reader<'_> {
@@ -204,12 +178,11 @@ impl Reader<'_> {
             cold.rare = self.rare(&mut hot)?.stored();
             check(!hot.is_placeholder() || cold.numbered.is_none(), "a placeholder has a request")?;
         }
-        let holds = self.u32()? as usize;
-        check(holds <= RECENT_HOLDS, "a lease has too many holds")?;
-        if holds > 0 {
-            let past = (0..holds).map(|_| self.hold()).collect::<Result<Vec<_>>>()?;
-            cold.past = Some(Arc::new(past));
+        if self.format == FORMAT && self.flag()? {
+            let done_until = Some(self.due_time()?);
+            cold.change_rare(|rare| rare.done_until = done_until);
         }
+        cold.past = self.past_holds()?;
         if let Some((attachment, revision)) = self.attachment()? {
             check(revision <= hot.renew_revision, "an attachment is newer than its lease")?;
             cold.attached = Some(Arc::new(Attached { attachment, revision }));
@@ -217,14 +190,36 @@ impl Reader<'_> {
         Ok((hot, cold))
     }
 
+    fn past_holds(&mut self) -> Result<Option<Arc<Vec<PastHold>>>> {
+        let holds = self.u32()? as usize;
+        check(holds <= RECENT_HOLDS, "a lease has too many holds")?;
+        let past = (0..holds).map(|_| self.past_hold()).collect::<Result<Vec<_>>>()?;
+        Ok((holds > 0).then(|| Arc::new(past)))
+    }
+
+    fn past_hold(&mut self) -> Result<PastHold> {
+        let past = PastHold::of(self.hold()?, HoldFacts::default());
+        let mut past = past.ok_or(RestoreError::Damaged("a past hold has no end"))?;
+        if self.format == FORMAT {
+            past.due_time = self.optional(Self::due_time)?;
+            past.is_done = past.due_time.is_some() && self.flag()?;
+            past.silent_ms = self.u32()?;
+        }
+        Ok(past)
+    }
+
     /// Reads the fields that few holds have, and marks the hot part to match them.
     fn rare(&mut self, hot: &mut Hot) -> Result<Rare> {
         let claim = self.optional(|r| Ok(Claim { waiter: WaiterId(r.u64()?), session: SessionId(r.u64()?) }))?;
         let is_placeholder = self.format == FORMAT && self.flag()?;
         let yield_at = if self.format == FORMAT { self.optional(Self::u64)?.map(LeaseTime) } else { None };
-        let rare = Rare { claim, bid: self.bid()?, yield_at, subleases: 0 };
-        let is_bare = rare == Rare::NONE && hot.deadline == LeaseTime(u64::MAX);
-        check(!is_placeholder || is_bare, "a placeholder has what only a holder can have")?;
+        let mut rare = Rare { claim, bid: self.bid()?, yield_at, ..Rare::NONE };
+        if is_placeholder {
+            let bid = Bid { terms: Terms { shards: rare.bid.terms.shards, ..Terms::NONE }, ..Bid::NONE };
+            let is_bare = rare == Rare { bid, ..Rare::NONE } && hot.deadline == LeaseTime(u64::MAX);
+            check(is_bare, "a placeholder has what only a holder can have")?;
+            (rare.paused_until, rare.pauses_grants) = (LeaseTime(self.u64()?), self.flag()?);
+        }
         hot.unclaimed = claim.is_some();
         hot.mark = match yield_at {
             _ if is_placeholder => Mark::Placeholder,
@@ -243,8 +238,11 @@ impl Reader<'_> {
             priority: self.u64()?.cast_signed(),
             preempt_after_ms: self.optional(Self::u32)?,
             drain_ms: self.optional(Self::u32)?,
+            shards: self.u32()?,
+            due_time: self.optional(Self::wall)?,
         };
-        Ok(Bid { terms, is_successor: self.flag()? })
+        check(terms == terms.consistent(), "the terms of a request exclude each other")?;
+        Ok(Bid { terms, is_successor: self.flag()?, reclaims: self.flag()? })
     }
 
     /// Reads the waiters of a lease, and inserts the lease and its waiters into the table.
@@ -274,6 +272,7 @@ impl Reader<'_> {
             )?;
             check(!table.is_waiting(waiter.request), "a request waits twice")?;
             check(!table.has_timers_of(WaiterId(id), &waiter), "a waiter appears twice")?;
+            check(table.fits_queue(slot, &waiter), "a waiter does not fit into its group")?;
             table.insert_waiter(slot, WaiterId(id), waiter);
         }
         check(table.arm_restored_retention(slot), "a lease appears twice")
@@ -463,125 +462,4 @@ impl Reader<'_> {
         let attachment = Attachment { shared: self.bytes()?.into(), own: self.bytes()?.into() };
         Ok(Some((self.shared_parts.share(&Arc::new(attachment), None), self.u64()?)))
     }
-
-    fn principal(&mut self) -> Result<Option<Arc<str>>> {
-        if self.format == FORMAT_WITHOUT_PRINCIPALS { Ok(None) } else { self.optional(Self::shared_text) }
-    }
-
-    fn reason(&mut self) -> Result<Option<EndReason>> {
-        let number = self.u8()?;
-        let reason = EndReason::from_number(number);
-        check(number == 0 || reason.is_some(), "a hold has an unknown end reason")?;
-        Ok(reason)
-    }
-
-    fn labels(&mut self) -> Result<Arc<Labels>> {
-        let count = self.u32()?;
-        if count == 0 {
-            return Ok(self.no_labels.clone());
-        }
-        let mut labels = Labels::new();
-        for _ in 0..count {
-            let key = self.shared_text()?;
-            check(labels.last_key_value().is_none_or(|(last, _)| *last < key), "labels are out of order")?;
-            labels.insert(key, self.shared_text()?);
-        }
-        Ok(Arc::new(labels))
-    }
-
-    fn request(&mut self) -> Result<RequestKey> {
-        Ok(RequestKey([self.u64()?, self.u64()?]))
-    }
-
-    /// Reads the number of a change, which cannot be beyond the counter.
-    fn revision(&mut self, counter: u64) -> Result<u64> {
-        let revision = self.u64()?;
-        check(revision <= counter, "a revision is beyond the counter")?;
-        Ok(revision)
-    }
-
-    /// Reads a time that has passed.
-    fn past(&mut self, clock: LeaseTime) -> Result<LeaseTime> {
-        let at = LeaseTime(self.u64()?);
-        check(at <= clock, "a past time is beyond the lease clock")?;
-        Ok(at)
-    }
-
-    fn wall(&mut self) -> Result<UnixMillis> {
-        Ok(UnixMillis(self.u64()?))
-    }
-
-    fn optional<T>(&mut self, read: impl FnOnce(&mut Self) -> Result<T>) -> Result<Option<T>> {
-        if self.flag()? { read(self).map(Some) } else { Ok(None) }
-    }
-
-    /// Reads a text that is likely to occur again, and shares one copy of it.
-    fn shared_text(&mut self) -> Result<Arc<str>> {
-        const MAX_SHARED: usize = 4096;
-        self.fill()?;
-        let text = text_of(&self.scratch)?;
-        if let Some(shared) = self.texts.get(text) {
-            return Ok(shared.clone());
-        }
-        let shared: Arc<str> = text.into();
-        if self.texts.len() < MAX_SHARED {
-            self.texts.insert(text.into(), shared.clone());
-        }
-        Ok(shared)
-    }
-
-    fn text(&mut self) -> Result<Arc<str>> {
-        self.fill()?;
-        Ok(text_of(&self.scratch)?.into())
-    }
-
-    fn bytes(&mut self) -> Result<&[u8]> {
-        self.fill()?;
-        Ok(&self.scratch)
-    }
-
-    /// Reads a length and that many bytes into `scratch`, which grows only as far as the data reaches.
-    fn fill(&mut self) -> Result<()> {
-        let length = self.u32()?;
-        check(length <= MAX_BYTES, "a text is too long")?;
-        self.scratch.clear();
-        let mut left = length as usize;
-        while left > 0 {
-            let (read, more) = (self.scratch.len(), left.min(64 * 1024));
-            self.scratch.resize(read + more, 0);
-            self.r.read_exact(&mut self.scratch[read..])?;
-            left -= more;
-        }
-        Ok(())
-    }
-
-    fn flag(&mut self) -> Result<bool> {
-        match self.u8()? {
-            0 => Ok(false),
-            1 => Ok(true),
-            _ => Err(RestoreError::Damaged("a flag is neither 0 nor 1")),
-        }
-    }
-
-    fn u8(&mut self) -> Result<u8> {
-        let mut bytes = [0];
-        self.r.read_exact(&mut bytes)?;
-        Ok(bytes[0])
-    }
-
-    fn u32(&mut self) -> Result<u32> {
-        let mut bytes = [0; 4];
-        self.r.read_exact(&mut bytes)?;
-        Ok(u32::from_le_bytes(bytes))
-    }
-
-    fn u64(&mut self) -> Result<u64> {
-        let mut bytes = [0; 8];
-        self.r.read_exact(&mut bytes)?;
-        Ok(u64::from_le_bytes(bytes))
-    }
-}
-
-fn text_of(bytes: &[u8]) -> Result<&str> {
-    std::str::from_utf8(bytes).map_err(|_| RestoreError::Damaged("a text is not UTF-8"))
 }

@@ -15,6 +15,7 @@ use crate::{
         index::{
             ended::Ended,
             numbered::NumberedState,
+            past::PastHold,
             slots::{Cold, Hot},
         },
         requests::{Numbered, RequestKey},
@@ -135,11 +136,32 @@ fn slot_of_lease(w: &mut impl Write, format: u32, hot: &Hot, cold: &Cold) -> Res
             optional(w, cold.rare().yield_at.as_ref(), |w, at| u64(w, at.0))?;
         }
         bid(w, format, &cold.rare().bid)?;
+        if hot.is_placeholder() {
+            u64(w, cold.rare().paused_until.0)?;
+            flag(w, cold.rare().pauses_grants)?;
+        }
+    }
+    if format == FORMAT {
+        // bug_done_until_forgotten: after a restart, a run that was completed is granted again (dkron-io/dkron#541).
+        let done_until = cold.rare().done_until.filter(|_| !crate::bug!("bug_done_until_forgotten"));
+        optional(w, done_until.as_ref(), |w, until| u64(w, until.get()))?;
     }
     let past = cold.past.as_ref().map_or(&[][..], |past| past);
     u32(w, past.len() as u32)?;
-    past.iter().try_for_each(|one| hold(w, format, one))?;
+    past.iter().try_for_each(|one| past_hold(w, format, one))?;
     attachment(w, format, cold.attached.as_ref().map(|attached| (&*attached.attachment, attached.revision)))
+}
+
+fn past_hold(w: &mut impl Write, format: u32, past: &PastHold) -> Result<()> {
+    hold(w, format, &past.hold())?;
+    if format != FORMAT {
+        return Ok(());
+    }
+    optional(w, past.due_time.as_ref(), |w, due_time| {
+        u64(w, due_time.get())?;
+        flag(w, past.is_done)
+    })?;
+    u32(w, past.silent_ms)
 }
 
 /// Writes an attachment and the number of the change that wrote it.
@@ -190,7 +212,7 @@ fn bid(w: &mut impl Write, format: u32, bid: &Bid) -> Result<()> {
     if format != FORMAT {
         return Ok(());
     }
-    optional(w, Some(bid).filter(|bid| **bid != Bid::NONE), |w, Bid { terms, is_successor }| {
+    optional(w, Some(bid).filter(|bid| **bid != Bid::NONE), |w, Bid { terms, is_successor, reclaims }| {
         optional(w, terms.share.as_ref(), |w, share| {
             u32(w, share.limit)?;
             u32(w, share.weight)
@@ -198,7 +220,10 @@ fn bid(w: &mut impl Write, format: u32, bid: &Bid) -> Result<()> {
         u64(w, terms.priority.cast_unsigned())?;
         optional(w, terms.preempt_after_ms.as_ref(), |w, ms| u32(w, *ms))?;
         optional(w, terms.drain_ms.as_ref(), |w, ms| u32(w, *ms))?;
-        flag(w, *is_successor)
+        u32(w, terms.shards)?;
+        optional(w, terms.due_time.as_ref(), wall)?;
+        flag(w, *is_successor)?;
+        flag(w, *reclaims)
     })
 }
 

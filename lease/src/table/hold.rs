@@ -3,10 +3,11 @@
 use std::sync::Arc;
 
 use super::{
-    ApplyContext, LeaseTable,
+    ApplyContext, LeaseTable, WITH_OPTIONS,
     index::{
         bid::Bid,
         ended::Ended,
+        past::PastHold,
         slots::{Claim, Cold, Hot, Mark, RECENT_HOLDS, Rare, Retention, Slot},
     },
     requests::{ANY_FINGERPRINT, Numbered, RequestKey},
@@ -14,7 +15,7 @@ use super::{
     timers::{Kind, Timer},
     view,
 };
-use crate::{EndReason, EventKind, Hold, Labels, Lease, LeaseKey, LeaseTime, NoticeKind, WaiterId};
+use crate::{EndReason, EventKind, Hold, HoldFacts, Labels, Lease, LeaseKey, LeaseTime, NoticeKind, WaiterId};
 
 /// The time within which the holder must renew a grant from the queue for the first time, and thereby claim it.
 pub(crate) const CLAIM_TIMEOUT_MS: u64 = 2000;
@@ -63,6 +64,19 @@ impl Grant {
             bid: Bid::NONE,
             yield_at: None,
             is_placeholder: false,
+        }
+    }
+
+    /// Returns the deadline and the mark with which the hold begins.
+    fn first_deadline(&self, now: LeaseTime) -> (LeaseTime, Mark) {
+        let initial_ms = match self.claim {
+            Some(_) => u64::from(self.duration_ms).min(CLAIM_TIMEOUT_MS),
+            None => u64::from(self.duration_ms),
+        };
+        match self.yield_at {
+            _ if self.is_placeholder => (LeaseTime(u64::MAX), Mark::Placeholder),
+            Some(_) => (now.after(initial_ms), Mark::Yields),
+            None => (now.after(initial_ms), Mark::Plain),
         }
     }
 }
@@ -154,15 +168,7 @@ impl LeaseTable {
     ) -> Arc<Lease> {
         self.disarm_retention(slot);
         self.discharge(slot);
-        let initial_ms = match grant.claim {
-            Some(_) => u64::from(grant.duration_ms).min(CLAIM_TIMEOUT_MS),
-            None => u64::from(grant.duration_ms),
-        };
-        let (deadline, mark) = match grant.yield_at {
-            _ if grant.is_placeholder => (LeaseTime(u64::MAX), Mark::Placeholder),
-            Some(_) => (self.clock.after(initial_ms), Mark::Yields),
-            None => (self.clock.after(initial_ms), Mark::Plain),
-        };
+        let (deadline, mark) = grant.first_deadline(self.clock);
         let hot = self.slots.hot_mut(slot);
         assert!(
             !hot.held && hot.token < revision,
@@ -191,11 +197,18 @@ impl LeaseTable {
         cold.fingerprint = grant.fingerprint;
         cold.numbered = grant.numbered;
         // The event of a placeholder shows the sublease that the next change grants.
-        let subleases = grant.is_placeholder.into();
-        cold.rare = Rare { claim: grant.claim, bid: grant.bid, yield_at: grant.yield_at, subleases }.stored();
+        let subleases = (grant.is_placeholder && grant.bid.terms.shards == 0).into();
+        let lasting = cold.rare().lasting();
+        let mut rare = Rare { claim: grant.claim, bid: grant.bid, yield_at: grant.yield_at, subleases, ..lasting };
+        // bug_grant_uses_run_up: a run whose runner dies is never made up (dkron-io/dkron#1210).
+        if let Some(due_time) = grant.bid.terms.due_time.filter(|_| crate::bug!("bug_grant_uses_run_up")) {
+            rare.complete(due_time);
+        }
+        cold.rare = rare.stored();
         cold.revision = revision;
         self.charge(slot);
         self.yielding += usize::from(mark == Mark::Yields);
+        self.placeholders += usize::from(grant.is_placeholder);
         if !grant.is_placeholder {
             self.tokens.insert(slot, &self.slots);
             self.expiries.insert(deadline, slot);
@@ -211,7 +224,14 @@ impl LeaseTable {
         let hot = *self.slots.hot(slot);
         let hold = view::present_hold(&hot, self.slots.cold(slot)).expect("only a held lease has a hold to end");
         let hold = Hold { end_time: Some(context.wall), end_reason: Some(reason), end_revision: revision, ..hold };
+        self.remember_hold(slot, &hold);
+        // The holds of a group change the number of leases that count.
+        let is_of_group = self.slots.cold(slot).rare().bid.terms.shards != 0;
+        if is_of_group {
+            self.discharge(slot);
+        }
         self.yielding -= usize::from(hot.mark == Mark::Yields);
+        self.placeholders -= usize::from(hot.is_placeholder());
         if !hot.is_placeholder() {
             self.tokens.remove(slot, &self.slots);
             self.expiries.remove(hot.filed_at, slot);
@@ -229,13 +249,6 @@ impl LeaseTable {
 
         let (idle_since, namespace) = (self.clock, self.counted_in(&self.slots.cold(slot).namespace));
         let cold = self.slots.cold_mut(slot);
-        let past = Arc::make_mut(cold.past.get_or_insert_default());
-        if past.len() == RECENT_HOLDS {
-            past.remove(0);
-        }
-        // Most leases have had one or two holds. Growing by doubling would begin with room for four.
-        past.reserve_exact(1);
-        past.push(hold.clone());
         let ended = Ended {
             namespace,
             request: std::mem::take(&mut cold.request),
@@ -244,13 +257,17 @@ impl LeaseTable {
             fingerprint: std::mem::take(&mut cold.fingerprint),
             ended_at: idle_since,
         };
-        cold.rare = None;
+        cold.rare = cold.rare().lasting().stored();
         cold.revision = revision;
         cold.idle_since = idle_since;
+        let numbered = cold.numbered.take();
+        if is_of_group {
+            self.charge(slot);
+        }
         if hot.is_placeholder() {
             return hold;
         }
-        let new = match cold.numbered.take() {
+        let new = match numbered {
             Some(numbered) => self.ended.remember_numbered(ended, numbered),
             None => self.ended.remember(ended),
         };
@@ -258,6 +275,21 @@ impl LeaseTable {
         let may_be_known = crate::bug!("bug_granted_twice") || crate::bug!("bug_sublease_granted_twice");
         assert!(new || may_be_known, "a request is granted once");
         hold
+    }
+
+    /// Adds the present hold of a lease, with its end, to the recent ones.
+    fn remember_hold(&mut self, slot: Slot, hold: &Hold) {
+        let ran_out = matches!(hold.end_reason, Some(EndReason::Expired | EndReason::Unclaimed | EndReason::PREEMPTED));
+        let renew_time = (ran_out && self.version >= WITH_OPTIONS).then_some(self.slots.hot(slot).renew_time);
+        let cold = self.slots.cold_mut(slot);
+        let facts = HoldFacts { renew_time, ..view::present_facts(cold) };
+        let past = Arc::make_mut(cold.past.get_or_insert_default());
+        if past.len() == RECENT_HOLDS {
+            past.remove(0);
+        }
+        // Most leases have had one or two holds. Growing by doubling would begin with room for four.
+        past.reserve_exact(1);
+        past.extend(PastHold::of(hold.clone(), facts));
     }
 
     /// Ends the hold and grants the lease to the next attached waiter, in one change. `expired` tells whether the
@@ -283,7 +315,7 @@ impl LeaseTable {
             return;
         }
         // bug_writer_beside_readers: the first reader that leaves lets the writer in (apache/curator#1138).
-        if crate::bug!("bug_writer_beside_readers") && self.slots.hot(lease).is_placeholder() {
+        if crate::bug!("bug_writer_beside_readers") && self.slots.hot(lease).is_placeholder() && !self.is_group(lease) {
             return self.end_hold(lease, EndReason::Released, false, context);
         }
         self.settle(lease, None, context);
@@ -339,7 +371,7 @@ impl LeaseTable {
     pub(super) fn retention_timer(&self, slot: Slot) -> Option<Timer> {
         let cold = self.slots.cold(slot);
         let idle = !self.slots.hot(slot).held && !self.queues.contains_key(&slot);
-        let retention_ms = cold.retention.ms().filter(|_| idle)?;
+        let retention_ms = cold.retention_ms().filter(|_| idle)?;
         Some(Timer { at: cold.idle_since.after(retention_ms), kind: Kind::Retention, id: cold.create_revision })
     }
 }

@@ -4,6 +4,7 @@ use super::{
     LeaseTable, Presence,
     index::{groups::Group, slots::Mark},
     requests::NamespaceKey,
+    shards::place,
     subleases::Subleases,
     timers::{Kind, Timer},
 };
@@ -42,7 +43,7 @@ impl LeaseTable {
             );
             assert_eq!(hot.unclaimed, cold.rare().claim.is_some(), "{}", cold.name);
             assert_eq!(hot.mark == Mark::Yields, cold.rare().yield_at.is_some(), "{}", cold.name);
-            assert!(hot.held || (hot.mark == Mark::Plain && cold.rare.is_none()), "{}", cold.name);
+            assert!(hot.held || (hot.mark == Mark::Plain && *cold.rare() == cold.rare().lasting()), "{}", cold.name);
             timers.extend(self.settling_timer(slot));
             assert!(hot.held || (!hot.unclaimed && cold.numbered.is_none()), "{}", cold.name);
             if hot.is_placeholder() {
@@ -127,19 +128,42 @@ impl LeaseTable {
         assert!(revisions.is_sorted_by(|one, next| one < next), "every change has one event");
     }
 
-    /// Checks that placeholders and the indexes of subleases follow from the subleases that are held.
+    /// Checks that placeholders and the indexes of subleases follow from the workers and the subleases that are held.
     fn check_subleases(&self) {
         let mut expected = Subleases::default();
-        for (slot, _, cold) in self.slots.iter() {
+        for (slot, hot, cold) in self.slots.iter() {
             let Some((lease, number, share)) = self.as_sublease(slot) else { continue };
             assert!(self.slots.hot(lease).is_placeholder(), "{} is held beside its lease", cold.name);
             expected.groups.entry(lease).or_default().insert(number, share);
             expected.by_request.insert(cold.request, slot);
+            let Some((_, owner)) = self.as_shard(slot).filter(|_| hot.mark != Mark::Yields || hot.unclaimed) else {
+                continue;
+            };
+            expected.workers.entry(lease).or_default().change(owner, |holdings| {
+                holdings.kept.extend((hot.mark != Mark::Yields).then_some((hot.token, slot)));
+                holdings.unclaimed.extend(hot.unclaimed.then_some((hot.token, slot)));
+            });
+        }
+        for (slot, queue) in &self.queues {
+            for (id, waiter) in queue.iter() {
+                assert_eq!(
+                    self.shards_in_use(*slot),
+                    Some(waiter.bid.terms.shards),
+                    "all agree on the number of shards"
+                );
+                if waiter.bid.terms.shards != 0 {
+                    expected.workers.entry(*slot).or_default().change(waiter.owner(), |holdings| {
+                        assert_eq!(holdings.place.replace(place(*id, waiter)), None, "a worker has one place");
+                    });
+                }
+            }
         }
         for (slot, hot, cold) in self.slots.iter() {
             let held = expected.groups.get(&slot).map_or(0, Group::len);
-            assert_eq!((hot.is_placeholder(), cold.rare().subleases), (held > 0, held), "{}", cold.name);
+            assert_eq!((hot.is_placeholder() || held == 0, cold.rare().subleases), (true, held), "{}", cold.name);
         }
+        assert!(self.are_placeholders_used(), "a placeholder ends with the last sublease and the last worker");
+        assert_eq!(self.placeholders, self.slots.iter().filter(|(_, hot, _)| hot.is_placeholder()).count());
         assert_eq!(self.subleases, expected, "the indexes of subleases follow from the slots");
     }
 }

@@ -17,6 +17,7 @@ pub(crate) mod requests;
 mod restore;
 pub(crate) mod sessions;
 mod settle;
+mod shards;
 mod subleases;
 mod timers;
 mod usage;
@@ -28,6 +29,7 @@ use attachments::SharedParts;
 pub(crate) use index::bid::Bid;
 use index::ended::EndedRequests;
 use index::expiries::Expiries;
+use index::past::PastHold;
 use index::slots::{RECENT_HOLDS, Slot, Slots};
 pub use index::tail::Compacted;
 use index::tail::Tail;
@@ -42,9 +44,9 @@ pub use usage::Usage;
 use usage::UsageTable;
 
 use crate::{
-    Applied, Command, Entry, Event, EventKind, Hold, Labels, Lease, LeaseKey, LeaseTime, Limits, MAX_AHEAD_MS, Notice,
-    NoticeKind, Options, Outcome, QueuePlace, RaftLeaderId, Refusal, Selector, Sender, SessionId, Terms, UnixMillis,
-    WaiterId,
+    Applied, Command, Entry, Event, EventKind, Hold, HoldFacts, Labels, Lease, LeaseKey, LeaseTime, Limits,
+    MAX_AHEAD_MS, Notice, NoticeKind, Options, Outcome, QueuePlace, RaftLeaderId, Refusal, Selector, Sender, SessionId,
+    Terms, UnixMillis, WaiterId,
 };
 
 /// The upper bound of the counter of changes. Every token and revision is below it, so that JSON and JavaScript can
@@ -77,6 +79,8 @@ pub struct LeaseTable {
     subleases: Subleases,
     /// The number of holds that yield.
     yielding: usize,
+    /// The number of leases whose hold is a placeholder.
+    placeholders: usize,
     counts: Counts,
     /// The waiter and the slot of each request that waits.
     requests: NumberMap<RequestKey, (WaiterId, Slot)>,
@@ -175,6 +179,10 @@ pub struct Counts {
     pub preemptions: u64,
     /// The number of times that waiters may have fallen back in a queue.
     pub reorderings: u64,
+    /// The number of shards that were granted to another worker than their last one.
+    pub moves: u64,
+    /// The number of runs that were completed.
+    pub completions: u64,
 }
 
 impl LeaseTable {
@@ -263,11 +271,12 @@ impl LeaseTable {
             Command::Release(release) => self.release(release, options.successor.as_deref(), context),
             Command::KeepSession { session, close: false } => self.keep_session(*session, context),
             Command::KeepSession { session, close: true } => self.close_session(*session, context),
-            Command::Acquire(acquire) => self.acquire(acquire, options.terms, context),
+            Command::Acquire(acquire) => self.acquire(acquire, options.terms.consistent(), context),
             Command::Detach(detach) => self.detach(detach, context),
             Command::Put(put) => self.put(put, context),
             Command::Replace(replace) => self.replace(replace, context),
             Command::Delete(delete) => self.delete(delete, context),
+            Command::Revoke(hold) if options.completes => self.complete(hold, context),
             Command::Revoke(hold) if options.yields => self.ask_to_yield(hold, options, context),
             Command::Revoke(revoke) => self.revoke(revoke, context),
             Command::SetData(set) => self.set_data(set, context),
@@ -355,8 +364,20 @@ impl LeaseTable {
     pub fn recent_holds(&self, key: &LeaseKey) -> Vec<Hold> {
         let Some(slot) = self.slot(key) else { return Vec::new() };
         let (hot, cold) = (self.slots.hot(slot), self.slots.cold(slot));
-        let past = cold.past.iter().flat_map(|past| past.iter().rev().cloned());
+        let past = cold.past.iter().flat_map(|past| past.iter().rev().map(PastHold::hold));
         view::present_hold(hot, cold).into_iter().chain(past).take(RECENT_HOLDS).collect()
+    }
+
+    /// Returns the facts about the present hold of a lease or one of its last 8, and the default for any other token.
+    #[must_use]
+    pub fn hold_facts(&self, key: &LeaseKey, token: u64) -> HoldFacts {
+        let Some(slot) = self.slot(key) else { return HoldFacts::default() };
+        let (hot, cold) = (self.slots.hot(slot), self.slots.cold(slot));
+        if hot.held && hot.token == token {
+            return view::present_facts(cold);
+        }
+        let mut past = cold.past.iter().flat_map(|past| past.iter().rev());
+        past.find(|hold| hold.token == token).map(PastHold::facts).unwrap_or_default()
     }
 
     /// Returns the leases of a scope that match the selector, in the order of namespace and name. It visits every lease
@@ -414,7 +435,7 @@ impl LeaseTable {
         self.subleases.by_request.len() as u64
     }
 
-    /// Returns how often holds have yielded and queues have changed their order.
+    /// Returns how often holds have yielded, shards have moved, and the like.
     #[must_use]
     pub const fn counts(&self) -> Counts {
         self.counts
@@ -443,7 +464,7 @@ impl LeaseTable {
     pub fn totals(&self) -> Totals {
         Totals {
             leases: self.slots.len() as u64,
-            held: (self.tokens.len() + self.subleases.groups.len()) as u64,
+            held: (self.tokens.len() + self.placeholders) as u64,
             waiters: self.requests.len() as u64,
             ended: self.ended.len() as u64,
         }

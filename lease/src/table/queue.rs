@@ -12,11 +12,12 @@ use super::{
     index::{
         bid::{Bid, Place, Rank},
         slots::Slot,
+        workers::Owner,
     },
     requests::{Numbered, RequestKey},
     timers::{Kind, Timer},
 };
-use crate::{Detach, EndReason, LeaseTime, NoticeKind, Outcome, SessionId, WaiterId};
+use crate::{Detach, EndReason, LeaseTime, NoticeKind, Outcome, SessionId, UnixMillis, WaiterId};
 
 /// The time for which a detached waiter keeps its place.
 pub(crate) const KEEP_PLACE_MS: u64 = 10_000;
@@ -64,6 +65,8 @@ pub(crate) struct Queue {
     /// The ranks of those waiters whose rank is not the default.
     ranks: BTreeMap<WaiterId, Rank>,
     attached: BTreeSet<Place>,
+    /// The waiters that have a due time, in its order.
+    due: BTreeSet<(UnixMillis, WaiterId)>,
 }
 
 impl Queue {
@@ -95,6 +98,7 @@ impl Queue {
         if waiter.presence == Presence::Attached {
             self.attached.insert(place);
         }
+        self.due.extend(waiter.bid.terms.due_time.map(|due_time| (due_time, id)));
         let before = self.waiters.insert(place, waiter);
         assert!(before.is_none(), "a waiter is enqueued once");
     }
@@ -103,7 +107,11 @@ impl Queue {
         let place = self.place(id);
         self.ranks.remove(&id);
         self.attached.remove(&place);
-        self.waiters.remove(&place)
+        let waiter = self.waiters.remove(&place)?;
+        if let Some(due_time) = waiter.bid.terms.due_time {
+            self.due.remove(&(due_time, id));
+        }
+        Some(waiter)
     }
 
     /// Changes a waiter, and moves it to the place that it has then.
@@ -115,6 +123,11 @@ impl Queue {
 }
 
 impl Waiter {
+    /// Returns the owner for whom the place counts, if it is that of a worker.
+    fn as_worker(&self) -> Option<Owner> {
+        (self.bid.terms.shards != 0).then(|| self.owner())
+    }
+
     pub(super) fn timers(&self, id: WaiterId) -> impl Iterator<Item = Timer> + use<> {
         let removal = match self.presence {
             Presence::Attached => None,
@@ -151,19 +164,30 @@ impl LeaseTable {
         Some((place.1, &queue.waiters[place]))
     }
 
-    /// Tells whether a request may hold now: the lease has room for it, and no attached waiter is before its place.
+    /// Returns a waiter whose due time is done.
+    pub(super) fn first_done(&self, slot: Slot) -> Option<WaiterId> {
+        let (due_time, id) = *self.queues.get(&slot)?.due.first()?;
+        // bug_done_run_granted: a standby runs a short job again (lukas-krecan/ShedLock#6).
+        (self.slots.cold(slot).rare().is_done(Some(due_time)) && !crate::bug!("bug_done_run_granted")).then_some(id)
+    }
+
+    /// Tells whether a request may hold now: the lease has room for it, and no attached waiter is before its place. A
+    /// worker never holds its lease.
     pub(super) fn is_next(&self, slot: Slot, bid: Bid, id: WaiterId) -> bool {
         let is_before = |(first, waiter): (WaiterId, &Waiter)| waiter.bid.place(first) < bid.place(id);
         // bug_reader_overtakes: readers that keep coming starve the writer (hazelcast/hazelcast#2443).
-        self.has_room_for(slot, bid.terms.share)
+        bid.terms.shards == 0
+            && self.has_room_for(slot, bid.terms.share)
             && (!self.first_attached(slot).is_some_and(is_before) || crate::bug!("bug_reader_overtakes"))
     }
 
     /// Puts the first attached waiter of this name above all priorities, in place of any earlier successor. Returns
-    /// false, and changes nothing, if there is no such waiter.
+    /// false, and changes nothing, if there is no such waiter. Workers have no order.
     pub(super) fn name_successor(&mut self, slot: Slot, holder: &str) -> bool {
         let Some(queue) = self.queues.get_mut(&slot) else { return false };
-        let is_named = |waiter: &Waiter| waiter.presence == Presence::Attached && *waiter.holder == *holder;
+        let is_named = |waiter: &Waiter| {
+            waiter.presence == Presence::Attached && *waiter.holder == *holder && waiter.bid.terms.shards == 0
+        };
         let Some((&id, _)) = queue.iter().find(|(_, waiter)| is_named(waiter)) else { return false };
         let earlier = queue.iter().next().filter(|(_, first)| first.bid.is_successor).map(|(id, _)| *id);
         let queue = Arc::make_mut(queue);
@@ -187,7 +211,11 @@ impl LeaseTable {
         self.timers.extend(waiter.timers(id).map(|timer| (timer, slot)));
         let before = self.requests.insert(waiter.request, (id, slot));
         assert!(before.is_none(), "a request waits once");
+        let worker = waiter.as_worker();
         Arc::make_mut(self.queues.entry(slot).or_default()).insert(id, waiter);
+        if let Some(owner) = worker {
+            self.index_worker(slot, id, owner);
+        }
     }
 
     /// Removes a waiter from the queue and all indexes. If the lease may be idle afterwards, the caller must call
@@ -204,13 +232,16 @@ impl LeaseTable {
         self.requests.remove(&waiter.request);
         self.usage.remove_waiter(waiter.principal.as_ref(), &self.slots.cold(slot).namespace);
         self.leave_session(waiter.session, id);
+        if let Some(owner) = waiter.as_worker() {
+            self.index_worker(slot, id, owner);
+        }
         waiter
     }
 
     /// Settles a lease after a waiter has left its queue, because the one behind it may fit where it did not.
     pub(super) fn settle_after_leave(&mut self, slot: Slot, context: &mut ApplyContext) {
         // bug_next_not_woken: those behind a waiter that gives up go on waiting (golang/go#37852).
-        if !(crate::bug!("bug_next_not_woken") && self.slots.hot(slot).is_placeholder()) {
+        if !(crate::bug!("bug_next_not_woken") && self.slots.hot(slot).is_placeholder() && !self.is_group(slot)) {
             self.settle(slot, None, context);
         }
     }
@@ -239,6 +270,9 @@ impl LeaseTable {
         queue.change(id, |waiter| waiter.presence = presence);
         for timer in queue.get(id).into_iter().flat_map(|waiter| waiter.timers(id)) {
             self.timers.insert(timer, slot);
+        }
+        if let Some(owner) = queue.get(id).and_then(Waiter::as_worker) {
+            self.index_worker(slot, id, owner);
         }
     }
 
@@ -302,9 +336,12 @@ impl LeaseTable {
         self.settle_after_leave(slot, context);
     }
 
-    /// Removes a waiter that was detached for too long, and notifies it. Nobody has waited for it.
+    /// Removes a waiter that was detached for too long, and notifies it. It may have been the last worker of a group.
     pub(super) fn remove_detached(&mut self, slot: Slot, id: WaiterId, context: &mut ApplyContext) {
         let waiter = self.drop_waiter(slot, id);
         context.notify(waiter.session, id, NoticeKind::Ended(EndReason::Detached));
+        if waiter.bid.terms.shards != 0 {
+            self.settle(slot, None, context);
+        }
     }
 }

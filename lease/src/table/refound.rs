@@ -35,6 +35,8 @@ impl LeaseTable {
     /// - Each lease that was held goes to [`QUARANTINE_HOLDER`], if `quarantines` returns true for its namespace. That
     ///   hold is as long as the longest one that a holder or a waiter had asked for. A shared lease gets one such hold
     ///   for all its subleases, which also covers those that this table does not know.
+    /// - With the quarantine, all runs that were due by `wall` count as done. A lost run can be made up, and a second
+    ///   one cannot be undone.
     /// - All events are forgotten, so that no watch of the old cluster can resume.
     ///
     /// # Panics
@@ -47,6 +49,7 @@ impl LeaseTable {
         let mut quarantined = Quarantined::default();
         let slots: Vec<Slot> = self.names.values().flat_map(|names| names.values().copied()).collect();
         for slot in slots {
+            let skips_runs = self.has_runs(slot) && quarantines(&self.slots.cold(slot).namespace);
             let longest_of_waiters = self.drop_all_waiters(slot);
             let hot = *self.slots.hot(slot);
             let subleases = if hot.is_placeholder() { self.held_subleases(slot) } else { Vec::new() };
@@ -68,6 +71,11 @@ impl LeaseTable {
             } else if hot.held {
                 self.end_hold(slot, EndReason::Revoked, false, &mut context);
             }
+            if skips_runs {
+                self.disarm_retention(slot);
+                self.slots.cold_mut(slot).change_rare(|rare| rare.complete(UnixMillis(wall.0 / 1000 * 1000)));
+                self.arm_retention(slot);
+            }
             self.arm_settling(slot);
             context.applied.events.clear();
         }
@@ -76,6 +84,16 @@ impl LeaseTable {
         }
         self.tail = Tail::starting_at(self.counter);
         quarantined
+    }
+
+    /// Tells whether anything about a lease has a due time.
+    fn has_runs(&self, slot: Slot) -> bool {
+        let cold = self.slots.cold(slot);
+        let mut waiters = self.queues.get(&slot).into_iter().flat_map(|queue| queue.iter());
+        cold.rare().done_until.is_some()
+            || cold.rare().bid.terms.due_time.is_some()
+            || cold.past.iter().flat_map(|past| past.iter()).any(|hold| hold.due_time.is_some())
+            || waiters.any(|(_, waiter)| waiter.bid.terms.due_time.is_some())
     }
 
     /// Returns the longest time on which the holder of a lease may rely, in milliseconds.

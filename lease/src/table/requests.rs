@@ -122,18 +122,21 @@ impl NamespaceKey {
 pub(crate) fn fingerprint(acquire: &Acquire, terms: Terms) -> u64 {
     let mut digest = Digest::new(2);
     digest.number(u64::from(acquire.duration_ms));
-    digest.number(u64::from(acquire.reclaim));
+    // A worker reclaims only when it starts, so that a later repeat cannot take the shards that it works on.
+    digest.number(u64::from(acquire.reclaim && terms.shards == 0));
     digest.number(acquire.retention_ms);
     digest.bytes(&acquire.holder_data);
     digest.labels(&acquire.labels);
     digest.labels(&acquire.annotations);
     // Fingerprints are on disk, so a field counts only if it is set.
-    let Terms { share, priority, preempt_after_ms, drain_ms } = terms;
+    let Terms { share, priority, preempt_after_ms, drain_ms, shards, due_time } = terms;
     let fields = [
         share.map(|share| (u64::from(share.limit) << 32) | u64::from(share.weight)),
         (priority != 0).then_some(priority.cast_unsigned()),
         preempt_after_ms.map(u64::from),
         drain_ms.map(u64::from),
+        (shards != 0).then_some(shards.into()),
+        due_time.map(|due| due.0),
     ];
     for (field, value) in (1..).zip(fields).filter_map(|(field, value)| Some((field, value?))) {
         digest.number(field);

@@ -25,6 +25,7 @@ impl LeaseTable {
         self.names.entry(namespace).or_default().insert(name, slot);
         self.charge(slot);
         self.yielding += usize::from(hot.mark == Mark::Yields);
+        self.placeholders += usize::from(hot.is_placeholder());
         if hot.held && !hot.is_placeholder() {
             self.tokens.insert(slot, &self.slots);
             self.expiries.insert(hot.filed_at, slot);
@@ -32,14 +33,34 @@ impl LeaseTable {
         Some(slot)
     }
 
-    /// Adds the hold of a restored lease to its group if it has a share. A lease precedes its subleases in a snapshot.
-    /// Returns false if such a hold is not that of a sublease below a placeholder.
+    /// Adds the hold of a restored lease to its group if it has a share or is a shard. A lease precedes its subleases in
+    /// a snapshot. Returns false if such a hold is not that of a sublease below a placeholder of its kind.
     pub(crate) fn join_restored_group(&mut self, slot: Slot) -> bool {
-        if self.slots.cold(slot).rare().bid.terms.share.is_none() {
+        let terms = self.slots.cold(slot).rare().bid.terms;
+        if self.slots.hot(slot).is_placeholder() || (terms.share.is_none() && terms.shards == 0) {
             return true;
         }
-        self.join_group(slot);
-        self.as_sublease(slot).is_some_and(|(lease, ..)| self.slots.hot(lease).is_placeholder())
+        let fits = self.as_sublease(slot).is_some_and(|(lease, number, _)| {
+            self.slots.hot(lease).is_placeholder()
+                && self.slots.cold(lease).rare().bid.terms.shards == terms.shards
+                && (terms.shards == 0 || number < terms.shards)
+        });
+        if fits {
+            self.join_group(slot);
+        }
+        fits
+    }
+
+    /// Tells whether a restored waiter agrees with its lease on the number of shards, and is no second place of a worker.
+    pub(crate) fn fits_queue(&self, slot: Slot, waiter: &Waiter) -> bool {
+        self.shards_in_use(slot).is_none_or(|in_use| in_use == waiter.bid.terms.shards)
+            && self.place_of(slot, &waiter.owner()).is_none()
+    }
+
+    /// Tells whether every placeholder stands for a sublease or a worker.
+    pub(crate) fn are_placeholders_used(&self) -> bool {
+        let mut placeholders = self.slots.iter().filter(|(_, hot, _)| hot.is_placeholder());
+        placeholders.all(|(slot, _, cold)| cold.rare().subleases > 0 || self.subleases.workers.contains_key(&slot))
     }
 
     /// Starts the retention of a restored lease if it is idle. The waiters of the lease must have been inserted.

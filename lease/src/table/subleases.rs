@@ -1,14 +1,14 @@
 //! Subleases: ordinary leases named `NAME:NUMBER`, which only the queue of `NAME` grants.
 //!
-//! **Invariant**: between commands, a lease has a placeholder as its hold exactly while some of its subleases are held.
-//! So whatever keeps a request from a held lease also keeps it from a shared one.
+//! **Invariant**: between commands, a lease has a placeholder as its hold exactly while some of its subleases are held,
+//! or its group has workers. So whatever keeps a request from a held lease also keeps it from a shared one.
 
 use std::{collections::BTreeMap, sync::Arc};
 
 use super::{
     ApplyContext, LeaseTable,
     hold::Grant,
-    index::{groups::Group, slots::Slot},
+    index::{groups::Group, slots::Slot, workers::Workers},
     queue::NEWEST_WAITER,
     requests::{NumberMap, RequestKey},
     usage::{Usage, bytes_of, holder_bytes},
@@ -25,6 +25,8 @@ pub(super) struct Subleases {
     pub(super) groups: BTreeMap<Slot, Group>,
     /// The sublease that each request holds.
     pub(super) by_request: NumberMap<RequestKey, Slot>,
+    /// The workers of each group and their shards, by the slot of its lease.
+    pub(super) workers: BTreeMap<Slot, Workers>,
 }
 
 impl LeaseTable {
@@ -50,22 +52,36 @@ impl LeaseTable {
         // Only a caller that does not check names can have taken such a lease by itself.
         let is_free = |key: &LeaseKey| self.slot(key).is_none_or(|slot| !self.slots.hot(slot).held);
         let key = keys.find(is_free).expect("fewer than 2^32 leases fit in memory");
-        let slot = self.slot(&key).unwrap_or_else(|| {
-            self.create(&key, self.no_labels.clone(), self.no_labels.clone(), Some(RETENTION_MS), context, revision)
+        self.begin_sublease(&key, grant, revision, None, context)
+    }
+
+    /// Gives a sublease that is free, or does not exist, its hold as the change `revision`.
+    pub(super) fn begin_sublease(
+        &mut self,
+        key: &LeaseKey,
+        grant: Grant,
+        revision: u64,
+        ended: Option<Hold>,
+        context: &mut ApplyContext,
+    ) -> Arc<Lease> {
+        let slot = self.slot(key).unwrap_or_else(|| {
+            self.create(key, self.no_labels.clone(), self.no_labels.clone(), Some(RETENTION_MS), context, revision)
         });
-        let sublease = self.begin_hold(slot, grant, revision, None, context);
+        let sublease = self.begin_hold(slot, grant, revision, ended, context);
         self.join_group(slot);
         sublease
     }
 
-    fn lowest_free(&self, parent: Slot) -> u32 {
+    pub(super) fn lowest_free(&self, parent: Slot) -> u32 {
         self.subleases.groups.get(&parent).map_or(0, Group::lowest_free)
     }
 
-    /// Returns the slot of the lease, the number and the share of a sublease that is held.
+    /// Returns the slot of the lease, the number and the share of a sublease that is held. A shard has that of a reader.
     pub(super) fn as_sublease(&self, slot: Slot) -> Option<(Slot, u32, Share)> {
         let cold = self.slots.cold(slot);
-        let share = cold.rare().bid.terms.share?;
+        let terms = &cold.rare().bid.terms;
+        let is_shard = terms.shards != 0 && !self.slots.hot(slot).is_placeholder();
+        let share = terms.share.or(is_shard.then_some(Share { limit: 0, weight: 1 }))?;
         let (name, number) = split_sublease(&cold.name)?;
         Some((*self.names.get(&cold.namespace)?.get(name)?, number, share))
     }
@@ -80,6 +96,7 @@ impl LeaseTable {
         let Some((parent, number, share)) = self.as_sublease(slot) else { return };
         self.subleases.by_request.insert(self.slots.cold(slot).request, slot);
         self.subleases.groups.entry(parent).or_default().insert(number, share);
+        self.index_shard(slot);
         self.count_subleases(parent);
     }
 
@@ -87,6 +104,7 @@ impl LeaseTable {
     pub(super) fn leave_group(&mut self, slot: Slot) {
         let Some((parent, number, share)) = self.as_sublease(slot) else { return };
         self.subleases.by_request.remove(&self.slots.cold(slot).request);
+        self.unindex_shard(slot);
         if let Some(group) = self.subleases.groups.get_mut(&parent) {
             group.remove(number, share);
             if group.len() == 0 {
@@ -106,10 +124,13 @@ impl LeaseTable {
 
     /// Returns the subleases of a lease that are held, in the order of their names.
     pub(super) fn held_subleases(&self, parent: Slot) -> Vec<Slot> {
-        let LeaseKey { namespace, name } = self.key_of(parent);
-        let (first, end): (Arc<str>, Arc<str>) = (format!("{name}:").into(), format!("{name};").into());
-        let slots = self.names[&namespace].range(first..end).map(|(_, slot)| *slot);
-        slots.filter(|slot| self.granted_by(*slot) == parent).collect()
+        self.all_subleases(&self.key_of(parent)).filter(|slot| self.granted_by(*slot) == parent).collect()
+    }
+
+    /// Returns the subleases of a lease, held or not, in the order of their names.
+    pub(super) fn all_subleases(&self, key: &LeaseKey) -> impl Iterator<Item = Slot> {
+        let (first, end): (Arc<str>, Arc<str>) = (format!("{}:", key.name).into(), format!("{};", key.name).into());
+        self.names.get(&key.namespace).map(|names| names.range(first..end)).into_iter().flatten().map(|(_, slot)| *slot)
     }
 
     /// Returns the slot that a request holds: that of the lease, or of one of its subleases.
@@ -159,6 +180,6 @@ impl LeaseTable {
     }
 }
 
-fn sublease_key(lease: &LeaseKey, number: u32) -> LeaseKey {
+pub(super) fn sublease_key(lease: &LeaseKey, number: u32) -> LeaseKey {
     LeaseKey { namespace: lease.namespace.clone(), name: format!("{}:{number}", lease.name).into() }
 }

@@ -14,8 +14,7 @@ use super::{
 };
 use crate::{EndReason, EventKind, LeaseTime, SessionId, WaiterId};
 
-/// The largest number of timers and of further grants of subleases in one entry, so that no entry blocks a replica for
-/// long.
+/// The largest number of timers and of further steps of settling in one entry, so that no entry blocks a replica for long.
 pub(super) const MAX_STEPS_PER_ENTRY: usize = 2000;
 /// The largest number of ended requests that one entry forgets. Forgetting is cheap.
 const MAX_FORGOTTEN_PER_ENTRY: usize = 20_000;
@@ -126,6 +125,9 @@ impl LeaseTable {
             Some(at) if at <= deadline => EndReason::PREEMPTED,
             _ => EndReason::Expired,
         };
+        if unclaimed {
+            self.drop_silent_worker(slot, context);
+        }
         self.end_hold(slot, reason, true, context);
     }
 

@@ -8,7 +8,7 @@ use std::{collections::BTreeMap, sync::Arc};
 use super::{
     ApplyContext, LeaseTable,
     hold::Grant,
-    index::slots::{Cold, Slot},
+    index::slots::{Cold, Hot, Slot},
 };
 use crate::{Attachment, Labels, LeaseKey, Put, Quota, QuotaKind, QuotaScope, Refusal, Replace};
 
@@ -52,6 +52,16 @@ impl UsageTable {
 }
 
 impl Cold {
+    /// Returns the number of leases as which this one counts. A group counts for all its shards from its start, so that
+    /// no grant of one needs a quota.
+    fn counted_leases(&self, hot: &Hot) -> u64 {
+        match self.rare().bid.terms.shards {
+            0 => 1,
+            shards if hot.is_placeholder() => 1 + u64::from(shards),
+            _ => 0,
+        }
+    }
+
     fn counted_bytes(&self) -> u64 {
         bytes_of(&self.name, [&self.labels, &self.annotations])
             + holder_bytes(self.holder.as_deref().unwrap_or_default(), &self.holder_data)
@@ -83,9 +93,9 @@ impl LeaseTable {
     /// Counts a lease for its owner and its namespace.
     pub(super) fn charge(&mut self, slot: Slot) {
         let cold = self.slots.cold(slot);
-        let bytes = cold.counted_bytes();
+        let (leases, bytes) = (cold.counted_leases(self.slots.hot(slot)), cold.counted_bytes());
         self.usage.change(cold.owner.as_ref(), &cold.namespace, |usage| {
-            usage.leases += 1;
+            usage.leases += leases;
             usage.bytes += bytes;
         });
     }
@@ -93,9 +103,9 @@ impl LeaseTable {
     /// Stops counting a lease. Call this before changing anything that counts, and [`Self::charge`] after it.
     pub(super) fn discharge(&mut self, slot: Slot) {
         let cold = self.slots.cold(slot);
-        let bytes = cold.counted_bytes();
+        let (leases, bytes) = (cold.counted_leases(self.slots.hot(slot)), cold.counted_bytes());
         self.usage.change(cold.owner.as_ref(), &cold.namespace, |usage| {
-            usage.leases -= 1;
+            usage.leases -= leases;
             usage.bytes -= bytes;
         });
     }
@@ -191,10 +201,10 @@ impl LeaseTable {
     /// Checks that the numbers follow from the leases and the queues.
     pub(super) fn check_usage(&self) {
         let mut expected = UsageTable::default();
-        for (slot, _, cold) in self.slots.iter() {
-            let bytes = cold.counted_bytes();
+        for (slot, hot, cold) in self.slots.iter() {
+            let (leases, bytes) = (cold.counted_leases(hot), cold.counted_bytes());
             expected.change(cold.owner.as_ref(), &cold.namespace, |usage| {
-                usage.leases += 1;
+                usage.leases += leases;
                 usage.bytes += bytes;
             });
             for (_, waiter) in self.queues.get(&slot).into_iter().flat_map(|queue| queue.iter()) {

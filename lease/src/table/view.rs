@@ -6,7 +6,7 @@ use super::{
     index::slots::{Cold, Hot},
     requests::uid,
 };
-use crate::{Hold, Lease, LeaseState, LeaseTime, Standing};
+use crate::{Hold, HoldFacts, Lease, LeaseState, LeaseTime, Standing};
 
 pub(crate) const fn state(hot: &Hot) -> LeaseState {
     match (hot.held, hot.expired) {
@@ -25,6 +25,9 @@ pub(crate) fn standing(hot: &Hot, cold: &Cold, now: LeaseTime) -> Standing {
         subleases: rare.subleases,
         yield_at: rare.yield_at,
         yield_in_ms: rare.yield_at.map(|at| at.remaining_at(now)),
+        shards: rare.bid.terms.shards,
+        due_time: rare.bid.terms.due_time,
+        done_until: rare.done_until(),
     }
 }
 
@@ -49,7 +52,7 @@ pub(crate) fn lease(hot: &Hot, cold: &Cold, waiters: usize, now: LeaseTime) -> A
         acquire_time: granted.then_some(cold.acquire_time),
         renew_time: granted.then_some(hot.renew_time),
         transitions: cold.transitions,
-        retention_ms: cold.retention.ms(),
+        retention_ms: cold.retention_ms(),
         waiters: u32::try_from(waiters).unwrap_or(u32::MAX),
         revision: cold.revision,
         renew_revision: hot.renew_revision,
@@ -71,4 +74,11 @@ pub(crate) fn present_hold(hot: &Hot, cold: &Cold) -> Option<Hold> {
         end_reason: None,
         end_revision: 0,
     })
+}
+
+/// Returns the facts about the present hold of a lease. No due time that is done is granted, so one that is done now was
+/// completed by this hold.
+pub(crate) fn present_facts(cold: &Cold) -> HoldFacts {
+    let due_time = cold.rare().bid.terms.due_time;
+    HoldFacts { due_time, is_done: cold.rare().is_done(due_time), renew_time: None }
 }

@@ -33,15 +33,32 @@ impl LeaseTable {
         if let Some(outcome) = self.answer_repeat(acquire, request, fingerprint, context) {
             return outcome;
         }
+        if let Some(outcome) = self.slot(&acquire.key).and_then(|slot| self.answer_misfit(slot, terms)) {
+            return outcome;
+        }
         match self.admit(&acquire.key, &acquire.request_id, context) {
             Ok(numbered) => {
                 let (principal, holder) = (context.sender.principal.clone(), acquire.holder.clone());
                 let plain = Grant::for_request(principal, holder, acquire.duration_ms, request, fingerprint);
-                let (holder_data, bid) = (acquire.holder_data.clone(), Bid { terms, is_successor: false });
-                self.acquire_new(acquire, Grant { holder_data, numbered, bid, ..plain }, context)
+                let bid = Bid { terms, is_successor: false, reclaims: acquire.reclaim && terms.shards != 0 };
+                let grant = Grant { holder_data: acquire.holder_data.clone(), numbered, bid, ..plain };
+                if terms.shards == 0 {
+                    self.acquire_new(acquire, grant, context)
+                } else {
+                    self.join(acquire, grant, context)
+                }
             }
             Err(outcome) => outcome,
         }
+    }
+
+    /// Answers a new request whose due time is done, or whose number of shards is not that of its lease.
+    fn answer_misfit(&self, slot: Slot, terms: Terms) -> Option<Outcome> {
+        if self.slots.cold(slot).rare().is_done(terms.due_time) {
+            return Some(Outcome::Ended { token: 0, reason: EndReason::ALREADY_DONE });
+        }
+        let in_use = self.shards_in_use(slot).filter(|in_use| *in_use != terms.shards)?;
+        Some(Outcome::Refused(Refusal::shards_mismatch(in_use)))
     }
 
     /// Decides whether an unknown request may be granted or queued. Returns its number if it has one, or its answer.
@@ -162,7 +179,10 @@ impl LeaseTable {
             return Outcome::Refused(refusal);
         }
         if !holds_now {
-            return self.enqueue(slot, acquire, grant, context);
+            return match self.no_room_in_queue(&acquire.key, Some(slot), context) {
+                Some(refusal) => Outcome::Refused(refusal),
+                None => self.enqueue(slot, acquire, grant, context),
+            };
         }
         let revision = self.next_revision();
         if !shares {
@@ -190,21 +210,39 @@ impl LeaseTable {
             return Outcome::Refused(refusal);
         }
         let revision = self.next_revision();
-        let (labels, annotations) = (self.shared(&acquire.labels), self.shared(&acquire.annotations));
-        let slot = self.create(key, labels, annotations, Some(acquire.retention_ms), context, revision);
+        let slot = self.create_for(acquire, revision, context);
         Outcome::Granted { lease: self.grant(slot, grant, revision, None, context), must_renew: false }
     }
 
-    /// Puts a new request into the queue of a lease.
-    fn enqueue(&mut self, slot: Slot, acquire: &Acquire, grant: Grant, context: &mut ApplyContext) -> Outcome {
+    /// Creates the lease of a request, as part of the change `revision`.
+    pub(super) fn create_for(&mut self, acquire: &Acquire, revision: u64, context: &ApplyContext) -> Slot {
+        let (labels, annotations) = (self.shared(&acquire.labels), self.shared(&acquire.annotations));
+        self.create(&acquire.key, labels, annotations, Some(acquire.retention_ms), context, revision)
+    }
+
+    /// Returns the refusal if another waiter of a lease would exceed a limit or a quota.
+    pub(super) fn no_room_in_queue(
+        &self,
+        key: &LeaseKey,
+        slot: Option<Slot>,
+        context: &ApplyContext,
+    ) -> Option<Refusal> {
         let limit = self.limits.waiters_per_lease;
-        if self.queue_len(slot) >= limit as usize {
-            return Outcome::Refused(Refusal::QueueFull { limit });
+        if slot.map_or(0, |slot| self.queue_len(slot)) >= limit as usize {
+            return Some(Refusal::QueueFull { limit });
         }
         let place = Usage { waiters: 1, ..Usage::default() };
-        if let Some(refusal) = self.over_quota(&acquire.key, place, place, context) {
-            return Outcome::Refused(refusal);
-        }
+        self.over_quota(key, place, place, context)
+    }
+
+    /// Puts a new request into the queue of a lease, which has room for it.
+    pub(super) fn enqueue(
+        &mut self,
+        slot: Slot,
+        acquire: &Acquire,
+        grant: Grant,
+        context: &mut ApplyContext,
+    ) -> Outcome {
         self.keep_session(acquire.session, context);
         let id = WaiterId(self.next_revision());
         let waiter = Waiter {

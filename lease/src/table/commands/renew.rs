@@ -143,6 +143,10 @@ impl LeaseTable {
         hot.renew_time = context.wall;
         if std::mem::take(&mut hot.unclaimed) {
             self.slots.cold_mut(slot).change_rare(|rare| rare.claim = None);
+            // The worker of a shard may now take more. A timer grants them, because a renewal creates no tokens.
+            if let Some(group) = self.reindex_shard(slot) {
+                self.arm_settling(group);
+            }
         }
         #[cfg(tenure_bugs)]
         self.bug_renewal_shortens(slot);

@@ -53,6 +53,7 @@ impl LeaseTable {
         let cold = self.slots.cold_mut(slot);
         cold.revision = revision;
         cold.change_rare(|rare| rare.yield_at = Some(at));
+        self.reindex_shard(slot);
         #[cfg(tenure_bugs)]
         self.bug_yield_shortens(slot, at);
         self.record(context, EventKind::Updated, self.view(slot), None);

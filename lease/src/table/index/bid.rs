@@ -10,6 +10,8 @@ pub(crate) struct Bid {
     pub(crate) terms: Terms,
     /// True if a yield or a release has put the request above all priorities.
     pub(crate) is_successor: bool,
+    /// True if the request is that of a worker who takes over the shards that its holder name has from before.
+    pub(crate) reclaims: bool,
 }
 
 /// Whether a request is a successor, and its priority. The greatest comes first.
@@ -18,7 +20,7 @@ pub(crate) type Rank = (bool, i64);
 pub(crate) type Place = (Reverse<Rank>, WaiterId);
 
 impl Bid {
-    pub(crate) const NONE: Self = Self { terms: Terms::NONE, is_successor: false };
+    pub(crate) const NONE: Self = Self { terms: Terms::NONE, is_successor: false, reclaims: false };
 
     pub(crate) const fn rank(&self) -> Rank {
         (self.is_successor, self.terms.priority)

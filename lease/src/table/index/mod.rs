@@ -6,6 +6,8 @@ pub(crate) mod ended;
 pub(super) mod expiries;
 pub(super) mod groups;
 pub(crate) mod numbered;
+pub(crate) mod past;
 pub(crate) mod slots;
 pub(crate) mod tail;
 pub(super) mod tokens;
+pub(super) mod workers;

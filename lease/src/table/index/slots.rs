@@ -4,13 +4,16 @@
 //! A frozen table clones only the pointers to chunks; the first write to a shared chunk copies that chunk. Slot numbers
 //! are local to a replica and must never influence an outcome.
 
-use std::sync::{Arc, OnceLock};
+use std::{
+    num::NonZeroU64,
+    sync::{Arc, OnceLock},
+};
 
 use crate::{
-    Attachment, Hold, Labels, LeaseTime, Selector, SessionId, UnixMillis, WaiterId,
+    Attachment, Labels, LeaseTime, Selector, SessionId, UnixMillis, WaiterId,
     table::{
         attachments::Attached,
-        index::bid::Bid,
+        index::{bid::Bid, past::PastHold},
         requests::{Numbered, RequestKey},
     },
 };
@@ -98,11 +101,11 @@ pub(crate) struct Cold {
     /// The fields that few holds have; `None` if all have their defaults.
     pub(crate) rare: Option<Box<Rare>>,
     /// The last holds that have ended, oldest first.
-    pub(crate) past: Option<Arc<Vec<Hold>>>,
+    pub(crate) past: Option<Arc<Vec<PastHold>>>,
     pub(crate) attached: Option<Arc<Attached>>,
 }
 
-/// The fields that few holds have. They end with the hold.
+/// The fields that few holds have. All but `done_until` end with the hold.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Rare {
     /// The origin of a grant from the queue; `None` once the holder has renewed it.
@@ -112,10 +115,43 @@ pub(crate) struct Rare {
     pub(crate) yield_at: Option<LeaseTime>,
     /// The number of held subleases, if the hold is a placeholder. It follows from the other slots.
     pub(crate) subleases: u32,
+    /// The time until which no shard is asked to yield, if the hold is the placeholder of a group.
+    pub(crate) paused_until: LeaseTime,
+    /// True if no shard is granted until then either.
+    pub(crate) pauses_grants: bool,
+    /// The newest due time that was completed, in milliseconds since 1970.
+    pub(crate) done_until: Option<NonZeroU64>,
 }
 
 impl Rare {
-    pub(crate) const NONE: Self = Self { claim: None, bid: Bid::NONE, yield_at: None, subleases: 0 };
+    pub(crate) const NONE: Self = Self {
+        claim: None,
+        bid: Bid::NONE,
+        yield_at: None,
+        subleases: 0,
+        paused_until: LeaseTime(0),
+        pauses_grants: false,
+        done_until: None,
+    };
+
+    pub(crate) fn done_until(&self) -> Option<UnixMillis> {
+        self.done_until.map(|until| UnixMillis(until.get()))
+    }
+
+    /// Tells whether there is a due time, and it is done.
+    pub(crate) fn is_done(&self, due_time: Option<UnixMillis>) -> bool {
+        due_time.zip(self.done_until).is_some_and(|(due, until)| due.0 <= until.get())
+    }
+
+    /// Raises `done_until` to this time, unless it is later already.
+    pub(crate) fn complete(&mut self, due_time: UnixMillis) {
+        self.done_until = self.done_until.max(NonZeroU64::new(due_time.0));
+    }
+
+    /// Returns the fields that outlast a hold.
+    pub(crate) const fn lasting(&self) -> Self {
+        Self { done_until: self.done_until, ..Self::NONE }
+    }
 
     /// Returns the form in which a slot stores these fields.
     pub(crate) fn stored(self) -> Option<Box<Self>> {
@@ -147,6 +183,11 @@ impl Cold {
         self.rare.as_deref().unwrap_or(&Rare::NONE)
     }
 
+    /// Returns the time for which the lease is kept while it is idle. One that knows what is done is kept for ever.
+    pub(crate) fn retention_ms(&self) -> Option<u64> {
+        self.retention.ms().filter(|_| self.rare().done_until.is_none())
+    }
+
     pub(crate) fn change_rare(&mut self, change: impl FnOnce(&mut Rare)) {
         let mut rare = *self.rare();
         change(&mut rare);
@@ -161,7 +202,7 @@ impl Cold {
             .iter()
             .chain(self.annotations.iter())
             .map(|(key, value)| key.len() + value.len() + 2 * ALLOCATION);
-        let past = self.past.iter().flat_map(|past| past.iter()).map(|hold| size_of::<Hold>() + hold.holder.len());
+        let past = self.past.iter().flat_map(|past| past.iter()).map(PastHold::bytes);
         let attached = self.attached.as_ref().map_or(0, |attached| {
             size_of::<Attached>() + size_of::<Attachment>() + attached.attachment.own.len() + 3 * ALLOCATION
         });
@@ -171,6 +212,7 @@ impl Cold {
 }
 
 const _: () = assert!(size_of::<Hot>() == 48 && size_of::<Cold>() == 224, "a million leases fit into 500 MB");
+const _: () = assert!(size_of::<Rare>() <= 128, "a shard fits into 600 bytes");
 
 /// The waiter that was granted the lease, and its session. It exists until the holder renews for the first time.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -1,0 +1,136 @@
+//! The workers of one group and the shards that count for each. Every operation takes logarithmic time, and all of it
+//! follows from the queue and the slots.
+
+use std::{collections::BTreeMap, sync::Arc};
+
+use super::slots::Slot;
+use crate::WaiterId;
+
+/// The number of shards that a worker may have without having renewed them.
+const MAX_UNCLAIMED: usize = 256;
+
+/// The principal and the holder name for which places and shards count.
+pub(in crate::table) type Owner = (Option<Arc<str>>, Arc<str>);
+
+/// The place of a worker in the queue.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(in crate::table) struct Place {
+    pub(in crate::table) id: WaiterId,
+    pub(in crate::table) is_attached: bool,
+    pub(in crate::table) reclaims: bool,
+}
+
+/// Everything that one owner has in a group.
+#[derive(Debug, Default, PartialEq, Eq)]
+pub(in crate::table) struct Holdings {
+    pub(in crate::table) place: Option<Place>,
+    /// The shards that do not yield, by token. Their number is the load of the owner.
+    pub(in crate::table) kept: BTreeMap<u64, Slot>,
+    /// The shards that were not renewed yet, by token.
+    pub(in crate::table) unclaimed: BTreeMap<u64, Slot>,
+}
+
+impl Holdings {
+    fn attached(&self) -> Option<Place> {
+        self.place.filter(|place| place.is_attached)
+    }
+
+    fn is_saturated(&self) -> bool {
+        self.unclaimed.len() >= MAX_UNCLAIMED
+    }
+}
+
+#[derive(Debug, Default, PartialEq, Eq)]
+pub(in crate::table) struct Workers {
+    owners: BTreeMap<Owner, Holdings>,
+    /// The attached workers by their loads, and then by their places.
+    by_load: BTreeMap<(usize, WaiterId), Owner>,
+    /// The number of attached workers that have each load.
+    loads: BTreeMap<usize, usize>,
+    /// The sum of the loads of all other owners. Their shards are left alone.
+    left_alone: usize,
+    /// The number of attached workers that must claim before they can take more.
+    saturated: usize,
+    /// The next shard that each worker can reclaim now.
+    reclaimable: BTreeMap<WaiterId, Slot>,
+}
+
+impl Workers {
+    pub(in crate::table) fn is_empty(&self) -> bool {
+        self.owners.is_empty()
+    }
+
+    pub(in crate::table) fn of(&self, owner: &Owner) -> Option<&Holdings> {
+        self.owners.get(owner)
+    }
+
+    /// Changes the holdings of an owner, and everything that follows from them.
+    pub(in crate::table) fn change(&mut self, owner: Owner, change: impl FnOnce(&mut Holdings)) {
+        let mut holdings = self.owners.remove(&owner).unwrap_or_default();
+        self.stop_counting(&holdings);
+        change(&mut holdings);
+        self.count(&owner, &holdings);
+        if holdings != Holdings::default() {
+            self.owners.insert(owner, holdings);
+        }
+    }
+
+    fn count(&mut self, owner: &Owner, holdings: &Holdings) {
+        let load = holdings.kept.len();
+        let Some(place) = holdings.attached() else { return self.left_alone += load };
+        self.by_load.insert((load, place.id), owner.clone());
+        *self.loads.entry(load).or_default() += 1;
+        self.saturated += usize::from(holdings.is_saturated());
+        let from_before = holdings.kept.first_key_value().filter(|(token, _)| **token < place.id.0);
+        if let Some((_, shard)) = from_before.filter(|_| place.reclaims && !holdings.is_saturated()) {
+            self.reclaimable.insert(place.id, *shard);
+        }
+    }
+
+    fn stop_counting(&mut self, holdings: &Holdings) {
+        let load = holdings.kept.len();
+        let Some(place) = holdings.attached() else { return self.left_alone -= load };
+        self.by_load.remove(&(load, place.id));
+        if let Some(others @ 1..) = self.loads.remove(&load).map(|workers| workers - 1) {
+            self.loads.insert(load, others);
+        }
+        self.saturated -= usize::from(holdings.is_saturated());
+        self.reclaimable.remove(&place.id);
+    }
+
+    /// Returns a worker and the shard from before its place that it reclaims next.
+    pub(in crate::table) fn next_reclaim(&self) -> Option<(WaiterId, Slot)> {
+        self.reclaimable.first_key_value().map(|(id, shard)| (*id, *shard))
+    }
+
+    /// Tells whether a free shard can be granted now. Passing over a worker that has yet to claim would give its share
+    /// to others, who would have to yield it again.
+    pub(in crate::table) fn can_take(&self) -> bool {
+        !self.by_load.is_empty() && self.saturated == 0
+    }
+
+    /// Returns how many of `count` shards each attached worker should have, and how many workers should have one more.
+    fn fair_share(&self, count: u32) -> Option<(usize, usize)> {
+        let rest = (count as usize).saturating_sub(self.left_alone);
+        Some((rest.checked_div(self.by_load.len())?, rest % self.by_load.len()))
+    }
+
+    /// Returns the worker that gets a free shard, which `last` has held before.
+    pub(in crate::table) fn taker(&self, count: u32, last: Option<&Owner>) -> Option<WaiterId> {
+        let (&(least, emptiest), (fair, _)) = (self.by_load.keys().next()?, self.fair_share(count)?);
+        let has_room = |last: &&Holdings| last.kept.len() < fair || last.kept.len() == least;
+        let last = last.and_then(|last| self.of(last)).filter(has_room).and_then(Holdings::attached);
+        Some(last.map_or(emptiest, |place| place.id))
+    }
+
+    /// Returns the shard that must yield next: the newest of the worker with the most, if that has too many.
+    pub(in crate::table) fn surplus(&self, count: u32) -> Option<Slot> {
+        let ((&(most, _), fullest), (fair, with_one_more)) = (self.by_load.last_key_value()?, self.fair_share(count)?);
+        // bug_uneven_shards: one more than the fair share is never too many, so a new worker may get nothing.
+        let too_many_have_one_more = self.loads[&most] > with_one_more && !crate::bug!("bug_uneven_shards");
+        // bug_join_moves_all: while a worker has nothing, all others give up everything (Kafka's eager rebalancing).
+        let begins_anew = crate::bug!("bug_join_moves_all") && fair > 0 && self.loads.contains_key(&0);
+        let has_too_many = most > fair + 1 || (most == fair + 1 && too_many_have_one_more) || begins_anew;
+        self.of(fullest)?.kept.values().next_back().copied().filter(|_| has_too_many)
+    }
+}

@@ -1,0 +1,248 @@
+//! Shards: the subleases of a group, which the table divides among its workers. A worker is a waiter that keeps its
+//! place after a grant.
+//!
+//! **Invariant**: a shard moves only after its hold has ended. The table asks for that with a yield, so it is as safe as
+//! any other hand-over.
+
+use std::sync::Arc;
+
+use super::{
+    ApplyContext, Bid, LeaseTable, Presence, QUARANTINE_HOLDER, Waiter,
+    hold::Grant,
+    index::{
+        slots::{Claim, Mark, Slot},
+        workers::{Holdings, Owner, Place},
+    },
+    requests::NamespaceKey,
+    subleases::sublease_key,
+};
+use crate::{EndReason, Hold, Lease, LeaseKey, LeaseTime, NoticeKind, SHARED_HOLDER, Terms, WaiterId};
+
+/// The time for which a group waits for further workers after a join, so that those that start together move nothing.
+const JOIN_PAUSE_MS: u64 = 2000;
+/// The time after which a grant that found no room is tried again.
+const NO_ROOM_PAUSE_MS: u64 = 1000;
+/// The drain time of a worker that has named none.
+const DEFAULT_DRAIN_MS: u32 = 30_000;
+
+/// The next thing that must happen to the shards of a group.
+#[derive(Clone, Copy, Debug)]
+pub(super) enum ShardStep {
+    /// A worker gets a new token for a shard that its holder name has from before.
+    Reclaim(WaiterId, Slot),
+    /// The free shard with the lowest number is granted.
+    Grant,
+    Yield(Slot),
+}
+
+impl Waiter {
+    pub(super) fn owner(&self) -> Owner {
+        (self.principal.clone(), self.holder.clone())
+    }
+}
+
+impl LeaseTable {
+    /// Tells whether the hold of a lease is the placeholder of a group.
+    pub(super) fn is_group(&self, slot: Slot) -> bool {
+        self.slots.hot(slot).is_placeholder() && self.slots.cold(slot).rare().bid.terms.shards != 0
+    }
+
+    /// Returns the number of shards that requests must name while a lease is in use; 0 if they must name none. A
+    /// quarantine does not tell what the lease was used for.
+    pub(super) fn shards_in_use(&self, slot: Slot) -> Option<u32> {
+        let cold = self.slots.cold(slot);
+        if self.slots.hot(slot).held && cold.holder.as_deref() != Some(QUARANTINE_HOLDER) {
+            return Some(if self.is_group(slot) { cold.rare().bid.terms.shards } else { 0 });
+        }
+        self.queues.get(&slot)?.iter().next().map(|(_, waiter)| waiter.bid.terms.shards)
+    }
+
+    /// Returns the next step of a group, and the time from which it may be taken.
+    pub(super) fn next_shard_step(&self, slot: Slot) -> Option<(ShardStep, LeaseTime)> {
+        let (workers, rare) = (self.subleases.workers.get(&slot)?, self.slots.cold(slot).rare());
+        let grants_at = if rare.pauses_grants { rare.paused_until } else { LeaseTime(0) };
+        if let Some((id, shard)) = workers.next_reclaim() {
+            return Some((ShardStep::Reclaim(id, shard), grants_at));
+        }
+        if rare.subleases < rare.bid.terms.shards && workers.can_take() {
+            return Some((ShardStep::Grant, grants_at));
+        }
+        Some((ShardStep::Yield(workers.surplus(rare.bid.terms.shards)?), rare.paused_until))
+    }
+
+    pub(super) fn take_shard_step(&mut self, slot: Slot, step: ShardStep, context: &mut ApplyContext) {
+        let has_room = self.ended.has_room(NamespaceKey::of(&self.slots.cold(slot).namespace));
+        match step {
+            // bug_shard_not_yielded_but_taken: a shard gets its next worker while the last one may still work on it.
+            ShardStep::Yield(shard) if crate::bug!("bug_shard_not_yielded_but_taken") => {
+                self.end_hold(shard, EndReason::Revoked, false, context);
+            }
+            ShardStep::Yield(shard) => self.begin_yield(shard, None, context),
+            ShardStep::Reclaim(..) | ShardStep::Grant if !has_room => self.pause(slot, NO_ROOM_PAUSE_MS, true),
+            ShardStep::Reclaim(id, shard) => {
+                let revision = self.next_revision();
+                let ended = self.close_hold(shard, EndReason::Reclaimed, revision, context);
+                self.grant_shard(slot, id, &self.key_of(shard), Some(ended), context);
+            }
+            ShardStep::Grant => self.grant_free_shard(slot, context),
+        }
+    }
+
+    fn grant_free_shard(&mut self, slot: Slot, context: &mut ApplyContext) {
+        let key = sublease_key(&self.key_of(slot), self.lowest_free(slot));
+        let shard = self.slot(&key);
+        // Only a caller that does not check names can have taken a shard by itself.
+        if shard.map_or_else(|| self.namespace_full(&key, 1).is_some(), |shard| self.slots.hot(shard).held) {
+            return self.pause(slot, NO_ROOM_PAUSE_MS, true);
+        }
+        let last = shard.and_then(|shard| self.owner_of(shard));
+        let count = self.slots.cold(slot).rare().bid.terms.shards;
+        let id = self.subleases.workers[&slot].taker(count, last.as_ref()).expect("the step has found a worker");
+        self.counts.moves += u64::from(last.is_some() && last != self.waiter(slot, id).map(Waiter::owner));
+        self.grant_shard(slot, id, &key, None, context);
+    }
+
+    /// Grants a shard to a worker, in the change that has ended the hold `ended`, or else in a new one.
+    fn grant_shard(
+        &mut self,
+        slot: Slot,
+        id: WaiterId,
+        key: &LeaseKey,
+        ended: Option<Hold>,
+        context: &mut ApplyContext,
+    ) {
+        let revision = self.revision_after(ended.as_ref());
+        let worker = self.waiter(slot, id).expect("a worker has a place");
+        let terms = Terms { drain_ms: worker.bid.terms.drain_ms.or(Some(DEFAULT_DRAIN_MS)), ..worker.bid.terms };
+        let session = worker.session;
+        let grant = Grant {
+            holder_data: worker.holder_data.clone(),
+            claim: Some(Claim { waiter: id, session }),
+            bid: Bid { terms, ..Bid::NONE },
+            ..Grant::without_request(worker.principal.clone(), worker.holder.clone(), worker.duration_ms, revision)
+        };
+        let shard = self.begin_sublease(key, grant, revision, ended, context);
+        context.notify(session, id, NoticeKind::Granted(shard));
+    }
+
+    /// Gives a free lease the placeholder of a group as the change `revision`. It counts for the principal of the first
+    /// worker, and shows that worker's duration.
+    pub(super) fn begin_group(
+        &mut self,
+        slot: Slot,
+        (principal, duration_ms, shards): (Option<Arc<str>>, u32, u32),
+        revision: u64,
+        ended: Option<Hold>,
+        context: &mut ApplyContext,
+    ) {
+        let bid = Bid { terms: Terms { shards, ..Terms::NONE }, ..Bid::NONE };
+        let plain = Grant::without_request(principal, SHARED_HOLDER.into(), duration_ms, revision);
+        self.begin_hold(slot, Grant { is_placeholder: true, bid, ..plain }, revision, ended, context);
+        self.pause(slot, JOIN_PAUSE_MS, true);
+    }
+
+    /// Delays the yields of a group after a join, unless they are delayed already.
+    pub(super) fn pause_after_join(&mut self, slot: Slot) {
+        if self.is_group(slot) && self.slots.cold(slot).rare().paused_until <= self.clock {
+            self.pause(slot, JOIN_PAUSE_MS, false);
+        }
+    }
+
+    fn pause(&mut self, slot: Slot, ms: u64, pauses_grants: bool) {
+        let until = self.clock.after(ms);
+        self.slots.cold_mut(slot).change_rare(|rare| {
+            (rare.paused_until, rare.pauses_grants) = (rare.paused_until.max(until), pauses_grants);
+        });
+    }
+
+    /// Removes the worker that has let a shard run out without claiming it, if it still has its place. Otherwise it
+    /// would be granted that shard again and again.
+    pub(super) fn drop_silent_worker(&mut self, shard: Slot, context: &mut ApplyContext) {
+        let (slot, Some(claim)) = (self.granted_by(shard), self.slots.cold(shard).rare().claim) else { return };
+        if self.is_group(slot) && self.waiter(slot, claim.waiter).is_some() {
+            let worker = self.drop_waiter(slot, claim.waiter);
+            context.notify(worker.session, claim.waiter, NoticeKind::Ended(EndReason::Unclaimed));
+        }
+    }
+
+    /// Returns the place that this owner has in a group.
+    pub(super) fn place_of(&self, slot: Slot, owner: &Owner) -> Option<WaiterId> {
+        Some(self.subleases.workers.get(&slot)?.of(owner)?.place?.id)
+    }
+
+    /// Returns the principal and the holder name of the newest grant of a lease.
+    pub(super) fn owner_of(&self, slot: Slot) -> Option<Owner> {
+        let cold = self.slots.cold(slot);
+        Some((cold.owner.clone(), cold.holder.clone()?))
+    }
+
+    /// Copies the place that a waiter has now, or has no more, into the index of its group if it is a worker.
+    pub(super) fn index_worker(&mut self, slot: Slot, id: WaiterId, owner: Owner) {
+        let place = self.waiter(slot, id).map(|worker| place(id, worker));
+        self.change_holdings(slot, owner, |holdings| holdings.place = place);
+    }
+
+    /// Adds a hold to the index of its group, if it is that of a shard. Returns the slot of the group.
+    pub(super) fn index_shard(&mut self, shard: Slot) -> Option<Slot> {
+        let ((slot, owner), hot) = (self.as_shard(shard)?, *self.slots.hot(shard));
+        self.change_holdings(slot, owner, |holdings| {
+            holdings.kept.extend((hot.mark != Mark::Yields).then_some((hot.token, shard)));
+            holdings.unclaimed.extend(hot.unclaimed.then_some((hot.token, shard)));
+        });
+        Some(slot)
+    }
+
+    /// Removes a hold from the index of its group, if it is that of a shard.
+    pub(super) fn unindex_shard(&mut self, shard: Slot) {
+        let (Some((slot, owner)), token) = (self.as_shard(shard), self.slots.hot(shard).token) else { return };
+        self.change_holdings(slot, owner, |holdings| {
+            holdings.kept.remove(&token);
+            holdings.unclaimed.remove(&token);
+        });
+    }
+
+    /// Renews the index after a hold was claimed or asked to yield, if it is that of a shard. Returns the slot of the
+    /// group.
+    pub(super) fn reindex_shard(&mut self, shard: Slot) -> Option<Slot> {
+        self.unindex_shard(shard);
+        self.index_shard(shard)
+    }
+
+    /// Returns the slot of the group and the owner of a shard that is held.
+    pub(super) fn as_shard(&self, shard: Slot) -> Option<(Slot, Owner)> {
+        if self.slots.cold(shard).rare().bid.terms.shards == 0 {
+            return None;
+        }
+        Some((self.as_sublease(shard)?.0, self.owner_of(shard)?))
+    }
+
+    fn change_holdings(&mut self, slot: Slot, owner: Owner, change: impl FnOnce(&mut Holdings)) {
+        let workers = self.subleases.workers.entry(slot).or_default();
+        workers.change(owner, change);
+        if workers.is_empty() {
+            self.subleases.workers.remove(&slot);
+        }
+    }
+
+    /// Returns the shards that were granted to this place of a worker and are not claimed yet, oldest first. Those of an
+    /// earlier place of the same holder are left out, because another process may know their tokens.
+    #[must_use]
+    pub fn offered(&self, key: &LeaseKey, id: WaiterId) -> Vec<Arc<Lease>> {
+        let holdings =
+            self.slot(key).and_then(|slot| self.subleases.workers.get(&slot)?.of(&self.waiter(slot, id)?.owner()));
+        let is_its_own = |shard: &&Slot| self.slots.cold(**shard).rare().claim.is_some_and(|claim| claim.waiter == id);
+        let unclaimed = holdings.into_iter().flat_map(|holdings| holdings.unclaimed.values());
+        unclaimed.filter(is_its_own).map(|shard| self.view(*shard)).collect()
+    }
+
+    /// Returns the number of shards that nobody holds, in all groups that are in use.
+    #[must_use]
+    pub fn shards_without_holder(&self) -> u64 {
+        let groups = self.subleases.workers.keys().map(|slot| self.slots.cold(*slot).rare());
+        groups.map(|rare| u64::from(rare.bid.terms.shards.saturating_sub(rare.subleases))).sum()
+    }
+}
+
+pub(super) fn place(id: WaiterId, worker: &Waiter) -> Place {
+    Place { id, is_attached: worker.presence == Presence::Attached, reclaims: worker.bid.reclaims }
+}
