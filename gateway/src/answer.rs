@@ -121,7 +121,7 @@ struct Writer {
     messages: Messages,
     /// The rest of the message that is being written.
     rest: Option<json::Rest>,
-    /// The last message of an Acquire that waits.
+    /// The last position of an Acquire that waits.
     position: Option<Bytes>,
 }
 
@@ -168,7 +168,7 @@ impl Writer {
     }
 
     async fn message(&mut self) -> Result<Option<Bytes>, Status> {
-        let next = match self.position.take() {
+        let next = match self.position.clone() {
             Some(position) => {
                 tokio::time::timeout(REPEAT_INTERVAL, self.messages.next()).await.unwrap_or(Ok(Some(position)))
             }
@@ -179,7 +179,8 @@ impl Writer {
             let result = v1::AcquireResponse::decode(&message[..]).ok().and_then(|answer| answer.result);
             if matches!(result, Some(AcquireResult::Queued(_))) {
                 self.position = Some(message.clone());
-            } else {
+            } else if !matches!(result, Some(AcquireResult::Offered(_))) {
+                self.position = None;
                 // A replica releases a grant whose stream is dropped before its end. A client may well hang up as soon
                 // as it has read its grant, so the stream must have ended before the client can see it.
                 self.messages.next().await?;

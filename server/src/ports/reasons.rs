@@ -58,11 +58,13 @@ reasons! {
     LEASE_IN_USE: FailedPrecondition, retry None, "Release it first, wait until it runs out, or set force.";
     /// Subleases of the lease are held, so it has no hold of its own that could be ended.
     LEASE_IS_SHARED: FailedPrecondition, retry None, "Nothing was changed. List its subleases with subleases_of, and revoke each or ask it to yield.";
+    /// The lease is in use with another number of shards than the request names, or with none.
+    SHARDS_MISMATCH: FailedPrecondition, retry None, "Nothing was changed. Name the number that is in use (metadata: shards, 0 for none), or use another lease. To change it, first stop all who use the lease.";
     /// Nobody of the successor's name waits for the lease, or that waiter is disconnected.
     NO_SUCH_WAITER: FailedPrecondition, retry None, "Nothing was changed. Start the successor (metadata: successor), see it in the queue, and ask again.";
     /// The put declares a hold, and somebody else holds the lease.
     HELD_BY_ANOTHER: FailedPrecondition, retry None, "Nothing was changed. Wait until that hold is over (metadata: holder, token, expires_in_ms), or acquire with wait_for.";
-    /// The put's request_id was granted once, or barred, and will not be granted again.
+    /// The put's request_id was granted once, or barred, and will not be granted again. Or a hold has ended before its run was completed.
     HOLD_ENDED: FailedPrecondition, retry None, "Nothing was changed by this repeat. Get the lease; send a new request_id to ask anew (metadata: token, reason).";
     /// The namespace has as many leases as its limit allows.
     NAMESPACE_FULL: ResourceExhausted, retry None, "Delete leases, or give them a retention.";

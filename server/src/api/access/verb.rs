@@ -116,6 +116,7 @@ pub(super) fn entry(path: &str) -> Entry {
             | Method::LeaseRelease
             | Method::LeaseRevoke
             | Method::LeaseYield
+            | Method::LeaseComplete
             | Method::LeaseGet
             | Method::LeaseList
             | Method::LeaseWatch

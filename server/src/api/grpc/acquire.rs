@@ -1,4 +1,5 @@
 //! `Acquire`: submits one command, and answers a client that waits with its positions in the queue until the wait ends.
+//! A worker is answered with its shards instead.
 //!
 //! A client that goes away must not leave a lease held or a place in a queue taken. When a call is dropped before its
 //! client has taken the answer, [`Cleanup`] releases what the call had obtained. Nothing here decides about leases: a
@@ -16,7 +17,7 @@ use futures::{
     future::BoxFuture,
     stream::{self, BoxStream},
 };
-use tenure_lease::{Lease, LeaseTime, NoticeKind, WaiterId, bug};
+use tenure_lease::{Lease, LeaseTime, NoticeKind, Refusal, WaiterId, bug};
 use tenure_proto::{
     peer::v1::{self as peer, Outcome, command::Kind as CommandKind, outcome::Kind as OutcomeKind},
     v1::{self, acquire_response::Result as AcquireResult},
@@ -38,6 +39,7 @@ use crate::{
     },
     storage::wire::{
         format::WITH_VALID_FOR,
+        outcome::refusal_from_wire,
         public::{ended_to_wire, lease_to_wire},
     },
 };
@@ -48,7 +50,8 @@ pub(super) async fn acquire(
     service: &Arc<Service>,
     request: Request<v1::AcquireRequest>,
 ) -> Result<ResponseStream, Status> {
-    let convert = |request| validate::acquire(request, &service.parts.config.limits);
+    let convert =
+        |request| validate::acquire(request, &service.parts.config.limits, service.parts.clock.wall_unix_ms());
     let ChangeCall { command: mut acquire, by, timeout } = service.begin_change(request, convert)?;
     let permissions = by.permissions.clone();
     let minted = acquire.request_id.is_empty();
@@ -136,10 +139,27 @@ impl AcquireCall {
             }
             Some(OutcomeKind::Ended(ended)) => AcquireOutcome::Finished(AcquireResult::Ended(ended)),
             Some(OutcomeKind::Refused(refusal)) => {
-                return Err(status::refused(refusal, &lease_name(self.acquire.key.as_ref())));
+                let lease = lease_name(self.acquire.key.as_ref());
+                return Err(match refusal_from_wire(refusal.clone()) {
+                    Some(Refusal::RevisionMismatch { current }) => {
+                        status::shards_mismatch(self.shards(), current, &lease)
+                    }
+                    _ => status::refused(refusal, &lease),
+                });
             }
             _ => return Err(status::unknown_answer()),
         })
+    }
+
+    /// Returns the number of shards in the group that the call joins; 0 if it is not that of a worker.
+    fn shards(&self) -> u32 {
+        self.acquire.terms.as_ref().map_or(0, |terms| terms.shards)
+    }
+
+    /// Subscribes to the updates for the place that the call has got.
+    fn subscribe(&self, ticket: &mut QueueTicket, waiter: WaiterId, position: u32) -> WaiterUpdates {
+        let key = validate::trusted(self.acquire.key.clone().unwrap_or_default());
+        if self.shards() == 0 { ticket.subscribe(key, waiter, position) } else { ticket.subscribe_worker(key, waiter) }
     }
 
     fn need(&self) -> Need<'_> {
@@ -152,6 +172,7 @@ impl AcquireCall {
             AcquireResult::Granted(granted) => granted.lease.as_ref(),
             AcquireResult::Queued(queued) => queued.lease.as_ref(),
             AcquireResult::Denied(denied) => denied.lease.as_ref(),
+            AcquireResult::Offered(offered) => offered.shards.last(),
             AcquireResult::Ended(_) => None,
         };
         v1::AcquireResponse {
@@ -361,6 +382,9 @@ struct QueuedCall {
     /// The updates for this waiter. This field comes before `ticket`, because it must be dropped first.
     news: WaiterUpdates,
     ticket: QueueTicket,
+    waiter: WaiterId,
+    /// The newest token that a worker was offered.
+    newest_offered: u64,
     /// The place in the queue, or the grant that came of it.
     undelivered: UndeliveredResult,
 }
@@ -382,11 +406,11 @@ impl QueuedCall {
         lease: Option<v1::Lease>,
     ) -> ResponseStream {
         let waiter = WaiterId(waiter);
-        let key = validate::trusted(call.acquire.key.clone().unwrap_or_default());
-        let news = ticket.subscribe(key, waiter, position);
+        let news = call.subscribe(&mut ticket, waiter, position);
         let first = Some(AcquireResult::Queued(v1::Queued { position, lease }));
         let undelivered = UndeliveredResult { cleanup, obtained: Some(Obtained::QueuePlace(waiter)) };
-        let state = StreamState::Waiting(Box::new(Self { call, first, news, ticket, undelivered }));
+        let state =
+            StreamState::Waiting(Box::new(Self { call, first, news, ticket, waiter, newest_offered: 0, undelivered }));
         stream::unfold(Some(state), |state| async move {
             match state? {
                 StreamState::Waiting(queued) => match queued.next().await {
@@ -407,17 +431,14 @@ impl QueuedCall {
         if let Some(first) = self.first.take() {
             return Ok((self.call.response(first), StreamState::Waiting(self)));
         }
-        let update = {
-            let (service, call) = (self.call.service.clone(), &self.call);
-            tokio::select! {
-                biased;
-                update = self.news.next() => update,
-                why = service.serving_ended() => {
-                    // The replica closes its session, which detaches all of its waiters at once.
-                    self.undelivered.obtained = None;
-                    return Err(why);
+        let update = loop {
+            match self.next_update().await? {
+                Some(WaiterUpdate::Offered) => {
+                    if let Some(offer) = self.offer() {
+                        return Ok((offer, StreamState::Waiting(self)));
+                    }
                 }
-                why = call.permissions.ended(Some(call.need())) => return Err(why),
+                update => break update,
             }
         };
         let result = match update {
@@ -431,12 +452,40 @@ impl QueuedCall {
                 AcquireResult::Denied(v1::Denied { lease: Some(self.call.lease_with_time_left(&lease)) })
             }
             Some(WaiterUpdate::Notice(NoticeKind::Ended(reason))) => AcquireResult::Ended(ended_to_wire(0, reason)),
+            Some(WaiterUpdate::Offered) => unreachable!("offers are answered above"),
             Some(WaiterUpdate::Notice(NoticeKind::Moved)) | None => {
                 self.undelivered.obtained = None;
                 return Err(status::WAIT_MOVED.status("the same request now waits through another stream"));
             }
         };
         Ok(self.finish(result))
+    }
+
+    async fn next_update(&mut self) -> Result<Option<WaiterUpdate>, Status> {
+        tokio::select! {
+            biased;
+            update = self.news.next() => Ok(update),
+            why = self.call.service.serving_ended() => {
+                // The replica closes its session, which detaches all of its waiters at once.
+                self.undelivered.obtained = None;
+                Err(why)
+            }
+            why = self.call.permissions.ended(Some(self.call.need())) => Err(why),
+        }
+    }
+
+    /// Returns the shards that the worker has yet to claim, unless it was sent all of them before. They are read from the
+    /// table, so that a lost notice loses none.
+    fn offer(&mut self) -> Option<v1::AcquireResponse> {
+        let (call, key) = (&self.call, validate::trusted(self.call.acquire.key.clone()?));
+        let shards = call.service.parts.applied_state.table.read().offered(&key, self.waiter);
+        let sent = self.newest_offered;
+        self.newest_offered = shards.last().map(|shard| shard.token).filter(|newest| *newest > sent)?;
+        for shard in shards.iter().filter(|shard| shard.token > sent) {
+            record_grant(&call.permissions, &call.need(), shard.token, &call.acquire.request_id);
+        }
+        let shards = shards.iter().map(|shard| lease_to_wire(shard, None)).collect();
+        Some(call.response(AcquireResult::Offered(v1::Offered { shards })))
     }
 
     fn finish(mut self: Box<Self>, result: AcquireResult) -> (v1::AcquireResponse, StreamState) {
@@ -462,9 +511,9 @@ impl QueuedCall {
         match self.call.interpret(outcome)? {
             AcquireOutcome::Finished(result) => Ok(self.finish(result)),
             AcquireOutcome::Queued { waiter, position, lease } => {
-                let key = validate::trusted(self.call.acquire.key.clone().unwrap_or_default());
-                self.undelivered.obtained = Some(Obtained::QueuePlace(WaiterId(waiter)));
-                self.news = self.ticket.subscribe(key, WaiterId(waiter), position);
+                self.waiter = WaiterId(waiter);
+                self.undelivered.obtained = Some(Obtained::QueuePlace(self.waiter));
+                self.news = self.call.subscribe(&mut self.ticket, self.waiter, position);
                 let result = AcquireResult::Queued(v1::Queued { position, lease });
                 Ok((self.call.response(result), StreamState::Waiting(self)))
             }

@@ -160,6 +160,12 @@ impl Changing for v1::YieldRequest {
     }
 }
 
+impl Changing for v1::CompleteRequest {
+    fn need(&self) -> Need<'_> {
+        of_lease(Verb::Acquire, &self.namespace, &self.name)
+    }
+}
+
 impl Changing for v1::PutRequest {
     fn need(&self) -> Need<'_> {
         of_lease(Verb::Put, &self.namespace, &self.name)

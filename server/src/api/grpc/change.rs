@@ -163,7 +163,7 @@ impl<'a> Needs<'a> {
         let acquire = |holder: &'a str| Some(Need { holder: Some(holder), ..of_lease(Verb::Acquire, namespace, name) });
         Self::OfCommand(match &command.kind {
             Some(Kind::Acquire(it)) => [acquire(&it.holder), None],
-            Some(Kind::Release(_) | Kind::SetData(_)) => [need(Verb::Acquire), None],
+            Some(Kind::Release(_) | Kind::SetData(_) | Kind::Complete(_)) => [need(Verb::Acquire), None],
             Some(Kind::Put(it)) => [need(Verb::Put), it.hold.as_ref().and_then(|hold| acquire(&hold.holder))],
             Some(Kind::Replace(peer::Replace { hold: Some(Hold::Grant(it)), .. })) => {
                 [acquire(&it.holder), need(Verb::Put)]
@@ -190,9 +190,9 @@ fn hold_change(command: &Command) -> Option<&Hold> {
     if let Some(Kind::Replace(replace)) = &command.kind { replace.hold.as_ref() } else { None }
 }
 
-/// Tells whether a change renews or releases a hold and does nothing else. Those are refused last.
+/// Tells whether a change renews, completes or releases a hold and does nothing else. Those are refused last.
 fn only_keeps_or_ends_hold(command: &Command, needs: &Needs<'_>) -> bool {
-    let keeps_or_ends = matches!(command.kind, Some(Kind::Release(_)))
+    let keeps_or_ends = matches!(command.kind, Some(Kind::Release(_) | Kind::Complete(_)))
         || matches!(hold_change(command), Some(Hold::Renew(_) | Hold::Release(_)));
     keeps_or_ends && needs.iter().all(|need| need.verb == Verb::Acquire)
 }
@@ -246,6 +246,7 @@ fn record(permissions: &Permissions, command: &Command, needs: &[Need<'_>], outc
             changed("ASKED_TO_YIELD", Some(it.token), None);
         }
         (Kind::Revoke(_) | Kind::Yield(_), OutcomeKind::Released(_)) => changed("NOT_HOLDER", None, None),
+        (Kind::Complete(it), OutcomeKind::Put(_)) => changed("COMPLETED", Some(it.token), None),
         (Kind::SetData(it), OutcomeKind::Done(_)) => changed("DATA_SET", Some(it.token), None),
         (Kind::Put(it), OutcomeKind::Put(lease)) if it.hold.is_some() => {
             changed("GRANTED", Some(lease.token), Some(lease.revision));

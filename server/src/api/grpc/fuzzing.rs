@@ -14,7 +14,7 @@ use super::{pages, validate};
 use crate::config::ServiceLimits;
 
 /// The requests that [`request`] can decode; an index into this list selects one.
-pub const REQUESTS: [&str; 13] = [
+pub const REQUESTS: [&str; 14] = [
     "AcquireRequest",
     "RenewRequest",
     "ReleaseRequest",
@@ -28,7 +28,11 @@ pub const REQUESTS: [&str; 13] = [
     "RemoveMemberRequest",
     "RevokeRequest",
     "YieldRequest",
+    "CompleteRequest",
 ];
+
+/// The wall clock against which due times are checked, in milliseconds since 1970.
+const WALL_MS: u64 = 2_000_000_000_000;
 
 /// The result of a request that keeps to every rule.
 #[derive(Debug)]
@@ -50,7 +54,7 @@ pub fn limits() -> ServiceLimits {
 pub fn request(kind: usize, bytes: &[u8]) -> Option<Result<Checked, Status>> {
     let limits = limits();
     match kind {
-        0 => checked(bytes, |request| command(validate::acquire(request, &limits), Kind::Acquire)),
+        0 => checked(bytes, |request| command(validate::acquire(request, &limits, WALL_MS), Kind::Acquire)),
         1 => checked(bytes, |request| command(validate::renew(request, &limits), Kind::Renew)),
         2 => checked(bytes, |request| command(validate::release(request), Kind::Release)),
         3 => checked(bytes, |request| command(validate::put(request, &limits), Kind::Put)),
@@ -62,7 +66,8 @@ pub fn request(kind: usize, bytes: &[u8]) -> Option<Result<Checked, Status>> {
         9 => checked(bytes, |request| read(validate::add_member(request))),
         10 => checked(bytes, |request: v1::RemoveMemberRequest| read(validate::remove_member(&request))),
         11 => checked(bytes, |request| command(validate::revoke(request), Kind::Revoke)),
-        _ => checked(bytes, |request| command(validate::ask_to_yield(request), Kind::Yield)),
+        12 => checked(bytes, |request| command(validate::ask_to_yield(request), Kind::Yield)),
+        _ => checked(bytes, |request| command(validate::complete(request), Kind::Complete)),
     }
 }
 

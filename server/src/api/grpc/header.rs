@@ -1,6 +1,6 @@
 //! The header of every answer, and conversions to the wire that only this API needs.
 
-use tenure_lease::Hold;
+use tenure_lease::{Hold, HoldFacts};
 use tenure_proto::v1;
 use tokio::sync::watch;
 
@@ -35,7 +35,7 @@ impl Headers {
     }
 }
 
-pub(super) fn hold_to_wire(hold: &Hold) -> v1::Hold {
+pub(super) fn hold_to_wire(hold: &Hold, facts: HoldFacts) -> v1::Hold {
     v1::Hold {
         holder: hold.holder.as_ref().to_owned(),
         principal: hold.principal.as_deref().unwrap_or_default().to_owned(),
@@ -44,6 +44,9 @@ pub(super) fn hold_to_wire(hold: &Hold) -> v1::Hold {
         end_time: hold.end_time.map(timestamp_to_wire),
         end_reason: hold.end_reason.map_or(0, hold_end_to_wire),
         end_revision: hold.end_revision,
+        due_time: facts.due_time.map(timestamp_to_wire),
+        done: facts.is_done,
+        renew_time: facts.renew_time.map(timestamp_to_wire),
     }
 }
 

@@ -42,6 +42,10 @@ impl LeaseService for Leases {
         write::request_yield(&self.0, request).await.map(Response::new)
     }
 
+    async fn complete(&self, request: Request<v1::CompleteRequest>) -> Result<Response<v1::CompleteResponse>, Status> {
+        write::complete(&self.0, request).await.map(Response::new)
+    }
+
     async fn get(&self, request: Request<v1::GetRequest>) -> Result<Response<v1::GetResponse>, Status> {
         read::get(&self.0, request).await.map(Response::new)
     }

@@ -227,6 +227,22 @@ pub(super) fn refusal_status(refusal: Refusal, lease: &str) -> Status {
     }
 }
 
+/// Makes the status of an acquire that names another number of shards than the one with which its lease is in use.
+pub(super) fn shards_mismatch(asked: u32, in_use: u64, lease: &str) -> Status {
+    let text = match (asked, in_use) {
+        (_, 0) => {
+            format!("lease {lease} is in use and is no group of shards: use another name, or wait until it is free")
+        }
+        (0, _) => format!(
+            "lease {lease} is a group of {in_use} shards, which only its workers hold: join it, or use another name"
+        ),
+        _ => format!(
+            "group {lease} has {in_use} shards and not {asked}: the number can change once all workers have stopped"
+        ),
+    };
+    SHARDS_MISMATCH.with(text, [("shards", in_use.to_string())])
+}
+
 /// Makes the status of a put that declares a hold whose request has ended.
 pub(crate) fn hold_ended(ended: &v1::Ended, lease: &str) -> Status {
     let reason = ended.reason().as_str_name();

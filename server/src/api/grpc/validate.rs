@@ -21,18 +21,28 @@ use crate::{
 
 /// The retention of a lease that `Acquire` creates.
 const DEFAULT_RETENTION_MS: u64 = 3_600_000;
+/// The time by which a due time may be ahead, so that one wrong clock cannot mark a year of runs as done.
+const MAX_DUE_AHEAD_SECONDS: u64 = 60;
 const DEFAULT_AND_MAX_PAGE_SIZE: (u32, u32) = (1_000, 10_000);
 const DEFAULT_AND_MAX_HISTORY_LIMIT: (u32, u32) = (100, 1_000);
 
-/// Converts the request to a `peer::Acquire`. The caller adds the session and, if it is empty, the request id.
-pub(super) fn acquire(request: v1::AcquireRequest, limits: &ServiceLimits) -> Result<peer::Acquire, Status> {
+/// Converts the request to a `peer::Acquire`. The caller adds the session and, if it is empty, the request id. `wall_ms`
+/// is the wall clock of this replica.
+pub(super) fn acquire(
+    request: v1::AcquireRequest,
+    limits: &ServiceLimits,
+    wall_ms: u64,
+) -> Result<peer::Acquire, Status> {
     let mut violations = Violations::default();
     let terms = peer::Terms {
         share: request.share,
         priority: request.priority,
         preempt_after_ms: violations.ms("preempt_after", request.preempt_after),
         drain_ms: violations.ms("drain", request.drain),
+        shards: request.shards,
+        due_time_ms: request.due_time.map_or(0, |due_time| due_time_ms(&mut violations, due_time, wall_ms)),
     };
+    let default_wait_ms = if request.shards == 0 { 0 } else { rules::MAX_WAIT.as_secs() * 1_000 };
     let acquire = peer::Acquire {
         // Members of earlier releases can read a command without terms.
         terms: Some(terms).filter(|terms| *terms != peer::Terms::default()),
@@ -40,7 +50,7 @@ pub(super) fn acquire(request: v1::AcquireRequest, limits: &ServiceLimits) -> Re
         holder: request.holder,
         duration_ms: violations.duration_ms("duration", request.duration, limits),
         request_id: request.request_id,
-        wait_ms: violations.ms("wait_for", request.wait_for).unwrap_or(0),
+        wait_ms: violations.ms("wait_for", request.wait_for).unwrap_or(default_wait_ms),
         reclaim: request.reclaim,
         holder_data: request.holder_data,
         session: 0,
@@ -50,6 +60,23 @@ pub(super) fn acquire(request: v1::AcquireRequest, limits: &ServiceLimits) -> Re
     };
     rules::acquire(&mut violations, &acquire, limits);
     violations.into_result(acquire)
+}
+
+/// Converts a due time to milliseconds since 1970. A fraction of a second stays one, for the rules to refuse.
+fn due_time_ms(violations: &mut Violations, due_time: prost_types::Timestamp, wall_ms: u64) -> u64 {
+    let Ok(seconds @ 1..) = u64::try_from(due_time.seconds) else {
+        violations
+            .add("due_time", "due_time must be after the beginning of 1970, for example \"2026-01-31T02:30:00Z\"");
+        return 0;
+    };
+    let ahead = seconds.saturating_sub(wall_ms / 1_000);
+    if ahead > MAX_DUE_AHEAD_SECONDS {
+        let rule =
+            format!("due_time is {ahead} s ahead of the replica's clock, and may be at most {MAX_DUE_AHEAD_SECONDS} s");
+        violations.add("due_time", format!("{rule}: ask when the run is due, and check the clocks of both machines"));
+        return 0;
+    }
+    seconds * 1_000 + u64::from(due_time.nanos != 0)
 }
 
 /// Converts the items of the request to columns, each as short as possible.
@@ -106,6 +133,13 @@ pub(super) fn ask_to_yield(request: v1::YieldRequest) -> Result<peer::Yield, Sta
         successor: request.successor,
     };
     rules::ask_to_yield(&mut violations, &command);
+    violations.into_result(command)
+}
+
+pub(super) fn complete(request: v1::CompleteRequest) -> Result<peer::Complete, Status> {
+    let mut violations = Violations::default();
+    let command = peer::Complete { key: Some(fields::key(request.namespace, request.name)), token: request.token };
+    rules::complete(&mut violations, &command);
     violations.into_result(command)
 }
 

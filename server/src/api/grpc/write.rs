@@ -1,4 +1,4 @@
-//! `Release`, `Revoke`, `Yield`, `Put` and `Delete`: each asks for one change and returns its outcome.
+//! `Release`, `Revoke`, `Yield`, `Complete`, `Put` and `Delete`: each asks for one change and returns its outcome.
 
 use std::time::Duration;
 
@@ -8,6 +8,7 @@ use tenure_proto::{
     v1,
 };
 use tonic::{Request, Status};
+use tonic_types::FieldViolation;
 
 use super::{Change, NoOutcome, Service, call::ChangeCall, lease_name, status, validate};
 use crate::storage::wire::outcome::refusal_from_wire;
@@ -92,10 +93,39 @@ pub(in crate::api) async fn request_yield(
             yielding_token: if answer.outcome() == v1::release_response::Outcome::Released { token } else { 0 },
             lease: answer.lease,
         }),
+        OutcomeKind::Denied(shard) if shard.shards != 0 => {
+            let rule = "successor must be empty for a shard, because its group chooses the next worker";
+            Err(status::invalid(vec![FieldViolation::new("successor", rule)]))
+        }
         OutcomeKind::Denied(_) => Err(status::NO_SUCH_WAITER.with(
             format!("nothing was changed: successor {} does not wait for lease {lease}", quoted(&successor)),
             [("successor", successor)],
         )),
+        _ => Err(status::unknown_answer()),
+    }
+}
+
+pub(super) async fn complete(
+    service: &Service,
+    request: Request<v1::CompleteRequest>,
+) -> Result<v1::CompleteResponse, Status> {
+    let ChangeCall { command, by, timeout } = service.begin_change(request, validate::complete)?;
+    let lease = lease_name(command.key.as_ref());
+    match accepted(service.change(&by, CommandKind::Complete(command).into(), timeout).await, &lease)? {
+        OutcomeKind::Put(lease) => {
+            Ok(v1::CompleteResponse { header: service.header_showing(Some(&lease)), lease: Some(lease) })
+        }
+        OutcomeKind::Ended(ended) => {
+            let (token, reason) = (ended.token, ended.reason().as_str_name());
+            Err(status::HOLD_ENDED.with(
+                format!("the run was not completed: token {token} does not hold lease {lease} ({reason})"),
+                [("token", token.to_string()), ("reason", reason.to_owned())],
+            ))
+        }
+        OutcomeKind::Denied(_) => {
+            let rule = "token is that of a hold without a due time: acquire the lease with due_time to have a run";
+            Err(status::invalid(vec![FieldViolation::new("token", rule)]))
+        }
         _ => Err(status::unknown_answer()),
     }
 }

@@ -116,9 +116,10 @@ impl Sources {
     }
 
     fn leases(&self, page: &mut Page<'_>) {
-        let (totals, floor, limits, subleases, counts) = {
+        let (totals, floor, limits, subleases, counts, unheld) = {
             let table = self.applied_state.table.read();
-            (table.totals(), table.watch_floor(), table.limits(), table.subleases_held(), table.counts())
+            let unheld = table.shards_without_holder();
+            (table.totals(), table.watch_floor(), table.limits(), table.subleases_held(), table.counts(), unheld)
         };
         let progress = self.applied_state.progress();
         page.gauge("applied_index", "Index of the last entry that this replica has applied", progress.index);
@@ -140,6 +141,9 @@ impl Sources {
             "Number of holds that a waiter of higher priority asked to yield",
             counts.preemptions,
         );
+        page.gauge("shards_without_holder", "Number of shards that nobody holds, in groups that are in use", unheld);
+        page.counter("shard_moves", "Number of shards that went to another worker than their last one", counts.moves);
+        page.counter("runs_completed", "Number of due times that were completed", counts.completions);
         page.gauge("waiters", "Number of waiters in all queues", totals.waiters);
         page.gauge("requests_remembered", "Number of ended requests that a repeat cannot bring back", totals.ended);
         page.gauge("watches", "Number of watches open on this replica", self.watches.open_watches() as u64);

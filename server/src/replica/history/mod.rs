@@ -23,7 +23,7 @@ use std::{
 
 use anyhow::{Context, anyhow};
 use parking_lot::Mutex;
-use tenure_lease::{Applied, Event, Hold, LeaseKey, LeaseTable};
+use tenure_lease::{Applied, Event, Hold, HoldFacts, LeaseKey, LeaseTable};
 use tokio::sync::oneshot;
 
 use crate::replica::applied::OnApplied;
@@ -64,9 +64,12 @@ struct ApplyProgress {
     dropped: AtomicU64,
 }
 
+/// The event that has ended a hold, and the facts about that hold.
+type EndedHold = (Arc<Event>, HoldFacts);
+
 enum Message {
     /// Holds that ended, in the order of the log.
-    Ended(Vec<Arc<Event>>),
+    Ended(Vec<EndedHold>),
     /// The table is at this revision, and the recorder did not learn of the changes before it: the table came from a
     /// snapshot, or the replica has just started.
     Jumped(u64),
@@ -89,6 +92,8 @@ pub(crate) struct HistoryQuery {
 pub(crate) struct RecordedHolds {
     /// The holds, newest first.
     pub(crate) holds: Vec<Hold>,
+    /// The facts about each of the holds.
+    pub(crate) facts: Vec<HoldFacts>,
     /// No hold that ended after this revision is missing.
     pub(crate) complete_since: u64,
 }
@@ -198,7 +203,12 @@ fn copy_dir(from: &Path, to: &Path) -> std::io::Result<()> {
 
 impl OnApplied for History {
     fn applied(&self, table: &LeaseTable, applied: &Applied) {
-        let ended: Vec<Arc<Event>> = applied.events.iter().filter(|event| event.ended.is_some()).cloned().collect();
+        let with_facts = |event: &Arc<Event>| {
+            let token = event.ended.as_ref()?.token;
+            let key = LeaseKey::trusted(event.lease.namespace.clone(), event.lease.name.clone());
+            Some((event.clone(), table.hold_facts(&key, token)))
+        };
+        let ended: Vec<EndedHold> = applied.events.iter().filter_map(with_facts).collect();
         if ended.is_empty() {
             self.shared.progress.through.fetch_max(table.revision(), Ordering::Release);
         } else {

@@ -20,10 +20,10 @@ use std::{
 };
 
 use anyhow::{Context as _, anyhow};
-use tenure_lease::{Event, Hold, LeaseKey};
+use tenure_lease::{Hold, LeaseKey};
 
 use super::{
-    ApplyProgress, HistoryQuery, Message, QUEUE_MESSAGES, RecordedHolds, open_or_replace,
+    ApplyProgress, EndedHold, HistoryQuery, Message, QUEUE_MESSAGES, RecordedHolds, open_or_replace,
     store::{KEPT_HOLDS, Marks, Store, catch_panic},
 };
 
@@ -123,7 +123,7 @@ impl Recorder {
                 // The caller may have gone away.
                 Ok(Message::Query(_, answer)) => drop(answer.send(Err(anyhow!("the history cannot be opened")))),
                 Ok(message) if self.backlog.len() < QUEUE_MESSAGES => self.backlog.push_back(message),
-                Ok(Message::Ended(events)) => self.note_gap(events.last().map_or(0, |event| event.revision)),
+                Ok(Message::Ended(events)) => self.note_gap(events.last().map_or(0, |(event, _)| event.revision)),
                 Ok(Message::Jumped(revision)) => self.note_gap(revision),
             }
         }
@@ -134,7 +134,7 @@ impl Recorder {
         // This is read before the queue is emptied, so everything that it covers is in the queue or was dropped.
         let through = self.progress.through.load(Ordering::Acquire);
         let mut marks = self.marks();
-        let mut ended: Vec<Arc<Event>> = Vec::new();
+        let mut ended: Vec<EndedHold> = Vec::new();
         let mut queries = Vec::new();
         let mut open = true;
         let mut taken = 0;
@@ -154,7 +154,7 @@ impl Recorder {
             taken += 1;
             match message {
                 Message::Ended(events) => {
-                    marks.through = marks.through.max(events.last().map_or(0, |event| event.revision));
+                    marks.through = marks.through.max(events.last().map_or(0, |(event, _)| event.revision));
                     ended.extend(events);
                 }
                 Message::Jumped(revision) => {
@@ -193,17 +193,17 @@ impl Recorder {
         self.store.as_ref().map_or_else(Marks::default, |store| store.marks)
     }
 
-    fn record(&mut self, ended: &[Arc<Event>], marks: Marks) {
+    fn record(&mut self, ended: &[EndedHold], marks: Marks) {
         // A replay of the log repeats holds that are recorded already.
         let known = self.marks().through;
-        let ended: Vec<_> = ended.iter().filter(|event| event.revision > known).collect();
+        let ended: Vec<_> = ended.iter().filter(|(event, _)| event.revision > known).collect();
         let recorded = if ended.is_empty() {
             if marks == self.marks() { Ok(()) } else { self.write(&[], marks) }
         } else {
             let last = ended.len().div_ceil(MAX_BLOCK_HOLDS) - 1;
             ended.chunks(MAX_BLOCK_HOLDS).enumerate().try_for_each(|(at, block)| {
                 let through =
-                    if at == last { marks.through } else { block.last().map_or(known, |event| event.revision) };
+                    if at == last { marks.through } else { block.last().map_or(known, |(event, _)| event.revision) };
                 self.write(block, Marks { complete_since: marks.complete_since, through, holds: self.marks().holds })
             })
         };
@@ -215,10 +215,10 @@ impl Recorder {
         }
     }
 
-    fn write(&mut self, ended: &[&Arc<Event>], marks: Marks) -> anyhow::Result<()> {
-        let holds = ended.iter().filter_map(|event| {
+    fn write(&mut self, ended: &[&EndedHold], marks: Marks) -> anyhow::Result<()> {
+        let holds = ended.iter().filter_map(|(event, facts)| {
             let hold: &Hold = event.ended.as_ref()?;
-            Some((LeaseKey::trusted(event.lease.namespace.clone(), event.lease.name.clone()), hold))
+            Some((LeaseKey::trusted(event.lease.namespace.clone(), event.lease.name.clone()), hold, *facts))
         });
         let store = self.store.as_mut().context("the history cannot be opened")?;
         catch_panic(|| store.record(holds, marks).and_then(|()| store.prune(KEPT_HOLDS)))
@@ -227,6 +227,7 @@ impl Recorder {
     fn holds(&self, query: &HistoryQuery) -> anyhow::Result<RecordedHolds> {
         let store = self.store.as_ref().context("the history cannot be opened")?;
         let complete_since = store.marks.complete_since.max(self.progress.dropped.load(Ordering::Acquire));
-        Ok(RecordedHolds { holds: catch_panic(|| store.holds(query))?, complete_since })
+        let (holds, facts) = catch_panic(|| store.holds(query))?.into_iter().unzip();
+        Ok(RecordedHolds { holds, facts, complete_since })
     }
 }

@@ -4,7 +4,7 @@
 //! A call holds a [`QueueTicket`] for as long as it may wait here, and [`WaiterRegistry::run`] keeps the session alive
 //! while there is any. Apply only hands over notices. Positions are looked up apart from it, a few times a second, and
 //! sent only when they change. For a stream that does not read, one update is kept: the end of its wait, or else its
-//! newest position.
+//! newest position. The stream of a worker gets no positions, and learns only that there are shards to look up.
 
 use std::{
     collections::{HashMap, HashSet, VecDeque},
@@ -64,7 +64,8 @@ struct Streams {
 
 struct Stream {
     key: LeaseKey,
-    position: u32,
+    /// The position that the stream knows; `None` for a worker.
+    position: Option<u32>,
     updates: watch::Sender<Option<WaiterUpdate>>,
 }
 
@@ -73,8 +74,8 @@ fn send(updates: &watch::Sender<Option<WaiterUpdate>>, update: WaiterUpdate) {
     updates.send_if_modified(|newest| {
         let stays = match newest {
             Some(WaiterUpdate::Notice(_)) => true,
-            Some(WaiterUpdate::Resubmit) => matches!(update, WaiterUpdate::Position(_)),
-            Some(WaiterUpdate::Position(_)) | None => false,
+            Some(WaiterUpdate::Resubmit) => matches!(update, WaiterUpdate::Position(_) | WaiterUpdate::Offered),
+            Some(WaiterUpdate::Position(_) | WaiterUpdate::Offered) | None => false,
         };
         if !stays {
             *newest = Some(update);
@@ -99,6 +100,8 @@ impl WaiterUpdates {
 pub(crate) enum WaiterUpdate {
     /// The stream has a new position in the queue. 1 is next.
     Position(u32),
+    /// The worker may have shards to claim.
+    Offered,
     /// The wait is over.
     Notice(NoticeKind),
     /// Notices may have been missed, so the stream must submit its request again, with the same request id.
@@ -185,7 +188,7 @@ impl WaiterRegistry {
             .lock()
             .by_waiter
             .values()
-            .filter(|stream| stream.position > 1 || may_fall_back)
+            .filter(|stream| stream.position.is_some_and(|position| position > 1 || may_fall_back))
             .map(|stream| stream.key.clone())
             .collect();
         for key in keys {
@@ -195,9 +198,9 @@ impl WaiterRegistry {
                 // If no waiter falls back, a larger number is an older one. The stream can have a newer one
                 // from a raft leader that had applied more than this replica.
                 if let Some(stream) = streams.by_waiter.get_mut(&waiter)
-                    && (stream.position > position || (may_fall_back && stream.position < position))
+                    && stream.position.is_some_and(|known| known > position || (may_fall_back && known < position))
                 {
-                    stream.position = position;
+                    stream.position = Some(position);
                     send(&stream.updates, WaiterUpdate::Position(position));
                 }
             }
@@ -215,7 +218,19 @@ impl QueueTicket {
     /// Returns the updates for a waiter that has a position in the queue of `key`. Ends the previous subscription with
     /// this ticket.
     pub(crate) fn subscribe(&mut self, key: LeaseKey, waiter: WaiterId, position: u32) -> WaiterUpdates {
+        self.add_stream(key, waiter, Some(position))
+    }
+
+    /// Returns the updates for a worker, like [`Self::subscribe`]. The first is an offer, because it may have shards already.
+    pub(crate) fn subscribe_worker(&mut self, key: LeaseKey, waiter: WaiterId) -> WaiterUpdates {
+        self.add_stream(key, waiter, None)
+    }
+
+    fn add_stream(&mut self, key: LeaseKey, waiter: WaiterId, position: Option<u32>) -> WaiterUpdates {
         let (updates, receiver) = watch::channel(None);
+        if position.is_none() {
+            send(&updates, WaiterUpdate::Offered);
+        }
         let mut streams = self.shared.streams.lock();
         if let Some(before) = self.waiter.replace(waiter) {
             streams.by_waiter.remove(&before);
@@ -273,14 +288,17 @@ impl OnApplied for WaiterRegistry {
             streams.early_notices.pop_front();
         }
         for notice in applied.notices.iter().filter(|notice| notice.session == self.shared.session) {
+            let is_offer = matches!(&notice.kind, NoticeKind::Granted(lease) if lease.standing().shards != 0);
             match streams.by_waiter.get(&notice.waiter) {
+                Some(stream) if is_offer => send(&stream.updates, WaiterUpdate::Offered),
+                None if is_offer => {}
                 Some(stream) => send(&stream.updates, WaiterUpdate::Notice(notice.kind.clone())),
                 None => streams.early_notices.push_back((now, notice.waiter, notice.kind.clone())),
             }
         }
         let has_streams = !streams.by_waiter.is_empty();
         drop(streams);
-        // Every notice is for a waiter that left a queue, at this replica or another one.
+        // Every notice but an offer is for a waiter that left a queue, at this replica or another one.
         if has_streams {
             self.shared.schedule_positions();
         }

@@ -6,7 +6,7 @@
 
 use std::{collections::HashMap, fmt::Display, sync::Arc, time::Duration};
 
-use tenure_lease::{Labels, LeaseKey, check_annotations, check_labels, split_sublease};
+use tenure_lease::{Labels, LeaseKey, MAX_SHARDS, check_annotations, check_labels, split_sublease};
 use tenure_proto::{
     peer::v1::{self as peer, Command, command::Kind},
     v1::Share,
@@ -26,7 +26,7 @@ const MAX_ATTACHMENT: usize = 64 << 10;
 const MIN_REPLACE_DURATION: Duration = Duration::from_secs(1);
 /// The longest retention of a lease that Acquire creates. Only Put can create a lease that is kept for ever.
 const MAX_RETENTION: Duration = Duration::from_secs(10 * 365 * 24 * 3600);
-const MAX_WAIT: Duration = Duration::from_secs(24 * 3600);
+pub(crate) const MAX_WAIT: Duration = Duration::from_secs(24 * 3600);
 const MAX_DRAIN: Duration = Duration::from_secs(24 * 3600);
 
 /// The largest number of violations in an answer. Nobody mends more at a time, and they travel in a header.
@@ -196,6 +196,7 @@ pub(crate) fn check(command: &Command, limits: &ServiceLimits) -> Result<(), Vec
         Some(Kind::Detach(it)) => violations.key("", it.key.as_ref()),
         Some(Kind::Revoke(it)) => violations.any_key("", it.key.as_ref()),
         Some(Kind::Yield(it)) => ask_to_yield(&mut violations, it),
+        Some(Kind::Complete(it)) => complete(&mut violations, it),
         Some(Kind::SetData(it)) => {
             violations.any_key("", it.key.as_ref());
             violations.holder_data("", &it.holder_data);
@@ -238,7 +239,16 @@ pub(crate) fn acquire(violations: &mut Violations, acquire: &peer::Acquire, limi
     let Some(terms) = &acquire.terms else { return };
     violations.span("preempt_after", terms.preempt_after_ms.unwrap_or(0), Duration::ZERO, MAX_WAIT);
     violations.drain(terms.drain_ms);
+    if terms.shards != 0 {
+        worker(violations, acquire.wait_ms, terms);
+    }
+    if !terms.due_time_ms.is_multiple_of(1_000) {
+        violations.add("due_time", "due_time must be a whole second, so that all machines name a run alike");
+    }
     let Some(Share { limit, weight }) = terms.share else { return };
+    if terms.due_time_ms != 0 {
+        violations.add("due_time", "due_time must not be set with share, because a run has one holder");
+    }
     if limit != 0 && weight > limit {
         violations
             .add("share.weight", format!("share.weight is {weight}; it must be at most share.limit, which is {limit}"));
@@ -246,6 +256,33 @@ pub(crate) fn acquire(violations: &mut Violations, acquire: &peer::Acquire, limi
     if acquire.reclaim {
         violations
             .add("reclaim", "reclaim must not be set with share, because one holder name may have several subleases");
+    }
+}
+
+/// Checks the terms of a request that joins a group.
+fn worker(violations: &mut Violations, wait_ms: u64, terms: &peer::Terms) {
+    if terms.shards > MAX_SHARDS {
+        violations.add("shards", format!("shards is {}; a group may have at most {MAX_SHARDS}", terms.shards));
+    }
+    if wait_ms == 0 {
+        violations
+            .add("wait_for", "wait_for must not be 0 with shards, because a worker gets its shards while it waits");
+    }
+    let others = [
+        ("share", terms.share.is_some()),
+        ("priority", terms.priority != 0),
+        ("preempt_after", terms.preempt_after_ms.is_some()),
+        ("due_time", terms.due_time_ms != 0),
+    ];
+    for (field, _) in others.into_iter().filter(|(_, is_set)| *is_set) {
+        violations.add(field, format!("{field} must not be set with shards, because all workers of a group are equal"));
+    }
+}
+
+pub(crate) fn complete(violations: &mut Violations, it: &peer::Complete) {
+    violations.any_key("", it.key.as_ref());
+    if it.token == 0 {
+        violations.add("token", "token must be given: the one that Acquire answered");
     }
 }
 

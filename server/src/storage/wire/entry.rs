@@ -118,12 +118,14 @@ fn options_of(command: &peer::Command) -> Option<Options> {
             terms.share = given.share.map(|share| Share { limit: share.limit, weight: share.weight.max(1) });
             terms.priority = given.priority;
             (terms.preempt_after_ms, terms.drain_ms) = (ms(given.preempt_after_ms), ms(given.drain_ms));
+            (terms.shards, terms.due_time) = (given.shards, nonzero(given.due_time_ms).map(UnixMillis));
         }
         Kind::Release(release) => options.successor = Some(successor(&release.successor)?),
         Kind::Yield(it) => {
             (options.yields, options.successor, options.terms.drain_ms) =
                 (true, successor(&it.successor), ms(it.drain_ms));
         }
+        Kind::Complete(_) => options.completes = true,
         _ => return None,
     }
     Some(options)
@@ -204,8 +206,11 @@ fn command_from_wire(n: usize, command: peer::Command) -> Result<Command, Decode
             if_renew_revision: nonzero(delete.if_renew_revision),
             force: delete.force,
         })),
-        Kind::Revoke(revoke) => Command::Revoke(Box::new(Revoke { key: key(revoke.key)?, token: revoke.token })),
-        Kind::Yield(it) => Command::Revoke(Box::new(Revoke { key: key(it.key)?, token: it.token })),
+        Kind::Revoke(peer::Revoke { key: lease, token })
+        | Kind::Yield(peer::Yield { key: lease, token, .. })
+        | Kind::Complete(peer::Complete { key: lease, token }) => {
+            Command::Revoke(Box::new(Revoke { key: key(lease)?, token }))
+        }
         Kind::SetData(set) => Command::SetData(Box::new(SetData {
             key: key(set.key)?,
             token: set.token,
@@ -249,6 +254,7 @@ pub(crate) fn can_be_logged(command: &peer::Command) -> bool {
         Some(Kind::Delete(delete)) => delete.key.is_some(),
         Some(Kind::Revoke(revoke)) => revoke.key.is_some(),
         Some(Kind::Yield(it)) => it.key.is_some(),
+        Some(Kind::Complete(it)) => it.key.is_some(),
         Some(Kind::SetData(set)) => set.key.is_some(),
         Some(Kind::Bootstrap(bootstrap)) => bootstrap.counter_start < COUNTER_END,
     }

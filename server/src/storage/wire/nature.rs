@@ -89,6 +89,7 @@ impl<'a> Nature<'a> {
             Some(Kind::SetLimits(_)) => (WITH_SET_LIMITS, None, Ordinary, 1, Exempt, Never),
             Some(Kind::Revoke(it)) => (WITH_REVOKE, it.key.as_ref(), Ordinary, 1, Exempt, Safe),
             Some(Kind::Yield(it)) => (WITH_OPTIONS, it.key.as_ref(), Ordinary, 1, Exempt, Safe),
+            Some(Kind::Complete(it)) => (WITH_OPTIONS, it.key.as_ref(), Priority, 1, Exempt, Safe),
             Some(Kind::SetData(it)) => (WITH_REVOKE, it.key.as_ref(), Ordinary, 1, Counts, Never),
             // A new cluster has no earlier version to go back to.
             Some(Kind::Bootstrap(_)) => (VERSION, None, Ordinary, 1, Exempt, Never),
@@ -145,6 +146,7 @@ mod tests {
             (Kind::Revoke(peer::Revoke { key: key(), token: 7 }), 6, true, Ordinary, 1, Exempt, Safe),
             (Kind::SetData(peer::SetData { key: key(), ..Default::default() }), 6, true, Ordinary, 1, Counts, Never),
             (Kind::Yield(peer::Yield { key: key(), ..Default::default() }), 7, true, Ordinary, 1, Exempt, Safe),
+            (Kind::Complete(peer::Complete { key: key(), token: 7 }), 7, true, Priority, 1, Exempt, Safe),
             (Kind::Acquire(with_terms), 7, true, Ordinary, 1, Counts, Never),
             (Kind::Release(with_successor), 7, true, Priority, 1, Exempt, Safe),
             (finish, 7, false, Ordinary, 1, Exempt, Never),

@@ -23,7 +23,12 @@ pub(crate) fn hold_end_to_wire(reason: EndReason) -> i32 {
 
 /// Converts the answer to a request that is over. Its token is 0 if it was never granted.
 pub(crate) fn ended_to_wire(token: u64, reason: EndReason) -> v1::Ended {
-    v1::Ended { token, reason: if token == 0 { reason as i32 } else { hold_end_to_wire(reason) } }
+    let reason = match token {
+        0 if reason == EndReason::ALREADY_DONE => v1::hold::EndReason::AlreadyDone.into(),
+        0 => reason as i32,
+        _ => hold_end_to_wire(reason),
+    };
+    v1::Ended { token, reason }
 }
 
 pub(crate) const fn share_to_wire(Share { limit, weight }: Share) -> v1::Share {
@@ -67,6 +72,9 @@ pub(crate) fn lease_to_wire(lease: &Lease, now: Option<LeaseTime>) -> v1::Lease 
         share: standing.share.map(share_to_wire),
         priority: standing.priority,
         yield_in: yield_in_ms.map(duration_to_wire),
+        shards: standing.shards,
+        due_time: standing.due_time.map(timestamp_to_wire),
+        done_until: standing.done_until.map(timestamp_to_wire),
     }
 }
 

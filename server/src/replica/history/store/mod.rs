@@ -18,7 +18,7 @@ use std::{
 
 use anyhow::{Context, anyhow, bail};
 use prost::Message;
-use tenure_lease::{EndReason, Hold, LeaseKey, UnixMillis};
+use tenure_lease::{EndReason, Hold, HoldFacts, LeaseKey, UnixMillis};
 
 use super::HistoryQuery;
 
@@ -72,6 +72,12 @@ struct Record {
     name: String,
     #[prost(string, tag = "9")]
     principal: String,
+    #[prost(uint64, optional, tag = "10")]
+    due_unix_ms: Option<u64>,
+    #[prost(bool, tag = "11")]
+    is_done: bool,
+    #[prost(uint64, optional, tag = "12")]
+    renew_unix_ms: Option<u64>,
 }
 
 /// Holds that ended one after the other, of any lease.
@@ -120,12 +126,12 @@ impl Store {
     /// Records these holds as one block together with the marks, all or nothing.
     pub(super) fn record<'a>(
         &mut self,
-        ended: impl Iterator<Item = (LeaseKey, &'a Hold)>,
+        ended: impl Iterator<Item = (LeaseKey, &'a Hold, HoldFacts)>,
         marks: Marks,
     ) -> anyhow::Result<()> {
         let mut batch = sled::Batch::default();
         let mut marks = marks;
-        let block = Block { holds: ended.map(|(lease, hold)| Record::of(&lease, hold)).collect() };
+        let block = Block { holds: ended.map(|(lease, hold, facts)| Record::of(&lease, hold, facts)).collect() };
         if let Some(last) = block.holds.last() {
             marks.holds += block.holds.len() as u64;
             for lease in block.leases() {
@@ -180,7 +186,7 @@ impl Store {
     }
 
     /// Returns the holds that the query asks for, newest first.
-    pub(super) fn holds(&self, query: &HistoryQuery) -> anyhow::Result<Vec<Hold>> {
+    pub(super) fn holds(&self, query: &HistoryQuery) -> anyhow::Result<Vec<(Hold, HoldFacts)>> {
         let HistoryQuery { key: lease, as_of, limit } = query;
         let (limit, mut holds) = (*limit, Vec::new());
         for key in self.db.scan_prefix(lease_prefix(b"l", &lease.namespace, &lease.name)).keys().rev() {
@@ -235,7 +241,7 @@ impl Block {
 }
 
 impl Record {
-    fn of(lease: &LeaseKey, hold: &Hold) -> Self {
+    fn of(lease: &LeaseKey, hold: &Hold, facts: HoldFacts) -> Self {
         Self {
             namespace: lease.namespace.to_string(),
             name: lease.name.to_string(),
@@ -246,6 +252,9 @@ impl Record {
             end_unix_ms: hold.end_time.map(|time| time.0),
             end_reason: hold.end_reason.map_or(0, |reason| reason as u32),
             end_revision: hold.end_revision,
+            due_unix_ms: facts.due_time.map(|time| time.0),
+            is_done: facts.is_done,
+            renew_unix_ms: facts.renew_time.map(|time| time.0),
         }
     }
 
@@ -253,12 +262,15 @@ impl Record {
         self.name == *lease.name && self.namespace == *lease.namespace
     }
 
-    fn hold(self) -> anyhow::Result<Hold> {
+    fn hold(self) -> anyhow::Result<(Hold, HoldFacts)> {
         let end_reason = u8::try_from(self.end_reason).ok().and_then(EndReason::from_number);
         let Some(end_reason) = end_reason else {
             bail!("the history has an end reason {} that this build does not know", self.end_reason)
         };
-        Ok(Hold {
+        let mut facts = HoldFacts::default();
+        (facts.due_time, facts.is_done) = (self.due_unix_ms.map(UnixMillis), self.is_done);
+        facts.renew_time = self.renew_unix_ms.map(UnixMillis);
+        let hold = Hold {
             holder: Arc::from(self.holder),
             principal: (!self.principal.is_empty()).then(|| Arc::from(self.principal)),
             token: self.token,
@@ -266,7 +278,8 @@ impl Record {
             end_time: self.end_unix_ms.map(UnixMillis),
             end_reason: Some(end_reason),
             end_revision: self.end_revision,
-        })
+        };
+        Ok((hold, facts))
     }
 }
 
@@ -275,7 +288,8 @@ impl Record {
 pub(crate) fn reencode(bytes: &[u8]) -> anyhow::Result<Vec<u8>> {
     let record = Record::decode(versioned(bytes)?)?;
     let lease = LeaseKey { namespace: record.namespace.as_str().into(), name: record.name.as_str().into() };
-    Ok(value(&Record::of(&lease, &record.hold()?)))
+    let (hold, facts) = record.hold()?;
+    Ok(value(&Record::of(&lease, &hold, facts)))
 }
 
 fn value(message: &impl Message) -> Vec<u8> {

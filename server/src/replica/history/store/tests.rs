@@ -21,7 +21,7 @@ fn key(name: &str) -> LeaseKey {
 fn record(store: &mut Store, holds: &[(&str, u64)]) {
     let holds: Vec<_> = holds.iter().map(|(name, n)| (key(name), hold(*n))).collect();
     let marks = store.marks;
-    store.record(holds.iter().map(|(key, hold)| (key.clone(), hold)), marks).unwrap();
+    store.record(holds.iter().map(|(key, hold)| (key.clone(), hold, HoldFacts::default())), marks).unwrap();
 }
 
 fn tokens(store: &Store, name: &str, limit: usize) -> Vec<u64> {
@@ -29,7 +29,7 @@ fn tokens(store: &Store, name: &str, limit: usize) -> Vec<u64> {
 }
 
 fn tokens_as_of(store: &Store, name: &str, limit: usize, as_of: u64) -> Vec<u64> {
-    store.holds(&HistoryQuery { key: key(name), as_of, limit }).unwrap().iter().map(|hold| hold.token).collect()
+    store.holds(&HistoryQuery { key: key(name), as_of, limit }).unwrap().iter().map(|(hold, _)| hold.token).collect()
 }
 
 #[test]
