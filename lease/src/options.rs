@@ -24,7 +24,7 @@ pub struct Options {
     /// is not live. It is [`crate::Outcome::Denied`], and nothing changes, if the successor is no attached waiter.
     pub yields: bool,
     /// True to turn a [`crate::Command::Revoke`] into the completion of a run: no request with the due time of the hold, or
-    /// an earlier one, is granted any more. The hold goes on.
+    /// an earlier one, is granted any more. The hold goes on. This takes effect before the expiries of its entry.
     ///
     /// The outcome is [`crate::Outcome::Put`], also if one of the lease's recent holds has this token and was completed. It
     /// is [`crate::Outcome::Ended`] for any other token that is not live, and [`crate::Outcome::Denied`] for a hold without

@@ -239,7 +239,7 @@ impl LeaseTable {
         for (n, command) in entry.commands.iter().enumerate() {
             // bug_expiry_first: the search for expired leases ignores the renewals that have just arrived (etcd's
             // lessor and its apply queue).
-            outcomes.push(if runs_before_expiry(command) && !crate::bug!("bug_expiry_first") {
+            outcomes.push(if runs_before_expiry(command, options_of(n)) && !crate::bug!("bug_expiry_first") {
                 context.sender = sender_of(n);
                 Some(self.run(command, options_of(n), &mut context))
             } else {
@@ -487,15 +487,15 @@ impl LeaseTable {
 
 /// Tells whether the command takes effect before the expiries of its entry.
 #[deny(clippy::wildcard_enum_match_arm)]
-fn runs_before_expiry(command: &Command) -> bool {
+fn runs_before_expiry(command: &Command, options: &Options) -> bool {
     match command {
         Command::Renew(_) | Command::Release(_) | Command::KeepSession { .. } => true,
         Command::Replace(replace) => replace.hold.runs_before_expiry(),
+        Command::Revoke(_) => options.completes,
         Command::Acquire(_)
         | Command::Detach(_)
         | Command::Put(_)
         | Command::Delete(_)
-        | Command::Revoke(_)
         | Command::SetData(_)
         | Command::SetLimits { .. }
         | Command::Bootstrap { .. } => false,

@@ -73,12 +73,13 @@ impl LeaseTable {
     pub(super) fn take_shard_step(&mut self, slot: Slot, step: ShardStep, context: &mut ApplyContext) {
         let has_room = self.ended.has_room(NamespaceKey::of(&self.slots.cold(slot).namespace));
         match step {
+            // No shard is asked to yield either, because nobody could be granted it.
+            _ if !has_room => self.pause(slot, NO_ROOM_PAUSE_MS, true),
             // bug_shard_not_yielded_but_taken: a shard gets its next worker while the last one may still work on it.
             ShardStep::Yield(shard) if crate::bug!("bug_shard_not_yielded_but_taken") => {
                 self.end_hold(shard, EndReason::Revoked, false, context);
             }
             ShardStep::Yield(shard) => self.begin_yield(shard, None, context),
-            ShardStep::Reclaim(..) | ShardStep::Grant if !has_room => self.pause(slot, NO_ROOM_PAUSE_MS, true),
             ShardStep::Reclaim(id, shard) => {
                 let revision = self.next_revision();
                 let ended = self.close_hold(shard, EndReason::Reclaimed, revision, context);
@@ -238,8 +239,8 @@ impl LeaseTable {
     /// Returns the number of shards that nobody holds, in all groups that are in use.
     #[must_use]
     pub fn shards_without_holder(&self) -> u64 {
-        let groups = self.subleases.workers.keys().map(|slot| self.slots.cold(*slot).rare());
-        groups.map(|rare| u64::from(rare.bid.terms.shards.saturating_sub(rare.subleases))).sum()
+        let unheld = |slot: &Slot| self.shards_in_use(*slot)?.checked_sub(self.slots.cold(*slot).rare().subleases);
+        self.subleases.workers.keys().filter_map(unheld).map(u64::from).sum()
     }
 }
 

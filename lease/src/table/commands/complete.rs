@@ -1,4 +1,4 @@
-//! The completion of a run.
+//! The completion of a run. Like a renewal or a release, it takes effect before the expiries of its entry.
 //!
 //! **Invariant**: `done_until` never falls, and only a live token raises it. So a grant alone never uses a run up.
 
@@ -10,7 +10,6 @@ use crate::{
 impl LeaseTable {
     pub(in crate::table) fn complete(&mut self, hold: &Revoke, context: &mut ApplyContext) -> Outcome {
         let Some(slot) = self.slot_for(&hold.key, hold.token) else { return Outcome::Refused(Refusal::NotFound) };
-        self.expire_on_touch(slot, context);
         // A repeat gets the same answer as the first command, even after the end of the hold.
         if self.hold_facts(&hold.key, hold.token).is_done {
             return Outcome::Put { lease: self.view(slot) };

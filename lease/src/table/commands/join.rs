@@ -61,7 +61,7 @@ impl LeaseTable {
     ) -> Option<Refusal> {
         let (key, count) = (&acquire.key, u64::from(grant.bid.terms.shards));
         let data = Usage { bytes: count * grant.holder_data.len() as u64, ..Usage::default() };
-        if slot.is_some_and(|slot| self.is_group(slot)) {
+        if slot.is_some_and(|slot| self.shards_in_use(slot).is_some()) {
             return self.over_quota(key, data, data, context);
         }
         let of_lease = bytes_of(&key.name, [&acquire.labels, &acquire.annotations]) + holder_bytes(SHARED_HOLDER, &[]);

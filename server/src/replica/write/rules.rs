@@ -19,6 +19,8 @@ const MAX_REQUEST_ID: usize = 128;
 /// The largest size of a principal's name. Names from tokens may be long.
 pub(crate) const MAX_PRINCIPAL: usize = 300;
 const MAX_HOLDER_DATA: usize = 4_096;
+/// The largest size of the holder data of all shards of a group together.
+const MAX_GROUP_DATA: usize = 32 << 20;
 const MAX_RENEW_ITEMS: usize = 10_000;
 /// The largest size of both parts of an attachment together.
 const MAX_ATTACHMENT: usize = 64 << 10;
@@ -240,7 +242,7 @@ pub(crate) fn acquire(violations: &mut Violations, acquire: &peer::Acquire, limi
     violations.span("preempt_after", terms.preempt_after_ms.unwrap_or(0), Duration::ZERO, MAX_WAIT);
     violations.drain(terms.drain_ms);
     if terms.shards != 0 {
-        worker(violations, acquire.wait_ms, terms);
+        worker(violations, acquire, terms);
     }
     if !terms.due_time_ms.is_multiple_of(1_000) {
         violations.add("due_time", "due_time must be a whole second, so that all machines name a run alike");
@@ -260,11 +262,16 @@ pub(crate) fn acquire(violations: &mut Violations, acquire: &peer::Acquire, limi
 }
 
 /// Checks the terms of a request that joins a group.
-fn worker(violations: &mut Violations, wait_ms: u64, terms: &peer::Terms) {
+fn worker(violations: &mut Violations, acquire: &peer::Acquire, terms: &peer::Terms) {
     if terms.shards > MAX_SHARDS {
         violations.add("shards", format!("shards is {}; a group may have at most {MAX_SHARDS}", terms.shards));
     }
-    if wait_ms == 0 {
+    let (bytes, allowed) = (acquire.holder_data.len(), MAX_GROUP_DATA / terms.shards.min(MAX_SHARDS) as usize);
+    if bytes > allowed {
+        let rule = format!("holder_data has {bytes} bytes, at most {allowed} are allowed with {} shards", terms.shards);
+        violations.add("holder_data", format!("{rule}, because each shard has a copy"));
+    }
+    if acquire.wait_ms == 0 {
         violations
             .add("wait_for", "wait_for must not be 0 with shards, because a worker gets its shards while it waits");
     }
