@@ -45,7 +45,7 @@ def run_is_made_once_and_others_stand_by(stage: Stage) -> None:
     expect(driver.must("held", name=name)["held"], "the completion has ended the hold")
     driver.must("release", name=name)
     for second in 10, 9:
-        expect_equal(driver.must("once", name=name, **due(second)).get("token"), None, "the token of a run that is done")
+        expect_equal(driver.must("once", name=name, **due(second)).get("token"), None, "the token of a done run")
 
     failing = stage.rival(name, "failing", dueTime=text(11))
     driver.must_fail("once", name=name, wait_ms=200, **due(11))

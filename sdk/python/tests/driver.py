@@ -7,7 +7,7 @@ import json
 import sys
 import traceback
 from contextlib import suppress
-from datetime import timedelta
+from datetime import datetime, timedelta, timezone
 from typing import Any
 
 import tenure
@@ -20,7 +20,7 @@ DURATIONS = {
     "preempt_after_ms": "preempt_after",
     "drain_ms": "drain",
 }
-NO_OPTIONS = ("do", "name", "as", "wait_ms", "steps", "typed", "extra")
+NO_OPTIONS = ("do", "name", "as", "wait_ms", "steps", "typed", "extra", "count", "due_ms", "fail")
 
 
 def wait_of(command: Json) -> float:
@@ -36,11 +36,17 @@ def options_of(command: Json) -> Json:
     return {**options, **command.get("extra", {})}
 
 
+class WorkFailed(Exception):
+    """The failure of work that is told to fail."""
+
+
 class Driver:
-    """The client and the leases. Each method is a command."""
+    """The client and the leases. Each public method is a command."""
 
     def __init__(self) -> None:
         self.leases: dict[str, tenure.Lease] = {}
+        self.groups: dict[str, tenure.ShardGroup] = {}
+        self.runs: dict[str, tenure.Run] = {}
 
     def connect(self, command: Json) -> Json:
         self.client = tenure.Client(**options_of(command))
@@ -87,6 +93,46 @@ class Driver:
     def subleases(self, command: Json) -> Json:
         held = (lease for lease in self.client.list(subleases_of=command["name"]) if lease.held)
         return {"holders": [{"number": it.number, "holder": it.holder, "weight": it.weight} for it in held]}
+
+    def join(self, command: Json) -> Json:
+        self.groups[command["name"]] = self.client.shard_group(command["name"], command["count"], **options_of(command))
+        return {}
+
+    def next_shard(self, command: Json) -> Json:
+        try:
+            shard = self.groups[command["name"]].next(wait_of(command))
+        except (TimeoutError, StopIteration) as end:
+            return {"number": None, "token": None, "ended": isinstance(end, StopIteration)}
+        self.leases[f"{shard.name}:{shard.number}"] = shard
+        return {"number": shard.number, "token": shard.token, "ended": False}
+
+    def leave(self, command: Json) -> Json:
+        self.groups[command["name"]].leave()
+        return {}
+
+    def close_group(self, command: Json) -> Json:
+        self.groups[command["name"]].close(**options_of(command))
+        return {}
+
+    def once(self, command: Json) -> Json:
+        if run := self._once(command).acquire():
+            self.leases[run.name] = self.runs[run.name] = run
+        return {"token": run and run.token}
+
+    def complete(self, command: Json) -> Json:
+        self.runs[command["name"]].complete()
+        return {}
+
+    def run_once(self, command: Json) -> Json:
+        with suppress(WorkFailed), self._once(command) as run:
+            if run and command.get("fail"):
+                raise WorkFailed
+        return {"ran": run is not None}
+
+    def _once(self, command: Json) -> tenure.Once:
+        due = datetime.fromtimestamp(command["due_ms"] / 1e3, timezone.utc)
+        timeout = wait_of(command) if "wait_ms" in command else None
+        return self.client.once(command["name"], due, timeout=timeout, **options_of(command))
 
     def cancelled(self, command: Json) -> Json:
         async def main() -> None:

@@ -4,11 +4,12 @@ import asyncio
 import os
 import queue
 import signal
+import threading
 import time
 from datetime import datetime, timedelta, timezone
 
 import pytest
-from support import TIMEOUT, until
+from support import TIMEOUT, queue_of, until
 
 import tenure
 from tenure.integrations._records import LastRun
@@ -32,8 +33,8 @@ def scheduler(client):
 
     made = []
 
-    def start(kind=BackgroundScheduler, client=client):
-        executors = {"default": TenureExecutor("shop", client)}
+    def start(kind=BackgroundScheduler, client=client, **options):
+        executors = {"default": TenureExecutor("shop", client, **options)}
         made.append(it := kind(executors=executors, timezone="UTC", job_defaults={"misfire_grace_time": TIMEOUT}))
         it.events = queue.Queue()
         it.add_listener(
@@ -128,6 +129,63 @@ def test_a_job_runs_again_after_a_record_in_the_future(scheduler, client, caplog
     assert "Check the clocks" in caplog.text and LastRun(client, "shop.a").time < now()
 
 
+def test_with_at_least_once_a_standby_repeats_a_job_that_has_raised(scheduler, client, caplog):
+    caplog.set_level("INFO")
+    failing, standby, late = (scheduler(at_least_once=True) for _ in range(3))
+    begun, may_fail = threading.Event(), threading.Event()
+    daily = {"trigger": "interval", "days": 1, "id": "a"}
+
+    def fail():
+        begun.set()
+        may_fail.wait(TIMEOUT)
+        raise ArithmeticError
+
+    failing.add_job(fail, next_run_time=now() - timedelta(seconds=3), **daily)
+    assert begun.wait(TIMEOUT)
+    due = client.get("shop.a").due_time
+    job = standby.add_job(lambda: tenure.current_lease().due_time, next_run_time=now(), **daily)
+    until(lambda: queue_of(client, "shop.a"))
+    may_fail.set()
+    assert isinstance(failing.events.get(timeout=TIMEOUT).exception, ArithmeticError)
+    repeated = standby.events.get(timeout=TIMEOUT).retval
+    assert due <= repeated == client.get("shop.a").done_until
+
+    late.add_job(print, next_run_time=now(), **daily)
+    until(lambda: "another process has completed it" in caplog.text)
+    job.modify(next_run_time=now())
+    assert standby.events.get(timeout=TIMEOUT).retval > repeated
+    assert late.events.empty() and LastRun(client, "shop.a").time is None
+
+
+@pytest.mark.parametrize("has_loop", [False, True])
+def test_with_at_least_once_only_a_coroutine_that_returns_is_completed(scheduler, client, has_loop):
+    from apscheduler.schedulers.asyncio import AsyncIOScheduler
+
+    async def divide(by):
+        return 1 / by
+
+    async def main():
+        it = scheduler(AsyncIOScheduler, at_least_once=True) if has_loop else scheduler(at_least_once=True)
+        for by in 0, 1:
+            it.add_job(divide, args=[by], id=f"by-{by}")
+            assert (await asyncio.to_thread(it.events.get, timeout=TIMEOUT)).retval == (by or None)
+            await asyncio.to_thread(until, lambda: not client.get(f"shop.by-{by}").held)
+            assert [hold.done for hold in client.history(f"shop.by-{by}")] == [bool(by)]
+        it.shutdown()
+        await asyncio.sleep(0)
+
+    asyncio.run(main())
+
+
+def test_a_standby_ends_with_its_scheduler(scheduler, client):
+    it = scheduler(at_least_once=True)
+    with client.lease("shop.a"):
+        it.add_job(print, id="a")
+        until(lambda: queue_of(client, "shop.a"))
+        it.shutdown()
+    assert it.events.empty() and client.get("shop.a").done_until is None
+
+
 def test_a_record_in_the_future_stands_while_its_writer_goes_on(client):
     def may_run():
         return LastRun(client, "a").may_be_overruled(now(), lambda _: True)
@@ -147,9 +205,10 @@ def beat(cluster, namespace):
 
     made = []
 
-    def make(**schedule):
+    def make(at_least_once=False, **schedule):
         app = Celery("shop", broker="memory://", set_as_current=False)
         app.conf.tenure_client = {"urls": cluster.urls, "namespace": namespace}
+        app.conf.tenure_at_least_once = at_least_once
         app.conf.result_expires = None
         app.conf.beat_schedule = {name: {"task": name, **entry} for name, entry in schedule.items()}
 
@@ -195,6 +254,29 @@ def test_a_run_that_one_beat_cannot_send_is_sent_by_another(beat, client):
     cut_off.before_publish = lambda: None
     run_until(cut_off, lambda: cut_off.schedule["a"].last_run_at > now() - DAY)
     assert (cut_off.sent, healthy.sent) == ([], ["a"])
+
+
+def test_with_at_least_once_a_run_is_sent_again_until_a_beat_has_completed_it(beat, client):
+    assert LastRun(client, "shop.a").advance(before := now() - DAY)
+    cut_off, stalled, healthy = (beat(True, a={"schedule": DAY}, new={"schedule": DAY}) for _ in range(3))
+
+    def lose_broker():
+        healthy.tick()
+        raise ConnectionResetError
+
+    cut_off.before_publish = lose_broker
+    cut_off.tick()
+    assert cut_off.sent == healthy.sent == []
+    # To the cluster this is a process that dies after it has sent the task.
+    stalled.before_publish = lambda: client.revoke("shop.a")
+    stalled.tick()
+    assert stalled.sent == ["a"] and client.get("shop.a").done_until is None
+    run_until(healthy, lambda: healthy.sent)
+    later = beat(True, a={"schedule": DAY})
+    assert later.tick() > 60 and healthy.tick() > 60
+    assert (healthy.sent, later.sent) == (["a"], [])
+    assert [hold.done for hold in client.history("shop.a")] == [True, False, False]
+    assert LastRun(client, "shop.a").time == before
 
 
 def test_an_entry_that_raises_stops_no_other(beat, client, caplog):
@@ -262,3 +344,30 @@ def test_a_django_command_is_not_lost_to_a_failed_check_or_a_wrong_clock(python,
             print(call_command(Command(), stdout=__import__("io").StringIO()))
     """
     assert python("-c", code).stdout.read().split() == ["ran", "None", "ran", "None", "None", "ran"]
+
+
+def test_with_at_least_once_a_standby_runs_the_django_command_of_a_killed_process(python, client, namespace):
+    code = f"""if True:
+        import django, os, sys, time
+        from django.conf import settings
+        from tenure.integrations.django import SingletonCommand
+        settings.configure(TENURE={{"namespace": {namespace!r}}})
+        django.setup()
+
+        class Command(SingletonCommand):
+            lease_name, lease_duration, min_interval, at_least_once = "work", 4, 600, True
+            def handle(self, **_):
+                print("begun", flush=True)
+                time.sleep(int(os.environ["SECONDS"]))
+
+        Command().run_from_argv(["manage.py", "work"])
+    """
+    killed = python("-c", code, SECONDS="3600")
+    assert killed.stdout.readline() == "begun\n"
+    standbys = [python("-c", code, SECONDS="0") for _ in range(2)]
+    until(lambda: len(queue_of(client, "work")) == 2)
+    killed.kill()
+    assert sorted(standby.stdout.read() for standby in standbys) == ["", "begun\n"]
+    assert [standby.wait(TIMEOUT) for standby in standbys] == [0, 0]
+    made, lost = client.history("work")
+    assert (made.done, lost.done, made.due_time) == (True, False, lost.due_time)

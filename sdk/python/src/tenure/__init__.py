@@ -14,6 +14,7 @@ from ._names import safe_name
 from ._sync.client import Client
 from ._sync.lease import Lease, Lock, Lost, YieldRequested
 from ._sync.recipes import Election, Heartbeat, Members, Nodes, Shards, Watch
+from ._sync.work import Once, Run, ShardGroup
 
 __all__ = [
     "BaseLease",
@@ -39,11 +40,14 @@ __all__ = [
     "Nodes",
     "NotAcquired",
     "NotApplied",
+    "Once",
     "OutcomeUnknown",
     "PutArguments",
     "PutOptions",
     "Refused",
     "Relist",
+    "Run",
+    "ShardGroup",
     "Shards",
     "TenureError",
     "Timespan",

@@ -79,21 +79,22 @@ class BaseClient:
                 raise Misuse(f"acquire_all cannot enter a lock again; leave reentrant out for {lock._spec.name}")
         session, specs = self._session, [lock._spec for lock in locks]
         several.check_set(specs)
-        wait = _wait_of(optional_seconds("timeout", timeout))
+        wait = wait_of(optional_seconds("timeout", timeout))
         for lock in locks:
             lock._begin(owner, wait)
         work = several.acquire_all(session, specs, wait)
         return Job.call(session, work, lambda taken: [session.release(hold) for hold in taken or ()])
 
 
-def _wait_of(timeout: float | None) -> float:
+def wait_of(timeout: float | None) -> float:
+    """Returns the seconds to wait. As with `threading.Lock`, a timeout of -1 means for ever."""
     return math.inf if timeout is None or timeout == -1 else max(timeout, 0)
 
 
 class BaseLease:
     """One hold of the lease `namespace`/`name` by `holder`, with its fencing `token`.
 
-    `number` is that of the sublease of a reader or of a holder with a limit, and otherwise None.
+    `number` is that of a shard, or of the sublease of a reader or of a holder with a limit, and otherwise None.
     """
 
     def __init__(self, session: Session, hold: Hold) -> None:
@@ -127,7 +128,7 @@ class BaseLease:
 
     @property
     def yield_in(self) -> float | None:
-        """Returns the seconds after which renewals are refused, or None unless the holder was asked to yield."""
+        """Returns the seconds after which renewals are refused, or None unless the cluster has asked for a yield."""
         return self._hold.yield_in()
 
     def check(self) -> None:
@@ -239,7 +240,7 @@ class BaseLock(Generic[L]):
     ) -> Job[Hold | None]:
         session = self._client._session
         limit = self._timeout if timeout is None else optional_seconds("timeout", timeout)
-        wait = _wait_of(limit) if blocking else 0
+        wait = wait_of(limit) if blocking else 0
         if own := self._begin(owner, wait):
             return Job.done(own)
         return Job.call(session, acquire(session, self._spec, wait), lambda hold: hold and session.release(hold))

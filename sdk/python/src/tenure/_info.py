@@ -24,6 +24,7 @@ class Waiter:
     weight: int | None = None
     priority: int = 0
     successor: bool = False
+    due_time: datetime | None = None
 
 
 @dataclass(frozen=True)
@@ -34,6 +35,9 @@ class LeaseInfo:
 
     A shared lease is held by `tenure.dev/shared`, and counts its held `subleases`. Each of those has a `number`, and
     the `weight` and `limit` of its holder. A reader has no limit. `yield_in` is None unless the holder is to yield.
+
+    A group and its held shards have the number of all `shards`. `due_time` is that of the run of the present holder,
+    and `done_until` is the newest one that was completed.
     """
 
     namespace: str
@@ -61,6 +65,9 @@ class LeaseInfo:
     weight: int | None = None
     priority: int = 0
     yield_in: float | None = None
+    shards: int = 0
+    due_time: datetime | None = None
+    done_until: datetime | None = None
 
     @property
     def held(self) -> bool:
@@ -76,7 +83,10 @@ class Listing(list[LeaseInfo]):
 
 @dataclass(frozen=True)
 class HoldInfo:
-    """A hold in the history of a lease. `end_reason` is empty while it lasts."""
+    """A hold in the history of a lease. `end_reason` is empty while it lasts.
+
+    `done` tells whether it has completed its `due_time`. Only a hold that ran out has its last `renew_time`.
+    """
 
     holder: str
     token: int
@@ -84,6 +94,9 @@ class HoldInfo:
     end_time: datetime | None
     end_reason: str
     principal: str
+    due_time: datetime | None = None
+    done: bool = False
+    renew_time: datetime | None = None
 
 
 @dataclass(frozen=True)
@@ -135,8 +148,8 @@ def lease_of(lease: Json, queue: list[Json] | None = None) -> LeaseInfo:
         duration=seconds_of(lease.get("duration")),
         expires_in=seconds_of(lease.get("expiresIn")),
         retention=seconds_of(lease.get("retention")),
-        acquire_time=_time_of(lease.get("acquireTime")),
-        renew_time=_time_of(lease.get("renewTime")),
+        acquire_time=time_of(lease.get("acquireTime")),
+        renew_time=time_of(lease.get("renewTime")),
         transitions=int(lease.get("transitions", 0)),
         revision=int(lease.get("revision", 0)),
         waiters=lease.get("waiters", 0),
@@ -147,13 +160,18 @@ def lease_of(lease: Json, queue: list[Json] | None = None) -> LeaseInfo:
         weight=weight,
         priority=int(lease.get("priority", 0)),
         yield_in=seconds_of(lease.get("yieldIn")),
+        shards=lease.get("shards", 0),
+        due_time=time_of(lease.get("dueTime")),
+        done_until=time_of(lease.get("doneUntil")),
     )
 
 
 def hold_of(hold: Json) -> HoldInfo:
     """Reads a Hold message."""
-    times = _time_of(hold.get("acquireTime")), _time_of(hold.get("endTime"))
-    return HoldInfo(hold["holder"], int(hold["token"]), *times, hold.get("endReason", ""), hold.get("principal", ""))
+    times = time_of(hold.get("acquireTime")), time_of(hold.get("endTime"))
+    texts = hold.get("endReason", ""), hold.get("principal", "")
+    run = time_of(hold.get("dueTime")), hold.get("done", False)
+    return HoldInfo(hold["holder"], int(hold["token"]), *times, *texts, *run, time_of(hold.get("renewTime")))
 
 
 def event_of(event: Json) -> Event:
@@ -179,7 +197,8 @@ def duration_of(seconds: float) -> str:
 
 def _waiter_of(waiter: Json) -> Waiter:
     place = waiter["holder"], seconds_of(waiter.get("waited")), waiter.get("detached", False)
-    return Waiter(*place, *_share_of(waiter), int(waiter.get("priority", 0)), waiter.get("successor", False))
+    rank = int(waiter.get("priority", 0)), waiter.get("successor", False)
+    return Waiter(*place, *_share_of(waiter), *rank, time_of(waiter.get("dueTime")))
 
 
 def _share_of(message: Json) -> tuple[int | None, int | None]:
@@ -187,7 +206,8 @@ def _share_of(message: Json) -> tuple[int | None, int | None]:
     return (None, None) if share is None else (share.get("limit"), share.get("weight", 1))
 
 
-def _time_of(text: str | None) -> datetime | None:
+def time_of(text: str | None) -> datetime | None:
+    """Reads a timestamp."""
     if text is None:
         return None
     # Python 3.9 reads neither the Z nor nine decimals.

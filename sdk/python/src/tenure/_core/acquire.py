@@ -10,11 +10,12 @@ import math
 import uuid
 from base64 import b64encode
 from collections.abc import Callable, Mapping
+from datetime import datetime
 from typing import TypedDict
 
 from .._durations import Timespan
 from .._errors import NotApplied, OutcomeUnknown
-from .._info import Json, LeaseInfo, duration_of, lease_of, seconds_of
+from .._info import Json, LeaseInfo, duration_of, lease_of, seconds_of, time_of
 from .._names import as_bytes, unique_holder
 from . import clock
 from .clock import Instant
@@ -98,20 +99,24 @@ class LeaseArguments(_LeaseFields, total=False):
     drain: float | Timespan
 
 
+class AlreadyDone(Exception):
+    """The due time of a request has been completed."""
+
+
 class Spec:
     """The checked description of a lease to acquire."""
 
-    def __init__(self, namespace: str, name: str, options: LeaseOptions) -> None:
+    def __init__(self, namespace: str, name: str, options: LeaseOptions, due_time: datetime | None = None) -> None:
         options = checked(options, LeaseOptions)
         self.namespace, self.name, self.options = options.get("namespace") or namespace, name, options
         self.path = lease_path(self.namespace, name)
         duration = options.get("duration", DEFAULT_DURATION)
         self.terms = Terms.of(duration, options.get("stop_before"), options.get("renew_every"))
-        self.rank = Rank(options)
+        self.rank = Rank(options, due_time)
 
     def but(self, options: LeaseOptions) -> Spec:
         """Returns a copy in which these options are replaced."""
-        return Spec(self.namespace, self.name, {**self.options, **options})
+        return Spec(self.namespace, self.name, {**self.options, **options}, self.rank.due_time)
 
     def fields(self, request_id: str) -> Json:
         """Returns the fields of a new request."""
@@ -166,6 +171,27 @@ async def campaign(session: Session, spec: Spec) -> Hold:
             await asyncio.sleep(RETRY_DELAY)
 
 
+async def claim(session: Session, spec: Spec, tokens: list[int]) -> tuple[Instant, list[Json]]:
+    """Renews grants for the first time. Returns the time before the send, and the result for each token."""
+    # The lease clock stands still during an outage, so a grant may be claimed until the cluster says otherwise.
+    begun, useful_for = clock.now(), min(spec.terms.duration, CLAIM_TIMEOUT)
+    while clock.since(begun) < session.settings.request_timeout:
+        sent = clock.now()
+        try:
+            results = await renew(Call(session, useful_for=useful_for), [{"token": token} for token in tokens])
+        except (NotApplied, OutcomeUnknown):
+            # The round trip may be longer than the attempts were.
+            useful_for *= 2
+            continue
+        if not _is_late(spec.terms, sent) or all("lost" in result for result in results):
+            return sent, results
+    raise OutcomeUnknown(f"no replica has confirmed the grant of {spec.name} in time; acquire it again")
+
+
+def _is_late(terms: Terms, sent: Instant) -> bool:
+    return clock.since(sent) > (terms.duration - terms.stop_before) / 2
+
+
 class _Acquire:
     """One request id."""
 
@@ -182,7 +208,10 @@ class _Acquire:
     async def run(self) -> Hold | None:
         spec, sent = self._spec, clock.now()
         decision = await self._decision()
-        self.denied = "denied" in decision
+        is_done = decision.get("ended", {}).get("reason") == "ALREADY_DONE"
+        self.denied = "denied" in decision or is_done
+        if is_done:
+            raise AlreadyDone
         if not (granted := decision.get("granted")):
             return None
         lease = granted["lease"]
@@ -191,17 +220,19 @@ class _Acquire:
         if spec.terms.may_act_before_claim(valid_for, clock.since(self._attempt_sent)):
             claim_at = clock.now().plus(min(CLAIM_DELAY, spec.terms.renew_every / 4))
             return self._keep(lease, self._attempt_sent, claim_at, valid_for)
-        if granted.get("mustRenew") or self._position or self._is_late(sent):
-            if not (claimed := await self._claim(int(lease["token"]))):
+        if granted.get("mustRenew") or self._position or _is_late(spec.terms, sent):
+            sent, [result] = await claim(self._session, spec, [int(lease["token"])])
+            if "lost" in result:
                 return None
-            sent, renewed = claimed
-            lease = {**lease, "yieldIn": renewed.get("yieldIn")}
+            lease = {**lease, "yieldIn": result["renewed"].get("yieldIn")}
         return self._keep(lease, sent, sent.plus(spec.terms.renew_every))
 
     def _keep(self, lease: Json, sent: Instant, due: Instant, valid_for: float = 0) -> Hold:
         spec = self._spec
         hold = Hold(spec.namespace, spec.name, self._fields["holder"], int(lease["token"]), spec.terms, sent, valid_for)
         hold.number, hold.share = lease.get("number"), spec.rank.share
+        if spec.rank.due_time:
+            hold.due_time, hold.previous_due_time = spec.rank.due_time, time_of(lease.get("doneUntil"))
         hold.asked_to_yield(sent, seconds_of(lease.get("yieldIn")))
         self._session.keepalive.plan(hold, due)
         return hold
@@ -211,9 +242,6 @@ class _Acquire:
         if self._call.in_doubt or (self._answered and not self.denied):
             fields = {key: self._fields[key] for key in ("holder", "requestId")}
             self._session.clean_up(Call(self._session).unary(Request("POST", self._spec.path + "/release", fields)))
-
-    def _is_late(self, sent: Instant) -> bool:
-        return clock.since(sent) > (self._spec.terms.duration - self._spec.terms.stop_before) / 2
 
     async def _decision(self) -> Json:
         waits = self._rest_of_wait() > 0
@@ -250,20 +278,3 @@ class _Acquire:
                 log.exception("The function on_queued of %s has failed.", self._spec.name)
 
         self._report = self._session.spawn(report(self._report))
-
-    async def _claim(self, token: int) -> tuple[Instant, Json] | None:
-        # The lease clock stands still during an outage, so the grant may be claimed until the cluster says otherwise.
-        begun, useful_for = clock.now(), min(self._spec.terms.duration, CLAIM_TIMEOUT)
-        while clock.since(begun) < self._session.settings.request_timeout:
-            sent = clock.now()
-            try:
-                [result] = await renew(Call(self._session, useful_for=useful_for), [{"token": token}])
-            except (NotApplied, OutcomeUnknown):
-                # The round trip may be longer than the attempts were.
-                useful_for *= 2
-                continue
-            if "lost" in result:
-                return None
-            if not self._is_late(sent):
-                return sent, result["renewed"]
-        raise OutcomeUnknown(f"no replica has confirmed the grant of {self._spec.name} in time; acquire it again")

@@ -9,6 +9,7 @@ from __future__ import annotations
 import asyncio
 import math
 from collections.abc import Callable
+from datetime import datetime
 from typing import NamedTuple
 
 from .._errors import Misuse
@@ -73,7 +74,13 @@ class Hold:
         # Only the hold of a sublease has these two.
         self.number: int | None = None
         self.share: Share | None = None
-        # The flag is set once a release is sent.
+        # Only the hold of a run has these three.
+        self.due_time: datetime | None = None
+        self.previous_due_time: datetime | None = None
+        self.is_done = False
+        # The flag tells whether the holder was asked to yield while the hold lasted.
+        self.yields = False
+        # The flag is set once a release is sent, or must not be sent any more.
         self.given_back = False
         # The entries of a lock that have not been left. Only a reentrant lock has more than one.
         self.entries: set[object] = set()
@@ -93,11 +100,6 @@ class Hold:
     def own_name(self) -> str:
         """Returns the name under which reads show this hold, which is that of its sublease if it has one."""
         return self.name if self.number is None else f"{self.name}:{self.number}"
-
-    @property
-    def yields(self) -> bool:
-        """Tells whether the holder was asked to yield while the hold lasted."""
-        return self._yield_at is not None
 
     @property
     def resigned(self) -> bool:
@@ -132,10 +134,16 @@ class Hold:
         """Notes the `yield_in` of an answer, if it has one. Only the background thread calls this."""
         if yield_in is not None and self.remaining():
             self._yield_at = sent.plus(yield_in)
+            self.ask_to_yield()
+
+    def ask_to_yield(self) -> None:
+        """Tells the holder to finish its work and release. This alone sets no time limit."""
+        if self.remaining():
+            self.yields = True
             self._over_or_asked.set()
 
     def yield_in(self) -> float | None:
-        """Returns the seconds for which a hold that yields is still renewed, or None if nobody has asked it to."""
+        """Returns the seconds for which a hold that yields is still renewed, or None if no limit was set."""
         return None if self._yield_at is None else max(0.0, clock.now().until(self._yield_at))
 
     def end(self, reason: str, *, resigned: bool = False) -> bool:

@@ -6,10 +6,11 @@ Invariant: an option that is not set is not sent, so replicas that do not know i
 from __future__ import annotations
 
 from collections.abc import Mapping
+from datetime import datetime
 from typing import Any, NamedTuple
 
 from .._errors import TOO_OLD, Misuse
-from .._info import Json, duration_of
+from .._info import Json, duration_of, time_of
 
 MAX_LIMIT = 2**32 - 1
 MAX_PRIORITY = 2**63 - 1
@@ -28,14 +29,16 @@ class Share(NamedTuple):
 class Rank:
     """The checked options of a request. `fields` are those of its message."""
 
-    def __init__(self, options: Mapping[str, Any]) -> None:
-        self.share = _share(options)
+    def __init__(self, options: Mapping[str, Any], due_time: datetime | None = None) -> None:
+        self.share, self.due_time = _share(options), due_time
         self.priority = _whole("priority", options.get("priority"), -MAX_PRIORITY - 1, MAX_PRIORITY) or 0
         self.fields: Json = {}
         if self.share:
             self.fields["share"] = self.share._asdict()
         if self.priority:
             self.fields["priority"] = str(self.priority)
+        if due_time:
+            self.fields["dueTime"] = f"{due_time:%Y-%m-%dT%H:%M:%SZ}"
         for option, field in ("preempt_after", "preemptAfter"), ("drain", "drain"):
             if options.get(option) is not None:
                 self.fields[field] = delay_of(option, options[option])
@@ -47,6 +50,8 @@ class Rank:
             raise Misuse(f"the grant has ignored {'limit' if self.share.limit else 'shared'}; {TOO_OLD}")
         if self.priority and self.priority != int(lease.get("priority", 0)):
             raise Misuse(f"the grant has ignored priority; {TOO_OLD}")
+        if self.due_time and self.due_time != time_of(lease.get("dueTime")):
+            raise Misuse(f"the grant has ignored the due time; {TOO_OLD}")
 
 
 def delay_of(option: str, seconds: float) -> str:

@@ -6,12 +6,14 @@ import builtins
 import functools
 import inspect
 from collections.abc import Callable, Iterable
+from datetime import datetime
 from typing import TYPE_CHECKING, overload
 
 from .._base import BaseClient
 from .._core import calls
 from .._core.acquire import LeaseArguments, LeaseOptions, Spec
 from .._core.calls import PutArguments, PutOptions
+from .._core.runs import run_spec
 from .._core.runtime import T
 from .._core.session import Job
 from .._core.standing import NODES_NAMESPACE, Sharding, Standing, election_spec, heartbeat_spec
@@ -23,6 +25,7 @@ from .._errors import Misuse
 from .._info import Event, HoldInfo, LeaseInfo, Listing
 from .lease import Lease, Lock
 from .recipes import Election, Heartbeat, Members, Nodes, Shards, Watch
+from .work import Once, ShardGroup
 
 if TYPE_CHECKING:
     from typing_extensions import ParamSpec, Self, Unpack
@@ -149,11 +152,60 @@ class Client(BaseClient):
         return Members(self, namespace or self.namespace, group)
 
     @overload
+    def shard_group(self, name: str, count: int, **options: Unpack[LeaseOptions]) -> ShardGroup: ...
+    @overload
+    def shard_group(self, name: str, count: int, **options: Unpack[LeaseArguments]) -> ShardGroup: ...
+    def shard_group(self, name: str, count: int, **options: Unpack[LeaseOptions]) -> ShardGroup:  # type: ignore[misc]
+        """Joins the workers among whom the cluster divides the shards 0 to `count` - 1. The default `drain` is 30 s.
+
+        Returns once the place is confirmed. Raises Refused if the group has another count.
+        """
+        group = ShardGroup(self, name, count, options)
+        group._join().wait()
+        return group
+
+    @overload
+    def once(
+        self,
+        name: str,
+        due: datetime,
+        *,
+        at_most_once: bool = False,
+        timeout: float | Timespan | None = None,
+        **options: Unpack[LeaseOptions],
+    ) -> Once: ...
+    @overload
+    def once(
+        self,
+        name: str,
+        due: datetime,
+        *,
+        at_most_once: bool = False,
+        timeout: float | Timespan | None = None,
+        **options: Unpack[LeaseArguments],
+    ) -> Once: ...
+    def once(  # type: ignore[misc]
+        self,
+        name: str,
+        due: datetime,
+        *,
+        at_most_once: bool = False,
+        timeout: float | Timespan | None = None,
+        **options: Unpack[LeaseOptions],
+    ) -> Once:
+        """Returns a block that gets the run of a job for the time `due`, or None if that run is done already.
+
+        The block stands by while another has the run, and raises NotAcquired after `timeout` seconds (default: never).
+        Its normal end completes the run. With `at_most_once` the run is completed before the block begins.
+        """
+        return Once(self, run_spec(self.namespace, name, due, options), timeout, at_most_once)
+
+    @overload
     def shards(self, group: str, count: int, **options: Unpack[LeaseOptions]) -> Shards: ...
     @overload
     def shards(self, group: str, count: int, **options: Unpack[LeaseArguments]) -> Shards: ...
     def shards(self, group: str, count: int, **options: Unpack[LeaseOptions]) -> Shards:  # type: ignore[misc]
-        """Returns a share of the shards 0 to `count` - 1. A `holder` that comes back gets the same shards again."""
+        """Returns a share of the shards 0 to `count` - 1, which the members divide themselves. Prefer `shard_group`."""
         return Shards(self, lambda session: Sharding(session, group, count, options))
 
     def get(self, name: str, *, namespace: str = "", queue: bool = False, stale: bool = False) -> LeaseInfo | None:

@@ -3,16 +3,21 @@
 from ._client import Client
 from ._lease import Lease, Lock, Lost, YieldRequested
 from ._recipes import Election, Heartbeat, Members, Nodes, Shards, Watch
+from ._work import Joining, Once, Run, ShardGroup
 
 __all__ = [
     "Client",
     "Election",
     "Heartbeat",
+    "Joining",
     "Lease",
     "Lock",
     "Lost",
     "Members",
     "Nodes",
+    "Once",
+    "Run",
+    "ShardGroup",
     "Shards",
     "Watch",
     "YieldRequested",

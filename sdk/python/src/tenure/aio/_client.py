@@ -5,12 +5,14 @@ from __future__ import annotations
 import builtins
 import functools
 from collections.abc import Awaitable, Callable, Iterable
+from datetime import datetime
 from typing import TYPE_CHECKING, overload
 
 from .._base import BaseClient
 from .._core import calls
 from .._core.acquire import LeaseArguments, LeaseOptions, Spec
 from .._core.calls import PutArguments, PutOptions
+from .._core.runs import run_spec
 from .._core.runtime import Coro, T
 from .._core.session import Job
 from .._core.standing import NODES_NAMESPACE, Sharding, Standing, election_spec, heartbeat_spec
@@ -20,6 +22,7 @@ from .._durations import Timespan
 from .._info import Event, HoldInfo, LeaseInfo, Listing
 from ._lease import Lease, Lock, _task
 from ._recipes import Election, Heartbeat, Members, Nodes, Shards, Watch
+from ._work import Joining, Once, ShardGroup
 
 if TYPE_CHECKING:
     from typing_extensions import ParamSpec, Self, Unpack
@@ -142,11 +145,58 @@ class Client(BaseClient):
         return Members(self, namespace or self.namespace, group)
 
     @overload
+    def shard_group(self, name: str, count: int, **options: Unpack[LeaseOptions]) -> Joining: ...
+    @overload
+    def shard_group(self, name: str, count: int, **options: Unpack[LeaseArguments]) -> Joining: ...
+    def shard_group(self, name: str, count: int, **options: Unpack[LeaseOptions]) -> Joining:  # type: ignore[misc]
+        """Joins the workers among whom the cluster divides the shards 0 to `count` - 1. The default `drain` is 30 s.
+
+        Await the result, or use it with `async with`. Raises Refused if the group has another count.
+        """
+        return Joining(ShardGroup(self, name, count, options))
+
+    @overload
+    def once(
+        self,
+        name: str,
+        due: datetime,
+        *,
+        at_most_once: bool = False,
+        timeout: float | Timespan | None = None,
+        **options: Unpack[LeaseOptions],
+    ) -> Once: ...
+    @overload
+    def once(
+        self,
+        name: str,
+        due: datetime,
+        *,
+        at_most_once: bool = False,
+        timeout: float | Timespan | None = None,
+        **options: Unpack[LeaseArguments],
+    ) -> Once: ...
+    def once(  # type: ignore[misc]
+        self,
+        name: str,
+        due: datetime,
+        *,
+        at_most_once: bool = False,
+        timeout: float | Timespan | None = None,
+        **options: Unpack[LeaseOptions],
+    ) -> Once:
+        """Returns a block that gets the run of a job for the time `due`, or None if that run is done already.
+
+        The block stands by while another has the run, and raises NotAcquired after `timeout` seconds (default: never).
+        Its normal end completes the run. With `at_most_once` the run is completed before the block begins.
+        """
+        return Once(self, run_spec(self.namespace, name, due, options), timeout, at_most_once)
+
+    @overload
     def shards(self, group: str, count: int, **options: Unpack[LeaseOptions]) -> Shards: ...
     @overload
     def shards(self, group: str, count: int, **options: Unpack[LeaseArguments]) -> Shards: ...
     def shards(self, group: str, count: int, **options: Unpack[LeaseOptions]) -> Shards:  # type: ignore[misc]
-        """Returns a share of the shards 0 to `count` - 1. A `holder` that comes back gets the same shards again."""
+        """Returns a share of the shards 0 to `count` - 1, which the members divide themselves. Prefer `shard_group`."""
         return Shards(self, lambda session: Sharding(session, group, count, options))
 
     async def get(

@@ -25,15 +25,18 @@ from apscheduler.executors.base import run_coroutine_job, run_job
 from apscheduler.executors.pool import ThreadPoolExecutor
 from apscheduler.util import iscoroutinefunction_partial
 
-from .. import Client, Lease, Misuse, TenureError, Timespan, aio, safe_name
+from .. import Client, Lease, Misuse, NotAcquired, Run, TenureError, Timespan, aio, safe_name
 from .._current import running_under
 from .._durations import seconds
 from ._records import LastRun
+from ._runs import claim_run
 from ._triggers import is_due, is_planned
 
 # The seconds that the process with the lease of a job has to record the run, and the pause between looks at that.
 _RECORD_TIMEOUT = 1.0
 _POLL_INTERVAL = 0.1
+# The seconds after which a standby looks whether its scheduler was shut down.
+_STANDBY_ROUND = 2.0
 
 
 class _Run(NamedTuple):
@@ -45,19 +48,26 @@ class _Run(NamedTuple):
 
 
 class _Claim(NamedTuple):
-    """A run that is recorded for this process, with the lease of a job that has one."""
+    """A run of this process, with the lease of a job that has one. A run that must be completed has no record."""
 
-    record: LastRun
+    record: LastRun | None
     lease: Lease | None
 
     def give_up(self) -> None:
         """Undoes the claim of a run that has not begun, as far as the cluster answers."""
         with suppress(TenureError):
             try:
-                self.record.take_back()
+                if self.record:
+                    self.record.take_back()
             finally:
                 if self.lease:
                     self.lease.release()
+
+    def ended_with(self, events: list[Any]) -> list[Any]:
+        """Returns the events of the job. The release of a failed run keeps its block from completing it."""
+        if isinstance(self.lease, Run) and any(event.code == EVENT_JOB_ERROR for event in events):
+            self.lease._release()
+        return events
 
 
 class TenureExecutor(ThreadPoolExecutor):  # type: ignore[misc]
@@ -66,13 +76,23 @@ class TenureExecutor(ThreadPoolExecutor):  # type: ignore[misc]
     Processes with the same `name` share their jobs by id. A job with `max_instances=1`, the default, also holds a lease
     of `duration` seconds while it runs, which `tenure.current_lease` returns. A coroutine runs on the event loop of the
     scheduler, or else on one of its own, and is cancelled at a loss. An error of the cluster is one of the job.
+
+    With `at_least_once`, each job holds a lease, and its run counts only once it has returned. The others stand by
+    meanwhile, and the next one makes the run if the job raises or its process dies.
     """
 
     def __init__(
-        self, name: str, client: Client | None = None, *, duration: float | Timespan = 15, max_workers: int = 10
+        self,
+        name: str,
+        client: Client | None = None,
+        *,
+        duration: float | Timespan = 15,
+        max_workers: int = 10,
+        at_least_once: bool = False,
     ) -> None:
         super().__init__(max_workers)
         self._name, self._client, self._duration = name, client or Client(), seconds("duration", duration)
+        self._at_least_once, self._is_shut_down = at_least_once, False
         self._tasks: set[asyncio.Task[list[Any]]] = set()
         # The ids of the jobs that the program has changed since their last run here, and the time of each last run.
         self._modified: set[str] = set()
@@ -81,10 +101,12 @@ class TenureExecutor(ThreadPoolExecutor):  # type: ignore[misc]
     def start(self, scheduler: Any, alias: str) -> None:
         """Begins to follow the changes of jobs, which is how a program says "run now"."""
         super().start(scheduler, alias)
+        self._is_shut_down = False
         scheduler.add_listener(self._note_change, EVENT_JOB_MODIFIED | EVENT_JOB_REMOVED)
 
     def shutdown(self, wait: bool = True) -> None:
         """Cancels the coroutines on the scheduler's event loop, and ends the threads."""
+        self._is_shut_down = True
         for task in self._tasks.copy():
             with suppress(RuntimeError):
                 task.get_loop().call_soon_threadsafe(task.cancel)
@@ -137,7 +159,7 @@ class TenureExecutor(ThreadPoolExecutor):  # type: ignore[misc]
                         stack.enter_context(claim.lease)
                         stack.enter_context(running_under(claim.lease))
                     job = _Recorded(run.job, _to_its_end(run.job.func, claim.lease))
-                    events += run_job(job, run.job._jobstore_alias, [run.time], self._logger.name)
+                    events += claim.ended_with(run_job(job, run.job._jobstore_alias, [run.time], self._logger.name))
         except TenureError as error:
             events.append(self._failure(run, error))
         return events
@@ -167,7 +189,7 @@ class TenureExecutor(ThreadPoolExecutor):  # type: ignore[misc]
             work = run_coroutine_job(_Recorded(run.job), run.job._jobstore_alias, [run.time], self._logger.name)
 
             async def collect() -> None:
-                events.extend(await work)
+                events.extend(claim.ended_with(await work))
 
             await _under(claim.lease, collect())
 
@@ -180,6 +202,8 @@ class TenureExecutor(ThreadPoolExecutor):  # type: ignore[misc]
             events.append(JobExecutionEvent(EVENT_JOB_MISSED, job.id, job._jobstore_alias, run.time))
             return None
         name, is_wanted = f"{self._name}.{job.id}", False
+        if self._at_least_once:
+            return self._stand_by(run, name)
         while True:
             is_last_look = time.monotonic() - begun > _RECORD_TIMEOUT
             last = LastRun(self._client, name)
@@ -195,6 +219,23 @@ class TenureExecutor(ThreadPoolExecutor):  # type: ignore[misc]
                 events.append(JobSubmissionEvent(EVENT_JOB_MAX_INSTANCES, job.id, job._jobstore_alias, [run.time]))
                 return None
             time.sleep(_POLL_INTERVAL)
+
+    def _stand_by(self, run: _Run, name: str) -> _Claim | None:
+        is_wanted = run.job.id in self._modified and not run.is_planned
+        self._modified.discard(run.job.id)
+        is_due_after = None if is_wanted else lambda last: is_due(run.job.trigger, last, run.time)
+        while True:
+            try:
+                lease = claim_run(
+                    self._client, name, run.time, is_due_after, timeout=_STANDBY_ROUND, duration=self._duration
+                )
+            except NotAcquired:
+                if not self._is_shut_down:
+                    continue
+                return None
+            if not lease:
+                self._logger.info('The run of job "%s" is skipped, because another process has completed it.', run.job)
+            return _Claim(None, lease) if lease else None
 
     def _is_due(self, run: _Run, last: LastRun, is_wanted: bool) -> bool:
         if last.time is None:
@@ -251,7 +292,7 @@ async def _under(lease: Lease | None, work: Any) -> Any:
     """Awaits work that is cancelled at a loss of the lease, and releases that."""
     if lease is None:
         return await work
-    twin = aio.Lease(lease._session, lease._hold)
+    twin = (aio.Run if isinstance(lease, Run) else aio.Lease)(lease._session, lease._hold)
     twin._entry = lease._entry
     with running_under(lease):
         async with twin:

@@ -10,17 +10,20 @@ from collections import defaultdict
 from collections.abc import Iterator
 from contextlib import contextmanager, suppress
 from datetime import datetime
+from functools import partial
 from typing import Any
 
 from celery.beat import Scheduler
 from celery.signals import after_task_publish
 
-from .. import Client, NotApplied, OutcomeUnknown
+from .. import Client, NotAcquired, NotApplied, OutcomeUnknown, safe_name
 from .._core.runtime import log
 from ._records import LastRun
+from ._runs import claim_run
 
 # The seconds until an entry is tried again after an error of the cluster.
 RETRY_DELAY = 1.0
+_UNSENT = "the task was not sent, so its run is left to any process that can send it"
 
 
 class _Progress:
@@ -48,11 +51,15 @@ class TenureScheduler(Scheduler):  # type: ignore[misc]
 
     The process that records a run sends its task, or takes the record back. The setting `tenure_client` has the
     arguments of `tenure.Client`, and `tenure_beat_name` names the schedule (default: the name of the app).
+
+    With the setting `tenure_at_least_once`, a run counts only once the broker has its task. Until then any process
+    sends it, also after the death of the one that had begun.
     """
 
     def __init__(self, app: Any, *args: Any, **kwargs: Any) -> None:
         self._client = Client(**app.conf.get("tenure_client", {}))
         self._name = app.conf.get("tenure_beat_name") or app.main or "celery"
+        self._at_least_once = bool(app.conf.get("tenure_at_least_once"))
         self._progress: defaultdict[str, _Progress] = defaultdict(_Progress)
         self._is_unsent = False
         super().__init__(app, *args, **kwargs)
@@ -93,7 +100,7 @@ class TenureScheduler(Scheduler):  # type: ignore[misc]
         if progress.has_failed and (wait := progress.until_next_look()):
             return wait
         try:
-            wait = self._tick_entry(entry, progress)
+            wait = (self._tick_until_completed if self._at_least_once else self._tick_entry)(entry, progress)
         except (NotApplied, OutcomeUnknown):
             raise
         except Exception:
@@ -131,6 +138,41 @@ class TenureScheduler(Scheduler):  # type: ignore[misc]
             progress.seen = last.time
         return float(self.max_interval if wait is None else wait)
 
+    def _tick_until_completed(self, entry: Any, progress: _Progress) -> float:
+        due, wait = self.is_due(entry)
+        if due or not progress.until_next_look():
+            job = f"{self._name}.{entry.name}"
+            entry.last_run_at = self._last_completed(entry, job).astimezone(entry.default_now().tzinfo)
+            due, wait = self.is_due(entry)
+            if due:
+                wait = 0 if self._send_and_complete(entry, job) else RETRY_DELAY
+            progress.look_later(self.max_interval, soon=False)
+        return float(self.max_interval if wait is None else wait)
+
+    def _last_completed(self, entry: Any, job: str) -> datetime:
+        if (lease := self._client.get(safe_name(job))) and lease.done_until:
+            return lease.done_until
+        # The first interval begins at the last recorded run, or else when the first process sees the entry.
+        last, now = LastRun(self._client, job), entry.default_now()
+        if last.time and not last.is_ahead_of(now):
+            return last.time
+        begun: datetime = min(entry.last_run_at, now)
+        last.advance(begun)
+        return begun
+
+    def _send_and_complete(self, entry: Any, job: str) -> bool:
+        """Tells whether this process has sent the task. Otherwise another one has, or is doing so."""
+        producer = self.producer
+        try:
+            run = claim_run(self._client, job, entry.default_now(), partial(self._is_due_after, entry), timeout=0)
+        except NotAcquired:
+            return False
+        if run:
+            with _signals_deferred(), run:
+                if not self._publish(entry, producer):
+                    raise ConnectionError(_UNSENT)
+        return run is not None
+
     def _is_due_after(self, entry: Any, since: datetime) -> bool:
         entry = copy.copy(entry)
         entry.last_run_at = since.astimezone(entry.default_now().tzinfo)
@@ -140,16 +182,20 @@ class TenureScheduler(Scheduler):  # type: ignore[misc]
         # This connects to the broker, so that a process that does not reach it leaves the run to others.
         producer = self.producer
         with _signals_deferred():
-            progress.unsent, self._is_unsent = last, False
-            is_ours = last.advance(entry.default_now())
-            if is_ours:
-                self.apply_entry(self.reserve(entry), producer=producer)
-            if self._is_unsent:
-                self.schedule[entry.name] = entry
-                self._disconnect()
+            progress.unsent = last
+            if last.advance(entry.default_now()) and not self._publish(entry, producer):
                 self._take_back(progress)
-                raise ConnectionError("the task was not sent, so its run is left to any process that can send it")
+                raise ConnectionError(_UNSENT)
             progress.unsent = None
+
+    def _publish(self, entry: Any, producer: Any) -> bool:
+        """Tells whether the broker has got the task. Otherwise the entry stays due."""
+        self._is_unsent = False
+        self.apply_entry(self.reserve(entry), producer=producer)
+        if self._is_unsent:
+            self.schedule[entry.name] = entry
+            self._disconnect()
+        return not self._is_unsent
 
     def _take_back(self, progress: _Progress) -> None:
         if progress.unsent:

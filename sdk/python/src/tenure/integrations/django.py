@@ -13,12 +13,13 @@ from typing import Any
 from django.conf import settings
 from django.core.management.base import BaseCommand, CommandError
 
-from .. import Client, Lease, TenureError, safe_name
+from .. import Client, Lease, Misuse, NotAcquired, Run, TenureError, safe_name
 from .._core.runtime import log
 from .._core.threads import start_real
 from .._current import running_under
 from .._durations import seconds
 from ._records import LastRun
+from ._runs import claim_run
 
 # The exit code after a loss, which is EX_TEMPFAIL.
 EXIT_LOST = 75
@@ -37,6 +38,8 @@ class SingletonCommand(BaseCommand):  # type: ignore[misc]
     """The seconds for which the lease outlives a process that was killed."""
     min_interval: float = 0
     """The seconds after one start in which others are skipped. Cron does not start all hosts at the same time."""
+    at_least_once: bool = False
+    """True if a start counts for `min_interval` only once `handle` has returned. The other starts stand by for that."""
     lease: Lease
 
     def create_parser(self, *args: Any, **kwargs: Any) -> Any:
@@ -53,7 +56,7 @@ class SingletonCommand(BaseCommand):  # type: ignore[misc]
         name = safe_name(self.lease_name or type(self).__module__)
         try:
             with Client(**getattr(settings, "TENURE", {})) as client:
-                if lease := self._acquire(client, name, options.get("wait_for_lease", False)):
+                if lease := self._acquire(client, name, options):
                     with lease, running_under(lease), self._turn(client, name, options) as is_ours:
                         if is_ours:
                             lease.check()
@@ -81,15 +84,37 @@ class SingletonCommand(BaseCommand):  # type: ignore[misc]
             finally:
                 os._exit(EXIT_LOST)
 
-    def _acquire(self, client: Client, name: str, wait: bool) -> Lease | None:
-        if wait:
+    def _acquire(self, client: Client, name: str, options: dict[str, Any]) -> Lease | None:
+        if self.at_least_once:
+            return self._stand_by(client, name, options)
+        if options.get("wait_for_lease"):
             return client.election(name, duration=self.lease_duration).campaign()
         return client.lease(name, duration=self.lease_duration).acquire(blocking=False)
+
+    def _stand_by(self, client: Client, name: str, options: dict[str, Any]) -> Run | None:
+        """Returns the run, unless another process completes it, or an earlier run goes on for a whole duration."""
+        interval, duration = seconds("min_interval", self.min_interval or 0), seconds("duration", self.lease_duration)
+        if interval < 1:
+            raise Misuse("at_least_once needs a min_interval of 1 s or more, within which all starts are the same run")
+        now = datetime.now(timezone.utc)
+
+        def is_due_after(time: datetime) -> bool:
+            return (now - time).total_seconds() >= interval
+
+        check = None if options.get("ignore_min_interval") else is_due_after
+        while True:
+            try:
+                return claim_run(client, name, now, check, timeout=duration, duration=duration)
+            except NotAcquired:
+                # Processes would pile up behind a command that takes longer than its period.
+                lease = None if options.get("wait_for_lease") else client.get(name)
+                if lease and lease.held and (not lease.due_time or is_due_after(lease.due_time)):
+                    return None
 
     @contextmanager
     def _turn(self, client: Client, name: str, options: dict[str, Any]) -> Iterator[bool]:
         """Yields whether `min_interval` allows a run, which is then recorded."""
-        if not seconds("min_interval", self.min_interval or 0):
+        if self.at_least_once or not seconds("min_interval", self.min_interval or 0):
             yield True
             return
         last, now = LastRun(client, name), datetime.now(timezone.utc)
