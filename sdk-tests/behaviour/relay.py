@@ -5,6 +5,7 @@ from __future__ import annotations
 import contextlib
 import socket
 import threading
+from collections.abc import Iterator
 
 Address = tuple[str, int]
 
@@ -22,6 +23,8 @@ class Relay:
         self._listener: socket.socket | None = None
         self._connections: list[socket.socket] = []
         self._lock = threading.Lock()
+        self._passes_requests = threading.Event()
+        self._passes_requests.set()
 
     def open(self, target: Address) -> Relay:
         """Passes all connections from now on to the target, and breaks those that there are."""
@@ -35,6 +38,15 @@ class Relay:
         self._target = None
         self._listen()
         return self
+
+    @contextlib.contextmanager
+    def delaying_requests(self) -> Iterator[None]:
+        """Holds back what clients send until the end of a block, while the answers of open streams still arrive."""
+        self._passes_requests.clear()
+        try:
+            yield
+        finally:
+            self._passes_requests.set()
 
     def drop_packets(self) -> Relay:
         """Lets nobody connect and tells nobody so, like a machine without power. The relay must be closed."""
@@ -86,7 +98,9 @@ class Relay:
     def _copy(self, source: socket.socket, sink: socket.socket, from_client: bool) -> None:
         with contextlib.suppress(OSError):
             while (data := source.recv(1 << 16)) and self._target:
-                self.bytes_from_clients += len(data) if from_client else 0
+                if from_client:
+                    self.bytes_from_clients += len(data)
+                    self._passes_requests.wait()
                 sink.sendall(data)
         if self._target:
             with contextlib.suppress(OSError):

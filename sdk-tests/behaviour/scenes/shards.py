@@ -90,9 +90,8 @@ def worker_that_has_lost_its_place_joins_again(stage: Stage) -> None:
     relay = stage.relay(replica)
     driver = stage.connected(stage.url(relay.host))
     driver.must("join", name=name, count=2, **ALERT)
-    relay.freeze()
-    expect_queue(replica, name)
-    relay.open(stage.api(replica))
+    with relay.delaying_requests():
+        expect_queue(replica, name)
     expect_equal(take(driver, name, 2), held(replica, name), "the tokens of the shards")
     expect_queue(replica, name, "web-1")
 
