@@ -3,13 +3,12 @@
 from ._client import Client
 from ._lease import Lease, Lock, Lost, YieldRequested
 from ._recipes import Election, Heartbeat, Members, Nodes, Shards, Watch
-from ._work import Joining, Once, Run, ShardGroup
+from ._work import Once, Run, ShardGroup
 
 __all__ = [
     "Client",
     "Election",
     "Heartbeat",
-    "Joining",
     "Lease",
     "Lock",
     "Lost",
