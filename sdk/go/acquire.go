@@ -58,15 +58,22 @@ type LeaseOptions struct {
 	Drain time.Duration
 }
 
+// wish is what a request asks for.
+type wish struct {
+	LeaseOptions
+	// dueTime is zero unless the request is for a run.
+	dueTime time.Time
+}
+
 // Acquire waits in the queue until this process holds the lease. If ctx ends or the call fails, the place or the grant
 // is given up in the background. After the call, ctx has no effect on the lease.
 func (c *Client) Acquire(ctx context.Context, name string, options LeaseOptions) (*Lease, error) {
-	return c.acquire(ctx, name, options, true)
+	return c.acquire(ctx, name, wish{LeaseOptions: options}, true)
 }
 
 // TryAcquire acquires a lease without waiting. It fails with a [*HeldError] if somebody else holds it.
 func (c *Client) TryAcquire(ctx context.Context, name string, options LeaseOptions) (*Lease, error) {
-	return c.acquire(ctx, name, options, false)
+	return c.acquire(ctx, name, wish{LeaseOptions: options}, false)
 }
 
 func uniqueHolder() string {
@@ -98,9 +105,16 @@ func (o LeaseOptions) complete() (LeaseOptions, error) {
 	return o, cmp.Or(o.checkShare(), checkDelay("PreemptAfter", o.PreemptAfter), checkDelay("Drain", o.Drain))
 }
 
-func (c *Client) acquire(ctx context.Context, name string, options LeaseOptions, wait bool) (*Lease, error) {
-	options, err := options.complete()
-	if err != nil {
+// body returns the fields of a request with complete options.
+func (o LeaseOptions) body(id string) object {
+	body := object{"holder": o.Holder, "requestId": id, "duration": seconds(o.Duration).String()}
+	body["holderData"], body["labels"], body["reclaim"] = o.Data, o.Labels, o.Reclaim
+	maps.Copy(body, o.standing())
+	return body
+}
+
+func (c *Client) acquire(ctx context.Context, name string, options wish, wait bool) (_ *Lease, err error) {
+	if options.LeaseOptions, err = options.complete(); err != nil {
 		return nil, err
 	}
 	if !c.beginTask() {
@@ -114,7 +128,7 @@ func (c *Client) acquire(ctx context.Context, name string, options LeaseOptions,
 
 // obtain sends requests with complete options until one is decided. releases counts those that it is giving up.
 func (c *Client) obtain(
-	ctx context.Context, name string, options LeaseOptions, wait bool, releases *sync.WaitGroup,
+	ctx context.Context, name string, options wish, wait bool, releases *sync.WaitGroup,
 ) (*Lease, error) {
 	// Further ids are free-form, so that later requests of this process cannot overtake them.
 	for id := numberedID(); ; id = rand.Text() {
@@ -126,13 +140,13 @@ func (c *Client) obtain(
 
 // request follows one request id to its end. It returns neither a lease nor an error if a new id is needed.
 func (c *Client) request(
-	ctx context.Context, name, id string, o LeaseOptions, wait bool, releases *sync.WaitGroup,
+	ctx context.Context, name, id string, o wish, wait bool, releases *sync.WaitGroup,
 ) (lease *Lease, err error) {
 	sent, attemptSent, position, answer := now(), now(), 0, &message{}
-	body := object{"holder": o.Holder, "requestId": id, "duration": seconds(o.Duration).String()}
-	body["holderData"], body["labels"], body["reclaim"] = o.Data, o.Labels, o.Reclaim
-	maps.Copy(body, o.standing())
-	stream := &call{maxSilence: maxQueueSilence}
+	body, stream := o.body(id), &call{maxSilence: maxQueueSilence}
+	if !o.dueTime.IsZero() {
+		body["dueTime"] = o.dueTime.Format(time.RFC3339)
+	}
 	if wait {
 		body["waitFor"], stream.retryUntil = seconds(maxWait).String(), sent+maxWait
 	}
@@ -161,25 +175,34 @@ func (c *Client) request(
 	}
 	if answer.Denied != nil && !wait {
 		return nil, &HeldError{answer.Denied.Lease.info()}
+	} else if answer.Ended != nil && answer.Ended.Reason == "ALREADY_DONE" {
+		return nil, errAlreadyDone
 	} else if answer.Granted == nil {
 		return nil, nil
 	}
-	granted := answer.Granted.Lease.info()
+	return c.accept(ctx, name, o, answer.Granted, sent, attemptSent)
+}
+
+// accept returns the lease of a grant, which is then being renewed, or nil if the grant is over.
+func (c *Client) accept(
+	ctx context.Context, name string, o wish, grant *acquireResult, sent, attemptSent time.Duration,
+) (_ *Lease, err error) {
+	granted := grant.Lease.info()
 	if err := o.checkGrant(granted); err != nil {
 		return nil, err
+	} else if !o.dueTime.IsZero() && !o.dueTime.Equal(granted.DueTime) {
+		return nil, errorf(Refused, "the grant ignores the due time, so it is given up: %s", tooOld)
 	}
-	validFor := time.Duration(answer.Granted.ValidFor)
+	validFor := time.Duration(grant.ValidFor)
 	h := unclaimedHold(newTerms(o.Duration, o.StopBefore), o.Duration, validFor, attemptSent, now())
 	if h == nil {
-		if h, err = c.claim(ctx, granted.Token, o, sent, answer.Granted.MustRenew); h == nil {
+		if h, err = c.claim(ctx, granted.Token, o.LeaseOptions, sent, grant.MustRenew); h == nil {
 			return nil, err
 		}
 	}
-	h.askToYield(attemptSent, answer.Granted.Lease.YieldIn)
-	lease = &Lease{
-		client: c, name: name, holder: o.Holder, token: granted.Token, number: granted.Number, hold: h,
-		publishing: make(chan struct{}, 1),
-	}
+	h.askToYield(attemptSent, grant.Lease.YieldIn)
+	lease := c.newLease(name, o.Holder, granted.Token, granted.Number, h)
+	lease.dueTime = o.dueTime
 	c.keeper.keep(lease)
 	return lease, nil
 }

@@ -1,5 +1,5 @@
-// Package tenure is a client of the Tenure lease service. It acquires and renews leases, runs elections and watches
-// changes, through the HTTP API of any replica.
+// Package tenure is a client of the Tenure lease service. It acquires and renews leases, runs elections, divides
+// shards, runs jobs once and watches changes, through the HTTP API of any replica.
 //
 // A call fails with an [*Error], or with the cause of its context. Clients and leases are safe for concurrent use.
 package tenure
@@ -8,7 +8,9 @@ import (
 	"cmp"
 	"context"
 	"fmt"
+	"maps"
 	"net/url"
+	"slices"
 	"sync"
 )
 
@@ -26,6 +28,8 @@ type Client struct {
 	close context.CancelFunc
 	// tasks counts acquires and releases.
 	tasks sync.WaitGroup
+	// groups has those that are not closed. The mutex guards it.
+	groups map[*ShardGroup]bool
 }
 
 // New makes a client, and sends nothing. It fails with [Misuse] if a URL or a file is wrong.
@@ -36,6 +40,7 @@ func New(config Config) (*Client, error) {
 	}
 	prefix := "/v1/namespaces/" + url.PathEscape(cmp.Or(config.Namespace, "default"))
 	c := &Client{transport: t, keeper: &keeper{transport: t, holds: map[*hold]*Lease{}}, prefix: prefix}
+	c.groups = map[*ShardGroup]bool{}
 	c.open, c.close = context.WithCancel(context.Background())
 	if config.Discovery {
 		t.discovery = &discovery{transport: t, open: c.open, given: t.list()}
@@ -43,20 +48,28 @@ func New(config Config) (*Client, error) {
 	return c, nil
 }
 
-// Close ends all waits and watches, and releases all leases. Stop the work under them first. If a release fails, Close
-// returns its error, and the remaining leases run out by themselves.
-func (c *Client) Close() error {
+// Close ends all waits and watches, closes all groups, and releases all leases. Stop the work under them first. If a
+// release fails, Close returns its error, and the remaining leases run out by themselves.
+func (c *Client) Close() (err error) {
 	defer c.transport.disconnect()
 	c.mutex.Lock()
 	c.close()
+	groups := slices.Collect(maps.Keys(c.groups))
 	c.mutex.Unlock()
+	// No group may be granted the shards that another one of this client releases.
+	for _, group := range groups {
+		group.stop(errLeft)
+	}
+	for _, group := range groups {
+		err = cmp.Or(err, group.Close())
+	}
 	c.tasks.Wait()
 	for _, lease := range c.keeper.endAll() {
 		if err := lease.release(context.Background(), 0, ""); err != nil {
 			return err
 		}
 	}
-	return nil
+	return err
 }
 
 // Get shows a lease. It fails with the reason LEASE_NOT_FOUND if there is none.
@@ -142,4 +155,20 @@ func (c *Client) beginTask() bool {
 	}
 	c.tasks.Add(1)
 	return true
+}
+
+// addGroup notes a group that Close closes, unless the client is closed.
+func (c *Client) addGroup(group *ShardGroup) bool {
+	c.mutex.Lock()
+	defer c.mutex.Unlock()
+	if c.open.Err() == nil {
+		c.groups[group] = true
+	}
+	return c.groups[group]
+}
+
+func (c *Client) forgetGroup(group *ShardGroup) {
+	c.mutex.Lock()
+	defer c.mutex.Unlock()
+	delete(c.groups, group)
 }

@@ -10,11 +10,7 @@ import (
 	"time"
 )
 
-const (
-	campaignRetryDelay = 500 * time.Millisecond
-	// lostReleaseTimeout is short, because a lost lease is about to run out anyway.
-	lostReleaseTimeout = time.Second
-)
+const campaignRetryDelay = 500 * time.Millisecond
 
 // Election is one candidate in an election. The holder of the lease of the same name is the elected leader.
 type Election struct {
@@ -66,7 +62,7 @@ func (e *Election) Run(ctx context.Context, work func(context.Context, *Lease) e
 	if err != nil {
 		return err
 	}
-	defer e.resign(lease)
+	defer lease.resign()
 	ctx, cancel := endingWith(ctx, lease.hold.wanted)
 	defer cancel()
 	err = work(ctx, lease)
@@ -74,18 +70,6 @@ func (e *Election) Run(ctx context.Context, work func(context.Context, *Lease) e
 		return errors.Join(lost, err)
 	}
 	return err
-}
-
-// resign releases the lease. If that fails, the lease runs out, which does not undo the work.
-func (e *Election) resign(lease *Lease) {
-	timeout := e.client.transport.timeout
-	if lease.Err() != nil {
-		timeout = lostReleaseTimeout
-	}
-	ctx, cancel := context.WithTimeout(context.Background(), timeout)
-	defer cancel()
-	lease.end()
-	_ = lease.release(ctx, 0, "")
 }
 
 // Observe yields the present elected leader, and then each change of it or of its data. An error ends the sequence.

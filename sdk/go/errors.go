@@ -39,6 +39,8 @@ type Error struct {
 	// RetryAfter is the time after which the same call may succeed, or 0.
 	RetryAfter time.Duration
 	cause      error
+	// endReason says why the hold is over, if Reason is HOLD_ENDED.
+	endReason string
 }
 
 func (e *Error) Error() string { return fmt.Sprintf("tenure: %s (%s)", e.Message, e.Kind) }
@@ -58,7 +60,8 @@ func (e *HeldError) Error() string {
 // LostError says that a hold is over, which is final.
 type LostError struct {
 	// Reason is "NOT_RENEWED" if the time ran out here, or else a reason of the cluster, such as "REVOKED" or
-	// "PREEMPTED". It is "YIELDED" if [Election.Run] or [Client.TryAcquireAll] has stepped down at a yield.
+	// "PREEMPTED". It is "YIELDED" if [Election.Run] or [Client.TryAcquireAll] has stepped down at a yield, and
+	// "KEPT" after [ShardGroup.CloseKeepingShards].
 	Reason string
 	// Cause is the failure of the last renewal, or nil.
 	Cause error
@@ -116,14 +119,15 @@ func parseError(httpStatus int, body []byte) *Error {
 			Details         []struct {
 				Domain, Reason string
 				RetryDelay     seconds
+				Metadata       struct{ Reason string }
 			}
 		}
 	}
 	err := json.Unmarshal(body, &answer)
-	reason, retryAfter := "", time.Duration(0)
+	reason, endReason, retryAfter := "", "", time.Duration(0)
 	for _, detail := range answer.Error.Details {
 		if detail.Domain == "tenure.dev" {
-			reason = detail.Reason
+			reason, endReason = detail.Reason, detail.Metadata.Reason
 		}
 		retryAfter = max(retryAfter, time.Duration(detail.RetryDelay))
 	}
@@ -132,5 +136,7 @@ func parseError(httpStatus int, body []byte) *Error {
 	} else if err != nil || reason == "" {
 		return errorf(OutcomeUnknown, "the answer with HTTP status %d is not from a replica", httpStatus)
 	}
-	return replicaError(answer.Error.Status, reason, answer.Error.Message, retryAfter)
+	failure := replicaError(answer.Error.Status, reason, answer.Error.Message, retryAfter)
+	failure.endReason = endReason
+	return failure
 }

@@ -5,11 +5,16 @@ import (
 	"context"
 	"encoding/base64"
 	"errors"
+	"sync/atomic"
 	"time"
 )
 
-// releaseGrace is the time for which a release goes on after the end of its context.
-const releaseGrace = 3 * time.Second
+const (
+	// releaseGrace is the time for which a release goes on after the end of its context.
+	releaseGrace = 3 * time.Second
+	// lostReleaseTimeout is short, because a lost lease is about to run out anyway.
+	lostReleaseTimeout = time.Second
+)
 
 // Lease is a hold of this process. It is renewed in the background until it is released or lost.
 type Lease struct {
@@ -22,6 +27,15 @@ type Lease struct {
 	publishing chan struct{}
 	// dataSequence is the number of the newest data, by which the cluster ignores late attempts.
 	dataSequence uint64
+	// set is nil unless the lease is a shard.
+	set       *shardSet
+	dueTime   time.Time
+	completed atomic.Bool
+}
+
+func (c *Client) newLease(name, holder string, token uint64, number *int, h *hold) *Lease {
+	publishing := make(chan struct{}, 1)
+	return &Lease{client: c, name: name, holder: holder, token: token, number: number, hold: h, publishing: publishing}
 }
 
 // Name returns the name that was asked for, which for a sublease is that of its lease.
@@ -33,8 +47,8 @@ func (l *Lease) Holder() string { return l.holder }
 // Token returns the fencing token, which is larger than those of all earlier grants.
 func (l *Lease) Token() uint64 { return l.token }
 
-// Number returns the number of a sublease, which no other present holder has. It is from 0, and below Limit. The
-// result is false for a lease that was acquired with neither Limit nor Shared.
+// Number returns the number of a sublease or a shard, which no other present holder has. It is from 0, and below Limit
+// or the count of the group. The result is false for any other lease.
 func (l *Lease) Number() (int, bool) {
 	if l.number == nil {
 		return 0, false
@@ -141,7 +155,7 @@ func (l *Lease) release(ctx context.Context, perReplica time.Duration, successor
 	if successor != "" {
 		body["successor"] = successor
 	}
-	err := l.client.transport.run(ctx, &call{
+	err := l.sendRelease(ctx, &call{
 		request:        func() (string, object) { return l.client.path(l.name) + "/release", body },
 		read:           func(*message) (bool, *Error) { return true, nil },
 		attemptTimeout: perReplica,
@@ -152,6 +166,25 @@ func (l *Lease) release(ctx context.Context, perReplica time.Duration, successor
 		return cmp.Or(l.release(ctx, perReplica, ""), err)
 	}
 	return err
+}
+
+func (l *Lease) sendRelease(ctx context.Context, release *call) error {
+	if l.set != nil {
+		return l.set.release(ctx, l, release)
+	}
+	return l.client.transport.run(ctx, release)
+}
+
+// resign releases the lease after its work. If that fails, the lease runs out, which does not undo the work.
+func (l *Lease) resign() {
+	timeout := l.client.transport.timeout
+	if l.Err() != nil {
+		timeout = lostReleaseTimeout
+	}
+	ctx, cancel := context.WithTimeout(context.Background(), timeout)
+	defer cancel()
+	l.end()
+	_ = l.release(ctx, 0, "")
 }
 
 // endingWith returns a context that also ends with another, and then has its cause.

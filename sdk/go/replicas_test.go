@@ -159,9 +159,10 @@ func TestTLSChecksBothSides(t *testing.T) {
 }
 
 func TestTheExamplesOfTheReadmeRun(t *testing.T) {
+	t.Parallel()
 	needReplicas(t)
 	blocks := strings.Split(string(must(os.ReadFile("README.md"))), "```go\n")[1:]
-	lastWords := []string{"step 3 with token", "stepping down"}
+	lastWords := []string{"step 3 with token", "stepping down", "shard 3 has drained\n"}
 	equal(t, len(blocks), len(lastWords))
 	for i, block := range blocks {
 		source, _, _ := strings.Cut(block, "```")

@@ -85,7 +85,7 @@ func (c *Client) round(ctx context.Context, byName map[string]LeaseOptions, wait
 	held, releases, err := map[string]*Lease{}, new(sync.WaitGroup), error(nil)
 	for _, name := range slices.Sorted(maps.Keys(byName)) {
 		var lease *Lease
-		if lease, err = c.obtain(ctx, name, byName[name], wait, releases); err != nil {
+		if lease, err = c.obtain(ctx, name, wish{LeaseOptions: byName[name]}, wait, releases); err != nil {
 			break
 		}
 		held[name] = lease

@@ -35,6 +35,11 @@ type LeaseInfo struct {
 	Priority int64 `json:",string"`
 	// YieldIn is the time for which the present hold can still be renewed. It is nil unless the hold yields.
 	YieldIn *time.Duration
+	// Shards is the count of a group, on its lease and on each of its shards that is held. It is 0 for any other lease.
+	Shards int
+	// DueTime is that of the run for which the lease is held, and DoneUntil the newest one that was completed. Each is
+	// zero if there is none.
+	DueTime, DoneUntil time.Time
 }
 
 // wireLease is a lease whose durations and share have the form of the API.
@@ -71,12 +76,9 @@ type message struct {
 		Revision  uint64 `json:",string"`
 		ClusterID string
 	}
-	Granted, Queued, Denied, Ended *struct {
-		Lease     wireLease
-		MustRenew bool
-		ValidFor  seconds
-		Position  int
-	}
+	Granted, Queued, Denied, Ended *acquireResult
+
+	Offered       *struct{ Shards []wireLease }
 	Results       []renewResult
 	Lease         wireLease
 	Leases        []wireLease
@@ -90,17 +92,27 @@ type message struct {
 	}
 }
 
+type acquireResult struct {
+	Lease     wireLease
+	MustRenew bool
+	ValidFor  seconds
+	Position  int
+	Reason    string
+}
+
 type renewResult struct {
-	Renewed *struct {
-		Duration  seconds
-		YieldIn   *seconds
-		DataError *struct {
-			Code            int
-			Reason, Message string
-			RetryDelay      seconds
-		}
+	Renewed *renewedHold
+	Lost    *struct{ Reason string }
+}
+
+type renewedHold struct {
+	Duration  seconds
+	YieldIn   *seconds
+	DataError *struct {
+		Code            int
+		Reason, Message string
+		RetryDelay      seconds
 	}
-	Lost *struct{ Reason string }
 }
 
 var statusNames = map[int]string{

@@ -46,7 +46,8 @@ func (c *Client) Yield(ctx context.Context, name string, options YieldOptions) (
 // not close the channel, so wait for [Lease.Lost] too.
 func (l *Lease) YieldRequested() <-chan struct{} { return l.hold.yielded }
 
-// YieldIn returns the time for which the lease can still be renewed, and false if nobody has asked it to yield.
+// YieldIn returns the time for which the lease can still be renewed, and false if nobody has asked it to yield. After
+// [ShardGroup.Leave] it counts down the Drain of the worker, and the shard is renewed beyond that.
 func (l *Lease) YieldIn() (time.Duration, bool) {
 	l.hold.mutex.Lock()
 	defer l.hold.mutex.Unlock()

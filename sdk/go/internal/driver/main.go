@@ -33,6 +33,10 @@ type command struct {
 	Drain                *float64 `json:"drain_ms"`
 	Wait                 float64  `json:"wait_ms"`
 	Leases               []command
+	Count                int
+	Keep, Fail           bool
+	Due                  int64 `json:"due_ms"`
+	AtMostOnce           bool  `json:"at_most_once"`
 }
 
 func (c command) options() tenure.LeaseOptions {
@@ -49,10 +53,12 @@ type answer = map[string]any
 type driver struct {
 	client *tenure.Client
 	leases map[string]*tenure.Lease
+	// groups has values of the type *tenure.ShardGroup.
+	groups map[string]any
 }
 
 func main() {
-	d := driver{leases: map[string]*tenure.Lease{}}
+	d := driver{leases: map[string]*tenure.Lease{}, groups: map[string]any{}}
 	for commands := json.NewDecoder(os.Stdin); ; {
 		var c command
 		if err := commands.Decode(&c); err == io.EOF {
@@ -101,6 +107,12 @@ func (d *driver) run(c command, result answer) (err error) {
 		return err
 	case c.Do == "subleases":
 		return d.subleases(c.Name, result)
+	case slices.Contains([]string{"join", "next_shard", "leave", "close_group"}, c.Do):
+		return d.group(waiting, c, result)
+	case (c.Do == "once" || c.Do == "run_once") && c.Wait > 0:
+		return d.once(waiting, c, result)
+	case c.Do == "once" || c.Do == "run_once":
+		return d.once(ctx, c, result)
 	case lease != nil:
 		return use(waiting, lease, c, result)
 	default:
@@ -121,6 +133,8 @@ func use(waiting context.Context, lease *tenure.Lease, c command, result answer)
 		err, _ = call(lease, "ReleaseTo", context.Background(), c.Successor)[0].(error)
 	case c.Do == "release":
 		err = lease.Release(context.Background())
+	case c.Do == "complete":
+		err, _ = call(lease, "Complete", context.Background())[0].(error)
 	case c.Do == "yielding":
 		result["requested"] = isClosed(waiting, call(lease, "YieldRequested")[0].(<-chan struct{}))
 		result["yield_in_ms"] = nil

@@ -46,17 +46,17 @@ func get(source any, name string) any {
 	return present(reflect.ValueOf(source).FieldByName(name)).Interface()
 }
 
-// call returns the results of a method. Arguments of the type fields become structs of its last parameter.
+// call returns the results of a method. Arguments of the type fields become structs of their parameter.
 func call(receiver any, name string, arguments ...any) (results []any) {
 	method, values := present(reflect.ValueOf(receiver).MethodByName(name)), []reflect.Value{}
 	for _, argument := range arguments {
 		value := reflect.ValueOf(argument)
 		if given, ok := argument.(fields); ok {
-			last := method.Type().In(method.Type().NumIn() - 1)
+			parameter := method.Type().In(min(len(values), method.Type().NumIn()-1))
 			if method.Type().IsVariadic() {
-				last = last.Elem()
+				parameter = parameter.Elem()
 			}
-			value = reflect.New(last).Elem()
+			value = reflect.New(parameter).Elem()
 			set(value.Addr().Interface(), given)
 		}
 		values = append(values, value)

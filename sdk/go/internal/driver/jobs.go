@@ -1,0 +1,77 @@
+package main
+
+// This file has the commands for shards and scheduled runs.
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"iter"
+	"time"
+
+	tenure "tenure.dev/sdk/go"
+)
+
+var errWork = errors.New("the work fails, as the command asks")
+
+func (d *driver) group(waiting context.Context, c command, result answer) (err error) {
+	name := cmp.Or(c.As, c.Name)
+	switch group := d.groups[name]; {
+	case c.Do == "join":
+		results := call(d.client, "ShardGroup", context.Background(), c.Name, c.Count, c.options())
+		if err, _ = results[1].(error); err == nil {
+			d.groups[name] = results[0]
+		}
+	case group == nil:
+		err = fmt.Errorf("the driver has no group %q", name)
+	case c.Do == "next_shard":
+		err = d.nextShard(waiting, name, result)
+	case c.Do == "leave":
+		err, _ = call(group, "Leave")[0].(error)
+	case c.Keep:
+		err, _ = call(group, "CloseKeepingShards")[0].(error)
+	default:
+		err, _ = call(group, "Close")[0].(error)
+	}
+	return err
+}
+
+func (d *driver) nextShard(waiting context.Context, name string, result answer) error {
+	result["number"], result["token"], result["ended"] = nil, nil, false
+	for shard, err := range call(d.groups[name], "Shards", waiting)[0].(iter.Seq2[*tenure.Lease, error]) {
+		if err == nil {
+			d.leases[fmt.Sprintf("%s:%d", name, number(shard))] = shard
+			result["number"], result["token"] = number(shard), shard.Token()
+		} else if err == context.DeadlineExceeded {
+			return nil
+		}
+		return err
+	}
+	result["ended"] = true
+	return nil
+}
+
+func (d *driver) once(ctx context.Context, c command, result answer) error {
+	due, options := time.UnixMilli(c.Due), fields{"LeaseOptions": c.options(), "AtMostOnce": c.AtMostOnce}
+	if c.Do == "run_once" {
+		results := call(d.client, "RunOnce", ctx, c.Name, due, options, func(context.Context, *tenure.Lease) error {
+			if c.Fail {
+				return errWork
+			}
+			return nil
+		})
+		result["ran"] = results[0]
+		if err, _ := results[1].(error); err != errWork {
+			return err
+		}
+		return nil
+	}
+	results := call(d.client, "Once", ctx, c.Name, due, options)
+	result["token"] = nil
+	if run := results[0].(*tenure.Lease); run != nil {
+		d.leases[cmp.Or(c.As, c.Name)], result["token"] = run, run.Token()
+	}
+	err, _ := results[1].(error)
+	return err
+}

@@ -1,0 +1,91 @@
+package tenure
+
+import (
+	"context"
+	"errors"
+	"time"
+)
+
+// errAlreadyDone ends a request whose due time is completed.
+var errAlreadyDone = errors.New("tenure: the run is done already")
+
+// OnceOptions has the settings of a run. Its zero value is valid.
+type OnceOptions struct {
+	// LeaseOptions has the settings of the hold. A run refuses Limit, Weight and Shared.
+	LeaseOptions
+	// AtMostOnce completes the run before the work, so that nobody repeats it after a crash.
+	AtMostOnce bool
+}
+
+// Once waits until this process holds the lease for the run with this due time, or until somebody has completed that
+// run or a later one. In that case it returns nil and no error. Call [Lease.Complete] after the work, and release the
+// lease in any case. Without the completion, a standby runs it again.
+//
+// All machines must name the same due time, so take it from the schedule and not from the clock. A fraction of a
+// second is cut off. The cluster refuses a time that is more than 60 s ahead.
+func (c *Client) Once(ctx context.Context, name string, due time.Time, options OnceOptions) (*Lease, error) {
+	if due.Unix() < 1 || due.UTC().Year() > 9999 {
+		return nil, errorf(Misuse, "due is %v, but must be the time for which the run is scheduled, after 1970", due)
+	} else if options.hasShare() || options.Weight != 0 {
+		return nil, errorf(Misuse, "a run has one holder: leave Limit, Weight and Shared out")
+	}
+	run, err := c.acquire(ctx, name, wish{options.LeaseOptions, time.Unix(due.Unix(), 0).UTC()}, true)
+	if err == errAlreadyDone {
+		return nil, nil
+	} else if err != nil || !options.AtMostOnce {
+		return run, err
+	}
+	if err := run.Complete(ctx); err != nil {
+		run.resign()
+		return nil, err
+	}
+	return run, nil
+}
+
+// RunOnce calls work unless the run is done, and tells whether it has called it. It waits as [Client.Once] does. If
+// work returns nil, the run is completed, even if ctx has ended. After an error or a panic the lease is only released,
+// so that a standby runs it again.
+//
+// The context of work ends with ctx, with the hold, and when the holder is asked to yield. Work that stops early must
+// return an error. RunOnce returns that error, or a [*LostError] if the hold has ended before the completion.
+func (c *Client) RunOnce(
+	ctx context.Context, name string, due time.Time, options OnceOptions, work func(context.Context, *Lease) error,
+) (ran bool, err error) {
+	run, err := c.Once(ctx, name, due, options)
+	if run == nil {
+		return false, err
+	}
+	defer run.resign()
+	wanted, cancel := endingWith(ctx, run.hold.wanted)
+	defer cancel()
+	if err := work(wanted, run); err != nil {
+		return true, err
+	}
+	return true, run.Complete(context.WithoutCancel(ctx))
+}
+
+// DueTime returns the due time of a lease from [Client.Once], in UTC. It is zero for any other lease.
+func (l *Lease) DueTime() time.Time { return l.dueTime }
+
+// Complete marks the run as done, so that nobody is granted its due time or an earlier one again. The hold goes on,
+// and a repeat is harmless. It fails with a [*LostError] if the hold has ended at the cluster, so that another process
+// may run it again.
+func (l *Lease) Complete(ctx context.Context) error {
+	if l.dueTime.IsZero() {
+		return errorf(Misuse, "the lease %s has no due time to complete: acquire it with Once", l.name)
+	} else if l.completed.Load() {
+		return nil
+	}
+	// A hold that counts as lost here may still last at the cluster, and then saves a second run.
+	_, err := l.client.transport.unary(ctx, l.client.path(l.name)+"/complete", object{"token": l.token})
+	switch failure := details(err); {
+	case err == nil:
+		l.completed.Store(true)
+	case failure.Reason == "HOLD_ENDED":
+		l.hold.end(failure.endReason)
+		return l.Err()
+	case failure.Status == "UNIMPLEMENTED":
+		failure.Message += "; " + tooOld
+	}
+	return err
+}
