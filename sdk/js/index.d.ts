@@ -83,6 +83,21 @@ export interface LeaseRequest extends LeaseOptions {
   name: string;
 }
 
+/**
+ * The settings of a worker. No two workers may have the same `holder`. `drainMs` is the time to give up a shard that
+ * moves, and 30,000 by default. With `reclaim`, the worker gets the shards that its holder name has from before.
+ */
+export type WorkerOptions = Pick<
+  LeaseOptions,
+  'holder' | 'durationMs' | 'stopBeforeMs' | 'reclaim' | 'data' | 'labels' | 'drainMs'
+>;
+
+/** The settings of a run. */
+export interface OnceOptions extends Omit<LeaseOptions, 'limit' | 'weight' | 'shared'> {
+  /** Completes the run before the work, so that nobody repeats it after a crash. */
+  atMostOnce?: boolean;
+}
+
 /** The settings of a release. */
 export interface ReleaseOptions extends Abortable {
   /**
@@ -161,6 +176,12 @@ export interface LeaseInfo {
   priority: number;
   /** The time for which the present hold can still be renewed, if its holder is asked to yield. */
   yieldInMs?: number;
+  /** The count of a group, on its lease and on each of its shards that is held. Other leases have 0. */
+  shards: number;
+  /** The due time of the run for which the lease is held. */
+  dueTime?: Date;
+  /** The newest due time that was completed. */
+  doneUntil?: Date;
 }
 
 /** One change of one lease. */
@@ -206,6 +227,35 @@ export class Client {
    * options counts for those calls of the candidate that have none.
    */
   election(name: string, options?: LeaseOptions): Election;
+  /**
+   * Joins the workers that divide the shards 0 to `count` - 1 of a lease, and returns once the cluster has confirmed
+   * the place. `count` is at most 131,072. The reason SHARDS_MISMATCH means that the lease is in use with another
+   * count, or with none. After the call, the signal has no effect on the group.
+   */
+  shardGroup(name: string, count: number, options?: WorkerOptions & Abortable): Promise<ShardGroup>;
+  /**
+   * Waits until this process holds the lease for the run with this due time. Returns null once somebody has completed
+   * that run or a later one. Complete the run after the work, and release it in any case. Without the completion, a
+   * standby runs it again.
+   *
+   * All machines must name the same due time, so take it from the schedule and not from the clock. A fraction of a
+   * second is cut off. The cluster refuses a time that is more than 60 s ahead.
+   */
+  once(name: string, due: Date, options?: OnceOptions & Abortable): Promise<Run | null>;
+  /**
+   * Calls `work` unless the run is done, and tells whether it has called it. It waits as {@link Client.once} does. If
+   * the work returns, the run is completed. If it throws, the lease is only released, so that a standby runs it again.
+   *
+   * The signal of the work is aborted with that of the call, with the end of the hold, and when the holder is asked to
+   * yield. Work that stops early must throw. Rejects with a {@link LeaseLostError} if the hold has ended before the
+   * completion.
+   */
+  runOnce(
+    name: string,
+    due: Date,
+    work: (signal: AbortSignal, run: Run) => unknown,
+    options?: OnceOptions & Abortable,
+  ): Promise<boolean>;
   /** Shows a lease, or returns null if there is none. */
   get(name: string, options?: Abortable): Promise<LeaseInfo | null>;
   /** Returns the leases of all pages, and the revision after which a watch misses nothing. */
@@ -232,8 +282,8 @@ export class Client {
   /** Undoes {@link Client.unref}. */
   ref(): this;
   /**
-   * Ends all waits and watches, and releases all leases. Stop the work under them first. If a release fails, the call
-   * rejects, and the remaining leases run out by themselves.
+   * Ends all waits and watches, closes all groups, and releases all leases. Stop the work under them first. If a
+   * release fails, the call rejects, and the remaining leases run out by themselves.
    */
   close(): Promise<void>;
 }
@@ -245,7 +295,7 @@ export interface Lease {
   readonly holder: string;
   /** The fencing token, which is larger than those of all earlier grants, and below 2^53. */
   readonly token: number;
-  /** The number of a sublease, which no other present holder has. It is from 0, and below `limit`. */
+  /** The number of a sublease or a shard, which no other present holder has. It is below `limit` or the count. */
   readonly number?: number;
   /** A signal that is aborted with a {@link LeaseLostError} when the hold ends. A blocked event loop delays it. */
   readonly signal: AbortSignal;
@@ -276,6 +326,45 @@ export interface Lease {
   unref(): this;
   /** Undoes {@link Lease.unref}. */
   ref(): this;
+}
+
+/** The hold for one run of a job. */
+export interface Run extends Lease {
+  readonly dueTime: Date;
+  /**
+   * Marks the run as done, so that nobody is granted its due time or an earlier one again. The hold goes on, and a
+   * repeat is harmless. Rejects with a {@link LeaseLostError} if the hold has ended at the cluster, so that another
+   * process may run it again.
+   */
+  complete(options?: Abortable): Promise<void>;
+}
+
+/**
+ * The place of this process among the workers that divide the shards of a lease. It keeps the process alive until it
+ * leaves. All shards of a client are renewed together, whether or not the program has taken them.
+ */
+export interface ShardGroup {
+  /**
+   * Yields each shard that this worker is granted. Stop the work on a shard and release it when its `yieldSignal` or
+   * its `signal` tells so. A shard that moves on before it is taken is never yielded.
+   *
+   * It ends when the worker leaves. It throws when the signal is aborted, which changes nothing, and when the group
+   * fails, which has the effect of `leave`. The reason RECLAIMED means that another process has joined with this holder
+   * name. While no replica answers, the worker goes on trying.
+   */
+  shards(options?: Abortable): AsyncGenerator<Lease & { readonly number: number }, void>;
+  /**
+   * Gives up the place, releases the shards that the program has not taken, and asks it to yield the others. Those are
+   * renewed until they are released, also beyond their `yieldInMs()`. If the call rejects, the place runs out.
+   */
+  leave(): Promise<void>;
+  /**
+   * Leaves the group, and releases all shards that are left. Stop the work on them first.
+   *
+   * With `keep`, it stops renewing and releases nothing. The shards are lost with the reason KEPT, and releasing them
+   * has no effect any more. A worker that joins with the same `holder` and `reclaim` in time gets them back.
+   */
+  close(options?: { keep?: boolean }): Promise<void>;
 }
 
 /** An elected leader. */
@@ -325,8 +414,8 @@ export class LeaseHeldError extends Error {
 export class LeaseLostError extends Error {
   private constructor();
   /**
-   * The reason: "NOT_RENEWED" if the time ran out here, "YIELDED" if the holder is asked to step down, or else one of
-   * the cluster, such as "REVOKED" or "PREEMPTED".
+   * The reason: "NOT_RENEWED" if the time ran out here, "YIELDED" if the holder is asked to step down, "KEPT" if its
+   * group was closed with `keep`, or else one of the cluster, such as "REVOKED" or "PREEMPTED".
    */
   readonly reason: string;
 }

@@ -12,9 +12,9 @@ import { base64, leaseInfo, millis, seconds } from './wire.js';
 /** The longest wait of one request. Longer waits are made of several. */
 const MAX_WAIT_MS = 24 * 3600 * 1000;
 /** More than two of the intervals at which a replica repeats the position. */
-const MAX_QUEUE_SILENCE_MS = 5000;
+export const MAX_QUEUE_SILENCE_MS = 5000;
 /** The time that lets three replicas be asked within the 2 s for which a grant from the queue lasts. */
-const CLAIM_TIMEOUT_MS = 600;
+export const CLAIM_TIMEOUT_MS = 600;
 
 export const uniqueHolder = () => `${hostname().slice(0, 200)}-${process.pid}-${randomUUID().slice(0, 8)}`;
 
@@ -38,19 +38,23 @@ export function planOf(options) {
   return { terms, body: { ...body, ...standingOf(options) }, onQueued, claimFirst: options.claimFirst ?? true };
 }
 
-/** Returns a lease that is being renewed. `target` has the lease, the signal and the parts of the client. */
+/**
+ * Returns a lease that is being renewed, or null if its due time is done. `target` has the lease, the signal and the
+ * parts of the client.
+ */
 export async function acquire(target, { terms, body, onQueued, claimFirst }) {
   target.claimFirst = claimFirst;
   if (target.wait) body = { ...body, waitFor: seconds(MAX_WAIT_MS) };
   let hold = await request(target, { ...body, requestId: numberedId() }, terms, onQueued);
   // Further ids are free-form, so that later requests of this process cannot overtake them.
-  while (!hold) hold = await request(target, { ...body, requestId: randomUUID() }, terms, onQueued);
-  const lease = new Lease({ ...target, holder: body.holder }, hold);
+  while (hold === undefined) hold = await request(target, { ...body, requestId: randomUUID() }, terms, onQueued);
+  if (hold === null) return null;
+  const lease = new Lease({ ...target, holder: body.holder, dueTime: body.dueTime }, hold);
   target.keeper.keep(hold, lease);
   return lease;
 }
 
-/** Follows one request id to its end. Returns nothing if a new id is needed. */
+/** Follows one request id to its end. Returns nothing if a new id is needed, and null if the due time is done. */
 async function request(target, body, terms, onQueued) {
   const { transport, path, signal, wait, track, onRelease } = target;
   const sent = now();
@@ -69,6 +73,7 @@ async function request(target, body, terms, onQueued) {
       position = answer.queued.position;
     }
     if (answer.denied && !wait) throw new LeaseHeldError(leaseInfo(answer.denied.lease));
+    if (answer.ended?.reason === 'ALREADY_DONE') return null;
     if (answer.granted) {
       const { lease, validFor } = answer.granted;
       const granted = leaseInfo(lease);

@@ -2,9 +2,11 @@ import { setMaxListeners } from 'node:events';
 import { acquire, planOf } from './acquire.js';
 import { configure } from './config.js';
 import { Election } from './election.js';
-import { misuse, TenureError, TOO_OLD } from './errors.js';
+import { misuse, ofNewCall } from './errors.js';
+import { ShardGroup } from './group.js';
 import { Keeper } from './keeper.js';
-import { CLIENT, checkOptions, LEASE, LIST, REQUEST, WATCH, YIELD } from './options.js';
+import { completeFirst, dueTimeOf, perform } from './once.js';
+import { CLIENT, checkCount, checkOptions, LEASE, LIST, ONCE, REQUEST, WATCH, WORKER, YIELD } from './options.js';
 import { acquireAll } from './several.js';
 import { link } from './signals.js';
 import { delayOf } from './standing.js';
@@ -23,6 +25,8 @@ export class Client {
   #closed = new AbortController();
   /** The acquires and the releases. Closing waits for them. */
   #tasks = new Set();
+  /** The groups that are not closed. */
+  #groups = new Set();
 
   constructor(options = {}) {
     options = checkOptions('Client', options, CLIENT);
@@ -50,6 +54,33 @@ export class Client {
 
   election(name, options = {}) {
     return new Election(this, checked(name), options);
+  }
+
+  async shardGroup(name, count, given = {}) {
+    const options = checkOptions('shardGroup', given, WORKER);
+    const [target, plan] = [this.#targetOf(name, given), planOf(options)];
+    plan.body.shards = checkCount(count);
+    for (const signal of [options.signal, this.#closed.signal]) signal?.throwIfAborted();
+    const group = new ShardGroup(target, plan, () => this.#groups.delete(group));
+    this.#groups.add(group);
+    const { signal, unlink } = link(options.signal, this.#closed.signal);
+    return ShardGroup.joined(group, signal).finally(unlink);
+  }
+
+  async once(name, due, given = {}) {
+    const options = checkOptions('once', given, ONCE);
+    const request = this.#prepare(name, options, given, true, dueTimeOf(due));
+    const { signal, unlink } = link(options.signal, this.#closed.signal);
+    const run = await this.#track(request.acquire(signal).finally(unlink));
+    if (run && options.atMostOnce) await completeFirst(run, options.signal);
+    return run;
+  }
+
+  async runOnce(name, due, work, options = {}) {
+    if (typeof work !== 'function') throw misuse('the work of runOnce must be a function, and come before the options');
+    const run = await this.once(name, due, options);
+    if (run) await perform(run, work, options.signal);
+    return run !== null;
   }
 
   async get(name, options) {
@@ -123,8 +154,7 @@ export class Client {
       const body = { token, drain: delayOf(drainMs), successor: successor || undefined };
       return 'yieldingToken' in (await this.#transport.unary(`${path}/yield`, body, signal));
     } catch (error) {
-      if (error?.status !== 'UNIMPLEMENTED') throw error;
-      throw new TenureError(error.kind, `${error.message}; ${TOO_OLD}`, error);
+      throw ofNewCall(error);
     }
   }
 
@@ -140,9 +170,11 @@ export class Client {
 
   async close() {
     this.#closed.abort(misuse('the client is closed'));
+    const closings = [...this.#groups].map((group) => this.#track(group.close()));
     while (this.#tasks.size > 0) await Promise.allSettled(this.#tasks);
     try {
       for (const lease of this.#keeper.endAll()) await lease.release();
+      await Promise.all(closings);
     } finally {
       this.#transport.close();
     }
@@ -169,11 +201,15 @@ export class Client {
   }
 
   /** Checks a request, and sends nothing. `onRelease` gets the releases of the places and grants that it gives up. */
-  #prepare(name, options, given, wait) {
-    const [path, plan] = [this.#path(name), planOf(options)];
+  #prepare(name, options, given, wait, dueTime) {
+    const [target, plan] = [this.#targetOf(name, given), planOf(options)];
+    plan.body.dueTime = dueTime;
+    return { name, acquire: (signal, onRelease) => acquire({ ...target, wait, signal, onRelease }, plan) };
+  }
+
+  #targetOf(name, options) {
     const parts = { transport: this.#transport, keeper: this.#keeper, track: (task) => this.#track(task) };
-    const target = { ...parts, name, path, wait, options: given };
-    return { name, acquire: (signal, onRelease) => acquire({ ...target, signal, onRelease }, plan) };
+    return { ...parts, name, path: this.#path(name), options };
   }
 
   #track(task) {

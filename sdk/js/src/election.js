@@ -1,12 +1,11 @@
 import { isDeepStrictEqual } from 'node:util';
 import { uniqueHolder } from './acquire.js';
 import { isTemporary, misuse } from './errors.js';
+import { resign } from './lease.js';
 import { ABORTABLE, checkOptions, LEASE } from './options.js';
 import { link, sleep } from './signals.js';
 
 const CAMPAIGN_RETRY_DELAY_MS = 500;
-/** A short time, because a lost lease is about to run out anyway. */
-const LOST_RELEASE_TIMEOUT_MS = 1000;
 
 export class Election {
   #client;
@@ -56,9 +55,7 @@ export class Election {
       checkWanted(lease);
       throw error;
     } finally {
-      const limit = lease.signal.aborted ? AbortSignal.timeout(LOST_RELEASE_TIMEOUT_MS) : undefined;
-      // If the release fails, the lease runs out, which does not undo the work.
-      await lease.release({ signal: limit }).catch(() => {});
+      await resign(lease);
       unlink();
     }
   }

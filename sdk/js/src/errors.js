@@ -14,9 +14,11 @@ const UNKNOWN_FIELD = /unrecognized field name|no such parameter/;
 export class TenureError extends Error {
   name = 'TenureError';
 
-  constructor(kind, message, { status, reason, retryAfterMs = 0, cause } = {}) {
+  constructor(kind, message, { status, reason, retryAfterMs = 0, cause, endReason } = {}) {
     super(message, cause && { cause });
     Object.assign(this, { kind, status, reason, retryAfterMs });
+    // It says why the hold is over, if the reason is HOLD_ENDED.
+    Object.defineProperty(this, 'endReason', { value: endReason });
   }
 }
 
@@ -41,6 +43,10 @@ export class LeaseLostError extends Error {
 export const misuse = (message, cause) => new TenureError('misuse', message, { cause });
 export const isTemporary = (error) => error?.kind === 'not_applied' || error?.kind === 'outcome_unknown';
 
+/** Returns the error to throw for the failure of a call that replicas of an earlier release lack. */
+export const ofNewCall = (error) =>
+  error?.status === 'UNIMPLEMENTED' ? new TenureError(error.kind, `${error.message}; ${TOO_OLD}`, error) : error;
+
 function kindOf(status, reason, retryAfterMs) {
   switch (status) {
     case 'INVALID_ARGUMENT': case 'UNIMPLEMENTED':
@@ -57,10 +63,10 @@ function kindOf(status, reason, retryAfterMs) {
 }
 
 /** Makes the error that a replica has described, for a call or for the data of a renewal. */
-export function replicaError({ code, status = STATUS_NAMES[code], reason, message, retryDelay }) {
+export function replicaError({ code, status = STATUS_NAMES[code], reason, message, retryDelay, endReason }) {
   const retryAfterMs = millis(retryDelay);
   if (status === 'INVALID_ARGUMENT' && UNKNOWN_FIELD.test(message)) message += `; ${TOO_OLD}`;
-  return new TenureError(kindOf(status, reason, retryAfterMs), message, { status, reason, retryAfterMs });
+  return new TenureError(kindOf(status, reason, retryAfterMs), message, { status, reason, retryAfterMs, endReason });
 }
 
 /** Returns a message, or throws its error. One without an ErrorInfo of Tenure is from a proxy, and proves nothing. */
@@ -68,9 +74,9 @@ export function parseMessage(httpStatus, text) {
   const message = text.startsWith('{') ? JSON.parse(text) : {};
   if (httpStatus === 200 && message.header) return message;
   const details = message.error?.details ?? [];
-  const reason = details.find((detail) => detail.domain === 'tenure.dev')?.reason;
+  const { reason, metadata } = details.find((detail) => detail.domain === 'tenure.dev') ?? {};
   const retryDelay = details.find((detail) => detail.retryDelay)?.retryDelay;
-  if (reason) throw replicaError({ ...message.error, reason, retryDelay });
+  if (reason) throw replicaError({ ...message.error, reason, retryDelay, endReason: metadata?.reason });
   const advice = httpStatus < 500 ? `: check the URL, and ${PORT_ADVICE}` : '';
   throw new TenureError('outcome_unknown', `the answer with HTTP status ${httpStatus} is not from a replica${advice}`);
 }

@@ -1,6 +1,6 @@
 import { once } from 'node:events';
 import { now } from './clock.js';
-import { TenureError } from './errors.js';
+import { misuse, ofNewCall, TenureError } from './errors.js';
 import { renewCall } from './keeper.js';
 import { ABORTABLE, checkOptions, RELEASE } from './options.js';
 import { delayed, link, unlessAborted } from './signals.js';
@@ -11,6 +11,14 @@ import { base64 } from './wire.js';
 const RELEASE_GRACE_MS = 2000;
 /** The time that lets three replicas be asked within that time. */
 const HURRIED_ATTEMPT_TIMEOUT_MS = 600;
+/** A short time, because a lost lease is about to run out anyway. */
+const LOST_RELEASE_TIMEOUT_MS = 1000;
+
+/** Releases a lease after its work. If that fails, the lease runs out, which does not undo the work. */
+export async function resign(lease) {
+  const signal = lease.signal.aborted ? AbortSignal.timeout(LOST_RELEASE_TIMEOUT_MS) : undefined;
+  await lease.release({ signal }).catch(() => {});
+}
 
 export class Lease {
   #transport;
@@ -24,8 +32,12 @@ export class Lease {
   #published = Promise.resolve();
   /** The number of the newest data, by which the cluster ignores late attempts. */
   #dataSequence = 0;
+  /** The function that sends a release. Those of shards wait for their turn. */
+  #inTurn;
+  #isCompleted = false;
 
-  constructor({ transport, keeper, track, path, name, holder, options }, hold) {
+  constructor({ transport, keeper, track, path, name, holder, options, dueTime = '', inTurn }, hold) {
+    this.#inTurn = inTurn ?? ((send) => send());
     this.#transport = transport;
     this.#keeper = keeper;
     this.#track = track;
@@ -36,6 +48,7 @@ export class Lease {
     this.holder = holder;
     this.token = hold.token;
     this.number = hold.number;
+    if (dueTime) this.dueTime = new Date(dueTime);
     this.yieldSignal = hold.yieldSignal;
     this.yieldRequested = new Promise((resolve) => {
       if (hold.yieldSignal.aborted) resolve();
@@ -87,6 +100,21 @@ export class Lease {
     await published;
   }
 
+  async complete(options = {}) {
+    const { signal } = checkOptions('complete', options, ABORTABLE, this.#options);
+    if (!this.dueTime) throw misuse(`the lease ${this.name} has no due time to complete: acquire it with once`);
+    if (this.#isCompleted) return;
+    try {
+      // A hold that counts as lost here may still last at the cluster, and then saves a second run.
+      await this.#transport.unary(`${this.#path}/complete`, { token: this.token }, signal);
+      this.#isCompleted = true;
+    } catch (error) {
+      if (error?.reason !== 'HOLD_ENDED') throw ofNewCall(error);
+      this.#hold.end(error.endReason);
+      this.check();
+    }
+  }
+
   async release(options = {}) {
     const { signal, successor } = checkOptions('release', options, RELEASE, this.#options);
     if (this.remainingMs() > 0) this.#hold.end('RELEASED');
@@ -94,7 +122,7 @@ export class Lease {
     const grace = delayed(signal, RELEASE_GRACE_MS);
     const call = { path: () => `${this.#path}/release`, body: { token: this.token }, signal: grace.signal };
     if (signal?.aborted) call.attemptTimeoutMs = HURRIED_ATTEMPT_TIMEOUT_MS;
-    const released = this.#track(this.#sendRelease(call, successor).finally(grace.unlink));
+    const released = this.#track(this.#inTurn(() => this.#sendRelease(call, successor)).finally(grace.unlink));
     await (signal?.aborted ? released : unlessAborted(released, signal));
   }
 

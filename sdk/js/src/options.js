@@ -5,6 +5,7 @@ import { misuse } from './errors.js';
 /** @typedef {Record<string, Check>} Checks The options of a call, by name. */
 
 const MAX_LIMIT = 2 ** 32 - 1;
+const MAX_SHARDS = 131_072;
 const MAX_DELAY_MS = 24 * 3600 * 1000;
 
 /**
@@ -70,23 +71,31 @@ export const CLIENT = {
   tokenFile: unchecked,
   discovery: flag,
 };
-/** @type {Checks} */
-const HOLD = {
+/** @type {Checks} The options that every kind of hold has. */
+const TERMS = {
   holder: unchecked,
   durationMs: milliseconds,
   stopBeforeMs: milliseconds,
-  claimFirst: flag,
   reclaim: flag,
   data: unchecked,
   labels: unchecked,
-  onQueued: mustBe('a function', (value) => typeof value === 'function'),
-  limit: whole(1, MAX_LIMIT),
-  weight: whole(1, MAX_LIMIT),
-  shared: flag,
-  priority: whole(Number.MIN_SAFE_INTEGER, Number.MAX_SAFE_INTEGER),
-  preemptAfterMs: delay,
   drainMs: delay,
 };
+/** @type {Checks} */
+const QUEUE = {
+  claimFirst: flag,
+  onQueued: mustBe('a function', (value) => typeof value === 'function'),
+  priority: whole(Number.MIN_SAFE_INTEGER, Number.MAX_SAFE_INTEGER),
+  preemptAfterMs: delay,
+};
+/** @type {Checks} */
+const HOLD = { ...TERMS, ...QUEUE, limit: whole(1, MAX_LIMIT), weight: whole(1, MAX_LIMIT), shared: flag };
+/** @type {Checks} */
+export const WORKER = { ...TERMS, ...ABORTABLE };
+/** @type {Checks} */
+export const CLOSE_GROUP = { keep: flag };
+/** @type {Checks} */
+export const ONCE = { ...TERMS, ...QUEUE, atMostOnce: flag, ...ABORTABLE };
 /** @type {Checks} */
 export const LEASE = { ...HOLD, ...ABORTABLE };
 /** @type {Checks} One of several leases has no signal of its own. */
@@ -105,6 +114,12 @@ export const LIST = {
 };
 /** @type {Checks} A watch has no pages, but programs give it the selection of the list before it. */
 export const WATCH = { name: unchecked, afterRevision: unchecked, sendInitial: unchecked, ...LIST };
+
+/**
+ * Returns the checked number of shards of a group.
+ * @param {unknown} count
+ */
+export const checkCount = (count) => whole(1, MAX_SHARDS)(count, 'count');
 
 /**
  * Returns a checked copy of the options. Throws the kind "misuse" for one that the call would ignore.

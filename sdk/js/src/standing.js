@@ -8,6 +8,7 @@ import { seconds } from './wire.js';
  * @property {number} [priority]
  * @property {string} [preemptAfter]
  * @property {string} [drain]
+ * @property {string} [dueTime]
  */
 
 /**
@@ -38,15 +39,18 @@ export function standingOf({ limit, weight, shared, reclaim, priority, preemptAf
 }
 
 /**
- * Throws unless a grant repeats the share and the priority of its request.
+ * Throws unless a grant repeats the share, the priority and the due time of its request.
  * @param {Standing} request
- * @param {{ number?: number, limit: number, weight: number, priority: number }} granted
+ * @param {{ number?: number, limit: number, weight: number, priority: number, dueTime?: Date }} granted
  */
-export function checkGrant({ share, priority }, granted) {
+export function checkGrant({ share, priority, dueTime }, granted) {
   if (share && (granted.number === undefined || granted.limit !== share.limit || granted.weight !== share.weight)) {
     throw new TenureError('refused', `the grant ignores limit or shared, so it is given up: ${TOO_OLD}`);
   }
   if (priority && granted.priority !== priority) {
     throw new TenureError('refused', `the grant ignores priority, so it is given up: ${TOO_OLD}`);
+  }
+  if (dueTime && granted.dueTime?.getTime() !== Date.parse(dueTime)) {
+    throw new TenureError('refused', `the grant ignores the due time, so it is given up: ${TOO_OLD}`);
   }
 }

@@ -4,6 +4,8 @@ export const seconds = (ms) => `${(ms / 1000).toFixed(3)}s`;
 export const millis = (text = '0s') => Math.round(parseFloat(text) * 1e6) / 1000;
 export const base64 = (data) => Buffer.from(data).toString('base64');
 
+const dateOf = (text) => (text ? new Date(text) : undefined);
+
 export function leaseInfo(lease = {}) {
   const { namespace, name, state, holder = '', labels = {}, annotations = {}, waiters = 0 } = lease;
   return {
@@ -19,6 +21,9 @@ export function leaseInfo(lease = {}) {
     weight: lease.share?.weight ?? 0,
     priority: Number(lease.priority ?? 0),
     yieldInMs: lease.yieldIn ? millis(lease.yieldIn) : undefined,
+    shards: lease.shards ?? 0,
+    dueTime: dateOf(lease.dueTime),
+    doneUntil: dateOf(lease.doneUntil),
   };
 }
 

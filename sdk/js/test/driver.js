@@ -24,11 +24,13 @@ const LEASE_OPTIONS = {
   priority: 'priority',
   preempt_after_ms: 'preemptAfterMs',
   drain_ms: 'drainMs',
+  at_most_once: 'atMostOnce',
 };
 const YIELD_OPTIONS = { drain_ms: 'drainMs', successor: 'successor' };
 
 let client;
 const leases = new Map();
+const groups = new Map();
 
 function optionsOf(command, names) {
   const given = Object.entries(names).filter(([field]) => field in command);
@@ -38,6 +40,11 @@ function optionsOf(command, names) {
 function keep(command, lease) {
   leases.set(command.as ?? command.name, lease);
   return { token: lease.token, number: lease.number ?? null };
+}
+
+function onceOptions(command) {
+  const signal = 'wait_ms' in command ? AbortSignal.timeout(command.wait_ms) : undefined;
+  return { ...optionsOf(command, LEASE_OPTIONS), signal };
 }
 
 /** Tells whether a promise is fulfilled within a time. */
@@ -80,6 +87,38 @@ const COMMANDS = {
   async subleases({ name }) {
     const held = (await client.list({ subleasesOf: name })).leases.filter(({ state }) => state === 'HELD');
     return { holders: held.map(({ number, holder, weight }) => ({ number, holder, weight })) };
+  },
+  async join(command) {
+    const { name, count } = command;
+    groups.set(name, await client.shardGroup(name, count, optionsOf(command, LEASE_OPTIONS)));
+  },
+  async next_shard({ name, wait_ms }) {
+    const signal = AbortSignal.timeout(wait_ms);
+    try {
+      const { value, done } = await groups.get(name).shards({ signal }).next();
+      if (done) return { number: null, token: null, ended: true };
+      return { ...keep({ name: `${name}:${value.number}` }, value), ended: false };
+    } catch (error) {
+      if (error !== signal.reason) throw error;
+      return { number: null, token: null, ended: false };
+    }
+  },
+  leave: ({ name }) => groups.get(name).leave(),
+  close_group: ({ name, keep }) => groups.get(name).close({ keep }),
+  async once(command) {
+    const run = await client.once(command.name, new Date(command.due_ms), onceOptions(command));
+    return run ? keep(command, run) : { token: null };
+  },
+  complete: ({ name }) => leases.get(name).complete(),
+  async run_once(command) {
+    const failure = new Error('the work fails, as the command asks');
+    const work = () => (command.fail ? Promise.reject(failure) : undefined);
+    try {
+      return { ran: await client.runOnce(command.name, new Date(command.due_ms), work, onceOptions(command)) };
+    } catch (error) {
+      if (error !== failure) throw error;
+      return { ran: true };
+    }
   },
   async cancelled({ name, duration_ms, steps }) {
     const [own, context] = [new Client(), new AbortController()];

@@ -1,6 +1,7 @@
 // These tests need the replicas that ../test.sh starts.
 import assert from 'node:assert/strict';
 import { execFileSync } from 'node:child_process';
+import { subscribe, unsubscribe } from 'node:diagnostics_channel';
 import { readFileSync } from 'node:fs';
 import { test } from 'node:test';
 import { setTimeout } from 'node:timers/promises';
@@ -231,10 +232,70 @@ test('a lease is released although its successor is refused', async (t) => {
   assert.equal((await client.get('no-heir')).state, 'FREE');
 });
 
+test('many shards share few connections, and closing spares those that are kept', async (t) => {
+  const [client, other, count, shards] = [connect(t), connect(t), 600, new Map()];
+  let sockets = 0;
+  const countSocket = () => sockets++;
+  subscribe('net.client.socket', countSocket);
+  t.after(() => unsubscribe('net.client.socket', countSocket));
+  const group = await client.shardGroup('many', count, LONG);
+  const [closed, kept] = await Promise.all(['closed', 'kept'].map((name) => client.shardGroup(name, 1, LONG)));
+  for await (const shard of group.shards()) if (shards.set(shard.number, shard).size === count) break;
+  const info = await client.get('many');
+  assert.deepEqual([info.shards, info.subleases], [count, count]);
+
+  const revoked = shards.get(7);
+  await client.revoke('many:7', revoked.token);
+  shards.set(7, await next(group.shards()));
+  assert.deepEqual([shards.get(7).number, revoked.signal.reason?.reason], [7, 'REVOKED']);
+
+  const releases = [...shards.values()].map((shard) => shard.yieldRequested.then(() => shard.release()));
+  await Promise.all([group.leave(), ...releases]);
+  assert.ok(sockets > 0 && sockets < count / 3, `The client has opened ${sockets} connections.`);
+
+  const [, shard] = await Promise.all([closed, kept].map((each) => next(each.shards())));
+  const waiting = closed.shards().next();
+  await kept.close({ keep: true });
+  await shard.release();
+  await client.close();
+  assert.deepEqual([(await waiting).done, (await shard.lost).reason], [true, 'KEPT']);
+  await assert.rejects(client.shardGroup('closed', 1), /closed/);
+  const states = await Promise.all(['many', 'closed', 'kept:0'].map(async (name) => (await other.get(name)).state));
+  assert.deepEqual(states, ['FREE', 'FREE', 'HELD']);
+});
+
+test('a run is completed only by work that succeeds', async (t) => {
+  const [client, due, controller] = [connect(t), new Date('2024-01-01T02:30:00+01:00'), new AbortController()];
+  const runOnce = (work) => client.runOnce('job', due, work, { ...LONG, signal: controller.signal });
+  const yielding = async (signal, run) => {
+    await client.requestYield('job');
+    await run.publish('asked');
+    signal.throwIfAborted();
+  };
+  await assert.rejects(runOnce(yielding), { name: 'LeaseLostError', reason: 'YIELDED' });
+  const revoking = (_, run) => client.revoke('job', run.token);
+  await assert.rejects(runOnce(revoking), { name: 'LeaseLostError', reason: 'REVOKED' });
+  assert.equal((await client.get('job')).doneUntil, undefined);
+  const ran = await runOnce(async (_, run) => {
+    assert.deepEqual([run.dueTime, (await client.get('job')).dueTime], [due, due]);
+    controller.abort();
+  });
+  assert.deepEqual([ran, (await client.get('job')).doneUntil], [true, due]);
+});
+
+test('a run needs a due time', async (t) => {
+  const client = connect(t);
+  for (const due of ['2024-01-01T02:30:00', Date.now(), new Date(NaN), new Date(0), undefined]) {
+    await assert.rejects(client.once('no-due', due), { kind: 'misuse', message: /^due must be a Date/ });
+  }
+  await assert.rejects(client.runOnce('no-due', new Date(), LONG), { kind: 'misuse', message: /work/ });
+  await assert.rejects((await client.tryAcquire('no-due')).complete(), { kind: 'misuse', message: /no due time/ });
+});
+
 test('the examples of the README run, and their processes end', () => {
   const cwd = new URL('..', import.meta.url);
   const blocks = [...readFileSync(new URL('README.md', cwd), 'utf8').matchAll(/```js\n(.*?)```/gs)];
-  const lastWords = [/step 3 with token/, /stepping down/];
+  const lastWords = [/step 3 with token/, /stepping down/, /shard 3 has drained/];
   assert.equal(blocks.length, lastWords.length);
   for (const [at, [, input]] of blocks.entries()) {
     const output = execFileSync(process.execPath, ['--input-type=module'], { cwd, input, timeout: 25_000 });

@@ -1,0 +1,117 @@
+// Follows the request with which a worker stays in its group.
+import { randomUUID } from 'node:crypto';
+import { MAX_QUEUE_SILENCE_MS } from './acquire.js';
+import { isTemporary, TenureError, TOO_OLD } from './errors.js';
+import { sleep } from './signals.js';
+
+/** The time within which a request that has ended is sent again. */
+const REJOIN_DELAY_MS = 250;
+
+/** @typedef {{ number: number, token: number }} Offer The grant of a shard that is not claimed yet. */
+/**
+ * @typedef {object} Answer
+ * @property {object} [granted]
+ * @property {object} [queued]
+ * @property {object} [denied]
+ * @property {{ reason: string }} [ended]
+ * @property {{ shards?: { number: number, token: string }[] }} [offered]
+ */
+/**
+ * @typedef {object} Target The lease of a group, and the parts of the client.
+ * @property {string} name
+ * @property {string} path
+ * @property {import('./transport.js').Transport} transport
+ * @property {import('./keeper.js').Keeper} keeper
+ * @property {(task: Promise<unknown>) => Promise<unknown>} track
+ * @property {object} options
+ */
+
+export class Place {
+  #target;
+  #body;
+  #hasJoined = false;
+  #mayExist = false;
+  /** @type {Map<number, number>} The newest token that was offered for each number, because offers are repeated. */
+  #known = new Map();
+
+  /**
+   * @param {Target} target
+   * @param {{ holder: string, shards: number, reclaim?: boolean }} body
+   */
+  constructor(target, body) {
+    this.#target = target;
+    this.#body = { ...body, requestId: randomUUID() };
+  }
+
+  /**
+   * Yields the new offers of each message that confirms the place. It repeats the request, and ends only with an error.
+   * @param {AbortSignal} signal
+   * @returns {AsyncGenerator<Offer[], never>}
+   */
+  async *follow(signal) {
+    for (;;) {
+      try {
+        yield* this.#listen(signal);
+      } catch (error) {
+        // The transport warns of an outage.
+        if (!this.#hasJoined || !isTemporary(error)) throw error;
+      }
+      await sleep((REJOIN_DELAY_MS * (1 + Math.random())) / 2, signal);
+    }
+  }
+
+  /** Ends the place, and none of its shards. */
+  async giveUp() {
+    const { transport, path } = this.#target;
+    const { holder, requestId } = this.#body;
+    if (this.#mayExist) await transport.unary(`${path}/release`, { holder, requestId });
+  }
+
+  /** @param {AbortSignal} signal */
+  async *#listen(signal) {
+    const path = () => `${this.#target.path}/acquire`;
+    const call = { path, body: this.#body, signal, check, maxSilenceMs: MAX_QUEUE_SILENCE_MS, inDoubt: false };
+    try {
+      for await (const answer of this.#target.transport.run(call)) {
+        this.#mayExist = true;
+        if (!answer.queued && !answer.offered) return this.#end(answer);
+        this.#hasJoined = true;
+        this.#body.reclaim = undefined;
+        yield this.#newOffers(answer);
+      }
+    } finally {
+      this.#mayExist ||= call.inDoubt;
+    }
+  }
+
+  /** @param {Answer} answer */
+  #newOffers({ offered }) {
+    const offers = (offered?.shards ?? []).map(({ number, token }) => ({ number, token: Number(token) }));
+    const fresh = offers.filter(({ number, token }) => token > (this.#known.get(number) ?? 0));
+    for (const { number, token } of fresh) this.#known.set(number, token);
+    return fresh;
+  }
+
+  /**
+   * Throws unless the request may be sent again after this last message.
+   * @param {Answer} answer
+   */
+  #end({ granted, denied, ended }) {
+    // The request names no wait, so a replica that ignores the shards grants or denies the lease at once.
+    if (granted || (denied && !this.#hasJoined)) {
+      throw new TenureError('refused', `the answer ignores the shards, so the request is given up: ${TOO_OLD}`);
+    }
+    if (ended && !['DETACHED', 'UNCLAIMED'].includes(ended.reason)) {
+      const { reason } = ended;
+      const why = reason === 'RECLAIMED' ? 'another process has joined with this holder name' : 'the cluster ended it';
+      const message = `"${this.#body.holder}" has lost its place in the group ${this.#target.name}: ${why}`;
+      throw Object.assign(new TenureError('refused', message), { reason });
+    }
+    this.#known.clear();
+  }
+}
+
+/** @param {Answer} answer */
+function check({ granted, queued, denied, ended, offered }) {
+  if (!(granted || queued || denied || ended || offered)) throw new Error('the answer is neither a place nor an offer');
+}
