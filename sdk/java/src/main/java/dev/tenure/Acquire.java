@@ -1,6 +1,7 @@
 package dev.tenure;
 
 import java.time.Duration;
+import java.time.Instant;
 import java.util.HashMap;
 import java.util.List;
 import java.util.Map;
@@ -12,15 +13,18 @@ import java.util.function.Consumer;
 import java.util.function.IntConsumer;
 import java.util.stream.Stream;
 
-/** The way to a lease: the queue, the claim of the grant, and the release of whatever no {@link Lease} takes over. */
+/**
+ * The way to a lease: the queue, the claim of the grant, and the release of whatever no {@link Lease} takes over. The
+ * due time is null unless the request is for a run.
+ */
 record Acquire(
         Client client, String name, String holder, Duration duration, Hold.Terms terms, byte[] data,
-        Map<String, String> labels, boolean reclaim, Standing standing, IntConsumer onQueued) {
+        Map<String, String> labels, boolean reclaim, Standing standing, IntConsumer onQueued, Instant dueTime) {
 
     /** The longest wait of one request. Longer waits are made of several. */
     private static final long MAX_WAIT = 24 * 3600 * Clock.SECOND;
     /** More than two of the intervals at which a replica repeats the position. */
-    private static final long MAX_QUEUE_SILENCE = 5 * Clock.SECOND;
+    static final long MAX_QUEUE_SILENCE = 5 * Clock.SECOND;
     /** The time that lets three replicas be asked within the 2 s for which a grant from the queue lasts. */
     private static final long CLAIM_TIMEOUT = 600 * Clock.MILLISECOND;
     /** The name under which this process numbers its requests. */
@@ -67,7 +71,9 @@ record Acquire(
                 }
                 // A grant whose claim is answered with PREEMPTED lasts until it is released.
                 mustGiveUp = answer.has("granted");
-                if (answer.has("denied") && Clock.now() - begun >= wait) {
+                if (answer.get("ended").text("reason").equals("ALREADY_DONE")) {
+                    throw new Once.AlreadyDone();
+                } else if (answer.has("denied") && Clock.now() - begun >= wait) {
                     return Optional.empty();
                 }
             } finally {
@@ -81,12 +87,21 @@ record Acquire(
         }
     }
 
-    private Call prepare(String id, long wait) {
-        long until = Clock.now() + wait;
+    /** Returns the fields of a request, apart from its wait. */
+    Map<String, Object> body(String id) {
         var body = new HashMap<String, Object>(
                 Map.of("holder", holder, "requestId", id, "duration", duration, "holderData", data, "labels", labels));
         body.put("reclaim", reclaim);
         body.putAll(standing.fields());
+        if (dueTime != null) {
+            body.put("dueTime", dueTime.toString());
+        }
+        return body;
+    }
+
+    private Call prepare(String id, long wait) {
+        long until = Clock.now() + wait;
+        Map<String, Object> body = body(id);
         var call = new Call(client.transport, () -> {
             if (wait > 0) {
                 body.put("waitFor", Duration.ofNanos(Math.max(until - Clock.now(), Clock.MILLISECOND)));
@@ -122,12 +137,15 @@ record Acquire(
     private Optional<Lease> accept(Call call, Json granted, long sent) throws InterruptedException {
         LeaseInfo info = LeaseInfo.of(granted.get("lease"));
         standing.checkGrant(info);
+        if (dueTime != null && !info.dueTime().equals(Optional.of(dueTime))) {
+            throw Standing.ignored("the due time");
+        }
         Hold hold = claim(call, granted, sent);
         if (hold == null) {
             return Optional.empty();
         }
         hold.askToYield(granted.get("lease"), call.attemptSent);
-        var lease = new Lease(client, name, holder, info.number(), hold);
+        var lease = new Lease(this, info.number(), hold, null);
         client.keeper.keep(hold, lease);
         return Optional.of(lease);
     }
@@ -145,9 +163,7 @@ record Acquire(
         var renewed = new Json(null);
         for (boolean due = granted.has("mustRenew"); due || Clock.now() - sent > lasts / 2; due = false) {
             sent = Clock.now();
-            Call renewal = Call.renew(client.transport, List.of(Map.of("token", token)), call::checkOpen);
-            renewal.attemptTimeout = Math.min(CLAIM_TIMEOUT, terms.renewTimeout());
-            Json result = renewal.only().list("results").get(0);
+            Json result = claimCall(List.of(Map.of("token", token)), call::checkOpen).only().list("results").get(0);
             if (result.has("lost")) {
                 return null;
             }
@@ -159,9 +175,21 @@ record Acquire(
         return hold;
     }
 
+    /** Prepares the first renewal of grants. */
+    Call claimCall(List<?> items, Runnable beforeAttempt) {
+        Call renewal = Call.renew(client.transport, items, beforeAttempt);
+        renewal.attemptTimeout = Math.min(CLAIM_TIMEOUT, terms.renewTimeout());
+        return renewal;
+    }
+
+    /** Ends the place or the grant of a request. */
+    void releaseId(String id) throws InterruptedException {
+        client.transport.unary(client.path(name) + "/release", Map.of("holder", holder, "requestId", id));
+    }
+
     private void giveUp(Call call, String id) {
         try {
-            client.transport.unary(client.path(name) + "/release", Map.of("holder", holder, "requestId", id));
+            releaseId(id);
         } catch (TenureException | InterruptedException failure) {
             // The place or the grant runs out by itself.
         } finally {

@@ -30,6 +30,8 @@ public final class Client implements AutoCloseable {
     private final Set<Call> calls = new HashSet<>();
     /** The acquires that are neither decided nor given up, and the releases in the background. Closing waits. */
     private final Set<Call> acquires = new HashSet<>();
+    /** The groups that are not closed. */
+    private final Set<ShardGroup> groups = new HashSet<>();
     private boolean closed;
 
     Client(Transport transport, String namespace) {
@@ -44,7 +46,7 @@ public final class Client implements AutoCloseable {
         return new ClientBuilder();
     }
 
-    /** Prepares an acquire or an election, and sends nothing. */
+    /** Prepares an acquire, an election, a worker or a run, and sends nothing. */
     public LeaseBuilder lease(String name) {
         if (name.isEmpty()) {
             throw TenureException.misuse("the name of a lease must not be empty");
@@ -154,18 +156,18 @@ public final class Client implements AutoCloseable {
         try {
             return transport.unary(path(name) + "/yield", body).has("yieldingToken");
         } catch (TenureException failure) {
-            boolean isOld = failure.status().equals("UNIMPLEMENTED");
-            throw isOld ? failure.reworded(failure.getMessage() + "; " + TenureException.TOO_OLD) : failure;
+            throw failure.ofNewCall();
         }
     }
 
     /**
-     * Ends all waits and watches, and releases all leases. Stop the work under them first. If a release fails, the
-     * remaining leases run out by themselves.
+     * Ends all waits and watches, closes all groups, and releases all leases. Stop the work under them first. If a
+     * release fails, the remaining leases run out by themselves.
      */
     @Override
     public void close() {
         endCalls();
+        groups().forEach(ShardGroup::close);
         for (Lease lease : keeper.endAll()) {
             if (!lease.releaseQuietly(transport.timeout)) {
                 break;
@@ -190,10 +192,27 @@ public final class Client implements AutoCloseable {
         }
     }
 
-    synchronized void begin(Call call) {
+    private void checkOpen() {
         if (closed) {
             throw TenureException.misuse("the client is closed");
         }
+    }
+
+    private synchronized List<ShardGroup> groups() {
+        return List.copyOf(groups);
+    }
+
+    synchronized void add(ShardGroup group) {
+        checkOpen();
+        groups.add(group);
+    }
+
+    synchronized void forget(ShardGroup group) {
+        groups.remove(group);
+    }
+
+    synchronized void begin(Call call) {
+        checkOpen();
         calls.add(call);
     }
 

@@ -22,7 +22,7 @@ public final class Election {
         }
     }
 
-    /** The work of an elected leader. */
+    /** The work of an elected leader, or of a run. */
     @FunctionalInterface
     public interface Work<E extends Exception> {
         /** Does the work, and ends when its thread is interrupted. */
@@ -62,17 +62,10 @@ public final class Election {
      *     yield. The work was interrupted, and the interrupt is cleared.
      */
     public <E extends Exception> void run(Work<E> work) throws E, InterruptedException {
-        try (Lease lease = campaign(); var interrupter = new Interrupter()) {
-            lease.lost().thenRun(interrupter::interrupt);
-            lease.yieldRequested().thenRun(interrupter::interrupt);
-            try {
-                checkWanted(lease);
-                work.run(lease);
-            } catch (InterruptedException interrupted) {
-                checkWanted(lease);
-                throw interrupted;
-            }
-            checkWanted(lease);
+        try (Lease lease = campaign()) {
+            lease.checkWanted();
+            Interrupter.run(lease, work);
+            lease.checkWanted();
         }
     }
 
@@ -103,37 +96,9 @@ public final class Election {
         }
     }
 
-    private static void checkWanted(Lease lease) {
-        lease.check();
-        if (lease.yieldIn().isPresent()) {
-            throw new LeaseLostException("YIELDED", null);
-        }
-    }
-
     private static Optional<Leader> leaderAfter(Watch.Event event) {
         LeaseInfo lease = event.lease();
         boolean leads = !event.type().equals("DELETED") && lease.state().equals("HELD");
         return leads ? Optional.of(new Leader(lease.holder(), lease.token(), lease.holderData())) : Optional.empty();
-    }
-
-    /** Interrupts the work, and never the code that runs on its thread afterwards. */
-    private static final class Interrupter implements AutoCloseable {
-        private Thread worker = Thread.currentThread();
-        private boolean fired;
-
-        synchronized void interrupt() {
-            if (worker != null && !worker.isInterrupted()) {
-                fired = true;
-                worker.interrupt();
-            }
-        }
-
-        @Override
-        public synchronized void close() {
-            worker = null;
-            if (fired) {
-                Thread.interrupted();
-            }
-        }
     }
 }

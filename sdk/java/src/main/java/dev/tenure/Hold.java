@@ -85,11 +85,15 @@ final class Hold {
     }
 
     /** Reads from the lease of a grant, or from the result of a renewal, whether the hold yields. */
-    synchronized void askToYield(Json answer, long sent) {
+    void askToYield(Json answer, long sent) {
         if (answer.has("yieldIn")) {
-            yieldAt = Math.min(yieldAt, sent + answer.duration("yieldIn").toNanos());
-            yielded.complete(null);
+            askToYield(sent + answer.duration("yieldIn").toNanos());
         }
+    }
+
+    synchronized void askToYield(long at) {
+        yieldAt = Math.min(yieldAt, at);
+        yielded.complete(null);
     }
 
     synchronized Optional<Duration> yieldIn(long at) {

@@ -2,6 +2,7 @@ package dev.tenure;
 
 import java.math.BigDecimal;
 import java.time.Duration;
+import java.time.Instant;
 import java.util.ArrayList;
 import java.util.Base64;
 import java.util.HashMap;
@@ -9,6 +10,7 @@ import java.util.HexFormat;
 import java.util.List;
 import java.util.Map;
 import java.util.Objects;
+import java.util.Optional;
 import java.util.stream.Collectors;
 
 /** A JSON value. A missing one reads as zero or empty, because responses leave such fields out. */
@@ -64,6 +66,10 @@ record Json(Object value) {
 
     Duration duration(String field) {
         return has(field) ? Duration.parse("PT" + text(field)) : Duration.ZERO;
+    }
+
+    Optional<Instant> time(String field) {
+        return has(field) ? Optional.of(Instant.parse(text(field))) : Optional.empty();
     }
 
     List<Json> list(String field) {

@@ -1,6 +1,7 @@
 package dev.tenure;
 
 import java.time.Duration;
+import java.time.Instant;
 import java.util.HashMap;
 import java.util.List;
 import java.util.Map;
@@ -16,20 +17,26 @@ public final class Lease implements AutoCloseable {
 
     /** The thread that has acquired the lease. */
     final Thread acquirer = Thread.currentThread();
+    final Hold hold;
     private final Client client;
     private final String name;
     private final String holder;
     private final OptionalInt number;
-    private final Hold hold;
+    private final Instant dueTime;
+    /** The shards of the group, or null if the lease is no shard. */
+    private final ShardSet shards;
+    private volatile boolean completed;
     /** The lock that makes newer data wait for the answer to older data. */
     private final ReentrantLock publishing = new ReentrantLock(true);
     /** The number of the newest data, by which the cluster ignores late attempts. */
     private long dataSequence;
 
-    Lease(Client client, String name, String holder, OptionalInt number, Hold hold) {
-        this.client = client;
-        this.name = name;
-        this.holder = holder;
+    Lease(Acquire request, OptionalInt number, Hold hold, ShardSet shards) {
+        client = request.client();
+        name = request.name();
+        holder = request.holder();
+        dueTime = request.dueTime();
+        this.shards = shards;
         this.number = number;
         this.hold = hold;
     }
@@ -49,9 +56,14 @@ public final class Lease implements AutoCloseable {
         return hold.token;
     }
 
-    /** Returns the number of a sublease, which no other present holder has. It is from 0, and below the limit. */
+    /** Returns the number of a sublease or a shard, which no other holder has. It is below the limit or the count. */
     public OptionalInt number() {
         return number;
+    }
+
+    /** Returns the due time of a lease from {@link LeaseBuilder#once(Instant)}, or nothing for any other. */
+    public Optional<Instant> dueTime() {
+        return Optional.ofNullable(dueTime);
     }
 
     /** Reads the clock, and returns the time for which this process may rely on the lease. Zero is final. */
@@ -63,6 +75,14 @@ public final class Lease implements AutoCloseable {
     public void check() {
         if (remaining().isZero()) {
             throw new LeaseLostException(hold.ended.join(), hold.failure);
+        }
+    }
+
+    /** Throws a {@link LeaseLostException} if the hold is over, or if its holder is asked to yield. */
+    void checkWanted() {
+        check();
+        if (hold.yielded.isDone()) {
+            throw new LeaseLostException("YIELDED", null);
         }
     }
 
@@ -103,6 +123,32 @@ public final class Lease implements AutoCloseable {
             check();
         } finally {
             publishing.unlock();
+        }
+    }
+
+    /**
+     * Marks the run as done, so that nobody is granted its due time or an earlier one again. The hold goes on, and a
+     * repeat is harmless.
+     *
+     * @throws LeaseLostException if the hold has ended at the cluster, so that another process may run it again
+     * @throws TenureException if the run is not known to be completed, or if the lease has no due time
+     */
+    public void complete() throws InterruptedException {
+        if (dueTime == null) {
+            throw TenureException.misuse("the lease " + name + " has no due time to complete: acquire it with once");
+        } else if (completed) {
+            return;
+        }
+        try {
+            // A hold that counts as lost here may still last at the cluster, and then saves a second run.
+            client.transport.unary(client.path(name) + "/complete", Map.of("token", hold.token));
+            completed = true;
+        } catch (TenureException failure) {
+            if (!failure.reason().equals("HOLD_ENDED")) {
+                throw failure.ofNewCall();
+            }
+            hold.ended.complete(failure.endReason);
+            check();
         }
     }
 
@@ -161,11 +207,28 @@ public final class Lease implements AutoCloseable {
             return;
         }
         try {
-            releaseCall(client.transport.timeout, successor).only();
+            send(releaseCall(client.transport.timeout, successor));
         } catch (InterruptedException interrupted) {
-            client.finishInBackground(releaseCall(RELEASE_GRACE, successor));
+            // The release of a shard has a thread of its group, where it goes on.
+            if (shards == null) {
+                client.finishInBackground(releaseCall(RELEASE_GRACE, successor));
+            }
             throw interrupted;
         }
+    }
+
+    private void send(Call release) throws InterruptedException {
+        if (shards == null) {
+            release.only();
+        } else {
+            Futures.await(shards.release(this, release));
+        }
+    }
+
+    /** Releases a shard in the background. */
+    CompletableFuture<Void> releaseInTurn() {
+        hold.release();
+        return shards.release(this, releaseCall(client.transport.timeout, ""));
     }
 
     CompletableFuture<Void> releaseInBackground() {
@@ -197,7 +260,7 @@ public final class Lease implements AutoCloseable {
         try {
             for (long left = timeout; left > 0; left = deadline - Clock.now()) {
                 try {
-                    releaseCall(left, successor).only();
+                    send(releaseCall(left, successor));
                     return;
                 } catch (InterruptedException postponed) {
                     interrupted = true;

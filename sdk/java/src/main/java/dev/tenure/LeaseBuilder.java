@@ -1,12 +1,14 @@
 package dev.tenure;
 
 import java.time.Duration;
+import java.time.Instant;
 import java.util.HashMap;
 import java.util.Map;
 import java.util.Objects;
 import java.util.Optional;
 import java.util.UUID;
 import java.util.concurrent.TimeUnit;
+import java.util.concurrent.TimeoutException;
 import java.util.function.IntConsumer;
 
 /**
@@ -29,7 +31,8 @@ public final class LeaseBuilder {
     private long priority;
     private Duration preemptAfter;
     private Duration drain;
-    private IntConsumer onQueued = position -> {};
+    private IntConsumer onQueued;
+    private boolean atMostOnce;
 
     LeaseBuilder(Client client, String name) {
         this.client = client;
@@ -133,6 +136,12 @@ public final class LeaseBuilder {
         return this;
     }
 
+    /** Completes a run before the work, so that nobody repeats it after a crash. Only runs have this option. */
+    public LeaseBuilder atMostOnce(boolean atMostOnce) {
+        this.atMostOnce = atMostOnce;
+        return this;
+    }
+
     /** Waits in the queue until this process holds the lease. */
     public Lease acquire() throws InterruptedException {
         return prepare().run(Long.MAX_VALUE).orElseThrow();
@@ -157,14 +166,75 @@ public final class LeaseBuilder {
         }
         var all = new HashMap<>(labels);
         all.putIfAbsent("tenure.dev/kind", "election");
-        return new Election(prepare(all));
+        return new Election(prepare(all, null));
+    }
+
+    /**
+     * Joins the workers that divide the shards 0 to count - 1 of the lease, and returns once the cluster has confirmed
+     * the place. No two workers may have the same holder name. The {@link #drain} time is that to give up a shard that
+     * moves, and 30 s by default. With {@link #reclaim}, the worker gets the shards that its holder name has from
+     * before. It refuses the options of shared leases and of the queue.
+     *
+     * @param count the number of shards, at most 131,072
+     * @throws TenureException with the reason SHARDS_MISMATCH if the lease is in use with another count, or with none
+     */
+    public ShardGroup shardGroup(int count) throws InterruptedException {
+        if (limit != null || weight != null || shared) {
+            throw TenureException.misuse("each shard has one holder: leave limit, weight and shared out");
+        } else if (priority != 0 || preemptAfter != null || onQueued != null) {
+            throw TenureException.misuse("workers have no rank: leave priority, preemptAfter and onQueued out");
+        }
+        return ShardGroup.join(prepare(), count);
+    }
+
+    /**
+     * Waits until this process holds the lease for the run with this due time. It returns nothing once somebody has
+     * completed that run or a later one. Call {@link Lease#complete} after the work, and release the lease in any case.
+     * Without the completion, a standby runs it again.
+     *
+     * <p>All machines must name the same due time, so take it from the schedule and not from the clock. A fraction of a
+     * second is cut off. The cluster refuses a time that is more than 60 s ahead.
+     */
+    public Optional<Lease> once(Instant due) throws InterruptedException {
+        return Futures.withoutLimit(wait -> once(due, wait));
+    }
+
+    /**
+     * Does what {@link #once(Instant)} does, but stands by at most for this time, which may be zero.
+     *
+     * @throws TimeoutException if somebody else still holds the lease, and the run is not done
+     */
+    public Optional<Lease> once(Instant due, Duration wait) throws InterruptedException, TimeoutException {
+        if (limit != null || weight != null || shared) {
+            throw TenureException.misuse("a run has one holder: leave limit, weight and shared out");
+        }
+        return new Once(prepare(labels, Once.dueTime(due)), atMostOnce).begin(wait);
+    }
+
+    /**
+     * Does the work on this thread unless the run is done, and tells whether it has done it. It waits as
+     * {@link #once(Instant)} does. If the work returns, the run is completed. If it throws, the lease is only released,
+     * so that a standby runs it again. A loss or a yield interrupts the work, and work that stops early must throw.
+     *
+     * @throws LeaseLostException if the hold has ended before the completion, or a yield has interrupted the work
+     */
+    public <E extends Exception> boolean runOnce(Instant due, Election.Work<E> work) throws E, InterruptedException {
+        Objects.requireNonNull(work, "work");
+        Optional<Lease> run = once(due);
+        if (run.isPresent()) {
+            Once.perform(run.get(), work);
+        }
+        return run.isPresent();
     }
 
     Acquire prepare() {
-        return prepare(labels);
+        return prepare(labels, null);
     }
 
-    private Acquire prepare(Map<String, String> labels) {
+    private Acquire prepare(Map<String, String> labels, Instant dueTime) {
+        if (atMostOnce && dueTime == null) {
+            throw TenureException.misuse("atMostOnce is an option of a run: call once or runOnce, or leave it out");
+        }
         long nanos = Durations.nanos("duration", duration, Clock.MILLISECOND) / Clock.MILLISECOND * Clock.MILLISECOND;
         if (stopBefore != null && Durations.nanos("stopBefore", stopBefore, 0) > nanos / 3) {
             throw TenureException.misuse("stopBefore is " + stopBefore + ", which is over a third of the duration");
@@ -174,7 +244,7 @@ public final class LeaseBuilder {
             throw TenureException.misuse("reclaim excludes limit and shared, as a name may hold several subleases");
         }
         var terms = Hold.Terms.of(nanos, stopBefore);
-        return new Acquire(
-                client, name, holder, Duration.ofNanos(nanos), terms, data, labels, reclaim, standing, onQueued);
+        return new Acquire(client, name, holder, Duration.ofNanos(nanos), terms, data, labels, reclaim, standing,
+                onQueued == null ? position -> {} : onQueued, dueTime);
     }
 }

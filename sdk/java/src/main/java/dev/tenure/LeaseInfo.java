@@ -1,6 +1,7 @@
 package dev.tenure;
 
 import java.time.Duration;
+import java.time.Instant;
 import java.util.Base64;
 import java.util.Map;
 import java.util.Optional;
@@ -21,20 +22,23 @@ import java.util.OptionalInt;
  * @param weight the weight with which a sublease is held, or 0
  * @param priority the priority with which the present holder has asked
  * @param yieldIn the time for which the present hold can still be renewed, if its holder is asked to yield
+ * @param shards the count of a group, on its lease and on each of its shards that is held, or 0
+ * @param dueTime the due time of the run for which the lease is held
+ * @param doneUntil the newest due time that was completed
  */
 public record LeaseInfo(
         String namespace, String name, String state, String holder, byte[] holderData, long token,
         Map<String, String> labels, Map<String, String> annotations, Duration duration, Duration expiresIn,
         int waiters, long revision, OptionalInt number, int subleases, long limit, long weight, long priority,
-        Optional<Duration> yieldIn) {
+        Optional<Duration> yieldIn, int shards, Optional<Instant> dueTime, Optional<Instant> doneUntil) {
 
-    /** Describes a lease that is not shared, has no priority, and does not yield. */
+    /** Describes a lease that is not shared, has no priority and no runs, and does not yield. */
     public LeaseInfo(
             String namespace, String name, String state, String holder, byte[] holderData, long token,
             Map<String, String> labels, Map<String, String> annotations, Duration duration, Duration expiresIn,
             int waiters, long revision) {
         this(namespace, name, state, holder, holderData, token, labels, annotations, duration, expiresIn, waiters,
-                revision, OptionalInt.empty(), 0, 0, 0, 0, Optional.empty());
+                revision, OptionalInt.empty(), 0, 0, 0, 0, Optional.empty(), 0, Optional.empty(), Optional.empty());
     }
 
     static LeaseInfo of(Json lease) {
@@ -46,6 +50,7 @@ public record LeaseInfo(
                 lease.has("number") ? OptionalInt.of((int) lease.number("number")) : OptionalInt.empty(),
                 (int) lease.number("subleases"), lease.get("share").number("limit"),
                 lease.get("share").number("weight"), lease.number("priority"),
-                lease.has("yieldIn") ? Optional.of(lease.duration("yieldIn")) : Optional.empty());
+                lease.has("yieldIn") ? Optional.of(lease.duration("yieldIn")) : Optional.empty(),
+                (int) lease.number("shards"), lease.time("dueTime"), lease.time("doneUntil"));
     }
 }

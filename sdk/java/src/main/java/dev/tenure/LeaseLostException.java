@@ -11,8 +11,8 @@ public final class LeaseLostException extends RuntimeException {
     }
 
     /**
-     * Returns "NOT_RENEWED" if the time ran out here, "YIELDED" if {@link Election#run} has stepped down at a yield, or
-     * else a reason of the cluster, such as "REVOKED" or "PREEMPTED".
+     * Returns "NOT_RENEWED" if the time ran out here, "YIELDED" if work was interrupted at a yield, "KEPT" after
+     * {@link ShardGroup#closeKeepingShards}, or else a reason of the cluster, such as "REVOKED" or "PREEMPTED".
      */
     public String reason() {
         return reason;

@@ -53,7 +53,7 @@ record Standing(Long limit, Long weight, boolean shared, long priority, Duration
         return Map.of("limit", Objects.requireNonNullElse(limit, 0L), "weight", Objects.requireNonNullElse(weight, 1L));
     }
 
-    private static TenureException ignored(String option) {
+    static TenureException ignored(String option) {
         String message = "the grant ignores " + option + ", so it is given up: " + TenureException.TOO_OLD;
         return new TenureException(Kind.REFUSED, message, null);
     }

@@ -25,6 +25,8 @@ public final class TenureException extends RuntimeException {
             "PERMISSION_DENIED", "RESOURCE_EXHAUSTED", "FAILED_PRECONDITION", "ABORTED", "OUT_OF_RANGE",
             "UNIMPLEMENTED", "INTERNAL", "UNAVAILABLE", "DATA_LOSS", "UNAUTHENTICATED");
 
+    /** Why the hold is over, if the reason is HOLD_ENDED. */
+    String endReason = "";
     private Kind kind;
     private String status = "";
     private String reason = "";
@@ -87,6 +89,18 @@ public final class TenureException extends RuntimeException {
         return new TenureException(status, reason, message, retryAfter);
     }
 
+    /** Returns the failure to throw for a call that replicas of an earlier release lack. */
+    TenureException ofNewCall() {
+        return status.equals("UNIMPLEMENTED") ? reworded(getMessage() + "; " + TOO_OLD) : this;
+    }
+
+    /** Returns the failure of a request that the cluster has ended for this reason. */
+    static TenureException ended(String reason, String message) {
+        var failure = new TenureException(Kind.REFUSED, message, null);
+        failure.reason = reason;
+        return failure;
+    }
+
     static TenureException misuse(String message) {
         return new TenureException(Kind.MISUSE, message, null);
     }
@@ -97,12 +111,13 @@ public final class TenureException extends RuntimeException {
 
     /** Reads an error answer. One without an ErrorInfo of Tenure comes from a proxy, and proves nothing. */
     static TenureException ofAnswer(String url, int httpStatus, Json error) {
-        String reason = "";
+        var info = new Json(null);
         Duration delay = Duration.ZERO;
         for (Json detail : error.list("details")) {
-            reason = detail.text("domain").equals("tenure.dev") ? detail.text("reason") : reason;
+            info = detail.text("domain").equals("tenure.dev") ? detail : info;
             delay = detail.has("retryDelay") ? detail.duration("retryDelay") : delay;
         }
+        String reason = info.text("reason");
         if (reason.isEmpty() && (httpStatus == 404 || httpStatus == 405)) {
             String text = url + ": " + Mismatch.WRONG_PORT + " (HTTP status " + httpStatus + ")";
             return new TenureException(Kind.OUTCOME_UNKNOWN, text, new Mismatch(Mismatch.WRONG_PORT, null));
@@ -113,7 +128,9 @@ public final class TenureException extends RuntimeException {
         // These are the words with which released replicas refuse a field that they do not know.
         boolean isUnknown = message.contains("unrecognized field name") || message.contains("no such parameter");
         String advice = isUnknown && error.text("status").equals("INVALID_ARGUMENT") ? "; " + TOO_OLD : "";
-        return new TenureException(error.text("status"), reason, url + ": " + message + advice, delay);
+        var failure = new TenureException(error.text("status"), reason, url + ": " + message + advice, delay);
+        failure.endReason = info.get("metadata").text("reason");
+        return failure;
     }
 
     static TenureException ofData(Json error) {

@@ -12,7 +12,9 @@ import java.math.BigDecimal;
 import java.nio.charset.StandardCharsets;
 import java.nio.file.Path;
 import java.time.Duration;
+import java.time.Instant;
 import java.util.ArrayList;
+import java.util.Collections;
 import java.util.HashMap;
 import java.util.List;
 import java.util.Map;
@@ -25,6 +27,8 @@ import java.util.concurrent.TimeoutException;
 /** Translates the commands of the suite of behaviour, which sdk-tests/README.md describes, into calls. */
 final class Driver {
     private final Map<String, Lease> leases = new HashMap<>();
+    /** The values have the type ShardGroup. */
+    private final Map<String, Object> groups = new HashMap<>();
     private Client client;
 
     public static void main(String[] args) throws IOException {
@@ -96,9 +100,66 @@ final class Driver {
             }
             case "yield" -> requestYield(command);
             case "cancelled" -> cancelled(command);
+            default -> {
+                return runJob(command, name);
+            }
+        }
+        return Map.of();
+    }
+
+    /** Runs a command for shards or scheduled runs. */
+    private Map<String, Object> runJob(Json command, String name) throws Exception {
+        Instant due = Instant.ofEpochMilli(command.number("due_ms"));
+        switch (command.text("do")) {
+            case "join" -> {
+                groups.put(name, call(options(client, command), "shardGroup", (int) command.number("count")));
+            }
+            case "next_shard" -> {
+                return nextShard(name, patience(command));
+            }
+            case "leave" -> call(groups.get(name), "leave");
+            case "close_group" -> call(groups.get(name), isSet(command, "keep") ? "closeKeepingShards" : "close");
+            case "once" -> {
+                List<?> arguments = command.has("wait_ms") ? List.of(due, patience(command)) : List.of(due);
+                var run = (Optional<?>) call(options(client, command), "once", arguments.toArray());
+                return run.isPresent() ? keep(command, (Lease) run.get()) : Collections.singletonMap("token", null);
+            }
+            case "complete" -> call(leases.get(name), "complete");
+            case "run_once" -> {
+                return Map.of("ran", runOnce(command, due));
+            }
             default -> throw new IllegalArgumentException("the driver cannot do " + command.text("do"));
         }
         return Map.of();
+    }
+
+    private Map<String, Object> nextShard(String name, Duration wait) throws Exception {
+        Map<String, Object> answer = with("ended", false, "token", Optional.empty());
+        answer.put("number", null);
+        try {
+            var next = (Optional<?>) call(groups.get(name), "next", wait);
+            answer.put("ended", next.isEmpty());
+            if (next.isPresent()) {
+                int number = ((OptionalInt) call(next.get(), "number")).orElseThrow();
+                answer.putAll(keep(new Json(Map.of("name", name + ":" + number)), (Lease) next.get()));
+            }
+        } catch (TimeoutException over) {
+            // No shard has come, and the group goes on.
+        }
+        return answer;
+    }
+
+    private Object runOnce(Json command, Instant due) throws Exception {
+        Election.Work<IOException> work = run -> {
+            if (isSet(command, "fail")) {
+                throw new IOException("the work fails, as the command asks");
+            }
+        };
+        try {
+            return call(options(client, command), "runOnce", due, work);
+        } catch (IOException failed) {
+            return true;
+        }
     }
 
     private Map<String, Object> keep(Json command, Lease lease) throws Exception {
@@ -175,6 +236,9 @@ final class Driver {
         }
         switchOn(builder, command, "reclaim");
         switchOn(builder, command, "shared");
+        if (isSet(command, "at_most_once")) {
+            call(builder, "atMostOnce", true);
+        }
         for (String option : List.of("limit", "weight", "priority")) {
             if (command.has(option)) {
                 call(builder, option, command.number(option));
@@ -207,8 +271,12 @@ final class Driver {
         Thread.interrupted();
     }
 
+    private static boolean isSet(Json command, String flag) {
+        return command.text(flag).equals("true");
+    }
+
     private static void switchOn(Object builder, Json command, String option) throws Exception {
-        if (command.text(option).equals("true")) {
+        if (isSet(command, option)) {
             call(builder, option, true);
         }
     }

@@ -228,7 +228,7 @@ final class ReplicaTests {
 
     public static void theExamplesOfTheReadmeRun() throws Exception {
         String[] blocks = Files.readString(Path.of(System.getProperty("sdk.dir"), "README.md")).split("```java\n");
-        List<String> lastWords = List.of("step 3 with token", "stepping down");
+        List<String> lastWords = List.of("step 3 with token", "stepping down", "shard 3 has drained");
         equal(blocks.length - 1, lastWords.size());
         String classes = System.getProperty("java.class.path");
         for (int at = 1; at < blocks.length; at++) {

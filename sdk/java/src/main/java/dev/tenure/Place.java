@@ -1,0 +1,117 @@
+package dev.tenure;
+
+import java.util.HashMap;
+import java.util.List;
+import java.util.Map;
+import java.util.UUID;
+import java.util.concurrent.BlockingQueue;
+import java.util.concurrent.CompletableFuture;
+import java.util.concurrent.TimeUnit;
+import java.util.stream.Stream;
+
+/** The request with which a worker stays in its group. One thread follows it, and any thread may stop that. */
+final class Place {
+    /** The grant of a shard that is not claimed yet. */
+    record Offer(int number, long token) {}
+
+    /** The time within which a request that has ended is sent again. */
+    private static final long REJOIN_DELAY = 250 * Clock.MILLISECOND;
+
+    /** A future that completes when the cluster has confirmed the place for the first time. */
+    final CompletableFuture<Void> joined = new CompletableFuture<>();
+    private final Acquire request;
+    private final String id = UUID.randomUUID().toString();
+    private final Map<String, Object> body;
+    /** The newest token that was offered for each number, because offers are repeated. */
+    private final Map<Integer, Long> known = new HashMap<>();
+    private boolean mayExist;
+    private Call call;
+    private boolean stopped;
+
+    Place(Acquire request, int count) {
+        this.request = request;
+        body = request.body(id);
+        body.put("shards", count);
+    }
+
+    /** Puts each new offer into the queue, and repeats the request until it is stopped or the place is gone. */
+    void follow(BlockingQueue<Offer> offers) throws InterruptedException {
+        for (Call next = nextCall(); next != null; next = nextCall()) {
+            try {
+                checkEnd(listen(next, offers));
+                known.clear();
+            } catch (TenureException failure) {
+                if (!joined.isDone() || !failure.isTemporary()) {
+                    throw failure;
+                }
+                Warnings warnings = request.client().transport.warnings;
+                warnings.warn("a worker cannot reach its group, and goes on trying", failure);
+            }
+            TimeUnit.NANOSECONDS.sleep((long) (REJOIN_DELAY * (1 + Math.random()) / 2));
+        }
+    }
+
+    synchronized void stop() {
+        stopped = true;
+        if (call != null) {
+            call.close();
+        }
+    }
+
+    /** Ends the place, and none of its shards. */
+    void giveUp() throws InterruptedException {
+        if (mayExist) {
+            request.releaseId(id);
+        }
+    }
+
+    private synchronized Call nextCall() {
+        call = new Call(request.client().transport, () -> request.client().path(request.name()) + "/acquire", body);
+        call.maxSilence = Acquire.MAX_QUEUE_SILENCE;
+        call.check = answer -> {
+            if (Stream.of("granted", "queued", "denied", "ended", "offered").noneMatch(answer::has)) {
+                throw TenureException.unknown("the answer is neither a place nor an offer");
+            }
+        };
+        return stopped ? null : call;
+    }
+
+    /** Follows the request, and returns its last message. */
+    private Json listen(Call stream, BlockingQueue<Offer> offers) throws InterruptedException {
+        try (stream) {
+            while (true) {
+                Json answer = stream.next();
+                mayExist = true;
+                if (!answer.has("queued") && !answer.has("offered")) {
+                    return answer;
+                }
+                body.remove("reclaim");
+                joined.complete(null);
+                for (Json shard : answer.get("offered").list("shards")) {
+                    var offer = new Offer((int) shard.number("number"), shard.number("token"));
+                    if (offer.token > known.getOrDefault(offer.number, 0L)) {
+                        known.put(offer.number, offer.token);
+                        offers.put(offer);
+                    }
+                }
+            }
+        } finally {
+            mayExist |= stream.inDoubt;
+        }
+    }
+
+    /** Throws unless the request may be sent again after this last message. */
+    private void checkEnd(Json last) {
+        // The request names no wait, so a replica that ignores the shards grants or denies the lease at once.
+        if (last.has("granted") || last.has("denied") && !joined.isDone()) {
+            throw Standing.ignored("the shards");
+        }
+        String reason = last.get("ended").text("reason");
+        if (last.has("ended") && !List.of("DETACHED", "UNCLAIMED").contains(reason)) {
+            String why = reason.equals("RECLAIMED")
+                    ? "another process has joined with this holder name" : "the cluster has ended it";
+            throw TenureException.ended(reason,
+                    Json.write(request.holder()) + " has lost its place in the group " + request.name() + ": " + why);
+        }
+    }
+}
