@@ -37,7 +37,8 @@
 //!   change, and a process test writes out a watch at the end. They may come in any order. [`HistoryEvent::Witness`]
 //!   says which changes they cover. Without a witness the checker can judge less; without its renewals, a little less.
 //! - A client that asks with a share, a priority or a drain time records its [`Terms`] first. A sublease is written
-//!   `namespace/name:number`. Beliefs and changes use that name, and calls may use either name.
+//!   `namespace/name:number`. Beliefs and changes use that name, and calls may use either name. Workers and runners
+//!   record their terms too, so a runner needs another holder name for each due time.
 
 mod calls;
 mod jsonl;

@@ -77,6 +77,11 @@ pub(crate) fn share(limit: u32, weight: u32) -> Terms {
     Terms { share: Some(Share { limit, weight }), ..Terms::default() }
 }
 
+/// Returns the terms of a worker in a group of so many shards.
+pub(crate) fn worker(shards: u32) -> Terms {
+    Terms { shards: Some(shards), ..Terms::default() }
+}
+
 /// Returns the place of an attached waiter that has waited since the lease clock began.
 pub(crate) fn place(waiter: u64, holder: &str) -> Place {
     Place { waiter, holder: holder.into(), since_ms: Some(0), attached: true, successor: false }

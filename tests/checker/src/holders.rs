@@ -16,6 +16,8 @@ pub(crate) struct Holders<'h> {
     pub(crate) has_placeholder: bool,
     /// The holds of the subleases, by number.
     pub(crate) subleases: BTreeMap<u32, &'h Committed>,
+    /// The newest due time that is done.
+    pub(crate) done_until_ms: Option<u64>,
 }
 
 impl<'h> Holders<'h> {
@@ -26,6 +28,7 @@ impl<'h> Holders<'h> {
             Some(number) if holder.is_empty() => drop(self.subleases.remove(&number)),
             Some(number) => drop(self.subleases.insert(number, committed)),
             None => {
+                self.done_until_ms = committed.done_until_ms;
                 self.has_placeholder = holder == SHARED_HOLDER;
                 self.exclusive = (!holder.is_empty() && !self.has_placeholder).then_some(committed);
             }

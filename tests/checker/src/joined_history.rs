@@ -128,6 +128,7 @@ impl Op<'_> {
             | Call::Release { lease, .. }
             | Call::Revoke { lease, .. }
             | Call::Yield { lease, .. }
+            | Call::Complete { lease, .. }
             | Call::SetData { lease }
             | Call::Get { lease, .. }
             | Call::Put { lease, .. }
@@ -264,6 +265,7 @@ impl<'h> JoinedHistory<'h> {
                 | HistoryEvent::Terms { .. }
                 | HistoryEvent::Successor { .. }
                 | HistoryEvent::Yielding { .. }
+                | HistoryEvent::AlreadyDone { .. }
                 | HistoryEvent::AcquireAll { .. }
                 | HistoryEvent::AcquiredAll { .. }
                 | HistoryEvent::Queue(_)

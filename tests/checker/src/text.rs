@@ -37,6 +37,7 @@ pub(crate) const fn reason(reason: Option<EndReason>) -> &'static str {
         Some(EndReason::UnknownToken) => "unknown token",
         Some(EndReason::WrongLease) => "wrong lease",
         Some(EndReason::Preempted) => "preempted",
+        Some(EndReason::AlreadyDone) => "already done",
     }
 }
 

@@ -83,6 +83,13 @@ pub enum Call {
         #[serde(default, skip_serializing_if = "Option::is_none")]
         drain_ms: Option<u64>,
     },
+    /// Marks the due time of a hold as done. [`Outcome::Completed`] or [`Outcome::Lost`] answers it.
+    Complete {
+        /// The lease.
+        lease: String,
+        /// The token of the hold.
+        token: u64,
+    },
     /// Replaces the data of a hold. The renewal that carries the data is an operation of its own, with the same answer.
     SetData {
         /// The lease.
@@ -203,9 +210,9 @@ pub enum Outcome {
         #[serde(default)]
         revision: u64,
     },
-    /// The acquire was answered that its grant is over, or that the request was barred.
+    /// The acquire was answered that its grant is over, that the request was barred, or that its due time is done.
     Ended {
-        /// The token of the grant; 0 if the request was barred.
+        /// The token of the grant; 0 if there was none.
         token: u64,
         /// The reason for the end.
         reason: EndReason,
@@ -218,7 +225,7 @@ pub enum Outcome {
         #[serde(default)]
         revision: u64,
     },
-    /// The renewal was refused, because the hold is over or its time to yield has passed.
+    /// The renewal or the completion was refused, because the hold is over or its time to yield has passed.
     Lost {
         /// The reason for the end.
         reason: EndReason,
@@ -242,6 +249,8 @@ pub enum Outcome {
         /// The token of the hold that yields; 0 if it had ended.
         token: u64,
     },
+    /// The due time of the hold is done.
+    Completed,
     /// The get was answered.
     Got {
         /// The lease; `None` if it does not exist.

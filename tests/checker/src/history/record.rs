@@ -130,6 +130,13 @@ pub enum HistoryEvent {
         /// The token of the hold.
         token: u64,
     },
+    /// A runner has heard that its due time is done.
+    AlreadyDone {
+        /// The lease.
+        lease: String,
+        /// The holder name with which it has asked.
+        holder: String,
+    },
     /// A client is about to acquire several leases in one call.
     AcquireAll {
         /// The holder name of all its requests. No other call has it.
@@ -348,7 +355,7 @@ pub enum ChangeKind {
     Released,
     /// The hold expired, and nobody was next.
     Expired,
-    /// A put edited labels, annotations or the retention, or the holder was asked to yield.
+    /// A put edited labels, annotations or the retention, or the holder was asked to yield or has completed its run.
     Updated,
     /// The lease was deleted.
     Deleted,
@@ -378,6 +385,8 @@ pub enum EndReason {
     WrongLease,
     /// The time to yield has passed. A hold whose renewal is refused for it lasts until its release or its deadline.
     Preempted,
+    /// The due time of the request is done.
+    AlreadyDone,
 }
 
 /// A change as it was committed.
@@ -407,6 +416,10 @@ pub struct Committed {
     /// The time on the lease clock after which the hold is not renewed any more, if its holder was asked to yield.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub yield_at_ms: Option<u64>,
+    /// The newest due time that is done after the change, in milliseconds since 1970. Only a witness with the lease clock
+    /// has it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub done_until_ms: Option<u64>,
 }
 
 impl Committed {

@@ -21,6 +21,15 @@ pub struct Terms {
     /// The time that the holder needs to step down; `None` if it does not agree to yield to a waiter.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub drain_ms: Option<u64>,
+    /// The number of shards in the group that a worker joins.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub shards: Option<u32>,
+    /// The due time of a run, in milliseconds since 1970.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub due_ms: Option<u64>,
+    /// True if the SDK completes the run before the work begins. That call is not recorded.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub at_most_once: bool,
 }
 
 /// The part of a lease that one holder takes.

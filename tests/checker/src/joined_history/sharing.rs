@@ -1,5 +1,5 @@
-//! The records about shares, priorities, yields and calls for several leases. The terms are those that the clients
-//! have recorded, so a lease table that misreads them cannot hide it.
+//! The records about shares, priorities, yields, runs and calls for several leases. The terms are those that the
+//! clients have recorded, so a lease table that misreads them cannot hide it.
 
 use std::collections::{BTreeMap, HashMap};
 
@@ -24,6 +24,8 @@ pub struct Sharing<'h> {
     pub queues: Vec<(u64, &'h Queue)>,
     /// The first time at which a holder heard of a yield, by token.
     pub yields_heard: BTreeMap<u64, u64>,
+    /// The runners that heard that their due time is done: time, lease and holder name.
+    pub already_done: Vec<(u64, &'h str, &'h str)>,
     /// The calls for several leases, by holder name.
     pub sets: BTreeMap<&'h str, SetCall<'h>>,
     /// The terms, by lease and holder name.
@@ -47,6 +49,7 @@ impl<'h> Sharing<'h> {
                 HistoryEvent::Yielding { token } => {
                     sharing.yields_heard.entry(*token).or_insert(at);
                 }
+                HistoryEvent::AlreadyDone { lease, holder } => sharing.already_done.push((at, lease, holder)),
                 HistoryEvent::AcquireAll { holder, leases } => {
                     sharing.sets.insert(holder, SetCall { sent: at, leases, answer: None });
                 }
@@ -73,6 +76,12 @@ impl<'h> Sharing<'h> {
     #[must_use]
     pub fn terms(&self, lease: &str, holder: &str) -> Terms {
         self.recorded_terms(lease, holder).unwrap_or_default()
+    }
+
+    /// Tells whether a holder has joined the lease as a worker. Its request keeps its place, and may have many grants.
+    #[must_use]
+    pub fn is_worker(&self, lease: &str, holder: &str) -> bool {
+        self.terms(lease, holder).shards.is_some()
     }
 
     /// Tells whether a client had named this holder as the successor by a time.

@@ -98,11 +98,15 @@ fn check_requested(history: &JoinedHistory<'_>, findings: &mut Findings) {
             _ => {}
         }
     }
-    let mut yields: HashMap<u64, u64> = HashMap::new();
+    let (mut yields, mut done) = (HashMap::new(), HashMap::new());
     for (at, committed) in &history.witness.changes {
         let change = &committed.change;
         // P17 checks who has asked for a yield.
         if committed.yield_at_ms.is_some_and(|time| yields.insert(change.token, time) != Some(time)) {
+            continue;
+        }
+        // P20 checks who has completed a run.
+        if committed.done_until_ms.is_some_and(|time| done.insert(change.create_revision, time) != Some(time)) {
             continue;
         }
         let deleted = change.kind == ChangeKind::Deleted;

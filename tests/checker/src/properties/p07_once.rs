@@ -5,6 +5,8 @@
 //!
 //! A replica that remembers request ids only in its own memory would break it, and so would a raft leader that forgets
 //! them at a failover. A numbered request may be answered as too old to tell, but then it holds nothing from there on.
+//!
+//! The request of a worker may have many grants. P19 demands that it has one place.
 
 use std::collections::{HashMap, HashSet};
 
@@ -28,6 +30,9 @@ fn check(history: &JoinedHistory<'_>, findings: &mut Findings) {
         let Call::Acquire { lease, holder, request_id, .. } = &op.invoke.call else { continue };
         // A request is for the lease, whichever sublease it is granted.
         let lease = parent(lease);
+        if history.sharing.is_worker(lease, holder) {
+            continue;
+        }
         let requests = requests.entry((lease, holder)).or_default();
         if request_id.is_empty() {
             requests.without_id += 1;
@@ -101,7 +106,7 @@ struct Requests<'h> {
 mod tests {
     use crate::{
         history::{Call, ChangeKind, EndReason, Outcome},
-        history_builder::{HistoryBuilder, LEASE, change, ended, state},
+        history_builder::{HistoryBuilder, LEASE, change, ended, state, worker},
     };
 
     fn request(history: &mut HistoryBuilder, at: u64, id: &str, outcome: Outcome) {
@@ -141,6 +146,14 @@ mod tests {
         history.passes("P7");
         request(&mut history, 4, "r", granted(1));
         history.fails("P7");
+    }
+
+    #[test]
+    fn only_the_request_of_a_worker_may_have_many_grants() {
+        let mut history = HistoryBuilder::default();
+        request(&mut history, 0, "r", Outcome::Ended { token: 0, reason: EndReason::Released });
+        history.placeholder(1).sublease(2, 0, "a").sublease(3, 1, "a").fails("P7");
+        assert_eq!(history.terms("a", worker(2)).find("P7").violated, 0);
     }
 
     #[test]

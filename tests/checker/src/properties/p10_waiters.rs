@@ -6,6 +6,7 @@
 //! A raft leader that rebuilds the queue in another order after a failover would break it, and so would an attempt that
 //! arrives late and queues a request again after it was denied. Faults are an excuse for a changed order: a waiter
 //! whose replica was silent for too long is skipped. A higher priority and a successor go first by right.
+//! Workers keep their places after a grant, so P19 judges them.
 
 use std::collections::{BTreeMap, HashMap, HashSet};
 
@@ -46,7 +47,8 @@ fn in_order(history: &JoinedHistory<'_>, findings: &mut Findings) {
         let Call::Acquire { lease, holder, request_id, reclaim: false, .. } = &op.invoke.call else { continue };
         let lease = parent(lease);
         // A repeated request is answered with the grant of its first attempt, whoever waits now.
-        if !request_id.is_empty() && !requests.insert((lease, holder, request_id)) {
+        let is_repeat = !request_id.is_empty() && !requests.insert((lease, holder, request_id));
+        if is_repeat || history.sharing.is_worker(lease, holder) {
             continue;
         }
         let token = if let Some(Outcome::Granted { lease, .. }) = op.outcome { lease.token } else { u64::MAX };
@@ -189,7 +191,7 @@ fn none_after_its_wait(history: &JoinedHistory<'_>, findings: &mut Findings) {
         *count = (count.0 + 1, *at);
     }
     for ((lease, holder), (ids, without_id, denied)) in requests {
-        if denied == 0 {
+        if denied == 0 || history.sharing.is_worker(lease, holder) {
             continue;
         }
         let possible = ids.len() as u64 + without_id;
@@ -207,7 +209,7 @@ fn none_after_its_wait(history: &JoinedHistory<'_>, findings: &mut Findings) {
 mod tests {
     use crate::{
         history::{Call, ChangeKind, EndReason, HistoryEvent, Invoke, Outcome, Return, Terms},
-        history_builder::{HistoryBuilder, LEASE, change, ended, state},
+        history_builder::{HistoryBuilder, LEASE, change, ended, state, worker},
     };
 
     fn wait(history: &mut HistoryBuilder, op: u64, from: u64, queued: u64, to: u64, holder: &str, outcome: Outcome) {
@@ -283,6 +285,22 @@ mod tests {
         // Nine seconds have passed on the lease clock.
         queue(6, 9499).fails("P10");
         queue(6, 9500).passes("P10");
+    }
+
+    #[test]
+    fn worker_is_granted_shards_before_its_wait_is_over() {
+        let mut history = HistoryBuilder::default();
+        wait(&mut history, 11, 0, 10, 100, "a", denied());
+        history.placeholder(1).sublease(20, 0, "a").fails("P10");
+        assert_eq!(history.terms("a", worker(2)).find("P10").violated, 0);
+    }
+
+    #[test]
+    fn waiter_whose_due_time_is_done_is_not_overtaken() {
+        let mut history = HistoryBuilder::default();
+        wait(&mut history, 11, 0, 10, 100, "a", Outcome::Ended { token: 0, reason: EndReason::AlreadyDone });
+        wait(&mut history, 12, 20, 30, 90, "b", granted("b", 5));
+        history.passes("P10");
     }
 
     #[test]

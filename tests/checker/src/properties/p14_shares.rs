@@ -2,7 +2,7 @@
 //!
 //! This is P1 for semaphores, and for readers and writers. It holds in the log. While clocks keep their promise, it also
 //! holds in true time for what the holders believe. A holder gets the free sublease with the lowest number, so that
-//! number is below its limit.
+//! number is below its limit. A shard has any number below the count of its group.
 //!
 //! A placeholder that ends before the last sublease would break it, because a writer then gets in beside readers. So
 //! would a server that compares the weights only with the limit of the newest request.
@@ -11,7 +11,7 @@ use std::collections::{BTreeMap, BTreeSet, HashMap};
 
 use crate::{
     findings::{Findings, Property},
-    history::Change,
+    history::{Change, Committed},
     holders::{self, Holders},
     joined_history::{BeliefInterval, JoinedHistory, parent, sublease_number},
     text,
@@ -61,8 +61,14 @@ fn check_grant(history: &JoinedHistory<'_>, findings: &mut Findings, holders: &H
         findings.check(holds, at, &change.lease, || format!("The committed {} {problem}.", text::change(change)));
     };
     let number = sublease_number(&change.lease);
-    require(number.is_some() == terms.share.is_some(), format!("answers a request with {terms:?}"));
+    let is_for_sublease = terms.share.is_some() || terms.shards.is_some();
+    require(number.is_some() == is_for_sublease, format!("answers a request with {terms:?}"));
     let Some(number) = number else { return };
+    let is_alike = |held: &Committed| history.sharing.terms(&change.lease, &held.change.holder).shards == terms.shards;
+    require(holders.all().all(is_alike), "lets in a holder with another number of shards than the others".into());
+    if let Some(shards) = terms.shards {
+        return require(number < shards, format!("grants a shard that a group of {shards} does not have"));
+    }
     let below = holders.subleases.range(..number).count();
     require(below == number as usize, "passes over a free sublease with a lower number".into());
     let excess = holders::excess(holders.shares(history));
@@ -110,7 +116,7 @@ fn in_true_time(history: &JoinedHistory<'_>, findings: &mut Findings) {
 mod tests {
     use crate::{
         history::{ChangeKind, EndReason, Meta, SHARED_HOLDER, Terms},
-        history_builder::{HistoryBuilder, change, ended, of_sublease, share},
+        history_builder::{HistoryBuilder, change, ended, of_sublease, share, worker},
     };
 
     fn one_reader() -> HistoryBuilder {
@@ -152,6 +158,19 @@ mod tests {
         one_reader().terms("b", Terms::default()).sublease(3, 1, "b").fails("P14");
         let whole = change(ChangeKind::Acquired, 1, "a", 1);
         HistoryBuilder::default().terms("a", share(2, 1)).committed(1, whole).fails("P14");
+    }
+
+    #[test]
+    fn shard_outside_its_group_or_beside_another_kind_of_holder_is_found() {
+        let group = || {
+            let mut history = HistoryBuilder::default();
+            history.terms("a", worker(4)).placeholder(1).sublease(2, 2, "a");
+            history
+        };
+        group().sublease(3, 3, "a").passes("P14");
+        assert!(group().sublease(3, 4, "a").fails("P14").contains("a group of 4 does not have"));
+        assert!(group().terms("b", worker(5)).sublease(3, 0, "b").fails("P14").contains("another number"));
+        group().terms("b", share(0, 1)).sublease(3, 0, "b").fails("P14");
     }
 
     #[test]

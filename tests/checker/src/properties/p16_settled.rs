@@ -3,6 +3,7 @@
 //! The order is the successor, then the priority, then the arrival. So readers cannot starve a writer, and light
 //! requests cannot starve a heavy one. After an entry the first attached waiter does not fit, and has no right to a yield
 //! that the holder was not asked for. The check reads the queues in the log, so faults are no excuse as they are in P10.
+//! Workers have no order, and P19 judges them.
 //!
 //! A new reader that passes a waiting writer would break it. So would a first waiter that leaves without waking the next.
 
@@ -54,10 +55,11 @@ fn rank(history: &JoinedHistory<'_>, lease: &str, place: &Place) -> Rank {
 
 /// Checks a grant against the waiters that were attached throughout its entry.
 fn passes_nobody(history: &JoinedHistory<'_>, findings: &mut Findings, step: &Step<'_, '_>, grant: &Change) {
-    if step.queue.may_reattach || grant.reason == Some(EndReason::Reclaimed) {
+    let (lease, sharing) = (&step.queue.lease, &history.sharing);
+    if step.queue.may_reattach || grant.reason == Some(EndReason::Reclaimed) || sharing.is_worker(lease, &grant.holder)
+    {
         return;
     }
-    let (lease, sharing) = (&step.queue.lease, &history.sharing);
     let places = step.before.iter().filter(|place| place.holder == grant.holder);
     let arrival = places.map(|place| place.waiter).min().unwrap_or(u64::MAX);
     // The entry of the grant may be the one that names the successor, so the queue need not show it.
@@ -94,6 +96,7 @@ fn is_settled(history: &JoinedHistory<'_>, findings: &mut Findings, step: &Step<
                 && !sharing.was_named(lease, &held.change.holder, step.at);
             (must_yield && held.yield_at_ms.is_none()).then_some("the holder had to be asked to yield")
         }
+        (None, None) if terms.shards.is_some() => return,
         (None, None) => holders.subleases.is_empty().then_some("nobody held the lease"),
         (None, Some(share)) => {
             holders::excess(holders.shares(history).chain([share])).is_none().then_some("its share had room")
@@ -113,7 +116,7 @@ fn is_settled(history: &JoinedHistory<'_>, findings: &mut Findings, step: &Step<
 mod tests {
     use crate::{
         history::{ChangeKind, Committed, EndReason, HistoryEvent, Place, Terms},
-        history_builder::{HistoryBuilder, change, ended, place, share},
+        history_builder::{HistoryBuilder, change, ended, place, share, worker},
     };
 
     /// Returns a history in which `a` holds one of three permits.
@@ -168,6 +171,15 @@ mod tests {
         behind.terms("b", share(3, 2)).queue(4, 2, 4, &[place(3, "w"), place(4, "b")]).passes("P16");
         assert!(behind.queue(5, 4, 5, &[place(4, "b")]).fails("P16").contains("its share had room"));
         HistoryBuilder::default().placeholder(1).queue(3, 2, 3, &[place(3, "w")]).fails("P16");
+    }
+
+    #[test]
+    fn workers_wait_on_and_are_granted_in_any_order() {
+        let workers = [place(2, "a"), place(3, "b")];
+        let mut history = HistoryBuilder::default();
+        history.placeholder(1).queue(3, 0, 3, &workers).sublease(4, 0, "b").queue(4, 3, 4, &workers);
+        assert_eq!(history.find("P16").violated, 2);
+        assert_eq!(history.terms("a", worker(1)).terms("b", worker(1)).find("P16").violated, 0);
     }
 
     #[test]

@@ -2,7 +2,8 @@
 //!
 //! The successor waits at most the drain time and one duration, so a yield is never withdrawn or postponed, also not by
 //! a reclaim. A holder that hears nothing of it keeps its deadline. The table asks by itself only if the holder has named
-//! a drain time, and a waiter of higher priority has waited for its `preempt_after`.
+//! a drain time, and a waiter of higher priority has waited for its `preempt_after`. A worker consents by joining, and
+//! P19 checks that its yield was needed.
 //!
 //! A server that ends the hold at the yield time would break it, and so would one that preempts an old client.
 
@@ -10,7 +11,7 @@ use std::collections::{HashMap, HashSet};
 
 use crate::{
     findings::{Findings, Property},
-    history::{Call, ChangeKind, Committed, EndReason, Outcome, Place},
+    history::{Call, ChangeKind, Committed, EndReason, Outcome, Place, Terms},
     holders,
     joined_history::{JoinedHistory, sublease_number},
     text,
@@ -21,6 +22,9 @@ pub(super) const PROPERTY: Property = Property {
     claim: "A yield stops renewals at its time, shortens no deadline, and needs a call or consent.",
     check,
 };
+
+/// The drain time of a worker that has named none.
+const WORKER_DRAIN_MS: u64 = 30_000;
 
 /// The true time by which each hold was asked to yield, by token.
 type Yields = HashMap<u64, u64>;
@@ -64,8 +68,8 @@ fn check(history: &JoinedHistory<'_>, findings: &mut Findings) {
         }
         if !(goes_on || is_reclaim) || earlier != Some(time) {
             let drain = time.checked_sub(clock);
-            let is_agreed = agreed.contains(&change.revision)
-                && drain == history.sharing.terms(&change.lease, &change.holder).drain_ms;
+            let terms = history.sharing.terms(&change.lease, &change.holder);
+            let is_agreed = (terms.shards.is_some() || agreed.contains(&change.revision)) && drain == own_drain(terms);
             let is_explained = is_agreed || was_called(history, at, committed, drain);
             if history.meta.all_edits_recorded {
                 require(is_explained, "sets a yield time that neither a call nor the holder's consent explains");
@@ -76,10 +80,15 @@ fn check(history: &JoinedHistory<'_>, findings: &mut Findings) {
     check_final(history, findings);
 }
 
+/// Returns the drain time to which a holder has agreed.
+fn own_drain(terms: Terms) -> Option<u64> {
+    terms.drain_ms.or(terms.shards.map(|_| WORKER_DRAIN_MS))
+}
+
 /// Tells whether a call had been sent by a time that asks this hold to yield, with this drain time.
 fn was_called(history: &JoinedHistory<'_>, at: u64, committed: &Committed, drain: Option<u64>) -> bool {
     let change = &committed.change;
-    let default = history.sharing.terms(&change.lease, &change.holder).drain_ms.unwrap_or(change.duration_ms);
+    let default = own_drain(history.sharing.terms(&change.lease, &change.holder)).unwrap_or(change.duration_ms);
     history.ops.iter().take_while(|op| op.sent <= at).any(|op| {
         matches!(op.invoke.call, Call::Yield { token, drain_ms, .. }
             if token == change.token && Some(drain_ms.unwrap_or(default)) == drain)
@@ -167,7 +176,7 @@ fn check_final(history: &JoinedHistory<'_>, findings: &mut Findings) {
 mod tests {
     use crate::{
         history::{Call, Change, ChangeKind, Committed, EndReason, HistoryEvent, Meta, Outcome, Terms},
-        history_builder::{HistoryBuilder, LEASE, change, ended, place},
+        history_builder::{HistoryBuilder, LEASE, change, ended, place, worker},
     };
 
     /// Returns a change at a time of the lease clock, with the deadline and the yield time after it.
@@ -227,6 +236,12 @@ mod tests {
         preempted(Some(200), 0, Some(100)).fails("P17");
         preempted(Some(200), 1, Some(101)).fails("P17");
         preempted(Some(200), 1, None).fails("P17");
+    }
+
+    #[test]
+    fn worker_yields_with_its_own_drain_time() {
+        asked(1000).terms("a", Terms { drain_ms: Some(200), ..worker(4) }).passes("P17");
+        asked(1000).terms("a", worker(4)).fails("P17");
     }
 
     #[test]
