@@ -49,6 +49,7 @@ pub const fn end_reason(reason: hold::EndReason) -> Option<EndReason> {
         hold::EndReason::UnknownToken => EndReason::UnknownToken,
         hold::EndReason::WrongLease => EndReason::WrongLease,
         hold::EndReason::Preempted => EndReason::Preempted,
+        hold::EndReason::AlreadyDone => EndReason::AlreadyDone,
     })
 }
 
@@ -109,7 +110,7 @@ pub fn change(event: &v1::Event) -> Option<Change> {
 /// One answer on the stream of an acquire.
 #[derive(Clone, Debug, PartialEq)]
 pub enum Acquired {
-    /// The request waits at this position of the queue; more answers follow.
+    /// The request waits at this position of the queue; more answers follow. An offer of shards has the position 0.
     Queued(u32),
     /// The request is decided.
     Decided(Outcome),
@@ -121,6 +122,7 @@ pub fn acquired(answer: &v1::AcquireResponse) -> Acquired {
     let revision = revision(answer.header.as_ref());
     Acquired::Decided(match &answer.result {
         Some(acquire_response::Result::Queued(queued)) => return Acquired::Queued(queued.position),
+        Some(acquire_response::Result::Offered(_)) => return Acquired::Queued(0),
         Some(acquire_response::Result::Granted(v1::Granted { lease: Some(lease), must_renew, valid_for })) => {
             let valid_for_ms = milliseconds(*valid_for);
             Outcome::Granted { lease: state(lease), must_renew: *must_renew, valid_for_ms, revision }
@@ -173,6 +175,20 @@ pub fn released(answer: &v1::ReleaseResponse) -> Outcome {
         release_response::Outcome::Unspecified => return broken("a release without an outcome"),
     };
     Outcome::Released { did, lease: answer.lease.as_ref().map(state), revision: revision(answer.header.as_ref()) }
+}
+
+/// Returns what a completion says that has failed with this error, or with none.
+#[must_use]
+pub fn completed(error: Option<&Error>) -> Outcome {
+    match error {
+        None => Outcome::Completed,
+        Some(error) if error.reason() == Some("HOLD_ENDED") => {
+            let named = error.failure().metadata.get("reason").and_then(|name| hold::EndReason::from_str_name(name));
+            let lost = |reason| Outcome::Lost { reason, holder: None };
+            named.and_then(end_reason).map_or_else(|| broken("a completion refused without a reason"), lost)
+        }
+        Some(error) => failed(error),
+    }
 }
 
 /// Returns what the answer to a get says.

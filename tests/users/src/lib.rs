@@ -13,6 +13,8 @@ pub mod from_wire;
 mod holding;
 mod operations;
 mod requesting;
+mod runs;
+mod shards;
 mod sharing;
 mod terms;
 mod user;

@@ -1,7 +1,7 @@
 //! The leases that users share or compete for, and the terms on which they ask. Every holder name is on record with its
 //! terms before anything is sent.
 
-use std::time::Duration;
+use std::time::{Duration, UNIX_EPOCH};
 
 use rand::Rng as _;
 use tenure_checker::history::{Call, HistoryEvent, Outcome, Share, Terms};
@@ -17,6 +17,10 @@ pub(crate) const SCHEMA: &str = "schema";
 pub(crate) const PRIMARY: &str = "primary";
 /// The leases of which users take several at once.
 pub(crate) const ACCOUNTS: [&str; 3] = ["account-a", "account-b", "account-c"];
+/// The lease whose shards workers divide.
+pub(crate) const GROUP: &str = "mail";
+/// The lease of the job that has due times.
+pub(crate) const JOB: &str = "report";
 
 impl<E: Environment> User<E> {
     /// Picks one of several things.
@@ -47,6 +51,11 @@ impl<E: Environment> User<E> {
     /// Makes up a request of the SDK with terms that suit the lease.
     pub(crate) fn new_lease(&mut self, name: &str, holder: &str, duration: Duration) -> LeaseBuilder {
         let terms = self.new_terms(name, holder);
+        self.lease_on(name, holder, duration, terms)
+    }
+
+    /// Makes a request of the SDK with the share, the priority and the times of these terms.
+    pub(crate) fn lease_on(&mut self, name: &str, holder: &str, duration: Duration, terms: Terms) -> LeaseBuilder {
         let mut lease = self.client.lease(name).namespace(&self.habits.namespace).holder(holder).duration(duration);
         lease = lease.claim_first(self.rng.random_bool(0.3)).priority(terms.priority);
         lease = match terms.share {
@@ -71,6 +80,8 @@ impl<E: Environment> User<E> {
             priority: terms.priority,
             preempt_after: time(terms.preempt_after_ms),
             drain: time(terms.drain_ms),
+            shards: terms.shards.unwrap_or(0),
+            due_time: terms.due_ms.map(|ms| (UNIX_EPOCH + Duration::from_millis(ms)).into()),
             reclaim: reclaims,
             ..asked.request()
         };

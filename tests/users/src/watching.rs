@@ -6,7 +6,10 @@ use rand::Rng as _;
 use tenure_checker::history::{HistoryEvent, WatchEnd, WatchOpen};
 use tenure_client::{Error, WatchStream, v1};
 
-use crate::{Environment, User, from_wire, terms::POOL};
+use crate::{
+    Environment, User, from_wire,
+    terms::{GROUP, POOL},
+};
 
 /// One watch, from its opening to its end.
 #[derive(Clone, Copy, Debug, Default)]
@@ -33,6 +36,11 @@ impl<E: Environment> User<E> {
     /// Watches the subleases of the semaphore as [`Self::watch`] watches all leases.
     pub async fn watch_subleases(self) {
         self.keep_watching(Some(POOL)).await;
+    }
+
+    /// Watches the shards of the group as [`Self::watch`] watches all leases.
+    pub async fn watch_shards(self) {
+        self.keep_watching(Some(GROUP)).await;
     }
 
     async fn keep_watching(mut self, subleases_of: Option<&'static str>) {

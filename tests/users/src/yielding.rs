@@ -39,7 +39,13 @@ impl<E: Environment> User<E> {
     }
 
     /// Asks a hold to yield. Tells whether it does.
-    async fn request_yield(&self, name: &str, token: u64, drain_ms: Option<u64>, successor: Option<String>) -> bool {
+    pub(crate) async fn request_yield(
+        &self,
+        name: &str,
+        token: u64,
+        drain_ms: Option<u64>,
+        successor: Option<String>,
+    ) -> bool {
         let op = self.begin(None, Call::Yield { lease: self.full_name(name), token, drain_ms });
         let mut request = self.client.request_yield(name).namespace(&self.habits.namespace).token(token);
         if let Some(ms) = drain_ms {
