@@ -2,11 +2,18 @@
 //!
 //! It never retries, checks a value or hides a secret.
 
-use std::{collections::HashMap, future::poll_fn, io, pin::pin, task::Poll, time::Duration};
+use std::{
+    collections::HashMap,
+    future::poll_fn,
+    io,
+    pin::pin,
+    task::Poll,
+    time::{Duration, SystemTime},
+};
 
 use serde_json::{Value, json};
 use tenure_client::{
-    Acquired, Client, ElectionBuilder, Leadership, Lease, LeaseBuilder, LeaseState, RequestYield, Tls,
+    Acquired, Client, ElectionBuilder, Leadership, Lease, LeaseBuilder, LeaseState, RequestYield, ShardGroup, Tls,
 };
 use tokio::{runtime::Builder, time::timeout};
 
@@ -21,6 +28,7 @@ enum Kept {
 struct Driver {
     client: Option<Client>,
     kept: HashMap<String, Kept>,
+    groups: HashMap<String, ShardGroup>,
 }
 
 fn main() -> io::Result<()> {
@@ -58,6 +66,17 @@ impl Driver {
             "release" => return release(self.lease(name)?, command).await,
             "yield" => return request_yield(self.client()?, name, command).await,
             "subleases" => return subleases(self.client()?, name).await,
+            "join" => return self.join(name, command).await,
+            "next_shard" => return self.next_shard(name, command).await,
+            "leave" => return done(self.group(name)?.leave().await),
+            "close_group" if command["keep"] == true => return done(self.group(name)?.close_keeping_shards().await),
+            "close_group" => return done(self.group(name)?.close().await),
+            "once" => match once(self.client()?, name, command).await? {
+                Some(run) => Kept::Lease(run),
+                None => return Ok(json!({"token": null})),
+            },
+            "complete" => return done(self.lease(name)?.complete().await),
+            "run_once" => return run_once(self.client()?, name, command).await,
             "cancelled" => return cancelled(name, command).await,
             other => return Err(format!("{other:?} is no command").into()),
         };
@@ -82,6 +101,26 @@ impl Driver {
         Ok(json!({"tokens": tokens}))
     }
 
+    async fn join(&mut self, name: &str, command: &Value) -> Answer {
+        let builder =
+            set(builder(self.client()?, name, command)?, duration(&command["wait_ms"]), LeaseBuilder::wait_for);
+        let group = builder.shard_group(count(command, "count")?.ok_or("count is missing")?).await?;
+        self.groups.insert(name.to_owned(), group);
+        Ok(json!({}))
+    }
+
+    async fn next_shard(&mut self, name: &str, command: &Value) -> Answer {
+        let next = timeout(duration(&command["wait_ms"]).unwrap_or_default(), self.group(name)?.next()).await;
+        let (ended, shard) = (matches!(next, Ok(Ok(None))), next.unwrap_or(Ok(None))?);
+        let (number, token) = (shard.as_ref().and_then(Lease::number), shard.as_ref().map(Lease::token));
+        self.kept.extend(number.zip(shard).map(|(number, shard)| (format!("{name}:{number}"), Kept::Lease(shard))));
+        Ok(json!({"number": number, "token": token, "ended": ended}))
+    }
+
+    fn group(&mut self, name: &str) -> Result<&mut ShardGroup, &'static str> {
+        self.groups.get_mut(name).ok_or("no group of this name was joined")
+    }
+
     fn client(&self) -> Result<&Client, &'static str> {
         self.client.as_ref().ok_or("there is no client: connect first")
     }
@@ -92,6 +131,10 @@ impl Driver {
             Kept::Leadership(leadership) => leadership.lease(),
         })
     }
+}
+
+fn done(result: Result<(), tenure_client::Error>) -> Answer {
+    Ok(result.map(|()| json!({}))?)
 }
 
 fn texts(list: &Value) -> impl Iterator<Item = &str> {
@@ -163,6 +206,23 @@ async fn acquire(client: &Client, name: &str, command: &Value) -> Result<Lease, 
         Acquired::Held(lease) => Ok(lease),
         Acquired::Denied(lease) => Err(format!("{name} is held by {}", lease.holder).into()),
     }
+}
+
+async fn once(client: &Client, name: &str, command: &Value) -> Result<Option<Lease>, Box<dyn std::error::Error>> {
+    let builder = set(builder(client, name, command)?, duration(&command["wait_ms"]), LeaseBuilder::wait_for);
+    let builder = if command["at_most_once"] == true { builder.at_most_once() } else { builder };
+    let millis = command["due_ms"].as_i64().ok_or("due_ms must be a whole number")?;
+    let (epoch, distance) = (SystemTime::UNIX_EPOCH, Duration::from_millis(millis.unsigned_abs()));
+    Ok(builder.once(if millis < 0 { epoch - distance } else { epoch + distance }).await?)
+}
+
+async fn run_once(client: &Client, name: &str, command: &Value) -> Answer {
+    let Some(run) = once(client, name, command).await? else { return Ok(json!({"ran": false})) };
+    if command["fail"] != true {
+        run.complete().await?;
+    }
+    run.release().await?;
+    Ok(json!({"ran": true}))
 }
 
 async fn campaign(client: &Client, name: &str, command: &Value) -> Result<Leadership, Box<dyn std::error::Error>> {

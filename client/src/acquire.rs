@@ -115,14 +115,15 @@ impl AcquireStream {
         self.attempt_sent
     }
 
-    /// Returns the next position in the queue, or the decision; `None` after the decision. If the future is dropped,
-    /// the next call returns what it would have returned.
+    /// Returns the next position in the queue, the next offer to a worker, or the decision; `None` after the decision.
+    /// If the future is dropped, the next call returns what it would have returned.
     ///
     /// # Errors
     /// [`Error::NotApplied`] if no replica answered in time, [`Error::Refused`] if the queue is full, for example, and
     /// [`Error::Misuse`] for a wrong request. After [`Error::OutcomeUnknown`] the lease may be held;
-    /// [`AcquireStream::give_up`] ends that. A grant that does not repeat the `share` and the `priority` of the request
-    /// comes from a replica that is too old: it is released, and the error is [`Error::Refused`].
+    /// [`AcquireStream::give_up`] ends that. A grant that does not repeat the `share`, `priority` and `due_time` of
+    /// the request, and any grant to a worker, comes from a replica that is too old: it is released, and the error is
+    /// [`Error::Refused`].
     pub async fn next(&mut self) -> Result<Option<AcquireResponse>, Error> {
         while !self.decided {
             let Some(stream) = &mut self.stream else {
@@ -153,6 +154,8 @@ impl AcquireStream {
             self.fresh = false;
             self.retry.reset_failures();
             self.retry.extend(std::mem::take(&mut self.wait));
+            // A worker that comes back must not take its own shards over.
+            self.request.reclaim &= self.request.shards == 0;
             if self.ended_unheard(&answer) {
                 let transport = self.raw.transport();
                 // The new id is free-form, so that nothing can overtake it.
@@ -162,7 +165,7 @@ impl AcquireStream {
                 self.stream = None;
                 continue;
             }
-            self.decided = !matches!(answer.result, Some(Answer::Queued(_)));
+            self.decided = !matches!(answer.result, Some(Answer::Queued(_) | Answer::Offered(_)));
             if self.decided {
                 self.read_to_the_end();
                 self.bar_late_attempts(&answer);
@@ -184,7 +187,7 @@ impl AcquireStream {
         Err(error)
     }
 
-    /// Waits for the decision: granted, denied or ended, but never queued.
+    /// Waits for the decision: granted, denied or ended, but never queued or offered.
     ///
     /// # Errors
     /// The errors of [`AcquireStream::next`], and [`Error::Misuse`] if the decision was returned before.
@@ -214,6 +217,11 @@ impl AcquireStream {
     /// Tells whether the cluster may hold something for this call that the caller has not taken.
     pub(crate) fn is_undecided(&self) -> bool {
         self.retry.may_be_sent() && !self.decided
+    }
+
+    /// Prepares the same call once more, with the same request id and its whole wait.
+    pub(crate) fn again(&self) -> Self {
+        Self { repeated: true, ..self.raw.acquire(self.request.clone()) }
     }
 
     async fn open(&mut self) -> Result<(), Error> {
@@ -261,7 +269,7 @@ impl AcquireStream {
     fn ended_unheard(&self, answer: &AcquireResponse) -> bool {
         let Some(Answer::Ended(ended)) = &answer.result else { return false };
         match ended.reason() {
-            EndReason::Barred => false,
+            EndReason::Barred | EndReason::AlreadyDone => false,
             EndReason::UnknownToken => self.own_id && self.request.request_id.starts_with("tenure.dev/"),
             _ => self.own_id && self.repeated,
         }
@@ -296,7 +304,8 @@ impl AcquireStream {
     }
 }
 
-fn release_of(request: AcquireRequest) -> ReleaseRequest {
+/// Returns the request that gives up whatever a request has got.
+pub(crate) fn release_of(request: AcquireRequest) -> ReleaseRequest {
     let AcquireRequest { namespace, name, holder, request_id, .. } = request;
     ReleaseRequest { namespace, name, holder, request_id, ..ReleaseRequest::default() }
 }

@@ -24,7 +24,7 @@ use crate::{
 };
 
 /// The longest wait of one request. Longer waits are made of several.
-const MAX_WAIT: Duration = Duration::from_secs(24 * 3600);
+pub(crate) const MAX_WAIT: Duration = Duration::from_secs(24 * 3600);
 
 /// The time to spend in the queue for a lease that somebody else holds.
 #[derive(Clone, Copy, Debug)]
@@ -181,10 +181,13 @@ impl LeaseAttempt {
             }
             Some(Answer::Ended(Ended { token, reason })) => {
                 let reason = convert::end_reason(reason).unwrap_or(EndReason::Other);
+                if reason == EndReason::AlreadyDone {
+                    return Err(self.failed(ended(self.text(), reason, "the due time is completed".into())));
+                }
                 let message = format!("this request id was granted token {token} before, which has ended: {reason}");
                 Err(self.failed(refused(self.text(), message)))
             }
-            Some(Answer::Granted(_)) | None => {
+            Some(Answer::Granted(_) | Answer::Offered(_)) | None => {
                 Err(self.failed(refused(self.text(), "the answer is neither a grant nor a denial".into())))
             }
         }
@@ -280,6 +283,7 @@ impl LeaseAttempt {
         let hold = Hold::new(HoldKey { namespace, name, holder, token }, self.terms, clock, sent, duration);
         hold.note_yield(sent, yield_in);
         Lease::keep(self.raw.clone(), Arc::clone(&self.keepalive), hold, self.number, first)
+            .with_due_time(convert::time(self.request.due_time))
     }
 
     /// Releases whatever may have been granted, and makes the next step begin a new attempt.
@@ -320,6 +324,12 @@ impl Drop for LeaseAttempt {
     fn drop(&mut self) {
         self.release_in_background();
     }
+}
+
+/// Returns the error for a request that the cluster has ended for this reason.
+pub(crate) fn ended(call: String, reason: EndReason, message: String) -> Error {
+    let failure = Failure::new(call, String::new(), Code::FailedPrecondition, message);
+    Error::Refused(Box::new(Failure { reason: Some(reason.to_string()), ..failure }))
 }
 
 pub(crate) fn refused(call: String, message: String) -> Error {

@@ -15,6 +15,7 @@ use crate::{
     raw::RawClient,
     secrets::without_credentials,
     setters::setters,
+    shard_worker::Workers,
     silence::{Silence, SilenceListener},
     tls::Tls,
     token::{Token, TokenSource},
@@ -32,6 +33,7 @@ const LOCAL_ENDPOINTS: &str = "127.0.0.1:7400,127.0.0.1:7410,127.0.0.1:7420";
 pub struct Client {
     raw: RawClient,
     keepalive: Arc<SharedKeepalive>,
+    workers: Arc<Workers>,
 }
 
 impl Client {
@@ -79,10 +81,14 @@ impl Client {
         self.keepalive.get(&self.raw)
     }
 
-    /// Returns a holder name that no other process has: the name of this host and a random UUID.
+    pub(crate) fn workers(&self) -> &Workers {
+        &self.workers
+    }
+
+    /// Returns a holder name that no other process has: the name of this host, the process id and a random part.
     #[must_use]
     pub fn unique_holder(&self) -> String {
-        format!("{}-{}", host_name(), self.transport().random.uuid())
+        format!("{}-{}", host_name(), self.transport().random.holder_suffix())
     }
 
     /// Returns the endpoint in use.
@@ -301,7 +307,7 @@ impl ClientBuilder {
             companion: CompanionTask::new(self.discover.then_some(discovery::spawn)),
             cleanups: TaskTracker::new(),
         };
-        Ok(Client { raw: RawClient::new(Arc::new(transport)), keepalive: Arc::default() })
+        Ok(Client { raw: RawClient::new(Arc::new(transport)), keepalive: Arc::default(), workers: Arc::default() })
     }
 }
 

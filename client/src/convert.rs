@@ -21,7 +21,7 @@ pub(crate) fn duration(wire: Option<WireDuration>) -> Option<Duration> {
     Some(Duration::new(u64::try_from(wire.seconds).ok()?, nanos))
 }
 
-fn time(wire: Option<Timestamp>) -> Option<SystemTime> {
+pub(crate) fn time(wire: Option<Timestamp>) -> Option<SystemTime> {
     SystemTime::try_from(wire?).ok()
 }
 
@@ -82,6 +82,9 @@ pub(crate) fn lease(wire: v1::Lease) -> LeaseInfo {
         share: wire.share.map(share),
         priority: wire.priority,
         yield_in: duration(wire.yield_in),
+        shards: wire.shards,
+        due_time: time(wire.due_time),
+        done_until: time(wire.done_until),
     }
 }
 
@@ -97,6 +100,7 @@ pub(crate) fn lease_with_queue(wire: v1::GetResponse) -> LeaseInfo {
         share: wire.share.map(share),
         priority: wire.priority,
         successor: wire.successor,
+        due_time: time(wire.due_time),
     };
     LeaseInfo { queue: wire.queue.into_iter().map(waiter).collect(), ..lease(wire.lease.unwrap_or_default()) }
 }
@@ -110,6 +114,9 @@ fn hold(wire: v1::Hold) -> HoldInfo {
         end_time: time(wire.end_time),
         end_revision: wire.end_revision,
         principal: wire.principal,
+        due_time: time(wire.due_time),
+        done: wire.done,
+        renew_time: time(wire.renew_time),
     }
 }
 
@@ -127,6 +134,7 @@ pub(crate) fn end_reason(wire: i32) -> Option<EndReason> {
         Ok(v1::hold::EndReason::UnknownToken) => EndReason::UnknownToken,
         Ok(v1::hold::EndReason::WrongLease) => EndReason::WrongLease,
         Ok(v1::hold::EndReason::Preempted) => EndReason::Preempted,
+        Ok(v1::hold::EndReason::AlreadyDone) => EndReason::AlreadyDone,
         Err(_) => EndReason::Other,
     })
 }
@@ -294,6 +302,9 @@ mod to_wire {
                 share: lease.share.map(|share| v1::Share { limit: share.limit.unwrap_or(0), weight: share.weight }),
                 priority: lease.priority,
                 yield_in: lease.yield_in.and_then(|duration| duration.try_into().ok()),
+                shards: lease.shards,
+                due_time: time(lease.due_time),
+                done_until: time(lease.done_until),
             }
         }
     }
@@ -307,6 +318,9 @@ mod to_wire {
             end_reason: hold.end_reason.map_or(v1::hold::EndReason::Unspecified, end_reason).into(),
             end_revision: hold.end_revision,
             principal: hold.principal,
+            due_time: time(hold.due_time),
+            done: hold.done,
+            renew_time: time(hold.renew_time),
         }
     }
 
@@ -322,6 +336,7 @@ mod to_wire {
             EndReason::UnknownToken => v1::hold::EndReason::UnknownToken,
             EndReason::WrongLease => v1::hold::EndReason::WrongLease,
             EndReason::Preempted => v1::hold::EndReason::Preempted,
+            EndReason::AlreadyDone => v1::hold::EndReason::AlreadyDone,
             EndReason::Other => v1::hold::EndReason::Unspecified,
         }
     }
@@ -359,7 +374,9 @@ mod tests {
         info.duration = Some(Duration::from_millis(1_500));
         info.renew_time = Some(SystemTime::UNIX_EPOCH + Duration::from_millis(12_345));
         let hold = HoldInfo { end_reason: Some(EndReason::Expired), principal: "user:a".into(), ..HoldInfo::default() };
-        info.recent_holds = vec![hold];
+        let (due_time, renew_time) = (Some(SystemTime::UNIX_EPOCH + Duration::from_secs(12)), info.renew_time);
+        info.recent_holds = vec![HoldInfo { due_time, done: true, renew_time, ..hold }];
+        (info.shards, info.due_time, info.done_until) = (4, due_time, due_time);
         (info.number, info.subleases, info.priority) = (Some(0), 2, -1);
         (info.share, info.yield_in) = (Some(Share { limit: None, weight: 1 }), Some(Duration::ZERO));
         assert_eq!(LeaseInfo::from(v1::Lease::from(info.clone())), info);

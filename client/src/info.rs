@@ -8,7 +8,8 @@ use std::{
 
 /// The data of a lease.
 ///
-/// Times are those of the raft leader's wall clock. They are for people: Tenure decides nothing by them.
+/// Times other than due times are those of the raft leader's wall clock. They are for people: Tenure decides nothing
+/// by them.
 #[non_exhaustive]
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct LeaseInfo {
@@ -69,6 +70,12 @@ pub struct LeaseInfo {
     pub priority: i64,
     /// The time for which the present hold can still be renewed. `None` unless its holder was asked to yield.
     pub yield_in: Option<Duration>,
+    /// The number of shards in the group, for a lease that workers use and for its shards that are held; otherwise 0.
+    pub shards: u32,
+    /// The due time of the run for which the present holder has asked.
+    pub due_time: Option<SystemTime>,
+    /// The newest due time that was completed.
+    pub done_until: Option<SystemTime>,
 }
 
 /// The part of a lease that one of several holders has, or asks for.
@@ -97,6 +104,8 @@ pub struct Waiter {
     pub priority: i64,
     /// Set if a yield or a release has named it as the successor.
     pub successor: bool,
+    /// The due time of the run for which it waits.
+    pub due_time: Option<SystemTime>,
 }
 
 /// The state of a lease.
@@ -131,6 +140,12 @@ pub struct HoldInfo {
     /// The client that was granted the lease, as the cluster authenticated it, such as `user:alice`. Empty if the
     /// cluster did not authenticate its clients.
     pub principal: String,
+    /// The due time of the run for which the lease was held.
+    pub due_time: Option<SystemTime>,
+    /// Set if this hold has completed its due time.
+    pub done: bool,
+    /// The time at which a hold that ran out was granted or renewed last. `None` for other holds.
+    pub renew_time: Option<SystemTime>,
 }
 
 /// The reason why a hold, or a place in a queue, ended.
@@ -159,6 +174,8 @@ pub enum EndReason {
     Other,
     /// The holder was asked to yield, and its drain time has passed.
     Preempted,
+    /// The due time of the request, or a later one, is completed.
+    AlreadyDone,
 }
 
 impl fmt::Display for EndReason {
@@ -174,6 +191,7 @@ impl fmt::Display for EndReason {
             Self::UnknownToken => "UNKNOWN_TOKEN",
             Self::WrongLease => "WRONG_LEASE",
             Self::Preempted => "PREEMPTED",
+            Self::AlreadyDone => "ALREADY_DONE",
             Self::Other => "UNKNOWN",
         })
     }
@@ -212,7 +230,8 @@ pub enum EventKind {
     Released,
     /// The hold ran out, and nobody waited for the lease.
     Expired,
-    /// Labels, annotations, retention or the data of the holder were edited, or the holder was asked to yield.
+    /// Labels, annotations, retention or the data of the holder were edited, or the holder was asked to yield or has
+    /// completed its run.
     Updated,
     /// The lease was deleted, or its labels do not match the selector any more.
     Deleted,

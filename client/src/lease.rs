@@ -3,9 +3,12 @@
 //! **Invariant**: the guard never says that the lease is held after its deadline, whatever paused, suspended or cut off
 //! this process in between. It reads the clock on every question.
 
-use std::{sync::Arc, time::Duration};
+use std::{
+    sync::Arc,
+    time::{Duration, SystemTime},
+};
 
-use tenure_proto::v1::{ReleaseRequest, RenewItem, renew_result::Result as Answer};
+use tenure_proto::v1::{self, CompleteRequest, ReleaseRequest, RenewItem, renew_result::Result as Answer};
 use tokio::{runtime::Handle, sync::Mutex, task::JoinHandle};
 
 use crate::{
@@ -37,6 +40,7 @@ pub struct Lease {
     keepalive: Arc<Keepalive>,
     hold: Arc<Hold>,
     number: Option<u32>,
+    due_time: Option<SystemTime>,
     /// The number of the newest data. Its lock makes newer data wait for the answer to older data.
     data_sequence: Mutex<u64>,
 }
@@ -51,7 +55,16 @@ impl Lease {
     ) -> Self {
         let hold = Arc::new(hold);
         keepalive.keep(&hold, first);
-        Self { raw, keepalive, hold, number, data_sequence: Mutex::new(0) }
+        Self { raw, keepalive, hold, number, due_time: None, data_sequence: Mutex::new(0) }
+    }
+
+    pub(crate) fn with_due_time(mut self, due_time: Option<SystemTime>) -> Self {
+        self.due_time = due_time;
+        self
+    }
+
+    pub(crate) fn hold(&self) -> &Arc<Hold> {
+        &self.hold
     }
 
     /// Returns the namespace of the lease.
@@ -66,11 +79,18 @@ impl Lease {
         &self.hold.name
     }
 
-    /// Returns the number of the sublease, if the lease was asked for with a [`limit`](crate::LeaseBuilder::limit) or
-    /// [`shared`](crate::LeaseBuilder::shared). It is below the limit, and no other present holder has it.
+    /// Returns the number of a shard, or of the sublease if the lease was asked for with a
+    /// [`limit`](crate::LeaseBuilder::limit) or [`shared`](crate::LeaseBuilder::shared). It is below the count or the
+    /// limit, and no other present holder has it.
     #[must_use]
     pub fn number(&self) -> Option<u32> {
         self.number
+    }
+
+    /// Returns the due time of the run, if the lease was asked for with [`once`](crate::LeaseBuilder::once).
+    #[must_use]
+    pub fn due_time(&self) -> Option<SystemTime> {
+        self.due_time
     }
 
     /// Returns the name under which this process holds the lease.
@@ -189,6 +209,34 @@ impl Lease {
         }
         let reason = self.lost_reason().unwrap_or(LostReason::NotRenewed(None));
         Err(refused(call, format!("the lease is not held any more: {reason}")))
+    }
+
+    /// Marks the due time of this run as done, so that nobody is granted it or an earlier one any more. The hold goes
+    /// on until it is released. The call may be repeated. It succeeds after a loss if the cluster has not ended the
+    /// hold yet.
+    ///
+    /// # Errors
+    /// [`Error::Refused`] with the reason `HOLD_ENDED` if the hold has ended before it was completed: the lease is
+    /// lost, and a standby may run the job again. [`Error::Misuse`] if the lease is no run. [`Error::NotApplied`] or
+    /// [`Error::OutcomeUnknown`] if no replica confirmed it within the request timeout.
+    pub async fn complete(&self) -> Result<(), Error> {
+        let (namespace, name) = (self.hold.namespace.clone(), self.hold.name.clone());
+        if self.due_time.is_none() {
+            return Err(Error::misuse(
+                format!("complete {namespace}/{name}"),
+                "it has no due time; ask for it with once",
+            ));
+        }
+        let completed = self.raw.complete(CompleteRequest { namespace, name, token: self.token() }).await;
+        if let Err(error) = &completed
+            && error.reason() == Some("HOLD_ENDED")
+        {
+            let named =
+                error.failure().metadata.get("reason").and_then(|name| v1::hold::EndReason::from_str_name(name));
+            let reason = named.and_then(|reason| convert::end_reason(reason.into())).unwrap_or(EndReason::Other);
+            self.end(LostReason::Ended { reason });
+        }
+        completed.map(drop)
     }
 
     /// Hands the lease over to the first waiter, in one change. The cancellation fires before anything is sent, so stop

@@ -52,7 +52,8 @@ impl Client {
     ///
     /// End with [`acquire`](LeaseBuilder::acquire) to wait for the lease, with
     /// [`try_acquire`](LeaseBuilder::try_acquire) not to wait, or with [`begin`](LeaseBuilder::begin) to see the
-    /// position in the queue.
+    /// position in the queue. [`shard_group`](LeaseBuilder::shard_group) joins a group of workers, and
+    /// [`once`](LeaseBuilder::once) asks for one run of a job.
     pub fn lease(&self, name: impl Into<String>) -> LeaseBuilder {
         let request = AcquireRequest {
             namespace: DEFAULT_NAMESPACE.to_owned(),
@@ -207,13 +208,18 @@ impl LeaseBuilder {
     /// # Errors
     /// [`Error::Misuse`] if the durations or the other options do not fit together.
     pub fn begin(self) -> Result<LeaseAttempt, Error> {
-        let terms = self.terms()?;
-        let mut request = self.request;
+        let (terms, request) = (self.terms()?, self.wire_request()?);
+        let (raw, keepalive) = (self.client.raw_calls().clone(), self.client.keepalive());
+        Ok(LeaseAttempt::new(raw, keepalive, request, self.duration, terms, self.wait))
+    }
+
+    /// Returns the request with the duration and the options, which must have been checked.
+    pub(crate) fn wire_request(&self) -> Result<AcquireRequest, Error> {
+        let mut request = self.request.clone();
         self.options.write_to(&mut request);
         request.duration =
             Some(self.duration.try_into().map_err(|_| Error::misuse("acquire", "the duration is too long"))?);
-        let (raw, keepalive) = (self.client.raw_calls().clone(), self.client.keepalive());
-        Ok(LeaseAttempt::new(raw, keepalive, request, self.duration, terms, self.wait))
+        Ok(request)
     }
 
     /// Checks the settings, and returns those of the hold, with defaults for those that are not set.

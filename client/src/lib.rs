@@ -54,6 +54,10 @@
 //! # fn stop_now() {}
 //! ```
 //!
+//! # Shards and scheduled runs
+//! [`LeaseBuilder::shard_group`] joins workers among whom the cluster divides shards, and gives each shard as a lease.
+//! [`LeaseBuilder::once`] gives the run of a due time to one of several machines, until one has completed it.
+//!
 //! # An election
 //! [`Client::election`] waits until this process leads:
 //!
@@ -151,6 +155,7 @@ mod lease;
 mod lease_builder;
 mod lease_set;
 mod nodes;
+mod once;
 mod options;
 mod outage;
 mod random;
@@ -163,6 +168,9 @@ mod revoke;
 mod safe_name;
 mod secrets;
 mod setters;
+mod shard_group;
+mod shard_place;
+mod shard_worker;
 mod silence;
 mod tls;
 mod token;
@@ -194,9 +202,11 @@ pub use lease::Lease;
 pub use lease_builder::{Acquired, LeaseBuilder};
 pub use lease_set::{LeaseSetAttempt, SetStep};
 pub use nodes::{NODES_NAMESPACE, Node, NodeChange, NodeChanges, NodeCondition, Nodes, NodesBuilder, NodesView};
+pub use once::{RunAttempt, RunStep};
 pub use requests::{DeleteLease, GetHistory, GetLease, ListLeases, PutLease, ReleaseLease, Watch, WatchLeases};
 pub use revoke::RevokeLease;
 pub use safe_name::safe_name;
+pub use shard_group::ShardGroup;
 pub use silence::Silence;
 pub use tls::Tls;
 pub use yielding::RequestYield;

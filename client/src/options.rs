@@ -3,7 +3,7 @@
 //! **Invariant**: an option that is not set is not sent, and no program is given an answer of a replica that has
 //! ignored one.
 
-use std::time::Duration;
+use std::time::{Duration, SystemTime};
 
 use tenure_proto::v1::{self, AcquireRequest};
 
@@ -13,6 +13,8 @@ use crate::{attempt::refused, error::Error};
 const MAX_TIME: Duration = Duration::from_secs(24 * 3600);
 /// The length of the longest holder name, in bytes.
 const MAX_HOLDER_BYTES: usize = 256;
+/// The largest number of shards in a group.
+const MAX_SHARDS: u32 = 131_072;
 
 /// The options of one request.
 #[derive(Clone, Copy, Debug, Default)]
@@ -23,13 +25,24 @@ pub(crate) struct Options {
     pub(crate) priority: i64,
     pub(crate) preempt_after: Option<Duration>,
     pub(crate) drain: Option<Duration>,
+    pub(crate) shards: Option<u32>,
+    pub(crate) due_time: Option<SystemTime>,
+    pub(crate) at_most_once: bool,
 }
 
 impl Options {
     /// Checks that the options fit each other and `reclaim`.
     pub(crate) fn check(&self, call: &str, reclaim: bool) -> Result<(), Error> {
         let wrong = |option: &str, why: &str| Err(Error::wrong_option(call, option, why));
+        if let Some(count) = self.shards {
+            self.check_worker(call, count)?;
+        }
         match (self.limit, self.weight) {
+            _ if self.at_most_once && self.due_time.is_none() => wrong("at_most_once", "is an option of once only"),
+            (Some(_), _) if self.due_time.is_some() => wrong("limit", "is no option of a run, which has one holder"),
+            _ if self.shared && self.due_time.is_some() => {
+                wrong("shared", "is no option of a run, which has one holder")
+            }
             (Some(0), _) => wrong("limit", "must be at least 1; use shared for any number of holders"),
             (Some(_), _) if self.shared => wrong("shared", "excludes limit; set only one of them"),
             (_, Some(0)) => wrong("weight", "must be at least 1"),
@@ -42,12 +55,31 @@ impl Options {
         }
     }
 
+    fn check_worker(&self, call: &str, count: u32) -> Result<(), Error> {
+        if !(1..=MAX_SHARDS).contains(&count) {
+            return Err(Error::wrong_option(call, "count", &format!("is {count}, and must be from 1 to {MAX_SHARDS}")));
+        }
+        let options = [
+            ("limit", self.limit.is_some()),
+            ("weight", self.weight.is_some()),
+            ("shared", self.shared),
+            ("priority", self.priority != 0),
+            ("preempt_after", self.preempt_after.is_some()),
+        ];
+        match options.into_iter().find(|(_, is_set)| *is_set) {
+            Some((option, _)) => Err(Error::wrong_option(call, option, "is no option of a worker; leave it out")),
+            None => Ok(()),
+        }
+    }
+
     /// Writes options that were checked into a request.
     pub(crate) fn write_to(&self, request: &mut AcquireRequest) {
         request.share = self.share();
         request.priority = self.priority;
         request.preempt_after = self.preempt_after.and_then(|time| time.try_into().ok());
         request.drain = self.drain.and_then(|time| time.try_into().ok());
+        request.shards = self.shards.unwrap_or(0);
+        request.due_time = self.due_time.map(Into::into);
     }
 
     fn share(&self) -> Option<v1::Share> {
@@ -64,6 +96,14 @@ pub(crate) fn check_time(call: &str, option: &str, time: Option<Duration>) -> Re
     Ok(())
 }
 
+/// Checks a due time, and returns it without its fraction of a second.
+pub(crate) fn whole_second(call: &str, due: SystemTime) -> Result<SystemTime, Error> {
+    match due.duration_since(SystemTime::UNIX_EPOCH).map(|time| time.as_secs()) {
+        Ok(seconds @ 1..) => Ok(SystemTime::UNIX_EPOCH + Duration::from_secs(seconds)),
+        _ => Err(Error::wrong_option(call, "due_time", "must be after the start of 1970")),
+    }
+}
+
 /// Checks the holder name of a successor.
 pub(crate) fn check_successor(call: &str, successor: &str) -> Result<(), Error> {
     if successor.is_empty() || successor.len() > MAX_HOLDER_BYTES {
@@ -78,6 +118,12 @@ pub(crate) fn ignored_field(request: &AcquireRequest, granted: &v1::Lease) -> Op
     let share = request.share.map(|share| v1::Share { weight: share.weight.max(1), ..share });
     if share.is_some() && (granted.share != share || granted.number.is_none()) {
         return Some("share");
+    }
+    if request.shards != 0 {
+        return Some("shards");
+    }
+    if request.due_time.is_some() && granted.due_time != request.due_time {
+        return Some("due_time");
     }
     (request.priority != 0 && granted.priority != request.priority).then_some("priority")
 }
@@ -122,6 +168,16 @@ mod tests {
         assert_eq!(judge(share(8, 1), None, -3), Some("share"));
         assert_eq!(judge(share(8, 2), Some(0), -3), Some("share"));
         assert_eq!(judge(share(8, 1), Some(0), 0), Some("priority"));
+    }
+
+    #[test]
+    fn grant_must_repeat_the_due_time_and_is_none_for_a_worker() {
+        let due_time = Some((SystemTime::UNIX_EPOCH + MAX_TIME).into());
+        let run = AcquireRequest { due_time, ..AcquireRequest::default() };
+        assert_eq!(ignored_field(&run, &v1::Lease { due_time, ..v1::Lease::default() }), None);
+        assert_eq!(ignored_field(&run, &v1::Lease::default()), Some("due_time"));
+        let worker = AcquireRequest { shards: 4, ..AcquireRequest::default() };
+        assert_eq!(ignored_field(&worker, &v1::Lease::default()), Some("shards"));
     }
 
     #[test]

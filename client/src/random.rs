@@ -19,21 +19,23 @@ pub(crate) struct Random {
     /// The name under which this client numbers its requests.
     client: OnceLock<u64>,
     requests: AtomicU64,
+    /// The id of this process; 0 with a seed, so that holder names repeat as well.
+    process: u32,
 }
 
 impl Random {
     /// Makes a generator that repeats its choices for the same seed, for tests and simulators.
     pub(crate) fn seeded(seed: u64) -> Self {
-        Self::of(StdRng::seed_from_u64(seed))
+        Self::of(StdRng::seed_from_u64(seed), 0)
     }
 
     /// Makes a generator with a seed from the operating system.
     pub(crate) fn from_os() -> Self {
-        Self::of(StdRng::from_os_rng())
+        Self::of(StdRng::from_os_rng(), std::process::id())
     }
 
-    const fn of(rng: StdRng) -> Self {
-        Self { rng: Mutex::new(rng), client: OnceLock::new(), requests: AtomicU64::new(0) }
+    const fn of(rng: StdRng, process: u32) -> Self {
+        Self { rng: Mutex::new(rng), client: OnceLock::new(), requests: AtomicU64::new(0), process }
     }
 
     fn with<T>(&self, f: impl FnOnce(&mut StdRng) -> T) -> T {
@@ -64,6 +66,11 @@ impl Random {
         let client = *self.client.get_or_init(|| self.with(Rng::random));
         let number = self.requests.fetch_add(1, Ordering::Relaxed) + 1;
         tenure_proto::numbered_request_id(client, number, self.with(Rng::random))
+    }
+
+    /// Makes the end of a holder name: the process id, and the last twelve digits of a UUID.
+    pub(crate) fn holder_suffix(&self) -> String {
+        format!("{}-{}", self.process, &self.uuid()[24..])
     }
 
     /// Makes a random UUID (version 4).
