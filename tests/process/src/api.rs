@@ -124,6 +124,27 @@ impl Api {
         Ok(self.lease.clone().r#yield(request).await?.into_inner())
     }
 
+    /// Completes the due time of a hold in the default namespace, and returns the lease.
+    pub async fn complete(&self, name: &str, token: u64) -> Result<v1::Lease, Status> {
+        let request = v1::CompleteRequest { name: name.into(), token, ..Default::default() };
+        let lease = self.lease.clone().complete(request).await?.into_inner().lease;
+        lease.ok_or_else(|| Status::internal("Complete without a lease"))
+    }
+
+    /// Acquires, completes and releases one due time, in seconds since 1970. Returns the token.
+    pub async fn run(&self, name: &str, holder: &str, due_time: i64) -> anyhow::Result<u64> {
+        let token = self.grant(due(name, holder, due_time)).await?.token;
+        self.complete(name, token).await?;
+        self.release("default", name, token).await?;
+        Ok(token)
+    }
+
+    /// Returns up to a thousand holds of a lease in the default namespace, the newest first.
+    pub async fn history(&self, name: &str) -> Result<Vec<v1::Hold>, Status> {
+        let request = v1::HistoryRequest { name: name.into(), limit: 1_000, ..Default::default() };
+        Ok(self.lease.clone().history(request).await?.into_inner().holds)
+    }
+
     /// Returns the waiters of a lease in the default namespace.
     pub async fn queue(&self, name: &str) -> Result<Vec<v1::Waiter>, Status> {
         let request = v1::GetRequest { name: name.into(), include_queue: true, ..Default::default() };
@@ -200,6 +221,24 @@ pub fn whole(name: &str, holder: &str) -> v1::AcquireRequest {
 #[must_use]
 pub fn shared(name: &str, holder: &str, limit: u32, weight: u32) -> v1::AcquireRequest {
     v1::AcquireRequest { share: Some(v1::Share { limit, weight }), ..whole(name, holder) }
+}
+
+/// Returns the same for a place in a group of shards. Its request id is the holder name.
+#[must_use]
+pub fn worker(name: &str, holder: &str, shards: u32) -> v1::AcquireRequest {
+    v1::AcquireRequest { shards, request_id: holder.into(), drain: seconds(600), ..whole(name, holder) }
+}
+
+/// Returns the same for the run of a due time, in seconds since 1970.
+#[must_use]
+pub fn due(name: &str, holder: &str, due_time: i64) -> v1::AcquireRequest {
+    v1::AcquireRequest { due_time: timestamp(due_time), ..whole(name, holder) }
+}
+
+/// Returns a number of seconds since 1970 as the wire has it.
+#[must_use]
+pub const fn timestamp(seconds: i64) -> Option<prost_types::Timestamp> {
+    Some(prost_types::Timestamp { seconds, nanos: 0 })
 }
 
 /// Fails unless a call was refused with this code and this reason.

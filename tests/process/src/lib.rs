@@ -25,6 +25,7 @@ pub mod stored;
 pub mod tool;
 pub mod waiter;
 pub mod watcher;
+pub mod worker;
 pub mod workload;
 
 pub use api::{Api, millis, seconds};
@@ -35,3 +36,4 @@ pub use tenure_launch::{page, ports};
 pub use tenure_proto::v1;
 pub use tool::Tool;
 pub use waiter::Waiter;
+pub use worker::Worker;

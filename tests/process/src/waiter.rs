@@ -41,6 +41,17 @@ impl Waiter {
         }
     }
 
+    /// Waits until the request ends without a grant.
+    pub async fn ended(mut self) -> anyhow::Result<v1::Ended> {
+        loop {
+            match next(&mut self.answers).await? {
+                Answer::Queued(_) => {}
+                Answer::Ended(ended) => return Ok(ended),
+                other => bail!("the request has not ended, but {other:?}"),
+            }
+        }
+    }
+
     /// Waits for the grant, and claims it by a renewal.
     pub async fn granted(mut self) -> anyhow::Result<v1::Lease> {
         loop {
@@ -55,7 +66,8 @@ impl Waiter {
     }
 }
 
-async fn next(answers: &mut Streaming<v1::AcquireResponse>) -> anyhow::Result<Answer> {
+/// Returns the next answer of a stream that must go on.
+pub(crate) async fn next(answers: &mut Streaming<v1::AcquireResponse>) -> anyhow::Result<Answer> {
     let answer = tokio::time::timeout(HANG_TIMEOUT, answers.message()).await.context("the replica says nothing")??;
     answer.and_then(|answer| answer.result).context("the stream has ended")
 }

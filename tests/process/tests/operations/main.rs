@@ -10,6 +10,7 @@ mod operator;
 mod recovery;
 mod reload;
 mod rolling;
+mod shards;
 mod sharing;
 mod stored_data;
 mod stores;

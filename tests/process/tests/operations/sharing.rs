@@ -38,6 +38,8 @@ pub(crate) async fn sharing_is_refused(api: &Api, namespace: &str, held: &str) -
             v1::AcquireRequest { priority: 1, ..whole(name, "new") },
             v1::AcquireRequest { drain: api::seconds(0), ..whole(name, "new") },
             v1::AcquireRequest { preempt_after: api::seconds(0), ..whole(name, "new") },
+            api::worker(name, "new", 2),
+            api::due(name, "new", 1),
         ] {
             refused_as(api.acquire(request).await, Code::FailedPrecondition, TOO_OLD)?;
         }
@@ -45,6 +47,8 @@ pub(crate) async fn sharing_is_refused(api: &Api, namespace: &str, held: &str) -
         let v1::Lease { namespace, name, token, .. } = api.get(namespace, held).await?;
         let asked = v1::YieldRequest { namespace: namespace.clone(), name: name.clone(), ..Default::default() };
         refused_as(api.lease.clone().r#yield(asked).await, Code::FailedPrecondition, TOO_OLD)?;
+        let complete = v1::CompleteRequest { namespace: namespace.clone(), name: name.clone(), token };
+        refused_as(api.lease.clone().complete(complete).await, Code::FailedPrecondition, TOO_OLD)?;
         let release = v1::ReleaseRequest { namespace, name, token, successor: "next".into(), ..Default::default() };
         refused_as(api.lease.clone().release(release).await, Code::FailedPrecondition, TOO_OLD)
     })

@@ -1,10 +1,10 @@
-//! Requests that break a rule of the fields for sharing and yielding.
+//! Requests that break a rule of the fields for sharing, yielding, shards and due times.
 
 use anyhow::ensure;
 use tenure_tests::{
-    Cluster,
-    api::{self, refused_as, shared, whole},
-    v1,
+    Cluster, Worker,
+    api::{self, due, refused_as, shared, whole, worker},
+    clock, v1,
 };
 use tonic::Code;
 
@@ -81,5 +81,40 @@ async fn bad_share_drain_or_successor_is_named_and_changes_nothing() -> anyhow::
     ensure!(before.is_some() && revision().await? == before, "a refused request has changed a lease");
     ensure!(api.renewed(token).await?.yield_in.is_none());
     ensure!(api.grant(first()).await?.number == Some(0), "a repeated request got another sublease");
+    cluster.passed()
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn bad_number_of_shards_or_due_time_is_named_and_creates_nothing() -> anyhow::Result<()> {
+    let cluster = Cluster::start("bad-shards", quiet()).await?;
+    let (api, now) = (cluster.api(), clock::wall_seconds());
+    let (share, good) = (Some(v1::Share::default()), || worker("new", "me", 2));
+    let with_nanos = |nanos| Some(prost_types::Timestamp { seconds: now, nanos });
+    for (field, request) in [
+        ("shards", worker("new", "me", 131_073)),
+        ("shards", worker("new", "me", u32::MAX)),
+        ("name", worker("new:0", "me", 2)),
+        ("share", v1::AcquireRequest { share, ..good() }),
+        ("priority", v1::AcquireRequest { priority: 1, ..good() }),
+        ("preempt_after", v1::AcquireRequest { preempt_after: api::seconds(1), ..good() }),
+        ("due_time", v1::AcquireRequest { due_time: api::timestamp(now), ..good() }),
+        ("due_time", v1::AcquireRequest { share, ..due("new", "me", now) }),
+        ("due_time", v1::AcquireRequest { due_time: with_nanos(1), ..whole("new", "me") }),
+        ("due_time", v1::AcquireRequest { due_time: with_nanos(-1), ..whole("new", "me") }),
+    ] {
+        names(field, api.acquire(request).await)?;
+    }
+    for due_time in [0, -1, i64::MIN, now + 600, i64::MAX] {
+        names("due_time", api.acquire(due("new", "me", due_time)).await)?;
+    }
+    names("token", api.complete("new", 0).await)?;
+    names("name", api.complete("", 1).await)?;
+    ensure!(api.list("default", "").await?.is_empty(), "a refused request has created a lease");
+
+    let run = |due_time| v1::AcquireRequest { request_id: "run".into(), ..due("report", "me", due_time) };
+    api.grant(run(now + 59)).await?;
+    refused_as(api.acquire(run(now)).await, Code::InvalidArgument, "REQUEST_ID_REUSED")?;
+    let largest = Worker::join(&api, worker("mail", "me", 131_072)).await?;
+    ensure!(largest.group.shards == 131_072);
     cluster.passed()
 }

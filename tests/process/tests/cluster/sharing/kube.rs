@@ -1,10 +1,10 @@
-//! The view that a Kubernetes client has of shared leases and yields.
+//! The view that a Kubernetes client has of shared leases, yields, shards and schedules.
 
 use anyhow::ensure;
 use serde_json::{Value, json};
 use tenure_tests::{
-    Cluster,
-    api::shared,
+    Cluster, Worker,
+    api::{shared, timestamp, worker},
     kube::{KubeApi, leases},
 };
 
@@ -103,5 +103,36 @@ async fn kubernetes_holder_renews_until_the_time_of_a_yield_and_then_gets_a_conf
     ensure!((&*lease.holder, lease.token) == ("pod", token), "{lease:?}");
     ensure!(update(&kube, &path, &[("holderIdentity", json!(""))]).await? == 200);
     api.grant(shared("db", "reader", 0, 0)).await?;
+    cluster.passed()
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn kubernetes_client_sees_no_shard_and_its_writes_keep_groups_and_what_is_done() -> anyhow::Result<()> {
+    let (cluster, kube) = at_follower("kube-shards").await?;
+    let (api, [mail, report]) = (cluster.api(), ["mail", "report"].map(|it| format!("{}/{it}", leases("default"))));
+    let mut worker = Worker::join(&api, worker("mail", "first", 2)).await?;
+    let taken = [("holderIdentity", json!("pod")), ("leaseDurationSeconds", json!(600)), renewed_at(1)];
+    worker.claim(2).await?;
+    api.run("report", "runner", 1_000).await?;
+    let (_, list) = kube.send("GET", &leases("default"), &Value::Null).await?;
+    let items = list["items"].as_array().map_or(&[][..], Vec::as_slice);
+    ensure!(items.iter().map(|lease| &lease["metadata"]["name"]).eq(["mail", "report"]), "{list}");
+    ensure!(items[0]["spec"]["holderIdentity"] == PLACEHOLDER && !items.iter().any(shows_inner_key), "{list}");
+
+    ensure!(update(&kube, &mail, &taken).await? == 409 && kube.send("DELETE", &mail, &json!({})).await?.0 == 409);
+    for path in [&mail, &report] {
+        let (status, edited) =
+            kube.send("PATCH", path, &json!({ "metadata": { "annotations": { "a": "b" } } })).await?;
+        ensure!(status == 200 && !shows_inner_key(&edited), "{edited}");
+    }
+    let group = api.get("default", "mail").await?;
+    ensure!((group.shards, group.subleases, group.waiters, group.annotations.len()) == (2, 2, 1, 1), "{group:?}");
+    worker.release(0).await?;
+    ensure!(worker.claim(2).await? == [0, 1]);
+    for fields in [&taken[..], &[renewed_at(2)], &[("holderIdentity", json!(""))]] {
+        ensure!(update(&kube, &report, fields).await? == 200, "{fields:?}");
+        let lease = api.get("default", "report").await?;
+        ensure!((lease.due_time, lease.done_until) == (None, timestamp(1_000)), "{fields:?}: {lease:?}");
+    }
     cluster.passed()
 }

@@ -1,8 +1,10 @@
-//! Subleases, priority and yielding, as the clients of real replicas see them.
+//! Subleases, priority, yielding, shards and scheduled runs, as the clients of real replicas see them.
 
 mod bad_input;
 mod kube;
 mod rights;
+mod runs;
+mod shards;
 mod subleases;
 mod yields;
 

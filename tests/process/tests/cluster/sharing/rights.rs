@@ -1,13 +1,13 @@
-//! The rights, the quotas and the audit of subleases and yields.
+//! The rights, the quotas and the audit of subleases, yields, shards and runs.
 
 use std::{fs, time::Duration};
 
 use anyhow::{Context as _, ensure};
 use serde_json::Value;
 use tenure_tests::{
-    Api, Cluster, Waiter,
+    Api, Cluster, Waiter, Worker,
     abuse::UserFiles,
-    api::{self, refused_as, shared},
+    api::{self, due, refused_as, shared, worker},
     v1::{self, release_response::Outcome},
 };
 use tonic::{Code, Status};
@@ -132,5 +132,48 @@ async fn sublease_counts_as_a_lease_of_its_holder_also_when_the_request_would_wa
     let parent = alice.get("default", "gpus").await?;
     ensure!((parent.subleases, parent.waiters, waiter.queued.position) == (4, 1, 1), "{parent:?}");
     audited(&cluster, |it| it["principal"] == "user:bob" && it["allowed"] == false).await?;
+    cluster.passed()
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn group_counts_as_leases_of_its_first_worker_and_each_user_has_places_of_its_own() -> anyhow::Result<()> {
+    let (cluster, [alice, bob, operator, neighbour]) = secured("shards-rights").await?;
+    lacks_right(neighbour.acquire(worker("gpus", "web", 1)).await)?;
+    lacks_right(operator.acquire(worker("gpus", "web", 1)).await)?;
+    refused_as(bob.acquire(worker("gpus", "web", 2)).await, Code::ResourceExhausted, "QUOTA_EXCEEDED")?;
+    let mut first = Worker::join(&alice, worker("gpus", "web", 3)).await?;
+    first.claim(3).await?;
+
+    // The same holder name and request id of another user end no place, and reclaim nothing.
+    let mut second = Worker::join(&bob, v1::AcquireRequest { reclaim: true, ..worker("gpus", "web", 3) }).await?;
+    ensure!(alice.queue("gpus").await?.len() == 2);
+    first.yielding().await?;
+    ensure!(bob.renewed(first.shards[&0].token).await.is_err(), "another user has renewed a shard");
+    first.leave().await?;
+    for number in 0..3 {
+        first.release(number).await?;
+        second.claim(second.shards.len() + 1).await?;
+    }
+    ensure!(alice.history("gpus:0").await?[0].principal == "user:bob", "three shards count for the quota of two");
+    audited(&cluster, |it| it["principal"] == "user:alice" && it["verb"] == "acquire" && it["allowed"] == true).await?;
+    audited(&cluster, |it| it["principal"] == "user:bob" && it["allowed"] == false).await?;
+    cluster.passed()
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn only_the_user_of_a_hold_completes_it_and_the_audit_records_that() -> anyhow::Result<()> {
+    let (cluster, [alice, bob, operator, neighbour]) = secured("runs-rights").await?;
+    let token = alice.grant(due("gpus", "web", 1_000)).await?.token;
+    lacks_right(operator.complete("gpus", token).await)?;
+    lacks_right(neighbour.complete("gpus", token).await)?;
+    neighbour.grant(due("gpus-2", "web", 1_000)).await?;
+    ensure!(neighbour.complete("gpus-2", token).await.is_err(), "a right to one lease reaches a token of another");
+    ensure!(bob.complete("gpus", token).await.is_err(), "another user has completed the run");
+    ensure!(alice.get("default", "gpus").await?.done_until.is_none());
+    ensure!(alice.complete("gpus", token).await?.done_until == api::timestamp(1_000));
+
+    let record = audited(&cluster, |it| it["outcome"] == "COMPLETED").await?;
+    ensure!(record["principal"] == "user:alice" && record["verb"] == "acquire" && record["token"] == token, "{record}");
+    audited(&cluster, |it| it["principal"] == "user:operator" && it["allowed"] == false).await?;
     cluster.passed()
 }
