@@ -22,8 +22,8 @@ use crate::{
     args::{Cli, Command, unanswered},
     base::{command, fail::Failed},
     commands::{
-        access, apply, cluster, context, elect, exec, heartbeat, hold, kubeconfig, kubernetes, mcp, nodes, read,
-        revoke, top, yielding,
+        access, apply, cluster, context, cron, elect, exec, heartbeat, hold, kubeconfig, kubernetes, mcp, nodes, read,
+        revoke, shards, top, yielding,
     },
     output::print::Printer,
     process::signals::{self, Inherited},
@@ -58,6 +58,9 @@ fn start(mut cli: Cli) -> Result<(), Failed> {
     if let Command::Version = cli.command {
         return Printer::new(None).line(concat!("tenure ", env!("CARGO_PKG_VERSION")));
     }
+    if let Command::Cron(args @ cron::CronArgs { next: Some(count), .. }) = &cli.command {
+        return cron::print_next(Printer::new(cli.global.output), args, *count);
+    }
     if let Command::Context(command) = &cli.command {
         return context::run(Printer::new(cli.global.output), command, &cli.global);
     }
@@ -73,6 +76,8 @@ fn start(mut cli: Cli) -> Result<(), Failed> {
     if !matches!(
         cli.command,
         Command::Exec(_)
+            | Command::Shards(_)
+            | Command::Cron(_)
             | Command::Acquire(_)
             | Command::Elect(_)
             | Command::Heartbeat(_)
@@ -144,6 +149,8 @@ async fn dispatch(
         Command::Delete(args) => hold::delete(client, printer, namespace, args).await,
         Command::History(args) => read::history(client, printer, namespace, args).await,
         Command::Exec(args) => exec::exec(client, namespace, args, inherited).await,
+        Command::Shards(args) => shards::shards(client, namespace, args, inherited).await,
+        Command::Cron(args) => cron::cron(client, namespace, args, inherited).await,
         Command::Elect(args) => elect::elect(client, printer, namespace, args).await,
         Command::Heartbeat(args) => heartbeat::heartbeat(client, printer, namespace, args).await,
         Command::Nodes(args) => nodes::nodes(client, printer, namespace, args).await,

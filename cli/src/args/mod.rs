@@ -16,8 +16,8 @@ use crate::{
         text::shown,
     },
     commands::{
-        access, apply, context, elect, exec, global::Global, heartbeat, help, hold, kubeconfig, kubernetes, mcp, nodes,
-        read, revoke, top, yielding,
+        access, apply, context, cron, elect, exec, global::Global, heartbeat, help, hold, kubeconfig, kubernetes, mcp,
+        nodes, read, revoke, shards, top, yielding,
     },
 };
 
@@ -69,9 +69,20 @@ fn chosen<'a>(command: &'a clap::Command, matches: &clap::ArgMatches) -> &'a cla
 /// Adds a tip to the error of `tenure exec job date`. `env` and `timeout` take a command without `--`; `exec` does not,
 /// because it would take the command for a lease, and the command's flags for its own.
 fn with_tip(mut error: clap::Error, words: &[OsString]) -> clap::Error {
-    let runs = words.iter().any(|word| word == "exec") && !words.iter().any(|word| word == "--");
-    if runs && matches!(error.kind(), ErrorKind::UnknownArgument | ErrorKind::MissingRequiredArgument) {
-        let tip = "put -- before the command: tenure exec NAME -- CMD...".to_owned();
+    let has_dashes = words.iter().any(|word| word == "--");
+    let is_word =
+        matches!(error.get(ContextKind::InvalidArg), Some(ContextValue::String(word)) if !word.starts_with('-'));
+    let tip = words.iter().find_map(|word| match word.to_str()? {
+        "exec" if !has_dashes => Some("put -- before the command: tenure exec NAME -- CMD..."),
+        "shards" if !has_dashes => Some("put -- before the command: tenure shards NAME --count N -- CMD..."),
+        "cron" if !has_dashes || is_word => {
+            Some("quote the schedule, and put -- before the command: tenure cron NAME '30 2 * * *' -- CMD...")
+        }
+        _ => None,
+    });
+    if let Some(tip) = tip
+        && matches!(error.kind(), ErrorKind::UnknownArgument | ErrorKind::MissingRequiredArgument)
+    {
         error.insert(ContextKind::Suggested, ContextValue::StyledStrs(vec![tip.into()]));
     }
     error
@@ -135,6 +146,12 @@ pub(crate) enum Command {
     /// Run a command while holding a lease, and stop it if the lease is lost
     #[command(after_help = help::EXEC)]
     Exec(exec::args::ExecArgs),
+    /// Divide shards among workers, and run a command for each shard of this one
+    #[command(after_help = help::SHARDS)]
+    Shards(shards::ShardsArgs),
+    /// Run a command on a schedule, once for each due time on one of several machines
+    #[command(after_help = help::CRON)]
+    Cron(cron::CronArgs),
     /// Campaign to be the elected leader, and print who leads
     #[command(after_help = help::ELECT)]
     Elect(elect::ElectArgs),

@@ -15,12 +15,14 @@ use crate::{
 pub(crate) fn notice(command: &Command) -> Option<impl Fn(&Silence) + Send + Sync + use<>> {
     let quiet = match command {
         Command::Exec(exec) => exec.quiet,
+        Command::Shards(shards) => shards.hold.quiet,
+        Command::Cron(cron) => cron.hold.quiet,
         Command::Cluster(Cluster::AddMember { .. }) | Command::Top(_) => true,
         _ => false,
     };
     let for_ever = match command {
         Command::Exec(exec) => !exec.no_wait,
-        Command::Elect(_) | Command::Heartbeat(_) => true,
+        Command::Shards(_) | Command::Cron(_) | Command::Elect(_) | Command::Heartbeat(_) => true,
         _ => false,
     };
     let noted = AtomicBool::new(false);

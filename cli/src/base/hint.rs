@@ -110,6 +110,19 @@ fn tls_hint(says: &impl Fn(&str) -> bool) -> Option<&'static str> {
     hints.into_iter().find(|(text, _)| says(text)).map(|(_, hint)| hint)
 }
 
+/// Returns what helps if a lease is in use in another way. `shards` is its number of shards, and 0 if it is no group.
+fn shards_hint(shards: Option<&String>, flags: &Flags) -> String {
+    match shards.and_then(|shards| shards.parse::<u32>().ok()).filter(|shards| *shards > 0) {
+        None => "the lease is in use without shards: choose another name, or wait until it is free".to_owned(),
+        Some(shards) if flags.has("--count") => {
+            format!("give --count {shards}, or stop all workers and wait until their shards are free")
+        }
+        Some(shards) => {
+            format!("the lease is a group: join it with `tenure shards --count {shards}`, or choose another name")
+        }
+    }
+}
+
 fn hints(error: &Error, flags: &Flags) -> Vec<String> {
     let failure = error.failure();
     if no_majority(error).is_some() {
@@ -133,6 +146,8 @@ fn hints(error: &Error, flags: &Flags) -> Vec<String> {
         (Error::Misuse(_), _) if failure.message.starts_with("the server id") => "change --server-id",
         (Error::Misuse(_), _) if failure.call == "tls" => "change --ca, --cert or --key",
         (Error::Misuse(_), _) if failure.message.starts_with("there is no token") => "change --token-file",
+        (_, Some("SHARDS_MISMATCH")) => &shards_hint(failure.metadata.get("shards"), flags),
+        (_, Some("RECLAIMED")) if flags.has("--count") => "give each worker its own --holder",
         (_, Some("RIGHT_MISSING")) => {
             &format!("`{whoami}` shows who you are to the cluster, and `tenure can` what you may do")
         }
@@ -198,6 +213,7 @@ fn flag(field: &str) -> Option<&'static str> {
         "preempt_after" => "--preempt-after",
         "drain" => "--drain",
         "successor" => "--to",
+        "shards" | "count" => "--count",
         "subleases_of" => "--subleases-of",
         "node_id" => "NODE",
         "peer_address" => "HOST:PORT",
@@ -257,9 +273,11 @@ mod tests {
         (include_str!("../process/child.rs"), &["exec"]),
         (include_str!("../commands/cluster/mod.rs"), &["cluster add-member"]),
         (include_str!("../commands/context/mod.rs"), &["context add"]),
+        (include_str!("../commands/cron/schedule.rs"), &["cron"]),
         (include_str!("../commands/elect.rs"), &["elect"]),
         (include_str!("../commands/exec/mod.rs"), &["exec"]),
         (include_str!("../commands/exec/args.rs"), &["exec"]),
+        (include_str!("../commands/exec/rules.rs"), &["exec"]),
         (include_str!("../commands/global.rs"), &["list"]),
         (include_str!("../commands/heartbeat.rs"), &["heartbeat"]),
         (include_str!("../commands/hold.rs"), &["acquire", "renew", "release", "delete"]),

@@ -57,6 +57,11 @@ pub(crate) fn short(duration: Duration) -> String {
     }
 }
 
+/// Formats a number with its noun: `1 shard`, `2 shards`.
+pub(crate) fn counted(count: u32, noun: &str) -> String {
+    format!("{count} {noun}{}", if count == 1 { "" } else { "s" })
+}
+
 /// Formats an age as kubectl does: one or two units, with less precision for greater ages.
 pub(crate) fn age(from: Timestamp, now: Timestamp) -> String {
     tenure_text::duration::age(u64::try_from(now.as_second() - from.as_second()).unwrap_or(0))

@@ -17,7 +17,7 @@ use crate::{
         note::note,
         text::{parse_duration, shown, to_the_second},
     },
-    commands::terms::RankArgs,
+    commands::terms::{RankArgs, default_holder},
     output::{
         print::{Lines, Output, Printer},
         rows,
@@ -38,7 +38,7 @@ const CLAIM_TIMEOUT: Duration = Duration::from_millis(2_500);
 pub(crate) struct ElectArgs {
     /// Name of the election, which is a lease
     pub(crate) name: String,
-    /// Name of this candidate, which no other process may use [default: host name and a random UUID]
+    /// Name of this candidate, which no other process may use [default: host name, process id and a random part]
     #[arg(long, conflicts_with = "observe")]
     pub(crate) holder: Option<String>,
     /// Time until another candidate can lead if the elected leader dies
@@ -74,9 +74,7 @@ struct Change {
 
 pub(crate) async fn elect(client: &Client, printer: Printer, namespace: &str, args: ElectArgs) -> Result<(), Failed> {
     let mut builder = args.rank.election(client.election(&args.name).namespace(namespace).duration(args.duration));
-    if let Some(holder) = &args.holder {
-        builder = builder.holder(holder);
-    }
+    builder = builder.holder(args.holder.clone().unwrap_or_else(|| default_holder(client)));
     if let Some(data) = &args.data {
         builder = builder.data(data.as_bytes());
     }

@@ -33,7 +33,7 @@ pub(crate) struct HeartbeatArgs {
     /// Name to hold the node's lease under [default: NAME]
     #[arg(long)]
     pub(crate) holder: Option<String>,
-    /// Time without a heartbeat after which the node is Unknown
+    /// Time without a heartbeat after which the node is gone
     #[arg(long, value_parser = parse_duration, default_value = "40s")]
     pub(crate) duration: Duration,
     /// Time between heartbeats, give or take 4 % [default: a quarter of --duration]
@@ -118,7 +118,7 @@ pub(crate) async fn heartbeat(
         }
     };
     let beating = matches!(heartbeat.status(), HeartbeatStatus::Beating { .. });
-    let until_then = format!("others see it as Ready for {} at most, then as Unknown", short(args.duration));
+    let until_then = format!("others see it as Ready for {} at most, then as gone", short(args.duration));
     if matches!(heartbeat.status(), HeartbeatStatus::Stopped(_)) || args.no_release {
         drop(heartbeat);
         if beating {

@@ -41,7 +41,7 @@ Until then only the fencing token protects a resource.";
 pub(crate) const YIELD: &str = "\
 Examples:
   tenure yield db --to node-2 --drain 20s       Hand the lease to this waiter, and print the new holder
-  tenure yield gpus:3 --no-wait                 Ask one holder of a shared lease to leave
+  tenure yield gpus:3 --no-wait                 Ask one holder of a shared lease to leave, or one shard to drain
 The holder hears of it at its next renewal. Its hold ends only by its release or at its deadline,
 so two never work at once.
 
@@ -143,6 +143,37 @@ Exit codes:
   125  not run: no replica answered in time, or a value is wrong
   126  the command cannot be executed
   127  the command was not found";
+pub(crate) const SHARDS: &str = "\
+Examples:
+  tenure shards mail --count 1024 -- ./consume                        Start this on each machine
+  tenure shards mail --count 1024 --holder w1 --reclaim -- ./consume  Keep the shards through a restart
+  tenure get mail                                                     Show the shards by worker
+
+Each command gets TENURE_NUMBER, TENURE_TOKEN, TENURE_LEASE (NAMESPACE/NAME) and TENURE_HOLDER in its environment.
+When its shard moves, it gets TERM, and the shard is released once it has ended. If it ends by itself, it is restarted.
+At INT or TERM this worker leaves, stops its commands and releases their shards. A second INT kills the commands.
+
+Exit codes:
+  0    stopped by a signal
+  125  no more processes can be started
+  126  the command cannot be executed
+  127  the command was not found
+  The others are those of `tenure --help`.";
+pub(crate) const CRON: &str = "\
+Examples:
+  tenure cron report '30 2 * * *' --time-zone Europe/Berlin -- ./report   Start this on each machine
+  tenure cron sync '@every 5m' --overlap skip --catch-up last -- ./sync   Leave runs out while one goes on
+  tenure cron report '30 2 * * mon-fri' --next 5                          Check a schedule
+  tenure history report                                                   Show the runs
+
+The command gets TENURE_DUE_TIME, TENURE_TOKEN, TENURE_LEASE (NAMESPACE/NAME) and TENURE_HOLDER in its environment.
+A run is completed when its command has ended, with any exit code. One that is lost or interrupted is run again.
+
+Exit codes:
+  0    stopped by a signal
+  126  the command cannot be executed
+  127  the command was not found
+  The others are those of `tenure --help`.";
 
 #[cfg(test)]
 mod tests {

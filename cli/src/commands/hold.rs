@@ -18,9 +18,10 @@ use crate::{
         terms::{RankArgs, ShareArgs},
     },
     output::{
+        groups::is_group,
         print::{Output, Printer, goes_nowhere},
         rows,
-        sharing::{held_now, holders},
+        sharing::{held_now, holders, sharers},
         view,
     },
     process::{
@@ -327,7 +328,7 @@ async fn decide(
                 ))
                 .hint("change --request-id"));
             }
-            None => {}
+            Some(Answer::Offered(_)) | None => {}
         }
     }
 }
@@ -507,12 +508,20 @@ async fn ended(client: &Client, lease: Option<&v1::Lease>, token: Option<u64>) -
     lease.recent_holds.iter().find(|hold| Some(hold.token) == token).map(v1::Hold::end_reason)
 }
 
+fn has_workers(lease: &v1::Lease) -> bool {
+    is_group(lease) && lease.waiters > 0
+}
+
 /// Returns an error that names the holder of a lease that cannot be deleted.
 async fn in_use(client: &Client, namespace: &str, name: &str, error: Error) -> Failed {
     let request = GetRequest { namespace: namespace.into(), name: name.into(), ..Default::default() };
     match client.raw().get(request).await.map(|answer| answer.lease) {
+        Ok(Some(lease)) if has_workers(&lease) => {
+            Failed::Refused(format!("{namespace}/{name} is held by {}", sharers(&lease)))
+                .hint("stop the workers first, because they would get their shards again")
+        }
         Ok(Some(lease)) if lease.subleases > 0 => {
-            Failed::Refused(format!("{namespace}/{name} is held by {}", holders(&lease.holder, lease.subleases)))
+            Failed::Refused(format!("{namespace}/{name} is held by {}", sharers(&lease)))
                 .hint("--force deletes it all the same; the tokens of its holders become invalid")
         }
         Ok(Some(lease)) if lease.state() == State::Held => {
@@ -535,6 +544,11 @@ async fn delete_one(client: &Client, namespace: &str, name: &str, force: bool) -
         match client.raw().delete(request.clone()).await {
             Ok(answer) => return Ok(answer.lease.unwrap_or_default()),
             Err(error) if force && error.reason() == Some("LEASE_IS_SHARED") => {
+                let get = GetRequest { namespace: namespace.into(), name: name.into(), ..Default::default() };
+                if revoked.is_empty() && client.raw().get(get).await.is_ok_and(|now| now.lease.iter().any(has_workers))
+                {
+                    return Err(in_use(client, namespace, name, error).await);
+                }
                 revoke_subleases(client, namespace, name, &mut revoked).await?;
             }
             Err(error) if !revoked.is_empty() => {

@@ -4,6 +4,7 @@ pub(crate) mod access;
 pub(crate) mod apply;
 pub(crate) mod cluster;
 pub(crate) mod context;
+pub(crate) mod cron;
 pub(crate) mod elect;
 #[cfg_attr(not(target_os = "linux"), path = "exec/without_linux.rs")]
 pub(crate) mod exec;
@@ -17,6 +18,7 @@ pub(crate) mod mcp;
 pub(crate) mod nodes;
 pub(crate) mod read;
 pub(crate) mod revoke;
+pub(crate) mod shards;
 pub(crate) mod terms;
 pub(crate) mod top;
 pub(crate) mod yielding;

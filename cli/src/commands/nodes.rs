@@ -72,7 +72,7 @@ struct Seen {
 
 impl Seen {
     /// Takes the time that a lease tells by itself: the begin of the hold of a Ready node, the end of the last
-    /// heartbeat of an Unknown one, or the release of one that has left, if the lease has its last hold.
+    /// heartbeat of one that is gone, or the release of one that has left, if the lease has its last hold.
     fn new(mut lease: v1::Lease, deleted: bool) -> Self {
         let last_heartbeat = timestamp(lease.renew_time.or(lease.acquire_time).as_ref());
         let since = match lease.state() {
@@ -92,7 +92,7 @@ impl Seen {
         match self.lease.state() {
             _ if self.deleted => ("Deleted", Paint::Dim),
             State::Held => ("Ready", Paint::Green),
-            State::Expired => ("Unknown", Paint::Red),
+            State::Expired => ("Gone", Paint::Red),
             _ => ("Left", Paint::Dim),
         }
     }
@@ -212,7 +212,12 @@ async fn follow(client: &Client, mut rows: Rows, list: ListRequest, nodes: Nodes
 impl From<&Seen> for Node {
     fn from(seen: &Seen) -> Self {
         let (name, since) = (seen.lease.name.clone(), seen.since.map(to_the_second));
-        Self { name, state: seen.state().0, since, lease: view::Lease::from(&seen.lease) }
+        // Documents have the word of Kubernetes and of the SDKs.
+        let state = match seen.state().0 {
+            "Gone" => "Unknown",
+            state => state,
+        };
+        Self { name, state, since, lease: view::Lease::from(&seen.lease) }
     }
 }
 

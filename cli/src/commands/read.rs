@@ -15,8 +15,10 @@ use crate::{
         text::to_the_second,
     },
     output::{
+        groups::{self, Group},
         print::{Output, Printer},
         rows,
+        runs::{self, Runs},
         sharing::{self, Total},
         table::Table,
         view,
@@ -153,7 +155,7 @@ pub(crate) async fn get(client: &Client, printer: Printer, namespace: &str, args
     tally.end()
 }
 
-/// Prints the only lease that was asked for, with its subleases and its queue.
+/// Prints the only lease that was asked for, with its subleases or workers, its runs and its queue.
 async fn print_one(
     client: &Client,
     printer: Printer,
@@ -172,13 +174,23 @@ async fn print_one(
             Vec::new()
         });
     }
-    let total = Total::of(&subleases);
+    let (group, runs) = (Group::of(lease, &subleases, queue), Runs::of(lease, clock::now()));
+    let total = Total::of(&subleases).filter(|_| group.is_none());
     if printer.is_document() {
-        return printer.document(&view::Lease::from(lease).with_queue(queue).with_total(total));
+        return printer.document(&view::Lease::from(lease).with_queue(queue).with_sums(total, group, runs));
     }
     print_leases(printer, std::slice::from_ref(lease), lease.renew_revision)?;
     sharing::remarks(lease, total).iter().for_each(|remark| note(remark));
+    runs.iter().flat_map(|runs| runs.remarks(lease)).for_each(|remark| note(&remark));
     // Scripts that read the table expect one row for a lease.
+    if let Some(group) = group {
+        group.remarks(lease, printer.watched).iter().for_each(|remark| note(remark));
+        let rows = group.rows();
+        if printer.watched && !rows.is_empty() {
+            printer.text(&format!("\n{}", printer.table(groups::WORKER).print(&rows)))?;
+        }
+        return Ok(());
+    }
     if printer.watched && !subleases.is_empty() {
         let rows: Vec<_> = subleases.iter().take(MAX_SHOWN_SUBLEASES).map(sharing::sublease).collect();
         printer.text(&format!("\n{}", printer.table(sharing::SUBLEASE).fitting(printer.screen()).print(&rows)))?;
@@ -303,8 +315,14 @@ pub(crate) async fn history(
     }
     let now = clock::now();
     let wide = printer.is_wide() || answer.holds.iter().any(|hold| !hold.principal.is_empty());
-    let rows: Vec<_> = answer.holds.iter().map(|hold| rows::hold(hold, wide, now)).collect();
-    printer.text(&printer.table(if wide { rows::HOLD_WIDE } else { rows::HOLD }).print(&rows))
+    let has_runs = answer.holds.iter().any(|hold| hold.due_time.is_some());
+    let headers = [if wide { rows::HOLD_WIDE } else { rows::HOLD }, if has_runs { runs::RUN } else { &[] }].concat();
+    let row = |hold| {
+        let mut row = rows::hold(hold, wide, now);
+        row.extend(runs::run(hold).into_iter().filter(|_| has_runs));
+        row
+    };
+    printer.text(&printer.table(&headers).print(&answer.holds.iter().map(row).collect::<Vec<_>>()))
 }
 
 fn print_leases(printer: Printer, leases: &[v1::Lease], revision: u64) -> Result<(), Failed> {

@@ -114,9 +114,10 @@ fn refused(error: Error, namespace: &str, name: &str) -> Failed {
     let parent = name.split_once(':').map_or(name, |(parent, _)| parent);
     let hint = match error.reason() {
         Some("NO_SUCH_WAITER") => Some(format!("change --to; `{}` shows who waits", quoted(&["get", parent]))),
-        Some("LEASE_IS_SHARED") => {
-            Some(format!("name one holder as NAME:NUMBER; `{}` shows them", quoted(&["list", "--subleases-of", name])))
-        }
+        Some("LEASE_IS_SHARED") => Some(format!(
+            "name one holder or shard as NAME:NUMBER; `{}` shows them",
+            quoted(&["list", "--subleases-of", name])
+        )),
         _ => None,
     };
     Failed::from(error).hints(hint)

@@ -1,8 +1,10 @@
 //! Results as tables and documents.
 
 pub(crate) mod first_release;
+pub(crate) mod groups;
 pub(crate) mod print;
 pub(crate) mod rows;
+pub(crate) mod runs;
 pub(crate) mod sharing;
 pub(crate) mod table;
 pub(crate) mod view;

@@ -30,6 +30,9 @@ pub(crate) const LEASE_WIDE: &[&str] = &[
     "SHARE",
     "PRIORITY",
     "YIELD-IN",
+    "SHARDS",
+    "DUE",
+    "DONE-UNTIL",
 ];
 pub(crate) const EVENT: &[&str] = &["TIME", "REVISION", "EVENT", "NAMESPACE", "NAME", "HOLDER", "TOKEN", "REASON"];
 pub(crate) const EVENT_WIDE: &[&str] = &[
@@ -44,10 +47,11 @@ pub(crate) const EVENT_WIDE: &[&str] = &[
     "PREVIOUS-HOLDER",
     "DURATION",
     "LABELS",
+    "DUE",
 ];
 pub(crate) const HOLD: &[&str] = &["HOLDER", "TOKEN", "ACQUIRED", "ENDED", "HELD-FOR", "REASON"];
 pub(crate) const HOLD_WIDE: &[&str] = &["HOLDER", "TOKEN", "ACQUIRED", "ENDED", "HELD-FOR", "REASON", "PRINCIPAL"];
-pub(crate) const WAITER: &[&str] = &["POSITION", "WAITER", "WAITED", "STATE", "SHARE", "PRIORITY"];
+pub(crate) const WAITER: &[&str] = &["POSITION", "WAITER", "WAITED", "STATE", "SHARE", "PRIORITY", "DUE"];
 
 /// Formats a lease. `deleted` marks the last state of a lease that was deleted.
 pub(crate) fn lease(lease: &v1::Lease, wide: bool, now: Timestamp, deleted: bool) -> Vec<Cell> {
@@ -84,6 +88,9 @@ pub(crate) fn lease(lease: &v1::Lease, wide: bool, now: Timestamp, deleted: bool
             sharing::share(lease.share).into(),
             lease.priority.to_string().into(),
             sharing::yield_in(lease).into(),
+            if lease.shards == 0 { dash() } else { lease.shards.to_string() }.into(),
+            time_or_dash(lease.due_time).into(),
+            time_or_dash(lease.done_until).into(),
         ]);
     }
     row
@@ -101,7 +108,11 @@ pub(crate) fn event(event: &v1::Event, wide: bool, seen: Timestamp) -> Vec<Cell>
     };
     // After the end of a hold, the column names the previous holder.
     let holder = if lease.holder.is_empty() { &event.previous_holder } else { &lease.holder };
-    let yielding = (event.r#type() == event::Type::Updated && lease.yield_in.is_some()).then_some("YIELDING");
+    let update = match event.r#type() {
+        event::Type::Updated if lease.yield_in.is_some() => Some("YIELDING"),
+        event::Type::Updated if lease.due_time.is_some() && lease.due_time == lease.done_until => Some("COMPLETED"),
+        _ => None,
+    };
     let mut row: Vec<Cell> = vec![
         to_the_second(view::happened(event, seen)).into(),
         event.revision.to_string().into(),
@@ -110,13 +121,14 @@ pub(crate) fn event(event: &v1::Event, wide: bool, seen: Timestamp) -> Vec<Cell>
         lease.name.as_str().into(),
         or_dash(holder).into(),
         token(lease.token).into(),
-        view::reason(event.reason()).or(yielding).map_or_else(dash, str::to_owned).into(),
+        view::reason(event.reason()).or(update).map_or_else(dash, str::to_owned).into(),
     ];
     if wide {
         row.extend([
             or_dash(&event.previous_holder).into(),
             duration(lease.duration.as_ref()).map_or_else(dash, short).into(),
             labels(lease).into(),
+            time_or_dash(lease.due_time).into(),
         ]);
     }
     row
@@ -154,6 +166,7 @@ pub(crate) fn waiter(position: usize, waiter: &v1::Waiter) -> Vec<Cell> {
         },
         sharing::share(waiter.share).into(),
         waiter.priority.to_string().into(),
+        time_or_dash(waiter.due_time).into(),
     ]
 }
 
@@ -163,6 +176,10 @@ pub(crate) fn dash() -> String {
 
 pub(crate) fn or_dash(text: &str) -> &str {
     if text.is_empty() { "-" } else { text }
+}
+
+pub(crate) fn time_or_dash(time: Option<prost_types::Timestamp>) -> String {
+    timestamp(time.as_ref()).map_or_else(dash, to_the_second)
 }
 
 pub(crate) fn token(token: u64) -> String {
@@ -248,9 +265,9 @@ mod tests {
         let rows: Vec<_> = three()[..2].iter().map(|l| lease(l, true, now, false)).collect();
         assert_eq!(
             print(LEASE_WIDE, &rows),
-            "NAMESPACE         NAME     HOLDER   STATE     EXPIRES-IN   TOKEN           AGE   LAST-HOLDER   DURATION   TRANSITIONS   WAITERS   LABELS        SUBLEASES   SHARE   PRIORITY   YIELD-IN\n\
-             kube-node-lease   node-1   node-1   HELD      31.3s        1790000000001   5d    -             40.3s      2             0         spot,zone=b   0           -       0          -\n\
-             kube-node-lease   node-2   -        EXPIRED   -            1790000000001   5d    node-2        40.3s      2             0         -             0           -       0          -\n"
+            "NAMESPACE         NAME     HOLDER   STATE     EXPIRES-IN   TOKEN           AGE   LAST-HOLDER   DURATION   TRANSITIONS   WAITERS   LABELS        SUBLEASES   SHARE   PRIORITY   YIELD-IN   SHARDS   DUE   DONE-UNTIL\n\
+             kube-node-lease   node-1   node-1   HELD      31.3s        1790000000001   5d    -             40.3s      2             0         spot,zone=b   0           -       0          -          -        -     -\n\
+             kube-node-lease   node-2   -        EXPIRED   -            1790000000001   5d    node-2        40.3s      2             0         -             0           -       0          -          -        -     -\n"
         );
     }
 
@@ -310,6 +327,7 @@ mod tests {
             end_reason: v1::hold::EndReason::Released.into(),
             end_revision: 6,
             principal: "user:a".into(),
+            ..Default::default()
         };
         let present = v1::Hold { holder: "b".into(), token: 7, acquire_time: at(1_000_095), ..Default::default() };
         assert_eq!(

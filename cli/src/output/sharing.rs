@@ -3,8 +3,9 @@
 use tenure_client::v1::{self, lease::State};
 
 use crate::{
-    base::text::{duration, short},
+    base::text::{counted, duration, short},
     output::{
+        groups::is_group,
         rows::{dash, or_dash, token},
         table::Cell,
     },
@@ -23,10 +24,18 @@ pub(crate) fn holders(holder: &str, subleases: u32) -> String {
     }
 }
 
+/// Names those who hold a lease that has the placeholder.
+pub(crate) fn sharers(lease: &v1::Lease) -> String {
+    if is_group(lease) {
+        return format!("the workers of {}", counted(lease.shards, "shard"));
+    }
+    holders(&lease.holder, lease.subleases)
+}
+
 /// Says who holds a lease after a change.
 pub(crate) fn held_now(lease: Option<&v1::Lease>) -> String {
     match lease.filter(|lease| !lease.holder.is_empty()) {
-        Some(lease) if lease.subleases > 0 => format!("it is held by {} now", holders(&lease.holder, lease.subleases)),
+        Some(lease) if lease.subleases > 0 || is_group(lease) => format!("it is held by {} now", sharers(lease)),
         Some(lease) => format!("{} holds it now with token {}", lease.holder, lease.token),
         None => "nobody holds it now".to_owned(),
     }
@@ -68,7 +77,7 @@ impl Total {
 pub(crate) fn remarks(lease: &v1::Lease, total: Option<Total>) -> Vec<String> {
     let place = format!("{}/{}", lease.namespace, lease.name);
     let mut remarks = Vec::new();
-    if lease.subleases > 0 {
+    if lease.subleases > 0 && !is_group(lease) {
         let weight = match total {
             Some(Total { weight, limit: Some(limit) }) => format!(", with a weight of {weight} of {limit}"),
             Some(Total { limit: None, .. }) => ", without a limit".to_owned(),

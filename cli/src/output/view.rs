@@ -15,6 +15,8 @@ use crate::{
     manifest,
     output::{
         first_release::{FlatLease, FlatLeases},
+        groups::Group,
+        runs::Runs,
         sharing::Total,
     },
 };
@@ -64,6 +66,16 @@ struct Standing {
     priority: i64,
     #[serde(skip_serializing_if = "Option::is_none")]
     yield_in: Option<String>,
+    #[serde(skip_serializing_if = "is_zero")]
+    shards: u32,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    group: Option<Group>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    due_time: Option<String>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    done_until: Option<String>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    runs: Option<Runs>,
 }
 
 /// The share of a holder or a waiter. That of a reader has no limit.
@@ -89,6 +101,11 @@ impl From<&v1::Lease> for Standing {
             sublease_total: None,
             priority: lease.priority,
             yield_in: duration(lease.yield_in.as_ref()).map(json_duration),
+            shards: lease.shards,
+            group: None,
+            due_time: time(lease.due_time.as_ref()),
+            done_until: time(lease.done_until.as_ref()),
+            runs: None,
         }
     }
 }
@@ -149,6 +166,7 @@ pub(crate) struct Status {
 
 /// One place in the queue of a lease.
 #[derive(Debug, Serialize)]
+#[serde(rename_all = "camelCase")]
 struct Waiter {
     holder: String,
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -160,6 +178,8 @@ struct Waiter {
     priority: i64,
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     successor: bool,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    due_time: Option<String>,
 }
 
 impl Lease {
@@ -171,13 +191,15 @@ impl Lease {
             share: waiter.share.map(Share::from),
             priority: waiter.priority,
             successor: waiter.successor,
+            due_time: time(waiter.due_time.as_ref()),
         };
         self.manifest.status.copied.queue = queue.iter().map(waiter).collect();
         self
     }
 
-    pub(crate) fn with_total(mut self, total: Option<Total>) -> Self {
-        self.manifest.status.standing.sublease_total = total;
+    pub(crate) fn with_sums(mut self, total: Option<Total>, group: Option<Group>, runs: Option<Runs>) -> Self {
+        let standing = &mut self.manifest.status.standing;
+        (standing.sublease_total, standing.group, standing.runs) = (total, group, runs);
         self
     }
 }
@@ -285,6 +307,13 @@ pub(crate) struct Hold {
     end_revision: u64,
     #[serde(skip_serializing_if = "String::is_empty")]
     principal: String,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    due_time: Option<String>,
+    /// `None` for a hold without a due time.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    done: Option<bool>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    renew_time: Option<String>,
 }
 
 impl From<&v1::Hold> for Hold {
@@ -297,6 +326,9 @@ impl From<&v1::Hold> for Hold {
             end_reason: reason(hold.end_reason()),
             end_revision: hold.end_revision,
             principal: hold.principal.clone(),
+            due_time: time(hold.due_time.as_ref()),
+            done: hold.due_time.map(|_| hold.done),
+            renew_time: time(hold.renew_time.as_ref()),
         }
     }
 }

@@ -13,7 +13,7 @@ use std::{
     io,
     os::unix::process::{CommandExt as _, ExitStatusExt as _},
     path::Path,
-    process::{self, Command, ExitCode, ExitStatus},
+    process::{self, Command, ExitCode, ExitStatus, Stdio},
 };
 
 use rustix::{
@@ -91,6 +91,26 @@ pub(crate) fn exit_code(status: ExitStatus) -> u8 {
     status.code().map_or_else(signal, |code| u8::try_from(code & 0xff).unwrap_or(u8::MAX))
 }
 
+/// Starts a command in a process group of its own. A variable without a value is removed from its environment.
+pub(crate) fn start(
+    command: &[OsString],
+    environment: &[(&str, Option<String>)],
+    inherited: Inherited,
+    stdin: Stdio,
+) -> io::Result<process::Child> {
+    // An upgrade may have replaced the file of this program during the wait. This link still leads to the old one.
+    let mut shim = Command::new("/proc/self/exe");
+    shim.arg(SHIM).arg(process::id().to_string()).args(command);
+    for (key, value) in environment {
+        match value {
+            Some(value) => shim.env(key, value),
+            None => shim.env_remove(key),
+        };
+    }
+    shim.stdin(stdin).process_group(0);
+    inherited.lend(|| shim.spawn())
+}
+
 /// A running command, with everything that it has started.
 #[derive(Debug)]
 pub(crate) struct Child {
@@ -115,24 +135,13 @@ pub(crate) struct Child {
 }
 
 impl Child {
-    /// Starts a command. A variable without a value is removed from its environment.
     pub(crate) fn spawn(
         command: &[OsString],
         environment: &[(&str, Option<String>)],
         inherited: Inherited,
     ) -> io::Result<Self> {
         let tree = Tree::adopt();
-        // An upgrade may have replaced the file of this program during the wait. This link still leads to the old one.
-        let mut shim = Command::new("/proc/self/exe");
-        shim.arg(SHIM).arg(process::id().to_string()).args(command);
-        for (key, value) in environment {
-            match value {
-                Some(value) => shim.env(key, value),
-                None => shim.env_remove(key),
-            };
-        }
-        shim.process_group(0);
-        let process = inherited.lend(|| shim.spawn())?;
+        let process = start(command, environment, inherited, Stdio::inherit())?;
         Ok(Self {
             group: pid_of(&process)?,
             process,
@@ -149,9 +158,9 @@ impl Child {
         })
     }
 
-    /// Returns the process group of the command, and then the descendants of this process that are no part of it.
-    pub(crate) fn group_and_foreign(&self) -> impl Iterator<Item = Pid> {
-        [self.group].into_iter().chain(self.tree.foreign())
+    /// Returns the process group of the command, and the descendants of this process that are no part of it.
+    pub(crate) fn group_and_foreign(&self) -> (Pid, Vec<Pid>) {
+        (self.group, self.tree.foreign().collect())
     }
 
     pub(crate) fn needs_guard(&self) -> bool {

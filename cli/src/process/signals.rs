@@ -117,7 +117,7 @@ pub(crate) fn suspend_ourselves() {
 }
 
 /// Tells whether a shell of this session can continue this process after it has stopped.
-pub(super) fn under_job_control() -> bool {
+pub(crate) fn under_job_control() -> bool {
     let ours = getsid(None);
     ours.is_ok() && getppid().is_some_and(|parent| getsid(Some(parent)) == ours)
 }

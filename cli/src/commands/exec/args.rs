@@ -7,7 +7,10 @@ use crate::{
         fail::exec_code,
         text::{parse_duration, parse_pair, parse_retention},
     },
-    commands::terms::{RankArgs, ShareArgs},
+    commands::{
+        exec::rules::Rules,
+        terms::{RankArgs, ShareArgs},
+    },
 };
 
 #[derive(clap::Args, Debug)]
@@ -15,7 +18,7 @@ pub(crate) struct ExecArgs {
     /// Lease names; the command runs with all of them or not at all, and the options count for each
     #[arg(required = true, value_name = "NAME")]
     pub(crate) names: Vec<String>,
-    /// Name to hold the lease under [default: host name and a random UUID]
+    /// Name to hold the lease under [default: host name, process id and a random part]
     #[arg(long)]
     pub(crate) holder: Option<String>,
     /// Time until others can have the lease if this process dies
@@ -65,4 +68,11 @@ pub(crate) struct ExecArgs {
     /// Command to run, with its arguments
     #[arg(required = true, last = true, value_name = "CMD")]
     pub(crate) command: Vec<OsString>,
+}
+
+impl ExecArgs {
+    pub(crate) fn rules(&self) -> Rules {
+        let Self { duration, stop_before, quiet, kill_after, wait_for_all, .. } = *self;
+        Rules { kill_after, wait_for_all, ..Rules::new(duration, stop_before, quiet) }
+    }
 }

@@ -11,14 +11,13 @@ use tokio::time::sleep;
 
 use super::{
     MAX_SLEEP,
-    args::ExecArgs,
     guard::Guard,
     leases::{Leases, place_of},
-    stop_before,
-    survivors::{DYING_TIME, NOTICE_DELAY, Notes, keep, poll_interval},
+    rules::Rules,
+    survivors::{CLEANUP_TIMEOUT, DYING_TIME, NOTICE_DELAY, Notes, keep, poll_interval},
 };
 use crate::{
-    base::clock,
+    base::clock::{self, since},
     process::{
         child::Child,
         signals::{ENDING, Signals},
@@ -26,12 +25,6 @@ use crate::{
     },
 };
 
-/// The part of `--stop-before` (one fifth) that is left when KILL is sent, so that KILL takes effect before somebody
-/// else can hold the lease.
-const KILL_SHARE: u32 = 5;
-const MAX_KILL_TIME: Duration = Duration::from_millis(500);
-/// The time that processes which the command left behind have to clean up after TERM, with the lease still held.
-const CLEANUP_TIMEOUT: Duration = Duration::from_secs(10);
 /// The time after which a process group that got another signal gets TERM, too. Background processes of a shell ignore
 /// INT, for example.
 const TERM_DELAY: Duration = Duration::from_secs(2);
@@ -39,7 +32,7 @@ const TERM_DELAY: Duration = Duration::from_secs(2);
 const FOLLOW_TIME: Duration = Duration::from_millis(100);
 
 #[derive(Debug)]
-pub(super) enum Ended {
+pub(crate) enum Ended {
     /// The command has ended under its lease.
     Held(ExitStatus),
     /// A lease was lost or asked to yield. `why` says so, and what became of the command. `is_gone` is set unless a
@@ -48,10 +41,10 @@ pub(super) enum Ended {
 }
 
 /// A command under its lease, and what has happened to both so far.
-pub(super) struct Attendant<'a> {
+pub(crate) struct Attendant<'a> {
     leases: &'a Leases,
     place: &'a str,
-    args: &'a ExecArgs,
+    rules: Rules,
     child: Child,
     guard: Guard,
     notes: Notes,
@@ -71,18 +64,16 @@ pub(super) struct Attendant<'a> {
     has_named_survivors: bool,
     /// True if the cluster has said that all holds are over, so that no renewal can keep one.
     is_over: bool,
-}
-
-fn since(then: Readings) -> Duration {
-    clock::readings().elapsed_max(then)
+    /// True if a signal has asked this process to end.
+    is_interrupted: bool,
 }
 
 impl<'a> Attendant<'a> {
-    pub(super) fn new(leases: &'a Leases, place: &'a str, args: &'a ExecArgs, child: Child) -> Self {
+    pub(crate) fn new(leases: &'a Leases, place: &'a str, rules: Rules, child: Child) -> Self {
         Self {
             leases,
             place,
-            args,
+            rules,
             child,
             guard: Guard::new(leases.tokens()),
             notes: Notes::default(),
@@ -96,12 +87,17 @@ impl<'a> Attendant<'a> {
             resisted: false,
             has_named_survivors: false,
             is_over: false,
+            is_interrupted: false,
         }
     }
 
+    pub(crate) fn is_interrupted(&self) -> bool {
+        self.is_interrupted
+    }
+
     /// Returns when the command has ended, with all of its processes that must end with it.
-    pub(super) async fn run(mut self, client: &Client, signals: &mut Signals) -> Ended {
-        let mut keeping = pin!(keep(client, self.leases.tokens(), self.args.duration));
+    pub(crate) async fn run(&mut self, client: &Client, signals: &mut Signals) -> Ended {
+        let mut keeping = pin!(keep(client, self.leases.tokens(), self.rules.duration));
         let ended = loop {
             // Must come first: this process may have been stopped for an hour.
             self.stop_if_due();
@@ -117,6 +113,7 @@ impl<'a> Attendant<'a> {
                 () = self.leases.lost(), if self.lost.is_none() => {}
                 () = self.leases.yield_requested(), if self.lost.is_none() && self.yielded.is_none() => {}
                 signal = signals.next() => {
+                    self.is_interrupted |= ENDING.contains(&signal);
                     // Staying keeps no lease any more.
                     let may_leave = self.is_over && self.has_named_survivors;
                     if let Some(cause) = self.cause().filter(|_| may_leave && ENDING.contains(&signal)) {
@@ -134,11 +131,6 @@ impl<'a> Attendant<'a> {
         ended
     }
 
-    /// Returns how long before the deadline KILL is sent.
-    fn kill_before(&self) -> Duration {
-        (stop_before(self.args) / KILL_SHARE).min(MAX_KILL_TIME)
-    }
-
     /// Sends TERM when the lease is lost, and KILL when the time to stop is over.
     fn stop_if_due(&mut self) {
         if self.lost.is_none()
@@ -148,14 +140,14 @@ impl<'a> Attendant<'a> {
             self.lost = Some((place_of(lease), reason));
             self.stopping.get_or_insert_with(clock::readings);
             // Many programs take a second TERM as the order to stop without cleaning up.
-            if self.yielded.is_none() && self.leases.remaining() > self.kill_before() {
+            if self.yielded.is_none() && self.leases.remaining() > self.rules.kill_before() {
                 self.child.signal(Signal::TERM);
                 // A stopped process handles TERM only after it is continued.
                 self.child.signal(Signal::CONT);
             }
         }
-        let too_late = self.lost.is_some() && self.leases.remaining() <= self.kill_before();
-        let too_long = self.asked.zip(self.args.kill_after).is_some_and(|((_, at), limit)| since(at) >= limit);
+        let too_late = self.lost.is_some() && self.leases.remaining() <= self.rules.kill_before();
+        let too_long = self.asked.zip(self.rules.kill_after).is_some_and(|((_, at), limit)| since(at) >= limit);
         let cleans_up = self.ended.zip(self.stopping).map(|((_, ended), stopping)| since(ended).min(since(stopping)));
         let never_ends = self.lost.is_none() && cleans_up.is_some_and(|time| time >= CLEANUP_TIMEOUT);
         if too_late || too_long || never_ends {
@@ -174,7 +166,7 @@ impl<'a> Attendant<'a> {
             return;
         };
         self.yielded = Some(place_of(lease));
-        if !self.args.quiet {
+        if !self.rules.quiet {
             self.notes.say(format!("{} is asked to yield, so the command gets TERM", place_of(lease)));
         }
         if !matches!(self.asked, Some((Signal::TERM, _))) {
@@ -222,17 +214,17 @@ impl<'a> Attendant<'a> {
     fn leaves_in_background(&mut self) -> bool {
         let (left, place) = (self.child.processes(), self.place);
         let waits =
-            self.args.wait_for_all || left.iter().any(|left| left.refuses_signals() && left.is_in_our_session());
+            self.rules.wait_for_all || left.iter().any(|left| left.refuses_signals() && left.is_in_our_session());
         // The last process may just have ended.
         if left.is_empty() && !self.child.leaves_something() {
             return true;
         }
-        if !waits && !self.args.quiet {
+        if !waits && !self.rules.quiet {
             let heading = format!(
                 "the command has left processes, which go on without {place}; --wait-for-all holds it for them:"
             );
             self.notes.name(&heading, &left);
-        } else if waits && !(self.args.quiet && self.args.wait_for_all) {
+        } else if waits && !(self.rules.quiet && self.rules.wait_for_all) {
             self.notes.name(&format!("the command has left processes; {place} is held until they have ended:"), &left);
         }
         !waits
@@ -268,8 +260,8 @@ impl<'a> Attendant<'a> {
         if let Some(killed) = self.killed {
             return Some(poll_interval(since(killed)));
         }
-        let until_kill = self.lost.as_ref().map(|_| self.leases.remaining().saturating_sub(self.kill_before()));
-        let until_late = self.asked.zip(self.args.kill_after).map(|((_, at), limit)| limit.saturating_sub(since(at)));
+        let until_kill = self.lost.as_ref().map(|_| self.leases.remaining().saturating_sub(self.rules.kill_before()));
+        let until_late = self.asked.zip(self.rules.kill_after).map(|((_, at), limit)| limit.saturating_sub(since(at)));
         let deadlines = until_kill.into_iter().chain(until_late).map(|until| until.min(MAX_SLEEP));
         let look = self.ended.map(|(_, at)| at).or(self.stopping).map(|at| poll_interval(since(at)));
         deadlines.chain(look).chain(self.child.waits_for_terminal().then_some(NOTICE_DELAY)).min()

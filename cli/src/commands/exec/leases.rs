@@ -6,25 +6,29 @@ use tenure_client::{EndReason, Error, Lease, LostReason};
 
 /// One lease or more, in the order of the command line.
 #[derive(Debug)]
-pub(super) struct Leases(Vec<Lease>);
+pub(crate) struct Leases(Vec<Lease>);
 
 /// Returns the name of a lease with its namespace.
-pub(super) fn place_of(lease: &Lease) -> String {
+pub(crate) fn place_of(lease: &Lease) -> String {
     format!("{}/{}", lease.namespace(), lease.name())
 }
 
 impl Leases {
-    pub(super) fn new(leases: Vec<Lease>) -> Self {
+    pub(crate) fn new(leases: Vec<Lease>) -> Self {
         Self(leases)
     }
 
-    pub(super) fn tokens(&self) -> Vec<u64> {
+    pub(crate) fn first(&self) -> Option<&Lease> {
+        self.0.first()
+    }
+
+    pub(crate) fn tokens(&self) -> Vec<u64> {
         self.0.iter().map(Lease::token).collect()
     }
 
     /// Returns the variables of the command. One without a value is removed, since an outer `tenure exec` may have set
     /// it for another lease.
-    pub(super) fn environment(&self) -> Vec<(&'static str, Option<String>)> {
+    pub(crate) fn environment(&self) -> Vec<(&'static str, Option<String>)> {
         let first = |value: fn(&Lease) -> Option<String>| self.0.first().and_then(value);
         let all = |value: fn(&Lease) -> Option<String>| {
             self.0.iter().map(value).collect::<Option<Vec<_>>>().map(|values| values.join(" "))
@@ -44,43 +48,43 @@ impl Leases {
     }
 
     /// Returns a lease that is not held any more, by the clock as it is now, with the reason.
-    pub(super) fn loss(&self) -> Option<(&Lease, LostReason)> {
+    pub(crate) fn loss(&self) -> Option<(&Lease, LostReason)> {
         let lease = self.0.iter().find(|lease| !lease.is_held())?;
         Some((lease, lease.lost_reason().unwrap_or(LostReason::NotRenewed(None))))
     }
 
     /// Returns a lease that is asked to yield.
-    pub(super) fn yielding(&self) -> Option<&Lease> {
+    pub(crate) fn yielding(&self) -> Option<&Lease> {
         self.0.iter().find(|lease| lease.yield_in().is_some())
     }
 
     /// Tells whether the cluster refuses to renew any of them.
-    pub(super) fn are_over(&self) -> bool {
+    pub(crate) fn are_over(&self) -> bool {
         self.0.iter().all(|lease| matches!(lease.lost_reason(), Some(LostReason::Ended { .. })))
     }
 
     /// Returns the time until somebody else may be granted one of them.
-    pub(super) fn remaining(&self) -> Duration {
+    pub(crate) fn remaining(&self) -> Duration {
         self.0.iter().map(Lease::remaining).min().unwrap_or_default()
     }
 
     /// Waits until one of them is lost.
-    pub(super) async fn lost(&self) {
+    pub(crate) async fn lost(&self) {
         first_of(self.0.iter().map(Lease::lost)).await;
     }
 
     /// Waits until one of them is asked to yield.
-    pub(super) async fn yield_requested(&self) {
+    pub(crate) async fn yield_requested(&self) {
         first_of(self.0.iter().map(Lease::yield_requested)).await;
     }
 
     /// Releases all of them, and returns the first error.
-    pub(super) async fn release(&self) -> Result<(), Error> {
+    pub(crate) async fn release(&self) -> Result<(), Error> {
         release(self.0.iter()).await
     }
 
     /// Releases those that the cluster is known to keep after a loss: the others of a set, and one that was preempted.
-    pub(super) async fn release_rest(&self) -> Result<(), Error> {
+    pub(crate) async fn release_rest(&self) -> Result<(), Error> {
         let is_kept = |lease: &&Lease| {
             lease.is_held() || matches!(lease.lost_reason(), Some(LostReason::Ended { reason: EndReason::Preempted }))
         };

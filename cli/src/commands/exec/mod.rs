@@ -7,14 +7,15 @@
 //! **Invariant**: no code here blocks. A reader of stderr that does not read must not stop the renewals.
 
 pub(crate) mod args;
-mod attend;
-mod guard;
-mod leases;
-mod survivors;
+pub(crate) mod attend;
+pub(crate) mod guard;
+pub(crate) mod leases;
+pub(crate) mod rules;
+pub(crate) mod survivors;
 
-use std::time::Duration;
+use std::{pin::pin, time::Duration};
 
-use rustix::process::Signal;
+use rustix::process::{Signal, WaitOptions, wait};
 use tenure_client::{
     Client, EndReason, Error, LeaseBuilder, LeaseSetAttempt, LostReason, SetStep,
     v1::{self, RenewItem, renew_result::Result as Renewal},
@@ -36,7 +37,7 @@ use crate::{
     },
     commands::{
         hold::{Asked, denied},
-        terms::set,
+        terms::{default_holder, set},
     },
     output::sharing::holders,
     process::{
@@ -47,7 +48,7 @@ use crate::{
 };
 
 /// The signals that are passed on to the command. TSTP stops the command and this process, CONT continues both.
-const HANDLED: &[Signal] = &[
+pub(crate) const HANDLED: &[Signal] = &[
     Signal::INT,
     Signal::TERM,
     Signal::HUP,
@@ -60,11 +61,11 @@ const HANDLED: &[Signal] = &[
 ];
 
 /// The longest timer. Timers stand still while the machine sleeps, so a long one would fire too late.
-const MAX_SLEEP: Duration = Duration::from_millis(100);
+pub(crate) const MAX_SLEEP: Duration = Duration::from_millis(100);
 /// The time between a failed request and the next attempt.
-const RETRY_DELAY: Duration = Duration::from_secs(1);
+pub(crate) const RETRY_DELAY: Duration = Duration::from_secs(1);
 /// The time for the releases after a loss, whose cause may be that no replica answers.
-const LATE_RELEASE_TIMEOUT: Duration = Duration::from_secs(2);
+pub(crate) const LATE_RELEASE_TIMEOUT: Duration = Duration::from_secs(2);
 /// A token that no lease has, because a cluster begins to count far above it.
 const UNUSED_TOKEN: u64 = 1;
 /// The longest time that a lease can be held without a renewal.
@@ -73,7 +74,7 @@ const MAX_HOLD: Duration = Duration::from_secs(24 * 3600);
 pub(crate) async fn exec(client: &Client, namespace: &str, args: ExecArgs, inherited: Inherited) -> Result<(), Failed> {
     let places: Vec<_> = args.names.iter().map(|name| format!("{namespace}/{name}")).collect();
     if let Some(guarded) = Guarded::from_environment() {
-        return guarded.run(client, &places, args.duration).await;
+        return guarded.run(client, "exec", &places, args.duration).await;
     }
     let place = described(&places);
     let not_run = |failed: Failed| match failed {
@@ -103,7 +104,7 @@ pub(crate) async fn exec(client: &Client, namespace: &str, args: ExecArgs, inher
             return Err(not_run(Failed::Usage(format!("cannot start a process: {error}"))));
         }
     };
-    let status = match Attendant::new(&leases, &place, &args, child).run(client, &mut signals).await {
+    let status = match Attendant::new(&leases, &place, args.rules(), child).run(client, &mut signals).await {
         Ended::Held(status) => status,
         Ended::Stopped { why, is_gone } => {
             if is_gone {
@@ -133,16 +134,26 @@ fn described(places: &[String]) -> String {
     }
 }
 
-fn stop_before(args: &ExecArgs) -> Duration {
-    args.stop_before.unwrap_or(args.duration / 3)
+/// Waits for a future while no command runs. Returns `None` if a signal asks this process to end first.
+pub(crate) async fn unless_ended<T>(signals: &mut Signals, future: impl Future<Output = T>) -> Option<T> {
+    let mut future = pin!(future);
+    loop {
+        tokio::select! {
+            biased;
+            signal = signals.next() => match signal {
+                signal if ENDING.contains(&signal) => return None,
+                Signal::TSTP => suspend_ourselves(),
+                // An earlier command may have left processes in the background.
+                Signal::CHILD => while let Ok(Some(_)) = wait(WaitOptions::NOHANG) {},
+                _ => {}
+            },
+            done = &mut future => return Some(done),
+        }
+    }
 }
 
 fn check(args: &ExecArgs) -> Result<(), Failed> {
-    if stop_before(args) > args.duration * 9 / 10 {
-        return Err(Failed::Usage(
-            "--stop-before leaves no time of --duration for the command: make it shorter, or --duration longer".into(),
-        ));
-    }
+    args.rules().check()?;
     if args.min_hold.is_some_and(|hold| hold > MAX_HOLD) {
         return Err(Failed::Usage("--min-hold must be 24h or less".into()));
     }
@@ -156,7 +167,7 @@ fn request(client: &Client, namespace: &str, name: &str, holder: &str, args: &Ex
         .namespace(namespace)
         .holder(holder)
         .duration(args.duration)
-        .stop_before(stop_before(args))
+        .stop_before(args.rules().stop_before)
         .reclaim(args.reclaim)
         .labels(args.labels.iter().cloned());
     let lease = set(lease, args.data.as_deref(), LeaseBuilder::data);
@@ -180,7 +191,7 @@ async fn acquire(
     };
     let for_ever = !args.no_wait && args.wait.is_none();
     let wait = args.wait.unwrap_or_default();
-    let holder = args.holder.clone().unwrap_or_else(|| client.unique_holder());
+    let holder = args.holder.clone().unwrap_or_else(|| default_holder(client));
     let mut asking = Client::begin_all(args.names.iter().map(|name| request(client, namespace, name, &holder, args)))?;
     let begun = clock::readings();
     let mut last_place = (String::new(), 0);
@@ -245,7 +256,7 @@ async fn leave(place: &str, args: &ExecArgs, asking: LeaseSetAttempt, signal: Si
 }
 
 /// Tells whether the same request may succeed later.
-fn may_pass(error: &Error) -> bool {
+pub(crate) fn may_pass(error: &Error) -> bool {
     matches!(error, Error::NotApplied(_) | Error::OutcomeUnknown(_))
 }
 

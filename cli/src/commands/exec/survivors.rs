@@ -16,9 +16,11 @@ use tokio::time::sleep;
 use crate::{base::note::note_with, process::tree::Process};
 
 /// The time that processes have to end, after a signal or an attempt at one, before they are named.
-pub(super) const NOTICE_DELAY: Duration = Duration::from_secs(1);
+pub(crate) const NOTICE_DELAY: Duration = Duration::from_secs(1);
 /// The time after KILL at which processes that are left need the lease. Others are gone by then.
-pub(super) const DYING_TIME: Duration = Duration::from_millis(50);
+pub(crate) const DYING_TIME: Duration = Duration::from_millis(50);
+/// The time that processes which the command left behind have to clean up after TERM, with the lease still held.
+pub(crate) const CLEANUP_TIMEOUT: Duration = Duration::from_secs(10);
 /// The time between two looks at a process group that should end. The kernel does not report when a group is empty.
 const POLL_INTERVAL: Duration = Duration::from_millis(10);
 /// The time between two looks once the processes have stayed for long.
@@ -33,7 +35,7 @@ const MAX_UNWRITTEN: usize = 16;
 const FLUSH_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// Returns the time until the next look at processes that should have ended this long ago.
-pub(super) fn poll_interval(waited: Duration) -> Duration {
+pub(crate) fn poll_interval(waited: Duration) -> Duration {
     if waited < 2 * NOTICE_DELAY { POLL_INTERVAL } else { SLOW_POLL_INTERVAL }
 }
 
@@ -41,7 +43,7 @@ pub(super) fn poll_interval(waited: Duration) -> Duration {
 ///
 /// A holder gives a lease up before the cluster ends it, so a renewal may still succeed. That does not make the work
 /// safe again, but it keeps the next holder waiting.
-pub(super) async fn keep(client: &Client, tokens: Vec<u64>, duration: Duration) {
+pub(crate) async fn keep(client: &Client, tokens: Vec<u64>, duration: Duration) {
     let items: Vec<_> = tokens.into_iter().map(|token| RenewItem { token, ..RenewItem::default() }).collect();
     loop {
         let results = client.raw().renew(items.clone()).await.map(|answer| answer.results).unwrap_or_default();
@@ -57,7 +59,7 @@ pub(super) async fn keep(client: &Client, tokens: Vec<u64>, duration: Duration) 
 
 /// Writes the messages about a running command on a thread of its own, because its stderr may be full.
 #[derive(Debug, Default)]
-pub(super) struct Notes {
+pub(crate) struct Notes {
     /// The queue of the thread, and a channel that disconnects when it has ended. `None`: nothing was said yet.
     writer: Option<(mpsc::SyncSender<Note>, mpsc::Receiver<()>)>,
     /// The heading of the last list of processes.
@@ -67,7 +69,7 @@ pub(super) struct Notes {
 }
 
 impl Notes {
-    pub(super) fn say(&mut self, text: String) {
+    pub(crate) fn say(&mut self, text: String) {
         self.send((text, Vec::new()));
     }
 
@@ -87,7 +89,7 @@ impl Notes {
     }
 
     /// Lists processes under a heading, unless the last list had this heading and one of them.
-    pub(super) fn name(&mut self, heading: &str, processes: &[Process]) {
+    pub(crate) fn name(&mut self, heading: &str, processes: &[Process]) {
         let is_same = processes.is_empty() || processes.iter().any(|process| self.named.contains(&process.pid));
         if self.heading != heading || !is_same {
             heading.clone_into(&mut self.heading);

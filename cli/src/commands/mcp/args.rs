@@ -6,7 +6,7 @@ use crate::base::text::parse_duration;
 
 #[derive(clap::Args, Debug)]
 pub(crate) struct McpArgs {
-    /// Name under which others see the claims of this agent [default: host name and process id]
+    /// Name under which others see the claims of this agent [default: host name, process id and a random part]
     #[arg(long)]
     pub(crate) holder: Option<String>,
     /// Time until others can have the claims if this process dies

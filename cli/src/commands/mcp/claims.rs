@@ -24,7 +24,7 @@ use super::{
 };
 use crate::{
     base::fail::{Failed, Tally},
-    commands::hold::host_name,
+    commands::terms::default_holder,
     output::view,
 };
 
@@ -61,7 +61,7 @@ impl Claim {
 
 impl Session {
     pub(super) fn new(client: &Client, namespace: &str, McpArgs { holder, duration }: McpArgs) -> Self {
-        let holder = holder.unwrap_or_else(|| format!("{}-{}", host_name(), std::process::id()));
+        let holder = holder.unwrap_or_else(|| default_holder(client));
         Self { client: client.clone(), namespace: namespace.to_owned(), holder, duration, claims: Mutex::default() }
     }
 

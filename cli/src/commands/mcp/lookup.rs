@@ -4,6 +4,7 @@
 
 use std::time::Duration;
 
+use jiff::Timestamp;
 use serde_json::{Value, json};
 use tenure_client::{Error, EventKind, LeaseEvent, LeaseInfo, LeaseState, safe_name, v1::ListRequest};
 
@@ -20,6 +21,16 @@ const MAX_LISTED: usize = 100;
 /// The number of pages, of 1,000 leases each, in which `list` looks for held ones.
 const MAX_PAGES: usize = 10;
 
+/// Adds the due times of a lease that has scheduled runs.
+fn with_runs(mut answer: Value, lease: &LeaseInfo) -> Value {
+    for (key, time) in [("due_time", lease.due_time), ("done_until", lease.done_until)] {
+        if let Some(time) = time.and_then(|time| Timestamp::try_from(time).ok()) {
+            answer[key] = time.to_string().into();
+        }
+    }
+    answer
+}
+
 impl Session {
     pub(super) fn describe(&self, lease: &LeaseInfo) -> Value {
         // Others can edit the annotation, so it counts only if it fits the name.
@@ -27,7 +38,9 @@ impl Session {
         let resource = original.unwrap_or(&lease.name);
         if lease.state != LeaseState::Held {
             let reason = lease.recent_holds.first().and_then(|hold| hold.end_reason).map(|reason| reason.to_string());
-            return json!({"resource": resource, "held": false, "last_holder": lease.last_holder, "ended": reason});
+            let answer =
+                json!({"resource": resource, "held": false, "last_holder": lease.last_holder, "ended": reason});
+            return with_runs(answer, lease);
         }
         let mut labels = lease.labels.clone();
         labels.remove(KIND_LABEL);
@@ -43,13 +56,16 @@ impl Session {
         if lease.subleases > 0 {
             answer["subleases"] = lease.subleases.into();
         }
+        if lease.shards > 0 {
+            answer["shards"] = lease.shards.into();
+        }
         if lease.priority != 0 {
             answer["priority"] = lease.priority.into();
         }
         if let Some(left) = lease.yield_in {
             answer["yield_in_seconds"] = left.as_secs().into();
         }
-        answer
+        with_runs(answer, lease)
     }
 
     pub(super) async fn who(&self, resource: &Resource) -> Result<Value, Failed> {

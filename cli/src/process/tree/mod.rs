@@ -7,6 +7,7 @@
 //! **Invariant**: only descendants are signalled. The kernel reuses process numbers, so each process is checked again
 //! right before the signal.
 
+mod family;
 mod orphans;
 
 use std::{collections::HashSet, fs, io, path::Path};
@@ -20,7 +21,7 @@ use rustix::{
     },
 };
 
-pub(crate) use self::orphans::Orphans;
+pub(crate) use self::{family::Family, orphans::Orphans};
 
 /// The descendants of this process.
 #[derive(Debug)]
@@ -130,13 +131,8 @@ impl Tree {
         self.before.iter().map(|process| process.pid)
     }
 
-    /// Kills the guard, and waits until it is gone.
     pub(crate) fn dismiss_guard(&mut self) {
-        if let Some(guard) = self.guard.take()
-            && kill_process(guard, Signal::KILL).is_ok()
-        {
-            while matches!(waitid(WaitId::Pid(guard), WaitIdOptions::EXITED), Err(Errno::INTR)) {}
-        }
+        self.guard.take().into_iter().for_each(dismiss);
     }
 
     /// Tells whether no descendant is left. Must be called after the command was reaped. If /proc shows none, this
@@ -180,6 +176,19 @@ impl Tree {
             |process: &Process| Some(process.pid) == self.guard || self.before.iter().any(|before| before.is(process));
         below(getpid(), &table(), is_foreign)
     }
+}
+
+/// Kills a guard, and waits until it is gone.
+fn dismiss(guard: Pid) {
+    if kill_process(guard, Signal::KILL).is_ok() {
+        while matches!(waitid(WaitId::Pid(guard), WaitIdOptions::EXITED), Err(Errno::INTR)) {}
+    }
+}
+
+/// Returns the environment with which a process began its program, each variable as `NAME=value`.
+fn variables(pid: Pid) -> HashSet<String> {
+    let all = fs::read(format!("/proc/{}/environ", pid.as_raw_nonzero())).unwrap_or_default();
+    all.split(|byte| *byte == 0).map(|variable| String::from_utf8_lossy(variable).into_owned()).collect()
 }
 
 fn has_children() -> bool {

@@ -1,0 +1,87 @@
+//! The flags and times by which `exec`, `shards` and `cron` stop a command before its lease ends.
+
+use std::time::Duration;
+
+use tenure_client::{Client, LeaseBuilder};
+
+use crate::{
+    base::{
+        fail::Failed,
+        text::{parse_duration, parse_pair},
+    },
+    commands::terms::default_holder,
+};
+
+/// The part of `--stop-before` (one fifth) that is left when KILL is sent, so that KILL takes effect before somebody
+/// else can hold the lease.
+const KILL_SHARE: u32 = 5;
+const MAX_KILL_TIME: Duration = Duration::from_millis(500);
+
+/// What the flags say about the end of a command.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Rules {
+    pub(crate) duration: Duration,
+    pub(crate) stop_before: Duration,
+    pub(crate) kill_after: Option<Duration>,
+    pub(crate) wait_for_all: bool,
+    pub(crate) quiet: bool,
+}
+
+impl Rules {
+    pub(crate) fn new(duration: Duration, stop_before: Option<Duration>, quiet: bool) -> Self {
+        let stop_before = stop_before.unwrap_or(duration / 3);
+        Self { duration, stop_before, kill_after: None, wait_for_all: false, quiet }
+    }
+
+    pub(crate) fn check(self) -> Result<(), Failed> {
+        if self.stop_before > self.duration.saturating_mul(9) / 10 {
+            return Err(Failed::Usage(
+                "--stop-before leaves no time of --duration for the command: make it shorter, or --duration longer"
+                    .into(),
+            ));
+        }
+        Ok(())
+    }
+
+    /// Returns how long before the deadline KILL is sent.
+    pub(crate) fn kill_before(self) -> Duration {
+        (self.stop_before / KILL_SHARE).min(MAX_KILL_TIME)
+    }
+}
+
+// The flags that `shards` and `cron` share. A doc comment would become the help of the commands.
+#[derive(clap::Args, Debug)]
+pub(crate) struct HoldArgs {
+    /// Name of this process, which no other one may use [default: host name, process id and a random part]
+    #[arg(long)]
+    holder: Option<String>,
+    /// Time until others can take over if this process dies
+    #[arg(long, value_parser = parse_duration, default_value = "15s")]
+    duration: Duration,
+    /// Stop the command (TERM, then KILL) this long before its lease would expire [default: a third of --duration]
+    #[arg(long, value_parser = parse_duration, value_name = "DURATION")]
+    stop_before: Option<Duration>,
+    /// Label for the lease, if this command creates it; repeat it for several
+    #[arg(long = "label", value_parser = parse_pair, value_name = "KEY=VALUE")]
+    labels: Vec<(String, String)>,
+    /// Print failures only
+    #[arg(short, long)]
+    pub(crate) quiet: bool,
+}
+
+impl HoldArgs {
+    pub(crate) fn rules(&self) -> Rules {
+        Rules::new(self.duration, self.stop_before, self.quiet)
+    }
+
+    /// Returns the request for the lease. Its clones have the same holder name.
+    pub(crate) fn lease(&self, client: &Client, namespace: &str, name: &str) -> LeaseBuilder {
+        client
+            .lease(name)
+            .namespace(namespace)
+            .holder(self.holder.clone().unwrap_or_else(|| default_holder(client)))
+            .duration(self.duration)
+            .stop_before(self.rules().stop_before)
+            .labels(self.labels.iter().cloned())
+    }
+}
