@@ -21,7 +21,7 @@ async fn lease(cluster: &Cluster, name: &str) -> anyhow::Result<v1::Lease> {
 }
 
 /// Waits until the lease is as wanted, by polling.
-async fn becomes(
+pub(crate) async fn becomes(
     cluster: &Cluster,
     name: &str,
     what: &str,
@@ -50,7 +50,7 @@ async fn pid(tool: &Tool) -> anyhow::Result<Pid> {
 }
 
 /// Waits until a process has ended. A zombie counts as ended.
-async fn gone(pid: Pid) -> anyhow::Result<()> {
+pub(crate) async fn gone(pid: Pid) -> anyhow::Result<()> {
     let status = format!("/proc/{}/status", pid.as_raw_nonzero());
     let begun = clock::now();
     while clock::since(begun) < HANG_TIMEOUT {

@@ -2,13 +2,16 @@
 
 mod check;
 mod commands;
+mod cron;
 mod elections_and_nodes;
 mod exec;
 mod exec_environment;
 mod exec_survivors;
 mod files;
+mod guides;
 mod mcp;
 mod messages;
+mod shards;
 mod sharing;
 mod top;
 mod yielding;

@@ -1,0 +1,86 @@
+//! Every command of docs/shards.md and docs/cron.md does what the page says.
+
+use std::{fs, os::unix::fs::PermissionsExt as _};
+
+use anyhow::{Context as _, ensure};
+use rustix::process::Signal;
+use tenure_tests::{Cluster, Tool, binaries, clock, replica::HANG_TIMEOUT, tool::Output};
+use tokio::process::Command;
+
+use crate::{
+    commands::alone,
+    shards::{all_gone, column, lines},
+    sharing::status,
+};
+
+/// Returns the lines of the blocks of commands in a guide.
+fn commands<const N: usize>(page: &str) -> anyhow::Result<[String; N]> {
+    let text = fs::read_to_string(binaries::repository().join("docs").join(page))?;
+    let blocks = text.split("```console\n").skip(1).filter_map(|rest| Some(rest.split_once("```")?.0));
+    let lines: Vec<_> = blocks.flat_map(str::lines).map(str::to_owned).collect();
+    lines.try_into().map_err(|lines| anyhow::anyhow!("this test knows {N} commands of {page}, not {lines:?}"))
+}
+
+fn install(cluster: &Cluster, name: &str, script: &str) -> anyhow::Result<()> {
+    let path = cluster.dir().join(name);
+    fs::write(&path, format!("#!/bin/sh\n{script}\n"))?;
+    Ok(fs::set_permissions(path, fs::Permissions::from_mode(0o755))?)
+}
+
+/// Starts a line in a shell that allows few descriptors.
+fn start(cluster: &Cluster, line: &str) -> anyhow::Result<Tool> {
+    let mut command = Command::new("sh");
+    command.args(["-c", &format!("ulimit -n 64; exec {line}")]).current_dir(cluster.dir());
+    command.env("PATH", format!("{}:{}", binaries::bin_dir()?.display(), std::env::var("PATH")?));
+    command.env("TENURE_ENDPOINTS", cluster.endpoints());
+    Tool::spawn(command)
+}
+
+async fn run(cluster: &Cluster, line: &str) -> anyhow::Result<Output> {
+    start(cluster, line)?.ended().await?.exited(0).with_context(|| line.to_owned())
+}
+
+#[tokio::test]
+async fn worker_of_the_guide_runs_1024_commands_with_few_descriptors_threads_and_helpers() -> anyhow::Result<()> {
+    let cluster = alone("cli-guide-shards").await?;
+    let [mail, get, list, ask, orders] = commands("shards.md")?;
+    install(&cluster, "consume", "echo start $TENURE_NUMBER $$; exec sleep 600")?;
+    let (worker, keeper) = (start(&cluster, &mail)?, start(&cluster, &orders)?);
+    let started = lines(&worker, "start", 1024).await?;
+    ensure!(column(&started, 0).len() == 1024, "a shard was started twice");
+    let process = format!("/proc/{0}/task/{0}", worker.pid().as_raw_nonzero());
+    let children = fs::read_to_string(format!("{process}/children"))?.split_whitespace().count();
+    let threads = fs::read_dir(format!("{process}/.."))?.count();
+    ensure!(children <= 1024 + 1 && threads <= 8, "{children} children and {threads} threads");
+
+    ensure!(run(&cluster, &get).await?.err.contains("has 1024 shards and 1 worker. Every shard has a holder."));
+    ensure!(run(&cluster, &list).await?.out.lines().count() == 1 + 1024);
+    ensure!(run(&cluster, &ask).await?.out.contains("is asked to yield"));
+    lines(&keeper, "start", 16).await?;
+    for tool in [worker, keeper] {
+        tool.signal(Signal::TERM)?;
+        tool.ended_within(2 * HANG_TIMEOUT).await?.exited(0)?;
+    }
+    all_gone(column(&started, 1)).await?;
+    ensure!(status(&cluster, "mail").await?["state"] == "FREE" && status(&cluster, "orders").await?["subleases"] == 16);
+    cluster.passed()
+}
+
+#[tokio::test]
+async fn runner_of_the_guide_makes_up_the_last_report() -> anyhow::Result<()> {
+    let cluster = alone("cli-guide-cron").await?;
+    let [cron, history, get, next] = commands("cron.md")?;
+    install(&cluster, "report", "echo report $TENURE_DUE_TIME")?;
+    cluster.api().run("report", "earlier", clock::wall_seconds() - 3 * 24 * 3600).await?;
+    let runner = start(&cluster, &cron)?;
+    let due = &lines(&runner, "report", 1).await?[0][0];
+    runner.says("is completed").await?;
+    let table = run(&cluster, &history).await?.out;
+    ensure!(table.lines().any(|row| row.ends_with(&format!("{due}   yes"))), "{table}");
+    let shown = run(&cluster, &get).await?.err;
+    ensure!(shown.contains("is done until") && shown.contains("'30 2 * * *' in Europe/Berlin"), "{shown}");
+    ensure!(run(&cluster, &next).await?.out.lines().filter(|row| row.contains(" 02:30:00 ")).count() == 5);
+    runner.signal(Signal::TERM)?;
+    runner.ended().await?.exited(0)?;
+    cluster.passed()
+}
