@@ -5,7 +5,8 @@ use std::path::PathBuf;
 use clap::{Parser, Subcommand};
 
 use crate::{
-    against::Against, apiserver::Apiserver, cluster::Target, compare::Compare, connect::TlsFiles, sharing::Sharing,
+    against::Against, apiserver::Apiserver, cluster::Target, compare::Compare, connect::TlsFiles, shards::Shards,
+    sharing::Sharing,
 };
 
 /// Measure a Tenure cluster under load, and etcd under the same load.
@@ -76,6 +77,9 @@ pub(crate) enum Command {
     /// Measure semaphores, readers and writers, sets of leases and switchovers, and print each figure with its goal.
     /// This takes about two minutes.
     Sharing(Sharing),
+    /// Measure a group of workers: its start, a join, a death, a restart and a change of raft leader, and print each
+    /// figure with its goal. This takes about two minutes, and implies --start.
+    Shards(Shards),
     /// Kill the raft leader with kill -9 under many clients of the SDK, each with a certificate, a connection and a
     /// lease. This implies --secure.
     Reconnect {

@@ -17,6 +17,7 @@ mod load;
 mod report;
 mod scenario;
 mod sdk;
+mod shards;
 mod sharing;
 mod tenure;
 mod turns;
@@ -92,6 +93,10 @@ async fn run(Args { setup, command }: Args) -> anyhow::Result<()> {
         Command::Against(against) => against.run(&factory.binaries, plan, setup.json).await,
         Command::KubeApiserver(apiserver) => apiserver.run(&factory.binaries, plan, setup.json).await,
         Command::Sharing(sharing) => sharing.run(&cluster_for_sdk(&factory, &setup).await?, plan, setup.json).await,
+        Command::Shards(shards) => {
+            check_for_sdk(&setup)?;
+            shards.run(&factory.binaries, setup.json).await
+        }
         Command::Handover { .. } | Command::Takeover { .. } | Command::Keep { .. } | Command::Sdk => {
             for command in one_by_one(command) {
                 through_sdk(command, &factory, &setup).await?;
@@ -243,9 +248,14 @@ fn one_by_one(command: Command) -> Vec<Command> {
     }
 }
 
-async fn cluster_for_sdk(factory: &ClusterFactory, setup: &Setup) -> anyhow::Result<Cluster> {
+fn check_for_sdk(setup: &Setup) -> anyhow::Result<()> {
     ensure!(setup.target == [Target::Tenure], "this command measures the SDK of Tenure, so --target must be tenure");
     ensure!(!setup.secure, "this command measures the SDK without TLS, so leave out --secure");
+    Ok(())
+}
+
+async fn cluster_for_sdk(factory: &ClusterFactory, setup: &Setup) -> anyhow::Result<Cluster> {
+    check_for_sdk(setup)?;
     factory.cluster(Target::Tenure).await
 }
 

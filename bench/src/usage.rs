@@ -2,7 +2,11 @@
 
 use std::{collections::HashMap, ffi::OsString, fs, path::Path, time::Duration};
 
-use anyhow::Context as _;
+use anyhow::{Context as _, ensure};
+use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
+
+/// The open files that this process needs beside the connections.
+pub(crate) const SPARE_FILES: u64 = 1_000;
 
 /// Returns the user and system time of a process so far, including threads that have ended.
 pub(crate) fn cpu(pid: u32) -> anyhow::Result<Duration> {
@@ -22,6 +26,16 @@ pub(crate) fn cpu_of_all(pids: &[u32]) -> anyhow::Result<Duration> {
 /// Returns the number of files that this process has open, or 0 before Linux 6.2. It needs no file to find out.
 pub(crate) fn open_files() -> u64 {
     fs::metadata("/proc/self/fd").map_or(0, |folder| folder.len())
+}
+
+/// Raises the limit of open files, which the replicas inherit, and checks that each client can have a connection.
+pub(crate) fn allow_connections(clients: usize) -> anyhow::Result<()> {
+    let maximum = getrlimit(Resource::Nofile).maximum;
+    setrlimit(Resource::Nofile, Rlimit { current: maximum, maximum })
+        .context("cannot raise the limit of open files")?;
+    let (allowed, needed) = (maximum.unwrap_or(u64::MAX), clients as u64 + SPARE_FILES);
+    ensure!(allowed >= needed, "{clients} clients need {needed} open files, but `ulimit -Hn` is {allowed}: raise it");
+    Ok(())
 }
 
 /// Returns the bytes that a process has in RAM.

@@ -6,7 +6,7 @@
 use std::{collections::HashSet, time::Duration};
 
 use anyhow::{Context as _, ensure};
-use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
+use rustix::process::{Resource, getrlimit};
 use tenure_client::{Client, Lease, LeaseState, Tls};
 use tokio::{
     runtime::{Handle, Runtime},
@@ -26,16 +26,10 @@ use crate::{
 const MAX_IN_FLIGHT: usize = 32;
 /// The time between two looks at the leases.
 const LOOK_INTERVAL: Duration = Duration::from_millis(50);
-/// The open files that this process needs beside the connections.
-const SPARE_FILES: u64 = 1_000;
 
 /// Raises the limit of open files, which the replicas inherit, and returns what the cluster needs.
 pub(super) fn prepare(binaries: &Binaries, clients: usize) -> anyhow::Result<Binaries> {
-    let maximum = getrlimit(Resource::Nofile).maximum;
-    setrlimit(Resource::Nofile, Rlimit { current: maximum, maximum })
-        .context("cannot raise the limit of open files")?;
-    let (allowed, needed) = (maximum.unwrap_or(u64::MAX), clients as u64 + SPARE_FILES);
-    ensure!(allowed >= needed, "{clients} clients need {needed} open files, but `ulimit -Hn` is {allowed}: raise it");
+    usage::allow_connections(clients)?;
     Ok(Binaries { settings: "[limits]\nconnections_per_source = 1000000\n".to_owned(), ..binaries.secured()? })
 }
 
@@ -71,7 +65,10 @@ pub(super) async fn run(
     }
     let (took, storm) = (killed.passed(), storm.percent()?);
     let allowed = getrlimit(Resource::Nofile).current.unwrap_or(u64::MAX);
-    ensure!(files + SPARE_FILES / 10 < allowed, "the clients ran out of open files: raise `ulimit -Hn` from {allowed}");
+    ensure!(
+        files + usage::SPARE_FILES / 10 < allowed,
+        "the clients ran out of open files: raise `ulimit -Hn` from {allowed}"
+    );
     // Every lease has to be renewed once more, while the last clients may still be connecting.
     tokio::time::sleep(duration).await;
 

@@ -8,13 +8,11 @@ mod switchover;
 use std::time::Duration;
 
 use anyhow::ensure;
-use hdrhistogram::Histogram;
-use serde_json::json;
 
 use crate::{
     cluster::Cluster,
     load::Plan,
-    report::{Goal, columns, with_unit},
+    report::{Row, ms, print_rows, quantile_ms},
     within,
 };
 
@@ -48,31 +46,6 @@ struct Size {
     sets: Duration,
 }
 
-/// A figure with its goal.
-#[derive(Debug)]
-struct Row {
-    what: String,
-    value: f64,
-    unit: &'static str,
-    goal: Goal,
-}
-
-impl Row {
-    fn new(what: impl Into<String>, value: f64, unit: &'static str, goal: Goal) -> Self {
-        Self { what: what.into(), value, unit, goal }
-    }
-}
-
-fn ms(time: Duration) -> f64 {
-    time.as_secs_f64() * 1e3
-}
-
-/// Returns a quantile of times in nanoseconds as milliseconds. Fails if nothing was measured.
-fn quantile_ms(times: &Histogram<u64>, quantile: f64) -> anyhow::Result<f64> {
-    ensure!(!times.is_empty(), "nothing was granted during a measurement");
-    Ok(times.value_at_quantile(quantile) as f64 / 1e6)
-}
-
 impl Sharing {
     pub(crate) async fn run(&self, cluster: &Cluster, plan: Plan, json: bool) -> anyhow::Result<()> {
         within("--set-seconds", self.set_seconds, 3_600)?;
@@ -85,7 +58,7 @@ impl Sharing {
         rows.extend(switchover::all(&endpoints, size).await?);
         // This comes last, because its grants run out after it.
         rows.push(crowd::waiting_readers(cluster, size.waiting_readers).await?);
-        self.print(&rows, json);
+        print_rows(&rows, self.quick, json);
         Ok(())
     }
 
@@ -97,21 +70,5 @@ impl Sharing {
         }
         let sets = Duration::from_secs(self.set_seconds as u64);
         Size { clients: 64, waiting_readers: 10_000, switchovers: 300, failures: 3, steady, sets }
-    }
-
-    fn print(&self, rows: &[Row], json: bool) {
-        let mut table = vec![["what", "figure", "goal", "verdict"].map(str::to_owned)];
-        for Row { what, value, unit, goal } in rows {
-            let verdict = if self.quick { "not judged".to_owned() } else { goal.verdict(Some(*value), None) };
-            if json {
-                let goal = goal.text(unit);
-                println!("{}", json!({ "what": what, "value": value, "unit": unit, "goal": goal, "verdict": verdict }));
-            } else {
-                table.push([what.clone(), with_unit(*value, unit), goal.text(unit), verdict]);
-            }
-        }
-        if !json {
-            print!("{}", columns(&table));
-        }
     }
 }

@@ -120,6 +120,18 @@ fn sharing_reports_each_figure_with_its_goal() -> anyhow::Result<()> {
     Ok(())
 }
 
+#[test]
+fn shards_reports_each_stage_at_two_sizes() -> anyhow::Result<()> {
+    let rows = measured(&["shards", "--quick"])?;
+    ensure!(rows.len() == 32 && rows.iter().filter(|row| row["goal"] != "–").count() == 28, "{rows:?}");
+    ensure!(rows.iter().all(|row| row["value"].is_number() && row["verdict"] == "not judged"), "{rows:?}");
+    // A busy machine may lose shards, and move more than the part of the third worker.
+    for (what, part) in [("6 shards: moves for one join", 2.0), ("60 shards: moves for a silent death", 20.0)] {
+        ensure!(rows.iter().any(|row| row["what"] == what && row["value"].as_f64() >= Some(part)), "{what}: {rows:?}");
+    }
+    Ok(())
+}
+
 /// Runs every measurement of `compare` at a size that says nothing about speed. The command checks every answer and
 /// every count itself. etcd is not available here.
 #[test]

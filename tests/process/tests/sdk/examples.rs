@@ -7,7 +7,8 @@ use rustix::process::Signal;
 use tenure_tests::{Cluster, binaries, clock, program::Program, replica::HANG_TIMEOUT};
 
 /// The examples. Each has a test below.
-const EXAMPLES: [&str; 7] = ["fencing", "fencing_sqlite", "heartbeat", "leader_election", "lock", "nodes", "semaphore"];
+const EXAMPLES: [&str; 8] =
+    ["fencing", "fencing_sqlite", "heartbeat", "leader_election", "lock", "nodes", "semaphore", "shards"];
 
 fn start(cluster: &Cluster, example: &str, args: &[&str]) -> anyhow::Result<Program> {
     Program::start(&binaries::examples()?.join(example), &cluster.endpoints(), cluster.dir(), args)
@@ -147,5 +148,17 @@ async fn semaphore_example_makes_room_when_it_is_asked_to() -> anyhow::Result<()
     crate::leases::client(&cluster).request_yield("gpus:0").drain(Duration::from_secs(60)).await?;
     ensure!(output(first).await?.contains("asked to yield"));
     third.line("working on GPU 0").await?;
+    cluster.passed()
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn shards_example_hands_its_shards_over_at_ctrl_c() -> anyhow::Result<()> {
+    let cluster = crate::sharing::alone("examples-shards").await?;
+    let mut first = start(&cluster, "shards", &[])?;
+    first.line("working on shard 0").await?;
+    let mut second = start(&cluster, "shards", &[])?;
+    first.signal(Signal::INT)?;
+    output(first).await?;
+    second.line("working on shard 0").await?;
     cluster.passed()
 }
