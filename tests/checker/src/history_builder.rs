@@ -203,8 +203,13 @@ impl HistoryBuilder {
     }
 
     pub(crate) fn queue_of(&mut self, lease: &str, at: u64, after: u64, upto: u64, waiters: &[Place]) -> &mut Self {
-        let (lease, waiters) = (lease.to_owned(), waiters.to_vec());
-        let queue = Queue { lease, entry: at, after, upto, clock_ms: at, may_reattach: false, waiters };
+        let earlier = self.records.iter().rev().find_map(|record| match &record.event {
+            HistoryEvent::Queue(queue) if queue.lease == lease => Some(&queue.waiters[..]),
+            _ => None,
+        });
+        let is_new = |place: &Place| earlier.unwrap_or_default().iter().all(|old| old.waiter != place.waiter);
+        let (lease, has_new_place, waiters) = (lease.to_owned(), waiters.iter().any(is_new), waiters.to_vec());
+        let queue = Queue { lease, entry: at, after, upto, clock_ms: at, may_reattach: false, has_new_place, waiters };
         self.at(at, HistoryEvent::Queue(queue))
     }
 

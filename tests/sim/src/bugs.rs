@@ -7,6 +7,8 @@ use std::{path::Path, process::Command, sync::OnceLock};
 
 use anyhow::{Context as _, bail, ensure};
 
+use crate::plan::Work;
+
 /// The environment of a build that contains the mistakes.
 pub(crate) const BUILD_WITH: &str = "RUSTFLAGS=\"--cfg tenure_bugs\"";
 
@@ -21,10 +23,8 @@ pub(crate) struct Bug {
 /// The test that must find a mistake.
 #[derive(Clone, Copy)]
 pub(crate) enum FoundBy {
-    /// The simulation, within this number of the seeds whose users have no terms.
-    Seeds(u64),
-    /// The simulation, within this number of the seeds whose users have terms.
-    SeedsWithTerms(u64),
+    /// The simulation, within this number of the seeds whose users do this work.
+    Seeds(Work, u64),
     /// A test of the lease table, which must fail. Some mistakes show rarely or never in a whole cluster.
     LeaseTest(&'static str),
 }
@@ -36,59 +36,66 @@ macro_rules! bugs {
     };
 }
 
-use FoundBy::{LeaseTest, Seeds, SeedsWithTerms};
+use FoundBy::{LeaseTest, Seeds};
+use Work::{Plain, Shards, Terms};
 
 bugs! {
-    "bug_vote_unsynced" "a vote is answered before it is on disk" Seeds(60);
-    "bug_ack_unsynced" "an entry is acknowledged before it is on disk" Seeds(60);
-    "bug_mark_after_failed_write" "a log is marked as synced after a write to it has failed" Seeds(60);
-    "bug_snapshot_unsynced" "a snapshot is renamed before it is on disk" Seeds(60);
+    "bug_vote_unsynced" "a vote is answered before it is on disk" Seeds(Plain, 60);
+    "bug_ack_unsynced" "an entry is acknowledged before it is on disk" Seeds(Plain, 60);
+    "bug_mark_after_failed_write" "a log is marked as synced after a write to it has failed" Seeds(Plain, 60);
+    "bug_snapshot_unsynced" "a snapshot is renamed before it is on disk" Seeds(Plain, 60);
     "bug_former_term" "an entry counts under a raft leader that did not stamp it" LeaseTest("entries::inert_entry_changes_nothing_not_even_the_clock");
-    "bug_expiry_without_term" "a deposed raft leader ends a hold that its successor renewed" Seeds(60);
-    "bug_leader_clock" "deadlines are instants of the raft leader's own clock" Seeds(60);
-    "bug_clock_in_outage" "the lease clock runs while nothing can be committed" Seeds(60);
-    "bug_clock_catches_up" "the lease clock follows a clock that is slewed forward after it has fallen behind" Seeds(60);
-    "bug_deadlines_reset" "a new raft leader gives every hold its full time again" Seeds(60);
-    "bug_expiry_first" "an entry expires holds before it applies its renewals" Seeds(60);
-    "bug_expiry_at_deadline" "a hold ends at its deadline, not after it" Seeds(60);
-    "bug_renewal_shortens" "a renewal with a shorter duration shortens the hold" Seeds(60);
-    "bug_tokens_reset" "a restored table has forgotten its largest numbers" Seeds(60);
-    "bug_requests_forgotten" "snapshots leave out the ended requests" Seeds(60);
-    "bug_waiters_forgotten" "snapshots leave out the queues" Seeds(60);
-    "bug_granted_twice" "a request whose grant has ended is granted again" Seeds(60);
-    "bug_no_floor" "a numbered request whose hold was forgotten early is granted again" Seeds(60);
-    "bug_valid_since_first_attempt" "the validity of a grant counts from an earlier attempt than the one that it answers" Seeds(60);
-    "bug_detach_ends_hold" "the end of an old stream ends a grant on which its waiter relies" Seeds(60);
-    "bug_detached_granted" "a lease is granted to a waiter that is disconnected" Seeds(60);
-    "bug_last_first" "the last waiter is granted first" Seeds(60);
-    "bug_wait_never_ends" "a lease is granted to a waiter whose wait is over" Seeds(60);
-    "bug_stale_release" "an old token releases the present hold" Seeds(60);
+    "bug_expiry_without_term" "a deposed raft leader ends a hold that its successor renewed" Seeds(Plain, 60);
+    "bug_leader_clock" "deadlines are instants of the raft leader's own clock" Seeds(Plain, 60);
+    "bug_clock_in_outage" "the lease clock runs while nothing can be committed" Seeds(Plain, 60);
+    "bug_clock_catches_up" "the lease clock follows a clock that is slewed forward after it has fallen behind" Seeds(Plain, 60);
+    "bug_deadlines_reset" "a new raft leader gives every hold its full time again" Seeds(Plain, 60);
+    "bug_expiry_first" "an entry expires holds before it applies its renewals" Seeds(Plain, 60);
+    "bug_expiry_at_deadline" "a hold ends at its deadline, not after it" Seeds(Plain, 60);
+    "bug_renewal_shortens" "a renewal with a shorter duration shortens the hold" Seeds(Plain, 60);
+    "bug_tokens_reset" "a restored table has forgotten its largest numbers" Seeds(Plain, 60);
+    "bug_requests_forgotten" "snapshots leave out the ended requests" Seeds(Plain, 60);
+    "bug_waiters_forgotten" "snapshots leave out the queues" Seeds(Plain, 60);
+    "bug_granted_twice" "a request whose grant has ended is granted again" Seeds(Plain, 60);
+    "bug_no_floor" "a numbered request whose hold was forgotten early is granted again" Seeds(Plain, 60);
+    "bug_valid_since_first_attempt" "the validity of a grant counts from an earlier attempt than the one that it answers" Seeds(Plain, 60);
+    "bug_detach_ends_hold" "the end of an old stream ends a grant on which its waiter relies" Seeds(Plain, 60);
+    "bug_detached_granted" "a lease is granted to a waiter that is disconnected" Seeds(Plain, 60);
+    "bug_last_first" "the last waiter is granted first" Seeds(Plain, 60);
+    "bug_wait_never_ends" "a lease is granted to a waiter whose wait is over" Seeds(Plain, 60);
+    "bug_stale_release" "an old token releases the present hold" Seeds(Plain, 60);
     "bug_stale_revoke" "an old token revokes the present hold" LeaseTest("revoke_and_data::revocation_hands_over_and_its_repeat_spares_the_next_holder");
     "bug_late_data" "holder data that arrives late replaces newer data" LeaseTest("revoke_and_data::late_data_never_replaces_newer_data_of_its_hold");
-    "bug_gives_back_renewed" "a broken stream gives back a hold that was renewed" Seeds(60);
-    "bug_any_principal" "whoever knows a token may use it" Seeds(60);
-    "bug_write_retried" "an edit without an answer is sent again" Seeds(60);
-    "bug_replaces_changed" "a replace overwrites what its sender has not read" Seeds(60);
-    "bug_replace_takes_over" "a replace takes a lease from its holder" Seeds(60);
-    "bug_read_local" "a replica answers reads from its own state, however old" Seeds(60);
-    "bug_read_deposed" "a raft leader answers reads without asking a quorum" Seeds(60);
-    "bug_watch_drops" "events that do not fit into a watcher's queue are left out" Seeds(60);
-    "bug_watch_misses_snapshot" "changes that came in a snapshot are not shown to watchers" Seeds(60);
-    "bug_resume_skips_one" "a watch resumes one change too late" Seeds(60);
-    "bug_counts_from_answer" "the SDK counts from the answer, not from the send" Seeds(60);
-    "bug_holds_past_deadline" "the SDK ignores its deadline and holds until the cluster refuses a renewal" Seeds(60);
-    "bug_believes_unclaimed" "the SDK relies on a grant from the queue before it has renewed it" Seeds(60);
-    "bug_retry_is_another_request" "the SDK gives each attempt a request id of its own" Seeds(60);
-    "bug_writer_beside_readers" "the placeholder ends with the first sublease that ends" SeedsWithTerms(20);
-    "bug_own_limit_only" "the limits of the present holders are ignored" SeedsWithTerms(20);
-    "bug_sublease_granted_twice" "a repeated request gets a second sublease" SeedsWithTerms(20);
-    "bug_reader_overtakes" "a new share that fits passes attached waiters" SeedsWithTerms(20);
-    "bug_next_not_woken" "nothing is settled when a waiter leaves" SeedsWithTerms(20);
-    "bug_renews_after_yield" "a hold is renewed after its yield time" SeedsWithTerms(20);
-    "bug_yield_shortens" "a yield sets the deadline to the yield time" SeedsWithTerms(20);
-    "bug_yields_without_consent" "a waiter preempts a holder that has named no drain time" SeedsWithTerms(20);
-    "bug_acquire_all_unsorted" "the SDK acquires several leases in the order of its caller" SeedsWithTerms(20);
-    "bug_acquire_all_keeps_part" "the SDK keeps a part of several leases when its call fails" SeedsWithTerms(20);
+    "bug_gives_back_renewed" "a broken stream gives back a hold that was renewed" Seeds(Plain, 60);
+    "bug_any_principal" "whoever knows a token may use it" Seeds(Plain, 60);
+    "bug_write_retried" "an edit without an answer is sent again" Seeds(Plain, 60);
+    "bug_replaces_changed" "a replace overwrites what its sender has not read" Seeds(Plain, 60);
+    "bug_replace_takes_over" "a replace takes a lease from its holder" Seeds(Plain, 60);
+    "bug_read_local" "a replica answers reads from its own state, however old" Seeds(Plain, 60);
+    "bug_read_deposed" "a raft leader answers reads without asking a quorum" Seeds(Plain, 60);
+    "bug_watch_drops" "events that do not fit into a watcher's queue are left out" Seeds(Plain, 60);
+    "bug_watch_misses_snapshot" "changes that came in a snapshot are not shown to watchers" Seeds(Plain, 60);
+    "bug_resume_skips_one" "a watch resumes one change too late" Seeds(Plain, 60);
+    "bug_counts_from_answer" "the SDK counts from the answer, not from the send" Seeds(Plain, 60);
+    "bug_holds_past_deadline" "the SDK ignores its deadline and holds until the cluster refuses a renewal" Seeds(Plain, 60);
+    "bug_believes_unclaimed" "the SDK relies on a grant from the queue before it has renewed it" Seeds(Plain, 60);
+    "bug_retry_is_another_request" "the SDK gives each attempt a request id of its own" Seeds(Plain, 60);
+    "bug_writer_beside_readers" "the placeholder ends with the first sublease that ends" Seeds(Terms, 20);
+    "bug_own_limit_only" "the limits of the present holders are ignored" Seeds(Terms, 20);
+    "bug_sublease_granted_twice" "a repeated request gets a second sublease" Seeds(Terms, 20);
+    "bug_reader_overtakes" "a new share that fits passes attached waiters" Seeds(Terms, 20);
+    "bug_next_not_woken" "nothing is settled when a waiter leaves" Seeds(Terms, 20);
+    "bug_renews_after_yield" "a hold is renewed after its yield time" Seeds(Terms, 20);
+    "bug_yield_shortens" "a yield sets the deadline to the yield time" Seeds(Terms, 20);
+    "bug_yields_without_consent" "a waiter preempts a holder that has named no drain time" Seeds(Terms, 20);
+    "bug_acquire_all_unsorted" "the SDK acquires several leases in the order of its caller" Seeds(Terms, 20);
+    "bug_acquire_all_keeps_part" "the SDK keeps a part of several leases when its call fails" Seeds(Terms, 20);
+    "bug_uneven_shards" "a worker that has one shard more than its part never yields" Seeds(Shards, 20);
+    "bug_join_moves_all" "a join makes workers yield shards that they get back" Seeds(Shards, 20);
+    "bug_shard_not_yielded_but_taken" "a shard that must move is revoked" Seeds(Shards, 20);
+    "bug_grant_uses_run_up" "a grant marks its due time as done" Seeds(Shards, 20);
+    "bug_done_run_granted" "standbys stay in the queue when their due time is done" Seeds(Shards, 20);
+    "bug_done_until_forgotten" "snapshots leave out which due time is done" Seeds(Shards, 20);
 }
 
 static CHOSEN: OnceLock<&'static Bug> = OnceLock::new();

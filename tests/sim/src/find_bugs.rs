@@ -15,12 +15,12 @@ use anyhow::{Context as _, ensure};
 
 use crate::{
     bugs::{self, BUGS, Bug, FoundBy},
-    plan,
+    plan::Work,
     verdict::{BROKEN, MARK},
 };
 
-/// The seeds without a mistake, the last one with terms. They show that the build itself is sound.
-const SEEDS_WITHOUT_BUG: [u64; 4] = [1, 2, 3, 7];
+/// The seeds without a mistake, with every kind of work among them. They show that the build itself is sound.
+const SEEDS_WITHOUT_BUG: [u64; 4] = [1, 2, 7, 8];
 
 /// The result of the search for one mistake.
 struct Search {
@@ -70,13 +70,12 @@ pub(crate) fn run(jobs: usize, within: Option<u64>, known: Option<&Path>) -> any
 }
 
 fn search(bug: &'static Bug, first: Vec<u64>, within: Option<u64>) -> anyhow::Result<Search> {
-    let most = match bug.found_by {
+    let (work, most) = match bug.found_by {
         FoundBy::LeaseTest(test) => return lease_test(bug, test),
-        FoundBy::Seeds(most) | FoundBy::SeedsWithTerms(most) => within.unwrap_or(most),
+        FoundBy::Seeds(work, most) => (work, within.unwrap_or(most)),
     };
     // The users of each kind of run do what the others leave out.
-    let is_suitable = |seed: &u64| plan::has_terms(*seed) == matches!(bug.found_by, FoundBy::SeedsWithTerms(_));
-    let others = (1..).filter(|seed| is_suitable(seed) && !first.contains(seed));
+    let others = (1..).filter(|seed| Work::of(*seed) == work && !first.contains(seed));
     let mut seeds = 0;
     for seed in first.iter().copied().chain(others).take(usize::try_from(most)?) {
         seeds += 1;
@@ -145,7 +144,7 @@ fn tell(searches: &[Search], failed_without_bug: u64) -> bool {
     for Search { bug, by, seed, seeds, most } in searches {
         let by = by.as_deref().unwrap_or("NOTHING");
         match bug.found_by {
-            FoundBy::Seeds(_) | FoundBy::SeedsWithTerms(_) => {
+            FoundBy::Seeds(..) => {
                 println!("| `{}` | {} | {by} | {seed} | {seeds} | {most} |", bug.name, bug.what)
             }
             FoundBy::LeaseTest(_) => println!("| `{}` | {} | {by} | – | – | – |", bug.name, bug.what),

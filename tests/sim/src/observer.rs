@@ -92,7 +92,7 @@ impl CommittedLog {
             self.run.record(HistoryEvent::RaftLeader { node: format!("n{}", leader.node), term: leader.term });
         }
         let within = now() - state.leader_since < 1_000_000_000;
-        for (rule, what) in state.before.next(table, applied, self.run.plan.has_terms) {
+        for (rule, what) in state.before.next(table, applied, self.run.plan.has_terms()) {
             self.run.violation(now(), rule, format!("entry {index}: {what}"));
         }
         if applied.notices.iter().any(|notice| notice.kind == NoticeKind::Moved) {
@@ -105,7 +105,7 @@ impl CommittedLog {
             state.revision = event.revision;
             self.event(state, event, leader, within, table);
         }
-        if self.run.plan.has_terms {
+        if self.run.plan.has_terms() {
             for queue in state.queues.next(index, table, applied) {
                 self.run.record(HistoryEvent::Queue(queue));
             }
@@ -128,6 +128,7 @@ impl CommittedLog {
                 Some(EndReason::Reclaimed) if lease.standing().yield_at.is_some() => {
                     self.run.covered("reclaim during a yield")
                 }
+                Some(EndReason::Reclaimed) if lease.standing().shards > 0 => self.run.covered("shard reclaimed"),
                 Some(EndReason::Unclaimed) => self.run.covered("grant unclaimed"),
                 _ => {}
             }
@@ -146,6 +147,9 @@ impl CommittedLog {
                 );
             }
         }
+        if event.kind == EventKind::Updated && lease.standing().shards > 0 {
+            self.run.covered("shard asked to yield");
+        }
         if event.kind == EventKind::Renewed && within && leader.term > 1 {
             self.run.covered("renewal during a change of raft leader");
         }
@@ -158,6 +162,7 @@ impl CommittedLog {
             unclaimed: lease.unclaimed,
             term: Some(leader.term),
             yield_at_ms: lease.standing().yield_at.filter(|_| held).map(|at| at.0),
+            done_until_ms: lease.standing().done_until.filter(|_| held).map(|at| at.0),
             by_renewing_replace: front_end::asked_for_renewal(event),
             edit: if edited {
                 lease.labels.get(EDIT).map(ToString::to_string).unwrap_or_default()

@@ -16,6 +16,31 @@ pub(crate) enum Clocks {
     Wild,
 }
 
+/// The work of the users of a run. Each kind takes the place of most of the plain work.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Work {
+    /// Users hold whole leases, stand for election, and edit leases.
+    Plain,
+    /// Users share leases, compete with priorities, and yield.
+    Terms,
+    /// Users divide shards, and run a job at its due times.
+    Shards,
+}
+
+impl Work {
+    /// Returns the work of a seed. Half of all runs are plain, and a quarter is of each other kind.
+    pub(crate) fn of(seed: u64) -> Self {
+        // The numbers are chosen so that the seeds in bugs.txt and regressions.txt have the work that they need.
+        if (derived(seed, "32 shards") >> 32).is_multiple_of(4) {
+            Self::Shards
+        } else if (derived(seed, "terms 892") >> 32).is_multiple_of(3) {
+            Self::Terms
+        } else {
+            Self::Plain
+        }
+    }
+}
+
 /// The plan of one run.
 #[derive(Clone, Debug)]
 pub(crate) struct Plan {
@@ -47,8 +72,8 @@ pub(crate) struct Plan {
     pub(crate) watch_queue: usize,
     /// Tells whether the replicas authenticate their clients. Then one user tries to use the tokens of others.
     pub(crate) authenticated: bool,
-    /// Tells whether users share leases, compete with priorities and yield, in place of most of their other work.
-    pub(crate) has_terms: bool,
+    /// The work of the users.
+    pub(crate) work: Work,
 }
 
 impl Plan {
@@ -71,7 +96,7 @@ impl Plan {
             quiet: [(50, 600), (300, 2_500)][rng.random_range(0..2)],
             watch_queue: [1, 2, 16, 1_024][rng.random_range(0..4)],
             authenticated: rng.random_bool(0.5),
-            has_terms: has_terms(seed),
+            work: Work::of(seed),
         }
     }
 
@@ -85,6 +110,16 @@ impl Plan {
     /// than a run has.
     pub(crate) fn numbered_holds(&self) -> usize {
         [0, 4, 32, 200_000][self.rng("numbered holds").random_range(0..4)]
+    }
+
+    /// Tells whether requests have terms, so that the checker judges the order of the queues.
+    pub(crate) fn has_terms(&self) -> bool {
+        self.work != Work::Plain
+    }
+
+    /// Returns the number of shards in the group. The smallest is below the number of workers.
+    pub(crate) fn shards(&self) -> u32 {
+        [2, 7, 10, 13][self.rng("number of shards").random_range(0..4)]
     }
 
     /// Returns the slew of a machine. In a third of the runs, every machine has one clock that is slewed.
@@ -104,12 +139,6 @@ impl Plan {
     pub(crate) fn derived(&self, part: &str) -> u64 {
         derived(self.seed, part)
     }
-}
-
-/// Tells whether the run of a seed has terms, as a third of all runs do.
-pub(crate) fn has_terms(seed: u64) -> bool {
-    // The number is chosen so that no seed has terms that bugs.txt or regressions.txt needs without them.
-    (derived(seed, "terms 892") >> 32).is_multiple_of(3)
 }
 
 fn derived(seed: u64, part: &str) -> u64 {

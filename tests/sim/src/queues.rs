@@ -34,14 +34,24 @@ impl Queues {
             .iter()
             .map(|event| format!("{}/{}", event.lease.namespace, parent(&event.lease.name)))
             .collect();
+        let joined: Vec<String> = applied.outcomes.iter().filter_map(|outcome| new_place(outcome, after)).collect();
         let leases = self.waiters.keys().chain(before.keys().filter(|lease| !self.waiters.contains_key(*lease)));
-        let leases = leases.filter(|lease| changed.contains(lease) || before.get(*lease) != self.waiters.get(*lease));
+        let leases = leases.filter(|lease| {
+            changed.contains(lease) || joined.contains(lease) || before.get(*lease) != self.waiters.get(*lease)
+        });
         let record = |lease: &String| {
             let waiters = self.waiters.get(lease).cloned().unwrap_or_default();
-            Queue { lease: lease.clone(), entry, after, upto, clock_ms: table.clock().0, may_reattach, waiters }
+            let (clock_ms, has_new_place) = (table.clock().0, joined.contains(lease));
+            Queue { lease: lease.clone(), entry, after, upto, clock_ms, may_reattach, has_new_place, waiters }
         };
         leases.map(record).collect()
     }
+}
+
+/// Returns the lease in whose queue an outcome has a place that is newer than this revision.
+fn new_place(outcome: &Outcome, after: u64) -> Option<String> {
+    let Outcome::Queued { waiter, lease, .. } = outcome else { return None };
+    (waiter.0 > after).then(|| format!("{}/{}", lease.namespace, lease.name))
 }
 
 fn places(table: &LeaseTable, key: &LeaseKey) -> Vec<Place> {

@@ -42,7 +42,7 @@ pub(crate) struct Broken {
 }
 
 /// The things that a campaign must have seen.
-pub(crate) const COVERED: [&str; 35] = [
+pub(crate) const COVERED: [&str; 41] = [
     "expiry by a new raft leader",
     "renewal during a change of raft leader",
     "snapshot installed with live leases",
@@ -78,6 +78,12 @@ pub(crate) const COVERED: [&str; 35] = [
     "released to a successor",
     "several leases held",
     "several leases denied",
+    "shard asked to yield",
+    "shard reclaimed",
+    "request that fits no group refused",
+    "run completed",
+    "run already done",
+    "completion came too late",
 ];
 
 impl RunState {

@@ -7,12 +7,16 @@ use rand::Rng as _;
 use tenure_checker::history::HistoryEvent;
 use tenure_client::{Client, clock::Readings};
 use tenure_users::{Environment, Habits};
-use tokio::{task::spawn_local, time::sleep};
+use tokio::{
+    task::{JoinHandle, spawn_local},
+    time::sleep,
+};
 
 use crate::{
     clock::{MachineClock, now},
     direct_calls, front_end,
     net::{self, CLIENT_PORT, Dialer},
+    plan::{Plan, Work},
     reads, replica, returning_waiter,
     run_state::RunState,
 };
@@ -149,41 +153,60 @@ impl UserMachine {
             let seed = plan.derived(&name);
             User::new(self.machine.clone(), client.clone(), name, &habits, seed)
         };
-        let mut tasks = if plan.has_terms {
-            vec![
-                spawn_local(user("pool").take_permits()),
-                spawn_local(user("schema").read_or_write()),
-                spawn_local(user("primary").compete()),
-                spawn_local(user("several").hold_several()),
-                spawn_local(user("switch").switch_over()),
-                spawn_local(user("terms").request_on_terms()),
-                spawn_local(user("ask").request()),
-                spawn_local(reads::read(user("read"))),
-                if self.name() == "c1" {
-                    spawn_local(user("watch").watch_subleases())
-                } else {
-                    spawn_local(user("watch").watch())
-                },
-            ]
-        } else {
-            vec![
-                spawn_local(user("hold").hold()),
-                spawn_local(user("more").hold()),
-                spawn_local(user("elect").elect()),
-                spawn_local(user("ask").request()),
-                spawn_local(reads::read(user("read"))),
-                spawn_local(direct_calls::edit(user("edit"))),
-                spawn_local(direct_calls::change_replica(user("turn"))),
-                spawn_local(returning_waiter::come_back(user("back"))),
-                spawn_local(user("watch").watch()),
-            ]
+        let tasks = match plan.work {
+            Work::Plain => plain_tasks(&user, plan),
+            Work::Terms => tasks_with_terms(&user, self.name()),
+            Work::Shards => tasks_with_shards(&user, self.name(), plan.shards()),
         };
-        if plan.has_front_ends() && !plan.has_terms {
-            tasks.push(spawn_local(front_end::replace(user("whole"))));
-        }
         for task in tasks {
             task.await?;
         }
         Ok(())
     }
+}
+
+fn plain_tasks(user: &impl Fn(&str) -> User, plan: &Plan) -> Vec<JoinHandle<()>> {
+    let mut tasks = vec![
+        spawn_local(user("hold").hold()),
+        spawn_local(user("more").hold()),
+        spawn_local(user("elect").elect()),
+        spawn_local(user("ask").request()),
+        spawn_local(reads::read(user("read"))),
+        spawn_local(direct_calls::edit(user("edit"))),
+        spawn_local(direct_calls::change_replica(user("turn"))),
+        spawn_local(returning_waiter::come_back(user("back"))),
+        spawn_local(user("watch").watch()),
+    ];
+    if plan.has_front_ends() {
+        tasks.push(spawn_local(front_end::replace(user("whole"))));
+    }
+    tasks
+}
+
+fn tasks_with_terms(user: &impl Fn(&str) -> User, machine: &str) -> Vec<JoinHandle<()>> {
+    vec![
+        spawn_local(user("pool").take_permits()),
+        spawn_local(user("schema").read_or_write()),
+        spawn_local(user("primary").compete()),
+        spawn_local(user("several").hold_several()),
+        spawn_local(user("switch").switch_over()),
+        spawn_local(user("terms").request_on_terms()),
+        spawn_local(user("ask").request()),
+        spawn_local(reads::read(user("read"))),
+        if machine == "c1" { spawn_local(user("watch").watch_subleases()) } else { spawn_local(user("watch").watch()) },
+    ]
+}
+
+fn tasks_with_shards(user: &impl Fn(&str) -> User, machine: &str, shards: u32) -> Vec<JoinHandle<()>> {
+    vec![
+        spawn_local(user("worker").work_on_shards(machine.to_owned(), shards)),
+        spawn_local(user("run").run_job()),
+        spawn_local(user("script").run_job_by_hand()),
+        spawn_local(reads::read(user("read"))),
+        match machine {
+            "c1" => spawn_local(user("watch").watch_shards()),
+            "c2" => spawn_local(user("disturb").disturb_group(shards)),
+            _ => spawn_local(user("watch").watch()),
+        },
+    ]
 }

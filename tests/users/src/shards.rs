@@ -43,7 +43,7 @@ impl<E: Environment> User<E> {
 
     /// Starts a consumer for each shard of a worker for a while, and returns them.
     async fn take_shards(&mut self, group: &mut ShardGroup) -> JoinSet<()> {
-        let (mut consumers, until) = (JoinSet::new(), Instant::now() + self.between(1_000, 25_000));
+        let (mut consumers, until) = (JoinSet::new(), Instant::now() + self.between(1_000, 35_000));
         while Instant::now() < until && !self.environment.is_ending() {
             let Ok(next) = timeout(Duration::from_millis(100), group.next()).await else { continue };
             let Ok(Some(shard)) = next else { break };

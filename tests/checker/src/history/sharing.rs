@@ -60,6 +60,9 @@ pub struct Queue {
     /// True if a waiter may have been detached and attached again within the entry.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub may_reattach: bool,
+    /// True if the entry has given a new place in this queue, even if it has ended that place again.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub has_new_place: bool,
     /// The waiters, in any order.
     pub waiters: Vec<Place>,
 }

@@ -1,7 +1,7 @@
 //! **P19. Every shard is held, the counts of the workers differ by at most 1, and no shard moves without need.**
 //!
-//! A worker has one place, and only a worker with a place is granted shards. While the workers stay the same, no shard
-//! stays free, and counts that differ by more than 1 lead to a yield. The table asks only a worker to yield that has more
+//! A worker has one place, and only a worker with a place is granted shards. After the pause of a join, no shard
+//! is free, and counts that differ by more than 1 lead to a yield. The table asks only a worker to yield that has more
 //! than its part, and grants only to one that has less than its part or the fewest. Shards of a worker that is detached
 //! are left alone. So a join moves only what the new worker gets, a leave moves only what the worker had, and a restart
 //! with reclaim or a change of raft leader moves nothing, as long as no hold runs out.
@@ -34,8 +34,8 @@ const MAX_UNCERTAIN: usize = 6;
 #[derive(Default)]
 struct Group<'h> {
     holders: Holders<'h>,
-    /// The lease clock since which the group has had something to do, and no worker has joined.
-    uneven_since: Option<u64>,
+    /// The lease clock of the newest join.
+    joined_ms: u64,
 }
 
 /// The shards that count for each attached worker. One that yields counts for nobody.
@@ -86,9 +86,12 @@ fn check(history: &JoinedHistory<'_>, findings: &mut Findings) {
     let mut groups: HashMap<&str, Group<'_>> = HashMap::new();
     holders::for_each_step(history, |step| {
         let lease = step.queue.lease.as_str();
+        let group = groups.entry(lease).or_default();
+        if step.queue.has_new_place {
+            group.joined_ms = step.queue.clock_ms;
+        }
         let mut places = step.before.iter().chain(&step.queue.waiters);
         let Some(shards) = places.find_map(|place| history.sharing.terms(lease, &place.holder).shards) else { return };
-        let group = groups.entry(lease).or_default();
         has_one_place_each(findings, step);
         // Without waiters before the entry, changes may have been made that no step has shown.
         if !step.queue.may_reattach && !step.before.is_empty() {
@@ -98,7 +101,9 @@ fn check(history: &JoinedHistory<'_>, findings: &mut Findings) {
             }
         }
         group.holders.clone_from(step.holders);
-        becomes_even(findings, step, shards, &mut group.uneven_since);
+        if step.queue.clock_ms > group.joined_ms + PAUSE_MS {
+            is_settled(findings, step, shards);
+        }
     });
 }
 
@@ -163,24 +168,19 @@ fn attached_sets<'h>(step: &Step<'_, 'h>) -> Vec<Vec<&'h str>> {
     (0..1 << uncertain.len()).map(set).collect()
 }
 
-/// Checks that free shards and uneven counts last no longer than the pause after a join. While a shard yields, the
-/// counts wait for its worker.
-fn becomes_even(findings: &mut Findings, step: &Step<'_, '_>, shards: u32, uneven_since: &mut Option<u64>) {
-    let (lease, now) = (&step.queue.lease, step.queue.clock_ms);
+/// Checks that an entry leaves no shard free, and the counts even unless a shard yields.
+fn is_settled(findings: &mut Findings, step: &Step<'_, '_>, shards: u32) {
+    let lease = &step.queue.lease;
     let attached = step.queue.waiters.iter().filter(|place| place.attached);
     let division = Division::of(shards, attached.map(|place| place.holder.as_str()), step.holders);
     let free = (shards as usize).saturating_sub(step.holders.subleases.len());
     let is_moving = step.holders.subleases.values().any(|held| held.yield_at_ms.is_some());
-    let is_settled = division.counts.is_empty() || (free == 0 && (is_moving || division.is_even()));
-    let has_join = step.queue.waiters.iter().any(|place| step.before.iter().all(|old| old.waiter != place.waiter));
-    let since = uneven_since.filter(|_| !is_settled && !has_join).unwrap_or(now);
-    *uneven_since = (!is_settled).then_some(since);
-    findings.check(now <= since + PAUSE_MS, step.at, lease, || {
+    let holds = division.counts.is_empty() || (free == 0 && (is_moving || division.is_even()));
+    findings.check(holds, step.at, lease, || {
         format!(
-            "After entry {} {free} of the {shards} shards of {lease} were free, and the attached workers had {:?}. The group had been uneven for {} ms of lease clock without a join.",
+            "After entry {} {free} of the {shards} shards of {lease} were free, and the attached workers had {:?}. Nobody had joined for {PAUSE_MS} ms.",
             step.queue.entry,
-            division.counts,
-            now - since
+            division.counts
         )
     });
 }
@@ -230,7 +230,7 @@ mod tests {
         let lasts = |holders, until| group(holders, &places("abc")).queue(until, 100, 100, &places("abc")).clone();
         lasts("aaabbcc", 9000).passes("P19");
         lasts("aaabbbc", 2100).passes("P19");
-        assert!(lasts("aaabbbc", 2101).fails("P19").contains("uneven for 2001 ms"));
+        assert!(lasts("aaabbbc", 2101).fails("P19").contains("0 of the 7 shards"));
         assert!(lasts("aa bbcc", 2101).fails("P19").contains("1 of the 7 shards"));
         let joined = |until| {
             let mut history = group("aaaaaa", &places("ab"));
