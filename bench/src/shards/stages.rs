@@ -175,8 +175,9 @@ impl Stages {
     }
 
     async fn restart(&mut self) -> anyhow::Result<()> {
-        let who = self.workers.len() - 1;
-        self.workers.pop().context("a worker")?.stop().await?;
+        let worker = self.workers.pop().context("a worker")?;
+        let who = worker.who;
+        worker.stop().await?;
         let client = self.group.connect().await?;
         self.workers.push(self.group.clone().join(client, who, true).await?);
         let moves = self.moves_within(self.yield_time()).await?;

@@ -26,6 +26,7 @@ pub(super) struct Group {
 /// A worker that has its place.
 #[derive(Debug)]
 pub(super) struct Worker {
+    pub(super) who: usize,
     stop: CancellationToken,
     task: JoinHandle<()>,
 }
@@ -62,7 +63,7 @@ impl Group {
             };
             ledger.check(working.await);
         });
-        Ok(Worker { stop, task })
+        Ok(Worker { who, stop, task })
     }
 
     pub(super) async fn join_mortal(self, who: usize) -> anyhow::Result<Mortal> {
