@@ -87,7 +87,7 @@ document.addEventListener("click", async ({ target }) => {
 
 document.addEventListener("keydown", (event) => {
   if (event.ctrlKey || event.metaKey || event.altKey || event.target.matches("input, select")) return;
-  const rows = [...document.querySelectorAll("tbody a")];
+  const rows = [...document.querySelectorAll("tbody a, .panel li a, .changes li a")];
   const step = { j: 1, k: -1 }[event.key];
   const shortcuts = [...document.querySelectorAll("[aria-keyshortcuts]")];
   const shortcut = shortcuts.find((element) => element.getAttribute("aria-keyshortcuts") === event.key);

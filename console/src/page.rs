@@ -9,12 +9,25 @@ use tenure_lease::{LeaseKey, split_sublease};
 use tonic::{Code, Status};
 
 use crate::{
-    Console, Viewer,
+    Console, Right, Viewer,
     screen::{Filter, Screen},
     screens::elections,
     session, text,
     views::View,
 };
+
+/// The entries of the navigation, each with its key.
+const SECTIONS: [(u8, &str); 7] = [
+    (0, "Overview"),
+    (1, "Leases"),
+    (2, "Elections"),
+    (3, "Heartbeats"),
+    (5, "Shards"),
+    (6, "Schedules"),
+    (4, "Cluster"),
+];
+/// The number of namespaces that the overview has links to. Others can be typed.
+const MAX_NAMESPACE_LINKS: usize = 12;
 
 /// A request that is answered with a page.
 pub(crate) struct Page<'a> {
@@ -24,6 +37,8 @@ pub(crate) struct Page<'a> {
     pub(crate) viewer: Option<Arc<dyn Viewer>>,
     /// The consoles of the cluster. Only viewers learn of them.
     pub(crate) origins: Vec<String>,
+    /// The namespaces that the viewer may list, if the page offers them.
+    pub(crate) namespaces: Vec<String>,
 }
 
 impl Page<'_> {
@@ -85,7 +100,8 @@ impl Page<'_> {
                                 }
                             }
                         }
-                        @if let Some((screen, filter)) = screen.zip(screen.and_then(Screen::filter)) {
+                        @if let Some(Screen::Overview(filter)) = screen { (self.namespace_choice(&filter.namespace)) }
+                        @else if let Some((screen, filter)) = screen.zip(screen.and_then(Screen::filter)) {
                             (filter_form(filter, screen.states()))
                         }
                         (content)
@@ -103,7 +119,7 @@ impl Page<'_> {
                 a.skip href="#main" { "Skip to the content" }
                 a.brand href="/ui" { img src="/ui/icon.svg" alt="" width="22" height="22"; "Tenure" }
                 nav {
-                    @for (key, section) in (1..).zip(["Leases", "Elections", "Heartbeats", "Cluster"]) {
+                    @for (key, section) in SECTIONS {
                         a href={ "/ui/" (section.to_lowercase()) } aria-keyshortcuts=(key) title={ "Key " (key) }
                             aria-current=[screen.filter(|screen| screen.section() == section).map(|_| "page")] {
                             (section)
@@ -123,6 +139,22 @@ impl Page<'_> {
         }
     }
 
+    fn namespace_choice(&self, chosen: &str) -> Markup {
+        let may_see_all = self.viewer.as_ref().is_some_and(|viewer| viewer.may(Right::List, None, None));
+        let current = |name: &str| (name == chosen).then_some("true");
+        html! {
+            form.choices action="/ui/overview" {
+                @if may_see_all { a href="/ui" aria-current=[current("")] { "all namespaces" } }
+                @for name in self.namespaces.iter().take(MAX_NAMESPACE_LINKS) {
+                    a href={ "/ui/overview?namespace=" (name) } aria-current=[current(name)] { (name) }
+                }
+                input name="namespace" value=(chosen) list="namespaces" aria-label="Namespace" aria-keyshortcuts="/"
+                    placeholder="another" autocomplete="off";
+                datalist #namespaces { @for name in &self.namespaces { option value=(name) {} } }
+            }
+        }
+    }
+
     /// Returns the commands that show a screen's leases, each with the name of its tool. They filter by namespace and by
     /// labels only.
     fn commands(&self, screen: &Screen) -> Vec<(&'static str, String)> {
@@ -134,7 +166,12 @@ impl Page<'_> {
                 let kubectl = split_sublease(name).is_none().then(|| get.clone());
                 (get, format!("namespaces/{namespace}/leases/{name}?includeQueue=true"), kubectl)
             }
-            Screen::Leases(filter) | Screen::Elections(filter) | Screen::Heartbeats(filter) => {
+            Screen::Overview(filter)
+            | Screen::Leases(filter)
+            | Screen::Elections(filter)
+            | Screen::Heartbeats(filter)
+            | Screen::Shards(filter)
+            | Screen::Schedules(filter) => {
                 let (mut flags, mut path) = match &*filter.namespace {
                     "" => ("-A".to_owned(), "leases?allNamespaces=true".to_owned()),
                     namespace => (format!("-n {namespace}"), format!("leases?namespace={namespace}")),
@@ -148,7 +185,11 @@ impl Page<'_> {
                     path.push_str("&labelSelector=");
                     path.extend(form_urlencoded::byte_serialize(selector.as_bytes()));
                 }
-                let verb = if matches!(screen, Screen::Heartbeats(_)) { "nodes" } else { "list" };
+                let verb = match screen {
+                    Screen::Overview(_) => "top",
+                    Screen::Heartbeats(_) => "nodes",
+                    _ => "list",
+                };
                 (format!("{verb} {flags}"), path, Some(format!("get leases {flags}")))
             }
         };
@@ -213,6 +254,7 @@ fn filter_form(filter: &Filter, states: &[&str]) -> Markup {
                     @for state in states { option selected[filter.state == *state] { (state) } }
                 }
             }
+            @if !filter.group.is_empty() { input type="hidden" name="group" value=(filter.group); }
             button.primary { "Filter" }
         }
     }

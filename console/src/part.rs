@@ -5,7 +5,7 @@ use maud::Markup;
 use crate::Right;
 
 /// A piece of a screen that is replaced as a whole. A screen always has the same parts, some of which may be empty.
-#[derive(Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Part {
     pub(crate) html: String,
     /// The class of the element around it.

@@ -3,7 +3,7 @@
 use std::{sync::Arc, time::Duration};
 
 use http::{Extensions, HeaderMap};
-use tenure_lease::{Hold, Lease, LeaseKey, LeaseTime, Leases, QueuePlace, Terms, UnixMillis};
+use tenure_lease::{Event, Hold, HoldFacts, Lease, LeaseKey, LeaseTime, Leases, QueuePlace, Terms, UnixMillis};
 use tenure_proto::v1;
 /// A thing that a viewer may be allowed to do.
 pub use tenure_proto::v1::check_access_request::Verb as Right;
@@ -47,6 +47,18 @@ pub trait Replica: Send + Sync {
     }
     /// Returns at most so many holds of a lease, the newest first.
     async fn history(&self, key: &LeaseKey, limit: usize) -> Vec<Hold>;
+    /// Returns the same as [`Self::history`], and the facts of each of those holds if they are known.
+    async fn history_with_facts(&self, key: &LeaseKey, limit: usize) -> (Vec<Hold>, Vec<HoldFacts>) {
+        (self.history(key, limit).await, Vec::new())
+    }
+    /// Returns the facts of each of the holds in a [`LeaseReport`], or none if they are not known.
+    fn hold_facts(&self, _key: &LeaseKey, _holds: &[Hold]) -> Vec<HoldFacts> {
+        Vec::new()
+    }
+    /// Returns the changes of all leases that the replica remembers, the oldest first, without renewals.
+    fn changes(&self) -> Vec<Arc<Event>> {
+        Vec::new()
+    }
     /// Asks the members how they are.
     async fn cluster(&self) -> ClusterReport;
     /// Returns the origins at which browsers reach the consoles of the cluster, such as `https://tenure-1:7402`.

@@ -5,14 +5,14 @@ use std::{sync::Arc, time::Duration};
 use axum::{
     body::Body,
     extract::Request,
-    response::{IntoResponse as _, Response},
+    response::{IntoResponse as _, Redirect, Response},
 };
 use bytes::Bytes;
 use http::{HeaderValue, Method, header, request::Parts};
 use tonic::{Code, Status};
 
 use crate::{
-    Console,
+    Console, Right,
     actions::Action,
     live,
     page::Page,
@@ -37,7 +37,7 @@ const ASSETS: [(&str, &str, &str); 3] = [
 pub(crate) async fn answer(console: Arc<Console>, request: Request) -> Response {
     console.traffic.send(REQUEST_BYTES).await;
     let (head, body) = request.into_parts();
-    let mut page = Page { console: &console, head: &head, viewer: None, origins: Vec::new() };
+    let mut page = Page { console: &console, head: &head, viewer: None, origins: Vec::new(), namespaces: Vec::new() };
     let mut response = match route(&mut page, body).await {
         Ok(response) => response,
         Err(refusal) if refusal.code() == Code::Unauthenticated => session::form(&page, &refusal),
@@ -78,10 +78,22 @@ async fn route(page: &mut Page<'_>, body: Body) -> Result<Response, Status> {
         return Action { page, viewer: &*viewer, verb, key: screen::key(namespace, name)? }.answer(form).await;
     }
     let screen = Screen::parse(&segments, head.uri.query().unwrap_or_default())?;
+    let is_stream = head.headers.get(header::ACCEPT).is_some_and(|accept| accept == "text/event-stream");
+    if let (Screen::Overview(filter), false) = (&screen, is_stream) {
+        let all = console.views.namespaces().await?;
+        page.namespaces = all.iter().filter(|name| viewer.may(Right::List, Some(name), None)).cloned().collect();
+        // Whoever may not see all namespaces begins with the first of their own.
+        if let Some(own) = page.namespaces.first()
+            && filter.namespace.is_empty()
+            && !screen.allows(&*viewer, Right::List)
+        {
+            return Ok(Redirect::to(&format!("/ui/overview?namespace={own}")).into_response());
+        }
+    }
     if let Err(refusal) = screen.check(&*viewer) {
         return Ok(page.refused_screen(&screen, &refusal));
     }
-    if head.headers.get(header::ACCEPT).is_some_and(|accept| accept == "text/event-stream") {
+    if is_stream {
         return Ok(live::response(Arc::clone(console), viewer, screen));
     }
     let view = console.views.of(&screen).await?;

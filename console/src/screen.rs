@@ -6,16 +6,20 @@ use tonic::Status;
 use crate::{Right, Viewer, text};
 
 /// The namespace in which the SDKs keep heartbeats, unless they are told another.
-const NODES_NAMESPACE: &str = "nodes";
+pub(crate) const NODES_NAMESPACE: &str = "nodes";
 /// The greatest length of a filter. Each is compared with every lease.
 const MAX_FILTER_BYTES: usize = 320;
 
 /// Everything that an address says about what to show.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub(crate) enum Screen {
+    /// Its filter has only a namespace.
+    Overview(Filter),
     Leases(Filter),
     Elections(Filter),
     Heartbeats(Filter),
+    Shards(Filter),
+    Schedules(Filter),
     Lease(LeaseKey),
     Cluster,
 }
@@ -29,6 +33,8 @@ pub(crate) struct Filter {
     /// A label selector.
     pub(crate) labels: String,
     pub(crate) state: String,
+    /// The label by which nodes are grouped.
+    pub(crate) group: String,
     /// The `namespace/name` after which the page begins.
     pub(crate) after: String,
 }
@@ -45,6 +51,19 @@ pub(crate) fn condition(node: &LeaseRef<'_>) -> usize {
         Some((left, duration)) => usize::from(2 * left < duration.into()),
         None if node.state() == LeaseState::Expired => 2,
         None => 3,
+    }
+}
+
+/// Tells whether the leases of a namespace are nodes: those of the SDKs, or kubelets.
+pub(crate) fn has_nodes(namespace: &str) -> bool {
+    matches!(namespace, NODES_NAMESPACE | "kube-node-lease")
+}
+
+/// Tells whether somebody waits for a lease that another holds. Workers and the standbys of a run do not count.
+pub(crate) fn is_contended(lease: &LeaseRef<'_>) -> bool {
+    lease.state() == LeaseState::Held && lease.waiters() > 0 && {
+        let standing = lease.standing();
+        standing.shards == 0 && standing.due_time.is_none()
     }
 }
 
@@ -78,9 +97,14 @@ fn invalid(error: InvalidName) -> Status {
 impl Screen {
     /// Reads the segments of a path after `/ui`, and a query.
     pub(crate) fn parse(segments: &[&str], query: &str) -> Result<Self, Status> {
-        let [namespace, search, labels, state, after] = Filter::FIELDS.map(|name| field(query.as_bytes(), name));
-        let filter = Filter { namespace, search, labels, state, after };
+        let [namespace, search, labels, state, group, after] = Filter::FIELDS.map(|name| field(query.as_bytes(), name));
+        let filter = Filter { namespace, search, labels, state, group, after };
         Ok(match segments {
+            // With a query, the first page is the list of leases: such addresses are in use.
+            [] if query.is_empty() => Self::Overview(filter),
+            ["overview"] => Self::Overview(Filter { namespace: filter.namespace, ..Filter::default() }),
+            ["shards"] => Self::Shards(filter),
+            ["schedules"] => Self::Schedules(filter),
             [] | ["leases"] => Self::Leases(filter),
             ["elections"] => Self::Elections(filter),
             ["heartbeats"] if filter.namespace.is_empty() => {
@@ -100,19 +124,32 @@ impl Screen {
             Self::Elections(_) => "Elections",
             Self::Heartbeats(_) => "Heartbeats",
             Self::Cluster => "Cluster",
+            Self::Overview(_) => "Overview",
+            Self::Shards(_) => "Shards",
+            Self::Schedules(_) => "Schedules",
         }
     }
 
     pub(crate) const fn filter(&self) -> Option<&Filter> {
         match self {
-            Self::Leases(filter) | Self::Elections(filter) | Self::Heartbeats(filter) => Some(filter),
+            Self::Overview(filter)
+            | Self::Leases(filter)
+            | Self::Elections(filter)
+            | Self::Heartbeats(filter)
+            | Self::Shards(filter)
+            | Self::Schedules(filter) => Some(filter),
             Self::Lease(_) | Self::Cluster => None,
         }
     }
 
     /// Returns the states that the filter of the screen offers.
     pub(crate) const fn states(&self) -> &'static [&'static str] {
-        if matches!(self, Self::Heartbeats(_)) { &CONDITIONS } else { &STATES }
+        match self {
+            Self::Heartbeats(_) => &CONDITIONS,
+            Self::Shards(_) => &["incomplete"],
+            Self::Schedules(_) => &["running", "overdue"],
+            _ => &STATES,
+        }
     }
 
     /// Returns the namespace and the name for which rights are needed.
@@ -126,8 +163,8 @@ impl Screen {
     /// Returns the rights with which the API would show the same.
     pub(crate) const fn rights(&self) -> &'static [Right] {
         match self {
-            Self::Leases(_) | Self::Heartbeats(_) => &[Right::List],
-            Self::Elections(_) => &[Right::List, Right::Get],
+            Self::Overview(_) | Self::Leases(_) | Self::Heartbeats(_) | Self::Shards(_) => &[Right::List],
+            Self::Elections(_) | Self::Schedules(_) => &[Right::List, Right::Get],
             Self::Lease(_) => &[Right::Get],
             Self::Cluster => &[Right::Status],
         }
@@ -140,29 +177,28 @@ impl Screen {
 
     /// Checks the filter, and that the viewer may see the screen.
     pub(crate) fn check(&self, viewer: &dyn Viewer) -> Result<(), Status> {
-        self.filter().map_or(Ok(()), Filter::check)?;
+        self.filter().map_or(Ok(()), |filter| filter.check(self.states()))?;
         let (namespace, name) = self.scope();
         self.rights().iter().try_for_each(|right| viewer.check(*right, namespace, name))
     }
 }
 
 impl Filter {
-    const FIELDS: [&str; 5] = ["namespace", "search", "labels", "state", "after"];
+    const FIELDS: [&str; 6] = ["namespace", "search", "labels", "state", "group", "after"];
 
     fn fields<'a>(&'a self, after: &'a str) -> impl Iterator<Item = (&'static str, &'a str)> {
-        Self::FIELDS.into_iter().zip([&*self.namespace, &self.search, &self.labels, &self.state, after])
+        Self::FIELDS.into_iter().zip([&*self.namespace, &self.search, &self.labels, &self.state, &self.group, after])
     }
 
-    fn check(&self) -> Result<(), Status> {
+    fn check(&self, offered: &[&str]) -> Result<(), Status> {
         if let Some((name, _)) = self.fields(&self.after).find(|(_, value)| value.len() > MAX_FILTER_BYTES) {
             return Err(Status::invalid_argument(format!("{name} may have at most {MAX_FILTER_BYTES} bytes")));
         }
         if !self.namespace.is_empty() {
             LeaseKey::check_namespace(&self.namespace).map_err(invalid)?;
         }
-        let known = [&STATES[..], &CONDITIONS].concat();
-        if !self.state.is_empty() && !known.contains(&&*self.state) {
-            return Err(Status::invalid_argument(format!("state must be one of {}", known.join(", "))));
+        if ![&[""][..], offered, &STATES, &CONDITIONS].concat().contains(&&*self.state) {
+            return Err(Status::invalid_argument(format!("state must be one of {}", offered.join(", "))));
         }
         self.labels.parse::<Selector>().map(drop).map_err(|error| Status::invalid_argument(error.to_string()))
     }
@@ -173,7 +209,8 @@ impl Filter {
         format!("?{}", form_urlencoded::Serializer::new(String::new()).extend_pairs(given).finish())
     }
 
-    /// Returns the test of whether a lease is chosen, on whichever page.
+    /// Returns the test of whether a lease is chosen, on whichever page. Of "overdue" it tests only that nobody holds
+    /// the lease.
     pub(crate) fn matcher(&self) -> impl Fn(&LeaseRef<'_>) -> bool {
         let selector: Selector = self.labels.parse().unwrap_or_default();
         move |lease| {
@@ -184,7 +221,10 @@ impl Filter {
                 && selector.matches(lease.labels())
                 && match &*self.state {
                     "" => true,
-                    "contended" => lease.state() == LeaseState::Held && lease.waiters() > 0,
+                    "contended" => is_contended(lease),
+                    "incomplete" => lease.standing().shards > lease.standing().subleases,
+                    "running" => lease.state() == LeaseState::Held,
+                    "overdue" => lease.state() != LeaseState::Held,
                     "shared" => lease.standing().is_placeholder,
                     "yielding" => lease.standing().yield_at.is_some(),
                     state => state == text::state(lease.state()) || state == CONDITIONS[condition(lease)],

@@ -31,9 +31,20 @@ pub(crate) fn between(from: UnixMillis, to: UnixMillis) -> String {
     span(to.0.saturating_sub(from.0))
 }
 
-pub(crate) fn date(time: UnixMillis) -> String {
+/// Writes a time in UTC, in a form of `strftime`.
+pub(crate) fn time_as(time: UnixMillis, form: &str) -> String {
     let time = i64::try_from(time.0).ok().and_then(|ms| jiff::Timestamp::from_millisecond(ms).ok());
-    time.map(|time| time.strftime("%F %T UTC").to_string()).unwrap_or_default()
+    time.map(|time| time.strftime(form).to_string()).unwrap_or_default()
+}
+
+pub(crate) fn date(time: UnixMillis) -> String {
+    time_as(time, "%F %T UTC")
+}
+
+/// Writes a time in UTC shortly: with its seconds if it is of today, and with its day otherwise.
+pub(crate) fn moment(time: UnixMillis, now: UnixMillis) -> String {
+    const DAY_MS: u64 = 86_400_000;
+    time_as(time, if time.0 / DAY_MS == now.0 / DAY_MS { "%T" } else { "%b %-d %R" })
 }
 
 /// Writes a number with commas between its thousands.

@@ -2,6 +2,7 @@
 
 use std::{collections::HashMap, sync::Arc, time::Duration};
 
+use futures::future::BoxFuture;
 use maud::{Markup, html};
 use parking_lot::Mutex;
 use tonic::Status;
@@ -11,13 +12,15 @@ use crate::{
     pace::Pace,
     part::Part,
     screen::Screen,
-    screens::{cluster, elections, heartbeats, lease, leases},
+    screens::{cluster, elections, groups, heartbeats, holds::Holds, lease, leases, overview, schedules, timeline},
 };
 
 /// The time for which a view is used. A change is visible within a second.
 const INTERVAL: Duration = Duration::from_millis(750);
 /// The same for the cluster, whose view connects to every member.
 const CLUSTER_INTERVAL: Duration = Duration::from_secs(2);
+/// The longest time for which an overview is used. It lasts the longer, the longer it took to make.
+const MAX_OVERVIEW_INTERVAL: Duration = Duration::from_secs(5);
 /// The factor by which the time of rendering counts. All consoles together render for a twentieth of the time.
 const RENDERING_WEIGHT: u32 = 20;
 
@@ -46,12 +49,19 @@ type Render = Box<dyn FnOnce(&dyn Replica) -> Vec<Part> + Send>;
 pub(crate) struct Views {
     replica: Arc<dyn Replica>,
     newest: Mutex<HashMap<Screen, Newest>>,
+    /// The namespaces, and the moment from which on they are looked for again.
+    namespaces: tokio::sync::Mutex<(Arc<[String]>, Duration)>,
     rendering: Pace,
 }
 
 impl Views {
     pub(crate) fn new(replica: &Arc<dyn Replica>) -> Self {
-        Self { replica: Arc::clone(replica), newest: Mutex::default(), rendering: Pace::new(replica) }
+        Self {
+            replica: Arc::clone(replica),
+            newest: Mutex::default(),
+            namespaces: tokio::sync::Mutex::default(),
+            rendering: Pace::new(replica),
+        }
     }
 
     /// Returns a recent view of a screen.
@@ -61,6 +71,16 @@ impl Views {
             return Ok(Arc::clone(view));
         }
         Ok(Arc::clone(newest.insert(Arc::new(self.render(screen.clone()).await?))))
+    }
+
+    /// Returns the first namespaces that have leases, whoever may see them.
+    pub(crate) async fn namespaces(&self) -> Result<Arc<[String]>, Status> {
+        let mut known = self.namespaces.lock().await;
+        if known.1 <= self.replica.elapsed() {
+            let (names, cost) = self.paced(|replica| overview::namespaces(&replica.leases())).await?;
+            *known = (names, self.replica.elapsed() + cost.clamp(INTERVAL, MAX_OVERVIEW_INTERVAL));
+        }
+        Ok(Arc::clone(&known.0))
     }
 
     /// Makes the next view of a screen show what was changed just now.
@@ -79,33 +99,56 @@ impl Views {
         Arc::clone(all.entry(screen.clone()).or_default())
     }
 
+    /// Returns the view of the cluster, for the view of another screen.
+    fn cluster(&self) -> BoxFuture<'_, Result<Arc<View>, Status>> {
+        Box::pin(async { self.of(&Screen::Cluster).await })
+    }
+
     async fn render(&self, screen: Screen) -> Result<View, Status> {
-        let replica = Arc::clone(&self.replica);
-        let is_current = replica.is_current().await;
-        let interval = if screen == Screen::Cluster { CLUSTER_INTERVAL } else { INTERVAL };
+        let is_current = self.replica.is_current().await;
+        let (shortest, longest) = match screen {
+            Screen::Cluster => (CLUSTER_INTERVAL, CLUSTER_INTERVAL),
+            Screen::Overview(_) => (INTERVAL, MAX_OVERVIEW_INTERVAL),
+            _ => (INTERVAL, INTERVAL),
+        };
         let render: Render = match screen {
+            Screen::Overview(filter) => {
+                let health = self.cluster().await?.parts[0].clone();
+                Box::new(move |replica| overview::render(replica, &filter, health))
+            }
             Screen::Leases(filter) => Box::new(move |replica| leases::render(replica, &filter)),
             Screen::Elections(filter) => Box::new(move |replica| elections::render(replica, &filter)),
             Screen::Heartbeats(filter) => Box::new(move |replica| heartbeats::render(replica, &filter)),
+            Screen::Shards(filter) => Box::new(move |replica| groups::render(replica, &filter)),
+            Screen::Schedules(filter) => Box::new(move |replica| schedules::render(replica, &filter)),
             Screen::Lease(key) => {
-                let history = replica.history(&key, lease::MAX_HOLDS).await;
-                Box::new(move |replica| lease::render(replica, &key, &history))
+                let (list, facts) = self.replica.history_with_facts(&key, timeline::MAX_HOLDS).await;
+                Box::new(move |replica| lease::render(replica, &key, &Holds { list, facts }))
             }
             Screen::Cluster => {
-                let report = replica.cluster().await;
+                let report = self.replica.cluster().await;
                 Box::new(move |replica| cluster::render(&report, replica.wall_time()))
             }
         };
-        let turn = self.rendering.turn().await;
-        let rendering = tokio::task::spawn_blocking(move || {
+        let (mut parts, cost) = self.paced(render).await?;
+        parts.push(Part::new("doubt", doubt(is_current)));
+        Ok(View { parts, expires_at: self.replica.elapsed() + cost.clamp(shortest, longest) })
+    }
+
+    /// Does work on another thread when its turn has come. Returns its result, and the time that it counts for.
+    async fn paced<T: Send + 'static>(
+        &self,
+        work: impl FnOnce(&dyn Replica) -> T + Send + 'static,
+    ) -> Result<(T, Duration), Status> {
+        let (replica, turn) = (Arc::clone(&self.replica), self.rendering.turn().await);
+        let working = tokio::task::spawn_blocking(move || {
             let begun = replica.elapsed();
-            let mut parts = render(&*replica);
-            parts.push(Part::new("doubt", doubt(is_current)));
-            let now = replica.elapsed();
-            turn.charge(now.saturating_sub(begun) * RENDERING_WEIGHT);
-            View { parts, expires_at: now + interval }
+            let result = work(&*replica);
+            let cost = replica.elapsed().saturating_sub(begun) * RENDERING_WEIGHT;
+            turn.charge(cost);
+            (result, cost)
         });
-        rendering.await.map_err(|_| Status::unavailable("this replica could not render the page"))
+        working.await.map_err(|_| Status::unavailable("this replica could not render the page"))
     }
 }
 

@@ -21,13 +21,13 @@ const COLUMNS: [(&str, &str); 7] = [
     ("Address", ""),
 ];
 
+/// The first part is a line about the health, which the overview shows as well.
 pub(crate) fn render(report: &ClusterReport, now: UnixMillis) -> Vec<Part> {
     let status = &report.status;
-    let voters = || status.members.iter().filter(|member| member.role() == Role::Voter);
-    let healthy = voters().filter(|voter| voter.health.as_ref().is_some_and(|health| health.problem.is_empty()));
+    let (healthy, voters) = healthy_voters(status);
     let version = if status.cluster_version == 0 { "unknown".to_owned() } else { status.cluster_version.to_string() };
     let totals = [
-        ("Healthy voters", format!("{} of {}", healthy.count(), voters().count())),
+        ("Healthy voters", format!("{healthy} of {voters}")),
         ("Raft term", text::count(status.term)),
         ("Leases", text::count(status.leases)),
         ("Held", text::count(status.held)),
@@ -36,10 +36,42 @@ pub(crate) fn render(report: &ClusterReport, now: UnixMillis) -> Vec<Part> {
     ];
     let rows = html! { @for member in &status.members { (row(member, status)) } };
     vec![
+        Part::new("health", health(status)),
         Part::new("", figures(totals.map(|(name, value)| (html! { (name) }, value)))),
         Part::new("", html! { h2 { "Members" } (table("Members", &COLUMNS, &rows)) }),
         Part::new("", replica(report, now)).needing(Right::Metrics),
     ]
+}
+
+fn is_healthy(member: &Member) -> bool {
+    member.health.as_ref().is_some_and(|health| health.problem.is_empty())
+}
+
+/// Returns the number of healthy voters, and that of all.
+fn healthy_voters(status: &StatusResponse) -> (usize, usize) {
+    let voters = || status.members.iter().filter(|member| member.role() == Role::Voter);
+    (voters().filter(|voter| is_healthy(voter)).count(), voters().count())
+}
+
+fn health(status: &StatusResponse) -> Markup {
+    let (healthy, voters) = healthy_voters(status);
+    let troubled = status.members.iter().find(|member| !is_healthy(member));
+    let raft_leader = status.members.iter().find(|member| member.is_raft_leader && status.progress_known);
+    let word = match (raft_leader, troubled) {
+        (Some(_), None) => "healthy",
+        (Some(_), Some(_)) if 2 * healthy > voters => "degraded",
+        _ => "unhealthy",
+    };
+    html! {
+        p class={ "card " (word) } {
+            a href="/ui/cluster" { "The cluster is " (word) "." } " " (healthy) " of " (voters) " voters are healthy. "
+            @if let Some(member) = raft_leader { "Replica " (member.node_id) " is the raft leader. " }
+            @else { "No raft leader answers. " }
+            @if let Some((member, health)) = troubled.and_then(|member| Some((member, member.health.as_ref()?))) {
+                "Replica " (member.node_id) " " (health.problem) "."
+            }
+        }
+    }
 }
 
 fn row(member: &Member, status: &StatusResponse) -> Markup {

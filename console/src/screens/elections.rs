@@ -4,10 +4,14 @@ use maud::{Markup, html};
 use tenure_lease::{LeaseKey, LeaseRef, Selector, UnixMillis};
 
 use super::{
-    Selection, badge, holder, holder_data, last_end, link, nothing, present_holder, status, table, time_left,
-    time_without_holder,
+    Selection, badge, holder, holder_data, holds::Holds, link, nothing, present_holder, status, table, time_left,
 };
-use crate::{LeaseReport, Replica, part::Part, screen::Filter, text};
+use crate::{
+    LeaseReport, Replica,
+    part::Part,
+    screen::{Filter, is_contended},
+    text,
+};
 
 /// The label that the SDKs give the leases of elections.
 pub(crate) const SELECTOR: &str = "tenure.dev/kind=election";
@@ -17,23 +21,24 @@ const MAX_WAITERS: usize = 32;
 const COLUMNS: [(&str, &str); 6] = [
     ("Election", ""),
     ("Elected leader", "longer"),
-    ("Next in line", "medium"),
-    ("Previous leader", "wide"),
+    ("Next in line", "middling"),
+    ("Previous leader", "broad"),
     ("Changes", "medium"),
-    ("No holder for", "medium"),
+    ("No leader for", "middling"),
 ];
 
 pub(crate) fn render(replica: &dyn Replica, filter: &Filter) -> Vec<Part> {
     let (leases, now, label) =
         (replica.leases(), replica.wall_time(), SELECTOR.parse::<Selector>().unwrap_or_default());
     // Those who wait for a shared lease elect nobody.
-    let is_contended = |lease: &LeaseRef<'_>| lease.waiters() > 0 && !lease.standing().is_placeholder;
-    let elections = leases
-        .iter()
-        .filter(|lease| label.matches(lease.labels()) || is_contended(lease) || replica.is_kubernetes_election(lease));
+    let has_candidates = |lease: &LeaseRef<'_>| is_contended(lease) && !lease.standing().is_placeholder;
+    let elections = leases.iter().filter(|lease| {
+        label.matches(lease.labels()) || has_candidates(lease) || replica.is_kubernetes_election(lease)
+    });
     let selection = Selection::of(elections.filter(filter.matcher()), filter, PAGE_SIZE);
     let keys = selection.page.iter().map(|lease| LeaseKey::trusted(lease.key().0, lease.key().1));
-    let rows = html! { @for report in keys.filter_map(|key| replica.lease(&key, MAX_WAITERS)) { (row(&report, now)) } };
+    let reports = keys.filter_map(|key| replica.lease(&key, MAX_WAITERS));
+    let rows = html! { @for report in reports { (row(&report, &Holds::recent(replica, &report), now)) } };
     let list = match selection.total {
         0 => nothing("election", "tenure elect my-service"),
         _ => table("Elections", &COLUMNS, &rows),
@@ -44,10 +49,10 @@ pub(crate) fn render(replica: &dyn Replica, filter: &Filter) -> Vec<Part> {
     vec![Part::new("", about), Part::new("pager", selection.pager(filter)), Part::new("", list)]
 }
 
-fn row(LeaseReport { lease, queue, holds, clock }: &LeaseReport, now: UnixMillis) -> Markup {
+fn row(LeaseReport { lease, queue, clock, .. }: &LeaseReport, holds: &Holds, now: UnixMillis) -> Markup {
     html! {
         tr {
-            td { (link(lease)) }
+            td { (link((&lease.namespace, &lease.name))) }
             td {
                 @if let Some(since) = lease.holder.as_ref().and(lease.acquire_time) {
                     strong { (present_holder(lease)) }
@@ -68,12 +73,14 @@ fn row(LeaseReport { lease, queue, holds, clock }: &LeaseReport, now: UnixMillis
                 @else { span.muted { "nobody" } }
                 small { (lease.waiters) " waiting" }
             }
-            td { (last_end(holds, now)) }
+            td { (holds.last_end(now)) }
             td { (text::count(lease.transitions)) small { "in " (text::between(lease.create_time, now)) } }
             td {
-                @if let Some(oldest) = holds.last() {
-                    (text::span(time_without_holder(holds, now)))
-                    small { "of " (text::between(oldest.acquire_time, now)) }
+                @if let Some(at) = holds.last_ended() {
+                    (text::span(holds.gap_after(at, now)))
+                    small title=[holds.last_renewal(at, now)] {
+                        "from its " @if holds.facts(at).renew_time.is_some() { "last renewal" } @else { "end" }
+                    }
                 }
             }
         }

@@ -36,14 +36,14 @@ pub(crate) fn render(replica: &dyn Replica, filter: &Filter) -> Vec<Part> {
 fn row(lease: &Lease, clock: LeaseTime) -> Markup {
     html! {
         tr {
-            td { (link(lease)) }
+            td { (link((&lease.namespace, &lease.name))) }
             td { (badge(status(lease, clock))) }
             td {
                 (present_holder(lease))
                 @if let Some(name) = &lease.last_holder { span.muted { "was " (holder_of_hold(name)) } }
             }
             td { (time_left(lease, clock, "")) }
-            td { @if lease.waiters > 0 { (lease.waiters) } }
+            td { @if lease.waiters > 0 && lease.standing().shards == 0 { (lease.waiters) } }
             td { @if lease.token > 0 && !lease.standing().is_placeholder { code { (lease.token) } } }
         }
     }

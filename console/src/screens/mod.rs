@@ -2,17 +2,27 @@
 
 pub(crate) mod cluster;
 pub(crate) mod elections;
+pub(crate) mod groups;
 pub(crate) mod heartbeats;
+pub(crate) mod holds;
 pub(crate) mod lease;
 pub(crate) mod leases;
+pub(crate) mod overview;
+mod runs;
+pub(crate) mod schedules;
+mod shards;
 mod subleases;
+pub(crate) mod timeline;
 
 use std::borrow::Cow;
 
 use maud::{Markup, html};
-use tenure_lease::{EndReason, Hold, Lease, LeaseRef, LeaseTime, QUARANTINE_HOLDER, SHARED_HOLDER, UnixMillis};
+use tenure_lease::{Lease, LeaseRef, LeaseState, LeaseTime, QUARANTINE_HOLDER, SHARED_HOLDER};
 
-use crate::{screen::Filter, text};
+use crate::{
+    screen::{Filter, has_nodes},
+    text,
+};
 
 /// One page of the leases that a filter chooses.
 struct Selection<'a> {
@@ -80,8 +90,8 @@ fn badge(word: &str) -> Markup {
     html! { span class={ "badge " (word) } { (word) } }
 }
 
-fn link(lease: &Lease) -> Markup {
-    html! { a href=(text::path(&lease.namespace, &lease.name)) { span.muted { (lease.namespace) "/" } (lease.name) } }
+fn link((namespace, name): (&str, &str)) -> Markup {
+    html! { a href=(text::path(namespace, name)) { span.muted { (namespace) "/" } (name) } }
 }
 
 /// Returns the name of a holder, which is whole in its tooltip if a cell cuts it off.
@@ -94,7 +104,8 @@ fn holder(name: &str) -> Markup {
 fn present_holder(lease: &Lease) -> Markup {
     let standing = lease.standing();
     html! {
-        @if standing.is_placeholder { "shared by " (text::count(standing.subleases.into())) }
+        @if standing.shards > 0 && standing.is_placeholder { (text::count(standing.shards.into())) " shards" }
+        @else if standing.is_placeholder { "shared by " (text::count(standing.subleases.into())) }
         @else if let Some(name) = &lease.holder { (holder(name)) }
     }
 }
@@ -116,6 +127,7 @@ fn status(lease: &Lease, clock: LeaseTime) -> &'static str {
         Some(_) => "preempted",
         None if standing.is_placeholder => "shared",
         None if lease.holder.as_deref() == Some(QUARANTINE_HOLDER) => "quarantined",
+        None if lease.state == LeaseState::Expired && has_nodes(&lease.namespace) => "gone",
         None => text::state(lease.state),
     }
 }
@@ -136,31 +148,6 @@ fn time_left(lease: &Lease, clock: LeaseTime, after: &str) -> Markup {
     }
 }
 
-/// Returns the word for the end of one of these holds, and a sentence about it.
-fn ending(newest_first: &[Hold], at: usize) -> (&'static str, &'static str) {
-    let (hold, next) = (&newest_first[at], at.checked_sub(1).map(|next| &*newest_first[next].holder));
-    match (&*hold.holder, hold.end_reason) {
-        (_, Some(EndReason::Revoked)) if next == Some(QUARANTINE_HOLDER) => ("revoked", "The cluster was restored."),
-        (QUARANTINE_HOLDER, None) => ("quarantined", "Old holders may still work."),
-        (QUARANTINE_HOLDER, Some(EndReason::Expired)) => ("ended", "The quarantine is over."),
-        (SHARED_HOLDER, None) => ("shared", "Subleases are held."),
-        (SHARED_HOLDER, Some(EndReason::Released)) => ("released", "The last sublease has ended."),
-        (_, reason) => text::ending(reason),
-    }
-}
-
-/// Says whose hold has ended last, when and why.
-fn last_end(holds: &[Hold], now: UnixMillis) -> Markup {
-    let Some((at, end)) = holds.iter().enumerate().find_map(|(at, hold)| Some((at, hold.end_time?))) else {
-        return html! { span.muted { "nobody" } small { "No hold has ended." } };
-    };
-    let (word, why) = ending(holds, at);
-    html! {
-        (badge(word)) " " (holder_of_hold(&holds[at].holder))
-        small { (why) " That was " (text::between(end, now)) " ago." }
-    }
-}
-
 /// Returns the data of a holder as text.
 fn holder_data(lease: &Lease) -> Cow<'_, str> {
     match std::str::from_utf8(&lease.holder_data) {
@@ -169,38 +156,7 @@ fn holder_data(lease: &Lease) -> Cow<'_, str> {
     }
 }
 
-/// Returns the milliseconds in which nobody held a lease, since the oldest of these holds began.
-fn time_without_holder(newest_first: &[Hold], now: UnixMillis) -> u64 {
-    let next_grants = std::iter::once(now).chain(newest_first.iter().map(|hold| hold.acquire_time));
-    newest_first.iter().zip(next_grants).filter_map(|(hold, next)| next.0.checked_sub(hold.end_time?.0)).sum()
-}
-
 /// Tells how to fill a screen that has nothing to show.
 fn nothing(what: &str, command: &str) -> Markup {
     html! { p.card.empty { "No " (what) " matches. To make one, run " code { (command) } "." } }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn a_restore_is_told_from_a_revocation() {
-        let hold = |holder: &str, end_reason| Hold {
-            holder: holder.into(),
-            principal: None,
-            token: 1,
-            acquire_time: UnixMillis(0),
-            end_time: None,
-            end_reason,
-            end_revision: 0,
-        };
-        let revoked = Some(EndReason::Revoked);
-        let holds = [hold(QUARANTINE_HOLDER, None), hold("second", revoked), hold("first", revoked)];
-        let sentences = [0, 1, 2].map(|at| ending(&holds, at).1);
-        assert_eq!(
-            sentences,
-            ["Old holders may still work.", "The cluster was restored.", "An operator ended the hold."]
-        );
-    }
 }

@@ -26,12 +26,7 @@ pub(super) struct Subleases {
 
 impl Subleases {
     pub(super) fn of(leases: &Leases, key: &LeaseKey) -> Self {
-        let number = |lease: &LeaseRef<'_>| {
-            let (namespace, name) = lease.key();
-            let (whole, number) = split_sublease(name)?;
-            (lease.state() == LeaseState::Held && namespace == &*key.namespace && whole == &*key.name).then_some(number)
-        };
-        let mut held: Vec<_> = leases.subleases().filter_map(|lease| Some((number(&lease)?, lease))).collect();
+        let mut held: Vec<_> = held(leases, key).collect();
         let shares = || held.iter().filter_map(|(_, lease)| lease.standing().share);
         let used = shares().map(|share| u64::from(share.weight)).sum();
         let limit = shares().map(|share| share.limit).filter(|limit| *limit > 0).min();
@@ -66,6 +61,16 @@ impl Subleases {
             }
         }
     }
+}
+
+/// Returns the held subleases of a lease with their numbers, in no order.
+pub(super) fn held<'a>(leases: &'a Leases, key: &'a LeaseKey) -> impl Iterator<Item = (u32, LeaseRef<'a>)> {
+    leases.subleases().filter_map(|lease| {
+        let (namespace, name) = lease.key();
+        let (whole, number) = split_sublease(name)?;
+        let is_wanted = lease.state() == LeaseState::Held && namespace == &*key.namespace && whole == &*key.name;
+        is_wanted.then_some((number, lease))
+    })
 }
 
 fn tile(sublease: &Lease, clock: LeaseTime) -> Markup {

@@ -5,7 +5,7 @@ use std::{sync::Arc, time::Duration};
 use http::{Extensions, HeaderMap};
 use parking_lot::Mutex;
 use tenure_console::{ClusterReport, Ending, LeaseReport, Replica, Right, Settings, Viewer};
-use tenure_lease::{Hold, LeaseKey, LeaseTime, Leases, Terms, UnixMillis};
+use tenure_lease::{Event, Hold, HoldFacts, LeaseKey, LeaseTime, Leases, Terms, UnixMillis};
 use tenure_proto::v1::{self, cluster_service_server::ClusterService as _};
 use tonic::{Request, Status, metadata::MetadataMap};
 
@@ -104,7 +104,21 @@ impl Replica for ConsoleReplica {
     }
 
     async fn history(&self, key: &LeaseKey, limit: usize) -> Vec<Hold> {
-        read::known_holds(&self.service, key, limit).await.map(|known| known.holds).unwrap_or_default()
+        self.history_with_facts(key, limit).await.0
+    }
+
+    async fn history_with_facts(&self, key: &LeaseKey, limit: usize) -> (Vec<Hold>, Vec<HoldFacts>) {
+        read::known_holds(&self.service, key, limit).await.map(|known| (known.holds, known.facts)).unwrap_or_default()
+    }
+
+    fn hold_facts(&self, key: &LeaseKey, holds: &[Hold]) -> Vec<HoldFacts> {
+        let table = self.service.parts.applied_state.table.read();
+        holds.iter().map(|hold| table.hold_facts(key, hold.token)).collect()
+    }
+
+    fn changes(&self) -> Vec<Arc<Event>> {
+        let table = self.service.parts.applied_state.table.read();
+        table.events_after(table.watch_floor()).unwrap_or_default()
     }
 
     async fn cluster(&self) -> ClusterReport {

@@ -1,0 +1,46 @@
+//! The table of schedules, each with the row of its last runs.
+
+use maud::html;
+
+use super::{
+    Selection, link, nothing,
+    runs::{self, MAX_EXAMINED, Runs},
+    table,
+};
+use crate::{Replica, part::Part, screen::Filter, text};
+
+const PAGE_SIZE: usize = 25;
+const MAX_RUNS: usize = 6;
+const COLUMNS: [(&str, &str); 3] = [("Schedule", "longer"), ("State", "broad"), ("Last runs, by due time in UTC", "")];
+
+pub(crate) fn render(replica: &dyn Replica, filter: &Filter) -> Vec<Part> {
+    let (leases, changes, now) = (replica.leases(), replica.changes(), replica.wall_time());
+    let (only_overdue, mut examined) = (filter.state == "overdue", 0);
+    let chosen = leases.iter().filter(runs::finder(&changes)).filter(filter.matcher()).filter(|lease| {
+        examined += usize::from(only_overdue);
+        let is_overdue = || Runs::look_up(replica, lease).is_some_and(|runs| runs.overdue(now).is_some());
+        !only_overdue || (examined <= MAX_EXAMINED && is_overdue())
+    });
+    let selection = Selection::of(chosen, filter, PAGE_SIZE);
+    let rows = html! {
+        @for (lease, runs) in selection.page.iter().filter_map(|it| Some((it.key(), Runs::look_up(replica, it)?))) {
+            @let (word, next) = runs.state(now);
+            tr {
+                td { (link(lease)) small { (runs.schedule()) } }
+                td { (word) small { (next) } }
+                td { (runs.row(MAX_RUNS, now)) }
+            }
+        }
+    };
+    let list = match selection.total {
+        0 => nothing("schedule", "tenure cron my-job @hourly -- ./job"),
+        _ => table("Schedules", &COLUMNS, &rows),
+    };
+    let pager = html! {
+        (selection.pager(filter))
+        @if examined > MAX_EXAMINED {
+            span.muted { "Only " (text::count(MAX_EXAMINED as u64)) " were examined. Narrow the filter." }
+        }
+    };
+    vec![Part::new("pager", pager), Part::new("", list)]
+}

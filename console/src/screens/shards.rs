@@ -1,0 +1,167 @@
+//! The shards of one group as a map by worker.
+//!
+//! **Invariant**: the size of the map is bounded, whatever the number of shards and workers.
+
+use std::collections::BTreeMap;
+
+use maud::{Markup, html};
+use tenure_lease::{LeaseKey, Leases, QueuePlace};
+
+use super::{badge, holder, subleases};
+use crate::text;
+
+/// The number of workers that a group can have.
+pub(super) const MAX_WORKERS: usize = 10_000;
+/// The number of workers that have a card, of further ones that have a tile, and of the shards on one card.
+const MAX_CARDS: usize = 23;
+const MAX_TILES: usize = 1_000;
+const MAX_NUMBERS: usize = 16;
+
+#[derive(Default)]
+struct Worker {
+    /// The numbers of its shards, each with whether it yields.
+    shards: Vec<(u32, bool)>,
+    /// Whether its stream is there. `None`: it has no place any more.
+    is_attached: Option<bool>,
+}
+
+impl Worker {
+    fn condition(&self) -> &'static str {
+        match self.is_attached {
+            None => "left",
+            Some(false) => "disconnected",
+            Some(true) if self.shards.iter().any(|(_, is_yielding)| *is_yielding) => "yielding",
+            Some(true) => "ready",
+        }
+    }
+}
+
+/// Who holds which shard of a group at one moment.
+pub(super) struct ShardMap {
+    /// Those that are not simply ready come first, and then the order is that of their names.
+    workers: Vec<(String, Worker)>,
+    without_holder: Vec<(u32, bool)>,
+}
+
+impl ShardMap {
+    pub(super) fn of(leases: &Leases, key: &LeaseKey, count: u32, places: &[QueuePlace]) -> Self {
+        let (mut by_name, mut is_held) = (BTreeMap::<&str, Worker>::new(), vec![false; count as usize]);
+        for (number, shard) in subleases::held(leases, key) {
+            let worker = by_name.entry(shard.newest_holder().unwrap_or_default()).or_default();
+            worker.shards.push((number, shard.standing().yield_at.is_some()));
+            if let Some(is_held) = is_held.get_mut(number as usize) {
+                *is_held = true;
+            }
+        }
+        for place in places {
+            let worker = by_name.entry(&place.holder).or_default();
+            worker.is_attached = worker.is_attached.max(Some(place.is_attached));
+        }
+        by_name.values_mut().for_each(|worker| worker.shards.sort_unstable());
+        let mut workers: Vec<_> = by_name.into_iter().map(|(name, worker)| (name.to_owned(), worker)).collect();
+        workers.sort_by_cached_key(|(_, worker)| worker.condition() == "ready");
+        let without_holder = (0..).zip(is_held).filter(|(_, is_held)| !is_held).map(|(number, _)| (number, false));
+        Self { workers, without_holder: without_holder.collect() }
+    }
+
+    /// Returns the three cards at the top of the page.
+    pub(super) fn summary(&self, count: u32) -> Markup {
+        let number = |n: usize| text::count(n as u64);
+        let (missing, all) = (self.without_holder.len(), || self.workers.iter().map(|(_, worker)| worker));
+        let with_place = |place| all().filter(move |worker| worker.is_attached == place);
+        let sizes = || with_place(Some(true)).map(|worker| worker.shards.len());
+        let yielding = all().flat_map(|worker| &worker.shards).filter(|(_, is_yielding)| *is_yielding).count();
+        html! {
+            dl.figures.words {
+                div { dt { "Shards" } dd {
+                    (badge(if missing == 0 { "held" } else { "incomplete" })) " "
+                    (number(count as usize - missing)) " of " (text::count(count.into()))
+                    small { (number(missing)) " without a holder, " (number(yielding)) " yielding" }
+                } }
+                div { dt { "Workers" } dd {
+                    (number(with_place(Some(true)).count()))
+                    small { (number(with_place(Some(false)).count())) " more disconnected" }
+                    small { (number(with_place(None).count())) " left and still holding shards" }
+                } }
+                div { dt { "Shards of each worker" } dd {
+                    @match sizes().min().zip(sizes().max()) {
+                        Some((least, most)) if least == most => (number(most)),
+                        Some((least, most)) => { (number(least)) " to " (number(most)) }
+                        None => span.muted { "no worker" }
+                    }
+                    small { "In a balanced group they differ by at most 1." }
+                } }
+            }
+        }
+    }
+
+    pub(super) fn section(&self, key: &LeaseKey) -> Markup {
+        let (with_card, others) = self.workers.split_at(self.workers.len().min(MAX_CARDS));
+        html! {
+            h2 { "Shards by worker" }
+            ul.workers aria-label="Shards by worker" {
+                @if !self.without_holder.is_empty() {
+                    li.nobody {
+                        (card(key, &html! { "Without a holder" }, "", &self.without_holder))
+                    }
+                }
+                @for (name, worker) in with_card {
+                    @let condition = worker.condition();
+                    li class=(condition) { (card(key, &holder(name), condition, &worker.shards)) }
+                }
+            }
+            @if !others.is_empty() {
+                p.muted {
+                    (text::count(others.len() as u64)) " further workers"
+                    @if others.len() > MAX_TILES { ", of which " (text::count(MAX_TILES as u64)) " are shown" }
+                    ". A tile tells how many shards its worker has."
+                }
+                div.further aria-hidden="true" {
+                    @for (name, worker) in others.iter().take(MAX_TILES) {
+                        i class=(worker.condition()) title=(text::shown(name)) { (worker.shards.len()) }
+                    }
+                }
+            }
+            small.note {
+                "A number on a card leads to the page of its shard. "
+                code { "tenure list --subleases-of " (key.name) " -n " (key.namespace) } " shows all of them."
+            }
+        }
+    }
+}
+
+fn card(key: &LeaseKey, name: &Markup, condition: &str, shards: &[(u32, bool)]) -> Markup {
+    let path = text::path(&key.namespace, &key.name);
+    let shown = if shards.len() > MAX_NUMBERS { MAX_NUMBERS - 1 } else { shards.len() };
+    html! {
+        strong { (name) }
+        small {
+            (text::count(shards.len() as u64)) @if shards.len() == 1 { " shard" } @else { " shards" }
+            @if !matches!(condition, "" | "ready") { " " (badge(condition)) }
+        }
+        div.numbers {
+            @for (number, is_yielding) in &shards[..shown] {
+                a class=[is_yielding.then_some("yielding")] href={ (path) ":" (number) } { (number) }
+            }
+            @if shown < shards.len() { span { "+" (shards.len() - shown) } }
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_map_of_the_largest_group_is_small() {
+        let worker = |n: u32| {
+            let shards = (0..100).map(|shard| (n + shard * 1_000, false)).collect();
+            (format!("worker-{n}"), Worker { shards, is_attached: Some(true) })
+        };
+        let without_holder = (0..131_072).map(|number| (number, false)).collect();
+        let map = ShardMap { workers: (0..10_000).map(worker).collect(), without_holder };
+        let html = map.section(&LeaseKey::trusted("default", "mail")).into_string();
+        assert!(html.contains("9,977 further workers, of which 1,000 are shown") && html.contains("131,072 shards"));
+        assert!(html.len() < 80_000, "{} bytes", html.len());
+    }
+}
