@@ -72,7 +72,9 @@ fn with_tip(mut error: clap::Error, words: &[OsString]) -> clap::Error {
     let has_dashes = words.iter().any(|word| word == "--");
     let is_word =
         matches!(error.get(ContextKind::InvalidArg), Some(ContextValue::String(word)) if !word.starts_with('-'));
-    let tip = words.iter().find_map(|word| match word.to_str()? {
+    let commands = Cli::command();
+    let command = words.iter().skip(1).find_map(|word| commands.find_subcommand(word));
+    let tip = command.and_then(|command| match command.get_name() {
         "exec" if !has_dashes => Some("put -- before the command: tenure exec NAME -- CMD..."),
         "shards" if !has_dashes => Some("put -- before the command: tenure shards NAME --count N -- CMD..."),
         "cron" if !has_dashes || is_word => {
@@ -260,7 +262,7 @@ mod tests {
         };
         assert!(tip(&["tenure", "exec", "job", "date"]).contains("put -- before the command"));
         assert!(!tip(&["tenure", "exec", "job", "--wat", "--", "date"]).contains("put --"));
-        assert!(!tip(&["tenure", "get", "--wat"]).contains("put --"));
+        assert!(!tip(&["tenure", "get", "cron", "--wat"]).contains("put --"));
     }
 
     #[test]

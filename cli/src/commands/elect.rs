@@ -17,7 +17,7 @@ use crate::{
         note::note,
         text::{parse_duration, shown, to_the_second},
     },
-    commands::terms::{RankArgs, default_holder},
+    commands::terms::RankArgs,
     output::{
         print::{Lines, Output, Printer},
         rows,
@@ -74,7 +74,9 @@ struct Change {
 
 pub(crate) async fn elect(client: &Client, printer: Printer, namespace: &str, args: ElectArgs) -> Result<(), Failed> {
     let mut builder = args.rank.election(client.election(&args.name).namespace(namespace).duration(args.duration));
-    builder = builder.holder(args.holder.clone().unwrap_or_else(|| default_holder(client)));
+    if let Some(holder) = &args.holder {
+        builder = builder.holder(holder);
+    }
     if let Some(data) = &args.data {
         builder = builder.data(data.as_bytes());
     }

@@ -5,7 +5,7 @@
 use std::time::Duration;
 
 use clap::value_parser;
-use tenure_client::{Client, ElectionBuilder, LeaseBuilder, v1};
+use tenure_client::{ElectionBuilder, LeaseBuilder, v1};
 
 use crate::base::{
     fail::Failed,
@@ -53,12 +53,6 @@ pub(crate) struct RankArgs {
 /// Parses a drain time, or the wait before a preemption.
 pub(crate) fn parse_time(text: &str) -> Result<Duration, String> {
     Some(parse_duration(text)?).filter(|time| *time <= MAX_TIME).ok_or_else(|| "it must be 24h or less".to_owned())
-}
-
-/// Returns the holder name of a process that was given none, as `HOST-PID-RANDOM`. Containers may share the first two.
-pub(crate) fn default_holder(client: &Client) -> String {
-    let random: String = client.unique_holder().chars().rev().take(8).collect();
-    format!("{}-{}-{random}", super::hold::host_name(), std::process::id())
 }
 
 /// Calls a setter of a builder if there is a value for it.

@@ -1,7 +1,7 @@
 //! Chooses the due times that a runner asks for, and asks for them.
 //!
-//! **Invariant**: completing a due time ends all earlier ones. So a runner goes past a due time only when it is done, or
-//! when a flag says that it is left out.
+//! **Invariant**: completing a due time ends all earlier ones. So a runner goes past a due time only when it is done,
+//! or when a flag says that it is left out.
 
 use std::{
     cell::{Cell, RefCell},

@@ -207,8 +207,8 @@ impl Guarded {
         let place = described(places);
         let (begun, mut notes, mut is_lost) = (clock::readings(), Notes::default(), false);
         let mut keeping = pin!(keep(client, self.tokens, duration));
-        while let Some(left) = orphans.kill() {
-            let waited = clock::readings().elapsed_max(begun);
+        // The time is read before each round, so that processes are not blamed for a first round that takes long.
+        while let (waited, Some(left)) = (clock::since(begun), orphans.kill()) {
             if waited >= NOTICE_DELAY {
                 let lease = if is_lost { "is lost" } else { "is renewed until that has ended" };
                 notes.name(

@@ -37,7 +37,7 @@ use crate::{
     },
     commands::{
         hold::{Asked, denied},
-        terms::{default_holder, set},
+        terms::set,
     },
     output::sharing::holders,
     process::{
@@ -191,7 +191,7 @@ async fn acquire(
     };
     let for_ever = !args.no_wait && args.wait.is_none();
     let wait = args.wait.unwrap_or_default();
-    let holder = args.holder.clone().unwrap_or_else(|| default_holder(client));
+    let holder = args.holder.clone().unwrap_or_else(|| client.unique_holder());
     let mut asking = Client::begin_all(args.names.iter().map(|name| request(client, namespace, name, &holder, args)))?;
     let begun = clock::readings();
     let mut last_place = (String::new(), 0);

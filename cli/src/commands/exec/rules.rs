@@ -4,12 +4,9 @@ use std::time::Duration;
 
 use tenure_client::{Client, LeaseBuilder};
 
-use crate::{
-    base::{
-        fail::Failed,
-        text::{parse_duration, parse_pair},
-    },
-    commands::terms::default_holder,
+use crate::base::{
+    fail::Failed,
+    text::{parse_duration, parse_pair},
 };
 
 /// The part of `--stop-before` (one fifth) that is left when KILL is sent, so that KILL takes effect before somebody
@@ -79,7 +76,7 @@ impl HoldArgs {
         client
             .lease(name)
             .namespace(namespace)
-            .holder(self.holder.clone().unwrap_or_else(|| default_holder(client)))
+            .holder(self.holder.clone().unwrap_or_else(|| client.unique_holder()))
             .duration(self.duration)
             .stop_before(self.rules().stop_before)
             .labels(self.labels.iter().cloned())

@@ -24,7 +24,6 @@ use super::{
 };
 use crate::{
     base::fail::{Failed, Tally},
-    commands::terms::default_holder,
     output::view,
 };
 
@@ -61,7 +60,7 @@ impl Claim {
 
 impl Session {
     pub(super) fn new(client: &Client, namespace: &str, McpArgs { holder, duration }: McpArgs) -> Self {
-        let holder = holder.unwrap_or_else(|| default_holder(client));
+        let holder = holder.unwrap_or_else(|| client.unique_holder());
         Self { client: client.clone(), namespace: namespace.to_owned(), holder, duration, claims: Mutex::default() }
     }
 

@@ -1,7 +1,7 @@
 //! The loop of a worker. One thread attends all commands, and one guard takes over if this process dies, so a shard
 //! costs no descriptor, no thread and no process but those of its command.
 //!
-//! **Invariant**: as with `exec`, whatever wakes the loop, it checks the leases first, and no code here blocks for long.
+//! **Invariant**: as with `exec`, whatever wakes the loop, it checks the leases first, and nothing blocks for long.
 
 use std::{future::pending, sync::Arc, time::Duration};
 

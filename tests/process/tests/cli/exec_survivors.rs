@@ -68,8 +68,12 @@ impl Drop for Work {
 
 /// Starts `WRAPPER tenure exec ARGS -- sh -c SCRIPT`, and waits until the work has begun.
 async fn exec(cluster: &Cluster, wrapper: &str, args: &str, script: &str) -> anyhow::Result<(Tool, Work)> {
+    start(cluster, wrapper, &format!("exec {args}"), script).await
+}
+
+async fn start(cluster: &Cluster, wrapper: &str, args: &str, script: &str) -> anyhow::Result<(Tool, Work)> {
     let mut command = Command::new("sh");
-    command.args(["-c", &format!("exec {wrapper} \"$0\" exec {args} -- sh -c \"$1\"")]);
+    command.args(["-c", &format!("exec {wrapper} \"$0\" {args} -- sh -c \"$1\"")]);
     command.arg(binaries::tenure()?).arg(script).env("TENURE_ENDPOINTS", cluster.endpoints());
     let tool = Tool::spawn(command)?;
     let work = Work::of(&tool).await?;
@@ -281,5 +285,27 @@ async fn ctrl_z_stops_the_renewals_only_together_with_all_of_the_work() -> anyho
     is_renewed(&cluster, "other").await?;
     drop(work);
     shell.ended().await?;
+    cluster.passed()
+}
+
+#[tokio::test]
+#[ignore = "needs root: .ci/run tools"]
+async fn shard_is_held_until_work_that_cannot_be_stopped_has_ended() -> anyhow::Result<()> {
+    let Some(cluster) = cluster_for_root("shards-survivor").await? else { return Ok(()) };
+    let cases = work_out_of_reach().map(async |(name, wrapper, script)| {
+        let args = format!("shards {name} --count 1 --duration 6s --drain 100ms");
+        let (tool, work) = start(&cluster, wrapper, &args, &script).await?;
+        // The guard of a worker that is killed renews the shard.
+        tool.signal(if name == "direct" { Signal::KILL } else { Signal::TERM })?;
+        tool.says(&work.named()).await?;
+        is_renewed(&cluster, &format!("{name}:0")).await?;
+        drop(work);
+        if name != "direct" {
+            tool.ended().await?.exited(0)?;
+            ensure!(lease(&cluster, name).await?.state() == State::Free);
+        }
+        Ok(())
+    });
+    futures::future::try_join_all(cases).await?;
     cluster.passed()
 }

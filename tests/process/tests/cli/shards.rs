@@ -130,7 +130,7 @@ async fn killed_worker_leaves_no_process_and_no_shard_without_a_holder() -> anyh
     let killed = worker(&cluster, "mail --count 2 --duration 4s", CONSUMER)?;
     let started = lines(&killed, "start", 2).await?;
     let pid = format!("-{}-", killed.pid().as_raw_nonzero());
-    ensure!(started[0][4].split_once(&pid).is_some_and(|(_, random)| random.len() == 8), "{started:?}");
+    ensure!(started[0][4].split_once(&pid).is_some_and(|(_, random)| (8..=12).contains(&random.len())), "{started:?}");
     killed.signal(Signal::KILL)?;
     all_gone(column(&started, 2)).await?;
     let next = worker(&cluster, "mail --count 2", CONSUMER)?;
