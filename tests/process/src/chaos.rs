@@ -6,6 +6,7 @@
 //! nothing, and fails.
 
 pub mod campaign;
+pub mod fleet;
 mod process_faults;
 mod run;
 mod scenario_context;

@@ -8,7 +8,10 @@ use std::{path::Path, process::Command, time::Duration};
 use anyhow::ensure;
 use tenure_tests::{
     Cluster, Settings,
-    chaos::workers::{Habit, Orders, Role, Work, Worker, violations, works_of},
+    chaos::{
+        fleet::{Completion, Shift, is_balanced, run_violations, shard_violations},
+        workers::{Habit, Orders, Role, Work, Worker, violations, works_of},
+    },
     clock,
     netns::Place,
     replica::HANG_TIMEOUT,
@@ -16,7 +19,7 @@ use tenure_tests::{
 
 #[test]
 fn chaos_on_hosts_of_its_own_violates_nothing() -> anyhow::Result<()> {
-    let scenarios = "kill-leader,leader-isolated-from-peers,healthy-soak,kube-elections,sdk-elections,sharing";
+    let scenarios = "kill-leader,leader-isolated-from-peers,healthy-soak,kube-elections,sdk-elections,sharing,shards";
     let mut command = Command::new(env!("CARGO_BIN_EXE_chaos"));
     let output = command.args(["all", "--seconds", "6", "--only", scenarios]).output()?;
     let text = String::from_utf8_lossy(&output.stdout);
@@ -75,4 +78,59 @@ fn judge_of_sharing_finds_wrong_numbers_and_tokens_and_accepts_readers_in_any_or
         assert!(found.len() == 1 && found[0].starts_with(words), "{words}: {found:?}");
     }
     assert_eq!(violations(&[reader(2, 1, 0), reader(1, 0, 5), work(Role::Writer, 3, None, 15)]), [""; 0]);
+}
+
+/// Returns a shift of 9 ns that has come to its end.
+fn shift(runner: &str, subject: i64, token: u64, from: u64) -> Shift {
+    Shift { runner: runner.into(), subject, token, from, until: from + 9, is_finished: true }
+}
+
+#[test]
+fn judge_of_shards_finds_overlaps_old_tokens_and_wrong_numbers() {
+    for (shifts, words) in [
+        (vec![shift("a", 0, 1, 0), shift("a", 1, 2, 1), shift("b", 0, 3, 9)], "two work at once"),
+        (vec![shift("a", 0, 1, 0), shift("a", 0, 1, 5)], "two work at once"),
+        (vec![shift("a", 1, 2, 0), shift("b", 1, 1, 10)], "the token does not grow"),
+        (vec![shift("a", 1, 2, 0), shift("a", 1, 2, 10)], "the token does not grow"),
+        (vec![shift("a", 2, 1, 0)], "there is no such shard"),
+    ] {
+        let found = shard_violations(&shifts, 2);
+        assert!(found.len() == 1 && found[0].starts_with(words), "{words}: {found:?}");
+    }
+    assert_eq!(shard_violations(&[shift("a", 0, 2, 0), shift("b", 1, 1, 5), shift("b", 0, 3, 10)], 2), [""; 0]);
+}
+
+#[test]
+fn judge_of_shards_calls_only_an_even_division_of_all_shards_balanced() {
+    let divided = |runners: &[&str]| Vec::from_iter((0..).zip(runners).map(|(number, it)| shift(it, number, 1, 0)));
+    assert!(is_balanced(&divided(&["a", "b", "a", "b", "a"]), 5, 2, 5));
+    assert!(!is_balanced(&divided(&["a", "b", "a", "b", "a"]), 5, 2, 10), "all have ended");
+    assert!(!is_balanced(&divided(&["a", "b", "a", "b", "a"]), 5, 3, 5), "one worker has nothing");
+    assert!(!is_balanced(&divided(&["a", "b", "a", "b"]), 5, 2, 5), "one shard is left over");
+    assert!(!is_balanced(&divided(&["a", "b", "a", "a"]), 4, 2, 5), "one worker has two more");
+}
+
+#[test]
+fn judge_of_cron_finds_due_times_that_are_missed_repeated_or_run_at_once() {
+    let judge = |shifts: &[Shift], completions: &[(i64, u64)], at_most_once| {
+        let completions = Vec::from_iter(completions.iter().map(|&(due, token)| Completion { due, token }));
+        run_violations(shifts, &completions, 100, at_most_once)
+    };
+    let run = |due, token| shift("a", due, token, 10 * token);
+    let killed = |due, token| Shift { is_finished: false, ..run(due, token) };
+    for (found, words) in [
+        (judge(&[], &[], true), "a due time is completed 0 times: 100"),
+        (judge(&[run(100, 1), run(102, 2)], &[(100, 1), (102, 2)], false), "a due time is completed 0 times: 101"),
+        (judge(&[run(100, 1), run(100, 2)], &[(100, 1), (100, 2)], false), "a due time is completed 2 times"),
+        (judge(&[run(100, 1), shift("b", 101, 2, 19)], &[(100, 1), (101, 2)], false), "two work at once"),
+        (judge(&[run(100, 2), shift("b", 101, 1, 30)], &[(100, 2), (101, 1)], false), "the token does not grow"),
+        (judge(&[run(100, 1), run(100, 2)], &[(100, 1)], false), "a run begins after its completion"),
+        (judge(&[killed(100, 1), run(100, 2)], &[(100, 2)], true), "a run begins before its completion"),
+        (judge(&[killed(100, 1)], &[(100, 1)], false), "a due time is completed without a whole run"),
+        (judge(&[run(100, 1)], &[(100, 2)], false), "a due time is completed without a whole run"),
+    ] {
+        assert!(found.len() == 1 && found[0].starts_with(words), "{words}: {found:?}");
+    }
+    assert_eq!(judge(&[killed(100, 1), run(100, 2), killed(101, 3)], &[(100, 2)], false), [""; 0]);
+    assert_eq!(judge(&[killed(100, 1), run(102, 3)], &[(100, 1), (101, 2), (102, 3)], true), [""; 0]);
 }

@@ -10,7 +10,7 @@ use std::{
 use anyhow::Context as _;
 use clap::{Parser, Subcommand};
 use tenure_tests::{
-    chaos::{self, Need, Plan, Scenario, campaign, user, workers},
+    chaos::{self, Need, Plan, Scenario, campaign, fleet::Job, user, workers},
     clock, faketime,
     kube::Library,
     netns,
@@ -64,6 +64,9 @@ enum Sub {
         /// The configuration of the worker as JSON.
         orders: String,
     },
+    /// Works on a shard or does a scheduled run. `tenure shards` and `tenure cron` start these processes.
+    #[command(hide = true)]
+    Job(Job),
 }
 
 #[derive(clap::Args, Clone, Copy)]
@@ -91,6 +94,7 @@ fn main() -> ExitCode {
         Sub::All { how, times, only } => all(how, times, &only),
         Sub::User { orders } => use_it(&orders),
         Sub::Worker { orders } => work(&orders),
+        Sub::Job(job) => do_job(job),
     };
     result.unwrap_or_else(|error| {
         eprintln!("chaos: {error:#}");
@@ -226,5 +230,10 @@ fn work(orders: &str) -> anyhow::Result<ExitCode> {
     let orders = serde_json::from_str(orders).context("orders are JSON")?;
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
     runtime.block_on(workers::work(orders))?;
+    Ok(ExitCode::SUCCESS)
+}
+
+fn do_job(job: Job) -> anyhow::Result<ExitCode> {
+    tokio::runtime::Builder::new_current_thread().enable_all().build()?.block_on(job.work())?;
     Ok(ExitCode::SUCCESS)
 }

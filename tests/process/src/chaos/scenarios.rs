@@ -2,6 +2,7 @@
 
 mod clocks;
 mod crashes;
+mod cron;
 mod disks;
 mod kube;
 mod links;
@@ -9,6 +10,7 @@ mod network;
 mod operations;
 mod pauses;
 mod sdks;
+mod shards;
 mod sharing;
 mod work;
 
@@ -27,4 +29,6 @@ pub const ALL: &[&[Scenario]] = &[
     kube::ALL,
     sdks::ALL,
     sharing::ALL,
+    shards::ALL,
+    cron::ALL,
 ];
