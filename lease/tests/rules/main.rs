@@ -1,5 +1,7 @@
 //! The rules of leases, each as a test, and a naive table with which the real one must agree.
 
+mod balance;
+mod crew;
 mod entries;
 mod first_rules;
 mod fixture;
@@ -17,9 +19,12 @@ mod releases;
 mod replace;
 mod requests;
 mod revoke_and_data;
+mod runs;
 mod sessions;
+mod shard_limits;
 mod snapshots;
 mod sublease_limits;
 mod subleases;
 mod terms;
+mod workers;
 mod yields;

@@ -5,8 +5,8 @@ use super::{
     fixture::{LEADER, START, entry, ticks_before},
     naive::NaiveTable,
     random_commands::{
-        CAPACITIES, LEASES, LIMITS, NAMES, RandomCommand, Round, TERMS, bootstrapped, bytes, commands,
-        compare_with_naive_table, lease_summaries, restore,
+        CAPACITIES, LEASES, LIMITS, NAMES, QUARANTINE, RUNS, RandomCommand, Round, TERMS, WORKERS, bootstrapped, bytes,
+        commands, compare_with_naive_table, lease_summaries, restore,
     },
 };
 use proptest::{collection::vec, prelude::*, sample::Index};
@@ -87,8 +87,59 @@ fn sharing_command() -> impl Strategy<Value = RandomCommand> {
     ]
 }
 
+/// Returns new requests of these holders for the first lease, with these terms.
+fn request(
+    holder: impl Strategy<Value = usize>,
+    terms: impl Strategy<Value = usize>,
+) -> impl Strategy<Value = RandomCommand> {
+    let wait = prop_oneof![1 => Just(0_u64), 12 => Just(60_000), 1 => Just(900)];
+    ((holder, 0..60_usize, 1..3_u64), (wait, prop::bool::weighted(0.3), terms)).prop_map(
+        |((holder, id, session), (wait, reclaim, terms))| RandomCommand::Acquire {
+            name: 0,
+            holder,
+            id,
+            odd: false,
+            wait,
+            reclaim,
+            session,
+            terms,
+        },
+    )
+}
+
+/// Returns commands of all kinds, most of which are those of the workers of one group.
+fn shard_command() -> impl Strategy<Value = RandomCommand> {
+    let terms = prop_oneof![12 => WORKERS.start..WORKERS.start + 3, 1 => WORKERS];
+    prop_oneof![
+        // Most other requests for the lease would only keep the workers out.
+        4 => sharing_command().prop_map(|command| match command {
+            RandomCommand::Acquire { name: 0, id: 2.., .. } => RandomCommand::RenewAll,
+            other => other,
+        }),
+        4 => request(0..4_usize, terms),
+        1 => request(Just(QUARANTINE), Just(0)),
+        1 => any::<u16>().prop_map(|request| RandomCommand::Leave { request }),
+        1 => (any::<u16>(), 1..3_u64).prop_map(|(waiter, session)| RandomCommand::Detach { waiter, session }),
+        2 => (any::<u16>(), 1..3_u64)
+            .prop_map(|(request, session)| RandomCommand::Repeat { request, wait: 60_000, session }),
+        6 => Just(RandomCommand::RenewAll),
+        3 => any::<u16>().prop_map(|token| RandomCommand::ReleaseYielding { token }),
+        8 => (1..3_u64).prop_map(|session| RandomCommand::Keep { session, close: false }),
+    ]
+}
+
+/// Returns commands of all kinds, most of which are those of the runs of one job.
+fn run_command() -> impl Strategy<Value = RandomCommand> {
+    let name = prop_oneof![8 => Just(0), 1 => 0..NAMES.len()];
+    prop_oneof![
+        5 => sharing_command(),
+        5 => request(0..3_usize, RUNS),
+        2 => (name, any::<u16>()).prop_map(|(name, token)| RandomCommand::Complete { name, token }),
+    ]
+}
+
 /// Returns a run that begins without options, as a cluster does before its upgrade, and then makes room for subleases.
-fn sharing_rounds(longest: usize) -> impl Strategy<Value = Vec<Round>> {
+fn rounds_of(command: impl Strategy<Value = RandomCommand>, longest: usize) -> impl Strategy<Value = Vec<Round>> {
     let elapsed_ms = prop_oneof![
         20 => 0..3_u64,
         10 => 100..900_u64,
@@ -97,7 +148,7 @@ fn sharing_rounds(longest: usize) -> impl Strategy<Value = Vec<Round>> {
         1 => prop_oneof![8 => 2001..11_000_u64, 1 => Just(3_600_000_u64)],
     ];
     let principal = prop_oneof![1 => 0..3_usize, 4 => Just(3_usize)];
-    let shared = (elapsed_ms, vec(sharing_command(), 0..5), principal, prop::bool::weighted(0.15)).prop_map(
+    let shared = (elapsed_ms, vec(command, 0..5), principal, prop::bool::weighted(0.15)).prop_map(
         |(elapsed_ms, commands, principal, restore)| Round { elapsed_ms, commands, principal, restore, inert: false },
     );
     (vec(round(), 0..4), 4..12_u64, vec(shared, 1..longest)).prop_map(|(mut rounds, leases, shared)| {
@@ -108,9 +159,14 @@ fn sharing_rounds(longest: usize) -> impl Strategy<Value = Vec<Round>> {
     })
 }
 
-/// Returns a short run of either kind.
+/// Returns a short run of any kind.
 fn any_rounds() -> impl Strategy<Value = Vec<Round>> {
-    prop_oneof![vec(round(), 1..20), sharing_rounds(20)]
+    prop_oneof![
+        vec(round(), 1..20),
+        rounds_of(sharing_command(), 20),
+        rounds_of(shard_command(), 20),
+        rounds_of(run_command(), 20),
+    ]
 }
 
 fn round() -> impl Strategy<Value = Round> {
@@ -166,24 +222,38 @@ proptest! {
 
     #[test]
     fn table_shares_and_yields_as_the_naive_one_does(
-        rounds in sharing_rounds(60),
+        rounds in rounds_of(sharing_command(), 60),
         is_small in prop::bool::weighted(0.2),
     ) {
         compare_with_naive_table(&rounds, CAPACITIES[usize::from(is_small)]);
+    }
+
+    #[test]
+    fn table_divides_shards_as_the_naive_one_does(
+        rounds in rounds_of(shard_command(), 60),
+        is_small in prop::bool::weighted(0.2),
+    ) {
+        compare_with_naive_table(&rounds, CAPACITIES[usize::from(is_small)]);
+    }
+
+    #[test]
+    fn table_grants_and_completes_runs_as_the_naive_one_does(rounds in rounds_of(run_command(), 40)) {
+        compare_with_naive_table(&rounds, CAPACITIES[0]);
     }
 }
 
 /// A process can make only one mistake, so the test starts itself again for each. The runs are the same every time.
 #[cfg(tenure_bugs)]
 #[test]
-fn comparison_notices_each_deliberate_mistake_in_sharing_and_yielding() {
+fn comparison_notices_each_deliberate_mistake_in_sharing_shards_and_runs() {
     use proptest::{strategy::ValueTree as _, test_runner::TestRunner};
 
     if let Ok(bug) = std::env::var("TENURE_BUG") {
         tenure_lease::bugs::choose(bug.leak());
         let mut runner = TestRunner::deterministic();
-        for _ in 0..400 {
-            let rounds = sharing_rounds(60).new_tree(&mut runner).expect("the strategy rejects nothing");
+        let strategies = [sharing_command().boxed(), shard_command().boxed(), run_command().boxed()];
+        for command in strategies.iter().cycle().take(1200) {
+            let rounds = rounds_of(command, 60).new_tree(&mut runner).expect("the strategy rejects nothing");
             compare_with_naive_table(&rounds.current(), CAPACITIES[0]);
         }
         return;
@@ -197,9 +267,14 @@ fn comparison_notices_each_deliberate_mistake_in_sharing_and_yielding() {
         "bug_renews_after_yield",
         "bug_yield_shortens",
         "bug_yields_without_consent",
+        "bug_uneven_shards",
+        "bug_join_moves_all",
+        "bug_shard_not_yielded_but_taken",
+        "bug_grant_uses_run_up",
+        "bug_done_run_granted",
     ] {
         let output = std::process::Command::new(std::env::current_exe().expect("the test knows its program"))
-            .args(["comparison_notices_each_deliberate_mistake_in_sharing_and_yielding", "--nocapture"])
+            .args(["comparison_notices_each_deliberate_mistake_in_sharing_shards_and_runs", "--nocapture"])
             .env("TENURE_BUG", bug)
             .output()
             .expect("the test can start itself");

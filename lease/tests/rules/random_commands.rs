@@ -1,16 +1,17 @@
 //! Random commands, and the comparison of the real table with the naive one. The fuzz target `leases` of tests/fuzz
 //! uses this file too: it makes its commands from bytes, and `proptests.rs` makes them from strategies.
 
-use std::sync::Arc;
+use std::{ops::Range, sync::Arc};
 
 use tenure_lease::{
     Acquire, Applied, Attachment, Command, Delete, Detach, Entry, HoldChange, LeaseState, LeaseTable, Limits,
-    NoticeKind, Options, Outcome, Put, RaftLeaderId, Refusal, Release, ReleaseBy, Renew, RenewItem, RenewResult,
-    Replace, RestoreError, Revoke, Scope, Selector, Sender, SessionId, SetData, Share, Terms, WaiterId,
+    NoticeKind, Options, Outcome, Put, QUARANTINE_HOLDER, RaftLeaderId, Refusal, Release, ReleaseBy, Renew, RenewItem,
+    RenewResult, Replace, RestoreError, Revoke, Scope, Selector, Sender, SessionId, SetData, Share, Terms, UnixMillis,
+    WaiterId,
 };
 
 use super::{
-    fixture::{LEADER, START, close, entry, keep, key, release, ticks_before},
+    fixture::{LEADER, START, close, entry, keep, key, release, release_request, ticks_before},
     naive::{EventSummary, LeaseSummary, NaiveTable, NoticeSummary, OutcomeSummary},
 };
 
@@ -19,8 +20,14 @@ pub(crate) const LIMITS: Limits = Limits { leases_per_namespace: 3, waiters_per_
 pub(crate) const NAMES: [&str; 7] = ["a", "b", "c", "d", "other.a", "a:0", "a:1"];
 /// The number of [`NAMES`] that are no subleases.
 pub(crate) const LEASES: usize = 5;
-/// The number of terms that [`terms`] knows.
+/// The number of terms that [`terms`] knows for holders without shards and due times.
 pub(crate) const TERMS: usize = 7 * 3 * 3 * 3;
+/// The numbers of the terms of workers: three drain times for 5 shards, then for 2, and then for 9.
+pub(crate) const WORKERS: Range<usize> = TERMS..TERMS + 3 * 3;
+/// The numbers of the terms of runs: twelve due times, at first alone and then with what `--overlap replace` sends.
+pub(crate) const RUNS: Range<usize> = WORKERS.end..WORKERS.end + 12 * 2;
+/// The number of the holder that has the name of a quarantine, behind which workers may wait.
+pub(crate) const QUARANTINE: usize = 9;
 /// The largest numbers of ended holds and of bars to remember: those of production, and some that random commands
 /// reach. Two thirds as many holds of numbered requests as bars are remembered.
 pub(crate) const CAPACITIES: [(usize, usize); 2] = [(3_000_000, 300_000), (9, 6)];
@@ -43,6 +50,10 @@ pub(crate) enum RandomCommand {
     Revoke { name: usize, token: u16 },
     SetData { name: usize, token: u16, bytes: usize, sequence: u64 },
     SetLimits { leases: Option<u64>, waiters: Option<u32> },
+    Complete { name: usize, token: u16 },
+    Leave { request: u16 },
+    RenewAll,
+    ReleaseYielding { token: u16 },
 }
 
 /// One entry of a comparison.
@@ -83,8 +94,19 @@ fn pick_token(naive: &NaiveTable, index: u16) -> u64 {
 
 /// Returns the terms with this number. Those with the number 0 are the default.
 fn terms(number: usize) -> Terms {
-    let share = [None, None, None, Some((0, 1)), Some((0, 2)), Some((2, 1)), Some((3, 2))][number % 7];
     let mut terms = Terms::default();
+    if let Some(number) = number.checked_sub(RUNS.start) {
+        terms.due_time = Some(UnixMillis((number as u64 % 12 + 1) * 1000));
+        if number >= 12 {
+            (terms.priority, terms.preempt_after_ms, terms.drain_ms) = (number as i64, Some(0), Some(500));
+        }
+        return terms;
+    }
+    if let Some(number) = number.checked_sub(WORKERS.start) {
+        (terms.shards, terms.drain_ms) = ([5, 2, 9][number / 3], [None, Some(1000), Some(0)][number % 3]);
+        return terms;
+    }
+    let share = [None, None, None, Some((0, 1)), Some((0, 2)), Some((2, 1)), Some((3, 2))][number % 7];
     terms.share = share.map(|(limit, weight)| Share { limit, weight });
     terms.priority = [0, 1, -1][number / 7 % 3];
     terms.preempt_after_ms = [None, Some(0), Some(500)][number / 21 % 3];
@@ -119,6 +141,7 @@ fn options(random: &RandomCommand, naive: &NaiveTable) -> Options {
             (options.yields, options.terms.drain_ms) = (true, drain);
             options.successor = successor.map(|holder| format!("h{holder}").into());
         }
+        RandomCommand::Complete { .. } => options.completes = true,
         _ => {}
     }
     options
@@ -151,7 +174,18 @@ fn command(random: &RandomCommand, naive: &NaiveTable) -> Command {
             let by = ReleaseBy::Request { holder: format!("h{holder}").into(), request_id: request_id(id) };
             Command::Release(Box::new(Release { key: key(NAMES[name]), by }))
         }
-        RandomCommand::Revoke { name, token } | RandomCommand::Yield { name, token, .. } => {
+        RandomCommand::Leave { request } => recent(&naive.requests, request)
+            .map_or(keep(1), |(acquire, _)| release_request(&acquire.key.name, &acquire.holder, &acquire.request_id)),
+        RandomCommand::RenewAll => {
+            let item = |token| RenewItem { token, duration_ms: None, key: None };
+            Command::Renew(Renew { items: naive.live_tokens().into_iter().map(item).collect() })
+        }
+        RandomCommand::ReleaseYielding { token } => {
+            recent(&naive.yielding(), token).map_or(keep(1), |(token, name)| release(&name, token))
+        }
+        RandomCommand::Revoke { name, token }
+        | RandomCommand::Yield { name, token, .. }
+        | RandomCommand::Complete { name, token } => {
             Command::Revoke(Box::new(Revoke { key: key(NAMES[name]), token: pick_token(naive, token) }))
         }
         RandomCommand::SetData { name, token, bytes, sequence } => Command::SetData(Box::new(SetData {
@@ -168,7 +202,7 @@ fn command(random: &RandomCommand, naive: &NaiveTable) -> Command {
         RandomCommand::Acquire { name, holder, id, odd, wait, reclaim, session, .. } => {
             Command::Acquire(Box::new(Acquire {
                 key: key(NAMES[name]),
-                holder: format!("h{holder}").into(),
+                holder: if holder == QUARANTINE { QUARANTINE_HOLDER.into() } else { format!("h{holder}").into() },
                 // The duration follows from the request id, so that most repeated requests have the same parameters.
                 duration_ms: [1000, 2500, 6000][id % 3] + u32::from(odd),
                 request_id: request_id(id),
@@ -267,6 +301,11 @@ pub(crate) fn lease_summaries(table: &LeaseTable) -> Vec<LeaseSummary> {
     let mut leases = table.list(&Scope::All, &Selector::default());
     leases.extend(table.leases().subleases().map(|sublease| sublease.to_lease()));
     leases.sort_by(|one, other| one.name.cmp(&other.name));
+    let offered = |name: &str, id| table.offered(&key(name), id).iter().map(|shard| shard.token).collect();
+    let facts = |name: &str, token| {
+        let facts = table.hold_facts(&key(name), token);
+        (token, facts.due_time, facts.is_done, facts.renew_time)
+    };
     let one = |lease: Arc<tenure_lease::Lease>| LeaseSummary {
         name: lease.name.to_string(),
         holder: lease.holder.as_ref().map(ToString::to_string),
@@ -289,6 +328,11 @@ pub(crate) fn lease_summaries(table: &LeaseTable) -> Vec<LeaseSummary> {
         subleases: lease.standing().is_placeholder.then(|| lease.standing().subleases),
         yield_at: lease.standing().yield_at.map(|time| time.0),
         waiter_terms: table.waiter_terms(&key(&lease.name), usize::MAX),
+        shards: lease.standing().shards,
+        offered: table.queue(&key(&lease.name)).into_iter().map(|(id, _)| offered(&lease.name, id)).collect(),
+        due_time: lease.standing().due_time,
+        done_until: lease.standing().done_until,
+        recent_holds: table.recent_holds(&key(&lease.name)).iter().map(|hold| facts(&lease.name, hold.token)).collect(),
     };
     leases.into_iter().map(one).collect()
 }

@@ -12,7 +12,7 @@ impl NaiveTable {
             holder: acquire.holder.to_string(),
             id: acquire.request_id.to_string(),
             duration: acquire.duration_ms,
-            reclaim: acquire.reclaim,
+            reclaim: acquire.reclaim && terms.shards == 0,
             retention: acquire.retention_ms,
             terms,
             number: self.number_of(&acquire.request_id),
@@ -23,13 +23,19 @@ impl NaiveTable {
         if let Some(outcome) = self.answer_repeat(acquire, &request) {
             return outcome;
         }
+        if self.leases.get(name).is_some_and(|lease| lease.has_done(terms)) {
+            return OutcomeSummary::Ended { token: 0, reason: EndReason::ALREADY_DONE };
+        }
+        if let Some(in_use) = self.shards_in_use(name).filter(|in_use| *in_use != terms.shards) {
+            return OutcomeSummary::Refused(Refusal::shards_mismatch(in_use));
+        }
         if self.may_be_forgotten(name, &request.number) {
             return OutcomeSummary::Ended { token: 0, reason: EndReason::UnknownToken };
         }
         if let Some(refused) = self.too_many_ended(name) {
             return refused;
         }
-        let outcome = self.acquire_new(acquire, request);
+        let outcome = if terms.shards == 0 { self.acquire_new(acquire, request) } else { self.join(acquire, request) };
         if matches!(outcome, OutcomeSummary::Granted { .. } | OutcomeSummary::Queued { .. }) {
             self.requests.push((acquire.clone(), terms));
         }
@@ -68,7 +74,7 @@ impl NaiveTable {
     fn answer_waiter(&mut self, acquire: &Acquire, waiter: Waiter) -> OutcomeSummary {
         let (name, session) = (&*acquire.key.name, acquire.session.0);
         let moved = NoticeSummary::Moved(waiter.session, waiter.id);
-        if self.is_next(name, waiter.request.terms.share, waiter.place()) {
+        if waiter.request.terms.shards == 0 && self.is_next(name, waiter.request.terms.share, waiter.place()) {
             let token = self.grant_waiter(name, waiter.id, session, None);
             if waiter.session != session {
                 self.notices.push(moved);
@@ -128,12 +134,18 @@ impl NaiveTable {
         if lease.waiters.len() >= self.limits.waiters_per_lease as usize {
             return OutcomeSummary::Refused(Refusal::QueueFull { limit: self.limits.waiters_per_lease });
         }
-        let session = acquire.session.0;
-        self.keep_session(session);
+        self.keep_session(acquire.session.0);
+        self.wait(acquire, request)
+    }
+
+    /// Gives a new request its place in the queue.
+    pub(super) fn wait(&mut self, acquire: &Acquire, request: Request) -> OutcomeSummary {
+        let (name, session) = (&*acquire.key.name, acquire.session.0);
+        let reclaims = acquire.reclaim && request.terms.shards != 0;
         let id = self.next_revision();
         self.waiters.push((name.into(), id));
         let (since, until) = (self.clock, self.clock + acquire.wait_ms);
-        self.enqueue(name, Waiter { id, request, session, since, until, is_successor: false, detached: None })
+        self.enqueue(name, Waiter { id, request, session, since, until, is_successor: false, reclaims, detached: None })
     }
 
     fn grant_at_once(&mut self, name: &str, request: Request) -> OutcomeSummary {

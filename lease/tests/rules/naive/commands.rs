@@ -1,4 +1,4 @@
-//! All commands of the naive table except acquire, replace and yield.
+//! All commands of the naive table except acquire, replace, yield and complete.
 
 use tenure_lease::{
     Command, Delete, Detach, EndReason, LeaseTime, Options, Put, Refusal, Release, ReleaseBy, ReleaseOutcome, Revoke,
@@ -35,6 +35,7 @@ impl NaiveTable {
             Command::Put(put) => self.put(put),
             Command::Replace(replace) => self.replace(replace),
             Command::Delete(delete) => self.delete(delete),
+            Command::Revoke(hold) if options.completes => self.complete(hold),
             Command::Revoke(hold) if options.yields => self.ask_to_yield(hold, options),
             Command::Revoke(revoke) => self.revoke(revoke),
             Command::SetData(set) => self.set_data(set),
@@ -66,12 +67,12 @@ impl NaiveTable {
         lease.renew_revision = revision;
         let hold = lease.hold.as_mut().expect("the lease is held");
         hold.deadline = hold.deadline.max(now + u64::from(duration));
-        hold.claim = None;
+        (hold.claim, hold.renewed_at) = (None, now);
         Ok(duration)
     }
 
     /// Returns the name of the lease that a renewal changes, or the reason for which the hold is lost.
-    fn renewable(&self, token: u64, named: Option<&str>) -> Result<String, EndReason> {
+    pub(super) fn renewable(&self, token: u64, named: Option<&str>) -> Result<String, EndReason> {
         let mut held = self.leases.iter().filter_map(|(name, lease)| Some((name, lease, lease.hold.as_ref()?)));
         let Some((name, _, hold)) = held.find(|(_, lease, _)| lease.token == token && self.may_use(lease)) else {
             let ended = self.ended.iter().find(|ended| ended.token == token && token != 0);
@@ -172,9 +173,7 @@ impl NaiveTable {
             number: None,
         };
         if let Some(waiter) = waiter.map(|waiter| waiter.id) {
-            self.next_revision();
-            let removed = self.remove_waiter(name, waiter);
-            self.notices.push(NoticeSummary::Ended(removed.session, waiter, EndReason::Released));
+            let removed = self.end_wait(name, waiter, EndReason::Released);
             self.bar(bar(Some(removed.request), EndReason::Released, self.clock));
             self.settle(name, None);
             return ReleaseOutcome::Released;

@@ -3,7 +3,7 @@
 use tenure_lease::{EndReason, Refusal};
 
 use super::{
-    ACQUIRED, Ended, Hold, NaiveTable, OutcomeSummary, Request, Waiter, namespace,
+    ACQUIRED, Ended, Hold, NaiveTable, NoticeSummary, OutcomeSummary, Request, Waiter, entry, namespace,
     sharing::{Ending, parent},
 };
 
@@ -33,18 +33,30 @@ impl NaiveTable {
         lease.data.clear();
         lease.data_sequences.clear();
         let deadline = now + u64::from(initial);
-        lease.hold =
-            Some(Hold { request, deadline, claim, yield_at: None, is_successor: false, is_placeholder: false });
+        lease.hold = Some(Hold {
+            request,
+            deadline,
+            claim,
+            yield_at: None,
+            is_successor: false,
+            is_placeholder: false,
+            grants_from: 0,
+            yields_from: 0,
+            renewed_at: now,
+            has_completed: false,
+        });
         self.tokens.push(revision);
         self.events.push((revision, ACQUIRED, name.into(), ended));
     }
 
     /// Ends a hold as the change `revision`, and remembers its request. Returns the token and the reason.
     pub(super) fn close_hold(&mut self, name: &str, reason: EndReason, revision: u64) -> (u64, EndReason) {
-        let now = self.clock;
+        let (now, has_facts) = (self.clock, self.version >= 7);
         let lease = self.lease(name);
         let hold = lease.hold.take().expect("the lease is held");
         let token = lease.token;
+        let ran_out = [EndReason::Expired, EndReason::Unclaimed, EndReason::PREEMPTED].contains(&reason);
+        lease.past.push(hold.summary(token, (has_facts && ran_out).then(|| entry(hold.renewed_at, []).wall)));
         lease.idle_since = now;
         lease.revision = revision;
         lease.renew_revision = revision;
@@ -75,6 +87,14 @@ impl NaiveTable {
         let hold = self.close_hold(name, reason, revision);
         self.settle(name, Some(Ending { revision, hold, expired }));
         self.settle(parent(name), None);
+    }
+
+    /// Removes a waiter as a change of its own, and tells it why.
+    pub(super) fn end_wait(&mut self, name: &str, id: u64, reason: EndReason) -> Waiter {
+        self.next_revision();
+        let waiter = self.remove_waiter(name, id);
+        self.notices.push(NoticeSummary::Ended(waiter.session, id, reason));
+        waiter
     }
 
     pub(super) fn remove_waiter(&mut self, name: &str, id: u64) -> Waiter {

@@ -6,6 +6,8 @@ mod commands;
 mod holds;
 mod numbered;
 mod replace;
+mod runs;
+mod shards;
 mod sharing;
 mod timers;
 mod yields;
@@ -13,10 +15,11 @@ mod yields;
 use std::{collections::BTreeMap, sync::Arc};
 
 use tenure_lease::{
-    Acquire, Attachment, Command, EndReason, HoldChange, Limits, Options, Refusal, ReleaseOutcome, Sender, Share, Terms,
+    Acquire, Attachment, Command, EndReason, HoldChange, Limits, Options, Refusal, ReleaseOutcome, Sender, Share,
+    Terms, UnixMillis,
 };
 
-use super::fixture::namespace;
+use super::fixture::{entry, namespace};
 
 /// The content of an outcome, with the lease reduced to a few numbers.
 #[derive(Clone, Debug, PartialEq)]
@@ -46,6 +49,9 @@ pub(crate) enum NoticeSummary {
 /// that it ended.
 pub(crate) type EventSummary = (u64, u8, String, Option<(u64, EndReason)>);
 
+/// The facts about a hold: its token, its due time, whether it has completed that, and its last renewal if it ran out.
+pub(crate) type HoldSummary = (u64, Option<UnixMillis>, bool, Option<UnixMillis>);
+
 /// The public fields of a lease and its queue.
 #[derive(Clone, Debug, PartialEq)]
 pub(crate) struct LeaseSummary {
@@ -72,6 +78,12 @@ pub(crate) struct LeaseSummary {
     pub(crate) yield_at: Option<u64>,
     /// The terms of each waiter, and whether it is the successor.
     pub(crate) waiter_terms: Vec<(Terms, bool)>,
+    pub(crate) shards: u32,
+    /// The tokens that each waiter is offered.
+    pub(crate) offered: Vec<Vec<u64>>,
+    pub(crate) due_time: Option<UnixMillis>,
+    pub(crate) done_until: Option<UnixMillis>,
+    pub(crate) recent_holds: Vec<HoldSummary>,
 }
 
 /// The parameters of an acquire.
@@ -119,6 +131,8 @@ struct Waiter {
     since: u64,
     until: u64,
     is_successor: bool,
+    /// True for a worker that takes over the older shards of its name.
+    reclaims: bool,
     detached: Option<Detached>,
 }
 
@@ -147,6 +161,11 @@ struct Hold {
     is_successor: bool,
     /// True if the hold stands for those of the subleases. Its deadline means nothing then.
     is_placeholder: bool,
+    /// The times from which a group grants shards and asks for yields, if the hold is its placeholder.
+    grants_from: u64,
+    yields_from: u64,
+    renewed_at: u64,
+    has_completed: bool,
 }
 
 impl Hold {
@@ -176,9 +195,17 @@ struct Lease {
     create_revision: u64,
     attachment: Option<Arc<Attachment>>,
     attachment_revision: u64,
+    done_until: Option<UnixMillis>,
+    /// All holds that have ended, the oldest first.
+    past: Vec<HoldSummary>,
 }
 
 impl Lease {
+    /// Returns the time for which the lease is kept while it is idle. One that has completed a run is kept for ever.
+    fn kept_for(&self) -> Option<u64> {
+        self.retention.filter(|_| self.done_until.is_none())
+    }
+
     fn is_shared(&self) -> bool {
         self.hold.as_ref().is_some_and(|hold| hold.is_placeholder)
     }
@@ -267,17 +294,18 @@ impl NaiveTable {
         if options.iter().any(|options| *options != Options::default()) {
             self.version = 7;
         }
-        let runs_first = |command: &Command| match command {
+        let runs_first = |(at, command): &(usize, &Command)| match command {
+            Command::Revoke(_) => options[*at].completes,
             Command::Replace(replace) => matches!(replace.hold, HoldChange::Renew { .. } | HoldChange::Release),
             _ => matches!(command, Command::Renew(_) | Command::Release(_) | Command::KeepSession { .. }),
         };
         let mut outcomes: Vec<(usize, OutcomeSummary)> = Vec::new();
-        for (at, command) in commands.iter().enumerate().filter(|(_, command)| runs_first(command)) {
+        for (at, command) in commands.iter().enumerate().filter(runs_first) {
             self.sender = principal(senders, at);
             outcomes.push((at, self.run(command, &options[at])));
         }
         self.run_timers();
-        for (at, command) in commands.iter().enumerate().filter(|(_, command)| !runs_first(command)) {
+        for (at, command) in commands.iter().enumerate().filter(|command| !runs_first(command)) {
             self.sender = principal(senders, at);
             outcomes.push((at, self.run(command, &options[at])));
         }
@@ -300,7 +328,7 @@ impl NaiveTable {
             unclaimed: lease.hold.as_ref().is_some_and(|hold| hold.claim.is_some()),
             expired: lease.expired && lease.hold.is_none(),
             transitions: lease.transitions,
-            retention: lease.retention,
+            retention: lease.kept_for(),
             queue: lease.waiters.iter().map(|waiter| (waiter.id, waiter.detached.is_none())).collect(),
             revision: lease.revision,
             renew_revision: lease.renew_revision,
@@ -312,6 +340,11 @@ impl NaiveTable {
             subleases: lease.is_shared().then(|| self.holds(name).len() as u32),
             yield_at: lease.hold.as_ref().and_then(|hold| hold.yield_at),
             waiter_terms: lease.waiters.iter().map(|waiter| (waiter.request.terms, waiter.is_successor)).collect(),
+            shards: lease.hold.as_ref().map_or(0, |hold| hold.request.terms.shards),
+            offered: lease.waiters.iter().map(|waiter| self.offered(name, waiter.id)).collect(),
+            due_time: lease.hold.as_ref().and_then(|hold| hold.request.terms.due_time),
+            done_until: lease.done_until,
+            recent_holds: lease.history().take(8).collect(),
         };
         self.leases.iter().map(summary).collect()
     }
@@ -319,6 +352,12 @@ impl NaiveTable {
     /// Returns the tokens of all holds, placeholders included.
     pub(crate) fn live_tokens(&self) -> Vec<u64> {
         self.leases.values().filter(|lease| lease.hold.is_some()).map(|lease| lease.token).collect()
+    }
+
+    /// Returns the holds that were asked to yield, each with its token and the name that it holds.
+    pub(crate) fn yielding(&self) -> Vec<(u64, String)> {
+        let yields = |lease: &Lease| lease.hold.as_ref().is_some_and(|hold| hold.yield_at.is_some());
+        self.leases.iter().filter(|(_, lease)| yields(lease)).map(|(name, lease)| (lease.token, name.clone())).collect()
     }
 
     pub(crate) fn ended_count(&self) -> u64 {

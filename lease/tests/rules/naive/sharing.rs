@@ -114,15 +114,23 @@ impl NaiveTable {
         self.lease(&held).token
     }
 
-    /// Ends a placeholder that stands for nobody, grants to the waiters that fit, and asks the holder to yield.
+    /// Ends a placeholder that stands for nobody, grants to the waiters that fit, and asks the holders to yield.
     pub(super) fn settle(&mut self, name: &str, mut ending: Option<Ending>) {
-        let goes_on = self.first_attached(name).is_some_and(|first| first.request.terms.share.is_some());
+        let goes_on = self.first_attached(name).is_some_and(|first| first.request.terms.share.is_some())
+            || self.leases[name].waiters.iter().any(|waiter| waiter.request.terms.shards != 0);
         if self.lease(name).is_shared() && self.holds(name).is_empty() && !goes_on {
             let revision = self.next_revision();
             ending =
                 Some(Ending { revision, hold: self.close_hold(name, EndReason::Released, revision), expired: false });
         }
         while let Some(next) = self.first_attached(name).filter(|it| self.fits(name, it.request.terms.share)).cloned() {
+            if next.request.terms.shards != 0 {
+                if self.lease(name).hold.is_none() {
+                    let revision = ending.map_or_else(|| self.next_revision(), |ending| ending.revision);
+                    self.begin_group(name, &next.request, revision, ending.take().map(|ending| ending.hold));
+                }
+                break;
+            }
             let token = self.grant_waiter(name, next.id, next.session, ending.take());
             self.notices.push(NoticeSummary::Granted(next.session, next.id, token));
         }
@@ -133,6 +141,7 @@ impl NaiveTable {
         if self.preemption_time(name).is_some_and(|time| time <= self.clock) {
             self.begin_yield(name, None);
         }
+        self.balance(name);
     }
 
     /// Settles the leases for which the waiters of a session wait, beginning with that of its oldest waiter.

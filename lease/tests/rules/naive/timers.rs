@@ -12,7 +12,7 @@ enum Kind {
     Expiry,
     WaitEnd,
     Retention,
-    Preemption,
+    Settling,
 }
 
 impl NaiveTable {
@@ -22,9 +22,9 @@ impl NaiveTable {
             match kind {
                 Kind::Lapse => self.lapse(id),
                 Kind::Removal => {
-                    self.next_revision();
-                    let session = self.remove_waiter(&name, id).session;
-                    self.notices.push(NoticeSummary::Ended(session, id, EndReason::Detached));
+                    if self.end_wait(&name, id, EndReason::Detached).request.terms.shards != 0 {
+                        self.settle(&name, None);
+                    }
                 }
                 Kind::WaitEnd => {
                     self.next_revision();
@@ -39,9 +39,10 @@ impl NaiveTable {
                         (None, Some(time)) if time <= hold.deadline => EndReason::PREEMPTED,
                         (None, _) => EndReason::Expired,
                     };
+                    self.drop_silent_worker(&name);
                     self.end_hold(&name, reason, true);
                 }
-                Kind::Preemption => self.begin_yield(&name, None),
+                Kind::Settling => self.settle(&name, None),
                 Kind::Retention => {
                     let revision = self.next_revision();
                     self.leases.remove(&name);
@@ -69,14 +70,14 @@ impl NaiveTable {
                 }
                 timers.push((waiter.until, Kind::WaitEnd, waiter.id, name.clone()));
             }
-            if let Some(time) = self.preemption_time(name) {
+            if let Some(time) = self.preemption_time(name).or_else(|| self.balancing_time(name)) {
                 // The other timers run after their time, and this one runs at it.
-                timers.push((time.saturating_sub(1), Kind::Preemption, lease.create_revision, name.clone()));
+                timers.push((time.saturating_sub(1), Kind::Settling, lease.create_revision, name.clone()));
             }
             if let Some(hold) = lease.hold.as_ref().filter(|hold| !hold.is_placeholder) {
                 timers.push((hold.deadline, Kind::Expiry, lease.token, name.clone()));
             }
-            if let (None, true, Some(retention)) = (&lease.hold, lease.waiters.is_empty(), lease.retention) {
+            if let (None, true, Some(retention)) = (&lease.hold, lease.waiters.is_empty(), lease.kept_for()) {
                 timers.push((lease.idle_since + retention, Kind::Retention, lease.create_revision, name.clone()));
             }
         }

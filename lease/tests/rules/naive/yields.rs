@@ -39,7 +39,8 @@ impl NaiveTable {
     /// Makes the first attached waiter of this name the only successor. Returns false if there is none.
     pub(super) fn name_successor(&mut self, name: &str, holder: &str) -> bool {
         let waiters = &mut self.lease(name).waiters;
-        let named = waiters.iter().find(|waiter| waiter.detached.is_none() && waiter.request.holder == holder);
+        let mut candidates = waiters.iter().filter(|it| it.detached.is_none() && it.request.terms.shards == 0);
+        let named = candidates.find(|waiter| waiter.request.holder == holder);
         let Some(id) = named.map(|waiter| waiter.id) else { return false };
         waiters.iter_mut().for_each(|waiter| waiter.is_successor = waiter.id == id);
         waiters.sort_by_key(Waiter::place);
