@@ -6,20 +6,24 @@
 //!
 //! Time has no unit: a lease lasts [`DURATION`] steps, and a clock may be one step ahead of true time.
 //!
-//! That is [`Protocol`]. Two more models build on it: [`Sharing`] explores subleases, priorities and yields, and
-//! [`Several`] explores calls that take several leases.
+//! That is [`Protocol`]. Four more models build on it: [`Sharing`] explores subleases, priorities and yields,
+//! [`Several`] calls that take several leases, [`Shards`] a group of workers, and [`Runs`] due times.
 
 mod holder;
 mod messages;
 mod replicated;
+mod runs;
 mod several;
+mod shards;
 mod sharing;
 mod state;
 mod stored;
 mod unseen;
 
 pub use holder::{DURATION, Holder};
+pub use runs::{Runs, RunsAction, RunsState};
 pub use several::{Several, SeveralAction, SeveralBug, SeveralState};
+pub use shards::{Shards, ShardsAction, ShardsState};
 pub use sharing::{Kind, Rule, Sharing, SharingAction, SharingState};
 pub use state::{Action, ModelState};
 use stateright::{Model, Property};

@@ -4,7 +4,7 @@
 use std::{fmt::Debug, hash::Hash, process::ExitCode};
 
 use stateright::{Checker as _, DiscoveryClassification::Counterexample, HasDiscoveries, Model, report::WriteReporter};
-use tenure_model::{Bounds, Bug, Protocol, Several, SeveralBug, Sharing};
+use tenure_model::{Bounds, Bug, Protocol, Runs, Several, SeveralBug, Shards, Sharing};
 
 #[derive(Default)]
 struct Tally {
@@ -71,6 +71,10 @@ fn main() -> ExitCode {
     for model in [Several::CIRCLE, Several::SHARED, Several::AGAIN] {
         tally.explore(Several { attempts: model.attempts + 1, ..model });
     }
+    for model in [Shards::BALANCE, Shards::FAULTS] {
+        tally.explore(model);
+    }
+    tally.explore(Runs::WIDE);
     for bug in Bug::ALL {
         tally.notice(bug, Protocol { bounds: Bounds::CLOCKS, bug: Some(bug) });
     }

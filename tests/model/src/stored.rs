@@ -6,7 +6,7 @@ use tenure_lease::{Acquire, Applied, Command, Entry, LeaseKey, LeaseTable, Lease
 
 use crate::replicated::{ReplicatedTable, raft_leader};
 
-/// The session of all waiters. No path is long enough for it to lapse.
+/// The session of all waiters. It never lapses.
 pub(crate) const SESSION: SessionId = SessionId(1);
 
 /// A lease table as the bytes of its snapshot.
@@ -31,8 +31,13 @@ impl StoredTable {
 
 /// Applies one command at the present time. Without a command, the lease clock advances by a step.
 pub(crate) fn apply(table: &mut LeaseTable, command: Option<Command>, options: Options) -> Applied {
-    let stamp = LeaseTime(table.clock().0 + u64::from(command.is_none()));
-    let entry = Entry { proposer: raft_leader(1), stamp, commands: command.into_iter().collect(), ..Entry::default() };
+    apply_after(table, command.is_none().into(), command.into_iter().collect(), options)
+}
+
+/// Applies an entry so many milliseconds from now. The options are those of its first command.
+pub(crate) fn apply_after(table: &mut LeaseTable, ms: u64, commands: Vec<Command>, options: Options) -> Applied {
+    let stamp = LeaseTime(table.clock().0 + ms);
+    let entry = Entry { proposer: raft_leader(1), stamp, commands, ..Entry::default() };
     table.apply_with(raft_leader(1), entry, vec![options], false)
 }
 

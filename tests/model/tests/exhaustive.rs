@@ -1,13 +1,16 @@
 //! Explores the protocol within bounds that take seconds. `cargo run --release -p tenure-model` has wider bounds.
 
 use stateright::{Checker as _, DiscoveryClassification::Counterexample, HasDiscoveries, Model as _};
-use tenure_model::{Bounds, Bug, Protocol, Several, SeveralBug, Sharing};
+use tenure_model::{Bounds, Bug, Protocol, Runs, Several, SeveralBug, Shards, Sharing};
 
 const CLOCKS: Bounds = Bounds { horizon: 4, ..Bounds::CLOCKS };
 const ANSWERS: Bounds = Bounds { horizon: 3, ..Bounds::ANSWERS };
 const SHARES: Sharing = Sharing { requests: 4, ..Sharing::SHARES };
 const RANKS: Sharing = Sharing { requests: 3, ..Sharing::RANKS };
 const MIXED: Sharing = Sharing { requests: 2, ..Sharing::MIXED };
+const BALANCE: Shards = Shards { shards: 3, ..Shards::BALANCE };
+const FAULTS: Shards = Shards { shards: 2, ..Shards::FAULTS };
+const RUNS: Runs = Runs { due_times: 3, standbys: 2 };
 
 #[test]
 fn two_holders_never_believe_to_hold_the_lease_at_once_whatever_clocks_and_raft_leaders_do() {
@@ -85,30 +88,63 @@ fn each_deliberate_mistake_with_several_leases_is_noticed() {
     }
 }
 
+#[test]
+fn calm_group_becomes_balanced_with_few_moves_whatever_its_workers_did_before() {
+    for model in [BALANCE, FAULTS] {
+        let checker = model.checker().threads(2).spawn_bfs().join();
+        checker.assert_properties();
+        println!("{} states", checker.unique_state_count());
+    }
+}
+
+#[test]
+fn due_time_is_completed_once_and_never_granted_afterwards() {
+    let checker = RUNS.checker().threads(2).spawn_bfs().join();
+    checker.assert_properties();
+    println!("{} states", checker.unique_state_count());
+}
+
+/// Explores a model until the property with this name is violated, and prints the way there.
+#[cfg(tenure_bugs)]
+fn notice<M>(model: M, claim: &'static str)
+where
+    M: stateright::Model + Send + Sync + 'static,
+    M::State: Clone + std::fmt::Debug + std::hash::Hash + PartialEq + Send + Sync + 'static,
+    M::Action: Clone + std::fmt::Debug + PartialEq,
+{
+    let checker = model.checker().finish_when(HasDiscoveries::AnyOf([claim].into())).spawn_bfs().join();
+    println!("noticed after {:?}", checker.assert_any_discovery(claim).into_actions());
+}
+
 /// A process can make only one mistake of the table, so the test starts itself again for each.
 #[cfg(tenure_bugs)]
 #[test]
 fn each_deliberate_mistake_of_the_table_breaks_its_rule() {
     use tenure_model::Rule;
 
-    const MISTAKES: [(&str, Sharing, Rule); 8] = [
-        ("bug_writer_beside_readers", SHARES, Rule::Exclusion),
-        ("bug_own_limit_only", SHARES, Rule::Limits),
-        ("bug_sublease_granted_twice", SHARES, Rule::GrantedOnce),
-        ("bug_reader_overtakes", SHARES, Rule::Order),
-        ("bug_next_not_woken", SHARES, Rule::Settled),
-        ("bug_renews_after_yield", RANKS, Rule::Renewals),
-        ("bug_yield_shortens", RANKS, Rule::Deadlines),
-        ("bug_yields_without_consent", RANKS, Rule::Consent),
+    const MISTAKES: [(&str, fn()); 14] = [
+        ("bug_writer_beside_readers", || notice(SHARES, Rule::Exclusion.claim())),
+        ("bug_own_limit_only", || notice(SHARES, Rule::Limits.claim())),
+        ("bug_sublease_granted_twice", || notice(SHARES, Rule::GrantedOnce.claim())),
+        ("bug_reader_overtakes", || notice(SHARES, Rule::Order.claim())),
+        ("bug_next_not_woken", || notice(SHARES, Rule::Settled.claim())),
+        ("bug_renews_after_yield", || notice(RANKS, Rule::Renewals.claim())),
+        ("bug_yield_shortens", || notice(RANKS, Rule::Deadlines.claim())),
+        ("bug_yields_without_consent", || notice(RANKS, Rule::Consent.claim())),
+        ("bug_uneven_shards", || notice(BALANCE, Shards::BALANCED)),
+        ("bug_join_moves_all", || notice(BALANCE, Shards::FEW_MOVES)),
+        ("bug_shard_not_yielded_but_taken", || notice(BALANCE, Shards::EXCLUSION)),
+        ("bug_grant_uses_run_up", || notice(RUNS, Runs::REMEMBERED)),
+        ("bug_done_run_granted", || notice(RUNS, Runs::NOT_AGAIN)),
+        ("bug_done_until_forgotten", || notice(RUNS, Runs::REMEMBERED)),
     ];
     if let Ok(chosen) = std::env::var("TENURE_BUG") {
-        let (bug, model, rule) = MISTAKES.into_iter().find(|(bug, ..)| *bug == chosen).expect("the mistake is known");
+        let (bug, explore) = MISTAKES.into_iter().find(|(bug, _)| *bug == chosen).expect("the mistake is known");
         tenure_lease::bugs::choose(bug);
-        let checker = model.checker().finish_when(HasDiscoveries::AnyOf([rule.claim()].into())).spawn_bfs().join();
-        println!("noticed after {:?}", checker.assert_any_discovery(rule.claim()).into_actions());
+        explore();
         return;
     }
-    for (bug, ..) in MISTAKES {
+    for (bug, _) in MISTAKES {
         let output = std::process::Command::new(std::env::current_exe().expect("the test knows its program"))
             .args(["--exact", "each_deliberate_mistake_of_the_table_breaks_its_rule", "--nocapture"])
             .env("TENURE_BUG", bug)
