@@ -5,6 +5,7 @@ mod answers;
 mod config;
 mod entries;
 mod files;
+mod group_seeds;
 mod history;
 mod kube;
 mod leases;
@@ -81,6 +82,9 @@ const LEASE_WORDS: &[&str] = &[
     "pool",
     "pool:0",
     "pool:1",
+    "mail",
+    "mail:2",
+    "report",
     "tenure.dev/shared",
     "worker-1",
     "a.b.c",

@@ -12,7 +12,7 @@ mod random_commands;
 
 use tenure_lease::HoldChange;
 
-use self::random_commands::{CAPACITIES, LEASES, NAMES, RandomCommand, Round, TERMS};
+use self::random_commands::{CAPACITIES, LEASES, NAMES, QUARANTINE, RUNS, RandomCommand, Round, TERMS, WORKERS};
 use super::{Shape, Target};
 
 pub(super) const TARGET: Target = Target {
@@ -26,6 +26,39 @@ pub(super) const TARGET: Target = Target {
 
 /// The greatest number of rounds. After each of them the test compares the whole tables.
 const MAX_ROUNDS: usize = 60;
+
+/// The bytes that choose the commands of workers and runners. Smaller ones choose the other commands.
+const JOIN: u8 = 200;
+const RUN: u8 = JOIN + 1;
+const COMPLETE: u8 = JOIN + 2;
+const LEAVE: u8 = JOIN + 3;
+const DRAIN: u8 = JOIN + 4;
+const RENEW_ALL: u8 = JOIN + 5;
+
+/// Returns an input in which two workers start, a third joins, one restarts and one leaves.
+pub(super) fn shard_rounds() -> Vec<u8> {
+    let join = |holder, id, reclaim| [0, JOIN, 1, holder, id, reclaim, 0];
+    let calm = encoded_round(&[&[0, RENEW_ALL], &[0, DRAIN, 0]]).repeat(4);
+    let rounds = [
+        encoded_round(&[&[0, 17, 0, 0], &join(0, 2, 0), &join(1, 2, 0)]),
+        encoded_round(&[&join(2, 2, 0)]),
+        encoded_round(&[&join(0, 5, 3)]),
+        encoded_round(&[&[0, LEAVE, 1]]),
+    ];
+    rounds.map(|round| [round, calm.clone()].concat()).concat()
+}
+
+/// Returns an input in which a run is completed before its standby and a later run.
+pub(super) fn run_rounds() -> Vec<u8> {
+    let run = |due, holder| [0, RUN, due, holder, 2, 0, 0];
+    let complete = encoded_round(&[&[0, COMPLETE, 0], &[0, RENEW_ALL], &run(0, 3)]);
+    [encoded_round(&[&run(0, 0), &run(0, 1), &run(13, 2)]), complete.repeat(9)].concat()
+}
+
+/// Encodes a round that comes a second after the last one, and also keeps the first session alive.
+fn encoded_round(commands: &[&[u8]]) -> Vec<u8> {
+    [&[7, commands.len() as u8 + 1, 0, 4, 0, 0][..], &commands.concat(), &[0]].concat()
+}
 
 fn run(input: &[u8]) -> bool {
     let mut bytes = Bytes(input);
@@ -73,8 +106,30 @@ impl Bytes<'_> {
     }
 
     fn command(&mut self) -> RandomCommand {
-        let name = self.below(LEASES);
-        match self.below(20) {
+        let (name, kind) = (self.below(LEASES), self.next());
+        match kind.checked_sub(JOIN) {
+            Some(kind) => self.command_of_worker_or_runner(name, JOIN + kind % 6),
+            None => self.other_command(name, kind % 20),
+        }
+    }
+
+    fn command_of_worker_or_runner(&mut self, name: usize, kind: u8) -> RandomCommand {
+        match kind {
+            JOIN | RUN => {
+                let terms = if kind == JOIN { WORKERS } else { RUNS };
+                let (terms, holder) = (terms.start + self.below(terms.len()), self.of(&[0, 1, 2, 3, QUARANTINE]));
+                let (id, reclaim, session) = (self.below(60), self.one_in(4), self.session());
+                RandomCommand::Acquire { name, holder, id, odd: false, wait: 60_000, reclaim, session, terms }
+            }
+            COMPLETE => RandomCommand::Complete { name, token: self.next().into() },
+            LEAVE => RandomCommand::Leave { request: self.next().into() },
+            DRAIN => RandomCommand::ReleaseYielding { token: self.next().into() },
+            _ => RandomCommand::RenewAll,
+        }
+    }
+
+    fn other_command(&mut self, name: usize, kind: u8) -> RandomCommand {
+        match kind {
             0 | 1 => {
                 let named = self.one_in(5).then_some(name);
                 RandomCommand::Renew {

@@ -80,7 +80,7 @@ fn check_limits(command: &Command) {
             assert!(*wait_ms <= 86_400_000 && *retention_ms <= 10 * 365 * 86_400_000 && *session == 0);
             check_labels(&table::labels(labels)).expect("an accepted command has valid labels");
             check_annotations(&table::labels(annotations)).expect("an accepted command has valid annotations");
-            terms.iter().for_each(|terms| check_terms(terms, *reclaim));
+            terms.iter().for_each(|terms| check_terms(terms, *reclaim, *wait_ms));
         }
         Kind::Renew(Renew { tokens, durations_ms, keys }) => {
             assert!(tokens.len() <= 10_000 && tokens.iter().all(|token| *token != 0));
@@ -105,6 +105,10 @@ fn check_limits(command: &Command) {
             check_any_name(key.as_ref());
             assert!(drain_ms.unwrap_or(0) <= 86_400_000 && successor.len() <= 256);
         }
+        Kind::Complete(complete) => {
+            check_any_name(complete.key.as_ref());
+            assert_ne!(complete.token, 0);
+        }
         Kind::SetData(set) => check_any_name(set.key.as_ref()),
         Kind::KeepSession(_) | Kind::Detach(_) | Kind::Replace(_) | Kind::SetLimits(_) | Kind::Bootstrap(_) => {
             panic!("no request of a client may become this command: {command:?}")
@@ -124,10 +128,15 @@ fn check_any_name(key: Option<&Key>) {
     LeaseKey::new(namespace, lease).expect("an accepted command has a valid name");
 }
 
-fn check_terms(terms: &Terms, reclaim: bool) {
+fn check_terms(terms: &Terms, reclaim: bool, wait_ms: u64) {
     assert_ne!(*terms, Terms::default(), "a request without terms must stay readable for earlier releases");
     assert!(terms.preempt_after_ms.max(terms.drain_ms).unwrap_or(0) <= 86_400_000);
     assert!(terms.share.is_none_or(|share| !reclaim && (share.limit == 0 || share.weight <= share.limit)));
+    let of_worker = Terms { shards: terms.shards, drain_ms: terms.drain_ms, ..Terms::default() };
+    assert!(terms.shards == 0 || (terms.shards <= 131_072 && wait_ms > 0 && *terms == of_worker));
+    // The replica of this target has its wall clock at 2,000,000,000 s.
+    assert!(terms.due_time_ms.is_multiple_of(1_000) && terms.due_time_ms <= 2_000_000_060_000);
+    assert!(terms.due_time_ms == 0 || terms.share.is_none());
 }
 
 fn check_duration(ms: u32) {

@@ -16,7 +16,7 @@ use tenure_server::{
 
 use tonic_types::StatusExt as _;
 
-use super::{Target, log, shared_seeds, table};
+use super::{Target, group_seeds, log, shared_seeds, table};
 
 const RAFT_LEADER: RaftLeaderId = RaftLeaderId { term: 1, node: 1 };
 
@@ -61,7 +61,7 @@ pub fn of(target: &Target) -> NamedInputs {
         ],
         _ => Vec::new(),
     };
-    [plain, shared_seeds::of(target.name)].concat()
+    [plain, shared_seeds::of(target.name), group_seeds::of(target.name)].concat()
 }
 
 /// Returns the log entries that make the sample table.
@@ -78,7 +78,7 @@ pub(super) fn entry(stamp: u64, commands: &[Kind]) -> Vec<u8> {
     server::entry_bytes(RAFT_LEADER, LeaseTime(stamp), &commands)
 }
 
-const START: u64 = 1_000_000;
+pub(super) const START: u64 = 1_000_000;
 
 /// Encodes a log entry with a command of every kind.
 fn entry_with_every_command() -> Vec<u8> {
@@ -149,7 +149,7 @@ pub(super) fn key(name: &str) -> Option<peer::Key> {
     Some(peer::Key { namespace: "default".into(), name: name.into() })
 }
 
-fn keep(session: u64) -> Kind {
+pub(super) fn keep(session: u64) -> Kind {
     Kind::KeepSession(peer::KeepSession { session, close: false })
 }
 

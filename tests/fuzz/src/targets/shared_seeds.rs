@@ -29,7 +29,7 @@ pub(super) fn of(target: &str) -> NamedInputs {
 /// Encodes the entry that adds a semaphore with waiters, a yield and a preemption to the sample table.
 pub(super) fn sample_entry() -> Vec<u8> {
     let room = peer::SetLimits { leases_per_namespace: 12, waiters_per_lease: 6, finish_upgrade: false };
-    let ranked = peer::Terms { priority: 5, preempt_after_ms: Some(1_500), drain_ms: Some(700), share: None };
+    let ranked = peer::Terms { priority: 5, preempt_after_ms: Some(1_500), drain_ms: Some(700), ..Default::default() };
     let commands = [
         Kind::SetLimits(room),
         on_terms("pool", "worker-1", shared(3, 1)),
@@ -52,7 +52,7 @@ fn shared(limit: u32, weight: u32) -> peer::Terms {
     peer::Terms { share: Some(Share { limit, weight }), ..Default::default() }
 }
 
-fn on_terms(name: &str, holder: &str, terms: peer::Terms) -> Kind {
+pub(super) fn on_terms(name: &str, holder: &str, terms: peer::Terms) -> Kind {
     let Kind::Acquire(plain) = acquire(name, holder, "r-1", 30_000) else { unreachable!("it is an acquire") };
     Kind::Acquire(peer::Acquire { terms: Some(terms), ..plain })
 }

@@ -10,7 +10,7 @@ use tenure_lease::{Entry, Labels, LeaseTable, LeaseTime, MAX_AHEAD_MS, RaftLeade
 use tenure_proto::peer::v1 as peer;
 use tenure_server::fuzzing as server;
 
-use super::{LEASE_WORDS, Shape, Target, seeds, shared_seeds};
+use super::{LEASE_WORDS, Shape, Target, group_seeds, seeds, shared_seeds};
 
 pub(super) const TARGET: Target = Target {
     name: "table",
@@ -73,15 +73,34 @@ pub(super) fn shared_sample() -> LeaseTable {
     table
 }
 
-/// Returns the sample table for an encoded entry: the one with subleases if the entry names their leases.
+/// Returns a sample table with a group and a job.
+pub(super) fn group_sample() -> LeaseTable {
+    static ENTRIES: LazyLock<[Vec<u8>; 2]> = LazyLock::new(group_seeds::sample_entries);
+    let mut table = LeaseTable::new();
+    for bytes in &*ENTRIES {
+        let (entry, options) = server::entry(bytes).expect("a written entry can be read");
+        table.apply_with(entry.proposer, entry, options, false);
+    }
+    let has_run = table.key_of_token(group_seeds::RUN).is_some_and(|key| &*key.name == "report");
+    assert!(has_run && table.subleases_held() == 4 && table.counts().completions == 1, "the sample is complete");
+    table
+}
+
+/// Returns the sample table for an encoded entry: the one that has the leases which the entry names.
 pub(super) fn sample_for(entry: &[u8]) -> LeaseTable {
     let names = |name: &str| entry.windows(name.len()).any(|window| window == name.as_bytes());
-    if names("pool") || names("db") { shared_sample() } else { sample() }
+    if names("mail") || names("report") {
+        group_sample()
+    } else if names("pool") || names("db") {
+        shared_sample()
+    } else {
+        sample()
+    }
 }
 
 /// Writes commands into a log entry, reads them back, and applies them to a sample table.
 pub(super) fn check_commands(commands: &[peer::Command]) {
-    // The clocks of both samples stand at 2,000.
+    // The clocks of all samples stand at 2,000.
     let stamp = LeaseTime(2_005);
     let logged = server::entry_bytes(RAFT_LEADER, stamp, commands);
     let (entry, options) = server::entry(&logged).expect("an accepted command can be read from the log");
