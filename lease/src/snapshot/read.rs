@@ -115,7 +115,10 @@ fn check_uniqueness(table: &LeaseTable) -> Result<()> {
     )?;
     let held = || leases().filter(|(hot, _)| hot.held).map(|(_, cold)| cold);
     let tokens = || leases().filter(|(hot, _)| hot.held).map(|(hot, _)| hot.token);
-    check(table.subleases_held() == 0 || are_distinct(tokens()), "a placeholder has the token of another hold")?;
+    check(
+        !leases().any(|(hot, _)| hot.is_placeholder()) || are_distinct(tokens()),
+        "a placeholder has the token of another hold",
+    )?;
     check(are_distinct(held().map(|cold| cold.request)), "a request holds two leases")?;
     let has_ended = |cold: &Cold| table.ended.by_request(NamespaceKey::of(&cold.namespace), cold.request).is_some();
     check(

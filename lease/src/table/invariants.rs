@@ -135,7 +135,7 @@ impl LeaseTable {
             let Some((lease, number, share)) = self.as_sublease(slot) else { continue };
             assert!(self.slots.hot(lease).is_placeholder(), "{} is held beside its lease", cold.name);
             expected.groups.entry(lease).or_default().insert(number, share);
-            expected.by_request.insert(cold.request, slot);
+            expected.by_request.extend((cold.rare().bid.terms.shards == 0).then_some((cold.request, slot)));
             let Some((_, owner)) = self.as_shard(slot).filter(|_| hot.mark != Mark::Yields || hot.unclaimed) else {
                 continue;
             };

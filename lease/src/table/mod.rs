@@ -432,7 +432,7 @@ impl LeaseTable {
     /// Returns the number of subleases that are held.
     #[must_use]
     pub fn subleases_held(&self) -> u64 {
-        self.subleases.by_request.len() as u64
+        self.subleases.groups.values().map(|group| u64::from(group.len())).sum()
     }
 
     /// Returns how often holds have yielded, shards have moved, and the like.

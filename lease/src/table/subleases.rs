@@ -23,7 +23,7 @@ const RETENTION_MS: u64 = 3_600_000;
 pub(super) struct Subleases {
     /// The holders of each lease that is shared, by the slot of that lease.
     pub(super) groups: BTreeMap<Slot, Group>,
-    /// The sublease that each request holds.
+    /// The sublease that each request holds. No request stands for a shard.
     pub(super) by_request: NumberMap<RequestKey, Slot>,
     /// The workers of each group and their shards, by the slot of its lease.
     pub(super) workers: BTreeMap<Slot, Workers>,
@@ -94,9 +94,10 @@ impl LeaseTable {
     /// Adds a hold to the indexes, if it is that of a sublease.
     pub(super) fn join_group(&mut self, slot: Slot) {
         let Some((parent, number, share)) = self.as_sublease(slot) else { return };
-        self.subleases.by_request.insert(self.slots.cold(slot).request, slot);
         self.subleases.groups.entry(parent).or_default().insert(number, share);
-        self.index_shard(slot);
+        if self.index_shard(slot).is_none() {
+            self.subleases.by_request.insert(self.slots.cold(slot).request, slot);
+        }
         self.count_subleases(parent);
     }
 
