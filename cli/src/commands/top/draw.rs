@@ -17,7 +17,7 @@ use tenure_client::v1::{Member, StatusResponse, hold::EndReason, lease::State, m
 
 use super::{
     detail,
-    model::{Change, Lease, Model, SHARED_HOLDER, Source},
+    model::{Change, Key, Lease, Model, SHARED_HOLDER, Source},
 };
 use crate::{
     base::text::{age, duration, shown},
@@ -28,12 +28,16 @@ use crate::{
 };
 
 pub(super) const PLAIN: Style = Style::new();
-const GOOD: Style = Style::new().green();
+pub(super) const GOOD: Style = Style::new().green();
 pub(super) const WARNING: Style = Style::new().yellow();
-const BAD: Style = Style::new().red().bold();
+pub(super) const BAD: Style = Style::new().red().bold();
 pub(super) const FAINT: Style = Style::new().dim();
+/// The holder of a lease that waits out a restore.
+const QUARANTINE_HOLDER: &str = "tenure.dev/quarantine";
 /// The width of a node's name with its state.
 const NODE_WIDTH: u16 = 38;
+/// The width from which on the list of leases has room for their tokens.
+const WIDE: u16 = 110;
 
 /// The part of the model that fills the screen.
 #[derive(Clone, Copy, Debug)]
@@ -149,7 +153,12 @@ pub(super) fn table<const N: usize>(
     columns: [(&str, Constraint); N],
     rows: impl Iterator<Item = [Span<'static>; N]>,
 ) {
-    let places: [Rect; N] = Layout::horizontal(columns.map(|(_, width)| width)).spacing(2).areas(area);
+    // A column without a width takes no gap either.
+    let widths = columns.iter().map(|(_, width)| *width).filter(|width| *width != Length(0));
+    let areas = Layout::horizontal(widths).spacing(2).split(area);
+    let mut areas = areas.iter().copied();
+    let places =
+        columns.map(|(_, width)| if width == Length(0) { Rect::ZERO } else { areas.next().unwrap_or_default() });
     let header = columns.map(|(name, _)| text(name, FAINT));
     for (line, row) in area.rows().zip(std::iter::once(header).chain(rows)) {
         for (place, span) in places.iter().zip(row) {
@@ -211,7 +220,7 @@ fn style(state: State) -> Style {
 
 /// Draws the nodes in a grid, those without heartbeats first.
 fn heartbeats(frame: &mut Frame<'_>, area: Rect, model: &Model, now: Timestamp) {
-    const STATES: [(State, &str); 3] = [(State::Expired, "Unknown"), (State::Held, "Ready"), (State::Free, "Left")];
+    const STATES: [(State, &str); 3] = [(State::Expired, "Gone"), (State::Held, "Ready"), (State::Free, "Left")];
     let opened = pane(frame, area, "Heartbeats", &model.nodes, |nodes| {
         let count = |(state, word)| format!("{} {word}", nodes.known.values().filter(|node| node.0 == state).count());
         STATES.map(count).join(", ") + if nodes.partial { "; further nodes are not followed" } else { "" }
@@ -228,20 +237,20 @@ fn heartbeats(frame: &mut Frame<'_>, area: Rect, model: &Model, now: Timestamp) 
     });
     for (place, (word, name, (state, since))) in places.zip(sorted) {
         let since = since.map_or_else(dash, |since| age(since, now));
-        let name = shortened(text(name, PLAIN), place.width.saturating_sub(14));
-        frame.render_widget(text(format!("{word:7} {since:>5} "), style(state)) + name, place);
+        let name = shortened(text(name, PLAIN), place.width.saturating_sub(12));
+        frame.render_widget(text(format!("{word:5} {since:>5} "), style(state)) + name, place);
     }
 }
 
-fn name(model: &Model, lease: &Lease) -> Span<'static> {
-    let namespace = if model.scope.all_namespaces { format!("{}/", lease.namespace) } else { String::new() };
-    text(namespace + &lease.name, PLAIN)
+fn name(model: &Model, (namespace, name): &Key) -> Span<'static> {
+    text(if model.scope.all_namespaces { format!("{namespace}/{name}") } else { name.clone() }, PLAIN)
 }
 
 fn leases(frame: &mut Frame<'_>, area: Rect, model: &Model, now: Timestamp) {
     let opened = pane(frame, area, "Leases", &model.leases, |leases| {
         let scope = &model.scope;
-        let place = if scope.all_namespaces { "all namespaces" } else { &scope.namespace };
+        let all = format!("all namespaces but {}", model.nodes_namespace);
+        let place = if scope.all_namespaces { &all } else { &scope.namespace };
         let with = if scope.label_selector.is_empty() { "" } else { " with " };
         let count = if leases.partial { "a part of those".to_owned() } else { leases.recent.len().to_string() };
         format!("{count} in {place}{with}{}, last changed first", scope.label_selector)
@@ -252,16 +261,31 @@ fn leases(frame: &mut Frame<'_>, area: Rect, model: &Model, now: Timestamp) {
     let above = selected.map_or(0, |row| (row + 2).saturating_sub(area.height.into()));
     let rows = leases.recent.iter().enumerate().skip(above).map(|(row, lease)| {
         let [holder, state, since, token, priority] = hold(lease, now);
-        let name = if selected == Some(row) { name(model, lease).reversed() } else { name(model, lease) };
-        [name, holder, state, since, token, priority]
+        let name = name(model, &lease.key());
+        let name = if selected == Some(row) { name.reversed() } else { name };
+        let waiters = text(if lease.waiters == 0 { dash() } else { lease.waiters.to_string() }, PLAIN);
+        [name, holder, state, since, waiters, next(lease, now), token, priority]
     });
     let [holder, state, since, token, priority] = hold_columns(leases.recent.iter());
-    table(frame, area, [("NAME", Fill(6)), holder, state, since, token, priority], rows);
+    let token = if area.width < WIDE { ("", Length(0)) } else { token };
+    let (waiters, next) = (("WAITERS", Length(7)), ("NEXT", Fill(4)));
+    table(frame, area, [("NAME", Fill(6)), holder, state, since, waiters, next, token, priority], rows);
+}
+
+/// Returns what comes next: a due time or a waiter. Workers wait for nothing.
+pub(super) fn next(lease: &Lease, now: Timestamp) -> Span<'static> {
+    match lease.schedule.as_ref().and_then(|schedule| schedule.next_due) {
+        Some(due) if due > now => text(format!("due in {}", age(now, due)), PLAIN),
+        Some(due) => text(format!("due {} ago", age(due, now)), WARNING),
+        None if lease.shards > 0 => text(dash(), PLAIN),
+        None => text(or_dash(&lease.next), PLAIN),
+    }
 }
 
 /// Returns the columns of [`hold`]. Yields and priorities take room only if one of these leases has them.
 pub(super) fn hold_columns<'a>(mut leases: impl Iterator<Item = &'a Lease> + Clone) -> [(&'static str, Constraint); 5] {
-    let state = if leases.clone().any(|lease| lease.yield_at.is_some()) { 12 } else { 7 };
+    let state =
+        if leases.clone().any(|lease| lease.yield_at.is_some() || lease.holder == QUARANTINE_HOLDER) { 12 } else { 7 };
     let priority = if leases.any(|lease| lease.priority != 0) { 5 } else { 0 };
     [
         ("HOLDER", Fill(5)),
@@ -275,12 +299,17 @@ pub(super) fn hold_columns<'a>(mut leases: impl Iterator<Item = &'a Lease> + Clo
 /// Returns the cells that say who holds a lease, and how.
 pub(super) fn hold(lease: &Lease, now: Timestamp) -> [Span<'static>; 5] {
     let holder = match lease.subleases {
+        count @ 1.. if lease.is_shared() && lease.shards > 0 => {
+            text(format!("{count}/{} shards", lease.shards), if count < lease.shards { BAD } else { PLAIN })
+        }
         count @ 1.. if lease.is_shared() => text(format!("shared by {count}"), PLAIN),
         _ => holder(&lease.holder),
     };
     let state = match lease.yield_at {
         Some(end) if end > now => text(format!("YIELD {}", age(now, end)), WARNING),
         Some(_) => text("PREEMPTED", BAD),
+        None if lease.holder == QUARANTINE_HOLDER => text("QUARANTINED", WARNING),
+        None if lease.is_overdue(now) => text("OVERDUE", BAD),
         None => text(view::state(lease.state), style(lease.state)),
     };
     [
@@ -302,11 +331,11 @@ fn holder(name: &str) -> Span<'static> {
 }
 
 fn changes(frame: &mut Frame<'_>, area: Rect, model: &Model, now: Timestamp) {
-    let opened = pane(frame, area, "Changes", &model.leases, |_| "of holder since this command began".into());
+    let opened = pane(frame, area, "Changes", &model.leases, |_| "of holder, the newest first".into());
     let Some((leases, area)) = opened else { return };
-    let rows = leases.changes.iter().map(|(time, change)| {
+    let rows = leases.changes.values().rev().map(|(time, change)| {
         let ago = text(age(*time, now), PLAIN);
-        let Change::Holder { lease, from, reason } = change else {
+        let Change::Holder { key, from, to, reason } = change else {
             return [ago, text("some may be missing", WARNING), "".into(), "".into(), text("GAP", WARNING)];
         };
         let style = match reason {
@@ -316,7 +345,7 @@ fn changes(frame: &mut Frame<'_>, area: Rect, model: &Model, now: Timestamp) {
             _ => WARNING,
         };
         let why = text(view::reason(*reason).unwrap_or("ACQUIRED"), style);
-        [ago, name(model, lease), holder(from), holder(&lease.holder), why]
+        [ago, name(model, key), holder(from), holder(to), why]
     });
     let columns = [("AGO", Length(5)), ("NAME", Fill(6)), ("FROM", Fill(5)), ("TO", Fill(5)), ("WHY", Length(9))];
     table(frame, area, columns, rows);

@@ -7,6 +7,7 @@ mod detail;
 mod draw;
 mod feed;
 mod model;
+mod runs;
 mod terminal;
 #[cfg(test)]
 mod tests;
@@ -30,6 +31,7 @@ use crate::{
 
 /// The time between two screens, however many changes arrive.
 const DRAW_INTERVAL: Duration = Duration::from_millis(250);
+const DEFAULT_NAMESPACE: &str = "default";
 
 #[derive(clap::Args, Debug)]
 pub(crate) struct TopArgs {
@@ -38,17 +40,24 @@ pub(crate) struct TopArgs {
     /// Namespace whose leases are shown as heartbeats
     #[arg(long, default_value = tenure_client::NODES_NAMESPACE, value_name = "NAMESPACE")]
     pub(crate) nodes: String,
+    #[arg(from_global)]
+    namespace: Option<String>,
 }
 
 pub(crate) async fn top(client: &Client, namespace: &str, args: TopArgs) -> Result<(), Failed> {
-    let leases = ListRequest {
-        namespace: if args.scope.all_namespaces { String::new() } else { namespace.to_owned() },
-        all_namespaces: args.scope.all_namespaces,
+    let is_chosen = args.namespace.is_some() || namespace != DEFAULT_NAMESPACE;
+    let own = ListRequest {
+        namespace: namespace.to_owned(),
         label_selector: args.scope.selector.unwrap_or_default(),
         ..Default::default()
     };
-    let nodes = ListRequest { namespace: args.nodes, ..Default::default() };
-    let model = RefCell::new(Model { scope: leases.clone(), ..Model::default() });
+    let all = ListRequest { namespace: String::new(), all_namespaces: true, ..own.clone() };
+    let scopes = match (args.scope.all_namespaces, is_chosen) {
+        (true, _) => (all, None),
+        (false, true) => (own, None),
+        (false, false) => (all, Some(own)),
+    };
+    let model = RefCell::new(Model { scope: scopes.0.clone(), nodes_namespace: args.nodes, ..Model::default() });
     let mut signals = Signals::listen(ENDING)?;
     let mut screen = Screen::open()?;
     let opened = Notify::new();
@@ -56,10 +65,10 @@ pub(crate) async fn top(client: &Client, namespace: &str, args: TopArgs) -> Resu
         shown = show(&mut screen, &model, &opened) => shown,
         _ = signals.next() => Ok(()),
         never = feed::poll_status(client, &model) => match never {},
-        never = feed::count_holders(client, &model) => match never {},
+        never = feed::poll_rows(client, &model) => match never {},
         never = feed::poll_detail(client, &model, &opened) => match never {},
-        error = feed::follow(client, leases, &model, |model| &mut model.leases) => Err(error.into()),
-        error = feed::follow(client, nodes, &model, |model| &mut model.nodes) => Err(error.into()),
+        error = feed::follow_leases(client, &model, scopes.1) => Err(error.into()),
+        error = feed::follow_nodes(client, &model) => Err(error.into()),
     }
 }
 

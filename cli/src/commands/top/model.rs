@@ -2,11 +2,15 @@
 //!
 //! **Invariant**: its size is bounded, whatever the number and the size of the leases.
 
-use std::collections::{BTreeMap, VecDeque};
+use std::{
+    cmp::Reverse,
+    collections::{BTreeMap, VecDeque},
+};
 
 use jiff::Timestamp;
 use tenure_client::v1::{self, event::Type, hold::EndReason, lease::State};
 
+use super::runs::Schedule;
 use crate::{
     base::text::{duration, timestamp},
     output::view,
@@ -15,8 +19,10 @@ use crate::{
 /// The number of leases and of changes that are kept, which is more than a screen has lines.
 pub(super) const MAX_ROWS: usize = 200;
 pub(super) const MAX_NODES: usize = 10_000;
-/// The number of shared leases whose holders are counted. Each costs a call every second.
-pub(super) const MAX_COUNTED: usize = 20;
+/// The number of leases that are asked for in one second.
+pub(super) const MAX_ASKED: usize = 40;
+/// The number of shards that are named for one worker, which is more than a line has room for.
+const MAX_NUMBERS: usize = 64;
 /// The holder of a lease while its subleases are held.
 pub(super) const SHARED_HOLDER: &str = "tenure.dev/shared";
 
@@ -24,6 +30,7 @@ pub(super) const SHARED_HOLDER: &str = "tenure.dev/shared";
 pub(super) struct Model {
     /// The leases that the user has asked for.
     pub(super) scope: v1::ListRequest,
+    pub(super) nodes_namespace: String,
     pub(super) status: Source<v1::StatusResponse>,
     pub(super) leases: Source<Leases>,
     pub(super) nodes: Source<Nodes>,
@@ -56,9 +63,12 @@ impl Model {
 #[derive(Default)]
 pub(super) struct Detail {
     pub(super) lease: Lease,
-    /// The number of waiters, of which `queue` has the first ones.
-    pub(super) waiters: u32,
+    /// The first waiters.
     pub(super) queue: Vec<v1::Waiter>,
+    /// The last few holds, the newest first.
+    pub(super) holds: Vec<v1::Hold>,
+    /// The shards of a group by the name of their worker.
+    pub(super) workers: BTreeMap<String, Shards>,
     /// The held subleases with the lowest numbers.
     pub(super) subleases: Vec<Lease>,
     /// The sum of the weights of all subleases, and the smallest limit among them.
@@ -68,15 +78,35 @@ pub(super) struct Detail {
     pub(super) partial: bool,
 }
 
+/// The shards of one worker.
+#[derive(Default)]
+pub(super) struct Shards {
+    pub(super) count: u32,
+    pub(super) yielding: u32,
+    /// The lowest of their numbers.
+    pub(super) numbers: Vec<u32>,
+}
+
 impl Detail {
     pub(super) fn new(answer: v1::GetResponse, now: Timestamp) -> Self {
         let lease = answer.lease.unwrap_or_default();
-        Self { waiters: lease.waiters, lease: Lease::new(lease, now), queue: answer.queue, ..Self::default() }
+        let holds = lease.recent_holds.clone();
+        let lease = Lease { next: next_in_line(&answer.queue), ..Lease::new(lease, now) };
+        Self { lease, holds, queue: answer.queue, ..Self::default() }
     }
 
     /// Takes a page of subleases, after which there may be `more`.
     pub(super) fn add_page(&mut self, subleases: Vec<v1::Lease>, more: bool, now: Timestamp) {
         for sublease in subleases.into_iter().filter(|sublease| sublease.state() == State::Held) {
+            if self.lease.shards > 0 {
+                let shards = self.workers.entry(sublease.holder).or_default();
+                shards.count += 1;
+                shards.yielding += u32::from(sublease.yield_in.is_some());
+                shards.numbers.extend(sublease.number);
+                shards.numbers.sort_unstable();
+                shards.numbers.truncate(MAX_NUMBERS);
+                continue;
+            }
             let share = sublease.share.unwrap_or_default();
             self.used += u64::from(share.weight);
             self.limit = self.limit.into_iter().chain([share.limit]).filter(|limit| *limit > 0).min();
@@ -86,6 +116,10 @@ impl Detail {
         self.subleases.truncate(MAX_ROWS);
         self.partial = more;
     }
+}
+
+fn next_in_line(queue: &[v1::Waiter]) -> String {
+    queue.iter().find(|waiter| !waiter.detached).map(|waiter| waiter.holder.clone()).unwrap_or_default()
 }
 
 /// The answers to one kind of call.
@@ -107,8 +141,6 @@ impl<T: Follower> Source<T> {
 
 /// A state that begins with a list and goes on with events.
 pub(super) trait Follower: Default {
-    const PAGE_SIZE: u32;
-
     /// Takes a page, after which there may be `more`. Tells whether the next one is wanted.
     fn add_page(&mut self, leases: Vec<v1::Lease>, more: bool, now: Timestamp) -> bool;
 
@@ -130,6 +162,15 @@ pub(super) struct Lease {
     pub(super) since: Option<Timestamp>,
     /// The number of held subleases; 0 if there are none, or if it is not known.
     pub(super) subleases: u32,
+    /// The number of shards of a group; 0 for any other lease.
+    pub(super) shards: u32,
+    pub(super) waiters: u32,
+    /// The first waiter that is connected; empty if there is none, or if it is not known.
+    pub(super) next: String,
+    pub(super) schedule: Option<Schedule>,
+    revision: u64,
+    /// The round in which the lease was asked for last; 0 if it has changed since.
+    asked: u64,
     /// The number and the weight of a sublease.
     pub(super) number: u32,
     pub(super) weight: u32,
@@ -156,6 +197,12 @@ impl Lease {
             token: lease.token,
             since,
             subleases: lease.subleases,
+            shards: lease.shards,
+            waiters: lease.waiters,
+            next: String::new(),
+            schedule: Schedule::of(&lease),
+            revision: lease.revision,
+            asked: 0,
             number: lease.number.unwrap_or(0),
             weight: lease.share.map_or(0, |share| share.weight),
             priority: lease.priority,
@@ -171,6 +218,10 @@ impl Lease {
         self.holder == SHARED_HOLDER
     }
 
+    pub(super) fn is_overdue(&self, now: Timestamp) -> bool {
+        self.state != State::Held && self.schedule.as_ref().is_some_and(|schedule| schedule.is_overdue(now))
+    }
+
     pub(super) fn key(&self) -> Key {
         (self.namespace.clone(), self.name.clone())
     }
@@ -181,8 +232,8 @@ impl Lease {
 }
 
 pub(super) enum Change {
-    /// A hold began or ended, or both. The lease has the next holder.
-    Holder { lease: Box<Lease>, from: String, reason: EndReason },
+    /// A hold began or ended, or both.
+    Holder { key: Key, from: String, to: String, reason: EndReason },
     /// The watch broke, so changes may be missing here.
     Gap,
 }
@@ -193,62 +244,93 @@ pub(super) struct Leases {
     pub(super) recent: VecDeque<Lease>,
     /// Set if the scope has leases that are not kept.
     pub(super) partial: bool,
-    /// The changes, the newest first.
-    pub(super) changes: VecDeque<(Timestamp, Change)>,
+    /// The changes by their revisions. A gap has that of the change before it, and `true`.
+    pub(super) changes: BTreeMap<(u64, bool), (Timestamp, Change)>,
+    /// The number of times that leases were asked for.
+    rounds: u64,
 }
 
 impl Leases {
-    /// Returns the first shared leases, whose holders are to be counted. It forgets the counts of the others, because
-    /// no event would correct them.
-    pub(super) fn shared_to_count(&mut self) -> Vec<Key> {
-        let mut shared = self.recent.iter_mut().filter(|lease| lease.is_shared());
-        let first = shared.by_ref().take(MAX_COUNTED).map(|lease| lease.key()).collect();
-        shared.for_each(|lease| lease.subleases = 0);
-        first
+    /// Returns the leases that are to be asked for now: those that have changed, and then the held ones in turn.
+    pub(super) fn next_to_ask(&mut self) -> Vec<Key> {
+        self.rounds += 1;
+        let mut due: Vec<_> =
+            self.recent.iter_mut().filter(|lease| lease.asked == 0 || lease.state == State::Held).collect();
+        due.sort_by_key(|lease| lease.asked);
+        due.truncate(MAX_ASKED);
+        due.iter_mut().for_each(|lease| lease.asked = self.rounds);
+        due.iter().map(|lease| lease.key()).collect()
     }
 
-    pub(super) fn set_count(&mut self, key: &Key, subleases: u32) {
-        if let Some(lease) = self.recent.iter_mut().find(|lease| lease.has_key(key)) {
-            lease.subleases = subleases;
+    /// Takes the answer about a lease. Without one, it forgets what no event would correct.
+    pub(super) fn learn(&mut self, key: &Key, answer: Option<v1::GetResponse>, now: Timestamp) {
+        let Some(known) = self.recent.iter_mut().find(|lease| lease.has_key(key)) else { return };
+        let Some(v1::GetResponse { lease: Some(lease), queue, .. }) = answer else {
+            (known.subleases, known.waiters, known.next) = (0, 0, String::new());
+            return;
+        };
+        if lease.revision < known.revision {
+            known.asked = 0;
+            return;
+        }
+        let holds = lease.recent_holds.clone();
+        *known = Lease { next: next_in_line(&queue), asked: known.asked, ..Lease::new(lease, now) };
+        // The token of a hold is the revision of its grant, which may also have ended the hold before.
+        for (at, hold) in holds.iter().enumerate() {
+            let successor = holds[..at].last().filter(|next| next.token == hold.end_revision);
+            if let Some(time) = timestamp(hold.end_time.as_ref()) {
+                let to = successor.map(|next| next.holder.clone()).unwrap_or_default();
+                let change =
+                    Change::Holder { key: key.clone(), from: hold.holder.clone(), to, reason: hold.end_reason() };
+                self.record(hold.end_revision, time, change);
+            }
+            let is_hand_over = holds.get(at + 1).is_some_and(|before| before.end_revision == hold.token);
+            if let Some(time) = timestamp(hold.acquire_time.as_ref()).filter(|_| !is_hand_over) {
+                let (from, to) = (String::new(), hold.holder.clone());
+                self.record(
+                    hold.token,
+                    time,
+                    Change::Holder { key: key.clone(), from, to, reason: EndReason::Unspecified },
+                );
+            }
         }
     }
 
-    fn record(&mut self, time: Timestamp, change: Change) {
-        self.changes.push_front((time, change));
-        self.changes.truncate(MAX_ROWS);
+    fn record(&mut self, revision: u64, time: Timestamp, change: Change) {
+        self.changes.entry((revision, matches!(change, Change::Gap))).or_insert((time, change));
+        if self.changes.len() > MAX_ROWS {
+            self.changes.pop_first();
+        }
     }
 }
 
 impl Follower for Leases {
-    const PAGE_SIZE: u32 = MAX_ROWS as u32;
-
-    fn add_page(&mut self, mut leases: Vec<v1::Lease>, more: bool, now: Timestamp) -> bool {
-        leases.sort_by_key(|lease| lease.revision);
-        (self.recent, self.partial) = (leases.into_iter().rev().map(|lease| Lease::new(lease, now)).collect(), more);
-        false
+    fn add_page(&mut self, leases: Vec<v1::Lease>, more: bool, now: Timestamp) -> bool {
+        self.recent.extend(leases.into_iter().map(|lease| Lease::new(lease, now)));
+        self.recent.make_contiguous().sort_by_key(|lease| Reverse(lease.revision));
+        self.partial = more || self.recent.len() > MAX_ROWS;
+        self.recent.truncate(MAX_ROWS);
+        more && self.recent.len() < MAX_ROWS
     }
 
     fn apply(&mut self, event: v1::Event, now: Timestamp) {
         let (kind, reason, time) = (event.r#type(), event.reason(), view::happened(&event, now));
-        let Some(mut lease) = event.lease.map(|lease| Lease::new(lease, now)) else { return };
-        self.recent.retain(|known| known.name != lease.name || known.namespace != lease.namespace);
-        if kind == Type::Deleted {
-            lease.holder.clear();
-        } else {
-            self.recent.push_front(lease.clone());
+        let Some(lease) = event.lease.map(|lease| Lease::new(lease, now)) else { return };
+        let (key, to) = (lease.key(), if kind == Type::Deleted { String::new() } else { lease.holder.clone() });
+        self.recent.retain(|known| !known.has_key(&key));
+        if kind != Type::Deleted {
+            self.recent.push_front(lease);
             self.partial |= self.recent.len() > MAX_ROWS;
             self.recent.truncate(MAX_ROWS);
         }
         if kind == Type::Acquired || reason != EndReason::Unspecified {
-            self.record(time, Change::Holder { lease: Box::new(lease), from: event.previous_holder, reason });
+            self.record(event.revision, time, Change::Holder { key, from: event.previous_holder, to, reason });
         }
     }
 
     fn inherit(&mut self, before: Self, now: Timestamp) {
         self.changes = before.changes;
-        if !matches!(self.changes.front(), Some((_, Change::Gap))) {
-            self.record(now, Change::Gap);
-        }
+        self.record(self.changes.keys().next_back().map_or(0, |(revision, _)| *revision), now, Change::Gap);
     }
 }
 
@@ -271,8 +353,6 @@ impl Nodes {
 }
 
 impl Follower for Nodes {
-    const PAGE_SIZE: u32 = 1_000;
-
     fn add_page(&mut self, leases: Vec<v1::Lease>, more: bool, now: Timestamp) -> bool {
         leases.into_iter().for_each(|lease| self.insert(Lease::new(lease, now)));
         more && !self.partial

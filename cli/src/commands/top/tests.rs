@@ -7,7 +7,7 @@ use tokio::sync::Notify;
 
 use super::{
     draw::{self, View},
-    model::{Detail, Follower as _, Leases, MAX_COUNTED, MAX_NODES, MAX_ROWS, Model, Nodes, SHARED_HOLDER, Source},
+    model::{Detail, Follower as _, Leases, MAX_ASKED, MAX_NODES, MAX_ROWS, Model, Nodes, SHARED_HOLDER, Source},
     press,
 };
 
@@ -72,14 +72,20 @@ fn assert_shows(model: &Model, texts: &[&str]) {
 #[test]
 fn a_small_screen_shows_who_lost_what_and_why() {
     let model = model(3, handed_over("job", "new"));
-    assert_shows(&model, &["HEALTHY", "1 raft leader", "3 voter", "1 Unknown, 50 Ready", "Unknown - silent"]);
-    assert_shows(&model, &["job new HELD 40s 1838470498952221", "0s job old new REVOKED"]);
+    assert_shows(&model, &["HEALTHY", "1 raft leader", "3 voter", "1 Gone, 50 Ready", "Gone - silent"]);
+    assert_shows(&model, &["job new HELD 40s - -", "0s job old new REVOKED"]);
+    assert!(screen(&model, View::Leases, 120, 24).contains("1838470498952221"));
 }
 
 #[test]
 fn a_deleted_lease_goes_to_nobody() {
     let deleted = v1::Event { r#type: Type::Deleted.into(), ..handed_over("job", "old") };
     assert_shows(&model(3, deleted), &["Leases 0 in", "job old - REVOKED"]);
+}
+
+#[test]
+fn a_quarantine_is_a_state_of_its_own() {
+    assert_shows(&model(3, handed_over("job", "tenure.dev/quarantine")), &["QUARANTINED 40s"]);
 }
 
 #[test]
@@ -120,7 +126,7 @@ fn the_model_is_bounded_and_says_so() {
     let mut model = model(3, handed_over("job", "new"));
     let (leases, nodes) = (model.leases.data.as_mut().unwrap(), model.nodes.data.as_mut().unwrap());
     for n in 0..=MAX_NODES {
-        leases.apply(handed_over(&n.to_string(), "new"), NOW);
+        leases.apply(v1::Event { revision: n as u64, ..handed_over(&n.to_string(), "new") }, NOW);
         nodes.apply(handed_over(&n.to_string(), "new"), NOW);
     }
     assert_eq!((leases.recent.len(), leases.changes.len(), nodes.known.len()), (MAX_ROWS, MAX_ROWS, MAX_NODES));
@@ -162,20 +168,102 @@ fn opened(subleases: Vec<v1::Lease>, more: bool) -> Model {
     Model { detail: Some(Source { data: Some(detail), trouble: None }), ..Model::default() }
 }
 
+/// Gives the model the answer about a lease.
+fn learn(model: &mut Model, lease: v1::Lease, queue: Vec<v1::Waiter>) {
+    let key = (lease.namespace.clone(), lease.name.clone());
+    let answer = v1::GetResponse { lease: Some(lease), queue, ..Default::default() };
+    model.leases.data.as_mut().unwrap().learn(&key, Some(answer), NOW);
+}
+
+fn at(seconds: i64) -> Option<prost_types::Timestamp> {
+    Some(prost_types::Timestamp { seconds, nanos: 0 })
+}
+
 #[test]
 fn a_shared_lease_shows_its_count_only_while_that_is_followed() {
     let mut model = model(3, changed(Type::Acquired, shared("gpus", 1)));
     assert_shows(&model, &["gpus shared by 1 HELD 40s -", "gpus - shared ACQUIRED"]);
-    let leases = model.leases.data.as_mut().unwrap();
-    let keys = leases.shared_to_count();
-    leases.set_count(&keys[0], 7);
+    learn(&mut model, shared("gpus", 7), Vec::new());
     assert_shows(&model, &["gpus shared by 7 HELD"]);
-
-    let leases = model.leases.data.as_mut().unwrap();
-    (0..MAX_COUNTED).for_each(|n| leases.apply(changed(Type::Acquired, shared(&n.to_string(), 1)), NOW));
-    assert_eq!(leases.shared_to_count().len(), MAX_COUNTED);
-    model.selected = keys.into_iter().next();
+    model.leases.data.as_mut().unwrap().learn(&(String::new(), "gpus".into()), None, NOW);
     assert_shows(&model, &["gpus shared HELD"]);
+}
+
+#[test]
+fn held_leases_are_asked_for_in_turn_and_free_ones_once() {
+    let mut leases = Leases::default();
+    (0..MAX_ASKED).for_each(|n| leases.apply(handed_over(&n.to_string(), "new"), NOW));
+    leases.apply(changed(Type::Released, lease("free", "", State::Free)), NOW);
+    let rounds = [(); 3].map(|()| leases.next_to_ask());
+    let times = |name: &str| rounds.iter().flatten().filter(|(_, asked)| asked == name).count();
+    assert_eq!((rounds[0].len(), times("free"), times("0"), times("1")), (MAX_ASKED, 1, 2, 3));
+}
+
+#[test]
+fn waiters_and_earlier_changes_are_shown_once() {
+    let mut model = model(3, v1::Event { revision: 9, ..handed_over("job", "new") });
+    let hold = |holder: &str, token, end_revision, reason: EndReason| v1::Hold {
+        holder: holder.into(),
+        token,
+        acquire_time: at(10),
+        end_time: at(20).filter(|_| end_revision > 0),
+        end_revision,
+        end_reason: reason.into(),
+        ..Default::default()
+    };
+    let recent_holds = vec![
+        hold("new", 9, 0, EndReason::Unspecified),
+        hold("old", 5, 9, EndReason::Revoked),
+        hold("dead", 1, 5, EndReason::Expired),
+    ];
+    let waiter = |holder: &str, detached| v1::Waiter { holder: holder.into(), detached, ..Default::default() };
+    let job = v1::Lease { waiters: 2, recent_holds, ..lease("job", "new", State::Held) };
+    for _ in 0..2 {
+        learn(&mut model, job.clone(), vec![waiter("away", true), waiter("heir", false)]);
+    }
+    assert_shows(&model, &["job new HELD 40s 2 heir", "job old new REVOKED", "80s job dead old EXPIRED"]);
+    assert_eq!(model.leases.data.unwrap().changes.len(), 3);
+}
+
+#[test]
+fn a_group_shows_its_shards_by_worker() {
+    let group = v1::Lease { shards: 4, waiters: 2, ..shared("mail", 3) };
+    assert_shows(&model(3, changed(Type::Acquired, group.clone())), &["mail 3/4 shards HELD 40s 2 -"]);
+    let mut detail = Detail::new(v1::GetResponse { lease: Some(group), ..Default::default() }, NOW);
+    let shard = |number, worker| v1::Lease { number: Some(number), ..lease("mail:n", worker, State::Held) };
+    detail.add_page(
+        vec![shard(3, "a"), shard(0, "a"), v1::Lease { yield_in: seconds(5), ..shard(1, "b") }],
+        false,
+        NOW,
+    );
+    let model = Model { detail: Some(Source { data: Some(detail), trouble: None }), ..Model::default() };
+    assert_shows(&model, &["3 of 4 held, 1 without a holder", "a 2 - 0 3", "b 1 1 1", "Workers 2 in the group"]);
+}
+
+#[test]
+fn a_schedule_shows_its_next_due_time_its_runs_and_that_it_is_overdue() {
+    let report = |next_due: &str, done: bool, end: i64| {
+        let run = v1::Hold { holder: "a".into(), due_time: at(5), done, end_time: at(end), ..Default::default() };
+        v1::Lease {
+            holder_data: format!(r#"{{"nextDue":"1970-01-01T00:{next_due}Z"}}"#).into(),
+            done_until: at(5).filter(|_| done),
+            recent_holds: vec![run],
+            ..lease("report", "", State::Free)
+        }
+    };
+    for (lease, row) in [
+        (report("02:00", true, 10), "FREE - - due in 20s"),
+        (report("00:40", true, 10), "FREE - - due 60s ago"),
+        (report("00:39", true, 10), "OVERDUE - - due 61s ago"),
+        (report("00:05", true, 10), "FREE - - -"),
+        (report("02:00", false, 40), "FREE - - due in 20s"),
+        (report("02:00", false, 39), "OVERDUE - - due in 20s"),
+    ] {
+        assert_shows(&model(3, changed(Type::Released, lease)), &[row]);
+    }
+    let detail = Detail::new(v1::GetResponse { lease: Some(report("02:00", false, 39)), ..Default::default() }, NOW);
+    let model = Model { detail: Some(Source { data: Some(detail), trouble: None }), ..Model::default() };
+    assert_shows(&model, &["Runs next due in 20s", "1970-01-01T00:00:05Z a - NOT COMPLETED"]);
 }
 
 #[test]
@@ -183,7 +271,7 @@ fn a_yield_counts_down_and_ends_as_a_preemption() {
     let asked =
         changed(Type::Updated, v1::Lease { yield_in: seconds(20), priority: 10, ..lease("db", "a", State::Held) });
     let mut model = model(3, asked.clone());
-    assert_shows(&model, &["db a YIELD 20s 40s 1838470498952221 10"]);
+    assert_shows(&model, &["db a YIELD 20s 40s - - 10"]);
     for (second, state) in [(85, "db a YIELD 5s"), (80, "db a PREEMPTED")] {
         model.leases.data.as_mut().unwrap().apply(asked.clone(), Timestamp::constant(second, 0));
         assert_shows(&model, &[state]);
@@ -195,7 +283,7 @@ fn the_detail_shows_subleases_by_number_and_the_queue() {
     let free = v1::Lease { state: State::Free.into(), ..sublease(1, 2, 2) };
     let yielding = v1::Lease { yield_in: seconds(9), ..sublease(2, 8, 3) };
     let model = opened(vec![free, sublease(10, 16, 2), yielding], false);
-    let subleases = "2 trainer-2 3 YIELD 9s 12s 1838470498952221 \" \"10 trainer-10 2 HELD 12s";
+    let subleases = "2 trainer-2 3 YIELD 9s 12s 1838470498952221\" \"10 trainer-10 2 HELD 12s";
     assert_shows(&model, &["shared by 2", "2 held, 5 of 8 used", subleases]);
     assert_shows(&model, &["2 waiting", "heir exclusive - 3s SUCCESSOR", "heavy weight 4 of 8 -5"]);
     for (width, height) in [(1, 1), (3, 30), (20, 5), (300, 90)] {
