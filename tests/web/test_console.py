@@ -40,7 +40,7 @@ def test_filters_and_pages(api, page):
     api.acquire(keys[58], "needle", labels={"app": "web"})
     api.release(keys[59], api.acquire(keys[59], "a"))
     rows, submit = page.locator("tbody a"), page.get_by_role("button", name="Filter")
-    page.goto("/ui")
+    page.goto("/ui/leases")
     page.get_by_label("Namespace").fill("paged")
     submit.click()
     expect(rows).to_have_text(keys[:50])
@@ -58,7 +58,8 @@ def test_keys(api, page):
     api.acquire_many(["keys/typed-1", "keys/typed-2", "keys/typed-3"])
     page.goto("/ui/leases?namespace=keys")
     expect(page.locator("tbody a")).to_have_count(3)
-    for typed, title in (("1", "Leases"), ("/typed-\n", "Leases"), ("jjjk\n", "keys/typed-2"), ("4", "Cluster")):
+    steps = {"1": "Leases", "/typed-\n": "Leases", "jjjk\n": "keys/typed-2", "4": "Cluster", "0": "Overview"}
+    for typed, title in steps.items():
         with page.expect_event("load"):
             page.keyboard.type(typed)
         expect(page.locator("h1")).to_have_text(title)

@@ -42,7 +42,7 @@ def test_the_page_of_a_killed_replica_goes_on_at_another_and_shows_the_loss(clus
     cluster.kill(1)
     expect(page.locator("header")).to_contain_text(re.compile("Replica [23]"))
     expect(page.locator("tbody tr").first).to_contain_text("unhealthy")
-    expect(page.locator("#parts")).to_contain_text("2 of 3")
+    expect(page.locator(".health")).to_contain_text("The cluster is degraded. 2 of 3")
 
 
 def test_a_replica_without_a_majority_says_so(cluster, api, page):

@@ -42,8 +42,11 @@ def test_data_beyond_the_quota_is_refused_while_the_renewal_succeeds(guarded):
 def test_pages_and_streams_show_nothing_without_the_right(guarded, user, status):
     key = f"nodes/node-{status}"
     token = guarded.client("alice").acquire(key, "secret-holder", labels={"tenure.dev/kind": "election"})
-    screens = ["leases", "elections", "heartbeats", f"leases/{key}", f"leases/{key}/revoke?token={token}"]
-    for screen, secret in {**dict.fromkeys(screens, "secret-holder"), "heartbeats": key, "cluster": "voter"}.items():
+    screens = ["leases", "elections", "heartbeats", f"leases/{key}"]
+    screens.append(f"leases/{key}/revoke?token={token}")
+    others = {"heartbeats": key, "cluster": "voter", "overview?namespace=nodes": "voters"}
+    others |= {"shards": "No group matches", "schedules": "No schedule matches"}
+    for screen, secret in {**dict.fromkeys(screens, "secret-holder"), **others}.items():
         # Alice looks first, so the replica has the rendered screen in its cache.
         until(lambda: secret in guarded.client("alice", "http").send("GET", f"/ui/{screen}").text)
         for headers in ({}, STREAM):
@@ -77,6 +80,27 @@ def test_a_token_signs_in_and_shows_only_what_it_allows(guarded, new_page):
     assert "renewed" in alice.renew(token)
     page.get_by_role("button", name="Sign out").click()
     expect(page.locator("h1")).to_have_text("Sign in")
+
+
+def test_the_overview_shows_only_what_its_viewer_may_see(guarded, new_page):
+    alice, screen = guarded.client("alice"), "/ui/overview?namespace=builds"
+    alice.acquire("builds/watched", "watched-holder")
+    alice.acquire("undisclosed/job", "other-holder")
+    secrets = ("watched-holder", "voters", "undisclosed")
+    until(lambda: all(secret in guarded.client("alice", "http").send("GET", screen).text for secret in secrets))
+
+    console = guarded.client("ci", "http")
+    page = new_page(console.url, ignore_https_errors=True)
+    page.goto("/ui")
+    page.get_by_label("Token").fill(guarded.token)
+    page.get_by_role("button", name="Sign in").click()
+    expect(page).to_have_url(screen)
+    expect(page.locator(".panel")).to_have_count(4)
+    with console.open("GET", screen, headers=STREAM) as response:
+        event = next(event["data"] for event in events(response) if "Contended" in event["data"])
+    assert not [secret for secret in (*secrets, "all namespaces") if secret in page.content() + event]
+    with console.open("GET", "/ui", headers=STREAM) as response:
+        assert response.status == 403
 
 
 def test_a_client_certificate_signs_in(guarded, new_page):

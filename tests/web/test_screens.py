@@ -2,33 +2,80 @@
 
 import os
 import re
+import time
 
 import pytest
 from api import ROOT, encoded, path, until
 from axe_playwright_python.sync_playwright import Axe
 from playwright.sync_api import expect
 from waiters import enqueue
+from workers import Group, begin_run, finish_run
 
 SCREENSHOTS = ROOT / os.environ.get("CARGO_TARGET_DIR", "target") / "web/screenshots"
 WINDOWS = {"wide": {"width": 1280, "height": 820}, "narrow": {"width": 375, "height": 720}}
 ELECTION = {"tenure.dev/kind": "election"}
 SCHEDULER = "billing/scheduler"
 GPUS = "ml/gpus"
+INBOXES = "mail/inboxes"
+INVOICES = "billing/invoices"
 # The address of each screen, and texts that it must show.
 SCREENS = {
-    "leases": ("leases", ["scheduler-4", "was backup-1", "shared by 5", "to yield"]),
     "lease": (f"leases/{SCHEDULER}", ["10.0.3.14:8080", "scheduler-6 has waited", "expired", "released", "revoked"]),
+    "overview": ("", ["is healthy", "4 of 200 nodes", "3 waiting · scheduler-4", "search/reindex3 of 16", "not begun"]),
+    "shards": ("shards", ["128 of 128", "13 of 16"]),
+    "group": (f"leases/{INBOXES}", ["128 of 128", "mailer-8", "yielding"]),
+    "schedules": ("schedules", ["overdue", "running", "not completed", "Next due"]),
+    "schedule": (f"leases/{INVOICES}", ["*/15 * * * * Europe/Berlin", "not completed", "Completed until"]),
+    "nodes": ("heartbeats", ["zone=eu-west-1a", "nodes/node-037"]),
+    "leases": ("leases", ["scheduler-4", "was backup-1", "shared by 5", "to yield"]),
     "shared": (f"leases/{GPUS}", ["shared by 5", "15 of 16 used", "to yield", "priority 10", "weight 8 of 16"]),
     "elections": ("elections", ["scheduler-4", "10.0.3.14:8080", "to yield", "scheduler-5", "expired scheduler-3", "did not renew"]),
-    "heartbeats": ("heartbeats", ["of 5,000", "nodes/node-0137"]),
+    "heartbeats": ("heartbeats?namespace=sensors", ["of 5,000", "sensors/sensor-0137"]),
     "cluster": ("cluster", ["3 of 3", "raft leader", re.compile(r"in the last [\d.]+ (s|min)")]),
 }
+# The screens that docs/console.md has pictures of.
+PICTURED = set(SCREENS) - {"shards", "schedule", "heartbeats"}
+
+
+def add_nodes(api):
+    for zone, numbers in (("eu-west-1a", range(72)), ("eu-west-1b", range(72, 140)), ("eu-west-1c", range(140, 200))):
+        for pool, some in (("general", numbers[:-12]), ("gpu", numbers[-12:])):
+            labels, gone = {"zone": zone, "pool": f"{pool}-{zone[-1]}"}, {37, 101, 102, 103} & set(some)
+            api.acquire_many((f"nodes/node-{number:03}" for number in set(some) - gone), labels=labels)
+            for number in gone:
+                api.abandon(f"nodes/node-{number:03}", f"node-{number:03}", labels=labels)
+    api.release("nodes/node-150", api.lease("nodes/node-150")["token"])
+
+
+def add_groups(api):
+    Group(api, INBOXES, 128, [f"mailer-{number}" for number in range(1, 9)])
+    api.call("POST", f"{path(INBOXES)}:21/yield", {"drain": "600s"})
+    stopping = Group(api, "search/reindex", 16, ["indexer-1", "indexer-2"])
+    stopping.leave()
+    for shard in stopping.shards()[5:8]:
+        api.release("search/reindex", shard["token"])
+
+
+def add_schedules(api):
+    now = int(time.time())
+    for key, schedule, period, missed in (
+        ("batch/compaction", "@hourly", 3600, 2),
+        ("batch/sitemap", "0 1 * * *", 86400, 0),
+        (INVOICES, "*/15 * * * *", 900, 0),
+    ):
+        last = now - now % period - missed * period
+        for number, due in enumerate(range(last - 5 * period, last + 1, period)):
+            if (key, number) == (INVOICES, 3):
+                api.release(key, begin_run(api, key, "cron-3", due, period, schedule))
+            token = begin_run(api, key, f"cron-{number % 2 + 1}", due, period, schedule)
+            if (key, due) != (INVOICES, last):
+                finish_run(api, key, token)
 
 
 @pytest.fixture(scope="module", autouse=True)
 def scene(api):
-    """Fills the cluster. The nodes come in between the holds of the scheduler, which gives those their length."""
-    nodes = [f"nodes/node-{number:04}" for number in range(5000)]
+    """Fills the cluster. The sensors come in between the holds of the scheduler, which gives those their length."""
+    nodes = [f"sensors/sensor-{number:04}" for number in range(5000)]
     gone, left = nodes[137::811] + nodes[2240:2252], nodes[3410:3430]
     ready = sorted(set(nodes) - set(gone + left))
 
@@ -37,12 +84,14 @@ def scene(api):
     api.release(SCHEDULER, token)
     api.acquire(SCHEDULER, "scheduler-2")
     api.acquire_many(ready[3000:])
+    add_nodes(api)
     api.call("POST", f"{path(SCHEDULER)}/revoke")
     for key in gone:
         api.abandon(key, key.split("/")[1])
     api.abandon("batch/nightly-backup", "backup-1")
     api.abandon("mail/digest-sender", "mailer-2", labels=ELECTION)
-    api.abandon(SCHEDULER, "scheduler-3")
+    api.abandon(SCHEDULER, "scheduler-3", duration="5s")
+    add_groups(api)
     for key in left:
         api.release(key, api.acquire(key, key.split("/")[1]))
     api.release("ci/deploy-staging", api.acquire("ci/deploy-staging", "pipeline-8812"))
@@ -61,6 +110,7 @@ def scene(api):
     enqueue(api, GPUS, "train-vision", share={"limit": 16, "weight": 8})
     enqueue(api, GPUS, "driver-update")
     enqueue(api, GPUS, "hotfix-eval", share={"limit": 16, "weight": 4}, priority=10)
+    add_schedules(api)
     until(lambda: api.lease(SCHEDULER)["state"] == "EXPIRED")
     api.acquire(SCHEDULER, "scheduler-4", holderData=encoded("10.0.3.14:8080"))
     for holder in ("scheduler-5", "scheduler-6", "scheduler-1"):
@@ -76,7 +126,7 @@ def test_a_screen_is_accessible_and_fits(page, name):
     assert "default-src 'self'" in policy and "unsafe" not in policy
     for text in texts:
         expect(page.locator("#parts")).to_contain_text(text)
-    expect(page.locator(".tiles a")).to_have_count(5000 if name == "heartbeats" else 0)
+    expect(page.locator(".tiles a")).to_have_count({"heartbeats": 5000, "nodes": 200}.get(name, 0))
     # The page stops its updates when it is hidden, so they cannot change what axe is examining.
     page.evaluate("""() => {
         Object.defineProperty(document, "hidden", { value: true });
@@ -86,12 +136,15 @@ def test_a_screen_is_accessible_and_fits(page, name):
     for window, scheme in looks(page):
         assert page.evaluate("document.documentElement.scrollWidth <= document.documentElement.clientWidth"), window
         picture = page.screenshot(path=SCREENSHOTS / f"{name}-{scheme}-{window}.png", caret="initial")
-        if (window, scheme) == ("wide", "light") and os.environ.get("RENEW_SCREENSHOTS") == "1":
+        if (window, scheme) == ("wide", "light") and name in PICTURED and os.environ.get("RENEW_SCREENSHOTS") == "1":
             (ROOT / f"docs/console/{name}-{scheme}.png").write_bytes(picture)
 
     # Axe takes seconds for each thousand elements, and further tiles and rows only repeat the first ones.
-    page.locator(".tiles:nth-child(n+5), tr:nth-child(n+9)").evaluate_all("all => all.forEach(it => it.remove())")
+    page.locator(".tiles:nth-child(n+4), tr:nth-child(n+9), .workers li:nth-child(n+3)").evaluate_all("all => all.forEach(it => it.remove())")
     for look in looks(page):
+        # Two of the four looks have both sizes and both schemes.
+        if look not in (("wide", "light"), ("narrow", "dark")):
+            continue
         results = Axe().run(page, options={"resultTypes": ["violations"], "preload": False})
         assert results.violations_count == 0, f"{look}: {results.generate_report()}"
     assert not failed

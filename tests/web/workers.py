@@ -1,0 +1,65 @@
+"""Workers that claim their shards, and runs of schedules, for scenes that a test looks at."""
+
+import json
+import threading
+import time
+from contextlib import closing, suppress
+from http.client import HTTPException
+
+from api import Api, acquire_request, encoded, path, until
+
+# The number of times that a worker joins. On a busy machine it may claim too late, and lose its place.
+MAX_JOINS = 20
+
+
+class Group:
+    """Workers that stay until they leave or the cluster ends. They renew once, and so never hear of a yield."""
+
+    def __init__(self, api: Api, key: str, count: int, holders: list[str]) -> None:
+        self._api, self._key = api, key
+        self._requests = {holder: acquire_request(holder, shards=count) for holder in holders}
+        self._claimed: set[str] = set()
+        for holder in holders:
+            threading.Thread(target=self._work, args=(holder,), daemon=True).start()
+        until(lambda: sum(shard["token"] in self._claimed for shard in self.shards()) == count)
+        until(lambda: api.lease(key).get("waiters") == len(holders))
+
+    def _work(self, holder: str) -> None:
+        with suppress(OSError, HTTPException, ValueError):
+            for _ in range(MAX_JOINS):
+                with closing(self._api.wait(self._key, self._requests[holder])) as messages:
+                    for message in messages:
+                        if message.get("ended", {}).get("reason") == "RELEASED":
+                            return
+                        if "offered" in message:
+                            self._claim([shard["token"] for shard in message["offered"]["shards"]])
+
+    def _claim(self, tokens: list[str]) -> None:
+        results = self._api.call("POST", "/v1/renew", {"items": [{"token": token} for token in tokens]})["results"]
+        self._claimed.update(token for token, result in zip(tokens, results, strict=True) if "renewed" in result)
+
+    def shards(self) -> list[dict[str, str]]:
+        """Returns the shards that are held, in the order of their numbers."""
+        leases, _, name = path(self._key).rpartition("/")
+        listed = self._api.call("GET", f"{leases}?subleasesOf={name}&pageSize=10000").get("leases", [])
+        return sorted((shard for shard in listed if shard["state"] == "HELD"), key=lambda shard: shard["number"])
+
+    def leave(self) -> None:
+        """Ends all places. The workers keep their shards, and nobody is left to take one that becomes free."""
+        for holder, request in self._requests.items():
+            self._api.call("POST", f"{path(self._key)}/release", {"requestId": request["requestId"], "holder": holder})
+
+
+def stamp(seconds: int) -> str:
+    return time.strftime("%Y-%m-%dT%H:%M:%SZ", time.gmtime(seconds))
+
+
+def begin_run(api: Api, key: str, holder: str, due: int, period: int, schedule: str) -> str:
+    """Takes a run as `tenure cron` does, and returns its token."""
+    data = {"schedule": schedule, "timeZone": "Europe/Berlin", "nextDue": stamp(due + period)}
+    return api.acquire(key, holder, dueTime=stamp(due), holderData=encoded(json.dumps(data)))
+
+
+def finish_run(api: Api, key: str, token: str) -> None:
+    api.call("POST", f"{path(key)}/complete", {"token": token})
+    api.release(key, token)
