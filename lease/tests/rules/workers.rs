@@ -114,6 +114,19 @@ fn worker_is_offered_its_shards_until_it_claims_them_and_at_most_256_at_a_time()
 }
 
 #[test]
+fn large_group_is_granted_no_faster_than_it_claims() {
+    let mut crew = Crew::new(20_000);
+    for name in names(100) {
+        crew.join(&name);
+        crew.silent.insert(name.as_str().into());
+    }
+    crew.run_for(3000);
+    assert_eq!(crew.held.len(), 8192);
+    crew.send(renew(crew.held[&0].token), Options::default());
+    assert_eq!(crew.held.len(), 8193);
+}
+
+#[test]
 fn worker_that_leaves_a_shard_unclaimed_loses_its_place_and_may_join_again() {
     let mut crew = Crew::new(2);
     let id = crew.join("w0");

@@ -8,6 +8,9 @@ use crate::WaiterId;
 
 /// The number of shards that a worker may have without having renewed them.
 const MAX_UNCLAIMED: usize = 256;
+/// The number of shards that all attached workers together may have without having renewed them. So a large group is
+/// granted no faster than it claims, and its claims do not wait behind grants until they are too late.
+const MAX_UNCLAIMED_IN_GROUP: usize = 8192;
 
 /// The principal and the holder name for which places and shards count.
 pub(in crate::table) type Owner = (Option<Arc<str>>, Arc<str>);
@@ -51,6 +54,8 @@ pub(in crate::table) struct Workers {
     left_alone: usize,
     /// The number of attached workers that must claim before they can take more.
     saturated: usize,
+    /// The number of shards that the attached workers have yet to claim.
+    unclaimed: usize,
     /// The next shard that each worker can reclaim now.
     reclaimable: BTreeMap<WaiterId, Slot>,
 }
@@ -81,6 +86,7 @@ impl Workers {
         self.by_load.insert((load, place.id), owner.clone());
         *self.loads.entry(load).or_default() += 1;
         self.saturated += usize::from(holdings.is_saturated());
+        self.unclaimed += holdings.unclaimed.len();
         let from_before = holdings.kept.first_key_value().filter(|(token, _)| **token < place.id.0);
         if let Some((_, shard)) = from_before.filter(|_| place.reclaims && !holdings.is_saturated()) {
             self.reclaimable.insert(place.id, *shard);
@@ -95,18 +101,20 @@ impl Workers {
             self.loads.insert(load, others);
         }
         self.saturated -= usize::from(holdings.is_saturated());
+        self.unclaimed -= holdings.unclaimed.len();
         self.reclaimable.remove(&place.id);
     }
 
     /// Returns a worker and the shard from before its place that it reclaims next.
     pub(in crate::table) fn next_reclaim(&self) -> Option<(WaiterId, Slot)> {
-        self.reclaimable.first_key_value().map(|(id, shard)| (*id, *shard))
+        let (id, shard) = self.reclaimable.first_key_value()?;
+        (self.unclaimed < MAX_UNCLAIMED_IN_GROUP).then_some((*id, *shard))
     }
 
     /// Tells whether a free shard can be granted now. Passing over a worker that has yet to claim would give its share
     /// to others, who would have to yield it again.
     pub(in crate::table) fn can_take(&self) -> bool {
-        !self.by_load.is_empty() && self.saturated == 0
+        !self.by_load.is_empty() && self.saturated == 0 && self.unclaimed < MAX_UNCLAIMED_IN_GROUP
     }
 
     /// Returns how many of `count` shards each attached worker should have, and how many workers should have one more.

@@ -28,7 +28,9 @@ use super::{
     Author, DEFAULT_TIMEOUT, NoOutcome, Service,
     call::{ChangeCall, of_lease},
     change::record_grant,
-    lease_name, status, validate,
+    lease_name,
+    offers::Offers,
+    status, validate,
 };
 use crate::{
     api::access::{Need, Permissions, Verb},
@@ -383,8 +385,7 @@ struct QueuedCall {
     news: WaiterUpdates,
     ticket: QueueTicket,
     waiter: WaiterId,
-    /// The newest token that a worker was offered.
-    newest_offered: u64,
+    offers: Offers,
     /// The place in the queue, or the grant that came of it.
     undelivered: UndeliveredResult,
 }
@@ -409,8 +410,15 @@ impl QueuedCall {
         let news = call.subscribe(&mut ticket, waiter, position);
         let first = Some(AcquireResult::Queued(v1::Queued { position, lease }));
         let undelivered = UndeliveredResult { cleanup, obtained: Some(Obtained::QueuePlace(waiter)) };
-        let state =
-            StreamState::Waiting(Box::new(Self { call, first, news, ticket, waiter, newest_offered: 0, undelivered }));
+        let state = StreamState::Waiting(Box::new(Self {
+            call,
+            first,
+            news,
+            ticket,
+            waiter,
+            offers: Offers::default(),
+            undelivered,
+        }));
         stream::unfold(Some(state), |state| async move {
             match state? {
                 StreamState::Waiting(queued) => match queued.next().await {
@@ -431,6 +439,7 @@ impl QueuedCall {
         if let Some(first) = self.first.take() {
             return Ok((self.call.response(first), StreamState::Waiting(self)));
         }
+        self.offers.pause().await;
         let update = loop {
             match self.next_update().await? {
                 Some(WaiterUpdate::Offered) => {
@@ -474,14 +483,11 @@ impl QueuedCall {
         }
     }
 
-    /// Returns the shards that the worker has yet to claim, unless it was sent all of them before. They are read from the
-    /// table, so that a lost notice loses none.
+    /// Returns the offer of the shards that the worker has not been sent yet, if there are any.
     fn offer(&mut self) -> Option<v1::AcquireResponse> {
         let (call, key) = (&self.call, validate::trusted(self.call.acquire.key.clone()?));
-        let shards = call.service.parts.applied_state.table.read().offered(&key, self.waiter);
-        let sent = self.newest_offered;
-        self.newest_offered = shards.last().map(|shard| shard.token).filter(|newest| *newest > sent)?;
-        for shard in shards.iter().filter(|shard| shard.token > sent) {
+        let shards = self.offers.take_new(&call.service.parts.applied_state.table.read(), &key, self.waiter)?;
+        for shard in &shards {
             record_grant(&call.permissions, &call.need(), shard.token, &call.acquire.request_id);
         }
         let shards = shards.iter().map(|shard| lease_to_wire(shard, None)).collect();

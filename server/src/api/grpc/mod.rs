@@ -18,6 +18,7 @@ mod lease;
 mod list_slots;
 mod listing;
 mod lost;
+mod offers;
 mod pages;
 mod random_ids;
 pub(super) mod read;
