@@ -27,6 +27,35 @@ pub(crate) struct Published {
     pub(crate) next_due: String,
 }
 
+/// The times by which the next run of a lease is overdue.
+#[derive(Clone, Default)]
+pub(crate) struct Schedule {
+    /// The due time that `tenure cron` has published, unless that is done.
+    pub(crate) next_due: Option<Timestamp>,
+    /// The end of the newest hold, if that has left its run undone.
+    abandoned_at: Option<Timestamp>,
+}
+
+impl Schedule {
+    /// Returns `None` for a lease that has no runs.
+    pub(crate) fn of(lease: &v1::Lease) -> Option<Self> {
+        let newest = lease.recent_holds.first().filter(|hold| hold.due_time.is_some());
+        (lease.done_until.is_some() || lease.due_time.is_some() || newest.is_some()).then(|| {
+            let published: serde_json::Value = serde_json::from_slice(&lease.holder_data).unwrap_or_default();
+            let next_due = published["nextDue"].as_str().and_then(|time| time.parse().ok());
+            Self {
+                next_due: next_due.filter(|due| Some(*due) > timestamp(lease.done_until.as_ref())),
+                abandoned_at: newest.filter(|hold| !hold.done).and_then(|hold| timestamp(hold.end_time.as_ref())),
+            }
+        })
+    }
+
+    /// Tells whether a run is overdue, if nobody holds the lease.
+    pub(crate) fn is_overdue(&self, now: Timestamp) -> bool {
+        [self.next_due, self.abandoned_at].into_iter().flatten().any(|time| now.duration_since(time) > GRACE)
+    }
+}
+
 /// The state of a lease that has runs.
 #[derive(Clone, Debug, Serialize)]
 pub(crate) struct Runs {
@@ -39,16 +68,8 @@ pub(crate) struct Runs {
 impl Runs {
     /// Returns `None` for a lease without runs. The lease must have its recent holds.
     pub(crate) fn of(lease: &v1::Lease, now: Timestamp) -> Option<Self> {
-        let (done_until, newest) = (timestamp(lease.done_until.as_ref()), lease.recent_holds.first());
-        lease.due_time.or(lease.done_until).or_else(|| newest?.due_time)?;
-        let published: Option<Published> = serde_json::from_slice(&lease.holder_data).ok();
-        let is_late = |time: Timestamp| now.duration_since(time) > GRACE;
-        let next_due = published.as_ref().and_then(|published| published.next_due.parse().ok());
-        let is_missed = next_due.is_some_and(|due| is_late(due) && Some(due) > done_until);
-        let is_abandoned = newest.is_some_and(|hold| {
-            hold.due_time.is_some() && !hold.done && timestamp(hold.end_time.as_ref()).is_some_and(is_late)
-        });
-        Some(Self { published, overdue: lease.state() != State::Held && (is_missed || is_abandoned) })
+        let overdue = Schedule::of(lease)?.is_overdue(now) && lease.state() != State::Held;
+        Some(Self { published: serde_json::from_slice(&lease.holder_data).ok(), overdue })
     }
 
     pub(crate) fn remarks(&self, lease: &v1::Lease) -> Vec<String> {

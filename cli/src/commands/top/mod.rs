@@ -7,7 +7,6 @@ mod detail;
 mod draw;
 mod feed;
 mod model;
-mod runs;
 mod terminal;
 #[cfg(test)]
 mod tests;

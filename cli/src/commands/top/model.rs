@@ -10,7 +10,7 @@ use std::{
 use jiff::Timestamp;
 use tenure_client::v1::{self, event::Type, hold::EndReason, lease::State};
 
-use super::runs::Schedule;
+use crate::output::runs::Schedule;
 use crate::{
     base::text::{duration, timestamp},
     output::view,
