@@ -6,7 +6,7 @@ use tenure_lease::{
 };
 
 use super::{
-    crew::{Crew, DURATION_MS, comeback, place, worker},
+    crew::{Crew, DURATION_MS, comeback, names, place, worker},
     fixture::{Fixture, close, delete, detach, key, notices, queued, release, renew},
     terms::{granted_to, options, reader, request, revoke, writer},
 };

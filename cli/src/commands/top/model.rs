@@ -10,10 +10,9 @@ use std::{
 use jiff::Timestamp;
 use tenure_client::v1::{self, event::Type, hold::EndReason, lease::State};
 
-use crate::output::runs::Schedule;
 use crate::{
     base::text::{duration, timestamp},
-    output::view,
+    output::{runs::Schedule, view},
 };
 
 /// The number of leases and of changes that are kept, which is more than a screen has lines.
