@@ -7,7 +7,7 @@ use tenure_checker::history::{HistoryEvent, LeaseState, LeaseView, Outcome, Term
 use tenure_client::{Lease, ShardGroup};
 use tokio::{
     task::JoinSet,
-    time::{Instant, sleep, timeout},
+    time::{sleep, timeout},
 };
 
 use crate::{Environment, User, holding::LOOK_EVERY, terms::GROUP};
@@ -43,8 +43,9 @@ impl<E: Environment> User<E> {
 
     /// Starts a consumer for each shard of a worker for a while, and returns them.
     async fn take_shards(&mut self, group: &mut ShardGroup) -> JoinSet<()> {
-        let (mut consumers, until) = (JoinSet::new(), Instant::now() + self.between(1_000, 35_000));
-        while Instant::now() < until && !self.environment.is_ending() {
+        let (mut consumers, length) = (JoinSet::new(), self.between(1_000, 35_000));
+        let until = self.environment.now() + u64::try_from(length.as_nanos()).unwrap_or(0);
+        while self.environment.now() < until && !self.environment.is_ending() {
             let Ok(next) = timeout(Duration::from_millis(100), group.next()).await else { continue };
             let Ok(Some(shard)) = next else { break };
             // A few consumers need longer than their drain time.

@@ -28,7 +28,7 @@ fn fields(error: &Status) -> Vec<String> {
 fn acquire(change: impl FnOnce(&mut v1::AcquireRequest)) -> Result<tenure_proto::peer::v1::Acquire, Status> {
     let mut request = good();
     change(&mut request);
-    validate::acquire(request, &ServiceLimits::default())
+    validate::acquire(request, &ServiceLimits::default(), 0)
 }
 
 fn pair(key: &str, value: &str) -> std::collections::HashMap<String, String> {
@@ -94,7 +94,7 @@ fn values_at_their_limits_are_accepted() {
 
 #[test]
 fn all_violations_come_at_once() {
-    let error = validate::acquire(v1::AcquireRequest::default(), &ServiceLimits::default()).unwrap_err();
+    let error = validate::acquire(v1::AcquireRequest::default(), &ServiceLimits::default(), 0).unwrap_err();
     assert_eq!(fields(&error), ["name", "holder", "duration"]);
 }
 

@@ -83,7 +83,11 @@ fn holds_of_an_earlier_build_come_last_and_are_pruned_first() {
     for n in [1_u64, 2] {
         let mut place = lease_prefix(b"h", "default", "a");
         place.extend(n.to_be_bytes());
-        let record = Record { namespace: String::new(), name: String::new(), ..Record::of(&key("a"), &hold(n)) };
+        let record = Record {
+            namespace: String::new(),
+            name: String::new(),
+            ..Record::of(&key("a"), &hold(n), HoldFacts::default())
+        };
         batch.insert(revision_key(b"r", 100 + n), &place[..]);
         batch.insert(place, value(&record));
     }
