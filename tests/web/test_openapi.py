@@ -34,7 +34,7 @@ def fuzz(api, operation, mode):
         if mode == schemathesis.GenerationMode.POSITIVE:
             case.path_parameters = dict.fromkeys(case.path_parameters or (), "fuzzed")
             if operation.path.endswith("/acquire") and isinstance(case.body, dict):
-                case.body.update(holder="a", duration="60s", requestId="", labels={}, annotations={})
+                case.body.update(holder="a", duration="60s", requestId="", labels={}, annotations={}, shards=0)
         response = case.call(base_url=api.url, headers={"Tenure-Timeout": "0.300s"}, timeout=TIMEOUT)
         if response.status_code >= 500:
             assert response.status_code in (503, 504), response.text

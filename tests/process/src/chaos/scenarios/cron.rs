@@ -220,7 +220,7 @@ impl Crew<'_> {
     async fn end_runs(&mut self, signal: Signal) -> anyhow::Result<()> {
         for schedule in &mut self.schedules {
             let begun = clock::now();
-            while !schedule.fleet.shifts()?.last().is_some_and(|shift| shift.until > begun) {
+            while schedule.fleet.shifts()?.last().is_none_or(|shift| shift.until <= begun) {
                 ensure!(clock::since(begun) < HANG_TIMEOUT, "the schedule {} runs nothing", schedule.lease);
                 self.context.pass(Duration::from_millis(10)).await?;
             }
