@@ -11,7 +11,8 @@ from io import BufferedReader
 
 from .relay import Relay
 
-NEW_NAMES = "share priority preemptAfter preempt_after drain successor shards dueTime due_time".split()
+NEW_NAMES = ["share", "priority", "preemptAfter", "preempt_after", "drain", "successor"]
+NEW_NAMES += ["shards", "dueTime", "due_time"]
 # These fields of AcquireRequest have numbers that no other request of a holder uses.
 NEW_NUMBERS = (12, 13, 14, 15, 16, 17)
 HTTP2_PREFACE_BYTES = 24

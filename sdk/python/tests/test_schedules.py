@@ -169,7 +169,7 @@ def test_with_at_least_once_only_a_coroutine_that_returns_is_completed(scheduler
         for by in 0, 1:
             it.add_job(divide, args=[by], id=f"by-{by}")
             assert (await asyncio.to_thread(it.events.get, timeout=TIMEOUT)).retval == (by or None)
-            await asyncio.to_thread(until, lambda: not client.get(f"shop.by-{by}").held)
+            await asyncio.to_thread(until, lambda by=by: not client.get(f"shop.by-{by}").held)
             assert [hold.done for hold in client.history(f"shop.by-{by}")] == [bool(by)]
         it.shutdown()
         await asyncio.sleep(0)
