@@ -121,9 +121,9 @@ fn large_group_is_granted_no_faster_than_it_claims() {
         crew.silent.insert(name.as_str().into());
     }
     crew.run_for(3000);
-    assert_eq!(crew.held.len(), 8192);
+    assert_eq!(crew.held.len(), 4096);
     crew.send(renew(crew.held[&0].token), Options::default());
-    assert_eq!(crew.held.len(), 8193);
+    assert_eq!(crew.held.len(), 4097);
 }
 
 #[test]

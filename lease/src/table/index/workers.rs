@@ -10,7 +10,7 @@ use crate::WaiterId;
 const MAX_UNCLAIMED: usize = 256;
 /// The number of shards that all attached workers together may have without having renewed them. So a large group is
 /// granted no faster than it claims, and its claims do not wait behind grants until they are too late.
-const MAX_UNCLAIMED_IN_GROUP: usize = 8192;
+const MAX_UNCLAIMED_IN_GROUP: usize = 4096;
 
 /// The principal and the holder name for which places and shards count.
 pub(in crate::table) type Owner = (Option<Arc<str>>, Arc<str>);
