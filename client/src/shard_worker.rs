@@ -42,7 +42,7 @@ pub(crate) struct Offer {
     pub(crate) token: u64,
 }
 
-/// What becomes of the shards when a worker ends.
+/// The way in which a worker that ends treats its shards.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Ending {
     /// Those that the program has are asked to yield, and the others are released.

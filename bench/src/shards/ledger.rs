@@ -35,7 +35,7 @@ struct Grant {
     stopped: Option<Moment>,
 }
 
-/// What has happened in one stage.
+/// The changes of one stage.
 #[derive(Debug, Default)]
 pub(super) struct Changes {
     /// The time at which the SDK returned the newest shard.

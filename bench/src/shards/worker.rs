@@ -14,7 +14,7 @@ use crate::tenure::NAMESPACE;
 
 const NAME: &str = "sharded";
 
-/// What a worker needs to join.
+/// The settings with which a worker joins.
 #[derive(Clone, Debug)]
 pub(super) struct Group {
     pub(super) endpoints: Vec<String>,

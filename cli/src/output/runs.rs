@@ -17,7 +17,7 @@ pub(crate) const RUN: &[&str] = &["DUE", "COMPLETED"];
 /// The time for which a run may have no holder before it is overdue.
 const GRACE: SignedDuration = SignedDuration::from_secs(60);
 
-/// What `tenure cron` publishes with each grant.
+/// The data that `tenure cron` publishes with each grant.
 #[derive(Clone, Debug, Deserialize, Serialize)]
 #[serde(rename_all = "camelCase")]
 pub(crate) struct Published {

@@ -70,7 +70,7 @@ struct Panel<'a> {
     link: String,
     class: &'a str,
     among: &'a str,
-    /// What it says if nothing needs attention.
+    /// The text that is shown if nothing needs attention.
     calm: &'a str,
 }
 

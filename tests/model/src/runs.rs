@@ -49,7 +49,7 @@ struct Runner {
     request: Unseen<Arc<Acquire>>,
 }
 
-/// What the last step broke or showed.
+/// The finding of the last step.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 enum Finding {
     Forgotten,

@@ -37,7 +37,7 @@ const MAX_SLEEP: Duration = Duration::from_secs(1);
 /// The largest difference between clocks that the cluster accepts.
 const MAX_SKEW: SignedDuration = SignedDuration::from_secs(60);
 
-/// What has become of the request for a due time.
+/// The outcome of the request for a due time.
 pub(super) enum Turn {
     Run(Lease),
     /// The due time is done or left out.

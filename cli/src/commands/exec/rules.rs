@@ -14,7 +14,7 @@ use crate::base::{
 const KILL_SHARE: u32 = 5;
 const MAX_KILL_TIME: Duration = Duration::from_millis(500);
 
-/// What the flags say about the end of a command.
+/// The rules that the flags give for the end of a command.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Rules {
     pub(crate) duration: Duration,

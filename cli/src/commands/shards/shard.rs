@@ -39,7 +39,7 @@ const MAX_BACKOFF: Duration = Duration::from_secs(30);
 /// The time within which the exit codes 126 and 127 mean that the command could not be started.
 const START_TIME: Duration = Duration::from_secs(10);
 
-/// What the shards of one worker share.
+/// The state that the shards of one worker share.
 pub(super) struct Site<'a> {
     pub(super) client: &'a Client,
     pub(super) place: &'a str,
