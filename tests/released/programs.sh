@@ -15,4 +15,5 @@ here=$root/sdk/go
 # shellcheck source=/dev/null
 . "$here/toolchain.sh"
 export PATH=$venv/bin:$PATH PYTHONPATH=$root/sdk-tests PYTHONDONTWRITEBYTECODE=1
+"$venv/bin/python" -m unittest discover --quiet --start-directory "$root/tests/released/programs"
 exec "$venv/bin/python" "$root/tests/released/programs/main.py" "$@"

@@ -20,6 +20,7 @@ import ports  # noqa: E402
 import rust  # noqa: E402
 import sdks  # noqa: E402
 import settings  # noqa: E402
+import surface  # noqa: E402
 
 LISTINGS = ROOT / "tests/released/listings"
 # The facts that have changed in a way that breaks no program, each below a comment that says why.
@@ -52,7 +53,7 @@ def check_protos() -> list[str]:
 
 
 def check(kind: str) -> list[str]:
-    """Returns a message for each released fact of a kind that does not hold."""
+    """Returns a message for each released fact of a kind that does not hold, and for each promise by accident."""
     files = LISTINGS.glob(f"*/{kind}.txt")
     released = {fact: file.parent.name for file in files for fact in file.read_text().splitlines()}
     if not released:
@@ -60,13 +61,17 @@ def check(kind: str) -> list[str]:
     harmless = set(HARMLESS.read_text().splitlines())
     missing, present = [fact for fact in released if fact not in harmless], set()
     for _ in range(RUNS.get(kind, 1)):
-        present = {fact.removeprefix(rust.HIDDEN) for fact in KINDS[kind]()}
+        facts = list(KINDS[kind]())
+        present = {fact.removeprefix(rust.HIDDEN) for fact in facts}
         if not (missing := broken(missing, present)):
             break
     new, messages = present - released.keys(), []
     for at, fact in enumerate(missing):
         nearest = difflib.get_close_matches(fact, new, 1, 0.8) if at < 50 else []
         messages.append(f"{released[fact]}: {fact}" + "".join(f"\n      now: {other}" for other in nearest))
+    if kind == "rust":
+        for path in surface.accidents(facts, released, surface.pages()):
+            messages.append(f"{path} is new: mark it #[doc(hidden)], or offer it by this path in its crate's README")
     return messages
 
 
@@ -109,7 +114,7 @@ def main() -> int:
         print("".join(f"  {message}\n" for message in messages), end="", flush=True)
         failed |= bool(messages)
     if failed:
-        print("Programs of a release rely on these facts. Keep them beside what is new: see docs/releases.md.")
+        print("Programs rely on all that a release offers. Keep it, and add only on purpose: see docs/releases.md.")
     elif args.record:
         record(LISTINGS / args.record)
     return int(failed)

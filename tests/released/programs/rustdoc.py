@@ -15,49 +15,72 @@ from common import output
 
 # These features are entry points for our own tests.
 TEST_FEATURES = {"default", "failpoints", "fuzzing"}
+# These crates are published only because others need them. Their READMEs offer nothing to programs.
+INTERNAL = {"tenure-names", "tenure-text"}
+LIBRARY_KINDS = {"lib", "rlib", "proc-macro"}
 # The JSON of rustdoc is not stable, but rust-toolchain.toml pins the compiler.
 UNSTABLE = {"RUSTC_BOOTSTRAP": "1"}
 
 
-def crates() -> Iterator[tuple[str, dict[str, Any]]]:
-    """Yields a feature and the JSON of a crate: first without features, and then with each of them."""
-    host = output("rustc", "--print", "host-tuple").strip()
-    metadata = json.loads(output("cargo", "metadata", "--locked", "--format-version=1", "--filter-platform", host))
-    # The examples select the features with which `cargo test --workspace` has compiled everything.
-    build = output("cargo", "build", "--locked", "--workspace", "--lib", "--examples", "--message-format=json")
-    libraries: dict[str, list[str]] = {}
-    out_dirs: dict[str, str] = {}
-    for message in map(json.loads, build.splitlines()):
-        if message["reason"] == "build-script-executed":
-            out_dirs[message["package_id"]] = message["out_dir"]
-        elif message["reason"] == "compiler-artifact" and {"lib", "rlib", "proc-macro"} & {*message["target"]["kind"]}:
-            libraries.setdefault(message["package_id"], []).append(message["filenames"][-1])
-    dependencies = {node["id"]: node["deps"] for node in metadata["resolve"]["nodes"]}
-    for package in metadata["packages"]:
-        if package["id"] not in metadata["workspace_members"] or package["publish"] == []:
-            continue
-        target = next(target for target in package["targets"] if "lib" in target["kind"])
-        own = Path(libraries[package["id"]][0])
-        arguments = [target["src_path"], "--crate-name", target["name"], "--edition", target["edition"]]
-        arguments += ["-L", f"dependency={own.parent}"]
+class Workspace:
+    """The packages of the workspace, and the libraries that cargo has compiled for its tests."""
+
+    def __init__(self) -> None:
+        host = output("rustc", "--print", "host-tuple").strip()
+        metadata = json.loads(output("cargo", "metadata", "--locked", "--format-version=1", "--filter-platform", host))
+        # The examples select the features with which `cargo test --workspace` has compiled everything.
+        build = output("cargo", "build", "--locked", "--workspace", "--lib", "--examples", "--message-format=json")
+        self.packages = {it["name"]: it for it in metadata["packages"] if it["id"] in metadata["workspace_members"]}
+        self.out_dirs: dict[str, str] = {}
+        self._libraries: dict[str, list[Path]] = {}
+        self._dependencies = {node["id"]: node["deps"] for node in metadata["resolve"]["nodes"]}
+        for message in map(json.loads, build.splitlines()):
+            if message["reason"] == "build-script-executed":
+                self.out_dirs[message["package_id"]] = message["out_dir"]
+            elif message["reason"] == "compiler-artifact" and LIBRARY_KINDS & {*message["target"]["kind"]}:
+                file = Path(re.sub(r"\.rmeta$", ".rlib", message["filenames"][-1]))
+                self._libraries.setdefault(message["package_id"], []).append(file)
+
+    def library(self, name: str) -> Path:
+        """Returns the library of a package."""
+        return self._libraries[self.packages[name]["id"]][0]
+
+    def dependencies(self, name: str) -> list[str]:
+        """Returns the arguments with which the compiler finds the dependencies of a package."""
+        own = self.library(name)
+        arguments = ["-L", f"dependency={own.parent}"]
         # A dependency of build scripts is compiled twice. The library knows which of the two it was linked with.
         linked = set(re.findall(r"^\d+ (\S+)", output("rustc", "-Zls=root", own, env=UNSTABLE), re.MULTILINE))
-        for dependency in dependencies[package["id"]]:
-            for file in libraries.get(dependency["pkg"], []):
-                if Path(file).stem.removeprefix("lib") in linked:
+        for dependency in self._dependencies[self.packages[name]["id"]]:
+            files = self._libraries.get(dependency["pkg"], [])
+            for file in files:
+                if len(files) == 1 or file.stem.removeprefix("lib") in linked:
                     arguments += ["--extern", f"{dependency['name']}={file}"]
+        return arguments
+
+
+def crates() -> Iterator[tuple[str, dict[str, Any]]]:
+    """Yields a feature and the JSON of a crate: first without features, and then with each of them."""
+    workspace = Workspace()
+    for package in workspace.packages.values():
+        if package["publish"] == [] or package["name"] in INTERNAL:
+            continue
+        target = next(target for target in package["targets"] if "lib" in target["kind"])
+        arguments = [target["src_path"], "--crate-name", target["name"], "--edition", target["edition"]]
+        arguments += workspace.dependencies(package["name"])
         env = {
             "CARGO_MANIFEST_DIR": str(Path(package["manifest_path"]).parent),
             "CARGO_PKG_NAME": package["name"],
             "CARGO_PKG_VERSION": package["version"],
-            "OUT_DIR": out_dirs.get(package["id"], ""),
+            "OUT_DIR": workspace.out_dirs.get(package["id"], ""),
         }
         for feature in ["", *sorted(package["features"].keys() - TEST_FEATURES)]:
             enabled = [feature, *package["features"].get("default", [])]
-            yield feature, _describe([*arguments, *(f'--cfg=feature="{name}"' for name in enabled)], env)
+            yield feature, describe([*arguments, *(f'--cfg=feature="{name}"' for name in enabled)], env)
 
 
-def _describe(arguments: list[str], env: dict[str, str]) -> dict[str, Any]:
+def describe(arguments: list[str], env: dict[str, str]) -> dict[str, Any]:
+    """Returns the JSON of the crate that these arguments of rustdoc name."""
     with tempfile.TemporaryDirectory() as out:
         options = ["-Zunstable-options", "--output-format=json", "--document-hidden-items", "--cap-lints=allow"]
         output("rustdoc", *arguments, *options, "--crate-type=lib", "--out-dir", out, env={**env, **UNSTABLE})

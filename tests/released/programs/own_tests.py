@@ -1,0 +1,231 @@
+"""Runs the SDK tests and examples of each release, as git has them, against the present SDKs and server.
+
+A test that is the same today, as are its helpers and its examples, is left to the tests of today.
+"""
+
+import os
+import re
+import shutil
+import sys
+import tempfile
+import time
+import tomllib
+from collections.abc import Callable
+from concurrent.futures import ThreadPoolExecutor
+from functools import cache
+from pathlib import Path
+
+from common import BIN_DIR, ROOT, output
+from rustdoc import Workspace
+
+EXCEPTIONS = tomllib.loads((ROOT / "tests/released/exceptions.toml").read_text())
+TARGET = (ROOT / (os.environ.get("CARGO_TARGET_DIR") or "target")).resolve()
+# The number of SDKs that are tested at a time.
+MAX_SDKS = 3
+BESIDE_REPLICAS: list[str | Path] = [sys.executable, ROOT / "sdk-tests/replicas.py"]
+
+
+class Release:
+    """The sources of a release in a folder, with the edits of its exceptions."""
+
+    def __init__(self, commit: str, folder: Path) -> None:
+        self.name, self.root = commit[:7], folder / commit[:7]
+        output("git", "archive", f"--prefix={self.name}/", "--output", folder / "sources.tar", commit)
+        output("tar", "-xf", "sources.tar", cwd=folder)
+        exceptions = EXCEPTIONS.get(self.name, {})
+        self.left_out: list[str] = EXCEPTIONS["left-out"] + exceptions.get("left-out", [])
+        for pattern, old, new in exceptions.get("edits", []):
+            if not (files := [file for file in self.files(pattern) if re.search(old, file.read_text())]):
+                raise RuntimeError(f"no file {pattern} of {self.name} has {old!r}: correct exceptions.toml")
+            for file in files:
+                file.write_text(re.sub(old, new, file.read_text()))
+
+    def files(self, *patterns: str) -> list[Path]:
+        """Returns the files of these patterns that are not left out."""
+        found = (file for pattern in patterns for file in self.root.glob(pattern) if file.is_file())
+        return sorted(file for file in found if str(file.relative_to(self.root)) not in self.left_out)
+
+    def differs(self, file: Path) -> bool:
+        """Tells whether a file is another today. Only the code of a page counts."""
+
+        def content(path: Path) -> list[str]:
+            return path.read_text().split("```")[1::2] if path.suffix == ".md" else [path.read_text()]
+
+        today = ROOT / file.relative_to(self.root)
+        return not today.is_file() or content(file) != content(today)
+
+    def changed(self, files: list[Path], heading: str, uses: dict[str, str]) -> list[tuple[Path, str]]:
+        """Returns the file and the name of each test that differs today, or whose file has a helper that does.
+
+        `heading` finds the name of a test. A text with a word of `uses` differs if a file of that pattern does.
+        """
+        words = [word for pattern, word in uses.items() if any(map(self.differs, self.files(pattern)))]
+        tests = []
+        for file in files:
+            today = ROOT / file.relative_to(self.root)
+            kept = set(definitions(today)) if today.is_file() else set()
+            other = [it for it in definitions(file) if it not in kept or any(word in it for word in words)]
+            if not all(re.search(heading, it) for it in other):
+                other = definitions(file)
+            tests += [(file, name) for it in other for name in re.findall(heading, it) if name not in self.left_out]
+        return tests
+
+    def take_present(self, *patterns: str) -> None:
+        """Replaces these files of the release by those of today, except for the tests of Go."""
+        for pattern in patterns:
+            for file in self.root.glob(pattern):
+                if not file.name.endswith("_test.go"):
+                    file.unlink()
+            for file in ROOT.glob(pattern):
+                if not file.name.endswith("_test.go"):
+                    copy = self.root / file.relative_to(ROOT)
+                    copy.parent.mkdir(parents=True, exist_ok=True)
+                    shutil.copy(file, copy)
+
+
+def definitions(file: Path) -> list[str]:
+    """Returns the tests and the helpers in a file, without imports and without the words for their visibility."""
+    indent = " {0,4}" if file.suffix == ".java" else ""
+    parts = re.split(rf"\n\n+(?={indent}\S)", re.sub(r"pub\(crate\) |private ", "", file.read_text()).strip())
+    return [part for part in parts if not re.search(r"(?m)^(import|from|use) |^//!", part)]
+
+
+def passed(printed: str, pattern: str) -> int:
+    """Returns the number of tests that have passed, each of which prints a line of this pattern."""
+    if not (count := len(re.findall(pattern, printed, re.MULTILINE))):
+        raise RuntimeError(f"no test has run:\n{printed}")
+    return count
+
+
+@cache
+def pytest() -> Path:
+    """Installs the present SDK with the frameworks, and returns the program that tests it."""
+    programs, sdk = TARGET / "released-python/bin", ROOT / "sdk/python"
+    if not (programs / "pytest").exists():
+        output(sys.executable, "-m", "venv", "--clear", programs.parent)
+    output(programs / "pip", "install", "--no-compile", "-r", sdk / "tests/requirements.txt")
+    output(programs / "pip", "install", "--no-index", "--no-build-isolation", "--force-reinstall", sdk)
+    return programs / "pytest"
+
+
+def python(release: Release) -> int:
+    uses = {"README.md": "README", "tests/workers/**/*": "workers", "tests/conftest.py": "", "tests/support.py": ""}
+    uses = {f"sdk/python/{pattern}": word for pattern, word in uses.items()}
+    if not (changed := release.changed(release.files("sdk/python/tests/test_*.py"), r"(?m)^def (test_\w+)", uses)):
+        return 0
+    release.take_present("sdk-tests/*.py", ".ci/*skip*")
+    tests = [f"{file}::{name}" for file, name in changed]
+    options = ["-q", "-rp", "-p", "report_skips", "--timeout", "180"]
+    return passed(output(pytest(), *options, *tests, cwd=release.root / "sdk/python"), "^PASSED ")
+
+
+def go(release: Release) -> int:
+    uses = {"sdk/go/README.md": "README", "sdk/go/support_test.go": ""}
+    if not (changed := release.changed(release.files("sdk/go/*_test.go"), r"(?m)^func (Test\w+)", uses)):
+        return 0
+    release.take_present("sdk/go/**/*.go", "sdk/go/go.mod")
+    names = "|".join(name for _, name in changed)
+    command = ["go", "test", "-v", "-vet=off", "-count=1", "-timeout=5m", f"-run=^({names})$"]
+    return passed(output(*BESIDE_REPLICAS, *command, cwd=release.root / "sdk/go"), "^--- PASS")
+
+
+def javascript(release: Release) -> int:
+    files, uses = release.files("sdk/js/test/*.test.js"), {"sdk/js/README.md": "README"}
+    if not (changed := release.changed(files, r"(?m)^ *test\(.(.+?)['\"`], ", uses)):
+        return 0
+    release.take_present("sdk/js/src/**/*.js", "sdk/js/index.js", "sdk/js/package.json")
+    command = ["node", "--test", "--test-reporter=tap", "--test-timeout=300000"]
+    # A name may be a template.
+    command += ["--test-name-pattern=" + re.sub(r"\$\{.*?\}|[^\w ]", ".*", name) for _, name in changed]
+    return passed(output(*BESIDE_REPLICAS, *command, *{file for file, _ in changed}), r"^ok (?!.*(# SKIP|\.js$))")
+
+
+def java(release: Release) -> int:
+    files, uses = release.files("sdk/java/src/**/*Tests.java"), {"sdk/java/README.md": "README"}
+    if not (changed := release.changed(files, r"public static void (\w+)\(\)", uses)):
+        return 0
+    release.take_present("sdk/java/src/main/**/*.java")
+    sdk, quick = release.root / "sdk/java", "-XX:TieredStopAtLevel=1"
+    output("javac", f"-J{quick}", "-encoding", "UTF-8", "-d", sdk / "classes", *sdk.glob("src/**/*.java"))
+    names = "|".join(name for _, name in changed)
+    command = ["java", quick, f"-Dsdk.dir={sdk}", "-cp", f"{sdk}/classes", "dev.tenure.Runner", f"^({names})$"]
+    return passed(output(*BESIDE_REPLICAS, *command), "^ok ")
+
+
+workspace = cache(Workspace)
+
+
+def rustc(package: str, source: Path, program: Path, *options: str) -> None:
+    """Compiles a test or an example of a package against the libraries that cargo has built."""
+    own = f"--extern={package.replace('-', '_')}={workspace().library(package)}"
+    arguments = ["--edition=2024", "--cap-lints=allow", "-Cstrip=debuginfo", own, *workspace().dependencies(package)]
+    env = {"CARGO_BIN_EXE_candidate": str(BIN_DIR / "candidate")}
+    output("rustc", *arguments, *options, source, "-o", program, env=env)
+
+
+def rust(release: Release) -> int:
+    # The first release has a program for each file of tests.
+    tests = release.files("tests/process/tests/sdk/*.rs", "tests/tests/sdk_*.rs", "tests/tests/examples.rs")
+    tests = [file for file in tests if file.stem != "main"]
+    heading = r"(?s)#\[(?:tokio::)?test\b.*?fn (\w+)"
+    if not (changed := release.changed(tests, heading, {"client/examples/*.rs": "binaries::examples"})):
+        return 0
+    programs, main = Path(tempfile.mkdtemp(dir=release.root)), tests[0].with_name("main.rs")
+    (programs / "examples").mkdir()
+    for name in "tenure", "tenured":
+        (programs / name).symlink_to(BIN_DIR / name)
+    for example in release.files("client/examples/*.rs"):
+        if release.differs(example):
+            rustc("tenure-client", example, programs / "examples" / example.stem)
+        else:
+            (programs / "examples" / example.stem).symlink_to(BIN_DIR / "examples" / example.stem)
+    main.write_text("".join(f"mod {file.stem};\n" for file in tests))
+    rustc("tenure-tests", main, programs / "tests", "--test")
+    options = ["--include-ignored", "--test-threads=3", "--exact", *(f"{file.stem}::{name}" for file, name in changed)]
+    return passed(output(programs / "tests", *options, env={"TENURE_BIN_DIR": str(programs)}), r" \.\.\. ok$")
+
+
+SDKS: dict[str, Callable[[Release], int]] = {"rust": rust, "python": python, "go": go, "js": javascript, "java": java}
+
+
+def keeps_promise(sdk: str, release: Release) -> bool:
+    """Runs the tests that a release has for an SDK, and prints the outcome."""
+    began = time.monotonic()
+    try:
+        count = SDKS[sdk](release)
+    except (RuntimeError, OSError) as error:
+        print(f"{release.name} {sdk}: FAILED\n{error}", flush=True)
+        return False
+    outcome = f"{count} tests pass ({time.monotonic() - began:.0f} s)" if count else "has no test that today lacks"
+    print(f"{release.name} {sdk}: {outcome}", flush=True)
+    return True
+
+
+def main() -> int:
+    """Returns the exit code."""
+    sdks = list(dict.fromkeys(sys.argv[1:] or SDKS))
+    if unknown := set(sdks) - SDKS.keys():
+        sys.exit(f"{min(unknown)} is no SDK: use {', '.join(SDKS)}")
+    if not (BIN_DIR / "tenured").exists():
+        sys.exit(f"{BIN_DIR} has no tenured: run `cargo test --workspace`, or set TENURE_BIN_DIR")
+    os.environ["TENURE_BIN_DIR"] = str(BIN_DIR)
+    commits = re.findall(r"(?m)^\w{40}", (ROOT / "tests/releases").read_text())
+    with tempfile.TemporaryDirectory(prefix="tenure-releases-") as folder, ThreadPoolExecutor(MAX_SDKS) as pool:
+        try:
+            releases = [Release(commit, Path(folder)) for commit in commits]
+        except RuntimeError as error:
+            sys.exit(f"The releases cannot be taken from the history of git, which must be whole: {error}")
+        runs = pool.map(lambda sdk: [(sdk, it) for it in releases if not keeps_promise(sdk, it)], sdks)
+        failed = [run for of_sdk in runs for run in of_sdk]
+        # Some tests hold leases of a second, which the compilers of the other SDKs can cost on a small machine.
+        if failed:
+            print("The tests that have failed beside others run once more, alone.", flush=True)
+        failed = [run for run in failed if not keeps_promise(*run)]
+    if not failed:
+        return 0
+    print("Programs of a release rely on what these tests show. Keep it working: see docs/releases.md.")
+    return 1
+
+
+if __name__ == "__main__":
+    sys.exit(main())
