@@ -10,7 +10,7 @@ const PEER: &[&str] = &["tenure/peer/v1/peer.proto", "tenure/peer/v1/log.proto",
 /// The messages whose deprecated fields are on the wire and not in the structs; `src/first_release.rs` says why.
 const WITH_TWINS: &[&str] = &["ResponseHeader", "Member", "AddMemberRequest"];
 /// The methods that services have gained since a release. Programs that implement a service need not have them.
-const ADDED_METHODS: &[&str] = &["r#yield", "complete"];
+const ADDED_METHODS: &[&str] = &["r#yield", "complete", "update_job"];
 
 fn main() -> Result<(), Box<dyn Error>> {
     println!("cargo::rerun-if-changed=proto");
@@ -27,6 +27,8 @@ fn main() -> Result<(), Box<dyn Error>> {
         .bytes(".tenure.v1.Lease.holder_data")
         .bytes(".tenure.v1.AcquireRequest.holder_data")
         .boxed(".tenure.v1.Renewed.data_error")
+        .boxed(".tenure.v1.Lease.results")
+        .boxed(".tenure.v1.Lease.job")
         .bytes(".tenure.peer.v1")
         .compile_fds(all)?;
     // This attribute must follow the derive, where no option of the generator puts one.

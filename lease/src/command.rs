@@ -221,7 +221,8 @@ pub struct Acquire {
     pub request_id: Arc<str>,
     /// The longest time to wait in the queue, in milliseconds of lease clock. 0 means not to wait.
     pub wait_ms: u64,
-    /// True to take the lease over, with a new token, if the same holder name holds it.
+    /// True to take the lease over, with a new token, if the same holder name holds it. From cluster version 8 on, the
+    /// new hold has at least the deadline of the old one, and until its first renewal only [`ReleaseBy::Token`] releases it.
     pub reclaim: bool,
     /// The value of the lease's `holder_data` while this hold lasts.
     pub holder_data: Arc<[u8]>,

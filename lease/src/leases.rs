@@ -3,7 +3,9 @@
 use std::{collections::BTreeMap, ops::Range, sync::Arc};
 
 use crate::{
-    Labels, Lease, LeaseState, LeaseTable, LeaseTime, Scope, Selector, Standing, split_sublease,
+    Labels, Lease, LeaseState, LeaseTable, LeaseTime, Scope, Selector, Standing,
+    engine::{Kind, LeaseView},
+    split_sublease,
     table::{
         index::slots::{Cold, Hot, Slot, Slots},
         view,
@@ -55,6 +57,11 @@ impl Leases {
         places: Range<usize>,
         selector: &'a Selector,
     ) -> impl Iterator<Item = (usize, Arc<Lease>)> + 'a {
+        self.views(places, selector).map(|(place, lease)| (place, lease.released()))
+    }
+
+    #[doc(hidden)]
+    pub fn views(&self, places: Range<usize>, selector: &Selector) -> impl Iterator<Item = (usize, LeaseView)> {
         let there = self.slots.order().iter().enumerate().take(places.end).skip(places.start);
         there.filter(|(_, slot)| self.slots.cold(**slot).is_selected_by(selector)).map(|(place, slot)| {
             let waiters = self.waiters.get(slot).copied().unwrap_or(0);
@@ -146,11 +153,35 @@ impl<'a> LeaseRef<'a> {
     /// Returns a copy with all fields.
     #[must_use]
     pub fn to_lease(&self) -> Arc<Lease> {
+        self.view().released()
+    }
+
+    #[doc(hidden)]
+    #[must_use]
+    pub fn view(&self) -> LeaseView {
         view::lease(self.hot, self.cold, self.waiters(), self.leases.clock)
+    }
+
+    #[doc(hidden)]
+    #[must_use]
+    pub fn is_of_kind(&self, kind: Kind) -> bool {
+        self.cold.is_of_kind(kind)
     }
 }
 
 impl LeaseTable {
+    /// Returns the leases with a job record and the groups, in no particular order. The iterator needs the table no more.
+    #[doc(hidden)]
+    pub fn jobs_and_groups(&self) -> impl Iterator<Item = LeaseView> + use<> {
+        let slots = self.slots_of_jobs_and_groups();
+        // A copy of the table makes the next write to each chunk copy that.
+        let leases = (!slots.is_empty()).then(|| self.leases());
+        slots.into_iter().filter_map(move |slot| {
+            let leases = leases.as_ref()?;
+            Some(LeaseRef { leases, slot, hot: leases.slots.hot(slot), cold: leases.slots.cold(slot) }.view())
+        })
+    }
+
     /// Returns the leases as they are now. Later entries do not change them. This takes far less time than copying
     /// them, because the copy shares its memory with the table until a lease changes.
     #[must_use]

@@ -9,17 +9,21 @@
 #[doc(hidden)]
 pub mod bugs;
 mod command;
+#[doc(hidden)]
+pub mod engine;
 mod event;
 mod key;
 mod leases;
-mod options;
 mod outcome;
 mod record;
+mod released;
 mod selector;
 mod snapshot;
 mod standing;
 mod table;
+mod terms;
 mod time;
+mod work;
 
 pub use command::{
     Acquire, Attachment, Command, Delete, Detach, Entry, HoldChange, Limits, Put, PutHold, Quota, Quotas, RaftLeaderId,
@@ -28,13 +32,14 @@ pub use command::{
 pub use event::{Applied, Event, EventKind, Notice, NoticeKind};
 pub use key::{InvalidName, Labels, LeaseKey, check_annotations, check_labels, quoted, split_sublease};
 pub use leases::{LeaseRef, Leases};
-pub use options::{MAX_SHARDS, Options, Share, Terms};
 pub use outcome::{EndReason, Lost, Outcome, QuotaKind, QuotaScope, Refusal, ReleaseOutcome, RenewResult};
 pub use record::{Hold, HoldFacts, Lease, LeaseState, QueuePlace};
+pub use released::Options;
 pub use selector::{InvalidSelector, Selector};
 pub use snapshot::{Frozen, RestoreError};
 pub use standing::{SHARED_HOLDER, Standing};
 pub use table::{COUNTER_END, Compacted, Counts, LeaseTable, QUARANTINE_HOLDER, Quarantined, Scope, Totals, Usage};
+pub use terms::{MAX_SHARDS, Share, Terms};
 pub use time::{LeaseTime, MAX_AHEAD_MS, UnixMillis};
 
 #[cfg(doctest)]

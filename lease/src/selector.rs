@@ -5,6 +5,7 @@ use std::{cmp::Ordering, collections::BTreeSet, fmt, str::FromStr, sync::Arc};
 
 use crate::{
     Labels,
+    engine::Kind,
     key::{check_label_key, check_label_value, quoted, split_sublease},
 };
 
@@ -21,6 +22,8 @@ pub struct Selector {
     requirements: Vec<Requirement>,
     /// The lease whose subleases are selected. It is no part of the text of the selector.
     subleases_of: Option<Arc<str>>,
+    /// The kind to which a list is limited. It is no part of the text either.
+    kind: Option<Kind>,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
@@ -72,6 +75,18 @@ impl Selector {
     #[must_use]
     pub fn with_subleases_of(self, name: &str) -> Self {
         Self { subleases_of: Some(name.into()), ..self }
+    }
+
+    #[doc(hidden)]
+    #[must_use]
+    pub fn with_kind(self, kind: Option<Kind>) -> Self {
+        Self { kind, ..self }
+    }
+
+    #[doc(hidden)]
+    #[must_use]
+    pub const fn kind(&self) -> Option<Kind> {
+        self.kind
     }
 
     /// Returns the name that [`Self::with_subleases_of`] was given.
@@ -129,7 +144,7 @@ impl FromStr for Selector {
         loop {
             requirements.push(parser.requirement()?);
             match parser.next() {
-                (_, Token::End) => return Ok(Self { requirements, subleases_of: None }),
+                (_, Token::End) => return Ok(Self { requirements, ..Self::default() }),
                 (_, Token::Comma) => {}
                 (at, found) => return Err(parser.expected(at, "',' or the end", found)),
             }

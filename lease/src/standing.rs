@@ -1,11 +1,11 @@
 //! The facts about a lease that concern sharing, priority, yielding, shards and runs.
 //!
-//! Programs build and match [`Lease`] field by field, so it cannot gain one. These facts therefore travel in its
-//! annotations, under keys that no client can write. Nothing outside this file knows that form.
+//! Programs build and match [`Lease`] field by field, so it cannot gain one. For them, in the events of snapshots and between
+//! replicas, these facts are annotations under keys that no client can write. Nothing outside this file knows that form.
 
 use std::{str::FromStr, sync::Arc};
 
-use crate::{Labels, Lease, LeaseTime, Share, UnixMillis, split_sublease};
+use crate::{Labels, Lease, LeaseTime, Share, UnixMillis, engine::LeaseView, split_sublease};
 
 /// The holder of a lease while its subleases are held. Nobody can renew, release, reclaim or revoke this placeholder.
 pub const SHARED_HOLDER: &str = "tenure.dev/shared";
@@ -49,9 +49,14 @@ pub struct Standing {
 impl Standing {
     /// Returns the annotations of a lease together with this standing.
     pub(crate) fn added_to(self, annotations: &Arc<Labels>) -> Arc<Labels> {
-        if self == Self::default() {
-            return annotations.clone();
+        let mut all = annotations.clone();
+        if self != Self::default() {
+            Arc::make_mut(&mut all).extend(self.as_annotations().map(|(key, value)| (key.into(), value.into())));
         }
+        all
+    }
+
+    pub(crate) fn as_annotations(self) -> impl Iterator<Item = (&'static str, String)> {
         let facts = [
             (LIMIT, self.share.map(|share| share.limit.to_string())),
             (WEIGHT, self.share.map(|share| share.weight.to_string())),
@@ -63,9 +68,29 @@ impl Standing {
             (DUE_TIME, self.due_time.map(|time| time.0.to_string())),
             (DONE_UNTIL, self.done_until.map(|time| time.0.to_string())),
         ];
-        let mut all = Labels::clone(annotations);
-        all.extend(facts.into_iter().filter_map(|(key, value)| Some((key.into(), value?.into()))));
-        Arc::new(all)
+        facts.into_iter().filter_map(|(key, value)| Some((key, value?)))
+    }
+}
+
+impl LeaseView {
+    /// Returns the lease with its standing among its annotations.
+    #[must_use]
+    pub fn released(self) -> Arc<Lease> {
+        let (standing, mut lease) = (self.standing(), self.plain);
+        if standing != Standing::default() {
+            Arc::make_mut(&mut lease).annotations = standing.added_to(&lease.annotations);
+        }
+        lease
+    }
+
+    /// Takes the standing out of the annotations of a lease.
+    #[must_use]
+    pub fn from_released(mut lease: Lease) -> Self {
+        let standing = lease.standing();
+        for (key, _) in standing.as_annotations() {
+            Arc::make_mut(&mut lease.annotations).remove(key);
+        }
+        Self::new(lease, standing, None)
     }
 }
 

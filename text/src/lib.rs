@@ -4,6 +4,7 @@ pub mod duration;
 pub mod escape;
 pub mod file;
 pub mod look_alike;
+pub mod print;
 pub mod shell;
 #[cfg(feature = "yaml")]
 pub mod yaml;

@@ -3,6 +3,7 @@
 
 mod read;
 mod reader;
+mod work;
 mod write;
 
 use std::{
@@ -19,6 +20,7 @@ use crate::{
             ended::FrozenEnded,
             slots::{Slot, Slots},
             tail::Tail,
+            troubles::Troubles,
         },
         requests::Digest,
         sessions::Session,
@@ -34,15 +36,26 @@ const FORMAT_WITHOUT_VERSION: u32 = 3;
 /// The format of tables that know their cluster version, since when each waiter waits, and the order of holder data.
 const FORMAT_WITHOUT_NUMBERS: u32 = 4;
 /// The format of tables that tell numbered requests from others, and have subleases, yields, shards and runs.
-const FORMAT: u32 = 5;
-/// The cluster version from which tables have [`FORMAT`].
-const VERSION_OF_FORMAT: u32 = 7;
+const FORMAT_WITH_TERMS: u32 = 5;
+/// The format of tables that have results, job records and the troubles of groups.
+const FORMAT_WITH_WORK: u32 = 6;
+/// The newest format.
+const FORMAT: u32 = FORMAT_WITH_WORK;
 /// The mark that follows the table, and again the additions. Without it, a file that lost its end could be read as a
 /// smaller table.
 const END: u32 = 0x454e_4454;
 /// The byte that begins the additions: the data after the first [`END`], which early versions of Tenure do not know.
 /// They stop reading at that mark, and their snapshots end there. So do those of a table that follows their rules.
 const ADDITIONS: u8 = 1;
+
+/// Returns the format of a table that knows its cluster version.
+const fn format_of(version: u32) -> u32 {
+    match version {
+        ..7 => FORMAT_WITHOUT_NUMBERS,
+        7 => FORMAT_WITH_TERMS,
+        8.. => FORMAT,
+    }
+}
 
 /// A table at one revision. [`LeaseTable::freeze`] makes it cheaply; writing it is slow and meant for another thread.
 #[derive(Debug)]
@@ -58,6 +71,7 @@ pub struct Frozen {
     limits: Limits,
     slots: Slots,
     queues: BTreeMap<Slot, Arc<Queue>>,
+    troubles: BTreeMap<Slot, Arc<Troubles>>,
     /// The sessions without their waiters, which are in `queues`.
     sessions: Vec<(SessionId, Session)>,
     ended: FrozenEnded,
@@ -122,8 +136,7 @@ impl LeaseTable {
     pub fn freeze(&self) -> Frozen {
         Frozen {
             format: match (self.has_attachments, self.has_principals) {
-                _ if self.version >= VERSION_OF_FORMAT => FORMAT,
-                _ if self.version != 0 => FORMAT_WITHOUT_NUMBERS,
+                _ if self.version != 0 => format_of(self.version),
                 (true, _) => FORMAT_WITHOUT_VERSION,
                 (false, true) => FORMAT_WITHOUT_ATTACHMENTS,
                 (false, false) => FORMAT_WITHOUT_PRINCIPALS,
@@ -136,6 +149,7 @@ impl LeaseTable {
             limits: self.limits,
             slots: self.slots.share(),
             queues: self.queues.clone(),
+            troubles: self.troubles.clone(),
             sessions: self
                 .sessions
                 .iter()
@@ -150,6 +164,14 @@ impl LeaseTable {
     #[must_use]
     pub fn state_hash(&self) -> u64 {
         self.freeze().state_hash()
+    }
+
+    /// Tells whether a difference in [`Self::state_hash`] proves a fault. It does not while the table remembers requests of
+    /// the first release, whose order depends on the snapshot from which a replica has started.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn has_comparable_hash(&self) -> bool {
+        self.ended.knows_all_namespaces()
     }
 
     /// Reads a table that [`Frozen::write_to`] wrote. It never panics, whatever the bytes are, and allocates no more

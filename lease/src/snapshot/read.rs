@@ -7,22 +7,25 @@ use std::{
 };
 
 use super::{
-    ADDITIONS, END, FORMAT, FORMAT_WITHOUT_NUMBERS, FORMAT_WITHOUT_PRINCIPALS, FORMAT_WITHOUT_VERSION, RestoreError,
-    VERSION_OF_FORMAT,
+    ADDITIONS, END, FORMAT, FORMAT_WITH_TERMS, FORMAT_WITH_WORK, FORMAT_WITHOUT_NUMBERS, FORMAT_WITHOUT_PRINCIPALS,
+    FORMAT_WITHOUT_VERSION, RestoreError, format_of,
     reader::{Reader, Result, check},
+    work::Stored,
 };
 use crate::{
     Attachment, Event, EventKind, Hold, HoldFacts, Lease, LeaseState, LeaseTable, LeaseTime, Limits, SessionId, Share,
     Terms, WaiterId,
+    engine::{EventView, LeaseView},
     table::{
         Bid, COUNTER_END, Presence, Waiter,
         attachments::Attached,
         index::{
             ended::Ended,
             numbered::{Floor, queue_of},
-            past::PastHold,
-            slots::{Claim, Cold, Hot, Mark, RECENT_HOLDS, Rare, Retention},
+            past::{Past, PastHold},
+            slots::{Claim, Cold, Hot, Mark, RECENT_HOLDS, Rare, Retention, Slot},
             tail::{MAX_EVENTS, Tail},
+            troubles::Troubles,
         },
         requests::{NO_NAMESPACE, NamespaceKey, Numbered, RequestKey, uid},
         sessions::Session,
@@ -41,7 +44,7 @@ pub(super) fn table(r: &mut dyn Read) -> Result<LeaseTable> {
     if r.format >= FORMAT_WITHOUT_NUMBERS {
         table.version = r.u32()?;
         check(table.version != 0, "the cluster version is missing")?;
-        check(r.format < FORMAT || table.version >= VERSION_OF_FORMAT, "the cluster version is older than the format")?;
+        check(r.format <= format_of(table.version), "the cluster version is older than the format")?;
     }
     table.bootstrapped = r.flag()?;
     table.clock = LeaseTime(r.u64()?);
@@ -49,22 +52,8 @@ pub(super) fn table(r: &mut dyn Read) -> Result<LeaseTable> {
     check(table.counter < COUNTER_END, "the counter is beyond 2^53")?;
     table.limits = Limits { leases_per_namespace: r.u64()?, waiters_per_lease: r.u32()? };
 
-    let mut before = None;
-    for _ in 0..r.u64()? {
-        let id = r.u64()?;
-        check(before < Some(id), "sessions are out of order")?;
-        before = Some(id);
-        let session = Session { last: r.past(table.clock)?, lapsed: r.flag()?, ..Session::default() };
-        table.insert_session(SessionId(id), session);
-    }
-    let mut before: Option<(Arc<str>, Arc<str>)> = None;
-    for _ in 0..r.u64()? {
-        let (hot, cold) = r.slot(&table)?;
-        let key = Some((cold.namespace.clone(), cold.name.clone()));
-        check(before < key, "leases are out of order")?;
-        before = key;
-        r.queue(&mut table, hot, cold)?;
-    }
+    sessions(&mut r, &mut table)?;
+    leases(&mut r, &mut table)?;
     check(
         table.sessions.values().all(|session| !session.lapsed || !session.waiters.is_empty()),
         "a lapsed session has no waiters",
@@ -77,7 +66,7 @@ pub(super) fn table(r: &mut dyn Read) -> Result<LeaseTable> {
         check(!table.is_live(&ended), "an ended request is live")?;
         all_ended.push(ended);
     }
-    if r.format == FORMAT {
+    if r.format >= FORMAT_WITH_TERMS {
         r.numbered_state(&mut table)?;
     }
     table.tail = r.tail(table.counter)?;
@@ -102,6 +91,37 @@ pub(super) fn table(r: &mut dyn Read) -> Result<LeaseTable> {
             table.slots.iter().map(|(_, hot, cold)| hot.renew_revision.max(cold.revision)).max().unwrap_or(0);
     }
     Ok(table)
+}
+
+fn sessions(r: &mut Reader<'_>, table: &mut LeaseTable) -> Result<()> {
+    let mut before = None;
+    for _ in 0..r.u64()? {
+        let id = r.u64()?;
+        check(before < Some(id), "sessions are out of order")?;
+        before = Some(id);
+        let session = Session { last: r.past(table.clock)?, lapsed: r.flag()?, ..Session::default() };
+        table.insert_session(SessionId(id), session);
+    }
+    Ok(())
+}
+
+fn leases(r: &mut Reader<'_>, table: &mut LeaseTable) -> Result<()> {
+    let mut troubles = Vec::new();
+    let mut before: Option<(Arc<str>, Arc<str>)> = None;
+    for _ in 0..r.u64()? {
+        let (hot, cold) = r.slot(table)?;
+        let key = Some((cold.namespace.clone(), cold.name.clone()));
+        check(before < key, "leases are out of order")?;
+        before = key;
+        let slot = r.queue(table, hot, cold)?;
+        if hot.is_placeholder() {
+            troubles.extend(r.of_work::<Option<Troubles>>()?.map(|stored| (slot, stored)));
+        }
+    }
+    check(
+        troubles.iter().all(|(group, stored)| table.restore_troubles(*group, stored)),
+        "troubles do not fit their group",
+    )
 }
 
 /// Checks what only the whole table shows: that everything which must be unique is unique. Duplicates would be mistaken
@@ -181,7 +201,7 @@ impl Reader<'_> {
             cold.rare = self.rare(&mut hot)?.stored();
             check(!hot.is_placeholder() || cold.numbered.is_none(), "a placeholder has a request")?;
         }
-        if self.format == FORMAT && self.flag()? {
+        if self.format >= FORMAT_WITH_TERMS && self.flag()? {
             let done_until = Some(self.due_time()?);
             cold.change_rare(|rare| rare.done_until = done_until);
         }
@@ -193,17 +213,22 @@ impl Reader<'_> {
         Ok((hot, cold))
     }
 
-    fn past_holds(&mut self) -> Result<Option<Arc<Vec<PastHold>>>> {
+    fn past_holds(&mut self) -> Result<Option<Arc<Past>>> {
         let holds = self.u32()? as usize;
         check(holds <= RECENT_HOLDS, "a lease has too many holds")?;
         let past = (0..holds).map(|_| self.past_hold()).collect::<Result<Vec<_>>>()?;
-        Ok((holds > 0).then(|| Arc::new(past)))
+        let past = Past { holds: past, work: self.of_work()? };
+        Ok((holds > 0 || past.work.is_some()).then(|| Arc::new(past)))
+    }
+
+    fn of_work<T: Stored + Default>(&mut self) -> Result<T> {
+        if self.format >= FORMAT_WITH_WORK { T::read(self) } else { Ok(T::default()) }
     }
 
     fn past_hold(&mut self) -> Result<PastHold> {
         let past = PastHold::of(self.hold()?, HoldFacts::default());
         let mut past = past.ok_or(RestoreError::Damaged("a past hold has no end"))?;
-        if self.format == FORMAT {
+        if self.format >= FORMAT_WITH_TERMS {
             past.due_time = self.optional(Self::due_time)?;
             past.is_done = past.due_time.is_some() && self.flag()?;
             past.silent_ms = self.u32()?;
@@ -214,8 +239,8 @@ impl Reader<'_> {
     /// Reads the fields that few holds have, and marks the hot part to match them.
     fn rare(&mut self, hot: &mut Hot) -> Result<Rare> {
         let claim = self.optional(|r| Ok(Claim { waiter: WaiterId(r.u64()?), session: SessionId(r.u64()?) }))?;
-        let is_placeholder = self.format == FORMAT && self.flag()?;
-        let yield_at = if self.format == FORMAT { self.optional(Self::u64)?.map(LeaseTime) } else { None };
+        let is_placeholder = self.format >= FORMAT_WITH_TERMS && self.flag()?;
+        let yield_at = if self.format >= FORMAT_WITH_TERMS { self.optional(Self::u64)?.map(LeaseTime) } else { None };
         let mut rare = Rare { claim, bid: self.bid()?, yield_at, ..Rare::NONE };
         if is_placeholder {
             let bid = Bid { terms: Terms { shards: rare.bid.terms.shards, ..Terms::NONE }, ..Bid::NONE };
@@ -233,7 +258,7 @@ impl Reader<'_> {
     }
 
     fn bid(&mut self) -> Result<Bid> {
-        if self.format != FORMAT || !self.flag()? {
+        if self.format < FORMAT_WITH_TERMS || !self.flag()? {
             return Ok(Bid::NONE);
         }
         let terms = Terms {
@@ -245,11 +270,13 @@ impl Reader<'_> {
             due_time: self.optional(Self::wall)?,
         };
         check(terms == terms.consistent(), "the terms of a request exclude each other")?;
-        Ok(Bid { terms, is_successor: self.flag()?, reclaims: self.flag()? })
+        let bid = Bid { terms, is_successor: self.flag()?, reclaims: self.flag()?, follows_job: self.of_work()? };
+        check(!bid.follows_job || (terms.shards == 0 && terms.share.is_none()), "a run is shared")?;
+        Ok(bid)
     }
 
     /// Reads the waiters of a lease, and inserts the lease and its waiters into the table.
-    fn queue(&mut self, table: &mut LeaseTable, hot: Hot, cold: Cold) -> Result<()> {
+    fn queue(&mut self, table: &mut LeaseTable, hot: Hot, cold: Cold) -> Result<Slot> {
         let waiters = self.u32()?;
         let Some(slot) = table.insert_lease(hot, cold) else {
             return Err(RestoreError::Damaged("two leases have the same name or the same live token"));
@@ -278,7 +305,8 @@ impl Reader<'_> {
             check(table.fits_queue(slot, &waiter), "a waiter does not fit into its group")?;
             table.insert_waiter(slot, WaiterId(id), waiter);
         }
-        check(table.arm_restored_retention(slot), "a lease appears twice")
+        check(table.arm_restored_retention(slot), "a lease appears twice")?;
+        Ok(slot)
     }
 
     fn waiter(&mut self, clock: LeaseTime) -> Result<Waiter> {
@@ -344,7 +372,7 @@ impl Reader<'_> {
     }
 
     fn maybe_numbered(&mut self) -> Result<Option<Numbered>> {
-        if self.format == FORMAT { self.optional(Self::numbered) } else { Ok(None) }
+        if self.format >= FORMAT_WITH_TERMS { self.optional(Self::numbered) } else { Ok(None) }
     }
 
     /// Reads the data that early versions of Tenure did not write. Returns whether the snapshot has it.
@@ -372,27 +400,26 @@ impl Reader<'_> {
             let event = self.event(counter)?;
             check(newest < event.revision, "events are out of order")?;
             newest = event.revision;
-            tail.push(Arc::new(event));
+            tail.push(event);
         }
         Ok(tail)
     }
 
-    fn event(&mut self, counter: u64) -> Result<Event> {
-        Ok(Event {
-            revision: self.revision(counter)?,
-            kind: match self.u8()? {
-                1 => EventKind::Created,
-                2 => EventKind::Acquired,
-                4 => EventKind::Released,
-                5 => EventKind::Expired,
-                6 => EventKind::Updated,
-                7 => EventKind::Deleted,
-                _ => return Err(RestoreError::Damaged("an event has an unknown kind")),
-            },
-            lease: Arc::new(self.lease()?),
-            ended: self.optional(Self::hold)?,
-            previous_labels: self.optional(Self::labels)?,
-        })
+    fn event(&mut self, counter: u64) -> Result<EventView> {
+        let revision = self.revision(counter)?;
+        let kind = match self.u8()? {
+            1 => EventKind::Created,
+            2 => EventKind::Acquired,
+            4 => EventKind::Released,
+            5 => EventKind::Expired,
+            6 => EventKind::Updated,
+            7 => EventKind::Deleted,
+            _ => return Err(RestoreError::Damaged("an event has an unknown kind")),
+        };
+        let mut lease = LeaseView::from_released(self.lease()?);
+        lease.work = self.of_work()?;
+        let (ended, previous_labels) = (self.optional(Self::hold)?, self.optional(Self::labels)?);
+        Ok(lease.map(|lease| Arc::new(Event { revision, kind, lease, ended, previous_labels })))
     }
 
     fn lease(&mut self) -> Result<Lease> {

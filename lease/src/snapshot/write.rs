@@ -6,10 +6,12 @@ use std::{
 };
 
 use super::{
-    ADDITIONS, END, FORMAT, FORMAT_WITHOUT_NUMBERS, FORMAT_WITHOUT_PRINCIPALS, FORMAT_WITHOUT_VERSION, Frozen,
+    ADDITIONS, END, FORMAT_WITH_TERMS, FORMAT_WITH_WORK, FORMAT_WITHOUT_NUMBERS, FORMAT_WITHOUT_PRINCIPALS,
+    FORMAT_WITHOUT_VERSION, Frozen, work::Stored,
 };
 use crate::{
-    Attachment, Event, Hold, Labels, Lease, LeaseState, UnixMillis,
+    Attachment, Hold, Labels, Lease, LeaseState, UnixMillis,
+    engine::EventView,
     table::{
         Bid, Presence, Queue, Waiter,
         index::{
@@ -46,10 +48,13 @@ pub(super) fn table(frozen: &Frozen, w: &mut impl Write) -> Result<()> {
         // bug_waiters_forgotten: the queue is missing from the format (etcd#13205: a restore lost the data attached to
         // leases).
         queue(w, format, frozen.queues.get(slot).filter(|_| !crate::bug!("bug_waiters_forgotten")))?;
+        if frozen.slots.hot(*slot).is_placeholder() {
+            of_work(w, format, &frozen.troubles.get(slot).cloned())?;
+        }
     }
     u64(w, ended_count(frozen) as u64)?;
     frozen.ended.iter().take(ended_count(frozen)).try_for_each(|one| ended(w, one))?;
-    if format == FORMAT { numbered_state(w, &frozen.ended.numbered) } else { Ok(()) }
+    if format >= FORMAT_WITH_TERMS { numbered_state(w, &frozen.ended.numbered) } else { Ok(()) }
 }
 
 fn numbered_state(w: &mut impl Write, state: &NumberedState) -> Result<()> {
@@ -73,7 +78,7 @@ fn numbered(w: &mut impl Write, numbered: &Numbered) -> Result<()> {
 }
 
 fn maybe_numbered(w: &mut impl Write, format: u32, maybe: Option<&Numbered>) -> Result<()> {
-    if format == FORMAT { optional(w, maybe, numbered) } else { Ok(()) }
+    if format >= FORMAT_WITH_TERMS { optional(w, maybe, numbered) } else { Ok(()) }
 }
 
 /// Returns the number of ended requests to write: all of them.
@@ -131,7 +136,7 @@ fn slot_of_lease(w: &mut impl Write, format: u32, hot: &Hot, cold: &Cold) -> Res
             u64(w, claim.waiter.0)?;
             u64(w, claim.session.0)
         })?;
-        if format == FORMAT {
+        if format >= FORMAT_WITH_TERMS {
             flag(w, hot.is_placeholder())?;
             optional(w, cold.rare().yield_at.as_ref(), |w, at| u64(w, at.0))?;
         }
@@ -141,20 +146,25 @@ fn slot_of_lease(w: &mut impl Write, format: u32, hot: &Hot, cold: &Cold) -> Res
             flag(w, cold.rare().pauses_grants)?;
         }
     }
-    if format == FORMAT {
+    if format >= FORMAT_WITH_TERMS {
         // bug_done_until_forgotten: after a restart, a run that was completed is granted again (dkron-io/dkron#541).
         let done_until = cold.rare().done_until.filter(|_| !crate::bug!("bug_done_until_forgotten"));
         optional(w, done_until.as_ref(), |w, until| u64(w, until.get()))?;
     }
-    let past = cold.past.as_ref().map_or(&[][..], |past| past);
+    let past = cold.past_holds();
     u32(w, past.len() as u32)?;
     past.iter().try_for_each(|one| past_hold(w, format, one))?;
+    of_work(w, format, &cold.past.as_ref().and_then(|past| past.work.clone()))?;
     attachment(w, format, cold.attached.as_ref().map(|attached| (&*attached.attachment, attached.revision)))
+}
+
+fn of_work(w: &mut impl Write, format: u32, value: &impl Stored) -> Result<()> {
+    if format >= FORMAT_WITH_WORK { value.write(w) } else { Ok(()) }
 }
 
 fn past_hold(w: &mut impl Write, format: u32, past: &PastHold) -> Result<()> {
     hold(w, format, &past.hold())?;
-    if format != FORMAT {
+    if format < FORMAT_WITH_TERMS {
         return Ok(());
     }
     optional(w, past.due_time.as_ref(), |w, due_time| {
@@ -209,10 +219,10 @@ fn waiter(w: &mut impl Write, format: u32, waiter: &Waiter) -> Result<()> {
 }
 
 fn bid(w: &mut impl Write, format: u32, bid: &Bid) -> Result<()> {
-    if format != FORMAT {
+    if format < FORMAT_WITH_TERMS {
         return Ok(());
     }
-    optional(w, Some(bid).filter(|bid| **bid != Bid::NONE), |w, Bid { terms, is_successor, reclaims }| {
+    optional(w, Some(bid).filter(|bid| **bid != Bid::NONE), |w, Bid { terms, is_successor, reclaims, follows_job }| {
         optional(w, terms.share.as_ref(), |w, share| {
             u32(w, share.limit)?;
             u32(w, share.weight)
@@ -223,7 +233,8 @@ fn bid(w: &mut impl Write, format: u32, bid: &Bid) -> Result<()> {
         u32(w, terms.shards)?;
         optional(w, terms.due_time.as_ref(), wall)?;
         flag(w, *is_successor)?;
-        flag(w, *reclaims)
+        flag(w, *reclaims)?;
+        of_work(w, format, follows_job)
     })
 }
 
@@ -235,10 +246,11 @@ fn ended(w: &mut impl Write, ended: &Ended) -> Result<()> {
     u64(w, ended.ended_at.0)
 }
 
-fn event(w: &mut impl Write, format: u32, event: &Event) -> Result<()> {
+fn event(w: &mut impl Write, format: u32, event: &EventView) -> Result<()> {
     u64(w, event.revision)?;
     u8(w, event.kind as u8)?;
-    lease(w, format, &event.lease)?;
+    lease(w, format, &event.lease().released())?;
+    of_work(w, format, &event.work)?;
     optional(w, event.ended.as_ref(), |w, ended| hold(w, format, ended))?;
     optional(w, event.previous_labels.as_ref(), |w, one| labels(w, one))
 }
@@ -304,7 +316,11 @@ fn request(w: &mut impl Write, request: RequestKey) -> Result<()> {
     u64(w, request.0[1])
 }
 
-fn optional<W: Write, T>(w: &mut W, value: Option<&T>, write: impl FnOnce(&mut W, &T) -> Result<()>) -> Result<()> {
+pub(super) fn optional<W: Write, T>(
+    w: &mut W,
+    value: Option<&T>,
+    write: impl FnOnce(&mut W, &T) -> Result<()>,
+) -> Result<()> {
     flag(w, value.is_some())?;
     value.map_or(Ok(()), |value| write(w, value))
 }
@@ -313,7 +329,7 @@ fn wall(w: &mut impl Write, wall: &UnixMillis) -> Result<()> {
     u64(w, wall.0)
 }
 
-fn text(w: &mut impl Write, text: &str) -> Result<()> {
+pub(super) fn text(w: &mut impl Write, text: &str) -> Result<()> {
     bytes(w, text.as_bytes())
 }
 
@@ -322,18 +338,18 @@ fn bytes(w: &mut impl Write, bytes: &[u8]) -> Result<()> {
     w.write_all(bytes)
 }
 
-fn flag(w: &mut impl Write, flag: bool) -> Result<()> {
+pub(super) fn flag(w: &mut impl Write, flag: bool) -> Result<()> {
     u8(w, u8::from(flag))
 }
 
-fn u8(w: &mut impl Write, number: u8) -> Result<()> {
+pub(super) fn u8(w: &mut impl Write, number: u8) -> Result<()> {
     w.write_all(&[number])
 }
 
-fn u32(w: &mut impl Write, number: u32) -> Result<()> {
+pub(super) fn u32(w: &mut impl Write, number: u32) -> Result<()> {
     w.write_all(&number.to_le_bytes())
 }
 
-fn u64(w: &mut impl Write, number: u64) -> Result<()> {
+pub(super) fn u64(w: &mut impl Write, number: u64) -> Result<()> {
     w.write_all(&number.to_le_bytes())
 }

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use super::{
-    ApplyContext, LeaseTable, WITH_OPTIONS,
+    ApplyContext, LeaseTable, WITH_TERMS,
     index::{
         bid::Bid,
         ended::Ended,
@@ -15,7 +15,10 @@ use super::{
     timers::{Kind, Timer},
     view,
 };
-use crate::{EndReason, EventKind, Hold, HoldFacts, Labels, Lease, LeaseKey, LeaseTime, NoticeKind, WaiterId};
+use crate::{
+    EndReason, EventKind, Hold, HoldFacts, Labels, LeaseKey, LeaseTime, WaiterId,
+    engine::{LeaseView, NoticeKind},
+};
 
 /// The time within which the holder must renew a grant from the queue for the first time, and thereby claim it.
 pub(crate) const CLAIM_TIMEOUT_MS: u64 = 2000;
@@ -35,6 +38,8 @@ pub(super) struct Grant {
     pub(super) bid: Bid,
     /// The yield that the hold inherits from the one that it reclaims.
     pub(super) yield_at: Option<LeaseTime>,
+    /// The deadline that the hold inherits from the one that it reclaims, or 0.
+    pub(super) min_deadline: LeaseTime,
     pub(super) is_placeholder: bool,
 }
 
@@ -63,6 +68,7 @@ impl Grant {
             claim: None,
             bid: Bid::NONE,
             yield_at: None,
+            min_deadline: LeaseTime(0),
             is_placeholder: false,
         }
     }
@@ -73,10 +79,11 @@ impl Grant {
             Some(_) => u64::from(self.duration_ms).min(CLAIM_TIMEOUT_MS),
             None => u64::from(self.duration_ms),
         };
+        let deadline = now.after(initial_ms).max(self.min_deadline);
         match self.yield_at {
             _ if self.is_placeholder => (LeaseTime(u64::MAX), Mark::Placeholder),
-            Some(_) => (now.after(initial_ms), Mark::Yields),
-            None => (now.after(initial_ms), Mark::Plain),
+            Some(_) => (deadline, Mark::Yields),
+            None => (deadline, Mark::Plain),
         }
     }
 }
@@ -133,28 +140,43 @@ impl LeaseTable {
         revision: u64,
         ended: Option<Hold>,
         context: &mut ApplyContext,
-    ) -> Arc<Lease> {
+    ) -> LeaseView {
         match grant.bid.terms.share {
             Some(_) => self.grant_sublease(slot, grant, revision, ended, context),
             None => self.begin_hold(slot, grant, revision, ended, context),
         }
     }
 
-    /// Grants a whole lease as the change `revision`. A present hold ends as RECLAIMED, and the new one inherits its
-    /// yield and its rank as a successor.
+    /// Grants a whole lease as the change `revision`, which reclaims a present hold.
     pub(super) fn take_over(
         &mut self,
         slot: Slot,
         mut grant: Grant,
         revision: u64,
         context: &mut ApplyContext,
-    ) -> Arc<Lease> {
-        let before = self.slots.cold(slot).rare();
-        (grant.yield_at, grant.bid.is_successor) = (before.yield_at, before.bid.is_successor);
-        let ended = self.slots.hot(slot).held.then(|| self.close_hold(slot, EndReason::Reclaimed, revision, context));
+    ) -> LeaseView {
+        let ended = self.reclaim(slot, &mut grant, revision, context);
         let lease = self.begin_hold(slot, grant, revision, ended, context);
         self.settle(slot, None, context);
         lease
+    }
+
+    /// Ends the hold of a slot as RECLAIMED, if it has one. The grant inherits its yield, its rank as a successor, and its
+    /// deadline: the request may be a late one of a dead process, while a living one relies on that deadline.
+    pub(super) fn reclaim(
+        &mut self,
+        slot: Slot,
+        grant: &mut Grant,
+        revision: u64,
+        context: &ApplyContext,
+    ) -> Option<Hold> {
+        let (hot, before) = (*self.slots.hot(slot), self.slots.cold(slot).rare());
+        (grant.yield_at, grant.bid.is_successor) = (before.yield_at, before.bid.is_successor);
+        // bug_reclaim_shortens: a late reclaim runs out, and another holder begins while the first still works.
+        if self.has_safeguards() && !crate::bug!("bug_reclaim_shortens") {
+            grant.min_deadline = hot.deadline;
+        }
+        hot.held.then(|| self.close_hold(slot, EndReason::Reclaimed, revision, context))
     }
 
     /// Gives a free slot its hold as the change `revision`. `ended` is the hold that the same change ended, if it did.
@@ -165,7 +187,7 @@ impl LeaseTable {
         revision: u64,
         ended: Option<Hold>,
         context: &mut ApplyContext,
-    ) -> Arc<Lease> {
+    ) -> LeaseView {
         self.disarm_retention(slot);
         self.discharge(slot);
         let (deadline, mark) = grant.first_deadline(self.clock);
@@ -213,6 +235,7 @@ impl LeaseTable {
             self.tokens.insert(slot, &self.slots);
             self.expiries.insert(deadline, slot);
         }
+        self.begin_work(slot);
         let lease = self.view(slot);
         self.record(context, EventKind::Acquired, lease.clone(), ended);
         lease
@@ -225,6 +248,7 @@ impl LeaseTable {
         let hold = view::present_hold(&hot, self.slots.cold(slot)).expect("only a held lease has a hold to end");
         let hold = Hold { end_time: Some(context.wall), end_reason: Some(reason), end_revision: revision, ..hold };
         self.remember_hold(slot, &hold);
+        self.end_work(slot, reason, context);
         // The holds of a group change the number of leases that count.
         let is_of_group = self.slots.cold(slot).rare().bid.terms.shards != 0;
         if is_of_group {
@@ -280,10 +304,10 @@ impl LeaseTable {
     /// Adds the present hold of a lease, with its end, to the recent ones.
     fn remember_hold(&mut self, slot: Slot, hold: &Hold) {
         let ran_out = matches!(hold.end_reason, Some(EndReason::Expired | EndReason::Unclaimed | EndReason::PREEMPTED));
-        let renew_time = (ran_out && self.version >= WITH_OPTIONS).then_some(self.slots.hot(slot).renew_time);
+        let renew_time = (ran_out && self.version >= WITH_TERMS).then_some(self.slots.hot(slot).renew_time);
         let cold = self.slots.cold_mut(slot);
         let facts = HoldFacts { renew_time, ..view::present_facts(cold) };
-        let past = Arc::make_mut(cold.past.get_or_insert_default());
+        let past = &mut Arc::make_mut(cold.past.get_or_insert_default()).holds;
         if past.len() == RECENT_HOLDS {
             past.remove(0);
         }
@@ -331,7 +355,7 @@ impl LeaseTable {
         ended: Option<Hold>,
         notify: bool,
         context: &mut ApplyContext,
-    ) -> Arc<Lease> {
+    ) -> LeaseView {
         let waiter = self.take_waiter(slot, id);
         let grant = Grant {
             principal: waiter.principal,
@@ -344,6 +368,7 @@ impl LeaseTable {
             claim: Some(Claim { waiter: id, session: waiter.session }),
             bid: waiter.bid,
             yield_at: None,
+            min_deadline: LeaseTime(0),
             is_placeholder: false,
         };
         let lease = self.grant(slot, grant, revision, ended, context);
@@ -357,6 +382,9 @@ impl LeaseTable {
     pub(super) fn arm_retention(&mut self, slot: Slot) {
         if let Some(timer) = self.retention_timer(slot) {
             self.timers.insert(timer, slot);
+            if let Some(lease) = self.parent_key(slot) {
+                self.note_orphans(lease);
+            }
         }
     }
 

@@ -4,7 +4,6 @@ use super::{
     LeaseTable, Presence,
     index::{groups::Group, slots::Mark},
     requests::NamespaceKey,
-    shards::place,
     subleases::Subleases,
     timers::{Kind, Timer},
 };
@@ -140,8 +139,7 @@ impl LeaseTable {
                 continue;
             };
             expected.workers.entry(lease).or_default().change(owner, |holdings| {
-                holdings.kept.extend((hot.mark != Mark::Yields).then_some((hot.token, slot)));
-                holdings.unclaimed.extend(hot.unclaimed.then_some((hot.token, slot)));
+                holdings.insert(slot, hot, self.is_on_trial(slot));
             });
         }
         for (slot, queue) in &self.queues {
@@ -153,7 +151,11 @@ impl LeaseTable {
                 );
                 if waiter.bid.terms.shards != 0 {
                     expected.workers.entry(*slot).or_default().change(waiter.owner(), |holdings| {
-                        assert_eq!(holdings.place.replace(place(*id, waiter)), None, "a worker has one place");
+                        assert_eq!(
+                            holdings.place.replace(self.place(*slot, *id, waiter)),
+                            None,
+                            "a worker has one place"
+                        );
                     });
                 }
             }
@@ -162,6 +164,18 @@ impl LeaseTable {
             let held = expected.groups.get(&slot).map_or(0, Group::len);
             assert_eq!((hot.is_placeholder() || held == 0, cold.rare().subleases), (true, held), "{}", cold.name);
         }
+        for (group, troubles) in &self.troubles {
+            assert_eq!(
+                self.rebuilt_troubles(*group, troubles).as_ref(),
+                Some(&**troubles),
+                "the troubles fit their group"
+            );
+        }
+        let watched = self.slots.iter().filter(|(.., cold)| cold.work().job.is_some() || cold.work().missed != 0);
+        assert!(
+            watched.map(|(slot, ..)| slot).eq(self.watched.iter().copied()),
+            "all jobs and missed groups are found"
+        );
         assert!(self.are_placeholders_used(), "a placeholder ends with the last sublease and the last worker");
         assert_eq!(self.placeholders, self.slots.iter().filter(|(_, hot, _)| hot.is_placeholder()).count());
         assert_eq!(self.subleases, expected, "the indexes of subleases follow from the slots");

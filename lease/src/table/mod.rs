@@ -8,13 +8,17 @@ pub(crate) mod attachments;
 mod bugs;
 mod commands;
 mod first_rules;
+mod healing;
 mod hold;
 pub(crate) mod index;
 mod invariants;
+mod jobs;
+mod orphans;
 mod queue;
 mod refound;
 pub(crate) mod requests;
 mod restore;
+mod results;
 pub(crate) mod sessions;
 mod settle;
 mod shards;
@@ -23,10 +27,14 @@ mod timers;
 mod usage;
 pub(crate) mod view;
 
-use std::{collections::BTreeMap, sync::Arc};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    sync::Arc,
+};
 
 use attachments::SharedParts;
 pub(crate) use index::bid::Bid;
+use index::census::Census;
 use index::ended::EndedRequests;
 use index::expiries::Expiries;
 use index::past::PastHold;
@@ -34,6 +42,7 @@ use index::slots::{RECENT_HOLDS, Slot, Slots};
 pub use index::tail::Compacted;
 use index::tail::Tail;
 use index::tokens::Tokens;
+use index::troubles::Troubles;
 pub(crate) use queue::{Presence, Queue, Waiter};
 pub use refound::{QUARANTINE_HOLDER, Quarantined};
 use requests::{NumberMap, RequestKey};
@@ -44,17 +53,21 @@ pub use usage::Usage;
 use usage::UsageTable;
 
 use crate::{
-    Applied, Command, Entry, Event, EventKind, Hold, HoldFacts, Labels, Lease, LeaseKey, LeaseTime, Limits,
-    MAX_AHEAD_MS, Notice, NoticeKind, Options, Outcome, QueuePlace, RaftLeaderId, Refusal, Selector, Sender, SessionId,
-    Terms, UnixMillis, WaiterId,
+    Event, EventKind, Hold, HoldFacts, Labels, LeaseKey, LeaseTime, Limits, MAX_AHEAD_MS, QueuePlace, RaftLeaderId,
+    Refusal, Selector, Sender, SessionId, Terms, UnixMillis, WaiterId,
+    engine::{Applied, Command, Entry, EventView, LeaseView, Notice, NoticeKind, Outcome},
 };
 
 /// The upper bound of the counter of changes. Every token and revision is below it, so that JSON and JavaScript can
 /// represent it exactly.
 pub const COUNTER_END: u64 = 1 << 53;
 
-/// The cluster version that has [`Options`].
-const WITH_OPTIONS: u32 = 7;
+/// The cluster version that has terms, yields and numbered request ids, and in which no detach ends a hold.
+pub(crate) const WITH_TERMS: u32 = 7;
+/// The cluster version whose rules keep a late request, or another user, from doing harm (docs/decisions/safeguards.md).
+const WITH_SAFEGUARDS: u32 = 8;
+/// The cluster version that has results and job records, and in which shards heal (docs/decisions/results.md).
+const WITH_RESULTS: u32 = 8;
 
 /// The lease table of a cluster: all leases, queues, sessions and remembered requests.
 #[derive(Debug, Default)]
@@ -77,6 +90,13 @@ pub struct LeaseTable {
     settling: BTreeMap<Slot, Timer>,
     pub(crate) queues: BTreeMap<Slot, Arc<Queue>>,
     subleases: Subleases,
+    /// The shards and workers that have failed, for each group that has had one.
+    pub(crate) troubles: BTreeMap<Slot, Arc<Troubles>>,
+    /// The leases that have a job record, or whose group is missed.
+    watched: BTreeSet<Slot>,
+    census: Census,
+    /// The leases that may be gone and have left subleases behind.
+    orphaned: BTreeSet<LeaseKey>,
     /// The number of holds that yield.
     yielding: usize,
     /// The number of leases whose hold is a placeholder.
@@ -129,10 +149,11 @@ impl ApplyContext {
     }
 
     /// Adds the event of a change that only renewed a hold. Callers skip it if nobody wants such events.
-    fn report_renewal(&mut self, lease: Arc<Lease>) {
+    fn report_renewal(&mut self, lease: LeaseView) {
         let revision = lease.renew_revision;
-        let event = Event { revision, kind: EventKind::Renewed, lease, ended: None, previous_labels: None };
-        self.applied.events.push(event.into());
+        let event =
+            |lease| Event { revision, kind: EventKind::Renewed, lease, ended: None, previous_labels: None }.into();
+        self.applied.events.push(lease.map(event));
     }
 }
 
@@ -183,6 +204,10 @@ pub struct Counts {
     pub moves: u64,
     /// The number of runs that were completed.
     pub completions: u64,
+    /// The number of runs that have failed.
+    pub run_failures: u64,
+    /// The number of holds of shards that have failed.
+    pub shard_failures: u64,
 }
 
 impl LeaseTable {
@@ -192,56 +217,26 @@ impl LeaseTable {
         Self::default()
     }
 
-    /// Applies one committed entry. `committed_by` is the leader id of its log id. With `want_renewals`, the events
-    /// include renewals.
-    ///
-    /// An entry that another raft leader proposed, or that is stamped more than [`MAX_AHEAD_MS`] ahead of the lease
-    /// clock, is inert: it changes nothing, and each of its commands is refused as [`Refusal::Inert`].
-    ///
-    /// Renewals, releases and session commands run first, then the timers that are due at the stamp, then all other
-    /// commands. A renewal that reached the raft leader in time is therefore never overtaken by the expiry that it
-    /// prevents.
-    pub fn apply(&mut self, committed_by: RaftLeaderId, entry: Entry, want_renewals: bool) -> Applied {
-        self.apply_with(committed_by, entry, Vec::new(), want_renewals)
-    }
-
-    /// Applies an entry like [`Self::apply`], with the options of its commands in their order. Options that are missing
-    /// at the end are the default. Any other has the effect of [`Self::use_version`] with 7.
-    pub fn apply_with(
-        &mut self,
-        committed_by: RaftLeaderId,
-        entry: Entry,
-        options: Vec<Options>,
-        want_renewals: bool,
-    ) -> Applied {
+    /// Applies one committed entry, as [`Self::apply`] describes it.
+    #[doc(hidden)]
+    pub fn execute(&mut self, committed_by: RaftLeaderId, entry: Entry, want_renewals: bool) -> Applied {
         let mut context = ApplyContext::new(entry.wall, want_renewals);
-        // bug_former_term: the entry of a deposed raft leader takes effect (etcd#15247, its second half).
-        let is_of_another = entry.proposer != committed_by && !crate::bug!("bug_former_term");
-        // The deliberate mistakes with the raft leader's clock stamp entries far ahead.
-        let is_from_the_future = entry.stamp > self.clock.after(MAX_AHEAD_MS)
-            && !crate::bug!("bug_leader_clock")
-            && !crate::bug!("bug_clock_in_outage");
-        if is_of_another || is_from_the_future {
+        if self.is_inert(committed_by, &entry) {
             context.applied.outcomes = vec![Outcome::Refused(Refusal::Inert); entry.commands.len()];
             return context.applied;
         }
         self.clock = self.clock.max(entry.stamp);
         #[cfg(tenure_bugs)]
         self.bug_deadlines_reset(committed_by);
-        let no_options = Options::NONE;
-        if options.iter().any(|options| *options != no_options) {
-            self.use_version(WITH_OPTIONS);
-        }
-        let options_of = |n: usize| options.get(n).unwrap_or(&no_options);
         let mut senders = entry.senders;
         let mut sender_of = |n| senders.get_mut(n).map(std::mem::take).unwrap_or_default();
         let mut outcomes: Vec<Option<Outcome>> = Vec::with_capacity(entry.commands.len());
         for (n, command) in entry.commands.iter().enumerate() {
             // bug_expiry_first: the search for expired leases ignores the renewals that have just arrived (etcd's
             // lessor and its apply queue).
-            outcomes.push(if runs_before_expiry(command, options_of(n)) && !crate::bug!("bug_expiry_first") {
+            outcomes.push(if runs_before_expiry(command) && !crate::bug!("bug_expiry_first") {
                 context.sender = sender_of(n);
-                Some(self.run(command, options_of(n), &mut context))
+                Some(self.run(command, &mut context))
             } else {
                 None
             });
@@ -251,14 +246,26 @@ impl LeaseTable {
         let outcomes = outcomes.into_iter().zip(&entry.commands).enumerate().map(|(n, (outcome, command))| {
             outcome.unwrap_or_else(|| {
                 context.sender = sender_of(n);
-                self.run(command, options_of(n), &mut context)
+                self.run(command, &mut context)
             })
         });
         context.applied.outcomes = outcomes.collect();
+        self.tell_yields(&entry.commands, &mut context.applied.outcomes);
+        self.remove_orphans(&mut context);
         context.applied
     }
 
-    fn run(&mut self, command: &Command, options: &Options, context: &mut ApplyContext) -> Outcome {
+    pub(crate) fn is_inert(&self, committed_by: RaftLeaderId, entry: &Entry) -> bool {
+        // bug_former_term: the entry of a deposed raft leader takes effect (etcd#15247, its second half).
+        let is_of_another = entry.proposer != committed_by && !crate::bug!("bug_former_term");
+        // The deliberate mistakes with the raft leader's clock stamp entries far ahead.
+        let is_from_the_future = entry.stamp > self.clock.after(MAX_AHEAD_MS)
+            && !crate::bug!("bug_leader_clock")
+            && !crate::bug!("bug_clock_in_outage");
+        is_of_another || is_from_the_future
+    }
+
+    fn run(&mut self, command: &Command, context: &mut ApplyContext) -> Outcome {
         if let Command::Bootstrap { counter_start, limits } = command {
             return self.bootstrap(*counter_start, *limits);
         }
@@ -268,16 +275,22 @@ impl LeaseTable {
         self.has_principals |= context.sender.principal.is_some();
         match command {
             Command::Renew(renew) => self.renew(renew, context),
-            Command::Release(release) => self.release(release, options.successor.as_deref(), context),
+            Command::Release { release, successor, result } => {
+                self.release(release, successor.as_deref(), result.as_ref(), context)
+            }
             Command::KeepSession { session, close: false } => self.keep_session(*session, context),
             Command::KeepSession { session, close: true } => self.close_session(*session, context),
-            Command::Acquire(acquire) => self.acquire(acquire, options.terms.consistent(), context),
+            Command::Acquire(acquire) => self.acquire(&acquire.0, acquire.1.consistent(), false, context),
+            Command::AcquireRun(it) => {
+                self.acquire(&it.0, Terms { share: None, shards: 0, ..it.1 }.consistent(), self.has_results(), context)
+            }
+            Command::UpdateJob(it) => self.update_job(&it.0, &it.1, context),
             Command::Detach(detach) => self.detach(detach, context),
             Command::Put(put) => self.put(put, context),
             Command::Replace(replace) => self.replace(replace, context),
             Command::Delete(delete) => self.delete(delete, context),
-            Command::Revoke(hold) if options.completes => self.complete(hold, context),
-            Command::Revoke(hold) if options.yields => self.ask_to_yield(hold, options, context),
+            Command::Complete(complete) => self.complete(complete, context),
+            Command::Yield(it) => self.ask_to_yield(it, context),
             Command::Revoke(revoke) => self.revoke(revoke, context),
             Command::SetData(set) => self.set_data(set, context),
             Command::SetLimits { leases_per_namespace, waiters_per_lease } => {
@@ -310,11 +323,11 @@ impl LeaseTable {
     }
 
     /// Adds the event of the newest change to the results and to the remembered events. Renewals are not recorded.
-    fn record(&mut self, context: &mut ApplyContext, kind: EventKind, lease: Arc<Lease>, ended: Option<Hold>) {
+    fn record(&mut self, context: &mut ApplyContext, kind: EventKind, lease: LeaseView, ended: Option<Hold>) {
         let revision = self.counter;
         let previous_labels = context.previous_labels.take();
         assert!(self.tail.newest().is_none_or(|newest| newest < revision), "every change has one event");
-        let event = Arc::new(Event { revision, kind, lease, ended, previous_labels });
+        let event = lease.map(|lease| Arc::new(Event { revision, kind, lease, ended, previous_labels }));
         self.tail.push(event.clone());
         if !self.follows_first_rules() {
             self.tail.bound_bytes();
@@ -331,7 +344,7 @@ impl LeaseTable {
         if labels.is_empty() { self.no_labels.clone() } else { labels.clone() }
     }
 
-    fn view(&self, slot: Slot) -> Arc<Lease> {
+    fn view(&self, slot: Slot) -> LeaseView {
         view::lease(self.slots.hot(slot), self.slots.cold(slot), self.queue_len(slot), self.clock)
     }
 
@@ -353,9 +366,9 @@ impl LeaseTable {
         self.bootstrapped
     }
 
-    /// Returns a lease as it is now, or `None` if it does not exist.
+    #[doc(hidden)]
     #[must_use]
-    pub fn get(&self, key: &LeaseKey) -> Option<Arc<Lease>> {
+    pub fn view_of(&self, key: &LeaseKey) -> Option<LeaseView> {
         self.slot(key).map(|slot| self.view(slot))
     }
 
@@ -364,7 +377,7 @@ impl LeaseTable {
     pub fn recent_holds(&self, key: &LeaseKey) -> Vec<Hold> {
         let Some(slot) = self.slot(key) else { return Vec::new() };
         let (hot, cold) = (self.slots.hot(slot), self.slots.cold(slot));
-        let past = cold.past.iter().flat_map(|past| past.iter().rev().map(PastHold::hold));
+        let past = cold.past_holds().iter().rev().map(PastHold::hold);
         view::present_hold(hot, cold).into_iter().chain(past).take(RECENT_HOLDS).collect()
     }
 
@@ -376,14 +389,13 @@ impl LeaseTable {
         if hot.held && hot.token == token {
             return view::present_facts(cold);
         }
-        let mut past = cold.past.iter().flat_map(|past| past.iter().rev());
+        let mut past = cold.past_holds().iter().rev();
         past.find(|hold| hold.token == token).map(PastHold::facts).unwrap_or_default()
     }
 
-    /// Returns the leases of a scope that match the selector, in the order of namespace and name. It visits every lease
-    /// of the scope at once; for large scopes, [`crate::Leases`] lists page by page.
+    #[doc(hidden)]
     #[must_use]
-    pub fn list(&self, scope: &Scope, selector: &Selector) -> Vec<Arc<Lease>> {
+    pub fn views(&self, scope: &Scope, selector: &Selector) -> Vec<LeaseView> {
         let matching = |names: &BTreeMap<Arc<str>, Slot>| {
             let slots = names.values().filter(|slot| self.slots.cold(**slot).is_selected_by(selector));
             slots.map(|slot| self.view(*slot)).collect::<Vec<_>>()
@@ -444,7 +456,22 @@ impl LeaseTable {
     /// Remembers for ever that the cluster uses this version. All replicas must call it at the same place of the log.
     /// Builds that do not have this method cannot read the snapshots of the table afterwards.
     pub fn use_version(&mut self, version: u32) {
-        self.version = self.version.max(version);
+        if version > self.version {
+            self.version = version;
+            // The timers follow from the rules, and must be those that a snapshot of this table would get.
+            for slot in self.settling.keys().chain(self.subleases.workers.keys()).copied().collect::<Vec<_>>() {
+                self.arm_settling(slot);
+            }
+        }
+    }
+
+    fn has_results(&self) -> bool {
+        // bug_results_before_version: a table of version 7 takes up new rules, while older replicas keep theirs.
+        self.version >= WITH_RESULTS || crate::bug!("bug_results_before_version")
+    }
+
+    const fn has_safeguards(&self) -> bool {
+        self.version >= WITH_SAFEGUARDS
     }
 
     /// Returns the newest version that [`Self::use_version`] was given, or 0.
@@ -470,11 +497,8 @@ impl LeaseTable {
         }
     }
 
-    /// Returns the events after `revision`, oldest first, without renewals.
-    ///
-    /// # Errors
-    /// Returns [`Compacted`] if some of these events are no longer remembered.
-    pub fn events_after(&self, revision: u64) -> Result<Vec<Arc<Event>>, Compacted> {
+    #[doc(hidden)]
+    pub fn event_views_after(&self, revision: u64) -> Result<Vec<EventView>, Compacted> {
         self.tail.after(revision)
     }
 
@@ -487,12 +511,15 @@ impl LeaseTable {
 
 /// Tells whether the command takes effect before the expiries of its entry.
 #[deny(clippy::wildcard_enum_match_arm)]
-fn runs_before_expiry(command: &Command, options: &Options) -> bool {
+fn runs_before_expiry(command: &Command) -> bool {
     match command {
-        Command::Renew(_) | Command::Release(_) | Command::KeepSession { .. } => true,
+        Command::Renew(_) | Command::Release { .. } | Command::Complete(_) | Command::KeepSession { .. } => true,
         Command::Replace(replace) => replace.hold.runs_before_expiry(),
-        Command::Revoke(_) => options.completes,
-        Command::Acquire(_)
+        Command::Revoke(_)
+        | Command::Yield(_)
+        | Command::Acquire(_)
+        | Command::AcquireRun(_)
+        | Command::UpdateJob(_)
         | Command::Detach(_)
         | Command::Put(_)
         | Command::Delete(_)

@@ -8,7 +8,7 @@ use std::{
 };
 
 use super::{
-    ApplyContext, LeaseTable,
+    ApplyContext, LeaseTable, WITH_TERMS,
     index::{
         bid::{Bid, Place, Rank},
         slots::Slot,
@@ -17,16 +17,16 @@ use super::{
     requests::{Numbered, RequestKey},
     timers::{Kind, Timer},
 };
-use crate::{Detach, EndReason, LeaseTime, NoticeKind, Outcome, SessionId, UnixMillis, WaiterId};
+use crate::{
+    Detach, EndReason, LeaseKey, LeaseTime, SessionId, UnixMillis, WaiterId,
+    engine::{NoticeKind, Outcome},
+};
 
 /// The time for which a detached waiter keeps its place.
 pub(crate) const KEEP_PLACE_MS: u64 = 10_000;
 
 /// The identity that puts a new request behind all waiters of its priority.
 pub(super) const NEWEST_WAITER: WaiterId = WaiterId(u64::MAX);
-
-/// The cluster version from which a waiter may rely on its grant before the claim, so that no detach may end the hold.
-const WITH_VALID_FOR: u32 = 7;
 
 /// A request that waits for a lease.
 #[derive(Clone, Debug)]
@@ -65,8 +65,8 @@ pub(crate) struct Queue {
     /// The ranks of those waiters whose rank is not the default.
     ranks: BTreeMap<WaiterId, Rank>,
     attached: BTreeSet<Place>,
-    /// The waiters that have a due time, in its order.
-    due: BTreeSet<(UnixMillis, WaiterId)>,
+    /// The waiters for runs, by whether they follow the record of the job, and then by their due times.
+    due: BTreeSet<(bool, Option<UnixMillis>, WaiterId)>,
 }
 
 impl Queue {
@@ -98,7 +98,7 @@ impl Queue {
         if waiter.presence == Presence::Attached {
             self.attached.insert(place);
         }
-        self.due.extend(waiter.bid.terms.due_time.map(|due_time| (due_time, id)));
+        self.due.extend(waiter.bid.is_run().then_some((waiter.bid.follows_job, waiter.bid.terms.due_time, id)));
         let before = self.waiters.insert(place, waiter);
         assert!(before.is_none(), "a waiter is enqueued once");
     }
@@ -108,9 +108,7 @@ impl Queue {
         self.ranks.remove(&id);
         self.attached.remove(&place);
         let waiter = self.waiters.remove(&place)?;
-        if let Some(due_time) = waiter.bid.terms.due_time {
-            self.due.remove(&(due_time, id));
-        }
+        self.due.remove(&(waiter.bid.follows_job, waiter.bid.terms.due_time, id));
         Some(waiter)
     }
 
@@ -166,9 +164,13 @@ impl LeaseTable {
 
     /// Returns a waiter whose due time is done.
     pub(super) fn first_done(&self, slot: Slot) -> Option<WaiterId> {
-        let (due_time, id) = *self.queues.get(&slot)?.due.first()?;
+        let due = Some(&self.queues.get(&slot)?.due).filter(|due| !due.is_empty())?;
+        // The record has one next run, so if any of its followers asks for another, the first or the last does.
+        let follower = |from| due.range((true, from, WaiterId(0))..).next();
+        let mut edges = [due.first(), follower(None), follower(Some(UnixMillis(0))), due.last()].into_iter().flatten();
+        let (.., id) = edges.find(|(follows_job, due_time, _)| self.is_run_over(slot, *due_time, *follows_job))?;
         // bug_done_run_granted: a standby runs a short job again (lukas-krecan/ShedLock#6).
-        (self.slots.cold(slot).rare().is_done(Some(due_time)) && !crate::bug!("bug_done_run_granted")).then_some(id)
+        (!crate::bug!("bug_done_run_granted")).then_some(*id)
     }
 
     /// Tells whether a request may hold now: the lease has room for it, and no attached waiter is before its place. A
@@ -181,14 +183,19 @@ impl LeaseTable {
             && (!self.first_attached(slot).is_some_and(is_before) || crate::bug!("bug_reader_overtakes"))
     }
 
-    /// Puts the first attached waiter of this name above all priorities, in place of any earlier successor. Returns
-    /// false, and changes nothing, if there is no such waiter. Workers have no order.
-    pub(super) fn name_successor(&mut self, slot: Slot, holder: &str) -> bool {
+    /// Makes the first attached waiter of this name the successor of the hold in the slot `held`, in place of any earlier
+    /// one. Returns false, and changes nothing, if there is no such waiter. Workers have no order.
+    ///
+    /// Anybody can copy a holder name. If several principals wait under it, it means only the owner of the hold.
+    pub(super) fn name_successor(&mut self, held: Slot, holder: &str) -> bool {
+        let (slot, has_safeguards) = (self.granted_by(held), self.has_safeguards());
         let Some(queue) = self.queues.get_mut(&slot) else { return false };
-        let is_named = |waiter: &Waiter| {
-            waiter.presence == Presence::Attached && *waiter.holder == *holder && waiter.bid.terms.shards == 0
+        let named: Vec<_> = queue.iter().filter(|(_, it)| *it.holder == *holder && it.bid.terms.shards == 0).collect();
+        let is_contested = has_safeguards && named.iter().any(|(_, it)| it.principal != named[0].1.principal);
+        let is_meant = |waiter: &Waiter| {
+            waiter.presence == Presence::Attached && (!is_contested || waiter.principal == self.slots.cold(held).owner)
         };
-        let Some((&id, _)) = queue.iter().find(|(_, waiter)| is_named(waiter)) else { return false };
+        let Some((&id, _)) = named.into_iter().find(|(_, waiter)| is_meant(waiter)) else { return false };
         let earlier = queue.iter().next().filter(|(_, first)| first.bid.is_successor).map(|(id, _)| *id);
         let queue = Arc::make_mut(queue);
         if let Some(earlier) = earlier {
@@ -197,6 +204,13 @@ impl LeaseTable {
         queue.change(id, |waiter| waiter.bid.is_successor = true);
         self.counts.reorderings += 1;
         true
+    }
+
+    /// Returns the session through which a waiter has asked last, or `None` if it has left the queue.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn session_of(&self, key: &LeaseKey, id: WaiterId) -> Option<SessionId> {
+        Some(self.waiter(self.slot(key)?, id)?.session)
     }
 
     pub(super) fn waiter(&self, slot: Slot, id: WaiterId) -> Option<&Waiter> {
@@ -250,6 +264,7 @@ impl LeaseTable {
     pub(super) fn drop_waiter(&mut self, slot: Slot, id: WaiterId) -> Waiter {
         self.next_revision();
         let waiter = self.take_waiter(slot, id);
+        self.forget_worker(slot, id);
         self.start_idling(slot);
         waiter
     }
@@ -309,7 +324,7 @@ impl LeaseTable {
         #[cfg(tenure_bugs)]
         self.bug_expiry_without_term(slot, detach, context);
         // bug_detach_ends_hold: the end of an old stream ends the hold on which its client relies since it came back.
-        let may_end_hold = self.version < WITH_VALID_FOR || crate::bug!("bug_detach_ends_hold");
+        let may_end_hold = self.version < WITH_TERMS || crate::bug!("bug_detach_ends_hold");
         if self.waiter(slot, detach.waiter).is_some_and(|waiter| waiter.session == detach.session) {
             self.detach_waiter(slot, detach.waiter);
             self.settle_after_leave(slot, context);

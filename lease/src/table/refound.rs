@@ -73,7 +73,8 @@ impl LeaseTable {
             }
             if skips_runs {
                 self.disarm_retention(slot);
-                self.slots.cold_mut(slot).change_rare(|rare| rare.complete(UnixMillis(wall.0 / 1000 * 1000)));
+                self.complete_due_time(slot, UnixMillis(wall.0 / 1000 * 1000));
+                self.change_existing_job(slot, |job| job.end_request(job.request));
                 self.arm_retention(slot);
             }
             self.arm_settling(slot);
@@ -86,13 +87,19 @@ impl LeaseTable {
         quarantined
     }
 
+    /// Tells whether the newest hold of a lease is a quarantine.
+    pub(super) fn is_quarantined(&self, slot: Slot) -> bool {
+        self.slots.cold(slot).owner.as_deref() == Some(QUARANTINE_PRINCIPAL)
+    }
+
     /// Tells whether anything about a lease has a due time.
     fn has_runs(&self, slot: Slot) -> bool {
         let cold = self.slots.cold(slot);
         let mut waiters = self.queues.get(&slot).into_iter().flat_map(|queue| queue.iter());
         cold.rare().done_until.is_some()
             || cold.rare().bid.terms.due_time.is_some()
-            || cold.past.iter().flat_map(|past| past.iter()).any(|hold| hold.due_time.is_some())
+            || cold.work().job.is_some()
+            || cold.past_holds().iter().any(|hold| hold.due_time.is_some())
             || waiters.any(|(_, waiter)| waiter.bid.terms.due_time.is_some())
     }
 

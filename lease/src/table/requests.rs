@@ -119,7 +119,7 @@ impl NamespaceKey {
 
 /// Returns the digest of the parameters that must match when a request id is used again. The wait time and the session
 /// are excluded: a client that reconnects asks with the remaining wait. The result is never [`ANY_FINGERPRINT`].
-pub(crate) fn fingerprint(acquire: &Acquire, terms: Terms) -> u64 {
+pub(crate) fn fingerprint(acquire: &Acquire, terms: Terms, follows_job: bool) -> u64 {
     let mut digest = Digest::new(2);
     digest.number(u64::from(acquire.duration_ms));
     // A worker reclaims only when it starts, so that a later repeat cannot take the shards that it works on.
@@ -137,6 +137,7 @@ pub(crate) fn fingerprint(acquire: &Acquire, terms: Terms) -> u64 {
         drain_ms.map(u64::from),
         (shards != 0).then_some(shards.into()),
         due_time.map(|due| due.0),
+        follows_job.then_some(1),
     ];
     for (field, value) in (1..).zip(fields).filter_map(|(field, value)| Some((field, value?))) {
         digest.number(field);

@@ -24,6 +24,7 @@ impl LeaseTable {
         let slot = self.slots.insert(hot, cold);
         self.names.entry(namespace).or_default().insert(name, slot);
         self.charge(slot);
+        self.index_work(slot);
         self.yielding += usize::from(hot.mark == Mark::Yields);
         self.placeholders += usize::from(hot.is_placeholder());
         if hot.held && !hot.is_placeholder() {

@@ -7,7 +7,7 @@ use super::{
     index::slots::Slot,
     timers::{Kind, Timer},
 };
-use crate::{LeaseTime, Outcome, SessionId, WaiterId};
+use crate::{LeaseTime, SessionId, WaiterId, engine::Outcome};
 
 /// The time after which a session lapses if nothing keeps it alive.
 pub(crate) const SESSION_TIMEOUT_MS: u64 = 2000;

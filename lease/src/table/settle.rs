@@ -11,7 +11,7 @@ use super::{
     shards::ShardStep,
     timers::{Kind, Timer},
 };
-use crate::{EndReason, EventKind, Hold, LeaseTime, NoticeKind, Share, WaiterId};
+use crate::{EndReason, EventKind, Hold, LeaseTime, Share, WaiterId, engine::NoticeKind};
 
 /// A hold that has ended in a change whose event is not recorded yet. A grant becomes part of that change.
 #[derive(Debug)]
@@ -66,7 +66,9 @@ impl LeaseTable {
                 // bug_yields_without_consent: priority takes the lease from a holder that cannot know what a yield is.
                 let agrees = holder.terms.drain_ms.is_some() || crate::bug!("bug_yields_without_consent");
                 let at = waiter.since?.after(waiter.bid.terms.preempt_after_ms?.into());
-                (agrees && waiter.bid.rank() > holder.rank()).then_some((Step::Preempt, at))
+                // A successor was named to follow one hold, and has only its priority against a later one.
+                let rank = (waiter.bid.is_successor && !self.has_safeguards(), waiter.bid.terms.priority);
+                (agrees && rank > holder.rank()).then_some((Step::Preempt, at))
             }
         }
     }
@@ -110,7 +112,7 @@ impl LeaseTable {
             Step::EndDone(id) => {
                 // While a hold is ending, the waiter leaves in that change.
                 let waiter = if ending.is_some() { self.take_waiter(slot, id) } else { self.drop_waiter(slot, id) };
-                context.notify(waiter.session, id, NoticeKind::Ended(EndReason::ALREADY_DONE));
+                context.notify(waiter.session, id, NoticeKind::AlreadyDone);
             }
             Step::EndPlaceholder => {
                 let revision = self.next_revision();
@@ -126,7 +128,7 @@ impl LeaseTable {
     }
 
     /// Returns the number of the change that makes a grant: that which has just ended a hold, or else a new one.
-    pub(super) fn revision_after(&mut self, ended: Option<&Hold>) -> u64 {
+    fn revision_after(&mut self, ended: Option<&Hold>) -> u64 {
         ended.map_or_else(|| self.next_revision(), |hold| hold.end_revision)
     }
 

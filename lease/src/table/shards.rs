@@ -10,13 +10,17 @@ use super::{
     ApplyContext, Bid, LeaseTable, Presence, QUARANTINE_HOLDER, Waiter,
     hold::Grant,
     index::{
-        slots::{Claim, Mark, Slot},
+        slots::{Claim, Slot},
+        troubles::{Phase, Troubles},
         workers::{Holdings, Owner, Place},
     },
     requests::NamespaceKey,
     subleases::sublease_key,
 };
-use crate::{EndReason, Hold, Lease, LeaseKey, LeaseTime, NoticeKind, SHARED_HOLDER, Terms, WaiterId};
+use crate::{
+    EndReason, Hold, LeaseKey, LeaseTime, SHARED_HOLDER, Terms, WaiterId,
+    engine::{LeaseView, NoticeKind},
+};
 
 /// The time for which a group waits for further workers after a join, so that those that start together move nothing.
 const JOIN_PAUSE_MS: u64 = 2000;
@@ -33,6 +37,10 @@ pub(super) enum ShardStep {
     /// The free shard with the lowest number is granted.
     Grant,
     Yield(Slot),
+    /// The shard with this number has waited long enough after a failure.
+    Retry(u32),
+    ReviewShard(u32),
+    ReviewWorker(WaiterId),
 }
 
 impl Waiter {
@@ -61,18 +69,41 @@ impl LeaseTable {
     pub(super) fn next_shard_step(&self, slot: Slot) -> Option<(ShardStep, LeaseTime)> {
         let (workers, rare) = (self.subleases.workers.get(&slot)?, self.slots.cold(slot).rare());
         let grants_at = if rare.pauses_grants { rare.paused_until } else { LeaseTime(0) };
-        if let Some((id, shard)) = workers.next_reclaim() {
-            return Some((ShardStep::Reclaim(id, shard), grants_at));
-        }
-        if rare.subleases < rare.bid.terms.shards && workers.can_take() {
-            return Some((ShardStep::Grant, grants_at));
-        }
-        Some((ShardStep::Yield(workers.surplus(rare.bid.terms.shards)?), rare.paused_until))
+        let troubles = self.troubles.get(&slot);
+        let ready = rare.bid.terms.shards as usize - troubles.map_or(0, |troubles| troubles.waiting.len());
+        let usual = if let Some((id, shard)) = workers.next_reclaim() {
+            Some((ShardStep::Reclaim(id, shard), grants_at))
+        } else if (rare.subleases as usize) < ready && workers.can_take() {
+            Some((ShardStep::Grant, grants_at))
+        } else {
+            let shard = workers.surplus(self.shards_to_divide(slot)).or_else(|| workers.spare(ready));
+            shard.map(|shard| (ShardStep::Yield(shard), rare.paused_until))
+        };
+        let Some(Troubles { waiting, held, reviews, .. }) = troubles.map(Arc::as_ref) else { return usual };
+        let steps = [
+            usual,
+            waiting
+                .first()
+                .filter(|_| workers.can_take())
+                .map(|&(at, number)| (ShardStep::Retry(number), at.max(grants_at))),
+            held.first().map(|&(at, number)| (ShardStep::ReviewShard(number), at)),
+            reviews.first().map(|&(at, id)| (ShardStep::ReviewWorker(id), at)),
+        ];
+        steps.into_iter().flatten().min_by_key(|(_, at)| *at)
+    }
+
+    /// Returns the number of shards from which the fair share follows. From cluster version 8 on, it includes those of dead
+    /// workers, so that a worker which crashes in a loop takes nothing from the others.
+    fn shards_to_divide(&self, slot: Slot) -> u32 {
+        let left_alone = if self.has_results() { 0 } else { self.subleases.workers[&slot].left_alone() };
+        self.slots.cold(slot).rare().bid.terms.shards.saturating_sub(left_alone)
     }
 
     pub(super) fn take_shard_step(&mut self, slot: Slot, step: ShardStep, context: &mut ApplyContext) {
         let has_room = self.ended.has_room(NamespaceKey::of(&self.slots.cold(slot).namespace));
         match step {
+            ShardStep::ReviewShard(number) => self.review_shard(slot, number),
+            ShardStep::ReviewWorker(id) => self.review_worker(slot, id),
             // No shard is asked to yield either, because nobody could be granted it.
             _ if !has_room => self.pause(slot, NO_ROOM_PAUSE_MS, true),
             // bug_shard_not_yielded_but_taken: a shard gets its next worker while the last one may still work on it.
@@ -80,50 +111,56 @@ impl LeaseTable {
                 self.end_hold(shard, EndReason::Revoked, false, context);
             }
             ShardStep::Yield(shard) => self.begin_yield(shard, None, context),
-            ShardStep::Reclaim(id, shard) => {
-                let revision = self.next_revision();
-                let ended = self.close_hold(shard, EndReason::Reclaimed, revision, context);
-                self.grant_shard(slot, id, &self.key_of(shard), Some(ended), context);
-            }
-            ShardStep::Grant => self.grant_free_shard(slot, context),
+            ShardStep::Reclaim(id, shard) => self.grant_shard(slot, id, &self.key_of(shard), Some(shard), context),
+            ShardStep::Grant => self.grant_free_shard(slot, self.lowest_free(slot), context),
+            ShardStep::Retry(number) => self.grant_free_shard(slot, number, context),
         }
     }
 
-    fn grant_free_shard(&mut self, slot: Slot, context: &mut ApplyContext) {
-        let key = sublease_key(&self.key_of(slot), self.lowest_free(slot));
+    fn grant_free_shard(&mut self, slot: Slot, number: u32, context: &mut ApplyContext) {
+        let key = sublease_key(&self.key_of(slot), number);
         let shard = self.slot(&key);
         // Only a caller that does not check names can have taken a shard by itself.
-        if shard.map_or_else(|| self.namespace_full(&key, 1).is_some(), |shard| self.slots.hot(shard).held) {
+        if shard.map_or_else(|| self.over_limit(&key, 1).is_some(), |shard| self.slots.hot(shard).held) {
             return self.pause(slot, NO_ROOM_PAUSE_MS, true);
         }
         let last = shard.and_then(|shard| self.owner_of(shard));
-        let count = self.slots.cold(slot).rare().bid.terms.shards;
-        let id = self.subleases.workers[&slot].taker(count, last.as_ref()).expect("the step has found a worker");
+        let (workers, turn) =
+            (&self.subleases.workers[&slot], self.troubles.get(&slot).map(|it| it.turn).unwrap_or_default());
+        let id = match self.shard_trouble(slot, number).filter(|trouble| trouble.phase == Phase::Waiting) {
+            // After its first move, a shard visits the workers in their order, and so comes to each.
+            Some(trouble) => {
+                workers.in_turn(if trouble.strikes == 1 { turn } else { trouble.worker }, Some(trouble.worker))
+            }
+            None => workers.taker(self.shards_to_divide(slot), last.as_ref()).or_else(|| workers.in_turn(turn, None)),
+        };
+        let id = id.expect("the step has found a worker");
         self.counts.moves += u64::from(last.is_some() && last != self.waiter(slot, id).map(Waiter::owner));
-        self.grant_shard(slot, id, &key, None, context);
+        self.grant_shard(slot, id, &key, shard, context);
     }
 
-    /// Grants a shard to a worker, in the change that has ended the hold `ended`, or else in a new one.
+    /// Grants a shard to a worker as a change of its own. `existing` is the slot of the shard, if it has one.
     fn grant_shard(
         &mut self,
         slot: Slot,
         id: WaiterId,
         key: &LeaseKey,
-        ended: Option<Hold>,
+        existing: Option<Slot>,
         context: &mut ApplyContext,
     ) {
-        let revision = self.revision_after(ended.as_ref());
+        let revision = self.next_revision();
         let worker = self.waiter(slot, id).expect("a worker has a place");
         let terms = Terms { drain_ms: worker.bid.terms.drain_ms.or(Some(DEFAULT_DRAIN_MS)), ..worker.bid.terms };
         let session = worker.session;
-        let grant = Grant {
+        let mut grant = Grant {
             holder_data: worker.holder_data.clone(),
             claim: Some(Claim { waiter: id, session }),
             bid: Bid { terms, ..Bid::NONE },
             ..Grant::without_request(worker.principal.clone(), worker.holder.clone(), worker.duration_ms, revision)
         };
+        let ended = existing.and_then(|shard| self.reclaim(shard, &mut grant, revision, context));
         let shard = self.begin_sublease(key, grant, revision, ended, context);
-        context.notify(session, id, NoticeKind::Granted(shard));
+        context.notify(session, id, NoticeKind::Offered(shard));
     }
 
     /// Gives a free lease the placeholder of a group as the change `revision`. It counts for the principal of the first
@@ -179,27 +216,22 @@ impl LeaseTable {
 
     /// Copies the place that a waiter has now, or has no more, into the index of its group if it is a worker.
     pub(super) fn index_worker(&mut self, slot: Slot, id: WaiterId, owner: Owner) {
-        let place = self.waiter(slot, id).map(|worker| place(id, worker));
+        let place = self.waiter(slot, id).map(|worker| self.place(slot, id, worker));
         self.change_holdings(slot, owner, |holdings| holdings.place = place);
     }
 
     /// Adds a hold to the index of its group, if it is that of a shard. Returns the slot of the group.
     pub(super) fn index_shard(&mut self, shard: Slot) -> Option<Slot> {
         let ((slot, owner), hot) = (self.as_shard(shard)?, *self.slots.hot(shard));
-        self.change_holdings(slot, owner, |holdings| {
-            holdings.kept.extend((hot.mark != Mark::Yields).then_some((hot.token, shard)));
-            holdings.unclaimed.extend(hot.unclaimed.then_some((hot.token, shard)));
-        });
+        let is_on_trial = self.is_on_trial(shard);
+        self.change_holdings(slot, owner, |holdings| holdings.insert(shard, &hot, is_on_trial));
         Some(slot)
     }
 
     /// Removes a hold from the index of its group, if it is that of a shard.
     pub(super) fn unindex_shard(&mut self, shard: Slot) {
         let (Some((slot, owner)), token) = (self.as_shard(shard), self.slots.hot(shard).token) else { return };
-        self.change_holdings(slot, owner, |holdings| {
-            holdings.kept.remove(&token);
-            holdings.unclaimed.remove(&token);
-        });
+        self.change_holdings(slot, owner, |holdings| holdings.remove(token));
     }
 
     /// Renews the index after a hold was claimed or asked to yield, if it is that of a shard. Returns the slot of the
@@ -225,10 +257,10 @@ impl LeaseTable {
         }
     }
 
-    /// Returns the shards that were granted to this place of a worker and are not claimed yet, oldest first. Those of an
-    /// earlier place of the same holder are left out, because another process may know their tokens.
+    /// Returns the shards that [`Self::offered`] describes.
+    #[doc(hidden)]
     #[must_use]
-    pub fn offered(&self, key: &LeaseKey, id: WaiterId) -> Vec<Arc<Lease>> {
+    pub fn offered_views(&self, key: &LeaseKey, id: WaiterId) -> Vec<LeaseView> {
         let holdings =
             self.slot(key).and_then(|slot| self.subleases.workers.get(&slot)?.of(&self.waiter(slot, id)?.owner()));
         let is_its_own = |shard: &&Slot| self.slots.cold(**shard).rare().claim.is_some_and(|claim| claim.waiter == id);
@@ -236,14 +268,18 @@ impl LeaseTable {
         unclaimed.filter(is_its_own).map(|shard| self.view(*shard)).collect()
     }
 
-    /// Returns the number of shards that nobody holds, in all groups that are in use.
+    /// Returns the number of shards that nobody holds, in all groups that are in use or missed.
     #[must_use]
     pub fn shards_without_holder(&self) -> u64 {
-        let unheld = |slot: &Slot| self.shards_in_use(*slot)?.checked_sub(self.slots.cold(*slot).rare().subleases);
-        self.subleases.workers.keys().filter_map(unheld).map(u64::from).sum()
+        let unheld = |slot: &Slot| {
+            let cold = self.slots.cold(*slot);
+            self.shards_in_use(*slot).unwrap_or(cold.work().missed).checked_sub(cold.rare().subleases)
+        };
+        self.slots_of_jobs_and_groups().iter().filter_map(unheld).map(u64::from).sum()
     }
-}
 
-pub(super) fn place(id: WaiterId, worker: &Waiter) -> Place {
-    Place { id, is_attached: worker.presence == Presence::Attached, reclaims: worker.bid.reclaims }
+    pub(super) fn place(&self, slot: Slot, id: WaiterId, worker: &Waiter) -> Place {
+        let part = self.worker_trouble(slot, id).part;
+        Place { id, is_attached: worker.presence == Presence::Attached, reclaims: worker.bid.reclaims, part }
+    }
 }

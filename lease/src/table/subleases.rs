@@ -13,7 +13,7 @@ use super::{
     requests::{NumberMap, RequestKey},
     usage::{Usage, bytes_of, holder_bytes},
 };
-use crate::{Hold, Lease, LeaseKey, Refusal, SHARED_HOLDER, Share, split_sublease};
+use crate::{Hold, LeaseKey, Refusal, SHARED_HOLDER, Share, engine::LeaseView, split_sublease};
 
 /// The time for which a free sublease is kept, with its history.
 const RETENTION_MS: u64 = 3_600_000;
@@ -39,7 +39,7 @@ impl LeaseTable {
         mut revision: u64,
         ended: Option<Hold>,
         context: &mut ApplyContext,
-    ) -> Arc<Lease> {
+    ) -> LeaseView {
         if !self.slots.hot(parent).held {
             // The lease goes on counting for the quota of its owner.
             let owner = self.slots.cold(parent).owner.clone();
@@ -63,17 +63,19 @@ impl LeaseTable {
         revision: u64,
         ended: Option<Hold>,
         context: &mut ApplyContext,
-    ) -> Arc<Lease> {
+    ) -> LeaseView {
         let slot = self.slot(key).unwrap_or_else(|| {
             self.create(key, self.no_labels.clone(), self.no_labels.clone(), Some(RETENTION_MS), context, revision)
         });
         let sublease = self.begin_hold(slot, grant, revision, ended, context);
+        self.watch_shard(slot);
         self.join_group(slot);
         sublease
     }
 
     pub(super) fn lowest_free(&self, parent: Slot) -> u32 {
-        self.subleases.groups.get(&parent).map_or(0, Group::lowest_free)
+        let held = || self.subleases.groups.get(&parent).map_or(0, |group| group.numbers.lowest_free());
+        self.troubles.get(&parent).map_or_else(held, |troubles| troubles.taken.lowest_free())
     }
 
     /// Returns the slot of the lease, the number and the share of a sublease that is held. A shard has that of a reader.
@@ -125,13 +127,10 @@ impl LeaseTable {
 
     /// Returns the subleases of a lease that are held, in the order of their names.
     pub(super) fn held_subleases(&self, parent: Slot) -> Vec<Slot> {
-        self.all_subleases(&self.key_of(parent)).filter(|slot| self.granted_by(*slot) == parent).collect()
-    }
-
-    /// Returns the subleases of a lease, held or not, in the order of their names.
-    pub(super) fn all_subleases(&self, key: &LeaseKey) -> impl Iterator<Item = Slot> {
+        let key = self.key_of(parent);
         let (first, end): (Arc<str>, Arc<str>) = (format!("{}:", key.name).into(), format!("{};", key.name).into());
-        self.names.get(&key.namespace).map(|names| names.range(first..end)).into_iter().flatten().map(|(_, slot)| *slot)
+        let all = self.names[&key.namespace].range(first..end).map(|(_, slot)| *slot);
+        all.filter(|slot| self.granted_by(*slot) == parent).collect()
     }
 
     /// Returns the slot that a request holds: that of the lease, or of one of its subleases.

@@ -107,13 +107,16 @@ impl LeaseTable {
             Kind::Removal => self.remove_detached(slot, WaiterId(timer.id), context),
             Kind::WaitEnd => self.deny_waiter(slot, WaiterId(timer.id), context),
             Kind::Expiry => self.expire(slot, context),
-            Kind::Retention => {
-                self.next_revision();
-                let lease = self.remove_lease(slot);
-                self.record(context, EventKind::Deleted, lease, None);
-            }
+            Kind::Retention => self.end_retention(slot, context),
         }
         1
+    }
+
+    /// Deletes an idle lease as a change of its own.
+    pub(super) fn end_retention(&mut self, slot: Slot, context: &mut ApplyContext) {
+        self.next_revision();
+        let lease = self.remove_lease(slot);
+        self.record(context, EventKind::Deleted, lease, None);
     }
 
     /// Ends a hold whose deadline has passed.
@@ -147,7 +150,8 @@ impl LeaseTable {
         let expiry = self.expiries.first();
         let other = self.timers.first_key_value().map(|(timer, _)| timer.at);
         let forget = self.ended.oldest().map(|oldest| oldest.after(REMEMBER_MS));
-        [expiry, other, forget].into_iter().flatten().min()
+        let orphans = self.first_orphaned().map(|_| LeaseTime(0));
+        [expiry, other, forget, orphans].into_iter().flatten().min()
     }
 }
 

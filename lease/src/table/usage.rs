@@ -8,7 +8,10 @@ use std::{collections::BTreeMap, sync::Arc};
 use super::{
     ApplyContext, LeaseTable,
     hold::Grant,
-    index::slots::{Cold, Hot, Slot},
+    index::{
+        census::Census,
+        slots::{Cold, Hot, Slot},
+    },
 };
 use crate::{Attachment, Labels, LeaseKey, Put, Quota, QuotaKind, QuotaScope, Refusal, Replace};
 
@@ -66,6 +69,7 @@ impl Cold {
         bytes_of(&self.name, [&self.labels, &self.annotations])
             + holder_bytes(self.holder.as_deref().unwrap_or_default(), &self.holder_data)
             + attachment_bytes(self.attached.as_deref().map(|attached| &*attached.attachment))
+            + self.work().counted_bytes()
     }
 }
 
@@ -93,6 +97,7 @@ impl LeaseTable {
     /// Counts a lease for its owner and its namespace.
     pub(super) fn charge(&mut self, slot: Slot) {
         let cold = self.slots.cold(slot);
+        self.census.set(self.slots.hot(slot), cold, true);
         let (leases, bytes) = (cold.counted_leases(self.slots.hot(slot)), cold.counted_bytes());
         self.usage.change(cold.owner.as_ref(), &cold.namespace, |usage| {
             usage.leases += leases;
@@ -103,6 +108,7 @@ impl LeaseTable {
     /// Stops counting a lease. Call this before changing anything that counts, and [`Self::charge`] after it.
     pub(super) fn discharge(&mut self, slot: Slot) {
         let cold = self.slots.cold(slot);
+        self.census.set(self.slots.hot(slot), cold, false);
         let (leases, bytes) = (cold.counted_leases(self.slots.hot(slot)), cold.counted_bytes());
         self.usage.change(cold.owner.as_ref(), &cold.namespace, |usage| {
             usage.leases -= leases;
@@ -180,7 +186,8 @@ impl LeaseTable {
         };
         let after = bytes_of(&cold.name, [&replace.labels, &replace.annotations])
             + attachment_bytes(replace.attachment.as_deref())
-            + holder;
+            + holder
+            + cold.work().counted_bytes();
         let growth = Usage { bytes: after.saturating_sub(cold.counted_bytes()), ..Usage::default() };
         let is_new_owner = replace.hold.holder().is_some() && cold.owner != context.sender.principal;
         let for_principal = if is_new_owner { Usage { leases: 1, bytes: after, waiters: 0 } } else { growth };
@@ -200,8 +207,9 @@ impl LeaseTable {
 
     /// Checks that the numbers follow from the leases and the queues.
     pub(super) fn check_usage(&self) {
-        let mut expected = UsageTable::default();
+        let (mut expected, mut census) = (UsageTable::default(), Census::default());
         for (slot, hot, cold) in self.slots.iter() {
+            census.set(hot, cold, true);
             let (leases, bytes) = (cold.counted_leases(hot), cold.counted_bytes());
             expected.change(cold.owner.as_ref(), &cold.namespace, |usage| {
                 usage.leases += leases;
@@ -211,6 +219,7 @@ impl LeaseTable {
                 expected.add_waiter(waiter.principal.as_ref(), &cold.namespace);
             }
         }
+        assert_eq!(self.census, census, "the census follows from the leases");
         assert_eq!(self.usage, expected, "the usage follows from the leases and the queues");
     }
 }

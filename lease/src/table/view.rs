@@ -1,12 +1,10 @@
 //! The public form of a lease and of its hold, made from the parts that a slot has.
 
-use std::sync::Arc;
-
 use super::{
     index::slots::{Cold, Hot},
     requests::uid,
 };
-use crate::{Hold, HoldFacts, Lease, LeaseState, LeaseTime, Standing};
+use crate::{Hold, HoldFacts, Lease, LeaseState, LeaseTime, Standing, engine::LeaseView};
 
 pub(crate) const fn state(hot: &Hot) -> LeaseState {
     match (hot.held, hot.expired) {
@@ -31,15 +29,15 @@ pub(crate) fn standing(hot: &Hot, cold: &Cold, now: LeaseTime) -> Standing {
     }
 }
 
-pub(crate) fn lease(hot: &Hot, cold: &Cold, waiters: usize, now: LeaseTime) -> Arc<Lease> {
+pub(crate) fn lease(hot: &Hot, cold: &Cold, waiters: usize, now: LeaseTime) -> LeaseView {
     let (holder, last_holder) = if hot.held { (cold.holder.clone(), None) } else { (None, cold.holder.clone()) };
     let granted = hot.token != 0;
-    Arc::new(Lease {
+    let lease = Lease {
         namespace: cold.namespace.clone(),
         name: cold.name.clone(),
         uid: uid(cold.create_revision, &cold.namespace, &cold.name),
         labels: cold.labels.clone(),
-        annotations: standing(hot, cold, now).added_to(&cold.annotations),
+        annotations: cold.annotations.clone(),
         state: state(hot),
         holder,
         last_holder,
@@ -59,7 +57,8 @@ pub(crate) fn lease(hot: &Hot, cold: &Cold, waiters: usize, now: LeaseTime) -> A
         create_revision: cold.create_revision,
         attachment: cold.attached.as_ref().map(|attached| attached.attachment.clone()),
         attachment_revision: cold.attached.as_ref().map_or(0, |attached| attached.revision),
-    })
+    };
+    LeaseView::new(lease, standing(hot, cold, now), cold.past.as_ref().and_then(|past| past.work.clone()))
 }
 
 /// Returns the present hold of a lease, if it is held.

@@ -6,6 +6,7 @@ use tenure_lease::{
     Acquire, Applied, Command, Delete, Detach, Entry, Labels, Lease, LeaseKey, LeaseTable, LeaseTime, Limits,
     MAX_AHEAD_MS, NoticeKind, Outcome, Put, RaftLeaderId, Release, ReleaseBy, ReleaseOutcome, Renew, RenewItem,
     RenewResult, SessionId, UnixMillis, WaiterId,
+    engine::{self},
 };
 
 pub(crate) const LEADER: RaftLeaderId = RaftLeaderId { term: 1, node: 1 };
@@ -42,6 +43,30 @@ impl Fixture {
     }
 
     /// Applies an entry with one command and returns its outcome.
+    pub(crate) fn of_version(version: u32) -> Self {
+        let mut fixture = Self::new();
+        fixture.table.use_version(version);
+        fixture
+    }
+
+    /// Applies the table's own commands at `now`, and goes on with a table that is restored from a snapshot.
+    pub(crate) fn execute(&mut self, now: u64, commands: Vec<engine::Command>) -> engine::Applied {
+        ticks_before(self.table.clock(), now).for_each(|tick| drop(self.tick(tick)));
+        let entry = engine::Entry { commands, ..engine::Entry::from_released(entry(now, []), Vec::new()) };
+        let applied = self.table.execute(LEADER, entry, false);
+        self.table.check_invariants();
+        if !applied.events.is_empty() {
+            let mut bytes = Vec::new();
+            self.table.freeze().write_to(&mut bytes).expect("a vector takes all bytes");
+            let restored = LeaseTable::restore(&mut &bytes[..]).expect("a written snapshot can be restored");
+            restored.check_invariants();
+            assert_eq!(restored.state_hash(), self.table.state_hash());
+            assert_eq!(restored.event_views_after(START), self.table.event_views_after(START));
+            self.table = restored;
+        }
+        applied
+    }
+
     pub(crate) fn one(&mut self, now: u64, command: Command) -> Outcome {
         self.at(now, [command]).outcomes.remove(0)
     }
@@ -156,6 +181,18 @@ pub(crate) fn renew_for(token: u64, duration_ms: u32) -> Command {
 
 pub(crate) fn release(name: &str, token: u64) -> Command {
     Command::Release(Box::new(Release { key: key(name), by: ReleaseBy::Token(token) }))
+}
+
+pub(crate) fn result(failed: bool) -> Option<Arc<engine::HoldResult>> {
+    Some(Arc::new(engine::HoldResult { failed, code: 42, message: "why".into() }))
+}
+
+pub(crate) fn release_with(token: u64, result: Option<Arc<engine::HoldResult>>) -> engine::Command {
+    engine::Command::Release {
+        release: Box::new(Release { key: key("a"), by: ReleaseBy::Token(token) }),
+        successor: None,
+        result,
+    }
 }
 
 pub(crate) fn release_request(name: &str, holder: &str, request_id: &str) -> Command {

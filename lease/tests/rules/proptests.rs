@@ -192,7 +192,7 @@ fn table_after(rounds: &[Round]) -> LeaseTable {
     let mut table = bootstrapped(CAPACITIES[0]);
     let mut naive = NaiveTable::new(START, LIMITS, CAPACITIES[0]);
     if rounds.len().is_multiple_of(2) {
-        table.use_version(7);
+        table.use_version(if rounds.len().is_multiple_of(4) { 8 } else { 7 });
         table.set_numbered_capacity(2);
     }
     let mut now = 0;
@@ -303,7 +303,7 @@ proptest! {
     fn no_bytes_make_the_snapshot_reader_panic(bytes in vec(any::<u8>(), 0..400), good_version in any::<bool>()) {
         let mut bytes = bytes;
         if good_version && bytes.len() >= 5 {
-            let format = 1 + u32::from(bytes[4] % 5);
+            let format = 1 + u32::from(bytes[4] % 6);
             bytes[..4].copy_from_slice(&format.to_le_bytes());
         }
         prop_assert!(restore(&bytes).is_err() || bytes.len() > 60);

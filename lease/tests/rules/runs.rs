@@ -16,13 +16,13 @@ fn minute(number: u64) -> UnixMillis {
     UnixMillis(1_600_000_000_000 + number * 60_000)
 }
 
-fn due(number: u64) -> Terms {
+pub(crate) fn due(number: u64) -> Terms {
     let mut terms = Terms::default();
     terms.due_time = Some(minute(number));
     terms
 }
 
-fn completes() -> Options {
+pub(crate) fn completes() -> Options {
     let mut options = Options::default();
     options.completes = true;
     options

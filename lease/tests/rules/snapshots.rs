@@ -132,7 +132,7 @@ fn unknown_formats_are_named() {
     let mut written = bytes(&varied_table().table);
     written[0] = 9;
     let problem = restore(&written).expect_err("unknown format").to_string();
-    assert_eq!(problem, "the snapshot has format 9, but this build reads only formats up to 5: use a newer tenured");
+    assert_eq!(problem, "the snapshot has format 9, but this build reads only formats up to 6: use a newer tenured");
 }
 
 /// Returns the snapshot of a version that did not remember the namespaces of ended requests.
@@ -169,6 +169,7 @@ fn snapshot_of_an_earlier_version_keeps_its_ended_requests() {
     let barred = Outcome::Ended { token: 0, reason: EndReason::Barred };
     assert_eq!(restored.acquire(700, acquire("held", "late", "1")), barred);
     assert_eq!(released(&restored.one(700, release_request("held", "late", "1"))), ReleaseOutcome::Barred);
+    assert!(fixture.table.has_comparable_hash() && !restored.table.has_comparable_hash());
     restored.tick(800_000);
     assert_eq!(restored.table.totals().ended, 0, "they are forgotten in time, like others");
 }

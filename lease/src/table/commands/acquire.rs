@@ -1,9 +1,10 @@
 //! The acquire command: a repeated request is answered from the live state; a new one is granted, queued or denied.
 
 use crate::{
-    Acquire, EndReason, LeaseKey, NoticeKind, Outcome, Refusal, SHARED_HOLDER, SessionId, Terms, WaiterId,
+    Acquire, EndReason, LeaseKey, Refusal, SHARED_HOLDER, SessionId, Terms, WaiterId,
+    engine::{NoticeKind, Outcome},
     table::{
-        ApplyContext, Bid, LeaseTable, Presence, Waiter,
+        ApplyContext, Bid, LeaseTable, Presence, WITH_TERMS, Waiter,
         hold::Grant,
         index::slots::{Claim, Slot},
         queue::NEWEST_WAITER,
@@ -15,14 +16,17 @@ use crate::{
 /// The answer to a request that has the id of another one but not its parameters.
 pub(in crate::table) const REQUEST_MISMATCH: Outcome = Outcome::Refused(Refusal::RequestMismatch);
 
-/// The cluster version from which numbered request ids are told from others.
-const WITH_NUMBERED_IDS: u32 = 7;
-
 impl LeaseTable {
-    pub(in crate::table) fn acquire(&mut self, acquire: &Acquire, terms: Terms, context: &mut ApplyContext) -> Outcome {
+    pub(in crate::table) fn acquire(
+        &mut self,
+        acquire: &Acquire,
+        terms: Terms,
+        follows_job: bool,
+        context: &mut ApplyContext,
+    ) -> Outcome {
         let request =
             RequestKey::of(&acquire.key, &acquire.holder, &acquire.request_id, context.sender.principal.as_ref());
-        let fingerprint = fingerprint(acquire, terms);
+        let fingerprint = fingerprint(acquire, terms, follows_job);
         if let Some(slot) = self.subleases.by_request.get(&request).copied().or_else(|| self.slot(&acquire.key)) {
             self.expire_on_touch(slot, context);
         }
@@ -33,14 +37,14 @@ impl LeaseTable {
         if let Some(outcome) = self.answer_repeat(acquire, request, fingerprint, context) {
             return outcome;
         }
-        if let Some(outcome) = self.slot(&acquire.key).and_then(|slot| self.answer_misfit(slot, terms)) {
+        let bid = Bid { terms, is_successor: false, reclaims: acquire.reclaim && terms.shards != 0, follows_job };
+        if let Some(outcome) = self.answer_misfit(&acquire.key, bid) {
             return outcome;
         }
         match self.admit(&acquire.key, &acquire.request_id, context) {
             Ok(numbered) => {
                 let (principal, holder) = (context.sender.principal.clone(), acquire.holder.clone());
                 let plain = Grant::for_request(principal, holder, acquire.duration_ms, request, fingerprint);
-                let bid = Bid { terms, is_successor: false, reclaims: acquire.reclaim && terms.shards != 0 };
                 let grant = Grant { holder_data: acquire.holder_data.clone(), numbered, bid, ..plain };
                 if terms.shards == 0 {
                     self.acquire_new(acquire, grant, context)
@@ -53,12 +57,16 @@ impl LeaseTable {
     }
 
     /// Answers a new request whose due time is done, or whose number of shards is not that of its lease.
-    fn answer_misfit(&self, slot: Slot, terms: Terms) -> Option<Outcome> {
-        if self.slots.cold(slot).rare().is_done(terms.due_time) {
-            return Some(Outcome::Ended { token: 0, reason: EndReason::ALREADY_DONE });
+    fn answer_misfit(&self, key: &LeaseKey, Bid { terms, follows_job, .. }: Bid) -> Option<Outcome> {
+        let Some(slot) = self.slot(key) else { return follows_job.then_some(Outcome::AlreadyDone) };
+        if self.is_run_over(slot, terms.due_time, follows_job) {
+            return Some(Outcome::AlreadyDone);
         }
-        let in_use = self.shards_in_use(slot).filter(|in_use| *in_use != terms.shards)?;
-        Some(Outcome::Refused(Refusal::shards_mismatch(in_use)))
+        // A caller that names itself like the quarantine holds the lease as anybody does.
+        let is_plain = || self.has_safeguards() && self.slots.hot(slot).held && !self.is_quarantined(slot);
+        let in_use =
+            self.shards_in_use(slot).or_else(|| is_plain().then_some(0)).filter(|in_use| *in_use != terms.shards)?;
+        Some(Outcome::ShardsMismatch { in_use })
     }
 
     /// Decides whether an unknown request may be granted or queued. Returns its number if it has one, or its answer.
@@ -69,7 +77,7 @@ impl LeaseTable {
         context: &ApplyContext,
     ) -> Result<Option<Numbered>, Outcome> {
         let numbered = Numbered::of(&key.namespace, request_id, context.sender.principal.as_ref());
-        let numbered = numbered.filter(|_| self.version >= WITH_NUMBERED_IDS);
+        let numbered = numbered.filter(|_| self.version >= WITH_TERMS);
         if numbered.is_some_and(|numbered| self.ended.numbered.may_be_forgotten(numbered)) {
             return Err(Outcome::Ended { token: 0, reason: EndReason::UnknownToken });
         }
@@ -120,7 +128,12 @@ impl LeaseTable {
     ) -> Option<Outcome> {
         let ended = self.ended.by_request(NamespaceKey::of(&key.namespace), request)?;
         let is_same = ended.fingerprint == ANY_FINGERPRINT || ended.fingerprint == fingerprint;
-        Some(if is_same { Outcome::Ended { token: ended.token, reason: ended.reason } } else { REQUEST_MISMATCH })
+        let outcome = if ended.is_barred() {
+            Outcome::Barred
+        } else {
+            Outcome::Ended { token: ended.token, reason: ended.reason }
+        };
+        Some(if is_same { outcome } else { REQUEST_MISMATCH })
     }
 
     /// Answers the repeated request of a waiter, which has reconnected.

@@ -1,7 +1,10 @@
 //! The acquire command of a new worker, which gets a place in its group.
 
+use std::sync::Arc;
+
 use crate::{
-    Acquire, EndReason, LeaseKey, NoticeKind, Outcome, Refusal, SHARED_HOLDER, WaiterId, split_sublease,
+    Acquire, EndReason, Refusal, SHARED_HOLDER, WaiterId,
+    engine::{NoticeKind, Outcome},
     table::{
         ApplyContext, LeaseTable,
         hold::Grant,
@@ -36,6 +39,7 @@ impl LeaseTable {
                 slot
             }
         };
+        self.set_missed(slot, 0);
         self.pause_after_join(slot);
         self.enqueue(slot, acquire, grant, context)
     }
@@ -71,21 +75,12 @@ impl LeaseTable {
             let bytes = data.bytes + leases.min(count) * of_shard + if slot.is_none() { of_lease } else { 0 };
             Usage { leases, bytes, waiters: 0 }
         };
-        let refusal = |(existing, own): (u64, u64)| {
-            let full = self.namespace_full(key, more(existing).leases);
-            full.or_else(|| self.over_quota(key, more(own), more(existing), context))
+        let existing = |owner: Option<&Arc<str>>| {
+            let lease = slot.filter(|slot| owner.is_none() || self.slots.cold(*slot).owner.as_ref() == owner);
+            u64::from(lease.is_some()) + self.census.below(key, owner, grant.bid.terms.shards)
         };
-        // Counting the leases that exist takes long, and most groups fit without it.
-        refusal((0, 0)).and_then(|_| refusal(self.existing_of_group(key, grant)))
-    }
-
-    /// Returns how many of the lease and its shards exist, and how many of those count for the principal of a grant.
-    fn existing_of_group(&self, key: &LeaseKey, grant: &Grant) -> (u64, u64) {
-        let is_shard = |sublease: &Slot| {
-            split_sublease(&self.slots.cold(*sublease).name).is_some_and(|(_, number)| number < grant.bid.terms.shards)
-        };
-        let existing = self.all_subleases(key).filter(is_shard).chain(self.slot(key));
-        existing
-            .fold((0, 0), |(all, own), slot| (all + 1, own + u64::from(self.slots.cold(slot).owner == grant.principal)))
+        let (for_principal, for_namespace) = (more(existing(grant.principal.as_ref())), more(existing(None)));
+        let full = self.namespace_full(key, for_namespace.leases);
+        full.or_else(|| self.over_quota(key, for_principal, for_namespace, context))
     }
 }

@@ -7,4 +7,5 @@ mod put;
 pub(super) mod release;
 pub(super) mod renew;
 pub(super) mod replace;
+mod update_job;
 mod yielding;

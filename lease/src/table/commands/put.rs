@@ -13,7 +13,8 @@ use crate::table::{
     usage::{Usage, attachment_bytes, bytes_of, holder_bytes},
 };
 use crate::{
-    Attachment, Delete, EndReason, EventKind, Labels, Lease, LeaseKey, NoticeKind, Outcome, Put, PutHold, Refusal,
+    Attachment, Delete, EndReason, EventKind, Labels, LeaseKey, Put, PutHold, Refusal,
+    engine::{LeaseView, NoticeKind, Outcome},
 };
 
 impl LeaseTable {
@@ -45,11 +46,7 @@ impl LeaseTable {
         let edited = self.edit(slot, labels, annotations, put.retention_ms, context);
         let Some(grant) = grant else {
             if edited {
-                let revision = self.next_revision();
-                self.slots.cold_mut(slot).revision = revision;
-                self.slots.hot_mut(slot).renew_revision = revision;
-                let lease = self.view(slot);
-                self.record(context, EventKind::Updated, lease, None);
+                self.record_update(slot, context);
             }
             return Outcome::Put { lease: self.view(slot) };
         };
@@ -234,7 +231,7 @@ impl LeaseTable {
     }
 
     /// Removes a lease that has neither a holder nor waiters from the table and its indexes.
-    pub(in crate::table) fn remove_lease(&mut self, slot: Slot) -> Arc<Lease> {
+    pub(in crate::table) fn remove_lease(&mut self, slot: Slot) -> LeaseView {
         assert!(
             !self.slots.hot(slot).held && !self.queues.contains_key(&slot),
             "only a lease without holder and waiters can be removed"
@@ -249,7 +246,10 @@ impl LeaseTable {
                 self.names.remove(&lease.namespace);
             }
         }
+        let family = [Some(self.key_of(slot)), self.parent_key(slot)];
         self.slots.remove(slot);
+        self.watched.remove(&slot);
+        family.into_iter().flatten().for_each(|key| self.note_orphans(key));
         lease
     }
 
@@ -258,8 +258,15 @@ impl LeaseTable {
         wanted.filter(|wanted| *wanted != current).map(|_| Refusal::RevisionMismatch { current })
     }
 
-    /// Returns the refusal if the namespace of a lease has no room for this many more.
+    /// Returns the refusal if the namespace of a lease has no room for this many more, beside the shards that its groups
+    /// have yet to create.
     pub(in crate::table) fn namespace_full(&self, key: &LeaseKey, more: u64) -> Option<Refusal> {
+        let reserved = if self.has_safeguards() { self.census.missing(&key.namespace) } else { 0 };
+        self.over_limit(key, more + reserved)
+    }
+
+    /// Returns the refusal if the leases that exist in the namespace of a lease, and this many more, exceed its limit.
+    pub(in crate::table) fn over_limit(&self, key: &LeaseKey, more: u64) -> Option<Refusal> {
         let limit = self.limits.leases_per_namespace;
         let count = self.names.get(&key.namespace).map_or(0, |names| names.len() as u64);
         (count + more > limit).then_some(Refusal::NamespaceFull { limit })

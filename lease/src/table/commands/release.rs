@@ -1,8 +1,11 @@
 //! The release command. It names a hold by its token, or by its request if the token never arrived. Releases are
 //! idempotent, and grant the lease to the next waiter in the same change. The same holds for the revoke command.
 
+use std::sync::Arc;
+
 use crate::{
-    EndReason, LeaseKey, NoticeKind, Outcome, Refusal, Release, ReleaseBy, ReleaseOutcome, Revoke,
+    EndReason, LeaseKey, Refusal, Release, ReleaseBy, ReleaseOutcome, Revoke,
+    engine::{HoldResult, NoticeKind, Outcome},
     table::{
         ApplyContext, LeaseTable,
         index::{ended::Ended, slots::Slot},
@@ -15,16 +18,18 @@ impl LeaseTable {
         &mut self,
         release: &Release,
         successor: Option<&str>,
+        result: Option<&Arc<HoldResult>>,
         context: &mut ApplyContext,
     ) -> Outcome {
         let outcome = match &release.by {
-            ReleaseBy::Token(token) => self.release_token(&release.key, *token, successor, context),
+            ReleaseBy::Token(token) => self.release_token(&release.key, *token, successor, result, context),
             // bug_gives_back_renewed: a replica releases a grant whose stream broke, although the holder has repeated
             // its request and renewed the hold (similar to etcd#17470).
             ReleaseBy::Undelivered(token) if self.was_renewed(*token) && !crate::bug!("bug_gives_back_renewed") => {
                 ReleaseOutcome::NotHolder
             }
-            ReleaseBy::Undelivered(token) => self.release_token(&release.key, *token, None, context),
+            ReleaseBy::Undelivered(token) if self.may_be_late_reclaim(*token) => ReleaseOutcome::NotHolder,
+            ReleaseBy::Undelivered(token) => self.release_token(&release.key, *token, None, None, context),
             ReleaseBy::Request { holder, request_id } => {
                 match self.release_request(&release.key, holder, request_id, context) {
                     Ok(outcome) => outcome,
@@ -32,7 +37,7 @@ impl LeaseTable {
                 }
             }
         };
-        Outcome::Released { outcome, lease: self.get(&release.key) }
+        Outcome::Released { outcome, lease: self.view_of(&release.key) }
     }
 
     pub(in crate::table) fn revoke(&mut self, revoke: &Revoke, context: &mut ApplyContext) -> Outcome {
@@ -56,11 +61,24 @@ impl LeaseTable {
         self.tokens.get(token, &self.slots).is_some_and(|slot| self.slots.hot(slot).renew_revision > token)
     }
 
+    /// Tells whether a token has reclaimed a hold, and no renewal shows that a living process has received it. The holder
+    /// before may then still work, so only a caller that knows the token can release it.
+    fn may_be_late_reclaim(&self, token: u64) -> bool {
+        let Some(slot) = self.tokens.get(token, &self.slots).filter(|_| self.has_safeguards()) else { return false };
+        let (hot, cold) = (self.slots.hot(slot), self.slots.cold(slot));
+        let before = cold.past_holds().last().and_then(|past| past.hold().end_reason);
+        // Edits and yields by others raise both revisions, and leave the time of the renewal alone.
+        let is_renewed = hot.renew_revision > cold.revision || hot.renew_time != cold.acquire_time;
+        // bug_reclaim_given_back: a late reclaim is given up, and another holder begins while the first still works.
+        before == Some(EndReason::Reclaimed) && !is_renewed && !crate::bug!("bug_reclaim_given_back")
+    }
+
     fn release_token(
         &mut self,
         key: &LeaseKey,
         token: u64,
         successor: Option<&str>,
+        result: Option<&Arc<HoldResult>>,
         context: &mut ApplyContext,
     ) -> ReleaseOutcome {
         // bug_stale_release: a former holder ends the hold of the present one (a lock that is deleted by its name, as
@@ -70,8 +88,9 @@ impl LeaseTable {
         match self.slot_for(key, token).filter(is_newest) {
             Some(slot) if !self.may_use_hold(slot, context.sender.principal.as_ref()) => ReleaseOutcome::NotHolder,
             Some(slot) if self.slots.hot(slot).held => {
+                self.take_result(slot, result, context);
                 if let Some(successor) = successor {
-                    self.name_successor(self.granted_by(slot), successor);
+                    self.name_successor(slot, successor);
                 }
                 self.end_hold(slot, EndReason::Released, false, context);
                 ReleaseOutcome::Released
@@ -94,6 +113,9 @@ impl LeaseTable {
     ) -> Result<ReleaseOutcome, Refusal> {
         let request = RequestKey::of(key, holder, request_id, context.sender.principal.as_ref());
         if let Some(slot) = self.held_by_request(key, request) {
+            if self.may_be_late_reclaim(self.slots.hot(slot).token) {
+                return Ok(ReleaseOutcome::NotHolder);
+            }
             self.end_hold(slot, EndReason::Released, false, context);
             return Ok(ReleaseOutcome::Released);
         }
@@ -101,6 +123,7 @@ impl LeaseTable {
         let bar = |reason, fingerprint, ended_at| Ended { namespace, request, token: 0, reason, fingerprint, ended_at };
         if let Some((id, slot)) = self.requests.get(&request).copied() {
             let waiter = self.drop_waiter(slot, id);
+            self.set_missed(slot, 0);
             context.notify(waiter.session, id, NoticeKind::Ended(EndReason::Released));
             // A copy of the request that arrives later must not queue again.
             self.ended.bar(bar(EndReason::Released, waiter.fingerprint, self.clock));
@@ -109,8 +132,7 @@ impl LeaseTable {
         }
         if let Some(ended) = self.ended.by_request(NamespaceKey::of(&key.namespace), request) {
             // A repeated release gets the same answer as the first.
-            let barred = ended.token == 0 && ended.reason == EndReason::Barred;
-            return Ok(if barred { ReleaseOutcome::Barred } else { ReleaseOutcome::AlreadyReleased });
+            return Ok(if ended.is_barred() { ReleaseOutcome::Barred } else { ReleaseOutcome::AlreadyReleased });
         }
         if let Some(refusal) = self.too_many_ended_by_first_rules() {
             return Err(refusal);

@@ -3,7 +3,9 @@
 use std::sync::Arc;
 
 use crate::{
-    EndReason, EventKind, LeaseKey, Lost, Outcome, Renew, RenewItem, RenewResult, SetData, split_sublease,
+    EndReason, EventKind, LeaseKey, Lost, Renew, RenewItem, RenewResult, SetData,
+    engine::Outcome,
+    split_sublease,
     table::{
         ApplyContext, LeaseTable, Usage,
         index::slots::{Cold, Slot},
@@ -29,7 +31,7 @@ impl LeaseTable {
             }
             results.extend(items.iter().zip(found).map(|(item, slot)| self.renew_one(item, slot, context)));
         }
-        Outcome::Renewed(results)
+        Outcome::Renewed { results, yields: None }
     }
 
     pub(in crate::table) fn set_data(&mut self, set: &SetData, context: &mut ApplyContext) -> Outcome {
@@ -119,8 +121,7 @@ impl LeaseTable {
         let revision = self.next_revision();
         let duration_ms = self.extend_hold(slot, item.duration_ms, revision, context);
         if context.want_renewals {
-            let lease = self.view(slot);
-            context.report_renewal(lease);
+            context.report_renewal(self.view(slot));
         }
         RenewResult::Renewed { duration_ms }
     }
@@ -162,6 +163,20 @@ impl LeaseTable {
         // bug_any_principal: whoever knows a token may use it (tokens are public).
         let Some(principal) = principal.filter(|_| !crate::bug!("bug_any_principal")) else { return true };
         self.slots.cold(slot).owner.as_ref().is_none_or(|owner| owner == principal)
+    }
+
+    /// Tells whether a token belongs to another principal than this one. It knows the live tokens, and those of the recent
+    /// holds of the lease `key`.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn is_of_another(&self, key: &LeaseKey, token: u64, principal: &str) -> bool {
+        let owner = match self.tokens.get(token, &self.slots) {
+            Some(slot) => self.slots.cold(slot).owner.clone(),
+            None => self.slot(key).and_then(|slot| {
+                self.slots.cold(slot).past_holds().iter().find(|hold| hold.token == token)?.hold().principal
+            }),
+        };
+        owner.is_some_and(|owner| *owner != *principal)
     }
 
     fn lost_for(&self, token: u64, key: Option<&LeaseKey>, reason: EndReason) -> Lost {

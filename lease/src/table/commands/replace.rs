@@ -4,7 +4,8 @@
 use std::sync::Arc;
 
 use crate::{
-    EndReason, EventKind, HoldChange, Outcome, Refusal, Replace,
+    EndReason, EventKind, HoldChange, Refusal, Replace,
+    engine::Outcome,
     table::{
         ApplyContext, LeaseTable,
         hold::Grant,

@@ -3,7 +3,8 @@
 //! **Invariant**: a yield neither ends a hold nor moves its deadline, so it is safe for a holder that never hears of it.
 
 use crate::{
-    EventKind, LeaseTime, Options, Outcome, Refusal, ReleaseOutcome, Revoke,
+    EventKind, LeaseTime, Refusal, ReleaseOutcome,
+    engine::{Command, Outcome, Yield},
     table::{
         ApplyContext, LeaseTable,
         index::slots::{Mark, Slot},
@@ -11,12 +12,7 @@ use crate::{
 };
 
 impl LeaseTable {
-    pub(in crate::table) fn ask_to_yield(
-        &mut self,
-        hold: &Revoke,
-        options: &Options,
-        context: &mut ApplyContext,
-    ) -> Outcome {
+    pub(in crate::table) fn ask_to_yield(&mut self, hold: &Yield, context: &mut ApplyContext) -> Outcome {
         let Some(slot) = self.slot_for(&hold.key, hold.token) else { return Outcome::Refused(Refusal::NotFound) };
         self.expire_on_touch(slot, context);
         if let Some(refusal) = self.placeholder_stays(slot, hold.token) {
@@ -26,12 +22,12 @@ impl LeaseTable {
             return Outcome::Released { outcome: ReleaseOutcome::NotHolder, lease: Some(self.view(slot)) };
         }
         let queue = self.granted_by(slot);
-        if options.successor.as_deref().is_some_and(|successor| !self.name_successor(queue, successor)) {
-            return Outcome::Denied { lease: self.view(slot) };
+        if hold.successor.as_deref().is_some_and(|successor| !self.name_successor(slot, successor)) {
+            return Outcome::NoSuchWaiter { lease: self.view(slot) };
         }
-        self.begin_yield(slot, options.terms.drain_ms, context);
+        self.begin_yield(slot, hold.drain_ms, context);
         self.settle(queue, None, context);
-        Outcome::Released { outcome: ReleaseOutcome::Released, lease: Some(self.view(slot)) }
+        Outcome::Yielding { lease: self.view(slot) }
     }
 
     /// Makes a hold yield after the drain time, as a change of its own, unless it yields by then already. Without a
@@ -65,6 +61,16 @@ impl LeaseTable {
             && self.slots.cold(slot).rare().yield_at.is_some_and(|at| self.clock > at)
             // bug_renews_after_yield: a holder that ignores the yield keeps the lease for ever.
             && !crate::bug!("bug_renews_after_yield")
+    }
+
+    /// Adds to the outcomes of renewals which of their holds yield. A later command of their entry may have asked for that.
+    pub(in crate::table) fn tell_yields(&self, commands: &[Command], outcomes: &mut [Outcome]) {
+        for pair in commands.iter().zip(outcomes).take_while(|_| self.has_yields()) {
+            if let (Command::Renew(renew), Outcome::Renewed { yields, .. }) = pair {
+                let items = (0..).zip(&renew.items);
+                *yields = Some(items.filter_map(|(at, item)| Some((at, self.yield_at(item.token)?))).collect());
+            }
+        }
     }
 
     /// Tells whether [`Self::yield_at`] has a time for any token.

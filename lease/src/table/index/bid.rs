@@ -12,6 +12,8 @@ pub(crate) struct Bid {
     pub(crate) is_successor: bool,
     /// True if the request is that of a worker who takes over the shards that its holder name has from before.
     pub(crate) reclaims: bool,
+    /// True if the request is only for a run that the record of the job has.
+    pub(crate) follows_job: bool,
 }
 
 /// Whether a request is a successor, and its priority. The greatest comes first.
@@ -20,7 +22,11 @@ pub(crate) type Rank = (bool, i64);
 pub(crate) type Place = (Reverse<Rank>, WaiterId);
 
 impl Bid {
-    pub(crate) const NONE: Self = Self { terms: Terms::NONE, is_successor: false, reclaims: false };
+    pub(crate) const NONE: Self = Self { terms: Terms::NONE, is_successor: false, reclaims: false, follows_job: false };
+
+    pub(crate) const fn is_run(&self) -> bool {
+        self.follows_job || self.terms.due_time.is_some()
+    }
 
     pub(crate) const fn rank(&self) -> Rank {
         (self.is_successor, self.terms.priority)

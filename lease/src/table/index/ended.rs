@@ -45,6 +45,13 @@ pub(crate) struct Ended {
 }
 
 impl Ended {
+    /// Tells whether the request was released before it arrived. Snapshots have the same reason for a preempted hold.
+    pub(crate) fn is_barred(&self) -> bool {
+        self.token == 0 && self.reason == EndReason::Barred
+    }
+}
+
+impl Ended {
     /// Tells whether this is a bar. Requests that ended by the rules of the first release have no namespace and are
     /// kept with the ended holds, as that release does.
     fn is_bar(&self) -> bool {
@@ -102,6 +109,11 @@ impl EndedRequests {
 
     pub(crate) fn len(&self) -> usize {
         self.holds.len() + self.bars + self.numbered.len()
+    }
+
+    /// Tells whether the namespace of every request is known.
+    pub(crate) fn knows_all_namespaces(&self) -> bool {
+        self.holds_of.get(&NO_NAMESPACE).is_none_or(|count| *count == 0)
     }
 
     /// Tells whether another hold of this namespace may begin. Every hold must be remembered after its end.

@@ -7,8 +7,7 @@ use crate::Share;
 
 #[derive(Debug, Default, PartialEq, Eq)]
 pub(in crate::table) struct Group {
-    /// The numbers that are taken, as runs from a first to a last one. No two runs touch.
-    runs: BTreeMap<u32, u32>,
+    pub(in crate::table) numbers: Numbers,
     /// The number of holders that have named each limit other than 0.
     limits: BTreeMap<u32, u32>,
     weight: u64,
@@ -28,16 +27,9 @@ impl Group {
         smallest.into_iter().chain([share.limit]).all(|limit| limit == 0 || weight <= u64::from(limit))
     }
 
-    pub(in crate::table) fn lowest_free(&self) -> u32 {
-        self.runs.get(&0).map_or(0, |last| last.saturating_add(1))
-    }
-
     /// Adds the holder of a number that is free.
     pub(in crate::table) fn insert(&mut self, number: u32, share: Share) {
-        let last = number.checked_add(1).and_then(|next| self.runs.remove(&next)).unwrap_or(number);
-        let before = self.runs.range(..number).next_back().filter(|(_, end)| **end + 1 == number);
-        let first = before.map_or(number, |(first, _)| *first);
-        self.runs.insert(first, last);
+        self.numbers.insert(number);
         if share.limit != 0 {
             *self.limits.entry(share.limit).or_default() += 1;
         }
@@ -47,14 +39,7 @@ impl Group {
 
     /// Removes a holder that was inserted with this number and share.
     pub(in crate::table) fn remove(&mut self, number: u32, share: Share) {
-        let (&first, &last) = self.runs.range(..=number).next_back().expect("a held sublease is in its group");
-        self.runs.remove(&first);
-        if first < number {
-            self.runs.insert(first, number - 1);
-        }
-        if number < last {
-            self.runs.insert(number + 1, last);
-        }
+        self.numbers.remove(number);
         if let Entry::Occupied(mut holders) = self.limits.entry(share.limit) {
             *holders.get_mut() -= 1;
             if *holders.get() == 0 {
@@ -63,5 +48,38 @@ impl Group {
         }
         self.weight -= u64::from(share.weight);
         self.len -= 1;
+    }
+}
+
+/// The numbers that are taken.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub(in crate::table) struct Numbers {
+    /// The runs from a first number to a last one. No two runs touch.
+    runs: BTreeMap<u32, u32>,
+}
+
+impl Numbers {
+    pub(in crate::table) fn lowest_free(&self) -> u32 {
+        self.runs.get(&0).map_or(0, |last| last.saturating_add(1))
+    }
+
+    /// Adds a number that is free.
+    pub(in crate::table) fn insert(&mut self, number: u32) {
+        let last = number.checked_add(1).and_then(|next| self.runs.remove(&next)).unwrap_or(number);
+        let before = self.runs.range(..number).next_back().filter(|(_, end)| **end + 1 == number);
+        let first = before.map_or(number, |(first, _)| *first);
+        self.runs.insert(first, last);
+    }
+
+    /// Removes a number that is taken.
+    pub(in crate::table) fn remove(&mut self, number: u32) {
+        let (&first, &last) = self.runs.range(..=number).next_back().expect("a held sublease is in its group");
+        self.runs.remove(&first);
+        if first < number {
+            self.runs.insert(first, number - 1);
+        }
+        if number < last {
+            self.runs.insert(number + 1, last);
+        }
     }
 }

@@ -2,6 +2,7 @@
 
 pub(crate) mod bid;
 mod blocks;
+pub(super) mod census;
 pub(crate) mod ended;
 pub(super) mod expiries;
 pub(super) mod groups;
@@ -10,4 +11,5 @@ pub(crate) mod past;
 pub(crate) mod slots;
 pub(crate) mod tail;
 pub(super) mod tokens;
+pub(crate) mod troubles;
 pub(super) mod workers;

@@ -2,7 +2,16 @@
 
 use std::{num::NonZeroU64, sync::Arc};
 
-use crate::{EndReason, Hold, HoldFacts, UnixMillis};
+use crate::{EndReason, Hold, HoldFacts, UnixMillis, engine::Work};
+
+/// What outlasts the holds of a lease. With the counts of its `Arc` it has 48 bytes, which the allocator would also take for
+/// the holds alone.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct Past {
+    /// The last holds that have ended, oldest first.
+    pub(crate) holds: Vec<PastHold>,
+    pub(crate) work: Option<Arc<Work>>,
+}
 
 /// A hold that has ended.
 #[derive(Clone, Debug)]

@@ -11,9 +11,14 @@ use std::{
 
 use crate::{
     Attachment, Labels, LeaseTime, Selector, SessionId, UnixMillis, WaiterId,
+    engine::{Kind, Work},
+    split_sublease,
     table::{
         attachments::Attached,
-        index::{bid::Bid, past::PastHold},
+        index::{
+            bid::Bid,
+            past::{Past, PastHold},
+        },
         requests::{Numbered, RequestKey},
     },
 };
@@ -83,7 +88,8 @@ pub(crate) struct Cold {
     pub(crate) revision: u64,
     pub(crate) transitions: u64,
     pub(crate) retention: Retention,
-    /// The time since which the lease has neither a holder nor waiters. It is valid only while that is so.
+    /// The time since which the lease has neither a holder nor waiters. While a shard is held, it is the time of its
+    /// grant from cluster version 8 on.
     pub(crate) idle_since: LeaseTime,
     /// The principal of the newest grant. Until there is one, that of the command that created the lease.
     pub(crate) owner: Option<Arc<str>>,
@@ -100,8 +106,7 @@ pub(crate) struct Cold {
     pub(crate) numbered: Option<Numbered>,
     /// The fields that few holds have; `None` if all have their defaults.
     pub(crate) rare: Option<Box<Rare>>,
-    /// The last holds that have ended, oldest first.
-    pub(crate) past: Option<Arc<Vec<PastHold>>>,
+    pub(crate) past: Option<Arc<Past>>,
     pub(crate) attached: Option<Arc<Attached>>,
 }
 
@@ -176,7 +181,25 @@ impl Retention {
 
 impl Cold {
     pub(crate) fn is_selected_by(&self, selector: &Selector) -> bool {
-        selector.covers(&self.name) && selector.matches(&self.labels)
+        selector.covers(&self.name)
+            && selector.matches(&self.labels)
+            && selector.kind().is_none_or(|kind| self.is_of_kind(kind))
+    }
+
+    pub(crate) fn is_of_kind(&self, kind: Kind) -> bool {
+        let (work, rare) = (self.work(), self.rare());
+        match kind {
+            Kind::Job => work.job.is_some() || rare.done_until.is_some() || rare.bid.terms.due_time.is_some(),
+            Kind::Group => work.missed != 0 || (rare.bid.terms.shards != 0 && split_sublease(&self.name).is_none()),
+        }
+    }
+
+    pub(crate) fn past_holds(&self) -> &[PastHold] {
+        self.past.as_ref().map_or(&[], |past| &past.holds)
+    }
+
+    pub(crate) fn work(&self) -> &Work {
+        self.past.as_ref().and_then(|past| past.work.as_deref()).unwrap_or(Work::NONE)
     }
 
     pub(crate) fn rare(&self) -> &Rare {
@@ -185,7 +208,7 @@ impl Cold {
 
     /// Returns the time for which the lease is kept while it is idle. One that knows what is done is kept for ever.
     pub(crate) fn retention_ms(&self) -> Option<u64> {
-        self.retention.ms().filter(|_| self.rare().done_until.is_none())
+        self.retention.ms().filter(|_| self.rare().done_until.is_none() && !self.work().keeps_lease())
     }
 
     pub(crate) fn change_rare(&mut self, change: impl FnOnce(&mut Rare)) {
@@ -202,12 +225,12 @@ impl Cold {
             .iter()
             .chain(self.annotations.iter())
             .map(|(key, value)| key.len() + value.len() + 2 * ALLOCATION);
-        let past = self.past.iter().flat_map(|past| past.iter()).map(PastHold::bytes);
+        let past = self.past_holds().iter().map(PastHold::bytes);
         let attached = self.attached.as_ref().map_or(0, |attached| {
             size_of::<Attached>() + size_of::<Attachment>() + attached.attachment.own.len() + 3 * ALLOCATION
         });
         let own = self.name.len() + self.holder_data.len() + 2 * ALLOCATION;
-        own + maps.sum::<usize>() + past.sum::<usize>() + attached
+        own + maps.sum::<usize>() + past.sum::<usize>() + attached + self.work().bytes()
     }
 }
 

@@ -1,8 +1,8 @@
 //! The newest events, which are kept so that watches can resume. They are replicated state and part of snapshots.
 
-use std::{collections::VecDeque, fmt, sync::Arc};
+use std::{collections::VecDeque, fmt};
 
-use crate::Event;
+use crate::{Event, engine::EventView};
 
 /// The largest number of events that are kept.
 pub(crate) const MAX_EVENTS: usize = 32_768;
@@ -27,7 +27,7 @@ impl std::error::Error for Compacted {}
 
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Tail {
-    events: VecDeque<Arc<Event>>,
+    events: VecDeque<EventView>,
     bytes: usize,
     floor: u64,
 }
@@ -35,8 +35,8 @@ pub(crate) struct Tail {
 /// Returns the size at which an event is counted. It depends only on the content of the event, so that all replicas
 /// drop the same events, even if some of them restored a snapshot. Memory that several events share is counted for
 /// each.
-fn size(event: &Event) -> usize {
-    let Event { lease, ended, previous_labels, .. } = event;
+fn size(event: &EventView) -> usize {
+    let Event { lease, ended, previous_labels, .. } = &**event;
     let maps = [Some(&lease.labels), Some(&lease.annotations), previous_labels.as_ref()];
     let maps: usize = maps
         .into_iter()
@@ -44,10 +44,20 @@ fn size(event: &Event) -> usize {
         .flat_map(|map| map.iter())
         .map(|(key, value)| PER_LABEL + key.len() + value.len())
         .sum();
+    // Snapshots have the standing among the annotations.
+    let maps =
+        maps + event.standing().as_annotations().map(|(key, value)| PER_LABEL + key.len() + value.len()).sum::<usize>();
     let holders = [lease.holder.as_ref(), lease.last_holder.as_ref(), ended.as_ref().map(|hold| &hold.holder)];
     let holders: usize = holders.into_iter().flatten().map(|holder| holder.len()).sum();
     let attachment = lease.attachment.as_ref().map_or(0, |attachment| attachment.shared.len() + attachment.own.len());
-    PER_EVENT + lease.namespace.len() + lease.name.len() + lease.holder_data.len() + maps + holders + attachment
+    PER_EVENT
+        + lease.namespace.len()
+        + lease.name.len()
+        + lease.holder_data.len()
+        + maps
+        + holders
+        + attachment
+        + event.work().bytes()
 }
 
 /// The size of the fields that are equally large in every event, and of the memory around them.
@@ -62,7 +72,7 @@ impl Tail {
     }
 
     /// Appends an event, and drops the oldest one if there are too many.
-    pub(crate) fn push(&mut self, event: Arc<Event>) {
+    pub(crate) fn push(&mut self, event: EventView) {
         self.bytes += size(&event);
         self.events.push_back(event);
         self.drop_while(|tail| tail.events.len() > MAX_EVENTS);
@@ -90,7 +100,7 @@ impl Tail {
         self.events.back().map(|event| event.revision)
     }
 
-    pub(crate) fn after(&self, revision: u64) -> Result<Vec<Arc<Event>>, Compacted> {
+    pub(crate) fn after(&self, revision: u64) -> Result<Vec<EventView>, Compacted> {
         if revision < self.floor {
             return Err(Compacted { floor: self.floor });
         }
@@ -100,7 +110,7 @@ impl Tail {
         Ok(self.events.range(from..).skip(skipped).cloned().collect())
     }
 
-    pub(crate) const fn events(&self) -> &VecDeque<Arc<Event>> {
+    pub(crate) const fn events(&self) -> &VecDeque<EventView> {
         &self.events
     }
 }

@@ -1,9 +1,16 @@
 //! The workers of one group and the shards that count for each. Every operation takes logarithmic time, and all of it
 //! follows from the queue and the slots.
 
-use std::{collections::BTreeMap, sync::Arc};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    ops::Bound,
+    sync::Arc,
+};
 
-use super::slots::Slot;
+use super::{
+    slots::{Hot, Mark, Slot},
+    troubles::Part,
+};
 use crate::WaiterId;
 
 /// The number of shards that a worker may have without having renewed them.
@@ -21,19 +28,39 @@ pub(in crate::table) struct Place {
     pub(in crate::table) id: WaiterId,
     pub(in crate::table) is_attached: bool,
     pub(in crate::table) reclaims: bool,
+    pub(in crate::table) part: Part,
 }
 
 /// Everything that one owner has in a group.
 #[derive(Debug, Default, PartialEq, Eq)]
 pub(in crate::table) struct Holdings {
     pub(in crate::table) place: Option<Place>,
-    /// The shards that do not yield, by token. Their number is the load of the owner.
-    pub(in crate::table) kept: BTreeMap<u64, Slot>,
+    /// The shards that neither yield nor are on trial, by token. Their number is the load of the owner.
+    kept: BTreeMap<u64, Slot>,
+    /// The shards that are on trial and do not yield, by token.
+    tried: BTreeMap<u64, Slot>,
     /// The shards that were not renewed yet, by token.
     pub(in crate::table) unclaimed: BTreeMap<u64, Slot>,
 }
 
 impl Holdings {
+    pub(in crate::table) fn insert(&mut self, shard: Slot, hot: &Hot, is_on_trial: bool) {
+        let staying = if is_on_trial { &mut self.tried } else { &mut self.kept };
+        staying.extend((hot.mark != Mark::Yields).then_some((hot.token, shard)));
+        self.unclaimed.extend(hot.unclaimed.then_some((hot.token, shard)));
+    }
+
+    pub(in crate::table) fn remove(&mut self, token: u64) {
+        for shards in [&mut self.kept, &mut self.tried, &mut self.unclaimed] {
+            shards.remove(&token);
+        }
+    }
+
+    /// Returns the token and the slot of the oldest shard that does not yield.
+    pub(in crate::table) fn oldest(&self) -> Option<(u64, Slot)> {
+        self.kept.iter().take(1).chain(self.tried.iter().take(1)).map(|(token, shard)| (*token, *shard)).min()
+    }
+
     fn attached(&self) -> Option<Place> {
         self.place.filter(|place| place.is_attached)
     }
@@ -46,7 +73,14 @@ impl Holdings {
 #[derive(Debug, Default, PartialEq, Eq)]
 pub(in crate::table) struct Workers {
     owners: BTreeMap<Owner, Holdings>,
-    /// The attached workers by their loads, and then by their places.
+    /// The attached workers that have their full part, and the other attached ones.
+    full: BTreeSet<WaiterId>,
+    left_out: BTreeSet<WaiterId>,
+    /// The attached workers that should have one shard, and have none.
+    wanting: BTreeSet<WaiterId>,
+    /// The number of shards that are held and do not yield.
+    staying: usize,
+    /// The attached workers with a full part by their loads, and then by their places.
     by_load: BTreeMap<(usize, WaiterId), Owner>,
     /// The number of attached workers that have each load.
     loads: BTreeMap<usize, usize>,
@@ -82,22 +116,34 @@ impl Workers {
 
     fn count(&mut self, owner: &Owner, holdings: &Holdings) {
         let load = holdings.kept.len();
+        self.staying += load + holdings.tried.len();
         let Some(place) = holdings.attached() else { return self.left_alone += load };
-        self.by_load.insert((load, place.id), owner.clone());
-        *self.loads.entry(load).or_default() += 1;
+        if place.part == Part::Full {
+            self.full.insert(place.id);
+            self.by_load.insert((load, place.id), owner.clone());
+            *self.loads.entry(load).or_default() += 1;
+        } else {
+            self.left_out.insert(place.id);
+            self.wanting.extend((place.part == Part::One && holdings.oldest().is_none()).then_some(place.id));
+        }
         self.saturated += usize::from(holdings.is_saturated());
         self.unclaimed += holdings.unclaimed.len();
-        let from_before = holdings.kept.first_key_value().filter(|(token, _)| **token < place.id.0);
+        let from_before = holdings.oldest().filter(|(token, _)| *token < place.id.0);
         if let Some((_, shard)) = from_before.filter(|_| place.reclaims && !holdings.is_saturated()) {
-            self.reclaimable.insert(place.id, *shard);
+            self.reclaimable.insert(place.id, shard);
         }
     }
 
     fn stop_counting(&mut self, holdings: &Holdings) {
         let load = holdings.kept.len();
+        self.staying -= load + holdings.tried.len();
         let Some(place) = holdings.attached() else { return self.left_alone -= load };
-        self.by_load.remove(&(load, place.id));
-        if let Some(others @ 1..) = self.loads.remove(&load).map(|workers| workers - 1) {
+        for workers in [&mut self.full, &mut self.left_out, &mut self.wanting] {
+            workers.remove(&place.id);
+        }
+        if self.by_load.remove(&(load, place.id)).is_some()
+            && let Some(others @ 1..) = self.loads.remove(&load).map(|workers| workers - 1)
+        {
             self.loads.insert(load, others);
         }
         self.saturated -= usize::from(holdings.is_saturated());
@@ -114,21 +160,52 @@ impl Workers {
     /// Tells whether a free shard can be granted now. Passing over a worker that has yet to claim would give its share
     /// to others, who would have to yield it again.
     pub(in crate::table) fn can_take(&self) -> bool {
-        !self.by_load.is_empty() && self.saturated == 0 && self.unclaimed < MAX_UNCLAIMED_IN_GROUP
+        self.full.len() + self.left_out.len() > 0 && self.saturated == 0 && self.unclaimed < MAX_UNCLAIMED_IN_GROUP
+    }
+
+    /// Returns the number of shards that are held by owners without an attached place.
+    pub(in crate::table) fn left_alone(&self) -> u32 {
+        u32::try_from(self.left_alone).unwrap_or(u32::MAX)
+    }
+
+    /// Returns the worker whose turn follows that of `after`. Those with a full part come first, and `last` comes last.
+    pub(in crate::table) fn in_turn(&self, after: WaiterId, last: Option<WaiterId>) -> Option<WaiterId> {
+        let round = |workers: &BTreeSet<WaiterId>| {
+            workers
+                .range((Bound::Excluded(after), Bound::Unbounded))
+                .chain(workers)
+                .copied()
+                .find(|id| Some(*id) != last)
+        };
+        round(&self.full).or_else(|| round(&self.left_out)).or(last)
+    }
+
+    /// Returns the shard that must yield for a worker that should have one, if all of `count` shards stay where they are.
+    pub(in crate::table) fn spare(&self, count: usize) -> Option<Slot> {
+        let (_, fullest) = self.by_load.last_key_value().filter(|((most, _), _)| *most > 1)?;
+        self.of(fullest)?
+            .kept
+            .values()
+            .next_back()
+            .copied()
+            .filter(|_| !self.wanting.is_empty() && self.staying == count)
     }
 
     /// Returns how many of `count` shards each attached worker should have, and how many workers should have one more.
     fn fair_share(&self, count: u32) -> Option<(usize, usize)> {
-        let rest = (count as usize).saturating_sub(self.left_alone);
+        let rest = count as usize;
         Some((rest.checked_div(self.by_load.len())?, rest % self.by_load.len()))
     }
 
     /// Returns the worker that gets a free shard, which `last` has held before.
     pub(in crate::table) fn taker(&self, count: u32, last: Option<&Owner>) -> Option<WaiterId> {
+        if let Some(id) = self.wanting.first() {
+            return Some(*id);
+        }
         let (&(least, emptiest), (fair, _)) = (self.by_load.keys().next()?, self.fair_share(count)?);
         let has_room = |last: &&Holdings| last.kept.len() < fair || last.kept.len() == least;
         let last = last.and_then(|last| self.of(last)).filter(has_room).and_then(Holdings::attached);
-        Some(last.map_or(emptiest, |place| place.id))
+        Some(last.filter(|place| place.part == Part::Full).map_or(emptiest, |place| place.id))
     }
 
     /// Returns the shard that must yield next: the newest of the worker with the most, if that has too many.

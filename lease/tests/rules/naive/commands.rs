@@ -88,7 +88,9 @@ impl NaiveTable {
         let name = &*release.key.name;
         let outcome = match &release.by {
             ReleaseBy::Token(token) => self.release_token(name, *token, successor),
-            ReleaseBy::Undelivered(token) if self.was_renewed(*token) => ReleaseOutcome::NotHolder,
+            ReleaseBy::Undelivered(token) if self.was_renewed(*token) || self.needs_its_token(*token) => {
+                ReleaseOutcome::NotHolder
+            }
             ReleaseBy::Undelivered(token) => self.release_token(name, *token, None),
             ReleaseBy::Request { holder, request_id } => self.release_request(name, holder, request_id),
         };
@@ -131,6 +133,13 @@ impl NaiveTable {
         self.leases.values().any(|lease| lease.hold.is_some() && lease.token == token && lease.renew_revision > token)
     }
 
+    /// Tells whether a token has reclaimed a hold, and the lease shows no renewal since.
+    fn needs_its_token(&self, token: u64) -> bool {
+        let lease = self.leases.values().find(|lease| lease.token == token && lease.renew_revision == lease.revision);
+        let hold = lease.and_then(|lease| lease.hold.as_ref());
+        self.version >= 8 && hold.is_some_and(|hold| hold.reclaimed_at == Some(hold.renewed_at))
+    }
+
     fn release_token(&mut self, name: &str, token: u64, successor: Option<&str>) -> ReleaseOutcome {
         let name = &self.meant(name, token);
         let was_released = |ended: &Ended| ended.token == token && ended.reason == EndReason::Released;
@@ -143,7 +152,7 @@ impl NaiveTable {
                     return ReleaseOutcome::AlreadyReleased;
                 }
                 if let Some(successor) = successor {
-                    self.name_successor(parent(name), successor);
+                    self.name_successor(name, successor);
                 }
                 self.end_hold(name, EndReason::Released, false);
                 ReleaseOutcome::Released
@@ -157,6 +166,9 @@ impl NaiveTable {
         let sender = self.sender.clone();
         let is_named = |request: &Request| request.principal == sender && request.holder == holder && request.id == id;
         if let Some((held, _)) = self.holds(name).into_iter().find(|(_, hold)| is_named(&hold.request)) {
+            if self.needs_its_token(self.leases[&held].token) {
+                return ReleaseOutcome::NotHolder;
+            }
             self.end_hold(&held, EndReason::Released, false);
             return ReleaseOutcome::Released;
         }
@@ -174,6 +186,7 @@ impl NaiveTable {
         };
         if let Some(waiter) = waiter.map(|waiter| waiter.id) {
             let removed = self.end_wait(name, waiter, EndReason::Released);
+            self.lease(name).is_missed = false;
             self.bar(bar(Some(removed.request), EndReason::Released, self.clock));
             self.settle(name, None);
             return ReleaseOutcome::Released;

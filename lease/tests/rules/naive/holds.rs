@@ -18,6 +18,7 @@ impl NaiveTable {
         ended: Option<(u64, EndReason)>,
     ) {
         let now = self.clock;
+        self.owners.extend(request.principal.clone().map(|owner| (revision, owner)));
         let lease = self.lease(name);
         let initial = if claim.is_some() { request.duration.min(2000) } else { request.duration };
         if lease.last_holder.as_ref().is_some_and(|last| *last != request.holder) {
@@ -30,6 +31,7 @@ impl NaiveTable {
         lease.revision = revision;
         lease.renew_revision = revision;
         lease.expired = false;
+        lease.is_missed = false;
         lease.data.clear();
         lease.data_sequences.clear();
         let deadline = now + u64::from(initial);
@@ -44,13 +46,25 @@ impl NaiveTable {
             yields_from: 0,
             renewed_at: now,
             has_completed: false,
+            reclaimed_at: None,
         });
         self.tokens.push(revision);
         self.events.push((revision, ACQUIRED, name.into(), ended));
     }
 
+    /// Gives a new hold what it inherits from the one that it has reclaimed, if there was one.
+    pub(super) fn inherit(&mut self, name: &str, before: Option<Hold>) {
+        let (Some(before), now, version) = (before, self.clock, self.version) else { return };
+        let hold = self.hold(name);
+        (hold.yield_at, hold.is_successor, hold.reclaimed_at) = (before.yield_at, before.is_successor, Some(now));
+        if version >= 8 {
+            hold.deadline = hold.deadline.max(before.deadline);
+        }
+    }
+
     /// Ends a hold as the change `revision`, and remembers its request. Returns the token and the reason.
     pub(super) fn close_hold(&mut self, name: &str, reason: EndReason, revision: u64) -> (u64, EndReason) {
+        self.note_end(name, reason);
         let (now, has_facts) = (self.clock, self.version >= 7);
         let lease = self.lease(name);
         let hold = lease.hold.take().expect("the lease is held");
@@ -98,10 +112,11 @@ impl NaiveTable {
     }
 
     pub(super) fn remove_waiter(&mut self, name: &str, id: u64) -> Waiter {
-        let now = self.clock;
+        let (now, is_group) = (self.clock, self.version >= 8 && self.group(name).is_some());
         let lease = self.lease(name);
         let at = lease.waiters.iter().position(|waiter| waiter.id == id).expect("the waiter exists");
         let waiter = lease.waiters.remove(at);
+        lease.is_missed |= is_group && lease.waiters.is_empty();
         if lease.hold.is_none() && lease.waiters.is_empty() {
             lease.idle_since = now;
         }

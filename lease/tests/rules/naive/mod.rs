@@ -3,6 +3,7 @@
 
 mod acquire;
 mod commands;
+mod healing;
 mod holds;
 mod numbered;
 mod replace;
@@ -166,6 +167,8 @@ struct Hold {
     yields_from: u64,
     renewed_at: u64,
     has_completed: bool,
+    /// The time of the grant, if it has reclaimed a hold.
+    reclaimed_at: Option<u64>,
 }
 
 impl Hold {
@@ -177,6 +180,12 @@ impl Hold {
 
 #[derive(Clone, Debug, Default)]
 struct Lease {
+    /// True if the last worker of its group is gone without leaving.
+    is_missed: bool,
+    /// The shards of its group that have expired or were released early, by number.
+    troubles: BTreeMap<usize, healing::Trouble>,
+    /// The place that was granted a shard last, from the first trouble on.
+    turn: Option<u64>,
     data: Vec<u8>,
     data_sequences: Vec<u64>,
     hold: Option<Hold>,
@@ -203,7 +212,7 @@ struct Lease {
 impl Lease {
     /// Returns the time for which the lease is kept while it is idle. One that has completed a run is kept for ever.
     fn kept_for(&self) -> Option<u64> {
-        self.retention.filter(|_| self.done_until.is_none())
+        self.retention.filter(|_| self.done_until.is_none() && !self.is_missed)
     }
 
     fn is_shared(&self) -> bool {
@@ -261,6 +270,8 @@ pub(crate) struct NaiveTable {
     events: Vec<EventSummary>,
     /// All tokens that were ever granted.
     pub(crate) tokens: Vec<u64>,
+    /// The principal of each token that has one.
+    owners: BTreeMap<u64, String>,
     /// All waiters that were ever queued, each with the name of its lease.
     pub(crate) waiters: Vec<(String, u64)>,
     /// All acquires that were ever granted or queued.
@@ -292,7 +303,7 @@ impl NaiveTable {
     ) -> (Vec<OutcomeSummary>, Vec<NoticeSummary>, Vec<EventSummary>) {
         self.clock = self.clock.max(stamp);
         if options.iter().any(|options| *options != Options::default()) {
-            self.version = 7;
+            self.version = self.version.max(7);
         }
         let runs_first = |(at, command): &(usize, &Command)| match command {
             Command::Revoke(_) => options[*at].completes,
@@ -309,6 +320,7 @@ impl NaiveTable {
             self.sender = principal(senders, at);
             outcomes.push((at, self.run(command, &options[at])));
         }
+        self.remove_orphans();
         outcomes.sort_by_key(|(at, _)| *at);
         (
             outcomes.into_iter().map(|(_, outcome)| outcome).collect(),
@@ -396,6 +408,13 @@ impl NaiveTable {
 
     /// Returns the refusal if the namespace of a lease has no room for this many more.
     fn namespace_full(&self, name: &str, more: u64) -> Option<OutcomeSummary> {
+        let groups = self.leases.keys().filter(|other| self.version >= 8 && namespace(other) == namespace(name));
+        let shards = groups.flat_map(|it| (0..self.group(it).unwrap_or(0)).map(move |number| format!("{it}:{number}")));
+        self.over_limit(name, more + shards.filter(|shard| !self.leases.contains_key(shard)).count() as u64)
+    }
+
+    /// Returns the same refusal, but reserves no room for shards.
+    fn over_limit(&self, name: &str, more: u64) -> Option<OutcomeSummary> {
         let limit = self.limits.leases_per_namespace;
         let count = self.leases.keys().filter(|other| namespace(other) == namespace(name)).count() as u64;
         (count + more > limit).then_some(OutcomeSummary::Refused(Refusal::NamespaceFull { limit }))

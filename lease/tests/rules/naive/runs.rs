@@ -26,7 +26,10 @@ impl NaiveTable {
         let (name, token) = (&self.meant(&hold.key.name, hold.token), hold.token);
         let Some(lease) = self.leases.get(name) else { return OutcomeSummary::Refused(Refusal::NotFound) };
         let remembered = 8 + usize::from(lease.hold.is_some());
-        if lease.history().take(remembered).any(|(other, _, has_completed, _)| other == token && has_completed) {
+        let is_foreign = self.owners.get(&token).zip(self.sender.as_ref()).is_some_and(|(owner, it)| owner != it);
+        if !(is_foreign && self.version >= 8)
+            && lease.history().take(remembered).any(|(other, _, has_completed, _)| other == token && has_completed)
+        {
             return OutcomeSummary::Put { revision: lease.revision };
         }
         if lease.hold.is_none() || lease.token != token || !self.may_use(lease) {

@@ -10,11 +10,12 @@ enum Step {
     Reclaim(Waiter, String),
     Grant(Waiter, String),
     Yield(String),
+    Review(usize),
 }
 
 impl Request {
     /// Tells whether the places and the shards of the two count for the same worker.
-    fn is_worker_of(&self, other: &Self) -> bool {
+    pub(super) fn is_worker_of(&self, other: &Self) -> bool {
         self.principal == other.principal && self.holder == other.holder
     }
 }
@@ -23,12 +24,14 @@ impl NaiveTable {
     /// Returns the number of shards that the users of a lease have named, or `None` if it has none.
     pub(super) fn shards_in_use(&self, name: &str) -> Option<u32> {
         let lease = self.leases.get(name)?;
-        let holder = lease.hold.iter().map(|hold| &hold.request).filter(|request| request.holder != QUARANTINE_HOLDER);
-        holder.chain(lease.waiters.iter().map(|waiter| &waiter.request)).map(|request| request.terms.shards).next()
+        // This table is never restored, so only callers have the name of the quarantine.
+        let counts = |request: &&Request| request.holder != QUARANTINE_HOLDER || self.version >= 8;
+        let holder = lease.hold.iter().map(|hold| &hold.request).filter(counts);
+        lease.waiters.iter().map(|waiter| &waiter.request).chain(holder).map(|request| request.terms.shards).next()
     }
 
     /// Returns the number of shards of the group that has a lease, if one does.
-    fn group(&self, name: &str) -> Option<usize> {
+    pub(super) fn group(&self, name: &str) -> Option<usize> {
         let placeholder = self.leases.get(name)?.hold.as_ref().filter(|hold| hold.is_placeholder)?;
         Some(placeholder.request.terms.shards as usize).filter(|count| *count != 0)
     }
@@ -62,6 +65,7 @@ impl NaiveTable {
         if self.group(name).is_some() && self.hold(name).yields_from <= now {
             self.hold(name).yields_from = now + 2000;
         }
+        self.lease(name).is_missed = false;
         self.wait(acquire, request)
     }
 
@@ -99,11 +103,17 @@ impl NaiveTable {
                 return Some(Step::Reclaim((*worker).clone(), shard));
             }
         }
+        let shards_of = |worker: &Waiter| {
+            shards_of(worker).into_iter().filter(|(_, shard)| !self.trouble(shard).is_on_trial).collect::<Vec<_>>()
+        };
         let load = |worker: &Waiter| shards_of(worker).len();
         let emptiest = workers.iter().min_by_key(|worker| (load(worker), worker.id))?;
         let rest = count - kept.len() + workers.iter().map(|worker| load(worker)).sum::<usize>();
+        let rest = if self.version >= 8 { count } else { rest };
         let (q, r) = (rest / workers.len(), rest % workers.len());
-        let is_free = |shard: &String| self.leases.get(shard).is_none_or(|lease| lease.hold.is_none());
+        let is_free = |shard: &String| {
+            self.leases.get(shard).is_none_or(|lease| lease.hold.is_none()) && self.trouble(shard).waits_until.is_none()
+        };
         if let Some(shard) = (0..count).map(|number| format!("{name}:{number}")).find(is_free) {
             let has_held_it = |Request { principal, holder, .. }: &Request| {
                 self.leases
@@ -121,19 +131,41 @@ impl NaiveTable {
 
     /// Returns the time from which a group has something to do, if it has.
     pub(super) fn balancing_time(&self, name: &str) -> Option<u64> {
-        let placeholder = self.leases[name].hold.as_ref()?;
-        Some(if let Step::Yield(_) = self.next_step(name)? { placeholder.yields_from } else { placeholder.grants_from })
+        self.first_step(name).map(|(time, _)| time)
+    }
+
+    fn first_step(&self, name: &str) -> Option<(u64, Step)> {
+        let lease = &self.leases[name];
+        let Hold { yields_from, grants_from, .. } = *lease.hold.as_ref()?;
+        let usual =
+            self.next_step(name).map(|step| (if let Step::Yield(_) = step { yields_from } else { grants_from }, step));
+        let retry = lease.troubles.iter().filter_map(|(number, it)| Some((it.waits_until?, *number))).min().and_then(
+            |(time, number)| {
+                let trouble = lease.troubles[&number];
+                let after = if trouble.strikes == 1 { lease.turn? } else { trouble.worker };
+                let attached = lease.waiters.iter().filter(|it| it.detached.is_none());
+                let next = attached.min_by_key(|it| (it.id == trouble.worker, it.id <= after, it.id))?;
+                Some((time.max(grants_from), Step::Grant(next.clone(), format!("{name}:{number}"))))
+            },
+        );
+        let is_used = !lease.waiters.is_empty()
+            || self.holds(name).iter().any(|(_, hold)| hold.yield_at.is_none() || hold.claim.is_some());
+        let review =
+            lease.troubles.iter().filter_map(|(number, it)| Some((it.review_at?, *number))).min().filter(|_| is_used);
+        [usual, retry, review.map(|(time, number)| (time, Step::Review(number)))]
+            .into_iter()
+            .flatten()
+            .min_by_key(|(time, _)| *time)
     }
 
     /// Reclaims, grants and asks for yields, until a group has nothing to do for now.
     pub(super) fn balance(&mut self, name: &str) {
         while self.balancing_time(name).is_some_and(|time| time <= self.clock) {
-            match self.next_step(name).expect("there is a time for it") {
+            match self.first_step(name).expect("there is a time for it").1 {
+                Step::Review(number) => self.review(name, number),
                 _ if self.too_many_ended(name).is_some() => self.pause_group(name, 1000),
                 Step::Yield(shard) => self.begin_yield(&shard, None),
-                Step::Grant(_, shard)
-                    if !self.leases.contains_key(&shard) && self.namespace_full(name, 1).is_some() =>
-                {
+                Step::Grant(_, shard) if !self.leases.contains_key(&shard) && self.over_limit(name, 1).is_some() => {
                     self.pause_group(name, 1000);
                 }
                 Step::Grant(worker, shard) | Step::Reclaim(worker, shard) => self.grant_shard(&shard, &worker),
@@ -144,13 +176,16 @@ impl NaiveTable {
     /// Grants a shard in one change, which also ends its hold as RECLAIMED if it has one.
     fn grant_shard(&mut self, shard: &str, worker: &Waiter) {
         let token = self.next_revision();
-        let new = Lease { create_revision: token, retention: Some(3_600_000), ..Lease::default() };
-        let is_held = self.leases.entry(shard.into()).or_insert(new).hold.is_some();
-        let ended = is_held.then(|| self.close_hold(shard, EndReason::Reclaimed, token));
+        let new =
+            Lease { create_revision: token, idle_since: self.clock, retention: Some(3_600_000), ..Lease::default() };
+        let before = self.leases.entry(shard.into()).or_insert(new).hold.clone();
+        let ended = before.is_some().then(|| self.close_hold(shard, EndReason::Reclaimed, token));
         let Request { principal, holder, duration, terms: Terms { shards, drain_ms, .. }, .. } = worker.request.clone();
         let mut request = Request::without_id(principal, &holder, duration, token);
         (request.terms.shards, request.terms.drain_ms) = (shards, drain_ms.or(Some(30_000)));
         self.begin_hold(shard, request, Some((worker.id, worker.session)), token, ended);
+        self.inherit(shard, before);
+        self.note_grant(shard, worker.id);
         self.notices.push(NoticeSummary::Granted(worker.session, worker.id, token));
     }
 

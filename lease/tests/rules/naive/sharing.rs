@@ -99,7 +99,8 @@ impl NaiveTable {
             revision = self.next_revision();
         }
         let sublease = format!("{name}:{}", self.lowest_free(name));
-        let new = Lease { create_revision: revision, retention: Some(3_600_000), ..Lease::default() };
+        let new =
+            Lease { create_revision: revision, idle_since: self.clock, retention: Some(3_600_000), ..Lease::default() };
         self.leases.entry(sublease.clone()).or_insert(new);
         self.begin_hold(&sublease, request, claim, revision, None);
         sublease

@@ -2,7 +2,7 @@
 
 use tenure_lease::EndReason;
 
-use super::{DELETED, Detached, NaiveTable, NoticeSummary};
+use super::{DELETED, Detached, NaiveTable, NoticeSummary, namespace, sharing::parent};
 
 /// The kinds of timers, in the order in which timers of the same time run.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -53,6 +53,18 @@ impl NaiveTable {
         let now = self.clock;
         self.ended.retain(|ended| now <= ended.at + 300_000);
         self.floors.retain(|floor| now <= floor.at + 300_000);
+    }
+
+    /// Deletes the subleases whose lease is gone, in the order of their numbers.
+    pub(super) fn remove_orphans(&mut self) {
+        let is_orphan = |name: &&String| self.version >= 8 && !self.leases.contains_key(parent(name));
+        let mut orphans: Vec<String> = self.leases.keys().filter(is_orphan).cloned().collect();
+        orphans.sort_by_key(|name| (namespace(name), parent(name).to_owned(), name.len()));
+        for name in orphans {
+            let revision = self.next_revision();
+            self.leases.remove(&name);
+            self.events.push((revision, DELETED, name, None));
+        }
     }
 
     /// Returns all timers: the time, the kind, the id by which equal timers are ordered, and the name of the lease.

@@ -1,5 +1,7 @@
 //! Yields, successors and preemption in the naive table.
 
+use std::collections::BTreeSet;
+
 use tenure_lease::{EndReason, Options, Refusal, ReleaseOutcome, Revoke};
 
 use super::{NaiveTable, OutcomeSummary, Request, UPDATED, Waiter, sharing::parent};
@@ -15,7 +17,7 @@ impl NaiveTable {
         if lease.is_shared() {
             return OutcomeSummary::Refused(self.held_by_another(&lease));
         }
-        if options.successor.as_ref().is_some_and(|successor| !self.name_successor(parent(name), successor)) {
+        if options.successor.as_ref().is_some_and(|successor| !self.name_successor(name, successor)) {
             return self.denied(name);
         }
         self.begin_yield(name, options.terms.drain_ms);
@@ -38,9 +40,13 @@ impl NaiveTable {
 
     /// Makes the first attached waiter of this name the only successor. Returns false if there is none.
     pub(super) fn name_successor(&mut self, name: &str, holder: &str) -> bool {
-        let waiters = &mut self.lease(name).waiters;
+        let (owner, version) = (self.hold(name).request.principal.clone(), self.version);
+        let waiters = &mut self.lease(parent(name)).waiters;
+        let users: BTreeSet<_> =
+            waiters.iter().filter(|it| it.request.holder == holder).map(|it| &it.request.principal).collect();
+        let counts = |request: &Request| version < 8 || users.len() == 1 || request.principal == owner;
         let mut candidates = waiters.iter().filter(|it| it.detached.is_none() && it.request.terms.shards == 0);
-        let named = candidates.find(|waiter| waiter.request.holder == holder);
+        let named = candidates.find(|waiter| waiter.request.holder == holder && counts(&waiter.request));
         let Some(id) = named.map(|waiter| waiter.id) else { return false };
         waiters.iter_mut().for_each(|waiter| waiter.is_successor = waiter.id == id);
         waiters.sort_by_key(Waiter::place);
@@ -51,21 +57,19 @@ impl NaiveTable {
     pub(super) fn preemption_time(&self, name: &str) -> Option<u64> {
         let (hold, first) = (self.leases[name].hold.as_ref()?, self.first_attached(name)?);
         let (held, waiting) = (hold.request.terms, first.request.terms);
-        let is_higher = !hold.is_successor && (first.is_successor || waiting.priority > held.priority);
+        let is_higher =
+            !hold.is_successor && ((first.is_successor && self.version < 8) || waiting.priority > held.priority);
         let may_be_asked = is_higher && held.drain_ms.is_some() && hold.yield_at.is_none();
         waiting.preempt_after_ms.filter(|_| may_be_asked).map(|after| first.since + u64::from(after))
     }
 
-    /// Grants a whole lease. A present hold ends as RECLAIMED, and the new one takes over its yield and its rank.
+    /// Grants a whole lease. A present hold ends as RECLAIMED.
     pub(super) fn take_over(&mut self, name: &str, request: Request) -> u64 {
         let revision = self.next_revision();
         let before = self.lease(name).hold.clone();
         let ended = before.is_some().then(|| self.close_hold(name, EndReason::Reclaimed, revision));
         self.begin_hold(name, request, None, revision, ended);
-        if let Some(before) = before {
-            let hold = self.hold(name);
-            (hold.yield_at, hold.is_successor) = (before.yield_at, before.is_successor);
-        }
+        self.inherit(name, before);
         self.settle(name, None);
         revision
     }

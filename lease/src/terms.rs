@@ -1,41 +1,9 @@
-//! The parameters of commands for sharing, priority, yielding, shards and runs. They travel beside the commands, because
-//! programs build those field by field, and so no command can gain one.
-
-use std::sync::Arc;
+//! The terms of a request: sharing, priority, yielding, shards and runs.
 
 use crate::UnixMillis;
 
 /// The largest number of shards in a group. The caller checks it.
 pub const MAX_SHARDS: u32 = 131_072;
-
-/// The further parameters of one command; see [`crate::LeaseTable::apply_with`]. Start from the default, and set fields.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
-#[non_exhaustive]
-pub struct Options {
-    /// The terms of an acquire. A yield reads only `drain_ms`.
-    pub terms: Terms,
-    /// The holder name of the waiter that a yield, or a release by token, puts before all others. An earlier successor
-    /// goes back to its place.
-    pub successor: Option<Arc<str>>,
-    /// True to turn a [`crate::Command::Revoke`] into a yield: the hold can be renewed for the drain time, and then ends
-    /// by its release or at its deadline. Without `drain_ms`, that of the holder counts, or else its duration.
-    ///
-    /// The outcome is [`crate::Outcome::Released`]. It says "released" if the hold yields, and "not holder" if the token
-    /// is not live. It is [`crate::Outcome::Denied`], and nothing changes, if the successor is no attached waiter.
-    pub yields: bool,
-    /// True to turn a [`crate::Command::Revoke`] into the completion of a run: no request with the due time of the hold, or
-    /// an earlier one, is granted any more. The hold goes on. This takes effect before the expiries of its entry.
-    ///
-    /// The outcome is [`crate::Outcome::Put`], also if one of the lease's recent holds has this token and was completed. It
-    /// is [`crate::Outcome::Ended`] for any other token that is not live, and [`crate::Outcome::Denied`] for a hold without
-    /// a due time.
-    pub completes: bool,
-}
-
-impl Options {
-    /// The options of a command that has none.
-    pub(crate) const NONE: Self = Self { terms: Terms::NONE, successor: None, yields: false, completes: false };
-}
 
 /// The way in which a request shares a lease and competes for it.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]

@@ -1,0 +1,96 @@
+//! The shards and the workers of one group that have failed lately. Every operation takes logarithmic time.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use super::groups::Numbers;
+use crate::{LeaseTime, WaiterId};
+
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(crate) struct ShardTrouble {
+    /// The number of holds that have ended badly.
+    pub(crate) strikes: u32,
+    /// False if they were only released early.
+    pub(crate) has_failed: bool,
+    /// The place of the worker that had the last of them.
+    pub(crate) worker: WaiterId,
+    pub(crate) phase: Phase,
+    /// The end of the phase.
+    pub(crate) until: LeaseTime,
+}
+
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(crate) enum Phase {
+    /// The shard is granted like any other.
+    #[default]
+    Free,
+    Waiting,
+    /// The shard is held, and counts neither for the balance nor against its worker.
+    OnTrial,
+    /// The shard is held like any other, and its trouble ends with this phase.
+    Held,
+}
+
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(crate) struct WorkerTrouble {
+    /// The number of failures in a row.
+    pub(crate) strikes: u32,
+    pub(crate) times_left_out: u32,
+    pub(crate) part: Part,
+    /// The time from which a worker without a part gets one shard.
+    pub(crate) until: LeaseTime,
+    /// The time at which a part that is not full is looked at again.
+    pub(crate) review_at: LeaseTime,
+}
+
+/// The part of the shards that a worker is granted.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(crate) enum Part {
+    #[default]
+    Full,
+    Nothing,
+    One,
+}
+
+/// The first three fields are replicated state, and the others follow from them and from the shards that are held.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub(crate) struct Troubles {
+    pub(crate) shards: BTreeMap<u32, ShardTrouble>,
+    pub(crate) workers: BTreeMap<WaiterId, WorkerTrouble>,
+    /// The worker that was granted a shard last, so that many shards that have failed go to all workers in turn.
+    pub(crate) turn: WaiterId,
+    /// The shards that are held or wait.
+    pub(in crate::table) taken: Numbers,
+    pub(in crate::table) waiting: BTreeSet<(LeaseTime, u32)>,
+    pub(in crate::table) held: BTreeSet<(LeaseTime, u32)>,
+    pub(in crate::table) reviews: BTreeSet<(LeaseTime, WaiterId)>,
+    pub(in crate::table) failing: u32,
+}
+
+impl Troubles {
+    pub(in crate::table) fn set_shard(&mut self, number: u32, trouble: Option<ShardTrouble>) {
+        if let Some(before) = self.shards.remove(&number) {
+            self.failing -= u32::from(before.has_failed);
+            self.held.remove(&(before.until, number));
+            if self.waiting.remove(&(before.until, number)) {
+                self.taken.remove(number);
+            }
+        }
+        let Some(trouble) = trouble else { return };
+        self.shards.insert(number, trouble);
+        self.failing += u32::from(trouble.has_failed);
+        if trouble.phase == Phase::Waiting {
+            self.waiting.insert((trouble.until, number));
+            self.taken.insert(number);
+        } else if trouble.phase != Phase::Free {
+            self.held.insert((trouble.until, number));
+        }
+    }
+
+    pub(in crate::table) fn set_worker(&mut self, id: WaiterId, trouble: Option<WorkerTrouble>) {
+        if let Some(before) = self.workers.remove(&id) {
+            self.reviews.remove(&(before.review_at, id));
+        }
+        self.workers.extend(trouble.map(|trouble| (id, trouble)));
+        self.reviews.extend(trouble.filter(|it| it.part != Part::Full).map(|it| (it.review_at, id)));
+    }
+}

@@ -1,0 +1,237 @@
+//! What a lease knows of the work under it: results, the record of a job, and the state of a group. The messages of the
+//! same names in `tenure.v1` describe the fields. All times are those of the wall clock, because schedules are.
+#![allow(missing_docs, reason = "the protocol has the documentation")]
+
+use std::sync::Arc;
+
+use crate::{UnixMillis, engine::LeaseView};
+
+/// The time by which a run may be late before its job is overdue.
+const GRACE_MS: u64 = 60_000;
+/// The time for which a runner counts after it was heard.
+const RUNNER_MS: u64 = 180_000;
+
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct HoldResult {
+    pub failed: bool,
+    pub code: i32,
+    pub message: Arc<str>,
+}
+
+/// The result and the attempt of one hold.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct HoldNote {
+    pub token: u64,
+    pub result: Option<Arc<HoldResult>>,
+    pub attempt: u32,
+    pub request: u64,
+    /// True if the hold has completed its request.
+    pub is_done: bool,
+}
+
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Work {
+    pub results: Option<Results>,
+    /// The notes of the newest holds that have one, oldest first.
+    pub(crate) notes: Vec<HoldNote>,
+    pub job: Option<Arc<Job>>,
+    /// The number of shards of a group whose last worker is gone without leaving.
+    pub(crate) missed: u32,
+    pub(crate) failing: u32,
+    pub(crate) left_out: u32,
+}
+
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Results {
+    pub failures: u32,
+    pub last_success_time: Option<UnixMillis>,
+    pub last: Arc<HoldResult>,
+    pub last_time: UnixMillis,
+    pub last_request: u64,
+}
+
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Job {
+    /// The newest periods, the present one first.
+    pub periods: Vec<Arc<Period>>,
+    pub next: Option<NextRun>,
+    pub attempts: Attempts,
+    pub settled_until: UnixMillis,
+    pub request: u64,
+    pub request_attempts: Attempts,
+    pub(crate) runners: Vec<Runner>,
+    /// The time at which any runner was heard last, also one that has left since.
+    pub(crate) heard_time: UnixMillis,
+    /// The time at which the last attempt at the next run has ended.
+    pub(crate) tried_time: UnixMillis,
+    pub(crate) resume_time: UnixMillis,
+}
+
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Period {
+    pub since: UnixMillis,
+    pub revision: u64,
+    pub schedules: Vec<Arc<str>>,
+    pub time_zone: Arc<str>,
+    pub paused: bool,
+}
+
+/// In a command, a `start_by` or `finish_by` of 0 stands for its default.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct NextRun {
+    pub due_time: UnixMillis,
+    pub start_by: UnixMillis,
+    pub finish_by: UnixMillis,
+}
+
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct Attempts {
+    pub holds: u32,
+    pub failures: u32,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Runner {
+    pub name: Arc<str>,
+    pub heard_time: UnixMillis,
+}
+
+/// The numbers are those of `tenure.v1.Job.State`.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum JobState {
+    Failing = 1,
+    Overdue,
+    WithoutRunner,
+    Paused,
+    Running,
+    Idle,
+}
+
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct Group {
+    pub shards: u32,
+    pub workers: u32,
+    pub without_holder: u32,
+    pub failing: u32,
+    pub left_out: u32,
+}
+
+/// What a lease is used for. The numbers are those of `tenure.v1.ListRequest.Kind`.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+pub enum Kind {
+    Job = 1,
+    Group,
+}
+
+impl Work {
+    pub(crate) const NONE: &Self =
+        &Self { results: None, notes: Vec::new(), job: None, missed: 0, failing: 0, left_out: 0 };
+
+    #[must_use]
+    pub fn note(&self, token: u64) -> Option<&HoldNote> {
+        self.notes.iter().rfind(|note| note.token == token)
+    }
+
+    /// Tells whether the lease must stay until it is deleted, because nobody would miss its work otherwise.
+    pub(crate) fn keeps_lease(&self) -> bool {
+        self.missed != 0 || self.job.as_ref().is_some_and(|job| !job.periods.is_empty())
+    }
+
+    /// Returns the bytes that count for quotas.
+    pub(crate) fn counted_bytes(&self) -> u64 {
+        self.job.iter().flat_map(|job| &job.periods).map(|period| period.counted_bytes()).sum()
+    }
+
+    /// Estimates the memory. The number decides which events are kept, so its rule belongs to the cluster version.
+    pub(crate) fn bytes(&self) -> usize {
+        let results = self.notes.iter().map(|note| note.result.as_ref().map_or(0, |result| result.message.len()));
+        let runners = self.job.iter().flat_map(|job| &job.runners).map(|runner| runner.name.len());
+        results.chain(runners).map(|text| text + 32).sum::<usize>() + self.counted_bytes() as usize
+    }
+}
+
+impl Period {
+    pub(crate) fn counted_bytes(&self) -> u64 {
+        self.schedules.iter().chain([&self.time_zone]).map(|text| text.len() as u64).sum()
+    }
+}
+
+impl Job {
+    #[must_use]
+    pub fn is_paused(&self) -> bool {
+        self.periods.first().is_some_and(|period| period.paused)
+    }
+
+    #[must_use]
+    pub fn has_schedules(&self) -> bool {
+        self.periods.first().is_some_and(|period| !period.schedules.is_empty())
+    }
+
+    #[must_use]
+    pub fn period_revision(&self) -> u64 {
+        self.periods.first().map_or(0, |period| period.revision)
+    }
+
+    #[must_use]
+    pub fn next_due(&self) -> Option<UnixMillis> {
+        self.next.map(|next| next.due_time)
+    }
+
+    /// Returns the runners that count at this time.
+    pub fn runners(&self, wall: UnixMillis) -> impl Iterator<Item = &Runner> {
+        self.runners.iter().filter(move |runner| wall.0.saturating_sub(runner.heard_time.0) <= RUNNER_MS)
+    }
+
+    /// Returns the time from which the job is late. `running` is the due time that holds the lease.
+    fn late_from(&self, running: Option<UnixMillis>) -> Option<UnixMillis> {
+        let next = self.next.filter(|_| !self.is_paused())?;
+        let late_from = match self.attempts.holds {
+            0 => next.start_by,
+            // bug_hung_run_is_healthy: a job is never overdue while its lease is held.
+            _ if running.is_some() && crate::bug!("bug_hung_run_is_healthy") => return None,
+            _ if running == Some(next.due_time) => next.finish_by,
+            _ => next.start_by.max(self.tried_time).min(next.finish_by),
+        };
+        Some(late_from.max(self.resume_time))
+    }
+}
+
+impl JobState {
+    pub const ALL: [Self; 6] =
+        [Self::Failing, Self::Overdue, Self::WithoutRunner, Self::Paused, Self::Running, Self::Idle];
+
+    /// Tells whether somebody must be told.
+    #[must_use]
+    pub fn is_trouble(self) -> bool {
+        self < Self::Paused
+    }
+}
+
+impl LeaseView {
+    /// Returns all states that apply to a job, of which the first is its state. A lease without a record has none.
+    #[must_use]
+    pub fn job_states(&self, wall: UnixMillis) -> Vec<JobState> {
+        let (work, running) = (self.work(), self.standing().due_time);
+        let Some(job) = &work.job else { return Vec::new() };
+        let is_requested = self.holder.is_some() && work.note(self.token).is_some_and(|note| note.request != 0);
+        let applies = |state: &JobState| match state {
+            JobState::Failing => work.results.as_ref().is_some_and(|results| results.failures > 0),
+            JobState::Overdue => job.late_from(running).is_some_and(|late| wall.0.saturating_sub(late.0) > GRACE_MS),
+            JobState::WithoutRunner => job.has_schedules() && wall.0.saturating_sub(job.heard_time.0) > RUNNER_MS,
+            JobState::Paused => job.is_paused(),
+            JobState::Running => running.is_some() || is_requested,
+            JobState::Idle => false,
+        };
+        let states: Vec<_> = JobState::ALL.into_iter().filter(applies).collect();
+        if states.is_empty() { vec![JobState::Idle] } else { states }
+    }
+
+    /// Returns the state of a group that is in use or missed.
+    #[must_use]
+    pub fn group(&self) -> Option<Group> {
+        let (standing, &Work { missed, failing, left_out, .. }) = (self.standing(), self.work());
+        let shards = if standing.is_placeholder { standing.shards } else { missed };
+        let without_holder = shards.saturating_sub(standing.subleases);
+        (shards != 0).then_some(Group { shards, workers: self.waiters, without_holder, failing, left_out })
+    }
+}
