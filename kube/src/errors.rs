@@ -169,6 +169,13 @@ fn about(failure: Failure, name: &str) -> Failure {
 /// Returns the error for a command that the lease table refused.
 pub(crate) fn refused(refusal: &Refusal, name: &str) -> Failure {
     match refusal {
+        Refusal::HeldByAnother { holder, .. } if **holder == *tenure_lease::SHARED_HOLDER => conflict(
+            name,
+            &format!(
+                "the lease is held by {}; stop those who share it, or run `tenure delete --force`",
+                quoted(holder)
+            ),
+        ),
         Refusal::HeldByAnother { holder, left_ms, .. } => held_by_another(name, holder, *left_ms),
         Refusal::WaitedFor { waiters } => conflict(
             name,

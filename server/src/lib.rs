@@ -15,6 +15,8 @@ mod run;
 mod storage;
 
 pub use api::access::{TOKEN_PREFIX, explain_policy};
+#[doc(hidden)]
+pub use base::log_queue;
 pub use base::{clock, descriptors, log_level};
 pub use ports::net;
 pub use recovery::check;

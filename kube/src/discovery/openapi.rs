@@ -24,11 +24,12 @@ static LEASES_PROTOBUF: LazyLock<Document> =
 static OLD_JSON: LazyLock<Document> =
     LazyLock::new(|| Document::new(openapi_v2_json::document(&leases()).to_string().into_bytes(), "application/json"));
 
-static OLD: LazyLock<Document> = LazyLock::new(|| Document::new(openapi_v2::document(), openapi_v2::MEDIA_TYPE));
+static OLD: LazyLock<Document> = LazyLock::new(|| {
+    Document::new(openapi_v2::document(&openapi_v2_json::document(&leases())), openapi_v2::MEDIA_TYPE)
+});
 
 /// The types that are described, with all types in them.
-pub(super) const SCHEMAS: [&Message; 4] =
-    [&schema::LEASE, &schema::LEASE_LIST, &schema::STATUS, &schema::DELETE_OPTIONS];
+const SCHEMAS: [&Message; 4] = [&schema::LEASE, &schema::LEASE_LIST, &schema::STATUS, &schema::DELETE_OPTIONS];
 
 /// Returns the OpenAPI document at a path, if there is one.
 pub(super) fn document(path: &str, accept: Option<&str>) -> Option<Document> {
@@ -60,14 +61,14 @@ fn leases() -> Value {
 }
 
 /// Returns the name of a type in OpenAPI documents of Kubernetes.
-pub(super) fn component(message: &Message) -> String {
+fn component(message: &Message) -> String {
     let package =
         if message.name.starts_with("Lease") { "api.coordination.v1" } else { "apimachinery.pkg.apis.meta.v1" };
     format!("io.k8s.{package}.{}", message.name)
 }
 
 /// Returns these types and all types in them, each of them once.
-pub(super) fn types(roots: &[&'static Message]) -> Vec<&'static Message> {
+fn types(roots: &[&'static Message]) -> Vec<&'static Message> {
     let mut found: Vec<&Message> = Vec::new();
     let mut next = roots.to_vec();
     while let Some(message) = next.pop() {
@@ -99,7 +100,7 @@ fn schema_of(message: &Message) -> Value {
 }
 
 /// Returns the kinds of objects that have this type, if any.
-pub(super) fn group_version_kind(message: &Message) -> Option<Value> {
+fn group_version_kind(message: &Message) -> Option<Value> {
     let group = if message.name.starts_with("Lease") { COORDINATION } else { "" };
     (message.fields[0].name == "kind" && message.fields[1].name == "apiVersion")
         .then(|| json!([kind(group, message.name)]))
@@ -107,16 +108,6 @@ pub(super) fn group_version_kind(message: &Message) -> Option<Value> {
 
 fn kind(group: &str, kind: &str) -> Value {
     json!({ "group": group, "version": "v1", "kind": kind })
-}
-
-/// Returns the field by which a strategic merge patch finds the items of a list. It is empty if they are texts, and
-/// `None` if patches replace the list.
-pub(super) fn patch_merge_key(field: &Field) -> Option<&'static str> {
-    match field.name {
-        "finalizers" => Some(""),
-        "ownerReferences" => Some("uid"),
-        _ => None,
-    }
 }
 
 /// Describes a field.
@@ -135,17 +126,18 @@ fn property(field: &Field) -> Value {
         Kind::FieldSet => json!({ "type": "object" }),
     };
     property["description"] = field.about.into();
-    if let Some(key) = patch_merge_key(field) {
+    // A strategic merge patch merges these two lists, and replaces all others.
+    if matches!(field.name, "finalizers" | "ownerReferences") {
         property["x-kubernetes-patch-strategy"] = "merge".into();
-        if !key.is_empty() {
-            property["x-kubernetes-patch-merge-key"] = key.into();
-        }
+    }
+    if field.name == "ownerReferences" {
+        property["x-kubernetes-patch-merge-key"] = "uid".into();
     }
     property
 }
 
 /// Describes the operations on leases.
-pub(super) fn paths() -> Value {
+fn paths() -> Value {
     let parameter = |name: &str, place: &str, kind: &str| json!({ "name": name, "in": place, "required": place == "path", "schema": { "type": kind } });
     let query =
         |names: &[(&str, &str)]| names.iter().map(|(name, kind)| parameter(name, "query", kind)).collect::<Value>();

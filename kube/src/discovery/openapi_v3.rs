@@ -3,7 +3,6 @@
 
 use serde_json::Value;
 
-use super::openapi_v2::{put_extension, put_named};
 use crate::protobuf::{put_bytes, put_integer, put_nested};
 
 /// The media type of the document in answers. Clients may also ask for it with an `@` before the last version.
@@ -38,7 +37,7 @@ fn items(value: &Value) -> &[Value] {
 }
 
 /// Writes those of these fields that an object has. Each is a text, a list of texts, or a truth value.
-fn put_texts(object: &Value, fields: &[(&str, u32)], out: &mut Vec<u8>) {
+pub(super) fn put_texts(object: &Value, fields: &[(&str, u32)], out: &mut Vec<u8>) {
     for (name, number) in fields {
         for value in items(&object[name]) {
             match value {
@@ -51,19 +50,30 @@ fn put_texts(object: &Value, fields: &[(&str, u32)], out: &mut Vec<u8>) {
 }
 
 /// Writes a message, or one for each item of a list.
-fn put_each(number: u32, value: &Value, write: impl Fn(&Value, &mut Vec<u8>), out: &mut Vec<u8>) {
+pub(super) fn put_each(number: u32, value: &Value, write: impl Fn(&Value, &mut Vec<u8>), out: &mut Vec<u8>) {
     items(value).iter().for_each(|item| put_nested(number, out, |out| write(item, out)));
 }
 
-fn put_map(number: u32, map: &Value, write: impl Fn(&Value, &mut Vec<u8>), out: &mut Vec<u8>) {
+/// Writes an entry of a map, which has a name and a value.
+fn put_named(number: u32, name: &str, out: &mut Vec<u8>, write: impl FnOnce(&mut Vec<u8>)) {
+    put_nested(number, out, |entry| {
+        put_bytes(1, name.as_bytes(), entry);
+        put_nested(2, entry, write);
+    });
+}
+
+pub(super) fn put_map(number: u32, map: &Value, write: impl Fn(&Value, &mut Vec<u8>), out: &mut Vec<u8>) {
     for (name, value) in map.as_object().into_iter().flatten() {
         put_named(number, name, out, |out| write(value, out));
     }
 }
 
-fn put_extensions(number: u32, object: &Value, out: &mut Vec<u8>) {
+/// Writes the extensions of an object, whose values are YAML.
+pub(super) fn put_extensions(number: u32, object: &Value, out: &mut Vec<u8>) {
     let extensions = object.as_object().into_iter().flatten().filter(|(name, _)| name.starts_with("x-"));
-    extensions.for_each(|(name, value)| put_extension(number, name, value, out));
+    for (name, value) in extensions {
+        put_named(number, name, out, |any| put_bytes(2, value.to_string().as_bytes(), any));
+    }
 }
 
 fn put_path(item: &Value, out: &mut Vec<u8>) {

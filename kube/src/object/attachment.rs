@@ -9,6 +9,7 @@
 
 use serde_json::Value;
 use tenure_lease::{Attachment, Lease};
+use uuid::Uuid;
 
 use super::json_text;
 use crate::{time, varint};
@@ -114,32 +115,15 @@ fn mark(text: &[u8], name: &str, shared: &mut Vec<u8>, own: &mut Vec<u8>) {
     shared.extend_from_slice(rest);
 }
 
-/// Reads a UUID in the form in which [`uuid`] writes it.
+/// Reads a UUID in the form in which [`uuid()`] writes it.
 fn parse_uuid(text: &[u8; 36]) -> Option<u128> {
-    let mut uuid = 0;
-    for (position, byte) in text.iter().enumerate() {
-        let digit = match byte {
-            b'-' if matches!(position, 8 | 13 | 18 | 23) => continue,
-            _ if matches!(position, 8 | 13 | 18 | 23) => return None,
-            b'0'..=b'9' => byte - b'0',
-            b'a'..=b'f' => byte - b'a' + 10,
-            _ => return None,
-        };
-        uuid = uuid << 4 | u128::from(digit);
-    }
-    Some(uuid)
+    let uuid = Uuid::try_parse_ascii(text).ok()?;
+    (!text.iter().any(u8::is_ascii_uppercase)).then(|| uuid.as_u128())
 }
 
 /// Returns a UUID with its hyphens.
 pub(crate) fn uuid(uuid: u128) -> String {
-    let mut text = String::with_capacity(36);
-    for place in 0..32 {
-        if matches!(place, 8 | 12 | 16 | 20) {
-            text.push('-');
-        }
-        text.push(b"0123456789abcdef"[(uuid >> (124 - 4 * place)) as usize & 15].into());
-    }
-    text
+    Uuid::from_u128(uuid).to_string()
 }
 
 /// Reads a time in whole seconds, which a quote must follow.

@@ -117,26 +117,6 @@ pub(super) fn set(object: &mut Value, mut entries: Vec<Entry>) {
     }
 }
 
-/// Sets the time of the only manager, if it has all the fields that it writes now. Returns false if that is not all.
-///
-/// Nearly all writes are renewals, and nearly all of those are like this.
-pub(super) fn touch(object: &mut Value, manager: &str, written: &FieldSet, now: &str) -> bool {
-    let managed = object.get_mut("metadata").and_then(|metadata| metadata.get_mut("managedFields")?.as_array_mut());
-    let Some([Value::Object(entry)]) = managed.map(Vec::as_mut_slice) else { return false };
-    let has = |name: &str, value: &str| entry.get(name).is_some_and(|found| found == value);
-    let is_own = has("manager", manager)
-        && has("operation", "Update")
-        && has("apiVersion", API_VERSION)
-        && has("fieldsType", FIELDS_TYPE)
-        && !entry.contains_key("subresource")
-        && entry.get("fieldsV1").is_some_and(|fields| written.is_within(fields));
-    match entry.get_mut("time") {
-        Some(time) if is_own => *time = now.into(),
-        _ => return false,
-    }
-    true
-}
-
 fn place(entry: &Entry) -> (Operation, Option<&str>, &str, &str) {
     (entry.operation, entry.time.as_deref(), &entry.manager, &entry.subresource)
 }

@@ -83,11 +83,6 @@ impl Node {
         // An empty tree stands for the field itself.
         Self { itself: parts.is_empty() || tree.get(ITSELF).is_some(), parts }
     }
-
-    fn is_within(&self, tree: &Value) -> bool {
-        let itself = tree.get(ITSELF).is_some() || tree.as_object().is_some_and(Map::is_empty);
-        (itself || !self.itself) && self.parts.is_within(tree)
-    }
 }
 
 impl FieldSet {
@@ -112,11 +107,6 @@ impl FieldSet {
 
     pub(super) fn is_empty(&self) -> bool {
         self.0.is_empty()
-    }
-
-    /// Tells whether a written set has all these fields. This is faster than to read that set.
-    pub(super) fn is_within(&self, tree: &Value) -> bool {
-        self.0.iter().all(|(step, node)| tree.get(step.written()).is_some_and(|tree| node.is_within(tree)))
     }
 
     /// Adds the field at this path, without its parts.
@@ -244,7 +234,6 @@ mod tests {
             let mut rest = a.clone();
             rest.remove(&b);
             prop_assert!(rest.common(&b).is_empty());
-            prop_assert_eq!(a.is_within(&b.written()), rest.is_empty());
             rest.add(&common);
             prop_assert_eq!(&rest, &a);
             let mut both = a.clone();

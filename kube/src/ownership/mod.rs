@@ -27,10 +27,6 @@ pub use manager::{applying_manager, manager};
 #[must_use]
 pub fn update(before: Option<&Value>, mut after: Value, manager: &str, now: &str) -> Value {
     let Changes { written, removed } = Changes::between(before, &after);
-    let only_writes = before.is_some() && removed.is_empty() && !written.is_empty();
-    if only_writes && entries::touch(&mut after, manager, &written, now) {
-        return after;
-    }
     let mut managers = match entries::of(&after) {
         _ if entries::is_reset(&after) => Vec::new(),
         // Clients that know nothing of managers do not send them back.

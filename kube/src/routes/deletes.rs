@@ -68,14 +68,9 @@ impl<S: Store> Call<S> {
     /// Deletes all selected leases of a namespace, and returns their last states if the caller may list them.
     pub(super) async fn delete_collection(&self, namespace: &str) -> Result<Answer, Failure> {
         let options = self.delete_options()?;
-        let needs = [Verb::Delete, Verb::Revoke].map(|verb| Need {
-            verb,
-            namespace: Some(namespace),
-            name: None,
-            holder: None,
-        });
+        let need = |verb| Need { verb, namespace: Some(namespace), name: None, holder: None };
         let rights = self.rights("deletecollection");
-        rights.check_any(&needs)?;
+        rights.check_any(&[Verb::Delete, Verb::Revoke].map(need))?;
         let (selection, may_list) = (self.selection(Some(namespace))?, rights.may_list(namespace));
         self.store.caught_up(Freshness::Linearizable).await?;
         let mut leases = Found::new(&*self.store, &self.caller, &selection, 0);
@@ -88,6 +83,7 @@ impl<S: Store> Call<S> {
             _ => failure,
         };
         let (mut deleted, mut bytes, mut has_room, now) = (Vec::new(), 0, may_list, self.now());
+        let mut conflict = None;
         loop {
             let (at, keys) = leases
                 .visit(|at, leases| {
@@ -103,7 +99,15 @@ impl<S: Store> Call<S> {
                     deletions.push_back(self.delete_one(key, &options, &now));
                 }
                 while let Some(lease) = deletions.next().await {
-                    let Some(lease) = lease.map_err(hide)? else { continue };
+                    let lease = match lease.map_err(hide) {
+                        // A lease that cannot go, such as a shared one, must not keep those behind it.
+                        Err(failure) if failure.code == 409 => {
+                            conflict.get_or_insert(failure);
+                            continue;
+                        }
+                        lease => lease?,
+                    };
+                    let Some(lease) = lease else { continue };
                     let length = lease.to_string().len();
                     bytes += length;
                     has_room = has_room && bytes <= MAX_BYTES && self.count_memory(memory_of_request(length)).is_ok();
@@ -113,6 +117,7 @@ impl<S: Store> Call<S> {
                 }
             }
             if leases.rest().is_none() {
+                conflict.map_or(Ok(()), Err)?;
                 return self.large(move || Answer::ok(list(at.revision, deleted))).await;
             }
         }

@@ -5,11 +5,14 @@ use std::{sync::Arc, time::Duration};
 use http::{Extensions, HeaderMap};
 use parking_lot::Mutex;
 use tenure_console::{ClusterReport, Ending, LeaseReport, Replica, Right, Settings, Viewer};
-use tenure_lease::{Event, Hold, HoldFacts, LeaseKey, LeaseTime, Leases, Terms, UnixMillis};
+use tenure_lease::{
+    Event, Hold, HoldFacts, LeaseKey, LeaseTime, Leases, Terms, UnixMillis,
+    engine::{EventView, HoldNote, LeaseView},
+};
 use tenure_proto::v1::{self, cluster_service_server::ClusterService as _};
 use tonic::{Request, Status, metadata::MetadataMap};
 
-use super::grpc::{Service, cluster::Cluster, read, status, write};
+use super::grpc::{Service, cluster::Cluster, jobs, read, status, write};
 use crate::{
     api::access::{Need, Permissions, Verb},
     config::{ConsoleMode, Security, TlsMode, TlsSettings},
@@ -104,11 +107,14 @@ impl Replica for ConsoleReplica {
     }
 
     async fn history(&self, key: &LeaseKey, limit: usize) -> Vec<Hold> {
-        self.history_with_facts(key, limit).await.0
+        self.history_with_notes(key, limit).await.0
     }
 
-    async fn history_with_facts(&self, key: &LeaseKey, limit: usize) -> (Vec<Hold>, Vec<HoldFacts>) {
-        read::known_holds(&self.service, key, limit).await.map(|known| (known.holds, known.facts)).unwrap_or_default()
+    async fn history_with_notes(&self, key: &LeaseKey, limit: usize) -> (Vec<Hold>, Vec<HoldFacts>, Vec<HoldNote>) {
+        read::known_holds(&self.service, key, limit)
+            .await
+            .map(|known| (known.holds, known.facts, known.notes))
+            .unwrap_or_default()
     }
 
     fn hold_facts(&self, key: &LeaseKey, holds: &[Hold]) -> Vec<HoldFacts> {
@@ -119,6 +125,21 @@ impl Replica for ConsoleReplica {
     fn changes(&self) -> Vec<Arc<Event>> {
         let table = self.service.parts.applied_state.table.read();
         table.events_after(table.watch_floor()).unwrap_or_default()
+    }
+
+    fn view(&self, key: &LeaseKey) -> Option<LeaseView> {
+        self.service.parts.applied_state.table.read().view_of(key)
+    }
+
+    fn change_views(&self) -> Vec<EventView> {
+        let table = self.service.parts.applied_state.table.read();
+        table.event_views_after(table.watch_floor()).unwrap_or_default()
+    }
+
+    fn workers_left_out(&self, key: &LeaseKey, limit: usize) -> Vec<Arc<str>> {
+        let table = self.service.parts.applied_state.table.read();
+        let workers = table.first_waiters(key, limit).into_iter().zip(table.are_left_out(key, limit));
+        workers.filter_map(|(worker, is_left_out)| is_left_out.then_some(worker.holder)).collect()
     }
 
     async fn cluster(&self) -> ClusterReport {
@@ -228,5 +249,18 @@ impl Viewer for ConsoleViewer {
         let successor = successor.unwrap_or_default().to_owned();
         let call = self.call(v1::YieldRequest { namespace, name, token, drain, successor });
         Ok(write::request_yield(&self.service, call).await?.yielding_token == token)
+    }
+
+    async fn update_job(&self, key: &LeaseKey, action: v1::update_job_request::Action) -> Result<bool, Status> {
+        let (namespace, name) = (key.namespace.to_string(), key.name.to_string());
+        let call = self.call(v1::UpdateJobRequest { namespace, name, action: action.into(), ..Default::default() });
+        Ok(jobs::update(&self.service, call).await?.changed)
+    }
+
+    async fn delete(&self, key: &LeaseKey) -> Result<(), Status> {
+        let (namespace, name) = (key.namespace.to_string(), key.name.to_string());
+        write::delete(&self.service, self.call(v1::DeleteRequest { namespace, name, ..Default::default() }))
+            .await
+            .map(drop)
     }
 }

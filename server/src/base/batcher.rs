@@ -2,8 +2,11 @@
 
 use std::mem;
 
+use futures::{StreamExt as _, future::OptionFuture, stream::FuturesUnordered};
 use parking_lot::Mutex;
 use tokio::sync::{Notify, oneshot};
+
+use super::overlap::Overlap;
 
 /// Gathers callers into batches, each of which gets one answer.
 ///
@@ -31,6 +34,28 @@ impl<T: Clone> Batcher<T> {
             Ok(answer) => answer,
             // Unreachable: a batch without an answer puts its waiters back, and the batcher outlives this borrow.
             Err(_) => std::future::pending().await,
+        }
+    }
+
+    /// Gives each batch to `answer`, several at a time if `overlap` allows that. Never returns.
+    pub(crate) async fn answer_all<'a, F: Future<Output = ()>>(
+        &'a self,
+        overlap: impl Fn() -> Overlap,
+        mut answer: impl FnMut(Batch<'a, T>) -> F,
+    ) {
+        let (mut under_way, mut pause) = (FuturesUnordered::new(), None);
+        loop {
+            let Overlap { most, gap } = overlap();
+            let may_begin = under_way.is_empty() || (pause.is_none() && under_way.len() < most);
+            tokio::select! {
+                biased;
+                Some(()) = under_way.next() => {}
+                batch = self.next_batch(), if may_begin => {
+                    under_way.push(answer(batch));
+                    pause = (most > 1).then(|| Box::pin(tokio::time::sleep(gap)));
+                }
+                Some(()) = OptionFuture::from(pause.as_mut()) => pause = None,
+            }
         }
     }
 
@@ -102,6 +127,29 @@ mod tests {
         assert!(poll!(&mut second).is_pending());
         batcher.next_batch().await.answer(&1);
         assert_eq!((first.await, second.await), (1, 1));
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn caller_waits_for_the_batch_before_its_own_only_where_batches_do_not_overlap() {
+        let ms = std::time::Duration::from_millis;
+        for (round_trip, is_in_time) in [(0, false), (80, true)] {
+            let batcher = Batcher::default();
+            let answering = batcher.answer_all(
+                || Overlap::for_round_trip(ms(round_trip)),
+                |batch| async move {
+                    tokio::time::sleep(ms(80)).await;
+                    batch.answer(&());
+                },
+            );
+            let second = async {
+                tokio::time::sleep(ms(1)).await;
+                tokio::time::timeout(ms(90), batcher.wait()).await
+            };
+            tokio::select! {
+                () = answering => unreachable!(),
+                ((), second) = futures::future::join(batcher.wait(), second) => assert_eq!(second.is_ok(), is_in_time),
+            }
+        }
     }
 
     #[tokio::test]

@@ -6,6 +6,10 @@ pub mod clock;
 pub mod descriptors;
 pub(crate) mod failpoint;
 pub mod log_level;
+#[doc(hidden)]
+pub mod log_queue;
 pub(crate) mod log_throttle;
+pub(crate) mod memory;
+pub(crate) mod overlap;
 pub(crate) mod remedy;
 pub(crate) mod telemetry;

@@ -52,7 +52,14 @@ pub(crate) struct Additions {
     pub(crate) failover: Option<String>,
     /// `None`: nobody may speak for others.
     pub(crate) front_proxy: Option<Arc<FrontProxy>>,
+    /// True if this replica serves clients as a learner, and is never promoted to a voter.
+    pub(crate) stays_learner: bool,
+    /// The largest number of connections to each of the ports `client` and `kube`. `None`: it follows the memory.
+    pub(crate) connections: Option<u64>,
 }
+
+/// The largest value of `limits.connections`. The limits on the calls and watches of a replica are made for it.
+pub(crate) const MAX_CONNECTIONS: u64 = 60_000;
 
 impl Settings {
     /// Returns the keys and sections that differ in `new`, and that a running replica cannot change.
@@ -140,7 +147,11 @@ pub struct Addresses {
     pub kube: String,
 }
 
-/// The timing of heartbeats and elections. Set it alike on all replicas.
+/// The longest round trip between replicas for which there is a timing.
+const MAX_ROUND_TRIP: Duration = Duration::from_millis(500);
+
+/// The timing of heartbeats and elections. Set it alike on all replicas. With the default, elections wait longer where
+/// the measured round trip needs that. Any other timing is kept as it is.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct RaftTiming {
     /// The time between two heartbeats of the raft leader. Default 50 ms.
@@ -163,7 +174,15 @@ impl RaftTiming {
 
     /// Returns the longest round trip for which this timing is made.
     pub(crate) fn max_round_trip(&self) -> Duration {
-        self.election_min / 3
+        if *self == Self::default() { MAX_ROUND_TRIP } else { self.election_min / 3 }
+    }
+
+    /// Returns the timing that is in force at a measured round trip.
+    pub(crate) fn at(self, round_trip: Duration) -> Self {
+        if self != Self::default() {
+            return self;
+        }
+        Self { heartbeat: self.heartbeat, ..Self::for_round_trip(round_trip.min(MAX_ROUND_TRIP)) }
     }
 
     /// Returns the timeout for a request to another replica, where `usual` is right for replicas that are near each
@@ -211,21 +230,9 @@ impl ServiceLimits {
     pub(crate) const MAX_LEASES_PER_NAMESPACE: u64 = 1 << 40;
     pub(crate) const MAX_WAITERS_PER_LEASE: u64 = 10_000;
 
-    /// Returns the `max_duration` for a limit that an operator has set. A limit equal to the default gets one more
-    /// nanosecond, which tells the two apart and allows nothing more. Programs build this struct by all of its fields,
-    /// so it cannot have a new one for that.
-    pub(crate) fn chosen_max_duration(limit: Duration) -> Duration {
-        limit + Duration::from_nanos((limit == Self::default().max_duration).into())
-    }
-
-    /// Returns the longest duration of a lease, in whole milliseconds.
-    pub(crate) fn longest(&self) -> Duration {
-        self.max_duration - Duration::from_nanos((self.max_duration.subsec_nanos() % 1_000_000).into())
-    }
-
-    /// Returns the same if an operator has set it.
+    /// Returns `max_duration` if an operator has chosen another than the default.
     pub(crate) fn longest_if_set(&self) -> Option<Duration> {
-        (self.max_duration != Self::default().max_duration).then(|| self.longest())
+        (self.max_duration != Self::default().max_duration).then_some(self.max_duration)
     }
 }
 

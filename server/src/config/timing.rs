@@ -40,60 +40,39 @@ fn by_distance(source: &Source<'_>, section: &RaftSection) -> Result<RaftTiming,
         _ => ms(50),
     };
     let given = section.round_trip.as_ref();
-    source.duration("raft.round_trip", given, of_profile, ms(1)..=ms(500)).map(RaftTiming::for_round_trip)
+    source.duration("raft.round_trip", given, of_profile, ms(1)..=super::MAX_ROUND_TRIP).map(RaftTiming::for_round_trip)
 }
 
 pub(super) fn raft(source: &Source<'_>, section: &RaftSection) -> Result<RaftTiming, ConfigError> {
     let default = by_distance(source, section)?;
     let ms = Duration::from_millis;
+    let heartbeat = ("raft.heartbeat", section.heartbeat.as_ref());
+    let election_min = ("raft.election_min", section.election_min.as_ref());
+    let election_max = ("raft.election_max", section.election_max.as_ref());
+    let read = |(key, given), default, range| source.duration(key, given, default, range);
     let timing = RaftTiming {
-        heartbeat: source.duration(
-            "raft.heartbeat",
-            section.heartbeat.as_ref(),
-            default.heartbeat,
-            ms(5)..=ms(10_000),
-        )?,
-        election_min: source.duration(
-            "raft.election_min",
-            section.election_min.as_ref(),
-            default.election_min,
-            ms(20)..=ms(60_000),
-        )?,
-        election_max: source.duration(
-            "raft.election_max",
-            section.election_max.as_ref(),
-            default.election_max,
-            ms(30)..=ms(120_000),
-        )?,
+        heartbeat: read(heartbeat, default.heartbeat, ms(5)..=ms(10_000))?,
+        election_min: read(election_min, default.election_min, ms(20)..=ms(60_000))?,
+        election_max: read(election_max, default.election_max, ms(30)..=ms(120_000))?,
     };
     // The error names a key that the file has, because the defaults agree with each other.
+    let conflict = |other, message: String| match (other, election_min) {
+        ((key, Some(at)), _) | (_, (key, Some(at))) => source.error_at(at, key, message),
+        (_, (key, None)) => source.error_for_file(key, message),
+    };
     if timing.heartbeat * 2 >= timing.election_min {
         let message = format!(
             "twice the heartbeat ({:?}) must be less than election_min ({:?}), so that one lost heartbeat starts no election",
             timing.heartbeat, timing.election_min
         );
-        let (key, at) = match (&section.heartbeat, &section.election_min) {
-            (Some(at), _) => ("raft.heartbeat", Some(at)),
-            (None, at) => ("raft.election_min", at.as_ref()),
-        };
-        return Err(at.map_or_else(
-            || source.error_for_file(key, message.clone()),
-            |at| source.error_at(at, key, message.clone()),
-        ));
+        return Err(conflict(heartbeat, message));
     }
     if timing.election_min >= timing.election_max {
         let message = format!(
             "election_min ({:?}) must be less than election_max ({:?})",
             timing.election_min, timing.election_max
         );
-        let (key, at) = match (&section.election_max, &section.election_min) {
-            (Some(at), _) => ("raft.election_max", Some(at)),
-            (None, at) => ("raft.election_min", at.as_ref()),
-        };
-        return Err(at.map_or_else(
-            || source.error_for_file(key, message.clone()),
-            |at| source.error_at(at, key, message.clone()),
-        ));
+        return Err(conflict(election_max, message));
     }
     Ok(timing)
 }

@@ -60,13 +60,13 @@ reasons! {
     LEASE_IS_SHARED: FailedPrecondition, retry None, "Nothing was changed. List its subleases with subleases_of, and revoke each or ask it to yield.";
     /// The lease is in use with another number of shards than the request names, or with none.
     SHARDS_MISMATCH: FailedPrecondition, retry None, "Nothing was changed. Name the number that is in use (metadata: shards, 0 for none), or use another lease. To change it, first stop all who use the lease.";
-    /// Nobody of the successor's name waits for the lease, or that waiter is disconnected.
+    /// Nobody of the successor's name waits for the lease, or it is disconnected, or several users have that name.
     NO_SUCH_WAITER: FailedPrecondition, retry None, "Nothing was changed. Start the successor (metadata: successor), see it in the queue, and ask again.";
     /// The put declares a hold, and somebody else holds the lease.
     HELD_BY_ANOTHER: FailedPrecondition, retry None, "Nothing was changed. Wait until that hold is over (metadata: holder, token, expires_in_ms), or acquire with wait_for.";
     /// The put's request_id was granted once, or barred, and will not be granted again. Or a hold has ended before its run was completed.
     HOLD_ENDED: FailedPrecondition, retry None, "Nothing was changed by this repeat. Get the lease; send a new request_id to ask anew (metadata: token, reason).";
-    /// The namespace has as many leases as its limit allows.
+    /// The namespace has as many leases as its limit allows, with the shards that its groups have yet to create.
     NAMESPACE_FULL: ResourceExhausted, retry None, "Delete leases, or give them a retention.";
     /// The lease has as many waiters as its limit allows.
     QUEUE_FULL: ResourceExhausted, retry ms(1_000), "Try again later.";
@@ -111,7 +111,7 @@ reasons! {
     /// The cluster has removed this replica, which still runs.
     REMOVED_FROM_CLUSTER: Unavailable, retry ms(10), "Not applied. Send the same to another replica, and take this one out of the client's endpoints.";
     /// The same request waits through another stream, or another replica.
-    WAIT_MOVED: Aborted, retry None, "Follow the newer stream; this one gets no more answers.";
+    WAIT_MOVED: Aborted, retry None, "Follow the newer stream. If you have none, repeat the request.";
     /// The cluster has not been founded yet.
     NOT_BOOTSTRAPPED: Unavailable, retry ms(500), "Wait until the first members have found each other.";
     /// The raft leader changed before the call took effect.

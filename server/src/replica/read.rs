@@ -7,12 +7,17 @@ use futures::{
     FutureExt as _,
     future::{self, BoxFuture},
 };
+use parking_lot::Mutex;
 use tenure_proto::peer::v1::ReadIndexRequest;
 use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 
 use crate::{
-    base::{backoff::RETRY_DELAY, batcher::Batcher},
+    base::{
+        backoff::RETRY_DELAY,
+        batcher::{Batch, Batcher},
+        overlap::Overlap,
+    },
     cluster::{
         consensus::{Consensus, ProposeError, RaftLeadership},
         peer::{Kept, PeerError, Peers},
@@ -32,6 +37,7 @@ struct Shared {
     consensus: Consensus,
     applied_state: Arc<AppliedState>,
     peers: Peers,
+    raft_leader: Mutex<Kept>,
     reads: Batcher<Result<CaughtUp, ReadError>>,
 }
 
@@ -75,15 +81,20 @@ enum ReadIndexError {
 
 impl LinearizableReader {
     pub(crate) fn new(consensus: Consensus, applied_state: Arc<AppliedState>, peers: Peers) -> Self {
-        Self(Arc::new(Shared { consensus, applied_state, peers, reads: Batcher::default() }))
+        Self(Arc::new(Shared {
+            consensus,
+            applied_state,
+            peers,
+            raft_leader: Mutex::default(),
+            reads: Batcher::default(),
+        }))
     }
 
     /// Gets the read indexes that [`Self::barrier`] waits for, until `stopping`; spawn it once.
     pub(crate) async fn run(&self, stopping: CancellationToken) {
-        tokio::select! {
-            () = self.0.answer_reads() => {}
-            () = stopping.cancelled() => {}
-        }
+        // A question goes to the raft leader, and from there to the voters.
+        let overlap = || Overlap::for_round_trip(2 * self.0.peers.distance().farthest);
+        stopping.run_until_cancelled(self.0.reads.answer_all(overlap, |batch| self.0.answer(batch))).await;
     }
 
     /// Waits until the table shows at least everything that was acknowledged before this call, by any replica.
@@ -144,30 +155,24 @@ async fn applied(applied_state: &AppliedState, enough: impl Fn(&Progress) -> boo
 }
 
 impl Shared {
-    async fn answer_reads(&self) {
+    async fn answer(&self, batch: Batch<'_, Result<CaughtUp, ReadError>>) {
         let mut leadership = self.consensus.leadership();
-        let mut connection = Kept::default();
-        loop {
-            let batch = self.reads.next_batch().await;
-            let known = leadership.borrow_and_update().clone();
-            if known.removed {
-                batch.answer(&Err(ReadError::Removed));
-                continue;
+        let known = leadership.borrow_and_update().clone();
+        if known.removed {
+            return batch.answer(&Err(ReadError::Removed));
+        }
+        match self.read_index(&known, &mut leadership).await {
+            Ok(index) => {
+                let applied_state = Arc::clone(&self.applied_state);
+                let caught_up = async move { applied(&applied_state, |progress| progress.index >= index).await };
+                batch.answer(&Ok(caught_up.boxed().shared()));
             }
-            match self.read_index(&known, &mut leadership, &mut connection).await {
-                Ok(index) => {
-                    let applied_state = Arc::clone(&self.applied_state);
-                    let caught_up = async move { applied(&applied_state, |progress| progress.index >= index).await };
-                    batch.answer(&Ok(caught_up.boxed().shared()));
-                }
-                Err(error) => {
-                    tracing::debug!(%error, "no read index");
-                    // These reads go into the next batch, as any later read index is good for them.
-                    drop(batch);
-                    tokio::select! {
-                        () = tokio::time::sleep(RETRY_DELAY) => {}
-                        changed = leadership.changed() => if changed.is_err() { return },
-                    }
+            // These reads go into a later batch, as any later read index is good for them.
+            Err(error) => {
+                tracing::debug!(%error, "no read index");
+                tokio::select! {
+                    () = tokio::time::sleep(RETRY_DELAY) => {}
+                    Ok(()) = leadership.changed() => {}
                 }
             }
         }
@@ -178,7 +183,6 @@ impl Shared {
         &self,
         known: &RaftLeadership,
         leadership: &mut watch::Receiver<RaftLeadership>,
-        connection: &mut Kept,
     ) -> Result<u64, ReadIndexError> {
         let id = known.raft_leader.ok_or(ReadIndexError::NoLeader)?;
         let index = async {
@@ -186,7 +190,7 @@ impl Shared {
                 return Ok(self.consensus.read_index().await?);
             }
             let node = &known.nodes.get(&id).ok_or(ReadIndexError::NoLeader)?.node;
-            let mut raft_leader = connection.to(&self.peers, id, node);
+            let mut raft_leader = self.raft_leader.lock().to(&self.peers, id, node);
             let answer = raft_leader.read_index(ReadIndexRequest {}).await.map_err(PeerError::from)?;
             answer.into_inner().read_log_id.map(|id| id.index).ok_or(ReadIndexError::NoIndex)
         };

@@ -3,7 +3,10 @@
 //! replica calls.
 #![allow(missing_docs, clippy::missing_errors_doc, reason = "for one crate, which has them all in one place")]
 
-use tenure_lease::{Entry, LeaseTime, Options, Outcome, RaftLeaderId, UnixMillis};
+use tenure_lease::{
+    LeaseTime, RaftLeaderId, UnixMillis,
+    engine::{Entry, Outcome},
+};
 use tenure_proto::peer::v1 as peer;
 
 pub use crate::{
@@ -20,9 +23,9 @@ use crate::{
     },
 };
 
-/// Decodes an entry of the log, with the options of its commands.
-pub fn entry(bytes: &[u8]) -> Result<(Entry, Vec<Options>), String> {
-    entry::decode_whole(bytes).map(|decoded| (decoded.entry, decoded.options)).map_err(|error| error.to_string())
+/// Decodes an entry of the log, and returns it with its format.
+pub fn entry(bytes: &[u8]) -> Result<(Entry, u32), String> {
+    entry::decode_entry(bytes).map_err(|error| error.to_string())
 }
 
 /// Encodes an entry of the log.

@@ -1,6 +1,6 @@
 //! The sockets, threads and random numbers of this machine, with which a replica runs outside of a simulation.
 
-use std::{net::SocketAddr, sync::Arc, thread};
+use std::{sync::Arc, thread};
 
 use anyhow::Context as _;
 use rand::TryRngCore as _;
@@ -11,9 +11,12 @@ use tokio::{
 };
 
 use crate::{
-    base::{clock::SystemClock, descriptors::Descriptors},
-    config::{Addresses, Config, FrontProxy, Settings},
-    ports::net::{Listeners, Network, accept},
+    base::{clock::SystemClock, descriptors::Descriptors, memory},
+    config::{Additions, Addresses, Config, Settings},
+    ports::{
+        admission::ConnectionLimits,
+        net::{Listeners, Network, accept},
+    },
     run::lifecycle::{Environment, Extras, Supervision},
     storage::disk::SystemDisk,
 };
@@ -29,6 +32,16 @@ pub fn runtime() -> anyhow::Result<tokio::runtime::Runtime> {
     builder.enable_all().build().context("cannot start the async runtime")
 }
 
+/// Creates a pool with a thread for each core but one, and with at most [`MAX_HANDSHAKE_THREADS`].
+fn runtime_for_handshakes() -> anyhow::Result<tokio::runtime::Runtime> {
+    let threads = thread::available_parallelism().map_or(1, |cores| cores.get() - 1).clamp(1, MAX_HANDSHAKE_THREADS);
+    let mut builder = tokio::runtime::Builder::new_multi_thread();
+    builder.worker_threads(threads).thread_name("handshakes").global_queue_interval(REMOTE_WAKEUP_INTERVAL);
+    builder.enable_time().build().context("cannot start the threads for TLS handshakes")
+}
+
+/// The largest number of threads for handshakes. One thread has to serve all connections that they open.
+const MAX_HANDSHAKE_THREADS: usize = 8;
 /// The interval, in tasks, at which tasks woken by the other thread run: every second one. tokio's default of 31 let
 /// the answer of one client's renewal wait for up to 2 s behind connections with thousands of calls.
 const REMOTE_WAKEUP_INTERVAL: u32 = 2;
@@ -37,7 +50,7 @@ const REMOTE_WAKEUP_INTERVAL: u32 = 2;
 const EVENT_INTERVAL: u32 = 16;
 
 /// A thread that works for clients, so that no number of them delays Raft's heartbeats. One reads requests and writes
-/// answers, and another one does TLS handshakes. Dropping this ends the thread, and everything that still runs on it.
+/// answers, and another one owns the pool for TLS handshakes. Dropping this ends the thread, and all that still runs on it.
 struct ClientThread {
     handle: Handle,
     /// The thread runs until this sender is dropped. Both fields are `None` only while this value is dropped.
@@ -47,8 +60,7 @@ struct ClientThread {
 
 impl ClientThread {
     /// Starts the thread. `span` marks all of its log lines.
-    fn start(name: impl Into<String>, span: tracing::Span) -> anyhow::Result<Self> {
-        let runtime = runtime()?;
+    fn start(name: impl Into<String>, span: tracing::Span, runtime: tokio::runtime::Runtime) -> anyhow::Result<Self> {
         let handle = runtime.handle().clone();
         let (keep_running, ended) = oneshot::channel();
         let thread = thread::Builder::new().name(name.into()).spawn(move || {
@@ -97,9 +109,7 @@ pub struct Sockets {
     /// `None`: the replica has no port for Kubernetes clients.
     kube: Option<std::net::TcpListener>,
     network: Network,
-    /// The address of the failover port, which is bound only while it is open.
-    failover: Option<SocketAddr>,
-    front_proxy: Option<Arc<FrontProxy>>,
+    extras: Extras,
 }
 
 impl Sockets {
@@ -127,10 +137,12 @@ impl Sockets {
         };
         if let Some(addr) = &settings.additions.failover {
             let tried = sockets.network.listen(addr).and_then(|listener| listener.local_addr());
-            sockets.failover =
+            sockets.extras.failover =
                 Some(tried.with_context(|| format!("cannot listen on {addr} ({})", source("failover")))?);
         }
-        Ok(Self { front_proxy: settings.additions.front_proxy.clone(), ..sockets })
+        let Additions { front_proxy, stays_learner, connections, .. } = settings.additions.clone();
+        sockets.extras = Extras { front_proxy, stays_learner, connections, ..sockets.extras };
+        Ok(sockets)
     }
 
     /// Binds all sockets but the one for Kubernetes clients.
@@ -148,8 +160,7 @@ impl Sockets {
             http: bind("http", &addresses.http)?,
             kube: None,
             network,
-            failover: None,
-            front_proxy: None,
+            extras: Extras::default(),
         })
     }
 
@@ -195,8 +206,8 @@ impl Sockets {
         if self.kube.is_none() {
             config.advertise.kube.clear();
         }
-        let clients = ClientThread::start("clients", tracing::Span::current())?;
-        let handshakes = ClientThread::start("handshakes", tracing::Span::current())?;
+        let clients = ClientThread::start("clients", tracing::Span::current(), runtime()?)?;
+        let handshakes = ClientThread::start("handshakes", tracing::Span::current(), runtime_for_handshakes()?)?;
         let (client, kube) = {
             let _entered = clients.handle.enter();
             (accept(TcpListener::from_std(self.client)?), self.kube.map(TcpListener::from_std).transpose()?.map(accept))
@@ -221,7 +232,8 @@ impl Sockets {
             reload,
             supervision,
         };
-        let extras = Extras { failover: self.failover, front_proxy: self.front_proxy };
+        let connections = self.extras.connections.or_else(|| memory::limit().map(ConnectionLimits::for_memory));
+        let extras = Extras { connections, ..self.extras };
         crate::run::lifecycle::run_with(config, environment, extras, Box::pin(stop)).await
     }
 }

@@ -43,6 +43,12 @@ pub trait Disk: Send + Sync + fmt::Debug + 'static {
     /// Returns the length of a file in bytes.
     fn size(&self, path: &Path) -> io::Result<u64>;
 
+    /// Returns the number of bytes that can still be written to a directory. `None`: that is not known.
+    #[doc(hidden)]
+    fn free_bytes(&self, _dir: &Path) -> Option<u64> {
+        None
+    }
+
     /// Creates a file, or empties an existing one.
     fn create(&self, path: &Path) -> io::Result<Box<dyn NewFile>>;
 
@@ -171,6 +177,12 @@ impl Disk for SystemDisk {
 
     fn size(&self, path: &Path) -> io::Result<u64> {
         Ok(fs::metadata(path)?.len())
+    }
+
+    fn free_bytes(&self, dir: &Path) -> Option<u64> {
+        // File systems without a limit report no blocks at all.
+        let space = rustix::fs::statvfs(dir).ok().filter(|space| space.f_blocks != 0)?;
+        Some(space.f_bavail.saturating_mul(space.f_frsize))
     }
 
     fn create(&self, path: &Path) -> io::Result<Box<dyn NewFile>> {

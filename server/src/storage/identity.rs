@@ -38,6 +38,8 @@ struct Inner {
     node_id: u64,
     replica_id: String,
     cluster_id: RwLock<Option<Arc<str>>>,
+    /// The lock that is held while the cluster id is written. Its readers must not wait for the disk.
+    joining: Mutex<()>,
     lock: Mutex<Option<Box<dyn Any + Send>>>,
 }
 
@@ -95,12 +97,14 @@ impl Identity {
             }
             Err(error) => return Err(error).with_context(|| format!("cannot read {}", path.display())),
         };
+        refuse_diverged(&*disk, data_dir, &known.replica_id)?;
         let inner = Inner {
             disk,
             data_dir: data_dir.into(),
             node_id,
             replica_id: known.replica_id,
             cluster_id: RwLock::new(known.cluster_id.map(Into::into)),
+            joining: Mutex::default(),
             lock: Mutex::new(Some(lock)),
         };
         Ok(Self { inner: Arc::new(inner) })
@@ -129,8 +133,8 @@ impl Identity {
 
     /// Writes the cluster id. That happens once in a replica's life.
     fn join_blocking(&self, cluster_id: &str) -> anyhow::Result<()> {
-        let mut mine = self.inner.cluster_id.write();
-        match mine.as_deref() {
+        let _joining = self.inner.joining.lock();
+        match self.cluster_id().as_deref() {
             Some(known) if known == cluster_id => return Ok(()),
             Some(known) => bail!("this replica belongs to cluster {known}, not to {cluster_id}"),
             None => {}
@@ -143,8 +147,20 @@ impl Identity {
             replica = self.inner.replica_id,
             "joined a cluster"
         );
-        *mine = Some(cluster_id.into());
+        *self.inner.cluster_id.write() = Some(cluster_id.into());
         Ok(())
+    }
+
+    /// Keeps every later start from using this directory, whose data differs from the cluster's.
+    pub(crate) async fn mark_diverged(&self, why: String) -> io::Result<()> {
+        let inner = Arc::clone(&self.inner);
+        let write = move || {
+            let mut file = inner.disk.create(&diverged_mark(&inner.data_dir, &inner.replica_id))?;
+            file.write_all(why.as_bytes())?;
+            file.sync_all()?;
+            inner.disk.sync_dir(&inner.data_dir)
+        };
+        run_blocking(&*self.inner.disk, write).await?
     }
 
     /// Releases the directory for another process. A replica does this last.
@@ -158,6 +174,7 @@ pub(crate) fn inspect(data_dir: &Path) -> anyhow::Result<(String, bool)> {
     let Some(IdentityFile { node_id, replica_id, cluster_id, .. }) = of_any_node(data_dir)? else {
         return Ok(("none yet: the next start makes this a new replica".to_owned(), false));
     };
+    refuse_diverged(&SystemDisk, data_dir, &replica_id)?;
     let cluster = cluster_id.as_deref().unwrap_or("(none yet)");
     Ok((format!("node {node_id}, replica {replica_id}, cluster {cluster}"), cluster_id.is_some()))
 }
@@ -190,6 +207,20 @@ pub(crate) fn in_use(data_dir: &Path) -> bool {
 pub(crate) fn readable(bytes: &[u8]) -> anyhow::Result<()> {
     let node_id = serde_json::from_slice::<IdentityFile>(bytes).map_or(0, |known| known.node_id);
     read(Path::new("identity.json"), bytes, node_id).map(drop)
+}
+
+/// Returns the path of the mark. A recovery makes another replica of the directory, for which the mark does not hold.
+fn diverged_mark(data_dir: &Path, replica_id: &str) -> PathBuf {
+    data_dir.join(format!("diverged-{replica_id}"))
+}
+
+fn refuse_diverged(disk: &dyn Disk, data_dir: &Path, replica_id: &str) -> anyhow::Result<()> {
+    let path = diverged_mark(data_dir, replica_id);
+    match content(disk, &path) {
+        Ok(why) => bail!("{} keeps this replica from starting: {}", path.display(), String::from_utf8_lossy(&why)),
+        Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(()),
+        Err(error) => Err(error).with_context(|| format!("cannot read {}", path.display())),
+    }
 }
 
 fn content(disk: &dyn Disk, path: &Path) -> io::Result<Vec<u8>> {

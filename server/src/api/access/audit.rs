@@ -95,6 +95,9 @@ pub(crate) struct Record<'a> {
     pub(crate) token: Option<u64>,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) revision: Option<u64>,
+    /// The result that came with a release or a completion.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) result: Option<serde_json::Value>,
     /// The number of renewals since the last record of them.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(super) renewals: Option<u64>,
@@ -253,6 +256,20 @@ impl AuditFile {
 mod tests {
     use super::*;
     use crate::base::clock::SystemClock;
+
+    #[tokio::test]
+    async fn file_that_stalls_loses_lines_and_holds_up_no_caller() {
+        let dir = tempfile::tempdir().expect("a temporary directory");
+        let file = dir.path().join("pipe");
+        assert!(std::process::Command::new("mkfifo").arg(&file).status().expect("it runs").success());
+        let _never_read = File::options().read(true).write(true).open(&file).expect("a pipe");
+        let settings = AuditSettings { file, level: AuditLevel::Changes, on_full: AuditOnFull::Refuse };
+        let audit = Audit::open(&settings, 2, SystemClock::shared()).expect("a file");
+        assert!(!audit.must_refuse());
+        (0..2 * MAX_WAITING).for_each(|_| audit.record(&Record::default()));
+        audit.flush();
+        assert!(audit.lost() > 0 && audit.must_refuse());
+    }
 
     #[test]
     fn lines_are_json_and_large_files_are_renamed() {

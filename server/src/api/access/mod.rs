@@ -202,7 +202,10 @@ impl Access {
         let nothing_fetched = KeySets::new(&[]);
         let loading = run_blocking(&**disk, move || Files::read(&of_files, &nothing_fetched)?.load(&of_files));
         let loaded = loading.await??;
-        let audit = settings.audit.as_ref().map(|audit| Audit::open(audit, node_id, Arc::clone(&clock))).transpose()?;
+        let audit = match (settings.audit.clone(), Arc::clone(&clock)) {
+            (Some(audit), clock) => Some(run_blocking(&**disk, move || Audit::open(&audit, node_id, clock)).await??),
+            (None, _) => None,
+        };
         if settings.policy.is_none() {
             tracing::info!("there is no security.client.policy: whoever is authenticated may do everything");
         }

@@ -117,6 +117,7 @@ pub(super) fn entry(path: &str) -> Entry {
             | Method::LeaseRevoke
             | Method::LeaseYield
             | Method::LeaseComplete
+            | Method::LeaseUpdateJob
             | Method::LeaseGet
             | Method::LeaseList
             | Method::LeaseWatch

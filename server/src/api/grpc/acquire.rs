@@ -17,7 +17,10 @@ use futures::{
     future::BoxFuture,
     stream::{self, BoxStream},
 };
-use tenure_lease::{Lease, LeaseTime, NoticeKind, Refusal, WaiterId, bug};
+use tenure_lease::{
+    LeaseTime, Refusal, WaiterId, bug,
+    engine::{LeaseView, NoticeKind},
+};
 use tenure_proto::{
     peer::v1::{self as peer, Outcome, command::Kind as CommandKind, outcome::Kind as OutcomeKind},
     v1::{self, acquire_response::Result as AcquireResult},
@@ -36,13 +39,13 @@ use crate::{
     api::access::{Need, Permissions, Verb},
     base::clock::Readings,
     replica::{
-        waiting::{QueueTicket, WaiterUpdate, WaiterUpdates},
+        waiting::{QueueTicket, RequestName, Turn, Turns, WaiterUpdate, WaiterUpdates},
         write::SubmitError,
     },
     storage::wire::{
         format::WITH_VALID_FOR,
         outcome::refusal_from_wire,
-        public::{ended_to_wire, lease_to_wire},
+        public::{ended_to_wire, lease_to_wire, never_granted},
     },
 };
 
@@ -52,28 +55,40 @@ pub(super) async fn acquire(
     service: &Arc<Service>,
     request: Request<v1::AcquireRequest>,
 ) -> Result<ResponseStream, Status> {
-    let convert =
-        |request| validate::acquire(request, &service.parts.config.limits, service.parts.clock.wall_unix_ms());
+    // A replica whose wall clock is behind refuses no run that the majority would accept.
+    let majority_ms = request.get_ref().due_time.map_or(0, |_| service.parts.members.majority_unix_ms());
+    let wall_ms = service.parts.clock.wall_unix_ms().max(majority_ms);
+    let convert = |request| validate::acquire(request, &service.parts.config.limits, wall_ms);
     let ChangeCall { command: mut acquire, by, timeout } = service.begin_change(request, convert)?;
+    if acquire.terms.is_some_and(|terms| terms.follows_job) {
+        service.need_job_records(timeout).await?;
+    }
     let permissions = by.permissions.clone();
     let minted = acquire.request_id.is_empty();
     if minted {
         acquire.request_id = service.ids.numbered_request_id();
     }
-    let ticket = (acquire.wait_ms > 0).then(|| service.parts.waiting.ticket());
+    let ticket = (acquire.wait_ms > 0).then(|| service.parts.waiting.ticket(name_of(&acquire, &permissions)));
     if ticket.is_some() {
         acquire.session = service.parts.waiting.session().0;
     }
     let received_at = service.parts.clock.readings();
-    let cleanup = Cleanup { service: service.clone(), by, key: acquire.key.clone() };
+    let time_left = || {
+        timeout
+            .saturating_sub(Duration::from_millis(service.parts.clock.readings().elapsed_min(received_at) / 1_000_000))
+    };
+    let turns = ticket.as_ref().map(|ticket| ticket.turns.clone());
+    let cleanup = Cleanup { service: service.clone(), by, key: acquire.key.clone(), turns };
+    // An earlier call keeps its turn for long only while no raft leader answers it.
+    let turn = tokio::time::timeout(timeout, cleanup.turn()).await;
+    let _turn = turn.map_err(|_| status::submit(&SubmitError::NoLeader(timeout)))?;
     // This is asked before the command is submitted, so that the answer holds for any entry that may grant it.
     let grant_lasts = ticket.is_some() && cleanup.by.router.uses_version(WITH_VALID_FOR);
-    let mut outcome = CancelSafeSubmit::new(&cleanup, &acquire, minted, timeout).await;
+    let mut outcome = CancelSafeSubmit::new(&cleanup, &acquire, minted, time_left()).await;
     if minted && outcome.as_ref().is_ok_and(is_overtaken) {
         // The caller knows nothing of numbers, and nothing overtakes a free-form id.
         acquire.request_id = service.mint_request_id();
-        let spent = Duration::from_nanos(service.parts.clock.readings().elapsed_min(received_at));
-        outcome = CancelSafeSubmit::new(&cleanup, &acquire, minted, timeout.saturating_sub(spent)).await;
+        outcome = CancelSafeSubmit::new(&cleanup, &acquire, minted, time_left()).await;
     }
     let outcome = outcome.map_err(|none| match none {
         NoOutcome::Submit(error) => status::acquire(&error, acquire.request_id.clone(), minted),
@@ -87,6 +102,16 @@ pub(super) async fn acquire(
     if bug!("bug_valid_since_first_attempt") {
         call.queued_at = call.queued_at.and(call.waiting_since());
     }
+    respond(call, outcome, cleanup, ticket)
+}
+
+/// Returns the responses for the outcome of a call. A call that was queued has subscribed when this returns.
+fn respond(
+    call: AcquireCall,
+    outcome: Outcome,
+    cleanup: Cleanup,
+    ticket: Option<QueueTicket>,
+) -> Result<ResponseStream, Status> {
     match (call.interpret(outcome)?, ticket) {
         (AcquireOutcome::Queued { waiter, position, lease }, Some(ticket)) => {
             Ok(QueuedCall::stream(call, cleanup, ticket, waiter, position, lease))
@@ -101,6 +126,15 @@ pub(super) async fn acquire(
             };
             Ok(single_response(call.response(result), UndeliveredResult { cleanup, obtained }))
         }
+    }
+}
+
+fn name_of(acquire: &peer::Acquire, permissions: &Permissions) -> RequestName {
+    RequestName {
+        key: validate::trusted(acquire.key.clone().unwrap_or_default()),
+        holder: acquire.holder.as_str().into(),
+        id: acquire.request_id.as_str().into(),
+        principal: permissions.principal().map(|principal| principal.name.clone()),
     }
 }
 
@@ -160,8 +194,7 @@ impl AcquireCall {
 
     /// Subscribes to the updates for the place that the call has got.
     fn subscribe(&self, ticket: &mut QueueTicket, waiter: WaiterId, position: u32) -> WaiterUpdates {
-        let key = validate::trusted(self.acquire.key.clone().unwrap_or_default());
-        if self.shards() == 0 { ticket.subscribe(key, waiter, position) } else { ticket.subscribe_worker(key, waiter) }
+        if self.shards() == 0 { ticket.subscribe(waiter, position) } else { ticket.subscribe_worker(waiter) }
     }
 
     fn need(&self) -> Need<'_> {
@@ -193,7 +226,7 @@ impl AcquireCall {
 
     /// Returns the answer for a grant from the queue. The lease clock runs no faster than time, and the call was sent
     /// before it was queued, so the hold lasts for `valid_for` from that send.
-    fn granted_from_queue(&self, lease: &Lease) -> v1::Granted {
+    fn granted_from_queue(&self, lease: &LeaseView) -> v1::Granted {
         let valid_ms = lease.deadline.zip(self.queued_at).map(|(deadline, queued_at)| deadline.since(queued_at));
         let valid_for = valid_ms.and_then(|ms| Duration::from_millis(ms).try_into().ok());
         v1::Granted { lease: Some(lease_to_wire(lease, None)), must_renew: true, valid_for }
@@ -208,7 +241,7 @@ impl AcquireCall {
     }
 
     /// Converts a lease for a response, with the time that its holder has left.
-    fn lease_with_time_left(&self, lease: &Lease) -> v1::Lease {
+    fn lease_with_time_left(&self, lease: &LeaseView) -> v1::Lease {
         lease_to_wire(lease, Some(self.service.parts.applied_state.progress().clock))
     }
 }
@@ -283,9 +316,15 @@ struct Cleanup {
     /// The caller, towards whose share of the queue these commands count.
     by: Author,
     key: Option<peer::Key>,
+    /// The order among the calls of the request, if this one may wait.
+    turns: Option<Arc<Turns>>,
 }
 
 impl Cleanup {
+    async fn turn(&self) -> Option<Turn> {
+        Some(self.turns.as_ref()?.take().await)
+    }
+
     /// Releases a grant. Apply ignores this release if the grant was renewed, because then another attempt of the same
     /// request has brought the token to its holder. (Looking into the table here would race with that renewal.)
     async fn release_grant(self, token: u64) {
@@ -305,9 +344,13 @@ impl Cleanup {
         self.submit(CommandKind::Release(release)).await;
     }
 
-    /// Gives up a place in the queue. A grant that came meanwhile stays until its claim deadline, because another
-    /// attempt of the request may rely on it. Before cluster version 7, the next waiter gets it at once.
+    /// Gives up a place in the queue, unless another stream has it. A grant that came meanwhile stays until its claim
+    /// deadline, because another attempt may rely on it. Before cluster version 7, the next waiter gets it at once.
     async fn leave_queue(self, waiter: WaiterId) {
+        let _turn = self.turn().await;
+        if self.service.parts.waiting.has_stream(waiter) {
+            return;
+        }
         let session = self.service.parts.waiting.session().0;
         self.submit(CommandKind::Detach(peer::Detach { key: self.key.clone(), session, waiter: waiter.0 })).await;
     }
@@ -374,6 +417,10 @@ fn single_response(response: v1::AcquireResponse, undelivered: UndeliveredResult
         }
     })
     .boxed()
+}
+
+fn wait_moved() -> Status {
+    status::WAIT_MOVED.status("the same request now waits through another stream")
 }
 
 /// A call that waits in the queue of a lease.
@@ -447,6 +494,7 @@ impl QueuedCall {
                         return Ok((offer, StreamState::Waiting(self)));
                     }
                 }
+                Some(WaiterUpdate::Notice(NoticeKind::Moved)) if !self.has_moved().await => {}
                 update => break update,
             }
         };
@@ -461,13 +509,24 @@ impl QueuedCall {
                 AcquireResult::Denied(v1::Denied { lease: Some(self.call.lease_with_time_left(&lease)) })
             }
             Some(WaiterUpdate::Notice(NoticeKind::Ended(reason))) => AcquireResult::Ended(ended_to_wire(0, reason)),
-            Some(WaiterUpdate::Offered) => unreachable!("offers are answered above"),
-            Some(WaiterUpdate::Notice(NoticeKind::Moved)) | None => {
-                self.undelivered.obtained = None;
-                return Err(status::WAIT_MOVED.status("the same request now waits through another stream"));
+            Some(WaiterUpdate::Notice(NoticeKind::AlreadyDone)) => {
+                AcquireResult::Ended(never_granted(v1::hold::EndReason::AlreadyDone))
             }
+            Some(WaiterUpdate::Offered | WaiterUpdate::Notice(NoticeKind::Offered(_))) => {
+                unreachable!("offers are answered above")
+            }
+            Some(WaiterUpdate::Notice(NoticeKind::Moved)) | None => return Err(wait_moved()),
         };
         Ok(self.finish(result))
+    }
+
+    /// Tells whether the notice of a move is meant for this stream. The raft leader may have given it its place before this
+    /// replica has applied the move of an earlier stream.
+    async fn has_moved(&self) -> bool {
+        let parts = &self.call.service.parts;
+        // Without a raft leader, the table of this replica is all that is known.
+        let _ = parts.reads.barrier(DEFAULT_TIMEOUT).await;
+        self.ticket.has_moved(&parts.applied_state.table.read(), &self.news)
     }
 
     async fn next_update(&mut self) -> Result<Option<WaiterUpdate>, Status> {
@@ -503,15 +562,19 @@ impl QueuedCall {
 
     fn moved(&self, position: u32) -> v1::AcquireResponse {
         let key = self.call.acquire.key.clone().unwrap_or_default();
-        let lease = self.call.service.parts.applied_state.table.read().get(&validate::trusted(key));
+        let lease = self.call.service.parts.applied_state.table.read().view_of(&validate::trusted(key));
         let lease = lease.map(|lease| self.call.lease_with_time_left(&lease));
         self.call.response(AcquireResult::Queued(v1::Queued { position, lease }))
     }
 
     /// Submits the request again, because notices may have been missed. Its request id makes that harmless.
     async fn submit_again(mut self: Box<Self>) -> Result<(v1::AcquireResponse, StreamState), Status> {
+        let _turn = self.ticket.turns.take().await;
+        if self.news.is_replaced() {
+            return Err(wait_moved());
+        }
         let again = peer::Acquire { wait_ms: self.call.remaining_wait_ms(), ..self.call.acquire.clone() };
-        let Cleanup { service, by, key } = &self.undelivered.cleanup;
+        let Cleanup { service, by, key, .. } = &self.undelivered.cleanup;
         let outcome = service.change(by, CommandKind::Acquire(again).into(), DEFAULT_TIMEOUT).await;
         let outcome = outcome.map_err(|none| none.into_status(&lease_name(key.as_ref())))?;
         match self.call.interpret(outcome)? {

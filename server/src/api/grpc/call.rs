@@ -5,7 +5,7 @@
 
 use std::time::Duration;
 
-use tenure_proto::v1;
+use tenure_proto::v1::{self, update_job_request::Action};
 use tonic::{Request, Status, Streaming};
 
 use super::{Author, Service, call_timeout, fields, status};
@@ -13,6 +13,7 @@ use crate::{
     api::access::{Need, Permissions, Verb},
     ports::admission::{Caller, Source, SourceKey},
     replica::write::Router,
+    storage::wire::nature::is_of_runner,
 };
 
 /// A call whose caller may make it.
@@ -164,6 +165,18 @@ impl Changing for v1::CompleteRequest {
     fn need(&self) -> Need<'_> {
         of_lease(Verb::Acquire, &self.namespace, &self.name)
     }
+}
+
+impl Changing for v1::UpdateJobRequest {
+    fn need(&self) -> Need<'_> {
+        of_job(self.action(), &self.namespace, &self.name, &self.runner)
+    }
+}
+
+/// Returns the need of a change of a job. A runner has that of its runs, so it fails at its start if they would.
+pub(super) fn of_job<'a>(action: Action, namespace: &'a str, name: &'a str, runner: &'a str) -> Need<'a> {
+    let need = of_lease(Verb::Revoke, namespace, name);
+    if is_of_runner(action) { Need { verb: Verb::Acquire, holder: Some(runner), ..need } } else { need }
 }
 
 impl Changing for v1::PutRequest {

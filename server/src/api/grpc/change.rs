@@ -5,6 +5,7 @@
 
 use std::{sync::Arc, time::Duration};
 
+use serde_json::json;
 use tenure_lease::{EndReason, Refusal};
 use tenure_proto::{
     peer::v1::{self as peer, Command, Outcome, command::Kind, outcome::Kind as OutcomeKind, replace::Hold},
@@ -12,7 +13,11 @@ use tenure_proto::{
 };
 use tonic::Status;
 
-use super::{Service, call::of_lease, lease_name, status, validate};
+use super::{
+    Service,
+    call::{of_job, of_lease},
+    lease_name, status, validate,
+};
 use crate::{
     api::access::{Need, Permissions, Verb},
     replica::write::{Router, SubmitError, rules},
@@ -89,9 +94,28 @@ impl Service {
         let as_partner = partner.map(|owner| by.router.in_the_name_of(&owner));
         let outcome = as_partner.as_ref().unwrap_or(&by.router).submit(change.command, timeout).await;
         if let Some(command) = audited {
-            record(&by.permissions, &command, change.needs, &outcome);
+            match Needs::of(&command, change.needs).iter().next() {
+                Some(need) if self.uses_token_of_another(&by.permissions, &command) => {
+                    by.permissions.record_refusal(need, HOLD_OF_ANOTHER);
+                }
+                _ => record(&by.permissions, &command, change.needs, &outcome),
+            }
         }
         outcome.map_err(NoOutcome::Submit)
+    }
+
+    /// Tells whether a command names a token that only another user may use. The lease table answers it much like a token
+    /// that has ended, so the outcome does not tell.
+    fn uses_token_of_another(&self, permissions: &Permissions, command: &Command) -> bool {
+        let Some(
+            Kind::Release(peer::Release { key: Some(key), token, .. })
+            | Kind::Complete(peer::Complete { key: Some(key), token, .. }),
+        ) = &command.kind
+        else {
+            return false;
+        };
+        let (key, table) = (validate::trusted(key.clone()), self.parts.applied_state.table.read());
+        permissions.principal().is_some_and(|principal| table.is_of_another(&key, *token, &principal.name))
     }
 
     /// Checks everything that this replica decides by itself, and records a refusal.
@@ -140,7 +164,7 @@ impl Service {
     fn hold_of_another(&self, permissions: &Permissions, command: &Command) -> Option<Refusal> {
         let (principal, key) = (&permissions.principal()?.name, validate::trusted(Nature::of(command).key?.clone()));
         let table = self.parts.applied_state.table.read();
-        let lease = table.get(&key)?;
+        let lease = table.view_of(&key)?;
         let left_ms = lease.deadline.filter(|deadline| *deadline >= table.clock())?.remaining_at(table.clock());
         table.lost(lease.token, None, Some(principal)).filter(|lost| lost.reason != EndReason::PREEMPTED)?;
         Some(Refusal::HeldByAnother { holder: lease.holder.clone()?, token: lease.token, left_ms })
@@ -171,6 +195,7 @@ impl<'a> Needs<'a> {
             Some(Kind::Replace(_)) => [need(Verb::Put), need(Verb::Acquire)],
             Some(Kind::Delete(it)) => [need(if it.force { Verb::Revoke } else { Verb::Delete }), None],
             Some(Kind::Revoke(_) | Kind::Yield(_)) => [need(Verb::Revoke), None],
+            Some(Kind::UpdateJob(it)) => [Some(of_job(it.action(), namespace, name, &it.runner)), None],
             // No API sends these here. They need the right of those who own the cluster, so that a mistake opens nothing.
             Some(Kind::Renew(_) | Kind::Detach(_) | Kind::KeepSession(_) | Kind::SetLimits(_) | Kind::Bootstrap(_))
             | None => [Some(Need { verb: Verb::Members, namespace: None, name: None, holder: None }), None],
@@ -206,7 +231,7 @@ pub(super) fn record_grant(permissions: &Permissions, need: &Need<'_>, token: u6
 /// Writes the outcome of a command into the audit.
 fn record(permissions: &Permissions, command: &Command, needs: &[Need<'_>], outcome: &Result<Outcome, SubmitError>) {
     let needs = Needs::of(command, needs);
-    let (Some(need), Some(kind)) = (needs.iter().next(), &command.kind) else { return };
+    let Some(need) = needs.iter().next() else { return };
     let outcome = match outcome {
         Ok(Outcome { kind: Some(outcome) }) => outcome,
         Err(error @ SubmitError::Invalid(_)) => {
@@ -214,18 +239,26 @@ fn record(permissions: &Permissions, command: &Command, needs: &[Need<'_>], outc
         }
         Ok(_) | Err(_) => return,
     };
+    let OutcomeKind::Refused(refusal) = outcome else { return record_effect(permissions, command, &needs, outcome) };
+    if let Some(refusal) = refusal_from_wire(refusal.clone()).filter(stops_the_caller) {
+        permissions
+            .record_refusal(need, status::refusal_status(refusal, &lease_name(Nature::of(command).key)).message());
+    }
+}
+
+fn record_effect(permissions: &Permissions, command: &Command, needs: &Needs<'_>, outcome: &OutcomeKind) {
+    let (Some(need), Some(kind)) = (needs.iter().next(), &command.kind) else { return };
+    let result = match kind {
+        Kind::Release(peer::Release { result, .. }) | Kind::Complete(peer::Complete { result, .. }) => result.as_ref(),
+        _ => None,
+    };
     let changed = |outcome: &str, token: Option<u64>, revision: Option<u64>| {
-        permissions.record_change(need, outcome, |record| (record.token, record.revision) = (token, revision));
+        permissions.record_change(need, outcome, |record| {
+            (record.token, record.revision) = (token, revision);
+            record.result = result.map(|it| json!({"failed": it.failed, "code": it.code, "message": it.message}));
+        });
     };
     match (kind, outcome) {
-        (_, OutcomeKind::Refused(refusal)) => {
-            if let Some(refusal) = refusal_from_wire(refusal.clone()).filter(stops_the_caller) {
-                permissions.record_refusal(
-                    need,
-                    status::refusal_status(refusal, &lease_name(Nature::of(command).key)).message(),
-                );
-            }
-        }
         (Kind::Acquire(it), OutcomeKind::Granted(peer::LeaseOutcome { lease: Some(lease), .. })) => {
             record_grant(permissions, need, lease.token, &it.request_id);
         }
@@ -247,6 +280,13 @@ fn record(permissions: &Permissions, command: &Command, needs: &[Need<'_>], outc
         }
         (Kind::Revoke(_) | Kind::Yield(_), OutcomeKind::Released(_)) => changed("NOT_HOLDER", None, None),
         (Kind::Complete(it), OutcomeKind::Put(_)) => changed("COMPLETED", Some(it.token), None),
+        (Kind::UpdateJob(it), OutcomeKind::Job(answer)) if answer.changed => {
+            changed(
+                &format!("JOB_{}", it.action().as_str_name()),
+                None,
+                answer.lease.as_ref().map(|lease| lease.revision),
+            );
+        }
         (Kind::SetData(it), OutcomeKind::Done(_)) => changed("DATA_SET", Some(it.token), None),
         (Kind::Put(it), OutcomeKind::Put(lease)) if it.hold.is_some() => {
             changed("GRANTED", Some(lease.token), Some(lease.revision));
@@ -255,7 +295,7 @@ fn record(permissions: &Permissions, command: &Command, needs: &[Need<'_>], outc
         (Kind::Replace(it), OutcomeKind::Replaced(lease)) => match it.hold {
             Some(Hold::Grant(_)) => changed("GRANTED", Some(lease.token), Some(lease.renew_revision)),
             Some(Hold::Release(_)) => changed("RELEASED", None, Some(lease.renew_revision)),
-            _ if only_keeps_or_ends_hold(command, &needs) => permissions.count_renewals(1),
+            _ if only_keeps_or_ends_hold(command, needs) => permissions.count_renewals(1),
             _ => changed("PUT", None, Some(lease.renew_revision)),
         },
         (_, OutcomeKind::Deleted(lease)) => changed("DELETED", None, Some(lease.revision)),

@@ -17,14 +17,20 @@ use crate::{
     storage::disk::{BlockingWorkLost, run_blocking},
 };
 
+/// The progress of the members, if a raft leader has told it.
+pub(super) type Reported = Option<Arc<[MemberProgress]>>;
+
 pub(in crate::api) struct Cluster(pub(in crate::api) Arc<Service>);
 
 impl Cluster {
     /// Returns the members, and whether a raft leader told how far they are. With a survey, they have their health.
-    async fn members(&self, survey: Option<&Survey>) -> (Vec<v1::Member>, bool) {
+    async fn members(&self, examined: Option<&(Survey, Reported)>) -> (Vec<v1::Member>, bool) {
         let members = self.0.parts.members.clone();
         // Any replica but the raft leader asks that one, once for all callers.
-        let progress = self.0.progress.get(async move { members.progress().await }).await.flatten();
+        let progress = match examined {
+            Some((_, progress)) => progress.clone(),
+            None => self.0.progress.get(async move { members.progress(false).await }).await.flatten(),
+        };
         let known = self.0.headers.leadership.borrow().clone();
         let own_id = self.0.parts.consensus.node_id();
         let members = known.nodes.iter().map(|(id, member)| {
@@ -39,7 +45,7 @@ impl Cluster {
                 is_raft_leader: known.raft_leader == Some(*id),
                 matched_index: reported.map_or(0, |member| member.matched_index),
                 reachable: *id == own_id || reported.is_some_and(|member| member.reachable),
-                health: survey.map(|survey| health(*id, reported, survey)),
+                health: examined.map(|(survey, _)| health(*id, reported, survey)),
             }
         });
         (members.collect(), progress.is_some())
@@ -117,7 +123,7 @@ impl ClusterService for Cluster {
         };
         let asking = self.0.parts.members.clone();
         let survey = match request.get_ref().include_health {
-            true => self.0.surveys.get(async move { asking.survey().await }).await,
+            true => self.0.surveys.get(async move { tokio::join!(asking.survey(), asking.progress(true)) }).await,
             false => None,
         };
         let (members, progress_known) = self.members(survey.as_ref()).await;
@@ -140,7 +146,7 @@ impl ClusterService for Cluster {
             version: env!("CARGO_PKG_VERSION").to_owned(),
             progress_known,
             policy_digest: self.0.parts.access.as_ref().map(Access::policy_digest).unwrap_or_default(),
-            cluster_version: survey.and_then(|survey| survey.cluster_version()).unwrap_or(0),
+            cluster_version: survey.and_then(|(survey, _)| survey.cluster_version()).unwrap_or(0),
             limits: Some(v1::ClusterLimits { leases_per_namespace, waiters_per_lease }),
             max_round_trip: self.0.parts.config.raft.max_round_trip().try_into().ok(),
         }))

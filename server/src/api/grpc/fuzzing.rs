@@ -14,7 +14,7 @@ use super::{pages, validate};
 use crate::config::ServiceLimits;
 
 /// The requests that [`request`] can decode; an index into this list selects one.
-pub const REQUESTS: [&str; 14] = [
+pub const REQUESTS: [&str; 15] = [
     "AcquireRequest",
     "RenewRequest",
     "ReleaseRequest",
@@ -29,6 +29,7 @@ pub const REQUESTS: [&str; 14] = [
     "RevokeRequest",
     "YieldRequest",
     "CompleteRequest",
+    "UpdateJobRequest",
 ];
 
 /// The wall clock against which due times are checked, in milliseconds since 1970.
@@ -67,7 +68,8 @@ pub fn request(kind: usize, bytes: &[u8]) -> Option<Result<Checked, Status>> {
         10 => checked(bytes, |request: v1::RemoveMemberRequest| read(validate::remove_member(&request))),
         11 => checked(bytes, |request| command(validate::revoke(request), Kind::Revoke)),
         12 => checked(bytes, |request| command(validate::ask_to_yield(request), Kind::Yield)),
-        _ => checked(bytes, |request| command(validate::complete(request), Kind::Complete)),
+        13 => checked(bytes, |request| command(validate::complete(request), Kind::Complete)),
+        _ => checked(bytes, |request| command(validate::update_job(request, &limits), Kind::UpdateJob)),
     }
 }
 

@@ -1,6 +1,6 @@
 //! The header of every answer, and conversions to the wire that only this API needs.
 
-use tenure_lease::{Hold, HoldFacts};
+use tenure_lease::{Hold, HoldFacts, UnixMillis, engine::HoldNote};
 use tenure_proto::v1;
 use tokio::sync::watch;
 
@@ -9,7 +9,10 @@ use crate::{
     replica::watch::Delivery,
     storage::{
         identity::Identity,
-        wire::public::{hold_end_to_wire, lease_to_wire, timestamp_to_wire},
+        wire::{
+            public::{hold_end_to_wire, judged_to_wire, timestamp_to_wire},
+            work::result_to_wire,
+        },
     },
 };
 
@@ -35,7 +38,7 @@ impl Headers {
     }
 }
 
-pub(super) fn hold_to_wire(hold: &Hold, facts: HoldFacts) -> v1::Hold {
+pub(super) fn hold_to_wire(hold: &Hold, facts: HoldFacts, note: &HoldNote) -> v1::Hold {
     v1::Hold {
         holder: hold.holder.as_ref().to_owned(),
         principal: hold.principal.as_deref().unwrap_or_default().to_owned(),
@@ -45,17 +48,25 @@ pub(super) fn hold_to_wire(hold: &Hold, facts: HoldFacts) -> v1::Hold {
         end_reason: hold.end_reason.map_or(0, hold_end_to_wire),
         end_revision: hold.end_revision,
         due_time: facts.due_time.map(timestamp_to_wire),
-        done: facts.is_done,
+        done: facts.is_done || note.is_done,
+        result: note.result.as_deref().map(result_to_wire),
+        attempt: note.attempt,
+        request: note.request,
         renew_time: facts.renew_time.map(timestamp_to_wire),
     }
 }
 
-pub(super) fn event_to_wire(delivery: &Delivery) -> v1::Event {
+pub(super) fn event_to_wire(delivery: &Delivery, wall: Option<UnixMillis>) -> v1::Event {
     let event = &delivery.event;
     v1::Event {
         // `EventKind` has the same numbers as the enum on the wire.
         r#type: delivery.kind() as i32,
-        lease: Some(lease_to_wire(&delivery.lease(), None)),
+        lease: Some(judged_to_wire(&delivery.lease(), None, wall)),
+        result: event
+            .ended
+            .as_ref()
+            .and_then(|hold| event.work().note(hold.token)?.result.as_deref())
+            .map(result_to_wire),
         previous_holder: event.previous_holder().map(|holder| holder.as_ref().to_owned()).unwrap_or_default(),
         reason: event.reason().map_or(0, hold_end_to_wire),
         revision: event.revision,

@@ -6,7 +6,7 @@ use futures::stream::BoxStream;
 use tenure_proto::v1::{self, lease_service_server::LeaseService};
 use tonic::{Request, Response, Status, Streaming};
 
-use super::{Service, acquire, read, renew, watch, write};
+use super::{Service, acquire, jobs, read, renew, watch, write};
 
 pub(super) struct Leases(pub(super) Arc<Service>);
 
@@ -44,6 +44,13 @@ impl LeaseService for Leases {
 
     async fn complete(&self, request: Request<v1::CompleteRequest>) -> Result<Response<v1::CompleteResponse>, Status> {
         write::complete(&self.0, request).await.map(Response::new)
+    }
+
+    async fn update_job(
+        &self,
+        request: Request<v1::UpdateJobRequest>,
+    ) -> Result<Response<v1::UpdateJobResponse>, Status> {
+        jobs::update(&self.0, request).await.map(Response::new)
     }
 
     async fn get(&self, request: Request<v1::GetRequest>) -> Result<Response<v1::GetResponse>, Status> {

@@ -7,7 +7,7 @@
 use std::sync::Arc;
 
 use prost::Message as _;
-use tenure_lease::{Lease, LeaseTime, Leases};
+use tenure_lease::{LeaseTime, Leases, engine::LeaseView};
 use tenure_proto::v1;
 
 use super::{
@@ -19,7 +19,7 @@ use super::{
 };
 use crate::{
     ports::admission::Source,
-    storage::{disk::run_blocking, wire::public::lease_to_wire},
+    storage::{disk::run_blocking, wire::public::judged_to_wire},
 };
 
 /// The greatest number of leases in a scope that is listed from the live table, if all that match fit into one piece.
@@ -46,7 +46,7 @@ pub(crate) struct Listing {
 pub(crate) struct Visit<'a> {
     pub(crate) revision: u64,
     pub(crate) clock: LeaseTime,
-    pub(crate) leases: &'a mut dyn Iterator<Item = Arc<Lease>>,
+    pub(crate) leases: &'a mut dyn Iterator<Item = LeaseView>,
 }
 
 /// The place where the next piece begins.
@@ -91,7 +91,7 @@ struct Stretch<'a> {
     revision: u64,
     clock: LeaseTime,
     /// The leases that match, each with its place.
-    leases: &'a mut dyn Iterator<Item = (usize, Arc<Lease>)>,
+    leases: &'a mut dyn Iterator<Item = (usize, LeaseView)>,
 }
 
 struct Piece {
@@ -251,12 +251,13 @@ pub(super) fn list_at_once(
         if table.count(&query.scope) > max_in_scope {
             return None;
         }
-        (table.list(&query.scope, &query.selector), table.clock(), table.revision())
+        (table.views(&query.scope, &query.selector), table.clock(), table.revision())
     };
     if leases.len() > limits.leases {
         return None;
     }
-    let leases: Vec<v1::Lease> = leases.iter().map(|lease| lease_to_wire(lease, Some(now))).collect();
+    let wall = service.wall();
+    let leases: Vec<v1::Lease> = leases.iter().map(|lease| judged_to_wire(lease, Some(now), wall)).collect();
     (leases.iter().map(v1::Lease::encoded_len).sum::<usize>() <= limits.bytes).then_some((leases, revision))
 }
 
@@ -284,7 +285,7 @@ impl Reading<'_> {
         let places = table.places(&query.scope);
         let from = from.clamp(places.start, places.end);
         let to = places.end.min(from + LEASES_PER_PIECE);
-        let leases = &mut table.matching(from..to, &query.selector);
+        let leases = &mut table.views(from..to, &query.selector);
         let (result, next) = work(Stretch { revision: table.revision(), clock: table.clock(), leases });
         let next = next.unwrap_or(to);
         Ok((result, if next < places.end { self.keep(&table, next) } else { Cursor::End }, places.end - next))
@@ -302,10 +303,11 @@ fn piece(reading: Reading<'_>, limits: PieceLimits) -> Result<Piece, ListingErro
     {
         return Ok(Piece { leases, cursor: Cursor::End, full: false, revision });
     }
+    let wall = reading.service.wall();
     let (piece, cursor, _) = reading.stretch(|Stretch { revision, clock, leases: matching }| {
         let (mut leases, mut bytes, mut next) = (Vec::new(), 0, None);
         for (place, lease) in matching {
-            let lease = (leases.len() < limits.leases).then(|| lease_to_wire(&lease, Some(clock)));
+            let lease = (leases.len() < limits.leases).then(|| judged_to_wire(&lease, Some(clock), wall));
             let lease = lease.filter(|lease| {
                 bytes += lease.encoded_len();
                 bytes <= limits.bytes || leases.is_empty()
@@ -327,7 +329,7 @@ fn visit<T>(
     changed_after: u64,
     work: impl FnOnce(Visit<'_>) -> T,
 ) -> Result<(T, Cursor, usize), ListingError> {
-    let has_changed = |lease: &Arc<Lease>| lease.renew_revision > changed_after;
+    let has_changed = |lease: &LeaseView| lease.renew_revision > changed_after;
     if matches!(reading.cursor, Cursor::Start(_))
         && let Some((leases, table)) = few(reading.service, reading.query)
     {
@@ -337,7 +339,7 @@ fn visit<T>(
         let Some(next) = leases.next() else { return Ok((result, Cursor::End, 0)) };
         // Only a list that goes on needs the order of all leases, which may take long.
         let places = table.places(&reading.query.scope);
-        let mut there = table.matching(places.clone(), &reading.query.selector);
+        let mut there = table.views(places.clone(), &reading.query.selector);
         let place = there.find(|(_, lease)| lease.uid == next.uid).map_or(places.end, |(place, _)| place);
         drop(there);
         return Ok((result, reading.keep(&Arc::new(table), place), places.end - place));
@@ -350,8 +352,8 @@ fn visit<T>(
 }
 
 /// Returns the leases that match, with the whole table at that revision, if the scope is small.
-fn few(service: &Service, query: &Query) -> Option<(Vec<Arc<Lease>>, Leases)> {
+fn few(service: &Service, query: &Query) -> Option<(Vec<LeaseView>, Leases)> {
     let table = service.parts.applied_state.table.read();
     (table.count(&query.scope) <= MAX_LISTED_AT_ONCE)
-        .then(|| (table.list(&query.scope, &query.selector), table.leases()))
+        .then(|| (table.views(&query.scope, &query.selector), table.leases()))
 }

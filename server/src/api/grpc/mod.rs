@@ -14,6 +14,7 @@ mod header;
 mod health;
 mod holder_data;
 mod in_order;
+pub(super) mod jobs;
 mod lease;
 mod list_slots;
 mod listing;
@@ -101,11 +102,11 @@ pub(crate) struct Service {
     remote_pages: remote_pages::RemotePages,
     list_slots: Arc<list_slots::ListSlots>,
     /// The members' progress as the raft leader reports it.
-    progress: single_flight::SingleFlight<Option<Arc<[tenure_proto::peer::v1::MemberProgress]>>>,
+    progress: single_flight::SingleFlight<cluster::Reported>,
     /// Hashes of the lease table, for `Status`.
     hashes: single_flight::SingleFlight<Result<cluster::TableSummary, crate::storage::disk::BlockingWorkLost>>,
-    /// The versions of the members, for `Status`.
-    surveys: single_flight::SingleFlight<Survey>,
+    /// The versions and the health of the members, for `Status`.
+    surveys: single_flight::SingleFlight<(Survey, cluster::Reported)>,
     /// The backups that may be sent now.
     backups: Arc<tokio::sync::Semaphore>,
     /// The lock of calls that change settings. Each of them connects to every member, so they take turns.

@@ -3,9 +3,9 @@
 //! Shards are read from the table, so a lost notice loses none. A group that fills up grants one shard after the other
 //! to each of its workers. An offer and a claim cost far more than a grant, so its streams collect some in between.
 
-use std::{sync::Arc, time::Duration};
+use std::time::Duration;
 
-use tenure_lease::{Lease, LeaseKey, LeaseTable, WaiterId};
+use tenure_lease::{LeaseKey, LeaseTable, WaiterId, engine::LeaseView};
 
 /// The number of free shards beyond which a group is filling up. Fewer are offered at once, because they may be moving.
 const MANY_FREE: u32 = 1024;
@@ -24,11 +24,11 @@ pub(super) struct Offers {
 
 impl Offers {
     /// Returns the unclaimed shards of a worker that this has not returned before, if there are any.
-    pub(super) fn take_new(&mut self, table: &LeaseTable, key: &LeaseKey, worker: WaiterId) -> Option<Vec<Arc<Lease>>> {
-        let mut shards = table.offered(key, worker);
+    pub(super) fn take_new(&mut self, table: &LeaseTable, key: &LeaseKey, worker: WaiterId) -> Option<Vec<LeaseView>> {
+        let mut shards = table.offered_views(key, worker);
         shards.retain(|shard| shard.token > self.newest);
         self.newest = shards.last()?.token;
-        self.pause = table.get(key).and_then(|group| {
+        self.pause = table.view_of(key).and_then(|group| {
             let standing = group.standing();
             let is_filling = standing.shards.saturating_sub(standing.subleases) > MANY_FREE;
             is_filling.then(|| (PAUSE_PER_WORKER * group.waiters).min(MAX_PAUSE))

@@ -2,7 +2,7 @@
 
 use std::{sync::Arc, time::Duration};
 
-use tenure_lease::{Hold, HoldFacts, LeaseKey, LeaseTable};
+use tenure_lease::{Hold, HoldFacts, LeaseKey, LeaseTable, engine::HoldNote};
 use tenure_proto::v1;
 use tonic::{Request, Status};
 
@@ -17,7 +17,7 @@ use super::{
 use crate::{
     api::access::Verb,
     replica::history::{HistoryQuery, RecordedHolds},
-    storage::wire::public::{duration_to_wire, lease_to_wire, share_to_wire, timestamp_to_wire},
+    storage::wire::public::{duration_to_wire, judged_to_wire, share_to_wire, timestamp_to_wire},
 };
 
 /// The greatest number of leases in a scope that is listed on the thread of the clients. Larger scopes are listed on
@@ -50,15 +50,17 @@ pub(super) async fn get(service: &Service, request: Request<v1::GetRequest>) -> 
         let table = service.parts.applied_state.table.read();
         let shown = if request.include_queue { MAX_WAITERS_SHOWN } else { 0 };
         let queue = table.first_waiters(&key, shown).into_iter().zip(table.waiter_terms(&key, shown));
-        (table.get(&key), recent_holds(&table, &key), queue, table.clock(), table.revision())
+        let queue = queue.zip(table.are_left_out(&key, shown));
+        (table.view_of(&key), recent_holds(&table, &key), queue, table.clock(), table.revision())
     };
     let found = found.ok_or_else(|| status::not_found(&format!("{}/{}", key.namespace, key.name)))?;
-    let mut lease = lease_to_wire(&found, Some(now));
-    lease.recent_holds = holds.iter().map(|(hold, facts)| hold_to_wire(hold, *facts)).collect();
+    let mut lease = judged_to_wire(&found, Some(now), service.wall());
+    lease.recent_holds = holds.iter().map(|(hold, facts, note)| hold_to_wire(hold, *facts, note)).collect();
     if !permissions.allow(&of_lease(Verb::History, &key.namespace, &key.name)) {
         lease.recent_holds.iter_mut().filter(|hold| hold.end_revision != 0).for_each(|hold| hold.principal.clear());
     }
-    let queue = queue.map(|(place, (terms, successor))| v1::Waiter {
+    let queue = queue.map(|((place, (terms, successor)), left_out)| v1::Waiter {
+        left_out,
         holder: place.holder.to_string(),
         waited: place.waited_ms.map(duration_to_wire),
         detached: !place.is_attached,
@@ -112,9 +114,9 @@ async fn add_releases(service: &Service, leases: &mut [v1::Lease]) {
             let table = service.parts.applied_state.table.read();
             for lease in some.iter_mut().filter(|lease| lease.state() == v1::lease::State::Free && lease.token != 0) {
                 let key = LeaseKey::trusted(lease.namespace.as_str(), lease.name.as_str());
-                let holds = table.recent_holds(&key);
-                let last = holds.iter().find(|hold| hold.token == lease.token);
-                let last = last.map(|hold| hold_to_wire(hold, table.hold_facts(&key, hold.token)));
+                let holds = recent_holds(&table, &key);
+                let last = holds.iter().find(|(hold, ..)| hold.token == lease.token);
+                let last = last.map(|(hold, facts, note)| hold_to_wire(hold, *facts, note));
                 // Names are left out: the lease has the holder, and the principal needs another right.
                 let end = last.map(|hold| v1::Hold { holder: String::new(), principal: String::new(), ..hold });
                 lease.recent_holds.extend(end);
@@ -131,10 +133,12 @@ pub(super) async fn history(
     let Call { request, timeout, .. } = service.begin(request)?;
     let (key, limit) = validate::history(request)?;
     caught_up(service, 0, false, timeout).await?;
-    let Some(KnownHolds { holds, facts, complete_since, revision }) = known_holds(service, &key, limit).await else {
+    let Some(KnownHolds { holds, facts, notes, complete_since, revision }) = known_holds(service, &key, limit).await
+    else {
         return Err(status::not_found(&format!("{}/{}", key.namespace, key.name)));
     };
-    let holds = holds.iter().zip(facts).map(|(hold, facts)| hold_to_wire(hold, facts)).collect();
+    let holds =
+        holds.iter().zip(facts).zip(&notes).map(|((hold, facts), note)| hold_to_wire(hold, facts, note)).collect();
     Ok(v1::HistoryResponse { header: service.headers.at(revision), holds, complete_since })
 }
 
@@ -143,6 +147,7 @@ pub(in crate::api) struct KnownHolds {
     pub(in crate::api) holds: Vec<Hold>,
     /// The facts about each of the holds.
     pub(in crate::api) facts: Vec<HoldFacts>,
+    pub(in crate::api) notes: Vec<HoldNote>,
     complete_since: u64,
     revision: u64,
 }
@@ -151,15 +156,20 @@ pub(in crate::api) struct KnownHolds {
 pub(in crate::api) async fn known_holds(service: &Service, key: &LeaseKey, limit: usize) -> Option<KnownHolds> {
     let (recent, created, revision) = {
         let table = service.parts.applied_state.table.read();
-        (recent_holds(&table, key), table.get(key).map(|lease| lease.create_revision), table.revision())
+        (recent_holds(&table, key), table.view_of(key).map(|lease| lease.create_revision), table.revision())
     };
     // Both stores answer as of that revision, whatever is applied in between.
     let (holds, complete_since) =
         match recorded(service, HistoryQuery { key: key.clone(), as_of: revision, limit }).await {
             Some(recorded) => {
                 // The table also knows the last holds from before a snapshot or a restore, which were not recorded here.
-                let oldest = recent.last().map_or(u64::MAX, |(hold, _)| hold.token);
-                let earlier = recorded.holds.into_iter().zip(recorded.facts).filter(|(hold, _)| hold.token < oldest);
+                let oldest = recent.last().map_or(u64::MAX, |(hold, ..)| hold.token);
+                let earlier = recorded
+                    .holds
+                    .into_iter()
+                    .zip(recorded.facts)
+                    .map(|(hold, (facts, note))| (hold, facts, note))
+                    .filter(|(hold, ..)| hold.token < oldest);
                 (recent.into_iter().chain(earlier).collect(), recorded.complete_since)
             }
             None => {
@@ -167,15 +177,16 @@ pub(in crate::api) async fn known_holds(service: &Service, key: &LeaseKey, limit
                 (recent, complete_since)
             }
         };
-    let (holds, facts): (Vec<_>, Vec<_>) = Vec::into_iter(holds).take(limit).unzip();
-    (!holds.is_empty() || created.is_some()).then_some(KnownHolds { holds, facts, complete_since, revision })
+    let (holds, facts, notes): (Vec<_>, Vec<_>, Vec<_>) = Vec::into_iter(holds).take(limit).collect();
+    (!holds.is_empty() || created.is_some()).then_some(KnownHolds { holds, facts, notes, complete_since, revision })
 }
 
 /// Returns the holds that the table remembers of a lease, each with its facts.
-fn recent_holds(table: &LeaseTable, key: &LeaseKey) -> Vec<(Hold, HoldFacts)> {
+fn recent_holds(table: &LeaseTable, key: &LeaseKey) -> Vec<(Hold, HoldFacts, HoldNote)> {
     let with_facts = |hold: Hold| {
         let facts = table.hold_facts(key, hold.token);
-        (hold, facts)
+        let note = table.hold_note(key, hold.token);
+        (hold, facts, note)
     };
     table.recent_holds(key).into_iter().map(with_facts).collect()
 }
@@ -197,11 +208,11 @@ async fn recorded(service: &Service, query: HistoryQuery) -> Option<RecordedHold
 
 /// Returns since which revision the recent holds are complete. The table keeps the last few holds of a lease, since it
 /// was created.
-fn recent_is_complete_since(recent: &[(Hold, HoldFacts)], created: Option<u64>, revision: u64) -> u64 {
+fn recent_is_complete_since(recent: &[(Hold, HoldFacts, HoldNote)], created: Option<u64>, revision: u64) -> u64 {
     const RECENT_HOLDS: usize = 8;
     match created {
         None => revision,
         Some(created) if recent.len() < RECENT_HOLDS => created,
-        Some(created) => recent.last().map_or(created, |(oldest, _)| oldest.end_revision),
+        Some(created) => recent.last().map_or(created, |(oldest, ..)| oldest.end_revision),
     }
 }

@@ -6,8 +6,8 @@ use std::{collections::BTreeMap, sync::Arc, time::Duration};
 use bytes::Bytes;
 use parking_lot::Mutex;
 use prost::Message as _;
-use tenure_lease::{Lease, LeaseTime, Scope, Selector};
-use tenure_proto::peer::v1::{PlacedLeases, ReadPageRequest, ReadPageResponse};
+use tenure_lease::{LeaseTime, Scope, Selector, engine::LeaseView};
+use tenure_proto::peer::v1::{PlacedLeases, ReadPageRequest, ReadPageResponse, WholeLease};
 use tonic::Status;
 
 use super::{
@@ -20,7 +20,10 @@ use super::{
 use crate::{
     cluster::peer::{Node, PageClient},
     ports::admission::Source,
-    storage::wire::whole::{whole_lease_from_wire, whole_lease_to_wire},
+    storage::wire::{
+        whole::{whole_lease_from_wire, whole_lease_to_wire},
+        work::kind_from_wire,
+    },
 };
 
 /// The size at which no more leases are added to an answer.
@@ -66,9 +69,12 @@ impl Fetched {
     }
 
     /// Decodes the leases, each with its place. Returns `None` if one is damaged.
-    pub(super) fn leases(&self) -> Option<Vec<(usize, Arc<Lease>)>> {
+    pub(super) fn leases(&self) -> Option<Vec<(usize, LeaseView)>> {
         let PlacedLeases { leases, places } = PlacedLeases::decode(self.0.leases.clone()).ok()?;
-        let placed = |(lease, at)| Some((place(at), Arc::new(whole_lease_from_wire(lease)?)));
+        let placed = |(lease, at): (WholeLease, _)| {
+            let work = lease.work.clone();
+            Some((place(at), LeaseView::from_released(whole_lease_from_wire(lease)?).with_work_bytes(&work)?))
+        };
         leases.into_iter().zip(places).map(placed).collect()
     }
 }
@@ -91,6 +97,7 @@ impl Service {
             namespace: namespace_of(&query.scope).to_owned(),
             label_selector: query.selector.to_string(),
             subleases_of: query.selector.subleases_of().unwrap_or_default().to_owned(),
+            kind: query.selector.kind().map_or(0, |kind| kind as i32),
             max_leases: u32::try_from(max_leases).unwrap_or(u32::MAX),
         };
         let mut client = self.page_client(node).ok_or(ListingError::TableGone)?;
@@ -127,12 +134,12 @@ impl Service {
             let from = place(request.place).clamp(places.start, places.end);
             let (mut found, mut bytes) = (PlacedLeases::default(), 0);
             let mut next = places.end.min(from + LEASES_PER_PIECE);
-            for (at, lease) in table.matching(from..next, &selector) {
+            for (at, lease) in table.views(from..next, &selector.with_kind(kind_from_wire(request.kind))) {
                 if found.leases.len() >= place(request.max_leases.max(1).into()) || bytes >= MAX_BYTES {
                     next = at;
                     break;
                 }
-                let lease = whole_lease_to_wire(&lease);
+                let lease = WholeLease { work: lease.work_bytes().into(), ..whole_lease_to_wire(&lease.released()) };
                 bytes += lease.encoded_len();
                 found.leases.push(lease);
                 found.places.push(at as u64);

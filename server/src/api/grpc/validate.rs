@@ -17,6 +17,7 @@ use crate::{
         watch::{Filter, Start},
         write::rules,
     },
+    storage::wire::{format::VERSION, work::kind_from_wire},
 };
 
 /// The retention of a lease that `Acquire` creates.
@@ -27,7 +28,7 @@ const DEFAULT_AND_MAX_PAGE_SIZE: (u32, u32) = (1_000, 10_000);
 const DEFAULT_AND_MAX_HISTORY_LIMIT: (u32, u32) = (100, 1_000);
 
 /// Converts the request to a `peer::Acquire`. The caller adds the session and, if it is empty, the request id. `wall_ms`
-/// is the wall clock of this replica.
+/// is the time with which a due time is compared.
 pub(super) fn acquire(
     request: v1::AcquireRequest,
     limits: &ServiceLimits,
@@ -40,6 +41,7 @@ pub(super) fn acquire(
         preempt_after_ms: violations.ms("preempt_after", request.preempt_after),
         drain_ms: violations.ms("drain", request.drain),
         shards: request.shards,
+        follows_job: request.follows_job,
         due_time_ms: request.due_time.map_or(0, |due_time| due_time_ms(&mut violations, due_time, wall_ms)),
     };
     let default_wait_ms = if request.shards == 0 { 0 } else { rules::MAX_WAIT.as_secs() * 1_000 };
@@ -109,9 +111,10 @@ pub(super) fn renew(request: v1::RenewRequest, limits: &ServiceLimits) -> Result
 
 pub(super) fn release(request: v1::ReleaseRequest) -> Result<peer::Release, Status> {
     let mut violations = Violations::default();
-    let v1::ReleaseRequest { namespace, name, token, request_id, holder, successor } = request;
+    let v1::ReleaseRequest { namespace, name, token, request_id, holder, successor, result } = request;
     let key = Some(fields::key(namespace, name));
-    let release = peer::Release { key, token, holder, request_id, undelivered: false, successor };
+    let release =
+        peer::Release { key, token, holder, request_id, undelivered: false, successor, result: result.map(shortened) };
     rules::release(&mut violations, &release);
     violations.into_result(release)
 }
@@ -138,8 +141,55 @@ pub(super) fn ask_to_yield(request: v1::YieldRequest) -> Result<peer::Yield, Sta
 
 pub(super) fn complete(request: v1::CompleteRequest) -> Result<peer::Complete, Status> {
     let mut violations = Violations::default();
-    let command = peer::Complete { key: Some(fields::key(request.namespace, request.name)), token: request.token };
+    let command = peer::Complete {
+        key: Some(fields::key(request.namespace, request.name)),
+        token: request.token,
+        result: request.result.map(shortened),
+        next: request.next.map(next_run),
+        period_revision: request.period_revision,
+    };
     rules::complete(&mut violations, &command);
+    violations.into_result(command)
+}
+
+fn shortened(mut result: v1::HoldResult) -> v1::HoldResult {
+    result.message.truncate(result.message.floor_char_boundary(rules::MAX_RESULT_MESSAGE));
+    result
+}
+
+/// Converts a time to milliseconds since 1970, rounded up. One that is unset or earlier is 0.
+fn unix_ms(time: Option<prost_types::Timestamp>) -> u64 {
+    let prost_types::Timestamp { seconds, nanos } = time.unwrap_or_default();
+    let fraction = nanos.unsigned_abs().div_ceil(1_000_000).into();
+    u64::try_from(seconds).map_or(0, |seconds| seconds.saturating_mul(1_000).saturating_add(fraction))
+}
+
+fn next_run(next: v1::NextRun) -> peer::NextRun {
+    peer::NextRun {
+        due_ms: unix_ms(next.due_time),
+        start_by_ms: unix_ms(next.start_by),
+        finish_by_ms: unix_ms(next.finish_by),
+    }
+}
+
+pub(super) fn update_job(request: v1::UpdateJobRequest, limits: &ServiceLimits) -> Result<peer::UpdateJob, Status> {
+    let mut violations = Violations::default();
+    if request.duration.is_some() {
+        let ms = violations.duration_ms("duration", request.duration, limits);
+        violations.duration("duration", ms.into(), limits);
+    }
+    let command = peer::UpdateJob {
+        key: Some(fields::key(request.namespace, request.name)),
+        action: request.action,
+        runner: request.runner,
+        schedules: request.schedules,
+        time_zone: request.time_zone,
+        next: request.next.map(next_run),
+        if_period_revision: request.if_period_revision,
+        if_due_ms: unix_ms(request.if_due_time),
+        gives_up: request.gives_up,
+    };
+    rules::update_job(&mut violations, &command);
     violations.into_result(command)
 }
 
@@ -218,6 +268,10 @@ pub(super) fn list(request: &v1::ListRequest) -> Result<(Query, usize), Status> 
     let scope = scope(&mut violations, request.all_namespaces, request.namespace.clone());
     let selector = violations.selector(&request.label_selector);
     let selector = with_subleases_of(&mut violations, selector, &request.subleases_of, &scope);
+    let selector = selector.with_kind(kind_from_wire(request.kind));
+    if request.kind != 0 && selector.kind().is_none() {
+        violations.add("kind", "kind must be JOB or GROUP, or be left out");
+    }
     let page_size = violations.size("page_size", request.page_size, DEFAULT_AND_MAX_PAGE_SIZE);
     violations.revision("min_revision", request.min_revision);
     violations.into_result((Query { scope, selector }, page_size))
@@ -287,8 +341,9 @@ pub(super) fn remove_member(request: &v1::RemoveMemberRequest) -> Result<u64, St
 
 pub(super) fn set_limits(request: &v1::SetLimitsRequest) -> Result<Command, Status> {
     let v1::SetLimitsRequest { leases_per_namespace, waiters_per_lease, finish_upgrade } = *request;
+    let version = if finish_upgrade { VERSION } else { 0 };
     let (mut violations, limits) =
-        (Violations::default(), peer::SetLimits { leases_per_namespace, waiters_per_lease, finish_upgrade });
+        (Violations::default(), peer::SetLimits { leases_per_namespace, waiters_per_lease, finish_upgrade, version });
     rules::set_limits(&mut violations, &limits);
     violations.into_result(command(Kind::SetLimits(limits)))
 }

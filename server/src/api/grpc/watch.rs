@@ -20,7 +20,7 @@ use crate::{
     api::access::{Permissions, Verb},
     ports::admission::Source,
     replica::watch::{Delivery, Filter, Start, Subscription},
-    storage::wire::public::lease_to_wire,
+    storage::wire::public::judged_to_wire,
 };
 
 /// The limits of one response: the number of its events, and the size at which no more are added.
@@ -108,10 +108,11 @@ impl Initial {
         if let (Scope::Namespace(namespace), Some(name)) = (&filter.scope, &filter.name) {
             let table = service.parts.applied_state.table.read();
             let lease = table
-                .get(&LeaseKey::trusted(namespace.clone(), name.clone()))
+                .view_of(&LeaseKey::trusted(namespace.clone(), name.clone()))
                 .filter(|lease| filter.selector.matches(&lease.labels));
             return Ok((
-                lease.map_or(Self::Nothing, |lease| Self::Lease(Box::new(lease_to_wire(&lease, None)))),
+                lease
+                    .map_or(Self::Nothing, |lease| Self::Lease(Box::new(judged_to_wire(&lease, None, service.wall())))),
                 table.revision(),
             ));
         }
@@ -207,12 +208,12 @@ impl OpenWatch {
 
     fn next_pending(&mut self) -> v1::WatchResponse {
         let mut events = Vec::with_capacity(self.pending.len().min(MAX_EVENTS));
-        let mut bytes = 0;
+        let (mut bytes, wall) = (0, self.service.wall());
         let mut bookmark = self.bookmark;
         while bytes < MAX_BYTES
             && let Some(delivery) = self.pending.pop_front()
         {
-            let event = event_to_wire(&delivery);
+            let event = event_to_wire(&delivery, wall);
             bytes += event.encoded_len();
             bookmark = if self.pending.is_empty() { self.bookmark } else { event.revision };
             events.push(event);

@@ -40,7 +40,7 @@ async fn token_or_present(service: &Service, token: u64, key: &Option<Key>, time
         return Ok(token);
     }
     service.parts.reads.barrier(timeout).await.map_err(|error| status::read(&error))?;
-    let lease = service.parts.applied_state.table.read().get(&validate::trusted(key.clone().unwrap_or_default()));
+    let lease = service.parts.applied_state.table.read().view_of(&validate::trusted(key.clone().unwrap_or_default()));
     Ok(lease.filter(|lease| lease.holder.is_some()).map_or(0, |lease| lease.token))
 }
 
@@ -48,7 +48,10 @@ pub(in crate::api) async fn release(
     service: &Service,
     request: Request<v1::ReleaseRequest>,
 ) -> Result<v1::ReleaseResponse, Status> {
-    let ChangeCall { command, by, timeout } = service.begin_change(request, validate::release)?;
+    let ChangeCall { mut command, by, timeout } = service.begin_change(request, validate::release)?;
+    if command.result.is_some() && !service.has_results(timeout).await? {
+        command.result = None;
+    }
     let lease = lease_name(command.key.as_ref());
     match accepted(service.change(&by, CommandKind::Release(command).into(), timeout).await, &lease)? {
         OutcomeKind::Released(released) => Ok(v1::ReleaseResponse {
@@ -98,7 +101,7 @@ pub(in crate::api) async fn request_yield(
             Err(status::invalid(vec![FieldViolation::new("successor", rule)]))
         }
         OutcomeKind::Denied(_) => Err(status::NO_SUCH_WAITER.with(
-            format!("nothing was changed: successor {} does not wait for lease {lease}", quoted(&successor)),
+            format!("nothing was changed: successor {} does not wait for lease {lease}, or several users wait under that name", quoted(&successor)),
             [("successor", successor)],
         )),
         _ => Err(status::unknown_answer()),
@@ -109,7 +112,10 @@ pub(super) async fn complete(
     service: &Service,
     request: Request<v1::CompleteRequest>,
 ) -> Result<v1::CompleteResponse, Status> {
-    let ChangeCall { command, by, timeout } = service.begin_change(request, validate::complete)?;
+    let ChangeCall { mut command, by, timeout } = service.begin_change(request, validate::complete)?;
+    if (command.result.is_some() || command.next.is_some()) && !service.has_results(timeout).await? {
+        (command.result, command.next, command.period_revision) = (None, None, 0);
+    }
     let lease = lease_name(command.key.as_ref());
     match accepted(service.change(&by, CommandKind::Complete(command).into(), timeout).await, &lease)? {
         OutcomeKind::Put(lease) => {
@@ -151,7 +157,7 @@ pub(super) async fn put(service: &Service, request: Request<v1::PutRequest>) -> 
     }
 }
 
-pub(super) async fn delete(
+pub(in crate::api) async fn delete(
     service: &Service,
     request: Request<v1::DeleteRequest>,
 ) -> Result<v1::DeleteResponse, Status> {

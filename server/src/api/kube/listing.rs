@@ -62,7 +62,9 @@ impl Listing for Leases {
         T: Send + 'static,
         F: FnOnce(ListedAt, &mut dyn Iterator<Item = Arc<Lease>>) -> T + Send + 'static,
     {
-        let work = |Visit { revision, clock, leases }: Visit<'_>| work(ListedAt { revision, clock }, leases);
+        let work = |Visit { revision, clock, leases }: Visit<'_>| {
+            work(ListedAt { revision, clock }, &mut leases.map(|lease| lease.plain))
+        };
         let visited = self.listing.visit(self.changed_after, work).await;
         visited.map_err(|error| failed(self.listing.service(), error))
     }

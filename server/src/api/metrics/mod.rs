@@ -2,6 +2,7 @@
 //! is requested, so they cost nothing in between. No label has a name that a client chose.
 
 mod process;
+mod work;
 
 use std::sync::{Arc, atomic::AtomicU64};
 
@@ -17,8 +18,11 @@ use prometheus_client::{
 
 use crate::{
     api::access::Access,
-    base::telemetry::{CallMetrics, Durations},
-    cluster::consensus::Consensus,
+    base::{
+        log_queue,
+        telemetry::{CallMetrics, Durations},
+    },
+    cluster::{consensus::Consensus, members::Members},
     ports::{admission::Port, tls::PortTls},
     recovery::backup::BackupMetrics,
     replica::{applied::AppliedState, watch::WatchHub, write::Proposer},
@@ -29,6 +33,7 @@ use crate::{
 pub(crate) struct Sources {
     pub(crate) applied_state: Arc<AppliedState>,
     pub(crate) consensus: Consensus,
+    pub(crate) members: Members,
     pub(crate) proposer: Proposer,
     pub(crate) watches: WatchHub,
     pub(crate) ports: Vec<Arc<Port>>,
@@ -55,9 +60,12 @@ impl Sources {
         if let Some(open) = open_files {
             page.gauge("open_files", "Number of file descriptors that this process has open", open);
         }
+        page.counter("log_lines_lost", "Number of log lines that standard error did not take", log_queue::lost_lines());
         self.raft(&mut page);
+        self.health(&mut page);
         self.writes(&mut page);
         self.leases(&mut page);
+        self.work(&mut page);
         self.ports(&mut page);
         self.security(&mut page);
         self.backups.register(page.0);
@@ -95,6 +103,27 @@ impl Sources {
             }
             let help = "Seconds since a peer last answered; only on the raft leader, and absent if the peer never did";
             page.0.register("peer_last_contact_seconds", help, contacts);
+        }
+    }
+
+    fn health(&self, page: &mut Page<'_>) {
+        let own = self.members.own_vitals();
+        page.gauge("log_durable_index", "Index of the last entry that is on this replica's disk", own.durable_index);
+        let age = ConstGauge::new(seconds(own.oldest_sync_ms));
+        page.0.register("log_sync_age_seconds", "Age of the oldest sync of the log that has not ended, or 0", age);
+        if let Some(free) = own.free_bytes {
+            page.gauge("disk_free_bytes", "Free space on the disk of the data directory", free);
+        }
+        page.gauge("disk_needed_bytes", "Free space that the log and the next snapshot need", own.needed_bytes);
+        let offset = ConstGauge::new(self.members.clock_offset_ms() as f64 / 1_000.0);
+        page.0.register("wall_clock_offset_seconds", "Time by which the wall clock is ahead of the majority's", offset);
+        let help = "Number of times that a follower of this replica lacked entries that it had acknowledged";
+        page.counter("log_reversions", help, self.consensus.log_reversions());
+        if let Some(health) = self.members.progress_here() {
+            let healthy = health.iter().map(|member| (member.node_id, member.problem.is_empty().into()));
+            page.by("member_healthy", "1 if a member is healthy; only on the raft leader", "node", healthy);
+            let help = "Number of healthy voters beyond a majority; only on the raft leader";
+            page.0.register("failure_tolerance", help, ConstGauge::new(self.members.failure_tolerance(&health)));
         }
     }
 
@@ -141,7 +170,11 @@ impl Sources {
             "Number of holds that a waiter of higher priority asked to yield",
             counts.preemptions,
         );
-        page.gauge("shards_without_holder", "Number of shards that nobody holds, in groups that are in use", unheld);
+        page.gauge(
+            "shards_without_holder",
+            "Number of shards that nobody holds, in groups that are in use or missed",
+            unheld,
+        );
         page.counter("shard_moves", "Number of shards that went to another worker than their last one", counts.moves);
         page.counter("runs_completed", "Number of due times that were completed", counts.completions);
         page.gauge("waiters", "Number of waiters in all queues", totals.waiters);

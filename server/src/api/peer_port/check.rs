@@ -37,7 +37,7 @@ pub(super) enum CallKind {
     /// An append or a snapshot. The sender was elected by a quorum, which checked its identity. This replica may have
     /// missed the change of members that added the sender, and could not learn of it from any other replica.
     Follow,
-    /// A comparison of memberships. A replica that was removed may make it too.
+    /// A comparison of memberships or vitals. A replica that was removed may make it too.
     Compare,
     /// A vote, or any other call that depends on the caller's membership.
     Other,

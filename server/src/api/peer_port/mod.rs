@@ -15,12 +15,12 @@ use std::{
     time::Duration,
 };
 
-use futures::{StreamExt as _, future::BoxFuture, stream::BoxStream};
+use futures::{StreamExt as _, stream::BoxStream};
 use tenure_proto::peer::v1::{
     AppendRequest, AppendResponse, BackupHead, ChangeMembersRequest, ChangeMembersResponse, CommittedMembers,
     ForwardRequest, ForwardResponse, HelloRequest, HelloResponse, InstallSnapshotRequest, InstallSnapshotResponse,
-    MemberProgress, ProgressRequest, ProgressResponse, ReadIndexRequest, ReadIndexResponse, SetLogLevelRequest,
-    SetLogLevelResponse, TransferLeaderRequest, TransferLeaderResponse, VoteRequest, VoteResponse,
+    ProgressRequest, ProgressResponse, ReadIndexRequest, ReadIndexResponse, SetLogLevelRequest, SetLogLevelResponse,
+    TransferLeaderRequest, TransferLeaderResponse, Vitals, VitalsRequest, VoteRequest, VoteResponse,
     page_service_server::PageServiceServer,
     peer_service_server::{self, PeerServiceServer},
 };
@@ -34,7 +34,7 @@ use crate::{
     cluster::{
         consensus::{Consensus, ProposeError},
         members::{self, Members},
-        peer::{KEEP_ALIVE, MAX_MESSAGE},
+        peer::{HEARTBEAT, KEEP_ALIVE, MAX_MESSAGE},
     },
     config::Addresses,
     ports::{
@@ -105,9 +105,8 @@ pub(crate) struct PeerService {
     identity: Identity,
     consensus: Consensus,
     forward: Arc<dyn Fn(Streaming<ForwardRequest>) -> ForwardResponses + Send + Sync>,
-    change_members: Arc<dyn Fn(ChangeMembersRequest) -> MembersChanged + Send + Sync>,
-    /// The members' progress, or `None` if this replica does not lead.
-    progress: Arc<dyn Fn() -> Option<Vec<MemberProgress>> + Send + Sync>,
+    /// `None`: the service has only Raft's calls.
+    members: Option<Members>,
     advertise: Addresses,
     refusal_logged: Arc<AtomicBool>,
     own: OwnState,
@@ -124,7 +123,6 @@ pub(crate) struct OwnState {
 }
 
 type ForwardResponses = BoxStream<'static, Result<ForwardResponse, Status>>;
-type MembersChanged = BoxFuture<'static, ChangeMembersResponse>;
 
 impl PeerService {
     pub(crate) fn new(
@@ -135,20 +133,11 @@ impl PeerService {
         advertise: Addresses,
     ) -> Self {
         let forward = move |requests| forward::serve(&proposer, requests);
-        let progress = {
-            let members = members.clone();
-            move || members.progress_here()
-        };
-        let change_members = move |request| -> MembersChanged {
-            let members = members.clone();
-            Box::pin(async move { members::serve(&members, request).await })
-        };
         Self {
             identity,
             consensus,
             forward: Arc::new(forward),
-            change_members: Arc::new(change_members),
-            progress: Arc::new(progress),
+            members: Some(members),
             advertise,
             refusal_logged: Arc::default(),
             own: OwnState::default(),
@@ -164,19 +153,19 @@ impl PeerService {
     #[cfg(test)]
     pub(crate) fn raft_only(identity: Identity, consensus: Consensus, advertise: Addresses) -> Self {
         let forward = |_| -> ForwardResponses { Box::pin(futures::stream::empty()) };
-        let change_members = |_| -> MembersChanged {
-            Box::pin(std::future::ready(ChangeMembersResponse { error: Some(Default::default()) }))
-        };
         Self {
             identity,
             consensus,
             forward: Arc::new(forward),
-            change_members: Arc::new(change_members),
-            progress: Arc::new(|| None),
+            members: None,
             advertise,
             refusal_logged: Arc::default(),
             own: OwnState::default(),
         }
+    }
+
+    fn members(&self) -> Result<&Members, Status> {
+        self.members.as_ref().ok_or_else(|| Status::unimplemented("this replica has only the calls of Raft"))
     }
 
     /// Checks that a call is meant for this replica and comes from a member. Returns the sender, as its certificate
@@ -266,9 +255,18 @@ impl peer_service_server::PeerService for PeerService {
     type AppendStream = BoxStream<'static, Result<AppendResponse, Status>>;
     async fn append(&self, request: Request<Streaming<AppendRequest>>) -> Result<Response<Self::AppendStream>, Status> {
         let sender = self.check(request.metadata(), request.extensions(), CallKind::Follow).await?;
-        let requests = request
+        let is_heartbeat = request.metadata().contains_key(HEARTBEAT);
+        let mut requests = request
             .into_inner()
             .map(move |request| request.and_then(|request| sender.check_vote(request.vote.as_ref()).map(|()| request)));
+        if is_heartbeat {
+            let heartbeat =
+                requests.next().await.ok_or_else(|| Status::invalid_argument("a heartbeat is missing"))??;
+            let answer = self.consensus.heartbeat(heartbeat).await;
+            // A request that is dropped before its end is reset.
+            requests.next().await;
+            return Ok(Response::new(futures::stream::iter([answer]).boxed()));
+        }
         Ok(Response::new(self.consensus.append(requests)))
     }
 
@@ -324,8 +322,18 @@ impl peer_service_server::PeerService for PeerService {
 
     async fn progress(&self, request: Request<ProgressRequest>) -> Result<Response<ProgressResponse>, Status> {
         self.check(request.metadata(), request.extensions(), CallKind::Other).await?;
-        let members = (self.progress)().ok_or_else(|| refused(ProposeError::NotLeader))?;
-        Ok(Response::new(ProgressResponse { members }))
+        let members = self.members()?;
+        let members = if request.get_ref().examine { members.examine_here().await } else { members.progress_here() };
+        Ok(Response::new(ProgressResponse { members: members.ok_or_else(|| refused(ProposeError::NotLeader))? }))
+    }
+
+    async fn get_vitals(&self, request: Request<VitalsRequest>) -> Result<Response<Vitals>, Status> {
+        // The check would make this replica join a cluster whose founding may not be on any disk yet.
+        if self.identity.cluster_id().is_none() {
+            return Err(Status::failed_precondition("this replica belongs to no cluster yet"));
+        }
+        self.check(request.metadata(), request.extensions(), CallKind::Compare).await?;
+        Ok(Response::new(self.members()?.tell_vitals(request.into_inner()).await))
     }
 
     async fn change_members(
@@ -333,7 +341,7 @@ impl peer_service_server::PeerService for PeerService {
         request: Request<ChangeMembersRequest>,
     ) -> Result<Response<ChangeMembersResponse>, Status> {
         self.check(request.metadata(), request.extensions(), CallKind::Other).await?;
-        let answer = (self.change_members)(request.into_inner()).await;
+        let answer = members::serve(self.members()?, request.into_inner()).await;
         let version = self.own.applied.as_ref().map_or(VERSION, |state| state.version_in_use());
         members::answer_for(version, answer).map(Response::new)
     }

@@ -4,7 +4,6 @@
 use std::{
     collections::HashMap,
     convert::Infallible,
-    pin::Pin,
     sync::{Arc, LazyLock},
     task::{Context, Poll},
 };
@@ -12,7 +11,8 @@ use std::{
 use bytes::Bytes;
 use futures::future::BoxFuture;
 use http::{HeaderMap, Request, Response};
-use http_body::{Frame, SizeHint};
+use http_body::Frame;
+use http_body_util::BodyExt as _;
 use prometheus_client::{
     metrics::{counter::Counter, family::Family, histogram::Histogram},
     registry::Registry,
@@ -177,7 +177,12 @@ where
         Box::pin(async move {
             let answer = answering.await?;
             call.note_status(answer.headers());
-            Ok(answer.map(|body| Body::new(MeasuredBody { body, call })))
+            let note_end = move |frame: &Frame<Bytes>| {
+                if let Some(trailers) = frame.trailers_ref() {
+                    call.note_status(trailers);
+                }
+            };
+            Ok(answer.map(|body| Body::new(body.inspect_frame(note_end))))
         })
     }
 }
@@ -215,33 +220,5 @@ impl Drop for Call {
         if let Some(span) = &self.span {
             span.end_call(self.code);
         }
-    }
-}
-
-struct MeasuredBody {
-    body: Body,
-    call: Call,
-}
-
-impl http_body::Body for MeasuredBody {
-    type Data = Bytes;
-    type Error = Status;
-
-    fn poll_frame(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Option<Result<Frame<Bytes>, Status>>> {
-        let polled = Pin::new(&mut self.body).poll_frame(cx);
-        if let Poll::Ready(Some(Ok(frame))) = &polled
-            && let Some(trailers) = frame.trailers_ref()
-        {
-            self.call.note_status(trailers);
-        }
-        polled
-    }
-
-    fn is_end_stream(&self) -> bool {
-        self.body.is_end_stream()
-    }
-
-    fn size_hint(&self) -> SizeHint {
-        self.body.size_hint()
     }
 }

@@ -12,6 +12,7 @@ use clap::{Parser, Subcommand};
 use tenure_server::{
     config::LogFormat,
     log_level::{self, LogLevel},
+    log_queue::{self, QueuedStderr},
 };
 use tracing_subscriber::{EnvFilter, fmt, layer::SubscriberExt as _, util::SubscriberInitExt as _};
 
@@ -274,14 +275,18 @@ impl Logging {
         let filtered = tracing_subscriber::registry().with(filter);
         match self.log.unwrap_or(format) {
             LogFormat::Text => {
-                let lines = fmt::layer().fmt_fields(EscapedFields).with_writer(io::stderr);
+                let lines = fmt::layer().fmt_fields(EscapedFields).with_writer(|| QueuedStderr);
                 filtered.with(lines.with_ansi(io::stderr().is_terminal()).with_target(false)).init();
             }
             LogFormat::Json => {
-                let lines = fmt::layer().with_writer(|| EscapedJson(io::stderr()));
+                let lines = fmt::layer().with_writer(|| EscapedJson(QueuedStderr));
                 filtered.with(lines.json().flatten_event(true).with_span_list(false)).init();
             }
         }
+        std::panic::set_hook(Box::new(|panic| {
+            let (thread, backtrace) = (std::thread::current(), std::backtrace::Backtrace::capture());
+            log_queue::finish_with(&format!("thread '{}' {panic}\n{backtrace}\n", thread.name().unwrap_or_default()));
+        }));
         Ok(log_level)
     }
 }

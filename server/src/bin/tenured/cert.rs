@@ -23,6 +23,7 @@ use rustls::pki_types::{CertificateDer, CertificateRevocationListDer, UnixTime, 
 use sha2::{Digest as _, Sha256};
 use tenure_server::clock::SystemClock;
 use tenure_text::file;
+use tenure_text::{errln, outln};
 use webpki::{BorrowedCertRevocationList, EndEntityCert, KeyUsage};
 
 use super::args::{Cert, Signing, Token};
@@ -40,7 +41,7 @@ pub(crate) fn run(command: &Cert) -> anyhow::Result<()> {
     let made = match command {
         Cert::Init { dir } => {
             init(dir)?;
-            println!(
+            outln!(
                 "{0}/ca.pem  give this file to every replica and client\n{0}/ca.key  keep this file secret: it can make members and users",
                 dir.display()
             );
@@ -55,7 +56,7 @@ pub(crate) fn run(command: &Cert) -> anyhow::Result<()> {
             users.iter().map(|user| self::user(signing, cluster, user)).collect::<Result<Vec<_>, _>>()?
         }
     };
-    made.iter().for_each(|made| println!("{made}"));
+    made.iter().for_each(|made| outln!("{made}"));
     Ok(())
 }
 
@@ -215,8 +216,8 @@ fn serial_number(ca: &Path, file: &Path, now: UnixTime) -> anyhow::Result<Vec<u8
 pub(crate) fn token(command: &Token) -> anyhow::Result<()> {
     let (token, section) = new_token(command)?;
     // The token alone is the output, so that a script can keep it in a file.
-    println!("{token}");
-    eprintln!("\n# Add this to the file that security.client.tokens names, on every replica:\n{section}");
+    outln!("{token}");
+    errln!("\n# Add this to the file that security.client.tokens names, on every replica:\n{section}");
     Ok(())
 }
 

@@ -15,6 +15,7 @@ use tenure_server::{
     descriptors::Descriptors,
     machine::{Sockets, runtime},
 };
+use tenure_text::outln;
 
 use super::{
     args::{Dev, Signing, Token},
@@ -166,14 +167,14 @@ fn announce(args: &Dev, kubeconfig: &Path) {
         let token = dir.join(format!("user-{USER}.token"));
         let [ca, cert, key] =
             ["ca.pem", &format!("user-{USER}.pem"), &format!("user-{USER}.key")].map(|file| word(&dir.join(file)));
-        println!(
+        outln!(
             "\nClients need a certificate. Store that of user {USER} for the command line:\n  \
              tenure context add dev{flags} --ca {ca} --cert {cert} --key {key}"
         );
-        println!("The console asks for the token in {}.", token.display());
+        outln!("The console asks for the token in {}.", token.display());
         flags = " --context dev".to_owned();
     }
-    println!(
+    outln!(
         "\nTenure is ready: three replicas in this process, data in {}\n\
          \n  gRPC   {}\n  HTTP   {}   (/healthz /readyz /metrics)\n  kube   {}   (the Kubernetes API for leases, and JSON under /v1)\n\
          \nConsole: http://{}/ui\n\

@@ -1,5 +1,7 @@
 //! `tenured`: runs replicas and checks them. The library decides everything that can be decided without a process.
 
+#![warn(clippy::print_stdout, clippy::print_stderr, reason = "these macros panic at a closed pipe")]
+
 mod args;
 mod cert;
 mod dev;
@@ -15,6 +17,7 @@ use std::process::ExitCode;
 use args::{Args, Command};
 use clap::Parser;
 use tenure_server::check::Verdict;
+use tenure_text::{errln, out, outln};
 
 /// The allocator. A replica does 11 to 32 % more operations a second with it than with the C library's
 /// (docs/decisions/threads.md).
@@ -23,6 +26,10 @@ use tenure_server::check::Verdict;
 static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 
 pub(crate) fn main() -> ExitCode {
+    tenure_text::print::exit_code("tenured", run())
+}
+
+fn run() -> ExitCode {
     let args = Args::parse();
     // The kernel would back the allocator's sparse segments with 2 MiB pages, which costs an idle replica 40 MB. If the
     // kernel has no such setting, nothing is lost.
@@ -31,7 +38,7 @@ pub(crate) fn main() -> ExitCode {
     file_modes::restrict_new_files();
     let result = match args.command {
         Command::Version => {
-            println!("tenured {}", env!("CARGO_PKG_VERSION"));
+            outln!("tenured {}", env!("CARGO_PKG_VERSION"));
             Ok(())
         }
         Command::Cert(command) => cert::run(&command),
@@ -46,13 +53,12 @@ pub(crate) fn main() -> ExitCode {
         Command::Recover(command) => restore::recover(&command),
         Command::Health { addr, timeout } => probe::ready(&addr, timeout.into()),
     };
-    match result {
-        Ok(()) => ExitCode::SUCCESS,
-        Err(error) => {
-            eprintln!("tenured: {error:#}");
-            ExitCode::FAILURE
-        }
-    }
+    let (last_line, code) = match result {
+        Ok(()) => (String::new(), ExitCode::SUCCESS),
+        Err(error) => (format!("tenured: {error:#}\n"), ExitCode::FAILURE),
+    };
+    tenure_server::log_queue::finish_with(&last_line);
+    code
 }
 
 /// Prints what a policy says. The exit code tells whether it allows what was asked.
@@ -60,15 +66,15 @@ fn check_policy(command: &args::CheckPolicy) -> ExitCode {
     let args::CheckPolicy { config, who, holder, verb, lease } = command;
     match tenure_server::explain_policy(config, who, verb, lease.as_deref(), holder.as_deref()) {
         Ok(Ok(reason)) => {
-            println!("yes: {reason}");
+            outln!("yes: {reason}");
             ExitCode::SUCCESS
         }
         Ok(Err(missing)) => {
-            println!("no: {missing}");
+            outln!("no: {missing}");
             ExitCode::FAILURE
         }
         Err(error) => {
-            eprintln!("tenured: {error:#}");
+            errln!("tenured: {error:#}");
             ExitCode::from(2)
         }
     }
@@ -77,7 +83,7 @@ fn check_policy(command: &args::CheckPolicy) -> ExitCode {
 /// Prints the report on a data directory. The exit code tells whether anything is damaged or was not there to verify.
 fn check(data_dir: &std::path::Path) -> ExitCode {
     let report = tenure_server::check::data_dir(data_dir);
-    print!("{report}");
+    out!("{report}");
     match report.verdict() {
         Verdict::Sound => ExitCode::SUCCESS,
         Verdict::Degraded | Verdict::Refused => ExitCode::FAILURE,

@@ -6,6 +6,7 @@ use tenure_server::{
     config::Settings,
     recovery::{self, Survivors},
 };
+use tenure_text::{errln, outln};
 
 use super::args::{Quarantine, Recover, Restore};
 
@@ -13,11 +14,11 @@ use super::args::{Quarantine, Recover, Restore};
 pub(crate) fn check(file: &Path) -> ExitCode {
     match recovery::check_backup(file) {
         Ok(content) => {
-            println!("{} is sound: {content}", file.display());
+            outln!("{} is sound: {content}", file.display());
             ExitCode::SUCCESS
         }
         Err(error) => {
-            eprintln!("tenured: {error:#}");
+            errln!("tenured: {error:#}");
             ExitCode::from(if file.is_file() { 1 } else { 2 })
         }
     }
@@ -27,22 +28,22 @@ pub(crate) fn restore(args: Restore) -> anyhow::Result<()> {
     let configured = args.config.as_deref().map(Settings::load).transpose()?.map(|settings| settings.config.data_dir);
     let data_dir = args.data_dir.or(configured).expect("the command line has one of them");
     let content = recovery::restore(&args.file, &data_dir, args.quarantine.no_quarantine)?;
-    println!("restored to {}: {content}\n", data_dir.display());
-    println!("Start this replica, and the other members with empty data directories. They found a new cluster.");
+    outln!("restored to {}: {content}\n", data_dir.display());
+    outln!("Start this replica, and the other members with empty data directories. They found a new cluster.");
     explain_holds(&args.quarantine);
     Ok(())
 }
 
 pub(crate) fn recover(args: &Recover) -> anyhow::Result<()> {
     let survivors = Survivors::read(&args.data_dirs)?;
-    println!("{survivors}");
+    outln!("{survivors}");
     if args.preview {
-        println!("This is a preview: nothing was changed.");
+        outln!("This is a preview: nothing was changed.");
         return Ok(());
     }
     let members = Vec::from_iter(survivors.recover(&args.survivors, args.quarantine.no_quarantine)?);
-    println!("recovered: nodes {members:?} found a new cluster, once each of them is recovered and started.");
-    println!(
+    outln!("recovered: nodes {members:?} found a new cluster, once each of them is recovered and started.");
+    outln!(
         "Empty the data directories of all other members before they start again: together they would be the old cluster."
     );
     explain_holds(&args.quarantine);
@@ -51,11 +52,11 @@ pub(crate) fn recover(args: &Recover) -> anyhow::Result<()> {
 
 fn explain_holds(quarantine: &Quarantine) {
     if quarantine.no_quarantine {
-        println!("All holds end, and their leases are free at once.");
+        outln!("All holds end, and their leases are free at once.");
     } else {
-        println!("All holds end, and each of their leases is granted to nobody for its full duration.");
+        outln!("All holds end, and each of their leases is granted to nobody for its full duration.");
     }
-    println!(
+    outln!(
         "Holds that the old cluster granted later are not known. If their holders use no fencing tokens, start only when the\n\
          longest duration in use has passed since the old cluster stopped."
     );

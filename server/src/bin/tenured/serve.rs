@@ -1,7 +1,7 @@
 //! `tenured serve`: runs one replica until SIGTERM or SIGINT, reads its configuration again at SIGHUP, and tells systemd
 //! how it is.
 
-use std::{future::Future, path::Path, sync::Arc};
+use std::{future::Future, path::Path, sync::Arc, time::Duration};
 
 use anyhow::Context as _;
 use sd_notify::NotifyState;
@@ -9,6 +9,7 @@ use tenure_server::{
     Supervision,
     config::Settings,
     descriptors::Descriptors,
+    log_queue,
     machine::{Sockets, runtime},
 };
 use tokio::{
@@ -17,6 +18,9 @@ use tokio::{
 };
 
 use super::{args::Serve, file_modes};
+
+/// The time after a signal at which the process ends, whatever it still waits for. The unit for systemd allows 15 s.
+const STOP_TIMEOUT: Duration = Duration::from_secs(14);
 
 pub(crate) fn run(args: Serve) -> anyhow::Result<()> {
     let settings = Settings::load(&args.config)?;
@@ -35,7 +39,7 @@ pub(crate) fn run(args: Serve) -> anyhow::Result<()> {
         let (reload, signalled) = (reload_signal(args, settings, supervision.clone())?, stop_signal()?);
         let stop = async {
             signalled.await;
-            notify_systemd(&[NotifyState::Stopping]);
+            tokio::task::spawn_blocking(|| notify_systemd(&[NotifyState::Stopping]));
         };
         sockets.run(config, Descriptors::raised(), reload, supervision, stop).await
     })
@@ -48,7 +52,7 @@ pub(crate) fn check_config(file: &Path) -> anyhow::Result<()> {
     let warnings = tracing_subscriber::fmt().with_max_level(tracing::Level::WARN).with_writer(std::io::stderr);
     warnings.without_time().with_target(false).with_ansi(false).init();
     runtime()?.block_on(tenure_server::check_files(&settings))?;
-    println!("{} is valid: node {}, data in {}", file.display(), config.node_id, config.data_dir.display());
+    tenure_text::outln!("{} is valid: node {}, data in {}", file.display(), config.node_id, config.data_dir.display());
     Ok(())
 }
 
@@ -86,13 +90,24 @@ pub(crate) fn stop_signal() -> anyhow::Result<impl Future<Output = ()>> {
         tracing::info!("received {name}: shutting down");
         // There is no receiver any more if the replica has stopped by itself.
         let _ = stop_tx.send(());
+        // This has a thread, because the runtime itself waits for the disk when it ends.
+        let _ = std::thread::Builder::new().spawn(|| {
+            std::thread::sleep(STOP_TIMEOUT);
+            tracing::error!("the replica has not stopped within {STOP_TIMEOUT:?}, so it exits: look at its disk");
+            exit(1);
+        });
         let name = next().await;
         tracing::warn!("received {name} again: exiting at once");
-        std::process::exit(130);
+        exit(130);
     });
     Ok(async move {
         let _ = stop_rx.await;
     })
+}
+
+fn exit(code: i32) {
+    log_queue::finish_with("");
+    std::process::exit(code);
 }
 
 /// Reads the configuration again at each SIGHUP. Returns the notification at which the replica then reads its

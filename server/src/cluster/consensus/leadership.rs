@@ -15,6 +15,7 @@ use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 
 use super::{
+    log_access::LogAccess,
     removal::OwnMembership,
     state_machine::Raft,
     types::{LogId, StoredMembership, TypeConfig},
@@ -54,8 +55,12 @@ impl LeaderContact {
         *self.0.lock() = Some(TypeConfig::now());
     }
 
-    fn within(&self, age: Duration) -> bool {
-        self.0.lock().is_some_and(|at| at.elapsed() <= age)
+    pub(super) fn age(&self) -> Option<Duration> {
+        self.0.lock().map(|at| at.elapsed())
+    }
+
+    pub(super) fn within(&self, limit: Duration) -> bool {
+        self.age().is_some_and(|age| age <= limit)
     }
 }
 
@@ -65,6 +70,7 @@ pub(super) struct LeadershipMonitor {
     pub(super) node_id: u64,
     pub(super) applied_leader: watch::Receiver<RaftLeaderId>,
     pub(super) contact: Arc<LeaderContact>,
+    pub(super) log: LogAccess,
     /// The time without acknowledgement after which a raft leader has lost its quorum.
     pub(super) quorum_timeout: Duration,
     pub(super) own_membership: OwnMembership,
@@ -142,7 +148,9 @@ impl LeadershipMonitor {
         }
         let alone = server.membership_config.voter_ids().all(|id| id == self.node_id);
         let acked = self.raft.data_metrics().borrow_watched().last_quorum_acked;
-        if !alone && acked.is_some_and(|at| at.elapsed() > self.quorum_timeout) {
+        let has_no_quorum =
+            if alone { self.log.state().is_hung() } else { acked.is_some_and(|at| at.elapsed() > self.quorum_timeout) };
+        if has_no_quorum {
             return leadership;
         }
         leadership.raft_leader = Some(self.node_id);

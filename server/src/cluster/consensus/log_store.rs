@@ -1,7 +1,7 @@
 //! The Raft log, the vote and the committed id, as openraft wants them, on top of a [`Log`].
 //!
-//! Nothing is reported as written before it was fsynced, except the committed id, which may be lost: it is synced
-//! together with the next append.
+//! Nothing is reported as written before it was fsynced, except what may be lost: the committed id, a purge, and the
+//! news that a saved vote has won. Raft sends no heartbeat while it waits for one of these calls.
 
 use std::{
     fmt::Debug,
@@ -11,48 +11,43 @@ use std::{
         Arc,
         atomic::{AtomicU64, Ordering},
     },
+    time::Duration,
 };
 
 use bytes::Bytes;
-use futures::future::BoxFuture;
 use openraft::{
     EntryPayload, OptionalSend, RaftLogReader,
+    alias::InstantOf,
+    async_runtime::Instant as _,
     entry::RaftEntry as _,
     storage::{IOFlushed, LogState, RaftLogStorage},
+    type_config::TypeConfigExt as _,
     vote::{RaftLeaderId as _, RaftVote as _},
 };
 use parking_lot::Mutex;
 use prost::Message as _;
 use tenure_lease::bug;
 use tenure_proto::peer::v1 as pb;
-use tokio::sync::{Notify, oneshot};
+use tokio::sync::Notify;
 
 use super::{
+    log_access::LogAccess,
     types::{Blob, Entry, LeaderId, LogId, Payload, TypeConfig, Vote, log_id},
     wire,
 };
 use crate::{
-    base::{clock::Moment, failpoint, telemetry::Durations},
+    base::failpoint,
     storage::{
-        disk::{SharedDisk, run_blocking},
-        log::{Log, LogPosition, OpenedLog, Record, RecordKind, SavedVote},
+        disk::SharedDisk,
+        log::{Log, LogHead, LogPosition, OpenedLog, Record, RecordKind, SavedVote},
     },
 };
 
 /// The approximate size in bytes of the entries that one read returns for replication or apply.
 const READ_BYTES: usize = 1 << 20;
 
-/// The functions that consensus needs of a log storage beyond those that openraft asks for.
-pub(crate) trait LogControl: Send + Sync + 'static {
-    /// Returns the meter that counts the appended bytes.
-    fn meter(&self) -> Arc<LogMeter>;
-    /// Returns the durations of the syncs since the log was opened.
-    fn syncs(&self) -> &Durations;
-    /// See [`Log::writer_failure`].
-    fn writer_failure(&self) -> Option<io::Error>;
-    /// Writes out pending data and closes the files. Later calls fail.
-    fn close(&self) -> BoxFuture<'static, ()>;
-}
+/// The time for saving a vote from which the log says that the disk delays elections.
+const SLOW_VOTE: Duration = Duration::from_millis(150);
 
 /// Counts the log bytes since the last snapshot, and reports when they are enough for another one.
 #[derive(Debug)]
@@ -118,11 +113,10 @@ pub(super) fn payload_of(record: Record) -> io::Result<Payload> {
 /// The log. All clones use the same one.
 #[derive(Clone)]
 pub(crate) struct LogStore {
-    /// The log, or `None` once it is closed.
-    log: Arc<Mutex<Option<Box<dyn Log>>>>,
-    meter: Arc<LogMeter>,
-    syncs: Durations,
-    disk: SharedDisk,
+    pub(super) access: LogAccess,
+    pub(super) meter: Arc<LogMeter>,
+    /// The candidate of the newest vote, which may not be on disk yet, and the time at which a vote was last saved.
+    voted: Arc<Mutex<(Option<LeaderId>, InstantOf<TypeConfig>)>>,
 }
 
 impl LogStore {
@@ -131,56 +125,49 @@ impl LogStore {
     pub(crate) fn new(disk: SharedDisk, opened: OpenedLog, snapshot_log_bytes: u64, counted: u64) -> Self {
         let meter = LogMeter::new(snapshot_log_bytes);
         meter.add(opened.bytes_after_snapshot + counted);
-        Self { log: Arc::new(Mutex::new(Some(opened.log))), meter, syncs: Durations::default(), disk }
+        let candidate = opened.log.head().vote.map(|vote| LeaderId::new(vote.term, vote.node));
+        let voted = Arc::new(Mutex::new((candidate, TypeConfig::now())));
+        Self { access: LogAccess::new(disk, opened.log), meter, voted }
     }
 
-    fn with<T>(&self, f: impl FnOnce(&mut dyn Log) -> io::Result<T>) -> io::Result<T> {
-        f(self.log.lock().as_deref_mut().ok_or_else(|| io::Error::other("the log is closed"))?)
+    /// Tells whether this replica has given a later vote than this one. It knows that before anybody hears of the vote.
+    pub(super) fn has_voted_after(&self, vote: &Vote) -> bool {
+        self.voted.lock().0.as_ref() > Some(vote.leader_id())
     }
 
-    /// Syncs everything written so far, and then calls `done`.
-    fn flush(&self, log: &mut dyn Log, done: impl FnOnce(io::Result<()>) + Send + 'static) -> io::Result<()> {
-        let (syncs, begun) = (self.syncs.clone(), Moment::now());
-        log.flush(Box::new(move |result| {
-            syncs.ended(begun);
-            done(result);
-        }))
+    /// Returns the time since a vote was last saved.
+    pub(super) fn since_vote(&self) -> Duration {
+        self.voted.lock().1.elapsed()
     }
 
-    /// Runs one operation on the log and waits for its fsync.
-    async fn synced(&self, f: impl FnOnce(&mut dyn Log) -> io::Result<()>) -> io::Result<()> {
-        let (done, wait) = oneshot::channel();
-        self.with(|log| {
-            f(log)?;
-            // A caller that has gone away needs no answer.
-            self.flush(log, move |result| drop(done.send(result)))
-        })?;
-        wait.await.map_err(|_| io::Error::other("the log's writer has stopped"))?
-    }
-}
-
-impl LogControl for LogStore {
-    fn meter(&self) -> Arc<LogMeter> {
-        Arc::clone(&self.meter)
+    async fn head(&self) -> io::Result<LogHead> {
+        self.access.with(|_| false, |log| Ok(log.head())).await
     }
 
-    fn syncs(&self) -> &Durations {
-        &self.syncs
+    /// Writes to the log, without a sync. `cost` is that of the entries, if there are any.
+    async fn write(
+        &self,
+        cost: u64,
+        write: impl FnOnce(&mut dyn Log) -> io::Result<()> + Send + 'static,
+    ) -> io::Result<()> {
+        self.access.with(move |log| log.write_may_block(cost), write).await
     }
 
-    fn writer_failure(&self) -> Option<io::Error> {
-        self.log.lock().as_ref()?.writer_failure()
-    }
-
-    fn close(&self) -> BoxFuture<'static, ()> {
-        let (log, disk) = (Arc::clone(&self.log), Arc::clone(&self.disk));
-        Box::pin(async move {
-            // Dropping the log writes and fsyncs pending data, and joins the writer thread.
-            let closed = run_blocking(&*disk, move || drop(log.lock().take())).await;
-            if let Err(error) = closed {
-                tracing::error!(%error, "closing the log panicked");
-            }
-        })
+    /// Returns the entries with an index in `from..to`, or the first ones of them that have `max_bytes`.
+    async fn read(&self, from: u64, to: u64, max_bytes: usize) -> io::Result<Vec<Entry>> {
+        if from >= to {
+            return Ok(Vec::new());
+        }
+        let read = move |log: &mut dyn Log| {
+            let (mut entries, mut bytes) = (Vec::new(), 0);
+            log.read(from, to, &mut |at, record| {
+                bytes += record.len() + 64;
+                entries.push(entry_at(at, record)?);
+                Ok(bytes < max_bytes)
+            })?;
+            Ok(entries)
+        };
+        self.access.with(move |log| log.read_may_block(from), read).await
     }
 }
 
@@ -199,38 +186,18 @@ impl RaftLogReader<TypeConfig> for LogStore {
             Bound::Excluded(index) => *index,
             Bound::Unbounded => u64::MAX,
         };
-        if from >= to {
-            return Ok(Vec::new());
-        }
-        self.with(|log| {
-            let mut entries = Vec::new();
-            log.read(from, to, &mut |at, record| {
-                entries.push(entry_at(at, record)?);
-                Ok(true)
-            })?;
-            Ok(entries)
-        })
+        self.read(from, to, usize::MAX).await
     }
 
     async fn limited_get_log_entries(&mut self, start: u64, end: u64) -> io::Result<Vec<Entry>> {
-        if start >= end {
-            return Ok(Vec::new());
-        }
-        self.with(|log| {
-            let (mut entries, mut bytes) = (Vec::new(), 0);
-            log.read(start, end, &mut |at, record| {
-                bytes += record.len() + 64;
-                entries.push(entry_at(at, record)?);
-                Ok(bytes < READ_BYTES)
-            })?;
-            // Entries that follow a purged beginning are no answer to a reader that wants the beginning. openraft sends
-            // a heartbeat if it gets no entries; see `network`.
-            Ok(if entries.first().is_some_and(|entry| entry.index() == start) { entries } else { Vec::new() })
-        })
+        let entries = self.read(start, end, READ_BYTES).await?;
+        // Entries that follow a purged beginning are no answer to a reader that wants the beginning. openraft sends
+        // a heartbeat if it gets no entries; see `network`.
+        Ok(if entries.first().is_some_and(|entry| entry.index() == start) { entries } else { Vec::new() })
     }
 
     async fn read_vote(&mut self) -> io::Result<Option<Vote>> {
-        let vote = self.with(|log| Ok(log.head().vote))?;
+        let vote = self.head().await?.vote;
         Ok(vote.map(|vote| Vote::from_leader_id(LeaderId::new(vote.term, vote.node), vote.committed)))
     }
 }
@@ -239,7 +206,7 @@ impl RaftLogStorage<TypeConfig> for LogStore {
     type LogReader = Self;
 
     async fn get_log_state(&mut self) -> io::Result<LogState<TypeConfig>> {
-        let head = self.with(|log| Ok(log.head()))?;
+        let head = self.head().await?;
         Ok(LogState {
             last_purged_log_id: head.purged.map(log_id_at),
             last_log_id: head.last.or(head.purged).map(log_id_at),
@@ -253,24 +220,33 @@ impl RaftLogStorage<TypeConfig> for LogStore {
     async fn save_vote(&mut self, vote: &Vote) -> io::Result<()> {
         let leader = vote.leader_id();
         let vote = SavedVote { term: leader.term, node: leader.node_id, committed: vote.is_committed() };
+        let is_saved = self.voted.lock().0.replace(*leader) == Some(*leader);
+        failpoint::pass("vote_before_save");
+        self.write(0, move |log| log.save_vote(vote)).await?;
         if bug!("bug_vote_unsynced") {
             // The vote is reported before it is on disk, so that a crash forgets it and the replica votes again
             // (etcd#14370's kind; Raft's first rule of storage).
-            return self.with(|log| log.save_vote(vote));
+            return Ok(());
         }
-        failpoint::pass("vote_before_save");
-        self.synced(|log| log.save_vote(vote)).await?;
+        if !is_saved {
+            self.access.synced().await?;
+            let took = self.access.state().last;
+            if took > SLOW_VOTE {
+                tracing::warn!(?took, "the disk of this replica was slow to save a vote, which delays the election");
+            }
+        }
+        self.voted.lock().1 = TypeConfig::now();
         failpoint::pass("vote_after_save");
         Ok(())
     }
 
     async fn save_committed(&mut self, committed: Option<LogId>) -> io::Result<()> {
         let Some(committed) = committed else { return Ok(()) };
-        self.with(|log| log.save_committed(position(&committed)))
+        self.write(0, move |log| log.save_committed(position(&committed))).await
     }
 
     async fn read_committed(&mut self) -> io::Result<Option<LogId>> {
-        self.with(|log| Ok(log.head().committed.map(log_id_at)))
+        Ok(self.head().await?.committed.map(log_id_at))
     }
 
     async fn append<I>(&mut self, entries: I, callback: IOFlushed<TypeConfig>) -> io::Result<()>
@@ -278,47 +254,44 @@ impl RaftLogStorage<TypeConfig> for LogStore {
         I: IntoIterator<Item = Entry> + OptionalSend,
         I::IntoIter: OptionalSend,
     {
-        let mut bytes = 0;
+        let records = Vec::from_iter(entries.into_iter().map(|it| (position(&it.log_id()), record_of(&it.payload))));
+        let cost = records.iter().map(|(_, record)| record.cost()).sum();
         failpoint::pass("log_before_append");
-        self.with(|log| {
-            log.append(&mut entries.into_iter().map(|entry| {
-                let record = record_of(&entry.payload);
-                bytes += record.cost();
-                (position(&entry.log_id()), record)
-            }))?;
-            if bug!("bug_ack_unsynced") {
-                // Written data is taken for durable and acknowledged (etcd#14370, #13766; every database that was run
-                // on LazyFS).
-                callback.io_completed(Ok(()));
-                return self.flush(log, drop);
-            }
-            failpoint::pass("log_before_fsync");
-            self.flush(log, move |result| {
-                failpoint::pass("log_after_fsync");
-                callback.io_completed(result);
-            })
-        })?;
-        self.meter.add(bytes);
+        self.write(cost, |log| log.append(&mut records.into_iter())).await?;
+        self.meter.add(cost);
+        if bug!("bug_ack_unsynced") {
+            // Written data is taken for durable and acknowledged (etcd#14370, #13766; every database that was run
+            // on LazyFS).
+            callback.io_completed(Ok(()));
+            self.access.flush(drop);
+            return Ok(());
+        }
+        failpoint::pass("log_before_fsync");
+        self.access.flush(move |result| {
+            failpoint::pass("log_after_fsync");
+            callback.io_completed(result);
+        });
         Ok(())
     }
 
     async fn truncate_after(&mut self, last_kept: Option<LogId>) -> io::Result<()> {
         // The index of a log is emptied first, and a log refuses to truncate at an index that it does not have.
         let from = last_kept.map_or(0, |id| id.index() + 1);
-        let next = self.with(|log| Ok(log.head().last.map_or(0, |last| last.index + 1)))?;
+        let next = self.head().await?.last.map_or(0, |last| last.index + 1);
         if from >= next {
             return Ok(());
         }
         failpoint::pass("truncate_before");
-        self.synced(|log| log.truncate(from)).await?;
+        self.write(0, move |log| log.truncate(from)).await?;
+        self.access.synced().await?;
         failpoint::pass("truncate_after");
         Ok(())
     }
 
     async fn purge(&mut self, upto: LogId) -> io::Result<()> {
         failpoint::pass("purge_before");
-        self.synced(|log| log.purge(position(&upto))).await?;
-        failpoint::pass("purge_after");
+        self.write(0, move |log| log.purge(position(&upto))).await?;
+        self.access.flush(|_| failpoint::pass("purge_after"));
         Ok(())
     }
 }

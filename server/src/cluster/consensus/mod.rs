@@ -5,10 +5,14 @@
 //! [`Consensus::start`]. Nothing here knows what an entry means: it goes to the applied state as bytes
 //! ([`Replicated`]).
 
+mod candidacy;
 mod distance;
+mod divergence;
 #[cfg(feature = "fuzzing")]
 pub(crate) mod fuzzing;
+mod heartbeats;
 mod leadership;
+mod log_access;
 mod log_store;
 mod membership;
 mod network;
@@ -17,6 +21,8 @@ mod read_index;
 mod receive;
 mod removal;
 mod replay;
+mod room;
+mod runtime;
 mod snapshot;
 mod start;
 mod state_machine;
@@ -34,13 +40,14 @@ use openraft::{
     async_runtime::{Instant as _, WatchReceiver as _},
     errors::{ClientWriteError, Fatal},
     impls::ProgressResponder,
+    metrics::{RaftMetrics, WaitError},
 };
-use tenure_lease::{Outcome, RaftLeaderId};
-use tokio::sync::watch;
+use tenure_lease::{RaftLeaderId, engine::Outcome};
+use tokio::sync::{SetOnce, watch};
 use tokio_util::{sync::CancellationToken, task::TaskTracker};
 
 pub(crate) use leadership::{Member, RaftLeadership};
-pub(crate) use log_store::{LogControl, LogStore as DiskLog};
+pub(crate) use log_store::LogStore as DiskLog;
 pub(crate) use replay::replay;
 pub(crate) use snapshot::{SnapshotError, SnapshotFile};
 pub(crate) use start::{Recovered, inspect_snapshots, open_log};
@@ -57,6 +64,7 @@ use self::{
 };
 use crate::{
     base::{failpoint, remedy::os_error_code, telemetry::Durations},
+    cluster::peer::{Distance, Peers},
     storage::identity::Identity,
 };
 
@@ -102,7 +110,11 @@ struct Inner {
     receiving: tokio::sync::Mutex<()>,
     terms: TermGuard,
     reads: Arc<PendingReads>,
-    log: Arc<dyn LogControl>,
+    peers: Peers,
+    log: DiskLog,
+    reversions: divergence::Reversions,
+    /// The reason for which this replica must not serve its table, once there is one.
+    diverged: SetOnce<String>,
     identity: Identity,
     stopping: CancellationToken,
     tasks: TaskTracker,
@@ -137,34 +149,61 @@ impl Consensus {
         self.inner.leadership.clone()
     }
 
-    /// Proposes an encoded `tenure.peer.v1.Entry` under the given leader id, and resolves when this replica has applied
-    /// it. Dropping the future does not withdraw the entry.
-    pub(crate) async fn propose(&self, as_leader: RaftLeaderId, entry: Bytes) -> Result<Vec<Outcome>, ProposeError> {
+    pub(crate) fn distance(&self) -> Distance {
+        self.inner.peers.distance()
+    }
+
+    #[cfg(test)]
+    async fn propose(&self, as_leader: RaftLeaderId, entry: Bytes) -> Result<Vec<Outcome>, ProposeError> {
+        self.submit(as_leader, entry).await.await
+    }
+
+    /// Hands an encoded `tenure.peer.v1.Entry` to Raft under the given leader id. Entries get into the log in the order
+    /// of these calls. The returned future resolves when this replica has applied the entry. Dropping it does not
+    /// withdraw the entry.
+    pub(crate) async fn submit(
+        &self,
+        as_leader: RaftLeaderId,
+        entry: Bytes,
+    ) -> impl Future<Output = Result<Vec<Outcome>, ProposeError>> + use<> {
         let (responder, applied) = ProgressResponder::complete_only();
-        let leader = openraft::vote::RaftLeaderId::new(as_leader.term, as_leader.node);
-        let leader: LeaderId = leader;
-        self.inner
-            .raft
-            .write(Blob(entry))
-            .with_leader(leader)
-            .responder(responder)
-            .await
-            .map_err(|fatal| stopped(&fatal))?;
-        match applied.await {
-            Ok(Ok(response)) => Ok(response.data.0),
-            // The entry was refused before it was appended: under another leader id, or without a quorum.
-            Ok(Err(ClientWriteError::ForwardToLeader(_))) => Err(ProposeError::NotLeader),
-            // The entry was appended here and overwritten by another raft leader's log. A third replica may still have
-            // it.
-            Ok(Err(_)) => Err(ProposeError::Unknown),
-            // Raft stopped while it had the entry.
-            Err(_) => Err(ProposeError::Unknown),
+        let leader: LeaderId = openraft::vote::RaftLeaderId::new(as_leader.term, as_leader.node);
+        let submitted = self.inner.raft.write(Blob(entry)).with_leader(leader).responder(responder).await;
+        let submitted = submitted.map_err(|fatal| stopped(&fatal));
+        async move {
+            submitted?;
+            match applied.await {
+                Ok(Ok(response)) => Ok(response.data.0),
+                // The entry was refused before it was appended: under another leader id, or without a quorum.
+                Ok(Err(ClientWriteError::ForwardToLeader(_))) => Err(ProposeError::NotLeader),
+                // The entry was appended here and overwritten by another raft leader's log. A third replica may still have
+                // it.
+                Ok(Err(_)) => Err(ProposeError::Unknown),
+                // Raft stopped while it had the entry.
+                Err(_) => Err(ProposeError::Unknown),
+            }
         }
     }
 
     /// Returns the durations of the log's syncs.
     pub(crate) fn log_syncs(&self) -> &Durations {
-        self.inner.log.syncs()
+        self.inner.log.access.durations()
+    }
+
+    /// Returns the state of the disk, as far as it is known without asking it.
+    pub(crate) fn disk(&self) -> (log_access::SyncState, room::Room) {
+        (self.inner.log.access.state(), *self.inner.snapshots.room.lock())
+    }
+
+    /// Looks at the free space. This takes as long as the disk does.
+    pub(crate) async fn measure_room(&self) {
+        self.inner.snapshots.measure_room().await;
+    }
+
+    /// Syncs the log, to see whether the disk works. This takes as long as the disk does.
+    pub(crate) async fn try_disk(&self) {
+        // `failed` reports an error.
+        let _ = self.inner.log.access.synced().await;
     }
 
     /// Resolves when the loop of Raft has answered a question, and so is not stuck. Returns false if it has stopped.
@@ -183,6 +222,7 @@ impl Consensus {
         });
         RaftProgress {
             last_log_index: metrics.last_log_index.unwrap_or(0),
+            applied_index: metrics.last_applied.map_or(0, |id| id.index()),
             snapshot_index: metrics.snapshot.map_or(0, |id| id.index()),
             peers: peers.collect(),
         }
@@ -197,12 +237,16 @@ impl Consensus {
     /// Resolves when everything that this replica may have applied before it was restarted is applied again. That needs
     /// a raft leader.
     pub(crate) async fn recovered(&self) -> Result<(), ProposeError> {
-        self.inner
-            .raft
-            .wait_for_recovery(None)
-            .await
-            .map(|_| ())
-            .map_err(|error| ProposeError::Stopped(error.to_string()))
+        let raft = &self.inner.raft;
+        let ended = |error: WaitError| ProposeError::Stopped(error.to_string());
+        // openraft's own wait is for a moment without an uncommitted entry, which never comes while entries overlap.
+        let end = raft.with_raft_state(|state| state.log_ids.last().map(LogId::index));
+        let end = end.await.map_err(|fatal| stopped(&fatal))?;
+        let committed = |now: &RaftMetrics<TypeConfig>| now.cluster_committed.map(|id| id.index());
+        let is_settled =
+            |now: &RaftMetrics<TypeConfig>| committed(now).is_some() && committed(now) >= end.min(now.last_log_index);
+        let settled = raft.wait(None).metrics(is_settled, "the old log is committed").await.map_err(ended)?;
+        raft.wait(None).applied_index_at_least(committed(&settled), "it is applied").await.map(drop).map_err(ended)
     }
 
     /// Stops Raft and closes the log, with everything acknowledged on disk.
@@ -214,26 +258,39 @@ impl Consensus {
         self.inner.tasks.close();
         self.inner.tasks.wait().await;
         failpoint::pass("close_before_log");
-        self.inner.log.close().await;
+        self.inner.log.access.close().await;
         failpoint::pass("close_after_log");
         self.inner.identity.unlock();
     }
 
-    /// Resolves with the reason when Raft has stopped by itself, because of a storage failure. The process must exit
-    /// then.
+    /// Resolves with the reason when the storage has failed, or differs from the cluster's. The process must exit then.
     pub(crate) async fn failed(&self) -> String {
+        tokio::select! {
+            biased;
+            why = self.diverged() => why,
+            why = self.stopped_by_itself() => why,
+        }
+    }
+
+    async fn stopped_by_itself(&self) -> String {
         let mut server = self.inner.raft.server_metrics();
-        while server.changed().await.is_ok() {}
+        let why = tokio::select! {
+            biased;
+            () = async { while server.changed().await.is_ok() {} } => {
+                let state = self.inner.raft.metrics().borrow_watched().running_state.clone();
+                state.err().map_or_else(|| "Raft has stopped".to_owned(), |fatal| root_cause(&fatal.to_string()))
+            }
+            // Raft does not hear of the syncs that it does not wait for.
+            why = self.inner.log.access.failed() => why,
+        };
         if self.inner.stopping.is_cancelled() {
             // Raft was stopped on request, which is no failure.
             return std::future::pending().await;
         }
-        let state = self.inner.raft.metrics().borrow_watched().running_state.clone();
-        let why = state.err().map_or_else(|| "Raft has stopped".to_owned(), |fatal| root_cause(&fatal.to_string()));
         if os_error_code(&why).is_some() {
             return why;
         }
-        self.inner.log.writer_failure().map_or(why, |cause| format!("cannot write the Raft log: {cause}"))
+        self.inner.log.access.writer_failure().await.map_or(why, |cause| format!("cannot write the Raft log: {cause}"))
     }
 }
 
@@ -241,6 +298,7 @@ impl Consensus {
 #[derive(Clone, Debug, Default)]
 pub(crate) struct RaftProgress {
     pub(crate) last_log_index: u64,
+    pub(crate) applied_index: u64,
     pub(crate) snapshot_index: u64,
     pub(crate) peers: BTreeMap<u64, PeerProgress>,
 }

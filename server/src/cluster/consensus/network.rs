@@ -23,8 +23,8 @@ use openraft::{
     errors::{RPCError, ReplicationClosed, StreamingError, Unreachable},
     network::{Backoff, NetBackoff, NetSnapshot, NetStreamAppend, NetTransferLeader, NetVote, RPCOption},
     raft::{
-        AppendEntriesRequest, SnapshotResponse, StreamAppendResult, TransferLeaderRequest, TransferLeaderResponse,
-        VoteRequest, VoteResponse,
+        AppendEntriesRequest, SnapshotResponse, StreamAppendError, StreamAppendResult, TransferLeaderRequest,
+        TransferLeaderResponse, VoteRequest, VoteResponse,
     },
 };
 use parking_lot::Mutex;
@@ -32,9 +32,12 @@ use tenure_proto::peer::v1 as pb;
 use tokio::sync::watch;
 
 use super::{
-    distance::DistanceCheck,
+    candidacy::Candidacy,
+    divergence::{Acknowledged, Reversions},
+    heartbeats::{Heartbeats, describe},
     leadership::RaftLeadership,
     outgoing::{self, FlushSignal, UnansweredAppends},
+    runtime::EXTRA_TIME,
     snapshot::{Snapshot, SnapshotFile},
     types::{TypeConfig, Vote},
     voted::VotedLogEnds,
@@ -42,8 +45,7 @@ use super::{
 };
 use crate::{
     base::backoff::{self, RETRY_DELAY},
-    cluster::peer::{Node, PeerClient, Peers},
-    config::RaftTiming,
+    cluster::peer::{Kept, Node, PeerClient, Peers},
     storage::disk::run_blocking,
 };
 
@@ -61,55 +63,52 @@ pub(crate) struct Network {
     peers: Peers,
     /// The connections for votes and leadership transfers, one for each member. They are kept because openraft makes a
     /// new client for every election.
-    votes: HashMap<u64, (Node, PeerClient)>,
+    votes: HashMap<u64, Kept>,
     /// The source of the members' present addresses: openraft keeps a link if only an address changes.
     leadership: watch::Receiver<RaftLeadership>,
     reachable: Reachability,
-    distance: DistanceCheck,
     flush: FlushSignal,
     voted: VotedLogEnds,
+    candidacy: Candidacy,
+    reversions: Reversions,
 }
 
 impl Network {
-    pub(crate) fn new(
+    pub(super) fn new(
         peers: Peers,
-        timing: RaftTiming,
         leadership: watch::Receiver<RaftLeadership>,
         flush: FlushSignal,
+        candidacy: Candidacy,
+        reversions: Reversions,
     ) -> Self {
-        let distance = DistanceCheck::new(peers.clone(), timing);
         Self {
             peers,
             votes: HashMap::new(),
             leadership,
             reachable: Reachability::default(),
-            distance,
             flush,
             voted: VotedLogEnds::default(),
+            candidacy,
+            reversions,
         }
     }
 
     fn link(&mut self, target: u64, node: &Node, purpose: Purpose) -> Link {
-        let votes = match self.votes.get(&target) {
-            Some((known, client)) if known == node => client.clone(),
-            _ => {
-                let client = self.peers.dial(target, node);
-                self.votes.insert(target, (node.clone(), client.clone()));
-                client
-            }
-        };
+        let votes = self.votes.entry(target).or_default().to(&self.peers, target, node);
         Link {
             target,
             node: node.clone(),
             peers: self.peers.clone(),
             purpose,
-            own: None,
+            own: Kept::default(),
             votes,
             leadership: self.leadership.clone(),
             reachable: self.reachable.clone(),
-            distance: self.distance.clone(),
             flush: self.flush.clone(),
             voted: self.voted.clone(),
+            candidacy: self.candidacy.clone(),
+            acknowledged: self.reversions.of(target),
+            heartbeats: Heartbeats::default(),
         }
     }
 }
@@ -176,51 +175,57 @@ pub(crate) struct Link {
     node: Node,
     peers: Peers,
     purpose: Purpose,
-    own: Option<PeerClient>,
+    own: Kept,
     votes: PeerClient,
     leadership: watch::Receiver<RaftLeadership>,
     reachable: Reachability,
-    distance: DistanceCheck,
     flush: FlushSignal,
     voted: VotedLogEnds,
+    candidacy: Candidacy,
+    acknowledged: Acknowledged,
+    heartbeats: Heartbeats,
 }
 
 impl Link {
     fn own(&mut self) -> PeerClient {
-        let moved = self
-            .leadership
-            .borrow()
-            .nodes
-            .get(&self.target)
-            .filter(|member| member.node != self.node)
-            .map(|member| member.node.clone());
-        if let Some(node) = moved {
-            self.node = node;
-            self.own = None;
+        if let Some(member) = self.leadership.borrow().nodes.get(&self.target).filter(|it| it.node != self.node) {
+            self.node = member.node.clone();
         }
-        self.own.get_or_insert_with(|| self.peers.dial(self.target, &self.node)).clone()
+        self.own.to(&self.peers, self.target, &self.node)
+    }
+
+    async fn heartbeat(
+        &mut self,
+        heartbeat: AppendEntriesRequest<TypeConfig>,
+    ) -> Result<Option<StreamAppendResult<TypeConfig>>, String> {
+        let client = self.own();
+        let answer = self.heartbeats.send(client, heartbeat, self.peers.timing()).await;
+        let Some(result) = answer.transpose()? else { return Ok(None) };
+        self.reachable.up(self.target, Purpose::Heartbeat);
+        // A heartbeat names the last entry that the follower has acknowledged.
+        if let Err(StreamAppendError::Conflict(acknowledged)) = &result {
+            self.acknowledged.report_loss(acknowledged.index());
+        }
+        Ok(Some(result))
     }
 
     fn unreachable(&self, purpose: Purpose, why: &str) -> Unreachable<TypeConfig> {
         unreachable(&self.reachable, self.target, purpose, why)
     }
 
-    /// Waits at most `ttl` for the response to one request.
+    /// Waits for the response to one request, for `ttl` or as long as the distance needs.
     async fn call<T>(
         &self,
         ttl: Duration,
         response: impl Future<Output = Result<tonic::Response<T>, tonic::Status>>,
     ) -> Result<T, RpcError> {
-        let why = match tokio::time::timeout(ttl, response).await {
+        let why = match tokio::time::timeout(ttl.max(self.peers.timing().election_min), response).await {
             Ok(Ok(response)) => {
                 self.reachable.up(self.target, Purpose::Vote);
                 return Ok(response.into_inner());
             }
             Ok(Err(status)) => describe(&status),
-            Err(_) => {
-                self.distance.measure(self.target, &self.node.peer_address);
-                "no answer in time".to_owned()
-            }
+            Err(_) => "no answer in time".to_owned(),
         };
         Err(self.unreachable(Purpose::Vote, &why).into())
     }
@@ -233,16 +238,6 @@ impl Link {
 fn unreachable(reachable: &Reachability, target: u64, purpose: Purpose, why: &str) -> Unreachable<TypeConfig> {
     reachable.down(target, purpose, why);
     Unreachable::from_string(why)
-}
-
-/// Returns the time to wait for a response. It is a little shorter than `hard_ttl`, after which openraft gives up, so
-/// that the reason for a missing response is known here.
-fn response_timeout(option: &RPCOption) -> Duration {
-    option.hard_ttl().mul_f64(0.95)
-}
-
-fn describe(status: &tonic::Status) -> String {
-    format!("{:?}: {}", status.code(), status.message())
 }
 
 impl NetStreamAppend<TypeConfig> for Link {
@@ -262,9 +257,11 @@ impl NetStreamAppend<TypeConfig> for Link {
                 return Ok(nothing);
             };
             let (target, purpose, reachable) = (self.target, self.purpose, self.reachable.clone());
-            if purpose == Purpose::Replication
-                && let Some(known) = self.voted.answer(&self.node.replica_id, &mut first)
-            {
+            if purpose == Purpose::Heartbeat {
+                let result = self.heartbeat(first).await.map_err(|why| self.unreachable(purpose, &why))?;
+                return Ok(futures::stream::iter(result.map(Ok)).boxed());
+            }
+            if let Some(known) = self.voted.answer(&self.node.replica_id, &mut first) {
                 let answer: AppendResults<'s> = Box::pin(futures::stream::iter([Ok(Ok(Some(known)))]));
                 return Ok(answer);
             }
@@ -281,6 +278,7 @@ impl NetStreamAppend<TypeConfig> for Link {
                 responses,
                 _guard: guard,
                 unanswered,
+                acknowledged: self.acknowledged.clone(),
                 any_received: false,
                 fail: Box::new(fail),
                 reachable,
@@ -333,6 +331,7 @@ struct AppendResponses {
     responses: tonic::Streaming<pb::AppendResponse>,
     _guard: AppendStreamGuard<pb::AppendRequest>,
     unanswered: Arc<UnansweredAppends>,
+    acknowledged: Acknowledged,
     /// True once a response has come.
     any_received: bool,
     fail: Box<dyn Fn(&str) -> RpcError + Send + Sync>,
@@ -366,10 +365,9 @@ impl AppendResponses {
                         if !std::mem::replace(&mut self.any_received, true) {
                             self.reachable.up(self.target, self.purpose);
                         }
-                        // openraft must always see a refusal.
-                        if self.unanswered.take_response() || result.is_err() {
-                            return Some((Ok(result), self));
-                        }
+                        self.acknowledged.compare(&result);
+                        self.unanswered.answer_one();
+                        return Some((Ok(result), self));
                     }
                 },
             }
@@ -386,7 +384,9 @@ impl NetVote<TypeConfig> for Link {
         option: RPCOption,
     ) -> Result<VoteResponse<TypeConfig>, RpcError> {
         let mut client = self.votes.clone();
-        let response = self.call(response_timeout(&option), client.vote(wire::vote_request_to(&request))).await?;
+        // The voter answers only when its disk has the vote.
+        let response =
+            self.call(option.hard_ttl().max(EXTRA_TIME), client.vote(wire::vote_request_to(&request))).await?;
         let response = wire::vote_response_from(response).map_err(|error| self.invalid_response(&error))?;
         self.voted.note(&self.node.replica_id, &request, &response);
         Ok(response)
@@ -397,8 +397,11 @@ impl NetVote<TypeConfig> for Link {
         request: VoteRequest<TypeConfig>,
         option: RPCOption,
     ) -> Result<VoteResponse<TypeConfig>, RpcError> {
+        if self.candidacy.must_wait() {
+            return Err(Unreachable::from_string("this replica waits for the last election").into());
+        }
         let mut client = self.votes.clone();
-        let response = self.call(response_timeout(&option), client.pre_vote(wire::vote_request_to(&request))).await?;
+        let response = self.call(option.hard_ttl(), client.pre_vote(wire::vote_request_to(&request))).await?;
         wire::vote_response_from(response).map_err(|error| self.invalid_response(&error))
     }
 }
@@ -410,7 +413,7 @@ impl NetTransferLeader<TypeConfig> for Link {
         option: RPCOption,
     ) -> Result<TransferLeaderResponse<TypeConfig>, RpcError> {
         let mut client = self.votes.clone();
-        self.call(response_timeout(&option), client.transfer_leader(wire::transfer_to(&request))).await?;
+        self.call(option.hard_ttl(), client.transfer_leader(wire::transfer_to(&request))).await?;
         Ok(Ok(()))
     }
 }

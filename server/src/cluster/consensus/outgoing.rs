@@ -1,19 +1,12 @@
-//! The appends that go to a follower, and the follower's responses that openraft may see.
+//! The appends that go to a follower.
 //!
 //! **Commit notices.** An append without entries only says how far the log is committed. openraft makes one for each
 //! commit, at once. With a client that waits for each answer, that doubles the number of appends, and the notices leave
 //! before the client's answer does. The next append says the same, so a notice is delayed by [`NOTICE_DELAY`] and
 //! dropped if an append comes in that time. A notice leaves at once when somebody at another replica waits for the
 //! commit ([`FlushSignal`]).
-//!
-//! **Responses.** openraft treats one response as acknowledging every append up to its log id, and dates the contact with
-//! the quorum by the latest of these appends. Linearizable reads rely on that date. A commit notice has the same log id
-//! as the append before it, so a response to the earlier append would also count for the notice, although the follower
-//! may have followed another raft leader in between: a read could be confirmed by stale evidence. Such a response is
-//! dropped ([`UnansweredAppends::take_response`]). The response to the notice, or to the append that replaced it, says
-//! the same about the log.
 
-use std::{collections::VecDeque, pin::Pin, sync::Arc, time::Duration};
+use std::{pin::Pin, sync::Arc, time::Duration};
 
 use futures::{
     Stream, StreamExt as _,
@@ -45,44 +38,22 @@ impl FlushSignal {
     }
 }
 
-/// The appends of one stream that were sent and have no response yet.
+/// The number of appends of one stream that were sent and have no response yet.
 #[derive(Debug, Default)]
-pub(super) struct UnansweredAppends(Mutex<AppendLog>);
-
-#[derive(Debug, Default)]
-struct AppendLog {
-    /// One flag for each unanswered append, oldest first. It tells that openraft made a commit notice between this
-    /// append and the one before it; the append may be that notice.
-    follows_notice: VecDeque<bool>,
-    /// True while a commit notice of openraft is delayed.
-    notice_delayed: bool,
-}
+pub(super) struct UnansweredAppends(Mutex<usize>);
 
 impl UnansweredAppends {
-    fn delay_notice(&self) {
-        self.0.lock().notice_delayed = true;
-    }
-
     fn add_append(&self) {
-        let mut log = self.0.lock();
-        let follows_notice = std::mem::take(&mut log.notice_delayed);
-        log.follows_notice.push_back(follows_notice);
+        *self.0.lock() += 1;
     }
 
-    /// Tells whether any response is still to come.
     pub(super) fn any(&self) -> bool {
-        !self.0.lock().follows_notice.is_empty()
+        *self.0.lock() > 0
     }
 
-    /// Counts a response to the oldest unanswered append, and tells whether openraft may see it. If it may not, another
-    /// response will follow.
-    ///
-    /// openraft makes no notice between this call and the moment when it sees the response, nor between making a notice
-    /// and [`Self::delay_notice`], because the runtime of a replica has one thread.
-    pub(super) fn take_response(&self) -> bool {
-        let mut log = self.0.lock();
-        log.follows_notice.pop_front();
-        !log.follows_notice.front().copied().unwrap_or(log.notice_delayed)
+    pub(super) fn answer_one(&self) {
+        let mut count = self.0.lock();
+        *count = count.saturating_sub(1);
     }
 }
 
@@ -124,7 +95,6 @@ impl<S: Stream<Item = Append> + Unpin> CommitNoticeDelay<S> {
             };
             let append = match next {
                 Next::Input(Some(notice)) if notice.entries.is_empty() => {
-                    self.unanswered.delay_notice();
                     // A second notice does not prolong the delay of the first.
                     let delay = self.delayed.take().map_or_else(|| Box::pin(sleep(NOTICE_DELAY)), |(_, delay)| delay);
                     self.delayed = Some((notice, delay));
@@ -274,45 +244,15 @@ mod tests {
         assert!(stream.sent.next().await.is_none());
     }
 
-    /// A response that counted for a later notice could confirm a read with evidence from before it: the raft leader
-    /// was suspended, and another was elected meanwhile.
     #[tokio::test(start_paused = true)]
-    async fn response_is_dropped_when_openraft_would_count_it_for_a_later_notice() {
-        // The notice is delayed.
+    async fn notice_that_was_replaced_needs_no_response() {
         let mut stream = TestStream::begin().await;
         stream.push(notice(1));
-        assert!(stream.nothing_yet());
-        assert!(!stream.unanswered.take_response());
-        assert!(!stream.unanswered.any());
-        assert_eq!(stream.next().await, (0, None));
-        assert!(stream.unanswered.any() && stream.unanswered.take_response());
-        // The notice was sent.
         stream.push(entry(2));
-        stream.push(notice(2));
         assert_eq!(stream.next().await, (1, Some(2)));
-        assert_eq!(stream.next().await, (0, None));
-        assert!(!stream.unanswered.take_response());
-        assert!(stream.unanswered.take_response());
-        // The notice was replaced by an append.
-        stream.push(entry(3));
-        assert_eq!(stream.next().await, (1, Some(3)));
-        stream.push(notice(3));
-        assert!(stream.nothing_yet());
-        stream.push(entry(4));
-        assert_eq!(stream.next().await, (1, Some(4)));
-        assert!(!stream.unanswered.take_response());
-        assert!(stream.unanswered.take_response());
-        assert!(!stream.unanswered.any());
-    }
-
-    #[tokio::test(start_paused = true)]
-    async fn responses_to_appends_without_notices_are_all_passed_on() {
-        let mut stream = TestStream::begin().await;
-        stream.push(entry(2));
-        stream.push(entry(3));
-        assert_eq!((stream.next().await, stream.next().await), ((1, Some(2)), (1, Some(3))));
-        assert!(
-            stream.unanswered.take_response() && stream.unanswered.take_response() && stream.unanswered.take_response()
-        );
+        for is_one_left in [true, false] {
+            stream.unanswered.answer_one();
+            assert_eq!(stream.unanswered.any(), is_one_left);
+        }
     }
 }

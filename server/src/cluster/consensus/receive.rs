@@ -5,18 +5,23 @@ use std::{
     io::{self, Write as _},
     path::Path,
     sync::Arc,
+    time::Duration,
 };
 
 use bytes::Bytes;
 use futures::{Stream, StreamExt as _, stream::BoxStream};
-use openraft::errors::Fatal;
+use openraft::{
+    entry::RaftEntry as _,
+    errors::Fatal,
+    raft::{AppendEntriesRequest, StreamAppendResult},
+};
 use parking_lot::Mutex;
 use tenure_proto::peer::v1 as pb;
 use tonic::Status;
 
 use super::{
     Consensus,
-    snapshot::{Snapshot, SnapshotError},
+    snapshot::{Snapshot, SnapshotError, Snapshots},
     types::{SnapshotMeta, TypeConfig, Vote},
     wire::{self, WireError},
 };
@@ -24,6 +29,9 @@ use crate::{
     base::failpoint,
     storage::disk::{NewFile as _, SharedDisk, SyncingWriter, run_blocking},
 };
+
+/// The time for which the answer to a heartbeat waits for openraft.
+const HEARTBEAT_WAIT: Duration = Duration::from_millis(10);
 
 fn stopped(error: impl std::fmt::Display) -> Status {
     Status::unavailable(format!("this replica's Raft has stopped: {error}"))
@@ -41,30 +49,51 @@ impl Consensus {
     {
         let refusal: Arc<Mutex<Option<Status>>> = Arc::default();
         let refusal_slot = Arc::clone(&refusal);
-        let inner = Arc::clone(&self.inner);
+        let this = self.clone();
         let requests = requests.scan((), move |(), request| {
             // A broken connection ends the stream without an error, because nobody could receive one.
-            let decoded = request.ok().and_then(|request| {
-                let checked = wire::append_from(request)
-                    .map_err(invalid)
-                    .and_then(|request| inner.check_term(&request.vote).map(|()| request));
-                checked.map_err(|status| *refusal_slot.lock() = Some(status)).ok()
-            });
-            futures::future::ready(decoded)
+            let checked = request.ok().map(|request| this.check_append(request));
+            futures::future::ready(checked.and_then(|it| it.map_err(|status| *refusal_slot.lock() = Some(status)).ok()))
         });
-        let inner = Arc::clone(&self.inner);
-        let answers = inner.raft.stream_append(requests).map(move |answer| match answer {
-            Ok(result) => {
-                if result.is_ok() {
-                    inner.contact.note();
-                }
-                Ok(wire::appended_to(&result))
-            }
-            Err(fatal) => Err(stopped(fatal)),
-        });
+        let this = self.clone();
+        let answers =
+            self.inner.raft.stream_append(requests).map(move |answer| Ok(this.respond(&answer.map_err(stopped)?)));
         let last = futures::stream::once(async move { refusal.lock().take() })
             .filter_map(|status| futures::future::ready(status.map(Err)));
         Box::pin(answers.chain(last))
+    }
+
+    /// Answers a heartbeat without waiting for the disk, as openraft would while any entry is not synced. The answer
+    /// acknowledges no entry. It only says that this replica has voted for no later raft leader.
+    pub(crate) async fn heartbeat(&self, request: pb::AppendRequest) -> Result<pb::AppendResponse, Status> {
+        let request = self.check_append(request)?;
+        let vote = request.vote;
+        let mut answers = std::pin::pin!(self.inner.raft.stream_append(futures::stream::iter([request])));
+        let answer = match tokio::time::timeout(HEARTBEAT_WAIT, answers.next()).await {
+            Ok(answer) => answer,
+            Err(_) if self.inner.log.has_voted_after(&vote) => answers.next().await,
+            Err(_) => Some(Ok(Ok(None))),
+        };
+        Ok(self.respond(&answer.ok_or_else(|| stopped("it takes no heartbeat"))?.map_err(stopped)?))
+    }
+
+    fn check_append(&self, request: pb::AppendRequest) -> Result<AppendEntriesRequest<TypeConfig>, Status> {
+        let request = wire::append_from(request).map_err(invalid)?;
+        self.inner.check_term(&request.vote)?;
+        let entries = request.entries.iter().map(|entry| entry.log_id());
+        self.check_history(&request.vote, entries.chain(request.prev_log_id).chain(request.leader_commit))?;
+        // Every append would wait in memory until the disk is back.
+        if self.inner.log.access.state().is_hung() {
+            return Err(Status::unavailable("the disk of that replica hangs"));
+        }
+        Ok(request)
+    }
+
+    fn respond(&self, result: &StreamAppendResult<TypeConfig>) -> pb::AppendResponse {
+        if result.is_ok() {
+            self.inner.contact.note();
+        }
+        wire::appended_to(result)
     }
 
     pub(crate) async fn vote(&self, request: pb::VoteRequest) -> Result<pb::VoteResponse, Status> {
@@ -114,7 +143,7 @@ impl Consensus {
         let _one_at_a_time = self.inner.receiving.lock().await;
         let tmp = self.inner.snapshots.received(&meta);
         let disk = Arc::clone(self.inner.snapshots.disk());
-        if let Err(status) = store(&disk, &tmp, first.data, chunks, head.size).await {
+        if let Err(status) = store(&self.inner.snapshots, &tmp, first.data, chunks, head.size).await {
             // A part of a snapshot is useless and takes space. The next start deletes whatever is still there.
             let disk_to_clean = Arc::clone(&disk);
             drop(run_blocking(&*disk, move || disk_to_clean.remove(&tmp)).await);
@@ -147,6 +176,7 @@ impl Consensus {
         if !vote.is_committed() || *last.committed_leader_id() > *vote.leader_id() {
             return Err(Status::invalid_argument("a snapshot from after its sender's own term"));
         }
+        self.check_history(vote, [last])?;
         let committed = self.inner.committed_here();
         if committed.is_some_and(|committed| last > committed && last.index() <= committed.index()) {
             return Err(Status::failed_precondition("the snapshot contradicts what is committed here"));
@@ -162,7 +192,7 @@ const MAX_SNAPSHOT_BYTES: u64 = 16 << 30;
 
 /// Writes the received chunks to a file and fsyncs it.
 pub(super) async fn store<S>(
-    disk: &SharedDisk,
+    snapshots: &Snapshots,
     path: &Path,
     mut data: Bytes,
     mut chunks: S,
@@ -172,7 +202,7 @@ where
     S: Stream<Item = Result<pb::InstallSnapshotRequest, Status>> + Send + Unpin,
 {
     let failed = |error: io::Error| Status::internal(format!("cannot store the snapshot: {error}"));
-    let (creating, path) = (Arc::clone(disk), path.to_owned());
+    let (disk, creating, path) = (snapshots.disk(), snapshots.clone(), path.to_owned());
     let mut file = blocking(disk, move || creating.create(&path).map(SyncingWriter::new)).await.map_err(failed)?;
     let mut received = 0;
     loop {

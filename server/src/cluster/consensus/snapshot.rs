@@ -14,10 +14,12 @@ use std::{
     sync::Arc,
 };
 
+use parking_lot::Mutex;
 use prost::Message as _;
 use tenure_proto::peer::v1 as pb;
 
 use super::{
+    room::Room,
     types::{SnapshotMeta, TypeConfig},
     wire,
 };
@@ -70,6 +72,7 @@ pub(crate) enum SnapshotError {
 pub(crate) struct Snapshots {
     disk: SharedDisk,
     dir: PathBuf,
+    pub(super) room: Arc<Mutex<Room>>,
 }
 
 impl Snapshots {
@@ -84,16 +87,21 @@ impl Snapshots {
                 disk.remove(&path)?;
             }
         }
-        Ok(Self { disk, dir })
+        Ok(Self { disk, dir, room: Arc::default() })
     }
 
     /// Returns the directory for reading only: creates and deletes nothing.
     pub(crate) fn existing(disk: SharedDisk, data_dir: &Path) -> Self {
-        Self { disk, dir: data_dir.join("snapshots") }
+        Self { disk, dir: data_dir.join("snapshots"), room: Arc::default() }
     }
 
     pub(crate) fn disk(&self) -> &SharedDisk {
         &self.disk
+    }
+
+    /// Returns the free space. Blocks the thread.
+    pub(super) fn free_bytes(&self) -> Option<u64> {
+        self.disk.free_bytes(&self.dir)
     }
 
     /// Returns a value that stands for the absence of a snapshot.
@@ -120,10 +128,10 @@ impl Snapshots {
     ) -> io::Result<SnapshotFile> {
         let tmp = self.dir.join(format!("{}.built.tmp", name(meta)));
         let written = self
-            .disk
             .create(&tmp)
             .and_then(|file| write_file(file, meta, write))
             .and_then(|()| self.adopt(&tmp).map_err(io::Error::other));
+        self.room.lock().snapshot_fails = written.is_err();
         if written.is_err() {
             // A part of a snapshot is useless, and a full disk needs the space. The next start deletes whatever is
             // still there.
@@ -148,13 +156,15 @@ impl Snapshots {
         self.disk.sync_dir(&self.dir).map_err(io_error)?;
         failpoint::pass("snapshot_before_sweep");
         file.path.clone_from(&path);
-        self.sweep();
+        self.room.lock().snapshot_bytes = file.size;
+        self.sweep(KEPT);
         Ok(file)
     }
 
-    fn sweep(&self) {
+    /// Deletes all snapshots but the newest ones.
+    pub(super) fn sweep(&self, kept: usize) {
         let Ok(all) = self.list() else { return };
-        for (_, _, path) in all.iter().rev().skip(KEPT) {
+        for (_, _, path) in all.iter().rev().skip(kept) {
             if let Err(error) = self.disk.remove(path) {
                 tracing::warn!(path = %path.display(), %error, "an old snapshot stays");
             }

@@ -3,25 +3,30 @@
 use std::{path::Path, sync::Arc, time::Duration};
 
 use anyhow::Context as _;
-use openraft::{SnapshotPolicy, storage::RaftLogStorage};
+use openraft::SnapshotPolicy;
+use parking_lot::Mutex;
 use tenure_lease::RaftLeaderId;
-use tokio::sync::watch;
+use tokio::sync::{SetOnce, watch};
 use tokio_util::{sync::CancellationToken, task::TaskTracker};
 
 use super::{
     Consensus, Inner,
+    candidacy::Candidacy,
+    distance,
+    divergence::Reversions,
     leadership::{LeaderContact, LeadershipMonitor, RaftLeadership},
-    log_store::{LogControl, LogMeter, LogStore},
+    log_store::{LogMeter, LogStore},
     network::Network,
     outgoing::FlushSignal,
-    read_index::{PendingReads, confirm_reads},
+    read_index::{Confirmations, PendingReads},
     removal::OwnMembership,
     snapshot::{self, SnapshotError, SnapshotFile, Snapshots},
     state_machine::{Raft, Replicated, StateMachine},
     terms::TermGuard,
-    types::{TypeConfig, core_leader},
+    types::core_leader,
 };
 use crate::{
+    base::backoff::Backoff,
     cluster::peer::Peers,
     config::Config,
     storage::{
@@ -39,6 +44,9 @@ const BYTES_PER_KEPT_ENTRY: u64 = 1024;
 /// The time in which a receiver must have taken a snapshot. A dead receiver is noticed by keep-alive; this bounds a
 /// slow one.
 const SNAPSHOT_TIMEOUT: Duration = Duration::from_secs(600);
+/// The first and the longest time after which a snapshot that has failed is tried again.
+const SNAPSHOT_RETRY_DELAY: Duration = Duration::from_secs(2);
+const MAX_SNAPSHOT_RETRY_DELAY: Duration = Duration::from_secs(60);
 
 /// The newest snapshot of a data directory, verified.
 pub(crate) struct Recovered {
@@ -52,6 +60,7 @@ impl Recovered {
         let snapshots = Snapshots::open(Arc::clone(disk), data_dir)
             .with_context(|| format!("cannot use the snapshots in {}", data_dir.display()))?;
         let newest = snapshots.newest()?;
+        snapshots.room.lock().snapshot_bytes = newest.as_ref().map_or(0, |file| file.size);
         Ok(Self { snapshots, newest })
     }
 
@@ -115,19 +124,16 @@ pub(crate) fn inspect_snapshots(
 }
 
 impl Consensus {
-    /// Starts Raft on a log storage of any kind. `state` holds the content of the snapshot in `recovered`. Committed
+    /// Starts Raft on an opened log. `state` holds the content of the snapshot in `recovered`. Committed
     /// entries that the snapshot lacks are applied before this returns.
-    pub(crate) async fn start<L>(
+    pub(crate) async fn start(
         config: &Config,
         identity: Identity,
         peers: Peers,
         state: Arc<dyn Replicated>,
         recovered: Recovered,
-        log: L,
-    ) -> anyhow::Result<Self>
-    where
-        L: RaftLogStorage<TypeConfig> + LogControl + Clone,
-    {
+        log: LogStore,
+    ) -> anyhow::Result<Self> {
         let Recovered { snapshots, newest } = recovered;
         let flush = FlushSignal::default();
         let state_machine = StateMachine::new(state, snapshots.clone(), newest, flush.clone());
@@ -135,18 +141,26 @@ impl Consensus {
         let raft_config = Arc::new(raft_config(config)?);
         let node_id = config.node_id;
         let (leadership_tx, leadership) = watch::channel(RaftLeadership::default());
-        let network = Network::new(peers, config.raft, leadership.clone(), flush.clone());
+        let (contact, reversions) = (Arc::new(LeaderContact::default()), Reversions::default());
+        let candidacy = Candidacy {
+            log: log.clone(),
+            contact: Arc::clone(&contact),
+            peers: peers.clone(),
+            configured: config.raft,
+        };
+        let network =
+            Network::new(peers.clone(), leadership.clone(), flush.clone(), candidacy.clone(), reversions.clone());
         let raft = Raft::new(node_id, raft_config, network, log.clone(), state_machine).await;
         let raft = raft.map_err(|fatal| anyhow::anyhow!("Raft cannot start: {fatal}"))?;
 
         let (stopping, tasks) = (CancellationToken::new(), TaskTracker::new());
-        let contact = Arc::new(LeaderContact::default());
         let absent_at = watch::Sender::new(None);
         let observer = LeadershipMonitor {
             raft: raft.clone(),
             node_id,
             applied_leader,
             contact: Arc::clone(&contact),
+            log: log.access.clone(),
             quorum_timeout: config.raft.election_max,
             own_membership: OwnMembership::new(identity.replica_id()),
             committed_members: committed_members.clone(),
@@ -154,9 +168,6 @@ impl Consensus {
             leadership_tx,
         };
         tasks.spawn(observer.run(stopping.clone()));
-        tasks.spawn(take_snapshots(raft.clone(), log.meter(), stopping.clone()));
-        let reads = Arc::new(PendingReads::default());
-        tasks.spawn(confirm_reads(raft.clone(), Arc::clone(&reads), flush, stopping.clone()));
         let inner = Inner {
             node_id,
             raft,
@@ -167,13 +178,32 @@ impl Consensus {
             snapshots,
             receiving: tokio::sync::Mutex::default(),
             terms: TermGuard::default(),
-            reads,
-            log: Arc::new(log),
+            reads: Arc::new(PendingReads::default()),
+            peers,
+            log,
+            reversions,
+            diverged: SetOnce::new(),
             identity,
             stopping,
             tasks,
         };
+        inner.spawn_tasks(candidacy, flush);
         Ok(Self { inner: Arc::new(inner) })
+    }
+}
+
+impl Inner {
+    fn spawn_tasks(&self, candidacy: Candidacy, flush: FlushSignal) {
+        let (raft, peers, leadership) = (self.raft.clone(), self.peers.clone(), self.leadership.clone());
+        self.spawn(take_snapshots(raft.clone(), Arc::clone(&self.log.meter), self.snapshots.clone()));
+        self.spawn(distance::follow(self.node_id, peers.clone(), candidacy.configured, leadership.clone()));
+        self.spawn(candidacy.stand_early(raft.clone()));
+        let confirmations = Confirmations { raft, peers, leadership, flush, links: Mutex::default() };
+        self.spawn(confirmations.run(Arc::clone(&self.reads)));
+    }
+
+    fn spawn(&self, task: impl Future<Output = ()> + Send + 'static) {
+        self.tasks.spawn(self.stopping.clone().run_until_cancelled_owned(task));
     }
 }
 
@@ -196,17 +226,23 @@ fn raft_config(config: &Config) -> anyhow::Result<openraft::Config> {
         enable_leader_restore: Some(false),
         // Without it, a raft leader without a quorum would keep one follower loyal for ever.
         quorum_loss_probe_interval: Some(2 * ms(timing.election_max)),
+        // A follower whose machine was set back gets the entries again; see `divergence`.
+        allow_log_reversion: Some(true),
         broadcast_submitted_on_append: Some(true),
         ..openraft::Config::default()
     };
     config.validate().context("raft timing")
 }
 
-async fn take_snapshots(raft: Raft, meter: Arc<LogMeter>, stopping: CancellationToken) {
+async fn take_snapshots(raft: Raft, meter: Arc<LogMeter>, snapshots: Snapshots) {
+    let mut retries = Backoff::new(SNAPSHOT_RETRY_DELAY, MAX_SNAPSHOT_RETRY_DELAY);
     loop {
         tokio::select! {
-            () = stopping.cancelled() => return,
             () = meter.filled() => {}
+            () = tokio::time::sleep(retries.next_delay()) => if !snapshots.room.lock().snapshot_fails {
+                retries.reset();
+                continue;
+            }
         }
         // openraft purges the covered part of the log by itself, once the snapshot is written and verified.
         if raft.trigger().snapshot().await.is_err() {

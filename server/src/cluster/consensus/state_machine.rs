@@ -17,7 +17,7 @@ use openraft::{
     storage::{EntryResponder, RaftStateMachine},
 };
 use parking_lot::Mutex;
-use tenure_lease::{Outcome, RaftLeaderId};
+use tenure_lease::{RaftLeaderId, engine::Outcome};
 use tokio::sync::watch;
 
 use super::{
@@ -208,7 +208,7 @@ impl RaftSnapshotBuilder<TypeConfig> for Builder {
             Err(error) => {
                 // The log is kept and grows longer. openraft would stop at an error, while it ignores an older
                 // snapshot.
-                tracing::error!(%error, "cannot write a snapshot; the log is kept, the next attempt comes with more of it");
+                tracing::error!(%error, "cannot write a snapshot; the log is kept and grows until a later attempt succeeds");
                 let newest = self.newest.lock().clone().unwrap_or_else(|| self.snapshots.none());
                 return Ok(Snapshot { meta: newest.meta.clone(), snapshot: newest });
             }

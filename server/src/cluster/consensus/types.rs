@@ -1,20 +1,13 @@
-//! The types with which openraft is instantiated. The runtime, and with it timers and randomness, is named in one
-//! place: [`Runtime`].
+//! The types with which openraft is instantiated.
 
 use std::fmt;
 
 use bytes::Bytes;
-use openraft::{
-    RaftTypeConfig, alias,
-    impls::{TokioRuntime, leader_id_adv},
-    vote::RaftLeaderId as _,
-};
-use tenure_lease::Outcome;
+use openraft::{RaftTypeConfig, alias, impls::leader_id_adv, vote::RaftLeaderId as _};
+use tenure_lease::engine::Outcome;
 
+use super::runtime::Runtime;
 use crate::cluster::peer::Node;
-
-/// The source of openraft's tasks, timers and random election timeouts. A simulator changes this one line.
-pub(crate) type Runtime = TokioRuntime;
 
 /// An encoded `tenure.peer.v1.Entry`. Consensus never decodes it.
 #[derive(Clone, PartialEq, Eq)]

@@ -1,8 +1,12 @@
 //! The autopilot: the raft leader promotes learners that are stable, and removes dead voters that were replaced.
+//! With or without it, a raft leader logs the health of the members, and hands over if its own disk hangs.
 //!
 //! Each decision follows from the members and their health alone, so the next raft leader goes on where this one stops.
 
-use std::{collections::BTreeMap, time::Duration};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    time::Duration,
+};
 
 use tenure_proto::peer::v1::{MemberProgress, change_members_request::Change};
 use tokio::sync::watch;
@@ -15,20 +19,53 @@ use crate::{
 
 /// The time after a failed change before the next attempt.
 const RETRY_DELAY: Duration = Duration::from_secs(5);
+/// The age of a sync at which a raft leader hands over.
+const HAND_OVER_AFTER: Duration = Duration::from_secs(2);
+/// The milliseconds that a member must be healthy, or not, before that is logged.
+const LOG_AFTER_MS: u64 = 2_000;
 
 impl Members {
     /// Follows the health of the members while this replica leads, and acts on it if the autopilot is on. Never returns.
     pub(crate) async fn follow_health(self, operations: watch::Receiver<Operations>) {
+        let mut logged = BTreeSet::new();
         loop {
             tokio::time::sleep(POLL_INTERVAL).await;
-            let (Some(health), Some(rules)) = (self.progress_here(), operations.borrow().autopilot) else { continue };
+            let Some(mut health) = self.progress_here() else { continue };
+            log_changes(&mut logged, &health);
+            self.hand_over_if_disk_hangs().await;
+            let Some(rules) = operations.borrow().autopilot else { continue };
             let members = self.consensus.leadership().borrow().nodes.clone();
+            let is_voter = |id| members.get(&id).is_some_and(|member| member.voter);
+            health.retain(|member| is_voter(member.node_id) || self.stays_learner(member.node_id) != Some(true));
             let Some(change) = next_change(&rules, &members, &health) else { continue };
             tracing::warn!(?change, "the autopilot changes the members");
             if let Err(error) = self.change(change).await {
                 tracing::warn!(%error, "the autopilot could not change the members, and will try again");
                 tokio::time::sleep(RETRY_DELAY).await;
             }
+        }
+    }
+
+    /// Hands raft leadership over if this replica's disk hangs, and a majority is healthy without it.
+    async fn hand_over_if_disk_hangs(&self) {
+        let hangs = || self.consensus.disk().0.oldest >= HAND_OVER_AFTER;
+        if hangs() && self.examine_here().await.is_some_and(|health| self.failure_tolerance(&health) >= 0) && hangs() {
+            tracing::error!("the disk of this replica hangs: handing over raft leadership");
+            if let Err(error) = self.change(Change::TransferTo(0)).await {
+                tracing::debug!(%error, "this replica has not seen another one take over");
+            }
+        }
+    }
+}
+
+/// Logs the members whose health has changed for more than a moment. `logged` has those that the log calls not healthy.
+fn log_changes(logged: &mut BTreeSet<u64>, health: &[MemberProgress]) {
+    logged.retain(|id| health.iter().any(|member| member.node_id == *id));
+    for MemberProgress { node_id, problem, .. } in health.iter().filter(|member| member.unchanged_ms >= LOG_AFTER_MS) {
+        if problem.is_empty() && logged.remove(node_id) {
+            tracing::info!("node {node_id} is healthy again");
+        } else if !problem.is_empty() && logged.insert(*node_id) {
+            tracing::warn!("node {node_id} is not healthy: it {problem}");
         }
     }
 }

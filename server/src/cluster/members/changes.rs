@@ -61,6 +61,8 @@ impl Members {
         match members.get(&id) {
             Some(member) if member.node == node => return self.catch_up(id).await,
             Some(member) if member.node.replica_id == node.replica_id => {
+                let checked = self.refuse_clone(id, &member.node.peer_address, &node).await;
+                checked.inspect_err(|refusal| tracing::error!("{refusal}"))?;
                 tracing::info!(node = id, address, "a member has other addresses than before");
                 // Links to it look the address up (cluster/consensus/network.rs), so nothing else is to be done.
                 return committed(self.consensus.update_node(id, node)).await;
@@ -122,11 +124,21 @@ impl Members {
 
     /// Makes a learner a voter.
     async fn promote(&self, id: u64) -> Result<(), MembershipError> {
-        if self.current()?.get(&id).ok_or(MembershipError::NotAMember(id))?.voter {
+        let member = self.current()?.remove(&id).ok_or(MembershipError::NotAMember(id))?;
+        if member.voter {
             return Ok(());
         }
         self.catch_up(id).await?;
-        committed(self.consensus.promote(id)).await
+        self.ask(id, &member.node, false).await;
+        match self.stays_learner(id) {
+            Some(false) => committed(self.consensus.promote(id)).await,
+            Some(true) => Err(MembershipError::Refused(format!(
+                "node {id} stays a learner, because its configuration has learner = true: to make it a voter, restart it without that, and repeat the call"
+            ))),
+            None => Err(MembershipError::NewReplicaUnreachable(format!(
+                "node {id} is a learner and does not answer: repeat the call when it runs"
+            ))),
+        }
     }
 
     /// Removes a member, unless the voters that are left could not elect a raft leader. A raft leader that shall be

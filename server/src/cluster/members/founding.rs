@@ -10,7 +10,7 @@
 use std::{cmp::Reverse, collections::BTreeMap};
 
 use futures::future::join_all;
-use tenure_proto::peer::v1::BackupHead;
+use tenure_proto::peer::v1::{BackupHead, HelloResponse};
 use tokio_util::sync::CancellationToken;
 use uuid::Uuid;
 
@@ -22,7 +22,7 @@ use crate::{
     },
     cluster::{
         consensus::Consensus,
-        peer::{Node, Peers},
+        peer::{Node, PeerError, Peers},
     },
     config::{Addresses, Config},
     storage::{backup_file::Restored, identity::Identity, wire::format::VERSION},
@@ -159,11 +159,22 @@ impl Founder<'_> {
         Ok(())
     }
 
+    /// Asks an initial member who it is. The survivors of a recovery may have moved to the addresses of `[[members]]`.
+    async fn call(&self, id: u64, address: &str) -> Result<HelloResponse, PeerError> {
+        let answer = self.peers.hello(address).await;
+        match self.config.initial_members.iter().find(|(member, configured)| *member == id && configured != address) {
+            Some((_, configured)) if !answer.as_ref().is_ok_and(|hello| hello.node_id == id) => {
+                self.peers.hello(configured).await.or(answer)
+            }
+            _ => answer,
+        }
+    }
+
     /// Asks every other initial member who it is.
     async fn call_others(&self) -> RollCall {
         let others = self.members.iter().filter(|(id, _)| *id != self.config.node_id);
         let answers =
-            join_all(others.map(|(id, address)| async move { (*id, address, self.peers.hello(address).await) })).await;
+            join_all(others.map(|(id, address)| async move { (*id, address, self.call(*id, address).await) })).await;
         let mut roll_call = RollCall::default();
         roll_call.restored.extend(self.restored.map(|restored| (self.config.node_id, restored.head.clone())));
         for (id, address, answer) in answers {

@@ -1,18 +1,21 @@
 //! The members of the cluster: founding, adding, promoting, removing, replacing.
 //!
 //! Every replica takes such a change and brings it to the raft leader, which alone can make it (`changes.rs`).
-//! `founding.rs` begins a cluster, and `own_membership.rs` keeps what the cluster and this replica know of each other
-//! true. `progress.rs` and `survey.rs` tell the health and the versions of the members, and `autopilot.rs` acts on the
-//! health.
+//! `founding.rs` begins a cluster. `own_membership.rs` and `addresses.rs` keep what the cluster and this replica know of
+//! each other true. `vitals.rs` gathers facts about the members, `health.rs` and `progress.rs` judge them, and
+//! `autopilot.rs` acts on that. `survey.rs` tells their versions.
 
+mod addresses;
 mod autopilot;
 mod changes;
 mod error;
 mod first_release;
 mod founding;
+mod health;
 mod own_membership;
 mod progress;
 mod survey;
+mod vitals;
 
 use std::{sync::Arc, time::Duration};
 
@@ -61,11 +64,19 @@ pub(crate) struct Members {
     raft_leader: Arc<Mutex<Kept>>,
     clock: Arc<dyn Clock>,
     health: Arc<Mutex<progress::HealthRecord>>,
+    vitals: Arc<Mutex<vitals::VitalsRecord>>,
+    /// The node ids and peer addresses of `[[members]]`.
+    configured: Arc<[(u64, String)]>,
+    snapshot_log_bytes: u64,
+    stays_learner: bool,
 }
 
-/// Makes a change for another replica, if this one is the raft leader: the answer to `PeerService.ChangeMembers`.
+/// Makes a change for another replica: the answer to `PeerService.ChangeMembers`.
 pub(crate) async fn serve(members: &Members, request: ChangeMembersRequest) -> ChangeMembersResponse {
     let result = match request.change {
+        Some(change) if request.pass_on && members.consensus.leadership().borrow().raft_leader.is_some() => {
+            members.change_at_raft_leader(change).await
+        }
         Some(change) => members.change(change).await,
         None => Err(MembershipError::Refused(
             "the raft leader does not know this kind of change: upgrade that replica, then repeat the call".to_owned(),
@@ -90,7 +101,16 @@ impl Members {
             raft_leader: Arc::default(),
             clock,
             health: Arc::default(),
+            vitals: Arc::default(),
+            configured: config.initial_members.clone().into(),
+            snapshot_log_bytes: config.snapshot_log_bytes,
+            stays_learner: false,
         }
+    }
+
+    /// Says whether this replica tells the others not to promote it.
+    pub(crate) fn staying_learner(self, stays_learner: bool) -> Self {
+        Self { stays_learner, ..self }
     }
 
     /// Asks all members for their versions.
@@ -169,7 +189,7 @@ impl Members {
             };
             let result = match known.raft_leader.and_then(|id| Some((id, known.nodes.get(&id)?))) {
                 Some((id, member)) if id != self.consensus.node_id() => {
-                    self.change_at(id, &member.node, change.clone()).await
+                    self.change_at(id, &member.node, change.clone(), false).await
                 }
                 _ => self.change(change.clone()).await,
             };
@@ -187,13 +207,14 @@ impl Members {
         }
     }
 
-    /// Has another replica make a change.
-    async fn change_at(&self, id: u64, node: &Node, change: Change) -> Result<(), MembershipError> {
+    /// Has another replica make a change, or with `pass_on` bring it to the raft leader.
+    async fn change_at(&self, id: u64, node: &Node, change: Change, pass_on: bool) -> Result<(), MembershipError> {
         let (Change::Add(MemberNode { id: concerned, .. })
         | Change::Promote(concerned)
         | Change::Remove(concerned)
         | Change::TransferTo(concerned)) = change;
-        let answer = self.peers.dial(id, node).change_members(ChangeMembersRequest { change: Some(change) }).await;
+        let answer =
+            self.peers.dial(id, node).change_members(ChangeMembersRequest { change: Some(change), pass_on }).await;
         let answer = answer.map_err(|status| first_release::error_of(status, concerned))?;
         answer.into_inner().error.map_or(Ok(()), |error| Err(error.into()))
     }

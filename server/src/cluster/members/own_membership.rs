@@ -1,17 +1,11 @@
-//! The membership of this replica itself: whether the cluster has removed it, and the addresses that the cluster has on
-//! record for it.
+//! The membership of this replica itself: whether the cluster has removed it.
 
 use std::time::Duration;
 
-use futures::{
-    StreamExt as _,
-    future::{join, join_all},
-};
-use tenure_proto::peer::v1::{MemberNode, change_members_request::Change};
-use tokio_stream::wrappers::WatchStream;
+use futures::future::join_all;
 use tokio_util::sync::CancellationToken;
 
-use super::{Members, POLL_INTERVAL, POLLS_PER_LOG_LINE, RAFT_LEADER_TIMEOUT};
+use super::{Members, POLL_INTERVAL};
 use crate::cluster::peer::{Node, PeerError};
 
 /// The time that another replica has to say which members it knows.
@@ -47,7 +41,8 @@ impl Members {
                     .await
                     .map(|now| now.clone());
                 let Ok(known) = misses_leader else { return };
-                if known.removed {
+                // A channel that Raft has closed would answer at once, again and again.
+                if known.removed || leadership.has_changed().is_err() {
                     return;
                 }
                 let found = leadership.wait_for(|now| now.removed || now.raft_leader.is_some());
@@ -61,58 +56,5 @@ impl Members {
             () = ask => {}
             () = stopping.cancelled() => {}
         }
-    }
-
-    /// Puts this replica's addresses on the cluster's record, if it was restarted with others, and keeps those of the
-    /// members' names at hand. Ends at `stopping` at the latest; spawn it once.
-    pub(crate) async fn keep_addresses_current(&self, stopping: CancellationToken) {
-        let members = WatchStream::new(self.consensus.leadership())
-            .map(|now| now.nodes.values().map(|member| member.node.peer_address.clone()).collect());
-        tokio::select! {
-            _ = join(self.update_addresses(), self.peers.follow_members(members.boxed())) => {}
-            () = stopping.cancelled() => {}
-        }
-    }
-
-    async fn update_addresses(&self) {
-        let own_id = self.consensus.node_id();
-        let mut leadership = self.consensus.leadership();
-        for polls in 0_u32.. {
-            let on_record = leadership.wait_for(|now| now.nodes.contains_key(&own_id)).await.map(|now| now.clone());
-            let Ok(known) = on_record else { return };
-            if known.nodes.get(&own_id).is_none_or(|member| self.is_current(&member.node)) {
-                return;
-            }
-            if polls.is_multiple_of(POLLS_PER_LOG_LINE) {
-                tracing::info!(node = own_id, advertise = ?self.advertise, "the cluster has other addresses of this replica on record: updating them");
-            }
-            let peer_address = self.advertise.peer.clone();
-            let change = Change::Add(MemberNode { id: own_id, peer_address, ..MemberNode::default() });
-            if known.leading.is_some() {
-                if let Err(error) = self.change(change).await {
-                    tracing::debug!(%error, "the addresses were not updated");
-                }
-            } else {
-                // The raft leader cannot reach this replica, so this replica cannot know which one leads. It asks every
-                // member until one makes the change.
-                for (id, member) in known.nodes.iter().filter(|(id, _)| **id != own_id) {
-                    let changed = self.change_at(*id, &member.node, change.clone());
-                    if matches!(tokio::time::timeout(RAFT_LEADER_TIMEOUT, changed).await, Ok(Ok(()))) {
-                        break;
-                    }
-                }
-            }
-            let updated =
-                leadership.wait_for(|now| now.nodes.get(&own_id).is_none_or(|member| self.is_current(&member.node)));
-            if tokio::time::timeout(POLL_INTERVAL, updated).await.is_ok() {
-                return;
-            }
-        }
-    }
-
-    fn is_current(&self, node: &Node) -> bool {
-        node.peer_address == self.advertise.peer
-            && node.client_address == self.advertise.client
-            && node.http_address == self.advertise.http
     }
 }

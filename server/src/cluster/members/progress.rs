@@ -1,11 +1,12 @@
-//! Progress of the members: how much of the log each has, and which of them answer. Only the raft leader knows this, so
-//! every other replica asks it.
+//! The health of the members, and how much of the log each has. Only the raft leader knows this, so every other replica
+//! asks it. `tenure cluster health`, the console, the metrics and the autopilot all show [`Members::progress_here`].
 
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
+use futures::future::join;
 use tenure_proto::peer::v1::{MemberProgress, ProgressRequest};
 
-use super::Members;
+use super::{Members, vitals};
 use crate::base::clock::Readings;
 
 /// A member that was silent for longer counts as unreachable, where replicas are near each other.
@@ -26,7 +27,7 @@ pub(super) struct Seen {
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Health {
     Healthy,
-    Behind,
+    Ill,
     Silent,
 }
 
@@ -39,17 +40,23 @@ impl Members {
         }
         let (progress, now) = (self.consensus.progress(), self.clock.readings());
         let max_silence = self.peers.patience(MAX_SILENCE).as_millis();
+        let (reports, unreachable) = (self.reports(), self.own_vitals().unreachable);
         let mut record = self.health.lock();
         // What this replica saw in an earlier term says nothing about the time since.
         record.retain(|id, seen| seen.term == known.term && known.nodes.contains_key(id));
         let members = known.nodes.keys().map(|&id| {
             let peer = progress.peers.get(&id).copied().unwrap_or_default();
-            let (health, problem) = if id == own_id {
-                (Health::Healthy, String::new())
-            } else if peer.last_contact_ms.is_none_or(|ms| u128::from(ms) > max_silence) {
-                (Health::Silent, "does not answer the raft leader".to_owned())
-            } else if peer.matched_index == 0 || !progress.is_caught_up(id) {
-                (Health::Behind, format!("is {} entries behind", progress.lag(id).unwrap_or_default()))
+            let is_silent = id != own_id && peer.last_contact_ms.is_none_or(|ms| u128::from(ms) > max_silence);
+            let (health, problem) = if is_silent {
+                // A member whose disk hangs refuses the log, and still tells why.
+                let why = reports.problem_of(id).map(|why| format!(", and {why}")).unwrap_or_default();
+                (Health::Silent, format!("does not answer the raft leader{why}"))
+            } else if let Some(problem) = reports.problem_of(id) {
+                (Health::Ill, problem)
+            } else if unreachable.contains(&id) {
+                (Health::Ill, "does not answer the raft leader".to_owned())
+            } else if id != own_id && (peer.matched_index == 0 || !progress.is_caught_up(id)) {
+                (Health::Ill, format!("is {} entries behind", progress.lag(id).unwrap_or_default()))
             } else {
                 (Health::Healthy, String::new())
             };
@@ -69,16 +76,38 @@ impl Members {
         Some(members.collect())
     }
 
-    /// Returns the progress that the raft leader knows. `None`: there is no raft leader, or it does not answer in time.
-    pub(crate) async fn progress(&self) -> Option<Arc<[MemberProgress]>> {
-        if let Some(members) = self.progress_here() {
-            return Some(members.into());
-        }
-        let known = self.consensus.leadership().borrow().clone();
+    /// Does the same after every member has tried its disk and its links, so that no fault from before the call is missed.
+    pub(crate) async fn examine_here(&self) -> Option<Vec<MemberProgress>> {
+        let before = self.progress_here()?;
+        let examine = |id| before.iter().any(|member| member.node_id == id && member.reachable);
+        join(self.try_disk(), self.ask_others(examine)).await;
+        self.progress_here()
+    }
+
+    /// Returns the progress that the raft leader knows, or finds when it examines the members. `None`: there is no raft
+    /// leader, or it does not answer in time.
+    pub(crate) async fn progress(&self, examine: bool) -> Option<Arc<[MemberProgress]>> {
+        let mut leadership = self.consensus.leadership();
+        let known = leadership.borrow().clone();
         let id = known.raft_leader?;
+        if id == self.consensus.node_id() {
+            return if examine { self.examine_here().await } else { self.progress_here() }.map(Into::into);
+        }
         let mut raft_leader = self.raft_leader.lock().to(&self.peers, id, &known.nodes.get(&id)?.node);
-        let answer = raft_leader.progress(ProgressRequest {});
-        let answer = tokio::time::timeout(self.peers.patience(ANSWER_TIMEOUT), answer).await.ok()?;
+        let examination = 2 * u32::from(examine) * self.peers.patience(vitals::ANSWER_TIMEOUT);
+        let patience = examination + self.peers.patience(ANSWER_TIMEOUT);
+        let answer = tokio::select! {
+            biased;
+            answer = tokio::time::timeout(patience, raft_leader.progress(ProgressRequest { examine })) => answer.ok()?,
+            _ = leadership.wait_for(|now| now.raft_leader != Some(id)) => return None,
+        };
         Some(answer.ok()?.into_inner().members.into())
+    }
+
+    /// Returns the number of healthy voters beyond a majority, which is negative if they are none.
+    pub(crate) fn failure_tolerance(&self, health: &[MemberProgress]) -> i64 {
+        let nodes = self.consensus.leadership().borrow().nodes.clone();
+        let voters = || health.iter().filter(|member| nodes.get(&member.node_id).is_some_and(|member| member.voter));
+        voters().filter(|voter| voter.problem.is_empty()).count() as i64 - (voters().count() / 2 + 1) as i64
     }
 }

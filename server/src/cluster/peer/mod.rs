@@ -3,10 +3,11 @@
 
 mod error;
 
-use std::{str::FromStr as _, time::Duration};
+use std::{collections::BTreeMap, io, str::FromStr as _, sync::Arc, time::Duration};
 
 use futures::{FutureExt as _, stream::BoxStream};
 use hyper_util::rt::TokioIo;
+use parking_lot::Mutex;
 use tenure_proto::peer::v1::{
     HelloRequest, HelloResponse, page_service_client::PageServiceClient, peer_service_client::PeerServiceClient,
 };
@@ -32,6 +33,8 @@ pub(crate) const CLUSTER: &str = "tenure-cluster";
 pub(crate) const FROM: &str = "tenure-from";
 /// The metadata key of the replica that the call is for: `<node id>/<replica id>`.
 pub(crate) const TO: &str = "tenure-to";
+/// The metadata key of a stream of appends that has only one heartbeat.
+pub(crate) const HEARTBEAT: &str = "tenure-heartbeat";
 
 /// The largest message between replicas.
 pub(crate) const MAX_MESSAGE: usize = 64 << 20;
@@ -61,14 +64,28 @@ pub(crate) type PeerClient = PeerServiceClient<InterceptedService<Channel, CallM
 /// The same for the frozen tables of a replica.
 pub(crate) type PageClient = PageServiceClient<InterceptedService<Channel, CallMetadata>>;
 
+/// The round trips from this replica to the members that answer it.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(crate) struct Distance {
+    /// The time in which a majority of the voters answers.
+    pub(crate) majority: Duration,
+    /// The time in which all voters answer.
+    pub(crate) farthest: Duration,
+    /// True if a member is of a release that becomes ready only at a moment at which no entry is under way.
+    pub(crate) needs_pauses: bool,
+}
+
 /// Dials other replicas.
 #[derive(Clone, Debug)]
 pub(crate) struct Peers {
     connector: SharedConnector,
     identity: Identity,
     timing: RaftTiming,
+    distance: Arc<Mutex<Distance>>,
     /// The certificates for connections. `None`: they are not encrypted.
     tls: Option<PortTls>,
+    /// The records of members that were found elsewhere, each with the address at which the member answers.
+    moved: Arc<Mutex<BTreeMap<u64, (Node, String)>>>,
 }
 
 /// A connection to one replica, which is kept as long as that replica and its address stay the same.
@@ -78,11 +95,12 @@ pub(crate) struct Kept(Option<(u64, Node, PeerClient)>);
 impl Kept {
     /// Returns the connection, dialed anew if the replica or its address differs.
     pub(crate) fn to(&mut self, peers: &Peers, id: u64, node: &Node) -> PeerClient {
+        let node = Node { peer_address: peers.address_of(id, node), ..node.clone() };
         match &self.0 {
-            Some((cached, at, client)) if *cached == id && at == node => client.clone(),
+            Some((cached, at, client)) if *cached == id && *at == node => client.clone(),
             _ => {
-                let client = peers.dial(id, node);
-                self.0 = Some((id, node.clone(), client.clone()));
+                let client = peers.dial(id, &node);
+                self.0 = Some((id, node, client.clone()));
                 client
             }
         }
@@ -117,7 +135,7 @@ impl Interceptor for CallMetadata {
 
 impl Peers {
     pub(crate) fn new(connector: SharedConnector, identity: Identity, timing: RaftTiming) -> Self {
-        Self { connector, identity, timing, tls: None }
+        Self { connector, identity, timing, distance: Arc::default(), tls: None, moved: Arc::default() }
     }
 
     /// Encrypts the connections that are opened from now on, and verifies whom they reach.
@@ -127,7 +145,38 @@ impl Peers {
 
     /// Returns the time to wait for another replica. `usual` is the time for the default timing.
     pub(crate) fn patience(&self, usual: Duration) -> Duration {
-        self.timing.peer_timeout(usual)
+        self.timing().peer_timeout(usual)
+    }
+
+    /// Returns the timing that is in force.
+    pub(crate) fn timing(&self) -> RaftTiming {
+        self.timing.at(self.distance().farthest)
+    }
+
+    pub(crate) fn distance(&self) -> Distance {
+        *self.distance.lock()
+    }
+
+    pub(crate) fn set_distance(&self, distance: Distance) {
+        *self.distance.lock() = distance;
+    }
+
+    /// Tells whether the machine of a member says that nothing listens on its port.
+    pub(crate) async fn is_refused_by(&self, id: u64, node: &Node) -> bool {
+        let connecting = self.connector.connect(self.address_of(id, node));
+        let result = tokio::time::timeout(self.patience(CONNECT_TIMEOUT), connecting).await;
+        matches!(result, Ok(Err(error)) if error.kind() == io::ErrorKind::ConnectionRefused)
+    }
+
+    /// Sends the calls for a member to this address, until its record changes.
+    pub(crate) fn redirect(&self, id: u64, node: &Node, address: String) {
+        self.moved.lock().insert(id, (node.clone(), address));
+    }
+
+    /// Returns the address to which the calls for a member go.
+    pub(crate) fn address_of(&self, id: u64, node: &Node) -> String {
+        let moved = self.moved.lock();
+        moved.get(&id).filter(|(record, _)| record == node).map_or(&node.peer_address, |(_, address)| address).clone()
     }
 
     /// Creates a client with a connection of its own, which is opened at the first call.
@@ -148,7 +197,7 @@ impl Peers {
             identity: self.identity.clone(),
             metadata: caller_and_callee(&from, &format!("{id}/{}", node.replica_id)),
         };
-        InterceptedService::new(self.channel(&node.peer_address, Some(id), self.patience(CONNECT_TIMEOUT)), metadata)
+        InterceptedService::new(self.channel(&self.address_of(id, node), Some(id), CONNECT_TIMEOUT), metadata)
     }
 
     /// Keeps the addresses of the members' names at hand. The stream has their peer addresses after each change.
@@ -169,7 +218,7 @@ impl Peers {
 
     /// Asks a member for its identity, and measures the round trip to it.
     pub(crate) async fn measure(&self, id: u64, node: &Node) -> Result<(HelloResponse, Duration), PeerError> {
-        let (addr, channel) = (&node.peer_address, self.channel(&node.peer_address, Some(id), HELLO_TIMEOUT));
+        let (addr, channel) = (&node.peer_address, self.dial_for_hello(id, &node.peer_address));
         // The first call also connects, so the second one is measured.
         Self::hello_on(channel.clone(), addr).await?;
         let begun = Moment::now();
@@ -177,7 +226,12 @@ impl Peers {
         Ok((hello, Moment::now().since(begun)))
     }
 
-    async fn hello_on(channel: Channel, addr: &str) -> Result<HelloResponse, PeerError> {
+    /// Returns a connection for [`Self::hello_on`], which opens at any distance.
+    pub(crate) fn dial_for_hello(&self, id: u64, addr: &str) -> Channel {
+        self.channel(addr, Some(id), HELLO_TIMEOUT)
+    }
+
+    pub(crate) async fn hello_on(channel: Channel, addr: &str) -> Result<HelloResponse, PeerError> {
         let mut client = PeerServiceClient::new(channel).max_decoding_message_size(64 << 10);
         let answer = tokio::time::timeout(HELLO_TIMEOUT, client.hello(HelloRequest {})).await;
         Ok(answer
@@ -188,9 +242,9 @@ impl Peers {
     /// Returns a connection to the member `expected`, or to any replica if that is `None`.
     fn channel(&self, addr: &str, expected: Option<u64>, connect_timeout: Duration) -> Channel {
         let (connector, tls, addr) = (self.connector.clone(), self.tls.clone(), addr.to_owned());
+        let (timing, distance) = (self.timing, Arc::clone(&self.distance));
         // The URI is only a name: the connector gets the address as it is configured.
         Endpoint::from_static("http://peer")
-            .connect_timeout(connect_timeout)
             .http2_keep_alive_interval(KEEP_ALIVE)
             .keep_alive_timeout(KEEP_ALIVE)
             .keep_alive_while_idle(true)
@@ -201,7 +255,8 @@ impl Peers {
                     Some(tls) => tls.connect(connector.clone(), addr.clone(), expected).boxed(),
                     None => connector.connect(addr.clone()),
                 };
-                async move { connecting.await.map(TokioIo::new) }
+                let patience = timing.at(distance.lock().farthest).peer_timeout(connect_timeout);
+                async move { tokio::time::timeout(patience, connecting).await?.map(TokioIo::new) }
             }))
     }
 }

@@ -64,6 +64,7 @@ struct Document {
     data_dir: Spanned<PathBuf>,
     #[serde(default)]
     bootstrap: bool,
+    learner: Option<Spanned<bool>>,
     history: Option<bool>,
     server_identity: Option<bool>,
     server_identity_duration: Option<Spanned<DurationText>>,
@@ -118,6 +119,7 @@ struct LimitsSection {
     queue: Option<Spanned<u64>>,
     leases_per_namespace: Option<Spanned<u64>>,
     waiters_per_lease: Option<Spanned<u64>>,
+    connections: Option<Spanned<u64>>,
     connections_per_source: Option<Spanned<u64>>,
 }
 
@@ -166,6 +168,7 @@ fn check(source: &Source<'_>, mut document: Document) -> Result<Settings, Config
     if document.data_dir.get_ref().as_os_str().is_empty() {
         return Err(source.error_at(&document.data_dir, "data_dir", "must not be empty"));
     }
+    let scale = scale(source, &document)?;
     let mut listen = document.listen.unwrap_or_default();
     let failover = listen.failover.take().filter(|address| !is_off(address.get_ref()));
     let may_lack_kube = listen.kube.is_none() && failover.is_none();
@@ -240,9 +243,25 @@ fn check(source: &Source<'_>, mut document: Document) -> Result<Settings, Config
         may_lack_kube,
         log: document.log,
         log_level: document.log_level.map(|level| operations::log_level(source, level)).transpose()?,
-        additions: Additions { failover, front_proxy: front_proxy.map(Arc::new) },
+        additions: Additions { failover, front_proxy: front_proxy.map(Arc::new), ..scale },
         document: source.read()?,
     })
+}
+
+/// Checks the settings for very many clients.
+fn scale(source: &Source<'_>, document: &Document) -> Result<Additions, ConfigError> {
+    let learner = document.learner.as_ref().filter(|learner| *learner.get_ref());
+    if let Some(learner) = learner.filter(|_| document.bootstrap) {
+        let message =
+            "founders are voters: remove bootstrap = true, and add this replica with add-member --learner-only";
+        return Err(source.error_at(learner, "learner", message));
+    }
+    let connections = document.limits.connections.as_ref();
+    if let Some(most) = connections {
+        source.within("limits.connections", most, 16..=super::MAX_CONNECTIONS)?;
+    }
+    let connections = connections.map(|most| *most.get_ref());
+    Ok(Additions { stays_learner: learner.is_some(), connections, ..Additions::default() })
 }
 
 /// Checks the address of the failover port. Its number must be known, because the port is bound again and again.
@@ -412,10 +431,7 @@ fn limits(source: &Source<'_>, section: &LimitsSection) -> Result<ServiceLimits,
     }
     Ok(ServiceLimits {
         min_duration,
-        max_duration: match section.max_duration {
-            Some(_) => ServiceLimits::chosen_max_duration(max_duration),
-            None => max_duration,
-        },
+        max_duration,
         queue: usize::try_from(queue).expect("at most a million"),
         leases_per_namespace: number(
             "limits.leases_per_namespace",

@@ -70,15 +70,15 @@ fn missing_keys_have_their_defaults() {
 }
 
 #[test]
-fn longest_duration_binds_kubernetes_clients_only_if_it_is_set() {
+fn longest_duration_binds_kubernetes_clients_only_below_the_default() {
     let day = Duration::from_secs(24 * 3600);
     for (line, longest, if_set) in [
         ("", day, None),
-        ("max_duration = \"24h\"", day, Some(day)),
+        ("max_duration = \"24h\"", day, None),
         ("max_duration = \"60s\"", Duration::from_secs(60), Some(Duration::from_secs(60))),
     ] {
         let limits = parse(&format!("node_id = 7\ndata_dir = \"d\"\n[limits]\n{line}\n")).expect(line).config.limits;
-        assert_eq!((limits.longest(), limits.longest_if_set()), (longest, if_set), "{line}");
+        assert_eq!((limits.max_duration, limits.longest_if_set()), (longest, if_set), "{line}");
     }
 }
 

@@ -2,6 +2,7 @@
 
 mod schedule;
 mod store;
+mod upload;
 
 use std::io::{self, Write};
 

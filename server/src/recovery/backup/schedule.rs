@@ -21,6 +21,7 @@ use tokio_util::sync::CancellationToken;
 use super::{
     Backup,
     store::{BEGINNING, Folder, is_foreign_key, missing_region},
+    upload::Unfinished,
 };
 use crate::{
     base::clock::Clock,
@@ -74,7 +75,7 @@ pub(crate) struct Schedule {
 impl Schedule {
     /// Follows the schedule of the newest settings, until their sender is dropped.
     pub(crate) async fn run(self, mut operations: watch::Receiver<Operations>) {
-        let mut known = None;
+        let (mut known, mut unfinished) = (None, Arc::default());
         loop {
             let settings = operations.borrow_and_update().backup.clone();
             let target = settings.as_ref().map(|settings| settings.to.clone());
@@ -82,12 +83,14 @@ impl Schedule {
                 if let Some(advice) = target.as_ref().and_then(missing_region) {
                     tracing::warn!("{advice}");
                 }
-                known = target;
+                (known, unfinished) = (target, Arc::default());
             }
             self.metrics.interval.set(settings.as_ref().map_or(0, |settings| settings.every.as_secs()));
             let leads = self.consensus.leadership().borrow().leading.is_some();
             let wait = match settings {
-                Some(settings) if leads && self.state.progress().revision != 0 => self.attempt(settings).await,
+                Some(settings) if leads && self.state.progress().revision != 0 => {
+                    self.attempt(settings, Arc::clone(&unfinished)).await
+                }
                 _ => POLL_INTERVAL,
             };
             if let Ok(Err(_)) = timeout(wait, operations.changed()).await {
@@ -97,13 +100,14 @@ impl Schedule {
     }
 
     /// Takes a backup if one is due. Returns the time until the next attempt.
-    async fn attempt(&self, settings: BackupSettings) -> Duration {
+    async fn attempt(&self, settings: BackupSettings, unfinished: Arc<Unfinished>) -> Duration {
         let (this, its_settings, stopping) = (self.clone(), settings.clone(), CancellationToken::new());
         let _stop_when_dropped = stopping.clone().drop_guard();
         // Signing and encrypting megabytes would delay Raft or the clients, so an attempt has a thread of its own.
         let attempt = run_blocking(&*self.disk, move || {
             tokio::runtime::Builder::new_current_thread().enable_all().build()?.block_on(async {
-                let work = stopping.run_until_cancelled(timeout(ATTEMPT_TIMEOUT, this.back_up_if_due(&its_settings)));
+                let work = stopping
+                    .run_until_cancelled(timeout(ATTEMPT_TIMEOUT, this.back_up_if_due(&its_settings, &unfinished)));
                 work.await.context("the replica stops")?.context("the store is too slow")?
             })
         });
@@ -119,8 +123,12 @@ impl Schedule {
         })
     }
 
-    async fn back_up_if_due(&self, settings: &BackupSettings) -> anyhow::Result<Duration> {
-        let (folder, escaped) = Folder::open(&settings.to)?;
+    async fn back_up_if_due(
+        &self,
+        settings: &BackupSettings,
+        unfinished: &Arc<Unfinished>,
+    ) -> anyhow::Result<Duration> {
+        let (folder, escaped) = Folder::open(&settings.to, unfinished)?;
         let cluster_id = self.identity.cluster_id().context("there is no cluster")?;
         let (ending, now_ms) = (format!("-{cluster_id}.backup"), self.clock.wall_unix_ms());
         let now = Timestamp::from_millisecond(now_ms.try_into()?)?;

@@ -5,7 +5,7 @@
 use std::{fs, path::PathBuf, sync::Arc};
 
 use object_store::{
-    Error, ObjectStore, ObjectStoreExt as _, RetryConfig,
+    ClientConfigKey, Error, ObjectStore, ObjectStoreExt as _, RetryConfig,
     aws::{AmazonS3, AmazonS3Builder, AmazonS3ConfigKey},
     buffered::BufWriter,
     list::{PaginatedListOptions, PaginatedListStore as _},
@@ -14,7 +14,10 @@ use object_store::{
 };
 use tokio::io::AsyncWriteExt as _;
 
-use super::Pieces;
+use super::{
+    Pieces,
+    upload::{self, PART_TIMEOUT, Unfinished},
+};
 use crate::config::BackupTarget;
 
 /// The beginning of the name of every scheduled backup.
@@ -26,12 +29,18 @@ const MAX_PAGES: usize = 10_000;
 pub(super) struct Folder {
     store: Arc<dyn ObjectStore>,
     pub(super) path: Path,
-    listing: Listing,
+    place: Place,
 }
 
-enum Listing {
+#[derive(Clone)]
+enum Place {
     Directory(PathBuf),
-    S3(AmazonS3),
+    /// A bucket. `patient` is its client for the requests that carry a backup.
+    S3 {
+        store: AmazonS3,
+        patient: AmazonS3,
+        unfinished: Arc<Unfinished>,
+    },
 }
 
 /// Returns advice if the region of a bucket is not known. Many stores take any region, so that is no error.
@@ -46,12 +55,12 @@ pub(super) fn missing_region(target: &BackupTarget) -> Option<&'static str> {
 impl Folder {
     /// Opens the folder of a target. If its name has characters such as `~` or `ö`, it also opens the one whose name has
     /// them escaped, because earlier versions wrote their backups there.
-    pub(super) fn open(target: &BackupTarget) -> anyhow::Result<(Self, Option<Self>)> {
+    pub(super) fn open(target: &BackupTarget, unfinished: &Arc<Unfinished>) -> anyhow::Result<(Self, Option<Self>)> {
         match target {
             BackupTarget::Directory(dir) => {
                 fs::create_dir_all(dir)?;
                 let store = Arc::new(LocalFileSystem::new_with_prefix(dir)?.with_fsync(true));
-                Ok((Self { store, path: Path::ROOT, listing: Listing::Directory(dir.clone()) }, None))
+                Ok((Self { store, path: Path::ROOT, place: Place::Directory(dir.clone()) }, None))
             }
             BackupTarget::S3 { bucket, prefix } => {
                 let retry = RetryConfig { max_retries: 3, ..RetryConfig::default() };
@@ -60,8 +69,12 @@ impl Folder {
                     .with_bucket_name(bucket)
                     .with_retry(retry);
                 // Some stores lack DeleteObjects, which the library would use even for one key.
-                let store = builder.with_disable_bulk_delete(true).build()?;
-                let folder = |path| Self { store: Arc::new(store.clone()), path, listing: Listing::S3(store.clone()) };
+                let store = builder.clone().with_disable_bulk_delete(true).build()?;
+                let timeout = std::env::var("AWS_TIMEOUT").unwrap_or_else(|_| format!("{}s", PART_TIMEOUT.as_secs()));
+                let patient =
+                    builder.with_config(AmazonS3ConfigKey::Client(ClientConfigKey::Timeout), timeout).build()?;
+                let place = Place::S3 { store: store.clone(), patient, unfinished: Arc::clone(unfinished) };
+                let folder = |path| Self { store: Arc::new(store.clone()), path, place: place.clone() };
                 // No URL can have `..` or a control character as it is.
                 let parts = prefix.split('/').map(|part| PathPart::parse(part).unwrap_or_else(|_| part.into()));
                 let (as_written, escaped) = (parts.collect::<Path>(), Path::from(prefix.as_str()));
@@ -73,15 +86,15 @@ impl Folder {
 
     /// Returns names of files in the folder, among which are all of backups.
     pub(super) async fn names(&self) -> anyhow::Result<Vec<String>> {
-        match &self.listing {
-            Listing::Directory(dir) => {
+        match &self.place {
+            Place::Directory(dir) => {
                 let files = fs::read_dir(dir)?.collect::<Result<Vec<_>, _>>()?.into_iter();
                 let files = files.filter(|file| file.path().is_file());
                 Ok(files.filter_map(|file| file.file_name().into_string().ok()).collect())
             }
             // The library fails at a key such as `FOLDER//x`. The whole folder is tried first all the same, because a
             // right may be for exactly that prefix, and directory buckets list no other.
-            Listing::S3(store) => match self.list(store, "").await {
+            Place::S3 { store, .. } => match self.list(store, "").await {
                 Err(error) if is_foreign_key(&error) => self.list(store, BEGINNING).await,
                 listed => listed,
             },
@@ -107,7 +120,17 @@ impl Folder {
 
     /// Stores a file, which gets its name only when it is whole.
     pub(super) async fn upload(&self, name: &str, mut pieces: Pieces) -> anyhow::Result<()> {
-        let mut file = BufWriter::new(Arc::clone(&self.store), self.path.clone().join(name)).with_max_concurrency(2);
+        let path = self.path.clone().join(name);
+        if let Place::S3 { store, patient, unfinished } = &self.place {
+            // An attempt that runs out of time does not reach the second call.
+            unfinished.abort(store).await;
+            let sent = upload::send(patient, &path, pieces, unfinished).await;
+            if sent.is_err() {
+                unfinished.abort(store).await;
+            }
+            return sent;
+        }
+        let mut file = BufWriter::new(Arc::clone(&self.store), path).with_max_concurrency(2);
         let written = async {
             while let Some(piece) = pieces.next().await? {
                 file.put(piece.into()).await?;
@@ -115,7 +138,7 @@ impl Folder {
             anyhow::Ok(())
         };
         if let Err(error) = written.await {
-            // A store that cannot delete the parts either has the same cause, which is reported.
+            // If the incomplete file cannot be deleted either, that has the same cause, which is reported.
             let _ = file.abort().await;
             return Err(error);
         }

@@ -58,7 +58,7 @@ impl Directory {
         let (state, mut last_write_ms) = (AppliedState::new(table, progress, Vec::new(), None), None);
         let members = consensus::replay(path, &recovered, |at, bytes| {
             let entry = bytes.map(|bytes| decode_entry(bytes)).transpose().map_err(io::Error::other)?;
-            last_write_ms = entry.as_ref().map(|entry| entry.wall.0).or(last_write_ms);
+            last_write_ms = entry.as_ref().map(|(entry, _)| entry.wall.0).or(last_write_ms);
             // The bytes are applied as a replica applies them, with the rules of their format.
             Replicated::apply(&*state, at.index, RaftLeaderId { term: at.term, node: at.node }, bytes).map(drop)
         })?;

@@ -23,7 +23,10 @@ use std::{
 
 use anyhow::{Context, anyhow};
 use parking_lot::Mutex;
-use tenure_lease::{Applied, Event, Hold, HoldFacts, LeaseKey, LeaseTable};
+use tenure_lease::{
+    Hold, HoldFacts, LeaseKey, LeaseTable,
+    engine::{Applied, EventView, HoldNote},
+};
 use tokio::sync::oneshot;
 
 use crate::replica::applied::OnApplied;
@@ -65,7 +68,7 @@ struct ApplyProgress {
 }
 
 /// The event that has ended a hold, and the facts about that hold.
-type EndedHold = (Arc<Event>, HoldFacts);
+type EndedHold = (EventView, HoldFacts);
 
 enum Message {
     /// Holds that ended, in the order of the log.
@@ -93,7 +96,7 @@ pub(crate) struct RecordedHolds {
     /// The holds, newest first.
     pub(crate) holds: Vec<Hold>,
     /// The facts about each of the holds.
-    pub(crate) facts: Vec<HoldFacts>,
+    pub(crate) facts: Vec<(HoldFacts, HoldNote)>,
     /// No hold that ended after this revision is missing.
     pub(crate) complete_since: u64,
 }
@@ -203,7 +206,7 @@ fn copy_dir(from: &Path, to: &Path) -> std::io::Result<()> {
 
 impl OnApplied for History {
     fn applied(&self, table: &LeaseTable, applied: &Applied) {
-        let with_facts = |event: &Arc<Event>| {
+        let with_facts = |event: &EventView| {
             let token = event.ended.as_ref()?.token;
             let key = LeaseKey::trusted(event.lease.namespace.clone(), event.lease.name.clone());
             Some((event.clone(), table.hold_facts(&key, token)))

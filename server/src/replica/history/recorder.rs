@@ -218,7 +218,8 @@ impl Recorder {
     fn write(&mut self, ended: &[&EndedHold], marks: Marks) -> anyhow::Result<()> {
         let holds = ended.iter().filter_map(|(event, facts)| {
             let hold: &Hold = event.ended.as_ref()?;
-            Some((LeaseKey::trusted(event.lease.namespace.clone(), event.lease.name.clone()), hold, *facts))
+            let note = event.work().note(hold.token).cloned().unwrap_or_default();
+            Some((LeaseKey::trusted(event.lease.namespace.clone(), event.lease.name.clone()), hold, (*facts, note)))
         });
         let store = self.store.as_mut().context("the history cannot be opened")?;
         catch_panic(|| store.record(holds, marks).and_then(|()| store.prune(KEPT_HOLDS)))

@@ -3,8 +3,8 @@
 use super::*;
 use crate::replica::applied::{AppliedState, Progress};
 use tenure_lease::{
-    Acquire, Command, EndReason, Entry, LeaseTime, Limits, Outcome, RaftLeaderId, Release, ReleaseBy, SessionId,
-    UnixMillis,
+    Acquire, Command, EndReason, Entry, LeaseTime, Limits, RaftLeaderId, Release, ReleaseBy, SessionId, UnixMillis,
+    engine::{self, Outcome},
 };
 
 struct Fixture {
@@ -41,7 +41,10 @@ impl Fixture {
             commands: vec![command],
             ..Entry::default()
         };
-        self.applied_state.apply(self.index, RaftLeaderId::default(), Some(entry)).outcomes.remove(0)
+        self.applied_state
+            .apply(self.index, RaftLeaderId::default(), Some(engine::Entry::from_released(entry, Vec::new())))
+            .outcomes
+            .remove(0)
     }
 
     /// Acquires and releases the lease as `holder`. Returns the token.

@@ -6,6 +6,8 @@
 //! sent only when they change. For a stream that does not read, one update is kept: the end of its wait, or else its
 //! newest position. The stream of a worker gets no positions, and learns only that there are shards to look up.
 
+mod turns;
+
 use std::{
     collections::{HashMap, HashSet, VecDeque},
     sync::{
@@ -16,11 +18,16 @@ use std::{
 };
 
 use parking_lot::Mutex;
-use tenure_lease::{Applied, LeaseKey, LeaseTable, LeaseTime, NoticeKind, SessionId, WaiterId};
+use tenure_lease::{
+    LeaseKey, LeaseTable, LeaseTime, SessionId, WaiterId,
+    engine::{Applied, NoticeKind},
+};
 use tenure_proto::peer::v1::{Command, KeepSession, command};
 use tokio::sync::{Notify, watch};
 use tokio_util::sync::CancellationToken;
 
+use self::turns::Requests;
+pub(crate) use self::turns::{RequestName, Turn, Turns};
 use crate::replica::{
     applied::{AppliedState, OnApplied},
     write::Router,
@@ -46,6 +53,7 @@ struct Shared {
     /// The number of calls that wait, or may.
     tickets: AtomicUsize,
     first_ticket: Notify,
+    requests: Requests,
     streams: Mutex<Streams>,
     /// True if a queue may have moved since the last lookup of positions.
     positions_outdated: AtomicBool,
@@ -63,18 +71,21 @@ struct Streams {
 }
 
 struct Stream {
-    key: LeaseKey,
+    turns: Arc<Turns>,
     /// The position that the stream knows; `None` for a worker.
     position: Option<u32>,
     updates: watch::Sender<Option<WaiterUpdate>>,
 }
 
-/// Puts an update in the place of the one that the stream has not read. A notice stays, because it ends the wait.
+/// Puts an update in the place of the one that the stream has not read. A notice stays, because it ends the wait. That
+/// of a move does not, because it may be meant for an earlier stream.
 fn send(updates: &watch::Sender<Option<WaiterUpdate>>, update: WaiterUpdate) {
     updates.send_if_modified(|newest| {
         let stays = match newest {
+            Some(WaiterUpdate::Resubmit | WaiterUpdate::Notice(NoticeKind::Moved)) => {
+                matches!(update, WaiterUpdate::Position(_) | WaiterUpdate::Offered)
+            }
             Some(WaiterUpdate::Notice(_)) => true,
-            Some(WaiterUpdate::Resubmit) => matches!(update, WaiterUpdate::Position(_) | WaiterUpdate::Offered),
             Some(WaiterUpdate::Position(_) | WaiterUpdate::Offered) | None => false,
         };
         if !stays {
@@ -88,10 +99,15 @@ fn send(updates: &watch::Sender<Option<WaiterUpdate>>, update: WaiterUpdate) {
 pub(crate) struct WaiterUpdates(watch::Receiver<Option<WaiterUpdate>>);
 
 impl WaiterUpdates {
-    /// Waits for the next update. `None`: another subscription with the same ticket has taken over.
+    /// Waits for the next update. `None`: a later stream of the request has taken over at this replica.
     pub(crate) async fn next(&mut self) -> Option<WaiterUpdate> {
         self.0.changed().await.ok()?;
         self.0.borrow_and_update().clone()
+    }
+
+    /// Tells whether a later stream of the request has taken over at this replica.
+    pub(crate) fn is_replaced(&self) -> bool {
+        self.0.has_changed().is_err()
     }
 }
 
@@ -102,7 +118,7 @@ pub(crate) enum WaiterUpdate {
     Position(u32),
     /// The worker may have shards to claim.
     Offered,
-    /// The wait is over.
+    /// The wait is over. After a move, [`QueueTicket::has_moved`] tells whether it really is.
     Notice(NoticeKind),
     /// Notices may have been missed, so the stream must submit its request again, with the same request id.
     Resubmit,
@@ -115,6 +131,7 @@ impl WaiterRegistry {
             session,
             tickets: AtomicUsize::new(0),
             first_ticket: Notify::new(),
+            requests: Requests::default(),
             streams: Mutex::new(Streams::default()),
             positions_outdated: AtomicBool::new(false),
             positions_due: Notify::new(),
@@ -129,11 +146,16 @@ impl WaiterRegistry {
     }
 
     /// Returns a ticket for a call that may wait. The call takes it before it sends the command that may queue.
-    pub(crate) fn ticket(&self) -> QueueTicket {
+    pub(crate) fn ticket(&self, request: RequestName) -> QueueTicket {
         if self.shared.tickets.fetch_add(1, Ordering::Relaxed) == 0 {
             self.shared.first_ticket.notify_one();
         }
-        QueueTicket { shared: self.shared.clone(), waiter: None }
+        QueueTicket { shared: self.shared.clone(), turns: self.shared.requests.turns_of(request), waiter: None }
+    }
+
+    /// Tells whether a stream at this replica reads the updates for a waiter.
+    pub(crate) fn has_stream(&self, waiter: WaiterId) -> bool {
+        self.shared.streams.lock().by_waiter.get(&waiter).is_some_and(|stream| !stream.updates.is_closed())
     }
 
     /// Keeps the session alive while any call waits here, and sends positions. Closes the session at `stopping`; spawn
@@ -189,7 +211,7 @@ impl WaiterRegistry {
             .by_waiter
             .values()
             .filter(|stream| stream.position.is_some_and(|position| position > 1 || may_fall_back))
-            .map(|stream| stream.key.clone())
+            .map(|stream| stream.turns.key().clone())
             .collect();
         for key in keys {
             let queue = applied_state.table.read().queue(&key);
@@ -211,22 +233,35 @@ impl WaiterRegistry {
 /// The right of a call to wait at this replica. A call gives it up by dropping it.
 pub(crate) struct QueueTicket {
     shared: Arc<Shared>,
+    pub(crate) turns: Arc<Turns>,
     waiter: Option<WaiterId>,
 }
 
 impl QueueTicket {
-    /// Returns the updates for a waiter that has a position in the queue of `key`. Ends the previous subscription with
+    /// Tells whether the notice of a move, which `updates` has just brought, ends the stream. Otherwise the stream reads on.
+    /// The table must have the entry that gave the stream its place.
+    pub(crate) fn has_moved(&self, table: &LeaseTable, updates: &WaiterUpdates) -> bool {
+        let streams = self.shared.streams.lock();
+        let own = self.waiter.and_then(|waiter| streams.by_waiter.get_key_value(&waiter));
+        // Whatever has come since decides.
+        let (Some((waiter, stream)), Ok(false)) = (own, updates.0.has_changed()) else { return false };
+        // The notice has kept these updates back.
+        stream.updates.send_replace(Some(stream.position.map_or(WaiterUpdate::Offered, WaiterUpdate::Position)));
+        table.session_of(self.turns.key(), *waiter) != Some(self.shared.session)
+    }
+
+    /// Returns the updates for a waiter that has a position in the queue. Ends the previous subscription with
     /// this ticket.
-    pub(crate) fn subscribe(&mut self, key: LeaseKey, waiter: WaiterId, position: u32) -> WaiterUpdates {
-        self.add_stream(key, waiter, Some(position))
+    pub(crate) fn subscribe(&mut self, waiter: WaiterId, position: u32) -> WaiterUpdates {
+        self.add_stream(waiter, Some(position))
     }
 
     /// Returns the updates for a worker, like [`Self::subscribe`]. The first is an offer, because it may have shards already.
-    pub(crate) fn subscribe_worker(&mut self, key: LeaseKey, waiter: WaiterId) -> WaiterUpdates {
-        self.add_stream(key, waiter, None)
+    pub(crate) fn subscribe_worker(&mut self, waiter: WaiterId) -> WaiterUpdates {
+        self.add_stream(waiter, None)
     }
 
-    fn add_stream(&mut self, key: LeaseKey, waiter: WaiterId, position: Option<u32>) -> WaiterUpdates {
+    fn add_stream(&mut self, waiter: WaiterId, position: Option<u32>) -> WaiterUpdates {
         let (updates, receiver) = watch::channel(None);
         if position.is_none() {
             send(&updates, WaiterUpdate::Offered);
@@ -241,10 +276,8 @@ impl QueueTicket {
             }
             *addressee != waiter
         });
-        if let Some(other) = streams.by_waiter.insert(waiter, Stream { key, position, updates }) {
-            // The same request came through another stream of this replica, which has the place from now on.
-            send(&other.updates, WaiterUpdate::Notice(NoticeKind::Moved));
-        }
+        // This ends the updates of an earlier stream of the request.
+        streams.by_waiter.insert(waiter, Stream { turns: self.turns.clone(), position, updates });
         drop(streams);
         self.shared.schedule_positions();
         WaiterUpdates(receiver)
@@ -288,12 +321,17 @@ impl OnApplied for WaiterRegistry {
             streams.early_notices.pop_front();
         }
         for notice in applied.notices.iter().filter(|notice| notice.session == self.shared.session) {
-            let is_offer = matches!(&notice.kind, NoticeKind::Granted(lease) if lease.standing().shards != 0);
-            match streams.by_waiter.get(&notice.waiter) {
-                Some(stream) if is_offer => send(&stream.updates, WaiterUpdate::Offered),
-                None if is_offer => {}
-                Some(stream) => send(&stream.updates, WaiterUpdate::Notice(notice.kind.clone())),
-                None => streams.early_notices.push_back((now, notice.waiter, notice.kind.clone())),
+            let is_offer = matches!(&notice.kind, NoticeKind::Offered(_));
+            let stream = streams.by_waiter.get(&notice.waiter);
+            if let Some(stream) = stream {
+                send(
+                    &stream.updates,
+                    if is_offer { WaiterUpdate::Offered } else { WaiterUpdate::Notice(notice.kind.clone()) },
+                );
+            }
+            // A call that has the turn may be about to take the place of that stream.
+            if !is_offer && stream.is_none_or(|stream| stream.turns.is_taken()) {
+                streams.early_notices.push_back((now, notice.waiter, notice.kind.clone()));
             }
         }
         let has_streams = !streams.by_waiter.is_empty();
@@ -304,10 +342,16 @@ impl OnApplied for WaiterRegistry {
         }
     }
 
-    fn replaced(&self, _table: &LeaseTable) {
+    fn replaced(&self, table: &LeaseTable) {
         let streams = self.shared.streams.lock();
-        for stream in streams.by_waiter.values() {
-            send(&stream.updates, WaiterUpdate::Resubmit);
+        for (waiter, stream) in &streams.by_waiter {
+            // An old stream must not take the place back from a newer one.
+            let is_elsewhere =
+                table.session_of(stream.turns.key(), *waiter).is_some_and(|it| it != self.shared.session);
+            send(
+                &stream.updates,
+                if is_elsewhere { WaiterUpdate::Notice(NoticeKind::Moved) } else { WaiterUpdate::Resubmit },
+            );
         }
     }
 }

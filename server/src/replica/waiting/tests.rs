@@ -3,7 +3,10 @@
 use super::*;
 use crate::replica::applied::Progress;
 use futures::FutureExt as _;
-use tenure_lease::{Acquire, Command as Core, Entry, Limits, Outcome, RaftLeaderId, Release, ReleaseBy};
+use tenure_lease::{
+    Acquire, Command as Core, Entry, Limits, RaftLeaderId, Release, ReleaseBy,
+    engine::{self, Outcome},
+};
 
 const HERE: SessionId = SessionId(7);
 const ELSEWHERE: SessionId = SessionId(8);
@@ -19,6 +22,10 @@ fn key() -> LeaseKey {
     LeaseKey::trusted("default", "db")
 }
 
+fn request() -> RequestName {
+    RequestName { key: key(), holder: "b".into(), id: "r".into(), principal: None }
+}
+
 impl Fixture {
     fn new() -> Self {
         let waiters = WaiterRegistry::new(HERE);
@@ -32,7 +39,10 @@ impl Fixture {
     fn apply(&mut self, command: Core) -> Outcome {
         self.index += 1;
         let entry = Entry { stamp: LeaseTime(self.index), commands: vec![command], ..Entry::default() };
-        self.applied_state.apply(self.index, RaftLeaderId::default(), Some(entry)).outcomes.remove(0)
+        self.applied_state
+            .apply(self.index, RaftLeaderId::default(), Some(engine::Entry::from_released(entry, Vec::new())))
+            .outcomes
+            .remove(0)
     }
 
     fn acquire(&mut self, holder: &str, session: SessionId) -> Outcome {
@@ -86,9 +96,9 @@ fn grant_reaches_the_stream_it_is_for_and_no_other() {
     fixture.acquire("a", SessionId(0));
     let (b, b_position) = fixture.queue("b", HERE);
     let (c, c_position) = fixture.queue("c", HERE);
-    let (mut b_ticket, mut c_ticket) = (fixture.waiters.ticket(), fixture.waiters.ticket());
-    let mut b_updates = b_ticket.subscribe(key(), b, b_position);
-    let mut c_updates = c_ticket.subscribe(key(), c, c_position);
+    let (mut b_ticket, mut c_ticket) = (fixture.waiters.ticket(request()), fixture.waiters.ticket(request()));
+    let mut b_updates = b_ticket.subscribe(b, b_position);
+    let mut c_updates = c_ticket.subscribe(c, c_position);
     fixture.release(ReleaseBy::Token(fixture.token()));
     assert_eq!(new_holder(b_updates.newest().unwrap()), "b");
     assert!(c_updates.newest().is_none());
@@ -104,9 +114,9 @@ fn notice_that_came_before_its_subscription_is_delivered() {
     fixture.acquire("a", SessionId(0));
     let (b, position) = fixture.queue("b", HERE);
     fixture.release(ReleaseBy::Token(fixture.token()));
-    let mut ticket = fixture.waiters.ticket();
-    assert_eq!(new_holder(ticket.subscribe(key(), b, position).newest().unwrap()), "b");
-    assert!(ticket.subscribe(key(), b, position).newest().is_none(), "it is delivered once");
+    let mut ticket = fixture.waiters.ticket(request());
+    assert_eq!(new_holder(ticket.subscribe(b, position).newest().unwrap()), "b");
+    assert!(ticket.subscribe(b, position).newest().is_none(), "it is delivered once");
 }
 
 #[test]
@@ -115,7 +125,7 @@ fn notices_for_other_replicas_are_not_kept() {
     fixture.acquire("a", SessionId(0));
     let (b, position) = fixture.queue("b", ELSEWHERE);
     fixture.release(ReleaseBy::Token(fixture.token()));
-    assert!(fixture.waiters.ticket().subscribe(key(), b, position).newest().is_none());
+    assert!(fixture.waiters.ticket(request()).subscribe(b, position).newest().is_none());
 }
 
 #[test]
@@ -127,8 +137,8 @@ fn notice_without_a_subscriber_is_forgotten() {
     fixture.release(ReleaseBy::Token(fixture.token()));
     fixture.index += EARLY_NOTICE_TTL_MS + 1;
     fixture.release(ReleaseBy::Request { holder: "c".into(), request_id: "r".into() });
-    let mut ticket = fixture.waiters.ticket();
-    let update = ticket.subscribe(key(), b, position).newest();
+    let mut ticket = fixture.waiters.ticket(request());
+    let update = ticket.subscribe(b, position).newest();
     assert!(
         !matches!(update, Some(WaiterUpdate::Notice(NoticeKind::Granted(ref lease))) if lease.holder.as_deref() == Some("b")),
         "{update:?}"
@@ -140,8 +150,8 @@ fn snapshot_makes_waiting_streams_submit_again() {
     let mut fixture = Fixture::new();
     fixture.acquire("a", SessionId(0));
     let (b, position) = fixture.queue("b", HERE);
-    let mut ticket = fixture.waiters.ticket();
-    let mut updates = ticket.subscribe(key(), b, position);
+    let mut ticket = fixture.waiters.ticket(request());
+    let mut updates = ticket.subscribe(b, position);
     fixture.applied_state.replace(99, RaftLeaderId::default(), LeaseTable::new());
     assert_eq!(updates.newest().unwrap(), WaiterUpdate::Resubmit);
 }
@@ -151,10 +161,10 @@ fn second_stream_of_a_request_takes_the_place_over() {
     let mut fixture = Fixture::new();
     fixture.acquire("a", SessionId(0));
     let (b, position) = fixture.queue("b", HERE);
-    let (mut first, mut second) = (fixture.waiters.ticket(), fixture.waiters.ticket());
-    let mut old = first.subscribe(key(), b, position);
-    let mut new = second.subscribe(key(), b, position);
-    assert_eq!(old.newest().unwrap(), WaiterUpdate::Notice(NoticeKind::Moved));
+    let (mut first, mut second) = (fixture.waiters.ticket(request()), fixture.waiters.ticket(request()));
+    let mut old = first.subscribe(b, position);
+    let mut new = second.subscribe(b, position);
+    assert_eq!(old.next().now_or_never(), Some(None));
     drop((old, first));
     fixture.release(ReleaseBy::Token(fixture.token()));
     assert_eq!(new_holder(new.newest().unwrap()), "b");
@@ -165,11 +175,11 @@ fn streams_are_forgotten_with_their_tickets() {
     let mut fixture = Fixture::new();
     fixture.acquire("a", SessionId(0));
     let (b, position) = fixture.queue("b", HERE);
-    let mut ticket = fixture.waiters.ticket();
-    drop(ticket.subscribe(key(), b, position));
+    let mut ticket = fixture.waiters.ticket(request());
+    drop(ticket.subscribe(b, position));
     drop(ticket);
     assert_eq!(fixture.waiters.shared.tickets.load(Ordering::Relaxed), 0);
-    assert!(fixture.waiters.shared.streams.lock().by_waiter.is_empty());
+    assert!(fixture.waiters.shared.streams.lock().by_waiter.is_empty() && fixture.waiters.shared.requests.is_empty());
 }
 
 /// Makes a stream that waits behind `ahead` others, which all wait at another replica.
@@ -180,8 +190,8 @@ fn stream_behind(fixture: &mut Fixture, ahead: u32) -> (QueueTicket, WaiterUpdat
     }
     let (waiter, position) = fixture.queue("last", HERE);
     assert_eq!(position, ahead + 1);
-    let mut ticket = fixture.waiters.ticket();
-    let updates = ticket.subscribe(key(), waiter, position);
+    let mut ticket = fixture.waiters.ticket(request());
+    let updates = ticket.subscribe(waiter, position);
     (ticket, updates)
 }
 
@@ -203,7 +213,7 @@ fn outdated_position_is_not_sent() {
     let (mut ticket, _) = stream_behind(&mut fixture, 4);
     let waiter = ticket.waiter.expect("it subscribed");
     // The position comes from a raft leader that has applied more than this replica.
-    let mut updates = ticket.subscribe(key(), waiter, 3);
+    let mut updates = ticket.subscribe(waiter, 3);
     fixture.waiters.send_positions_once(&fixture.applied_state);
     assert!(updates.newest().is_none(), "no waiter falls back in a queue");
     for _ in 0..3 {
@@ -221,4 +231,35 @@ fn end_of_a_wait_is_not_replaced_by_later_updates() {
     fixture.applied_state.replace(99, RaftLeaderId::default(), LeaseTable::new());
     assert_eq!(new_holder(updates.newest().unwrap()), "last");
     assert!(updates.newest().is_none());
+}
+
+#[test]
+fn notice_of_a_move_ends_only_a_stream_whose_place_is_elsewhere() {
+    let mut fixture = Fixture::new();
+    let (ticket, mut updates) = stream_behind(&mut fixture, 0);
+    for (sessions, has_moved) in [(&[ELSEWHERE, HERE][..], false), (&[ELSEWHERE], true)] {
+        for session in sessions {
+            fixture.queue("last", *session);
+        }
+        assert_eq!(updates.newest().unwrap(), WaiterUpdate::Notice(NoticeKind::Moved));
+        assert_eq!(ticket.has_moved(&fixture.applied_state.table.read(), &updates), has_moved);
+    }
+    fixture.waiters.replaced(&fixture.applied_state.table.read());
+    assert_eq!(updates.newest().unwrap(), WaiterUpdate::Notice(NoticeKind::Moved), "a snapshot takes no place back");
+    fixture.queue("last", HERE);
+    fixture.release(ReleaseBy::Token(fixture.token()));
+    assert!(!ticket.has_moved(&fixture.applied_state.table.read(), &updates));
+    assert_eq!(new_holder(updates.newest().unwrap()), "last");
+}
+
+#[test]
+fn grant_that_an_old_stream_has_got_also_reaches_the_call_that_takes_its_place() {
+    let mut fixture = Fixture::new();
+    let old = stream_behind(&mut fixture, 0);
+    let mut ticket = fixture.waiters.ticket(request());
+    let _turn = ticket.turns.take().now_or_never().unwrap();
+    let (waiter, position) = fixture.queue("last", HERE);
+    fixture.release(ReleaseBy::Token(fixture.token()));
+    drop(old);
+    assert_eq!(new_holder(ticket.subscribe(waiter, position).newest().unwrap()), "last");
 }

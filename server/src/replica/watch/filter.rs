@@ -3,7 +3,10 @@
 
 use std::sync::Arc;
 
-use tenure_lease::{Event, EventKind, Lease, Scope, Selector};
+use tenure_lease::{
+    Event, EventKind, Lease, Scope, Selector,
+    engine::{EventView, LeaseView},
+};
 
 /// The leases that a watcher asked for.
 #[derive(Clone, Debug)]
@@ -30,7 +33,7 @@ pub(crate) enum Shown {
 /// An event for one watcher.
 #[derive(Clone, Debug)]
 pub(crate) struct Delivery {
-    pub(crate) event: Arc<Event>,
+    pub(crate) event: EventView,
     pub(crate) shown: Shown,
 }
 
@@ -73,7 +76,7 @@ impl Filter {
     }
 
     /// Returns the event as the watcher gets it. `None`: the watcher does not see it.
-    pub(crate) fn delivery(&self, event: &Arc<Event>) -> Option<Delivery> {
+    pub(crate) fn delivery(&self, event: &EventView) -> Option<Delivery> {
         self.shows(event).map(|shown| Delivery { event: event.clone(), shown })
     }
 }
@@ -89,10 +92,12 @@ impl Delivery {
     }
 
     /// Returns the lease after the change. A DELETED one has the labels that the watcher saw last.
-    pub(crate) fn lease(&self) -> Arc<Lease> {
+    pub(crate) fn lease(&self) -> LeaseView {
         match (&self.event.previous_labels, self.shown) {
-            (Some(labels), Shown::Left) => Arc::new(Lease { labels: labels.clone(), ..(*self.event.lease).clone() }),
-            _ => self.event.lease.clone(),
+            (Some(labels), Shown::Left) => {
+                self.event.lease().map(|lease| Arc::new(Lease { labels: labels.clone(), ..(*lease).clone() }))
+            }
+            _ => self.event.lease(),
         }
     }
 }

@@ -24,7 +24,10 @@ use std::{
 };
 
 use parking_lot::Mutex;
-use tenure_lease::{Applied, Event, EventKind, LeaseTable};
+use tenure_lease::{
+    EventKind, LeaseTable,
+    engine::{Applied, EventView},
+};
 use tokio::sync::Notify;
 use tokio_util::sync::CancellationToken;
 
@@ -78,7 +81,7 @@ struct Shared {
 /// Events that apply has handed over and that are in no queue yet.
 #[derive(Default)]
 struct Pending {
-    events: Vec<Arc<Event>>,
+    events: Vec<EventView>,
     /// The revision of the table after the newest of these events.
     through: u64,
     /// True if events are missing here, so that watches must look into the tail.
@@ -214,9 +217,9 @@ impl Shared {
     }
 
     /// Sorts events by the keys of the watches that may want them. Keys without a watch are left out.
-    fn by_key(&self, events: &[Arc<Event>]) -> HashMap<WatchKey, Vec<Arc<Event>>> {
+    fn by_key(&self, events: &[EventView]) -> HashMap<WatchKey, Vec<EventView>> {
         let registry = self.registry.lock();
-        let mut by_key: HashMap<WatchKey, Vec<Arc<Event>>> = HashMap::new();
+        let mut by_key: HashMap<WatchKey, Vec<EventView>> = HashMap::new();
         for event in events {
             let lease = &event.lease;
             for key in [
@@ -225,7 +228,7 @@ impl Shared {
                 WatchKey::Lease(lease.namespace.clone(), lease.name.clone()),
             ] {
                 if registry.by_key.contains_key(&key) {
-                    by_key.entry(key).or_default().push(Arc::clone(event));
+                    by_key.entry(key).or_default().push(event.clone());
                 }
             }
         }

@@ -10,7 +10,7 @@ use std::{
 };
 
 use parking_lot::Mutex;
-use tenure_lease::{Compacted, Event, LeaseTable, Scope, bug};
+use tenure_lease::{Compacted, LeaseTable, Scope, bug, engine::EventView};
 use tokio::sync::Notify;
 
 use super::{Delivery, Filter, MAX_QUEUED, Shared, WatchHub};
@@ -59,7 +59,7 @@ struct State {
 
 impl Inbox {
     /// Takes the events that this watch wants and has not seen. `queued` counts the events in all queues.
-    pub(super) fn offer(&self, events: &[Arc<Event>], queued: &AtomicUsize) {
+    pub(super) fn offer(&self, events: &[EventView], queued: &AtomicUsize) {
         let has_news = {
             let mut state = self.state.lock();
             if state.behind.is_some() {
@@ -306,7 +306,7 @@ impl Subscription {
         let mut state = self.inbox.state.lock();
         let Some(seen) = state.behind else { return Ok(()) };
         let after = self.missed.map_or(seen, |missed| missed.after);
-        for event in table.events_after(seen)? {
+        for event in table.event_views_after(seen)? {
             let Some(delivery) = self.inbox.filter.delivery(&event) else { continue };
             // However full the queues of other watches are, this watch can go on.
             if state.queue.len() == self.inbox.limit

@@ -6,7 +6,9 @@ use super::*;
 use crate::replica::applied::{AppliedState, Progress};
 use futures::FutureExt as _;
 use tenure_lease::{
-    Acquire, Command, Entry, Labels, LeaseKey, LeaseTime, Limits, Put, RaftLeaderId, Renew, RenewItem, Scope, SessionId,
+    Acquire, Command, Entry, Labels, LeaseKey, LeaseTime, Limits, Put, RaftLeaderId, Renew, RenewItem, Scope,
+    SessionId,
+    engine::{self},
 };
 
 const QUEUE: usize = 1_024;
@@ -36,7 +38,11 @@ impl Fixture {
     fn apply_only(&mut self, commands: Vec<Command>) {
         self.index += 1;
         let entry = Entry { stamp: LeaseTime(self.index), commands, ..Entry::default() };
-        self.applied_state.apply(self.index, RaftLeaderId::default(), Some(entry));
+        self.applied_state.apply(
+            self.index,
+            RaftLeaderId::default(),
+            Some(engine::Entry::from_released(entry, Vec::new())),
+        );
     }
 
     /// Puts the applied events into the queues. There are too few watches here for a pause.

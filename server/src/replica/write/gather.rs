@@ -33,5 +33,5 @@ pub(super) fn expected(answered: usize, waiting: usize) -> usize {
 pub(super) fn only_queues(command: &Command, table: &LeaseTable) -> bool {
     let Some(Kind::Acquire(acquire)) = &command.kind else { return false };
     let Some(key) = acquire.key.as_ref().filter(|_| acquire.wait_ms > 0 && !acquire.reclaim) else { return false };
-    table.get(&LeaseKey::trusted(key.namespace.as_str(), key.name.as_str())).is_some_and(|lease| lease.waiters > 0)
+    table.view_of(&LeaseKey::trusted(key.namespace.as_str(), key.name.as_str())).is_some_and(|lease| lease.waiters > 0)
 }

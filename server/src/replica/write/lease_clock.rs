@@ -44,17 +44,16 @@ impl LeaseClock {
         Self { time_ns: nanoseconds(applied), at: now, last: applied }
     }
 
-    /// Starts again from the clock last applied, in the same term after a loss of the quorum. Earlier stamps may still
-    /// be committed, so new ones do not go back behind them.
+    /// Starts again in the same term after a loss of the quorum. Earlier stamps may still
+    /// be committed, so the clock goes on from the newest of them.
     pub(super) fn anchor_again(&mut self, applied: LeaseTime, now: Readings) {
         if bug!("bug_clock_in_outage") {
             // Time passes while nothing can be renewed, and an outage ends every lease at once (Kubernetes' node
             // leases, k8s#65497's kind).
             return;
         }
-        self.time_ns = nanoseconds(applied);
-        self.at = now;
         self.last = self.last.max(applied);
+        (self.time_ns, self.at) = (nanoseconds(self.last), now);
     }
 
     /// Returns the stamp for an entry that is complete.
@@ -199,9 +198,18 @@ mod tests {
         assert_eq!(clock.stamp(at_ms(500), LeaseTime(0)), LeaseTime(900));
         // The quorum is back in the same term, and the last stamp may still be under way.
         clock.anchor_again(LeaseTime(0), at_ms(2_000));
-        assert_eq!(clock.stamp(at_ms(2_001), LeaseTime(0)), LeaseTime(900));
-        assert_eq!(clock.stamp(at_ms(2_950), LeaseTime(0)), LeaseTime(950));
+        assert_eq!(clock.stamp(at_ms(2_001), LeaseTime(0)), LeaseTime(901));
+        assert_eq!(clock.stamp(at_ms(2_950), LeaseTime(0)), LeaseTime(1_000));
         assert_eq!(clock.stamp(at_ms(2_950), LeaseTime(3_000)), LeaseTime(3_000));
+    }
+
+    #[test]
+    fn clock_goes_on_at_once_after_a_pause_of_all_machines() {
+        let mut clock = LeaseClock::anchored(LeaseTime(0), at_ms(0));
+        assert_eq!(clock.stamp(at_ms(6_000), LeaseTime(0)), LeaseTime(1_000));
+        clock.anchor_again(LeaseTime(0), at_ms(6_050));
+        let granted = clock.stamp(at_ms(6_100), LeaseTime(0));
+        assert_eq!(clock.until(granted.after(1_000), at_ms(6_100)), Duration::from_secs(1));
     }
 
     #[test]

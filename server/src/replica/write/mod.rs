@@ -22,6 +22,7 @@ pub(crate) mod rules;
 #[cfg(test)]
 mod tests;
 mod version;
+mod window;
 
 use std::{collections::HashMap, sync::Arc, time::Duration};
 

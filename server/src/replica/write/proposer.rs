@@ -1,17 +1,19 @@
 //! The proposer, which turns many commands into one entry while this replica is the raft leader, and which advances the
 //! lease clock when there are no commands.
 //!
-//! Commands gather for the next entry while one is under way (natural group commit), and `gather.rs` says when they wait
-//! for more to come. An entry is stamped after its last command was drained, so that a renewal that reached the
-//! raft leader in time is not overtaken by the expiry that it prevents. The proposer never proposes under a leader id
-//! other than that of its present [`LeaderTerm`], and nothing before the cluster's Bootstrap.
+//! Commands gather for the next entry while one is under way (natural group commit). `window.rs` says when entries
+//! overlap, and `gather.rs` when commands wait for more to come.
+//!
+//! An entry is stamped after its last command was drained, so that a renewal that reached the raft leader in time is not
+//! overtaken by the expiry that it prevents. The proposer never proposes under a leader id other than that of its present
+//! [`LeaderTerm`], and nothing before the cluster's Bootstrap.
 
 use std::{iter, sync::Arc, time::Duration};
 
 use bytes::Bytes;
-use futures::{StreamExt, stream::FuturesUnordered};
+use futures::{FutureExt as _, StreamExt, stream::FuturesUnordered};
 use parking_lot::Mutex;
-use tenure_lease::{LeaseTime, Outcome, RaftLeaderId, Refusal, UnixMillis};
+use tenure_lease::{LeaseTime, RaftLeaderId, Refusal, UnixMillis, engine::Outcome};
 use tenure_proto::peer::v1::{Bootstrap, Command, command::Kind};
 use tokio::{runtime::Handle, sync::Notify};
 use tokio_util::sync::CancellationToken;
@@ -21,12 +23,14 @@ use super::{
     lease_clock::LeaseClock,
     metrics::EntryMetrics,
     queue::{CommandQueue, Job, Reply, ReplyBatch, SubmitFailure},
+    window::{Load, MAX_ENTRY_BYTES, MAX_ENTRY_COMMANDS, Window},
 };
 use crate::{
     base::{
         backoff::RETRY_DELAY,
         clock::{Clock, Moment, Readings},
         failpoint,
+        overlap::Overlap,
         telemetry::Tracer,
     },
     cluster::consensus::{Consensus, ProposeError},
@@ -37,24 +41,9 @@ use crate::{
         entry::encode_entry,
         format::{FIRST_VERSION, WITH_PUT_HOLD},
         nature::Class,
-        outcome::{add_yields, outcome_to_wire},
+        outcome::outcome_to_wire,
     },
 };
-
-/// The number of entries that may be under way at once. More than one only adds work for each command, because an entry
-/// takes all commands that wait (docs/decisions/).
-const MAX_IN_FLIGHT: usize = 1;
-
-/// The largest number of commands in an entry. The limit on its bytes is what a follower can take, write and fsync
-/// without delaying the heartbeat.
-const MAX_ENTRY_COMMANDS: usize = 4_096;
-const MAX_ENTRY_BYTES: usize = 1 << 20;
-
-/// The duration above which an entry counts as slow. A slow entry halves the number of ordinary commands that the next
-/// one may have, down to [`MIN_ENTRY_WRITES`], and a fast one doubles it. Renewals wait for the entry that is under way
-/// and then for their own, however many other writes there are.
-const SLOW_ENTRY: Duration = Duration::from_millis(40);
-const MIN_ENTRY_WRITES: usize = 256;
 
 /// The milliseconds of lease clock between two entries while anything is held or waited for. A change of raft leader
 /// may cost that much (promise G4).
@@ -160,7 +149,7 @@ impl Proposer {
         queue.push(Arc::clone(&command), SourceKey::default(), reply);
         let stamp = self.0.applied.progress().clock;
         let entry = encode_entry(WITH_PUT_HOLD, previous, stamp, UnixMillis(0), iter::once(&*command), 0);
-        self.0.propose(Proposal { leader_term: u64::MAX, id, stamp, entry, jobs: queue.drain(1, 1) }).await;
+        self.0.propose(Proposal { leader_term: u64::MAX, id, stamp, entry, jobs: queue.drain(1, 1) }).await.await;
     }
 
     /// Proposes entries until `stopping` is cancelled. Must be spawned once.
@@ -192,21 +181,14 @@ impl Proposer {
             };
             let mut term = shared.begin_term(id, previous);
             loop {
-                let mut wait = None;
-                let (mut for_work, mut for_another) = (false, false);
-                if term.pausing {
-                    wait = Some(RETRY_DELAY);
-                } else if term.in_flight < MAX_IN_FLIGHT {
-                    match shared.next(&mut term) {
-                        Next::Propose(proposal) => {
-                            term.in_flight += 1;
-                            in_flight.push(shared.propose(proposal));
-                            continue;
-                        }
-                        Next::Wait(until_tick) => (wait, for_work) = (until_tick, true),
-                        Next::Gather(rest) => (wait, for_another) = (Some(rest), true),
+                let (wait, wanted) = match shared.next(&mut term) {
+                    Next::Propose(proposal) => {
+                        term.window.begin(Load::of(&proposal.jobs), shared.clock.readings());
+                        in_flight.push(shared.propose(proposal).await);
+                        continue;
                     }
-                }
+                    Next::Wait(time, wanted) => (time, wanted),
+                };
                 tokio::select! {
                     biased;
                     () = stopping.cancelled() => break 'terms,
@@ -220,15 +202,15 @@ impl Proposer {
                     }
                     Some(report) = in_flight.next(), if !in_flight.is_empty() => {
                         if report.leader_term == term.number {
-                            term.in_flight -= 1;
                             term.pausing = !report.committed;
-                            term.writes = writes_after(term.writes, report.took);
+                            term.window.end(report.load, report.took.saturating_sub(shared.consensus.distance().majority));
                             term.expected = gather::expected(report.commands, shared.queue.commands());
                         }
                     }
-                    () = shared.queue.wait(), if for_work => {}
-                    () = shared.queue.wait_for_another(), if for_another => {}
-                    () = shared.upgraded.notified(), if for_work && shared.follows_first_rules() => {}
+                    () = shared.queue.wait(), if wanted == Wanted::Any => {}
+                    () = shared.queue.wait_priority(), if wanted == Wanted::Priority => {}
+                    () = shared.queue.wait_for_another(), if wanted == Wanted::Another => {}
+                    () = shared.upgraded.notified(), if wanted == Wanted::Any && shared.follows_first_rules() => {}
                     () = tokio::time::sleep(wait.unwrap_or_default()), if wait.is_some() => term.pausing = false,
                 }
             }
@@ -247,9 +229,7 @@ struct LeaderTerm {
     number: u64,
     id: RaftLeaderId,
     lease_clock: LeaseClock,
-    in_flight: usize,
-    /// The number of ordinary commands that an entry may have.
-    writes: usize,
+    window: Window,
     /// True if the last entry was not committed, so that the next one is delayed.
     pausing: bool,
     open: bool,
@@ -257,19 +237,6 @@ struct LeaderTerm {
     gathering: Option<Readings>,
     /// The number of commands for which the next entry waits.
     expected: usize,
-}
-
-/// Returns the number of ordinary commands that an entry may have, after one that was allowed `before` and took this
-/// long.
-fn writes_after(before: usize, took: Duration) -> usize {
-    let next = if took > SLOW_ENTRY {
-        before / 2
-    } else if took < SLOW_ENTRY / 2 {
-        before * 2
-    } else {
-        before
-    };
-    next.clamp(MIN_ENTRY_WRITES, MAX_ENTRY_COMMANDS)
 }
 
 /// An entry to propose.
@@ -287,15 +254,24 @@ struct Report {
     committed: bool,
     /// The number of commands that were applied.
     commands: usize,
+    load: Load,
     took: Duration,
 }
 
 enum Next {
     Propose(Proposal),
-    /// There are no commands, and a tick is due after this time, if ever.
-    Wait(Option<Duration>),
-    /// The commands may wait for another one, at most for this time.
-    Gather(Duration),
+    /// Nothing is to be done until this time is over, an entry has its result, or such a command is there.
+    Wait(Option<Duration>, Wanted),
+}
+
+/// The commands that end a wait.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Wanted {
+    None,
+    Priority,
+    Any,
+    /// One more than the queue has.
+    Another,
 }
 
 impl Shared {
@@ -316,8 +292,7 @@ impl Shared {
             number,
             id,
             lease_clock,
-            in_flight: 0,
-            writes: MAX_ENTRY_COMMANDS,
+            window: Window::new(),
             pausing: false,
             open: false,
             gathering: None,
@@ -326,6 +301,11 @@ impl Shared {
     }
 
     fn next(&self, term: &mut LeaderTerm) -> Next {
+        let opens_in = term.window.opens_in(self.overlap(term), self.clock.readings());
+        let delay = if term.pausing { Some(RETRY_DELAY) } else { opens_in };
+        if delay != Some(Duration::ZERO) {
+            return Next::Wait(delay, Wanted::None);
+        }
         if !term.open {
             if !self.applied.table.read().is_bootstrapped() {
                 return Next::Propose(self.bootstrap(term));
@@ -334,10 +314,11 @@ impl Shared {
             term.open = true;
         }
         if let Some(rest) = self.time_to_gather(term) {
-            return Next::Gather(rest);
+            return Next::Wait(Some(rest), Wanted::Another);
         }
         (term.gathering, term.expected) = (None, 0);
-        let jobs = self.queue.drain_limited(MAX_ENTRY_COMMANDS, MAX_ENTRY_BYTES, term.writes);
+        let writes = term.window.free_writes();
+        let jobs = self.queue.drain_limited(MAX_ENTRY_COMMANDS, MAX_ENTRY_BYTES, writes);
         if !jobs.is_empty() {
             let commands = jobs.iter().map(|job| &*job.command);
             let size = jobs.iter().map(|job| job.size + 8).sum();
@@ -349,8 +330,15 @@ impl Shared {
                 let (stamp, entry) = self.stamped(term, iter::empty(), 0);
                 Next::Propose(Proposal { leader_term: term.number, id: term.id, stamp, entry, jobs: Vec::new() })
             }
-            until_tick => Next::Wait(until_tick),
+            until_tick => Next::Wait(until_tick, if writes == 0 { Wanted::Priority } else { Wanted::Any }),
         }
+    }
+
+    /// Returns the pace of entries. The Bootstrap and the first format depend on the applied table, so these wait for it.
+    fn overlap(&self, term: &LeaderTerm) -> Overlap {
+        let distance = self.consensus.distance();
+        let one_by_one = !term.open || distance.needs_pauses || self.follows_first_rules();
+        Overlap::for_round_trip(if one_by_one { Duration::ZERO } else { distance.majority })
     }
 
     /// Returns the time for which the commands in the queue may still wait for another one. No tick waits for them.
@@ -369,9 +357,13 @@ impl Shared {
         (!rest.is_zero()).then_some(rest)
     }
 
-    /// Returns the time until the next tick. `None`: nothing is held or waited for, so the clock may stand still. The
-    /// time is also zero while more leases have expired than one entry can end.
+    /// Returns the time until the next tick. `None`: nothing is held or waited for, so the clock may stand still, or
+    /// an entry is under way that may change the timers. The time is also zero while more leases have expired than one
+    /// entry can end.
     fn until_tick(&self, term: &LeaderTerm) -> Option<Duration> {
+        if !term.window.is_empty() {
+            return None;
+        }
         if self.follows_first_rules() && self.min_version(term) != FIRST_VERSION {
             return Some(Duration::ZERO);
         }
@@ -429,62 +421,44 @@ impl Shared {
         }
     }
 
-    /// Proposes an entry, and replies to the senders of its commands.
-    async fn propose(&self, proposal: Proposal) -> Report {
+    /// Proposes an entry. The returned future replies to the senders of its commands.
+    async fn propose(&self, proposal: Proposal) -> impl Future<Output = Report> {
         let Proposal { leader_term, id, stamp, entry, jobs } = proposal;
         failpoint::pass("propose_before");
-        let mut replies = ReplyBatch::new(self.clients.as_ref());
         let (begun, proposed_at) = (self.clock.readings(), Moment::now());
-        let proposed = self.consensus.propose(id, entry).await;
-        let took = Duration::from_nanos(self.clock.readings().elapsed_min(begun));
-        match proposed {
-            Ok(outcomes) => {
-                failpoint::pass("propose_before_answers");
-                self.metrics.applied(proposed_at, stamp, &jobs, &self.applied, &self.consensus);
-                let (mut outcomes, commands) = (outcomes.into_iter(), jobs.len());
-                let has_yields = self.applied.table.read().has_yields();
-                for job in jobs {
-                    let mut result = match outcomes.next() {
-                        // The entry was committed under another raft leader, so it had no effect.
-                        Some(Outcome::Refused(Refusal::Inert)) => Err(SubmitFailure::NotLeader),
-                        Some(outcome) => Ok(outcome_to_wire(outcome, stamp, &job.command)),
-                        None => Err(SubmitFailure::Unknown),
-                    };
-                    if has_yields && let Ok(outcome) = &mut result {
-                        add_yields(outcome, &job.command, &self.applied.table.read(), stamp);
+        self.consensus.submit(id, entry).await.map(move |proposed| {
+            let (mut replies, load) = (ReplyBatch::new(self.clients.as_ref()), Load::of(&jobs));
+            let took = Duration::from_nanos(self.clock.readings().elapsed_min(begun));
+            match proposed {
+                Ok(outcomes) => {
+                    failpoint::pass("propose_before_answers");
+                    self.metrics.applied(proposed_at, stamp, &jobs, &self.applied, &self.consensus);
+                    let (mut outcomes, commands) = (outcomes.into_iter(), jobs.len());
+                    for job in jobs {
+                        let result = match outcomes.next() {
+                            // The entry was committed under another raft leader, so it had no effect.
+                            Some(Outcome::Refused(Refusal::Inert)) => Err(SubmitFailure::NotLeader),
+                            Some(outcome) => Ok(outcome_to_wire(outcome, stamp, &job.command)),
+                            None => Err(SubmitFailure::Unknown),
+                        };
+                        replies.send(job.reply, result);
                     }
-                    replies.send(job.reply, result);
+                    Report { leader_term, committed: true, commands, load, took }
                 }
-                Report { leader_term, committed: true, commands, took }
-            }
-            Err(error) => {
-                self.metrics.failed.inc();
-                let failure = match error {
-                    ProposeError::NotLeader => SubmitFailure::NotLeader,
-                    // The entry was handed over before consensus stopped.
-                    ProposeError::Unknown | ProposeError::Stopped(_) => SubmitFailure::Unknown,
-                };
-                tracing::debug!(term = id.term, commands = jobs.len(), %error, "an entry was not committed");
-                for job in jobs {
-                    replies.send(job.reply, Err(failure.clone()));
+                Err(error) => {
+                    self.metrics.failed.inc();
+                    let failure = match error {
+                        ProposeError::NotLeader => SubmitFailure::NotLeader,
+                        // The entry was handed over before consensus stopped.
+                        ProposeError::Unknown | ProposeError::Stopped(_) => SubmitFailure::Unknown,
+                    };
+                    tracing::debug!(term = id.term, commands = jobs.len(), %error, "an entry was not committed");
+                    for job in jobs {
+                        replies.send(job.reply, Err(failure.clone()));
+                    }
+                    Report { leader_term, committed: false, commands: 0, load, took }
                 }
-                Report { leader_term, committed: false, commands: 0, took }
             }
-        }
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn slow_entries_have_fewer_writes_and_fast_ones_more_again() {
-        let after = |entries: usize, ms| {
-            (0..entries).fold(MAX_ENTRY_COMMANDS, |writes, _| writes_after(writes, Duration::from_millis(ms)))
-        };
-        assert_eq!([after(1, 41), after(2, 41), after(9, 41)], [2_048, 1_024, MIN_ENTRY_WRITES]);
-        assert_eq!([after(9, 30), after(9, 1)], [MAX_ENTRY_COMMANDS; 2]);
-        assert_eq!(writes_after(MIN_ENTRY_WRITES, Duration::from_millis(19)), 2 * MIN_ENTRY_WRITES);
+        })
     }
 }

@@ -9,10 +9,13 @@ use std::{collections::HashMap, fmt::Display, sync::Arc, time::Duration};
 use tenure_lease::{Labels, LeaseKey, MAX_SHARDS, check_annotations, check_labels, split_sublease};
 use tenure_proto::{
     peer::v1::{self as peer, Command, command::Kind},
-    v1::Share,
+    v1::{HoldResult, Share, update_job_request::Action},
 };
 
-use crate::{config::ServiceLimits, storage::wire::entry::can_be_logged};
+use crate::{
+    config::ServiceLimits,
+    storage::wire::{entry::can_be_logged, nature::is_of_runner},
+};
 
 const MAX_HOLDER: usize = 256;
 const MAX_REQUEST_ID: usize = 128;
@@ -21,6 +24,12 @@ pub(crate) const MAX_PRINCIPAL: usize = 300;
 const MAX_HOLDER_DATA: usize = 4_096;
 /// The largest size of the holder data of all shards of a group together.
 const MAX_GROUP_DATA: usize = 32 << 20;
+pub(crate) const MAX_RESULT_MESSAGE: usize = 256;
+const MAX_SCHEDULES: usize = 8;
+const MAX_SCHEDULE_BYTES: usize = 4_096;
+const MAX_TIME_ZONE: usize = 128;
+/// The latest time of a run, in milliseconds since 1970. Twice as much is still a time that JSON can name.
+const MAX_RUN_TIME_MS: u64 = 95_617_584_000_000;
 const MAX_RENEW_ITEMS: usize = 10_000;
 /// The largest size of both parts of an attachment together.
 const MAX_ATTACHMENT: usize = 64 << 10;
@@ -126,7 +135,7 @@ impl Violations {
 
     /// Checks the duration of a lease.
     pub(crate) fn duration(&mut self, field: impl Display, ms: u64, limits: &ServiceLimits) {
-        let (min, max) = (limits.min_duration, limits.longest());
+        let (min, max) = (limits.min_duration, limits.max_duration);
         if ms == 0 {
             let rule = format!("{field} must be given, {} to {}", HumanDuration(min), HumanDuration(max));
             return self.add(
@@ -135,6 +144,20 @@ impl Violations {
             );
         }
         self.span(field, ms, min, max);
+    }
+
+    fn result(&mut self, result: Option<&HoldResult>) {
+        self.at_most("result.message", result.map_or(0, |result| result.message.len()), MAX_RESULT_MESSAGE);
+    }
+
+    fn next_run(&mut self, next: Option<peer::NextRun>) {
+        let Some(next) = next else { return };
+        if next.due_ms == 0 || !next.due_ms.is_multiple_of(1_000) {
+            self.add("next.due_time", "next.due_time must be a whole second after the beginning of 1970");
+        }
+        if next.due_ms.max(next.start_by_ms).max(next.finish_by_ms) > MAX_RUN_TIME_MS {
+            self.add("next", "next must have no time after the year 4999");
+        }
     }
 
     fn wait(&mut self, ms: u64) {
@@ -199,6 +222,7 @@ pub(crate) fn check(command: &Command, limits: &ServiceLimits) -> Result<(), Vec
         Some(Kind::Revoke(it)) => violations.any_key("", it.key.as_ref()),
         Some(Kind::Yield(it)) => ask_to_yield(&mut violations, it),
         Some(Kind::Complete(it)) => complete(&mut violations, it),
+        Some(Kind::UpdateJob(it)) => update_job(&mut violations, it),
         Some(Kind::SetData(it)) => {
             violations.any_key("", it.key.as_ref());
             violations.holder_data("", &it.holder_data);
@@ -241,6 +265,9 @@ pub(crate) fn acquire(violations: &mut Violations, acquire: &peer::Acquire, limi
     let Some(terms) = &acquire.terms else { return };
     violations.span("preempt_after", terms.preempt_after_ms.unwrap_or(0), Duration::ZERO, MAX_WAIT);
     violations.drain(terms.drain_ms);
+    if terms.follows_job && (terms.shards != 0 || terms.share.is_some()) {
+        violations.add("follows_job", "follows_job must not be set with share or shards, because a run has one holder");
+    }
     if terms.shards != 0 {
         worker(violations, acquire, terms);
     }
@@ -287,10 +314,31 @@ fn worker(violations: &mut Violations, acquire: &peer::Acquire, terms: &peer::Te
 }
 
 pub(crate) fn complete(violations: &mut Violations, it: &peer::Complete) {
+    violations.result(it.result.as_ref());
+    violations.next_run(it.next);
     violations.any_key("", it.key.as_ref());
     if it.token == 0 {
         violations.add("token", "token must be given: the one that Acquire answered");
     }
+}
+
+pub(crate) fn update_job(violations: &mut Violations, it: &peer::UpdateJob) {
+    violations.key("", it.key.as_ref());
+    if it.action() == Action::Unspecified {
+        violations.add("action", "action must be ATTEND, LEAVE, PAUSE, RESUME, RUN or CANCEL");
+    } else if it.action() != Action::Attend && (!it.schedules.is_empty() || it.next.is_some()) {
+        violations.add("action", "action must be ATTEND to write schedules or next");
+    }
+    if is_of_runner(it.action()) && it.runner.is_empty() {
+        violations.add("runner", "runner must be given: the holder name with which it makes its runs");
+    }
+    violations.at_most("runner", it.runner.len(), MAX_HOLDER);
+    if it.schedules.len() > MAX_SCHEDULES || it.schedules.iter().any(String::is_empty) {
+        violations.add("schedules", format!("schedules may have at most {MAX_SCHEDULES} texts, and no empty one"));
+    }
+    violations.at_most("schedules", it.schedules.iter().map(String::len).sum(), MAX_SCHEDULE_BYTES);
+    violations.at_most("time_zone", it.time_zone.len(), MAX_TIME_ZONE);
+    violations.next_run(it.next);
 }
 
 pub(crate) fn ask_to_yield(violations: &mut Violations, it: &peer::Yield) {
@@ -332,6 +380,10 @@ pub(crate) fn release(violations: &mut Violations, release: &peer::Release) {
     violations.at_most("successor", release.successor.len(), MAX_HOLDER);
     if release.token == 0 && !release.successor.is_empty() {
         violations.add("successor", "successor must go with token: only a holder names who is next");
+    }
+    violations.result(release.result.as_ref());
+    if release.token == 0 && release.result.is_some() {
+        violations.add("result", "result must go with token: only a holder knows how the work went");
     }
     match (release.token, release.request_id.is_empty()) {
         (0, true) => {

@@ -147,7 +147,7 @@ async fn run_to_its_end(
     tracing::info!(node = config.node_id, version = env!("CARGO_PKG_VERSION"), data_dir = %config.data_dir.display(), "starting");
     environment.supervision.operations.send_replace(config.operations.clone());
     let descriptors = environment.descriptors;
-    let ports = Ports::share_out(&config, environment.listeners.kube.is_some(), descriptors)?;
+    let ports = Ports::share_out(&config, &extras, environment.listeners.kube.is_some(), descriptors)?;
     let (replica, listeners) = Replica::construct(config, environment, extras, fresh_replica_id, &mut rng).await?;
     replica.spawn_tasks();
     let serving = replica.open_ports(listeners, ports, descriptors, &mut rng);
@@ -255,7 +255,8 @@ impl Replica {
         let router =
             Router::new(consensus.clone(), proposer.clone(), to_raft_leader, &config.limits, clients.clone(), seed);
         let reads = LinearizableReader::new(consensus.clone(), Arc::clone(&applied), peers.clone());
-        let members = Members::new(&config, identity.clone(), consensus.clone(), peers.clone(), Arc::clone(&clock));
+        let members = Members::new(&config, identity.clone(), consensus.clone(), peers.clone(), Arc::clone(&clock))
+            .staying_learner(extras.stays_learner);
         let stopping = CancellationToken::new();
         let replica = Self {
             config,
@@ -319,10 +320,7 @@ impl Replica {
             },
             clients,
         );
-        inner.spawn({
-            let (members, closing) = (self.members.clone(), self.closing.clone());
-            async move { members.keep_addresses_current(closing).await }
-        });
+        inner.spawn(self.closing.clone().run_until_cancelled_owned(self.members.clone().follow_addresses()));
         inner.spawn_on(
             {
                 let (watches, closing) = (self.watches.clone(), self.closing.clone());
@@ -425,6 +423,7 @@ impl Replica {
             applied_state: Arc::clone(&self.applied),
             consensus: self.consensus.clone(),
             watches: self.watches.clone(),
+            members: self.members.clone(),
             ports: ports.all(),
             certificates: self.certificates.different().collect(),
             access: self.access.clone(),
@@ -453,6 +452,7 @@ impl Replica {
         tokio::select! {
             () = shutdown => Ok(()),
             why = self.consensus.failed() => Err(anyhow::anyhow!("{why}")),
+            clone = self.members.keep_own_addresses() => Err(clone.into()),
             failed = self.take_part(fresh_cluster_id) => match failed {
                 // The reason for which Raft has stopped is also the reason for this error.
                 Err(error) if matches!(error.downcast_ref::<ProposeError>(), Some(ProposeError::Stopped(_))) => {

@@ -32,6 +32,9 @@ pub(crate) struct Extras {
     /// The address of the failover port.
     pub(crate) failover: Option<SocketAddr>,
     pub(crate) front_proxy: Option<Arc<FrontProxy>>,
+    pub(crate) stays_learner: bool,
+    /// The largest number of connections to each port for clients.
+    pub(crate) connections: Option<u64>,
 }
 
 /// The certificates of the ports. `None`: the port speaks no TLS.
@@ -97,7 +100,7 @@ pub async fn check_security_files(config: &Config) -> anyhow::Result<()> {
 /// # Errors
 /// The errors of that function.
 pub async fn check_files(settings: &Settings) -> anyhow::Result<()> {
-    check(&settings.config, &Extras { failover: None, front_proxy: settings.additions.front_proxy.clone() }).await
+    check(&settings.config, &Extras { front_proxy: settings.additions.front_proxy.clone(), ..Extras::default() }).await
 }
 
 async fn check(config: &Config, extras: &Extras) -> anyhow::Result<()> {
@@ -148,8 +151,13 @@ pub(super) struct Ports {
 }
 
 impl Ports {
-    pub(super) fn share_out(config: &Config, has_kube: bool, descriptors: Descriptors) -> anyhow::Result<Self> {
-        let shares = ConnectionLimits::for_descriptors(descriptors.limit, has_kube)?;
+    pub(super) fn share_out(
+        config: &Config,
+        extras: &Extras,
+        has_kube: bool,
+        descriptors: Descriptors,
+    ) -> anyhow::Result<Self> {
+        let shares = ConnectionLimits::for_descriptors(descriptors.limit, has_kube, extras.connections)?;
         let ports = Self {
             client: Port::new(grpc::rules(shares.clients, config.limits.connections_per_source)),
             peer: Port::new(peer_port::rules(shares.peers)),

@@ -10,6 +10,7 @@ use crate::{
     cluster::{consensus::Consensus, readiness::Readiness},
     config::Operations,
     recovery::backup::Schedule,
+    replica::applied::hash_tables,
 };
 
 /// The longest time between two signs of life.
@@ -29,7 +30,7 @@ pub struct Supervision {
 }
 
 impl Replica {
-    /// Spawns the scheduled backups, the autopilot and the signs of life. The ports must be open.
+    /// Spawns the scheduled backups, the checks of health, the autopilot and the signs of life. The ports must be open.
     pub(super) fn spawn_operations(&self) {
         let (tasks, Supervision { ready, operations, .. }) = (&self.outer_tasks, &self.supervision);
         let schedule = Schedule {
@@ -41,6 +42,10 @@ impl Replica {
             metrics: self.backups.clone(),
         };
         tasks.spawn(self.serving.clone().run_until_cancelled_owned(schedule.run(operations.subscribe())));
+        let (disk, clock) = (Arc::clone(&self.disk), Arc::clone(&self.clock));
+        let hashes = hash_tables(Arc::clone(&self.applied), self.members.clone(), disk, clock);
+        tasks.spawn(self.serving.clone().run_until_cancelled_owned(hashes));
+        tasks.spawn(self.serving.clone().run_until_cancelled_owned(self.members.clone().follow_vitals()));
         let autopilot = self.members.clone().follow_health(operations.subscribe());
         tasks.spawn(self.serving.clone().run_until_cancelled_owned(autopilot));
         if let Some(ready) = ready.clone() {

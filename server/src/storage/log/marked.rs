@@ -58,6 +58,16 @@ pub trait Journal: Send {
     fn writer_failure(&self) -> Option<io::Error> {
         None
     }
+    /// See [`Log::read_may_block`].
+    #[doc(hidden)]
+    fn read_may_block(&self, _from: u64) -> bool {
+        false
+    }
+    /// See [`Log::write_may_block`].
+    #[doc(hidden)]
+    fn write_may_block(&mut self, _cost: u64) -> bool {
+        false
+    }
 }
 
 /// A place where marks are kept.
@@ -156,6 +166,14 @@ impl<J: Journal> Log for MarkedLog<J> {
 
     fn writer_failure(&self) -> Option<io::Error> {
         self.journal.writer_failure()
+    }
+
+    fn read_may_block(&self, from: u64) -> bool {
+        self.journal.read_may_block(from)
+    }
+
+    fn write_may_block(&mut self, cost: u64) -> bool {
+        self.journal.write_may_block(cost)
     }
 
     fn flush(&mut self, done: Flushed) -> io::Result<()> {

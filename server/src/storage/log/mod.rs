@@ -109,6 +109,16 @@ pub trait Log: Send {
     /// Returns the error that has ended the thread that writes the log, if there is one. If no caller waited for the
     /// write that failed, later calls only say that the thread is gone. Blocks while the thread has work.
     fn writer_failure(&self) -> Option<io::Error>;
+    /// Tells whether reading from this index on may wait for the disk.
+    #[doc(hidden)]
+    fn read_may_block(&self, _from: u64) -> bool {
+        false
+    }
+    /// Announces a write of records that cost this much, and tells whether it may wait for the disk.
+    #[doc(hidden)]
+    fn write_may_block(&mut self, _cost: u64) -> bool {
+        false
+    }
 }
 
 /// Checks every record of the log in a data directory and changes nothing. Blocks the thread.

@@ -45,19 +45,27 @@ pub(crate) fn open(dir: &Path, expected: Expected) -> anyhow::Result<OpenedLog> 
     config.wal.read_buffer_size = Some(1 << 20);
     let chunk_bytes =
         if expected.snapshot_log_bytes == 0 { CHUNK_BYTES } else { expected.snapshot_log_bytes / CHUNKS_PER_SNAPSHOT };
-    config.wal.chunk_max_size = Some(usize::try_from(chunk_bytes.clamp(MIN_CHUNK_BYTES, CHUNK_BYTES))?);
+    let chunk_bytes = chunk_bytes.clamp(MIN_CHUNK_BYTES, CHUNK_BYTES);
+    config.wal.chunk_max_size = Some(usize::try_from(chunk_bytes)?);
     config.wal.chunk_max_records = Some(CHUNK_RECORDS);
     config.wal.truncate_incomplete_record = Some(false);
     config.log_cache_capacity = Some(CACHE_BYTES);
     config.log_cache_max_items = Some(CHUNK_RECORDS);
     let log = RaftLog::open(Arc::new(config))
         .map_err(|error| anyhow::anyhow!("cannot open the Raft log in {}: {error}", dir.display()))?;
-    let log = MarkedLog::new(SystemLog { log }, Arc::new(marker), found.end().end);
+    let log = SystemLog { log, chunk_bytes, room: 0, in_memory_from: u64::MAX };
+    let log = MarkedLog::new(log, Arc::new(marker), found.end().end);
     Ok(OpenedLog { log: Box::new(log), bytes_after_snapshot })
 }
 
 struct SystemLog {
     log: RaftLog<DiskTypes>,
+    chunk_bytes: u64,
+    /// The cost of the records for which the present file surely has room. raft-log creates the next file, and syncs its
+    /// directory, in the call that fills this one.
+    room: u64,
+    /// The index of the first entry in the present file.
+    in_memory_from: u64,
 }
 
 fn end(written: Segment) -> u64 {
@@ -112,6 +120,23 @@ impl Journal for SystemLog {
 
     fn writer_failure(&self) -> Option<io::Error> {
         self.log.wait_worker_idle().err()
+    }
+
+    fn read_may_block(&self, from: u64) -> bool {
+        from < self.in_memory_from
+    }
+
+    fn write_may_block(&mut self, cost: u64) -> bool {
+        let cost = cost.max(ENTRY_OVERHEAD);
+        if self.room <= cost {
+            let stat = self.log.stat();
+            let records = (CHUNK_RECORDS as u64).saturating_sub(stat.open_chunk.records_count);
+            self.room = self.chunk_bytes.saturating_sub(stat.open_chunk.size).min(records * ENTRY_OVERHEAD);
+            let closed = stat.closed_chunks.last().and_then(|chunk| chunk.log_state.last());
+            self.in_memory_from = closed.map_or(0, |last| from_disk(last).index + 1);
+        }
+        self.room = self.room.saturating_sub(cost);
+        self.room == 0
     }
 
     fn flush(&mut self, done: Flushed) -> io::Result<()> {

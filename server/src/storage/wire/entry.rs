@@ -9,15 +9,17 @@ use std::{collections::HashMap, sync::Arc};
 use bytes::{Bytes, BytesMut};
 use prost::Message;
 use tenure_lease::{
-    Acquire, Attachment, COUNTER_END, Command, Delete, Detach, Entry, HoldChange, Labels, LeaseKey, LeaseTime, Limits,
-    Options, Put, PutHold, Quota, Quotas, RaftLeaderId, Release, ReleaseBy, Renew, RenewItem, Replace, Revoke, Sender,
-    SessionId, SetData, Share, UnixMillis, WaiterId,
+    Acquire, Attachment, COUNTER_END, Delete, Detach, HoldChange, Labels, LeaseKey, LeaseTime, Limits, Put, PutHold,
+    Quota, Quotas, RaftLeaderId, Release, ReleaseBy, Renew, RenewItem, Replace, Revoke, Sender, SessionId, SetData,
+    Share, Terms, UnixMillis, WaiterId,
+    engine::{Command, Complete, Entry, Yield},
 };
 use tenure_proto::peer::v1 as peer;
 
 use super::{
     format::{FIRST_VERSION, VERSION},
     nature::{Nature, has_sender},
+    work::{action_from_wire, next_from_wire, result_from_wire},
 };
 
 /// The field number of `commands` in [`peer::Entry`].
@@ -64,35 +66,18 @@ pub(crate) fn encode_entry<'a>(
     bytes.freeze()
 }
 
-/// Decodes one entry.
-pub(crate) fn decode_entry(bytes: &[u8]) -> Result<Entry, DecodeError> {
-    decode_whole(bytes).map(|decoded| decoded.entry)
-}
-
-/// An entry with everything that applying it needs.
-pub(crate) struct Decoded {
-    pub(crate) entry: Entry,
-    /// The options of the commands, without those at the end that have none.
-    pub(crate) options: Vec<Options>,
-    pub(crate) format: u32,
-}
-
-/// Decodes one entry, with its options and its format.
-pub(crate) fn decode_whole(bytes: &[u8]) -> Result<Decoded, DecodeError> {
+/// Decodes one entry, and returns it with its format.
+pub(crate) fn decode_entry(bytes: &[u8]) -> Result<(Entry, u32), DecodeError> {
     let entry = peer::Entry::decode(bytes)?;
     if !(FIRST_VERSION..=VERSION).contains(&entry.version) {
         return Err(DecodeError::Version(entry.version));
     }
-    let (mut commands, mut senders, mut options) = (Vec::with_capacity(entry.commands.len()), Vec::new(), Vec::new());
+    let (mut commands, mut senders) = (Vec::with_capacity(entry.commands.len()), Vec::new());
     for (n, mut command) in entry.commands.into_iter().enumerate() {
         if has_sender(&command) {
             senders.resize_with(n, Sender::default);
             let sender = sender_of(&mut command, senders.last())?;
             senders.push(sender);
-        }
-        if let Some(its_options) = options_of(&command) {
-            options.resize_with(n, Options::default);
-            options.push(its_options);
         }
         commands.push(command_from_wire(n, command)?);
     }
@@ -103,32 +88,43 @@ pub(crate) fn decode_whole(bytes: &[u8]) -> Result<Decoded, DecodeError> {
         commands,
         senders,
     };
-    Ok(Decoded { entry: decoded, options, format: entry.version })
+    Ok((decoded, entry.version))
 }
 
-/// Returns the options of a command, if it has any.
-fn options_of(command: &peer::Command) -> Option<Options> {
-    use peer::command::Kind;
-    let ms = |ms: Option<u64>| ms.map(|ms| u32::try_from(ms).unwrap_or(u32::MAX));
-    let successor = |name: &str| (!name.is_empty()).then(|| Arc::from(name));
-    let mut options = Options::default();
-    match command.kind.as_ref()? {
-        Kind::Acquire(acquire) => {
-            let (given, terms) = (acquire.terms.as_ref()?, &mut options.terms);
-            terms.share = given.share.map(|share| Share { limit: share.limit, weight: share.weight.max(1) });
-            terms.priority = given.priority;
-            (terms.preempt_after_ms, terms.drain_ms) = (ms(given.preempt_after_ms), ms(given.drain_ms));
-            (terms.shards, terms.due_time) = (given.shards, nonzero(given.due_time_ms).map(UnixMillis));
-        }
-        Kind::Release(release) => options.successor = Some(successor(&release.successor)?),
-        Kind::Yield(it) => {
-            (options.yields, options.successor, options.terms.drain_ms) =
-                (true, successor(&it.successor), ms(it.drain_ms));
-        }
-        Kind::Complete(_) => options.completes = true,
-        _ => return None,
-    }
-    Some(options)
+fn acquire_from_wire(acquire: peer::Acquire) -> Result<Command, DecodeError> {
+    let given = acquire.terms.unwrap_or_default();
+    let request = Acquire {
+        key: key(acquire.key)?,
+        holder: acquire.holder.into(),
+        duration_ms: acquire.duration_ms,
+        request_id: acquire.request_id.into(),
+        wait_ms: acquire.wait_ms,
+        reclaim: acquire.reclaim,
+        holder_data: Arc::from(&acquire.holder_data[..]),
+        session: SessionId(acquire.session),
+        retention_ms: acquire.retention_ms,
+        labels: labels(acquire.labels),
+        annotations: labels(acquire.annotations),
+    };
+    let command = if given.follows_job { Command::AcquireRun } else { Command::Acquire };
+    Ok(command(Box::new((request, terms(given)))))
+}
+
+fn terms(given: peer::Terms) -> Terms {
+    let mut terms = Terms::default();
+    terms.share = given.share.map(|share| Share { limit: share.limit, weight: share.weight.max(1) });
+    terms.priority = given.priority;
+    (terms.preempt_after_ms, terms.drain_ms) = (given.preempt_after_ms.map(short_ms), given.drain_ms.map(short_ms));
+    (terms.shards, terms.due_time) = (given.shards, nonzero(given.due_time_ms).map(UnixMillis));
+    terms
+}
+
+fn short_ms(ms: u64) -> u32 {
+    u32::try_from(ms).unwrap_or(u32::MAX)
+}
+
+fn nonempty(text: String) -> Option<Arc<str>> {
+    (!text.is_empty()).then(|| text.into())
 }
 
 /// Returns the sender of a command. Neighbours often have the same sender, and then share its name.
@@ -157,22 +153,18 @@ fn command_from_wire(n: usize, command: peer::Command) -> Result<Command, Decode
                 token if release.undelivered => ReleaseBy::Undelivered(token),
                 token => ReleaseBy::Token(token),
             };
-            Command::Release(Box::new(Release { key: key(release.key)?, by }))
+            Command::Release {
+                release: Box::new(Release { key: key(release.key)?, by }),
+                successor: nonempty(release.successor),
+                result: release.result.map(result_from_wire),
+            }
         }
         Kind::KeepSession(keep) => Command::KeepSession { session: SessionId(keep.session), close: keep.close },
-        Kind::Acquire(acquire) => Command::Acquire(Box::new(Acquire {
-            key: key(acquire.key)?,
-            holder: acquire.holder.into(),
-            duration_ms: acquire.duration_ms,
-            request_id: acquire.request_id.into(),
-            wait_ms: acquire.wait_ms,
-            reclaim: acquire.reclaim,
-            holder_data: Arc::from(&acquire.holder_data[..]),
-            session: SessionId(acquire.session),
-            retention_ms: acquire.retention_ms,
-            labels: labels(acquire.labels),
-            annotations: labels(acquire.annotations),
-        })),
+        Kind::Acquire(it) => acquire_from_wire(it)?,
+        Kind::UpdateJob(mut it) => Command::UpdateJob(Box::new((
+            key(it.key.take())?,
+            action_from_wire(it).ok_or(DecodeError::UnknownCommand(n))?,
+        ))),
         Kind::Detach(detach) => Command::Detach(Box::new(Detach {
             key: key(detach.key)?,
             session: SessionId(detach.session),
@@ -206,11 +198,19 @@ fn command_from_wire(n: usize, command: peer::Command) -> Result<Command, Decode
             if_renew_revision: nonzero(delete.if_renew_revision),
             force: delete.force,
         })),
-        Kind::Revoke(peer::Revoke { key: lease, token })
-        | Kind::Yield(peer::Yield { key: lease, token, .. })
-        | Kind::Complete(peer::Complete { key: lease, token }) => {
-            Command::Revoke(Box::new(Revoke { key: key(lease)?, token }))
-        }
+        Kind::Revoke(it) => Command::Revoke(Box::new(Revoke { key: key(it.key)?, token: it.token })),
+        Kind::Yield(it) => Command::Yield(Box::new(Yield {
+            key: key(it.key)?,
+            token: it.token,
+            drain_ms: it.drain_ms.map(short_ms),
+            successor: nonempty(it.successor),
+        })),
+        Kind::Complete(it) => Command::Complete(Box::new(Complete {
+            key: key(it.key)?,
+            token: it.token,
+            result: it.result.map(result_from_wire),
+            next: it.next.map(|next| (next_from_wire(next), it.period_revision)),
+        })),
         Kind::SetData(set) => Command::SetData(Box::new(SetData {
             key: key(set.key)?,
             token: set.token,
@@ -246,7 +246,8 @@ pub(crate) fn can_be_logged(command: &peer::Command) -> bool {
         None => false,
         Some(Kind::Renew(renew)) => has_even_columns(renew),
         Some(Kind::Release(release)) => release.key.is_some(),
-        Some(Kind::KeepSession(_) | Kind::SetLimits(_)) => true,
+        Some(Kind::KeepSession(_)) => true,
+        Some(Kind::SetLimits(limits)) => limits.version <= VERSION,
         Some(Kind::Acquire(acquire)) => acquire.key.is_some(),
         Some(Kind::Detach(detach)) => detach.key.is_some(),
         Some(Kind::Put(put)) => put.key.is_some(),
@@ -255,6 +256,7 @@ pub(crate) fn can_be_logged(command: &peer::Command) -> bool {
         Some(Kind::Revoke(revoke)) => revoke.key.is_some(),
         Some(Kind::Yield(it)) => it.key.is_some(),
         Some(Kind::Complete(it)) => it.key.is_some(),
+        Some(Kind::UpdateJob(it)) => it.key.is_some() && it.action() != Default::default(),
         Some(Kind::SetData(set)) => set.key.is_some(),
         Some(Kind::Bootstrap(bootstrap)) => bootstrap.counter_start < COUNTER_END,
     }

@@ -18,10 +18,15 @@ pub(super) const WITH_REVOKE: u32 = 6;
 /// entries of any format once one had this.
 pub(crate) const WITH_VALID_FOR: u32 = 7;
 /// An acquire may have terms, a release may name a successor, and a holder can be asked to yield.
-pub(super) const WITH_OPTIONS: u32 = 7;
+pub(super) const WITH_TERMS: u32 = 7;
+/// A reclaim keeps the deadline, a group reserves its room, and more (docs/decisions/safeguards.md). These rules hold for
+/// entries of any format once one had this.
+const WITH_SAFEGUARDS: u32 = 8;
+/// A hold may have a result, and a lease a job record. Such commands wait until the cluster uses this version.
+pub(crate) const WITH_RESULTS: u32 = 8;
 
 /// The newest format that this build reads and writes.
-pub(crate) const VERSION: u32 = WITH_VALID_FOR;
+pub(crate) const VERSION: u32 = WITH_SAFEGUARDS;
 /// The first format whose use the lease table remembers.
 pub(crate) const FIRST_REMEMBERED_VERSION: u32 = WITH_REVOKE;
 /// The format that every member reads once the cluster has left [`FIRST_VERSION`]: no release knows 2 and not this. A

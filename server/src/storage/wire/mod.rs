@@ -14,3 +14,4 @@ pub(crate) mod public;
 #[cfg(test)]
 mod tests;
 pub(crate) mod whole;
+pub(crate) mod work;

@@ -1,11 +1,14 @@
 //! What the write path must know of a command, in one function that does not compile until it covers every kind.
 #![deny(clippy::wildcard_enum_match_arm)]
 
-use tenure_proto::peer::v1::{Command, Key, command::Kind, replace::Hold};
+use tenure_proto::{
+    peer::v1::{Command, Complete, Key, command::Kind, replace::Hold},
+    v1::update_job_request::Action,
+};
 
 use super::format::{
-    FIRST_VERSION, VERSION, WITH_OPTIONS, WITH_PUT_HOLD, WITH_REPLACE, WITH_REVOKE, WITH_SENDER, WITH_SET_LIMITS,
-    WITH_VALID_FOR,
+    FIRST_VERSION, VERSION, WITH_PUT_HOLD, WITH_REPLACE, WITH_RESULTS, WITH_REVOKE, WITH_SENDER, WITH_SET_LIMITS,
+    WITH_TERMS, WITH_VALID_FOR,
 };
 
 /// The facts about a command that do not depend on the lease table.
@@ -63,12 +66,13 @@ impl<'a> Nature<'a> {
             Some(Kind::Release(it)) => {
                 // A release by request id may name a request that never existed, so a client can make any number.
                 let class = if it.token == 0 { Ordinary } else { Priority };
-                let format = if it.successor.is_empty() { FIRST_VERSION } else { WITH_OPTIONS };
-                (format, it.key.as_ref(), class, 1, Exempt, Safe)
+                let format = if it.successor.is_empty() { FIRST_VERSION } else { WITH_TERMS };
+                (if it.result.is_some() { WITH_RESULTS } else { format }, it.key.as_ref(), class, 1, Exempt, Safe)
             }
             Some(Kind::Acquire(it)) => {
                 let repeat = if it.request_id.is_empty() { Never } else { Safe };
-                let format = if it.terms.is_some() { WITH_OPTIONS } else { FIRST_VERSION };
+                let format =
+                    it.terms.map_or(FIRST_VERSION, |it| if it.follows_job { WITH_RESULTS } else { WITH_TERMS });
                 (format, it.key.as_ref(), Ordinary, 1, Counts, repeat)
             }
             Some(Kind::Detach(it)) => (FIRST_VERSION, it.key.as_ref(), Ordinary, 1, Exempt, Safe),
@@ -85,11 +89,21 @@ impl<'a> Nature<'a> {
                 let format = if it.if_renew_revision == 0 { FIRST_VERSION } else { WITH_REPLACE };
                 (format, it.key.as_ref(), Ordinary, 1, Exempt, as_edit())
             }
-            Some(Kind::SetLimits(it)) if it.finish_upgrade => (WITH_VALID_FOR, None, Ordinary, 1, Exempt, Never),
+            Some(Kind::SetLimits(it)) if it.finish_upgrade => {
+                (it.version.max(WITH_VALID_FOR), None, Ordinary, 1, Exempt, Never)
+            }
             Some(Kind::SetLimits(_)) => (WITH_SET_LIMITS, None, Ordinary, 1, Exempt, Never),
             Some(Kind::Revoke(it)) => (WITH_REVOKE, it.key.as_ref(), Ordinary, 1, Exempt, Safe),
-            Some(Kind::Yield(it)) => (WITH_OPTIONS, it.key.as_ref(), Ordinary, 1, Exempt, Safe),
-            Some(Kind::Complete(it)) => (WITH_OPTIONS, it.key.as_ref(), Priority, 1, Exempt, Safe),
+            Some(Kind::Yield(it)) => (WITH_TERMS, it.key.as_ref(), Ordinary, 1, Exempt, Safe),
+            Some(Kind::Complete(it)) => (format_of_completion(it), it.key.as_ref(), Priority, 1, Exempt, Safe),
+            Some(Kind::UpdateJob(it)) => (
+                WITH_RESULTS,
+                it.key.as_ref(),
+                Ordinary,
+                1,
+                Counts,
+                if is_of_runner(it.action()) { Safe } else { Never },
+            ),
             Some(Kind::SetData(it)) => (WITH_REVOKE, it.key.as_ref(), Ordinary, 1, Counts, Never),
             // A new cluster has no earlier version to go back to.
             Some(Kind::Bootstrap(_)) => (VERSION, None, Ordinary, 1, Exempt, Never),
@@ -99,6 +113,15 @@ impl<'a> Nature<'a> {
         let format = if has_sender(command) { format.max(WITH_SENDER) } else { format };
         Self { format, key, class, weight, quota, repeat }
     }
+}
+
+const fn format_of_completion(it: &Complete) -> u32 {
+    if it.result.is_some() || it.next.is_some() { WITH_RESULTS } else { WITH_TERMS }
+}
+
+/// Tells whether runners send this action, and not operators.
+pub(crate) const fn is_of_runner(action: Action) -> bool {
+    matches!(action, Action::Attend | Action::Leave)
 }
 
 /// Tells whether the command has a principal or quotas.
@@ -125,7 +148,11 @@ mod tests {
             |if_renew_revision| Kind::Delete(peer::Delete { key: key(), if_renew_revision, ..Default::default() });
         let with_terms = peer::Acquire { key: key(), terms: Some(Default::default()), ..Default::default() };
         let with_successor = peer::Release { key: key(), token: 7, successor: "b".into(), ..Default::default() };
-        let finish = Kind::SetLimits(peer::SetLimits { finish_upgrade: true, ..Default::default() });
+        let finish = |version| Kind::SetLimits(peer::SetLimits { finish_upgrade: true, version, ..Default::default() });
+        let complete = |result| Kind::Complete(peer::Complete { key: key(), result, ..Default::default() });
+        let job = |action: Action| {
+            Kind::UpdateJob(peer::UpdateJob { key: key(), action: action.into(), ..Default::default() })
+        };
         let renew = Kind::Renew(peer::Renew { tokens: vec![1; 250], ..Default::default() });
         for (kind, format, has_key, class, weight, quota, repeat) in [
             (renew, 1, false, Priority, 3, Exempt, Safe),
@@ -146,10 +173,14 @@ mod tests {
             (Kind::Revoke(peer::Revoke { key: key(), token: 7 }), 6, true, Ordinary, 1, Exempt, Safe),
             (Kind::SetData(peer::SetData { key: key(), ..Default::default() }), 6, true, Ordinary, 1, Counts, Never),
             (Kind::Yield(peer::Yield { key: key(), ..Default::default() }), 7, true, Ordinary, 1, Exempt, Safe),
-            (Kind::Complete(peer::Complete { key: key(), token: 7 }), 7, true, Priority, 1, Exempt, Safe),
+            (complete(None), 7, true, Priority, 1, Exempt, Safe),
+            (complete(Some(Default::default())), 8, true, Priority, 1, Exempt, Safe),
+            (job(Action::Attend), 8, true, Ordinary, 1, Counts, Safe),
+            (job(Action::Run), 8, true, Ordinary, 1, Counts, Never),
             (Kind::Acquire(with_terms), 7, true, Ordinary, 1, Counts, Never),
             (Kind::Release(with_successor), 7, true, Priority, 1, Exempt, Safe),
-            (finish, 7, false, Ordinary, 1, Exempt, Never),
+            (finish(0), 7, false, Ordinary, 1, Exempt, Never),
+            (finish(8), 8, false, Ordinary, 1, Exempt, Never),
             (Kind::Bootstrap(Default::default()), VERSION, false, Ordinary, 1, Exempt, Never),
         ] {
             let (mut command, key) = (Command::from(kind), key().filter(|_| has_key));

@@ -1,11 +1,13 @@
 //! The outcomes of commands as they travel from the raft leader to the replica that took the call.
+//!
+//! Replicas of earlier releases read these messages, so some outcomes share a kind, and their command tells them apart.
 
-use tenure_lease::{LeaseTable, LeaseTime, Outcome, QuotaKind, QuotaScope, Refusal, ReleaseOutcome, RenewResult};
+use tenure_lease::{LeaseTime, QuotaKind, QuotaScope, Refusal, ReleaseOutcome, RenewResult, engine::Outcome};
 use tenure_proto::{peer::v1 as peer, v1};
 
 use super::{
     first_release::{refusal_from_numbers, refusal_to_numbers},
-    public::{ended_to_wire, lease_to_wire, lost_to_wire},
+    public::{ended_to_wire, lease_to_wire, lost_to_wire, never_granted},
     whole::whole_lease_to_wire,
 };
 
@@ -15,12 +17,17 @@ pub(crate) fn outcome_to_wire(outcome: Outcome, now: LeaseTime, command: &peer::
     use peer::{command::Kind as CommandKind, outcome::Kind};
     let kind = match outcome {
         Outcome::Put { lease } if matches!(command.kind, Some(CommandKind::Replace(_))) => {
-            Kind::Replaced(whole_lease_to_wire(&lease))
+            Kind::Replaced(whole_lease_to_wire(&lease.released()))
         }
         Outcome::Deleted { lease } if matches!(&command.kind, Some(CommandKind::Delete(delete)) if delete.if_renew_revision != 0) => {
-            Kind::Removed(whole_lease_to_wire(&lease))
+            Kind::Removed(whole_lease_to_wire(&lease.released()))
         }
-        Outcome::Renewed(results) => Kind::Renewed(renewed_to_wire(results)),
+        Outcome::Renewed { results, yields: None } => Kind::Renewed(renewed_to_wire(results)),
+        Outcome::Renewed { results, yields: Some(yields) } => {
+            let mut renewed = renewed_to_wire(results);
+            renewed.yield_in_ms = yields.into_iter().map(|(place, at)| (place, at.remaining_at(now))).collect();
+            Kind::Renewed(renewed)
+        }
         Outcome::Granted { lease, must_renew } => {
             Kind::Granted(peer::LeaseOutcome { lease: Some(lease_to_wire(&lease, None)), must_renew })
         }
@@ -30,8 +37,17 @@ pub(crate) fn outcome_to_wire(outcome: Outcome, now: LeaseTime, command: &peer::
             lease: Some(lease_to_wire(&lease, Some(now))),
             stamp_ms: Some(now.0),
         }),
-        Outcome::Denied { lease } => Kind::Denied(lease_to_wire(&lease, Some(now))),
+        Outcome::Denied { lease } | Outcome::NoSuchWaiter { lease } | Outcome::NotARun { lease } => {
+            Kind::Denied(lease_to_wire(&lease, Some(now)))
+        }
         Outcome::Ended { token, reason } => Kind::Ended(ended_to_wire(token, reason)),
+        Outcome::Barred => Kind::Ended(never_granted(v1::hold::EndReason::Barred)),
+        Outcome::AlreadyDone => Kind::Ended(never_granted(v1::hold::EndReason::AlreadyDone)),
+        Outcome::ShardsMismatch { in_use } => Kind::Refused(refusal_to_wire(Refusal::shards_mismatch(in_use))),
+        Outcome::Yielding { lease } => Kind::Released(peer::ReleasedOutcome {
+            outcome: v1::release_response::Outcome::Released.into(),
+            lease: Some(lease_to_wire(&lease, None)),
+        }),
         Outcome::Released { outcome, lease } => {
             let outcome = match outcome {
                 ReleaseOutcome::Released => v1::release_response::Outcome::Released,
@@ -44,8 +60,11 @@ pub(crate) fn outcome_to_wire(outcome: Outcome, now: LeaseTime, command: &peer::
                 lease: lease.map(|lease| lease_to_wire(&lease, None)),
             })
         }
-        Outcome::Put { lease } => Kind::Put(lease_to_wire(&lease, None)),
+        Outcome::Put { lease } | Outcome::Completed { lease } => Kind::Put(lease_to_wire(&lease, None)),
         Outcome::Deleted { lease } => Kind::Deleted(lease_to_wire(&lease, None)),
+        Outcome::Job { lease, changed } => {
+            Kind::Job(v1::UpdateJobResponse { header: None, lease: Some(lease_to_wire(&lease, None)), changed })
+        }
         Outcome::Done => Kind::Done(true),
         Outcome::Refused(refusal) => Kind::Refused(refusal_to_wire(refusal)),
     };
@@ -65,17 +84,6 @@ fn renewed_to_wire(results: Vec<RenewResult>) -> peer::RenewOutcome {
         }
     }
     peer::RenewOutcome { durations_ms, lost, yield_in_ms: Default::default() }
-}
-
-/// Adds to the outcome of a renewal which of its holds yield. The table must have applied the entry stamped `now`, and may
-/// be newer, because no yield is withdrawn.
-pub(crate) fn add_yields(outcome: &mut peer::Outcome, command: &peer::Command, table: &LeaseTable, now: LeaseTime) {
-    if let (Some(peer::outcome::Kind::Renewed(renewed)), Some(peer::command::Kind::Renew(renew))) =
-        (&mut outcome.kind, &command.kind)
-    {
-        let yield_in = |(place, token): (u32, &u64)| Some((place, table.yield_at(*token)?.remaining_at(now)));
-        renewed.yield_in_ms = (0..).zip(&renew.tokens).filter_map(yield_in).collect();
-    }
 }
 
 pub(super) fn refusal_to_wire(refusal: Refusal) -> peer::Refusal {

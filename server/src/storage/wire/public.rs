@@ -3,8 +3,13 @@
 use std::collections::HashMap;
 
 use bytes::Bytes;
-use tenure_lease::{EndReason, Labels, Lease, LeaseState, LeaseTime, Lost, Share, UnixMillis};
+use tenure_lease::{
+    EndReason, Labels, LeaseState, LeaseTime, Lost, Share, UnixMillis,
+    engine::{Attempts, Group, Job, LeaseView, Results},
+};
 use tenure_proto::v1;
+
+use super::work::result_to_wire;
 
 /// Converts the answer to a renewal of a hold that is lost.
 pub(crate) fn lost_to_wire(lost: Lost) -> v1::Lost {
@@ -23,12 +28,11 @@ pub(crate) fn hold_end_to_wire(reason: EndReason) -> i32 {
 
 /// Converts the answer to a request that is over. Its token is 0 if it was never granted.
 pub(crate) fn ended_to_wire(token: u64, reason: EndReason) -> v1::Ended {
-    let reason = match token {
-        0 if reason == EndReason::ALREADY_DONE => v1::hold::EndReason::AlreadyDone.into(),
-        0 => reason as i32,
-        _ => hold_end_to_wire(reason),
-    };
-    v1::Ended { token, reason }
+    v1::Ended { token, reason: hold_end_to_wire(reason) }
+}
+
+pub(crate) fn never_granted(reason: v1::hold::EndReason) -> v1::Ended {
+    v1::Ended { token: 0, reason: reason.into() }
 }
 
 pub(crate) const fn share_to_wire(Share { limit, weight }: Share) -> v1::Share {
@@ -36,7 +40,12 @@ pub(crate) const fn share_to_wire(Share { limit, weight }: Share) -> v1::Share {
 }
 
 /// Converts a lease to its public form, without its recent holds. `expires_in` is set if `now` is given.
-pub(crate) fn lease_to_wire(lease: &Lease, now: Option<LeaseTime>) -> v1::Lease {
+pub(crate) fn lease_to_wire(lease: &LeaseView, now: Option<LeaseTime>) -> v1::Lease {
+    judged_to_wire(lease, now, None)
+}
+
+/// Converts a lease like [`lease_to_wire`], with the state that its job has at this time of the wall clock.
+pub(crate) fn judged_to_wire(lease: &LeaseView, now: Option<LeaseTime>, wall: Option<UnixMillis>) -> v1::Lease {
     let state = match lease.state {
         LeaseState::Free => v1::lease::State::Free,
         LeaseState::Held => v1::lease::State::Held,
@@ -49,7 +58,7 @@ pub(crate) fn lease_to_wire(lease: &Lease, now: Option<LeaseTime>) -> v1::Lease 
         name: lease.name.as_ref().to_owned(),
         uid: uuid::Uuid::from_u128(lease.uid).to_string(),
         labels: labels_to_wire(&lease.labels),
-        annotations: labels_to_wire(&lease.own_annotations()),
+        annotations: labels_to_wire(&lease.annotations),
         state: state.into(),
         holder: lease.holder.as_deref().unwrap_or_default().to_owned(),
         last_holder: lease.last_holder.as_deref().unwrap_or_default().to_owned(),
@@ -75,6 +84,54 @@ pub(crate) fn lease_to_wire(lease: &Lease, now: Option<LeaseTime>) -> v1::Lease 
         shards: standing.shards,
         due_time: standing.due_time.map(timestamp_to_wire),
         done_until: standing.done_until.map(timestamp_to_wire),
+        results: lease.work().results.as_ref().map(|results| Box::new(results_to_wire(results))),
+        job: lease.work().job.as_ref().map(|job| Box::new(job_to_wire(lease, job, wall))),
+        group: lease.group().map(group_to_wire),
+    }
+}
+
+const fn group_to_wire(Group { shards, workers, without_holder, failing, left_out }: Group) -> v1::Group {
+    v1::Group { shards, workers, without_holder, failing, left_out }
+}
+
+fn results_to_wire(results: &Results) -> v1::Results {
+    v1::Results {
+        failures: results.failures,
+        last_success_time: results.last_success_time.map(timestamp_to_wire),
+        last: Some(result_to_wire(&results.last)),
+        last_time: Some(timestamp_to_wire(results.last_time)),
+        last_request: results.last_request,
+    }
+}
+
+fn job_to_wire(lease: &LeaseView, job: &Job, wall: Option<UnixMillis>) -> v1::Job {
+    let time = |time| Some(timestamp_to_wire(time));
+    let attempts = |Attempts { holds, failures }| Some(v1::job::Attempts { holds, failures });
+    let periods = job.periods.iter().map(|period| v1::job::Period {
+        since: time(period.since),
+        revision: period.revision,
+        schedules: period.schedules.iter().map(ToString::to_string).collect(),
+        time_zone: period.time_zone.to_string(),
+        paused: period.paused,
+    });
+    let states: Vec<i32> = wall.into_iter().flat_map(|wall| lease.job_states(wall)).map(|state| state as i32).collect();
+    let runners = job.runners(wall.unwrap_or_default());
+    v1::Job {
+        state: states.first().copied().unwrap_or_default(),
+        states,
+        periods: periods.collect(),
+        next: job.next.map(|next| v1::NextRun {
+            due_time: time(next.due_time),
+            start_by: time(next.start_by),
+            finish_by: time(next.finish_by),
+        }),
+        attempts: attempts(job.attempts),
+        settled_until: time(job.settled_until),
+        request: job.request,
+        request_attempts: attempts(job.request_attempts),
+        runners: runners
+            .map(|it| v1::job::Runner { name: it.name.to_string(), heard_time: time(it.heard_time) })
+            .collect(),
     }
 }
 

@@ -6,8 +6,9 @@ use bytes::Bytes;
 use prost::Message as _;
 use tenure_lease::{
     Acquire, COUNTER_END, Command, Delete, Detach, EndReason, Labels, Lease, LeaseKey, LeaseState, LeaseTime, Limits,
-    Lost, Outcome, Put, Quota, QuotaKind, QuotaScope, Quotas, RaftLeaderId, Refusal, Release, ReleaseBy, Renew,
-    RenewItem, RenewResult, Sender, SessionId, UnixMillis, WaiterId,
+    Lost, Put, Quota, QuotaKind, QuotaScope, Quotas, RaftLeaderId, Refusal, Release, ReleaseBy, Renew, RenewItem,
+    RenewResult, Sender, SessionId, UnixMillis, WaiterId,
+    engine::{self, LeaseView, Outcome},
 };
 use tenure_proto::{peer::v1 as peer, v1};
 
@@ -36,7 +37,7 @@ fn core_labels() -> Arc<Labels> {
     Arc::new(Labels::from([("app".into(), "web".into()), ("tier".into(), "front".into())]))
 }
 
-fn through_the_log(kind: peer::command::Kind) -> Result<Command, DecodeError> {
+fn through_the_log(kind: peer::command::Kind) -> Result<engine::Command, DecodeError> {
     let command = peer::Command::from(kind);
     let bytes = encode_entry(
         2,
@@ -52,7 +53,7 @@ fn through_the_log(kind: peer::command::Kind) -> Result<Command, DecodeError> {
         decoded.is_ok(),
         "what is let into the log can be read from it, and nothing else is: {command:?}"
     );
-    let entry = decoded?;
+    let (entry, _) = decoded?;
     assert_eq!(entry.proposer, PROPOSER);
     assert_eq!(entry.stamp, LeaseTime(42));
     assert_eq!(entry.wall, UnixMillis(1_700_000_000_000));
@@ -62,6 +63,7 @@ fn through_the_log(kind: peer::command::Kind) -> Result<Command, DecodeError> {
 
 /// Compares the `Debug` texts, which contain everything, because commands have no `PartialEq`.
 fn assert_reads(kind: peer::command::Kind, expected: &Command) {
+    let expected = engine::Command::from_released(expected.clone(), Default::default());
     assert_eq!(format!("{:?}", through_the_log(kind).unwrap()), format!("{expected:?}"));
 }
 
@@ -76,6 +78,7 @@ fn every_command_survives_the_log() {
             request_id: String::new(),
             undelivered: false,
             successor: String::new(),
+            result: None,
         }),
         &Command::Release(Box::new(Release { key: core_key(), by: ReleaseBy::Token(9) })),
     );
@@ -91,6 +94,7 @@ fn every_command_survives_the_log() {
             request_id: "r".to_owned(),
             undelivered: false,
             successor: String::new(),
+            result: None,
         }),
         &Command::Release(Box::new(Release {
             key: core_key(),
@@ -267,7 +271,7 @@ fn bootstrap_beyond_the_last_number_is_refused() {
 #[test]
 fn unknown_kinds_and_versions_are_errors_not_gaps() {
     let mut bytes = peer::Entry { version: VERSION, ..peer::Entry::default() }.encode_to_vec();
-    assert!(decode_entry(&bytes).unwrap().commands.is_empty());
+    assert!(decode_entry(&bytes).unwrap().0.commands.is_empty());
     // This is a command whose only field has number 100, as a later build might write it.
     bytes.extend_from_slice(&[0x32, 0x03, 0xa2, 0x06, 0x00]);
     assert!(matches!(decode_entry(&bytes), Err(DecodeError::UnknownCommand(0))));
@@ -290,7 +294,7 @@ fn senders_are_in_the_log_beside_their_commands_and_only_then_does_the_format_ch
     let version = |bytes: &[u8]| peer::Entry::decode(bytes).expect("an entry").version;
 
     let without = encode(&[&plain, &plain]);
-    assert_eq!((version(&without), decode_entry(&without).expect("readable").senders), (2, Vec::new()));
+    assert_eq!((version(&without), decode_entry(&without).expect("readable").0.senders), (2, Vec::new()));
 
     let with = encode(&[&plain, &of("user:a"), &plain, &limited, &plain]);
     assert_eq!(version(&with), 3);
@@ -298,7 +302,7 @@ fn senders_are_in_the_log_beside_their_commands_and_only_then_does_the_format_ch
     let namespace = Quota { leases: Some(3), bytes: None, waiters: Some(0) };
     let quotas = Some(Box::new(Quotas { principal: Quota::default(), namespace }));
     let senders = vec![Sender::default(), sender("user:a"), Sender::default(), Sender { quotas, ..sender("user:b") }];
-    assert_eq!(decode_entry(&with).expect("readable").senders, senders);
+    assert_eq!(decode_entry(&with).expect("readable").0.senders, senders);
 }
 
 #[test]
@@ -337,8 +341,8 @@ fn no_truncation_of_an_entry_panics() {
     }
 }
 
-fn sample_lease() -> Arc<Lease> {
-    Arc::new(Lease {
+fn sample_lease() -> LeaseView {
+    LeaseView::from_released(Lease {
         namespace: "default".into(),
         name: "db".into(),
         uid: 0x0011_2233_4455_8677_8899_aabb_ccdd_eeff,
@@ -396,7 +400,7 @@ fn lost_renewals_are_zeros_with_details_in_order() {
     let lost =
         |token| RenewResult::Lost(Box::new(Lost { reason: EndReason::Expired, holder: Some("b".into()), token }));
     let results = vec![lost(1), RenewResult::Renewed { duration_ms: 500 }, lost(3)];
-    let outcome = outcome_to_wire(Outcome::Renewed(results), LeaseTime(0), &peer::Command::default());
+    let outcome = outcome_to_wire(Outcome::Renewed { results, yields: None }, LeaseTime(0), &peer::Command::default());
     let Some(peer::outcome::Kind::Renewed(renewed)) = outcome.kind else { panic!("{outcome:?}") };
     assert_eq!(renewed.durations_ms, [0, 500, 0]);
     assert_eq!(renewed.lost.iter().map(|lost| lost.token).collect::<Vec<_>>(), [1, 3]);
@@ -419,8 +423,11 @@ fn end_reasons_have_the_same_numbers_on_the_wire() {
         (Core::WrongLease, Wire::WrongLease),
     ];
     for (core, wire) in pairs {
-        assert_eq!(ended_to_wire(0, core).reason(), if wire == Wire::WrongLease { Wire::AlreadyDone } else { wire });
         assert_eq!(ended_to_wire(7, core).reason(), if wire == Wire::Barred { Wire::Preempted } else { wire });
+    }
+    for (outcome, reason) in [(Outcome::Barred, Wire::Barred), (Outcome::AlreadyDone, Wire::AlreadyDone)] {
+        let sent = outcome_to_wire(outcome, LeaseTime(0), &peer::Command::default()).kind;
+        assert_eq!(sent, Some(peer::outcome::Kind::Ended(v1::Ended { token: 0, reason: reason.into() })));
     }
 }
 

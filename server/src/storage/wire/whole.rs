@@ -109,6 +109,7 @@ pub(crate) fn whole_lease_to_wire(lease: &Lease) -> peer::WholeLease {
         renew_revision: lease.renew_revision,
         create_revision: lease.create_revision,
         attachment: lease.attachment.as_deref().map(attachment_to_wire),
+        work: Bytes::new(),
         attachment_revision: lease.attachment_revision,
     }
 }
@@ -192,10 +193,10 @@ mod tests {
         assert!(can_be_logged(&sent));
         let proposer = RaftLeaderId::default();
         let bytes = encode_entry(2, proposer, LeaseTime(now), UnixMillis(now), [&sent].into_iter(), 0);
-        let entry = decode_entry(&bytes).expect("readable");
+        let (entry, _) = decode_entry(&bytes).expect("readable");
         assert_eq!(format!("{:?}", entry.commands), format!("[{command:?}]"), "everything is in the log");
-        let outcome = table.apply(proposer, entry, false).outcomes.remove(0);
-        (outcome.clone(), outcome_from_wire(outcome_to_wire(outcome, LeaseTime(now), &sent)))
+        let outcome = table.execute(proposer, entry, false).outcomes.remove(0);
+        (outcome.clone().released(), outcome_from_wire(outcome_to_wire(outcome, LeaseTime(now), &sent)))
     }
 
     #[test]

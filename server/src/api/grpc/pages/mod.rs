@@ -235,7 +235,9 @@ impl PageToken {
     pub(super) fn new(node: u64, id: PageId, place: usize, query: &Query) -> Self {
         // Replicas of other builds must compute the same.
         let lease = query.selector.subleases_of().map(|lease| format!(":{lease}")).unwrap_or_default();
-        let query = crc32c::crc32c(format!("{}{lease} {}", namespace_of(&query.scope), query.selector).as_bytes());
+        let kind = query.selector.kind().map(|kind| format!("/{}", kind as i32)).unwrap_or_default();
+        let query =
+            crc32c::crc32c(format!("{}{lease}{kind} {}", namespace_of(&query.scope), query.selector).as_bytes());
         Self { node, id, place, query }
     }
 
@@ -262,7 +264,7 @@ impl PageToken {
         };
         if read != Self::new(read.node, read.id, read.place, query) {
             return Err(invalid(
-                "page_token belongs to a list with another namespace or label_selector, or another subleases_of; every field but page_size must be as in the first call",
+                "page_token belongs to a list with another namespace or label_selector, or another subleases_of or kind; every field but page_size must be as in the first call",
             ));
         }
         Ok(read)

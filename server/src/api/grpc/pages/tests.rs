@@ -1,4 +1,7 @@
-use tenure_lease::{Command, Entry, LeaseKey, LeaseTable, LeaseTime, Limits, Put, RaftLeaderId, Scope, Selector};
+use tenure_lease::{
+    Command, Entry, LeaseKey, LeaseTable, LeaseTime, Limits, Put, RaftLeaderId, Scope, Selector,
+    engine::{self},
+};
 
 use super::*;
 use crate::replica::applied::Progress;
@@ -20,7 +23,11 @@ impl Fixture {
     fn apply(&mut self, command: Command) {
         self.index += 1;
         let entry = Entry { stamp: LeaseTime(self.index), commands: vec![command], ..Entry::default() };
-        self.applied_state.apply(self.index, RaftLeaderId::default(), Some(entry));
+        self.applied_state.apply(
+            self.index,
+            RaftLeaderId::default(),
+            Some(engine::Entry::from_released(entry, Vec::new())),
+        );
     }
 
     /// Makes a new revision, and replaces an annotation of the length `note` that only older tables hold.

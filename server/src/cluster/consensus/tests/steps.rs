@@ -103,7 +103,7 @@ async fn snapshot_is_synced_while_it_is_written_and_while_it_is_received() {
     let chunks =
         (1..12).map(|n| Ok(tenure_proto::peer::v1::InstallSnapshotRequest { head: None, data: vec![n; MIB].into() }));
     let path = dir.path().join("received");
-    receive::store(&disk, &path, Bytes::from(vec![0; MIB]), futures::stream::iter(chunks), 12 * MIB as u64)
+    receive::store(&snapshots, &path, Bytes::from(vec![0; MIB]), futures::stream::iter(chunks), 12 * MIB as u64)
         .await
         .expect("received");
     assert_eq!(disk.size(&path).expect("it is there"), 12 * MIB as u64);

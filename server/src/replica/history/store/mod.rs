@@ -18,9 +18,10 @@ use std::{
 
 use anyhow::{Context, anyhow, bail};
 use prost::Message;
-use tenure_lease::{EndReason, Hold, HoldFacts, LeaseKey, UnixMillis};
+use tenure_lease::{EndReason, Hold, HoldFacts, LeaseKey, UnixMillis, engine::HoldNote};
 
 use super::HistoryQuery;
+use crate::storage::wire::work::{result_from_wire, result_to_wire};
 
 /// The version of the format of values. A value of another version is refused, not guessed at.
 const FORMAT: u8 = 1;
@@ -78,6 +79,12 @@ struct Record {
     is_done: bool,
     #[prost(uint64, optional, tag = "12")]
     renew_unix_ms: Option<u64>,
+    #[prost(message, optional, tag = "13")]
+    result: Option<tenure_proto::v1::HoldResult>,
+    #[prost(uint32, tag = "14")]
+    attempt: u32,
+    #[prost(uint64, tag = "15")]
+    request: u64,
 }
 
 /// Holds that ended one after the other, of any lease.
@@ -126,7 +133,7 @@ impl Store {
     /// Records these holds as one block together with the marks, all or nothing.
     pub(super) fn record<'a>(
         &mut self,
-        ended: impl Iterator<Item = (LeaseKey, &'a Hold, HoldFacts)>,
+        ended: impl Iterator<Item = (LeaseKey, &'a Hold, (HoldFacts, HoldNote))>,
         marks: Marks,
     ) -> anyhow::Result<()> {
         let mut batch = sled::Batch::default();
@@ -186,7 +193,7 @@ impl Store {
     }
 
     /// Returns the holds that the query asks for, newest first.
-    pub(super) fn holds(&self, query: &HistoryQuery) -> anyhow::Result<Vec<(Hold, HoldFacts)>> {
+    pub(super) fn holds(&self, query: &HistoryQuery) -> anyhow::Result<Vec<(Hold, (HoldFacts, HoldNote))>> {
         let HistoryQuery { key: lease, as_of, limit } = query;
         let (limit, mut holds) = (*limit, Vec::new());
         for key in self.db.scan_prefix(lease_prefix(b"l", &lease.namespace, &lease.name)).keys().rev() {
@@ -241,7 +248,7 @@ impl Block {
 }
 
 impl Record {
-    fn of(lease: &LeaseKey, hold: &Hold, facts: HoldFacts) -> Self {
+    fn of(lease: &LeaseKey, hold: &Hold, (facts, note): (HoldFacts, HoldNote)) -> Self {
         Self {
             namespace: lease.namespace.to_string(),
             name: lease.name.to_string(),
@@ -253,7 +260,10 @@ impl Record {
             end_reason: hold.end_reason.map_or(0, |reason| reason as u32),
             end_revision: hold.end_revision,
             due_unix_ms: facts.due_time.map(|time| time.0),
-            is_done: facts.is_done,
+            is_done: facts.is_done || note.is_done,
+            result: note.result.as_deref().map(result_to_wire),
+            attempt: note.attempt,
+            request: note.request,
             renew_unix_ms: facts.renew_time.map(|time| time.0),
         }
     }
@@ -262,7 +272,7 @@ impl Record {
         self.name == *lease.name && self.namespace == *lease.namespace
     }
 
-    fn hold(self) -> anyhow::Result<(Hold, HoldFacts)> {
+    fn hold(self) -> anyhow::Result<(Hold, (HoldFacts, HoldNote))> {
         let end_reason = u8::try_from(self.end_reason).ok().and_then(EndReason::from_number);
         let Some(end_reason) = end_reason else {
             bail!("the history has an end reason {} that this build does not know", self.end_reason)
@@ -279,7 +289,10 @@ impl Record {
             end_reason: Some(end_reason),
             end_revision: self.end_revision,
         };
-        Ok((hold, facts))
+        let result = self.result.map(result_from_wire);
+        let note =
+            HoldNote { token: self.token, result, attempt: self.attempt, request: self.request, is_done: self.is_done };
+        Ok((hold, (facts, note)))
     }
 }
 

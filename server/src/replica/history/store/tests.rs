@@ -21,7 +21,7 @@ fn key(name: &str) -> LeaseKey {
 fn record(store: &mut Store, holds: &[(&str, u64)]) {
     let holds: Vec<_> = holds.iter().map(|(name, n)| (key(name), hold(*n))).collect();
     let marks = store.marks;
-    store.record(holds.iter().map(|(key, hold)| (key.clone(), hold, HoldFacts::default())), marks).unwrap();
+    store.record(holds.iter().map(|(key, hold)| (key.clone(), hold, Default::default())), marks).unwrap();
 }
 
 fn tokens(store: &Store, name: &str, limit: usize) -> Vec<u64> {
@@ -86,7 +86,7 @@ fn holds_of_an_earlier_build_come_last_and_are_pruned_first() {
         let record = Record {
             namespace: String::new(),
             name: String::new(),
-            ..Record::of(&key("a"), &hold(n), HoldFacts::default())
+            ..Record::of(&key("a"), &hold(n), Default::default())
         };
         batch.insert(revision_key(b"r", 100 + n), &place[..]);
         batch.insert(place, value(&record));

@@ -144,7 +144,7 @@ impl Replica {
         let (it, stop) = (reads.clone(), stopping.clone());
         tasks.spawn(async move { it.run(stop).await });
         let (it, stop) = (members.clone(), stopping.clone());
-        tasks.spawn(async move { it.keep_addresses_current(stop).await });
+        tasks.spawn(async move { drop(stop.run_until_cancelled(it.keep_own_addresses()).await) });
         let (its_identity, its_consensus, stop) = (identity.clone(), consensus.clone(), stopping.clone());
         tasks.spawn(async move {
             members::found_or_join(&config, &its_identity, &its_consensus, &peers, None, Uuid::from_u128(42), &stop)

@@ -1,6 +1,8 @@
 //! The applied state of one replica: the lease table, how far the log has been applied to it, and the listeners that
 //! hear of each change.
 
+mod hashes;
+
 use std::{
     collections::BTreeMap,
     io::{self, Read},
@@ -9,14 +11,18 @@ use std::{
 
 use bytes::Bytes;
 use parking_lot::{Mutex, RwLock};
-use tenure_lease::{Applied, Entry, LeaseTable, LeaseTime, Options, RaftLeaderId};
+use tenure_lease::{
+    Applied, LeaseTable, LeaseTime, RaftLeaderId,
+    engine::{self, Entry},
+};
 use tokio::sync::watch;
 
+pub(crate) use self::hashes::hash_tables;
 use crate::{
     base::{clock::Moment, telemetry::Durations},
     cluster::consensus::{Effects, Recovered, Replicated, SnapshotError, SnapshotFile, SnapshotWriter},
     storage::wire::{
-        entry::{Decoded, decode_whole},
+        entry::decode_entry,
         format::{COMMON_VERSION, FIRST_REMEMBERED_VERSION, FIRST_VERSION},
     },
 };
@@ -34,6 +40,7 @@ pub(crate) struct AppliedState {
     first_expired: Mutex<Option<LeaseTime>>,
     /// The index of the last entry of each format after [`COMMON_VERSION`] that the table does not remember.
     newer_formats: Mutex<BTreeMap<u32, u64>>,
+    next_hash: hashes::NextHash,
 }
 
 /// The progress of this replica in applying the log.
@@ -57,7 +64,7 @@ pub(crate) trait OnApplied: Send + Sync {
         false
     }
     /// Receives the effects of one applied entry. `applied.outcomes` is empty here.
-    fn applied(&self, table: &LeaseTable, applied: &Applied);
+    fn applied(&self, table: &LeaseTable, applied: &engine::Applied);
     /// Learns that a snapshot has replaced the whole table, so that there is a gap in the events.
     fn replaced(&self, table: &LeaseTable);
 }
@@ -93,31 +100,22 @@ impl AppliedState {
             applies: Durations::default(),
             first_expired: Mutex::default(),
             newer_formats: Mutex::default(),
+            next_hash: hashes::NextHash::default(),
         })
     }
 
-    /// Applies an entry whose commands have no options, whatever its format would be.
-    #[cfg(test)]
-    pub(crate) fn apply(&self, index: u64, committed_by: RaftLeaderId, entry: Option<Entry>) -> Effects {
-        self.apply_with(index, committed_by, entry, Vec::new())
-    }
-
     /// Applies one committed entry and tells every listener.
-    fn apply_with(
-        &self,
-        index: u64,
-        committed_by: RaftLeaderId,
-        entry: Option<Entry>,
-        options: Vec<Options>,
-    ) -> Effects {
+    pub(crate) fn apply(&self, index: u64, committed_by: RaftLeaderId, entry: Option<Entry>) -> Effects {
         let mut table = self.table.write();
         let mut effects = Effects::default();
         if let Some(entry) = entry {
             let want_renewals =
                 self.observer.is_some() || self.listeners.iter().any(|listener| listener.wants_renewals());
-            let mut applied = table.apply_with(committed_by, entry, options, want_renewals);
+            let before = table.clock();
+            let mut applied = table.execute(committed_by, entry, want_renewals);
+            self.next_hash.offer(index, before, &table);
             if let Some(observer) = &self.observer {
-                observer.applied(index, committed_by, &table, &applied);
+                observer.applied(index, committed_by, &table, &applied.clone().released());
             }
             *self.first_expired.lock() = applied.first_expired;
             let unasked = applied.outcomes.is_empty() && !applied.events.is_empty();
@@ -177,6 +175,24 @@ impl AppliedState {
         }
     }
 
+    /// Returns the version in use, or `None` before the founding, from which there is no way back to lose.
+    fn founded_version(&self) -> Option<u32> {
+        let is_founded = self.table.read().is_bootstrapped();
+        is_founded.then(|| self.version_in_use())
+    }
+
+    /// Logs if the entry or the snapshot at this index has ended the way back to earlier programs.
+    fn report_version(&self, before: Option<u32>, index: u64) {
+        let version = self.version_in_use();
+        if let Some(before) = before.filter(|before| *before < version) {
+            tracing::warn!(
+                before,
+                index,
+                "the cluster uses version {version}: no member can go back to a program without it"
+            );
+        }
+    }
+
     pub(crate) fn watch_progress(&self) -> watch::Receiver<Progress> {
         self.progress.subscribe()
     }
@@ -184,14 +200,15 @@ impl AppliedState {
 
 impl Replicated for AppliedState {
     fn apply(&self, index: u64, committed_by: RaftLeaderId, entry: Option<&Bytes>) -> io::Result<Effects> {
-        let Some(bytes) = entry else { return Ok(self.apply_with(index, committed_by, None, Vec::new())) };
+        let Some(bytes) = entry else { return Ok(Self::apply(self, index, committed_by, None)) };
         let begun = Moment::now();
-        let Decoded { entry, options, format: version } = decode_whole(bytes).map_err(|error| {
+        let (entry, version) = decode_entry(bytes).map_err(|error| {
             let why = format!(
                 "entry {index} of the log cannot be decoded ({error}): it was written by a newer tenured, or is damaged"
             );
             io::Error::new(io::ErrorKind::InvalidData, why)
         })?;
+        let before = self.founded_version();
         // An inert entry of a former raft leader must not bring the first rules back.
         let is_first = version == FIRST_VERSION;
         if !is_first || entry.proposer == committed_by {
@@ -202,7 +219,8 @@ impl Replicated for AppliedState {
         } else if version > COMMON_VERSION {
             self.newer_formats.lock().insert(version, index);
         }
-        let effects = self.apply_with(index, committed_by, Some(entry), options);
+        self.report_version(before, index);
+        let effects = Self::apply(self, index, committed_by, Some(entry));
         self.applies.ended(begun);
         Ok(effects)
     }
@@ -216,7 +234,9 @@ impl Replicated for AppliedState {
         let table = LeaseTable::restore(body).map_err(io::Error::other)?;
         // The footer comes after the table. Only when it is read, all of the table is known to be right.
         io::copy(body, &mut io::sink())?;
+        let before = self.founded_version();
         Self::replace(self, index, leader, table);
+        self.report_version(before, index);
         Ok(())
     }
 }

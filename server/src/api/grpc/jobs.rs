@@ -1,0 +1,71 @@
+//! `UpdateJob`, and the question whether the cluster keeps results and job records yet.
+
+use std::time::Duration;
+
+use tenure_lease::{Refusal, UnixMillis};
+use tenure_proto::{
+    peer::v1::{command::Kind as CommandKind, outcome::Kind as OutcomeKind},
+    v1::{self, update_job_request::Action},
+};
+use tonic::{Request, Status};
+
+use super::{Service, call::ChangeCall, lease_name, status, validate};
+use crate::{
+    replica::{read::ReadError, write::SubmitError},
+    storage::wire::{format::WITH_RESULTS, outcome::refusal_from_wire},
+};
+
+/// The interval at which the calls of runners that write nothing are submitted, so that they share entries and syncs.
+const GATHER_MS: u64 = 250;
+
+impl Service {
+    /// Tells whether the cluster uses the version that has results. They never raise it, because the first `tenure exec`
+    /// would then end the way back from an upgrade.
+    pub(super) async fn has_results(&self, timeout: Duration) -> Result<bool, Status> {
+        if !self.parts.router.uses_version(WITH_RESULTS) {
+            // This replica may only be behind.
+            self.parts.reads.barrier(timeout).await.map_err(|error| match error {
+                ReadError::NoLeader(waited) => status::submit(&SubmitError::NoLeader(waited)),
+                error => status::read(&error),
+            })?;
+        }
+        Ok(self.parts.router.uses_version(WITH_RESULTS))
+    }
+
+    pub(super) async fn need_job_records(&self, timeout: Duration) -> Result<(), Status> {
+        let obstacle = || "its upgrade has not been ended by `tenure cluster upgrade --finish`".to_owned();
+        let too_new = || status::submit(&SubmitError::TooNew { needed: WITH_RESULTS, obstacle: obstacle() });
+        self.has_results(timeout).await?.then_some(()).ok_or_else(too_new)
+    }
+
+    /// Returns the time by which the states of jobs are judged.
+    pub(super) fn wall(&self) -> Option<UnixMillis> {
+        Some(UnixMillis(self.parts.members.majority_unix_ms()))
+    }
+}
+
+pub(in crate::api) async fn update(
+    service: &Service,
+    request: Request<v1::UpdateJobRequest>,
+) -> Result<v1::UpdateJobResponse, Status> {
+    let convert = |request| validate::update_job(request, &service.parts.config.limits);
+    let ChangeCall { command, by, timeout } = service.begin_change(request, convert)?;
+    service.need_job_records(timeout).await?;
+    if command.action() == Action::Attend && command.schedules.is_empty() && command.next.is_none() {
+        let wait = Duration::from_millis(GATHER_MS - service.parts.clock.wall_unix_ms() % GATHER_MS);
+        tokio::time::sleep(wait.min(timeout / 4)).await;
+    }
+    let lease = lease_name(command.key.as_ref());
+    let outcome = service.change(&by, CommandKind::UpdateJob(command).into(), timeout).await;
+    match outcome.map_err(|none| none.into_status(&lease))?.kind {
+        Some(OutcomeKind::Job(answer)) => {
+            Ok(v1::UpdateJobResponse { header: service.header_showing(answer.lease.as_ref()), ..answer })
+        }
+        Some(OutcomeKind::Refused(refusal)) => Err(match refusal_from_wire(refusal.clone()) {
+            Some(Refusal::NotFound) => status::LEASE_NOT_FOUND.status(format!("there is no job {lease}")),
+            Some(Refusal::RevisionMismatch { current }) => status::shards_mismatch(0, current, &lease),
+            _ => status::refused(refusal, &lease),
+        }),
+        _ => Err(status::unknown_answer()),
+    }
+}

@@ -1,0 +1,85 @@
+//! The metrics of jobs and groups.
+
+use std::collections::BTreeMap;
+
+use prometheus_client::metrics::{family::Family, gauge::Gauge};
+use tenure_lease::{
+    UnixMillis,
+    engine::{JobState, LeaseView},
+};
+
+use super::{Page, Sources};
+
+/// The largest number of leases that one metric names.
+const MAX_NAMED: usize = 100;
+
+/// The numbers of one lease that is in trouble, by state.
+type Trouble = (LeaseView, Vec<(&'static str, u32)>);
+
+const fn label(state: JobState) -> &'static str {
+    match state {
+        JobState::Failing => "failing",
+        JobState::Overdue => "overdue",
+        JobState::WithoutRunner => "without_runner",
+        JobState::Paused => "paused",
+        JobState::Running => "running",
+        JobState::Idle => "idle",
+    }
+}
+
+impl Sources {
+    pub(super) fn work(&self, page: &mut Page<'_>) {
+        let (leases, counts) = {
+            let table = self.applied_state.table.read();
+            (table.jobs_and_groups(), table.counts())
+        };
+        let wall = UnixMillis(self.members.majority_unix_ms());
+        let mut totals = BTreeMap::from(JobState::ALL.map(|state| (label(state), 0)));
+        let (mut jobs, mut groups, mut failing) = (Vec::new(), Vec::new(), 0);
+        for lease in leases {
+            let states = lease.job_states(wall);
+            states.iter().for_each(|state| *totals.entry(label(*state)).or_default() += 1);
+            if states.first().is_some_and(|state| state.is_trouble()) {
+                jobs.push((
+                    lease.clone(),
+                    states.into_iter().map(|state| (label(state), state.is_trouble().into())).collect(),
+                ));
+            }
+            if let Some(it) = lease.group().filter(|it| it.failing > 0 || it.without_holder > 0 || it.left_out > 0) {
+                failing += u64::from(it.failing);
+                groups.push((
+                    lease,
+                    vec![("failing", it.failing), ("without_holder", it.without_holder), ("left_out", it.left_out)],
+                ));
+            }
+        }
+        page.by("jobs", "Number of jobs to which a state applies", "state", totals);
+        page.gauge("shards_failing", "Number of shards that have failed, and have not lasted since", failing);
+        page.counter("run_failures", "Number of runs that have failed", counts.run_failures);
+        page.counter("shard_failures", "Number of holds of shards that have failed", counts.shard_failures);
+        page.0.register("job_trouble", "Jobs that are failing, overdue or without a runner", self.named(jobs));
+        page.0.register(
+            "group_trouble",
+            "Shards that fail or have no holder, and workers that are left out",
+            self.named(groups),
+        );
+    }
+
+    /// Names the first leases, and sums up the others under an empty name. Metrics need no right, so a replica that
+    /// authenticates its clients names none.
+    fn named(&self, mut troubles: Vec<Trouble>) -> Family<[(&'static str, String); 3], Gauge> {
+        troubles
+            .sort_unstable_by(|(one, _), (other, _)| (&one.namespace, &one.name).cmp(&(&other.namespace, &other.name)));
+        let family = Family::<_, Gauge>::default();
+        for (at, (lease, numbers)) in troubles.into_iter().enumerate() {
+            let (namespace, name) =
+                if at < MAX_NAMED && self.access.is_none() { (&*lease.namespace, &*lease.name) } else { ("", "") };
+            for (state, number) in numbers.into_iter().filter(|(_, number)| *number > 0) {
+                family
+                    .get_or_create(&[("namespace", namespace.into()), ("name", name.into()), ("state", state.into())])
+                    .inc_by(number.into());
+            }
+        }
+        family
+    }
+}

@@ -1,0 +1,75 @@
+//! Heartbeats that keep their pace at any distance.
+//!
+//! openraft sends a heartbeat only when the one before has its answer, and counts the contact with a follower from the
+//! sending. A raft leader whose followers are far away would thus always seem to have lost them. Here heartbeats overlap,
+//! and each returns the answers that have come in since the last one. Safety does not rest on that contact, because reads
+//! ask for their own (`read_index.rs`).
+
+use std::time::Duration;
+
+use openraft::raft::{AppendEntriesRequest, StreamAppendError, StreamAppendResult};
+use tokio::{task::JoinSet, time::timeout};
+
+use super::{types::TypeConfig, wire};
+use crate::{
+    cluster::peer::{HEARTBEAT, PeerClient},
+    config::RaftTiming,
+};
+
+/// The largest number of unanswered heartbeats to one follower.
+const MAX_UNANSWERED: usize = 64;
+
+type Heartbeat = AppendEntriesRequest<TypeConfig>;
+/// The answer of a follower, or the reason for which there is none.
+type Answer = Result<StreamAppendResult<TypeConfig>, String>;
+
+/// Sends one heartbeat, and waits for its answer.
+pub(super) async fn exchange(mut client: PeerClient, heartbeat: Heartbeat, patience: Duration) -> Answer {
+    let mut request = tonic::Request::new(futures::stream::iter([wire::append_to(heartbeat)]));
+    request.metadata_mut().insert(HEARTBEAT, 1.into());
+    let call = async {
+        let mut answers = client.append(request).await?.into_inner();
+        let answer = answers.message().await?;
+        // A stream that is dropped before its end is reset.
+        answers.message().await.map(|_| answer)
+    };
+    let answer = timeout(patience, call).await.map_err(|_| "no answer in time")?;
+    let answer = answer.map_err(|status| describe(&status))?.ok_or("the peer ended the stream")?;
+    wire::appended_from(answer).map_err(|error| error.to_string())
+}
+
+pub(super) fn describe(status: &tonic::Status) -> String {
+    format!("{:?}: {}", status.code(), status.message())
+}
+
+/// The unanswered heartbeats to one follower.
+#[derive(Default)]
+pub(super) struct Heartbeats(JoinSet<Answer>);
+
+impl Heartbeats {
+    /// Sends a heartbeat, and returns the newest answer to it or to an earlier one. `None`: none has come yet.
+    pub(super) async fn send(
+        &mut self,
+        client: PeerClient,
+        heartbeat: Heartbeat,
+        timing: RaftTiming,
+    ) -> Option<Answer> {
+        let acknowledged = heartbeat.prev_log_id;
+        if self.0.len() < MAX_UNANSWERED {
+            self.0.spawn(exchange(client, heartbeat, timing.election_max));
+        }
+        let mut newest = None;
+        let collect = async {
+            while let Some(Ok(answer)) = self.0.join_next().await {
+                newest = Some(answer);
+            }
+        };
+        // The answers that come later go with the next heartbeat.
+        let _ = timeout(timing.heartbeat / 2, collect).await;
+        match newest? {
+            // openraft would take it for a conflict with this heartbeat.
+            Ok(Err(StreamAppendError::Conflict(lacking))) if Some(lacking) != acknowledged => Some(Ok(Ok(None))),
+            answer => Some(answer),
+        }
+    }
+}

@@ -1,0 +1,134 @@
+//! The addresses of the members: keeps this replica's own on the cluster's record, and finds members that have moved
+//! while no majority could record that.
+//!
+//! **Invariant**: a member that answers at the address on record keeps its place. Another process with a copy of its
+//! data directory is a clone, and stops.
+
+use futures::{
+    StreamExt as _,
+    future::{join, join_all},
+};
+use tenure_proto::peer::v1::{HelloResponse, MemberNode, change_members_request::Change};
+use tokio::time::{sleep, timeout};
+use tokio_stream::wrappers::WatchStream;
+
+use super::{Members, MembershipError, POLL_INTERVAL, POLLS_PER_LOG_LINE, RAFT_LEADER_TIMEOUT};
+use crate::cluster::{consensus::RaftLeadership, peer::Node};
+
+impl Members {
+    /// Keeps the addresses of the other members at hand. Spawn it once.
+    pub(crate) async fn follow_addresses(self) {
+        let members = WatchStream::new(self.consensus.leadership())
+            .map(|now| now.nodes.values().map(|member| member.node.peer_address.clone()).collect());
+        let others = self.configured.iter().filter(|(id, _)| *id != self.consensus.node_id());
+        let searches: Vec<_> = others.map(|(id, address)| self.find(*id, address)).collect();
+        join(join_all(searches), self.peers.follow_members(members.boxed())).await;
+    }
+
+    /// Calls a member at the address in the configuration, if it answers only there. The search ends for good once the
+    /// member has answered at the address on record, so that an old configuration leads nobody to an old copy.
+    async fn find(&self, id: u64, configured: &str) {
+        let mut leadership = self.consensus.leadership();
+        loop {
+            let known = leadership.wait_for(|now| !now.nodes.is_empty()).await.map(|now| now.nodes.get(&id).cloned());
+            let Some(node) = known.ok().flatten().map(|member| member.node) else { return };
+            if node.peer_address == configured || self.answer_of(&node.replica_id, &node.peer_address).await.is_some() {
+                return self.peers.redirect(id, &node, node.peer_address.clone());
+            }
+            if self.peers.address_of(id, &node) != configured
+                && self.answer_of(&node.replica_id, configured).await.is_some()
+            {
+                tracing::info!(peer = id, address = configured, "a member was found at its address in [[members]]");
+                self.peers.redirect(id, &node, configured.to_owned());
+            }
+            sleep(POLL_INTERVAL).await;
+        }
+    }
+
+    /// Returns the answer of the process at an address, if it has this data directory or a copy of it.
+    async fn answer_of(&self, replica_id: &str, address: &str) -> Option<HelloResponse> {
+        self.peers.hello(address).await.ok().filter(|hello| hello.replica_id == replica_id)
+    }
+
+    /// Refuses the new addresses of a member while another process answers as that member at the address on record. One
+    /// process may answer at both, and then names the new one.
+    pub(super) async fn refuse_clone(&self, id: u64, on_record: &str, new: &Node) -> Result<(), MembershipError> {
+        let address = &new.peer_address;
+        if address == on_record
+            || self.answer_of(&new.replica_id, on_record).await.is_none_or(|it| it.peer_address == *address)
+        {
+            return Ok(());
+        }
+        Err(MembershipError::Refused(format!(
+            "node {id} still answers at {on_record}, so the replica at {address} is a clone of it. To move the member, \
+             stop it before you copy its data directory. To add a member, give that another node_id and an empty data \
+             directory"
+        )))
+    }
+
+    /// Puts this replica's addresses on the cluster's record whenever that has others. Returns only if this replica is a
+    /// clone, which must stop.
+    pub(crate) async fn keep_own_addresses(&self) -> MembershipError {
+        let (own_id, mut leadership) = (self.consensus.node_id(), self.consensus.leadership());
+        let own = Node {
+            peer_address: self.advertise.peer.clone(),
+            client_address: self.advertise.client.clone(),
+            http_address: self.advertise.http.clone(),
+            replica_id: self.identity.replica_id().to_owned(),
+        };
+        let _ = leadership.wait_for(|now| now.nodes.contains_key(&own_id)).await;
+        let mut failures = 0_u32;
+        loop {
+            let known = leadership.borrow().clone();
+            if let Some(on_record) = self.outdated_address(&known, &own) {
+                if let Err(refusal) = self.refuse_clone(own_id, &on_record, &own).await {
+                    return refusal;
+                }
+                if failures == 0 {
+                    tracing::info!(node = own_id, advertise = ?self.advertise, "the cluster has other addresses of this replica on record: updating them");
+                }
+                let announced = self.announce(&known).await;
+                failures = if announced.is_ok() { 0 } else { failures.wrapping_add(1) };
+                if let Err(error) = announced
+                    && failures % POLLS_PER_LOG_LINE == 3
+                {
+                    tracing::warn!(
+                        %error,
+                        "the addresses of this replica are not updated yet. If several replicas have moved, name the \
+                         new peer addresses in [[members]] of every replica, and restart them"
+                    );
+                }
+            }
+            sleep(POLL_INTERVAL).await;
+        }
+    }
+
+    /// Returns the peer address on record, unless the record is right.
+    fn outdated_address(&self, known: &RaftLeadership, own: &Node) -> Option<String> {
+        let logged = &known.nodes.get(&self.consensus.node_id())?.node;
+        if known.removed || logged.replica_id != own.replica_id {
+            return None;
+        }
+        // A replica whose place another process has taken gets no more of the log, and only the raft leader can tell it.
+        let told = self.address_at_raft_leader().filter(|it| known.raft_leader.is_none() && *it != own.peer_address);
+        told.or_else(|| (logged != own).then(|| logged.peer_address.clone()))
+    }
+
+    /// Asks for this replica's addresses to be recorded. It may not know which member leads, nor where that is, so it asks
+    /// each to pass the request on.
+    async fn announce(&self, known: &RaftLeadership) -> Result<(), MembershipError> {
+        let (own_id, peer_address) = (self.consensus.node_id(), self.advertise.peer.clone());
+        let change = Change::Add(MemberNode { id: own_id, peer_address, ..MemberNode::default() });
+        if known.leading.is_some() {
+            return self.change(change).await;
+        }
+        for (id, member) in known.nodes.iter().filter(|(id, _)| **id != own_id) {
+            match timeout(RAFT_LEADER_TIMEOUT, self.change_at(*id, &member.node, change.clone(), true)).await {
+                Ok(Ok(())) => return Ok(()),
+                Ok(Err(error)) => tracing::debug!(peer = id, %error, "the addresses were not updated"),
+                Err(_) => {}
+            }
+        }
+        Err(MembershipError::NoRaftLeader(RAFT_LEADER_TIMEOUT))
+    }
+}

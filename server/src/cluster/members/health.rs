@@ -1,0 +1,142 @@
+//! Judges the vitals of the members. Nothing here reads a clock or calls anybody.
+//!
+//! **Invariant**: the voters without a problem can elect a raft leader among themselves and commit, if they are a
+//! majority. The number of failures that the cluster survives is counted by that.
+
+use std::{collections::BTreeMap, time::Duration};
+
+use tenure_proto::peer::v1::{TableHash, Vitals};
+
+/// The age of a sync from which its member is not healthy.
+pub(super) const SLOW_SYNC: Duration = Duration::from_secs(1);
+/// The greatest amount of free space that is demanded for the log, beside that for one more snapshot.
+pub(super) const LOG_ROOM_BYTES: u64 = 64 << 20;
+/// The milliseconds by which a wall clock may differ from the majority's.
+const MAX_CLOCK_OFFSET_MS: u64 = 10_000;
+
+/// The vitals of one member, with what the asking replica knows about them.
+#[derive(Clone, Debug, Default)]
+pub(super) struct Report {
+    pub(super) vitals: Vitals,
+    pub(super) is_voter: bool,
+    /// The milliseconds by which its wall clock is ahead of the majority's.
+    pub(super) clock_offset_ms: i64,
+    /// The index that it should have reached.
+    pub(super) due_index: u64,
+}
+
+/// The reports of the members that answer, by node id.
+#[derive(Debug)]
+pub(super) struct Reports {
+    pub(super) members: BTreeMap<u64, Report>,
+    /// The number of all voters.
+    pub(super) voters: usize,
+}
+
+impl Reports {
+    /// Returns what is wrong with a member and what to do, as the rest of a sentence about it.
+    pub(super) fn problem_of(&self, id: u64) -> Option<String> {
+        let Report { vitals, clock_offset_ms, due_index, .. } = self.members.get(&id)?;
+        let reached = vitals.durable_index.min(vitals.applied_index);
+        Some(if let Some((other, index)) = self.disputed_by(id) {
+            format!(
+                "has another lease table than node {other} after entry {index}: start all members, so that a majority decides"
+            )
+        } else if Duration::from_millis(vitals.oldest_sync_ms) >= SLOW_SYNC {
+            format!("has waited {} s for its disk to sync the log", vitals.oldest_sync_ms / 1_000)
+        } else if let Some(free) = vitals.free_bytes.filter(|free| *free < vitals.needed_bytes) {
+            let (free, needed) = (free >> 20, vitals.needed_bytes.div_ceil(1 << 20));
+            format!("has {free} MiB free on its disk, and needs {needed} MiB for its log and its next snapshot")
+        } else if vitals.snapshot_fails {
+            "cannot write a snapshot, so its log grows: look at the free space on its disk".to_owned()
+        } else if reached < *due_index {
+            format!("is at least {} entries behind", due_index - reached)
+        } else if let Some(other) = self.cut_off_from(id) {
+            format!("cannot reach node {other}, which it needs if the raft leader fails")
+        } else if clock_offset_ms.unsigned_abs() > MAX_CLOCK_OFFSET_MS {
+            let side = if *clock_offset_ms < 0 { "behind" } else { "ahead of" };
+            format!("has a wall clock that is {} s {side} the others", (clock_offset_ms.unsigned_abs() + 500) / 1_000)
+        } else {
+            return None;
+        })
+    }
+
+    /// Returns an index after which a majority has another table than this member.
+    pub(super) fn outvoted_at(&self, id: u64) -> Option<u64> {
+        self.differences(id).find(|(_, _, theirs)| self.has_majority(theirs)).map(|(_, own, _)| own.index)
+    }
+
+    /// Returns another member and an index after which that has another table, unless a majority agrees with this one.
+    fn disputed_by(&self, id: u64) -> Option<(u64, u64)> {
+        self.differences(id).find(|(_, own, _)| !self.has_majority(own)).map(|(other, own, _)| (other, own.index))
+    }
+
+    /// Returns the other members that have another hash for the same index, each with this member's hash and its own.
+    fn differences(&self, id: u64) -> impl Iterator<Item = (u64, &TableHash, &TableHash)> {
+        self.members.get(&id).into_iter().flat_map(|report| &report.vitals.hashes).flat_map(move |own| {
+            self.members.iter().filter_map(move |(other, report)| {
+                let theirs = report.vitals.hashes.iter().find(|it| it.index == own.index && it.hash != own.hash)?;
+                Some((*other, own, theirs))
+            })
+        })
+    }
+
+    fn has_majority(&self, hash: &TableHash) -> bool {
+        2 * self.members.values().filter(|it| it.is_voter && it.vitals.hashes.contains(hash)).count() > self.voters
+    }
+
+    /// Returns a voter that runs, and that this member cannot reach. A link between two voters that is broken both ways
+    /// counts against only one of them, because the cluster can do with the other.
+    fn cut_off_from(&self, id: u64) -> Option<u64> {
+        let own = self.members.get(&id)?;
+        own.vitals.unreachable.iter().copied().find(|other| {
+            let counts_there = |report: &Report| own.is_voter && *other > id && report.vitals.unreachable.contains(&id);
+            self.members.get(other).is_some_and(|report| report.is_voter && !counts_there(report))
+        })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Returns the reports of the first ones of three voters.
+    fn of<const N: usize>(vitals: [Vitals; N]) -> Reports {
+        let reports = vitals.map(|vitals| Report { vitals, is_voter: true, ..Report::default() });
+        Reports { members: (1..).zip(reports).collect(), voters: 3 }
+    }
+
+    fn unhealthy(reports: &Reports) -> Vec<u64> {
+        (1..=3).filter(|id| reports.problem_of(*id).is_some()).collect()
+    }
+
+    #[test]
+    fn only_a_majority_at_one_index_outvotes_a_table() {
+        let table = |index, hash| Vitals { hashes: vec![TableHash { index, hash }], ..Vitals::default() };
+        for (reports, ill, outvoted) in [
+            (of([table(5, 1), table(5, 1), table(6, 2)]), vec![], vec![]),
+            (of([table(5, 2), table(5, 1), table(5, 1)]), vec![1], vec![1]),
+            (of([table(5, 1), table(5, 2)]), vec![1, 2], vec![]),
+            (of([table(5, 1), table(5, 2), table(5, 3)]), vec![1, 2, 3], vec![]),
+        ] {
+            assert_eq!(unhealthy(&reports), ill);
+            assert_eq!(Vec::from_iter((1..=3).filter(|id| reports.outvoted_at(*id).is_some())), outvoted);
+        }
+    }
+
+    #[test]
+    fn broken_link_counts_once_and_a_dead_member_counts_against_nobody_else() {
+        let misses = |ids: &[u64]| Vitals { unreachable: ids.to_vec(), ..Vitals::default() };
+        assert_eq!(unhealthy(&of([misses(&[]), misses(&[3]), misses(&[2])])), [3]);
+        assert_eq!(unhealthy(&of([misses(&[]), misses(&[3]), misses(&[])])), [2]);
+        assert_eq!(unhealthy(&of([misses(&[3]), misses(&[3])])), [0; 0]);
+    }
+
+    #[test]
+    fn one_entry_that_is_overdue_on_disk_or_in_the_table_is_a_problem() {
+        let at = |durable_index, applied_index| Vitals { durable_index, applied_index, ..Vitals::default() };
+        let mut reports = of([at(9, 9), at(8, 9), at(9, 8)]);
+        reports.members.values_mut().for_each(|report| report.due_index = 9);
+        assert_eq!(unhealthy(&reports), [2, 3]);
+    }
+}

@@ -1,0 +1,223 @@
+//! The vitals of the members: what each says of its log, its disk, its table, its wall clock and its links.
+//!
+//! Every replica asks every other one, because each needs the time of the majority, and has to stop by itself if its
+//! table differs. `health.rs` judges the answers.
+
+use std::{
+    collections::{BTreeMap, VecDeque},
+    time::Duration,
+};
+
+use futures::future::{join, join_all};
+use tenure_proto::peer::v1::{TableHash, Vitals, VitalsRequest};
+use tokio::time::timeout;
+use tonic::Code;
+
+use super::{
+    Members,
+    health::{self, Report, Reports, SLOW_SYNC},
+};
+use crate::{
+    base::clock::Readings,
+    cluster::peer::{Kept, Node},
+};
+
+/// The time between two rounds of questions.
+const ASK_INTERVAL: Duration = Duration::from_secs(1);
+/// The time that a member has to answer, where replicas are near each other.
+pub(super) const ANSWER_TIMEOUT: Duration = Duration::from_secs(1);
+/// The time after which a member must have stored and applied what this replica has applied.
+const MAX_LAG: Duration = Duration::from_secs(2);
+/// The number of hashes of its table that a replica keeps for comparison.
+const KEPT_HASHES: usize = 8;
+
+/// Everything that this replica has heard from the others, and has to tell them.
+#[derive(Default)]
+pub(super) struct VitalsRecord {
+    others: BTreeMap<u64, Heard>,
+    hashes: VecDeque<TableHash>,
+    /// The index that every member must have by now.
+    due_index: u64,
+    /// The index that is due next, and the time at which this replica had applied it.
+    next_due: (u64, Readings),
+}
+
+#[derive(Default)]
+struct Heard {
+    replica_id: String,
+    connection: Kept,
+    /// The last answer. `None`: there was none yet, or the member is of a release without vitals.
+    vitals: Option<Vitals>,
+    answered_at: Option<Readings>,
+    /// The index that was due when the member was asked for that answer.
+    due_index: u64,
+    /// True if the last question got no answer.
+    is_silent: bool,
+}
+
+impl Heard {
+    /// Returns what the member's wall clock shows by now.
+    fn wall_unix_ms(&self, now: Readings) -> Option<u64> {
+        Some(self.vitals.as_ref()?.wall_unix_ms.saturating_add(now.elapsed_min(self.answered_at?) / 1_000_000))
+    }
+}
+
+impl Members {
+    /// Returns the vitals of this replica, as far as they are known without asking its disk.
+    pub(crate) fn own_vitals(&self) -> Vitals {
+        let ((syncs, room), applied_index) = (self.consensus.disk(), self.consensus.progress().applied_index);
+        let record = self.vitals.lock();
+        Vitals {
+            durable_index: syncs.durable_index,
+            applied_index,
+            oldest_sync_ms: u64::try_from(syncs.oldest.as_millis()).unwrap_or(u64::MAX),
+            free_bytes: room.free_bytes,
+            needed_bytes: room.snapshot_bytes.saturating_add(self.snapshot_log_bytes.min(health::LOG_ROOM_BYTES)),
+            snapshot_fails: room.snapshot_fails,
+            wall_unix_ms: self.clock.wall_unix_ms(),
+            hashes: record.hashes.iter().copied().collect(),
+            unreachable: record.others.iter().filter(|(_, heard)| heard.is_silent).map(|(id, _)| *id).collect(),
+            address_of_caller: String::new(),
+            stays_learner: self.stays_learner,
+        }
+    }
+
+    /// Answers `PeerService.GetVitals`.
+    pub(crate) async fn tell_vitals(&self, request: VitalsRequest) -> Vitals {
+        if request.examine {
+            join(self.try_disk(), self.ask_others(|_| false)).await;
+        }
+        let known = self.consensus.leadership().borrow().clone();
+        let caller = known.nodes.get(&request.caller).filter(|_| known.leading.is_some());
+        let address_of_caller = caller.map(|member| member.node.peer_address.clone()).unwrap_or_default();
+        Vitals { address_of_caller, ..self.own_vitals() }
+    }
+
+    /// Syncs the log, and waits until that has ended or counts as slow.
+    pub(super) async fn try_disk(&self) {
+        if self.consensus.disk().0.oldest < SLOW_SYNC {
+            // A sync that fails ends the replica, and one that hangs shows in the vitals.
+            let _ = timeout(SLOW_SYNC + Duration::from_millis(10), self.consensus.try_disk()).await;
+        }
+    }
+
+    /// Keeps the hash of this replica's table after an entry, for comparison with the other members.
+    pub(crate) fn note_hash(&self, index: u64, hash: u64) {
+        let hashes = &mut self.vitals.lock().hashes;
+        hashes.push_front(TableHash { index, hash });
+        hashes.truncate(KEPT_HASHES);
+    }
+
+    /// Returns the time that the wall clocks of at least half of the members have reached, as far as they are known.
+    pub(crate) fn majority_unix_ms(&self) -> u64 {
+        let now = self.clock.readings();
+        let mut clocks: Vec<u64> = self.vitals.lock().others.values().filter_map(|it| it.wall_unix_ms(now)).collect();
+        clocks.push(self.clock.wall_unix_ms());
+        clocks.sort_unstable();
+        clocks[clocks.len() / 2]
+    }
+
+    /// Returns the milliseconds by which this replica's wall clock is ahead of the majority's.
+    pub(crate) fn clock_offset_ms(&self) -> i64 {
+        self.clock.wall_unix_ms().wrapping_sub(self.majority_unix_ms()).cast_signed()
+    }
+
+    /// Returns the peer address that the raft leader has on record for this replica, if a raft leader has answered.
+    pub(super) fn address_at_raft_leader(&self) -> Option<String> {
+        let record = self.vitals.lock();
+        let answers = record.others.values().filter(|heard| !heard.is_silent).filter_map(|heard| heard.vitals.as_ref());
+        answers.map(|vitals| &vitals.address_of_caller).find(|address| !address.is_empty()).cloned()
+    }
+
+    /// Tells whether a member has said that it must not be promoted. `None`: it has not answered.
+    pub(super) fn stays_learner(&self, id: u64) -> Option<bool> {
+        let record = self.vitals.lock();
+        let heard = record.others.get(&id).filter(|heard| heard.answered_at.is_some())?;
+        Some(heard.vitals.as_ref().is_some_and(|vitals| vitals.stays_learner))
+    }
+
+    /// Returns the reports of all members that answer, this one included.
+    pub(super) fn reports(&self) -> Reports {
+        let nodes = self.consensus.leadership().borrow().nodes.clone();
+        let (own, majority_ms, now) = (self.own_vitals(), self.majority_unix_ms(), self.clock.readings());
+        let record = self.vitals.lock();
+        let reports = nodes.iter().filter_map(|(&id, member)| {
+            let (vitals, wall_ms, due_index) = if id == self.consensus.node_id() {
+                (&own, own.wall_unix_ms, record.due_index)
+            } else {
+                let heard = record.others.get(&id).filter(|heard| !heard.is_silent)?;
+                (heard.vitals.as_ref()?, heard.wall_unix_ms(now)?, heard.due_index)
+            };
+            let clock_offset_ms = wall_ms.wrapping_sub(majority_ms).cast_signed();
+            Some((id, Report { vitals: vitals.clone(), is_voter: member.voter, clock_offset_ms, due_index }))
+        });
+        Reports { voters: nodes.values().filter(|member| member.voter).count(), members: reports.collect() }
+    }
+
+    /// Asks the other members every second, and stops this replica if a majority has another table. Never returns.
+    pub(crate) async fn follow_vitals(self) {
+        let mut leadership = self.consensus.leadership();
+        loop {
+            let changes = leadership.borrow().changes;
+            self.ask_others(|_| false).await;
+            if let Some(index) = self.reports().outvoted_at(self.consensus.node_id()) {
+                self.consensus.stop_as_diverged(&format!(
+                    "after entry {index}, this replica has another lease table than the majority. Its data or its \
+                     memory is damaged, or a member was set back to an older copy"
+                ));
+            }
+            // A replica that has just found a raft leader begins to serve, and needs the time of the others at once.
+            tokio::select! {
+                biased;
+                () = tokio::time::sleep(ASK_INTERVAL) => {}
+                Ok(_) = leadership.wait_for(|now| now.changes != changes) => {}
+            }
+        }
+    }
+
+    /// Looks at the free space, and asks the other members. `examine` says for each whether it shall try its disk and its
+    /// links first.
+    pub(super) async fn ask_others(&self, examine: impl Fn(u64) -> bool) {
+        let (nodes, now) = (self.consensus.leadership().borrow().nodes.clone(), self.clock.readings());
+        {
+            let mut record = self.vitals.lock();
+            record.others.retain(|id, heard| nodes.get(id).is_some_and(|it| it.node.replica_id == heard.replica_id));
+            if Duration::from_nanos(now.elapsed_min(record.next_due.1)) >= MAX_LAG {
+                record.due_index = record.next_due.0;
+                record.next_due = (self.consensus.progress().applied_index, now);
+            }
+        }
+        let mut questions = Vec::new();
+        for (&id, member) in nodes.iter().filter(|(id, _)| **id != self.consensus.node_id()) {
+            questions.push(self.ask(id, &member.node, examine(id)));
+        }
+        let _ = join(timeout(SLOW_SYNC, self.consensus.measure_room()), join_all(questions)).await;
+    }
+
+    pub(super) async fn ask(&self, id: u64, node: &Node, examine: bool) {
+        let (mut peer, due_index, answered_before) = {
+            let record = &mut *self.vitals.lock();
+            let unheard = || Heard { replica_id: node.replica_id.clone(), ..Heard::default() };
+            let heard = record.others.entry(id).or_insert_with(unheard);
+            (heard.connection.to(&self.peers, id, node), record.due_index, heard.answered_at)
+        };
+        let patience = self.peers.patience(ANSWER_TIMEOUT) * if examine { 2 } else { 1 };
+        let answer =
+            timeout(patience, peer.get_vitals(VitalsRequest { caller: self.consensus.node_id(), examine })).await;
+        let mut record = self.vitals.lock();
+        let Some(heard) = record.others.get_mut(&id).filter(|heard| heard.replica_id == node.replica_id) else {
+            return;
+        };
+        heard.vitals = match answer {
+            Ok(Ok(vitals)) => Some(vitals.into_inner()),
+            Ok(Err(status)) if status.code() == Code::Unimplemented => None,
+            // Another question was answered in the meantime.
+            _ if heard.answered_at != answered_before => return,
+            _ => {
+                (heard.is_silent, heard.connection) = (true, Kept::default());
+                return;
+            }
+        };
+        (heard.is_silent, heard.answered_at, heard.due_index) = (false, Some(self.clock.readings()), due_index);
+    }
+}

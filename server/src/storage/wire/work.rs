@@ -1,0 +1,53 @@
+//! Results, job records and groups, between the messages and the types of the lease table.
+
+use std::sync::Arc;
+
+use tenure_lease::{
+    UnixMillis,
+    engine::{Attend, HoldResult, JobAction, Kind, NextRun},
+};
+use tenure_proto::{
+    peer::v1 as peer,
+    v1::{self, update_job_request::Action},
+};
+
+pub(crate) fn result_from_wire(v1::HoldResult { failed, code, message }: v1::HoldResult) -> Arc<HoldResult> {
+    Arc::new(HoldResult { failed, code, message: message.into() })
+}
+
+pub(super) const fn next_from_wire(next: peer::NextRun) -> NextRun {
+    NextRun {
+        due_time: UnixMillis(next.due_ms),
+        start_by: UnixMillis(next.start_by_ms),
+        finish_by: UnixMillis(next.finish_by_ms),
+    }
+}
+
+/// Returns `None` for an action that this build does not know.
+pub(super) fn action_from_wire(it: peer::UpdateJob) -> Option<JobAction> {
+    Some(match it.action() {
+        Action::Unspecified => return None,
+        Action::Attend => JobAction::Attend(Attend {
+            runner: it.runner.into(),
+            schedules: it.schedules.into_iter().map(Arc::from).collect(),
+            time_zone: it.time_zone.into(),
+            next: it.next.map(next_from_wire),
+            if_period_revision: it.if_period_revision,
+            if_due_time: (it.if_due_ms != 0).then_some(UnixMillis(it.if_due_ms)),
+            gives_up: it.gives_up,
+        }),
+        Action::Leave => JobAction::Leave(it.runner.into()),
+        Action::Pause => JobAction::Pause,
+        Action::Resume => JobAction::Resume,
+        Action::Run => JobAction::Run,
+        Action::Cancel => JobAction::Cancel,
+    })
+}
+
+pub(crate) fn kind_from_wire(number: i32) -> Option<Kind> {
+    [Kind::Job, Kind::Group].into_iter().find(|kind| *kind as i32 == number)
+}
+
+pub(crate) fn result_to_wire(result: &HoldResult) -> v1::HoldResult {
+    v1::HoldResult { failed: result.failed, code: result.code, message: result.message.to_string() }
+}
