@@ -13,7 +13,8 @@ use std::{
 
 use serde_json::{Value, json};
 use tenure_client::{
-    Acquired, Client, ElectionBuilder, Leadership, Lease, LeaseBuilder, LeaseState, RequestYield, ShardGroup, Tls,
+    Acquired, Client, ElectionBuilder, HoldResult, Leadership, Lease, LeaseBuilder, LeaseState, RequestYield,
+    ShardGroup, Tls,
 };
 use tokio::{runtime::Builder, time::timeout};
 
@@ -64,6 +65,8 @@ impl Driver {
             "yielding" => return Ok(yielding(self.lease(name)?, command).await),
             "lost" => return Ok(lost(self.lease(name)?, command).await),
             "release" => return release(self.lease(name)?, command).await,
+            "set_result" => return set_result(self.lease(name)?, command),
+            "results" => return results(self.client()?, name).await,
             "yield" => return request_yield(self.client()?, name, command).await,
             "subleases" => return subleases(self.client()?, name).await,
             "join" => return self.join(name, command).await,
@@ -218,11 +221,34 @@ async fn once(client: &Client, name: &str, command: &Value) -> Result<Option<Lea
 
 async fn run_once(client: &Client, name: &str, command: &Value) -> Answer {
     let Some(run) = once(client, name, command).await? else { return Ok(json!({"ran": false})) };
-    if command["fail"] != true {
+    if let Some(since_1970) = duration(&command["next_due_ms"]) {
+        run.set_next_due(SystemTime::UNIX_EPOCH + since_1970);
+    }
+    if command["fail"] == true {
+        let work = tokio::spawn(async move {
+            let _run = run;
+            std::panic::resume_unwind(Box::new("the work fails, as the command asks"));
+        });
+        return Ok(json!({"ran": work.await.is_err()}));
+    }
+    if command["cancel"] != true {
         run.complete().await?;
     }
     run.release().await?;
     Ok(json!({"ran": true}))
+}
+
+fn set_result(lease: &Lease, command: &Value) -> Answer {
+    let (code, message) =
+        (serde_json::from_value(command["code"].clone())?, command["message"].as_str().unwrap_or_default());
+    lease.set_result(if command["fail"] == true { HoldResult::failure(code, message) } else { HoldResult::success() });
+    Ok(json!({}))
+}
+
+async fn results(client: &Client, name: &str) -> Answer {
+    let lease = client.get(name).await?;
+    let HoldResult { failed, code, message, .. } = lease.last_result.ok_or("the lease has no result")?;
+    Ok(json!({"failures": lease.failures, "failed": failed, "code": code, "message": message}))
 }
 
 async fn campaign(client: &Client, name: &str, command: &Value) -> Result<Leadership, Box<dyn std::error::Error>> {

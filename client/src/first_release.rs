@@ -13,13 +13,12 @@ use tenure_proto::v1 as wire;
 use tokio_util::sync::{DropGuard, WaitForCancellationFutureOwned};
 
 #[cfg(not(feature = "raw"))]
-pub use crate::renew::{RenewStream, Renewal};
+pub use crate::raw::renew::{RenewStream, Renewal};
 use crate::{
     Cancellation, Client, ClientBuilder, ElectionBuilder, Error, Heartbeat, HeartbeatBuilder, HeartbeatStatus,
     LeaderElection, LeaderWatch, LeaseAttempt, LeaseBuilder, NodeCondition, Nodes, NodesBuilder, NodesView, RunOutcome,
-    acquire::AcquireStream,
-    clock::{Clock, Readings, SystemClock},
-    renew,
+    base::clock::{Clock, Readings, SystemClock},
+    raw::{acquire::AcquireStream, renew},
 };
 
 #[deprecated(note = "use `AcquireStream`")]
@@ -40,7 +39,7 @@ pub type Pulse = HeartbeatStatus;
 #[deprecated(note = "`Client::unique_holder` begins with the host name")]
 #[must_use]
 pub fn host_name() -> String {
-    crate::client::host_name()
+    crate::calls::client::host_name()
 }
 
 #[doc(hidden)]

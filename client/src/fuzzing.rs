@@ -5,7 +5,11 @@
 use tenure_proto::v1::Lease;
 use tonic::{Code, Status};
 
-use crate::{NodeCondition, convert, error::Failure, leader_watch, nodes::Node};
+use crate::{
+    NodeCondition,
+    base::{convert, error::Failure},
+    recipes::{leader_watch, nodes::Node},
+};
 
 /// Returns a refusal as it is shown, and what is concluded from it.
 #[must_use]

@@ -115,7 +115,7 @@
 //! The SDK logs with [`tracing`](https://docs.rs/tracing).
 
 // **Invariant**: no file but `clock` reads a clock, no file but `random` draws random numbers, and the crate has no
-// code of the server or of the lease table.
+// code of the server or of the lease table. Each log line names its target, so that filters do not depend on folders.
 
 #![cfg_attr(docsrs, feature(doc_cfg))]
 #![cfg_attr(
@@ -125,102 +125,70 @@
 // The conclusions that a failure allows are half of what this crate promises.
 #![warn(clippy::missing_errors_doc)]
 
-mod access;
-mod acquire;
-mod attempt;
-#[doc(hidden)]
-pub mod bugs;
-mod cancellation;
-mod channel;
-mod client;
-pub mod clock;
-mod cluster;
-mod code;
-mod convert;
-mod discovery;
-mod election;
-mod endpoints;
-mod error;
-mod fencing;
+mod base;
+mod calls;
 mod first_release;
 #[cfg(feature = "fuzzing")]
 #[doc(hidden)]
 pub mod fuzzing;
-mod heartbeat;
-mod hold;
-mod info;
-mod keepalive;
-mod leader_watch;
-mod lease;
-mod lease_builder;
-mod lease_set;
-mod nodes;
-mod once;
-mod options;
-mod outage;
-mod random;
+mod held;
 mod raw;
-mod release_all;
-mod renew;
-mod requests;
-mod retry;
-mod revoke;
-mod safe_name;
-mod secrets;
-mod setters;
-mod shard_group;
-mod shard_place;
-mod shard_worker;
-mod silence;
-mod tls;
-mod token;
+mod recipes;
 mod transport;
 #[cfg(test)]
 mod vectors;
-mod watch;
-mod yielding;
 
-pub use access::CheckAccess;
-pub use attempt::{LeaseAttempt, Step};
-pub use cancellation::Cancellation;
-pub use client::{Client, ClientBuilder};
-pub use cluster::Cluster;
-pub use code::Code;
-pub use election::{ElectionBuilder, LeaderElection, Leadership, RunError, RunOutcome};
-pub use error::{Error, Failure};
-pub use fencing::{FencedError, FencedWriter};
+#[doc(hidden)]
+pub use base::{bugs, cause::Cause};
+pub use base::{
+    clock,
+    code::Code,
+    error::{Error, Failure},
+    info::{
+        Access, ClusterMember, ClusterStatus, Credential, EndReason, EventKind, HoldInfo, HoldResult, Identity,
+        LeaseEvent, LeaseHistory, LeaseInfo, LeaseList, LeaseState, ReleaseOutcome, Share, Verb, Waiter,
+    },
+};
+pub use calls::{
+    access::CheckAccess,
+    client::{Client, ClientBuilder},
+    cluster::Cluster,
+    lease_builder::{Acquired, LeaseBuilder},
+    requests::{DeleteLease, GetHistory, GetLease, ListLeases, PutLease, ReleaseLease, Watch, WatchLeases},
+    revoke::RevokeLease,
+    yielding::RequestYield,
+};
 #[doc(hidden)]
 pub use first_release::*;
-pub use heartbeat::{Heartbeat, HeartbeatBuilder, HeartbeatStatus};
-pub use hold::LostReason;
-pub use info::{
-    Access, ClusterMember, ClusterStatus, Credential, EndReason, EventKind, HoldInfo, Identity, LeaseEvent,
-    LeaseHistory, LeaseInfo, LeaseList, LeaseState, ReleaseOutcome, Share, Verb, Waiter,
+pub use held::{
+    attempt::{LeaseAttempt, Step},
+    cancellation::Cancellation,
+    hold::LostReason,
+    lease::Lease,
 };
-pub use leader_watch::{Leader, LeaderWatch};
-pub use lease::Lease;
-pub use lease_builder::{Acquired, LeaseBuilder};
-pub use lease_set::{LeaseSetAttempt, SetStep};
-pub use nodes::{NODES_NAMESPACE, Node, NodeChange, NodeChanges, NodeCondition, Nodes, NodesBuilder, NodesView};
-pub use once::{RunAttempt, RunStep};
-pub use requests::{DeleteLease, GetHistory, GetLease, ListLeases, PutLease, ReleaseLease, Watch, WatchLeases};
-pub use revoke::RevokeLease;
-pub use safe_name::safe_name;
-pub use shard_group::ShardGroup;
-pub use silence::Silence;
-pub use tls::Tls;
-pub use yielding::RequestYield;
+pub use recipes::{
+    election::{ElectionBuilder, LeaderElection, Leadership, RunError, RunOutcome},
+    fencing::{FencedError, FencedWriter},
+    heartbeat::{Heartbeat, HeartbeatBuilder, HeartbeatStatus},
+    leader_watch::{Leader, LeaderWatch},
+    lease_set::{LeaseSetAttempt, SetStep},
+    nodes::{NODES_NAMESPACE, Node, NodeChange, NodeChanges, NodeCondition, Nodes, NodesBuilder, NodesView},
+    once::{RunAttempt, RunStep},
+    safe_name::safe_name,
+    shard_group::ShardGroup,
+};
+pub use transport::{silence::Silence, tls::Tls};
 
-/// The generated messages of the API.
 #[cfg(feature = "raw")]
-pub use tenure_proto::v1;
-#[cfg(feature = "raw")]
-pub use {
+pub use raw::{
     acquire::AcquireStream,
-    raw::{BackupStream, RawClient},
+    client::{BackupStream, RawClient},
     renew::{RenewStream, Renewal},
     watch::WatchStream,
 };
+/// The generated messages of the API.
+#[cfg(feature = "raw")]
+pub use tenure_proto::v1;
 
 /// The programs of the crate's page and of the guides, which `cargo test` compiles.
 #[cfg(doctest)]

@@ -12,10 +12,12 @@ use tonic_types::{ErrorDetails, StatusExt as _};
 
 use crate::{
     Client, EndReason,
-    clock::{Clock, HolderClock, Readings},
-    convert,
-    error::{Conclusion, Failure},
-    hold::{Hold, HoldKey, LostReason, Terms, may_act_before_claim, safe_duration},
+    base::{
+        clock::{Clock, HolderClock, Readings},
+        convert,
+        error::{Conclusion, Failure},
+    },
+    held::hold::{Hold, HoldKey, LostReason, Terms, may_act_before_claim, safe_duration},
     safe_name,
 };
 

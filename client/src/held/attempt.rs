@@ -1,0 +1,336 @@
+//! One attempt to get a lease: the queue, the claim of a grant from the queue, and the guard.
+//!
+//! **Invariant**: a guard always has a live token and a deadline that counts from before the send of its request. A
+//! grant that no guard takes over is released.
+
+use std::{sync::Arc, time::Duration};
+
+use tenure_proto::v1::{
+    AcquireRequest, Ended, Granted, ReleaseRequest, RenewItem, acquire_response::Result as Answer, renew_result,
+};
+
+use crate::{
+    base::{
+        bugs::bug,
+        clock::Readings,
+        code::Code,
+        convert,
+        error::{Error, Failure},
+        info::{EndReason, LeaseInfo},
+    },
+    held::{
+        hold::{CLAIM_DELAY, CLAIM_TIMEOUT, Hold, HoldKey, Terms, may_act_before_claim},
+        keepalive::{FirstRenewal, Keepalive},
+        lease::Lease,
+    },
+    raw::{acquire::AcquireStream, client::RawClient},
+};
+
+/// The longest wait of one request. Longer waits are made of several.
+pub(crate) const MAX_WAIT: Duration = Duration::from_secs(24 * 3600);
+
+/// The time to spend in the queue for a lease that somebody else holds.
+#[derive(Clone, Copy, Debug)]
+pub(crate) enum Wait {
+    No,
+    For(Duration),
+    Forever,
+}
+
+/// One step of a [`LeaseAttempt`].
+#[derive(Debug)]
+pub enum Step {
+    /// The attempt waits in the queue. Returned again when the position changes.
+    Queued {
+        /// The position in the queue; 1 is next.
+        position: u32,
+        /// The lease, with its present holder.
+        lease: Box<LeaseInfo>,
+    },
+    /// This process holds the lease. This is the last step.
+    Held(Lease),
+    /// Somebody else holds the lease, and the wait is over. This is the last step.
+    Denied(Box<LeaseInfo>),
+}
+
+/// An attempt to get a lease, step by step; made by [`LeaseBuilder::begin`](crate::LeaseBuilder::begin).
+///
+/// It keeps its place in the queue when its replica dies. Dropping it gives up the place, or the grant, in the
+/// background.
+#[derive(Debug)]
+pub struct LeaseAttempt {
+    raw: RawClient,
+    keepalive: Arc<Keepalive>,
+    request: AcquireRequest,
+    duration: Duration,
+    terms: Terms,
+    wait: Wait,
+    begun: Readings,
+    /// The number of the sublease that was granted last.
+    number: Option<u32>,
+    state: State,
+}
+
+#[derive(Debug)]
+enum State {
+    Begin,
+    Acquiring(Box<AcquireStream>),
+    /// The lease was granted under this token, and must be renewed once before this process may rely on it.
+    Claiming(u64),
+    Decided,
+}
+
+impl LeaseAttempt {
+    pub(crate) fn new(
+        raw: RawClient,
+        keepalive: Arc<Keepalive>,
+        request: AcquireRequest,
+        duration: Duration,
+        terms: Terms,
+        wait: Wait,
+    ) -> Self {
+        let begun = raw.transport().clock.readings();
+        Self { raw, keepalive, request, duration, terms, wait, begun, number: None, state: State::Begin }
+    }
+
+    /// Returns the holder name of this attempt.
+    #[must_use]
+    pub fn holder(&self) -> &str {
+        &self.request.holder
+    }
+
+    /// Waits for the next step. If the future is dropped, nothing is lost: the next call returns that step.
+    ///
+    /// # Errors
+    /// [`Error::NotApplied`] if no replica answered in time. [`Error::OutcomeUnknown`] if the lease may have been
+    /// granted; then it is released in the background. [`Error::Refused`] and [`Error::Misuse`] as for every call. The
+    /// next call after an error begins a new attempt.
+    pub async fn next(&mut self) -> Result<Step, Error> {
+        loop {
+            match &mut self.state {
+                State::Begin => self.state = State::Acquiring(Box::new(self.acquire())),
+                State::Acquiring(stream) => {
+                    let answer = match stream.next().await {
+                        Ok(answer) => answer,
+                        Err(error) => return Err(self.failed(error)),
+                    };
+                    let (sent, attempt_sent) = (stream.sent(), stream.attempt_sent());
+                    if let Some(step) = self.decide(answer.and_then(|answer| answer.result), sent, attempt_sent)? {
+                        return Ok(step);
+                    }
+                }
+                State::Claiming(token) => {
+                    let token = *token;
+                    if let Some(lease) = self.claim(token).await? {
+                        return Ok(Step::Held(lease));
+                    }
+                    // The claim came too late, and the lease went to the next waiter. Try again with a new request.
+                    self.request.request_id.clear();
+                    self.state = State::Begin;
+                }
+                State::Decided => return Err(Error::misuse(self.text(), "it was decided before")),
+            }
+        }
+    }
+
+    /// Returns the step that an answer means; `None` if the attempt goes on.
+    fn decide(
+        &mut self,
+        answer: Option<Answer>,
+        sent: Readings,
+        attempt_sent: Readings,
+    ) -> Result<Option<Step>, Error> {
+        let now = || self.raw.transport().clock.readings();
+        match answer {
+            Some(Answer::Queued(queued)) => Ok(Some(Step::Queued {
+                position: queued.position,
+                lease: Box::new(convert::lease(queued.lease.unwrap_or_default())),
+            })),
+            Some(Answer::Granted(Granted { lease: Some(lease), must_renew, valid_for })) => {
+                self.number = lease.number;
+                let yield_in = convert::duration(lease.yield_in);
+                if bug!("bug_believes_unclaimed") && must_renew {
+                    // A grant from the queue, however old, counts from its arrival (etcd's lock recipe, #11456).
+                    let now = now();
+                    return Ok(Some(Step::Held(self.held(lease.token, now, self.duration, yield_in))));
+                }
+                if let Some(valid_for) = convert::duration(valid_for)
+                    && !self.terms.claim_first
+                    && may_act_before_claim(
+                        valid_for,
+                        now().elapsed_max(attempt_sent),
+                        self.duration,
+                        self.terms.stop_before,
+                    )
+                {
+                    let claim = FirstRenewal::At(now().plus(CLAIM_DELAY.min(self.terms.renew_every / 4)));
+                    return Ok(Some(Step::Held(self.guard(lease.token, attempt_sent, valid_for, yield_in, claim))));
+                }
+                // After a grant that took long, little of its duration is left: renew it before relying on it.
+                let late = now().elapsed_max(sent) > self.duration / 2;
+                if !must_renew && !late {
+                    return Ok(Some(Step::Held(self.held(lease.token, sent, self.duration, yield_in))));
+                }
+                self.state = State::Claiming(lease.token);
+                Ok(None)
+            }
+            Some(Answer::Denied(denied)) => {
+                if self.rest_of_wait().is_some() {
+                    self.state = State::Begin;
+                    return Ok(None);
+                }
+                self.state = State::Decided;
+                Ok(Some(Step::Denied(Box::new(convert::lease(denied.lease.unwrap_or_default())))))
+            }
+            Some(Answer::Ended(Ended { token, reason })) => {
+                let reason = convert::end_reason(reason).unwrap_or(EndReason::Other);
+                if reason == EndReason::AlreadyDone {
+                    return Err(self.failed(ended(self.text(), reason, "the due time is completed".into())));
+                }
+                let message = format!("this request id was granted token {token} before, which has ended: {reason}");
+                Err(self.failed(Error::refused(self.text(), message)))
+            }
+            Some(Answer::Granted(_) | Answer::Offered(_)) | None => {
+                Err(self.failed(Error::refused(self.text(), "the answer is neither a grant nor a denial".into())))
+            }
+        }
+    }
+
+    /// Gives up the place in the queue, or the grant, and returns when the cluster has confirmed it. Dropping the
+    /// attempt does the same in the background, if the runtime lives on.
+    ///
+    /// # Errors
+    /// [`Error::NotApplied`] or [`Error::OutcomeUnknown`] if no replica confirmed it within the request timeout. A
+    /// grant then runs out by itself.
+    pub async fn give_up(mut self) -> Result<(), Error> {
+        match std::mem::replace(&mut self.state, State::Decided) {
+            State::Acquiring(stream) if stream.is_undecided() => (*stream).give_up().await,
+            State::Claiming(token) => self.raw.release(self.release_of(token)).await.map(drop),
+            State::Begin | State::Acquiring(_) | State::Decided => Ok(()),
+        }
+    }
+
+    /// Returns the rest of the wait; `None` if there is none.
+    fn rest_of_wait(&self) -> Option<Duration> {
+        let waited = || self.raw.transport().clock.readings().elapsed_max(self.begun);
+        let rest = match self.wait {
+            Wait::No => Duration::ZERO,
+            Wait::For(wait) => wait.saturating_sub(waited()).min(MAX_WAIT),
+            Wait::Forever => MAX_WAIT,
+        };
+        (!rest.is_zero()).then_some(rest)
+    }
+
+    fn acquire(&self) -> AcquireStream {
+        let mut request = self.request.clone();
+        request.wait_for = self.rest_of_wait().and_then(|rest| rest.try_into().ok());
+        self.raw.acquire(request)
+    }
+
+    /// Renews a grant once before this process relies on it; `None` if it is lost.
+    async fn claim(&mut self, token: u64) -> Result<Option<Lease>, Error> {
+        let transport = self.raw.transport();
+        let (begun, limit) = (transport.clock.readings(), self.duration.min(CLAIM_TIMEOUT));
+        let (sent, answer) = loop {
+            let items = vec![RenewItem { token, ..RenewItem::default() }];
+            let (sent, answer) = match self.keepalive.stream().send_within(items, limit).await {
+                Ok(renewal) => (renewal.sent(), renewal.await),
+                Err(error) => return Err(self.failed(error)),
+            };
+            // The grant may be claimed until the cluster says otherwise, because the lease clock stands still while
+            // nothing can be committed.
+            if !matches!(answer, Err(Error::NotApplied(_) | Error::OutcomeUnknown(_)))
+                || transport.clock.readings().elapsed_max(begun) >= transport.request_timeout
+            {
+                break (sent, answer);
+            }
+        };
+        match answer.map(|answer| answer.results.into_iter().next().and_then(|result| result.result)) {
+            Ok(Some(renew_result::Result::Renewed(renewed))) => {
+                let duration = convert::duration(renewed.duration).unwrap_or_default();
+                // An answer that took long leaves little time: renew once more.
+                let late = transport.clock.readings().elapsed_max(sent) > duration / 2;
+                if late {
+                    return Box::pin(self.claim(token)).await;
+                }
+                Ok(Some(self.held(token, sent, duration, convert::duration(renewed.yield_in))))
+            }
+            Ok(Some(renew_result::Result::Lost(lost))) => {
+                // A preempted grant would keep the others waiting until it runs out.
+                if convert::end_reason(lost.reason) == Some(EndReason::Preempted) {
+                    self.release_in_background();
+                }
+                Ok(None)
+            }
+            Ok(None) => Err(self.failed(Error::refused(self.text(), "the answer to the claim is empty".into()))),
+            Err(error) => Err(self.failed(error)),
+        }
+    }
+
+    /// Makes the guard of a lease. `sent` is the time before the request was sent that was answered with `duration`.
+    fn held(&mut self, token: u64, sent: Readings, duration: Duration, yield_in: Option<Duration>) -> Lease {
+        self.guard(token, sent, duration, yield_in, FirstRenewal::IntervalAfter(sent))
+    }
+
+    fn guard(
+        &mut self,
+        token: u64,
+        sent: Readings,
+        duration: Duration,
+        yield_in: Option<Duration>,
+        first: FirstRenewal,
+    ) -> Lease {
+        self.state = State::Decided;
+        let AcquireRequest { namespace, name, holder, .. } = self.request.clone();
+        let clock = Arc::clone(&self.raw.transport().clock);
+        let hold = Hold::new(HoldKey { namespace, name, holder, token }, self.terms, clock, sent, duration);
+        hold.note_yield(sent, yield_in);
+        Lease::keep(self.raw.clone(), Arc::clone(&self.keepalive), hold, self.number, first)
+            .with_due_time(convert::time(self.request.due_time))
+    }
+
+    /// Releases whatever may have been granted, and makes the next step begin a new attempt.
+    fn failed(&mut self, error: Error) -> Error {
+        self.release_in_background();
+        self.request.request_id.clear();
+        self.state = State::Begin;
+        error
+    }
+
+    fn release_in_background(&mut self) {
+        let state = std::mem::replace(&mut self.state, State::Decided);
+        let Ok(runtime) = tokio::runtime::Handle::try_current() else { return };
+        let cleanups = &self.raw.transport().cleanups;
+        match state {
+            State::Acquiring(stream) if stream.is_undecided() => {
+                cleanups.spawn_on((*stream).give_up(), &runtime);
+            }
+            State::Claiming(token) => {
+                let (raw, request) = (self.raw.clone(), self.release_of(token));
+                cleanups.spawn_on(async move { raw.release(request).await }, &runtime);
+            }
+            State::Begin | State::Acquiring(_) | State::Decided => {}
+        }
+    }
+
+    fn release_of(&self, token: u64) -> ReleaseRequest {
+        let AcquireRequest { namespace, name, .. } = self.request.clone();
+        ReleaseRequest { namespace, name, token, ..ReleaseRequest::default() }
+    }
+
+    fn text(&self) -> String {
+        format!("acquire {}/{}", self.request.namespace, self.request.name)
+    }
+}
+
+impl Drop for LeaseAttempt {
+    fn drop(&mut self) {
+        self.release_in_background();
+    }
+}
+
+/// Returns the error for a request that the cluster has ended for this reason.
+pub(crate) fn ended(call: String, reason: EndReason, message: String) -> Error {
+    let failure = Failure::new(call, String::new(), Code::FailedPrecondition, message);
+    Error::Refused(Box::new(Failure { reason: Some(reason.to_string()), ..failure }))
+}

@@ -1,0 +1,369 @@
+//! The deadline until which a holder may rely on its lease, shared by the guard and the task that renews it.
+//!
+//! **Invariant**: a hold that has ended never begins again, and no duration counts from later than before the first
+//! send of its request.
+
+use std::{
+    fmt,
+    sync::{Arc, Mutex, MutexGuard, PoisonError},
+    time::Duration,
+};
+
+use tokio_util::sync::CancellationToken;
+
+use crate::base::{
+    bugs::bug,
+    clock::{HolderClock, Readings},
+    error::Error,
+    info::{EndReason, HoldResult},
+};
+
+/// The reason why a lease is not held any more.
+#[non_exhaustive]
+#[derive(Clone, Debug)]
+pub enum LostReason {
+    /// No renewal succeeded in time. Carries the last error, if there was one. Whether the cluster has ended the hold
+    /// is not known.
+    NotRenewed(Option<Box<Error>>),
+    /// The cluster said that the hold has ended. Somebody else may have been granted the lease already, unless the
+    /// reason is [`EndReason::Preempted`]: such a hold lasts until it is released, or until its deadline.
+    Ended {
+        /// The reason that the cluster gave.
+        reason: EndReason,
+    },
+    /// This process called [`Lease::release`](crate::Lease::release).
+    Released,
+    /// This process dropped the guard. The cluster ends the hold when it runs out.
+    Dropped,
+    /// The elected leader was asked to yield, and [`LeaderElection::run`](crate::LeaderElection::run) has stopped its
+    /// work and resigned.
+    Yielded,
+    #[doc(hidden)]
+    #[deprecated(note = "`Leadership::proclaim` keeps its token, so this never happens")]
+    Superseded,
+}
+
+impl LostReason {
+    /// Tells whether the cluster refuses renewals, but keeps the hold until its release or its deadline.
+    pub(crate) fn is_preempted(&self) -> bool {
+        matches!(self, Self::Ended { reason: EndReason::Preempted })
+    }
+}
+
+impl fmt::Display for LostReason {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::NotRenewed(None) => f.write_str("it was not renewed in time"),
+            // Only the failure is shown: advice to repeat the renewal would come too late.
+            Self::NotRenewed(Some(error)) => write!(f, "it was not renewed in time: {}", error.failure()),
+            Self::Ended { reason: EndReason::Preempted } => {
+                f.write_str("it was asked to yield, and its drain time is over: PREEMPTED")
+            }
+            Self::Ended { reason } => write!(f, "the cluster ended it: {reason}"),
+            Self::Released => f.write_str("it was released"),
+            Self::Dropped => f.write_str("its guard was dropped"),
+            Self::Yielded => f.write_str("it was asked to yield, and has stepped down"),
+            #[allow(deprecated, reason = "programs of the first release match on it")]
+            Self::Superseded => f.write_str("it was superseded"),
+        }
+    }
+}
+
+/// Returns the part of a granted duration that a holder may rely on, from before the send of its request. It is less
+/// than the raft leader waits, as long as the two clocks agree to 0.1 %.
+pub(crate) fn safe_duration(duration: Duration) -> Duration {
+    Duration::from_nanos(u64::try_from(duration.as_nanos() * 998 / 1000).unwrap_or(u64::MAX))
+        .saturating_sub(Duration::from_millis(1))
+}
+
+/// The time within which the cluster must hear of a grant from the queue. Then the next waiter gets the lease.
+pub(crate) const CLAIM_TIMEOUT: Duration = Duration::from_secs(2);
+
+/// The time after which a holder claims a grant on which it relies already. A claim at once would take the one entry that
+/// the cluster has under way, and delay the release of a short hold.
+pub(crate) const CLAIM_DELAY: Duration = Duration::from_millis(50);
+
+/// Tells whether a holder may act on a grant from the queue before it claims it. `elapsed` is the time since the send from
+/// which `valid_for` counts. Enough must be left for the claim. More than the whole time for it is left only by a clock
+/// that has stood still.
+pub(crate) fn may_act_before_claim(
+    valid_for: Duration,
+    elapsed: Duration,
+    duration: Duration,
+    stop_before: Duration,
+) -> bool {
+    let claim_time = duration.min(CLAIM_TIMEOUT);
+    (claim_time / 2 + stop_before..=claim_time).contains(&safe_duration(valid_for).saturating_sub(elapsed))
+}
+
+/// The settings by which a hold is renewed and given up.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Terms {
+    /// The time before the deadline at which the hold is given up, so that work under it has time to stop.
+    pub(crate) stop_before: Duration,
+    /// The longest time between renewals.
+    pub(crate) renew_every: Duration,
+    /// The share of `renew_every` by which it varies, up and down.
+    pub(crate) jitter: f64,
+    /// Set if a grant from the queue is always renewed before the program gets it.
+    pub(crate) claim_first: bool,
+}
+
+#[derive(Debug)]
+pub(crate) struct Hold {
+    pub(crate) namespace: String,
+    pub(crate) name: String,
+    pub(crate) holder: String,
+    pub(crate) token: u64,
+    pub(crate) terms: Terms,
+    clock: Arc<HolderClock>,
+    state: Mutex<State>,
+    ended: CancellationToken,
+    yield_requested: CancellationToken,
+}
+
+#[derive(Debug)]
+struct State {
+    deadline: Readings,
+    /// The deadline on the clock that the user can read. Only renewals change it, so programs notice them by it.
+    shown_deadline: Readings,
+    lost: Option<LostReason>,
+    /// Set once the program has released the hold, which it may do after a loss.
+    released: bool,
+    /// The time until which the hold can be renewed, if its holder was asked to yield.
+    yield_at: Option<Readings>,
+    /// The last failure of a renewal, if none succeeded since.
+    error: Option<Box<Error>>,
+    result: Option<Box<HoldResult>>,
+}
+
+/// A lease, its holder and the token of the hold.
+#[derive(Clone, Debug)]
+pub(crate) struct HoldKey {
+    pub(crate) namespace: String,
+    pub(crate) name: String,
+    pub(crate) holder: String,
+    pub(crate) token: u64,
+}
+
+impl Hold {
+    /// Begins a hold. `sent` is the time before the first send of the request that was answered with `duration`.
+    pub(crate) fn new(key: HoldKey, terms: Terms, clock: Arc<HolderClock>, sent: Readings, duration: Duration) -> Self {
+        let HoldKey { namespace, name, holder, token } = key;
+        let sent = if bug!("bug_counts_from_answer") { clock.readings() } else { sent };
+        let deadline = sent.plus(safe_duration(duration));
+        let shown_deadline = clock.source_readings_at(deadline);
+        let state =
+            State { deadline, shown_deadline, lost: None, released: false, yield_at: None, error: None, result: None };
+        let (state, ended, yield_requested) = (Mutex::new(state), CancellationToken::new(), CancellationToken::new());
+        Self { namespace, name, holder, token, terms, clock, state, ended, yield_requested }
+    }
+
+    fn state(&self) -> MutexGuard<'_, State> {
+        self.state.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Returns the token that is cancelled when the hold ends.
+    pub(crate) fn ended(&self) -> &CancellationToken {
+        &self.ended
+    }
+
+    /// Returns the token that is cancelled when the holder hears that it is asked to yield.
+    pub(crate) fn yield_requested(&self) -> &CancellationToken {
+        &self.yield_requested
+    }
+
+    /// Returns the time for which the hold can still be renewed, if its holder was asked to yield.
+    pub(crate) fn yield_in(&self) -> Option<Duration> {
+        let state = self.state();
+        let left = self.clock.readings().until(state.yield_at?);
+        Some(if state.lost.is_some() { Duration::ZERO } else { left })
+    }
+
+    /// Notes the `yield_in` of the answer to a request that was sent at `sent`. A yield is never postponed.
+    pub(crate) fn note_yield(&self, sent: Readings, yield_in: Option<Duration>) {
+        let Some(yield_at) = yield_in.map(|time| sent.plus(time)) else { return };
+        let mut state = self.state();
+        // A program that waits for both signals must not go on working because it hears of the yield after the loss.
+        if state.lost.is_some() {
+            return;
+        }
+        if state.yield_at.is_none_or(|known| sent.until(yield_at) < sent.until(known)) {
+            state.yield_at = Some(yield_at);
+        }
+        drop(state);
+        self.yield_requested.cancel();
+    }
+
+    #[expect(clippy::misnamed_getters, reason = "the other deadline is on a clock that the user cannot read")]
+    pub(crate) fn deadline(&self) -> Readings {
+        self.state().shown_deadline
+    }
+
+    /// Returns the time until somebody else may be granted the lease; zero if that may have happened.
+    pub(crate) fn until_deadline(&self) -> Duration {
+        let state = self.state();
+        let lasts = state.lost.as_ref().is_none_or(|reason| {
+            matches!(reason, LostReason::NotRenewed(_) | LostReason::Dropped) || reason.is_preempted()
+        });
+        if lasts && !state.released { self.clock.readings().until(state.deadline) } else { Duration::ZERO }
+    }
+
+    /// Returns the time until the hold is given up, if nothing renews it; zero if it has ended.
+    pub(crate) fn until_give_up(&self) -> Duration {
+        let state = self.state();
+        if state.lost.is_some() { Duration::ZERO } else { self.until_stop(&state) }
+    }
+
+    fn until_stop(&self, state: &State) -> Duration {
+        if bug!("bug_holds_past_deadline") {
+            // The hold lasts until the cluster says otherwise, even if the cluster cannot be reached (etcd#6127;
+            // ZooKeeper clients that ignore a disconnect).
+            return Duration::from_secs(1);
+        }
+        self.clock.readings().until(state.deadline).saturating_sub(self.terms.stop_before)
+    }
+
+    pub(crate) fn result(&self) -> Option<HoldResult> {
+        self.state().result.as_deref().cloned()
+    }
+
+    pub(crate) fn set_result(&self, result: HoldResult) {
+        self.state().result = Some(Box::new(result));
+    }
+
+    pub(crate) fn lost(&self) -> Option<LostReason> {
+        self.state().lost.clone()
+    }
+
+    /// Extends the hold after a successful renewal. A hold that has ended by now stays ended.
+    pub(crate) fn renewed(&self, sent: Readings, duration: Duration) {
+        let mut state = self.state();
+        if state.lost.is_some() {
+            return;
+        }
+        if self.until_stop(&state).is_zero() {
+            drop(state);
+            return self.not_renewed();
+        }
+        state.error = None;
+        let now = self.clock.readings();
+        // With bug_counts_from_answer the duration counts from the arrival of the answer, and so lasts too long by the
+        // time that the answer took (Kleppmann on Redlock; etcd's clientv3 keep-alives).
+        let sent = if bug!("bug_counts_from_answer") { now } else { sent };
+        let deadline = sent.plus(safe_duration(duration));
+        if now.until(deadline) > now.until(state.deadline) {
+            state.deadline = deadline;
+            state.shown_deadline = self.clock.source_readings_at(deadline);
+        }
+    }
+
+    /// Remembers why a renewal failed, for [`LostReason::NotRenewed`].
+    pub(crate) fn failed(&self, error: &Error) {
+        self.state().error = Some(Box::new(error.clone()));
+    }
+
+    /// Ends the hold because no renewal succeeded in time.
+    pub(crate) fn not_renewed(&self) {
+        let error = self.state().error.take();
+        self.lose(LostReason::NotRenewed(error));
+    }
+
+    /// Ends the hold. The first reason stays.
+    pub(crate) fn lose(&self, reason: LostReason) {
+        let mut state = self.state();
+        state.released |= matches!(reason, LostReason::Released);
+        state.lost.get_or_insert(reason);
+        drop(state);
+        self.ended.cancel();
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::{base::clock::Clock as _, vectors::ManualClock};
+
+    const SECOND: Duration = Duration::from_secs(1);
+
+    fn hold(clock: &Arc<ManualClock>, stop_before: Duration) -> Hold {
+        clock.hold(7, Terms { stop_before, renew_every: SECOND, jitter: 0.0, claim_first: false }, 10 * SECOND)
+    }
+
+    #[test]
+    fn deadline_counts_from_the_send_and_is_a_little_short() {
+        assert_eq!(safe_duration(10 * SECOND), Duration::from_millis(9_979));
+        assert_eq!(safe_duration(Duration::from_millis(1)), Duration::ZERO);
+        let clock = Arc::new(ManualClock::default());
+        let sent = clock.readings();
+        clock.advance(4 * SECOND);
+        let hold = hold(&clock, Duration::ZERO);
+        assert_eq!(hold.until_deadline(), Duration::from_millis(9_979));
+        // The answer to a request from before the grant does not move the deadline back.
+        hold.renewed(sent, 10 * SECOND);
+        assert_eq!(hold.until_deadline(), Duration::from_millis(9_979));
+    }
+
+    #[test]
+    fn late_answer_revives_no_hold() {
+        let clock = Arc::new(ManualClock::default());
+        let hold = hold(&clock, Duration::ZERO);
+        clock.advance(Duration::from_millis(9_978));
+        assert!(!hold.until_give_up().is_zero());
+        let sent = clock.readings();
+        clock.advance(Duration::from_millis(1));
+        assert!(hold.until_give_up().is_zero(), "the clock alone ends it");
+        hold.renewed(sent, 10 * SECOND);
+        assert!(hold.until_give_up().is_zero() && hold.ended().is_cancelled());
+        assert!(matches!(hold.lost(), Some(LostReason::NotRenewed(None))));
+    }
+
+    #[test]
+    fn hold_is_given_up_for_good_before_its_deadline() {
+        let clock = Arc::new(ManualClock::default());
+        let hold = hold(&clock, 3 * SECOND);
+        clock.advance(7 * SECOND);
+        assert!(hold.until_give_up().is_zero());
+        assert_eq!(hold.until_deadline(), Duration::from_millis(2_979), "nobody else is granted the lease before that");
+        hold.renewed(clock.readings(), 10 * SECOND);
+        assert!(hold.until_give_up().is_zero());
+    }
+
+    #[test]
+    fn yield_counts_from_the_send_and_is_never_postponed() {
+        let clock = Arc::new(ManualClock::default());
+        let hold = hold(&clock, Duration::ZERO);
+        let sent = clock.readings();
+        hold.note_yield(sent, None);
+        assert!(hold.yield_in().is_none() && !hold.yield_requested().is_cancelled());
+        clock.advance(SECOND);
+        hold.note_yield(sent, Some(5 * SECOND));
+        hold.note_yield(clock.readings(), Some(9 * SECOND));
+        assert_eq!(hold.yield_in(), Some(4 * SECOND));
+        hold.note_yield(clock.readings(), Some(Duration::ZERO));
+        assert_eq!(hold.yield_in(), Some(Duration::ZERO));
+        assert!(hold.yield_requested().is_cancelled() && !hold.until_give_up().is_zero());
+    }
+
+    #[test]
+    fn preempted_hold_has_the_time_until_its_deadline_unless_it_is_released() {
+        let clock = Arc::new(ManualClock::default());
+        let hold = hold(&clock, Duration::ZERO);
+        hold.lose(LostReason::Ended { reason: EndReason::Preempted });
+        hold.note_yield(clock.readings(), Some(SECOND));
+        assert!(hold.until_give_up().is_zero() && !hold.yield_requested().is_cancelled());
+        assert_eq!(hold.until_deadline(), Duration::from_millis(9_979));
+        hold.lose(LostReason::Released);
+        assert!(hold.until_deadline().is_zero());
+    }
+
+    #[test]
+    fn first_reason_stays() {
+        let clock = Arc::new(ManualClock::default());
+        let hold = hold(&clock, Duration::ZERO);
+        hold.lose(LostReason::Ended { reason: EndReason::Revoked });
+        hold.lose(LostReason::Released);
+        assert!(matches!(hold.lost(), Some(LostReason::Ended { reason: EndReason::Revoked })));
+        assert!(hold.until_deadline().is_zero(), "somebody else may hold it");
+    }
+}

@@ -1,0 +1,381 @@
+//! The task that renews all leases of a client over one stream. One message renews many leases, and many messages may
+//! be unanswered at a time. It runs on one of the runtimes that have asked for a lease, and moves to the next when
+//! that one ends.
+//!
+//! **Invariant**: a lease that was given up is never renewed again, and no lease waits for the answer about another.
+
+use std::{
+    cmp::Reverse,
+    collections::{BinaryHeap, HashMap},
+    sync::{Arc, Mutex, PoisonError, Weak},
+    time::Duration,
+};
+
+use tenure_proto::v1::{Lost, RenewItem, RenewResponse, Renewed, renew_result::Result as Answer};
+use tokio::{
+    sync::{Mutex as AsyncMutex, mpsc, oneshot},
+    task::{JoinError, JoinSet},
+};
+
+use crate::{
+    base::{
+        clock::Readings,
+        code::Code,
+        convert,
+        error::{Error, Failure},
+        info::EndReason,
+        per_runtime::PerRuntime,
+    },
+    held::hold::{Hold, LostReason},
+    raw::{client::RawClient, renew::RenewStream},
+    transport::shared::Transport,
+};
+
+/// The time by which a renewal may be early, to go into one message with others. An early renewal does no harm, and a
+/// message for each lease would cost more.
+const BATCH_WINDOW: Duration = Duration::from_millis(100);
+/// The longest sleep. Timers stand still while a machine is suspended, so the clock must be read often.
+const MAX_SLEEP: Duration = Duration::from_millis(250);
+/// The number of leases in one message: below the server's limit of 10,000, and some 50 KB.
+const MAX_BATCH: usize = 5_000;
+
+/// A handle to the task, which ends with its last handle.
+#[derive(Debug)]
+pub(crate) struct Keepalive {
+    commands: mpsc::UnboundedSender<Command>,
+    raw: RawClient,
+    /// The state of the task. The runtime that has its lock runs it, and the others wait for that.
+    task: Weak<AsyncMutex<Task>>,
+    streams: PerRuntime<RenewStream>,
+}
+
+/// The task of a client and its clones, while there are leases to renew.
+#[derive(Debug, Default)]
+pub(crate) struct SharedKeepalive(Mutex<Weak<Keepalive>>);
+
+/// The time at which a hold is renewed first.
+#[derive(Clone, Copy, Debug)]
+pub(crate) enum FirstRenewal {
+    /// One interval after this time, before which the last successful request was sent.
+    IntervalAfter(Readings),
+    At(Readings),
+}
+
+#[derive(Debug)]
+enum Command {
+    Keep(Arc<Hold>, FirstRenewal),
+    Forget(u64),
+    List(oneshot::Sender<Vec<Arc<Hold>>>),
+}
+
+impl SharedKeepalive {
+    /// Returns the running task, or starts one. Must be called on a tokio runtime.
+    pub(crate) fn get(&self, raw: &RawClient) -> Arc<Keepalive> {
+        let mut running = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        // A task ends early when all runtimes that could carry it were shut down.
+        let alive = running.upgrade().and_then(|keepalive| Some((keepalive.task.upgrade()?, keepalive)));
+        let (_task, keepalive) = alive.unwrap_or_else(|| {
+            let (commands, received) = mpsc::unbounded_channel();
+            let task = Arc::new(AsyncMutex::new(Task::new(raw.transport(), received)));
+            let keepalive =
+                Keepalive { commands, raw: raw.clone(), task: Arc::downgrade(&task), streams: PerRuntime::default() };
+            (task, Arc::new(keepalive))
+        });
+        keepalive.stream();
+        *running = Arc::downgrade(&keepalive);
+        keepalive
+    }
+}
+
+impl Keepalive {
+    /// Returns the stream of the present runtime, which stands by for the task from then on.
+    pub(crate) fn stream(&self) -> RenewStream {
+        self.streams.get_or_make(|| {
+            let stream = self.raw.renew_stream();
+            if let Some(task) = self.task.upgrade() {
+                let stream = stream.clone();
+                tokio::spawn(async move { task.lock().await.run(&stream).await });
+            }
+            stream
+        })
+    }
+
+    /// Renews a hold from now on, and gives it up when that fails for too long.
+    pub(crate) fn keep(&self, hold: &Arc<Hold>, first: FirstRenewal) {
+        if self.commands.send(Command::Keep(Arc::clone(hold), first)).is_err() {
+            hold.not_renewed();
+        }
+    }
+
+    /// Returns the holds that are being renewed.
+    pub(crate) async fn holds(&self) -> Vec<Arc<Hold>> {
+        let (reply, holds) = oneshot::channel();
+        // A task that has ended has no holds.
+        let _ = self.commands.send(Command::List(reply));
+        holds.await.unwrap_or_default()
+    }
+
+    /// Stops renewing a hold. Does not block.
+    pub(crate) fn forget(&self, token: u64) {
+        let _ = self.commands.send(Command::Forget(token));
+    }
+}
+
+/// A hold that the task renews.
+struct Kept {
+    hold: Arc<Hold>,
+    /// The time of the next renewal; `None` while one is unanswered.
+    due: Option<Duration>,
+    /// The time of the timer that counts. Earlier timers of the hold are left over and mean nothing.
+    next: Duration,
+}
+
+/// The answer to one message, with the tokens that it renews.
+struct BatchAnswer {
+    tokens: Vec<u64>,
+    sent: Readings,
+    answer: Result<RenewResponse, Error>,
+}
+
+/// The state of the task. Times count from `base`.
+struct Task {
+    transport: Arc<Transport>,
+    commands: mpsc::UnboundedReceiver<Command>,
+    kept: HashMap<u64, Kept>,
+    /// The times at which holds are to be looked at, with their tokens.
+    timers: BinaryHeap<Reverse<(Duration, u64)>>,
+    answers: JoinSet<BatchAnswer>,
+    base: Readings,
+}
+
+impl Task {
+    fn new(transport: &Arc<Transport>, commands: mpsc::UnboundedReceiver<Command>) -> Self {
+        Self {
+            transport: Arc::clone(transport),
+            commands,
+            kept: HashMap::new(),
+            timers: BinaryHeap::new(),
+            answers: JoinSet::new(),
+            base: transport.clock.readings(),
+        }
+    }
+
+    async fn run(&mut self, stream: &RenewStream) {
+        // The renewals that were unanswered when another runtime ended are sent again.
+        self.answers = JoinSet::new();
+        for (token, kept) in self.kept.iter_mut().filter(|(_, kept)| kept.due.is_none()) {
+            (kept.due, kept.next) = (Some(Duration::ZERO), Duration::ZERO);
+            self.timers.push(Reverse((kept.next, *token)));
+        }
+        loop {
+            let pause = self.timers.peek().map(|Reverse((at, _))| at.saturating_sub(self.now()).min(MAX_SLEEP));
+            tokio::select! {
+                // Commands come first, so that no answer is applied to a hold that is to be forgotten.
+                biased;
+                command = self.commands.recv() => match command {
+                    Some(command) => self.apply(command),
+                    None => return,
+                },
+                Some(answer) = self.answers.join_next(), if !self.answers.is_empty() => self.answered(answer),
+                () = tokio::time::sleep(pause.unwrap_or_default()), if pause.is_some() => {}
+            }
+            while let Ok(command) = self.commands.try_recv() {
+                self.apply(command);
+            }
+            self.run_timers(stream);
+        }
+    }
+
+    fn now(&self) -> Duration {
+        self.transport.clock.readings().elapsed_max(self.base)
+    }
+
+    fn apply(&mut self, command: Command) {
+        match command {
+            Command::Keep(hold, first) => {
+                let due = Some(match first {
+                    FirstRenewal::IntervalAfter(sent) => {
+                        sent.elapsed_max(self.base)
+                            + self.transport.random.spread(hold.terms.renew_every, hold.terms.jitter)
+                    }
+                    FirstRenewal::At(time) => time.elapsed_max(self.base),
+                });
+                let token = hold.token;
+                self.kept.insert(token, Kept { hold, due, next: Duration::ZERO });
+                self.set_timer(token);
+            }
+            Command::Forget(token) => {
+                self.kept.remove(&token);
+            }
+            Command::List(reply) => {
+                let _ = reply.send(self.kept.values().map(|kept| Arc::clone(&kept.hold)).collect());
+            }
+        }
+    }
+
+    fn set_timer(&mut self, token: u64) {
+        let now = self.now();
+        if let Some(kept) = self.kept.get_mut(&token) {
+            let give_up = now + kept.hold.until_give_up();
+            kept.next = kept.due.map_or(give_up, |due| due.min(give_up));
+            self.timers.push(Reverse((kept.next, token)));
+        }
+    }
+
+    /// Gives up the holds that have run out, and renews those that are due.
+    fn run_timers(&mut self, stream: &RenewStream) {
+        let now = self.now();
+        if self.timers.peek().is_none_or(|Reverse((at, _))| *at > now) {
+            return;
+        }
+        let (mut due, mut still_held) = (Vec::new(), Vec::new());
+        // The time for which the answer is of use to all holds in the message.
+        let mut limit = Duration::MAX;
+        while let Some(Reverse((at, token))) =
+            self.timers.peek().copied().filter(|Reverse((at, _))| *at <= now + BATCH_WINDOW)
+        {
+            self.timers.pop();
+            let Some(kept) = self.kept.get_mut(&token).filter(|kept| kept.next == at) else { continue };
+            let left = kept.hold.until_give_up();
+            if left.is_zero() {
+                // A renewal that is still unanswered is the reason for the loss.
+                if kept.due.is_none() {
+                    kept.hold.failed(&stream.trouble());
+                }
+                kept.hold.not_renewed();
+                self.kept.remove(&token);
+                continue;
+            }
+            still_held.push(token);
+            let early = BATCH_WINDOW.min(kept.hold.terms.renew_every / 10);
+            if kept.due.is_some_and(|due| due <= now + early) {
+                kept.due = None;
+                limit = limit.min(left);
+                due.push(token);
+            }
+        }
+        still_held.into_iter().for_each(|token| self.set_timer(token));
+        for tokens in due.chunks(MAX_BATCH) {
+            self.renew(stream.clone(), tokens.to_vec(), limit);
+        }
+    }
+
+    fn renew(&mut self, stream: RenewStream, tokens: Vec<u64>, limit: Duration) {
+        let items = tokens.iter().map(|&token| RenewItem { token, ..RenewItem::default() }).collect();
+        let now = self.transport.clock.readings();
+        self.answers.spawn(async move {
+            match stream.send_within(items, limit).await {
+                Ok(renewal) => BatchAnswer { tokens, sent: renewal.sent(), answer: renewal.await },
+                Err(error) => BatchAnswer { tokens, sent: now, answer: Err(error) },
+            }
+        });
+    }
+
+    fn answered(&mut self, answer: Result<BatchAnswer, JoinError>) {
+        // These tasks do not panic, and nobody aborts them while this one runs.
+        let Ok(BatchAnswer { tokens, sent, answer }) = answer else { return };
+        let results = answer.map(|answer| answer.results);
+        for (at, token) in tokens.into_iter().enumerate() {
+            let Some(kept) = self.kept.get_mut(&token) else { continue };
+            match results.as_ref().map(|results| results.get(at).and_then(|result| result.result.as_ref())) {
+                Ok(Some(Answer::Renewed(Renewed { duration, yield_in, .. }))) => {
+                    let duration = convert::duration(*duration).unwrap_or_default();
+                    kept.hold.renewed(sent, duration);
+                    kept.hold.note_yield(sent, convert::duration(*yield_in));
+                    // The field renew_within is a third of the shortest duration in the message; this lease may have
+                    // more time.
+                    let interval = kept.hold.terms.renew_every.min(duration / 3);
+                    let interval = self.transport.random.spread(interval, kept.hold.terms.jitter);
+                    kept.due = Some(sent.elapsed_max(self.base) + interval);
+                }
+                Ok(Some(Answer::Lost(Lost { reason, .. }))) => {
+                    kept.hold
+                        .lose(LostReason::Ended { reason: convert::end_reason(*reason).unwrap_or(EndReason::Other) });
+                }
+                Ok(None) => self.failed(token, &missing_result()),
+                Err(error) => self.failed(token, error),
+            }
+            if self.kept.get(&token).is_some_and(|kept| kept.hold.lost().is_some()) {
+                self.kept.remove(&token);
+            } else {
+                self.set_timer(token);
+            }
+        }
+    }
+
+    /// Notes a failed renewal, and plans the next one soon.
+    fn failed(&mut self, token: u64, error: &Error) {
+        let now = self.now();
+        if let Some(kept) = self.kept.get_mut(&token) {
+            kept.hold.failed(error);
+            let pause = (kept.hold.terms.renew_every / 10).min(MAX_SLEEP);
+            kept.due = Some(now + self.transport.random.jitter(pause));
+        }
+    }
+}
+
+fn missing_result() -> Error {
+    let message = "the answer has too few results".into();
+    Error::OutcomeUnknown(Box::new(Failure::new("renew".into(), String::new(), Code::Internal, message)))
+}
+
+impl Drop for Task {
+    /// Ends all holds when the last runtime shuts down: nothing renews them any more, and their guards may live on
+    /// in another runtime.
+    fn drop(&mut self) {
+        self.kept.values().for_each(|kept| kept.hold.not_renewed());
+        // Holds that are still on their way to this task are not renewed either. The channel is closed first, so that
+        // the sender of a later one notices by itself.
+        self.commands.close();
+        while let Ok(command) = self.commands.try_recv() {
+            if let Command::Keep(hold, _) = command {
+                hold.not_renewed();
+            }
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::{
+        Client,
+        held::hold::{Terms, safe_duration},
+        vectors::{ManualClock, cases, millis},
+    };
+
+    #[test]
+    fn batches_are_those_of_the_vectors() {
+        const HOUR: Duration = Duration::from_secs(3_600);
+        let runtime = || tokio::runtime::Builder::new_current_thread().build().unwrap();
+        let clock = Arc::new(ManualClock::default());
+        let client = Client::builder().endpoints(["a:1"]).clock(Arc::<ManualClock>::clone(&clock)).build().unwrap();
+        // The runtime of this stream is gone, so each message comes back at once with its tokens.
+        let stream = runtime().block_on(async { client.raw_calls().renew_stream() });
+        for case in cases("batching.json", "cases") {
+            let mut task = Task::new(client.transport(), mpsc::unbounded_channel().1);
+            clock.advance(HOUR);
+            let groups = case["holds"].as_array().unwrap().iter();
+            let holds = groups.flat_map(|group| (0..group["count"].as_u64().unwrap()).map(move |_| group));
+            for (token, group) in (1..).zip(holds) {
+                let stop_before = safe_duration(HOUR) - millis(&group["remaining_ms"]);
+                let terms = Terms {
+                    stop_before,
+                    renew_every: millis(&group["renew_every_ms"]),
+                    jitter: 0.0,
+                    claim_first: false,
+                };
+                let due = group["due_in_ms"].as_i64().map(|ms| Duration::from_millis((3_600_000 + ms).unsigned_abs()));
+                let hold = Arc::new(clock.hold(token, terms, HOUR));
+                task.kept.insert(token, Kept { hold, due, next: Duration::ZERO });
+                task.set_timer(token);
+            }
+            let answers = runtime().block_on(async {
+                task.run_timers(&stream);
+                std::mem::take(&mut task.answers).join_all().await
+            });
+            let sizes: serde_json::Value = answers.iter().map(|answer| answer.tokens.len()).collect();
+            assert_eq!(sizes, case["messages"], "{}", case["name"]);
+        }
+    }
+}

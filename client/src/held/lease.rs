@@ -1,0 +1,381 @@
+//! The guard of a held lease, which renews itself.
+//!
+//! **Invariant**: the guard never says that the lease is held after its deadline, whatever paused, suspended or cut off
+//! this process in between. It reads the clock on every question.
+
+use std::{
+    sync::{
+        Arc,
+        atomic::{AtomicI64, Ordering},
+    },
+    time::{Duration, SystemTime},
+};
+
+use tenure_proto::v1::{self, CompleteRequest, ReleaseRequest, RenewItem, renew_result::Result as Answer};
+use tokio::{runtime::Handle, sync::Mutex, task::JoinHandle};
+
+use crate::{
+    base::{
+        clock::Readings,
+        convert,
+        error::Error,
+        info::{EndReason, HoldResult},
+    },
+    held::{
+        cancellation::Cancellation,
+        hold::{Hold, LostReason},
+        keepalive::{FirstRenewal, Keepalive},
+    },
+    raw::{bid::check_successor, client::RawClient},
+};
+
+/// A lease that this process holds. It is renewed in the background until it is released, lost or dropped.
+///
+/// - End the work under the lease when [`Lease::cancellation`] fires, or when [`Lease::lost`] returns.
+/// - Send [`Lease::token`] with every write that matters, so that its receiver can refuse an earlier holder
+///   ([`FencedWriter`](crate::FencedWriter)).
+/// - Finish the work and release the lease when [`Lease::yield_requested`] returns.
+/// - End with [`Lease::release`], which hands the lease over at once. Dropping the guard only stops the renewals:
+///   nobody else gets the lease before it runs out. A panic that drops it releases it with a failure.
+#[derive(Debug)]
+#[must_use = "dropping the guard stops the renewals"]
+pub struct Lease {
+    raw: RawClient,
+    keepalive: Arc<Keepalive>,
+    hold: Arc<Hold>,
+    number: Option<u32>,
+    due_time: Option<SystemTime>,
+    /// The due time of the next run, in seconds since 1970; 0 unless the program has set it.
+    next_due: AtomicI64,
+    /// The number of the newest data. Its lock makes newer data wait for the answer to older data.
+    data_sequence: Mutex<u64>,
+}
+
+impl Lease {
+    pub(crate) fn keep(
+        raw: RawClient,
+        keepalive: Arc<Keepalive>,
+        hold: Hold,
+        number: Option<u32>,
+        first: FirstRenewal,
+    ) -> Self {
+        let hold = Arc::new(hold);
+        keepalive.keep(&hold, first);
+        Self { raw, keepalive, hold, number, due_time: None, next_due: AtomicI64::new(0), data_sequence: Mutex::new(0) }
+    }
+
+    pub(crate) fn with_due_time(mut self, due_time: Option<SystemTime>) -> Self {
+        self.due_time = due_time;
+        self
+    }
+
+    pub(crate) fn hold(&self) -> &Arc<Hold> {
+        &self.hold
+    }
+
+    /// Returns the namespace of the lease.
+    #[must_use]
+    pub fn namespace(&self) -> &str {
+        &self.hold.namespace
+    }
+
+    /// Returns the name of the lease as it was asked for, and so without the number of a sublease.
+    #[must_use]
+    pub fn name(&self) -> &str {
+        &self.hold.name
+    }
+
+    /// Returns the number of a shard, or of the sublease if the lease was asked for with a
+    /// [`limit`](crate::LeaseBuilder::limit) or [`shared`](crate::LeaseBuilder::shared). It is below the count or the
+    /// limit, and no other present holder has it.
+    #[must_use]
+    pub fn number(&self) -> Option<u32> {
+        self.number
+    }
+
+    /// Returns the due time of the run, if the lease was asked for with [`once`](crate::LeaseBuilder::once).
+    #[must_use]
+    pub fn due_time(&self) -> Option<SystemTime> {
+        self.due_time
+    }
+
+    /// Returns the name under which this process holds the lease.
+    #[must_use]
+    pub fn holder(&self) -> &str {
+        &self.hold.holder
+    }
+
+    /// Returns the fencing token. It is larger than every token that this lease ever had before, and below 2^53. It is
+    /// public and no credential.
+    #[must_use]
+    pub fn token(&self) -> u64 {
+        self.hold.token
+    }
+
+    /// Tells whether this process holds the lease, by the clock as it is now. Once false, it stays false.
+    ///
+    /// `true` means that nobody else held the lease when the clock was read. The process can be paused right after
+    /// that, and act too late: only the token protects against this.
+    #[must_use]
+    pub fn is_held(&self) -> bool {
+        !self.hold.until_give_up().is_zero()
+    }
+
+    /// Waits until this process does not hold the lease any more, and returns the reason. Later calls return the same
+    /// reason at once. The future may be dropped at any time.
+    pub async fn lost(&self) -> LostReason {
+        self.hold.ended().cancelled().await;
+        // The reason is set before the token is cancelled.
+        self.hold.lost().unwrap_or(LostReason::NotRenewed(None))
+    }
+
+    /// Returns the reason why this process does not hold the lease any more, if the loss was noticed.
+    #[must_use]
+    pub fn lost_reason(&self) -> Option<LostReason> {
+        self.hold.lost()
+    }
+
+    /// Waits until this process hears that it is asked to yield, which it does at a renewal. The lease stays held, and
+    /// is renewed for [`Lease::yield_in`]: finish the work, and release it. After that time it is lost with
+    /// [`EndReason::Preempted`].
+    ///
+    /// A lease can be lost without this signal, for example after a short drain time, so wait for [`Lease::lost`] as
+    /// well. Later calls return at once. The future may be dropped at any time.
+    pub async fn yield_requested(&self) {
+        self.hold.yield_requested().cancelled().await;
+    }
+
+    /// Returns the time for which the lease can still be renewed; `None` unless [`Lease::yield_requested`] has fired.
+    #[must_use]
+    pub fn yield_in(&self) -> Option<Duration> {
+        self.hold.yield_in()
+    }
+
+    /// Returns a signal that fires when the lease is lost, released or dropped.
+    ///
+    /// If renewals fail, it fires [`stop_before`](crate::LeaseBuilder::stop_before) the deadline, and so before anybody
+    /// else can be granted the lease, provided that this process gets to run. [`Lease::is_held`] does not depend on
+    /// that.
+    #[must_use]
+    pub fn cancellation(&self) -> Cancellation {
+        Cancellation::child_of(self.hold.ended())
+    }
+
+    /// Returns the reading of the client's clock before which nobody else is granted the lease. Renewals move it
+    /// forward.
+    ///
+    /// There are two exceptions: an operator revokes the hold or deletes the lease by force, or another process
+    /// acquires it under the same holder name with `reclaim`. The deadline counts from before the request was sent, and
+    /// is 0.2 % and 1 ms short, to allow for clocks that disagree. If the clock is slewed back and the machine is
+    /// suspended as well before the next renewal, only [`Lease::remaining`] and [`Lease::is_held`] count both.
+    #[must_use]
+    pub fn deadline(&self) -> Readings {
+        self.hold.deadline()
+    }
+
+    /// Returns the time until [`Lease::deadline`]; zero after it, and as soon as the lease was released or the cluster
+    /// has ended it. After a loss because of failed renewals or a preemption, this is the time that is left to stop.
+    #[must_use]
+    pub fn remaining(&self) -> Duration {
+        self.hold.until_deadline()
+    }
+
+    /// Publishes other data, at most 4 KiB, under the same token. Watches get an event if the data differs. A failure
+    /// does not end the hold, and neither does dropping the future.
+    ///
+    /// Calls take effect in their order: an attempt that arrives late never replaces the data of a later call.
+    /// All replicas must support cluster version 6.
+    ///
+    /// # Errors
+    /// [`Error::Refused`] if the lease is not held any more, or if a quota or the cluster version forbids the data.
+    /// [`Error::Misuse`] if it is too large. [`Error::NotApplied`] or [`Error::OutcomeUnknown`] if no replica confirmed
+    /// it within the request timeout.
+    pub async fn set_data(&self, data: impl Into<Vec<u8>>) -> Result<(), Error> {
+        let (namespace, name) = (self.hold.namespace.clone(), self.hold.name.clone());
+        let call = format!("set the data of {namespace}/{name}");
+        let (token, holder_data) = (self.token(), Some(data.into()));
+        let mut sequence = self.data_sequence.lock().await;
+        *sequence += 1;
+        let item = RenewItem { token, duration: None, namespace, name, holder_data, data_sequence: *sequence };
+        if self.is_held() {
+            let sent = self.raw.transport().clock.readings();
+            // Each attempt is a renewal, and a lease that was given up must not be renewed.
+            match self.hold.ended().run_until_cancelled(self.raw.publish(item)).await.transpose()? {
+                Some(Answer::Renewed(renewed)) => {
+                    self.hold.note_yield(sent, convert::duration(renewed.yield_in));
+                    return Ok(());
+                }
+                Some(Answer::Lost(lost)) => {
+                    self.end(LostReason::Ended {
+                        reason: convert::end_reason(lost.reason).unwrap_or(EndReason::Other),
+                    });
+                }
+                None => {}
+            }
+        }
+        let reason = self.lost_reason().unwrap_or(LostReason::NotRenewed(None));
+        Err(Error::refused(call, format!("the lease is not held any more: {reason}")))
+    }
+
+    /// Says how the work went. The result is sent with the completion or the release, and the history, watches and
+    /// metrics show it. The cluster keeps the first result that a hold sends, and drops all before its version 8.
+    ///
+    /// A shard that is released with a failure pauses, and goes to another worker if there is one.
+    pub fn set_result(&self, result: HoldResult) {
+        self.hold.set_result(result);
+    }
+
+    /// Names the due time of the run after this one, so that the job is overdue if nobody makes that run. It is sent
+    /// with [`Lease::complete`], without its fraction of a second, and counts only if it is after this due time.
+    pub fn set_next_due(&self, due: SystemTime) {
+        self.next_due.store(prost_types::Timestamp::from(due).seconds, Ordering::Relaxed);
+    }
+
+    /// Marks the due time of this run as done, so that nobody is granted it or an earlier one any more. The hold goes
+    /// on until it is released. The call may be repeated. It succeeds after a loss if the cluster has not ended the
+    /// hold yet. It reports a success, unless [`Lease::set_result`] has set another result.
+    ///
+    /// # Errors
+    /// [`Error::Refused`] with the reason `HOLD_ENDED` if the hold has ended before it was completed: the lease is
+    /// lost, and a standby may run the job again. [`Error::Misuse`] if the lease is no run. [`Error::NotApplied`] or
+    /// [`Error::OutcomeUnknown`] if no replica confirmed it within the request timeout.
+    pub async fn complete(&self) -> Result<(), Error> {
+        self.complete_with(Some(self.hold.result().unwrap_or_else(HoldResult::success))).await
+    }
+
+    pub(crate) async fn complete_with(&self, result: Option<HoldResult>) -> Result<(), Error> {
+        let (namespace, name) = (self.hold.namespace.clone(), self.hold.name.clone());
+        if self.due_time.is_none() {
+            return Err(Error::misuse(
+                format!("complete {namespace}/{name}"),
+                "it has no due time; ask for it with once",
+            ));
+        }
+        let due = prost_types::Timestamp { seconds: self.next_due.load(Ordering::Relaxed), nanos: 0 };
+        let next = (due.seconds > 0).then(|| v1::NextRun { due_time: Some(due), ..v1::NextRun::default() });
+        let (token, result) = (self.token(), result.map(convert::wire_result));
+        let request = CompleteRequest { namespace, name, token, result, next, period_revision: 0 };
+        let completed = self.raw.complete(request).await;
+        if let Err(error) = &completed
+            && error.reason() == Some("HOLD_ENDED")
+        {
+            let named =
+                error.failure().metadata.get("reason").and_then(|name| v1::hold::EndReason::from_str_name(name));
+            let reason = named.and_then(|reason| convert::end_reason(reason.into())).unwrap_or(EndReason::Other);
+            self.end(LostReason::Ended { reason });
+        }
+        completed.map(drop)
+    }
+
+    /// Hands the lease over to the first waiter, in one change. The cancellation fires before anything is sent, so stop
+    /// the work first.
+    ///
+    /// The call may be repeated after an error, and after a loss; that is harmless, and after a preemption it spares
+    /// the next holder the wait for the deadline. If the future is dropped after its first poll, the release goes on in
+    /// the background, and [`Client::settled`](crate::Client::settled) waits for it.
+    ///
+    /// # Errors
+    /// [`Error::NotApplied`] or [`Error::OutcomeUnknown`] if no replica confirmed the release within the request
+    /// timeout. The lease then runs out by itself within its duration.
+    pub async fn release(&self) -> Result<(), Error> {
+        self.send_release(release_of(&self.hold)).await
+    }
+
+    /// Releases the lease as [`Lease::release`] does, and moves the waiter with this holder name to the front of the
+    /// queue. If nobody of that name waits, the first waiter is next as always. The same holds with a replica that does
+    /// not know successors.
+    ///
+    /// # Errors
+    /// [`Error::Misuse`] if the name is empty or too long; the lease then stays held. [`Error::Refused`] if the cluster
+    /// version is below 7; call [`Lease::release`] then. Otherwise the errors of that call.
+    pub async fn release_to(&self, successor: impl Into<String>) -> Result<(), Error> {
+        let successor = successor.into();
+        check_successor("release", &successor)?;
+        self.send_release(ReleaseRequest { successor, ..release_of(&self.hold) }).await
+    }
+
+    /// Ends the hold here at once, and releases it in the background. Without a runtime it is left to run out.
+    pub(crate) fn release_in_background(self) -> Option<JoinHandle<Result<(), Error>>> {
+        self.end(LostReason::Released);
+        self.spawn_release(release_of(&self.hold))
+    }
+
+    fn spawn_release(&self, request: ReleaseRequest) -> Option<JoinHandle<Result<(), Error>>> {
+        let (raw, runtime) = (self.raw.clone(), Handle::try_current().ok()?);
+        Some(self.raw.transport().cleanups.spawn_on(async move { raw.release(request).await.map(drop) }, &runtime))
+    }
+
+    async fn send_release(&self, request: ReleaseRequest) -> Result<(), Error> {
+        self.end(LostReason::Released);
+        let mut unfinished = UnfinishedRelease(Some((self, request.clone())));
+        let released = self.raw.release(request).await;
+        unfinished.0 = None;
+        released.map(drop)
+    }
+
+    fn end(&self, reason: LostReason) {
+        self.hold.lose(reason);
+        self.keepalive.forget(self.hold.token);
+    }
+}
+
+impl Drop for Lease {
+    fn drop(&mut self) {
+        let has_failed = std::thread::panicking() && self.is_held();
+        self.end(LostReason::Dropped);
+        if has_failed {
+            self.set_result(HoldResult::failure(0, "panic"));
+            self.spawn_release(release_of(&self.hold));
+        }
+    }
+}
+
+/// A release that is sent again in the background if its future is dropped, as by a timeout or a signal to stop.
+struct UnfinishedRelease<'a>(Option<(&'a Lease, ReleaseRequest)>);
+
+impl Drop for UnfinishedRelease<'_> {
+    fn drop(&mut self) {
+        if let Some((lease, request)) = self.0.take() {
+            lease.spawn_release(request);
+        }
+    }
+}
+
+/// Returns the request that ends a hold.
+fn release_of(hold: &Hold) -> ReleaseRequest {
+    let (namespace, name) = (hold.namespace.clone(), hold.name.clone());
+    let result = hold.result().map(convert::wire_result);
+    ReleaseRequest { namespace, name, token: hold.token, result, ..ReleaseRequest::default() }
+}
+
+/// The number of releases that are under way at a time. A replica limits the calls of one connection.
+pub(crate) const MAX_RELEASES: usize = 32;
+
+/// Ends holds here, and releases them, a few at a time. The releases go on if the future is dropped.
+pub(crate) async fn release_holds(raw: &RawClient, keepalive: &Keepalive, holds: &[Arc<Hold>]) -> Result<(), Error> {
+    for hold in holds {
+        hold.lose(LostReason::Released);
+        keepalive.forget(hold.token);
+    }
+    let spawn = |share: &[Arc<Hold>]| {
+        let (own, share) = (raw.clone(), share.to_vec());
+        raw.transport().cleanups.spawn(async move {
+            for hold in share {
+                own.release(release_of(&hold)).await?;
+            }
+            Ok(())
+        })
+    };
+    let tasks = holds.chunks(holds.len().div_ceil(MAX_RELEASES).max(1)).map(spawn).collect();
+    all_done(tasks).await
+}
+
+/// Waits for all of these releases, and returns the first error.
+pub(crate) async fn all_done(tasks: Vec<JoinHandle<Result<(), Error>>>) -> Result<(), Error> {
+    let mut result = Ok(());
+    for task in tasks {
+        // These tasks do not panic, and only the end of the runtime aborts them.
+        result = result.and(task.await.unwrap_or(Ok(())));
+    }
+    result
+}

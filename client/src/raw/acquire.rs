@@ -1,0 +1,312 @@
+//! One Acquire call: queue positions, then the decision, through broken streams and dead replicas.
+//!
+//! **Invariant**: every attempt sends the same request id, so that no retry makes a second grant or loses the place in
+//! the queue.
+
+use std::time::Duration;
+
+use tenure_proto::v1::{
+    AcquireRequest, AcquireResponse, ReleaseRequest, acquire_response::Result as Answer, hold::EndReason,
+};
+use tokio::task::JoinHandle;
+use tonic::{Request, Status, Streaming};
+
+use crate::{
+    base::{bugs::bug, clock::Readings, convert::duration, error::Error},
+    raw::{
+        bid::{ignored_field, too_old},
+        client::RawClient,
+    },
+    transport::{
+        retry::{Call, Effect, Retry},
+        shared::{lease_service, with_timeout},
+    },
+};
+
+/// The shortest wait that is sent. A request without any wait would not queue at all.
+const MIN_WAIT: Duration = Duration::from_millis(1);
+
+/// The time that a replica has to end a stream after the decision.
+const STREAM_END_TIMEOUT: Duration = Duration::from_secs(1);
+
+/// One Acquire call. Dropping it gives up its place in the queue: the cluster notices the closed stream.
+#[derive(Debug)]
+pub struct AcquireStream {
+    raw: RawClient,
+    request: AcquireRequest,
+    /// The wait that the request asks for. It extends the time limit of the call with the first answer: until then the
+    /// client waits for any replica at all, and not in a queue.
+    wait: Duration,
+    stream: Option<Streaming<AcquireResponse>>,
+    retry: Retry,
+    begun: Readings,
+    /// The time before the present request id was first sent.
+    sent: Readings,
+    /// The time before the newest attempt was sent.
+    attempt_sent: Readings,
+    /// Set if this crate made the request id, and so may change it.
+    own_id: bool,
+    /// Set if a stream broke on which a replica may have answered this request id.
+    repeated: bool,
+    /// Set until the open stream brings an answer.
+    fresh: bool,
+    decided: bool,
+    /// The field that a grant has ignored, and the release of that grant.
+    unwanted: Option<(&'static str, JoinHandle<bool>)>,
+}
+
+impl RawClient {
+    /// Prepares an Acquire call, and makes a request id if there is none. Nothing is sent before the first
+    /// [`AcquireStream::next`] or [`AcquireStream::decision`].
+    #[must_use]
+    pub fn acquire(&self, mut request: AcquireRequest) -> AcquireStream {
+        let transport = self.transport();
+        let own_id = request.request_id.is_empty();
+        if own_id {
+            request.request_id = transport.random.request_id();
+        }
+        let wait = duration(request.wait_for).unwrap_or_default();
+        let call = Call::new("acquire", &request.namespace, &request.name, Effect::Idempotent);
+        let retry = Retry::new(transport, call, transport.request_timeout);
+        let begun = transport.clock.readings();
+        AcquireStream {
+            raw: self.clone(),
+            request,
+            wait,
+            stream: None,
+            retry,
+            begun,
+            sent: begun,
+            attempt_sent: begun,
+            own_id,
+            repeated: false,
+            fresh: true,
+            decided: false,
+            unwanted: None,
+        }
+    }
+}
+
+impl AcquireStream {
+    /// Returns the request id. An id that you gave stays. One that was made for you changes if a replica granted it to
+    /// a stream that was gone, and took the grant back, or if very many later requests of this client have overtaken it.
+    #[must_use]
+    pub fn request_id(&self) -> &str {
+        &self.request.request_id
+    }
+
+    /// Tells whether an attempt was cut off before its answer. That attempt may still reach the cluster, and be granted
+    /// for a moment even after a later one was denied. If the request id was made for you, such a grant is prevented;
+    /// if you gave the id, call [`AcquireStream::give_up`].
+    #[must_use]
+    pub fn is_repeated(&self) -> bool {
+        self.repeated
+    }
+
+    /// Returns the time before the request was first sent. A granted duration counts from it.
+    #[must_use]
+    pub fn sent(&self) -> Readings {
+        self.sent
+    }
+
+    /// Returns the time before the attempt was sent whose stream brought the last answer. The `valid_for` of a grant
+    /// counts from it.
+    #[must_use]
+    pub fn attempt_sent(&self) -> Readings {
+        self.attempt_sent
+    }
+
+    /// Returns the next position in the queue, the next offer to a worker, or the decision; `None` after the decision.
+    /// If the future is dropped, the next call returns what it would have returned.
+    ///
+    /// # Errors
+    /// [`Error::NotApplied`] if no replica answered in time, [`Error::Refused`] if the queue is full, for example, and
+    /// [`Error::Misuse`] for a wrong request. After [`Error::OutcomeUnknown`] the lease may be held;
+    /// [`AcquireStream::give_up`] ends that. A grant that does not repeat the `share`, `priority` and `due_time` of
+    /// the request, and any grant to a worker, comes from a replica that is too old: it is released, and the error is
+    /// [`Error::Refused`].
+    pub async fn next(&mut self) -> Result<Option<AcquireResponse>, Error> {
+        while !self.decided {
+            let Some(stream) = &mut self.stream else {
+                self.open().await?;
+                continue;
+            };
+            // A waiter in the queue may hear nothing for long, while HTTP/2 pings watch over the connection. The first
+            // answer, however, must come soon.
+            let timeout = if self.fresh { self.retry.attempt_timeout() } else { self.retry.remaining() };
+            let answer = async {
+                let answer = stream.message().await?.filter(|answer| answer.result.is_some());
+                answer.ok_or_else(|| Status::unknown("the stream ended without a decision"))
+            };
+            let answer = match self.retry.answer(timeout, answer).await {
+                Ok(answer) => answer,
+                Err(mut failure) => {
+                    // An earlier attempt of this very call was late and took over the place, although nobody reads its
+                    // stream any more: ask for the place again at once.
+                    if self.repeated && failure.reason.as_deref() == Some("WAIT_MOVED") {
+                        failure.retry_after = Some(Duration::ZERO);
+                    }
+                    self.stream = None;
+                    self.repeated = true;
+                    self.retry.after(failure).await?;
+                    continue;
+                }
+            };
+            self.fresh = false;
+            self.retry.reset_failures();
+            self.retry.extend(std::mem::take(&mut self.wait));
+            // A worker that comes back must not take its own shards over.
+            self.request.reclaim &= self.request.shards == 0;
+            if self.ended_unheard(&answer) {
+                let transport = self.raw.transport();
+                // The new id is free-form, so that nothing can overtake it.
+                self.request.request_id = transport.random.uuid();
+                self.sent = transport.clock.readings();
+                self.repeated = false;
+                self.stream = None;
+                continue;
+            }
+            self.decided = !matches!(answer.result, Some(Answer::Queued(_) | Answer::Offered(_)));
+            if self.decided {
+                self.read_to_the_end();
+                self.bar_late_attempts(&answer);
+                self.unwanted = self.release_if_unwanted(&answer);
+                if self.unwanted.is_some() {
+                    break;
+                }
+            } else {
+                // A place in the queue outlives its stream, and can be granted.
+                self.retry.set_in_doubt();
+            }
+            return Ok(Some(answer));
+        }
+        let Some((field, release)) = &mut self.unwanted else { return Ok(None) };
+        // A grant that cannot be released runs out by itself, because nobody renews it.
+        let _ = release.await;
+        let error = too_old(format!("acquire {}/{}", self.request.namespace, self.request.name), field);
+        self.unwanted = None;
+        Err(error)
+    }
+
+    /// Waits for the decision: granted, denied or ended, but never queued or offered.
+    ///
+    /// # Errors
+    /// The errors of [`AcquireStream::next`], and [`Error::Misuse`] if the decision was returned before.
+    pub async fn decision(&mut self) -> Result<AcquireResponse, Error> {
+        while let Some(answer) = self.next().await? {
+            if self.decided {
+                return Ok(answer);
+            }
+        }
+        Err(Error::misuse("acquire", "it was decided before"))
+    }
+
+    /// Gives up whatever this call got or will get: the place in the queue, the grant, or the grant of an attempt that
+    /// arrives late. Sends nothing if no attempt was ever sent.
+    ///
+    /// # Errors
+    /// The errors of [`RawClient::release`].
+    pub async fn give_up(self) -> Result<(), Error> {
+        // The stream goes first, so that no grant is on its way to a caller that has left.
+        drop(self.stream);
+        if !self.retry.may_be_sent() {
+            return Ok(());
+        }
+        self.raw.release(release_of(self.request)).await.map(drop)
+    }
+
+    /// Tells whether the cluster may hold something for this call that the caller has not taken.
+    pub(crate) fn is_undecided(&self) -> bool {
+        self.retry.may_be_sent() && !self.decided
+    }
+
+    /// Prepares the same call once more, with the same request id and its whole wait.
+    pub(crate) fn again(&self) -> Self {
+        Self { repeated: true, ..self.raw.acquire(self.request.clone()) }
+    }
+
+    async fn open(&mut self) -> Result<(), Error> {
+        loop {
+            let (channel, timeout) = self.retry.attempt();
+            let mut service = lease_service(channel);
+            self.attempt_sent = self.raw.transport().clock.readings();
+            match self.retry.answer(timeout, service.acquire(self.attempt_request(timeout))).await {
+                Ok(answer) => {
+                    self.stream = Some(answer.into_inner());
+                    self.fresh = true;
+                    return Ok(());
+                }
+                Err(failure) => {
+                    self.repeated |= !failure.unsent;
+                    self.retry.after(failure).await?;
+                }
+            }
+        }
+    }
+
+    /// Returns the request for another attempt, with the rest of the wait.
+    fn attempt_request(&self, timeout: Duration) -> Request<AcquireRequest> {
+        let transport = self.raw.transport();
+        let mut request = self.request.clone();
+        if bug!("bug_retry_is_another_request") && self.repeated {
+            // Each attempt gets a request id of its own, as with retries by interceptors and service meshes.
+            request.request_id = transport.random.uuid();
+        }
+        match request.wait_for {
+            // A deadline helps the replica to say in time that nothing was done.
+            None => return with_timeout(request, timeout),
+            // A waiting stream has none: proxies would end the whole stream by it.
+            Some(_) => {
+                let waited = transport.clock.readings().elapsed_max(self.begun);
+                let left = duration(request.wait_for).map(|wait| wait.saturating_sub(waited).max(MIN_WAIT));
+                request.wait_for = left.and_then(|left| left.try_into().ok()).or(request.wait_for);
+            }
+        }
+        Request::new(request)
+    }
+
+    /// Tells whether an earlier attempt of this call was granted and ended without anybody hearing of it, or if the
+    /// cluster cannot rule that out. Nobody has relied on such a grant, so the call may begin anew with another request id.
+    fn ended_unheard(&self, answer: &AcquireResponse) -> bool {
+        let Some(Answer::Ended(ended)) = &answer.result else { return false };
+        match ended.reason() {
+            EndReason::Barred | EndReason::AlreadyDone => false,
+            EndReason::UnknownToken => self.own_id && self.request.request_id.starts_with("tenure.dev/"),
+            _ => self.own_id && self.repeated,
+        }
+    }
+
+    /// Prevents, after a denial, a grant to an attempt that was cut off and may still arrive. Nobody would take that
+    /// grant, and it would keep others waiting until it ends unclaimed.
+    fn bar_late_attempts(&self, answer: &AcquireResponse) {
+        if self.own_id && self.repeated && matches!(answer.result, Some(Answer::Denied(_))) {
+            let (raw, request) = (self.raw.clone(), release_of(self.request.clone()));
+            let cleanups = self.raw.transport().cleanups.clone();
+            cleanups.spawn(async move { raw.release(request).await.is_ok() });
+        }
+    }
+
+    /// Begins to release a grant that has ignored a field of the request, and returns that field with the release.
+    fn release_if_unwanted(&self, answer: &AcquireResponse) -> Option<(&'static str, JoinHandle<bool>)> {
+        let Some(Answer::Granted(granted)) = &answer.result else { return None };
+        let lease = granted.lease.as_ref()?;
+        let field = ignored_field(&self.request, lease)?;
+        let (raw, namespace, name) = (self.raw.clone(), self.request.namespace.clone(), self.request.name.clone());
+        let request = ReleaseRequest { namespace, name, token: lease.token, ..ReleaseRequest::default() };
+        Some((field, self.raw.transport().cleanups.spawn(async move { raw.release(request).await.is_ok() })))
+    }
+
+    /// Reads the stream to its end in the background. A stream that is dropped earlier is reset, and servers end
+    /// connections with too many resets.
+    fn read_to_the_end(&mut self) {
+        if let Some(mut stream) = self.stream.take() {
+            tokio::spawn(async move { tokio::time::timeout(STREAM_END_TIMEOUT, stream.message()).await.is_ok() });
+        }
+    }
+}
+
+/// Returns the request that gives up whatever a request has got.
+pub(crate) fn release_of(request: AcquireRequest) -> ReleaseRequest {
+    let AcquireRequest { namespace, name, holder, request_id, .. } = request;
+    ReleaseRequest { namespace, name, holder, request_id, ..ReleaseRequest::default() }
+}

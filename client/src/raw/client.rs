@@ -1,0 +1,306 @@
+//! The calls of the API with their generated messages. All other calls of this crate are made of them.
+
+use std::{future::Future, sync::Arc, time::Duration};
+
+use tenure_proto::v1::{self, RenewItem, RenewRequest, RenewResponse, renew_result};
+use tonic::{Request, Response, Status, Streaming};
+
+use crate::{
+    base::error::{Error, data_status},
+    raw::bid::check_subleases,
+    transport::{
+        channel::AttemptChannel,
+        retry::{Call, Effect, Retry, next_message},
+        shared::{Transport, access_service, cluster_service, lease_service, with_timeout},
+    },
+};
+
+/// The number of times that a list begins anew because its pages are gone. Pages are kept by the replica that made
+/// them, and a client that moves on to another replica loses them.
+const MAX_LIST_RESTARTS: u32 = 5;
+
+/// The calls of the API with their generated messages ([`v1`]).
+///
+/// They fail over between replicas, end by the request timeout and return the same [`Error`] as all other calls.
+#[derive(Clone, Debug)]
+pub struct RawClient {
+    transport: Arc<Transport>,
+}
+
+impl RawClient {
+    pub(crate) fn new(transport: Arc<Transport>) -> Self {
+        Self { transport }
+    }
+
+    pub(crate) fn transport(&self) -> &Arc<Transport> {
+        &self.transport
+    }
+
+    /// Sends a call with one answer, again and again as its effect allows.
+    pub(crate) async fn unary<Q, A, F>(
+        &self,
+        call: Call,
+        request: Q,
+        send: impl Fn(AttemptChannel, Request<Q>) -> F,
+    ) -> Result<A, Error>
+    where
+        Q: Clone,
+        F: Future<Output = Result<Response<A>, Status>>,
+    {
+        let retry = Retry::new(&self.transport, call, self.transport.request_timeout);
+        let answer = retry.send(|channel, timeout| send(channel, with_timeout(request.clone(), timeout)));
+        Ok(answer.await?.into_inner())
+    }
+
+    /// Returns one lease as it was at some time between the call and its answer, every change included that was
+    /// acknowledged before the call. With `stale` set, returns the lease as the answering replica knows it, which may
+    /// be long outdated.
+    ///
+    /// # Errors
+    /// [`Error::Refused`] with the reason `LEASE_NOT_FOUND` if there is no such lease; otherwise the errors of every
+    /// read: [`Error::NotApplied`] if nobody answered within the request timeout, [`Error::Misuse`] for a wrong
+    /// request.
+    pub async fn get(&self, request: v1::GetRequest) -> Result<v1::GetResponse, Error> {
+        let call = Call::new("get", &request.namespace, &request.name, Effect::Read);
+        self.unary(call, request, async |channel, request| lease_service(channel).get(request).await).await
+    }
+
+    /// Returns one page of leases. Every page shows the state at the revision of the first one, which is as recent as
+    /// that of [`RawClient::get`].
+    ///
+    /// # Errors
+    /// The errors of every read, and [`Error::Refused`] with the reason `PAGE_TOKEN_EXPIRED` if the pages are gone:
+    /// begin the list anew.
+    pub async fn list(&self, request: v1::ListRequest) -> Result<v1::ListResponse, Error> {
+        let call = Call::new("list", &request.namespace, "", Effect::Read);
+        let subleases_of = request.subleases_of.clone();
+        let page =
+            self.unary(call, request, async |channel, request| lease_service(channel).list(request).await).await?;
+        check_subleases("list", &subleases_of, &page.leases)?;
+        Ok(page)
+    }
+
+    /// Returns all pages of a list as one answer, with the revision of the first page: a watch after that revision
+    /// misses nothing. Subleases are ordered by their numbers.
+    ///
+    /// # Errors
+    /// The errors of every read.
+    pub async fn list_all(&self, mut request: v1::ListRequest) -> Result<v1::ListResponse, Error> {
+        let mut all = self.list(request.clone()).await?;
+        let mut restarts = 0;
+        while !all.next_page_token.is_empty() {
+            request.page_token = std::mem::take(&mut all.next_page_token);
+            match self.list(request.clone()).await {
+                Ok(page) => {
+                    all.leases.extend(page.leases);
+                    all.next_page_token = page.next_page_token;
+                }
+                // The replica that kept these pages is gone.
+                Err(error) if error.reason() == Some("PAGE_TOKEN_EXPIRED") && restarts < MAX_LIST_RESTARTS => {
+                    restarts += 1;
+                    request.page_token.clear();
+                    all = self.list(request.clone()).await?;
+                }
+                Err(error) => return Err(error),
+            }
+        }
+        if !request.subleases_of.is_empty() {
+            // The cluster orders names as text, with 10 before 2.
+            all.leases.sort_by(|left, right| (&left.namespace, left.number).cmp(&(&right.namespace, right.number)));
+        }
+        Ok(all)
+    }
+
+    /// Ends a hold, or gives up a place in the queue. After `Ok` the token, or the request id, holds nothing and never
+    /// will again, whatever the outcome says about the time before.
+    ///
+    /// # Errors
+    /// The call is repeated until the request timeout, and then fails with [`Error::NotApplied`] or
+    /// [`Error::OutcomeUnknown`]. A hold that nobody renews runs out by itself.
+    pub async fn release(&self, request: v1::ReleaseRequest) -> Result<v1::ReleaseResponse, Error> {
+        let call = Call::new("release", &request.namespace, &request.name, Effect::Idempotent);
+        self.unary(call, request, async |channel, request| lease_service(channel).release(request).await).await
+    }
+
+    /// Creates a lease, or edits its labels, annotations and retention.
+    ///
+    /// # Errors
+    /// A request with `if_revision` or `must_not_exist` is not sent twice, so that a lost answer is
+    /// [`Error::OutcomeUnknown`].
+    pub async fn put(&self, request: v1::PutRequest) -> Result<v1::PutResponse, Error> {
+        let effect = if request.if_revision != 0 || request.must_not_exist { Effect::Once } else { Effect::Idempotent };
+        let call = Call::new("put", &request.namespace, &request.name, effect);
+        self.unary(call, request, async |channel, request| lease_service(channel).put(request).await).await
+    }
+
+    /// Deletes a lease, and returns it as it was. The request is not sent twice: the second one might delete another
+    /// lease, created in between.
+    ///
+    /// # Errors
+    /// [`Error::Refused`] if there is no such lease, or if it is held or waited for and `force` is not set.
+    pub async fn delete(&self, request: v1::DeleteRequest) -> Result<v1::DeleteResponse, Error> {
+        let call = Call::new("delete", &request.namespace, &request.name, Effect::Once);
+        self.unary(call, request, async |channel, request| lease_service(channel).delete(request).await).await
+    }
+
+    /// Returns the past and present holds of a lease, the newest first.
+    ///
+    /// # Errors
+    /// The errors of every read.
+    pub async fn history(&self, request: v1::HistoryRequest) -> Result<v1::HistoryResponse, Error> {
+        let call = Call::new("history", &request.namespace, &request.name, Effect::Read);
+        self.unary(call, request, async |channel, request| lease_service(channel).history(request).await).await
+    }
+
+    /// Renews holds once, on a stream of its own. For repeated renewals use [`RawClient::renew_stream`].
+    ///
+    /// # Errors
+    /// The call is repeated until the request timeout, and then fails with [`Error::NotApplied`] or
+    /// [`Error::OutcomeUnknown`]. A lost lease is no error but a result.
+    pub async fn renew(&self, items: Vec<RenewItem>) -> Result<RenewResponse, Error> {
+        let request = RenewRequest { items };
+        let call = Call::new("renew", "", "", Effect::Idempotent);
+        let retry = Retry::new(&self.transport, call, self.transport.request_timeout);
+        let answer = retry.send(|channel, timeout| {
+            let request = with_timeout(tokio_stream::once(request.clone()), timeout);
+            async move { next_message(&mut lease_service(channel).renew(request).await?.into_inner()).await }
+        });
+        answer.await
+    }
+
+    /// Renews one hold with new data. An error of the data is judged as that of a call, and so may be tried again.
+    pub(crate) async fn publish(&self, item: RenewItem) -> Result<renew_result::Result, Error> {
+        let call = Call::new("set the data of", &item.namespace, &item.name, Effect::Idempotent);
+        let request = RenewRequest { items: vec![item] };
+        let retry = Retry::new(&self.transport, call, self.transport.request_timeout);
+        let answer = retry.send(|channel, timeout| {
+            let request = with_timeout(tokio_stream::once(request.clone()), timeout);
+            async move {
+                let mut answers = lease_service(channel).renew(request).await?.into_inner();
+                match next_message(&mut answers).await?.results.pop().and_then(|result| result.result) {
+                    Some(renew_result::Result::Renewed(v1::Renewed { data_error: Some(error), .. })) => {
+                        Err(data_status(*error))
+                    }
+                    Some(result) => Ok(result),
+                    None => Err(Status::unknown("the answer has no result")),
+                }
+            }
+        });
+        answer.await
+    }
+
+    /// Returns as whom the answering replica has authenticated this client.
+    ///
+    /// # Errors
+    /// The errors of every read.
+    pub async fn who_am_i(&self, request: v1::WhoAmIRequest) -> Result<v1::WhoAmIResponse, Error> {
+        let call = Call::new("whoami", "", "", Effect::Read);
+        self.unary(call, request, async |channel, request| access_service(channel).who_am_i(request).await).await
+    }
+
+    /// Tells whether this client may do something, which is not done.
+    ///
+    /// # Errors
+    /// The errors of every read.
+    pub async fn check_access(&self, request: v1::CheckAccessRequest) -> Result<v1::CheckAccessResponse, Error> {
+        let call = Call::new("check access", "", "", Effect::Read);
+        self.unary(call, request, async |channel, request| access_service(channel).check_access(request).await).await
+    }
+
+    /// Returns the state of the cluster as the answering replica knows it.
+    ///
+    /// # Errors
+    /// The errors of every read.
+    pub async fn cluster_status(&self, request: v1::StatusRequest) -> Result<v1::StatusResponse, Error> {
+        let call = Call::new("cluster status", "", "", Effect::Read);
+        self.unary(call, request, async |channel, request| cluster_service(channel).status(request).await).await
+    }
+
+    /// Begins a backup of all leases, whose pieces the returned value reads.
+    ///
+    /// # Errors
+    /// The errors of every read.
+    pub async fn backup(&self, request: v1::BackupRequest) -> Result<BackupStream, Error> {
+        let call = Call::new("cluster backup", "", "", Effect::Read);
+        let mut retry = Retry::new(&self.transport, call, self.transport.request_timeout);
+        loop {
+            // The call has no deadline, because a large backup takes long.
+            let (channel, timeout) = retry.attempt();
+            match retry.answer(timeout, cluster_service(channel).backup(request)).await {
+                Ok(answer) => return Ok(BackupStream { pieces: answer.into_inner(), retry }),
+                Err(failure) => retry.after(failure).await?,
+            }
+        }
+    }
+
+    /// Changes the limits of the cluster.
+    ///
+    /// # Errors
+    /// [`Error::Refused`] with the reason `CLUSTER_VERSION_TOO_OLD` unless every member runs and supports this. The
+    /// request is not sent twice: after [`Error::OutcomeUnknown`] look at [`RawClient::cluster_status`].
+    pub async fn set_limits(&self, request: v1::SetLimitsRequest) -> Result<v1::SetLimitsResponse, Error> {
+        let call = Call::new("cluster limits", "", "", Effect::Once);
+        self.unary(call, request, async |channel, request| cluster_service(channel).set_limits(request).await).await
+    }
+
+    /// Changes the log level of all replicas for a while. The answer names those that were not reached.
+    ///
+    /// # Errors
+    /// The call is repeated until the request timeout, and then fails with [`Error::NotApplied`] or
+    /// [`Error::OutcomeUnknown`].
+    pub async fn set_log_level(&self, request: v1::SetLogLevelRequest) -> Result<v1::SetLogLevelResponse, Error> {
+        let call = Call::new("cluster log-level", "", "", Effect::Idempotent);
+        self.unary(call, request, async |channel, request| cluster_service(channel).set_log_level(request).await).await
+    }
+
+    /// Adds an empty replica to the cluster. The answer comes when the replica has caught up, so the client needs a
+    /// long request timeout.
+    ///
+    /// # Errors
+    /// The request is not sent twice: after [`Error::OutcomeUnknown`] look at [`RawClient::cluster_status`].
+    pub async fn add_member(&self, request: v1::AddMemberRequest) -> Result<v1::AddMemberResponse, Error> {
+        let call = Call::new("cluster add-member", "", "", Effect::Once);
+        self.unary(call, request, async |channel, request| cluster_service(channel).add_member(request).await).await
+    }
+
+    /// Removes a member from the cluster. Its data directory can never join the cluster again.
+    ///
+    /// # Errors
+    /// The request is not sent twice: after [`Error::OutcomeUnknown`] look at [`RawClient::cluster_status`].
+    pub async fn remove_member(&self, request: v1::RemoveMemberRequest) -> Result<v1::RemoveMemberResponse, Error> {
+        let call = Call::new("cluster remove-member", "", "", Effect::Once);
+        self.unary(call, request, async |channel, request| cluster_service(channel).remove_member(request).await).await
+    }
+
+    /// Hands raft leadership over to another voter.
+    ///
+    /// # Errors
+    /// The request is not sent twice: after [`Error::OutcomeUnknown`] look at [`RawClient::cluster_status`].
+    pub async fn transfer_leader(
+        &self,
+        request: v1::TransferLeaderRequest,
+    ) -> Result<v1::TransferLeaderResponse, Error> {
+        let call = Call::new("cluster transfer-leader", "", "", Effect::Once);
+        self.unary(call, request, async |channel, request| cluster_service(channel).transfer_leader(request).await)
+            .await
+    }
+}
+
+/// The pieces of a backup; made by [`RawClient::backup`].
+#[derive(Debug)]
+pub struct BackupStream {
+    pieces: Streaming<v1::BackupResponse>,
+    retry: Retry,
+}
+
+impl BackupStream {
+    /// Returns the next piece. The one with a summary is the last.
+    ///
+    /// # Errors
+    /// [`Error::NotApplied`] if the replica has failed, or was silent for a minute. A backup cannot go on at another
+    /// replica: discard the pieces, and begin anew.
+    pub async fn next(&mut self) -> Result<v1::BackupResponse, Error> {
+        let piece = self.retry.answer(Duration::from_secs(60), next_message(&mut self.pieces)).await;
+        piece.map_err(|failure| Error::NotApplied(Box::new(failure)))
+    }
+}

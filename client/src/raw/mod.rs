@@ -1,0 +1,8 @@
+//! The calls and streams of the API, with their generated messages.
+
+pub(crate) mod acquire;
+pub(crate) mod bid;
+pub(crate) mod client;
+pub(crate) mod discovery;
+pub(crate) mod renew;
+pub(crate) mod watch;

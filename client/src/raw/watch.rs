@@ -1,0 +1,203 @@
+//! Changes of leases as they happen. A watch resumes on another replica when one fails, without gaps and without
+//! repeats, or fails with an error that says to list again.
+
+use std::{collections::VecDeque, time::Duration};
+
+use tenure_proto::v1::{Event, WatchRequest, WatchResponse};
+use tonic::Streaming;
+
+use crate::{
+    base::{
+        code::Code,
+        error::{Error, Failure},
+    },
+    raw::{bid::check_subleases, client::RawClient},
+    transport::{
+        retry::{Call, Effect, Retry, next_message},
+        shared::lease_service,
+    },
+};
+
+/// The longest silence of a stream that works. Bookmarks come every few seconds, so a stream that is silent for longer
+/// is dead, whatever its connection says.
+const MAX_SILENCE: Duration = Duration::from_secs(20);
+
+/// A watch with its generated messages. It reconnects by itself.
+#[derive(Debug)]
+pub struct WatchStream {
+    request: WatchRequest,
+    stream: Option<Streaming<WatchResponse>>,
+    /// Set until the open stream brings an answer.
+    fresh: bool,
+    retry: Retry,
+    /// The revision up to which everything was returned.
+    seen: u64,
+    /// The initial state as far as it has arrived. It is returned as a whole, once the replica says that it is
+    /// complete: a watch could not resume in the middle of it.
+    initial: Vec<Event>,
+    ready: VecDeque<WatchResponse>,
+}
+
+impl RawClient {
+    /// Watches leases. Without `after_revision` and `send_initial` the watch begins with the first change after this
+    /// call returns.
+    ///
+    /// # Errors
+    /// The errors of every read. If `after_revision` is not remembered any more, [`WatchStream::next`] says so.
+    pub async fn watch(&self, request: WatchRequest) -> Result<WatchStream, Error> {
+        let mut watch = WatchStream::new(self, request);
+        if watch.seen == 0 && !watch.request.send_initial {
+            // The first answer tells the revision at which the watch begins, so that it resumes from there after a
+            // reconnect.
+            let first = watch.next().await?;
+            if !first.events.is_empty() {
+                watch.ready.push_front(first);
+            }
+        }
+        Ok(watch)
+    }
+}
+
+impl WatchStream {
+    fn new(raw: &RawClient, request: WatchRequest) -> Self {
+        let call = Call::new("watch", &request.namespace, &request.name, Effect::Read);
+        let retry = Retry::new(raw.transport(), call, raw.transport().request_timeout);
+        let seen = request.after_revision;
+        Self { request, stream: None, fresh: true, retry, seen, initial: Vec::new(), ready: VecDeque::new() }
+    }
+
+    /// Returns the revision up to which everything was returned.
+    #[must_use]
+    pub fn revision(&self) -> u64 {
+        self.seen
+    }
+
+    /// Returns the next events, or a bookmark. If the future is dropped, nothing is lost.
+    ///
+    /// # Errors
+    /// [`Error::Relist`] if changes were missed and are not remembered. After [`Error::NotApplied`] (no replica
+    /// answered within the request timeout) the next call goes on from the same revision.
+    pub async fn next(&mut self) -> Result<WatchResponse, Error> {
+        loop {
+            if let Some(answer) = self.ready.pop_front() {
+                self.seen = newest(&answer).max(self.seen);
+                return Ok(answer);
+            }
+            let Some(stream) = &mut self.stream else {
+                self.open().await?;
+                continue;
+            };
+            let timeout = if self.fresh { self.retry.attempt_timeout() } else { MAX_SILENCE };
+            match self.retry.answer(timeout, next_message(stream)).await {
+                Ok(answer) => {
+                    let leases = answer.events.iter().filter_map(|event| event.lease.as_ref());
+                    if let Err(error) = check_subleases("watch", &self.request.subleases_of, leases) {
+                        self.stream = None;
+                        return Err(error);
+                    }
+                    self.fresh = false;
+                    self.retry.succeeded();
+                    self.take(answer);
+                }
+                Err(failure) => {
+                    self.stream = None;
+                    self.after(failure).await?;
+                }
+            }
+        }
+    }
+
+    fn take(&mut self, mut answer: WatchResponse) {
+        if self.request.send_initial && self.seen == 0 {
+            self.initial.append(&mut answer.events);
+            if answer.bookmark != 0 {
+                answer.events = std::mem::take(&mut self.initial);
+                self.ready.push_back(answer);
+            }
+            return;
+        }
+        answer.events.retain(|event| event.revision > self.seen);
+        if !answer.events.is_empty() || answer.bookmark > self.seen {
+            self.ready.push_back(answer);
+        }
+    }
+
+    async fn open(&mut self) -> Result<(), Error> {
+        loop {
+            let (channel, timeout) = self.retry.attempt();
+            let mut request = self.request.clone();
+            if self.seen != 0 {
+                request.after_revision = self.seen;
+                request.send_initial = false;
+            }
+            self.initial.clear();
+            match self.retry.answer(timeout, lease_service(channel).watch(request)).await {
+                Ok(answer) => {
+                    self.stream = Some(answer.into_inner());
+                    self.fresh = true;
+                    return Ok(());
+                }
+                Err(failure) => self.after(failure).await?,
+            }
+        }
+    }
+
+    async fn after(&mut self, failure: Failure) -> Result<(), Error> {
+        if failure.code == Code::OutOfRange {
+            return Err(Error::Relist(Box::new(failure)));
+        }
+        let judged = self.retry.after(failure).await;
+        if judged.is_err() {
+            // The caller may go on, which is a new attempt with all its time.
+            self.retry.succeeded();
+        }
+        judged
+    }
+}
+
+/// Returns the revision after which a watch resumes without missing anything. The initial state comes in order of name,
+/// so only its bookmark counts, and there always is one.
+fn newest(answer: &WatchResponse) -> u64 {
+    if answer.bookmark != 0 { answer.bookmark } else { answer.events.last().map_or(0, |event| event.revision) }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::Client;
+
+    fn watch(request: WatchRequest) -> WatchStream {
+        let client = Client::builder().endpoints(["a:1"]).seed(1).build().unwrap();
+        WatchStream::new(client.raw_calls(), request)
+    }
+
+    fn events(revisions: &[u64], bookmark: u64) -> WatchResponse {
+        WatchResponse {
+            events: revisions.iter().map(|&revision| Event { revision, ..Default::default() }).collect(),
+            bookmark,
+            header: None,
+        }
+    }
+
+    #[tokio::test]
+    async fn changes_from_before_a_reconnect_are_not_repeated() {
+        let mut watch = watch(WatchRequest { after_revision: 5, ..Default::default() });
+        watch.take(events(&[4, 5, 6, 7], 0));
+        let got: Vec<_> = watch.next().await.unwrap().events.iter().map(|event| event.revision).collect();
+        assert_eq!((got, watch.revision()), (vec![6, 7], 7));
+        watch.take(events(&[7], 7));
+        assert!(watch.ready.is_empty());
+        watch.take(events(&[], 9));
+        assert_eq!((watch.next().await.unwrap().bookmark, watch.revision()), (9, 9));
+    }
+
+    #[tokio::test]
+    async fn initial_state_comes_as_a_whole_or_not_at_all() {
+        let mut watch = watch(WatchRequest { send_initial: true, ..Default::default() });
+        watch.take(events(&[30, 10], 0));
+        assert!(watch.ready.is_empty());
+        watch.take(events(&[20], 40));
+        assert_eq!(watch.next().await.unwrap().events.len(), 3);
+        assert_eq!(watch.revision(), 40);
+    }
+}

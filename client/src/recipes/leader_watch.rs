@@ -1,0 +1,156 @@
+//! The elected leader of an election, as it changes.
+//!
+//! **Invariant**: the token of the elected leader never goes back, whichever replica answers.
+
+use std::{collections::VecDeque, time::Duration};
+
+use tenure_proto::v1::{Lease, WatchRequest, event::Type, lease::State};
+
+use crate::{
+    base::{convert, error::Error},
+    raw::{client::RawClient, watch::WatchStream},
+};
+
+/// An elected leader.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Leader {
+    /// The name of the candidate that leads.
+    pub holder: String,
+    /// The data that it published ([`ElectionBuilder::data`](crate::ElectionBuilder::data)), often an address.
+    pub data: Vec<u8>,
+    /// Its fencing token.
+    pub token: u64,
+}
+
+/// A watch of who leads; made by [`LeaderElection::observe`](crate::LeaderElection::observe). It resumes on another
+/// replica when one fails.
+#[derive(Debug)]
+pub struct LeaderWatch {
+    raw: RawClient,
+    request: WatchRequest,
+    stream: WatchStream,
+    last: LastSeen,
+    ready: VecDeque<Option<Leader>>,
+}
+
+impl LeaderWatch {
+    pub(crate) async fn open(raw: RawClient, namespace: String, name: String) -> Result<Self, Error> {
+        let request = WatchRequest { namespace, name, send_initial: true, ..WatchRequest::default() };
+        let stream = raw.watch(request.clone()).await?;
+        Ok(Self { raw, request, stream, last: LastSeen::default(), ready: VecDeque::new() })
+    }
+
+    /// Returns the present elected leader at first, and then each change; `None` while nobody leads. Tokens never go
+    /// back, and one comes again only with [other data](crate::Leadership::proclaim). A change that was undone while
+    /// the connection was gone may be left out. If the future is dropped, nothing is lost.
+    ///
+    /// # Errors
+    /// [`Error::NotApplied`] if no replica answered within the request timeout. Who leads is then not known, and the
+    /// next call goes on trying.
+    pub async fn next(&mut self) -> Result<Option<Leader>, Error> {
+        loop {
+            if let Some(leader) = self.ready.pop_front() {
+                return Ok(leader);
+            }
+            let answer = match self.stream.next().await {
+                Ok(answer) => answer,
+                Err(Error::Relist(_)) => {
+                    self.stream = self.raw.watch(self.request.clone()).await?;
+                    continue;
+                }
+                Err(error) => return Err(error),
+            };
+            for event in &answer.events {
+                let deleted = event.r#type() == Type::Deleted;
+                let change = event.lease.as_ref().and_then(|lease| self.last.update(lease, deleted));
+                self.ready.extend(change);
+            }
+            if answer.events.is_empty() && !self.last.known {
+                // The initial state is complete, and there is no such lease.
+                self.last.known = true;
+                self.ready.push_back(None);
+            }
+        }
+    }
+
+    /// Returns the duration of the last lease that was seen, which is how long an elected leader that has died may
+    /// still be shown.
+    #[must_use]
+    pub fn lease_duration(&self) -> Option<Duration> {
+        self.last.duration
+    }
+}
+
+/// Returns the changes that an observer of these states sees, for the fuzz target.
+#[cfg(feature = "fuzzing")]
+pub(crate) fn changes(states: &[(Lease, bool)]) -> Vec<Option<Leader>> {
+    let mut last = LastSeen::default();
+    states.iter().filter_map(|(lease, deleted)| last.update(lease, *deleted)).collect()
+}
+
+/// The state that the observer was told last.
+#[derive(Debug, Default)]
+struct LastSeen {
+    known: bool,
+    token: u64,
+    led: bool,
+    data: Vec<u8>,
+    revision: u64,
+    duration: Option<Duration>,
+}
+
+impl LastSeen {
+    /// Takes a newer state of the lease, and returns the elected leader if that or its data has changed.
+    fn update(&mut self, lease: &Lease, deleted: bool) -> Option<Option<Leader>> {
+        if lease.token < self.token {
+            return None;
+        }
+        let leads = !deleted && lease.state() == State::Held;
+        let new_data = lease.revision > self.revision && lease.holder_data != self.data;
+        if self.known && leads == self.led && (!leads || (lease.token == self.token && !new_data)) {
+            return None;
+        }
+        // A leadership that has ended does not begin again under the same token.
+        if leads && self.known && !self.led && lease.token == self.token {
+            return None;
+        }
+        (self.known, self.led, self.token) = (true, leads, lease.token);
+        (self.data, self.revision) = (lease.holder_data.to_vec(), lease.revision);
+        self.duration = convert::duration(lease.duration);
+        Some(leads.then(|| Leader {
+            holder: lease.holder.clone(),
+            data: lease.holder_data.to_vec(),
+            token: lease.token,
+        }))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn lease(token: u64, state: State) -> Lease {
+        Lease { token, state: state.into(), holder: format!("h{token}"), ..Lease::default() }
+    }
+
+    #[test]
+    fn newer_data_is_a_change_and_older_data_is_not() {
+        let mut last = LastSeen::default();
+        let seen = [(5, "a"), (6, "a"), (7, "b"), (6, "a")].map(|(revision, data)| {
+            last.update(&Lease { revision, holder_data: data.into(), ..lease(5, State::Held) }, false).is_some()
+        });
+        assert_eq!(seen, [true, false, true, false]);
+    }
+
+    #[test]
+    fn elected_leader_never_goes_back_to_a_smaller_token() {
+        let mut last = LastSeen::default();
+        assert_eq!(last.update(&lease(5, State::Held), false).unwrap().unwrap().token, 5);
+        assert_eq!(last.update(&lease(4, State::Held), false), None);
+        assert_eq!(last.update(&lease(5, State::Held), false), None, "it was returned before");
+        assert_eq!(last.update(&lease(5, State::Free), false), Some(None));
+        assert_eq!(last.update(&lease(5, State::Held), false), None, "it has ended");
+        assert_eq!(last.update(&lease(9, State::Held), false).unwrap().unwrap().holder, "h9");
+        assert_eq!(last.update(&lease(9, State::Held), true), Some(None));
+    }
+}

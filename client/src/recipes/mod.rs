@@ -1,0 +1,11 @@
+//! What is built on leases: elections, heartbeats, runs, sets and groups.
+
+pub(crate) mod election;
+pub(crate) mod fencing;
+pub(crate) mod heartbeat;
+pub(crate) mod leader_watch;
+pub(crate) mod lease_set;
+pub(crate) mod nodes;
+pub(crate) mod once;
+pub(crate) mod safe_name;
+pub(crate) mod shard_group;

@@ -1,0 +1,220 @@
+//! One run of a job for one due time, on any of several machines.
+//!
+//! **Invariant**: a grant alone never uses a run up, and with `at_most_once` no program gets a run that is not
+//! completed.
+
+use std::time::SystemTime;
+
+use tenure_proto::v1::{
+    CompleteRequest, CompleteResponse, UpdateJobRequest, UpdateJobResponse, update_job_request::Action,
+};
+
+use crate::{
+    base::{
+        error::Error,
+        info::{EndReason, HoldResult, LeaseInfo},
+    },
+    calls::{client::Client, lease_builder::LeaseBuilder},
+    held::{
+        attempt::{LeaseAttempt, Step, Wait},
+        lease::Lease,
+    },
+    raw::{bid::whole_second, client::RawClient},
+    transport::{
+        retry::{Call, Effect},
+        shared::lease_service,
+    },
+};
+
+impl RawClient {
+    /// Marks the due time of a hold as done. The hold goes on.
+    ///
+    /// # Errors
+    /// The errors of [`Lease::complete`].
+    pub async fn complete(&self, request: CompleteRequest) -> Result<CompleteResponse, Error> {
+        let call = Call::new("complete", &request.namespace, &request.name, Effect::Idempotent);
+        self.unary(call, request, async |channel, request| lease_service(channel).complete(request).await).await
+    }
+
+    /// Writes the record of a job.
+    ///
+    /// # Errors
+    /// [`Error::Refused`] with the reason `LEASE_NOT_FOUND` if there is no such job, and with `CLUSTER_VERSION_TOO_OLD`
+    /// before cluster version 8. `RUN` and `CANCEL` are not sent twice, so a lost answer is [`Error::OutcomeUnknown`].
+    pub async fn update_job(&self, request: UpdateJobRequest) -> Result<UpdateJobResponse, Error> {
+        let effect =
+            if matches!(request.action(), Action::Run | Action::Cancel) { Effect::Once } else { Effect::Idempotent };
+        let call = Call::new("update the job", &request.namespace, &request.name, effect);
+        self.unary(call, request, async |channel, request| lease_service(channel).update_job(request).await).await
+    }
+}
+
+impl Client {
+    /// Does what [`LeaseBuilder::once`] does, with the default settings.
+    ///
+    /// # Errors
+    /// The errors of [`LeaseBuilder::once`].
+    pub async fn once(&self, name: impl Into<String>, due: SystemTime) -> Result<Option<Lease>, Error> {
+        self.lease(name).once(due).await
+    }
+}
+
+impl LeaseBuilder {
+    /// Makes [`once`](Self::once) complete the run before it returns it. The work then begins at most once, and is not
+    /// made up if this process dies. Its release reports a success, unless [`Lease::set_result`] has set another result.
+    pub fn at_most_once(mut self) -> Self {
+        self.bid.at_most_once = true;
+        self
+    }
+
+    /// Asks for the run of this due time, and returns `None` if it or a later one is completed. While another process
+    /// runs it, this one waits as a standby, for ever unless [`LeaseBuilder::wait_for`] was set.
+    ///
+    /// [Complete](Lease::complete) the run after the work, and release it. A run that is released or lost without that
+    /// goes to the next standby. All machines must name the same due time, so take it from the schedule and not from
+    /// the clock. A fraction of a second is cut off.
+    ///
+    /// ```no_run
+    /// # async fn example(client: tenure_client::Client, due: std::time::SystemTime) -> Result<(), tenure_client::Error> {
+    /// if let Some(run) = client.lease("report").once(due).await? {
+    ///     println!("making the report with token {}", run.token());
+    ///     run.complete().await?;
+    ///     run.release().await?;
+    /// }
+    /// # Ok(())
+    /// # }
+    /// ```
+    ///
+    /// # Errors
+    /// [`Error::Refused`] if the wait is over; otherwise the errors of [`LeaseBuilder::begin_once`] and
+    /// [`RunAttempt::next`].
+    pub async fn once(self, due: SystemTime) -> Result<Option<Lease>, Error> {
+        let text = format!("acquire {}/{}", self.request.namespace, self.request.name);
+        let mut attempt = self.begin_once(due)?;
+        loop {
+            match attempt.next().await? {
+                RunStep::Queued { .. } => {}
+                RunStep::Held(run) => return Ok(Some(run)),
+                RunStep::Done => return Ok(None),
+                RunStep::Denied(lease) => {
+                    return Err(Error::refused(text, format!("{} holds it, and the wait is over", lease.holder)));
+                }
+            }
+        }
+    }
+
+    /// Begins what [`LeaseBuilder::once`] does, as an attempt that tells each of its steps. Nothing is sent before the
+    /// first [`RunAttempt::next`]. Must be called on a tokio runtime.
+    ///
+    /// # Errors
+    /// [`Error::Misuse`] if the due time is not after 1970, or if the options do not fit it or each other.
+    pub fn begin_once(mut self, due: SystemTime) -> Result<RunAttempt, Error> {
+        self.bid.due_time = Some(whole_second("acquire", due)?);
+        self.begin_run()
+    }
+
+    /// Asks for a run that the record of the job has: that of a due time, or else the requested one.
+    ///
+    /// # Errors
+    /// The errors of [`LeaseBuilder::begin_once`].
+    #[doc(hidden)]
+    pub fn begin_following_job(mut self, due: Option<SystemTime>) -> Result<RunAttempt, Error> {
+        self.request.follows_job = true;
+        self.bid.due_time = due.map(|due| whole_second("acquire", due)).transpose()?;
+        self.begin_run()
+    }
+
+    fn begin_run(mut self) -> Result<RunAttempt, Error> {
+        if matches!(self.wait, Wait::No) {
+            self.wait = Wait::Forever;
+        }
+        let at_most_once = self.bid.at_most_once;
+        Ok(RunAttempt { attempt: self.begin()?, at_most_once, uncompleted: Uncompleted(None) })
+    }
+}
+
+/// One step of a [`RunAttempt`].
+#[derive(Debug)]
+pub enum RunStep {
+    /// The attempt waits as a standby. Returned again when the position changes.
+    Queued {
+        /// The position in the queue; 1 is next.
+        position: u32,
+        /// The lease, with its present holder and the due time of that holder.
+        lease: Box<LeaseInfo>,
+    },
+    /// This process has the run. This is the last step.
+    Held(Lease),
+    /// This due time, or a later one, is completed. This is the last step.
+    Done,
+    /// Somebody else holds the lease, and the wait is over. This is the last step.
+    Denied(Box<LeaseInfo>),
+}
+
+/// An attempt to get a run, step by step; made by [`LeaseBuilder::begin_once`].
+///
+/// Dropping it gives up the place in the queue, or the grant, in the background.
+#[derive(Debug)]
+pub struct RunAttempt {
+    attempt: LeaseAttempt,
+    at_most_once: bool,
+    uncompleted: Uncompleted,
+}
+
+/// A run that must be completed before the program gets it. It is released if the program never does.
+#[derive(Debug)]
+struct Uncompleted(Option<Lease>);
+
+impl Drop for Uncompleted {
+    fn drop(&mut self) {
+        self.0.take().map(Lease::release_in_background);
+    }
+}
+
+impl RunAttempt {
+    /// Returns the holder name of this attempt.
+    #[must_use]
+    pub fn holder(&self) -> &str {
+        self.attempt.holder()
+    }
+
+    /// Waits for the next step. If the future is dropped, nothing is lost: the next call returns that step.
+    ///
+    /// # Errors
+    /// The errors of [`LeaseAttempt::next`], among them [`Error::Misuse`] for a due time that is more than 60 s ahead
+    /// of the replica's clock. With [`at_most_once`](LeaseBuilder::at_most_once) also those of [`Lease::complete`]; the
+    /// run is then released, and the attempt is over.
+    pub async fn next(&mut self) -> Result<RunStep, Error> {
+        loop {
+            if let Some(run) = &self.uncompleted.0 {
+                if let Err(error) = run.complete_with(None).await {
+                    self.uncompleted = Uncompleted(None);
+                    return Err(error);
+                }
+                if let Some(run) = self.uncompleted.0.take() {
+                    run.set_result(HoldResult::success());
+                    return Ok(RunStep::Held(run));
+                }
+            }
+            match self.attempt.next().await {
+                Ok(Step::Held(run)) if self.at_most_once => self.uncompleted.0 = Some(run),
+                Ok(Step::Held(run)) => return Ok(RunStep::Held(run)),
+                Ok(Step::Queued { position, lease }) => return Ok(RunStep::Queued { position, lease }),
+                Ok(Step::Denied(lease)) => return Ok(RunStep::Denied(lease)),
+                Err(error) if error.reason() == Some(&EndReason::AlreadyDone.to_string()) => return Ok(RunStep::Done),
+                Err(error) => return Err(error),
+            }
+        }
+    }
+
+    /// Gives up the place in the queue, or the grant, and returns when the cluster has confirmed it.
+    ///
+    /// # Errors
+    /// The errors of [`LeaseAttempt::give_up`].
+    pub async fn give_up(mut self) -> Result<(), Error> {
+        match self.uncompleted.0.take() {
+            Some(run) => run.release().await,
+            None => self.attempt.give_up().await,
+        }
+    }
+}

@@ -1,0 +1,10 @@
+//! Connections to the replicas, and the failover between them.
+
+pub(crate) mod channel;
+pub(crate) mod endpoints;
+pub(crate) mod nearest;
+pub(crate) mod retry;
+pub(crate) mod shared;
+pub(crate) mod silence;
+pub(crate) mod tls;
+pub(crate) mod token;

@@ -1,0 +1,477 @@
+//! The loop that every call and every stream goes through: it chooses the endpoint, waits for an answer, and decides
+//! whether and when to send the call again.
+//!
+//! **Invariant**: a call that may have taken effect is sent again only if a second one is harmless.
+
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    future::Future,
+    sync::Arc,
+    time::Duration,
+};
+
+use tonic::{Status, Streaming, TimeoutExpired};
+
+use crate::{
+    base::{
+        cause::Cause,
+        clock::Readings,
+        code::Code,
+        error::{Conclusion, Error, Failure},
+        outage::{PERSISTENT_FAILURES, Trouble},
+    },
+    transport::{
+        channel::{AttemptChannel, SentFlag},
+        shared::Transport,
+        silence::{FailedAttempts, SilenceTimer},
+    },
+};
+
+/// The first back-off; each further one is twice as long, up to [`MAX_BACKOFF`].
+const MIN_BACKOFF: Duration = Duration::from_millis(10);
+const MAX_BACKOFF: Duration = Duration::from_millis(500);
+
+/// The time for which a call goes on when the settings fit no endpoint. A file may be about to be replaced, and the
+/// listener for silent calls is told within this time.
+const WRONG_SETTING_TIMEOUT: Duration = Duration::from_millis(1500);
+
+/// The effect of sending a call twice.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Effect {
+    /// The call changes nothing.
+    Read,
+    /// The second call changes nothing more, because a request id, a token or a declared state makes it the same.
+    Idempotent,
+    /// The second call might have another effect than the first.
+    Once,
+}
+
+/// A call as error messages name it, and its effect.
+#[derive(Clone, Debug)]
+pub(crate) struct Call {
+    text: String,
+    effect: Effect,
+}
+
+impl Call {
+    pub(crate) fn new(verb: &str, namespace: &str, name: &str, effect: Effect) -> Self {
+        let text = match (namespace.is_empty(), name.is_empty()) {
+            (true, true) => verb.to_owned(),
+            (false, true) => format!("{verb} {namespace}"),
+            (true, false) => format!("{verb} {name}"),
+            (false, false) => format!("{verb} {namespace}/{name}"),
+        };
+        Self { text, effect }
+    }
+}
+
+/// The attempts of one call or stream.
+#[derive(Debug)]
+pub(crate) struct Retry {
+    transport: Arc<Transport>,
+    call: Call,
+    started: Readings,
+    /// The time for all attempts, from `started`.
+    limit: Duration,
+    /// The endpoint of the present attempt.
+    endpoint: usize,
+    failures: u32,
+    /// The number of endpoints in a row that said that their cluster has removed them.
+    removed: usize,
+    /// The endpoints that the settings of this client do not fit.
+    unfit: BTreeSet<String>,
+    /// Set once a replica has served the call. Its settings were right then, and it has something to lose.
+    was_served: bool,
+    /// Set once the call may have taken effect without an answer.
+    in_doubt: bool,
+    failed: FailedAttempts,
+    causes: BTreeMap<Cause, String>,
+    /// Runs until somebody answers.
+    silence: Option<SilenceTimer>,
+    /// Tells whether the present attempt may have been sent.
+    sent: SentFlag,
+    sent_before: bool,
+}
+
+impl Retry {
+    pub(crate) fn new(transport: &Arc<Transport>, call: Call, limit: Duration) -> Self {
+        Self {
+            transport: Arc::clone(transport),
+            call,
+            started: transport.clock.readings(),
+            limit,
+            endpoint: 0,
+            failures: 0,
+            removed: 0,
+            unfit: BTreeSet::new(),
+            was_served: false,
+            in_doubt: false,
+            failed: FailedAttempts::default(),
+            causes: BTreeMap::new(),
+            silence: None,
+            sent: SentFlag::default(),
+            sent_before: false,
+        }
+    }
+
+    /// Sends a call until it is answered, or must not be sent again.
+    pub(crate) async fn send<T, F>(mut self, mut send: impl FnMut(AttemptChannel, Duration) -> F) -> Result<T, Error>
+    where
+        F: Future<Output = Result<T, Status>>,
+    {
+        loop {
+            let (channel, timeout) = self.attempt();
+            match self.answer(timeout, send(channel, timeout)).await {
+                Ok(answer) => {
+                    self.transport.warnings.answered();
+                    self.transport.look_for_nearer();
+                    return Ok(answer);
+                }
+                Err(failure) => self.after(failure).await?,
+            }
+        }
+    }
+
+    /// Begins an attempt, and returns a connection to the endpoint in use with the time that it has.
+    pub(crate) fn attempt(&mut self) -> (AttemptChannel, Duration) {
+        self.transport.run_companion();
+        if self.silence.is_none() {
+            let transport = Arc::downgrade(&self.transport);
+            let endpoint_in_use = move || Some(transport.upgrade()?.endpoints.current_address());
+            self.silence =
+                SilenceTimer::start(&self.transport.silence, &self.failed, self.remaining(), endpoint_in_use);
+        }
+        let (endpoint, channel) = self.transport.endpoints.current();
+        self.endpoint = endpoint;
+        self.sent_before = self.may_be_sent();
+        self.sent = SentFlag::default();
+        (AttemptChannel::new(channel, self.transport.token.clone(), self.sent.clone()), self.attempt_timeout())
+    }
+
+    /// Tells whether the client has left the endpoint of the present attempt for a nearer one.
+    pub(crate) fn is_left_behind(&self) -> bool {
+        self.transport.nearest.is_settled() && self.transport.endpoints.current_id() != self.endpoint
+    }
+
+    /// Waits for the answer to the present attempt.
+    ///
+    /// # Errors
+    /// The failure to give to [`Retry::after`], also when there was no answer within `limit`.
+    pub(crate) async fn answer<T>(
+        &self,
+        limit: Duration,
+        answer: impl Future<Output = Result<T, Status>>,
+    ) -> Result<T, Failure> {
+        match tokio::time::timeout(limit, answer).await {
+            Ok(Ok(answer)) => Ok(answer),
+            Ok(Err(status)) => Err(self.failure(&status)),
+            Err(_) => Err(self.no_answer(limit)),
+        }
+    }
+
+    /// Judges a failed attempt: returns after the back-off if there is to be another one.
+    ///
+    /// # Errors
+    /// The error of the whole call.
+    pub(crate) async fn after(&mut self, mut failure: Failure) -> Result<(), Error> {
+        let conclusion = failure.conclusion();
+        match conclusion {
+            Conclusion::Refused => return Err(Error::Refused(self.sum_up(failure))),
+            Conclusion::Misuse => return Err(Error::Misuse(self.sum_up(failure))),
+            Conclusion::Unknown if self.call.effect == Effect::Once => {
+                return Err(Error::OutcomeUnknown(self.sum_up(failure)));
+            }
+            Conclusion::Unknown => self.in_doubt = true,
+            Conclusion::NotApplied => {}
+        }
+        // A replica that is overloaded, or asks for a pause or another token, works: its neighbours depend on the same
+        // raft leader. Limits of its own are another matter.
+        let own_limit =
+            matches!(failure.reason.as_deref(), Some("TOO_MANY_CALLS" | "TOO_MANY_WATCHES" | "TOO_MANY_LISTS"));
+        if own_limit || !matches!(failure.code, Code::ResourceExhausted | Code::Aborted | Code::Unauthenticated) {
+            self.transport.nearest.failed();
+            self.transport.endpoints.failed(self.endpoint);
+        }
+        self.failures += 1;
+        self.removed = if failure.reason.as_deref() == Some("REMOVED_FROM_CLUSTER") { self.removed + 1 } else { 0 };
+        self.note(&mut failure);
+        if self.removed >= self.transport.endpoints.len() || (failure.wrong_setting && self.is_hopeless()) {
+            // No endpoint will ever take a call, however long this goes on.
+            return Err(self.give_up(failure));
+        }
+        let others = u32::try_from(self.transport.endpoints.len()).unwrap_or(u32::MAX).saturating_sub(1);
+        let backoff =
+            if failure.unsent && self.failures <= others { Duration::ZERO } else { self.backoff(failure.retry_after) };
+        if backoff >= self.remaining() {
+            return Err(self.give_up(failure));
+        }
+        tracing::debug!(target: "tenure_client::retry", error = %failure, ?backoff, "trying again");
+        tokio::time::sleep(backoff).await;
+        // A busy machine oversleeps. An attempt without any time would only hide why the others have failed.
+        if self.remaining().is_zero() {
+            return Err(self.give_up(failure));
+        }
+        if let Some(cause) = failure.cause {
+            self.causes.entry(cause).or_insert_with(|| failure.endpoint.clone());
+        }
+        self.failed.add(failure.endpoint, failure.message);
+        Ok(())
+    }
+
+    /// Remembers whether the settings fit the endpoint of a failure, and warns if the failure will not pass soon.
+    fn note(&mut self, failure: &mut Failure) {
+        if failure.wrong_setting {
+            self.unfit.insert(failure.endpoint.clone());
+            self.transport.warnings.warn(Trouble::WrongSetting, failure);
+        } else if failure.unsent && failure.cause == Some(Cause::OwnCertificate) {
+            self.transport.warnings.warn(Trouble::WrongSetting, failure);
+        } else if failure.reason.is_some() {
+            self.unfit.remove(&failure.endpoint);
+        } else if self.failures >= PERSISTENT_FAILURES {
+            let was_silent = failure.message == TimeoutExpired(()).to_string();
+            failure.always_closed = failure.local && !failure.unsent && !was_silent && !self.was_served;
+            let has_cause = failure.unsent && failure.code == Code::Unavailable;
+            self.transport.warnings.warn(if has_cause { Trouble::Unreachable } else { Trouble::Unanswered }, failure);
+        }
+    }
+
+    fn fits_no_endpoint(&self) -> bool {
+        self.unfit.len() >= self.transport.endpoints.len()
+    }
+
+    /// Tells whether the settings have fit no endpoint for long enough, and at enough of the addresses of a name.
+    fn is_hopeless(&self) -> bool {
+        !self.was_served
+            && self.fits_no_endpoint()
+            && self.failures >= PERSISTENT_FAILURES
+            && self.transport.clock.readings().elapsed_max(self.started) >= WRONG_SETTING_TIMEOUT
+    }
+
+    /// Returns the time that is left for the call.
+    pub(crate) fn remaining(&self) -> Duration {
+        let left = self.limit.saturating_sub(self.transport.clock.readings().elapsed_max(self.started));
+        // Messages show this time, and microseconds would only make them harder to read.
+        if left > Duration::from_secs(3_600) {
+            left
+        } else {
+            Duration::from_millis(u64::try_from(left.as_millis()).unwrap_or(u64::MAX))
+        }
+    }
+
+    /// Returns the time for one endpoint. A call that cannot be sent twice gets all that is left: giving up early would
+    /// only lose its answer.
+    pub(crate) fn attempt_timeout(&self) -> Duration {
+        match self.call.effect {
+            Effect::Once => self.remaining(),
+            Effect::Read | Effect::Idempotent => self.remaining().min(self.transport.attempt_timeout),
+        }
+    }
+
+    /// Tells whether any attempt may have reached a server. An attempt without a connection has not.
+    pub(crate) fn may_be_sent(&self) -> bool {
+        self.sent_before || self.sent.may_have_been_seen()
+    }
+
+    /// Notes that a stream works again: earlier failures do not count any more, and the time begins anew.
+    pub(crate) fn succeeded(&mut self) {
+        self.reset_failures();
+        self.in_doubt = false;
+        self.started = self.transport.clock.readings();
+    }
+
+    /// Forgets earlier failures after an answer that does not end the call. The time of the call runs on.
+    pub(crate) fn reset_failures(&mut self) {
+        (self.failures, self.removed) = (0, 0);
+        self.was_served = true;
+        self.transport.warnings.answered();
+        self.failed.take();
+        self.causes.clear();
+        self.silence = None;
+    }
+
+    /// Gives the call more time.
+    pub(crate) fn extend(&mut self, by: Duration) {
+        self.limit = self.limit.saturating_add(by);
+    }
+
+    /// Notes an effect that the call has no answer to yet. However later attempts fail, the call cannot end as not
+    /// applied.
+    pub(crate) fn set_in_doubt(&mut self) {
+        self.in_doubt = true;
+    }
+
+    /// Describes how the present attempt has failed. A token that was not accepted is asked for anew.
+    pub(crate) fn failure(&self, status: &Status) -> Failure {
+        let endpoint = self.transport.endpoints.address(self.endpoint);
+        let mut failure = Failure::from_status(self.call.text.clone(), endpoint, status);
+        failure.unsent |= failure.local && !self.sent.may_have_been_seen();
+        if failure.code == Code::Unauthenticated
+            && let Some(token) = &self.transport.token
+        {
+            token.refused();
+        }
+        failure
+    }
+
+    pub(crate) fn no_answer(&self, after: Duration) -> Failure {
+        let after = Duration::from_millis(after.as_millis().try_into().unwrap_or(u64::MAX));
+        let unsent = !self.sent.may_have_been_seen();
+        let endpoint = self.transport.endpoints.address(self.endpoint);
+        let message = match self.transport.endpoints.unknown_name_in(&endpoint) {
+            _ if !unsent => format!("no answer within {after:?}"),
+            Some(host) => format!("cannot connect within {after:?}: the name server has not answered for {host}"),
+            None => format!("cannot connect within {after:?}"),
+        };
+        let mut failure = Failure::new(self.call.text.clone(), endpoint, Code::DeadlineExceeded, message);
+        failure.unsent = unsent;
+        failure
+    }
+
+    fn backoff(&self, asked_for: Option<Duration>) -> Duration {
+        let doubled = MIN_BACKOFF.saturating_mul(1 << self.failures.saturating_sub(1).min(9));
+        self.transport.random.jitter(doubled.min(MAX_BACKOFF)) + asked_for.unwrap_or_default()
+    }
+
+    fn give_up(&mut self, failure: Failure) -> Error {
+        let unknown = self.in_doubt && self.call.effect != Effect::Read;
+        let failure = self.sum_up(failure);
+        if unknown {
+            Error::OutcomeUnknown(failure)
+        } else if failure.is_from_another_service() && self.fits_no_endpoint() {
+            Error::Misuse(failure)
+        } else {
+            Error::NotApplied(failure)
+        }
+    }
+
+    fn sum_up(&mut self, mut failure: Failure) -> Box<Failure> {
+        failure.earlier_causes = std::mem::take(&mut self.causes);
+        failure.earlier = self.failed.take();
+        failure.earlier.retain(|failed| *failed != (failure.endpoint.clone(), failure.message.clone()));
+        Box::new(failure)
+    }
+}
+
+/// Returns the next message of a stream; the end of the stream is an error.
+pub(crate) async fn next_message<T>(stream: &mut Streaming<T>) -> Result<T, Status> {
+    stream.message().await?.ok_or_else(|| Status::unknown("the stream ended without an answer"))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::{Client, transport::shared::lease_service};
+
+    fn retry(effect: Effect, limit: Duration) -> Retry {
+        let client = Client::builder().endpoints(["a:1", "b:1", "c:1"]).seed(1).build().unwrap();
+        Retry::new(client.transport(), Call::new("put", "", "x", effect), limit)
+    }
+
+    /// Judges a failure of the endpoint with this number.
+    async fn after(retry: &mut Retry, endpoint: usize, failure: Failure) -> Result<(), Error> {
+        retry.endpoint = endpoint;
+        retry.after(failure).await
+    }
+
+    fn unknown() -> Failure {
+        Failure::new("put default/a".into(), "a:1".into(), Code::Unknown, "connection reset".into())
+    }
+
+    fn refused_connection(endpoint: &str) -> Failure {
+        let message = "cannot connect: refused".into();
+        let mut failure = Failure::new("acquire default/a".into(), endpoint.into(), Code::Unavailable, message);
+        failure.unsent = true;
+        failure
+    }
+
+    #[test]
+    fn call_names_its_lease() {
+        assert_eq!(Call::new("get", "default", "a", Effect::Read).text, "get default/a");
+        assert_eq!(Call::new("list", "kube-system", "", Effect::Read).text, "list kube-system");
+        assert_eq!(Call::new("renew", "", "", Effect::Idempotent).text, "renew");
+    }
+
+    #[tokio::test]
+    async fn call_that_may_have_taken_effect_is_sent_again_only_if_that_is_harmless() {
+        let error = retry(Effect::Once, Duration::from_secs(10)).after(unknown()).await.unwrap_err();
+        assert!(error.outcome_unknown(), "{error}");
+        retry(Effect::Idempotent, Duration::from_secs(10)).after(unknown()).await.unwrap();
+        retry(Effect::Read, Duration::from_secs(10)).after(unknown()).await.unwrap();
+    }
+
+    #[tokio::test]
+    async fn one_unknown_attempt_makes_the_outcome_unknown_except_for_reads() {
+        assert!(retry(Effect::Idempotent, Duration::ZERO).after(unknown()).await.unwrap_err().outcome_unknown());
+        assert!(retry(Effect::Read, Duration::ZERO).after(unknown()).await.unwrap_err().is_retryable());
+    }
+
+    #[tokio::test]
+    async fn attempt_without_a_connection_was_not_sent_and_is_safe_to_repeat() {
+        let client = Client::builder().endpoints(["127.0.0.1:1", "127.0.0.1:2"]).seed(1).build().unwrap();
+        let call = Call::new("delete", "", "a", Effect::Once);
+        let mut retry = Retry::new(client.transport(), call, Duration::from_secs(10));
+        let (channel, _) = retry.attempt();
+        let mut service = lease_service(channel);
+        {
+            // Dropped before there is a connection.
+            let mut never = std::pin::pin!(service.delete(tenure_proto::v1::DeleteRequest::default()));
+            std::future::poll_fn(|context| std::task::Poll::Ready(never.as_mut().poll(context).is_ready())).await;
+        }
+        let failure = retry.no_answer(Duration::ZERO);
+        assert!(failure.unsent && !retry.may_be_sent(), "{failure}");
+        retry.after(failure).await.unwrap();
+    }
+
+    /// The clock of a machine so busy that 20 ms pass between any two readings.
+    #[derive(Debug, Default)]
+    struct BusyClock(std::sync::Mutex<Readings>);
+
+    impl crate::base::clock::Clock for BusyClock {
+        fn readings(&self) -> Readings {
+            let mut now = self.0.lock().unwrap();
+            *now = now.plus(Duration::from_millis(20));
+            *now
+        }
+    }
+
+    #[tokio::test]
+    async fn no_attempt_is_made_when_no_time_is_left() {
+        let clock = Arc::new(BusyClock::default());
+        let client = Client::builder().endpoints(["a:1", "b:1"]).clock(clock).seed(1).build().unwrap();
+        let call = Call::new("acquire", "default", "a", Effect::Idempotent);
+        let mut retry = Retry::new(client.transport(), call, Duration::from_millis(30));
+        let error = retry.after(refused_connection("a:1")).await.unwrap_err();
+        assert!(error.is_retryable() && error.to_string().contains("refused"), "{error}");
+    }
+
+    #[tokio::test]
+    async fn call_ends_when_every_replica_was_removed_from_its_cluster() {
+        let removed = |endpoint: &str| {
+            let message = "the cluster has removed this replica".into();
+            let mut failure = Failure::new("get x".into(), endpoint.into(), Code::Unavailable, message);
+            failure.reason = Some("REMOVED_FROM_CLUSTER".into());
+            failure
+        };
+        let mut one_works = retry(Effect::Read, Duration::from_secs(3_600));
+        for _ in 0..2 {
+            after(&mut one_works, 0, removed("a:1")).await.unwrap();
+            after(&mut one_works, 1, removed("b:1")).await.unwrap();
+            after(&mut one_works, 2, unknown()).await.unwrap();
+        }
+        let mut none_works = retry(Effect::Read, Duration::from_secs(3_600));
+        after(&mut none_works, 0, removed("a:1")).await.unwrap();
+        after(&mut none_works, 1, removed("b:1")).await.unwrap();
+        let error = after(&mut none_works, 2, removed("c:1")).await.unwrap_err();
+        assert!(error.is_retryable() && error.failure().earlier.len() == 2, "{error}");
+    }
+
+    #[tokio::test]
+    async fn refused_connection_moves_on_at_once_and_is_reported() {
+        let mut retry = retry(Effect::Once, Duration::from_secs(10));
+        for endpoint in [0, 1, 2] {
+            after(&mut retry, endpoint, refused_connection(&format!("{endpoint}:1"))).await.unwrap();
+        }
+        let error = after(&mut retry, 0, unknown()).await.unwrap_err();
+        assert_eq!(error.failure().earlier.len(), 3, "{error}");
+    }
+}

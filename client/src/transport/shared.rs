@@ -1,0 +1,109 @@
+//! The state that all calls of a client share: endpoints, clock, randomness and time limits.
+//!
+//! Calls, retries and background tasks build on this file, which knows none of them.
+
+use std::{
+    sync::{Arc, Mutex, PoisonError},
+    time::Duration,
+};
+
+use tenure_proto::v1::{
+    access_service_client::AccessServiceClient, cluster_service_client::ClusterServiceClient,
+    lease_service_client::LeaseServiceClient,
+};
+use tokio::task::JoinHandle;
+use tokio_util::task::TaskTracker;
+use tonic::Request;
+
+use crate::{
+    base::{clock::HolderClock, outage::Warnings, random::Random},
+    transport::{
+        channel::AttemptChannel, endpoints::Endpoints, nearest::Nearest, silence::SilenceListener, token::Token,
+    },
+};
+
+/// The largest answer that is accepted. A page of a list may hold 10,000 leases with long annotations.
+const MAX_ANSWER_BYTES: usize = 256 << 20;
+
+/// The state that a client, its clones and its background tasks share.
+#[derive(Debug)]
+pub(crate) struct Transport {
+    pub(crate) endpoints: Endpoints,
+    pub(crate) nearest: Nearest,
+    /// The token that is sent with every call, if there is one.
+    pub(crate) token: Option<Arc<Token>>,
+    pub(crate) clock: Arc<HolderClock>,
+    pub(crate) random: Random,
+    /// The time for one call, all attempts together.
+    pub(crate) request_timeout: Duration,
+    /// The time for one attempt at one endpoint.
+    pub(crate) attempt_timeout: Duration,
+    pub(crate) silence: SilenceListener,
+    pub(crate) warnings: Warnings,
+    pub(crate) companion: CompanionTask,
+    /// Background calls that release a place in a queue, or a grant that no guard took over.
+    pub(crate) cleanups: TaskTracker,
+}
+
+/// A task that runs beside the calls of a client and ends with it.
+#[derive(Debug)]
+pub(crate) struct CompanionTask {
+    spawn: Option<Spawn>,
+    running: Mutex<Option<JoinHandle<()>>>,
+}
+
+/// Spawns a companion task on the present tokio runtime. The task must hold no strong reference to the transport.
+pub(crate) type Spawn = fn(&Arc<Transport>) -> JoinHandle<()>;
+
+impl CompanionTask {
+    pub(crate) fn new(spawn: Option<Spawn>) -> Self {
+        Self { spawn, running: Mutex::default() }
+    }
+}
+
+impl Drop for CompanionTask {
+    fn drop(&mut self) {
+        if let Some(task) = self.running.get_mut().unwrap_or_else(PoisonError::into_inner) {
+            task.abort();
+        }
+    }
+}
+
+impl Transport {
+    /// Looks for a nearer replica in the background, if that is due. Must be called on a tokio runtime.
+    pub(crate) fn look_for_nearer(self: &Arc<Self>) {
+        if self.endpoints.can_compare() && self.nearest.take_turn() {
+            let this = Arc::clone(self);
+            tokio::spawn(async move { this.nearest.search(&this.endpoints, &this.random).await });
+        }
+    }
+
+    /// Starts the companion task, unless there is none or it runs already. Must be called on a tokio runtime.
+    pub(crate) fn run_companion(self: &Arc<Self>) {
+        let Some(spawn) = self.companion.spawn else { return };
+        let mut running = self.companion.running.lock().unwrap_or_else(PoisonError::into_inner);
+        // A task ends early when the runtime that carried it was shut down.
+        if running.as_ref().is_none_or(JoinHandle::is_finished) {
+            *running = Some(spawn(self));
+        }
+    }
+}
+
+pub(crate) fn lease_service(channel: AttemptChannel) -> LeaseServiceClient<AttemptChannel> {
+    LeaseServiceClient::new(channel).max_decoding_message_size(MAX_ANSWER_BYTES)
+}
+
+pub(crate) fn cluster_service(channel: AttemptChannel) -> ClusterServiceClient<AttemptChannel> {
+    ClusterServiceClient::new(channel)
+}
+
+pub(crate) fn access_service(channel: AttemptChannel) -> AccessServiceClient<AttemptChannel> {
+    AccessServiceClient::new(channel)
+}
+
+/// Makes a request that tells the server how long its answer is of use.
+pub(crate) fn with_timeout<T>(message: T, timeout: Duration) -> Request<T> {
+    let mut request = Request::new(message);
+    request.set_timeout(timeout);
+    request
+}

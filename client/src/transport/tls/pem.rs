@@ -1,0 +1,43 @@
+//! Certificates and keys as people save them: in PEM from any editor or shell, and certificates in DER as well.
+
+use std::path::Path;
+
+use rustls::pki_types::{CertificateDer, PrivateKeyDer, pem::PemObject as _};
+use tenure_text::file::{self, tidy_pem};
+
+use crate::base::secrets::shown;
+
+fn read(file: &Path) -> Result<Vec<u8>, String> {
+    file::bytes(file).map_err(|error| format!("cannot read {}: {error}", shown(file)))
+}
+
+/// Reads the certificates in a file, which must have one at least.
+pub(super) fn certificates(file: &Path) -> Result<Vec<CertificateDer<'static>>, String> {
+    let bytes = CertificateDer::from(read(file)?);
+    if webpki::anchor_from_trusted_cert(&bytes).is_ok() {
+        return Ok(vec![bytes]);
+    }
+    let found: Result<Vec<_>, _> = CertificateDer::pem_slice_iter(tidy_pem(&bytes).as_bytes()).collect();
+    match found {
+        Ok(found) if found.is_empty() => Err(format!("{} has no certificate in PEM", file.display())),
+        Ok(found) => Ok(found),
+        // The error might show a part of a key in the same file.
+        Err(_) if tidy_pem(&bytes).contains("ENCRYPTED") => Err(encrypted(file)),
+        Err(_) => Err(format!("{} is not a PEM file of certificates: one of its blocks is damaged", file.display())),
+    }
+}
+
+pub(super) fn private_key(file: &Path) -> Result<PrivateKeyDer<'static>, String> {
+    let text = tidy_pem(&read(file)?);
+    // The error might show a part of the key.
+    PrivateKeyDer::from_pem_slice(text.as_bytes()).map_err(|_| {
+        if text.contains("ENCRYPTED") {
+            return encrypted(file);
+        }
+        format!("{} has no private key in PEM, or a damaged one", file.display())
+    })
+}
+
+fn encrypted(file: &Path) -> String {
+    format!("the key in {} is encrypted: save it without a password, with `openssl pkey`", file.display())
+}
