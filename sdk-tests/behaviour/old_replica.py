@@ -11,8 +11,10 @@ from io import BufferedReader
 
 from .relay import Relay
 
+# The release 1e19452 lacks only these.
+RESULT_NAMES = ["result", "next", "periodRevision"]
 NEW_NAMES = ["share", "priority", "preemptAfter", "preempt_after", "drain", "successor"]
-NEW_NAMES += ["shards", "dueTime", "due_time"]
+NEW_NAMES += ["shards", "dueTime", "due_time", *RESULT_NAMES]
 # These fields of AcquireRequest have numbers that no other request of a holder uses.
 NEW_NUMBERS = (12, 13, 14, 15, 16, 17)
 HTTP2_PREFACE_BYTES = 24
@@ -29,6 +31,8 @@ class OldReplica(Relay):
     """
 
     drops = False
+    names = NEW_NAMES
+    numbers: tuple[int, ...] = NEW_NUMBERS
 
     def _copy(self, source: socket.socket, sink: socket.socket, from_client: bool) -> None:
         if not from_client:
@@ -36,7 +40,7 @@ class OldReplica(Relay):
             return
         with contextlib.suppress(OSError), source.makefile("rb") as reader:
             is_grpc = reader.peek(1).startswith(b"PRI")
-            for data in _frames(reader) if is_grpc else self._requests(reader, source):
+            for data in _frames(reader, self.numbers) if is_grpc else self._requests(reader, source):
                 sink.sendall(data)
             sink.shutdown(socket.SHUT_WR)
 
@@ -45,7 +49,7 @@ class OldReplica(Relay):
             length = re.search(rb"(?im)^content-length: *(\d+)", head)
             body = reader.read(int(length[1])) if length else b""
             fields = json.loads(body or b"{}")
-            unknown = [name for name in fields if name in NEW_NAMES]
+            unknown = [name for name in fields if name in self.names]
             if unknown and not self.drops:
                 client.sendall(_refusal(unknown[0], body))
                 continue
@@ -67,25 +71,25 @@ def _refusal(field: str, request: bytes) -> bytes:
     return (head + body).encode()
 
 
-def _frames(reader: BufferedReader) -> Iterator[bytes]:
+def _frames(reader: BufferedReader, numbers: tuple[int, ...]) -> Iterator[bytes]:
     """Yields the frames of HTTP/2 without the new fields. The small requests of a scene have one frame each."""
     yield reader.read(HTTP2_PREFACE_BYTES)
     while len(header := reader.read(FRAME_HEADER_BYTES)) == FRAME_HEADER_BYTES:
         payload = reader.read(int.from_bytes(header[:3], "big"))
         if header[3] == DATA_FRAME and payload:
-            message = b"".join(_old_fields(payload[MESSAGE_PREFIX_BYTES:]))
+            message = b"".join(_old_fields(payload[MESSAGE_PREFIX_BYTES:], numbers))
             payload = payload[:1] + len(message).to_bytes(4, "big") + message
         yield len(payload).to_bytes(3, "big") + header[3:] + payload
 
 
-def _old_fields(message: bytes) -> Iterator[bytes]:
+def _old_fields(message: bytes, numbers: tuple[int, ...]) -> Iterator[bytes]:
     """Yields the encoded fields that the release knows. Requests have no fields of a fixed width."""
     start = 0
     while start < len(message):
         key, end = _varint(message, start)
         value, end = _varint(message, end)
         end += {VARINT: 0, LENGTH_DELIMITED: value}[key & 7]
-        if key >> 3 not in NEW_NUMBERS:
+        if key >> 3 not in numbers:
             yield message[start:end]
         start = end
 

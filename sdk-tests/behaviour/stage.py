@@ -13,8 +13,9 @@ from typing import Any
 
 from .checks import POLL_INTERVAL, expect
 from .driver import Driver
+from .far_link import FarLink
 from .names import Name
-from .old_replica import OldReplica
+from .old_replica import RESULT_NAMES, OldReplica
 from .relay import PORT, Address, Relay
 from .rival import Rival, Worker
 from .world import DOMAIN, Replica, World
@@ -86,10 +87,23 @@ class Stage:
         self._stack.callback(relay.close)
         return relay.open(self.api(replica)) if replica else relay
 
+    def far_url(self, replica: Replica) -> str:
+        """Returns a new URL of a replica, to which every packet takes a long time."""
+        link = FarLink()
+        self._stack.callback(Relay(link.near).open(self.api(replica)).close)
+        return self.url(link.far)
+
     def old_replica(self, replica: Replica, *, drops: bool) -> Relay:
         """Returns a new address at which a replica behaves like one of the release 6c21122."""
         relay = OldReplica(_new_host())
         relay.drops = drops
+        self._stack.callback(relay.close)
+        return relay.open(self.api(replica))
+
+    def replica_without_results(self, replica: Replica) -> Relay:
+        """Returns a new address at which a replica refuses results over HTTP, as one of the release 1e19452 does."""
+        relay = OldReplica(_new_host())
+        relay.names, relay.numbers = RESULT_NAMES, ()
         self._stack.callback(relay.close)
         return relay.open(self.api(replica))
 

@@ -28,8 +28,7 @@ type LeaseOptions struct {
 	// Duration is the time for which others wait when this process dies. The default is 15 s.
 	Duration time.Duration
 	// StopBefore is the time that work has to stop: a hold that is not renewed counts as lost so long before its
-	// deadline. It is at most a third of Duration. The default is a twentieth, and at most 250 ms. With 1 s or more,
-	// a grant from the queue is always renewed before it is returned, so that it has its whole duration at once.
+	// deadline. It is at most a third of Duration. The default is a twentieth, and at most 250 ms.
 	StopBefore time.Duration
 	// Data is published with the grant, and has at most 4 KiB.
 	Data []byte
@@ -56,6 +55,9 @@ type LeaseOptions struct {
 	// Drain agrees to yield to a waiter of higher priority, and is the time that this holder needs to step down. It is
 	// at most 24 h, and may be [AtOnce]. By default only [Client.Yield] asks this holder to yield.
 	Drain time.Duration
+	// ActBeforeClaim returns a grant from the queue before its first renewal, which makes a hand-over one commit
+	// faster. The lease then runs out after 2 s if the program ends in its first 50 ms.
+	ActBeforeClaim bool
 }
 
 // wish is what a request asks for.
@@ -109,7 +111,7 @@ func (o LeaseOptions) complete() (LeaseOptions, error) {
 func (o LeaseOptions) body(id string) object {
 	body := object{"holder": o.Holder, "requestId": id, "duration": seconds(o.Duration).String()}
 	body["holderData"], body["labels"], body["reclaim"] = o.Data, o.Labels, o.Reclaim
-	maps.Copy(body, o.standing())
+	maps.Copy(body, o.bid())
 	return body
 }
 
@@ -193,8 +195,10 @@ func (c *Client) accept(
 	} else if !o.dueTime.IsZero() && !o.dueTime.Equal(granted.DueTime) {
 		return nil, errorf(Refused, "the grant ignores the due time, so it is given up: %s", tooOld)
 	}
-	validFor := time.Duration(grant.ValidFor)
-	h := unclaimedHold(newTerms(o.Duration, o.StopBefore), o.Duration, validFor, attemptSent, now())
+	var h *hold
+	if validFor := time.Duration(grant.ValidFor); o.ActBeforeClaim {
+		h = unclaimedHold(newTerms(o.Duration, o.StopBefore), o.Duration, validFor, attemptSent, now())
+	}
 	if h == nil {
 		if h, err = c.claim(ctx, granted.Token, o.LeaseOptions, sent, grant.MustRenew); h == nil {
 			return nil, err

@@ -11,7 +11,8 @@ import (
 // Config has the settings of a client. Its zero value reaches `tenured dev`.
 type Config struct {
 	// URLs are the HTTP addresses of the replicas. The default is TENURE_URLS, separated by commas. The first is asked
-	// first, and the others in a random order. A host name stands for all its addresses.
+	// first, and the others in a random order. A client moves to a replica that is clearly nearer. A host name stands
+	// for all its addresses.
 	URLs []string
 	// Discovery lets the client also use the replicas that the cluster advertises.
 	Discovery bool
@@ -68,5 +69,6 @@ func (c Config) transport() (*transport, error) {
 	// The clients of a replica that dies spread over the others.
 	others := t.endpoints[1:]
 	rand.Shuffle(len(others), func(i, j int) { others[i], others[j] = others[j], others[i] })
+	t.searchDue = now() + firstSearchDelay
 	return t, nil
 }

@@ -63,9 +63,7 @@ func (e *Election) Run(ctx context.Context, work func(context.Context, *Lease) e
 		return err
 	}
 	defer lease.resign()
-	ctx, cancel := endingWith(ctx, lease.hold.wanted)
-	defer cancel()
-	err = work(ctx, lease)
+	err = lease.perform(ctx, work)
 	if lost := lease.stepDown(); lost != nil && !errors.Is(err, lost) {
 		return errors.Join(lost, err)
 	}

@@ -23,6 +23,7 @@ type endpoint struct {
 	url       string
 	user      *url.Userinfo
 	secure    bool
+	port      string
 	addresses addresses
 	http      *http.Transport
 }
@@ -40,7 +41,7 @@ func (r *route) use(conn net.Conn) {
 }
 
 func (t *transport) newEndpoint(address url.URL) *endpoint {
-	e := &endpoint{user: address.User, secure: address.Scheme == "https"}
+	e := &endpoint{user: address.User, secure: address.Scheme == "https", port: cmp.Or(address.Port(), address.Scheme)}
 	address.User = nil
 	e.url, e.addresses.host = address.String(), address.Hostname()
 	dial := func(ctx context.Context, _, hostPort string) (net.Conn, error) {

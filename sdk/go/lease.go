@@ -31,6 +31,8 @@ type Lease struct {
 	set       *shardSet
 	dueTime   time.Time
 	completed atomic.Bool
+	nextDue   atomic.Pointer[time.Time]
+	result    atomic.Pointer[HoldResult]
 }
 
 func (c *Client) newLease(name, holder string, token uint64, number *int, h *hold) *Lease {
@@ -155,10 +157,12 @@ func (l *Lease) release(ctx context.Context, perReplica time.Duration, successor
 	if successor != "" {
 		body["successor"] = successor
 	}
-	err := l.sendRelease(ctx, &call{
-		request:        func() (string, object) { return l.client.path(l.name) + "/release", body },
-		read:           func(*message) (bool, *Error) { return true, nil },
-		attemptTimeout: perReplica,
+	err := report(body, l.result.Load(), nil, func(body object) error {
+		return l.sendRelease(ctx, &call{
+			request:        func() (string, object) { return l.client.path(l.name) + "/release", body },
+			read:           func(*message) (bool, *Error) { return true, nil },
+			attemptTimeout: perReplica,
+		})
 	})
 	// The hold has ended here, so others must not wait for its deadline.
 	if refusal := details(err); successor != "" && (refusal.Kind == Misuse || refusal.Kind == Refused) {

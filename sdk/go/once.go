@@ -1,6 +1,7 @@
 package tenure
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"time"
@@ -35,7 +36,7 @@ func (c *Client) Once(ctx context.Context, name string, due time.Time, options O
 	} else if err != nil || !options.AtMostOnce {
 		return run, err
 	}
-	if err := run.Complete(ctx); err != nil {
+	if err := run.complete(ctx, nil); err != nil {
 		run.resign()
 		return nil, err
 	}
@@ -44,7 +45,7 @@ func (c *Client) Once(ctx context.Context, name string, due time.Time, options O
 
 // RunOnce calls work unless the run is done, and tells whether it has called it. It waits as [Client.Once] does. If
 // work returns nil, the run is completed, even if ctx has ended. After an error or a panic the lease is only released,
-// so that a standby runs it again.
+// with a failure, so that a standby runs it again.
 //
 // The context of work ends with ctx, with the hold, and when the holder is asked to yield. Work that stops early must
 // return an error. RunOnce returns that error, or a [*LostError] if the hold has ended before the completion.
@@ -56,9 +57,7 @@ func (c *Client) RunOnce(
 		return false, err
 	}
 	defer run.resign()
-	wanted, cancel := endingWith(ctx, run.hold.wanted)
-	defer cancel()
-	if err := work(wanted, run); err != nil {
+	if err := run.perform(ctx, work); err != nil {
 		return true, err
 	}
 	return true, run.Complete(context.WithoutCancel(ctx))
@@ -67,17 +66,39 @@ func (c *Client) RunOnce(
 // DueTime returns the due time of a lease from [Client.Once], in UTC. It is zero for any other lease.
 func (l *Lease) DueTime() time.Time { return l.dueTime }
 
+// SetNextDue sets the due time of the run that follows. The completion sends it, so that the job can be overdue.
+func (l *Lease) SetNextDue(due time.Time) error {
+	due = time.Unix(due.Unix(), 0).UTC()
+	if l.dueTime.IsZero() {
+		return errorf(Misuse, "the lease %s has no due time, and so no next one: acquire it with Once", l.name)
+	} else if !due.After(l.dueTime) || due.Year() > 9999 {
+		return errorf(Misuse, "the next due time is %v, but must be after %v and before the year 10000", due, l.dueTime)
+	}
+	l.nextDue.Store(&due)
+	// A run that is completed already needs another completion to send it.
+	l.completed.Store(false)
+	return nil
+}
+
 // Complete marks the run as done, so that nobody is granted its due time or an earlier one again. The hold goes on,
 // and a repeat is harmless. It fails with a [*LostError] if the hold has ended at the cluster, so that another process
-// may run it again.
+// may run it again. It reports a success, unless [Lease.SetResult] has said otherwise.
 func (l *Lease) Complete(ctx context.Context) error {
+	return l.complete(ctx, cmp.Or(l.result.Load(), &HoldResult{}))
+}
+
+func (l *Lease) complete(ctx context.Context, result *HoldResult) error {
 	if l.dueTime.IsZero() {
 		return errorf(Misuse, "the lease %s has no due time to complete: acquire it with Once", l.name)
 	} else if l.completed.Load() {
+		l.result.CompareAndSwap(nil, result)
 		return nil
 	}
 	// A hold that counts as lost here may still last at the cluster, and then saves a second run.
-	_, err := l.client.transport.unary(ctx, l.client.path(l.name)+"/complete", object{"token": l.token})
+	err := report(object{"token": l.token}, result, l.nextDue.Load(), func(body object) error {
+		_, err := l.client.transport.unary(ctx, l.client.path(l.name)+"/complete", body)
+		return err
+	})
 	switch failure := details(err); {
 	case err == nil:
 		l.completed.Store(true)

@@ -43,18 +43,30 @@ func TestAListHasAllPagesAndClosingReleases(t *testing.T) {
 	equal(t, []any{len(leases), leases[2].State}, []any{3, "FREE"})
 }
 
-func TestAGrantFromTheQueueIsRenewedSoon(t *testing.T) {
+func TestAGrantFromTheQueueIsRenewedBeforeItIsReturned(t *testing.T) {
 	client := connect(t)
 	first := must(client.TryAcquire(t.Context(), "claim", long))
 	waiter := enqueue(t, client, "claim", 1)
 	check(first.Release(t.Context()))
 	lease := <-waiter
 	equal(t, lease.Token() > first.Token(), true)
+	equal(t, lease.Remaining() > claimTime, true)
+}
+
+func TestWithActBeforeClaimAGrantIsReturnedAtOnceAndRenewedSoon(t *testing.T) {
+	client, options := connect(t), long
+	lease := must(client.TryAcquire(t.Context(), "act", long))
+	options.ActBeforeClaim, options.OnQueued = true, func(int) { check(lease.Release(t.Context())) }
+	// A grant that comes late, as on a busy machine, is claimed first all the same.
+	for round := 0; lease.Remaining() > claimTime; round++ {
+		equal(t, round < 20, true)
+		lease = must(client.Acquire(t.Context(), "act", options))
+	}
 	for lease.Remaining() <= claimTime {
 		equal(t, lease.Remaining() > 0, true)
 		time.Sleep(10 * time.Millisecond)
 	}
-	equal(t, must(client.Get(t.Context(), "claim")).ExpiresIn > 10*time.Second, true)
+	equal(t, must(client.Get(t.Context(), "act")).ExpiresIn > 10*time.Second, true)
 }
 
 func TestACancelledWaiterLeavesTheQueue(t *testing.T) {

@@ -46,6 +46,8 @@ type transport struct {
 	mutex sync.Mutex
 	// endpoints begins with the one in use. One that fails goes to the end.
 	endpoints []*endpoint
+	// searchDue is the time of the next search for a nearer replica. It is noTime from a search until a failure.
+	searchDue time.Duration
 }
 
 func (t *transport) list() []*endpoint {
@@ -70,6 +72,7 @@ func (t *transport) avoid(e *endpoint) {
 	t.mutex.Lock()
 	defer t.mutex.Unlock()
 	moveToEnd(t.endpoints, e)
+	t.searchDue = now() + searchDelayAfterFailure
 }
 
 func (t *transport) disconnect() {
@@ -185,6 +188,7 @@ func (t *transport) attempt(ctx context.Context, e *endpoint, c *call, timeout t
 
 func (t *transport) answered(e *endpoint) {
 	t.served.Store(true)
+	t.lookForNearer()
 	if t.discovery != nil {
 		t.discovery.answered(e)
 	}

@@ -35,6 +35,8 @@ type Event struct {
 	// Reason says why the hold before the change ended, if one did.
 	Reason   string
 	Revision uint64 `json:",string"`
+	// Result tells how the work of that hold went. It is nil unless its holder has said it.
+	Result *HoldResult
 }
 
 // Update has the next changes of a watch. It has none if it only tells that the watch has begun or is alive.

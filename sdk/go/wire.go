@@ -40,6 +40,12 @@ type LeaseInfo struct {
 	// DueTime is that of the run for which the lease is held, and DoneUntil the newest one that was completed. Each is
 	// zero if there is none.
 	DueTime, DoneUntil time.Time
+	// Results is nil until a hold has had a result.
+	Results *Results
+	// JobState is "FAILING", "OVERDUE", "WITHOUT_RUNNER", "PAUSED", "RUNNING" or "IDLE" for a job, and otherwise empty.
+	JobState string
+	// NextDueTime is that of the next run of a job, or zero.
+	NextDueTime time.Time
 }
 
 // wireLease is a lease whose durations and share have the form of the API.
@@ -48,11 +54,16 @@ type wireLease struct {
 	Duration, ExpiresIn seconds
 	YieldIn             *seconds
 	Share               struct{ Limit, Weight uint32 }
+	Job                 struct {
+		State string
+		Next  struct{ DueTime time.Time }
+	}
 }
 
 func (w wireLease) info() LeaseInfo {
 	w.LeaseInfo.Duration, w.LeaseInfo.ExpiresIn = time.Duration(w.Duration), time.Duration(w.ExpiresIn)
 	w.LeaseInfo.YieldIn, w.Limit, w.Weight = (*time.Duration)(w.YieldIn), int(w.Share.Limit), int(w.Share.Weight)
+	w.JobState, w.NextDueTime = w.Job.State, w.Job.Next.DueTime
 	return w.LeaseInfo
 }
 

@@ -182,6 +182,29 @@ export interface LeaseInfo {
   dueTime?: Date;
   /** The newest due time that was completed. */
   doneUntil?: Date;
+  /** How the work went, once a hold has had a result. */
+  results?: Results;
+  jobState?: 'FAILING' | 'OVERDUE' | 'WITHOUT_RUNNER' | 'PAUSED' | 'RUNNING' | 'IDLE';
+  /** The due time of the next run of a job. */
+  nextDueTime?: Date;
+}
+
+/** How the work of a hold went. */
+export interface HoldResult {
+  failed: boolean;
+  /** A whole number of the holder's choice, with 32 bits. The default is 0. */
+  code?: number;
+  /** An explanation, which is cut to 256 bytes. Everybody who may read the lease sees it. */
+  message?: string;
+}
+
+/** The sum of the results of a lease. */
+export interface Results {
+  /** The number of failures in a row. */
+  failures: number;
+  last: HoldResult;
+  lastTime?: Date;
+  lastSuccessTime?: Date;
 }
 
 /** One change of one lease. */
@@ -192,6 +215,8 @@ export interface LeaseEvent {
   previousHolder?: string;
   /** The reason why the hold before the change ended. */
   reason?: string;
+  /** How the work of that hold went. */
+  result?: HoldResult;
   revision: number;
 }
 
@@ -315,6 +340,8 @@ export interface Lease {
   remainingMs(): number;
   /** Reads the clock, and throws a {@link LeaseLostError} if the hold is over. */
   check(): void;
+  /** Says how the work went. The completion or the release sends it, and the cluster keeps the first it gets. */
+  setResult(result: HoldResult): void;
   /** Replaces the holder data (at most 4 KiB). Rejects with a {@link LeaseLostError} if the hold is over. */
   publish(data: string | Uint8Array, options?: Abortable): Promise<void>;
   /**
@@ -331,10 +358,12 @@ export interface Lease {
 /** The hold for one run of a job. */
 export interface Run extends Lease {
   readonly dueTime: Date;
+  /** Sets the due time of the run that follows. The completion sends it, so that the job can be overdue. */
+  setNextDue(due: Date): void;
   /**
    * Marks the run as done, so that nobody is granted its due time or an earlier one again. The hold goes on, and a
    * repeat is harmless. Rejects with a {@link LeaseLostError} if the hold has ended at the cluster, so that another
-   * process may run it again.
+   * process may run it again. It reports a success, unless `setResult` has said otherwise.
    */
   complete(options?: Abortable): Promise<void>;
 }

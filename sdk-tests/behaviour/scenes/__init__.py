@@ -1,5 +1,16 @@
 """The scenes. Importing a module registers its scenes, and those that wait longest come first."""
 
-from . import addresses, causes, credentials, handover, holds, options, runs, shards, sharing
+from . import addresses, causes, credentials, handover, holds, options, results, runs, shards, sharing
 
-__all__ = ["addresses", "causes", "credentials", "handover", "holds", "options", "runs", "shards", "sharing"]
+__all__ = [
+    "addresses",
+    "causes",
+    "credentials",
+    "handover",
+    "holds",
+    "options",
+    "results",
+    "runs",
+    "shards",
+    "sharing",
+]

@@ -28,10 +28,10 @@ def wrong_option_is_refused_by_name(stage: Stage) -> None:
     for do in "acquire", "campaign":
         expect_named(driver.must_fail(do, name=name, duration_ms=0.000015), "duration")
         if option := DURATION_OPTION.get(stage.sdk):
-            expect_named(driver.must_fail(do, name=name, extra={"ttl": 60}), "ttl")
+            expect_named(driver.must_fail(do, name=name, extra={"duration_secs": 60}), "duration_secs")
             expect_named(driver.must_fail(do, name=name, extra={option: True}), "duration")
     if stage.sdk in DURATION_OPTION:
-        expect_named(driver.must_fail("connect", extra={"address": url}), "address")
+        expect_named(driver.must_fail("connect", extra={"url": url}), "url")
     expect(not stage.world.plain.lease(name), "a call with a wrong option has made the lease")
 
 

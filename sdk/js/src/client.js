@@ -5,8 +5,10 @@ import { Election } from './election.js';
 import { misuse, ofNewCall } from './errors.js';
 import { ShardGroup } from './group.js';
 import { Keeper } from './keeper.js';
-import { completeFirst, dueTimeOf, perform } from './once.js';
-import { CLIENT, checkCount, checkOptions, LEASE, LIST, ONCE, REQUEST, WATCH, WORKER, YIELD } from './options.js';
+import { completeFirst, perform } from './once.js';
+import {
+  CLIENT, checkCount, checkOptions, dueTimeOf, LEASE, LIST, ONCE, REQUEST, WATCH, WORKER, YIELD,
+} from './options.js';
 import { acquireAll } from './several.js';
 import { link } from './signals.js';
 import { delayOf } from './standing.js';

@@ -3,6 +3,7 @@ import { uniqueHolder } from './acquire.js';
 import { isTemporary, misuse } from './errors.js';
 import { resign } from './lease.js';
 import { ABORTABLE, checkOptions, LEASE } from './options.js';
+import { noteException } from './result.js';
 import { link, sleep } from './signals.js';
 
 const CAMPAIGN_RETRY_DELAY_MS = 500;
@@ -53,6 +54,7 @@ export class Election {
       return result;
     } catch (error) {
       checkWanted(lease);
+      noteException(lease, error, signal);
       throw error;
     } finally {
       await resign(lease);

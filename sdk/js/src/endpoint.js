@@ -1,7 +1,7 @@
 // Makes and keeps the connections to one URL. Its host name may stand for several replicas.
 import http from 'node:http';
 import https from 'node:https';
-import { isIP } from 'node:net';
+import { connect, isIP } from 'node:net';
 import { nameOf } from './names.js';
 
 /** @typedef {import('./names.js').Address} Address */
@@ -86,6 +86,22 @@ export class Endpoint {
     const known = this.#name?.known.map((it) => it.address) ?? [];
     this.#failed = [...this.#failed.filter((it) => it !== address && known.includes(it)), address];
     return true;
+  }
+
+  /**
+   * Returns the milliseconds in which the host accepts a connection, or Infinity.
+   * @param {number} timeout
+   * @returns {Promise<number>}
+   */
+  timeToConnect(timeout) {
+    const host = this.#inOrder()[0]?.address ?? this.#url.hostname.replace(/^\[|\]$/g, '');
+    const port = Number(this.#url.port) || (this.#protocol === https ? 443 : 80);
+    const socket = connect({ host, port, timeout, lookup: this.#lookup.bind(this) }).unref();
+    const begun = performance.now();
+    return new Promise((resolve) => {
+      socket.on('connect', () => resolve(performance.now() - begun));
+      for (const failure of ['error', 'timeout']) socket.on(failure, () => resolve(Infinity));
+    }).finally(() => socket.destroy());
   }
 
   close() {

@@ -2,7 +2,8 @@ import { once } from 'node:events';
 import { now } from './clock.js';
 import { misuse, ofNewCall, TenureError } from './errors.js';
 import { renewCall } from './keeper.js';
-import { ABORTABLE, checkOptions, RELEASE } from './options.js';
+import { ABORTABLE, checkOptions, dueTimeOf, RELEASE } from './options.js';
+import { checkResult, report, results, SUCCESS } from './result.js';
 import { delayed, link, unlessAborted } from './signals.js';
 import { first } from './transport.js';
 import { base64 } from './wire.js';
@@ -35,6 +36,8 @@ export class Lease {
   /** The function that sends a release. Those of shards wait for their turn. */
   #inTurn;
   #isCompleted = false;
+  /** The run that follows, in the form of the API. */
+  #next;
 
   constructor({ transport, keeper, track, path, name, holder, options, dueTime = '', inTurn }, hold) {
     this.#inTurn = inTurn ?? ((send) => send());
@@ -92,21 +95,43 @@ export class Lease {
     const published = this.#published.then(async () => {
       const { signal, unlink } = link(options.signal, this.signal);
       const sent = now();
-      const { results } = await first(this.#transport.run(renewCall(items, { signal }))).finally(unlink);
-      this.#hold.apply(results[0], sent);
+      const answer = await first(this.#transport.run(renewCall(items, { signal }))).finally(unlink);
+      this.#hold.apply(answer.results[0], sent);
       this.check();
     });
     this.#published = published.catch(() => {});
     await published;
   }
 
+  setResult(result) {
+    results.set(this, checkResult(result));
+  }
+
+  setNextDue(due) {
+    const dueTime = dueTimeOf(due);
+    if (!(new Date(dueTime) > this.dueTime)) throw misuse(`the next due time ${dueTime} must be after that of a run`);
+    this.#next = { dueTime };
+    // A run that is completed already needs another completion to send it.
+    this.#isCompleted = false;
+  }
+
+  static completeWithoutResult(run, signal) {
+    return run.#sendCompletion(undefined, signal);
+  }
+
   async complete(options = {}) {
     const { signal } = checkOptions('complete', options, ABORTABLE, this.#options);
     if (!this.dueTime) throw misuse(`the lease ${this.name} has no due time to complete: acquire it with once`);
-    if (this.#isCompleted) return;
+    const result = results.get(this) ?? SUCCESS;
+    if (this.#isCompleted) results.set(this, result);
+    else await this.#sendCompletion(result, signal);
+  }
+
+  async #sendCompletion(result, signal) {
+    const send = (fields) => this.#transport.unary(`${this.#path}/complete`, { token: this.token, ...fields }, signal);
     try {
       // A hold that counts as lost here may still last at the cluster, and then saves a second run.
-      await this.#transport.unary(`${this.#path}/complete`, { token: this.token }, signal);
+      await report({ result, next: this.#next }, send);
       this.#isCompleted = true;
     } catch (error) {
       if (error?.reason !== 'HOLD_ENDED') throw ofNewCall(error);
@@ -127,12 +152,15 @@ export class Lease {
   }
 
   async #sendRelease(call, successor) {
+    const result = results.get(this);
+    const send = (body) =>
+      report({ result }, (fields) => first(this.#transport.run({ ...call, body: { ...body, ...fields } })));
     try {
-      await first(this.#transport.run(successor ? { ...call, body: { ...call.body, successor } } : call));
+      await send(successor ? { ...call.body, successor } : call.body);
     } catch (error) {
       if (!successor || !['misuse', 'refused'].includes(error?.kind)) throw error;
       // The hold has ended here, so others must not wait for its deadline.
-      await first(this.#transport.run(call));
+      await send(call.body);
       throw new TenureError(error.kind, `the lease is released, but without a successor: ${error.message}`, error);
     }
   }

@@ -1,22 +1,9 @@
 // Runs a job once for each due time.
-import { types } from 'node:util';
-import { misuse } from './errors.js';
-import { resign } from './lease.js';
+import { Lease, resign } from './lease.js';
+import { noteException } from './result.js';
 import { link } from './signals.js';
 
 /** @typedef {import('../index.d.ts').Run} Run */
-
-/**
- * Returns a due time in the form of the API.
- * @param {Date} due
- * @returns {string}
- */
-export function dueTimeOf(due) {
-  if (!(types.isDate(due) && due.getTime() >= 1000 && due.getUTCFullYear() <= 9999)) {
-    throw misuse('due must be a Date after 1970: the time for which the run is scheduled');
-  }
-  return due.toISOString().replace(/\.\d+Z$/, 'Z');
-}
 
 /**
  * Completes a run before its work, or else releases it.
@@ -26,7 +13,7 @@ export function dueTimeOf(due) {
  */
 export async function completeFirst(run, signal) {
   try {
-    await run.complete({ signal });
+    await Lease.completeWithoutResult(run, signal);
   } catch (error) {
     await resign(run);
     throw error;
@@ -45,6 +32,9 @@ export async function perform(run, work, outer) {
   try {
     await work(signal, run);
     await run.complete();
+  } catch (error) {
+    noteException(run, error, signal);
+    throw error;
   } finally {
     unlink();
     await resign(run);

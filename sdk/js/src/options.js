@@ -1,5 +1,7 @@
 // Checks the options of calls, because JavaScript has no compiler that would. No message shows a value.
+import { types } from 'node:util';
 import { misuse } from './errors.js';
+import { warn } from './warnings.js';
 
 /** @typedef {(value: unknown, name: string) => unknown} Check Returns the value to use, or throws. */
 /** @typedef {Record<string, Check>} Checks The options of a call, by name. */
@@ -7,6 +9,11 @@ import { misuse } from './errors.js';
 const MAX_LIMIT = 2 ** 32 - 1;
 const MAX_SHARDS = 131_072;
 const MAX_DELAY_MS = 24 * 3600 * 1000;
+/** The number of ignored fields of which a process is warned. */
+const MAX_WARNINGS = 100;
+
+/** @type {Set<string>} */
+const warned = new Set();
 
 /**
  * Reads a string as a number, because variables of the environment are strings.
@@ -122,7 +129,26 @@ export const WATCH = { name: unchecked, afterRevision: unchecked, sendInitial: u
 export const checkCount = (count) => whole(1, MAX_SHARDS)(count, 'count');
 
 /**
- * Returns a checked copy of the options. Throws the kind "misuse" for one that the call would ignore.
+ * Returns a due time in the form of the API.
+ * @param {Date} due
+ * @returns {string}
+ */
+export function dueTimeOf(due) {
+  if (!(types.isDate(due) && due.getTime() >= 1000 && due.getUTCFullYear() <= 9999)) {
+    throw misuse('due must be a Date after 1970: the time for which the run is scheduled');
+  }
+  return due.toISOString().replace(/\.\d+Z$/, 'Z');
+}
+
+/**
+ * Returns a name without what people remember wrongly: capitals, separators, the unit and the plural.
+ * @param {string} name
+ */
+const stem = (name) => name.toLowerCase().replace(/[-_]|(ms|millis|(milli)?seconds|secs?|s)$/g, '');
+
+/**
+ * Returns a checked copy of the options. Throws the kind "misuse" for a misspelt one. Warns of other fields, because
+ * programs pass objects that have more than options.
  * @param {string} call The name of the call in messages.
  * @param {Record<string, unknown> | undefined} options
  * @param {Checks} checks
@@ -131,12 +157,22 @@ export const checkCount = (count) => whole(1, MAX_SHARDS)(count, 'count');
  */
 export function checkOptions(call, options = {}, checks = ABORTABLE, inEffect = {}) {
   const known = Object.keys(checks);
-  if (Object.prototype.toString.call(options) !== '[object Object]' || isSignal(options)) {
+  const isAbortable = isSignal(options?.signal);
+  if ((Object.prototype.toString.call(options) !== '[object Object]' && !isAbortable) || isSignal(options)) {
     throw misuse(`the options of ${call} must be an object with fields of these names: ${known.join(', ')}`);
   }
   for (const [name, value] of Object.entries(options)) {
     if (known.includes(name) || value === undefined || value === inEffect[name]) continue;
-    throw misuse(`${call} has no option ${JSON.stringify(name)}: use one of ${known.join(', ')}`);
+    const unknown = `${call} has no option ${JSON.stringify(name)}`;
+    const meant = known.find((it) => stem(it) === stem(name) && options[it] === undefined);
+    if (meant) throw misuse(`${unknown}: use ${meant}`);
+    // A run or a worker would be another kind of hold than the program has asked for.
+    if ((checks === ONCE || checks === WORKER) && Object.hasOwn(HOLD, name)) {
+      throw misuse(`${unknown}: use one of ${known.join(', ')}`);
+    }
+    if (warned.has(unknown) || warned.size >= MAX_WARNINGS) continue;
+    warned.add(unknown);
+    warn(`${unknown}, and ignores it: its options are ${known.join(', ')}`);
   }
   const given = known.map((name) => /** @type {const} */ ([name, options[name]])).filter(([, it]) => it !== undefined);
   return Object.fromEntries(given.map(([name, value]) => [name, value === null ? null : checks[name](value, name)]));

@@ -3,6 +3,7 @@ import { now } from './clock.js';
 import { Discovery } from './discovery.js';
 import { Endpoint } from './endpoint.js';
 import { isTemporary, parseMessage, TenureError } from './errors.js';
+import { Nearest } from './nearest.js';
 import { sleep } from './signals.js';
 import { Outage, warn } from './warnings.js';
 import { seconds } from './wire.js';
@@ -40,6 +41,7 @@ export class Transport {
   /** The endpoints in the order in which they are tried. */
   #endpoints;
   #discovery;
+  #nearest = new Nearest();
   #outage = new Outage();
   #preparation;
 
@@ -170,6 +172,7 @@ export class Transport {
     endpoint.faults.clear();
     this.#outage.end();
     this.#discovery?.answered(endpoint);
+    this.#nearest.search(this.#endpoints);
     this.#preparation ??= setTimeout(() => this.#endpoints.forEach((it) => it.prepare()), PREPARE_DELAY_MS).unref();
   }
 
@@ -179,6 +182,7 @@ export class Transport {
     const isNews = status === 'RESOURCE_EXHAUSTED' || endpoint.avoid(agent, address);
     if (isNews && this.#endpoints[0] === endpoint) this.#endpoints.push(this.#endpoints.shift());
     this.#discovery?.hurry();
+    this.#nearest.failed();
   }
 
   #send(endpoint, call, timeoutMs) {

@@ -5,6 +5,11 @@ export const millis = (text = '0s') => Math.round(parseFloat(text) * 1e6) / 1000
 export const base64 = (data) => Buffer.from(data).toString('base64');
 
 const dateOf = (text) => (text ? new Date(text) : undefined);
+const resultOf = ({ failed = false, code = 0, message = '' } = {}) => ({ failed, code, message });
+
+function resultsOf({ failures = 0, last, lastTime, lastSuccessTime }) {
+  return { failures, last: resultOf(last), lastTime: dateOf(lastTime), lastSuccessTime: dateOf(lastSuccessTime) };
+}
 
 export function leaseInfo(lease = {}) {
   const { namespace, name, state, holder = '', labels = {}, annotations = {}, waiters = 0 } = lease;
@@ -24,9 +29,13 @@ export function leaseInfo(lease = {}) {
     shards: lease.shards ?? 0,
     dueTime: dateOf(lease.dueTime),
     doneUntil: dateOf(lease.doneUntil),
+    results: lease.results && resultsOf(lease.results),
+    jobState: lease.job?.state,
+    nextDueTime: dateOf(lease.job?.next?.dueTime),
   };
 }
 
-export function leaseEvent({ type, lease, previousHolder, reason, revision = 0 }) {
-  return { type, lease: leaseInfo(lease), previousHolder, reason, revision: Number(revision) };
+export function leaseEvent({ type, lease, previousHolder, reason, revision = 0, result }) {
+  const event = { type, lease: leaseInfo(lease), previousHolder, reason, revision: Number(revision) };
+  return result ? { ...event, result: resultOf(result) } : event;
 }

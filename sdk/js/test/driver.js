@@ -28,6 +28,8 @@ const LEASE_OPTIONS = {
 };
 const YIELD_OPTIONS = { drain_ms: 'drainMs', successor: 'successor' };
 
+class WorkFailed extends Error {}
+
 let client;
 const leases = new Map();
 const groups = new Map();
@@ -81,6 +83,11 @@ const COMMANDS = {
     return { lost: await comes(lease.lost, wait_ms), reason: lease.signal.reason?.message ?? null };
   },
   release: ({ name, successor }) => leases.get(name).release({ successor }),
+  set_result: ({ name, fail, code, message }) => leases.get(name).setResult({ failed: fail, code, message }),
+  async results({ name }) {
+    const { failures, last } = (await client.get(name)).results;
+    return { failures, ...last };
+  },
   async yield(command) {
     await client.requestYield(command.name, optionsOf(command, YIELD_OPTIONS));
   },
@@ -111,8 +118,11 @@ const COMMANDS = {
   },
   complete: ({ name }) => leases.get(name).complete(),
   async run_once(command) {
-    const failure = new Error('the work fails, as the command asks');
-    const work = () => (command.fail ? Promise.reject(failure) : undefined);
+    const failure = command.cancel ? AbortSignal.abort().reason : new WorkFailed('the work fails, as the command asks');
+    const work = (_, run) => {
+      if (command.next_due_ms) run.setNextDue(new Date(command.next_due_ms));
+      if (command.fail || command.cancel) throw failure;
+    };
     try {
       return { ran: await client.runOnce(command.name, new Date(command.due_ms), work, onceOptions(command)) };
     } catch (error) {

@@ -58,7 +58,7 @@ test('an unreferenced lease is renewed, and another one keeps the process alive'
   assert.equal(output, 'renewed\n');
 });
 
-test('every call refuses an option that it would ignore', async (t) => {
+test('every call refuses a misspelt option, and what is no object', async (t) => {
   const client = connect(t);
   const [lease, election] = [await client.acquire('options'), client.election('options-vote')];
   const calls = [
@@ -80,7 +80,8 @@ test('every call refuses an option that it would ignore', async (t) => {
     (options) => lease.release(options),
   ];
   for (const call of calls) {
-    await assert.rejects(async () => call({ timeout: 5 }), { kind: 'misuse', message: /no option "timeout"/ });
+    const misspelt = { Signal: 1, url: 1, duration: 1 };
+    await assert.rejects(async () => call(misspelt), { kind: 'misuse', message: /: use (signal|urls|durationMs)$/ });
     for (const options of [5000, 'http://a:1', ['http://a:1'], AbortSignal.abort()]) {
       await assert.rejects(async () => call(options), { kind: 'misuse', message: /must be an object/ });
     }
@@ -88,8 +89,20 @@ test('every call refuses an option that it would ignore', async (t) => {
   for (const [name, value] of Object.entries({ durationMs: '15s', reclaim: 'false', signal: new AbortController() })) {
     await assert.rejects(client.acquire('never', { [name]: value }), { kind: 'misuse', message: new RegExp(name) });
   }
-  await assert.rejects(election.campaign({ durationMs: 1000 }), /no option "durationMs"/);
   assert.equal(await client.get('never'), null);
+});
+
+test('options may have further fields, each of which is warned of once', async (t) => {
+  const [client, { mock }] = [connect(t), t.mock.method(process, 'emitWarning', () => {})];
+  const job = { name: 'further', durationMs: 60_000, duration: 'long', run() {} };
+  await (await client.acquire(job.name, job)).release();
+  await client.acquire(job.name, job);
+  const controller = new AbortController();
+  assert.equal((await client.get(job.name, controller)).durationMs, 60_000);
+  controller.abort();
+  await assert.rejects(client.get(job.name, controller), { name: 'AbortError' });
+  const named = mock.calls.flatMap((call) => /no option "(\w+)"/.exec(call.arguments[0])?.[1] ?? []);
+  assert.deepEqual(named, ['name', 'duration', 'run']);
 });
 
 test('a grant must repeat share and priority', () => {

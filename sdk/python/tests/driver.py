@@ -6,6 +6,7 @@ import asyncio
 import json
 import sys
 import traceback
+from concurrent.futures import CancelledError
 from contextlib import suppress
 from datetime import datetime, timedelta, timezone
 from typing import Any
@@ -21,6 +22,7 @@ DURATIONS = {
     "drain_ms": "drain",
 }
 NO_OPTIONS = ("do", "name", "as", "wait_ms", "steps", "typed", "extra", "count", "due_ms", "fail")
+NO_OPTIONS += ("cancel", "next_due_ms")
 
 
 def wait_of(command: Json) -> float:
@@ -86,6 +88,14 @@ class Driver:
         self.leases[command["name"]].release(**options_of(command))
         return {}
 
+    def set_result(self, command: Json) -> Json:
+        self.leases[command["name"]].set_result(tenure.HoldResult(command["fail"], command["code"], command["message"]))
+        return {}
+
+    def results(self, command: Json) -> Json:
+        results = self.client.get(command["name"]).results
+        return {"failures": results.failures, **vars(results.last)}
+
     def request_yield(self, command: Json) -> Json:
         self.client.request_yield(command["name"], **options_of(command))
         return {}
@@ -124,9 +134,13 @@ class Driver:
         return {}
 
     def run_once(self, command: Json) -> Json:
-        with suppress(WorkFailed), self._once(command) as run:
+        with suppress(WorkFailed, CancelledError), self._once(command) as run:
+            if run and "next_due_ms" in command:
+                run.set_next_due(datetime.fromtimestamp(command["next_due_ms"] / 1e3, timezone.utc))
+            if run and command.get("cancel"):
+                raise CancelledError
             if run and command.get("fail"):
-                raise WorkFailed
+                raise WorkFailed("the work fails, as the command asks")
         return {"ran": run is not None}
 
     def _once(self, command: Json) -> tenure.Once:

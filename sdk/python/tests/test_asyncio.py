@@ -104,3 +104,11 @@ def test_the_recipes_work_with_await(run):
             until(lambda: list(shards.owned()) == [0, 1])
 
     run(test)
+
+
+def test_a_client_and_its_lease_outlive_an_event_loop(cluster, namespace):
+    client = tenure.aio.Client(cluster.urls, namespace=namespace)
+    for _ in range(4):
+        lease = asyncio.run(client.lease("a").acquire())
+        assert asyncio.run(lease.release())
+    asyncio.run(client.close())

@@ -57,12 +57,28 @@ def test_deadlines_count_from_before_the_send(cluster, connect):
                 time.sleep(0.05)
 
 
-def test_a_grant_from_the_queue_is_renewed_soon(client, pool):
+def test_without_claim_first_a_grant_from_the_queue_is_returned_at_once_and_renewed_soon(client, pool):
+    def wait():
+        with client.lease("a", duration=600, claim_first=False) as lease:
+            at_first = lease.remaining()
+            until(lambda: lease.remaining() > 2)
+            return at_first
+
+    def hand_over():
+        with client.lease("a"):
+            waiter = pool.submit(wait)
+            until(lambda: client.get("a").waiters)
+        return waiter.result()
+
+    # A grant that comes late, as on a busy machine, is claimed first all the same.
+    assert any(hand_over() <= 2 for _ in range(20))
+
+
+def test_a_grant_from_the_queue_is_renewed_before_it_is_believed(client, pool):
     with client.lease("a"):
-        waiter = pool.submit(client.lease("a", duration=600).acquire)
+        waiter = pool.submit(lambda: client.lease("a", duration=600).acquire().remaining())
         until(lambda: client.get("a").waiters)
-    until(lambda: waiter.result().remaining() > 2)
-    assert client.get("a").expires_in > 2
+    assert waiter.result() > 2
 
 
 def test_a_lost_answer_makes_no_second_change(cluster, connect, client):

@@ -28,7 +28,20 @@ def test_another_thread_may_release_for_the_holder(client, other):
     assert not client.get("a").held and not told.is_set()
 
 
-def test_another_thread_cannot_release_the_lease_of_a_block(client, other):
+def test_a_block_may_release_through_another_thread_or_task(cluster, namespace, client, other):
+    async def main():
+        async with tenure.aio.Client(cluster.urls, namespace=namespace) as client:
+            lock = client.lease("b")
+            async with await lock.acquire():
+                return await asyncio.shield(lock.release())
+
+    lock = client.lease("a")
+    with lock.acquire():
+        assert other(lock.release) and not client.get("a").held
+    assert asyncio.run(main())
+
+
+def test_a_denied_thread_cannot_release_the_lease_of_a_block(client, other):
     lock = client.lease("a")
     with lock.acquire() as lease:
         assert other(lock.acquire, False) is None

@@ -13,7 +13,32 @@ import (
 	tenure "tenure.dev/sdk/go"
 )
 
-var errWork = errors.New("the work fails, as the command asks")
+type workFailed struct{}
+
+func (workFailed) Error() string { return "the work fails, as the command asks" }
+
+func (c command) work(_ context.Context, run *tenure.Lease) (err error) {
+	switch {
+	case c.NextDue != 0:
+		err, _ = call(run, "SetNextDue", time.UnixMilli(c.NextDue))[0].(error)
+	case c.Cancel:
+		err = context.Canceled
+	case c.Fail:
+		err = fmt.Errorf("in the driver: %w", workFailed{})
+	}
+	return err
+}
+
+func (d *driver) results(ctx context.Context, name string, result answer) error {
+	lease, err := d.client.Get(ctx, name)
+	if err == nil {
+		results := get(lease, "Results")
+		last := get(results, "Last")
+		result["failures"], result["failed"] = get(results, "Failures"), get(last, "Failed")
+		result["code"], result["message"] = get(last, "Code"), get(last, "Message")
+	}
+	return err
+}
 
 func (d *driver) group(waiting context.Context, c command, result answer) (err error) {
 	name := cmp.Or(c.As, c.Name)
@@ -55,14 +80,9 @@ func (d *driver) nextShard(waiting context.Context, name string, result answer) 
 func (d *driver) once(ctx context.Context, c command, result answer) error {
 	due, options := time.UnixMilli(c.Due), fields{"LeaseOptions": c.options(), "AtMostOnce": c.AtMostOnce}
 	if c.Do == "run_once" {
-		results := call(d.client, "RunOnce", ctx, c.Name, due, options, func(context.Context, *tenure.Lease) error {
-			if c.Fail {
-				return errWork
-			}
-			return nil
-		})
+		results := call(d.client, "RunOnce", ctx, c.Name, due, options, c.work)
 		result["ran"] = results[0]
-		if err, _ := results[1].(error); err != errWork {
+		if err, _ := results[1].(error); !errors.Is(err, workFailed{}) && err != context.Canceled {
 			return err
 		}
 		return nil

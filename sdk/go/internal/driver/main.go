@@ -34,7 +34,10 @@ type command struct {
 	Wait                 float64  `json:"wait_ms"`
 	Leases               []command
 	Count                int
-	Keep, Fail           bool
+	Keep, Fail, Cancel   bool
+	Code                 int32
+	Message              string
+	NextDue              int64 `json:"next_due_ms"`
 	Due                  int64 `json:"due_ms"`
 	AtMostOnce           bool  `json:"at_most_once"`
 }
@@ -105,6 +108,8 @@ func (d *driver) run(c command, result answer) (err error) {
 		options := fields{"Drain": delay(c.Drain), "Successor": c.Successor}
 		err, _ = call(d.client, "Yield", ctx, c.Name, options)[1].(error)
 		return err
+	case c.Do == "results":
+		return d.results(ctx, c.Name, result)
 	case c.Do == "subleases":
 		return d.subleases(c.Name, result)
 	case slices.Contains([]string{"join", "next_shard", "leave", "close_group"}, c.Do):
@@ -133,6 +138,8 @@ func use(waiting context.Context, lease *tenure.Lease, c command, result answer)
 		err, _ = call(lease, "ReleaseTo", context.Background(), c.Successor)[0].(error)
 	case c.Do == "release":
 		err = lease.Release(context.Background())
+	case c.Do == "set_result":
+		call(lease, "SetResult", fields{"Failed": c.Fail, "Code": c.Code, "Message": c.Message})
 	case c.Do == "complete":
 		err, _ = call(lease, "Complete", context.Background())[0].(error)
 	case c.Do == "yielding":

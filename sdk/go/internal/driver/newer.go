@@ -43,7 +43,7 @@ func set(target any, values fields) {
 }
 
 func get(source any, name string) any {
-	return present(reflect.ValueOf(source).FieldByName(name)).Interface()
+	return present(reflect.Indirect(reflect.ValueOf(source)).FieldByName(name)).Interface()
 }
 
 // call returns the results of a method. Arguments of the type fields become structs of their parameter.

@@ -9,7 +9,7 @@ from ._core.watch import WatchOptions
 from ._current import current_lease
 from ._durations import Timespan
 from ._errors import LeaseLost, Misuse, NotAcquired, NotApplied, OutcomeUnknown, Refused, Relist, TenureError
-from ._info import Event, HoldInfo, Leader, LeaseInfo, Listing, Node, Waiter
+from ._info import Event, HoldInfo, HoldResult, Leader, LeaseInfo, Listing, Node, Results, Waiter
 from ._names import safe_name
 from ._sync.client import Client
 from ._sync.lease import Lease, Lock, Lost, YieldRequested
@@ -25,6 +25,7 @@ __all__ = [
     "Event",
     "Heartbeat",
     "HoldInfo",
+    "HoldResult",
     "Leader",
     "Lease",
     "LeaseArguments",
@@ -46,6 +47,7 @@ __all__ = [
     "PutOptions",
     "Refused",
     "Relist",
+    "Results",
     "Run",
     "ShardGroup",
     "Shards",

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import math
+import sys
 import weakref
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from contextlib import contextmanager
@@ -10,10 +11,11 @@ from typing import TYPE_CHECKING, Generic, overload
 
 from ._core import calls, several
 from ._core.acquire import Spec, acquire, campaign
+from ._core.bid import successor_field
 from ._core.green import Hub
 from ._core.hold import Hold
 from ._core.keepalive import lost_error
-from ._core.rank import successor_field
+from ._core.results import note_exception
 from ._core.runtime import Coro, T, log, process
 from ._core.session import Job, Session
 from ._core.settings import ClientArguments, ClientOptions, Settings
@@ -23,7 +25,7 @@ from ._core.transport import lease_path
 from ._core.watch import Feed, Source, Views
 from ._durations import Timespan, optional_seconds
 from ._errors import LeaseLost, Misuse, NotAcquired, TenureError
-from ._info import Leader, LeaseInfo, leader_of
+from ._info import HoldResult, Leader, LeaseInfo, leader_of
 from ._names import as_bytes
 from ._owners import L, Owned, holds
 
@@ -136,6 +138,12 @@ class BaseLease:
         if not self.valid:
             raise self._lost_error()
 
+    def set_result(self, result: HoldResult) -> None:
+        """Says how the work went. The completion or the release sends it, and the cluster keeps the first it gets."""
+        if not isinstance(result, HoldResult):
+            raise Misuse("result must be HoldResult.success() or HoldResult.failure(code, message)")
+        self._hold.result = result
+
     def on_lost(self, callback: Callable[[], object]) -> None:
         """Calls a function on a thread of its own once the lease is lost. Your own release is no loss."""
         # The callback of a patched program needs the hub to be known.
@@ -184,9 +192,12 @@ class BaseLease:
         return Job.call(self._session, self._session.keepalive.publish(self._hold, as_bytes(data)))
 
     @contextmanager
-    def _leaving(self, raise_on_loss: bool) -> Iterator[Job[bool]]:
+    def _leaving(self, kind: type[BaseException] | None, raise_on_loss: bool) -> Iterator[Job[bool]]:
         """Releases at the end of a block. The caller waits for the job in its own way."""
         self._block_owner = None
+        # An outer block of a reentrant lock may still handle the exception.
+        if kind and self._hold.entries <= {self._entry}:
+            note_exception(self._hold, kind, sys.exc_info()[1])
         job = self._release()
         try:
             yield job
@@ -248,7 +259,7 @@ class BaseLock(Generic[L]):
     def _begin(self, owner: object, wait: float) -> Hold | None:
         """Notes that an owner begins to acquire. Returns the hold that it enters again, if it does."""
         self._acquired.begins_acquire(owner)
-        own, name, share = holds.get(self._key(owner)), self._spec.name, self._spec.rank.share
+        own, name, share = holds.get(self._key(owner)), self._spec.name, self._spec.bid.share
         if not own or own.given_back or own.inherited:
             return None
         if self._reentrant:

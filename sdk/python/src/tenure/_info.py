@@ -7,7 +7,44 @@ from dataclasses import dataclass
 from datetime import datetime, timedelta
 from typing import Any
 
+from ._errors import Misuse
+
 Json = dict[str, Any]
+
+
+@dataclass(frozen=True)
+class HoldResult:
+    """How the work of a hold went. The cluster keeps 256 bytes of `message`, and shows them to all who may read."""
+
+    failed: bool
+    code: int = 0
+    message: str = ""
+
+    def __post_init__(self) -> None:
+        if not isinstance(self.failed, bool) or not isinstance(self.message, str):
+            raise Misuse("failed must be a bool and message a str; use HoldResult.failure(1, 'disk full')")
+        if isinstance(self.code, bool) or not isinstance(self.code, int) or not -(2**31) <= self.code < 2**31:
+            raise Misuse(f"code must be a whole number of 32 bits, not {self.code!r}")
+
+    @staticmethod
+    def success() -> HoldResult:
+        """Returns a success."""
+        return HoldResult(False)
+
+    @staticmethod
+    def failure(code: int = 0, message: str = "") -> HoldResult:
+        """Returns a failure with a code of your choice."""
+        return HoldResult(True, code, message)
+
+
+@dataclass(frozen=True)
+class Results:
+    """The sum of the results of a lease: the number of `failures` in a row, and the `last` result."""
+
+    failures: int
+    last: HoldResult | None
+    last_time: datetime | None
+    last_success_time: datetime | None
 
 
 @dataclass(frozen=True)
@@ -38,6 +75,9 @@ class LeaseInfo:
 
     A group and its held shards have the number of all `shards`. `due_time` is that of the run of the present holder,
     and `done_until` is the newest one that was completed.
+
+    `results` is None until a hold has had one. A job has a `next_due_time`, and the `job_state` FAILING, OVERDUE,
+    WITHOUT_RUNNER, PAUSED, RUNNING or IDLE.
     """
 
     namespace: str
@@ -68,6 +108,9 @@ class LeaseInfo:
     shards: int = 0
     due_time: datetime | None = None
     done_until: datetime | None = None
+    results: Results | None = None
+    job_state: str = ""
+    next_due_time: datetime | None = None
 
     @property
     def held(self) -> bool:
@@ -97,13 +140,14 @@ class HoldInfo:
     due_time: datetime | None = None
     done: bool = False
     renew_time: datetime | None = None
+    result: HoldResult | None = None
 
 
 @dataclass(frozen=True)
 class Event:
     """A change of a lease. `type` is CREATED, ACQUIRED, RENEWED, RELEASED, EXPIRED, UPDATED or DELETED.
 
-    `reason` tells why the hold of `previous_holder` ended.
+    `reason` tells why the hold of `previous_holder` ended, and `result` how its work went.
     """
 
     type: str
@@ -111,6 +155,7 @@ class Event:
     previous_holder: str
     reason: str
     revision: int
+    result: HoldResult | None = None
 
 
 @dataclass(frozen=True)
@@ -163,6 +208,9 @@ def lease_of(lease: Json, queue: list[Json] | None = None) -> LeaseInfo:
         shards=lease.get("shards", 0),
         due_time=time_of(lease.get("dueTime")),
         done_until=time_of(lease.get("doneUntil")),
+        results=_results_of(lease["results"]) if "results" in lease else None,
+        job_state=lease.get("job", {}).get("state", ""),
+        next_due_time=time_of(lease.get("job", {}).get("next", {}).get("dueTime")),
     )
 
 
@@ -171,13 +219,15 @@ def hold_of(hold: Json) -> HoldInfo:
     times = time_of(hold.get("acquireTime")), time_of(hold.get("endTime"))
     texts = hold.get("endReason", ""), hold.get("principal", "")
     run = time_of(hold.get("dueTime")), hold.get("done", False)
-    return HoldInfo(hold["holder"], int(hold["token"]), *times, *texts, *run, time_of(hold.get("renewTime")))
+    end = time_of(hold.get("renewTime")), _result_of(hold.get("result"))
+    return HoldInfo(hold["holder"], int(hold["token"]), *times, *texts, *run, *end)
 
 
 def event_of(event: Json) -> Event:
     """Reads an Event message."""
     ended = event.get("previousHolder", ""), event.get("reason", "")
-    return Event(event["type"], lease_of(event["lease"]), *ended, int(event.get("revision", 0)))
+    result = _result_of(event.get("result"))
+    return Event(event["type"], lease_of(event["lease"]), *ended, int(event.get("revision", 0)), result)
 
 
 def leader_of(lease: LeaseInfo | None) -> Leader | None:
@@ -193,6 +243,17 @@ def seconds_of(duration: str | None) -> float | None:
 def duration_of(seconds: float) -> str:
     """Writes a duration in whole milliseconds, in which the cluster counts."""
     return f"{seconds:.3f}s"
+
+
+def _result_of(result: Json | None) -> HoldResult | None:
+    if result is None:
+        return None
+    return HoldResult(result.get("failed", False), result.get("code", 0), result.get("message", ""))
+
+
+def _results_of(results: Json) -> Results:
+    times = time_of(results.get("lastTime")), time_of(results.get("lastSuccessTime"))
+    return Results(results.get("failures", 0), _result_of(results.get("last")), *times)
 
 
 def _waiter_of(waiter: Json) -> Waiter:

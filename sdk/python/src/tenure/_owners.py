@@ -76,7 +76,7 @@ class Owned(Generic[L]):
         self._forget_released(owner)
         lease = self.find(owner)
         is_foreign = lease is not None and self._entries.get(lease, owner) is not owner
-        if lease and is_foreign and lease._block_owner not in (None, owner):
+        if lease and is_foreign and has_failed and lease._block_owner not in (None, owner):
             raise Misuse(f"the block of another thread or task holds {lease.name}; release only what you have acquired")
         lease = self.take(owner)
         # A refusal could leave the lease held for ever: a thread of a pool may release for another after a failure.

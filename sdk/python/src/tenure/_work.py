@@ -14,6 +14,7 @@ from ._core.hold import Hold
 from ._core.session import Job
 from ._durations import Timespan, optional_seconds
 from ._errors import Misuse
+from ._info import HoldResult
 from ._owners import L
 
 
@@ -66,12 +67,22 @@ class BaseRun(BaseLease):
         """Returns the newest due time that was completed before this run was granted, or None if there was none."""
         return self._hold.previous_due_time
 
+    def set_next_due(self, due: datetime) -> None:
+        """Sets the due time of the run that follows. The completion sends it, so that the job can be overdue."""
+        next_due = runs.due_time_of(due)
+        if next_due <= self.due_time:
+            raise Misuse(f"the next due time {next_due} must be after that of this run, which is {self.due_time}")
+        # A run that is completed already needs another completion to send it.
+        self._hold.next_due_time, self._hold.is_done = next_due, False
+
     def _complete(self) -> Job[None]:
+        result = self._hold.result or HoldResult.success()
         if self._hold.is_done:
+            self._hold.result = result
             return Job.done(None)
         if self._hold.inherited:
             raise self._lost_error()
-        return Job.call(self._session, runs.complete(self._session, self._hold))
+        return Job.call(self._session, runs.complete(self._session, self._hold, result))
 
     def _has_succeeded(self, kind: type[BaseException] | None) -> bool:
         """Tells whether a block has done its work. One that has lost its lease may have ended early for that."""

@@ -18,12 +18,12 @@ from .._errors import NotApplied, OutcomeUnknown
 from .._info import Json, LeaseInfo, duration_of, lease_of, seconds_of, time_of
 from .._names import as_bytes, unique_holder
 from . import clock
+from .bid import Bid
 from .clock import Instant
 from .hold import CLAIM_TIMEOUT, Hold, Terms
 from .http import Request
 from .keepalive import renew
 from .options import checked
-from .rank import Rank
 from .runtime import in_thread, log
 from .session import Session
 from .threads import start_callback
@@ -62,6 +62,8 @@ class _LeaseFields(TypedDict, total=False):
     """True for a reader, which holds the lease beside other readers. It excludes `limit` and `reclaim`."""
     priority: int
     """The rank in the queue, in which the highest is first. Default: 0."""
+    claim_first: bool
+    """False to return a grant from the queue before its first renewal, until which it lasts 2 s. Default: True."""
 
 
 class LeaseOptions(_LeaseFields, total=False):
@@ -70,10 +72,7 @@ class LeaseOptions(_LeaseFields, total=False):
     duration: float
     """The seconds for which the lease outlives its last renewal. Default: 15."""
     stop_before: float
-    """The seconds that work has between `lost` and the deadline. Default: 5 % of the duration, at most 0.25.
-
-    With 1 or more, a grant from the queue is always renewed before it is returned, and has its whole duration at once.
-    """
+    """The seconds that work has between `lost` and the deadline. Default: 5 % of the duration, at most 0.25."""
     renew_every: float
     """The seconds between renewals. Default and maximum: a third of the duration, or less with a long stop_before."""
     retention: float
@@ -112,11 +111,11 @@ class Spec:
         self.path = lease_path(self.namespace, name)
         duration = options.get("duration", DEFAULT_DURATION)
         self.terms = Terms.of(duration, options.get("stop_before"), options.get("renew_every"))
-        self.rank = Rank(options, due_time)
+        self.bid = Bid(options, due_time)
 
     def but(self, options: LeaseOptions) -> Spec:
         """Returns a copy in which these options are replaced."""
-        return Spec(self.namespace, self.name, {**self.options, **options}, self.rank.due_time)
+        return Spec(self.namespace, self.name, {**self.options, **options}, self.bid.due_time)
 
     def fields(self, request_id: str) -> Json:
         """Returns the fields of a new request."""
@@ -128,7 +127,7 @@ class Spec:
             "holderData": b64encode(as_bytes(self.options.get("data", b""))).decode(),
             "labels": dict(self.options.get("labels", {})),
             "annotations": dict(self.options.get("annotations", {})),
-            **self.rank.fields,
+            **self.bid.fields,
         }
         if (retention := self.options.get("retention")) is not None:
             fields["retention"] = duration_of(retention)
@@ -215,9 +214,10 @@ class _Acquire:
         if not (granted := decision.get("granted")):
             return None
         lease = granted["lease"]
-        spec.rank.check_grant(lease)
+        spec.bid.check_grant(lease)
         valid_for = seconds_of(granted.get("validFor")) or 0
-        if spec.terms.may_act_before_claim(valid_for, clock.since(self._attempt_sent)):
+        claim_first = spec.options.get("claim_first", True)
+        if not claim_first and spec.terms.may_act_before_claim(valid_for, clock.since(self._attempt_sent)):
             claim_at = clock.now().plus(min(CLAIM_DELAY, spec.terms.renew_every / 4))
             return self._keep(lease, self._attempt_sent, claim_at, valid_for)
         if granted.get("mustRenew") or self._position or _is_late(spec.terms, sent):
@@ -230,9 +230,9 @@ class _Acquire:
     def _keep(self, lease: Json, sent: Instant, due: Instant, valid_for: float = 0) -> Hold:
         spec = self._spec
         hold = Hold(spec.namespace, spec.name, self._fields["holder"], int(lease["token"]), spec.terms, sent, valid_for)
-        hold.number, hold.share = lease.get("number"), spec.rank.share
-        if spec.rank.due_time:
-            hold.due_time, hold.previous_due_time = spec.rank.due_time, time_of(lease.get("doneUntil"))
+        hold.number, hold.share = lease.get("number"), spec.bid.share
+        if spec.bid.due_time:
+            hold.due_time, hold.previous_due_time = spec.bid.due_time, time_of(lease.get("doneUntil"))
         hold.asked_to_yield(sent, seconds_of(lease.get("yieldIn")))
         self._session.keepalive.plan(hold, due)
         return hold

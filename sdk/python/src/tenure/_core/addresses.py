@@ -13,6 +13,7 @@ import random
 import socket
 from typing import Any, NamedTuple, cast
 
+from . import clock
 from .runtime import keep
 
 # All durations are seconds. A new connection waits this long for the name server if older addresses are known.
@@ -78,6 +79,18 @@ class Addresses:
             for task, (loser, address) in attempts.items():
                 self.failed(address)
                 _abandon(task, loser)
+
+    async def time_to_connect(self) -> float:
+        """Returns the seconds in which the first address accepts a connection. Raises OSError."""
+        if not self.known:
+            await self._refresh()
+        task, (opened, _) = self._attempt(self.known[0])
+        begun = clock.now()
+        try:
+            await task
+            return clock.since(begun)
+        finally:
+            _abandon(task, opened)
 
     def _attempt(self, address: Address) -> tuple[asyncio.Task[None], tuple[socket.socket, Address]]:
         # gevent and eventlet replace the class of `socket`, but not its base.

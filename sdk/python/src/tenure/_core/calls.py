@@ -8,9 +8,9 @@ from typing import TypedDict
 from .._durations import Timespan, optional_seconds
 from .._errors import TOO_OLD, Misuse, OutcomeUnknown, Refused, Relist
 from .._info import HoldInfo, Json, LeaseInfo, Listing, duration_of, hold_of, lease_of
+from .bid import delay_of, successor_field
 from .http import Request
 from .options import checked
-from .rank import delay_of, successor_field
 from .transport import Call, Transport, namespace_path
 
 PAGE_SIZE = 1_000

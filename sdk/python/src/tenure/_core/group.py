@@ -17,10 +17,10 @@ from .._errors import TOO_OLD, Misuse, NotApplied, OutcomeUnknown, Refused, Tenu
 from .._info import Json, duration_of, seconds_of
 from . import clock
 from .acquire import MAX_SILENCE, MAX_WAIT, RETRY_DELAY, LeaseOptions, Spec, claim
+from .bid import refuse_share
 from .clock import Instant
 from .hold import Hold
 from .http import Request
-from .rank import refuse_share
 from .runtime import log
 from .session import Session
 from .threads import Signal

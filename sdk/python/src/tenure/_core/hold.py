@@ -13,9 +13,10 @@ from datetime import datetime
 from typing import NamedTuple
 
 from .._errors import Misuse
+from .._info import HoldResult
 from . import clock
+from .bid import Share
 from .clock import MAX_SLEEP, Instant
-from .rank import Share
 from .runtime import process
 from .threads import Signal
 
@@ -74,10 +75,12 @@ class Hold:
         # Only the hold of a sublease has these two.
         self.number: int | None = None
         self.share: Share | None = None
-        # Only the hold of a run has these three.
+        # Only the hold of a run has these four.
         self.due_time: datetime | None = None
         self.previous_due_time: datetime | None = None
+        self.next_due_time: datetime | None = None
         self.is_done = False
+        self.result: HoldResult | None = None
         # The flag tells whether the holder was asked to yield while the hold lasted.
         self.yields = False
         # The flag is set once a release is sent, or must not be sent any more.

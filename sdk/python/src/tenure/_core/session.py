@@ -9,10 +9,11 @@ from collections.abc import Callable
 from typing import Any, Generic
 
 from .._errors import Misuse, NotApplied, OutcomeUnknown, Refused, TenureError
+from .bid import successor_field
 from .hold import Hold
 from .http import Request
 from .keepalive import Keepalive
-from .rank import successor_field
+from .results import report
 from .runtime import Coro, Outcome, Runtime, T, drain, keep, process
 from .settings import Settings
 from .transport import Call, Transport, lease_path
@@ -108,12 +109,13 @@ class Session(Transport):
     async def _send_release(self, hold: Hold, successor: str) -> bool:
         call, path = Call(self), lease_path(hold.namespace, hold.name)
         plain = Request("POST", path + "/release", {"token": hold.token})
+        wanted = plain._replace(fields={**plain.fields, **successor_field(successor)})
         try:
-            answer = await call.unary(plain._replace(fields={**plain.fields, **successor_field(successor)}))
+            answer = await report(call, wanted, hold.result)
         except (Misuse, Refused):
             if successor:
                 # A cluster that is too old for a successor must not keep the lease until it runs out.
-                await call.unary(plain)
+                await report(call, plain, hold.result)
             raise
         if answer.get("outcome") == "RELEASED":
             return True

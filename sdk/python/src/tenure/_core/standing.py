@@ -11,9 +11,9 @@ from .._errors import Misuse, Refused, TenureError
 from .._info import LeaseInfo, Node
 from .._names import digest, safe_name, unique_holder
 from .acquire import DEFAULT_DURATION, RETRY_DELAY, LeaseOptions, Spec, campaign
+from .bid import refuse_share
 from .hold import Hold
 from .options import checked
-from .rank import refuse_share
 from .runtime import log
 from .session import Session
 from .watch import Views

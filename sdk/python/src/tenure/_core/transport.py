@@ -13,7 +13,7 @@ from urllib.parse import quote
 
 from .._errors import Misuse, NotApplied, OutcomeUnknown, TenureError
 from .._info import Json, lease_of
-from . import clock
+from . import clock, nearest
 from .addresses import Address
 from .causes import WrongSetup
 from .http import Endpoint, Exchange, Request
@@ -66,6 +66,8 @@ class Transport:
         self.closed = False
         self._discovered = clock.now()
         self._discovery_interval = 0.0
+        # The time of the next search for a nearer replica. None: one has begun, and nothing has failed since.
+        self._search_due: clock.Instant | None = clock.now().plus(nearest.FIRST_DELAY)
         self._warned: dict[str, clock.Instant] = {}
 
     def warn(self, message: str, *args: object) -> None:
@@ -91,12 +93,21 @@ class Transport:
         endpoint.disconnect()
         self.endpoints = sorted(self.endpoints, key=lambda other: other is endpoint)
         self._discovery_interval = min(self._discovery_interval, MIN_DISCOVERY_INTERVAL)
+        self._search_due = clock.now().plus(nearest.DELAY_AFTER_FAILURE)
 
     def answered(self, endpoint: Endpoint) -> None:
-        """Asks a replica that works for the others, if that is due. An idle client thus sends nothing."""
+        """Looks for other replicas and for nearer ones, if that is due. An idle client thus sends nothing."""
         if self.settings.discovery and clock.since(self._discovered) >= self._discovery_interval:
             self._discovered, self._discovery_interval = clock.now(), DISCOVERY_INTERVAL
             self.spawn(self._discover(endpoint))
+        if self._search_due and len(self.endpoints) > 1 and clock.now().until(self._search_due) <= 0:
+            self._search_due = None
+            self.spawn(self._prefer_nearest())
+
+    async def _prefer_nearest(self) -> None:
+        found = await nearest.among(list(self.endpoints))
+        if self._search_due is None:
+            self.endpoints = sorted(self.endpoints, key=lambda other: other is not found)
 
     async def _discover(self, source: Endpoint) -> None:
         answer = await self._identities(source)

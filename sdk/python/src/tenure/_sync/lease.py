@@ -60,7 +60,7 @@ class Lease(BaseLease):
         self._leave(kind, True)
 
     def _leave(self, kind: type[BaseException] | None, raise_on_loss: bool) -> None:
-        with self._leaving(raise_on_loss and kind is None) as release:
+        with self._leaving(kind, raise_on_loss and kind is None) as release:
             release.wait()
 
 

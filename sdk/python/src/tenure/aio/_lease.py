@@ -67,7 +67,7 @@ class Lease(BaseLease):
 
     async def _leave(self, kind: type[BaseException] | None, raise_on_loss: bool) -> bool:
         interrupted = self._guard.stop() and kind is asyncio.CancelledError
-        with self._leaving(raise_on_loss and (kind is None or interrupted)) as release:
+        with self._leaving(kind, raise_on_loss and (kind is None or interrupted)) as release:
             await release.result()
         return interrupted
 

@@ -26,6 +26,7 @@ from apscheduler.executors.pool import ThreadPoolExecutor
 from apscheduler.util import iscoroutinefunction_partial
 
 from .. import Client, Lease, Misuse, NotAcquired, Run, TenureError, Timespan, aio, safe_name
+from .._core.results import note_exception
 from .._current import running_under
 from .._durations import seconds
 from ._records import LastRun
@@ -65,7 +66,9 @@ class _Claim(NamedTuple):
 
     def ended_with(self, events: list[Any]) -> list[Any]:
         """Returns the events of the job. The release of a failed run keeps its block from completing it."""
-        if isinstance(self.lease, Run) and any(event.code == EVENT_JOB_ERROR for event in events):
+        error = next((event.exception for event in events if event.code == EVENT_JOB_ERROR), None)
+        if isinstance(self.lease, Run) and error is not None:
+            note_exception(self.lease._hold, type(error), error)
             self.lease._release()
         return events
 

@@ -19,7 +19,8 @@ import java.util.stream.Stream;
  */
 record Acquire(
         Client client, String name, String holder, Duration duration, Hold.Terms terms, byte[] data,
-        Map<String, String> labels, boolean reclaim, Standing standing, IntConsumer onQueued, Instant dueTime) {
+        Map<String, String> labels, boolean reclaim, Standing standing, IntConsumer onQueued, Instant dueTime,
+        boolean claimFirst) {
 
     /** The longest wait of one request. Longer waits are made of several. */
     private static final long MAX_WAIT = 24 * 3600 * Clock.SECOND;
@@ -155,7 +156,7 @@ record Acquire(
         long token = granted.get("lease").number("token");
         long lasts = duration.toNanos();
         long validFor = granted.duration("validFor").toNanos();
-        if (terms.mayActBeforeClaim(lasts, validFor, Clock.now() - call.attemptSent)) {
+        if (!claimFirst && terms.mayActBeforeClaim(lasts, validFor, Clock.now() - call.attemptSent)) {
             var hold = new Hold(token, terms, call.attemptSent, validFor);
             hold.due = Clock.now() + terms.claimDelay();
             return hold;

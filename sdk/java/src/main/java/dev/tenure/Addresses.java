@@ -104,6 +104,11 @@ final class Addresses {
         }
     }
 
+    /** Returns the most promising address, or null if none is known. */
+    synchronized InetAddress first() {
+        return known.isEmpty() ? null : known.get(0);
+    }
+
     synchronized int count() {
         return known.size();
     }

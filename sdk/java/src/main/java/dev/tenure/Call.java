@@ -4,6 +4,7 @@ import dev.tenure.TenureException.Kind;
 import java.util.List;
 import java.util.Map;
 import java.util.concurrent.TimeUnit;
+import java.util.function.BooleanSupplier;
 import java.util.function.Consumer;
 import java.util.function.Supplier;
 
@@ -19,6 +20,8 @@ final class Call implements AutoCloseable {
     final Object body;
     /** A test that throws if a message counts as a failed attempt. */
     Consumer<Json> check = message -> {};
+    /** Takes the fields that the call can do without from its body, and tells whether there were any. */
+    BooleanSupplier dropOptionalFields = () -> false;
     /** The time for which the call is repeated without an answer. */
     long timeout;
     /** The time for one replica in the first round. */
@@ -90,6 +93,9 @@ final class Call implements AutoCloseable {
             } catch (TenureException failure) {
                 Endpoint tried = attempt == null ? null : attempt.endpoint;
                 endAttempt(heard || closed || failure.kind() == Kind.OUTCOME_UNKNOWN);
+                if (failure.isTooOld() && dropOptionalFields.getAsBoolean()) {
+                    continue;
+                }
                 // WAIT_MOVED means that a late attempt of this very call has taken the place in the queue.
                 if (!failure.isTemporary() && !failure.reason().equals("WAIT_MOVED")) {
                     throw failure;

@@ -16,6 +16,9 @@ final class Interrupter implements AutoCloseable {
         } catch (InterruptedException interrupted) {
             lease.checkWanted();
             throw interrupted;
+        } catch (Exception | Error failure) {
+            lease.noteException(failure);
+            throw failure;
         }
     }
 

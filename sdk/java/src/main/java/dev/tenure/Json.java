@@ -56,6 +56,10 @@ record Json(Object value) {
         return get(field).value != null;
     }
 
+    Optional<Json> optional(String field) {
+        return has(field) ? Optional.of(get(field)) : Optional.empty();
+    }
+
     String text(String field) {
         return Objects.toString(get(field).value, "");
     }

@@ -5,8 +5,10 @@ import java.time.Instant;
 import java.util.HashMap;
 import java.util.List;
 import java.util.Map;
+import java.util.Objects;
 import java.util.Optional;
 import java.util.OptionalInt;
+import java.util.concurrent.CancellationException;
 import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.locks.ReentrantLock;
 
@@ -26,6 +28,8 @@ public final class Lease implements AutoCloseable {
     /** The shards of the group, or null if the lease is no shard. */
     private final ShardSet shards;
     private volatile boolean completed;
+    private volatile HoldResult result;
+    private volatile Instant nextDue;
     /** The lock that makes newer data wait for the answer to older data. */
     private final ReentrantLock publishing = new ReentrantLock(true);
     /** The number of the newest data, by which the cluster ignores late attempts. */
@@ -126,22 +130,60 @@ public final class Lease implements AutoCloseable {
         }
     }
 
+    /** Says how the work went. The completion or the release sends it, and the cluster keeps the first it gets. */
+    public void setResult(HoldResult result) {
+        if (result == null) {
+            throw TenureException.misuse("result is null, but must be HoldResult.success() or a failure");
+        }
+        this.result = result;
+    }
+
+    /** Makes an exception the failure of the hold, unless the work was asked to stop. Its text may have secrets. */
+    void noteException(Throwable thrown) {
+        boolean isCancelled = thrown instanceof CancellationException
+                || thrown.getCause() instanceof InterruptedException || Thread.currentThread().isInterrupted();
+        if (!isCancelled && !hold.yielded.isDone() && !remaining().isZero() && (result == null || !result.failed())) {
+            result = HoldResult.failure(0, thrown.getClass().getName());
+        }
+    }
+
+    /** Sets the due time of the run that follows. The completion sends it, so that the job can be overdue. */
+    public void setNextDue(Instant due) {
+        Instant next = Once.dueTime(due);
+        if (dueTime == null || !next.isAfter(dueTime)) {
+            throw TenureException.misuse("the next due time " + next + " must be after that of a run from once");
+        }
+        nextDue = next;
+        // A run that is completed already needs another completion to send it.
+        completed = false;
+    }
+
     /**
      * Marks the run as done, so that nobody is granted its due time or an earlier one again. The hold goes on, and a
-     * repeat is harmless.
+     * repeat is harmless. It reports a success, unless {@link #setResult} has said otherwise.
      *
      * @throws LeaseLostException if the hold has ended at the cluster, so that another process may run it again
      * @throws TenureException if the run is not known to be completed, or if the lease has no due time
      */
     public void complete() throws InterruptedException {
+        complete(Objects.requireNonNullElse(result, HoldResult.success()));
+    }
+
+    /** Completes the run with a result, which is null before the work. */
+    void complete(HoldResult outcome) throws InterruptedException {
         if (dueTime == null) {
             throw TenureException.misuse("the lease " + name + " has no due time to complete: acquire it with once");
         } else if (completed) {
+            result = outcome;
             return;
+        }
+        var body = new HashMap<String, Object>(Map.of("token", hold.token));
+        if (nextDue != null) {
+            body.put("next", Map.of("dueTime", nextDue.toString()));
         }
         try {
             // A hold that counts as lost here may still last at the cluster, and then saves a second run.
-            client.transport.unary(client.path(name) + "/complete", Map.of("token", hold.token));
+            report("/complete", body, outcome).only();
             completed = true;
         } catch (TenureException failure) {
             if (!failure.reason().equals("HOLD_ENDED")) {
@@ -275,12 +317,22 @@ public final class Lease implements AutoCloseable {
         }
     }
 
+    /** Prepares a call with a result, which is sent again without one to a replica that is too old for it. */
+    private Call report(String route, Map<String, Object> body, HoldResult outcome) {
+        if (outcome != null) {
+            body.put("result", outcome.fields());
+        }
+        var call = new Call(client.transport, () -> client.path(name) + route, body);
+        call.dropOptionalFields = () -> body.keySet().removeAll(List.of("result", "next"));
+        return call;
+    }
+
     private Call releaseCall(long timeout, String successor) {
         var body = new HashMap<String, Object>(Map.of("token", hold.token));
         if (!successor.isEmpty()) {
             body.put("successor", successor);
         }
-        var call = new Call(client.transport, () -> client.path(name) + "/release", body);
+        Call call = report("/release", body, result);
         call.timeout = Math.min(timeout, call.timeout);
         call.attemptTimeout = Math.min(call.attemptTimeout, Math.max(timeout / 3, Clock.SECOND));
         return call;

@@ -22,6 +22,7 @@ public final class LeaseBuilder {
             + "-" + UUID.randomUUID().toString().substring(24);
     private Duration duration = Duration.ofSeconds(15);
     private Duration stopBefore;
+    private boolean claimFirst = true;
     private byte[] data = {};
     private Map<String, String> labels = Map.of();
     private boolean reclaim;
@@ -53,11 +54,19 @@ public final class LeaseBuilder {
 
     /**
      * Sets the time that work has to stop: a hold that is not renewed counts as lost so long before its deadline. It is
-     * at most a third of the duration. The default is a twentieth, and at most 250 ms. With 1 s or more, a grant from
-     * the queue is always renewed before it is returned, so that it has its whole duration at once.
+     * at most a third of the duration. The default is a twentieth, and at most 250 ms.
      */
     public LeaseBuilder stopBefore(Duration stopBefore) {
         this.stopBefore = stopBefore;
+        return this;
+    }
+
+    /**
+     * Sets whether a grant from the queue is renewed before it is returned, which is the default. If not, a hand-over
+     * is one commit faster, but the lease runs out after 2 s if the program ends in its first 50 ms.
+     */
+    public LeaseBuilder claimFirst(boolean claimFirst) {
+        this.claimFirst = claimFirst;
         return this;
     }
 
@@ -245,6 +254,6 @@ public final class LeaseBuilder {
         }
         var terms = Hold.Terms.of(nanos, stopBefore);
         return new Acquire(client, name, holder, Duration.ofNanos(nanos), terms, data, labels, reclaim, standing,
-                onQueued == null ? position -> {} : onQueued, dueTime);
+                onQueued == null ? position -> {} : onQueued, dueTime, claimFirst);
     }
 }

@@ -25,12 +25,27 @@ import java.util.OptionalInt;
  * @param shards the count of a group, on its lease and on each of its shards that is held, or 0
  * @param dueTime the due time of the run for which the lease is held
  * @param doneUntil the newest due time that was completed
+ * @param results how the work went, once a hold has had a result
+ * @param jobState "FAILING", "OVERDUE", "WITHOUT_RUNNER", "PAUSED", "RUNNING" or "IDLE" for a job, or ""
+ * @param nextDueTime the due time of the next run of a job
  */
 public record LeaseInfo(
         String namespace, String name, String state, String holder, byte[] holderData, long token,
         Map<String, String> labels, Map<String, String> annotations, Duration duration, Duration expiresIn,
         int waiters, long revision, OptionalInt number, int subleases, long limit, long weight, long priority,
-        Optional<Duration> yieldIn, int shards, Optional<Instant> dueTime, Optional<Instant> doneUntil) {
+        Optional<Duration> yieldIn, int shards, Optional<Instant> dueTime, Optional<Instant> doneUntil,
+        Optional<Results> results, String jobState, Optional<Instant> nextDueTime) {
+
+    /** Describes a lease that has no results, and no record of a job. */
+    public LeaseInfo(
+            String namespace, String name, String state, String holder, byte[] holderData, long token,
+            Map<String, String> labels, Map<String, String> annotations, Duration duration, Duration expiresIn,
+            int waiters, long revision, OptionalInt number, int subleases, long limit, long weight, long priority,
+            Optional<Duration> yieldIn, int shards, Optional<Instant> dueTime, Optional<Instant> doneUntil) {
+        this(namespace, name, state, holder, holderData, token, labels, annotations, duration, expiresIn, waiters,
+                revision, number, subleases, limit, weight, priority, yieldIn, shards, dueTime, doneUntil,
+                Optional.empty(), "", Optional.empty());
+    }
 
     /** Describes a lease that is not shared, has no priority and no runs, and does not yield. */
     public LeaseInfo(
@@ -51,6 +66,8 @@ public record LeaseInfo(
                 (int) lease.number("subleases"), lease.get("share").number("limit"),
                 lease.get("share").number("weight"), lease.number("priority"),
                 lease.has("yieldIn") ? Optional.of(lease.duration("yieldIn")) : Optional.empty(),
-                (int) lease.number("shards"), lease.time("dueTime"), lease.time("doneUntil"));
+                (int) lease.number("shards"), lease.time("dueTime"), lease.time("doneUntil"),
+                lease.optional("results").map(Results::of), lease.get("job").text("state"),
+                lease.get("job").get("next").time("dueTime"));
     }
 }

@@ -36,7 +36,7 @@ record Once(Acquire request, boolean atMostOnce) {
         }
         try {
             if (atMostOnce) {
-                run.complete();
+                run.complete(null);
             }
             return Optional.of(run);
         } catch (RuntimeException | InterruptedException failure) {

@@ -74,6 +74,10 @@ public final class TenureException extends RuntimeException {
         return retryAfter;
     }
 
+    boolean isTooOld() {
+        return kind == Kind.MISUSE && getMessage().endsWith(TOO_OLD);
+    }
+
     boolean isTemporary() {
         return kind == Kind.NOT_APPLIED || kind == Kind.OUTCOME_UNKNOWN;
     }

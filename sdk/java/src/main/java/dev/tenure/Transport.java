@@ -28,6 +28,8 @@ final class Transport {
     private final Discovery discovery;
     /** The endpoints, which begin with the one in use. One that fails goes to the end. */
     private final List<Endpoint> endpoints = new ArrayList<>();
+    /** The time of the next search for a nearer replica. It is NEVER from a search until a failure. */
+    private long searchDue = Clock.now() + Nearest.FIRST_DELAY;
     private boolean used;
     private boolean closed;
 
@@ -63,6 +65,7 @@ final class Transport {
 
     /** Prefers all other endpoints to this one. */
     synchronized void avoid(Endpoint endpoint) {
+        searchDue = Clock.now() + Nearest.DELAY_AFTER_FAILURE;
         if (endpoints.remove(endpoint)) {
             endpoints.add(endpoint);
             if (discovery != null) {
@@ -75,6 +78,16 @@ final class Transport {
         served = true;
         if (discovery != null && !closed) {
             discovery.answered(endpoint);
+        }
+        if (!closed && endpoints.size() > 1 && Clock.now() >= searchDue) {
+            searchDue = Nearest.NEVER;
+            THREADS.execute(() -> prefer(Nearest.among(endpoints())));
+        }
+    }
+
+    private synchronized void prefer(Endpoint nearest) {
+        if (searchDue == Nearest.NEVER && endpoints.remove(nearest)) {
+            endpoints.add(0, nearest);
         }
     }
 

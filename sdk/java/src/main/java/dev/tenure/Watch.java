@@ -2,6 +2,7 @@ package dev.tenure;
 
 import java.util.ArrayList;
 import java.util.List;
+import java.util.Optional;
 
 /**
  * The changes of leases in their order, without gaps or repeats. A watch resumes at another replica when one fails.
@@ -14,8 +15,16 @@ public final class Watch implements AutoCloseable {
      * @param type "CREATED", "ACQUIRED", "RELEASED", "EXPIRED", "UPDATED" or "DELETED"
      * @param lease the lease after the change, or before its deletion
      * @param reason the reason why the hold before the change ended, or ""
+     * @param result how the work of that hold went
      */
-    public record Event(String type, LeaseInfo lease, String previousHolder, String reason, long revision) {}
+    public record Event(
+            String type, LeaseInfo lease, String previousHolder, String reason, long revision,
+            Optional<HoldResult> result) {
+        /** Describes a change without a result. */
+        public Event(String type, LeaseInfo lease, String previousHolder, String reason, long revision) {
+            this(type, lease, previousHolder, reason, revision, Optional.empty());
+        }
+    }
 
     /** The next changes, and the revision after which another watch would go on from here. */
     public record Update(List<Event> events, long revision) {}
@@ -51,7 +60,8 @@ public final class Watch implements AutoCloseable {
             Json message = call.next();
             for (Json event : message.list("events")) {
                 events.add(new Event(event.text("type"), LeaseInfo.of(event.get("lease")),
-                        event.text("previousHolder"), event.text("reason"), event.number("revision")));
+                        event.text("previousHolder"), event.text("reason"), event.number("revision"),
+                        event.optional("result").map(HoldResult::of)));
             }
             // The initial state has no bookmark until it is complete, and a watch cannot resume in the middle of it.
             if (message.has("bookmark")) {

@@ -20,12 +20,21 @@ import java.util.List;
 import java.util.Map;
 import java.util.Optional;
 import java.util.OptionalInt;
+import java.util.concurrent.CancellationException;
 import java.util.concurrent.Future;
 import java.util.concurrent.TimeUnit;
 import java.util.concurrent.TimeoutException;
 
 /** Translates the commands of the suite of behaviour, which sdk-tests/README.md describes, into calls. */
 final class Driver {
+    private static final class WorkFailed extends Exception {
+        private static final long serialVersionUID = 1;
+
+        WorkFailed() {
+            super("the work fails, as the command asks");
+        }
+    }
+
     private final Map<String, Lease> leases = new HashMap<>();
     /** The values have the type ShardGroup. */
     private final Map<String, Object> groups = new HashMap<>();
@@ -124,6 +133,17 @@ final class Driver {
                 var run = (Optional<?>) call(options(client, command), "once", arguments.toArray());
                 return run.isPresent() ? keep(command, (Lease) run.get()) : Collections.singletonMap("token", null);
             }
+            case "set_result" -> {
+                Object result = Class.forName("dev.tenure.HoldResult").getConstructors()[0]
+                        .newInstance(isSet(command, "fail"), (int) command.number("code"), command.text("message"));
+                call(leases.get(name), "setResult", result);
+            }
+            case "results" -> {
+                Object results = ((Optional<?>) call(client.get(name).orElseThrow(), "results")).orElseThrow();
+                Object last = call(results, "last");
+                return Map.of("failures", call(results, "failures"), "failed", call(last, "failed"),
+                        "code", call(last, "code"), "message", call(last, "message"));
+            }
             case "complete" -> call(leases.get(name), "complete");
             case "run_once" -> {
                 return Map.of("ran", runOnce(command, due));
@@ -150,14 +170,18 @@ final class Driver {
     }
 
     private Object runOnce(Json command, Instant due) throws Exception {
-        Election.Work<IOException> work = run -> {
-            if (isSet(command, "fail")) {
-                throw new IOException("the work fails, as the command asks");
+        Election.Work<Exception> work = run -> {
+            if (command.has("next_due_ms")) {
+                call(run, "setNextDue", Instant.ofEpochMilli(command.number("next_due_ms")));
+            } else if (isSet(command, "cancel")) {
+                throw new CancellationException();
+            } else if (isSet(command, "fail")) {
+                throw new WorkFailed();
             }
         };
         try {
             return call(options(client, command), "runOnce", due, work);
-        } catch (IOException failed) {
+        } catch (WorkFailed | CancellationException failed) {
             return true;
         }
     }

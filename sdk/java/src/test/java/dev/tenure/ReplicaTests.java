@@ -65,14 +65,29 @@ final class ReplicaTests {
         equal(leases.stream().map(LeaseInfo::state).toList(), List.of("FREE", "FREE", "FREE"));
     }
 
-    public static void aGrantFromTheQueueIsRenewedSoon() throws Exception {
+    public static void aGrantFromTheQueueIsRenewedBeforeItIsReturned() throws Exception {
         Client client = connect(URLS);
         Lease first = client.lease("claim").acquire();
         Future<Lease> waiter = enqueue(client, "claim");
         first.release();
         equal(waiter.get().token() > first.token(), true);
-        while (info(client, "claim").expiresIn().toSeconds() <= 10) {
-            equal(info(client, "claim").holder(), waiter.get().holder());
+        equal(waiter.get().remaining().toSeconds() > 10, true);
+    }
+
+    public static void withoutClaimFirstAGrantIsReturnedAtOnceAndRenewedSoon() throws Exception {
+        var request = connect(URLS).lease("act").duration(LONG).claimFirst(false);
+        Lease lease = request.acquire();
+        // A grant that comes late, as on a busy machine, is claimed first all the same.
+        for (int round = 0; lease.remaining().toSeconds() > 2; round++) {
+            equal(round < 20, true);
+            var queued = new CompletableFuture<Integer>();
+            Future<Lease> waiter = spawn(request.onQueued(queued::complete)::acquire);
+            queued.get();
+            lease.release();
+            lease = waiter.get();
+        }
+        while (lease.remaining().toSeconds() <= 2) {
+            lease.check();
             Thread.sleep(10);
         }
     }

@@ -42,9 +42,9 @@ func setDelay(body object, field string, delay time.Duration) {
 	}
 }
 
-// standing returns the fields with which a request shares a lease and competes for it. It has only those that are set,
+// bid returns the fields with which a request shares a lease and competes for it. It has only those that are set,
 // because a replica of an earlier release refuses them.
-func (o LeaseOptions) standing() object {
+func (o LeaseOptions) bid() object {
 	fields := object{}
 	if o.hasShare() {
 		fields["share"] = object{"limit": o.Limit, "weight": max(o.Weight, 1)}

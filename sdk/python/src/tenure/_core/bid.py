@@ -26,7 +26,7 @@ class Share(NamedTuple):
     weight: int
 
 
-class Rank:
+class Bid:
     """The checked options of a request. `fields` are those of its message."""
 
     def __init__(self, options: Mapping[str, Any], due_time: datetime | None = None) -> None:

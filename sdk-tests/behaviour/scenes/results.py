@@ -1,0 +1,110 @@
+"""Holds that tell how their work went."""
+
+from __future__ import annotations
+
+import time
+
+from ..checks import expect, expect_equal, expect_named
+from ..driver import Json
+from ..rival import SOON, expect_free
+from ..stage import LONG_MS, Stage, scene
+from ..world import Replica
+from .runs import due, expect_done, text
+from .shards import LASTING, expect_undisturbed, take
+
+FAILURE: Json = {"fail": True, "code": 42, "message": "disk full"}
+SUCCESS: Json = {"fail": False, "code": 0, "message": ""}
+
+
+def last_result(replica: Replica, name: str) -> Json | None:
+    """Waits for the end of the newest hold, and returns its result. That of a success is empty."""
+    expect_free(replica, name)
+    result: Json | None = replica.get(f"namespaces/default/leases/{name}/history")["holds"][0].get("result")
+    return result
+
+
+@scene("result")
+def release_and_completion_send_what_the_program_has_set(stage: Stage) -> None:
+    replica, name, job = stage.world.plain, stage.lease_name(), stage.lease_name()
+    driver = stage.connected(stage.direct(replica))
+    for result, failures in (FAILURE, 1), ({**FAILURE, "code": -1, "message": "€" * 100_000}, 2), (SUCCESS, 0):
+        driver.must("acquire", name=name, duration_ms=LONG_MS)
+        driver.must("set_result", name=name, **result)
+        driver.must("release", name=name)
+        wanted = {"failed": result["fail"], "code": result["code"], "message": result["message"][: 256 // 3]}
+        expect_equal(driver.must("results", name=name), {"ok": True, "failures": failures, **wanted}, "the results")
+    driver.must("acquire", name=name, duration_ms=LONG_MS)
+    driver.must("release", name=name)
+    expect_equal(last_result(replica, name), None, "the result of a plain release")
+
+    driver.must("once", name=job, **due(1))
+    driver.must("set_result", name=job, **FAILURE)
+    for step in "complete", "release":
+        driver.must(step, name=job)
+        expect_equal(driver.must("results", name=job)["failures"], 1, f"the failures after {step}")
+    expect_done(replica, job, 1)
+
+
+@scene("result")
+def old_replica_still_completes_and_releases(stage: Stage) -> None:
+    replica, name = stage.world.plain, stage.lease_name()
+    driver = stage.connected(stage.url(stage.replica_without_results(replica).host))
+    for fields, done in ({"fail": True}, None), ({"next_due_ms": due(2)["due_ms"]}, 1):
+        driver.must("run_once", name=name, **due(1), **fields)
+        expect_free(replica, name)
+        expect_done(replica, name, done)
+    driver.must("acquire", name=name, duration_ms=LONG_MS)
+    stage.rival(name, "first")
+    heir = stage.rival(name, "heir")
+    driver.must("set_result", name=name, **FAILURE)
+    driver.must("release", name=name, successor="heir")
+    heir.expect_granted()
+
+
+@scene("exception")
+def block_tells_the_type_of_its_exception_and_never_the_text(stage: Stage) -> None:
+    replica = stage.world.plain
+    driver = stage.connected(stage.direct(replica))
+    for at_most_once in False, True:
+        name = stage.lease_name()
+        driver.must("run_once", name=name, at_most_once=at_most_once, cancel=True, **due(1))
+        # Rust has no block, so it takes any release of a run that was completed first for a success.
+        cancelled: Json | None = {} if at_most_once and stage.sdk == "rust" else None
+        expect_equal(last_result(replica, name), cancelled, "the result of cancelled work")
+        driver.must("run_once", name=name, at_most_once=at_most_once, fail=True, **due(2))
+        result = last_result(replica, name) or {}
+        expect(result.get("failed"), f"work that fails has the result {result}")
+        expect_named(result["message"], "panic" if stage.sdk == "rust" else "WorkFailed")
+        expect("command" not in result["message"], f"the result has the text of the exception: {result}")
+        driver.must("run_once", name=name, at_most_once=at_most_once, **due(3))
+        expect_equal(last_result(replica, name), {}, "the result of work that ends normally")
+
+
+@scene("next-due")
+def job_of_a_program_can_be_overdue(stage: Stage) -> None:
+    replica = stage.world.plain
+    driver = stage.connected(stage.direct(replica))
+    for at_most_once in False, True:
+        name = stage.lease_name()
+        driver.must("run_once", name=name, at_most_once=at_most_once, next_due_ms=due(30)["due_ms"], **due(1))
+        job = replica.lease(name).get("job", {})
+        seen = job.get("next", {}).get("dueTime"), job.get("state")
+        expect_equal(seen, (text(30), "OVERDUE"), f"the next due time and the state with {at_most_once=}")
+
+
+@scene("failing-shard")
+def shard_waits_longer_each_time_and_harms_no_other(stage: Stage) -> None:
+    replica, name = stage.world.plain, stage.lease_name()
+    driver = stage.connected(stage.direct(replica))
+    driver.must("join", name=name, count=2, **LASTING)
+    shards, began = take(driver, name, 2), time.monotonic()
+    for _ in range(4):
+        driver.must("set_result", name=f"{name}:1", **FAILURE)
+        driver.must("release", name=f"{name}:1")
+        expect_equal(driver.must("next_shard", name=name, wait_ms=SOON * 1000)["number"], 1, "the next shard")
+    # The pauses add up to 1.5 s.
+    expect(time.monotonic() - began > 1.2, "the failing shard has come back without growing pauses")
+    results = driver.must("results", name=f"{name}:1")
+    expect_equal((results["failures"], results["code"]), (4, 42), "the failures and the code")
+    expect_equal(replica.lease(name)["group"].get("failing"), 1, "the number of failing shards")
+    expect_undisturbed(driver, name, {0: shards[0]})

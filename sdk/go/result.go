@@ -1,0 +1,82 @@
+package tenure
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"maps"
+	"strings"
+	"time"
+)
+
+// maxMessageBytes is the part of the message of a result that the cluster keeps.
+const maxMessageBytes = 256
+
+// HoldResult tells how the work of a hold went. Its zero value is a success.
+type HoldResult struct {
+	Failed bool `json:"failed"`
+	// Code is a number of the holder's choice.
+	Code int32 `json:"code"`
+	// Message is cut to 256 bytes. Everybody who may read the lease sees it.
+	Message string `json:"message"`
+}
+
+// Results sums up the results of a lease.
+type Results struct {
+	// Failures is the number of failures in a row.
+	Failures int
+	// Last is the newest result, which was reported at LastTime.
+	Last     HoldResult
+	LastTime time.Time
+	// LastSuccessTime is zero if there was no success.
+	LastSuccessTime time.Time
+}
+
+// SetResult says how the work went. The completion or the release sends it, and the cluster keeps the first it gets.
+func (l *Lease) SetResult(result HoldResult) {
+	result.Message = strings.ToValidUTF8(result.Message[:min(len(result.Message), maxMessageBytes)], "")
+	l.result.Store(&result)
+}
+
+// perform calls work, and makes its error or panic the failure of the hold, unless the work was asked to stop. The
+// failure names only the type of the error, whose text may have secrets.
+func (l *Lease) perform(ctx context.Context, work func(context.Context, *Lease) error) error {
+	wanted, cancel := endingWith(ctx, l.hold.wanted)
+	defer cancel()
+	failure := "panic"
+	defer func() {
+		if own := l.result.Load(); failure != "" && (own == nil || !own.Failed) {
+			l.SetResult(HoldResult{Failed: true, Message: failure})
+		}
+	}()
+	err := work(wanted, l)
+	failure = ""
+	if err != nil && l.stepDown() == nil && ctx.Err() != context.Canceled && !errors.Is(err, context.Canceled) {
+		failure = typeName(err)
+	}
+	return err
+}
+
+// typeName returns the type of an error, below the wrappers of fmt.Errorf.
+func typeName(err error) string {
+	name := fmt.Sprintf("%T", err)
+	if inner := errors.Unwrap(err); inner != nil && strings.HasPrefix(name, "*fmt.") {
+		return typeName(inner)
+	}
+	return name
+}
+
+// report sends a release or a completion with a result, and again without one to a replica that is too old for it.
+func report(body object, result *HoldResult, nextDue *time.Time, send func(object) error) error {
+	if result != nil {
+		whole := maps.Clone(body)
+		whole["result"] = result
+		if nextDue != nil {
+			whole["next"] = object{"dueTime": nextDue}
+		}
+		if err := send(whole); !strings.HasSuffix(details(err).Message, tooOld) {
+			return err
+		}
+	}
+	return send(body)
+}
