@@ -2,6 +2,7 @@
 //! scripts can rely on.
 
 #![cfg_attr(not(target_os = "linux"), allow(dead_code, reason = "`exec` is left out, and others share its parts"))]
+#![warn(clippy::print_stdout, clippy::print_stderr, reason = "these macros panic at a closed pipe")]
 
 mod args;
 mod base;
@@ -12,18 +13,22 @@ pub mod fuzzing;
 mod manifest;
 mod output;
 mod process;
+mod supervise;
 
 use std::{process::ExitCode, time::Duration};
 
 use clap::CommandFactory as _;
-use tenure_client::Client;
+use tenure_client::{Client, v1::list_request::Kind};
 
 use crate::{
-    args::{Cli, Command, unanswered},
-    base::{command, fail::Failed},
+    args::{
+        Cli, Command, unanswered,
+        without_effect::{ForNewLeases, has_no_output},
+    },
+    base::{command, fail::Failed, note::note},
     commands::{
-        access, apply, cluster, context, cron, elect, exec, heartbeat, hold, kubeconfig, kubernetes, mcp, nodes, read,
-        revoke, shards, top, yielding,
+        access, apply, cluster, context, cron, elect, exec, heartbeat, history, hold, jobs, kubeconfig, kubernetes,
+        mcp, nodes, read, revoke, shards, top, yielding,
     },
     output::print::Printer,
     process::signals::{self, Inherited},
@@ -123,7 +128,17 @@ async fn run(cli: Cli, inherited: Inherited) -> Result<(), Failed> {
     if let Command::Kubeconfig(args) = command {
         return kubeconfig::print(&client, printer, &namespace, &global, args).await;
     }
+    // A guard has the flags of the command that has warned already.
+    let warns = std::env::args_os().next().is_none_or(|name| name != supervise::rules::GUARD_NAME);
+    if warns && global.output.is_some() && has_no_output(&command) {
+        note("warning: --output has no effect on this command; leave it out");
+    }
+    let flags = ForNewLeases::of(&command).filter(|_| warns);
+    let comparing = flags.map(|flags| tokio::spawn(flags.compare(client.clone(), namespace.clone())));
     let done = dispatch(&client, printer, &namespace, command, inherited).await;
+    if let Some(comparing) = comparing.filter(|_| done.is_ok()) {
+        let _ = tokio::time::timeout(SETTLE_TIMEOUT, comparing).await;
+    }
     // A request that was interrupted may still be granted, and then nobody would release the lease.
     let _ = tokio::time::timeout(SETTLE_TIMEOUT, client.settled()).await;
     done
@@ -147,10 +162,12 @@ async fn dispatch(
         Command::Watch(args) => read::watch(client, printer, namespace, args).await,
         Command::Apply(args) => apply::apply(client, printer, namespace, args).await,
         Command::Delete(args) => hold::delete(client, printer, namespace, args).await,
-        Command::History(args) => read::history(client, printer, namespace, args).await,
+        Command::History(args) => history::history(client, printer, namespace, args).await,
         Command::Exec(args) => exec::exec(client, namespace, args, inherited).await,
         Command::Shards(args) => shards::shards(client, namespace, args, inherited).await,
         Command::Cron(args) => cron::cron(client, namespace, args, inherited).await,
+        Command::Jobs(args) => jobs::jobs(client, printer, namespace, args).await,
+        Command::Groups(scope) => jobs::list(client, printer, namespace, scope, Kind::Group).await,
         Command::Elect(args) => elect::elect(client, printer, namespace, args).await,
         Command::Heartbeat(args) => heartbeat::heartbeat(client, printer, namespace, args).await,
         Command::Nodes(args) => nodes::nodes(client, printer, namespace, args).await,

@@ -1,6 +1,7 @@
 //! Lists the commands, and parses the command line. Each command defines its own flags.
 
 pub(crate) mod unanswered;
+pub(crate) mod without_effect;
 
 use std::ffi::OsString;
 
@@ -16,8 +17,8 @@ use crate::{
         text::shown,
     },
     commands::{
-        access, apply, context, cron, elect, exec, global::Global, heartbeat, help, hold, kubeconfig, kubernetes, mcp,
-        nodes, read, revoke, shards, top, yielding,
+        access, apply, context, cron, elect, exec, global::Global, heartbeat, help, history, hold, jobs, kubeconfig,
+        kubernetes, mcp, nodes, read, revoke, shards, top, yielding,
     },
 };
 
@@ -40,6 +41,9 @@ impl Cli {
         let read = matches.and_then(|matches| Ok((Self::from_arg_matches(&matches)?, matches)));
         let (mut cli, matches) = read.unwrap_or_else(|error| error.exit());
         cli.global.clean();
+        if let Command::Cron(args) = &mut cli.command {
+            args.take_timeout(&mut cli.global.timeout, &words);
+        }
         if matches!(cli.command, Command::Context(_)) {
             cli.global.forget_environment(&matches);
         }
@@ -74,6 +78,7 @@ fn with_tip(mut error: clap::Error, words: &[OsString]) -> clap::Error {
         matches!(error.get(ContextKind::InvalidArg), Some(ContextValue::String(word)) if !word.starts_with('-'));
     let commands = Cli::command();
     let command = words.iter().skip(1).find_map(|word| commands.find_subcommand(word));
+    let other = command.filter(|_| !has_dashes).and_then(|command| other_command(command.get_name(), words));
     let tip = command.and_then(|command| match command.get_name() {
         "exec" if !has_dashes => Some("put -- before the command: tenure exec NAME -- CMD..."),
         "shards" if !has_dashes => Some("put -- before the command: tenure shards NAME --count N -- CMD..."),
@@ -82,12 +87,34 @@ fn with_tip(mut error: clap::Error, words: &[OsString]) -> clap::Error {
         }
         _ => None,
     });
-    if let Some(tip) = tip
-        && matches!(error.kind(), ErrorKind::UnknownArgument | ErrorKind::MissingRequiredArgument)
+    if let Some(tip) = other.or(tip)
+        && matches!(
+            error.kind(),
+            ErrorKind::UnknownArgument | ErrorKind::InvalidSubcommand | ErrorKind::MissingRequiredArgument
+        )
     {
         error.insert(ContextKind::Suggested, ContextValue::StyledStrs(vec![tip.into()]));
     }
     error
+}
+
+/// Names the command that words such as `cron list` ask for.
+fn other_command(command: &str, words: &[OsString]) -> Option<&'static str> {
+    let verb = words.iter().skip_while(|word| *word != command).nth(1)?.to_str()?;
+    Some(match (command, verb) {
+        ("cron", "list" | "ls" | "status" | "-l") => "`tenure jobs` lists the jobs",
+        ("shards" | "groups", "list" | "ls" | "status") => "`tenure groups` lists the groups",
+        ("cron", "run" | "trigger" | "pause" | "suspend" | "resume" | "cancel" | "stop") => {
+            "use `tenure jobs run NAME`, or pause, resume or cancel in the place of run"
+        }
+        ("cron" | "jobs" | "shards" | "groups", "delete" | "remove" | "rm") => {
+            "stop its processes, and then use `tenure delete NAME`"
+        }
+        ("cron" | "jobs" | "shards" | "groups", "get" | "describe" | "show" | "history") => {
+            "use `tenure get NAME` or `tenure history NAME`"
+        }
+        _ => return None,
+    })
 }
 
 /// Escapes the words that an error quotes, and names a look-alike in one that is not known, such as a pasted dash.
@@ -144,7 +171,7 @@ pub(crate) enum Command {
     /// Delete leases
     Delete(hold::DeleteArgs),
     /// Show who held a lease, when, and why each hold ended
-    History(read::HistoryArgs),
+    History(history::HistoryArgs),
     /// Run a command while holding a lease, and stop it if the lease is lost
     #[command(after_help = help::EXEC)]
     Exec(exec::args::ExecArgs),
@@ -154,6 +181,11 @@ pub(crate) enum Command {
     /// Run a command on a schedule, once for each due time on one of several machines
     #[command(after_help = help::CRON)]
     Cron(cron::CronArgs),
+    /// Show how jobs are doing, and run, pause, resume or cancel one
+    #[command(after_help = help::JOBS)]
+    Jobs(jobs::JobsArgs),
+    /// List groups with their workers, and the shards that fail or have no holder
+    Groups(read::Scope),
     /// Campaign to be the elected leader, and print who leads
     #[command(after_help = help::ELECT)]
     Elect(elect::ElectArgs),

@@ -1,6 +1,6 @@
 //! Errors of commands: their messages and exit codes. No other file chooses exit codes.
 
-use std::{io, process::ExitCode};
+use std::{io, process::ExitCode, time::Duration};
 
 use rustix::process::Signal;
 use tenure_client::Error;
@@ -14,6 +14,8 @@ pub(crate) mod exec_code {
     pub(crate) const NOT_ACQUIRED: u8 = 121;
     /// The lease was lost or asked to yield, so the command was stopped.
     pub(crate) const LOST: u8 = 122;
+    /// A run has taken too long. `timeout` uses the same code.
+    pub(crate) const TIMED_OUT: u8 = 124;
     /// The cluster did not decide about the lease, or the command could not be started.
     pub(crate) const NOT_RUN: u8 = 125;
     /// The command cannot be executed. Shells use the same code.
@@ -141,6 +143,14 @@ impl Tally {
     pub(crate) fn end(self) -> Result<(), Failed> {
         self.0.map_or(Ok(()), |code| Err(Failed::Reported(code)))
     }
+}
+
+/// The time between a failed request and the next attempt.
+pub(crate) const RETRY_DELAY: Duration = Duration::from_secs(1);
+
+/// Tells whether the same request may succeed later.
+pub(crate) fn may_pass(error: &Error) -> bool {
+    matches!(error, Error::NotApplied(_) | Error::OutcomeUnknown(_))
 }
 
 #[cfg(test)]

@@ -4,7 +4,7 @@
 
 use std::sync::OnceLock;
 
-use tenure_client::{Code, Error};
+use tenure_client::{Cause, Code, Error, Failure};
 use tenure_text::look_alike;
 
 use super::command;
@@ -70,7 +70,7 @@ pub(crate) fn no_majority(error: &Error) -> Option<String> {
     let failure = error.failure();
     let endpoint = match error.reason() {
         Some("NO_RAFT_LEADER") => &failure.endpoint,
-        None | Some("OUTCOME_UNKNOWN") => &failure.earlier.iter().find(|(_, said)| said.contains("no raft leader"))?.0,
+        None | Some("OUTCOME_UNKNOWN") => failure.earlier_causes.get(&Cause::NoRaftLeader)?,
         // A replica has answered since, with another obstacle.
         Some(_) => return None,
     };
@@ -97,17 +97,19 @@ fn access_hint(reason: &str) -> Option<&'static str> {
     })
 }
 
-/// Returns what to change after a handshake that failed, if one did. `says` tells whether an error has some text.
-fn tls_hint(says: &impl Fn(&str) -> bool) -> Option<&'static str> {
+/// Returns what to change after a handshake that failed, if one did.
+fn tls_hint(failure: &Failure) -> Option<&'static str> {
     let hints = [
-        ("the server requires TLS", "give --ca FILE, the certificates of the cluster's authority"),
-        ("the server does not use TLS", "leave out --ca, which TENURE_CA or a context may have set"),
-        ("certificate of this client", "change --cert and --key"),
-        ("must have the one SPIFFE id", "change --server-id"),
-        ("spiffe://", "give --server-id, the SPIFFE id of the servers"),
-        ("the server's certificate is not", "change --ca, or change --endpoints to names that the certificate has"),
+        (Cause::ServerRequiresTls, "give --ca FILE, the certificates of the cluster's authority"),
+        (Cause::ServerWithoutTls, "leave out --ca, which TENURE_CA or a context may have set"),
+        (Cause::OwnCertificate, "change --cert and --key"),
+        (Cause::WrongServerId, "change --server-id"),
+        (Cause::MissingServerId, "give --server-id, the SPIFFE id of the servers"),
+        (Cause::ServerCertificate, "change --ca, or change --endpoints to names that the certificate has"),
     ];
-    hints.into_iter().find(|(text, _)| says(text)).map(|(_, hint)| hint)
+    // The last attempt may have had no time left to fail in the same way.
+    let had = |cause| failure.cause == Some(cause) || failure.earlier_causes.contains_key(&cause);
+    hints.into_iter().find(|(cause, _)| had(*cause)).map(|(_, hint)| hint)
 }
 
 /// Returns what helps if a lease is in use in another way. `shards` is its number of shards, and 0 if it is no group.
@@ -123,11 +125,8 @@ fn shards_hint(shards: Option<&String>, flags: &Flags) -> String {
     }
 }
 
-fn hints(error: &Error, flags: &Flags) -> Vec<String> {
-    let failure = error.failure();
-    if no_majority(error).is_some() {
-        return majority_hints(flags);
-    }
+/// Returns what to change about the fields that the cluster has refused.
+fn field_hints(failure: &Failure, flags: &Flags) -> Vec<String> {
     let mut hints: Vec<_> = failure.violations.iter().filter_map(|(_, why)| look_alike(why)).collect();
     let change = |flag: &str| {
         if flags.has(flag) {
@@ -135,17 +134,24 @@ fn hints(error: &Error, flags: &Flags) -> Vec<String> {
         }
     };
     failure.violations.iter().filter_map(|(field, _)| flag(field)).for_each(change);
-    // The last attempt may have had no time left to fail in the same way.
-    let says = |text: &str| {
-        failure.message.contains(text) || failure.earlier.iter().any(|(_, message)| message.contains(text))
-    };
-    let (of_tls, of_access) = (tls_hint(&says), error.reason().and_then(access_hint));
+    hints
+        .extend(failure.violations.iter().filter(|(field, _)| field == "name").find_map(|_| valid_name(&failure.call)));
+    hints
+}
+
+fn hints(error: &Error, flags: &Flags) -> Vec<String> {
+    let failure = error.failure();
+    if no_majority(error).is_some() {
+        return majority_hints(flags);
+    }
+    let mut hints = field_hints(failure, flags);
+    let (of_tls, of_access) = (tls_hint(failure), error.reason().and_then(access_hint));
     let [whoami, list] = [&["whoami"][..], &["list", "-A"]].map(|words| command::tenure(words, &[]));
     let more = match (error, error.reason()) {
         _ if of_access.is_some() => of_access.unwrap_or_default(),
-        (Error::Misuse(_), _) if failure.message.starts_with("the server id") => "change --server-id",
+        (Error::Misuse(_), _) if failure.cause == Some(Cause::WrongServerId) => "change --server-id",
         (Error::Misuse(_), _) if failure.call == "tls" => "change --ca, --cert or --key",
-        (Error::Misuse(_), _) if failure.message.starts_with("there is no token") => "change --token-file",
+        (Error::Misuse(_), _) if failure.cause == Some(Cause::NoToken) => "change --token-file",
         (_, Some("SHARDS_MISMATCH")) => &shards_hint(failure.metadata.get("shards"), flags),
         (_, Some("RECLAIMED")) if flags.has("--count") => "give each worker its own --holder",
         (_, Some("RIGHT_MISSING")) => {
@@ -167,14 +173,12 @@ fn hints(error: &Error, flags: &Flags) -> Vec<String> {
         (Error::Misuse(_), _) if failure.call == "endpoints" => "change --endpoints or TENURE_ENDPOINTS",
         // The ports for peers and for HTTP answer a client like this.
         (Error::Misuse(_) | Error::NotApplied(_), _)
-            if failure.code == Code::Unimplemented || failure.message == "transport error" =>
+            if failure.code == Code::Unimplemented || failure.cause == Some(Cause::BrokenConnection) =>
         {
             "use the port for clients (7400), not the one for replicas (7401) or for HTTP (7402)"
         }
         // The SDK checks durations before it sends a request. It names no field.
-        (Error::Misuse(_), _)
-            if failure.endpoint.is_empty() && failure.message.contains("duration") && flags.has("--duration") =>
-        {
+        (Error::Misuse(_), _) if failure.cause == Some(Cause::WrongDuration) && flags.has("--duration") => {
             "change --duration"
         }
         (Error::Refused(_), _) if failure.code == Code::NotFound && failure.call.contains('/') => {
@@ -190,6 +194,15 @@ fn hints(error: &Error, flags: &Flags) -> Vec<String> {
     hints
 }
 
+/// Offers a valid name for the wrong one in a call such as `get default/Nightly_Report`.
+fn valid_name(call: &str) -> Option<String> {
+    let wrong = call.split_once('/')?.1;
+    let parts: Vec<_> =
+        wrong.split(|c: char| !c.is_alphanumeric() && !".:".contains(c)).filter(|part| !part.is_empty()).collect();
+    let name = parts.join("-").to_lowercase();
+    (name != wrong && tenure_client::safe_name(&name) == name).then(|| format!("{name} is a valid name"))
+}
+
 /// Returns the flag that sets a field of a request.
 fn flag(field: &str) -> Option<&'static str> {
     // `items[3].duration` is the duration of one item, and `labels[app]` is a part of the labels.
@@ -197,7 +210,7 @@ fn flag(field: &str) -> Option<&'static str> {
     Some(match field.split(['.', '[']).next()? {
         "namespace" => "-n/--namespace",
         "name" => "NAME",
-        "holder" => "--holder",
+        "holder" | "runner" => "--holder",
         "duration" => "--duration",
         "wait_for" => "--wait",
         "request_id" => "--request-id",
@@ -270,19 +283,22 @@ mod tests {
     /// Source files that have flags in their messages, with the commands that print them.
     const SOURCES: &[(&str, &[&str])] = &[
         (include_str!("../commands/apply.rs"), &["apply"]),
-        (include_str!("../process/child.rs"), &["exec"]),
+        (include_str!("../process/program.rs"), &["exec"]),
         (include_str!("../commands/cluster/mod.rs"), &["cluster add-member"]),
         (include_str!("../commands/context/mod.rs"), &["context add"]),
         (include_str!("../commands/cron/schedule.rs"), &["cron"]),
         (include_str!("../commands/elect.rs"), &["elect"]),
         (include_str!("../commands/exec/mod.rs"), &["exec"]),
         (include_str!("../commands/exec/args.rs"), &["exec"]),
-        (include_str!("../commands/exec/rules.rs"), &["exec"]),
+        (include_str!("../supervise/rules.rs"), &["exec"]),
         (include_str!("../commands/global.rs"), &["list"]),
         (include_str!("../commands/heartbeat.rs"), &["heartbeat"]),
         (include_str!("../commands/hold.rs"), &["acquire", "renew", "release", "delete"]),
         (include_str!("../commands/nodes.rs"), &["nodes"]),
-        (include_str!("../commands/read.rs"), &["get", "list", "watch", "history"]),
+        (include_str!("../commands/read.rs"), &["get", "list", "watch"]),
+        (include_str!("../commands/jobs.rs"), &["jobs", "jobs run"]),
+        (include_str!("../commands/cron/plan.rs"), &["cron"]),
+        (include_str!("../supervise/attend.rs"), &["cron"]),
         (include_str!("../commands/terms.rs"), &["acquire", "exec"]),
         (include_str!("../commands/yielding.rs"), &["yield", "list"]),
     ];
@@ -348,7 +364,7 @@ mod tests {
             failure.code = code;
             failure.reason = Some(reason.to_owned());
             failure.violations = vec![(field.to_owned(), "is wrong".to_owned())];
-            failure.message = "duration".to_owned();
+            failure.cause = Some(Cause::WrongDuration);
             Box::new(failure)
         };
         let kinds = [Error::Refused, Error::NotApplied, Error::OutcomeUnknown, Error::Misuse, Error::Relist];
@@ -419,7 +435,7 @@ mod tests {
         let mut failure = errors("", "")[0].failure().clone();
         (failure.reason, failure.message) = (None, "cannot connect: Connection refused".into());
         assert_eq!(no_majority(&Error::NotApplied(Box::new(failure.clone()))), None);
-        failure.earlier = vec![("a:1".into(), "no raft leader could be reached within 1s".into())];
+        failure.earlier_causes.insert(Cause::NoRaftLeader, "a:1".into());
         let first = no_majority(&Error::NotApplied(Box::new(failure))).unwrap();
         assert!(first.starts_with("no majority: the replica at a:1 answers"), "{first}");
     }

@@ -7,7 +7,16 @@ pub(crate) use tenure_text::escape::shown;
 
 /// Parses a duration, and rounds it to the whole milliseconds that the cluster keeps.
 pub(crate) fn parse_duration(text: &str) -> Result<Duration, String> {
-    let rounded = tenure_text::duration::parse(text)?.saturating_add(Duration::from_micros(500));
+    let offer = |why| {
+        // ISO 8601 has the same units, but M means months before its T.
+        let iso = text.strip_prefix('P').filter(|rest| rest.split('T').next().is_some_and(|date| !date.contains('M')));
+        let plain = iso.map(|rest| rest.replace('T', "").to_lowercase());
+        match plain.filter(|plain| tenure_text::duration::parse(plain).is_ok()) {
+            Some(plain) => format!("{why}: write {plain}"),
+            None => why,
+        }
+    };
+    let rounded = tenure_text::duration::parse(text).map_err(offer)?.saturating_add(Duration::from_micros(500));
     Ok(Duration::new(rounded.as_secs(), rounded.subsec_millis() * 1_000_000))
 }
 

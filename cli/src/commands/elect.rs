@@ -7,17 +7,17 @@ use std::pin::Pin;
 
 use rustix::process::Signal;
 use serde::Serialize;
-use tenure_client::{Client, EndReason, Error, LeaderElection, LeaderWatch, Leadership, LostReason};
+use tenure_client::{Client, ElectionBuilder, EndReason, Error, LeaderElection, LeaderWatch, Leadership, LostReason};
 use tokio::time::{Duration, Sleep, sleep};
 
 use crate::{
     base::{
         clock,
-        fail::Failed,
+        fail::{Failed, RETRY_DELAY, may_pass},
         note::note,
         text::{parse_duration, shown, to_the_second},
     },
-    commands::terms::RankArgs,
+    commands::terms::{RankArgs, set},
     output::{
         print::{Lines, Output, Printer},
         rows,
@@ -28,8 +28,6 @@ use crate::{
 };
 
 const HEADERS: &[&str] = &["TIME", "STATE", "HOLDER", "TOKEN", "DATA"];
-/// The time between two attempts to watch the election while no replica answers.
-const RETRY_DELAY: Duration = Duration::from_secs(1);
 /// The time that the campaign has to claim a grant which the watch has reported under the name of this candidate. The
 /// cluster takes a grant back that is not claimed within 2 s, so one that lasts longer is that of a namesake.
 const CLAIM_TIMEOUT: Duration = Duration::from_millis(2_500);
@@ -74,12 +72,8 @@ struct Change {
 
 pub(crate) async fn elect(client: &Client, printer: Printer, namespace: &str, args: ElectArgs) -> Result<(), Failed> {
     let mut builder = args.rank.election(client.election(&args.name).namespace(namespace).duration(args.duration));
-    if let Some(holder) = &args.holder {
-        builder = builder.holder(holder);
-    }
-    if let Some(data) = &args.data {
-        builder = builder.data(data.as_bytes());
-    }
+    builder = set(builder, args.holder.as_deref(), ElectionBuilder::holder);
+    builder = set(builder, args.data.as_deref(), ElectionBuilder::data);
     let election = builder.build()?;
     let place = format!("{namespace}/{}", args.name);
     let mut shown = Shown {
@@ -194,7 +188,7 @@ impl Watching<'_> {
                 },
             };
             match told {
-                Err(error) if matches!(error, Error::NotApplied(_) | Error::OutcomeUnknown(_)) => {
+                Err(error) if may_pass(&error) => {
                     note(&format!("still trying: {error}"));
                     sleep(RETRY_DELAY).await;
                 }

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use rustix::process::Signal;
 use serde::Serialize;
-use tenure_client::{Client, HeartbeatStatus, LostReason};
+use tenure_client::{Client, HeartbeatBuilder, HeartbeatStatus, LostReason};
 
 use crate::{
     base::{
@@ -15,7 +15,7 @@ use crate::{
         note::note,
         text::{parse_duration, parse_pair, parse_retention, short, to_the_second},
     },
-    commands::hold::host_name,
+    commands::{hold::host_name, terms::set},
     output::{
         print::{Lines, Output, Printer},
         rows,
@@ -83,22 +83,11 @@ pub(crate) async fn heartbeat(
                 .into(),
         ));
     }
-    let mut builder = client.heartbeat(&name).namespace(namespace).duration(args.duration);
-    if let Some(every) = args.every {
-        builder = builder.renew_every(every);
-    }
-    if let Some(holder) = args.holder {
-        builder = builder.holder(holder);
-    }
-    if let Some(data) = args.data {
-        builder = builder.data(data);
-    }
-    if let Some(retention) = args.retention {
-        builder = builder.retention(retention);
-    }
-    for (key, value) in args.labels {
-        builder = builder.label(key, value);
-    }
+    let mut builder = client.heartbeat(&name).namespace(namespace).duration(args.duration).labels(args.labels);
+    builder = set(builder, args.every, HeartbeatBuilder::renew_every);
+    builder = set(builder, args.holder, HeartbeatBuilder::holder);
+    builder = set(builder, args.data, HeartbeatBuilder::data);
+    builder = set(builder, args.retention, HeartbeatBuilder::retention);
     let mut signals = Signals::listen(&[Signal::INT, Signal::TERM, Signal::HUP])?;
     let mut heartbeat = builder.start()?;
     let mut shown = Shown { printer, table: printer.table(HEADERS).streaming(), lines: Lines::start(printer) };

@@ -150,7 +150,8 @@ Examples:
   tenure get mail                                                     Show the shards by worker
 
 Each command gets TENURE_NUMBER, TENURE_TOKEN, TENURE_LEASE (NAMESPACE/NAME) and TENURE_HOLDER in its environment.
-When its shard moves, it gets TERM, and the shard is released once it has ended. If it ends by itself, it is restarted.
+When its shard moves, it gets TERM, and the shard is released once it has ended. TENURE_SHARDS has the count.
+A command that exits with 0 is restarted. After a failure its shard pauses, and goes to another worker.
 At INT or TERM this worker leaves, stops its commands and releases their shards. A second INT kills the commands.
 
 Exit codes:
@@ -159,15 +160,26 @@ Exit codes:
   126  the command cannot be executed
   127  the command was not found
   The others are those of `tenure --help`.";
+pub(crate) const JOBS: &str = "\
+Examples:
+  tenure jobs -A             Show the jobs of all namespaces
+  tenure jobs run backup     Run it now, and exit as the run did
+  tenure jobs pause backup   Let no run begin
+  tenure history backup      Show its runs with their results
+
+`tenure cron` makes a job. To remove one, stop its runners and use `tenure delete`.";
 pub(crate) const CRON: &str = "\
 Examples:
   tenure cron report '30 2 * * *' --time-zone Europe/Berlin -- ./report   Start this on each machine
   tenure cron sync '@every 5m' --overlap skip --catch-up last -- ./sync   Leave runs out while one goes on
   tenure cron report '30 2 * * mon-fri' --next 5                          Check a schedule
+  tenure cron backup @daily --run-timeout 2h --retries 3 -- ./backup      Limit and repeat a run
+  tenure jobs                                                             Show how the jobs are doing
   tenure history report                                                   Show the runs
 
 The command gets TENURE_DUE_TIME, TENURE_TOKEN, TENURE_LEASE (NAMESPACE/NAME) and TENURE_HOLDER in its environment.
-A run is completed when its command has ended, with any exit code. One that is lost or interrupted is run again.
+A run is completed when its command has ended, and keeps the exit code as its result. One that is lost, is
+interrupted or does not start is run again.
 
 Exit codes:
   0    stopped by a signal

@@ -466,6 +466,7 @@ pub(crate) async fn release(
         request_id: args.request_id.unwrap_or_default(),
         holder,
         successor: args.to.unwrap_or_default(),
+        ..Default::default()
     };
     let has_successor = !request.successor.is_empty();
     let answer = client.raw().release(request).await?;

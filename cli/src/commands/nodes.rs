@@ -88,11 +88,12 @@ impl Seen {
         self.lease.state() == State::Free && self.lease.token != 0 && !self.deleted
     }
 
-    fn state(&self) -> (&'static str, Paint) {
+    /// Returns the word for the state. Scripts get that of Kubernetes and of the SDKs for a node that is gone.
+    fn state(&self, is_for_people: bool) -> (&'static str, Paint) {
         match self.lease.state() {
             _ if self.deleted => ("Deleted", Paint::Dim),
             State::Held => ("Ready", Paint::Green),
-            State::Expired => ("Gone", Paint::Red),
+            State::Expired => (if is_for_people { "Gone" } else { "Unknown" }, Paint::Red),
             _ => ("Left", Paint::Dim),
         }
     }
@@ -212,12 +213,7 @@ async fn follow(client: &Client, mut rows: Rows, list: ListRequest, nodes: Nodes
 impl From<&Seen> for Node {
     fn from(seen: &Seen) -> Self {
         let (name, since) = (seen.lease.name.clone(), seen.since.map(to_the_second));
-        // Documents have the word of Kubernetes and of the SDKs.
-        let state = match seen.state().0 {
-            "Gone" => "Unknown",
-            state => state,
-        };
-        Self { name, state, since, lease: view::Lease::from(&seen.lease) }
+        Self { name, state: seen.state(false).0, since, lease: view::Lease::from(&seen.lease) }
     }
 }
 
@@ -249,7 +245,7 @@ impl Rows {
                 let place = |seen: &Seen| self.placed.then(|| seen.lease.namespace.as_str().into());
                 let rows: Vec<Vec<_>> = nodes
                     .iter()
-                    .map(|seen| place(seen).into_iter().chain(row(seen, self.printer.is_wide(), now)).collect())
+                    .map(|seen| place(seen).into_iter().chain(row(seen, self.printer, now)).collect())
                     .collect();
                 self.printer.text(&self.table.print(&rows))
             }
@@ -257,8 +253,8 @@ impl Rows {
     }
 }
 
-fn row(seen: &Seen, wide: bool, now: Timestamp) -> Vec<Cell> {
-    let (Seen { lease, since, .. }, (state, paint)) = (seen, seen.state());
+fn row(seen: &Seen, printer: Printer, now: Timestamp) -> Vec<Cell> {
+    let (Seen { lease, since, .. }, (state, paint)) = (seen, seen.state(printer.watched));
     let holder = if lease.holder.is_empty() { &lease.last_holder } else { &lease.holder };
     let mut row: Vec<Cell> = vec![
         lease.name.as_str().into(),
@@ -267,7 +263,7 @@ fn row(seen: &Seen, wide: bool, now: Timestamp) -> Vec<Cell> {
         since.map_or_else(rows::dash, to_the_second).into(),
         timestamp(lease.create_time.as_ref()).map_or_else(rows::dash, |created| age(created, now)).into(),
     ];
-    if wide {
+    if printer.is_wide() {
         row.extend([
             rows::token(lease.token).into(),
             duration(lease.duration.as_ref()).map_or_else(rows::dash, short).into(),

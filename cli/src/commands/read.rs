@@ -1,15 +1,15 @@
-//! The commands `get`, `list`, `watch` and `history`, which only read.
+//! The commands `get`, `list` and `watch`, which only read.
 
 use clap::builder::NonEmptyStringValueParser;
 use jiff::Timestamp;
 use tenure_client::{
-    Client, Error,
-    v1::{self, GetRequest, HistoryRequest, ListRequest, WatchRequest, event, lease::State},
+    Client, Error, NODES_NAMESPACE,
+    v1::{self, GetRequest, ListRequest, WatchRequest, event, lease::State},
 };
 
 use crate::{
     base::{
-        clock,
+        clock, command,
         fail::{Failed, Tally},
         note::note,
         text::to_the_second,
@@ -17,8 +17,8 @@ use crate::{
     output::{
         groups::{self, Group},
         print::{Output, Printer},
-        rows,
-        runs::{self, Runs},
+        results, rows,
+        runs::Runs,
         sharing::{self, Total},
         table::Table,
         view,
@@ -26,7 +26,7 @@ use crate::{
 };
 
 /// The number of leases in one page of a list.
-const PAGE_SIZE: u32 = 5_000;
+pub(crate) const PAGE_SIZE: u32 = 5_000;
 /// The number of subleases that `get` shows below their lease.
 const MAX_SHOWN_SUBLEASES: usize = 100;
 
@@ -87,15 +87,6 @@ pub(crate) struct WatchArgs {
     pub(crate) watch: bool,
 }
 
-#[derive(clap::Args, Debug)]
-pub(crate) struct HistoryArgs {
-    /// Lease name, or NAME:NUMBER for a sublease
-    pub(crate) name: String,
-    /// Number of holds to show, beginning with the newest
-    #[arg(long, default_value_t = 100, value_parser = clap::value_parser!(u32).range(1..=1000))]
-    pub(crate) limit: u32,
-}
-
 /// Returns the names among the words of a command line. As with kubectl, the word `lease` may come first, and
 /// `lease/NAME` means NAME.
 pub(crate) fn names(words: &[String]) -> Vec<String> {
@@ -144,7 +135,7 @@ pub(crate) async fn get(client: &Client, printer: Printer, namespace: &str, args
                 found.extend(answer.lease);
                 queue = answer.queue;
             }
-            Err(error) => tally.add(Err(error.into()))?,
+            Err(error) => tally.add(Err(with_whereabouts(client, name, error).await))?,
         }
     }
     match found.as_slice() {
@@ -153,6 +144,15 @@ pub(crate) async fn get(client: &Client, printer: Printer, namespace: &str, args
         _ => print_leases(printer, &found, found.iter().map(|lease| lease.renew_revision).max().unwrap_or_default())?,
     }
     tally.end()
+}
+
+/// Adds a hint to the error about a lease that was not found, if a node has its name.
+pub(crate) async fn with_whereabouts(client: &Client, name: &str, error: Error) -> Failed {
+    let request =
+        GetRequest { namespace: NODES_NAMESPACE.into(), name: name.into(), stale: true, ..Default::default() };
+    let is_node = error.reason() == Some("LEASE_NOT_FOUND") && client.raw().get(request).await.is_ok();
+    let get = command::tenure(&["get", name], &[("-n", NODES_NAMESPACE)]);
+    Failed::from(error).hints(is_node.then(|| format!("it is in the namespace {NODES_NAMESPACE}: `{get}`")))
 }
 
 /// Prints the only lease that was asked for, with its subleases or workers, its runs and its queue.
@@ -182,9 +182,10 @@ async fn print_one(
     print_leases(printer, std::slice::from_ref(lease), lease.renew_revision)?;
     sharing::remarks(lease, total).iter().for_each(|remark| note(remark));
     runs.iter().flat_map(|runs| runs.remarks(lease)).for_each(|remark| note(&remark));
+    results::remark(lease).iter().for_each(|remark| note(remark));
     // Scripts that read the table expect one row for a lease.
     if let Some(group) = group {
-        group.remarks(lease, printer.watched).iter().for_each(|remark| note(remark));
+        group.remarks(lease, queue, printer.watched).iter().for_each(|remark| note(remark));
         let rows = group.rows();
         if printer.watched && !rows.is_empty() {
             printer.text(&format!("\n{}", printer.table(groups::WORKER).print(&rows)))?;
@@ -293,36 +294,6 @@ pub(crate) async fn watch(client: &Client, printer: Printer, namespace: &str, ar
         }
         _ => failed,
     })
-}
-
-pub(crate) async fn history(
-    client: &Client,
-    printer: Printer,
-    namespace: &str,
-    args: HistoryArgs,
-) -> Result<(), Failed> {
-    let request = HistoryRequest { namespace: namespace.into(), name: args.name.clone(), limit: args.limit };
-    let answer = client.raw().history(request).await?;
-    if printer.is_document() {
-        return printer.document(&view::Holds {
-            holds: answer.holds.iter().map(view::Hold::from).collect(),
-            complete_since: answer.complete_since,
-        });
-    }
-    if answer.holds.is_empty() {
-        note(&format!("Nobody is known to have held {namespace}/{}.", args.name));
-        return Ok(());
-    }
-    let now = clock::now();
-    let wide = printer.is_wide() || answer.holds.iter().any(|hold| !hold.principal.is_empty());
-    let has_runs = answer.holds.iter().any(|hold| hold.due_time.is_some());
-    let headers = [if wide { rows::HOLD_WIDE } else { rows::HOLD }, if has_runs { runs::RUN } else { &[] }].concat();
-    let row = |hold| {
-        let mut row = rows::hold(hold, wide, now);
-        row.extend(runs::run(hold).into_iter().filter(|_| has_runs));
-        row
-    };
-    printer.text(&printer.table(&headers).print(&answer.holds.iter().map(row).collect::<Vec<_>>()))
 }
 
 fn print_leases(printer: Printer, leases: &[v1::Lease], revision: u64) -> Result<(), Failed> {

@@ -2,7 +2,9 @@
 
 pub(crate) mod first_release;
 pub(crate) mod groups;
+pub(crate) mod jobs;
 pub(crate) mod print;
+pub(crate) mod results;
 pub(crate) mod rows;
 pub(crate) mod runs;
 pub(crate) mod sharing;

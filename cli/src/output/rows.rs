@@ -6,7 +6,7 @@ use tenure_client::v1::{self, event, lease::State};
 use crate::{
     base::text::{age, between, duration, short, timestamp, to_the_second},
     output::{
-        sharing,
+        results, sharing,
         table::{Cell, Paint},
         view,
     },
@@ -34,7 +34,8 @@ pub(crate) const LEASE_WIDE: &[&str] = &[
     "DUE",
     "DONE-UNTIL",
 ];
-pub(crate) const EVENT: &[&str] = &["TIME", "REVISION", "EVENT", "NAMESPACE", "NAME", "HOLDER", "TOKEN", "REASON"];
+pub(crate) const EVENT: &[&str] =
+    &["TIME", "REVISION", "EVENT", "NAMESPACE", "NAME", "HOLDER", "TOKEN", "REASON", "RESULT"];
 pub(crate) const EVENT_WIDE: &[&str] = &[
     "TIME",
     "REVISION",
@@ -48,6 +49,7 @@ pub(crate) const EVENT_WIDE: &[&str] = &[
     "DURATION",
     "LABELS",
     "DUE",
+    "RESULT",
 ];
 pub(crate) const HOLD: &[&str] = &["HOLDER", "TOKEN", "ACQUIRED", "ENDED", "HELD-FOR", "REASON"];
 pub(crate) const HOLD_WIDE: &[&str] = &["HOLDER", "TOKEN", "ACQUIRED", "ENDED", "HELD-FOR", "REASON", "PRINCIPAL"];
@@ -131,6 +133,7 @@ pub(crate) fn event(event: &v1::Event, wide: bool, seen: Timestamp) -> Vec<Cell>
             time_or_dash(lease.due_time).into(),
         ]);
     }
+    row.push(results::cell(event.result.as_ref()));
     row
 }
 
@@ -299,8 +302,8 @@ mod tests {
         };
         assert_eq!(
             print(EVENT, &[event(&handed_over, false, now)]),
-            "TIME                   REVISION   EVENT      NAMESPACE   NAME   HOLDER   TOKEN   REASON\n\
-             1970-01-12T13:46:40Z   9          ACQUIRED   default     job    b        9       EXPIRED\n"
+            "TIME                   REVISION   EVENT      NAMESPACE   NAME   HOLDER   TOKEN   REASON    RESULT\n\
+             1970-01-12T13:46:40Z   9          ACQUIRED   default     job    b        9       EXPIRED   -\n"
         );
         assert_eq!(event(&handed_over, true, now)[8], "a".into());
         let timed =

@@ -2,18 +2,17 @@
 
 use jiff::{SignedDuration, Timestamp};
 use serde::{Deserialize, Serialize};
-use tenure_client::v1::{self, lease::State};
+use tenure_client::v1::{self, job, lease::State};
 
 use crate::{
     base::text::timestamp,
     output::{
+        jobs,
         rows::time_or_dash,
         table::{Cell, Paint},
     },
 };
 
-/// The columns that a history has if a hold has a due time.
-pub(crate) const RUN: &[&str] = &["DUE", "COMPLETED"];
 /// The time for which a run may have no holder before it is overdue.
 const GRACE: SignedDuration = SignedDuration::from_secs(60);
 
@@ -24,35 +23,60 @@ pub(crate) struct Published {
     pub(crate) schedule: String,
     pub(crate) time_zone: String,
     /// The due time after that of the hold.
+    #[serde(skip_serializing_if = "String::is_empty")]
     pub(crate) next_due: String,
 }
 
-/// The times by which the next run of a lease is overdue.
+impl Published {
+    /// Returns what the record of a job says, or else its holder data.
+    pub(crate) fn of(lease: &v1::Lease) -> Option<Self> {
+        let Some(period) = jobs::period(lease) else { return serde_json::from_slice(&lease.holder_data).ok() };
+        let next_due = Schedule::of(lease)?.next_due.map(|due| due.to_string()).unwrap_or_default();
+        Some(Self { schedule: period.schedules.join("; "), time_zone: period.time_zone.clone(), next_due })
+    }
+}
+
+/// The next run of a lease, and how its job is doing.
 #[derive(Clone, Default)]
 pub(crate) struct Schedule {
-    /// The due time that `tenure cron` has published, unless that is done.
     pub(crate) next_due: Option<Timestamp>,
-    /// The end of the newest hold, if that has left its run undone.
-    abandoned_at: Option<Timestamp>,
+    /// The states that the cluster has told.
+    states: Vec<job::State>,
+    /// For a job whose next run the cluster does not know, the time since which a run has had no holder.
+    unheld_since: Option<Timestamp>,
 }
 
 impl Schedule {
     /// Returns `None` for a lease that has no runs.
     pub(crate) fn of(lease: &v1::Lease) -> Option<Self> {
         let newest = lease.recent_holds.first().filter(|hold| hold.due_time.is_some());
-        (lease.done_until.is_some() || lease.due_time.is_some() || newest.is_some()).then(|| {
-            let published: serde_json::Value = serde_json::from_slice(&lease.holder_data).unwrap_or_default();
-            let next_due = published["nextDue"].as_str().and_then(|time| time.parse().ok());
-            Self {
-                next_due: next_due.filter(|due| Some(*due) > timestamp(lease.done_until.as_ref())),
-                abandoned_at: newest.filter(|hold| !hold.done).and_then(|hold| timestamp(hold.end_time.as_ref())),
-            }
-        })
+        let states = match &lease.job {
+            Some(job) => job.states().collect(),
+            None if lease.due_time.is_some() => vec![job::State::Running],
+            None if lease.done_until.is_some() || newest.is_some() => vec![job::State::Idle],
+            None => return None,
+        };
+        let (next, is_paused) = (lease.job.as_ref().and_then(|job| job.next), states.contains(&job::State::Paused));
+        if is_paused || next.is_some() || jobs::period(lease).is_some() {
+            let next_due = next.filter(|_| !is_paused).and_then(|next| timestamp(next.due_time.as_ref()));
+            return Some(Self { next_due, states, unheld_since: None });
+        }
+        let published: serde_json::Value = serde_json::from_slice(&lease.holder_data).unwrap_or_default();
+        let next_due = published["nextDue"].as_str().and_then(|time| time.parse().ok());
+        let next_due = next_due.filter(|due| Some(*due) > timestamp(lease.done_until.as_ref()));
+        let abandoned = newest.filter(|hold| !hold.done).and_then(|hold| timestamp(hold.end_time.as_ref()));
+        let unheld_since = next_due.into_iter().chain(abandoned).min().filter(|_| lease.state() != State::Held);
+        Some(Self { next_due, states, unheld_since })
     }
 
-    /// Tells whether a run is overdue, if nobody holds the lease.
-    pub(crate) fn is_overdue(&self, now: Timestamp) -> bool {
-        [self.next_due, self.abandoned_at].into_iter().flatten().any(|time| now.duration_since(time) > GRACE)
+    /// Returns all states that apply, the worst first.
+    pub(crate) fn states(&self, now: Timestamp) -> Vec<job::State> {
+        let mut states = self.states.clone();
+        if self.unheld_since.is_some_and(|time| now.duration_since(time) > GRACE) {
+            states.retain(|state| *state != job::State::Idle);
+            states.push(job::State::Overdue);
+        }
+        states
     }
 }
 
@@ -68,38 +92,48 @@ pub(crate) struct Runs {
 impl Runs {
     /// Returns `None` for a lease without runs. The lease must have its recent holds.
     pub(crate) fn of(lease: &v1::Lease, now: Timestamp) -> Option<Self> {
-        let overdue = Schedule::of(lease)?.is_overdue(now) && lease.state() != State::Held;
-        Some(Self { published: serde_json::from_slice(&lease.holder_data).ok(), overdue })
+        let overdue = Schedule::of(lease)?.states(now).contains(&job::State::Overdue);
+        Some(Self { published: Published::of(lease), overdue })
     }
 
     pub(crate) fn remarks(&self, lease: &v1::Lease) -> Vec<String> {
         let place = format!("{}/{}", lease.namespace, lease.name);
         let mut remarks = vec![match timestamp(lease.done_until.as_ref()) {
             Some(time) => format!("{place} is done until {time}."),
+            None if lease.results.is_some() => format!("{place} has no completed due time yet."),
             None => format!("{place} has no completed run yet."),
         }];
         if let Some(due) = timestamp(lease.due_time.as_ref()).filter(|_| lease.state() == State::Held) {
             remarks.push(format!("{} has the run of {due}.", lease.holder));
         }
         if let Some(Published { schedule, time_zone, next_due }) = &self.published {
-            remarks.push(format!("Its schedule is '{schedule}' in {time_zone}, and the next due time is {next_due}."));
+            let next =
+                if next_due.is_empty() { String::new() } else { format!(", and the next due time is {next_due}") };
+            remarks.push(format!("Its schedule is '{schedule}' in {time_zone}{next}."));
         }
+        remarks.extend(jobs::remarks(lease));
         if self.overdue {
-            remarks.push(format!("{place} is overdue: a run has had no holder for more than a minute."));
+            let why = if lease.state() == State::Held {
+                "the present hold has kept a run waiting"
+            } else {
+                "a run has had no holder"
+            };
+            remarks.push(format!("{place} is overdue: {why} for more than a minute."));
         }
         remarks
     }
 }
 
-/// Formats the columns [`RUN`] of a hold.
+/// Formats the columns DUE and COMPLETED of a hold.
 pub(crate) fn run(hold: &v1::Hold) -> [Cell; 2] {
     let completed = match (hold.due_time, hold.done, hold.end_time) {
-        (None, ..) => "-".into(),
+        (None, ..) if hold.request == 0 => "-".into(),
+        (_, true, _) if hold.result.as_ref().is_some_and(|result| result.failed) => "yes".into(),
         (_, true, _) => Cell("yes".into(), Paint::Green),
         (_, false, None) => "running".into(),
         (_, false, Some(_)) => Cell("no".into(), Paint::Red),
     };
-    [time_or_dash(hold.due_time).into(), completed]
+    [if hold.request > 0 { "requested".into() } else { time_or_dash(hold.due_time).into() }, completed]
 }
 
 #[cfg(test)]

@@ -15,7 +15,9 @@ use crate::{
     manifest,
     output::{
         first_release::{FlatLease, FlatLeases},
-        groups::Group,
+        groups::{self, Group},
+        jobs::{Job, Period},
+        results::{HoldResult, Results},
         runs::Runs,
         sharing::Total,
     },
@@ -76,6 +78,10 @@ struct Standing {
     done_until: Option<String>,
     #[serde(skip_serializing_if = "Option::is_none")]
     runs: Option<Runs>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    job: Option<Job>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    results: Option<Results>,
 }
 
 /// The share of a holder or a waiter. That of a reader has no limit.
@@ -102,10 +108,12 @@ impl From<&v1::Lease> for Standing {
             priority: lease.priority,
             yield_in: duration(lease.yield_in.as_ref()).map(json_duration),
             shards: lease.shards,
-            group: None,
+            group: groups::state(lease).map(Group::from),
             due_time: time(lease.due_time.as_ref()),
             done_until: time(lease.done_until.as_ref()),
             runs: None,
+            job: lease.job.as_deref().map(Job::from),
+            results: lease.results.as_deref().map(Results::from),
         }
     }
 }
@@ -309,11 +317,19 @@ pub(crate) struct Hold {
     principal: String,
     #[serde(skip_serializing_if = "Option::is_none")]
     due_time: Option<String>,
-    /// `None` for a hold without a due time.
+    /// `None` for a hold that is no run.
     #[serde(skip_serializing_if = "Option::is_none")]
     done: Option<bool>,
     #[serde(skip_serializing_if = "Option::is_none")]
     renew_time: Option<String>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    result: Option<HoldResult>,
+    #[serde(skip_serializing_if = "is_zero")]
+    attempt: u32,
+    #[serde(skip_serializing_if = "is_zero")]
+    request: u64,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) number: Option<u32>,
 }
 
 impl From<&v1::Hold> for Hold {
@@ -327,8 +343,12 @@ impl From<&v1::Hold> for Hold {
             end_revision: hold.end_revision,
             principal: hold.principal.clone(),
             due_time: time(hold.due_time.as_ref()),
-            done: hold.due_time.map(|_| hold.done),
+            done: (hold.due_time.is_some() || hold.request > 0).then_some(hold.done),
             renew_time: time(hold.renew_time.as_ref()),
+            result: hold.result.as_ref().map(HoldResult::from),
+            attempt: hold.attempt,
+            request: hold.request,
+            number: None,
         }
     }
 }
@@ -339,6 +359,10 @@ impl From<&v1::Hold> for Hold {
 pub(crate) struct Holds {
     pub(crate) holds: Vec<Hold>,
     pub(crate) complete_since: u64,
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub(crate) periods: Vec<Period>,
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub(crate) sublease_holds: Vec<Hold>,
 }
 
 /// A change of a lease.
@@ -354,6 +378,8 @@ pub(crate) struct Event {
     previous_holder: String,
     #[serde(skip_serializing_if = "Option::is_none")]
     reason: Option<&'static str>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    result: Option<HoldResult>,
     lease: Option<Lease>,
 }
 
@@ -365,6 +391,7 @@ impl Event {
             revision: event.revision,
             previous_holder: event.previous_holder.clone(),
             reason: reason(event.reason()),
+            result: event.result.as_ref().map(HoldResult::from),
             lease: event.lease.as_ref().map(Lease::from),
         }
     }
@@ -394,7 +421,7 @@ pub(crate) fn reason(reason: EndReason) -> Option<&'static str> {
     (reason != EndReason::Unspecified).then(|| reason.as_str_name())
 }
 
-fn time(wire: Option<&prost_types::Timestamp>) -> Option<String> {
+pub(crate) fn time(wire: Option<&prost_types::Timestamp>) -> Option<String> {
     timestamp(wire).map(|time| time.to_string())
 }
 

@@ -2,7 +2,7 @@
 //! signal reaches all of it, and it gets the terminal when it needs it. `tree.rs` finds processes that left the group.
 //!
 //! **Invariant**: the command does not outlive `tenure exec`. If `tenure exec` is killed, the kernel kills the command,
-//! and the guard (`commands/exec/guard.rs`) deals with the rest.
+//! and the guard (`supervise/guard.rs`) deals with the rest.
 //!
 //! Setting that up between fork and exec would need unsafe code. So the child process runs `tenure` first, which sets
 //! up its own process and then replaces itself by the command.
@@ -10,14 +10,13 @@
 use std::{
     ffi::OsString,
     fs::{File, OpenOptions},
-    io,
+    io::{self, PipeReader, Read as _, Write as _},
+    os::fd::AsRawFd as _,
     os::unix::process::{CommandExt as _, ExitStatusExt as _},
-    path::Path,
     process::{self, Command, ExitCode, ExitStatus, Stdio},
 };
 
 use rustix::{
-    fs::{Access, access},
     io::Errno,
     process::{
         Pid, Signal, WaitId, WaitIdOptions, getpgid, getpgrp, getppid, kill_current_process_group, kill_process,
@@ -30,19 +29,21 @@ use crate::{
     base::fail::{Failed, exec_code},
     process::{
         signals::{Inherited, suspend_ourselves, under_job_control},
-        tree::{Process, Tree, is_our_proc, only_zombies_in, pid_of, send},
+        tree::{Process, Tree, is_our_proc, only_zombies_in, pid_from, pid_of, send},
     },
 };
 
 /// The argument that makes `tenure` set up its process and replace itself by the command.
 pub(crate) const SHIM: &str = "__exec-child";
+/// The variable with the path of a pipe, to which that process writes why the command did not start.
+const REPORT: &str = "TENURE_START_REPORT";
 /// The number of searches for processes that are started while the command is being stopped.
 const MAX_STOP_ROUNDS: usize = 10;
 
 /// Replaces this process by the command, given `PARENT_PID CMD...`. It returns only if that fails, with the exit code
 /// that shells use.
 pub(crate) fn shim(mut words: impl Iterator<Item = OsString>) -> ExitCode {
-    let parent = words.next().and_then(|word| word.to_str()?.parse().ok()).and_then(Pid::from_raw);
+    let parent = words.next().and_then(|word| word.to_str()?.parse().ok()).and_then(pid_from);
     let Some(program) = words.next() else { return ExitCode::from(exec_code::NOT_RUN) };
     // This setting survives exec, except for set-user-id programs.
     let bound = set_parent_process_death_signal(Some(Signal::KILL));
@@ -52,32 +53,15 @@ pub(crate) fn shim(mut words: impl Iterator<Item = OsString>) -> ExitCode {
     if bound.is_err() || parent.is_none() || getppid() != parent {
         return ExitCode::from(exec_code::NOT_RUN);
     }
-    let error = Command::new(&program).args(words).exec();
+    let report = std::env::var_os(REPORT);
+    let error = Command::new(&program).args(words).env_remove(REPORT).exec();
+    if let Some(pipe) = report {
+        // Without the report, the exit code counts as that of the command.
+        let _ = OpenOptions::new().write(true).open(pipe).and_then(|mut pipe| write!(pipe, "{error}"));
+    }
     let code = if error.kind() == io::ErrorKind::NotFound { exec_code::NOT_FOUND } else { exec_code::NOT_EXECUTABLE };
     Failed::Refused(format!("{}: {error}", program.display())).report();
     ExitCode::from(code)
-}
-
-/// Checks that the command exists, so that a misspelled one is reported before the wait for the lease.
-pub(crate) fn find(program: &OsString) -> Result<(), Failed> {
-    let may_run = |path: &Path| path.is_file() && access(path, Access::EXEC_OK).is_ok();
-    let shown = program.display();
-    let candidates: Vec<_> = if program.as_encoded_bytes().contains(&b'/') {
-        vec![program.into()]
-    } else {
-        let path = std::env::var_os("PATH").unwrap_or_else(|| "/bin:/usr/bin".into());
-        std::env::split_paths(&path).map(|folder| folder.join(program)).collect()
-    };
-    if candidates.iter().any(|path| may_run(path)) {
-        return Ok(());
-    }
-    Err(if candidates.iter().any(|path| path.exists()) {
-        Failed::Usage(format!("{shown} cannot be executed"))
-            .hint("change CMD, or its permissions")
-            .with_code(exec_code::NOT_EXECUTABLE)
-    } else {
-        Failed::Usage(format!("{shown}: no such command")).hint("change CMD, or PATH").with_code(exec_code::NOT_FOUND)
-    })
 }
 
 /// Returns the exit code that shells report for this status.
@@ -115,6 +99,7 @@ pub(crate) fn start(
 #[derive(Debug)]
 pub(crate) struct Child {
     process: process::Child,
+    report: PipeReader,
     group: Pid,
     tree: Tree,
     terminal: Option<File>,
@@ -141,10 +126,14 @@ impl Child {
         inherited: Inherited,
     ) -> io::Result<Self> {
         let tree = Tree::adopt();
-        let process = start(command, environment, inherited, Stdio::inherit())?;
+        // The pipe is opened by its path, so that the command inherits no descriptor.
+        let (report, _) = io::pipe()?;
+        let path = is_our_proc().then(|| format!("/proc/{}/fd/{}", process::id(), report.as_raw_fd()));
+        let process = start(command, &[environment, &[(REPORT, path)]].concat(), inherited, Stdio::inherit())?;
         Ok(Self {
             group: pid_of(&process)?,
             process,
+            report,
             tree,
             terminal: None,
             has_ended: false,
@@ -156,6 +145,13 @@ impl Child {
             unstoppable: None,
             waits_for_terminal: false,
         })
+    }
+
+    /// Returns the error with which the command did not start. Must be called after its end.
+    pub(crate) fn start_error(&mut self) -> Option<String> {
+        let mut error = String::new();
+        rustix::io::ioctl_fionbio(&self.report, true).ok()?;
+        self.report.read_to_string(&mut error).ok().filter(|length| *length > 0).map(|_| error)
     }
 
     /// Returns the process group of the command, and the descendants of this process that are no part of it.
@@ -373,14 +369,5 @@ mod tests {
         assert_eq!(exit_code(ExitStatus::from_raw(7 << 8)), 7);
         assert_eq!(exit_code(ExitStatus::from_raw(Signal::TERM.as_raw())), 143);
         assert_eq!(exit_code(ExitStatus::from_raw(Signal::KILL.as_raw())), 137);
-    }
-
-    #[test]
-    fn a_command_that_cannot_run_is_told_apart_from_one_that_is_not_there() {
-        assert!(find(&"sh".into()).is_ok());
-        assert!(find(&"/bin/sh".into()).is_ok());
-        assert!(matches!(find(&"no-such-command-here".into()), Err(Failed::Reported(127))));
-        assert!(matches!(find(&"/etc/passwd".into()), Err(Failed::Reported(126))));
-        assert!(matches!(find(&"/".into()), Err(Failed::Reported(126))));
     }
 }

@@ -17,24 +17,25 @@ use crate::{
     output::print::Printer,
 };
 
-/// The cluster version that `finish_upgrade` of a request stands for.
+/// The first cluster version whose replicas know `finish_upgrade`.
 pub(super) const FINISHED_VERSION: u32 = 7;
 
 pub(super) async fn finish_upgrade(client: &Client, printer: Printer) -> Result<(), Failed> {
     // An older replica would drop the field, and complain of a request without limits.
     let status = client.raw().cluster_status(StatusRequest { include_health: true, ..Default::default() }).await?;
     let supported = |member: &Member| member.health.as_ref().map_or(1, |health| health.supported_version);
-    if let Some(old) = status.members.iter().find(|member| (1..FINISHED_VERSION).contains(&supported(member))) {
+    let version = status.members.iter().map(supported).fold(FINISHED_VERSION, u32::max);
+    if let Some(old) = status.members.iter().find(|member| (1..version).contains(&supported(member))) {
         let node = old.node_id;
         return Err(Failed::Refused(format!(
-            "node {node} does not support cluster version {FINISHED_VERSION}: upgrade it first"
+            "node {node} does not support cluster version {version}: upgrade it first"
         )));
     }
     client.raw().set_limits(SetLimitsRequest { finish_upgrade: true, ..Default::default() }).await?;
     if printer.is_document() {
-        return printer.document(&json!({ "clusterVersion": FINISHED_VERSION }));
+        return printer.document(&json!({ "clusterVersion": version }));
     }
-    printer.line(&format!("the cluster uses version {FINISHED_VERSION}"))
+    printer.line(&format!("the cluster uses version {version}"))
 }
 
 pub(super) async fn limits(

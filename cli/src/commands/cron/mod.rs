@@ -3,8 +3,16 @@
 #[cfg(target_os = "linux")]
 mod job;
 #[cfg(target_os = "linux")]
+mod plan;
+#[cfg(target_os = "linux")]
+mod record;
+#[cfg(target_os = "linux")]
 mod runner;
 mod schedule;
+mod spelling;
+mod timetable;
+#[cfg(target_os = "linux")]
+mod unrecorded;
 
 use std::{ffi::OsString, time::Duration};
 
@@ -14,20 +22,26 @@ use serde_json::json;
 
 #[cfg(target_os = "linux")]
 pub(crate) use self::runner::cron;
-use self::schedule::Schedule;
+use self::timetable::Timetable;
 use crate::{
-    base::{clock, fail::Failed, text::parse_duration},
-    commands::{exec::rules::HoldArgs, terms::parse_time},
+    base::{clock, fail::Failed, note::note, text::parse_duration},
+    commands::terms::parse_time,
     output::print::Printer,
+    supervise::rules::HoldArgs,
 };
+
+/// The shortest `--timeout` that limits a run. Releases took the flag as the time for an answer of the cluster, and the
+/// runs of those who wrote `--timeout 5s` must not be stopped.
+const MIN_RUN_TIMEOUT: Duration = Duration::from_secs(300);
 
 #[derive(clap::Args, Debug)]
 pub(crate) struct CronArgs {
     /// Name of the job, and of its lease
     pub(crate) name: String,
-    /// Five fields as in a crontab, six with the second first, a nickname such as @daily, or '@every 5s'
-    pub(crate) schedule: String,
-    /// Time zone of the schedule, the same on all machines [default: that of a CRON_TZ= or TZ= before it, or UTC]
+    /// Five fields as in a crontab, six with the second first, a nickname such as @daily, or '@every 5s'; up to 8
+    #[arg(required = true, value_name = "SCHEDULE")]
+    pub(crate) schedules: Vec<String>,
+    /// Time zone of the schedule [default: that of a CRON_TZ= or TZ= before it, or UTC]
     #[arg(long, value_name = "ZONE")]
     pub(crate) time_zone: Option<String>,
     /// Runs to make up, of those that were due before this process started
@@ -42,7 +56,22 @@ pub(crate) struct CronArgs {
     /// Leave a run out that cannot begin this soon after its due time [default: no limit]
     #[arg(long, value_parser = parse_limit, value_name = "DURATION")]
     pub(crate) start_within: Option<Duration>,
-    /// Time that a command has to end when it is replaced or asked to yield [default with --overlap replace: 30s]
+    /// Stop a command that runs for longer, and count that as a failure. A --timeout of 5m or more after `cron` means
+    /// the same [default: no limit]
+    #[arg(long, value_parser = parse_limit, value_name = "DURATION")]
+    pub(crate) run_timeout: Option<Duration>,
+    /// Repeat a run that fails up to so many times over all machines, after pauses from 2s to 45s
+    #[arg(long, default_value_t = 0, value_parser = value_parser!(u32).range(..=1000), value_name = "N")]
+    #[arg(allow_negative_numbers = true, conflicts_with = "at_most_once")]
+    pub(crate) retries: u32,
+    /// Delay each run by up to this time; the amount follows from the name of the job
+    #[arg(long, value_parser = parse_time, value_name = "DURATION")]
+    pub(crate) jitter: Option<Duration>,
+    /// Hold the lease until the processes that the command leaves in the background have ended, too
+    #[arg(long)]
+    pub(crate) wait_for_all: bool,
+    /// Time that a command has to finish when this process gets TERM, and to end when it is replaced, timed out or
+    /// asked to yield [default with --overlap replace: 30s]
     #[arg(long, value_parser = parse_time, value_name = "DURATION")]
     pub(crate) drain: Option<Duration>,
     /// Kill the command and all that it started if it still runs this long after INT, TERM, HUP, QUIT or a yield
@@ -52,11 +81,24 @@ pub(crate) struct CronArgs {
     /// Print so many of the next due times and exit; it needs no cluster and no command
     #[arg(long, value_parser = value_parser!(u16).range(1..=1000), allow_negative_numbers = true, value_name = "N")]
     pub(crate) next: Option<u16>,
+    #[arg(skip)]
+    has_short_timeout: bool,
     #[command(flatten)]
     pub(crate) hold: HoldArgs,
     /// Command to run, with its arguments
     #[arg(required_unless_present = "next", last = true, value_name = "CMD")]
     pub(crate) command: Vec<OsString>,
+}
+
+impl CronArgs {
+    /// Takes the global `--timeout` as the limit of a run, if it is meant so.
+    pub(crate) fn take_timeout(&mut self, timeout: &mut Option<Duration>, words: &[OsString]) {
+        let mut own = words.iter().skip_while(|word| *word != "cron").take_while(|word| *word != "--");
+        if self.run_timeout.is_none() && own.any(|word| word.as_encoded_bytes().starts_with(b"--timeout")) {
+            self.run_timeout = timeout.take_if(|time| *time >= MIN_RUN_TIMEOUT);
+            self.has_short_timeout = timeout.is_some();
+        }
+    }
 }
 
 // The variants of these two have no doc comments, with which clap would print the long form of the help.
@@ -79,16 +121,21 @@ fn parse_limit(text: &str) -> Result<Duration, String> {
     if limit < Duration::from_secs(1) { Err("it must be 1s or more".to_owned()) } else { Ok(limit) }
 }
 
-fn read_schedule(args: &CronArgs) -> Result<Schedule, Failed> {
-    Schedule::parse(&args.schedule, args.time_zone.as_deref()).map_err(|why| {
+/// Reads the schedules, and warns of what may not be meant.
+fn read_schedule(args: &CronArgs) -> Result<Timetable, Failed> {
+    let timetable = Timetable::parse(&args.schedules, args.time_zone.as_deref()).map_err(|why| {
         let look_alike = crate::base::hint::look_alike(&why);
-        Failed::Usage(why).hints(look_alike)
-    })
-}
-
-/// Formats a due time as a clock in the time zone of the schedule shows it.
-fn local(schedule: &Schedule, due: Timestamp) -> String {
-    due.to_zoned(schedule.zone.clone()).strftime("%a %F %T %:z").to_string()
+        let is_split = args.schedules.len() > 1 && args.schedules.iter().any(|text| !text.contains([' ', '@']));
+        let quote = is_split.then(|| "quote the schedule: tenure cron NAME '30 2 * * *' -- CMD...".to_owned());
+        Failed::Usage(why).hints(look_alike).hints(quote)
+    })?;
+    for warning in timetable.schedules().iter().flat_map(schedule::Schedule::warnings) {
+        note(&format!("warning: {warning}"));
+    }
+    if args.has_short_timeout && !args.hold.quiet {
+        note("warning: a --timeout below 5m limits only the wait for the cluster; --run-timeout limits a run");
+    }
+    Ok(timetable)
 }
 
 /// Prints the next due times.
@@ -97,9 +144,10 @@ pub(crate) fn print_next(printer: Printer, args: &CronArgs, count: u16) -> Resul
     let times = schedule.all_after(clock::now()).take(count.into());
     if printer.is_document() {
         let times: Vec<_> = times.map(|due| due.to_string()).collect();
-        return printer.document(&json!({"schedule": schedule.text, "timeZone": schedule.zone_name(), "next": times}));
+        return printer
+            .document(&json!({"schedule": schedule.text(), "timeZone": schedule.zone_name(), "next": times}));
     }
-    let row = |due: Timestamp| vec![due.to_string().into(), local(&schedule, due).into(), schedule.zone_name().into()];
+    let row = |due: Timestamp| vec![due.to_string().into(), schedule.local(due).into(), schedule.zone_name().into()];
     printer.text(&printer.table(&["DUE", "LOCAL", "TIME-ZONE"]).print(&times.map(row).collect::<Vec<_>>()))
 }
 
@@ -111,5 +159,5 @@ pub(crate) async fn cron(
     _: CronArgs,
     _: crate::process::signals::Inherited,
 ) -> Result<(), Failed> {
-    Err(super::exec::needs_linux("cron"))
+    Err(crate::supervise::needs_linux("cron"))
 }

@@ -1,12 +1,14 @@
-//! The loop of a runner: takes one due time after the other, and runs the command as `exec` does.
+//! The loop of a runner: takes one run after the other, and runs the command as `exec` does.
 //!
-//! **Invariant**: without `--at-most-once`, a run is completed only after its command has ended by itself under the
+//! **Invariant**: without `--at-most-once`, a run is completed only after its command has ended under the
 //! lease. With it, the command starts only after the cluster has confirmed the completion.
 
-use std::{pin::pin, rc::Rc, time::Duration};
+use std::{cell::Cell, pin::pin, rc::Rc, time::Duration};
 
-use jiff::Timestamp;
-use tenure_client::{Client, Error, Lease};
+use tenure_client::{
+    Client, HoldResult, Lease,
+    v1::{self, CompleteRequest},
+};
 use tokio::{
     task::{JoinHandle, LocalSet, spawn_local},
     time::{sleep, timeout},
@@ -14,22 +16,32 @@ use tokio::{
 
 use super::{
     CronArgs, Overlap,
-    job::{Job, Turn, sleep_until},
-    local, read_schedule,
+    job::{DEFAULT_DRAIN, Job, Run},
+    plan::{Plan, failures},
+    read_schedule,
+    record::{Record, retry_pause},
+    unrecorded::Unrecorded,
 };
 use crate::{
-    base::{clock, fail::Failed, note::note_with},
-    commands::exec::{
-        HANDLED, LATE_RELEASE_TIMEOUT, RETRY_DELAY,
+    base::{
+        clock,
+        fail::{Failed, RETRY_DELAY, exec_code, may_pass},
+        note::note_with,
+        text::{short, timestamp, to_the_second},
+    },
+    output::results::NOT_STARTED,
+    process::{
+        child::Child,
+        program::{find, obstacle},
+        signals::{Inherited, Signals},
+    },
+    supervise::{
         attend::{Attendant, Ended},
         guard::Guarded,
         leases::Leases,
+        results::not_started,
         rules::Rules,
-        unless_ended,
-    },
-    process::{
-        child::{Child, exit_code, find},
-        signals::{Inherited, Signals},
+        waiting::{HANDLED, LATE_RELEASE_TIMEOUT, unless_ended},
     },
 };
 
@@ -38,196 +50,293 @@ const SHOWN_RUNS: usize = 3;
 /// The time for which a runner waits for a signal of its own after its command has failed. A supervisor that stops a
 /// service signals all of its processes, and the command may be the first to get it.
 const SIGNAL_DELAY: Duration = Duration::from_millis(100);
+/// The time for a completion after a signal to end. It outlasts the election of a raft leader.
+const LAST_COMPLETION_TIMEOUT: Duration = Duration::from_secs(5);
 
 pub(crate) async fn cron(client: &Client, namespace: &str, args: CronArgs, inherited: Inherited) -> Result<(), Failed> {
-    let (place, rules) =
-        (format!("{namespace}/{}", args.name), Rules { kill_after: args.kill_after, ..args.hold.rules() });
+    let place = format!("{namespace}/{}", args.name);
+    let rules = Rules {
+        kill_after: args.kill_after,
+        timeout: args.run_timeout.map(|limit| (limit, args.drain.unwrap_or(DEFAULT_DRAIN))),
+        finish_within: args.drain,
+        wait_for_all: args.wait_for_all,
+        ..args.hold.rules()
+    };
     if let Some(guarded) = Guarded::from_environment() {
-        return guarded.run(client, "cron", &[place], rules.duration).await;
+        return guarded.run(client, "cron", &[place], rules).await;
     }
     let schedule = read_schedule(&args)?;
     rules.check()?;
     find(&args.command[0])?;
-    let signals = Signals::listen(HANDLED)?;
+    let mut signals = Signals::listen(HANDLED)?;
     let job = Rc::new(Job::new(client, namespace, args, schedule));
     job.check()?;
     if !rules.quiet {
-        let (text, zone) = (&job.schedule.text, job.schedule.zone_name());
-        let next: Vec<_> =
-            job.schedule.all_after(clock::now()).take(SHOWN_RUNS).map(|due| local(&job.schedule, due)).collect();
-        note_with(&format!("{place}: '{text}' in {zone}, on which all machines must agree. The next runs are:"), &next);
+        let times = job.timetable();
+        let next: Vec<_> = times.all_after(clock::now()).take(SHOWN_RUNS).map(|due| times.local(due)).collect();
+        let delay = if job.delay.is_zero() { String::new() } else { format!(", delayed by {}", short(job.delay)) };
+        note_with(&format!("{place}: '{}' in {}{delay}. The next runs are:", times.text(), times.zone_name()), &next);
     }
-    let mut runner = Runner { client, job, rules, inherited, signals, asking: None, successor: None, is_ending: false };
+    let record = Rc::new(Record::new(&job));
     let running = async {
-        let ran = runner.run().await;
-        give_up(runner.asking.take()).await;
-        give_up(runner.successor.take()).await;
+        let Some(source) = unless_ended(&mut signals, Source::open(&job, &record)).await else { return Ok(()) };
+        let source = Rc::new(source?);
+        let mut runner =
+            Runner { job, source, rules, inherited, signals, asking: None, failed_starts: 0, is_ending: false };
+        let ran = tokio::select! {
+            ran = runner.run() => ran,
+            never = record.keep() => match never {},
+        };
+        runner.give_up().await;
         ran
     };
-    LocalSet::new().run_until(running).await
+    let ran = LocalSet::new().run_until(running).await;
+    let _ = timeout(LATE_RELEASE_TIMEOUT, record.leave()).await;
+    ran
 }
 
-/// The request for one due time. It goes on in the background while the runner does something else.
-struct Asking {
-    due: Timestamp,
-    task: JoinHandle<Result<Turn, Error>>,
+/// The source of runs: the record of the job, or the flags alone until the cluster keeps one.
+struct Source {
+    record: Rc<Record>,
+    plan: Plan,
+    unrecorded: Unrecorded,
+    has_record: Cell<bool>,
 }
 
-impl Asking {
-    fn start(job: &Rc<Job>, due: Timestamp) -> Self {
-        let job = Rc::clone(job);
-        Self { due, task: spawn_local(async move { job.ask(due).await }) }
+impl Source {
+    async fn open(job: &Rc<Job>, record: &Rc<Record>) -> Result<Self, Failed> {
+        let first = job.first_due(job.read().await?)?;
+        let has_record = record.register(first).await?;
+        let seen = record.seen();
+        job.introduce(
+            if has_record { seen.next_due() } else { Some(first) },
+            timestamp(seen.lease.done_until.as_ref()),
+        );
+        if !has_record && job.args.retries > 0 {
+            job.warn("warning: --retries has no effect until the cluster is upgraded to version 8");
+        }
+        let (plan, unrecorded) = (Plan::new(job, record), Unrecorded::new(job, first));
+        Ok(Self { record: Rc::clone(record), plan, unrecorded, has_record: Cell::new(has_record) })
+    }
+
+    /// Waits until this runner has a run. If it has one already, that is the run which replaces it.
+    async fn next_run(self: Rc<Self>) -> Result<(Run, Lease), Failed> {
+        if !self.has_record.get() && self.plan.holding.get().is_some() {
+            self.unrecorded.replace().await;
+        }
+        while !self.has_record.get() {
+            match self.unrecorded.next_run().await? {
+                Some(granted) => return Ok(granted),
+                None => self.has_record.set(self.record.register(self.unrecorded.due.get()).await?),
+            }
+        }
+        self.plan.next_run().await
+    }
+
+    /// Tells whether a later run has taken the place of this one.
+    fn has_passed(&self, run: Run) -> bool {
+        let next = if self.has_record.get() { self.record.seen().next_due() } else { Some(self.unrecorded.due.get()) };
+        run.due().is_some_and(|due| next > Some(due))
     }
 }
 
-/// Gives up the place of a request, or its grant.
-async fn give_up(asking: Option<Asking>) {
-    let Some(Asking { task, .. }) = asking else { return };
-    task.abort();
-    if let Ok(Ok(Turn::Run(lease))) = task.await {
-        release(&lease).await;
-    }
-}
-
-/// Releases a run. A release that takes long goes on in the background, and one that fails leaves the hold to run out.
-async fn release(lease: &Lease) {
-    let _ = timeout(LATE_RELEASE_TIMEOUT, lease.release()).await;
-}
-
-struct Runner<'a> {
-    client: &'a Client,
+struct Runner {
     job: Rc<Job>,
+    source: Rc<Source>,
     rules: Rules,
     inherited: Inherited,
     signals: Signals,
-    asking: Option<Asking>,
-    /// With `--overlap replace`, the request for the due time that replaces the present one when it comes.
-    successor: Option<Asking>,
+    /// The request for the next run. With `--overlap replace` it goes on beside a command.
+    asking: Option<JoinHandle<Result<(Run, Lease), Failed>>>,
+    /// The number of times in a row that the command did not start.
+    failed_starts: u32,
     /// True once a signal has asked this process to end.
     is_ending: bool,
 }
 
-impl Runner<'_> {
+impl Runner {
     async fn run(&mut self) -> Result<(), Failed> {
-        let job = Rc::clone(&self.job);
-        let Some(mut due) = self.unless_ended(job.first_due()).await.transpose()? else { return Ok(()) };
+        let source = Rc::clone(&self.source);
+        let ask = || spawn_local(Rc::clone(&source).next_run());
         while !self.is_ending {
-            let Some((asked, turn)) = self.turn(due).await? else { break };
-            due = match turn {
-                Turn::Again(due) => due,
-                Turn::Over => self.unless_ended(job.past_done(job.following(asked))).await.unwrap_or(asked),
-                Turn::Run(lease) => {
-                    let leases = Leases::new(vec![lease]);
-                    let is_over = self.work(asked, &leases).await?;
-                    let _ = timeout(LATE_RELEASE_TIMEOUT, leases.release()).await;
-                    if is_over { job.following(asked) } else { asked }
-                }
+            let Some(granted) = unless_ended(&mut self.signals, self.asking.get_or_insert_with(ask)).await else {
+                break;
             };
+            self.asking = None;
+            let (run, lease) = granted.map_err(std::io::Error::other)??;
+            source.plan.holding.set(Some(run));
+            self.asking = (self.job.args.overlap == Overlap::Replace).then(ask);
+            let leases = Leases::new(vec![lease]);
+            let is_completed = self.work(run, &leases).await?;
+            if self.is_ending || self.failed_starts > 0 || !source.has_passed(run) {
+                self.give_up().await;
+            }
+            // A release that takes long goes on in the background, and one that fails leaves the hold to run out.
+            let _ = timeout(LATE_RELEASE_TIMEOUT, leases.release()).await;
+            if self.failed_starts > 0 {
+                // The other runners go first.
+                self.unless_ended(sleep(retry_pause(self.failed_starts))).await;
+            }
+            if source.has_record.get() {
+                self.unless_ended(source.record.refresh()).await.transpose()?;
+            } else if let Some(due) = run.due().filter(|_| is_completed) {
+                source.unrecorded.completed(due);
+            }
+            source.plan.holding.set(None);
         }
         Ok(())
     }
 
+    /// Gives up the place of the request for the next run, or its grant.
+    async fn give_up(&mut self) {
+        let Some(task) = self.asking.take() else { return };
+        task.abort();
+        if let Ok(Ok((_, lease))) = task.await {
+            let _ = timeout(LATE_RELEASE_TIMEOUT, lease.release()).await;
+        }
+    }
+
     async fn unless_ended<T>(&mut self, future: impl Future<Output = T>) -> Option<T> {
-        let done = unless_ended(&mut self.signals, future).await;
+        let done = if self.is_ending { None } else { unless_ended(&mut self.signals, future).await };
         self.is_ending |= done.is_none();
         done
     }
 
-    /// Asks for the next run, and returns its due time with the answer; `None` after a signal to end.
-    async fn turn(&mut self, due: Timestamp) -> Result<Option<(Timestamp, Turn)>, Failed> {
-        let job = Rc::clone(&self.job);
-        let asking = match self.successor.take() {
-            Some(successor) if successor.due <= clock::now() => successor,
-            early => {
-                give_up(early).await;
-                let Some(due) = self.unless_ended(job.come(due)).await.transpose()? else { return Ok(None) };
-                Asking::start(&job, due)
-            }
-        };
-        let (due, task) = (asking.due, &mut self.asking.insert(asking).task);
-        let replacing = (job.args.overlap == Overlap::Replace).then(|| job.after(due.max(clock::now())));
-        self.successor = replacing.map(|due| Asking::start(&job, due));
-        let answer = async {
-            tokio::select! {
-                biased;
-                () = sleep_until(replacing.unwrap_or(Timestamp::MAX)), if replacing.is_some() => None,
-                answer = task => Some(answer),
-            }
-        };
-        match unless_ended(&mut self.signals, answer).await {
-            None => Ok(None),
-            Some(None) => {
-                give_up(self.asking.take()).await;
-                Ok(Some((due, Turn::Again(due))))
-            }
-            Some(Some(answer)) => {
-                self.asking = None;
-                Ok(Some((due, answer.map_err(std::io::Error::other)??)))
-            }
-        }
-    }
-
-    /// Makes one run. Returns whether its due time is over; otherwise this runner is a standby for it again.
-    async fn work(&mut self, due: Timestamp, leases: &Leases) -> Result<bool, Failed> {
-        let job = Rc::clone(&self.job);
-        if job.is_late(due) || (job.args.at_most_once && !self.complete(due, leases).await) {
+    /// Makes one attempt at a run. Returns whether the run is completed.
+    async fn work(&mut self, run: Run, leases: &Leases) -> Result<bool, Failed> {
+        let (job, at_most_once) = (Rc::clone(&self.job), self.job.args.at_most_once);
+        if let Some(obstacle) = obstacle(&job.args.command[0]) {
+            self.did_not_start(run, leases, &not_started(obstacle.code, obstacle.why));
             return Ok(false);
         }
-        let left = if job.args.at_most_once { "is not made up" } else { "is not completed" };
+        if run.due().is_some_and(|due| job.is_late(due)) || (at_most_once && !self.complete(run, leases, None).await) {
+            return Ok(false);
+        }
         if self.is_ending || leases.loss().is_some() {
-            job.warn(&format!("the run of {due} ended before its command was started, and {left}"));
-            return Ok(false);
+            self.cut_short(run, leases, "it ended before its command was started");
+            return Ok(at_most_once);
         }
-        let mut environment = leases.environment();
-        environment.push(("TENURE_DUE_TIME", Some(due.to_string())));
-        job.say(&format!("the run of {due} begins"));
-        let child = match Child::spawn(&job.args.command, &environment, self.inherited) {
-            Ok(child) => child,
-            Err(error) => {
-                job.warn(&format!("the run of {due} {left}: cannot start a process: {error}"));
-                self.unless_ended(sleep(RETRY_DELAY)).await;
-                return Ok(false);
-            }
-        };
-        let mut attendant = Attendant::new(leases, &job.place, self.rules, child);
-        let ended = attendant.run(self.client, &mut self.signals).await;
-        self.is_ending |= attendant.is_interrupted();
-        let status = match ended {
-            Ended::Held(status) => status,
-            Ended::Stopped { why, is_gone: false } => return Err(Failed::Refused(why)),
-            Ended::Stopped { why, is_gone: true } => {
-                job.warn(&format!("the run of {due} {left}: {why}"));
-                return Ok(false);
-            }
-        };
-        if !status.success() && !self.is_ending {
-            self.unless_ended(sleep(SIGNAL_DELAY)).await;
+        let Some(result) = self.execute(run, leases).await? else { return Ok(at_most_once) };
+        if result.message.starts_with(NOT_STARTED) {
+            self.did_not_start(run, leases, &result);
+            return Ok(at_most_once);
         }
-        if self.is_ending {
-            job.warn(&format!("the run of {due} was interrupted, and {left}"));
-            return Ok(false);
-        }
-        let is_completed = job.args.at_most_once || self.complete(due, leases).await;
-        match exit_code(status) {
-            0 if is_completed => job.say(&format!("the run of {due} is completed")),
-            0 => {}
-            code => job.warn(&format!("the command for {due} has ended with exit code {code}")),
+        self.failed_starts = 0;
+        leases.set_result(&result);
+        let is_retried = result.failed && self.has_retries(run).await;
+        let is_completed = at_most_once || (!is_retried && self.complete(run, leases, Some(&result)).await);
+        if result.failed {
+            let why = if result.message.is_empty() { String::new() } else { format!(" ({})", result.message) };
+            let again = if is_retried { ", and is tried again" } else { "" };
+            job.warn(&format!("{run} has ended with exit code {}{why}{again}", result.code));
+        } else if is_completed {
+            job.say(&format!("{run} is completed"));
         }
         Ok(is_completed)
     }
 
-    /// Completes a run. A signal to end leaves a little time for that, so that finished work is not repeated.
-    async fn complete(&mut self, due: Timestamp, leases: &Leases) -> bool {
-        let (job, Some(lease)) = (Rc::clone(&self.job), leases.first()) else { return false };
-        let mut completing = pin!(job.complete(due, lease));
-        match self.unless_ended(&mut completing).await {
-            Some(true) => true,
-            Some(false) => {
-                // The next attempt may be refused in the same way.
-                self.unless_ended(sleep(RETRY_DELAY)).await;
-                false
+    /// Runs the command, and returns how it went; `None` if it was cut short.
+    async fn execute(&mut self, run: Run, leases: &Leases) -> Result<Option<HoldResult>, Failed> {
+        let job = Rc::clone(&self.job);
+        if let Some(own) = run.due().and_then(|due| job.timetable().shifted(due)) {
+            job.warn(&format!("warning: the tzdata of this machine has {run} at {own}; the record of the job decides"));
+        }
+        let mut environment = leases.environment();
+        environment.push(("TENURE_DUE_TIME", Some(to_the_second(run.due().unwrap_or_else(clock::now)))));
+        job.say(&format!("{run} begins"));
+        let child = match Child::spawn(&job.args.command, &environment, self.inherited) {
+            Ok(child) => child,
+            Err(error) => return Ok(Some(not_started(exec_code::NOT_RUN, error))),
+        };
+        let mut attendant = Attendant::new(leases, &job.place, self.rules, child);
+        let ended = attendant.run(&job.client, &mut self.signals).await;
+        self.is_ending |= attendant.is_interrupted();
+        let why = match (ended, attendant.result()) {
+            (Ended::Stopped { why, is_gone: false }, _) => return Err(Failed::Refused(why)),
+            (Ended::Stopped { why, .. }, None) => why,
+            (_, Some(result)) if !result.failed || attendant.has_timed_out() => return Ok(Some(result)),
+            (_, result) => {
+                if attendant.was_left_to_finish() || self.unless_ended(sleep(SIGNAL_DELAY)).await.is_some() {
+                    return Ok(result);
+                }
+                "it was interrupted".to_owned()
             }
-            None => timeout(LATE_RELEASE_TIMEOUT, completing).await.unwrap_or(false),
+        };
+        self.failed_starts = 0;
+        self.cut_short(run, leases, &why);
+        Ok(None)
+    }
+
+    fn did_not_start(&mut self, run: Run, leases: &Leases, result: &HoldResult) {
+        self.failed_starts = self.failed_starts.saturating_add(1);
+        leases.set_result(result);
+        self.job.warn(&format!("{run} {}", result.message));
+    }
+
+    /// Tells of a run whose command could not finish. It has failed if nobody will make it up.
+    fn cut_short(&self, run: Run, leases: &Leases, why: &str) {
+        let (args, seen) = (&self.job.args, self.source.record.seen());
+        let own = seen.lease.recent_holds.iter().find(|hold| leases.tokens().contains(&hold.token));
+        let left = if own.is_some_and(|hold| hold.done && hold.result.is_some()) {
+            "was cancelled"
+        } else if args.at_most_once {
+            leases.set_result(&HoldResult::failure(exec_code::LOST.into(), "interrupted"));
+            "is not made up"
+        } else {
+            if self.source.has_passed(run) {
+                leases.set_result(&HoldResult::failure(exec_code::LOST.into(), "replaced by a later run"));
+            }
+            "is not completed"
+        };
+        self.job.warn(&format!("{run} {left}: {why}"));
+    }
+
+    async fn has_retries(&mut self, run: Run) -> bool {
+        let (record, retries) = (Rc::clone(&self.source.record), self.job.args.retries);
+        if retries == 0 || !self.source.has_record.get() {
+            return false;
+        }
+        // If the record cannot be read now, the last copy decides.
+        self.unless_ended(record.refresh()).await;
+        failures(&record.seen(), run) < retries
+    }
+
+    /// Completes a run, through outages. Returns false if the cluster refuses, because the hold has ended. A signal to
+    /// end leaves a little time, so that finished work is not repeated.
+    async fn complete(&mut self, run: Run, leases: &Leases, result: Option<&HoldResult>) -> bool {
+        let (job, record) = (Rc::clone(&self.job), &self.source.record);
+        let next = run.due().filter(|_| self.source.has_record.get() && record.seen().unreadable.is_none());
+        let request = CompleteRequest {
+            namespace: job.namespace.clone(),
+            name: job.args.name.clone(),
+            token: leases.first().map_or(0, Lease::token),
+            result: result.cloned().map(|HoldResult { failed, code, message, .. }| v1::HoldResult {
+                failed,
+                code,
+                message,
+            }),
+            next: next.and_then(|due| job.timetable().following(due)).map(|due| record.expected(due)),
+            period_revision: record.seen().period_revision(),
+        };
+        let mut completing = pin!(async {
+            while let Err(error) = job.client.raw().complete(request.clone()).await {
+                let is_refused = !may_pass(&error);
+                job.warn(&if is_refused {
+                    format!("{run} could not be completed: {error}")
+                } else {
+                    format!("still trying: {error}")
+                });
+                // After a refusal, the next attempt at the run may be refused in the same way.
+                sleep(RETRY_DELAY).await;
+                if is_refused {
+                    return false;
+                }
+            }
+            true
+        });
+        match self.unless_ended(&mut completing).await {
+            Some(is_completed) => is_completed,
+            None => timeout(LAST_COMPLETION_TIMEOUT, completing).await.unwrap_or(false),
         }
     }
 }

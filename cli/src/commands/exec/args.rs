@@ -7,10 +7,8 @@ use crate::{
         fail::exec_code,
         text::{parse_duration, parse_pair, parse_retention},
     },
-    commands::{
-        exec::rules::Rules,
-        terms::{RankArgs, ShareArgs},
-    },
+    commands::terms::{RankArgs, ShareArgs},
+    supervise::rules::Rules,
 };
 
 #[derive(clap::Args, Debug)]

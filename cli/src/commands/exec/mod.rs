@@ -1,37 +1,27 @@
 //! The `exec` command: runs a command while its leases are held.
 //!
 //! **Invariant**: as far as the clocks of this process can tell, the command does not run when somebody else can hold
-//! the lease. Whatever wakes the loop in `attend.rs`, it checks the lease first. A process that is paused cannot check
-//! anything; only TENURE_TOKEN protects then.
+//! the lease. Whatever wakes the loop in `supervise/attend.rs`, it checks the lease first. If this process is stopped,
+//! its guard keeps the deadline. If both are, only TENURE_TOKEN protects.
 //!
 //! **Invariant**: no code here blocks. A reader of stderr that does not read must not stop the renewals.
 
 pub(crate) mod args;
-pub(crate) mod attend;
-pub(crate) mod guard;
-pub(crate) mod leases;
-pub(crate) mod rules;
-pub(crate) mod survivors;
 
-use std::{pin::pin, time::Duration};
+use std::time::Duration;
 
-use rustix::process::{Signal, WaitOptions, wait};
+use rustix::process::Signal;
 use tenure_client::{
     Client, EndReason, Error, LeaseBuilder, LeaseSetAttempt, LostReason, SetStep,
     v1::{self, RenewItem, renew_result::Result as Renewal},
 };
 use tokio::time::{sleep, timeout};
 
-use self::{
-    args::ExecArgs,
-    attend::{Attendant, Ended},
-    guard::Guarded,
-    leases::{Leases, place_of},
-};
+use self::args::ExecArgs;
 use crate::{
     base::{
         clock,
-        fail::{Failed, exec_code, signalled},
+        fail::{Failed, RETRY_DELAY, exec_code, may_pass, signalled},
         note::{note, note_with},
         text::{short, wire},
     },
@@ -41,31 +31,20 @@ use crate::{
     },
     output::sharing::holders,
     process::{
-        child::{Child, exit_code, find},
+        child::{Child, exit_code},
         leave,
+        program::find,
         signals::{ENDING, Inherited, Signals, suspend_ourselves},
+    },
+    supervise::{
+        attend::{Attendant, Ended},
+        guard::Guarded,
+        leases::{Leases, described, place_of},
+        results,
+        waiting::{HANDLED, LATE_RELEASE_TIMEOUT, MAX_SLEEP},
     },
 };
 
-/// The signals that are passed on to the command. TSTP stops the command and this process, CONT continues both.
-pub(crate) const HANDLED: &[Signal] = &[
-    Signal::INT,
-    Signal::TERM,
-    Signal::HUP,
-    Signal::QUIT,
-    Signal::USR1,
-    Signal::USR2,
-    Signal::TSTP,
-    Signal::CONT,
-    Signal::CHILD,
-];
-
-/// The longest timer. Timers stand still while the machine sleeps, so a long one would fire too late.
-pub(crate) const MAX_SLEEP: Duration = Duration::from_millis(100);
-/// The time between a failed request and the next attempt.
-pub(crate) const RETRY_DELAY: Duration = Duration::from_secs(1);
-/// The time for the releases after a loss, whose cause may be that no replica answers.
-pub(crate) const LATE_RELEASE_TIMEOUT: Duration = Duration::from_secs(2);
 /// A token that no lease has, because a cluster begins to count far above it.
 const UNUSED_TOKEN: u64 = 1;
 /// The longest time that a lease can be held without a renewal.
@@ -74,7 +53,7 @@ const MAX_HOLD: Duration = Duration::from_secs(24 * 3600);
 pub(crate) async fn exec(client: &Client, namespace: &str, args: ExecArgs, inherited: Inherited) -> Result<(), Failed> {
     let places: Vec<_> = args.names.iter().map(|name| format!("{namespace}/{name}")).collect();
     if let Some(guarded) = Guarded::from_environment() {
-        return guarded.run(client, "exec", &places, args.duration).await;
+        return guarded.run(client, "exec", &places, args.rules()).await;
     }
     let place = described(&places);
     let not_run = |failed: Failed| match failed {
@@ -100,11 +79,16 @@ pub(crate) async fn exec(client: &Client, namespace: &str, args: ExecArgs, inher
     let child = match Child::spawn(&args.command, &leases.environment(), inherited) {
         Ok(child) => child,
         Err(error) => {
+            leases.set_result(&results::not_started(exec_code::NOT_RUN, &error));
             give_back(&leases, &place).await;
             return Err(not_run(Failed::Usage(format!("cannot start a process: {error}"))));
         }
     };
-    let status = match Attendant::new(&leases, &place, args.rules(), child).run(client, &mut signals).await {
+    let mut attendant = Attendant::new(&leases, &place, args.rules(), child);
+    let ended = attendant.run(client, &mut signals).await;
+    attendant.result().iter().for_each(|result| leases.set_result(result));
+    drop(attendant);
+    let status = match ended {
         Ended::Held(status) => status,
         Ended::Stopped { why, is_gone } => {
             if is_gone {
@@ -123,32 +107,6 @@ pub(crate) async fn exec(client: &Client, namespace: &str, args: ExecArgs, inher
     match exit_code(status) {
         0 => Ok(()),
         code => Err(Failed::Reported(code)),
-    }
-}
-
-/// Names the leases of a command as the one subject of a sentence.
-fn described(places: &[String]) -> String {
-    match places {
-        [place] => place.clone(),
-        _ => format!("the set of {}", places.join(" and ")),
-    }
-}
-
-/// Waits for a future while no command runs. Returns `None` if a signal asks this process to end first.
-pub(crate) async fn unless_ended<T>(signals: &mut Signals, future: impl Future<Output = T>) -> Option<T> {
-    let mut future = pin!(future);
-    loop {
-        tokio::select! {
-            biased;
-            signal = signals.next() => match signal {
-                signal if ENDING.contains(&signal) => return None,
-                Signal::TSTP => suspend_ourselves(),
-                // An earlier command may have left processes in the background.
-                Signal::CHILD => while let Ok(Some(_)) = wait(WaitOptions::NOHANG) {},
-                _ => {}
-            },
-            done = &mut future => return Some(done),
-        }
     }
 }
 
@@ -253,11 +211,6 @@ async fn leave(place: &str, args: &ExecArgs, asking: LeaseSetAttempt, signal: Si
     let left = format!("whatever it got runs out within {}", short(args.duration));
     leave::give_up(place, &left, asking.give_up(), signals).await;
     Failed::Reported(signalled(signal))
-}
-
-/// Tells whether the same request may succeed later.
-pub(crate) fn may_pass(error: &Error) -> bool {
-    matches!(error, Error::NotApplied(_) | Error::OutcomeUnknown(_))
 }
 
 /// Releases leases whose command was not started.

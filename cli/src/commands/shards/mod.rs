@@ -7,18 +7,16 @@ mod worker;
 
 use std::{ffi::OsString, time::Duration};
 
-use clap::value_parser;
-
 #[cfg(target_os = "linux")]
 pub(crate) use self::worker::shards;
-use crate::commands::{exec::rules::HoldArgs, terms::parse_time};
+use crate::{commands::terms::parse_time, supervise::rules::HoldArgs};
 
 #[derive(clap::Args, Debug)]
 pub(crate) struct ShardsArgs {
     /// Name of the group; its shards are the subleases NAME:0, NAME:1 and so on
     pub(crate) name: String,
     /// Number of shards, the same on all workers (up to 131072)
-    #[arg(long, value_parser = value_parser!(u32).range(1..=131_072), allow_negative_numbers = true, value_name = "N")]
+    #[arg(long, value_parser = parse_count, allow_negative_numbers = true, value_name = "N")]
     pub(crate) count: u32,
     /// Time that a command has to end when its shard moves, or when this worker stops
     #[arg(long, value_parser = parse_time, default_value = "30s", value_name = "DURATION")]
@@ -36,6 +34,21 @@ pub(crate) struct ShardsArgs {
     pub(crate) command: Vec<OsString>,
 }
 
+/// Parses a number of shards. One that is written in another way is answered with its digits.
+fn parse_count(text: &str) -> Result<u32, String> {
+    let rule = "it must be a whole number from 1 to 131072";
+    if let Ok(count) = text.parse() {
+        return Some(count).filter(|count| (1..=131_072).contains(count)).ok_or_else(|| rule.to_owned());
+    }
+    let thousands = text.strip_suffix(['k', 'K']).and_then(|number| number.parse::<u8>().ok()).map(u32::from);
+    let grouped = text.split_once([',', '.', '_', ' ', '\'']).filter(|(_, rest)| rest.len() == 3);
+    Err(match (thousands, grouped.and_then(|(first, rest)| format!("{first}{rest}").parse::<u32>().ok())) {
+        (Some(count), _) => format!("{rule}: write {} or {}", count * 1000, count * 1024),
+        (_, Some(count)) => format!("{rule}: write {count}"),
+        _ => rule.to_owned(),
+    })
+}
+
 #[cfg(not(target_os = "linux"))]
 #[expect(clippy::unused_async, reason = "the command for Linux is async")]
 pub(crate) async fn shards(
@@ -44,5 +57,5 @@ pub(crate) async fn shards(
     _: ShardsArgs,
     _: crate::process::signals::Inherited,
 ) -> Result<(), crate::base::fail::Failed> {
-    Err(super::exec::needs_linux("shards"))
+    Err(crate::supervise::needs_linux("shards"))
 }

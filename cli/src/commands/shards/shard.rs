@@ -1,4 +1,4 @@
-//! One shard of a worker: starts its command, starts it again, and stops it.
+//! One shard of a worker: starts its command, starts it again or reports its failure, and stops it.
 //!
 //! **Invariant**: a shard is given up, and its command started again, only when no process of the last start is left.
 
@@ -9,8 +9,8 @@ use std::{
 };
 
 use rustix::process::Signal;
-use tenure_client::{Client, Lease, clock::Readings};
-use tokio::task::AbortHandle;
+use tenure_client::{Client, HoldResult, Lease, clock::Readings};
+use tokio::task::{AbortHandle, JoinHandle};
 
 use super::ShardsArgs;
 use crate::{
@@ -19,16 +19,18 @@ use crate::{
         fail::exec_code,
         text::short,
     },
-    commands::exec::{
-        guard::Roster,
-        leases::Leases,
-        rules::Rules,
-        survivors::{CLEANUP_TIMEOUT, DYING_TIME, NOTICE_DELAY, Notes, keep, poll_interval},
-    },
     process::{
         child::{exit_code, start},
+        program::obstacle,
         signals::Inherited,
         tree::{Family, pid_of},
+    },
+    supervise::{
+        leases::Leases,
+        results,
+        roster::{Entry, Roster},
+        rules::Rules,
+        survivors::{CLEANUP_TIMEOUT, DYING_TIME, NOTICE_DELAY, Notes, keep, poll_interval},
     },
 };
 
@@ -51,8 +53,17 @@ pub(super) struct Site<'a> {
     pub(super) notes: Notes,
     /// Set once the worker stops. It starts no command from then on.
     pub(super) ending: Option<Ending>,
-    /// The exit code and the message of the first command that could not be started.
+    /// The task that waits for cluster version 8; `None` if the cluster had it at the start.
+    pub(super) upgrade: Option<JoinHandle<()>>,
+    /// Before that version, the exit code and the message of the first command that could not be started.
     pub(super) failure: Option<(u8, String)>,
+}
+
+impl Site<'_> {
+    /// Tells whether the cluster lets a shard that has failed wait, and gives it to another worker.
+    fn heals(&self) -> bool {
+        self.upgrade.as_ref().is_none_or(JoinHandle::is_finished)
+    }
 }
 
 /// The way in which a worker stops.
@@ -71,10 +82,12 @@ pub(super) struct Shard {
     run: Option<Run>,
     /// The time at which the command last ended by itself, and the pause after that.
     backoff: Option<(Readings, Duration)>,
+    has_failed: bool,
 }
 
 /// One start of the command, until nothing of it is left.
 struct Run {
+    entry: Entry,
     started: Readings,
     /// The time at which TERM was due.
     stopping: Option<Readings>,
@@ -95,7 +108,7 @@ impl Drop for Run {
 impl Shard {
     pub(super) fn new(lease: Lease) -> Self {
         let (number, token) = (lease.number().unwrap_or_default(), lease.token());
-        Self { number, token, lease: Leases::new(vec![lease]), run: None, backoff: None }
+        Self { number, token, lease: Leases::new(vec![lease]), run: None, backoff: None, has_failed: false }
     }
 
     pub(super) fn runs(&self) -> bool {
@@ -106,9 +119,9 @@ impl Shard {
         self.run.as_ref().is_some_and(|run| run.has_named_survivors)
     }
 
-    /// Tells whether the shard is lost or asked to yield.
+    /// Tells whether the shard has failed, is lost or is asked to yield.
     pub(super) fn must_go(&self) -> bool {
-        self.lease.loss().is_some() || self.lease.yielding().is_some()
+        self.has_failed || self.lease.loss().is_some() || self.lease.yielding().is_some()
     }
 
     /// Tells whether the command is to be started now. An earlier hold of the same number may still have processes.
@@ -124,17 +137,35 @@ impl Shard {
     pub(super) fn start(&mut self, site: &mut Site<'_>) {
         if let Err(error) = self.spawn(site) {
             let text = format!("cannot start a process for {}:{}: {error}", site.place, self.number);
+            if site.heals() {
+                return self.fail(site, &text, &results::not_started(exec_code::NOT_RUN, error));
+            }
             site.failure.get_or_insert((exec_code::NOT_RUN, text));
         }
     }
 
+    fn fail(&mut self, site: &mut Site<'_>, text: &str, result: &HoldResult) {
+        self.has_failed = true;
+        self.lease.set_result(result);
+        site.notes.say(format!("{text}; the shard is released, and tried again after a pause"));
+    }
+
     fn spawn(&mut self, site: &mut Site<'_>) -> io::Result<()> {
-        let first = pid_of(&start(&site.args.command, &self.lease.environment(), site.inherited, Stdio::null())?)?;
+        let mut environment = self.lease.environment();
+        environment.push(("TENURE_SHARDS", Some(site.args.count.to_string())));
+        let first = pid_of(&start(&site.args.command, &environment, site.inherited, Stdio::null())?)?;
         site.family.add(self.number, first, format!("TENURE_TOKEN={}", self.token));
-        site.roster.set(self.number, Some((self.token, first)));
+        let entry = site.roster.enter(self.number, &self.lease, Some(first), &mut site.notes);
         let started = clock::readings();
-        self.run =
-            Some(Run { started, stopping: None, ended: None, killed: None, keeper: None, has_named_survivors: false });
+        self.run = Some(Run {
+            entry,
+            started,
+            stopping: None,
+            ended: None,
+            killed: None,
+            keeper: None,
+            has_named_survivors: false,
+        });
         Ok(())
     }
 
@@ -145,12 +176,16 @@ impl Shard {
         if let Some(status) = site.family.remove_if_over(number) {
             let ran = since(run.started);
             self.run = None;
-            site.roster.set(number, None);
+            if status.success() {
+                self.lease.set_result(&HoldResult::success());
+            }
             if !must_end && site.ending.is_none() {
                 self.ended_by_itself(site, status, ran);
             }
             return None;
         }
+        // A command that the guard has killed is started again if its shard is still held.
+        run.entry.extend(&self.lease, site.rules);
         let has_ended = site.family.status(number).is_some();
         let until_kill = self.lease.loss().map(|_| self.lease.remaining().saturating_sub(site.rules.kill_before()));
         let too_late = until_kill.is_some_and(|time| time.is_zero());
@@ -175,6 +210,9 @@ impl Shard {
         };
         // Repeated, because processes that were being started were missed.
         site.family.signal_all(number, Signal::KILL);
+        if too_late {
+            run.entry.set_killed();
+        }
         self.look_for_survivors(site, since(killed));
         Some(poll_interval(since(killed)))
     }
@@ -197,7 +235,14 @@ impl Shard {
 
     fn ended_by_itself(&mut self, site: &mut Site<'_>, status: ExitStatus, ran: Duration) {
         let (code, shard) = (exit_code(status), format!("{}:{}", site.place, self.number));
-        if matches!(code, exec_code::NOT_EXECUTABLE | exec_code::NOT_FOUND) && ran < START_TIME {
+        let may_not_have_started = matches!(code, exec_code::NOT_EXECUTABLE | exec_code::NOT_FOUND) && ran < START_TIME;
+        if code != 0 && site.heals() {
+            let obstacle = may_not_have_started.then(|| obstacle(&site.args.command[0])).flatten();
+            let result =
+                obstacle.map_or_else(|| results::of_status(status), |found| results::not_started(code, found.why));
+            return self.fail(site, &format!("{shard}: the command has ended with exit code {code}"), &result);
+        }
+        if may_not_have_started {
             let text = format!("the command for {shard} cannot be started (exit code {code}), so this worker has left");
             site.failure.get_or_insert((code, text));
             return;

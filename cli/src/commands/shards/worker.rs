@@ -6,10 +6,14 @@
 use std::{future::pending, sync::Arc, time::Duration};
 
 use rustix::process::Signal;
-use tenure_client::{Client, Error, Lease, ShardGroup, clock::Readings};
+use tenure_client::{
+    Client, Error, Lease, ShardGroup,
+    clock::Readings,
+    v1::{UpdateJobRequest, update_job_request::Action},
+};
 use tokio::{
     sync::Semaphore,
-    task::JoinSet,
+    task::{JoinHandle, JoinSet},
     time::{sleep, timeout},
 };
 
@@ -20,24 +24,22 @@ use super::{
 use crate::{
     base::{
         clock::{self, since},
-        fail::Failed,
+        fail::{Failed, RETRY_DELAY, may_pass},
         note::note,
         text::{counted, short},
     },
-    commands::{
-        exec::{
-            HANDLED, MAX_SLEEP, RETRY_DELAY,
-            guard::{Guard, Guarded, Roster},
-            may_pass,
-            survivors::Notes,
-            unless_ended,
-        },
-        terms::set,
-    },
+    commands::terms::set,
     process::{
-        child::find,
+        program::find,
         signals::{ENDING, Inherited, Signals, suspend_ourselves, under_job_control},
         tree::{Family, Process},
+    },
+    supervise::{
+        guard::{Guard, Guarded},
+        results::{UPGRADE_INTERVAL, is_too_old},
+        roster::Roster,
+        survivors::Notes,
+        waiting::{HANDLED, MAX_SLEEP, unless_ended},
     },
 };
 
@@ -51,6 +53,8 @@ const MAX_RELEASES: usize = 64;
 const RELEASE_TIMEOUT: Duration = Duration::from_secs(10);
 /// The shortest time between two notes about the number of shards.
 const COUNT_INTERVAL: Duration = Duration::from_secs(1);
+/// The time after which a worker without shards says so, beyond the time in which the others hear of a yield.
+const IDLE_NOTICE_DELAY: Duration = Duration::from_secs(3);
 
 pub(crate) async fn shards(
     client: &Client,
@@ -60,7 +64,7 @@ pub(crate) async fn shards(
 ) -> Result<(), Failed> {
     let (place, rules) = (format!("{namespace}/{}", args.name), args.hold.rules());
     if let Some(guarded) = Guarded::from_environment() {
-        return guarded.run(client, "shards", &[place], rules.duration).await;
+        return guarded.run(client, "shards", &[place], rules).await;
     }
     rules.check()?;
     find(&args.command[0])?;
@@ -68,6 +72,7 @@ pub(crate) async fn shards(
     let Some(group) = unless_ended(&mut signals, join(client, namespace, &args)).await.transpose()? else {
         return Ok(());
     };
+    let Some(upgrade) = unless_ended(&mut signals, upgrade(client, namespace, &args)).await else { return Ok(()) };
     let mut notes = Notes::default();
     let roster = Roster::new(&mut notes);
     if !rules.quiet {
@@ -75,18 +80,55 @@ pub(crate) async fn shards(
     }
     let (family, args, place) = (Family::adopt(), &args, &place);
     let worker = Worker {
-        guard: Guard::with_roster(&roster),
-        site: Site { client, place, args, rules, inherited, family, roster, notes, ending: None, failure: None },
+        guard: Guard::new(Vec::new(), roster.clone()),
+        site: Site {
+            client,
+            place,
+            args,
+            rules,
+            inherited,
+            family,
+            roster,
+            notes,
+            ending: None,
+            upgrade,
+            failure: None,
+        },
         group: Some(group),
         shards: Vec::new(),
         releases: JoinSet::new(),
         permits: Arc::new(Semaphore::new(MAX_RELEASES)),
         unreleased: 0,
         refusal: None,
-        counted: (0, clock::readings()),
+        counted: (None, clock::readings()),
         is_suspended: false,
+        has_had_shards: false,
     };
     worker.run(&mut signals).await
+}
+
+/// Returns a task that ends when the cluster has version 8, unless it has that already.
+async fn upgrade(client: &Client, namespace: &str, args: &ShardsArgs) -> Option<JoinHandle<()>> {
+    // No runner has this name, so the call changes nothing. It needs only the right to acquire, which a worker has.
+    let (namespace, name, runner) = (namespace.to_owned(), args.name.clone(), client.unique_holder());
+    let request = UpdateJobRequest { namespace, name, runner, action: Action::Leave.into(), ..Default::default() };
+    let client = client.clone();
+    is_before_upgrade(&client, &request).await.then(|| {
+        tokio::spawn(async move {
+            while is_before_upgrade(&client, &request).await {
+                sleep(UPGRADE_INTERVAL).await;
+            }
+        })
+    })
+}
+
+async fn is_before_upgrade(client: &Client, request: &UpdateJobRequest) -> bool {
+    loop {
+        match client.raw().update_job(request.clone()).await {
+            Err(error) if may_pass(&error) && !is_too_old(&error) => sleep(RETRY_DELAY).await,
+            answer => return answer.is_err_and(|error| is_too_old(&error)),
+        }
+    }
 }
 
 async fn join(client: &Client, namespace: &str, args: &ShardsArgs) -> Result<ShardGroup, Error> {
@@ -114,8 +156,9 @@ struct Worker<'a> {
     /// The error with which the cluster has ended the place of this worker.
     refusal: Option<Error>,
     /// The number of shards in the last note, and the time of that.
-    counted: (usize, Readings),
+    counted: (Option<usize>, Readings),
     is_suspended: bool,
+    has_had_shards: bool,
 }
 
 async fn next_shard(group: &mut Option<ShardGroup>) -> Result<Option<Lease>, Error> {
@@ -160,7 +203,10 @@ impl Worker<'_> {
 
     fn take(&mut self, shard: Result<Option<Lease>, Error>) {
         match shard {
-            Ok(Some(lease)) => self.shards.push(Shard::new(lease)),
+            Ok(Some(lease)) => {
+                self.has_had_shards = true;
+                self.shards.push(Shard::new(lease));
+            }
             ended => {
                 self.refusal = ended.err();
                 self.stop(false);
@@ -192,9 +238,13 @@ impl Worker<'_> {
             self.unreleased += u32::from(!released.unwrap_or(false) && self.site.ending.is_some());
         }
         let (Site { place, args, rules, notes, ending, .. }, held) = (&mut self.site, self.shards.len());
-        if !rules.quiet && ending.is_none() && held != self.counted.0 && since(self.counted.1) >= COUNT_INTERVAL {
-            self.counted = (held, clock::readings());
-            notes.say(format!("{place}: this worker has {held} of {}", counted(args.count, "shard")));
+        let delay = if held == 0 { IDLE_NOTICE_DELAY + rules.duration / 3 } else { COUNT_INTERVAL };
+        if !rules.quiet && ending.is_none() && Some(held) != self.counted.0 && since(self.counted.1) >= delay {
+            let is_spare = !self.has_had_shards;
+            let why =
+                if is_spare { ": there are more workers than shards, or others have yet to give some up" } else { "" };
+            self.counted = (Some(held), clock::readings());
+            notes.say(format!("{place}: this worker has {held} of {}{why}", counted(args.count, "shard")));
         }
         pause
     }

@@ -16,7 +16,7 @@ use super::{
 };
 use crate::{
     base::text::{age, between, duration, short, timestamp, to_the_second},
-    output::rows::dash,
+    output::{results, rows::dash},
 };
 
 pub(super) fn draw(frame: &mut Frame<'_>, area: Rect, source: &Source<Detail>, now: Timestamp) {
@@ -63,7 +63,9 @@ fn subleases(frame: &mut Frame<'_>, area: Rect, detail: &Detail, now: Timestamp)
 fn shards(frame: &mut Frame<'_>, area: Rect, detail: &Detail) {
     let (held, all) = (detail.lease.subleases, detail.lease.shards);
     let read = if detail.partial { "; only a part is listed" } else { "" };
-    let summary = format!("{held} of {all} held, {} without a holder{read}", all.saturating_sub(held));
+    let failing = detail.lease.group.unwrap_or_default().failing;
+    let summary =
+        format!("{held} of {all} held, {} without a holder, {failing} failing{read}", all.saturating_sub(held));
     let area = heading(frame, area, "Shards", &summary);
     let rows = detail.workers.iter().map(|(worker, shards)| {
         let numbers: Vec<_> = shards.numbers.iter().map(u32::to_string).collect();
@@ -85,16 +87,20 @@ fn runs(frame: &mut Frame<'_>, area: Rect, detail: &Detail, now: Timestamp) {
     let summary = if is_published { format!("next {}", next(&detail.lease, now)) } else { String::new() };
     let area = heading(frame, area, "Runs", &summary);
     let rows = detail.holds.iter().filter_map(|hold| {
-        let (due, end) = (timestamp(hold.due_time.as_ref())?, timestamp(hold.end_time.as_ref()));
+        let due =
+            if hold.request > 0 { "requested".to_owned() } else { to_the_second(timestamp(hold.due_time.as_ref())?) };
+        let end = timestamp(hold.end_time.as_ref());
         let took = timestamp(hold.acquire_time.as_ref()).map_or_else(dash, |began| between(began, end.unwrap_or(now)));
         let result = match (hold.done, end) {
             (true, _) => text("COMPLETED", GOOD),
             (false, None) => text("RUNNING", PLAIN),
             (false, Some(_)) => text("NOT COMPLETED", BAD),
         };
-        Some([text(to_the_second(due), PLAIN), text(&hold.holder, PLAIN), text(took, PLAIN), result])
+        let failure = hold.result.as_ref().filter(|result| result.failed);
+        let result = failure.map_or(result, |failure| text(results::words(failure), BAD));
+        Some([text(due, PLAIN), text(&hold.holder, PLAIN), text(took, PLAIN), result])
     });
-    table(frame, area, [("DUE", Length(20)), ("HOLDER", Fill(1)), ("TOOK", Length(6)), ("RESULT", Length(13))], rows);
+    table(frame, area, [("DUE", Length(20)), ("HOLDER", Fill(1)), ("TOOK", Length(6)), ("RESULT", Fill(2))], rows);
 }
 
 fn queue(frame: &mut Frame<'_>, area: Rect, detail: &Detail) {
@@ -135,6 +141,7 @@ const fn note(waiter: &Waiter) -> &'static str {
     match (waiter.detached, waiter.successor) {
         (true, _) => "DETACHED",
         (false, true) => "SUCCESSOR",
+        (false, false) if waiter.left_out => "LEFT OUT",
         (false, false) => "",
     }
 }

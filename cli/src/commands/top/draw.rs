@@ -13,16 +13,17 @@ use ratatui::{
     text::{Line, Span},
     widgets::{Block, Borders, Paragraph, Wrap},
 };
-use tenure_client::v1::{Member, StatusResponse, hold::EndReason, lease::State, member::Role};
+use tenure_client::v1::{Member, StatusResponse, hold::EndReason, job, lease::State, member::Role};
 
 use super::{
     detail,
-    model::{Change, Key, Lease, Model, SHARED_HOLDER, Source},
+    model::{Change, Key, Lease, Model, Source},
 };
 use crate::{
-    base::text::{age, duration, shown},
+    base::text::{age, counted, duration, shown},
     output::{
         rows::{dash, or_dash, token},
+        sharing::SHARED_HOLDER,
         view,
     },
 };
@@ -104,7 +105,10 @@ fn verdict(status: &Source<StatusResponse>) -> Line<'static> {
     }
     let healthy = status.members.iter().all(|member| problem(member).is_none());
     let word = if healthy { text("HEALTHY", GOOD) } else { text("DEGRADED", WARNING) };
-    let counts = format!("  {} leases in the cluster, {} held, {} waiting", status.leases, status.held, status.waiters);
+    let counts = format!(
+        "  {} leases and subleases, {} held, {} waiters and workers",
+        status.leases, status.held, status.waiters
+    );
     word.bold() + text(counts, PLAIN)
 }
 
@@ -284,8 +288,13 @@ pub(super) fn next(lease: &Lease, now: Timestamp) -> Span<'static> {
 
 /// Returns the columns of [`hold`]. Yields and priorities take room only if one of these leases has them.
 pub(super) fn hold_columns<'a>(mut leases: impl Iterator<Item = &'a Lease> + Clone) -> [(&'static str, Constraint); 5] {
-    let state =
-        if leases.clone().any(|lease| lease.yield_at.is_some() || lease.holder == QUARANTINE_HOLDER) { 12 } else { 7 };
+    let state = if leases.clone().any(|lease| lease.yield_at.is_some() || lease.holder == QUARANTINE_HOLDER) {
+        12
+    } else if leases.clone().any(|lease| lease.schedule.is_some() || lease.group.is_some()) {
+        9
+    } else {
+        7
+    };
     let priority = if leases.any(|lease| lease.priority != 0) { 5 } else { 0 };
     [
         ("HOLDER", Fill(5)),
@@ -298,9 +307,12 @@ pub(super) fn hold_columns<'a>(mut leases: impl Iterator<Item = &'a Lease> + Clo
 
 /// Returns the cells that say who holds a lease, and how.
 pub(super) fn hold(lease: &Lease, now: Timestamp) -> [Span<'static>; 5] {
+    let (job, group) = (lease.job_state(now), lease.group.unwrap_or_default());
     let holder = match lease.subleases {
+        0 if group.shards > 0 && group.workers == 0 => text(format!("0/{}", counted(group.shards, "shard")), BAD),
+        0 if lease.schedule.is_some() && lease.holder.is_empty() => text("(job)", FAINT),
         count @ 1.. if lease.is_shared() && lease.shards > 0 => {
-            text(format!("{count}/{} shards", lease.shards), if count < lease.shards { BAD } else { PLAIN })
+            text(format!("{count}/{}", counted(lease.shards, "shard")), if count < lease.shards { BAD } else { PLAIN })
         }
         count @ 1.. if lease.is_shared() => text(format!("shared by {count}"), PLAIN),
         _ => holder(&lease.holder),
@@ -309,7 +321,11 @@ pub(super) fn hold(lease: &Lease, now: Timestamp) -> [Span<'static>; 5] {
         Some(end) if end > now => text(format!("YIELD {}", age(now, end)), WARNING),
         Some(_) => text("PREEMPTED", BAD),
         None if lease.holder == QUARANTINE_HOLDER => text("QUARANTINED", WARNING),
-        None if lease.is_overdue(now) => text("OVERDUE", BAD),
+        None if job == Some(job::State::Failing) || group.failing > 0 => text("FAILING", BAD),
+        None if job == Some(job::State::Overdue) => text("OVERDUE", BAD),
+        None if job == Some(job::State::WithoutRunner) => text("NO RUNNER", BAD),
+        None if job == Some(job::State::Paused) => text("PAUSED", WARNING),
+        None if group.shards > 0 && group.workers == 0 => text("NO WORKER", BAD),
         None => text(view::state(lease.state), style(lease.state)),
     };
     [
@@ -335,7 +351,7 @@ fn changes(frame: &mut Frame<'_>, area: Rect, model: &Model, now: Timestamp) {
     let Some((leases, area)) = opened else { return };
     let rows = leases.changes.values().rev().map(|(time, change)| {
         let ago = text(age(*time, now), PLAIN);
-        let Change::Holder { key, from, to, reason } = change else {
+        let Change::Holder { key, from, to, reason, failed } = change else {
             return [ago, text("some may be missing", WARNING), "".into(), "".into(), text("GAP", WARNING)];
         };
         let style = match reason {
@@ -344,7 +360,11 @@ fn changes(frame: &mut Frame<'_>, area: Rect, model: &Model, now: Timestamp) {
             EndReason::Expired | EndReason::Unclaimed | EndReason::Preempted => BAD,
             _ => WARNING,
         };
-        let why = text(view::reason(*reason).unwrap_or("ACQUIRED"), style);
+        let why = if *failed && *reason == EndReason::Released {
+            text("FAILED", BAD)
+        } else {
+            text(view::reason(*reason).unwrap_or("ACQUIRED"), style)
+        };
         [ago, name(model, key), holder(from), holder(to), why]
     });
     let columns = [("AGO", Length(5)), ("NAME", Fill(6)), ("FROM", Fill(5)), ("TO", Fill(5)), ("WHY", Length(9))];

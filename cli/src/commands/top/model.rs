@@ -8,11 +8,11 @@ use std::{
 };
 
 use jiff::Timestamp;
-use tenure_client::v1::{self, event::Type, hold::EndReason, lease::State};
+use tenure_client::v1::{self, event::Type, hold::EndReason, job, lease::State};
 
 use crate::{
     base::text::{duration, timestamp},
-    output::{runs::Schedule, view},
+    output::{groups, runs::Schedule, sharing::SHARED_HOLDER, view},
 };
 
 /// The number of leases and of changes that are kept, which is more than a screen has lines.
@@ -22,8 +22,6 @@ pub(super) const MAX_NODES: usize = 10_000;
 pub(super) const MAX_ASKED: usize = 40;
 /// The number of shards that are named for one worker, which is more than a line has room for.
 const MAX_NUMBERS: usize = 64;
-/// The holder of a lease while its subleases are held.
-pub(super) const SHARED_HOLDER: &str = "tenure.dev/shared";
 
 #[derive(Default)]
 pub(super) struct Model {
@@ -167,6 +165,7 @@ pub(super) struct Lease {
     /// The first waiter that is connected; empty if there is none, or if it is not known.
     pub(super) next: String,
     pub(super) schedule: Option<Schedule>,
+    pub(super) group: Option<v1::Group>,
     revision: u64,
     /// The round in which the lease was asked for last; 0 if it has changed since.
     asked: u64,
@@ -200,6 +199,7 @@ impl Lease {
             waiters: lease.waiters,
             next: String::new(),
             schedule: Schedule::of(&lease),
+            group: groups::state(&lease),
             revision: lease.revision,
             asked: 0,
             number: lease.number.unwrap_or(0),
@@ -217,8 +217,10 @@ impl Lease {
         self.holder == SHARED_HOLDER
     }
 
-    pub(super) fn is_overdue(&self, now: Timestamp) -> bool {
-        self.state != State::Held && self.schedule.as_ref().is_some_and(|schedule| schedule.is_overdue(now))
+    /// Returns the state of a job, unless all is as usual.
+    pub(super) fn job_state(&self, now: Timestamp) -> Option<job::State> {
+        let state = *self.schedule.as_ref()?.states(now).first()?;
+        (!matches!(state, job::State::Running | job::State::Idle)).then_some(state)
     }
 
     pub(super) fn key(&self) -> Key {
@@ -230,9 +232,18 @@ impl Lease {
     }
 }
 
+fn has_failed(result: Option<&v1::HoldResult>) -> bool {
+    result.is_some_and(|result| result.failed)
+}
+
+/// Tells whether the end of a run is worth a row. The usual runs of frequent jobs would push all other changes out.
+fn is_unusual(reason: EndReason, failed: bool) -> bool {
+    failed || !matches!(reason, EndReason::Unspecified | EndReason::Released)
+}
+
 pub(super) enum Change {
     /// A hold began or ended, or both.
-    Holder { key: Key, from: String, to: String, reason: EndReason },
+    Holder { key: Key, from: String, to: String, reason: EndReason, failed: bool },
     /// The watch broke, so changes may be missing here.
     Gap,
 }
@@ -250,11 +261,15 @@ pub(super) struct Leases {
 }
 
 impl Leases {
-    /// Returns the leases that are to be asked for now: those that have changed, and then the held ones in turn.
+    /// Returns the leases that are to be asked for now: those that have changed, and then in turn the held ones
+    /// and the jobs, whose states change without an event.
     pub(super) fn next_to_ask(&mut self) -> Vec<Key> {
         self.rounds += 1;
-        let mut due: Vec<_> =
-            self.recent.iter_mut().filter(|lease| lease.asked == 0 || lease.state == State::Held).collect();
+        let mut due: Vec<_> = self
+            .recent
+            .iter_mut()
+            .filter(|lease| lease.asked == 0 || lease.state == State::Held || lease.schedule.is_some())
+            .collect();
         due.sort_by_key(|lease| lease.asked);
         due.truncate(MAX_ASKED);
         due.iter_mut().for_each(|lease| lease.asked = self.rounds);
@@ -277,19 +292,27 @@ impl Leases {
         // The token of a hold is the revision of its grant, which may also have ended the hold before.
         for (at, hold) in holds.iter().enumerate() {
             let successor = holds[..at].last().filter(|next| next.token == hold.end_revision);
-            if let Some(time) = timestamp(hold.end_time.as_ref()) {
+            let (is_run, failed) = (hold.due_time.is_some(), has_failed(hold.result.as_ref()));
+            if let Some(time) =
+                timestamp(hold.end_time.as_ref()).filter(|_| !is_run || is_unusual(hold.end_reason(), failed))
+            {
                 let to = successor.map(|next| next.holder.clone()).unwrap_or_default();
-                let change =
-                    Change::Holder { key: key.clone(), from: hold.holder.clone(), to, reason: hold.end_reason() };
+                let change = Change::Holder {
+                    key: key.clone(),
+                    from: hold.holder.clone(),
+                    to,
+                    reason: hold.end_reason(),
+                    failed,
+                };
                 self.record(hold.end_revision, time, change);
             }
             let is_hand_over = holds.get(at + 1).is_some_and(|before| before.end_revision == hold.token);
-            if let Some(time) = timestamp(hold.acquire_time.as_ref()).filter(|_| !is_hand_over) {
+            if let Some(time) = timestamp(hold.acquire_time.as_ref()).filter(|_| !is_hand_over && !is_run) {
                 let (from, to) = (String::new(), hold.holder.clone());
                 self.record(
                     hold.token,
                     time,
-                    Change::Holder { key: key.clone(), from, to, reason: EndReason::Unspecified },
+                    Change::Holder { key: key.clone(), from, to, reason: EndReason::Unspecified, failed: false },
                 );
             }
         }
@@ -316,14 +339,16 @@ impl Follower for Leases {
         let (kind, reason, time) = (event.r#type(), event.reason(), view::happened(&event, now));
         let Some(lease) = event.lease.map(|lease| Lease::new(lease, now)) else { return };
         let (key, to) = (lease.key(), if kind == Type::Deleted { String::new() } else { lease.holder.clone() });
+        let failed = has_failed(event.result.as_ref());
+        let is_shown = lease.schedule.is_none() || is_unusual(reason, failed);
         self.recent.retain(|known| !known.has_key(&key));
         if kind != Type::Deleted {
             self.recent.push_front(lease);
             self.partial |= self.recent.len() > MAX_ROWS;
             self.recent.truncate(MAX_ROWS);
         }
-        if kind == Type::Acquired || reason != EndReason::Unspecified {
-            self.record(event.revision, time, Change::Holder { key, from: event.previous_holder, to, reason });
+        if is_shown && (kind == Type::Acquired || reason != EndReason::Unspecified) {
+            self.record(event.revision, time, Change::Holder { key, from: event.previous_holder, to, reason, failed });
         }
     }
 

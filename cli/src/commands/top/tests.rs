@@ -7,9 +7,11 @@ use tokio::sync::Notify;
 
 use super::{
     draw::{self, View},
-    model::{Detail, Follower as _, Leases, MAX_ASKED, MAX_NODES, MAX_ROWS, Model, Nodes, SHARED_HOLDER, Source},
+    model::{Detail, Follower as _, Leases, MAX_ASKED, MAX_NODES, MAX_ROWS, Model, Nodes, Source},
     press,
 };
+
+use crate::output::sharing::SHARED_HOLDER;
 
 const NOW: Timestamp = Timestamp::constant(100, 0);
 
@@ -311,4 +313,27 @@ fn keys_choose_and_open_a_lease_while_the_rows_move() {
     assert_shows(&model, &["No answer yet", "Esc: back"]);
     press(KeyCode::Esc, View::Leases, &mut model, &opened);
     assert_shows(&model, &["newest c HELD"]);
+}
+
+#[test]
+fn failing_jobs_and_dead_groups_are_shown_and_usual_runs_are_no_changes() {
+    let ended = |state: v1::job::State, failed| v1::Event {
+        reason: EndReason::Released.into(),
+        result: Some(v1::HoldResult { failed, ..Default::default() }),
+        ..changed(
+            Type::Released,
+            v1::Lease {
+                job: Some(Box::new(v1::Job { states: vec![state.into()], ..Default::default() })),
+                ..lease("backup", "", State::Free)
+            },
+        )
+    };
+    assert_shows(&model(3, ended(v1::job::State::Failing, true)), &["backup (job) FAILING", "backup - - FAILED"]);
+    assert_shows(&model(3, ended(v1::job::State::WithoutRunner, false)), &["NO RUNNER"]);
+    assert!(model(3, ended(v1::job::State::Idle, false)).leases.data.unwrap().changes.is_empty());
+    let group = Some(v1::Group { shards: 3, without_holder: 3, ..Default::default() });
+    assert_shows(
+        &model(3, changed(Type::Released, v1::Lease { group, ..lease("mail", "", State::Free) })),
+        &["mail 0/3 shards NO WORKER"],
+    );
 }

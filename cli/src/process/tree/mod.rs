@@ -83,6 +83,12 @@ fn named(pid: Pid) -> nix::unistd::Pid {
     nix::unistd::Pid::from_raw(pid.as_raw_nonzero().get())
 }
 
+/// Returns the process of a number that was read from text. /proc has 0 for no process, and -1 for the group of one
+/// that is dying, at which `Pid::from_raw` panics.
+pub(crate) fn pid_from(number: i32) -> Option<Pid> {
+    Pid::from_raw(number.max(0))
+}
+
 pub(crate) fn pid_of(child: &std::process::Child) -> io::Result<Pid> {
     Ok(i32::try_from(child.id()).ok().and_then(Pid::from_raw).ok_or(io::ErrorKind::InvalidData)?)
 }
@@ -275,7 +281,7 @@ fn child_of(parent: Pid, pid: Pid) -> Option<Process> {
 }
 
 fn number(name: &Path) -> Option<Pid> {
-    name.to_str()?.parse().ok().and_then(Pid::from_raw)
+    name.to_str()?.parse().ok().and_then(pid_from)
 }
 
 fn of(pid: Pid) -> Option<Process> {
@@ -288,7 +294,7 @@ fn of(pid: Pid) -> Option<Process> {
 fn parse(pid: Pid, stat: &str) -> Option<Process> {
     let mut fields = stat.rsplit_once(')')?.1.split_ascii_whitespace();
     let state = fields.next()?;
-    let mut next_pid = || fields.next()?.parse().ok().map(Pid::from_raw);
+    let mut next_pid = || fields.next()?.parse().ok().map(pid_from);
     let (parent, group) = (next_pid()?, next_pid()?);
     let flags: u64 = fields.nth(3)?.parse().ok()?;
     let threads: u64 = fields.nth(10)?.parse().ok()?;
@@ -323,6 +329,13 @@ mod tests {
         );
         assert_eq!(parse(pid(1), "1 (init) S 0 1 1 0 -1 4194560 1 1 1 1 1 1 1 1 20 0 1 0 3 1 1").unwrap().parent, None);
         assert_eq!(parse(pid(1), "1 (init) S"), None);
+    }
+
+    #[test]
+    fn negative_number_names_no_process() {
+        let dying = parse(pid(7), "7 (a) X 0 -1 -1 0 -1 4228164 83 0 0 0 0 0 0 0 20 0 0 0 41234 0 0").unwrap();
+        assert_eq!((dying.parent, dying.group, dying.zombie), (None, None, true));
+        assert_eq!(number(Path::new("-1")), None);
     }
 
     #[test]

@@ -31,6 +31,11 @@ impl Orphans {
         self.groups.extend(groups);
     }
 
+    pub(crate) fn add(&mut self, more: &Self) {
+        self.groups.extend(&more.groups);
+        self.known.extend(&more.known);
+    }
+
     /// Returns the number of processes at the last look.
     pub(crate) fn count(&self) -> usize {
         self.known.len()

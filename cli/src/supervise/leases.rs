@@ -2,7 +2,7 @@
 
 use std::{future::poll_fn, task::Poll, time::Duration};
 
-use tenure_client::{EndReason, Error, Lease, LostReason};
+use tenure_client::{EndReason, Error, HoldResult, Lease, LostReason, clock::Readings};
 
 /// One lease or more, in the order of the command line.
 #[derive(Debug)]
@@ -68,6 +68,11 @@ impl Leases {
         self.0.iter().map(Lease::remaining).min().unwrap_or_default()
     }
 
+    /// Returns the earliest deadline.
+    pub(crate) fn deadline(&self) -> Readings {
+        self.0.iter().map(Lease::deadline).min_by_key(|deadline| deadline.boottime_ns).unwrap_or_default()
+    }
+
     /// Waits until one of them is lost.
     pub(crate) async fn lost(&self) {
         first_of(self.0.iter().map(Lease::lost)).await;
@@ -76,6 +81,11 @@ impl Leases {
     /// Waits until one of them is asked to yield.
     pub(crate) async fn yield_requested(&self) {
         first_of(self.0.iter().map(Lease::yield_requested)).await;
+    }
+
+    /// Sets the result that their releases send.
+    pub(crate) fn set_result(&self, result: &HoldResult) {
+        self.0.iter().for_each(|lease| lease.set_result(result.clone()));
     }
 
     /// Releases all of them, and returns the first error.
@@ -115,4 +125,12 @@ async fn release(leases: impl Iterator<Item = &Lease>) -> Result<(), Error> {
     })
     .await;
     failure.map_or(Ok(()), Err)
+}
+
+/// Names the leases of a command as the one subject of a sentence.
+pub(crate) fn described(places: &[String]) -> String {
+    match places {
+        [place] => place.clone(),
+        _ => format!("the set of {}", places.join(" and ")),
+    }
 }

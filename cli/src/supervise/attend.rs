@@ -6,20 +6,26 @@
 use std::{os::unix::process::ExitStatusExt as _, pin::pin, process::ExitStatus, time::Duration};
 
 use rustix::process::Signal;
-use tenure_client::{Client, LostReason, clock::Readings};
+use tenure_client::{Client, HoldResult, LostReason, clock::Readings};
 use tokio::time::sleep;
 
 use super::{
-    MAX_SLEEP,
     guard::Guard,
     leases::{Leases, place_of},
+    results,
+    roster::{Entry, Roster},
     rules::Rules,
     survivors::{CLEANUP_TIMEOUT, DYING_TIME, NOTICE_DELAY, Notes, keep, poll_interval},
+    waiting::MAX_SLEEP,
 };
 use crate::{
-    base::clock::{self, since},
+    base::{
+        clock::{self, since},
+        fail::exec_code,
+        text::short,
+    },
     process::{
-        child::Child,
+        child::{Child, exit_code},
         signals::{ENDING, Signals},
         tree::Process,
     },
@@ -47,6 +53,9 @@ pub(crate) struct Attendant<'a> {
     rules: Rules,
     child: Child,
     guard: Guard,
+    entry: Entry,
+    /// True once the guard may have killed the command, because it has not heard of a renewal in time.
+    is_overdue: bool,
     notes: Notes,
     /// The first lease that was lost, with the reason.
     lost: Option<(String, LostReason)>,
@@ -66,17 +75,25 @@ pub(crate) struct Attendant<'a> {
     is_over: bool,
     /// True if a signal has asked this process to end.
     is_interrupted: bool,
+    started: Readings,
+    /// The time of a TERM that is kept from the command.
+    finishing: Option<Readings>,
+    has_timed_out: bool,
 }
 
 impl<'a> Attendant<'a> {
     pub(crate) fn new(leases: &'a Leases, place: &'a str, rules: Rules, child: Child) -> Self {
+        let mut notes = Notes::default();
+        let roster = Roster::new(&mut notes);
         Self {
             leases,
             place,
             rules,
             child,
-            guard: Guard::new(leases.tokens()),
-            notes: Notes::default(),
+            entry: roster.enter(0, leases, None, &mut notes),
+            guard: Guard::new(leases.tokens(), roster),
+            is_overdue: false,
+            notes,
             lost: None,
             yielded: None,
             stopping: None,
@@ -88,11 +105,35 @@ impl<'a> Attendant<'a> {
             has_named_survivors: false,
             is_over: false,
             is_interrupted: false,
+            started: clock::readings(),
+            finishing: None,
+            has_timed_out: false,
         }
     }
 
     pub(crate) fn is_interrupted(&self) -> bool {
         self.is_interrupted
+    }
+
+    /// Tells whether the command has ended by itself while TERM was kept from it.
+    pub(crate) fn was_left_to_finish(&self) -> bool {
+        self.finishing.is_some() && self.stopping.is_none()
+    }
+
+    pub(crate) fn has_timed_out(&self) -> bool {
+        self.has_timed_out
+    }
+
+    /// Returns how the command went; `None` if a loss or a yield has cut it short.
+    pub(crate) fn result(&mut self) -> Option<HoldResult> {
+        let (status, _) = self.ended?;
+        if let Some(error) = self.child.start_error() {
+            return Some(results::not_started(exit_code(status), error));
+        }
+        if let Some((limit, _)) = self.rules.timeout.filter(|_| self.has_timed_out) {
+            return Some(HoldResult::failure(exec_code::TIMED_OUT.into(), format!("timed out after {}", short(limit))));
+        }
+        (self.lost.is_none() && (self.yielded.is_none() || status.success())).then(|| results::of_status(status))
     }
 
     /// Returns when the command has ended, with all of its processes that must end with it.
@@ -102,12 +143,23 @@ impl<'a> Attendant<'a> {
             // Must come first: this process may have been stopped for an hour.
             self.stop_if_due();
             if let Some(status) = self.status_if_done() {
+                // This process may have been stopped just now, and a KILL of the guard is no end under the lease.
+                if self.tell_guard() {
+                    self.stop_if_due();
+                }
                 break self.outcome(status);
             }
             self.stop_if_yielding();
+            self.stop_if_out_of_time();
             self.guard.ensure(&mut self.child, &mut self.notes);
             self.look_for_survivors();
             let pause = self.pause();
+            // The SDK has no signal for a renewal.
+            let telling = async {
+                while self.entry.extend(self.leases, self.rules) {
+                    sleep(MAX_SLEEP.min(self.rules.duration / 50)).await;
+                }
+            };
             tokio::select! {
                 biased;
                 () = self.leases.lost(), if self.lost.is_none() => {}
@@ -121,9 +173,13 @@ impl<'a> Attendant<'a> {
                         let why = format!("{cause}; the command could not be stopped, and a part of it still runs");
                         break Ended::Stopped { why, is_gone: false };
                     }
-                    self.handle(signal);
+                    match self.rules.finish_within.filter(|_| signal == Signal::TERM) {
+                        Some(time) => self.let_finish(time),
+                        None => self.handle(signal),
+                    }
                 }
                 () = &mut keeping, if self.lost.is_some() && self.resisted && !self.is_over => self.is_over = true,
+                () = telling, if self.lost.is_none() => self.is_overdue = true,
                 () = sleep(pause.unwrap_or_default()), if pause.is_some() => {}
             }
         };
@@ -131,10 +187,18 @@ impl<'a> Attendant<'a> {
         ended
     }
 
+    /// Tells the guard the deadline, and returns whether the guard may have killed the command.
+    fn tell_guard(&mut self) -> bool {
+        self.is_overdue |= !self.entry.extend(self.leases, self.rules);
+        self.is_overdue
+    }
+
     /// Sends TERM when the lease is lost, and KILL when the time to stop is over.
     fn stop_if_due(&mut self) {
+        let overdue =
+            self.leases.first().filter(|_| self.tell_guard()).map(|lease| (lease, LostReason::NotRenewed(None)));
         if self.lost.is_none()
-            && let Some((lease, reason)) = self.leases.loss()
+            && let Some((lease, reason)) = self.leases.loss().or(overdue)
         {
             self.is_over = self.leases.are_over();
             self.lost = Some((place_of(lease), reason));
@@ -146,7 +210,7 @@ impl<'a> Attendant<'a> {
                 self.child.signal(Signal::CONT);
             }
         }
-        let too_late = self.lost.is_some() && self.leases.remaining() <= self.rules.kill_before();
+        let too_late = self.is_overdue || (self.lost.is_some() && self.leases.remaining() <= self.rules.kill_before());
         let too_long = self.asked.zip(self.rules.kill_after).is_some_and(|((_, at), limit)| since(at) >= limit);
         let cleans_up = self.ended.zip(self.stopping).map(|((_, ended), stopping)| since(ended).min(since(stopping)));
         let never_ends = self.lost.is_none() && cleans_up.is_some_and(|time| time >= CLEANUP_TIMEOUT);
@@ -156,6 +220,9 @@ impl<'a> Attendant<'a> {
         if self.killed.is_some() {
             // Repeated, because processes that were being started were missed.
             self.child.kill();
+        }
+        if too_late {
+            self.entry.set_killed();
         }
     }
 
@@ -169,6 +236,37 @@ impl<'a> Attendant<'a> {
         if !self.rules.quiet {
             self.notes.say(format!("{} is asked to yield, so the command gets TERM", place_of(lease)));
         }
+        self.terminate();
+    }
+
+    fn let_finish(&mut self, time: Duration) {
+        if self.finishing.is_none() && !self.rules.quiet {
+            self.notes.say(format!("{}: stopping; the command has {} to finish", self.place, short(time)));
+        }
+        self.finishing.get_or_insert_with(clock::readings);
+    }
+
+    /// Returns the time until the timeout, and until the end of the time to finish, as far as they are still to come.
+    fn time_left(&self) -> [Option<Duration>; 2] {
+        let timeout = self.rules.timeout.filter(|_| !self.has_timed_out).map(|(limit, _)| (self.started, limit));
+        let finishing = self.finishing.zip(self.rules.finish_within).filter(|_| self.asked.is_none());
+        [timeout, finishing]
+            .map(|time| time.filter(|_| self.lost.is_none()).map(|(from, limit)| limit.saturating_sub(since(from))))
+    }
+
+    fn stop_if_out_of_time(&mut self) {
+        let [timed_out, unfinished] = self.time_left().map(|left| left == Some(Duration::ZERO));
+        if timed_out {
+            self.has_timed_out = true;
+            self.rules.kill_after = self.rules.kill_after.or(self.rules.timeout.map(|(_, drain)| drain));
+        }
+        if timed_out || unfinished {
+            self.terminate();
+        }
+    }
+
+    /// Sends TERM, unless the command has had one.
+    fn terminate(&mut self) {
         if !matches!(self.asked, Some((Signal::TERM, _))) {
             self.handle(Signal::TERM);
             self.child.signal(Signal::CONT);
@@ -262,7 +360,11 @@ impl<'a> Attendant<'a> {
         }
         let until_kill = self.lost.as_ref().map(|_| self.leases.remaining().saturating_sub(self.rules.kill_before()));
         let until_late = self.asked.zip(self.rules.kill_after).map(|((_, at), limit)| limit.saturating_sub(since(at)));
-        let deadlines = until_kill.into_iter().chain(until_late).map(|until| until.min(MAX_SLEEP));
+        let deadlines = until_kill
+            .into_iter()
+            .chain(until_late)
+            .chain(self.time_left().into_iter().flatten())
+            .map(|until| until.min(MAX_SLEEP));
         let look = self.ended.map(|(_, at)| at).or(self.stopping).map(|at| poll_interval(since(at)));
         deadlines.chain(look).chain(self.child.waits_for_terminal().then_some(NOTICE_DELAY)).min()
     }

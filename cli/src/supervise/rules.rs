@@ -14,12 +14,19 @@ use crate::base::{
 const KILL_SHARE: u32 = 5;
 const MAX_KILL_TIME: Duration = Duration::from_millis(500);
 
+/// The name under which a guard runs.
+pub(crate) const GUARD_NAME: &str = "tenure-guard";
+
 /// The rules that the flags give for the end of a command.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Rules {
     pub(crate) duration: Duration,
     pub(crate) stop_before: Duration,
     pub(crate) kill_after: Option<Duration>,
+    /// The longest time for which the command runs, and the time between TERM and KILL after that.
+    pub(crate) timeout: Option<(Duration, Duration)>,
+    /// The time for which TERM is kept from the command, so that it can finish.
+    pub(crate) finish_within: Option<Duration>,
     pub(crate) wait_for_all: bool,
     pub(crate) quiet: bool,
 }
@@ -27,7 +34,7 @@ pub(crate) struct Rules {
 impl Rules {
     pub(crate) fn new(duration: Duration, stop_before: Option<Duration>, quiet: bool) -> Self {
         let stop_before = stop_before.unwrap_or(duration / 3);
-        Self { duration, stop_before, kill_after: None, wait_for_all: false, quiet }
+        Self { duration, stop_before, kill_after: None, timeout: None, finish_within: None, wait_for_all: false, quiet }
     }
 
     pub(crate) fn check(self) -> Result<(), Failed> {
@@ -60,7 +67,7 @@ pub(crate) struct HoldArgs {
     stop_before: Option<Duration>,
     /// Label for the lease, if this command creates it; repeat it for several
     #[arg(long = "label", value_parser = parse_pair, value_name = "KEY=VALUE")]
-    labels: Vec<(String, String)>,
+    pub(crate) labels: Vec<(String, String)>,
     /// Print failures only
     #[arg(short, long)]
     pub(crate) quiet: bool,
@@ -71,12 +78,17 @@ impl HoldArgs {
         Rules::new(self.duration, self.stop_before, self.quiet)
     }
 
+    /// Returns the holder name, which is a new one each time unless a flag has set it.
+    pub(crate) fn holder(&self, client: &Client) -> String {
+        self.holder.clone().unwrap_or_else(|| client.unique_holder())
+    }
+
     /// Returns the request for the lease. Its clones have the same holder name.
     pub(crate) fn lease(&self, client: &Client, namespace: &str, name: &str) -> LeaseBuilder {
         client
             .lease(name)
             .namespace(namespace)
-            .holder(self.holder.clone().unwrap_or_else(|| client.unique_holder()))
+            .holder(self.holder(client))
             .duration(self.duration)
             .stop_before(self.rules().stop_before)
             .labels(self.labels.iter().cloned())

@@ -1,0 +1,98 @@
+//! Schedules as people write them: spellings that croner does not read, and those that seldom mean what was meant.
+
+const DAYS: &[&str] = &["sunday", "monday", "tuesday", "wednesday", "thursday", "friday", "saturday"];
+const MONTHS: &[&str] = &[
+    "january",
+    "february",
+    "march",
+    "april",
+    "may",
+    "june",
+    "july",
+    "august",
+    "september",
+    "october",
+    "november",
+    "december",
+];
+
+/// One field of a schedule.
+pub(super) struct Field {
+    pub(super) name: &'static str,
+    pub(super) values: &'static str,
+    first: usize,
+    count: usize,
+    names: &'static [&'static str],
+    /// The unit of `@every` for one step; empty if there is none.
+    unit: &'static str,
+}
+
+/// The fields of a schedule. The first may be left out.
+pub(super) const FIELDS: [Field; 6] = [
+    Field { name: "second", values: "0-59", first: 0, count: 60, names: &[], unit: "s" },
+    Field { name: "minute", values: "0-59", first: 0, count: 60, names: &[], unit: "m" },
+    Field { name: "hour", values: "0-23", first: 0, count: 24, names: &[], unit: "h" },
+    Field { name: "day of month", values: "1-31", first: 1, count: 31, names: &[], unit: "d" },
+    Field { name: "month", values: "1-12 or jan-dec", first: 1, count: 12, names: MONTHS, unit: "" },
+    Field { name: "day of week", values: "0-7 or sun-sat", first: 0, count: 7, names: DAYS, unit: "d" },
+];
+
+impl Field {
+    /// Writes names as numbers, and ranges that wrap as lists. What is not understood stays as it is.
+    pub(super) fn respell(&self, word: &str) -> String {
+        let items = word.split(',').map(|item| self.respell_item(item).unwrap_or_else(|| item.to_owned()));
+        items.collect::<Vec<_>>().join(",")
+    }
+
+    fn respell_item(&self, item: &str) -> Option<String> {
+        let (range, rest) = item.split_at(item.find(['/', '#']).unwrap_or(item.len()));
+        let Some((from, to)) = range.split_once('-') else { return Some(format!("{}{rest}", self.value(range)?)) };
+        let (from, to) = (self.value(from)?, self.value(to)?);
+        if from <= to {
+            return Some(format!("{from}-{to}{rest}"));
+        }
+        let step = if rest.is_empty() { 1 } else { rest.strip_prefix('/')?.parse().ok().filter(|step| *step > 0)? };
+        let values = (from..self.first + self.count).chain(self.first..=to).step_by(step);
+        Some(values.map(|value| value.to_string()).collect::<Vec<_>>().join(","))
+    }
+
+    fn value(&self, text: &str) -> Option<usize> {
+        let named = self.names.iter().position(|name| text.len() >= 3 && name.starts_with(&text.to_lowercase()));
+        let end = self.first + self.count + usize::from(self.names == DAYS);
+        named.map(|at| self.first + at).or_else(|| text.parse().ok().filter(|value| (self.first..end).contains(value)))
+    }
+
+    /// Warns of a step that is not the time between two runs, because steps begin anew with their field.
+    fn uneven_step(&self, item: &str) -> Option<String> {
+        let (range, step) = item.split_once('/')?;
+        let (Self { name, values, unit, .. }, step) = (self, step.parse::<usize>().ok()?);
+        let is_uneven = range == "*" && matches!(*unit, "s" | "m" | "h") && self.count.checked_rem(step)? != 0;
+        let instead =
+            if unit.is_empty() { "name the months".to_owned() } else { format!("write '@every {step}{unit}'") };
+        (step > self.count || is_uneven).then(|| {
+            format!("{item:?} does not keep runs {step} apart, since it begins anew with the {name} field ({values}): {instead}")
+        })
+    }
+}
+
+/// Returns the warnings about the five or six fields of a valid schedule.
+pub(super) fn warnings(words: &[&str]) -> Vec<String> {
+    let fields = FIELDS.iter().rev().zip(words.iter().rev());
+    let steps = fields.filter_map(|(field, word)| word.split(',').find_map(|item| field.uneven_step(item)));
+    steps.chain(weekdays_of_quartz(words)).collect()
+}
+
+fn weekdays_of_quartz(words: &[&str]) -> Option<String> {
+    let [.., "?", _, weekday] = words else { return None };
+    let named = |sunday: usize| {
+        let before = std::iter::once(',').chain(weekday.chars());
+        let name = |(before, symbol): (char, char)| match symbol.to_digit(8).filter(|_| matches!(before, ',' | '-')) {
+            Some(digit) => DAYS[(digit as usize + 7 - sunday) % 7][..3].to_owned(),
+            None => symbol.to_string(),
+        };
+        before.zip(weekday.chars()).map(name).collect::<String>()
+    };
+    let (here, there) = (named(0), named(1));
+    (here != there)
+        .then(|| format!("the day of week {weekday:?} means {here} here, but {there} in Quartz: write one of these"))
+}

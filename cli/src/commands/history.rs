@@ -1,0 +1,127 @@
+//! The `history` command: the holds of a lease and of its subleases, and the changes of a job's schedule.
+
+use std::cmp::Reverse;
+
+use tenure_client::{
+    Client, Error,
+    v1::{self, GetRequest, HistoryRequest, ListRequest},
+};
+
+use super::read::{PAGE_SIZE, with_whereabouts};
+use crate::{
+    base::{clock, fail::Failed, note::note},
+    output::{jobs, print::Printer, results, rows, runs, sharing::SHARED_HOLDER, view},
+};
+
+#[derive(clap::Args, Debug)]
+pub(crate) struct HistoryArgs {
+    /// Lease name, or NAME:NUMBER for a sublease
+    pub(crate) name: String,
+    /// Number of holds to show, beginning with the newest
+    #[arg(long, default_value_t = 100, value_parser = clap::value_parser!(u32).range(1..=1000))]
+    pub(crate) limit: u32,
+}
+
+/// A hold, with the number of its sublease if it has one.
+type Numbered = (Option<u32>, v1::Hold);
+
+pub(crate) async fn history(
+    client: &Client,
+    printer: Printer,
+    namespace: &str,
+    args: HistoryArgs,
+) -> Result<(), Failed> {
+    let request = HistoryRequest { namespace: namespace.into(), name: args.name.clone(), limit: args.limit };
+    let answer = match client.raw().history(request.clone()).await {
+        Ok(answer) => answer,
+        Err(error) => return Err(with_whereabouts(client, &args.name, error).await),
+    };
+    let (mut periods, mut shared) = (Vec::new(), Vec::new());
+    if answer.holds.is_empty() || answer.holds.iter().any(is_run) {
+        // The holds are shown all the same if the lease is deleted, or may not be read.
+        let get = GetRequest { namespace: namespace.into(), name: args.name.clone(), ..Default::default() };
+        periods =
+            client.raw().get(get).await.ok().and_then(|answer| Some(answer.lease?.job?.periods)).unwrap_or_default();
+    }
+    if answer.holds.iter().any(|hold| hold.holder == SHARED_HOLDER) {
+        shared = sublease_holds(client, request).await.unwrap_or_else(|error| {
+            note(&format!("the holds of the subleases cannot be read: {error}"));
+            Vec::new()
+        });
+    }
+    let holds: Vec<Numbered> = answer.holds.into_iter().map(|hold| (None, hold)).collect();
+    if printer.is_document() {
+        return printer.document(&view::Holds {
+            holds: holds.iter().map(document).collect(),
+            complete_since: answer.complete_since,
+            periods: periods.iter().map(jobs::Period::from).collect(),
+            sublease_holds: shared.iter().map(document).collect(),
+        });
+    }
+    if holds.is_empty() {
+        note(&format!("Nobody is known to have held {namespace}/{}.", args.name));
+    } else {
+        printer.text(&table(printer, &holds))?;
+    }
+    jobs::changes(&periods).for_each(|change| note(&change));
+    if !shared.is_empty() {
+        let text = format!("\n{}", table(printer, &shared));
+        if printer.watched {
+            return printer.text(&text);
+        }
+        // Scripts that read stdout expect the holds of one lease.
+        text.lines().for_each(note);
+    }
+    Ok(())
+}
+
+fn is_run(hold: &v1::Hold) -> bool {
+    hold.due_time.is_some() || hold.request > 0
+}
+
+/// Returns the newest holds of all subleases. The token of a sublease is that of its newest hold, so few are asked.
+async fn sublease_holds(client: &Client, request: HistoryRequest) -> Result<Vec<Numbered>, Error> {
+    let (namespace, subleases_of, limit) = (request.namespace.clone(), request.name.clone(), request.limit as usize);
+    let list = ListRequest { namespace, subleases_of, page_size: PAGE_SIZE, ..Default::default() };
+    let mut subleases = client.raw().list_all(list).await?.leases;
+    subleases.sort_by_key(|sublease| Reverse(sublease.token));
+    let mut holds = Vec::new();
+    for v1::Lease { name, number, .. } in subleases.into_iter().take(limit) {
+        let answer = client.raw().history(HistoryRequest { name, ..request.clone() }).await?;
+        holds.extend(answer.holds.into_iter().map(|hold| (number, hold)));
+        holds.sort_by_key(|(_, hold)| Reverse(hold.token));
+        holds.truncate(limit);
+    }
+    Ok(holds)
+}
+
+fn document((number, hold): &Numbered) -> view::Hold {
+    let mut document = view::Hold::from(hold);
+    document.number = *number;
+    document
+}
+
+/// Formats holds. A column that none of them has a value for is left out.
+fn table(printer: Printer, holds: &[Numbered]) -> String {
+    let any = |has: fn(&v1::Hold) -> bool| holds.iter().any(|(_, hold)| has(hold));
+    let (now, wide) = (clock::now(), printer.is_wide() || any(|hold| !hold.principal.is_empty()));
+    let further = [
+        ("NUMBER", holds.iter().any(|(number, _)| number.is_some())),
+        ("DUE", any(is_run)),
+        ("COMPLETED", any(is_run)),
+        ("ATTEMPT", any(|hold| hold.attempt > 0)),
+        ("RESULT", any(|hold| hold.result.is_some())),
+    ];
+    let mut headers = if wide { rows::HOLD_WIDE } else { rows::HOLD }.to_vec();
+    headers.extend(further.iter().filter_map(|(header, is_shown)| is_shown.then_some(*header)));
+    let row = |(number, hold): &Numbered| {
+        let [number, attempt] = [*number, Some(hold.attempt).filter(|attempt| *attempt > 0)]
+            .map(|count| count.map_or_else(rows::dash, |count| count.to_string()).into());
+        let [due, completed] = runs::run(hold);
+        let cells = [number, due, completed, attempt, results::cell(hold.result.as_ref())];
+        let mut row = rows::hold(hold, wide, now);
+        row.extend(cells.into_iter().zip(further).filter_map(|(cell, (_, is_shown))| is_shown.then_some(cell)));
+        row
+    };
+    printer.table(&headers).print(&holds.iter().map(row).collect::<Vec<_>>())
+}
