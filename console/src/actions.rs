@@ -20,6 +20,7 @@ use crate::{
 
 /// The number of waiters that are offered as successors.
 const MAX_SUCCESSORS: usize = 100;
+pub(crate) const WRONG_NAME: &str = "That is not the name of the lease, so nothing was changed.";
 
 /// A request to do something to a hold.
 pub(crate) struct Action<'a> {
@@ -33,18 +34,12 @@ impl Action<'_> {
     /// Acts if the form has the name of the lease, and asks for that name otherwise.
     pub(crate) async fn answer(self, form: Option<Bytes>) -> Result<Response, Status> {
         let Self { page, viewer, verb, key } = &self;
-        if !page.console.settings.is_writable {
-            return Err(Status::permission_denied("this console only reads: console.mode is not \"write\""));
-        }
-        for right in [Right::Get, verb.right()] {
-            viewer.check(right, Some(&key.namespace), Some(screen::whole_name(&key.name)))?;
-        }
-        let token = field(page.head.uri.query().unwrap_or_default().as_bytes(), "token").parse().unwrap_or(0);
+        let token = admit(page, *viewer, verb.right(), key)?;
         let holder = self.holder(token)?;
         let Some(form) = form else { return Ok(self.question(&holder, token, &[], None)) };
         let ask_again = |problem: &str| Ok(self.question(&holder, token, &form, Some(problem)));
         if field(&form, "name") != *key.name {
-            return ask_again("That is not the name of the lease, so nothing was changed.");
+            return ask_again(WRONG_NAME);
         }
         let (is_done, otherwise) = match verb {
             Verb::End(ending) => (
@@ -108,8 +103,7 @@ impl Action<'_> {
                     p { "The holder learns of it only at its next renewal. Until then two processes may act as the "
                         "holder, and only the fencing token protects what they write to." }
                 }
-                label { span { "Type " code { (name) } " to confirm" }
-                    input name="name" required autofocus autocomplete="off"; }
+                (name_field(name))
                 button.danger { (label) } " " a.button href=(text::path(namespace, name)) { "Cancel" }
             }
         };
@@ -141,6 +135,23 @@ impl Action<'_> {
                 }
             }
         }
+    }
+}
+
+/// Checks that a viewer may change a lease, and returns the token that the address names.
+pub(crate) fn admit(page: &Page<'_>, viewer: &dyn Viewer, right: Right, key: &LeaseKey) -> Result<u64, Status> {
+    if !page.console.settings.is_writable {
+        return Err(Status::permission_denied("this console only reads: console.mode is not \"write\""));
+    }
+    for right in [Right::Get, right] {
+        viewer.check(right, Some(&key.namespace), Some(screen::whole_name(&key.name)))?;
+    }
+    Ok(field(page.head.uri.query().unwrap_or_default().as_bytes(), "token").parse().unwrap_or(0))
+}
+
+pub(crate) fn name_field(name: &str) -> Markup {
+    html! {
+        label { span { "Type " code { (name) } " to confirm" } input name="name" required autofocus autocomplete="off"; }
     }
 }
 

@@ -6,6 +6,7 @@
 //! **Invariant**: a part does not depend on its viewer, and reaches none whose rights were not checked for it.
 
 mod actions;
+mod job_actions;
 mod live;
 mod pace;
 mod page;

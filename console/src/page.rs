@@ -10,7 +10,7 @@ use tonic::{Code, Status};
 
 use crate::{
     Console, Right, Viewer,
-    screen::{Filter, Screen},
+    screen::{Filter, KINDS, Screen},
     screens::elections,
     session, text,
     views::View,
@@ -102,7 +102,7 @@ impl Page<'_> {
                         }
                         @if let Some(Screen::Overview(filter)) = screen { (self.namespace_choice(&filter.namespace)) }
                         @else if let Some((screen, filter)) = screen.zip(screen.and_then(Screen::filter)) {
-                            (filter_form(filter, screen.states()))
+                            (filter_form(filter, screen))
                         }
                         (content)
                         p #toast role="status" {}
@@ -155,8 +155,8 @@ impl Page<'_> {
         }
     }
 
-    /// Returns the commands that show a screen's leases, each with the name of its tool. They filter by namespace and by
-    /// labels only.
+    /// Returns the commands that show a screen's leases, each with the name of its tool. They filter by namespace, by
+    /// labels, and for jobs and groups only.
     fn commands(&self, screen: &Screen) -> Vec<(&'static str, String)> {
         let (cli, path, kubectl) = match screen {
             Screen::Cluster => ("cluster health".to_owned(), "cluster?includeHealth=true".to_owned(), None),
@@ -185,12 +185,14 @@ impl Page<'_> {
                     path.push_str("&labelSelector=");
                     path.extend(form_urlencoded::byte_serialize(selector.as_bytes()));
                 }
-                let verb = match screen {
-                    Screen::Overview(_) => "top",
-                    Screen::Heartbeats(_) => "nodes",
-                    _ => "list",
+                let (verb, kind) = match (screen, &*filter.kind) {
+                    (Screen::Overview(_), _) => ("top", ""),
+                    (Screen::Heartbeats(_), _) => ("nodes", ""),
+                    (Screen::Schedules(_), _) | (Screen::Leases(_), "job") => ("jobs", "&kind=JOB"),
+                    (Screen::Shards(_), _) | (Screen::Leases(_), "group") => ("groups", "&kind=GROUP"),
+                    _ => ("list", ""),
                 };
-                (format!("{verb} {flags}"), path, Some(format!("get leases {flags}")))
+                (format!("{verb} {flags}"), path + kind, kind.is_empty().then(|| format!("get leases {flags}")))
             }
         };
         let api = self.console.settings.api_url.as_deref();
@@ -241,17 +243,25 @@ fn code(refusal: &Status) -> StatusCode {
     }
 }
 
-fn filter_form(filter: &Filter, states: &[&str]) -> Markup {
+fn filter_form(filter: &Filter, screen: &Screen) -> Markup {
     html! {
         form.filter role="search" {
             label { "Name or holder"
                 input name="search" value=(filter.search) aria-keyshortcuts="/" placeholder="Press / to search"; }
             label { "Namespace" input name="namespace" value=(filter.namespace) placeholder="all"; }
             label { "Labels" input name="labels" value=(filter.labels) placeholder="app=web,tier in (a,b)"; }
+            @if matches!(screen, Screen::Leases(_)) {
+                label { "Kind"
+                    select name="kind" {
+                        option value="" { "any" }
+                        @for kind in KINDS { option selected[filter.kind == kind] { (kind) } }
+                    }
+                }
+            }
             label { "State"
                 select name="state" {
                     option value="" { "any" }
-                    @for state in states { option selected[filter.state == *state] { (state) } }
+                    @for state in screen.states() { option selected[filter.state == *state] { (state) } }
                 }
             }
             @if !filter.group.is_empty() { input type="hidden" name="group" value=(filter.group); }

@@ -3,7 +3,10 @@
 use std::{sync::Arc, time::Duration};
 
 use http::{Extensions, HeaderMap};
-use tenure_lease::{Event, Hold, HoldFacts, Lease, LeaseKey, LeaseTime, Leases, QueuePlace, Terms, UnixMillis};
+use tenure_lease::{
+    Event, Hold, HoldFacts, Lease, LeaseKey, LeaseTime, Leases, QueuePlace, Terms, UnixMillis,
+    engine::{EventView, HoldNote, LeaseView},
+};
 use tenure_proto::v1;
 /// A thing that a viewer may be allowed to do.
 pub use tenure_proto::v1::check_access_request::Verb as Right;
@@ -14,7 +17,7 @@ use tonic::Status;
 pub struct Settings {
     /// The node id of the replica.
     pub node_id: u64,
-    /// True if viewers may release and revoke holds and ask holders to yield, as far as their rights allow.
+    /// True if viewers may end holds, ask holders to yield and steer jobs, as far as their rights allow.
     pub is_writable: bool,
     /// True if every connection has TLS.
     pub has_tls: bool,
@@ -57,6 +60,27 @@ pub trait Replica: Send + Sync {
     }
     /// Returns the changes of all leases that the replica remembers, the oldest first, without renewals.
     fn changes(&self) -> Vec<Arc<Event>> {
+        Vec::new()
+    }
+    /// Returns one lease with what is known of the work under it.
+    #[doc(hidden)]
+    fn view(&self, key: &LeaseKey) -> Option<LeaseView> {
+        self.lease(key, 0).map(|report| LeaseView::from_released(Arc::unwrap_or_clone(report.lease)))
+    }
+    /// Returns the same as [`Self::history_with_facts`], and the notes of those holds that have one.
+    #[doc(hidden)]
+    async fn history_with_notes(&self, key: &LeaseKey, limit: usize) -> (Vec<Hold>, Vec<HoldFacts>, Vec<HoldNote>) {
+        let (holds, facts) = self.history_with_facts(key, limit).await;
+        (holds, facts, Vec::new())
+    }
+    /// Returns the same as [`Self::changes`], with what is known of the work.
+    #[doc(hidden)]
+    fn change_views(&self) -> Vec<EventView> {
+        Vec::new()
+    }
+    /// Returns the names of those that have lost their share, among so many workers of a group.
+    #[doc(hidden)]
+    fn workers_left_out(&self, _key: &LeaseKey, _limit: usize) -> Vec<Arc<str>> {
         Vec::new()
     }
     /// Asks the members how they are.
@@ -104,6 +128,16 @@ pub trait Viewer: Send + Sync {
         _successor: Option<&str>,
     ) -> Result<bool, Status> {
         Err(Status::unimplemented("this server cannot ask a holder to yield"))
+    }
+    /// Changes a job by a call of the API. Returns false if there was nothing to change.
+    #[doc(hidden)]
+    async fn update_job(&self, _key: &LeaseKey, _action: v1::update_job_request::Action) -> Result<bool, Status> {
+        Err(Status::unimplemented("this server cannot change a job"))
+    }
+    /// Deletes a lease that is not in use, by a call of the API.
+    #[doc(hidden)]
+    async fn delete(&self, _key: &LeaseKey) -> Result<(), Status> {
+        Err(Status::unimplemented("this server cannot delete a lease"))
     }
 }
 

@@ -18,7 +18,7 @@ use crate::{
     page::Page,
     screen::{self, Screen},
     session,
-    verb::Verb,
+    verb::{JobVerb, Verb},
 };
 
 /// The bytes that every request counts for. They cover an asset, and limit requests to about a thousand a second.
@@ -76,6 +76,11 @@ async fn route(page: &mut Page<'_>, body: Body) -> Result<Response, Status> {
         && let Some(verb) = Verb::ALL.into_iter().find(|verb| verb.segment() == last)
     {
         return Action { page, viewer: &*viewer, verb, key: screen::key(namespace, name)? }.answer(form).await;
+    }
+    if let ["leases", namespace, name, last] = segments[..]
+        && let Some(verb) = JobVerb::ALL.into_iter().find(|verb| verb.segment == last)
+    {
+        return verb.answer(page, &*viewer, screen::key(namespace, name)?, form).await;
     }
     let screen = Screen::parse(&segments, head.uri.query().unwrap_or_default())?;
     let is_stream = head.headers.get(header::ACCEPT).is_some_and(|accept| accept == "text/event-stream");

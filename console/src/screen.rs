@@ -1,9 +1,13 @@
 //! The screens, their addresses, and the rights that they need.
 
-use tenure_lease::{InvalidName, LeaseKey, LeaseRef, LeaseState, Selector, split_sublease};
+use tenure_lease::{
+    InvalidName, LeaseKey, LeaseRef, LeaseState, SHARED_HOLDER, Selector,
+    engine::{Group, Kind},
+    split_sublease,
+};
 use tonic::Status;
 
-use crate::{Right, Viewer, text};
+use crate::{Replica, Right, Viewer, text};
 
 /// The namespace in which the SDKs keep heartbeats, unless they are told another.
 pub(crate) const NODES_NAMESPACE: &str = "nodes";
@@ -33,6 +37,8 @@ pub(crate) struct Filter {
     /// A label selector.
     pub(crate) labels: String,
     pub(crate) state: String,
+    /// One of [`KINDS`]. Only the list of leases has it.
+    pub(crate) kind: String,
     /// The label by which nodes are grouped.
     pub(crate) group: String,
     /// The `namespace/name` after which the page begins.
@@ -42,6 +48,33 @@ pub(crate) struct Filter {
 /// The values of [`Filter::state`] for nodes, and for other leases.
 pub(crate) const CONDITIONS: [&str; 4] = ["ready", "late", "gone", "left"];
 const STATES: [&str; 6] = ["held", "contended", "shared", "yielding", "free", "expired"];
+pub(crate) const JOB_STATES: [&str; 6] = ["failing", "overdue", "without a runner", "paused", "running", "idle"];
+pub(crate) const KINDS: [&str; 6] = ["lock", "shared", "election", "node", "job", "group"];
+
+/// Tells what a lease is used for, as one of [`KINDS`].
+pub(crate) fn kind(replica: &dyn Replica, lease: &LeaseRef<'_>) -> &'static str {
+    if lease.is_of_kind(Kind::Group) {
+        "group"
+    } else if lease.is_of_kind(Kind::Job) {
+        "job"
+    } else if has_nodes(lease.key().0) {
+        "node"
+    } else if has_label_of_election(lease) || replica.is_kubernetes_election(lease) {
+        "election"
+    } else if lease.newest_holder() == Some(SHARED_HOLDER) {
+        "shared"
+    } else {
+        "lock"
+    }
+}
+
+fn has_label_of_election(lease: &LeaseRef<'_>) -> bool {
+    lease.labels().get("tenure.dev/kind").is_some_and(|kind| &**kind == "election")
+}
+
+pub(crate) fn group(lease: &LeaseRef<'_>) -> Option<Group> {
+    lease.is_of_kind(Kind::Group).then(|| lease.view().group()).flatten()
+}
 
 /// Returns the place of a node's condition in [`CONDITIONS`]. Nodes renew after a third of their duration at the
 /// latest, so one that has used half of it is late.
@@ -59,12 +92,13 @@ pub(crate) fn has_nodes(namespace: &str) -> bool {
     matches!(namespace, NODES_NAMESPACE | "kube-node-lease")
 }
 
-/// Tells whether somebody waits for a lease that another holds. Workers and the standbys of a run do not count.
+/// Tells whether somebody waits for a lease that another holds. Workers, runners and candidates do not count.
 pub(crate) fn is_contended(lease: &LeaseRef<'_>) -> bool {
-    lease.state() == LeaseState::Held && lease.waiters() > 0 && {
-        let standing = lease.standing();
-        standing.shards == 0 && standing.due_time.is_none()
-    }
+    lease.state() == LeaseState::Held
+        && lease.waiters() > 0
+        && !lease.is_of_kind(Kind::Group)
+        && !lease.is_of_kind(Kind::Job)
+        && !has_label_of_election(lease)
 }
 
 /// Returns a field of a query or of a form without the spaces around it, or an empty text.
@@ -97,8 +131,9 @@ fn invalid(error: InvalidName) -> Status {
 impl Screen {
     /// Reads the segments of a path after `/ui`, and a query.
     pub(crate) fn parse(segments: &[&str], query: &str) -> Result<Self, Status> {
-        let [namespace, search, labels, state, group, after] = Filter::FIELDS.map(|name| field(query.as_bytes(), name));
-        let filter = Filter { namespace, search, labels, state, group, after };
+        let [namespace, search, labels, state, kind, group, after] =
+            Filter::FIELDS.map(|name| field(query.as_bytes(), name));
+        let filter = Filter { namespace, search, labels, state, kind, group, after };
         Ok(match segments {
             // With a query, the first page is the list of leases: such addresses are in use.
             [] if query.is_empty() => Self::Overview(filter),
@@ -146,8 +181,8 @@ impl Screen {
     pub(crate) const fn states(&self) -> &'static [&'static str] {
         match self {
             Self::Heartbeats(_) => &CONDITIONS,
-            Self::Shards(_) => &["incomplete"],
-            Self::Schedules(_) => &["running", "overdue"],
+            Self::Shards(_) => &["incomplete", "failing"],
+            Self::Schedules(_) => &JOB_STATES,
             _ => &STATES,
         }
     }
@@ -184,10 +219,18 @@ impl Screen {
 }
 
 impl Filter {
-    const FIELDS: [&str; 6] = ["namespace", "search", "labels", "state", "group", "after"];
+    const FIELDS: [&str; 7] = ["namespace", "search", "labels", "state", "kind", "group", "after"];
 
     fn fields<'a>(&'a self, after: &'a str) -> impl Iterator<Item = (&'static str, &'a str)> {
-        Self::FIELDS.into_iter().zip([&*self.namespace, &self.search, &self.labels, &self.state, &self.group, after])
+        Self::FIELDS.into_iter().zip([
+            &*self.namespace,
+            &self.search,
+            &self.labels,
+            &self.state,
+            &self.kind,
+            &self.group,
+            after,
+        ])
     }
 
     fn check(&self, offered: &[&str]) -> Result<(), Status> {
@@ -200,6 +243,9 @@ impl Filter {
         if ![&[""][..], offered, &STATES, &CONDITIONS].concat().contains(&&*self.state) {
             return Err(Status::invalid_argument(format!("state must be one of {}", offered.join(", "))));
         }
+        if !self.kind.is_empty() && !KINDS.contains(&&*self.kind) {
+            return Err(Status::invalid_argument(format!("kind must be one of {}", KINDS.join(", "))));
+        }
         self.labels.parse::<Selector>().map(drop).map_err(|error| Status::invalid_argument(error.to_string()))
     }
 
@@ -209,8 +255,8 @@ impl Filter {
         format!("?{}", form_urlencoded::Serializer::new(String::new()).extend_pairs(given).finish())
     }
 
-    /// Returns the test of whether a lease is chosen, on whichever page. Of "overdue" it tests only that nobody holds
-    /// the lease.
+    /// Returns the test of whether a lease is chosen, on whichever page. It leaves the kind, and the states of jobs
+    /// and groups, to their screens.
     pub(crate) fn matcher(&self) -> impl Fn(&LeaseRef<'_>) -> bool {
         let selector: Selector = self.labels.parse().unwrap_or_default();
         move |lease| {
@@ -222,9 +268,7 @@ impl Filter {
                 && match &*self.state {
                     "" => true,
                     "contended" => is_contended(lease),
-                    "incomplete" => lease.standing().shards > lease.standing().subleases,
-                    "running" => lease.state() == LeaseState::Held,
-                    "overdue" => lease.state() != LeaseState::Held,
+                    state if state == "incomplete" || JOB_STATES.contains(&state) => true,
                     "shared" => lease.standing().is_placeholder,
                     "yielding" => lease.standing().yield_at.is_some(),
                     state => state == text::state(lease.state()) || state == CONDITIONS[condition(lease)],

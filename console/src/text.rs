@@ -1,6 +1,9 @@
 //! Writes times, numbers and reasons for people.
 
-use tenure_lease::{EndReason, LeaseState, UnixMillis};
+use tenure_lease::{
+    EndReason, LeaseState, UnixMillis,
+    engine::{HoldResult, JobState},
+};
 pub(crate) use tenure_text::escape::shown;
 
 /// Returns the address of the screen of a lease. Names need no escaping.
@@ -50,6 +53,32 @@ pub(crate) fn moment(time: UnixMillis, now: UnixMillis) -> String {
 /// Writes a number with commas between its thousands.
 pub(crate) fn count(n: u64) -> String {
     if n < 1_000 { n.to_string() } else { format!("{},{:03}", count(n / 1_000), n % 1_000) }
+}
+
+/// Writes a number with a noun whose plural ends in s.
+pub(crate) fn counted(n: u64, noun: &str) -> String {
+    format!("{} {noun}{}", count(n), if n == 1 { "" } else { "s" })
+}
+
+/// Says how work went. The message is the holder's, and may have any characters.
+pub(crate) fn result(result: &HoldResult) -> String {
+    let word = match (result.failed, result.code) {
+        (false, _) => "succeeded".to_owned(),
+        (true, 0) => "failed".to_owned(),
+        (true, code) => format!("exit {code}"),
+    };
+    if result.message.is_empty() { word } else { format!("{word}: {}", result.message) }
+}
+
+pub(crate) const fn job_state(state: JobState) -> &'static str {
+    match state {
+        JobState::Failing => "failing",
+        JobState::Overdue => "overdue",
+        JobState::WithoutRunner => "without a runner",
+        JobState::Paused => "paused",
+        JobState::Running => "running",
+        JobState::Idle => "idle",
+    }
 }
 
 pub(crate) const fn state(state: LeaseState) -> &'static str {

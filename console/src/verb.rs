@@ -1,6 +1,10 @@
-//! The things that a viewer can do to a hold, with their addresses, labels and rights.
+//! The things that a viewer can do to a hold or a job, with their addresses, labels and rights.
 
-use crate::{Ending, Right};
+use maud::{Markup, html};
+use tenure_lease::Lease;
+use tenure_proto::v1::update_job_request::Action;
+
+use crate::{Ending, Right, text};
 
 /// A thing that a viewer can do to a hold.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -33,6 +37,67 @@ impl Verb {
         match self {
             Self::End(Ending::Release) => Right::Acquire,
             Self::End(Ending::Revoke) | Self::Yield => Right::Revoke,
+        }
+    }
+}
+
+/// A thing that a viewer can do to a job.
+pub(crate) struct JobVerb {
+    /// The last segment of its address.
+    pub(crate) segment: &'static str,
+    pub(crate) label: &'static str,
+    pub(crate) effect: &'static str,
+    /// The change of the record. A deletion has none.
+    pub(crate) action: Option<Action>,
+}
+
+impl JobVerb {
+    pub(crate) const RUN: Self = Self {
+        segment: "run",
+        label: "Run now",
+        effect: "One of the runners makes one more run as soon as the lease is free, also during a pause.",
+        action: Some(Action::Run),
+    };
+    pub(crate) const PAUSE: Self = Self {
+        segment: "pause",
+        label: "Pause",
+        effect: "No due time is run until the job is resumed. A run that is under way goes on.",
+        action: Some(Action::Pause),
+    };
+    pub(crate) const RESUME: Self = Self {
+        segment: "resume",
+        label: "Resume",
+        effect: "The job runs again at its next due time. The due times within the pause are not made up.",
+        action: Some(Action::Resume),
+    };
+    pub(crate) const CANCEL: Self = Self {
+        segment: "cancel",
+        label: "Cancel the run",
+        effect: "The run is completed as failed, so nobody repeats it. Its holder is asked to stop the work.",
+        action: Some(Action::Cancel),
+    };
+    pub(crate) const DELETE: Self = Self {
+        segment: "delete",
+        label: "Delete",
+        effect: "The cluster forgets the results and what was done, and no longer misses the work. Stop all runners or \
+                 workers first.",
+        action: None,
+    };
+    pub(crate) const ALL: [Self; 5] = [Self::RUN, Self::PAUSE, Self::RESUME, Self::CANCEL, Self::DELETE];
+
+    /// Tells whether it cannot be undone. The viewer must then type the name, and have seen the newest hold.
+    pub(crate) const fn is_final(&self) -> bool {
+        matches!(self.action, None | Some(Action::Cancel))
+    }
+
+    pub(crate) fn button(&self, lease: &Lease, is_possible: bool) -> Markup {
+        html! {
+            @if is_possible {
+                a.button href={
+                    (text::path(&lease.namespace, &lease.name)) "/" (self.segment)
+                    @if self.is_final() { "?token=" (lease.token) }
+                } { (self.label) "…" }
+            } @else { button disabled { (self.label) "…" } }
         }
     }
 }

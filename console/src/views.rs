@@ -35,7 +35,7 @@ impl Console {
     /// Returns what a viewer may see of a part.
     pub(crate) fn visible<'a>(&self, part: &'a Part, screen: &Screen, viewer: &dyn Viewer) -> &'a str {
         match part.right {
-            Some(Right::Acquire | Right::Revoke) if !self.settings.is_writable => "",
+            Some(Right::Acquire | Right::Revoke | Right::Delete) if !self.settings.is_writable => "",
             Some(right) if !screen.allows(viewer, right) => "",
             _ => &part.html,
         }
@@ -122,8 +122,8 @@ impl Views {
             Screen::Shards(filter) => Box::new(move |replica| groups::render(replica, &filter)),
             Screen::Schedules(filter) => Box::new(move |replica| schedules::render(replica, &filter)),
             Screen::Lease(key) => {
-                let (list, facts) = self.replica.history_with_facts(&key, timeline::MAX_HOLDS).await;
-                Box::new(move |replica| lease::render(replica, &key, &Holds { list, facts }))
+                let (list, facts, notes) = self.replica.history_with_notes(&key, timeline::MAX_HOLDS).await;
+                Box::new(move |replica| lease::render(replica, &key, &Holds { list, facts, notes }))
             }
             Screen::Cluster => {
                 let report = self.replica.cluster().await;

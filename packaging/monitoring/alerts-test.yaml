@@ -344,3 +344,145 @@ tests:
           - { labels: '{alertname="TenureCertificateExpiresSoon",job="tenure-faulty",instance="quarter"}', value: 1 }
           - { labels: '{alertname="TenureCertificateExpiresSoon",job="tenure-faulty",instance="ended"}', value: 1 }
           - { labels: '{alertname="TenureCertificateExpiresSoon",job="tenure-faulty",instance="no-start"}', value: 1 }
+  - interval: 1m
+    input_series:
+      - { series: 'tenure_member_healthy{job="tenure-faulty"}', values: 0x40 }
+      - { series: 'tenure_member_healthy{job="tenure-sound"}', values: 1x28 0 1x10 }
+    promql_expr_test:
+      - expr: count by (alertname, job) (ALERTS{alertstate="firing"})
+        eval_time: 30m
+        exp_samples: [{ labels: '{alertname="TenureMemberUnhealthy",job="tenure-faulty"}', value: 1 }]
+  - interval: 1m
+    input_series:
+      - { series: 'tenure_log_sync_age_seconds{job="tenure-faulty"}', values: 0+60x40 }
+      - { series: 'tenure_log_sync_age_seconds{job="tenure-sound"}', values: 0.5x40 }
+    promql_expr_test:
+      - expr: count by (alertname, job) (ALERTS{alertstate="firing"})
+        eval_time: 30m
+        exp_samples: [{ labels: '{alertname="TenureDiskHangs",job="tenure-faulty"}', value: 1 }]
+  - interval: 1m
+    input_series:
+      - { series: 'tenure_disk_free_bytes{job="tenure-faulty"}', values: 150x40 }
+      - { series: 'tenure_disk_free_bytes{job="tenure-sound"}', values: 250x40 }
+      - { series: 'tenure_disk_needed_bytes{job="tenure-faulty"}', values: 100x40 }
+      - { series: 'tenure_disk_needed_bytes{job="tenure-sound"}', values: 100x40 }
+    promql_expr_test:
+      - expr: count by (alertname, job) (ALERTS{alertstate="firing"})
+        eval_time: 30m
+        exp_samples: [{ labels: '{alertname="TenureDiskNearlyFull",job="tenure-faulty"}', value: 1 }]
+  - interval: 1m
+    input_series:
+      - { series: 'tenure_log_reversions_total{job="tenure-faulty"}', values: 0x10 1x30 }
+      - { series: 'tenure_log_reversions_total{job="tenure-sound"}', values: 0x40 }
+    promql_expr_test:
+      - expr: count by (alertname, job) (ALERTS{alertstate="firing"})
+        eval_time: 30m
+        exp_samples: [{ labels: '{alertname="TenureLogWentBack",job="tenure-faulty"}', value: 1 }]
+  - interval: 1m
+    input_series:
+      - { series: 'tenure_log_lines_lost_total{job="tenure-faulty"}', values: 0+5x40 }
+      - { series: 'tenure_log_lines_lost_total{job="tenure-sound"}', values: 7x40 }
+    promql_expr_test:
+      - expr: count by (alertname, job) (ALERTS{alertstate="firing"})
+        eval_time: 30m
+        exp_samples: [{ labels: '{alertname="TenureLogLinesLost",job="tenure-faulty"}', value: 1 }]
+  # A retry mends the sound job.
+  - interval: 1m
+    input_series:
+      - { series: 'tenure_ready{job="tenure-faulty"}', values: 1x40 }
+      - { series: 'tenure_ready{job="tenure-sound"}', values: 1x40 }
+      - { series: 'tenure_job_trouble{job="tenure-faulty",name="a",state="failing"}', values: 1x40 }
+      - { series: 'tenure_job_trouble{job="tenure-sound",name="a",state="failing"}', values: _x20 1 1 stale }
+      - { series: 'tenure_jobs{job="tenure-faulty",state="failing"}', values: 1x40 }
+    promql_expr_test:
+      - expr: count by (alertname, job, name) (ALERTS{alertstate="firing"})
+        eval_time: 30m
+        exp_samples: [{ labels: '{alertname="TenureJobFailing",job="tenure-faulty",name="a"}', value: 1 }]
+      - expr: count_over_time(ALERTS{alertstate="firing",job="tenure-sound"}[40m])
+        eval_time: 40m
+        exp_samples: []
+  # The job has no series of its own.
+  - interval: 1m
+    input_series:
+      - { series: 'tenure_ready{job="tenure-faulty"}', values: 1x40 }
+      - { series: 'tenure_ready{job="tenure-sound"}', values: 1x40 }
+      - { series: 'tenure_jobs{job="tenure-faulty",state="failing"}', values: 1x40 }
+      - { series: 'tenure_jobs{job="tenure-sound",state="failing"}', values: 0x40 }
+    promql_expr_test:
+      - expr: count by (alertname, job, name) (ALERTS{alertstate="firing"})
+        eval_time: 30m
+        exp_samples: [{ labels: '{alertname="TenureJobFailing",job="tenure-faulty"}', value: 1 }]
+      - expr: count_over_time(ALERTS{alertstate="firing",job="tenure-sound"}[40m])
+        eval_time: 40m
+        exp_samples: []
+  # A replica that is cut off sees no more runs.
+  - interval: 1m
+    input_series:
+      - { series: 'tenure_ready{job="tenure-faulty"}', values: 1x40 }
+      - { series: 'tenure_ready{job="tenure-sound"}', values: 1x40 }
+      - { series: 'tenure_job_trouble{job="tenure-faulty",name="a",state="overdue"}', values: 1x40 }
+      - { series: 'tenure_job_trouble{job="tenure-sound",instance="cut",name="a",state="overdue"}', values: 1x40 }
+      - { series: 'tenure_ready{job="tenure-sound",instance="cut"}', values: 0x40 }
+    promql_expr_test:
+      - expr: count by (alertname, job, name) (ALERTS{alertstate="firing"})
+        eval_time: 30m
+        exp_samples: [{ labels: '{alertname="TenureJobOverdue",job="tenure-faulty",name="a"}', value: 1 }]
+      - expr: count_over_time(ALERTS{alertstate="firing",job="tenure-sound"}[40m])
+        eval_time: 40m
+        exp_samples: []
+  # The runner of the sound job comes back.
+  - interval: 1m
+    input_series:
+      - { series: 'tenure_ready{job="tenure-faulty"}', values: 1x40 }
+      - { series: 'tenure_ready{job="tenure-sound"}', values: 1x40 }
+      - { series: 'tenure_job_trouble{job="tenure-faulty",name="a",state="without_runner"}', values: 1x40 }
+      - { series: 'tenure_job_trouble{job="tenure-sound",name="a",state="without_runner"}', values: _x20 1 1 stale }
+    promql_expr_test:
+      - expr: count by (alertname, job, name) (ALERTS{alertstate="firing"})
+        eval_time: 30m
+        exp_samples: [{ labels: '{alertname="TenureJobWithoutRunner",job="tenure-faulty",name="a"}', value: 1 }]
+      - expr: count_over_time(ALERTS{alertstate="firing",job="tenure-sound"}[40m])
+        eval_time: 40m
+        exp_samples: []
+  # The workers of the sound group restart.
+  - interval: 1m
+    input_series:
+      - { series: 'tenure_ready{job="tenure-faulty"}', values: 1x40 }
+      - { series: 'tenure_ready{job="tenure-sound"}', values: 1x40 }
+      - { series: 'tenure_group_trouble{job="tenure-faulty",name="a",state="without_holder"}', values: 1x40 }
+      - { series: 'tenure_group_trouble{job="tenure-sound",name="a",state="without_holder"}', values: _x20 1 1 stale }
+    promql_expr_test:
+      - expr: count by (alertname, job, name) (ALERTS{alertstate="firing"})
+        eval_time: 30m
+        exp_samples: [{ labels: '{alertname="TenureShardsWithoutHolder",job="tenure-faulty",name="a"}', value: 1 }]
+      - expr: count_over_time(ALERTS{alertstate="firing",job="tenure-sound"}[40m])
+        eval_time: 40m
+        exp_samples: []
+  # One shard fails every two minutes. In the sound group a worker with 64 shards crashes once.
+  - interval: 1m
+    input_series:
+      - { series: 'tenure_ready{job="tenure-faulty"}', values: 1x40 }
+      - { series: 'tenure_ready{job="tenure-sound"}', values: 1x40 }
+      - { series: 'tenure_group_trouble{job="tenure-faulty",name="a",state="failing"}', values: 1 stale 1 stale 1 stale 1 stale 1 stale 1 stale 1 stale 1 stale 1 stale 1 stale 1 stale 1 stale 1 stale 1 stale 1 stale 1 stale 1 stale 1 stale 1 stale 1 stale }
+      - { series: 'tenure_group_trouble{job="tenure-sound",name="a",state="failing"}', values: _x20 64 64 stale }
+    promql_expr_test:
+      - expr: count by (alertname, job, name) (ALERTS{alertstate="firing"})
+        eval_time: 30m
+        exp_samples: [{ labels: '{alertname="TenureShardsFailing",job="tenure-faulty",name="a"}', value: 1 }]
+      - expr: count_over_time(ALERTS{alertstate="firing",job="tenure-sound"}[40m])
+        eval_time: 40m
+        exp_samples: []
+  # The faulty worker gets a shard now and then, and fails again.
+  - interval: 1m
+    input_series:
+      - { series: 'tenure_ready{job="tenure-faulty"}', values: 1x40 }
+      - { series: 'tenure_ready{job="tenure-sound"}', values: 1x40 }
+      - { series: 'tenure_group_trouble{job="tenure-faulty",name="a",state="left_out"}', values: 1x9 stale 1x9 stale 1x7 stale 1x9 }
+      - { series: 'tenure_group_trouble{job="tenure-sound",name="a",state="left_out"}', values: _x20 1 1 stale }
+    promql_expr_test:
+      - expr: count by (alertname, job, name) (ALERTS{alertstate="firing"})
+        eval_time: 30m
+        exp_samples: [{ labels: '{alertname="TenureWorkerLeftOut",job="tenure-faulty",name="a"}', value: 1 }]
+      - expr: count_over_time(ALERTS{alertstate="firing",job="tenure-sound"}[40m])
+        eval_time: 40m
+        exp_samples: []

@@ -41,6 +41,35 @@ groups:
         labels: { severity: warning }
         annotations:
           summary: The raft leader changes often. The disk or the network is too slow for the timing.
+      # The minimum keeps the alert through a change of raft leader.
+      - alert: TenureMemberUnhealthy
+        expr: min by (job, node) (tenure_member_healthy) == 0
+        for: 2m
+        labels: { severity: warning }
+        annotations:
+          summary: A member is not healthy, so the cluster survives one failure less. `tenure cluster health` says why.
+      - alert: TenureDiskHangs
+        expr: tenure_log_sync_age_seconds > 5
+        for: 1m
+        labels: { severity: critical }
+        annotations:
+          summary: A sync of the log does not end, and the replica takes no part in Raft. Repair the disk, or replace the replica.
+      - alert: TenureDiskNearlyFull
+        expr: tenure_disk_free_bytes < 2 * tenure_disk_needed_bytes
+        for: 5m
+        labels: { severity: warning }
+        annotations:
+          summary: The disk will soon have no room for the log and the next snapshot. Free some space, or enlarge it.
+      - alert: TenureLogWentBack
+        expr: increase(tenure_log_reversions_total[1h]) > 0
+        labels: { severity: critical }
+        annotations:
+          summary: A member had lost entries that it had acknowledged. This replica's log names it. Find out who restored its machine, or replace its disk.
+      - alert: TenureLogLinesLost
+        expr: increase(tenure_log_lines_lost_total[15m]) > 0
+        labels: { severity: warning }
+        annotations:
+          summary: The replica loses log lines. Look at the program or the file that gets its standard error.
       # A member that has never answered this raft leader has a lag, but no time of contact.
       - alert: TenurePeerSilent
         expr: tenure_peer_last_contact_seconds > 1 or (tenure_peer_lag_entries unless tenure_peer_last_contact_seconds)
@@ -148,3 +177,59 @@ groups:
         labels: { severity: warning }
         annotations:
           summary: Lines of the audit are lost. Give it a faster disk.
+  # These alerts are for those who own jobs and shards. Only ready replicas count, because every job looks overdue to
+  # one that is cut off. The second line of each is for trouble beyond the 100 leases that have series of their own.
+  # Prometheus renames the label `namespace` to `exported_namespace` if the target has one too, as in Kubernetes.
+  - name: tenure-work
+    rules:
+      - alert: TenureJobFailing
+        expr: |
+          max by (job, namespace, exported_namespace, name) (tenure_job_trouble{state="failing"} and on (job, instance) tenure_ready == 1)
+          or on (job) max by (job) (tenure_jobs{state="failing"} > 0 and on (job, instance) tenure_ready == 1)
+        for: 5m
+        labels: { severity: warning }
+        annotations:
+          summary: The last run of a job has failed. `tenure jobs -A` names it, and `tenure history` says how.
+      - alert: TenureJobOverdue
+        expr: |
+          max by (job, namespace, exported_namespace, name) (tenure_job_trouble{state="overdue"} and on (job, instance) tenure_ready == 1)
+          or on (job) max by (job) (tenure_jobs{state="overdue"} > 0 and on (job, instance) tenure_ready == 1)
+        for: 2m
+        labels: { severity: warning }
+        annotations:
+          summary: A run has not begun, or does not end. Look at `tenure jobs -A`, and cancel a run that hangs.
+      - alert: TenureJobWithoutRunner
+        expr: |
+          max by (job, namespace, exported_namespace, name) (tenure_job_trouble{state="without_runner"} and on (job, instance) tenure_ready == 1)
+          or on (job) max by (job) (tenure_jobs{state="without_runner"} > 0 and on (job, instance) tenure_ready == 1)
+        for: 5m
+        labels: { severity: warning }
+        annotations:
+          summary: A job has no runner. Start `tenure cron` for it, or delete it.
+      - alert: TenureShardsWithoutHolder
+        expr: |
+          max by (job, namespace, exported_namespace, name) (tenure_group_trouble{state="without_holder"} and on (job, instance) tenure_ready == 1)
+          or on (job) max by (job) (tenure_shards_without_holder > 0 and on (job, instance) tenure_ready == 1)
+        for: 5m
+        labels: { severity: warning }
+        annotations:
+          summary: Nobody works on some shards. `tenure groups -A` names the group. Start a worker, or delete the group.
+      # A shard counts as failing until a hold has lasted a minute. So this asks for 5 of the last 15 minutes, which one
+      # crash does not reach, and a failure every two minutes does.
+      - alert: TenureShardsFailing
+        expr: |
+          count_over_time((
+            max by (job, namespace, exported_namespace, name) (tenure_group_trouble{state="failing"} and on (job, instance) tenure_ready == 1)
+            or on (job) max by (job) (tenure_shards_failing > 0 and on (job, instance) tenure_ready == 1)
+          )[15m:30s]) >= 10
+        labels: { severity: warning }
+        annotations:
+          summary: Shards fail again and again. `tenure groups -A` names the group, and `tenure history` says how.
+      - alert: TenureWorkerLeftOut
+        expr: |
+          count_over_time((
+            max by (job, namespace, exported_namespace, name) (tenure_group_trouble{state="left_out"} and on (job, instance) tenure_ready == 1)
+          )[15m:30s]) >= 10
+        labels: { severity: warning }
+        annotations:
+          summary: A worker fails with every shard, so the others do its work. `tenure get` of the group names it.

@@ -10,6 +10,7 @@ from cluster import BIN_DIR
 LEASES = "/apis/coordination.k8s.io/v1/namespaces/{}/leases"
 MERGE_PATCH = {"Content-Type": "application/merge-patch+json"}
 HOLDER = "worker"
+DUE_TIME = "2020-01-01T00:00:00Z"
 
 
 def now():
@@ -40,8 +41,17 @@ class Grpc(Driver):
     def get(self):
         return self.run("get", self.name)
 
-    def acquire(self, seconds):
-        return self.run("acquire", self.name, "--holder", HOLDER, "--duration", f"{seconds}s")
+    def acquire(self, seconds, *flags):
+        return self.run("acquire", self.name, "--holder", HOLDER, "--duration", f"{seconds}s", *flags)
+
+    def share(self):
+        return self.acquire(600, "--limit", "2")
+
+    def rank(self):
+        return self.acquire(600, "--priority", "1", "--drain", "5s")
+
+    def request_yield(self):
+        return self.run("yield", self.name, "--token", self.token, "--no-wait")
 
     def renew(self):
         return self.run("renew", self.name, "--token", self.token)
@@ -80,6 +90,31 @@ class Json(Driver):
         request = acquire_request(HOLDER, duration=f"{seconds}s", **fields)
         return self.answers('"granted"', "POST", f"{path(self.key)}/acquire", request)
 
+    def share(self):
+        return self.acquire(600, share={"limit": 2})
+
+    def rank(self):
+        return self.acquire(600, priority=1, drain="5s")
+
+    def begin_run(self):
+        return self.acquire(600, dueTime=DUE_TIME)
+
+    def join(self):
+        request = acquire_request(HOLDER, duration="600s", shards=2, waitFor="0.01s")
+        return self.answers('"queued"', "POST", f"{path(self.key)}/acquire", request)
+
+    def complete(self):
+        return self.answers("doneUntil", "POST", f"{path(self.key)}/complete", {"token": self.token})
+
+    def attend(self):
+        return self.steer("attend", runner=HOLDER, schedules=["@daily"], timeZone="UTC")
+
+    def steer(self, action, **fields):
+        return self.answers('"changed"', "POST", f"{path(self.key)}/job", {"action": action.upper(), **fields})
+
+    def release_to_successor(self):
+        return self.release(successor="next")
+
     def renew(self, **fields):
         return self.answers('"renewed"', "POST", "/v1/renew", {"items": [{"token": self.token, **fields}]})
 
@@ -89,8 +124,8 @@ class Json(Driver):
     def reclaim(self):
         return self.acquire(600, reclaim=True)
 
-    def release(self):
-        return self.answers('"RELEASED"', "POST", f"{path(self.key)}/release", {"token": self.token})
+    def release(self, **fields):
+        return self.answers('"RELEASED"', "POST", f"{path(self.key)}/release", {"token": self.token, **fields})
 
     def label(self):
         return self.answers(self.name, "PUT", path(self.key), {"labels": {"a": "b"}})
@@ -157,3 +192,6 @@ class Console(Driver):
 
     def request_yield(self):
         return self.end("yield")
+
+    def steer(self, action):
+        return self.end(action)

@@ -14,12 +14,7 @@ from api import ROOT, TIMEOUT, Api, acquire_request, encoded, events, path, unti
 def test_the_commands_of_the_guide_work(api):
     [script] = re.findall(r"```bash\n(.*?)```", (ROOT / "docs/http.md").read_text(), re.DOTALL)
     command, env = ["bash", "-xeo", "pipefail", "-c", script], {**os.environ, "API": api.url}
-    # The commands watch for only a second and repeat nothing, so a busy machine can fail them.
-    for _ in range(3):
-        api.send("DELETE", path("default/report") + "?force=true")
-        if subprocess.run(command, env=env, timeout=TIMEOUT, check=False).returncode == 0:
-            return
-    pytest.fail("the commands of docs/http.md fail")
+    subprocess.run(command, env=env, timeout=TIMEOUT, check=True)
 
 
 def test_a_watch_resumes_at_another_replica_after_its_last_event_id(cluster, api):

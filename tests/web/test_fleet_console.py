@@ -34,8 +34,8 @@ def test_the_overview_follows_one_namespace_and_stays_bounded(api: Api, page: Pa
     api.call("POST", f"{path('busy/lock-07')}/revoke")
     expect(page.locator(".changes li").first).to_contain_text(f"revoked lock-07, now heir{MARKUP}")
     expect(contended).to_contain_text("7 of 12 held leases")
-    expect(contended.locator("li a")).to_have_text([f"busy/lock-{number:02}" for number in (6, 0, 1, 2, 3, 4)])
-    expect(page.locator(".changes li")).to_have_count(10)
+    expect(contended.locator("li a")).to_have_text([f"busy/lock-{number:02}" for number in (6, 0, 1, 2)])
+    expect(page.locator(".changes li")).to_have_count(13)
     assert page.locator(".changes").bounding_box() == place
     assert "stranger" not in page.content() and page.locator("main img").count() == 0
     contended.get_by_role("link", name="Contended leases").click()
@@ -117,7 +117,7 @@ def test_a_schedule_is_a_row_of_runs_and_is_overdue_until_somebody_runs_it(api: 
     key, due, schedule = "timed/report", int(time.time()) - 3 * HOUR + 600, f"0 * * * *{MARKUP}"
     api.release(key, begin_run(api, key, f"failed{MARKUP}", due, HOUR, schedule))
     page.goto("/ui/overview?namespace=timed")
-    expect(panel(page, "Overdue runs")).to_contain_text(f"1 of 1 schedules{key}not ")
+    expect(panel(page, "Overdue runs")).to_contain_text(f"1 of 1 jobs{key}not ")
     finish_run(api, key, begin_run(api, key, "standby", due, HOUR, schedule))
     page.get_by_role("link", name="Overdue runs").click()
     expect(page.locator(".runs li")).to_contain_text([f"failed{MARKUP}not completed", "standbycompleted"])

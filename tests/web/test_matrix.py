@@ -5,7 +5,19 @@ import uuid
 
 import pytest
 from api import Api, path, until
-from drivers import HOLDER, LEASES, MERGE_PATCH, Console, Grpc, Json, Kubernetes, KubernetesDryRun, kube_path, now
+from drivers import (
+    DUE_TIME,
+    HOLDER,
+    LEASES,
+    MERGE_PATCH,
+    Console,
+    Grpc,
+    Json,
+    Kubernetes,
+    KubernetesDryRun,
+    kube_path,
+    now,
+)
 from guarded import GuardedCluster
 
 RIGHTS = {
@@ -46,6 +58,8 @@ ON_A_HOLD = [
     ("change_duration", (900,), {"owner"}),
     ("reclaim", (), {"owner"}),
     ("release", (), {"owner"}),
+    ("release_to_successor", (), {"owner"}),
+    ("complete", (), {"owner"}),
     ("revoke", (), {"operator"}),
     ("request_yield", (), {"operator"}),
 ]
@@ -101,9 +115,9 @@ def new_key(namespace="team"):
     return f"{namespace}/lease-{uuid.uuid4().hex}"
 
 
-def hold(cluster, user="owner", key=None):
+def hold(cluster, user="owner", key=None, **terms):
     key = key or new_key()
-    return key, cluster.client(user).acquire(key, HOLDER, duration="600s")
+    return key, cluster.client(user).acquire(key, HOLDER, duration="600s", **terms)
 
 
 def check(driver, operation, arguments, succeeds):
@@ -112,7 +126,7 @@ def check(driver, operation, arguments, succeeds):
     changes = succeeds and operation != "get" and not isinstance(driver, KubernetesDryRun)
     assert (cluster.lease(driver.key) != before) == changes
     refusals = [record for record in cluster.refusals(driver.user) if record.get("name") == driver.name]
-    if isinstance(driver, Grpc) and operation == "revoke":
+    if isinstance(driver, Grpc) and operation in ("revoke", "request_yield"):
         # The command line looks up the token first, which is a call of its own.
         refusals = [record for record in refusals if record["verb"] != "get"]
     assert len(refusals) == (0 if succeeds else 1), refusals
@@ -129,7 +143,34 @@ def check(driver, operation, arguments, succeeds):
     ],
 )
 def test_an_operation_on_a_hold(cluster, api, operation, arguments, allowed, user):
-    check(api(cluster, user, *hold(cluster)), operation, arguments, user in allowed)
+    terms = {"dueTime": DUE_TIME} if operation == "complete" else {}
+    check(api(cluster, user, *hold(cluster, **terms)), operation, arguments, user in allowed)
+
+
+@pytest.mark.parametrize("user", USERS)
+@pytest.mark.parametrize("api", [Grpc, Json])
+def test_the_release_of_a_sublease_under_the_name_of_its_lease(cluster, api, user):
+    check(api(cluster, user, *hold(cluster, share={})), "release", (), user == "owner")
+
+
+@pytest.mark.parametrize("api", [Json, Console])
+def test_the_actions_on_a_job(cluster, api):
+    key = new_key()
+    assert Json(cluster, "candidate", key).attend()
+    for action in ["pause", "resume", "run", "cancel"] + ["delete"] * (api is Console):
+        before, refusals = cluster.lease(key), len(cluster.refusals("owner"))
+        assert not api(cluster, "owner", key).steer(action)
+        assert (cluster.lease(key), len(cluster.refusals("owner"))) == (before, refusals + 1)
+        check(api(cluster, "operator", key), "steer", (action,), True)
+
+
+@pytest.mark.parametrize(("user", "namespace"), [("owner", "team"), ("owner", "full"), ("writer", "team")])
+@pytest.mark.parametrize(
+    ("api", "operation"),
+    [(api, name) for api in DRIVERS for name in ("share", "rank", "begin_run", "join", "attend") if hasattr(api, name)],
+)
+def test_an_acquisition_on_terms(cluster, api, operation, user, namespace):
+    check(api(cluster, user, new_key(namespace)), operation, (), (user, namespace) == ("owner", "team"))
 
 
 @pytest.mark.parametrize("user", USERS)

@@ -9,7 +9,7 @@ from api import ROOT, encoded, path, until
 from axe_playwright_python.sync_playwright import Axe
 from playwright.sync_api import expect
 from waiters import enqueue
-from workers import Group, begin_run, finish_run
+from workers import Group, attend, begin_run, finish_run, kill_group, make_run, stamp
 
 SCREENSHOTS = ROOT / os.environ.get("CARGO_TARGET_DIR", "target") / "web/screenshots"
 WINDOWS = {"wide": {"width": 1280, "height": 820}, "narrow": {"width": 375, "height": 720}}
@@ -18,14 +18,16 @@ SCHEDULER = "billing/scheduler"
 GPUS = "ml/gpus"
 INBOXES = "mail/inboxes"
 INVOICES = "billing/invoices"
+BACKUP = "db/backup"
 # The address of each screen, and texts that it must show.
 SCREENS = {
     "lease": (f"leases/{SCHEDULER}", ["10.0.3.14:8080", "scheduler-6 has waited", "expired", "released", "revoked"]),
-    "overview": ("", ["is healthy", "4 of 200 nodes", "3 waiting · scheduler-4", "search/reindex3 of 16", "not begun"]),
-    "shards": ("shards", ["128 of 128", "13 of 16"]),
-    "group": (f"leases/{INBOXES}", ["128 of 128", "mailer-8", "yielding"]),
-    "schedules": ("schedules", ["overdue", "running", "not completed", "Next due"]),
+    "overview": ("", ["is healthy", "4 of 200 nodes", "exit 42", "search/reindex3 of 16", "still running"]),
+    "shards": ("shards", ["128 of 128", "13 of 16", "0 of 8"]),
+    "group": (f"leases/{INBOXES}", ["128 of 128", "mailer-8", "yielding", "Latest moves"]),
+    "schedules": ("schedules", ["overdue", "running", "not completed", "Next due", "exit 42", "paused"]),
     "schedule": (f"leases/{INVOICES}", ["*/15 * * * * Europe/Berlin", "not completed", "Completed until"]),
+    "job": (f"leases/{BACKUP}", ["failing", "2 failures in a row", "Run now"]),
     "nodes": ("heartbeats", ["zone=eu-west-1a", "nodes/node-037"]),
     "leases": ("leases", ["scheduler-4", "was backup-1", "shared by 5", "to yield"]),
     "shared": (f"leases/{GPUS}", ["shared by 5", "15 of 16 used", "to yield", "priority 10", "weight 8 of 16"]),
@@ -48,7 +50,8 @@ def add_nodes(api):
 
 
 def add_groups(api):
-    Group(api, INBOXES, 128, [f"mailer-{number}" for number in range(1, 9)])
+    kill_group(api, "media/thumbnails", 8)
+    Group(api, INBOXES, 128, [f"mailer-{number}" for number in range(1, 9)]).fail(7, "UnicodeDecodeError")
     api.call("POST", f"{path(INBOXES)}:21/yield", {"drain": "600s"})
     stopping = Group(api, "search/reindex", 16, ["indexer-1", "indexer-2"])
     stopping.leave()
@@ -70,6 +73,18 @@ def add_schedules(api):
             token = begin_run(api, key, f"cron-{number % 2 + 1}", due, period, schedule)
             if (key, due) != (INVOICES, last):
                 finish_run(api, key, token)
+
+
+def add_jobs(api):
+    hour = int(time.time()) // 3600 * 3600
+    attend(api, BACKUP, "db-1", "@hourly", hour - 4 * 3600)
+    for ago in range(4, -1, -1):
+        result = {"failed": True, "code": 42, "message": "disk full"} if ago < 2 else {}
+        make_run(api, BACKUP, "db-1", hour - ago * 3600, 3600, **result)
+    attend(api, "db/vacuum", "db-2", "@hourly", hour - 7200)
+    api.acquire("db/vacuum", "db-2", dueTime=stamp(hour - 7200), followsJob=True)
+    attend(api, "mail/newsletter", "cron-1", "@hourly", hour + 3600)
+    api.call("POST", f"{path('mail/newsletter')}/job", {"action": "PAUSE"})
 
 
 @pytest.fixture(scope="module", autouse=True)
@@ -111,6 +126,7 @@ def scene(api):
     enqueue(api, GPUS, "driver-update")
     enqueue(api, GPUS, "hotfix-eval", share={"limit": 16, "weight": 4}, priority=10)
     add_schedules(api)
+    add_jobs(api)
     until(lambda: api.lease(SCHEDULER)["state"] == "EXPIRED")
     api.acquire(SCHEDULER, "scheduler-4", holderData=encoded("10.0.3.14:8080"))
     for holder in ("scheduler-5", "scheduler-6", "scheduler-1"):

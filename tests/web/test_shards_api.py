@@ -1,12 +1,14 @@
 """Groups of shards and scheduled runs work over HTTP, and the OpenAPI description has them."""
 
 import json
+import time
 from collections.abc import Iterator
 from contextlib import closing
 from typing import Any
 
 import pytest
 from api import Api, acquire_request, events, path
+from workers import attend, make_run, stamp
 
 DUE = "2024-02-29T01:30:00Z"
 NEXT_DUE = "2024-02-29T01:31:00Z"
@@ -71,6 +73,27 @@ def test_a_run_is_completed_once_and_shows_in_the_history(api: Api) -> None:
     ]
 
 
+def test_a_job_has_a_state_and_results_and_takes_each_action(api: Api) -> None:
+    key, due, failure = "lasting/backup", int(time.time()), {"failed": True, "code": 42, "message": "disk full"}
+    api.acquire("lasting/lock", "holder")
+    assert api.send("POST", f"{path(key)}/job", {"action": "RUN"}).refusal == (404, "LEASE_NOT_FOUND")
+    attend(api, key, "runner", "@hourly", due)
+    make_run(api, key, "runner", due, 3600, **failure)
+    [lease] = api.call("GET", "/v1/namespaces/lasting/leases?kind=JOB")["leases"]
+    assert (lease["job"]["state"], lease["job"]["next"]["dueTime"]) == ("FAILING", stamp(due + 3600))
+    assert (lease["results"]["failures"], lease["results"]["last"]) == (1, failure)
+    assert api.call("GET", f"{path(key)}/history")["holds"][0]["result"] == failure
+    for action, is_paused, is_requested in (
+        ("PAUSE", True, False),
+        ("RUN", True, True),
+        ("RESUME", False, True),
+        ("CANCEL", False, False),
+    ):
+        assert api.call("POST", f"{path(key)}/job", {"action": action})["changed"]
+        job = api.lease(key)["job"]
+        assert ("PAUSED" in job["states"], "request" in job) == (is_paused, is_requested), action
+
+
 @pytest.mark.parametrize(
     ("call", "body", "field"),
     [
@@ -81,6 +104,9 @@ def test_a_run_is_completed_once_and_shows_in_the_history(api: Api) -> None:
         ("acquire", acquire_request("a", dueTime="2024-02-29T01:30:00.500Z"), "due_time"),
         ("acquire", acquire_request("a", dueTime="9999-01-01T00:00:00Z"), "due_time"),
         ("complete", {}, "token"),
+        ("job", {}, "action"),
+        ("job", {"action": "ATTEND", "schedules": ["@daily"]}, "runner"),
+        ("job", {"action": "ATTEND", "runner": "a", "schedules": ["@daily"] * 9}, "schedules"),
     ],
 )
 def test_a_wrong_request_names_its_field_and_creates_nothing(api: Api, call: str, body: object, field: str) -> None:
@@ -95,6 +121,7 @@ def test_the_description_has_the_call_and_the_fields(api: Api) -> None:
     document = api.call("GET", "/v1/openapi.json")
     paths, schemas = document["paths"], document["components"]["schemas"]
     assert paths["/v1/namespaces/{namespace}/leases/{name}/complete"]["post"]["operationId"] == "Complete"
+    assert paths["/v1/namespaces/{namespace}/leases/{name}/job"]["post"]["operationId"] == "UpdateJob"
     assert {"shards", "dueTime"} <= schemas["AcquireRequest"]["properties"].keys()
     assert "offered" in schemas["AcquireResponse"]["properties"]
     assert {"shards", "dueTime", "doneUntil"} <= schemas["Lease"]["properties"].keys()

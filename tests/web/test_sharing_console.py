@@ -16,7 +16,7 @@ def test_tiles_follow_the_subleases_and_lead_to_their_pages(api: Api, page: Page
     first = api.acquire(key, "zoe", share={"limit": 16, "weight": 3}, annotations={"owner": "ml"})
     second = api.acquire(key, f"ann{MARKUP}", share={"limit": 8, "weight": 2}, priority=4)
     page.goto("/ui/leases?namespace=tiles&state=shared")
-    expect(page.locator("tbody tr")).to_have_text([re.compile(r"^tiles/gpusshared\s*shared by 2$")])
+    expect(page.locator("tbody tr")).to_have_text([re.compile(r"^tiles/gpussharedshared\s*shared by 2$")])
     page.get_by_role("link", name=key).click()
     expect(page.locator(".figures")).to_contain_text("5 of 8 used")
     expect(tiles).to_contain_text(
@@ -39,7 +39,8 @@ def test_tiles_follow_the_subleases_and_lead_to_their_pages(api: Api, page: Page
     place = page.locator(".halves").bounding_box()
     api.release(key, first)
     expect(page.locator(".subleases")).to_have_text("No sublease is held.")
-    expect(page.locator("tbody")).to_contain_text("The last sublease has ended.")
+    expect(page.get_by_role("region", name="Holds")).to_contain_text("The last sublease has ended.")
+    expect(page.get_by_role("region", name="Latest changes of holders")).to_contain_text("revoked")
     assert page.locator(".halves").bounding_box() == place
 
 

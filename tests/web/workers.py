@@ -44,6 +44,11 @@ class Group:
         listed = self._api.call("GET", f"{leases}?subleasesOf={name}&pageSize=10000").get("leases", [])
         return sorted((shard for shard in listed if shard["state"] == "HELD"), key=lambda shard: shard["number"])
 
+    def fail(self, number: int, message: str) -> None:
+        """Releases a shard with a failure."""
+        token, result = self._api.lease(f"{self._key}:{number}")["token"], {"failed": True, "message": message}
+        self._api.call("POST", f"{path(self._key)}/release", {"token": token, "result": result})
+
     def leave(self) -> None:
         """Ends all places. The workers keep their shards, and nobody is left to take one that becomes free."""
         for holder, request in self._requests.items():
@@ -60,6 +65,26 @@ def begin_run(api: Api, key: str, holder: str, due: int, period: int, schedule: 
     return api.acquire(key, holder, dueTime=stamp(due), holderData=encoded(json.dumps(data)))
 
 
-def finish_run(api: Api, key: str, token: str) -> None:
-    api.call("POST", f"{path(key)}/complete", {"token": token})
+def attend(api: Api, key: str, runner: str, schedule: str, due: int, period: int = 3600) -> None:
+    """Makes a job, as a runner does at its start."""
+    first = {"dueTime": stamp(due), "finishBy": stamp(due + period)}
+    request = {"action": "ATTEND", "runner": runner, "schedules": [schedule], "timeZone": "UTC", "next": first}
+    api.call("POST", f"{path(key)}/job", request)
+
+
+def make_run(api: Api, key: str, runner: str, due: int, period: int, **result: object) -> None:
+    """Makes the next run of a job, with the fields of its result."""
+    revision = api.lease(key)["job"]["periods"][0]["revision"]
+    token = api.acquire(key, runner, dueTime=stamp(due), followsJob=True)
+    finish_run(api, key, token, result=result, next={"dueTime": stamp(due + period)}, periodRevision=revision)
+
+
+def kill_group(api: Api, key: str, count: int) -> None:
+    """Makes a group whose only worker is gone without leaving."""
+    with closing(api.wait(key, acquire_request("killed", shards=count, duration="2s"))) as messages:
+        next(messages)
+
+
+def finish_run(api: Api, key: str, token: str, **fields: object) -> None:
+    api.call("POST", f"{path(key)}/complete", {"token": token, **fields})
     api.release(key, token)

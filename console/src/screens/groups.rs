@@ -1,23 +1,34 @@
 //! The table of the groups that divide shards among their workers.
 
 use maud::{Markup, html};
-use tenure_lease::LeaseRef;
+use tenure_lease::{LeaseRef, engine::Group};
 
 use super::{Selection, badge, link, nothing, table};
-use crate::{Replica, part::Part, screen::Filter, text};
+use crate::{
+    Replica,
+    part::Part,
+    screen::{self, Filter},
+    text,
+};
 
 const PAGE_SIZE: usize = 50;
-const COLUMNS: [(&str, &str); 5] = [
+const COLUMNS: [(&str, &str); 6] = [
     ("Group", "longer"),
     ("State", "medium"),
     ("Shards held", "longer"),
     ("Without a holder", "long"),
+    ("Failing", "medium"),
     ("Workers", ""),
 ];
 
 pub(crate) fn render(replica: &dyn Replica, filter: &Filter) -> Vec<Part> {
     let leases = replica.leases();
-    let groups = leases.iter().filter(|lease| lease.standing().shards > 0).filter(filter.matcher());
+    let is_wanted = |group: Group| match &*filter.state {
+        "incomplete" => group.without_holder > 0,
+        "failing" => group.failing > 0 || group.left_out > 0,
+        _ => true,
+    };
+    let groups = leases.iter().filter(|lease| screen::group(lease).is_some_and(is_wanted)).filter(filter.matcher());
     let selection = Selection::of(groups, filter, PAGE_SIZE);
     let list = match selection.total {
         0 => nothing("group", "tenure shards my-group --count 16 -- ./work"),
@@ -26,19 +37,33 @@ pub(crate) fn render(replica: &dyn Replica, filter: &Filter) -> Vec<Part> {
     vec![Part::new("pager", selection.pager(filter)), Part::new("", list)]
 }
 
-fn row(group: &LeaseRef<'_>) -> Markup {
-    let standing = group.standing();
-    let missing = standing.shards.saturating_sub(standing.subleases);
+/// Returns the word for the state of a group.
+pub(super) const fn state(group: Group) -> &'static str {
+    match group {
+        Group { workers: 1.., failing: 1.., .. } => "failing",
+        Group { without_holder: 1.., .. } => "incomplete",
+        Group { left_out: 1.., .. } => "degraded",
+        _ => "held",
+    }
+}
+
+fn row(lease: &LeaseRef<'_>) -> Markup {
+    let group = screen::group(lease).unwrap_or_default();
+    let held = group.shards - group.without_holder;
     html! {
         tr {
-            td { (link(group.key())) }
-            td { (badge(if missing == 0 { "held" } else { "incomplete" })) }
+            td { (link(lease.key())) }
+            td { (badge(state(group))) }
             td {
-                progress value=(standing.subleases) max=(standing.shards) aria-hidden="true" {}
-                (text::count(standing.subleases.into())) " of " (text::count(standing.shards.into()))
+                progress value=(held) max=(group.shards) aria-hidden="true" {}
+                (text::count(held.into())) " of " (text::count(group.shards.into()))
             }
-            td { (text::count(missing.into())) }
-            td { (text::count(group.waiters() as u64)) }
+            td { (text::count(group.without_holder.into())) }
+            td { (text::count(group.failing.into())) }
+            td {
+                (text::count(group.workers.into()))
+                @if group.left_out > 0 { ", " (text::count(group.left_out.into())) " left out" }
+            }
         }
     }
 }

@@ -1,7 +1,10 @@
 //! The holds of one lease: how each has ended, and for how long nobody is known to have held the lease after it.
 
 use maud::{Markup, html};
-use tenure_lease::{EndReason, Hold, HoldFacts, LeaseKey, QUARANTINE_HOLDER, SHARED_HOLDER, UnixMillis};
+use tenure_lease::{
+    EndReason, Hold, HoldFacts, LeaseKey, QUARANTINE_HOLDER, SHARED_HOLDER, UnixMillis,
+    engine::{HoldNote, HoldResult},
+};
 
 use super::{badge, holder_of_hold};
 use crate::{LeaseReport, Replica, text};
@@ -11,13 +14,30 @@ pub(crate) struct Holds {
     pub(crate) list: Vec<Hold>,
     /// One entry for each hold, or none at all.
     pub(crate) facts: Vec<HoldFacts>,
+    /// The notes of those holds that have one.
+    pub(crate) notes: Vec<HoldNote>,
 }
 
 impl Holds {
     /// Returns the last few holds of a lease.
     pub(super) fn recent(replica: &dyn Replica, LeaseReport { lease, holds, .. }: &LeaseReport) -> Self {
         let key = LeaseKey::trusted(lease.namespace.clone(), lease.name.clone());
-        Self { list: holds.clone(), facts: replica.hold_facts(&key, holds) }
+        let view = replica.view(&key);
+        let notes = holds.iter().filter_map(|hold| view.as_ref()?.work().note(hold.token).cloned()).collect();
+        Self { list: holds.clone(), facts: replica.hold_facts(&key, holds), notes }
+    }
+
+    pub(super) fn note(&self, at: usize) -> Option<&HoldNote> {
+        self.notes.iter().find(|note| note.token == self.list[at].token)
+    }
+
+    pub(super) fn result(&self, at: usize) -> Option<&HoldResult> {
+        self.note(at)?.result.as_deref()
+    }
+
+    /// Tells whether a hold was for a due time, or for a requested run.
+    pub(super) fn is_run(&self, at: usize) -> bool {
+        self.facts(at).due_time.is_some() || self.note(at).is_some_and(|note| note.request != 0)
     }
 
     pub(super) fn facts(&self, at: usize) -> HoldFacts {
@@ -101,7 +121,7 @@ pub(super) mod tests {
     fn a_restore_is_told_from_a_revocation() {
         let revoked = Some((0, EndReason::Revoked));
         let list = vec![hold(QUARANTINE_HOLDER, 0, None), hold("second", 0, revoked), hold("first", 0, revoked)];
-        let holds = Holds { list, facts: Vec::new() };
+        let holds = Holds { list, facts: Vec::new(), notes: Vec::new() };
         assert_eq!(
             [0, 1, 2].map(|at| holds.ending(at).1),
             ["Old holders may still work.", "The cluster was restored.", "An operator ended the hold."]
@@ -115,7 +135,7 @@ pub(super) mod tests {
             hold("killed", 1_200, Some((20_000, EndReason::Expired))),
             hold("polite", 0, Some((1_000, EndReason::Released))),
         ];
-        let mut holds = Holds { list, facts: vec![HoldFacts::default(); 3] };
+        let mut holds = Holds { list, facts: vec![HoldFacts::default(); 3], notes: Vec::new() };
         holds.facts[1].renew_time = Some(UnixMillis(15_000));
         let now = UnixMillis(30_000);
         assert_eq!(holds.time_without_holder(now), 5_200);

@@ -1,12 +1,12 @@
 //! One lease: its holder, its subleases, shards or runs, its data, its queue and its holds.
 
 use maud::{Markup, html};
-use tenure_lease::{Labels, Lease, LeaseKey, Terms, UnixMillis, split_sublease};
+use tenure_lease::{Labels, Lease, LeaseKey, Terms, UnixMillis, engine::LeaseView, split_sublease};
 
 use super::{
-    badge, holder, holder_data,
+    badge, changes, holder, holder_data,
     holds::Holds,
-    present_holder,
+    job, present_holder, result,
     runs::Runs,
     shards::{MAX_WORKERS, ShardMap},
     status,
@@ -27,38 +27,50 @@ pub(crate) fn render(replica: &dyn Replica, key: &LeaseKey, history: &Holds) -> 
     // The section stays while a writer has its turn, so that nothing moves. Number 0 tells that there were readers.
     let was_shared = || replica.lease(&lease_named(&format!("{}:0", key.name)), 0).is_some();
     let is_shared = report.is_some_and(|report| report.lease.standing().is_placeholder || was_shared());
-    let count = report.map(|report| report.lease.standing()).filter(|it| it.is_placeholder).map_or(0, |it| it.shards);
-    let subleases = (is_shared && count == 0).then(|| Subleases::of(&replica.leases(), key));
-    let shards = (count > 0).then(|| {
+    let view = replica.view(key);
+    let group = view.as_ref().and_then(LeaseView::group);
+    let subleases = (is_shared && group.is_none()).then(|| Subleases::of(&replica.leases(), key));
+    let shards = group.map(|group| {
         let places = replica.lease(key, MAX_WORKERS).map(|report| report.queue).unwrap_or_default();
-        ShardMap::of(&replica.leases(), key, count, &places)
+        ShardMap::of(
+            &replica.leases(),
+            key,
+            group,
+            &places,
+            &replica.workers_left_out(key, if group.left_out > 0 { MAX_WORKERS } else { 0 }),
+        )
     });
     let runs = report.and_then(|report| Runs::of(replica, report));
 
     let both = report.zip(line);
-    let summary = match (both, &shards) {
-        (_, Some(shards)) => shards.summary(count),
+    let summary = match (both, shards.as_ref().zip(group)) {
+        (_, Some((shards, group))) => shards.summary(group),
         (Some((report, (line, _))), None) => {
             summary(report, line, &Holds::recent(replica, report), subleases.as_ref(), now)
         }
         (None, None) => html! { p.card.empty { "This lease does not exist. The page shows it as soon as it does." } },
     };
     let halves = both.map(|(report, (line, terms))| html! { (details(&report.lease)) (queue(line, terms)) });
-    let mut parts = vec![
-        Part::new("", link_to_whole(key, line.is_some_and(|(line, _)| is_group(&line.lease)))),
-        Part::new("", summary),
-    ];
+    let mut parts = vec![Part::new("", link_to_whole(key, line.is_some_and(|(line, _)| is_group(&line.lease))))];
+    parts.extend(job::parts(runs.as_ref(), now));
+    parts.push(Part::new("", summary));
     let actionable = report.filter(|_| shards.is_none());
     parts.extend(Verb::ALL.map(|verb| {
         Part::new("action", actionable.map(|report| button(&report.lease, verb)).unwrap_or_default())
             .needing(verb.right())
     }));
+    // The only holds of a group are those of its placeholder.
+    let past = html! {
+        @if group.is_none() { (timeline::section(history, now)) }
+        @if is_shared || group.is_some() { (changes::of_subleases(&replica.change_views(), key, group.is_some(), now)) }
+    };
     parts.extend([
+        job::deletion(view.as_ref().filter(|_| group.is_some() && runs.is_none())),
         Part::new("", subleases.map(|subleases| subleases.section(key)).unwrap_or_default()),
-        Part::new("", shards.map(|shards| shards.section(key)).unwrap_or_default()),
-        Part::new("", runs.map(|runs| runs.section(now)).unwrap_or_default()),
+        Part::new("", shards.as_ref().map(|shards| shards.section(key)).unwrap_or_default()),
+        Part::new("", shards.map(|shards| shards.failures(key, now)).unwrap_or_default()),
         Part::new("halves", halves.unwrap_or_default()),
-        Part::new("", timeline::section(history, now)).needing(Right::History),
+        Part::new("", past).needing(Right::History),
     ]);
     parts
 }
@@ -116,7 +128,7 @@ fn summary(
                 (holds.last_end(now))
                 @if let Some(renewal) = holds.last_ended().and_then(|at| holds.last_renewal(at, now)) {
                     small title=(renewal) { (renewal) }
-                }
+                } @else if let Some(last) = holds.last_ended().and_then(|at| holds.result(at)) { small { (result(last)) } }
             } }
         }
     }

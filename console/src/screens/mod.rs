@@ -1,10 +1,12 @@
 //! Renders the parts of each screen. This file has the pieces that several screens use.
 
+mod changes;
 pub(crate) mod cluster;
 pub(crate) mod elections;
 pub(crate) mod groups;
 pub(crate) mod heartbeats;
 pub(crate) mod holds;
+mod job;
 pub(crate) mod lease;
 pub(crate) mod leases;
 pub(crate) mod overview;
@@ -17,7 +19,7 @@ pub(crate) mod timeline;
 use std::borrow::Cow;
 
 use maud::{Markup, html};
-use tenure_lease::{Lease, LeaseRef, LeaseState, LeaseTime, QUARANTINE_HOLDER, SHARED_HOLDER};
+use tenure_lease::{Lease, LeaseRef, LeaseState, LeaseTime, QUARANTINE_HOLDER, SHARED_HOLDER, engine::HoldResult};
 
 use crate::{
     screen::{Filter, has_nodes},
@@ -87,7 +89,7 @@ fn figures(figures: impl IntoIterator<Item = (Markup, String)>) -> Markup {
 
 /// Returns a word in the colour that belongs to it.
 fn badge(word: &str) -> Markup {
-    html! { span class={ "badge " (word) } { (word) } }
+    html! { span class={ "badge " (word.replace(' ', "-")) } { (word) } }
 }
 
 fn link((namespace, name): (&str, &str)) -> Markup {
@@ -100,11 +102,16 @@ fn holder(name: &str) -> Markup {
     html! { bdi title=(name) { (name) } }
 }
 
+/// Says how work went, in red if it has failed.
+fn result(result: &HoldResult) -> Markup {
+    html! { span class=[result.failed.then_some("failure")] { (holder(&text::result(result))) } }
+}
+
 /// Returns the present holder of a lease, or the number of those who share it.
 fn present_holder(lease: &Lease) -> Markup {
     let standing = lease.standing();
     html! {
-        @if standing.shards > 0 && standing.is_placeholder { (text::count(standing.shards.into())) " shards" }
+        @if standing.shards > 0 && standing.is_placeholder { (text::counted(standing.shards.into(), "shard")) }
         @else if standing.is_placeholder { "shared by " (text::count(standing.subleases.into())) }
         @else if let Some(name) = &lease.holder { (holder(name)) }
     }

@@ -1,6 +1,6 @@
 //! The first page: what needs attention in one namespace or in all, and the latest changes.
 //!
-//! **Invariant**: it is made in one pass over the leases, which keeps only a few of them.
+//! **Invariant**: it is made in one pass over the leases, which keeps only a few of them, and the names of jobs.
 
 use std::{
     cmp::Reverse,
@@ -9,24 +9,30 @@ use std::{
 };
 
 use maud::{Markup, html};
-use tenure_lease::{EndReason, Event, EventKind, LeaseRef, LeaseState, Leases, QUARANTINE_HOLDER, UnixMillis};
+use tenure_lease::{Event, LeaseKey, LeaseRef, LeaseState, Leases, engine::JobState};
 
 use super::{
-    badge, holder_of_hold, link, present_holder,
+    badge,
+    changes::latest,
+    link, present_holder, result,
     runs::{self, MAX_EXAMINED, Runs},
 };
 use crate::{
     Replica, Right,
     part::Part,
-    screen::{Filter, NODES_NAMESPACE, has_nodes, is_contended},
+    screen::{self, Filter, NODES_NAMESPACE, has_nodes, is_contended},
     text,
 };
 
-const MAX_ROWS: usize = 6;
-const MAX_CHANGES: usize = 10;
+const MAX_ROWS: usize = 4;
+/// The wait from which on a lock needs attention, and the number of queues and of their places that are examined for it.
+const LONG_WAIT_MS: u64 = 60_000;
+const MAX_QUEUES: u64 = 1_000;
+const MAX_PLACES: usize = 32;
 const MAX_NAMESPACES: usize = 1_000;
 
 /// The leases of one kind that need attention: how many they are, and the first ones in some order.
+#[derive(Default)]
 struct Troubled<'a, K> {
     count: u64,
     /// The number of all of their kind.
@@ -35,10 +41,6 @@ struct Troubled<'a, K> {
 }
 
 impl<'a, K: Ord> Troubled<'a, K> {
-    const fn new() -> Self {
-        Self { count: 0, among: 0, first: BTreeMap::new() }
-    }
-
     fn add(&mut self, count: u64, rank: K, lease: LeaseRef<'a>) {
         self.count += count;
         let place = (rank, lease.key());
@@ -51,13 +53,13 @@ impl<'a, K: Ord> Troubled<'a, K> {
     }
 
     fn panel(&self, panel: &Panel<'_>, detail: impl Fn(&K, &LeaseRef<'a>) -> Markup) -> Part {
-        let class = if self.count == 0 { "calm" } else { panel.class };
+        let class = if self.first.is_empty() { "calm" } else { panel.class };
         let html = html! {
             h2 { a href=(panel.link) { (panel.title) } }
             p class=(class) { strong { (text::count(self.count)) } " of " (text::count(self.among)) " " (panel.among) }
             ul {
                 @for ((rank, key), lease) in &self.first { li { (link(*key)) span { (detail(rank, lease)) } } }
-                @if self.count == 0 { li.muted { (panel.calm) } }
+                @if self.first.is_empty() { li.muted { (panel.calm) } }
             }
         };
         Part::new("panel card", html)
@@ -75,49 +77,72 @@ struct Panel<'a> {
 }
 
 /// Everything that needs attention.
+#[derive(Default)]
 struct Findings<'a> {
+    failed: Troubled<'a, ()>,
+    overdue: Troubled<'a, ()>,
+    without_runner: Troubled<'a, ()>,
     gone: Troubled<'a, ()>,
-    contended: Troubled<'a, Reverse<usize>>,
-    shards: Troubled<'a, Reverse<u32>>,
-    overdue: Troubled<'a, (UnixMillis, &'static str)>,
-    /// The number of schedules that nobody holds.
-    idle: usize,
+    unheld: Troubled<'a, Reverse<u32>>,
+    failing: Troubled<'a, Reverse<u32>>,
+    /// Those with a long wait come first, and then those with most waiters.
+    contended: Troubled<'a, Reverse<(bool, usize)>>,
+    jobs: BTreeSet<(&'a str, &'a str)>,
+    /// The number of schedules whose states need a look into the table.
+    examined: usize,
 }
 
 impl<'a> Findings<'a> {
     fn of(replica: &dyn Replica, chosen: impl Iterator<Item = LeaseRef<'a>>, changes: &'a [Arc<Event>]) -> Self {
-        let (has_runs, now) = (runs::finder(changes), replica.wall_time());
-        let (mut gone, mut contended, mut shards) = (Troubled::new(), Troubled::new(), Troubled::new());
-        let (mut overdue, mut idle) = (Troubled::new(), 0);
+        let (has_runs, now, mut found) = (runs::finder(changes), replica.wall_time(), Self::default());
         for lease in chosen {
-            let (state, standing) = (lease.state(), lease.standing());
-            contended.among += u64::from(state == LeaseState::Held);
-            shards.among += u64::from(standing.shards);
+            found.contended.among += u64::from(lease.state() == LeaseState::Held);
             if is_contended(&lease) {
-                contended.add(1, Reverse(lease.waiters()), lease);
+                let is_long = found.contended.count < MAX_QUEUES && has_long_wait(replica, &lease);
+                found.contended.add(1, Reverse((is_long, lease.waiters())), lease);
             }
-            if let missing @ 1.. = standing.shards.saturating_sub(standing.subleases) {
-                shards.add(missing.into(), Reverse(missing), lease);
+            if let Some(group) = screen::group(&lease) {
+                found.unheld.among += u64::from(group.shards);
+                found.failing.among += u64::from(group.shards);
+                if group.without_holder > 0 {
+                    found.unheld.add(group.without_holder.into(), Reverse(group.without_holder), lease);
+                }
+                if group.failing > 0 || group.left_out > 0 {
+                    found.failing.add(group.failing.into(), Reverse(group.failing), lease);
+                }
             }
             if has_nodes(lease.key().0) {
-                gone.among += 1;
-                if state == LeaseState::Expired {
-                    gone.add(1, (), lease);
+                found.gone.among += 1;
+                if lease.state() == LeaseState::Expired {
+                    found.gone.add(1, (), lease);
                 }
             }
             if has_runs(&lease) {
-                overdue.among += 1;
-                idle += usize::from(state != LeaseState::Held);
-                if state != LeaseState::Held
-                    && idle <= MAX_EXAMINED
-                    && let Some(due) = Runs::look_up(replica, &lease).and_then(|runs| runs.overdue(now))
-                {
-                    overdue.add(1, due, lease);
-                }
+                let states = runs::states(replica, &lease, now, &mut found.examined);
+                found.add_job(lease, &states);
             }
         }
-        Self { gone, contended, shards, overdue, idle }
+        found
     }
+
+    fn add_job(&mut self, lease: LeaseRef<'a>, states: &[JobState]) {
+        self.jobs.insert(lease.key());
+        for (state, troubled) in [
+            (JobState::Failing, &mut self.failed),
+            (JobState::Overdue, &mut self.overdue),
+            (JobState::WithoutRunner, &mut self.without_runner),
+        ] {
+            troubled.among += 1;
+            if states.contains(&state) {
+                troubled.add(1, (), lease);
+            }
+        }
+    }
+}
+
+fn has_long_wait(replica: &dyn Replica, lease: &LeaseRef<'_>) -> bool {
+    let report = replica.lease(&LeaseKey::trusted(lease.key().0, lease.key().1), MAX_PLACES);
+    report.is_some_and(|report| report.queue.iter().any(|place| place.waited_ms >= Some(LONG_WAIT_MS)))
 }
 
 /// `health` is the line about the cluster.
@@ -131,73 +156,58 @@ pub(crate) fn render(replica: &dyn Replica, filter: &Filter, health: Part) -> Ve
     };
     let nodes = found.gone.first.keys().next().map_or(NODES_NAMESPACE, |(_, (namespace, _))| namespace);
     let panel = |title, link, class, among, calm| Panel { title, link, class, among, calm };
-    let (chosen, unexamined) =
-        (&*filter.namespace, format!("schedules ({} examined)", text::count(MAX_EXAMINED as u64)));
-    let schedules = if found.idle > MAX_EXAMINED { &*unexamined } else { "schedules" };
-    let [gone, contended, shards, overdue] = [
+    let (chosen, unexamined) = (&*filter.namespace, format!("jobs ({} examined)", text::count(MAX_EXAMINED as u64)));
+    let jobs = if found.examined > MAX_EXAMINED { &*unexamined } else { "jobs" };
+    let waits =
+        if found.contended.first.keys().any(|(Reverse((is_long, _)), _)| *is_long) { "contended" } else { "idle" };
+    let [failed, overdue, without_runner, gone, unheld, failing, contended] = [
+        panel("Failed runs", to("schedules", chosen, "failing"), "failing", "jobs", "No job is failing."),
+        panel("Overdue runs", to("schedules", chosen, "overdue"), "overdue", jobs, "No run is overdue."),
+        panel(
+            "Jobs without a runner",
+            to("schedules", chosen, "without a runner"),
+            "nobody",
+            "jobs",
+            "None is missed.",
+        ),
         panel("Nodes that are gone", to("heartbeats", nodes, "gone"), "gone", "nodes", "No node is gone."),
-        panel("Contended leases", to("leases", chosen, "contended"), "contended", "held leases", "Nobody waits."),
         panel("Shards without a holder", to("shards", chosen, "incomplete"), "nobody", "shards", "None is missing."),
-        panel("Overdue runs", to("schedules", chosen, "overdue"), "overdue", schedules, "No run is overdue."),
+        panel("Failing shards", to("shards", chosen, "failing"), "failing", "shards", "No shard is failing."),
+        panel("Contended leases", to("leases", chosen, "contended"), waits, "held leases", "Nobody waits for a lock."),
     ];
     vec![
         health.needing(Right::Status),
+        found.failed.panel(&failed, |(), job| {
+            job.view().work().results.as_ref().map(|it| result(&it.last)).unwrap_or_default()
+        }),
+        found.overdue.panel(&overdue, |(), job| {
+            let overdue = Runs::look_up(replica, job).and_then(|runs| runs.overdue(now));
+            html! { @if let Some((due, why)) = overdue { (why) ", due " (text::between(due, now)) " ago" } }
+        }),
+        found
+            .without_runner
+            .panel(&without_runner, |(), job| Runs::look_up(replica, job).map(|it| it.schedule()).unwrap_or_default()),
         found.gone.panel(&gone, |(), node| {
             html! { @if let Some(time) = node.to_lease().renew_time { "silent for " (text::between(time, now)) } }
         }),
-        found.contended.panel(&contended, |Reverse(waiters), lease| {
-            html! { (text::count(*waiters as u64)) " waiting · " (present_holder(&lease.to_lease())) }
+        found.unheld.panel(&unheld, |Reverse(count), group| part_of_group(*count, group)),
+        found.failing.panel(&failing, |Reverse(count), group| part_of_group(*count, group)),
+        found.contended.panel(&contended, |Reverse((is_long, waiters)), lease| {
+            html! {
+                (text::count(*waiters as u64)) " waiting · " (present_holder(&lease.to_lease()))
+                @if *is_long { " " (badge("long wait")) }
+            }
         }),
-        found.shards.panel(&shards, |Reverse(missing), group| {
-            html! { (text::count((*missing).into())) " of " (text::count(group.standing().shards.into())) }
-        }),
-        found.overdue.panel(&overdue, |(due, why), _| html! { (why) ", due " (text::between(*due, now)) " ago" }),
-        Part::new("changes card", latest(&changes, chosen, now)).needing(Right::Watch),
+        Part::new("changes card", latest(&changes, &found.jobs, chosen, now)).needing(Right::Watch),
     ]
 }
 
-/// Returns the newest change of holder of each lease, and the newest that was no release or plain grant. Subleases
-/// and nodes that join would crowd out all others.
-fn latest(changes: &[Arc<Event>], namespace: &str, now: UnixMillis) -> Markup {
-    let mut seen = BTreeSet::new();
-    let shown = changes.iter().rev().filter(|change| {
-        let lease = &change.lease;
-        let is_news = change.ended.is_some() || (change.kind == EventKind::Acquired && !has_nodes(&lease.namespace));
-        let is_orderly = change.reason().is_none_or(|reason| reason == EndReason::Released);
-        is_news
-            && (namespace.is_empty() || *lease.namespace == *namespace)
-            && lease.number().is_none()
-            && seen.insert((lease.namespace.clone(), lease.name.clone(), is_orderly))
-    });
-    let shown: Vec<_> = shown.take(MAX_CHANGES).collect();
+fn part_of_group(count: u32, lease: &LeaseRef<'_>) -> Markup {
+    let group = screen::group(lease).unwrap_or_default();
     html! {
-        h2 { "Latest changes" }
-        ul {
-            @for change in &shown {
-                li {
-                    (link((&change.lease.namespace, &change.lease.name)))
-                    span { @if let Some(time) = change.time() { (text::between(time, now)) " ago" } }
-                    small { (story(change)) }
-                }
-            }
-            @if shown.is_empty() { li.muted { "No lease has changed its holder lately." } }
-        }
-    }
-}
-
-/// Says who has lost the lease and how, and who has got it.
-fn story(change: &Event) -> Markup {
-    let next = change.lease.holder.as_ref().filter(|_| change.kind == EventKind::Acquired);
-    if next.is_some_and(|name| **name == *QUARANTINE_HOLDER) {
-        return html! { (badge("quarantined")) " The cluster was restored." };
-    }
-    html! {
-        @if let Some(hold) = &change.ended {
-            @let is_gone = change.kind == EventKind::Expired && has_nodes(&change.lease.namespace);
-            (badge(if is_gone { "gone" } else { text::ending(hold.end_reason).0 })) " " (holder_of_hold(&hold.holder))
-            @if next.is_some() { ", now " }
-        } @else { (badge("acquired")) " " }
-        @if let Some(name) = next { (holder_of_hold(name)) }
+        (text::count(count.into())) " of " (text::count(group.shards.into()))
+        @if group.workers == 0 { ", no worker" }
+        @else if group.left_out > 0 { ", " (text::counted(group.left_out.into(), "worker")) " left out" }
     }
 }
 

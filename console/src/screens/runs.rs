@@ -1,17 +1,23 @@
-//! The schedule of one lease: the row of its runs, its next due time, and whether it is overdue.
+//! The schedule of one lease: the row of its runs, its next due time, and its states.
+//!
+//! The states are those of the job's record. Runners of earlier releases write none, so their holds and their holder
+//! data tell whether a run is overdue.
 
 use std::{collections::BTreeSet, sync::Arc};
 
 use maud::{Markup, html};
 use serde_json::Value;
-use tenure_lease::{Event, LeaseKey, LeaseRef, LeaseState, UnixMillis};
+use tenure_lease::{
+    Event, LeaseKey, LeaseRef, LeaseState, UnixMillis,
+    engine::{Job, JobState, Kind, LeaseView},
+};
 
 use super::{badge, holder, holds::Holds};
 use crate::{LeaseReport, Replica, text};
 
 /// The time after which a run that is missing counts as overdue.
 const PATIENCE_MS: u64 = 60_000;
-/// The number of schedules that one page examines for being overdue. Each needs a look into the table.
+/// The number of schedules without a record that one page examines. Each needs a look into the table.
 pub(super) const MAX_EXAMINED: usize = 10_000;
 
 /// Returns the test of whether a lease has runs. Until one is completed, only its recent changes tell of them.
@@ -21,17 +27,37 @@ pub(super) fn finder<'a>(changes: &'a [Arc<Event>]) -> impl Fn(&LeaseRef<'a>) ->
         standing.due_time.is_some() && standing.done_until.is_none()
     });
     let begun: BTreeSet<(&str, &str)> = first_runs.map(|lease| (&*lease.namespace, &*lease.name)).collect();
-    move |lease| {
-        let standing = lease.standing();
-        standing.done_until.is_some()
-            || standing.due_time.is_some()
-            || (lease.state() != LeaseState::Held && begun.contains(&lease.key()))
+    move |lease| lease.is_of_kind(Kind::Job) || (lease.state() != LeaseState::Held && begun.contains(&lease.key()))
+}
+
+/// Tells whether the record of a job knows when its runs are due.
+fn knows_due_times(job: &Job) -> bool {
+    job.has_schedules() || job.next.is_some() || job.is_paused()
+}
+
+/// Returns the states of a lease that has runs. `examined` counts those that need a look into the table.
+pub(super) fn states(
+    replica: &dyn Replica,
+    lease: &LeaseRef<'_>,
+    now: UnixMillis,
+    examined: &mut usize,
+) -> Vec<JobState> {
+    let view = lease.view();
+    if !view.work().job.as_deref().is_some_and(knows_due_times) {
+        *examined += 1;
+        if *examined <= MAX_EXAMINED
+            && let Some(runs) = Runs::look_up(replica, lease)
+        {
+            return runs.states(now);
+        }
     }
+    view.job_states(now)
 }
 
 /// The runs of a lease at one moment.
 pub(super) struct Runs {
     holds: Holds,
+    pub(super) view: Option<LeaseView>,
     is_held: bool,
     done_until: Option<UnixMillis>,
     /// The holder data, in which `tenure cron` publishes its schedule. Any holder can write anything there.
@@ -42,8 +68,11 @@ impl Runs {
     /// Returns `None` for a lease that has no runs.
     pub(super) fn of(replica: &dyn Replica, report: &LeaseReport) -> Option<Self> {
         let (holds, done_until) = (Holds::recent(replica, report), report.lease.standing().done_until);
-        (done_until.is_some() || holds.facts.iter().any(|facts| facts.due_time.is_some())).then(|| Self {
+        let view = replica.view(&LeaseKey::trusted(report.lease.namespace.clone(), report.lease.name.clone()));
+        let has_record = view.as_ref().is_some_and(|view| view.work().job.is_some());
+        (has_record || done_until.is_some() || holds.facts.iter().any(|facts| facts.due_time.is_some())).then(|| Self {
             holds,
+            view,
             is_held: report.lease.holder.is_some(),
             done_until,
             published: serde_json::from_slice(&report.lease.holder_data).unwrap_or_default(),
@@ -54,14 +83,46 @@ impl Runs {
         Self::of(replica, &replica.lease(&LeaseKey::trusted(lease.key().0, lease.key().1), 0)?)
     }
 
-    /// Returns the published due time, unless that is done.
+    pub(super) fn job(&self) -> Option<&Job> {
+        self.view.as_ref()?.work().job.as_deref()
+    }
+
+    fn record(&self) -> Option<&Job> {
+        self.job().filter(|job| knows_due_times(job))
+    }
+
+    /// Returns all states that apply, the most urgent first.
+    pub(super) fn states(&self, now: UnixMillis) -> Vec<JobState> {
+        let mut states = self.view.as_ref().map(|view| view.job_states(now)).unwrap_or_default();
+        if self.record().is_none() && self.overdue(now).is_some() {
+            states.retain(|state| *state != JobState::Idle);
+            states.push(JobState::Overdue);
+        } else if states.is_empty() {
+            states.push(if self.is_held { JobState::Running } else { JobState::Idle });
+        }
+        states
+    }
+
+    /// Returns the next due time, unless that is done.
     fn next_due(&self) -> Option<UnixMillis> {
+        if let Some(job) = self.record() {
+            return job.next_due();
+        }
         let time: jiff::Timestamp = self.published["nextDue"].as_str()?.parse().ok()?;
         Some(UnixMillis(time.as_millisecond().try_into().ok()?)).filter(|time| Some(*time) > self.done_until)
     }
 
     /// Returns the due time that is overdue, and why.
     pub(super) fn overdue(&self, now: UnixMillis) -> Option<(UnixMillis, &'static str)> {
+        if let Some(job) = self.record() {
+            let states = self.states(now);
+            let why = match (states.contains(&JobState::Running), job.attempts.holds) {
+                (true, _) => "still running",
+                (false, 0) => "not begun",
+                (false, _) => "not completed",
+            };
+            return job.next_due().filter(|_| states.contains(&JobState::Overdue)).map(|due| (due, why));
+        }
         let is_long_past = |time: &UnixMillis| now.0.saturating_sub(time.0) > PATIENCE_MS;
         let (newest, end) = (self.holds.facts(0), self.holds.list.first().and_then(|hold| hold.end_time));
         let abandoned = newest.due_time.filter(|_| !newest.is_done && end.as_ref().is_some_and(is_long_past));
@@ -72,52 +133,52 @@ impl Runs {
     /// Says what the schedule is, if it is published.
     pub(super) fn schedule(&self) -> Markup {
         html! {
-            @if let Some(schedule) = self.published["schedule"].as_str() {
+            @if let Some(period) = self.job().filter(|job| job.has_schedules()).and_then(|job| job.periods.first()) {
+                code { (holder(&period.schedules.join("; "))) } " " (holder(&period.time_zone))
+            } @else if let Some(schedule) = self.published["schedule"].as_str() {
                 code { (holder(schedule)) }
                 @if let Some(zone) = self.published["timeZone"].as_str() { " " (holder(zone)) }
             } @else { "No schedule is published." }
         }
     }
 
-    /// Returns a word for the state, and a line about the next due time.
+    /// Returns a word for each state, and a line about the next due time.
     pub(super) fn state(&self, now: UnixMillis) -> (Markup, String) {
-        if let Some((due, why)) = self.overdue(now) {
-            return (badge("overdue"), format!("Due {} ago, {why}", text::between(due, now)));
-        }
-        let next = match self.next_due() {
-            Some(due) if due > now => format!("Next due {}, in {}", text::moment(due, now), text::between(now, due)),
-            Some(due) => format!("Next due {}, {} ago", text::moment(due, now), text::between(due, now)),
-            None => "The next due time is not known.".to_owned(),
+        let has_begun = self.job().is_some_and(|job| job.attempts.holds > 0);
+        let next = match (self.overdue(now), self.next_due()) {
+            (Some((due, why)), _) => format!("Due {} ago, {why}", text::between(due, now)),
+            _ if self.job().is_some_and(Job::is_paused) => "Nothing is due until it is resumed.".to_owned(),
+            (_, Some(due)) if has_begun => format!("The run of {} has begun.", text::moment(due, now)),
+            (_, Some(due)) if due > now => {
+                format!("Next due {}, in {}", text::moment(due, now), text::between(now, due))
+            }
+            (_, Some(due)) => format!("Next due {}, {} ago", text::moment(due, now), text::between(due, now)),
+            (_, None) => "The next due time is not known.".to_owned(),
         };
-        (badge(if self.is_held { "running" } else { "idle" }), next)
+        let words = html! {
+            @for state in self.states(now) { (badge(text::job_state(state))) " " }
+            @if self.job().is_some_and(|job| job.request != 0) { (badge("run requested")) " " }
+        };
+        (words, next)
     }
 
-    /// Returns the runs among so many of the last holds, the oldest first.
+    /// Returns so many of the last runs, the oldest first.
     pub(super) fn row(&self, limit: usize, now: UnixMillis) -> Markup {
-        let runs =
-            (0..self.holds.list.len().min(limit)).rev().filter_map(|at| Some((at, self.holds.facts(at).due_time?)));
+        let runs: Vec<_> = (0..self.holds.list.len()).filter(|at| self.holds.is_run(*at)).take(limit).collect();
         html! {
+            @if runs.is_empty() { span.muted { "No run is known." } }
             ol.runs aria-label="The last runs" {
-                @for (at, due) in runs {
-                    @let (class, word) = outcome(&self.holds, at);
+                @for at in runs.into_iter().rev() {
+                    @let ((class, word), hold) = (outcome(&self.holds, at), &self.holds.list[at]);
                     li class=(class) {
-                        strong title={ "Due " (text::date(due)) } { (text::moment(due, now)) }
-                        (holder(&self.holds.list[at].holder))
-                        span { (word) }
+                        @if let Some(due) = self.holds.facts(at).due_time {
+                            strong title={ "Due " (text::date(due)) } { (text::moment(due, now)) }
+                        } @else { strong { "requested" } }
+                        (holder(&hold.holder))
+                        @if let Some(result) = self.holds.result(at) { (super::result(result)) } @else { span { (word) } }
+                        div { (text::between(hold.acquire_time, hold.end_time.unwrap_or(now))) }
                     }
                 }
-            }
-        }
-    }
-
-    pub(super) fn section(&self, now: UnixMillis) -> Markup {
-        let (word, next) = self.state(now);
-        html! {
-            h2 { "Runs" }
-            div.card.schedule {
-                p { (word) " " (next) }
-                (self.row(usize::MAX, now))
-                small { (self.schedule()) " · Due times are in UTC." }
             }
         }
     }
@@ -125,14 +186,17 @@ impl Runs {
 
 /// Returns the class of the colour of a run, and the words for it.
 fn outcome(holds: &Holds, at: usize) -> (&'static str, &'static str) {
-    match (holds.facts(at).is_done, holds.list[at].end_time) {
-        (true, _) => ("completed", "completed"),
-        (false, None) => ("running", "running"),
-        (false, Some(_)) => ("abandoned", "not completed"),
+    let is_done = holds.facts(at).is_done || holds.note(at).is_some_and(|note| note.is_done);
+    match (holds.result(at).map(|result| result.failed), holds.list[at].end_time) {
+        (Some(true), _) => ("failed", "failed"),
+        (Some(false), _) => ("completed", "succeeded"),
+        (None, None) => ("running", "running"),
+        (None, Some(_)) if is_done => ("completed", "completed"),
+        (None, Some(_)) => ("abandoned", "not completed"),
     }
 }
 
-/// Says whether the run of a hold was completed.
+/// Says how the run of a hold went.
 pub(super) fn result(holds: &Holds, at: usize) -> Markup {
     let (class, word) = outcome(holds, at);
     html! { span class={ "badge " (class) } { (word) } }
@@ -149,10 +213,10 @@ mod tests {
     /// Returns a run that was due after 10 s and ended after 20 s. The next one is due after 100 s.
     fn runs(is_done: bool) -> Runs {
         let list = vec![hold("a", 10_000, Some((20_000, EndReason::Released)))];
-        let mut holds = Holds { list, facts: vec![HoldFacts::default()] };
+        let mut holds = Holds { list, facts: vec![HoldFacts::default()], notes: Vec::new() };
         (holds.facts[0].due_time, holds.facts[0].is_done) = (Some(UnixMillis(10_000)), is_done);
         let published = json!({ "nextDue": "1970-01-01T00:01:40Z" });
-        Runs { holds, is_held: false, done_until: is_done.then_some(UnixMillis(10_000)), published }
+        Runs { holds, view: None, is_held: false, done_until: is_done.then_some(UnixMillis(10_000)), published }
     }
 
     #[test]

@@ -7,7 +7,12 @@ use super::{
     runs::{self, MAX_EXAMINED, Runs},
     table,
 };
-use crate::{Replica, part::Part, screen::Filter, text};
+use crate::{
+    Replica,
+    part::Part,
+    screen::{Filter, JOB_STATES},
+    text,
+};
 
 const PAGE_SIZE: usize = 25;
 const MAX_RUNS: usize = 6;
@@ -15,11 +20,10 @@ const COLUMNS: [(&str, &str); 3] = [("Schedule", "longer"), ("State", "broad"), 
 
 pub(crate) fn render(replica: &dyn Replica, filter: &Filter) -> Vec<Part> {
     let (leases, changes, now) = (replica.leases(), replica.changes(), replica.wall_time());
-    let (only_overdue, mut examined) = (filter.state == "overdue", 0);
+    let (wants_state, mut examined) = (JOB_STATES.contains(&&*filter.state), 0);
     let chosen = leases.iter().filter(runs::finder(&changes)).filter(filter.matcher()).filter(|lease| {
-        examined += usize::from(only_overdue);
-        let is_overdue = || Runs::look_up(replica, lease).is_some_and(|runs| runs.overdue(now).is_some());
-        !only_overdue || (examined <= MAX_EXAMINED && is_overdue())
+        let is_wanted = |state| text::job_state(state) == filter.state;
+        !wants_state || runs::states(replica, lease, now, &mut examined).into_iter().any(is_wanted)
     });
     let selection = Selection::of(chosen, filter, PAGE_SIZE);
     let rows = html! {
@@ -27,7 +31,12 @@ pub(crate) fn render(replica: &dyn Replica, filter: &Filter) -> Vec<Part> {
             @let (word, next) = runs.state(now);
             tr {
                 td { (link(lease)) small { (runs.schedule()) } }
-                td { (word) small { (next) } }
+                td {
+                    (word) small { (next) }
+                    @if let Some(job) = runs.job().filter(|job| job.has_schedules()) {
+                        small { (text::counted(job.runners(now).count() as u64, "runner")) }
+                    }
+                }
                 td { (runs.row(MAX_RUNS, now)) }
             }
         }

@@ -2,12 +2,15 @@
 //!
 //! **Invariant**: the size of the map is bounded, whatever the number of shards and workers.
 
-use std::collections::BTreeMap;
+use std::{collections::BTreeMap, sync::Arc};
 
 use maud::{Markup, html};
-use tenure_lease::{LeaseKey, Leases, QueuePlace};
+use tenure_lease::{
+    LeaseKey, Leases, QueuePlace, UnixMillis,
+    engine::{Group, Results},
+};
 
-use super::{badge, holder, subleases};
+use super::{badge, groups, holder, result, subleases, table};
 use crate::text;
 
 /// The number of workers that a group can have.
@@ -16,6 +19,8 @@ pub(super) const MAX_WORKERS: usize = 10_000;
 const MAX_CARDS: usize = 23;
 const MAX_TILES: usize = 1_000;
 const MAX_NUMBERS: usize = 16;
+/// The number of failing shards whose results are shown.
+const MAX_FAILURES: usize = 10;
 
 #[derive(Default)]
 struct Worker {
@@ -23,6 +28,8 @@ struct Worker {
     shards: Vec<(u32, bool)>,
     /// Whether its stream is there. `None`: it has no place any more.
     is_attached: Option<bool>,
+    is_left_out: bool,
+    has_failing_shard: bool,
 }
 
 impl Worker {
@@ -30,6 +37,8 @@ impl Worker {
         match self.is_attached {
             None => "left",
             Some(false) => "disconnected",
+            Some(true) if self.is_left_out => "left out",
+            Some(true) if self.has_failing_shard => "retrying",
             Some(true) if self.shards.iter().any(|(_, is_yielding)| *is_yielding) => "yielding",
             Some(true) => "ready",
         }
@@ -41,14 +50,27 @@ pub(super) struct ShardMap {
     /// Those that are not simply ready come first, and then the order is that of their names.
     workers: Vec<(String, Worker)>,
     without_holder: Vec<(u32, bool)>,
+    failing: BTreeMap<u32, Results>,
 }
 
 impl ShardMap {
-    pub(super) fn of(leases: &Leases, key: &LeaseKey, count: u32, places: &[QueuePlace]) -> Self {
-        let (mut by_name, mut is_held) = (BTreeMap::<&str, Worker>::new(), vec![false; count as usize]);
+    pub(super) fn of(
+        leases: &Leases,
+        key: &LeaseKey,
+        group: Group,
+        places: &[QueuePlace],
+        left_out: &[Arc<str>],
+    ) -> Self {
+        let failures =
+            subleases::all(leases, key).filter(|(number, _)| *number < group.shards).filter_map(|(number, shard)| {
+                Some((number, shard.view().work().results.clone().filter(|results| results.failures > 0)?))
+            });
+        let failing = if group.failing > 0 { failures.collect() } else { BTreeMap::new() };
+        let (mut by_name, mut is_held) = (BTreeMap::<&str, Worker>::new(), vec![false; group.shards as usize]);
         for (number, shard) in subleases::held(leases, key) {
             let worker = by_name.entry(shard.newest_holder().unwrap_or_default()).or_default();
             worker.shards.push((number, shard.standing().yield_at.is_some()));
+            worker.has_failing_shard |= failing.contains_key(&number);
             if let Some(is_held) = is_held.get_mut(number as usize) {
                 *is_held = true;
             }
@@ -57,15 +79,19 @@ impl ShardMap {
             let worker = by_name.entry(&place.holder).or_default();
             worker.is_attached = worker.is_attached.max(Some(place.is_attached));
         }
+        for name in left_out {
+            by_name.entry(name).or_default().is_left_out = true;
+        }
         by_name.values_mut().for_each(|worker| worker.shards.sort_unstable());
         let mut workers: Vec<_> = by_name.into_iter().map(|(name, worker)| (name.to_owned(), worker)).collect();
         workers.sort_by_cached_key(|(_, worker)| worker.condition() == "ready");
         let without_holder = (0..).zip(is_held).filter(|(_, is_held)| !is_held).map(|(number, _)| (number, false));
-        Self { workers, without_holder: without_holder.collect() }
+        Self { workers, without_holder: without_holder.collect(), failing }
     }
 
     /// Returns the three cards at the top of the page.
-    pub(super) fn summary(&self, count: u32) -> Markup {
+    pub(super) fn summary(&self, group: Group) -> Markup {
+        let count = group.shards;
         let number = |n: usize| text::count(n as u64);
         let (missing, all) = (self.without_holder.len(), || self.workers.iter().map(|(_, worker)| worker));
         let with_place = |place| all().filter(move |worker| worker.is_attached == place);
@@ -74,13 +100,17 @@ impl ShardMap {
         html! {
             dl.figures.words {
                 div { dt { "Shards" } dd {
-                    (badge(if missing == 0 { "held" } else { "incomplete" })) " "
+                    (badge(groups::state(group))) " "
                     (number(count as usize - missing)) " of " (text::count(count.into()))
                     small { (number(missing)) " without a holder, " (number(yielding)) " yielding" }
+                    small { (text::count(group.failing.into())) " failing" }
                 } }
                 div { dt { "Workers" } dd {
                     (number(with_place(Some(true)).count()))
-                    small { (number(with_place(Some(false)).count())) " more disconnected" }
+                    small {
+                        (text::count(group.left_out.into())) " left out, "
+                        (number(with_place(Some(false)).count())) " more disconnected"
+                    }
                     small { (number(with_place(None).count())) " left and still holding shards" }
                 } }
                 div { dt { "Shards of each worker" } dd {
@@ -95,6 +125,28 @@ impl ShardMap {
         }
     }
 
+    /// Tells how the first of the failing shards have failed.
+    pub(super) fn failures(&self, key: &LeaseKey, now: UnixMillis) -> Markup {
+        let columns =
+            [("Shard", "short"), ("Failures in a row", "middling"), ("Last failure", "middling"), ("Result", "")];
+        let rows = html! {
+            @for (number, results) in self.failing.iter().take(MAX_FAILURES) {
+                tr {
+                    td { a href={ (text::path(&key.namespace, &key.name)) ":" (number) } { (number) } }
+                    td { (text::count(results.failures.into())) }
+                    td { (text::between(results.last_time, now)) " ago" }
+                    td { (result(&results.last)) }
+                }
+            }
+        };
+        html! {
+            @if !self.failing.is_empty() {
+                h2 { "Failing shards" @if self.failing.len() > MAX_FAILURES { ": the first " (MAX_FAILURES) } }
+                (table("Failing shards", &columns, &rows))
+            }
+        }
+    }
+
     pub(super) fn section(&self, key: &LeaseKey) -> Markup {
         let (with_card, others) = self.workers.split_at(self.workers.len().min(MAX_CARDS));
         html! {
@@ -102,12 +154,12 @@ impl ShardMap {
             ul.workers aria-label="Shards by worker" {
                 @if !self.without_holder.is_empty() {
                     li.nobody {
-                        (card(key, &html! { "Without a holder" }, "", &self.without_holder))
+                        (card(self, key, &html! { "Without a holder" }, "", &self.without_holder))
                     }
                 }
                 @for (name, worker) in with_card {
                     @let condition = worker.condition();
-                    li class=(condition) { (card(key, &holder(name), condition, &worker.shards)) }
+                    li class=(condition.replace(' ', "-")) { (card(self, key, &holder(name), condition, &worker.shards)) }
                 }
             }
             @if !others.is_empty() {
@@ -118,7 +170,8 @@ impl ShardMap {
                 }
                 div.further aria-hidden="true" {
                     @for (name, worker) in others.iter().take(MAX_TILES) {
-                        i class=(worker.condition()) title=(text::shown(name)) { (worker.shards.len()) }
+                        @let class = worker.condition().replace(' ', "-");
+                        i class=(class) title=(text::shown(name)) { (worker.shards.len()) }
                     }
                 }
             }
@@ -130,18 +183,19 @@ impl ShardMap {
     }
 }
 
-fn card(key: &LeaseKey, name: &Markup, condition: &str, shards: &[(u32, bool)]) -> Markup {
+fn card(map: &ShardMap, key: &LeaseKey, name: &Markup, condition: &str, shards: &[(u32, bool)]) -> Markup {
     let path = text::path(&key.namespace, &key.name);
     let shown = if shards.len() > MAX_NUMBERS { MAX_NUMBERS - 1 } else { shards.len() };
     html! {
         strong { (name) }
         small {
-            (text::count(shards.len() as u64)) @if shards.len() == 1 { " shard" } @else { " shards" }
+            (text::counted(shards.len() as u64, "shard"))
             @if !matches!(condition, "" | "ready") { " " (badge(condition)) }
         }
         div.numbers {
             @for (number, is_yielding) in &shards[..shown] {
-                a class=[is_yielding.then_some("yielding")] href={ (path) ":" (number) } { (number) }
+                @let failing = map.failing.contains_key(number).then_some("failing");
+                a class=[failing.or(is_yielding.then_some("yielding"))] href={ (path) ":" (number) } { (number) }
             }
             @if shown < shards.len() { span { "+" (shards.len() - shown) } }
         }
@@ -156,10 +210,10 @@ mod tests {
     fn the_map_of_the_largest_group_is_small() {
         let worker = |n: u32| {
             let shards = (0..100).map(|shard| (n + shard * 1_000, false)).collect();
-            (format!("worker-{n}"), Worker { shards, is_attached: Some(true) })
+            (format!("worker-{n}"), Worker { shards, is_attached: Some(true), ..Worker::default() })
         };
         let without_holder = (0..131_072).map(|number| (number, false)).collect();
-        let map = ShardMap { workers: (0..10_000).map(worker).collect(), without_holder };
+        let map = ShardMap { workers: (0..10_000).map(worker).collect(), without_holder, failing: BTreeMap::new() };
         let html = map.section(&LeaseKey::trusted("default", "mail")).into_string();
         assert!(html.contains("9,977 further workers, of which 1,000 are shown") && html.contains("131,072 shards"));
         assert!(html.len() < 80_000, "{} bytes", html.len());

@@ -65,10 +65,15 @@ impl Subleases {
 
 /// Returns the held subleases of a lease with their numbers, in no order.
 pub(super) fn held<'a>(leases: &'a Leases, key: &'a LeaseKey) -> impl Iterator<Item = (u32, LeaseRef<'a>)> {
+    all(leases, key).filter(|(_, lease)| lease.state() == LeaseState::Held)
+}
+
+/// Returns the same as [`held`], and those that nobody holds.
+pub(super) fn all<'a>(leases: &'a Leases, key: &'a LeaseKey) -> impl Iterator<Item = (u32, LeaseRef<'a>)> {
     leases.subleases().filter_map(|lease| {
         let (namespace, name) = lease.key();
         let (whole, number) = split_sublease(name)?;
-        let is_wanted = lease.state() == LeaseState::Held && namespace == &*key.namespace && whole == &*key.name;
+        let is_wanted = namespace == &*key.namespace && whole == &*key.name;
         is_wanted.then_some((number, lease))
     })
 }

@@ -3,7 +3,7 @@
 use maud::{Markup, html};
 use tenure_lease::{SHARED_HOLDER, UnixMillis};
 
-use super::{badge, holder, holder_of_hold, holds::Holds, runs, table};
+use super::{badge, holder, holder_of_hold, holds::Holds, result, runs, table};
 use crate::text;
 
 /// The number of holds in the history.
@@ -151,7 +151,7 @@ fn legend() -> Markup {
 }
 
 fn list(holds: &Holds, now: UnixMillis) -> Markup {
-    let has_runs = holds.facts.iter().any(|facts| facts.due_time.is_some());
+    let has_runs = (0..holds.list.len()).any(|at| holds.is_run(at));
     let rows = html! {
         @for (at, hold) in holds.list.iter().enumerate() {
             @let (word, why) = holds.ending(at);
@@ -162,13 +162,24 @@ fn list(holds: &Holds, now: UnixMillis) -> Markup {
                         span.muted { " as " (holder(user)) }
                     }
                 }
-                @if has_runs { td { (holds.facts(at).due_time.map(text::date).unwrap_or_default()) } }
+                @if has_runs {
+                    td {
+                        @if let Some(due) = holds.facts(at).due_time { (text::date(due)) }
+                        @else if holds.is_run(at) { "requested" }
+                        @if let Some(attempt @ 2..) = holds.note(at).map(|note| note.attempt) {
+                            small { "attempt " (attempt) }
+                        }
+                    }
+                }
                 td { (text::date(hold.acquire_time)) }
                 td { (text::between(hold.acquire_time, hold.end_time.unwrap_or(now))) }
                 td {
-                    @if holds.facts(at).due_time.is_some() { (runs::result(holds, at)) " " }
+                    @if holds.is_run(at) { (runs::result(holds, at)) " " }
                     (badge(word))
                     @if !has_runs { " " span.muted { (why) } }
+                    @if let Some(it) = holds.result(at).filter(|it| !has_runs || it.failed || !it.message.is_empty()) {
+                        small { (result(it)) }
+                    }
                     @if let Some(renewal) = holds.last_renewal(at, now).filter(|_| !has_runs) { small { (renewal) } }
                 }
                 td { code { (hold.token) } }

@@ -1,0 +1,71 @@
+//! The top of the page of a job: its runs, how they went, its runners, and what a viewer can do.
+
+use maud::{Markup, html};
+use tenure_lease::{
+    LeaseState, UnixMillis,
+    engine::{Job, JobState, LeaseView},
+};
+
+use super::{holder, result, runs::Runs};
+use crate::{Right, part::Part, text, verb::JobVerb};
+
+/// Returns the parts, which are empty for a lease without runs.
+pub(super) fn parts(runs: Option<&Runs>, now: UnixMillis) -> Vec<Part> {
+    let view = runs.and_then(|runs| runs.view.as_ref());
+    let has = |test: fn(&Job) -> bool| runs.and_then(Runs::job).is_some_and(test);
+    let is_running = runs.is_some_and(|runs| runs.states(now).contains(&JobState::Running));
+    let verbs = [
+        // Only the runners of a schedule hear of a request.
+        (JobVerb::RUN, has(Job::has_schedules)),
+        (if has(Job::is_paused) { JobVerb::RESUME } else { JobVerb::PAUSE }, true),
+        (JobVerb::CANCEL, is_running || has(|job| job.request != 0 || job.attempts.holds > 0)),
+    ];
+    let mut parts = vec![Part::new("", runs.map(|runs| section(runs, now)).unwrap_or_default())];
+    parts.extend(verbs.map(|(verb, is_possible)| {
+        Part::new("action", view.map(|view| verb.button(view, is_possible)).unwrap_or_default()).needing(Right::Revoke)
+    }));
+    parts.extend([deletion(view), Part::new("", html! { @if runs.is_some() { h2 { "The lease of the job" } } })]);
+    parts
+}
+
+/// Returns the button that deletes a job or a group.
+pub(super) fn deletion(view: Option<&LeaseView>) -> Part {
+    let button = view.map(|view| JobVerb::DELETE.button(view, view.state != LeaseState::Held && view.waiters == 0));
+    Part::new("action", button.unwrap_or_default()).needing(Right::Delete)
+}
+
+fn section(runs: &Runs, now: UnixMillis) -> Markup {
+    let (words, next) = runs.state(now);
+    let results = runs.view.as_ref().and_then(|view| view.work().results.as_ref());
+    html! {
+        div.card.schedule {
+            p { (words) (next) }
+            (runs.row(usize::MAX, now))
+            small { (runs.schedule()) " · Due times are in UTC." }
+        }
+        dl.figures.words {
+            div { dt { "Last run" } dd {
+                @if let Some(results) = results {
+                    (result(&results.last))
+                    small { (text::between(results.last_time, now)) " ago" }
+                    @if results.failures > 1 { small { (text::count(results.failures.into())) " failures in a row" } }
+                } @else { span.muted { "no result" } }
+            } }
+            div { dt { "Last success" } dd {
+                @if let Some(time) = results.and_then(|results| results.last_success_time) {
+                    (text::between(time, now)) " ago" small { (text::date(time)) }
+                } @else { span.muted { "none reported" } }
+            } }
+            div { dt { "Runners" } dd {
+                @if let Some(job) = runs.job().filter(|job| job.has_schedules()) { (runners(job, now)) }
+                @else { span.muted { "not known" } }
+            } }
+        }
+    }
+}
+
+fn runners(job: &Job, now: UnixMillis) -> Markup {
+    let mut names: Vec<&str> = job.runners(now).map(|runner| &*runner.name).collect();
+    names.sort_unstable();
+    html! { (names.len()) small { (holder(&names.join(", "))) } }
+}
