@@ -45,6 +45,7 @@ mod jsonl;
 mod record;
 mod recorder;
 mod sharing;
+mod work;
 
 pub use calls::{Call, HoldChange, Invoke, LeaseState, LeaseView, Outcome, ReleaseOutcome, Return};
 pub use jsonl::{ReadError, json_line};
@@ -54,6 +55,7 @@ pub use record::{
 };
 pub use recorder::Recorder;
 pub use sharing::{Place, Queue, SHARED_HOLDER, Share, Terms};
+pub use work::{BROKEN, GroupSeen, JobSeen};
 
 /// Everything that was recorded in one run.
 #[derive(Clone, Debug, Default, PartialEq)]

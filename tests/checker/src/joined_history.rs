@@ -266,6 +266,8 @@ impl<'h> JoinedHistory<'h> {
                 | HistoryEvent::Successor { .. }
                 | HistoryEvent::Yielding { .. }
                 | HistoryEvent::AlreadyDone { .. }
+                | HistoryEvent::Job(_)
+                | HistoryEvent::Group(_)
                 | HistoryEvent::AcquireAll { .. }
                 | HistoryEvent::AcquiredAll { .. }
                 | HistoryEvent::Queue(_)

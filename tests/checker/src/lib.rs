@@ -25,6 +25,6 @@ mod watch_streams;
 pub use findings::{Findings, Property, Violation};
 pub use history::{History, Record, Recorder};
 pub use joined_history::JoinedHistory;
-pub use properties::ALL;
+pub use properties::{ALL, p21_jobs::JobJudge, p22_healing::GroupJudge};
 pub use report::{Report, ReportLine, judge};
 pub use timeline::html;

@@ -227,7 +227,9 @@ impl Lease {
                 let lasts = if committed.unclaimed { change.duration_ms.min(CLAIM_MS) } else { change.duration_ms };
                 // The placeholder has no deadline.
                 let clock_ms = committed.clock_ms.filter(|_| change.holder != SHARED_HOLDER);
-                let deadline_ms = clock_ms.map(|clock| clock.saturating_add(lasts));
+                let reclaimed = before.filter(|_| change.reason == Some(EndReason::Reclaimed));
+                let inherited = reclaimed.and_then(|hold| hold.deadline_ms);
+                let deadline_ms = clock_ms.map(|clock| clock.saturating_add(lasts)).max(inherited);
                 Some(Hold { holder: change.holder.clone(), token: change.token, deadline_ms, unclaimed })
             }
             ChangeKind::Updated | ChangeKind::Renewed => {

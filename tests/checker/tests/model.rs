@@ -31,7 +31,10 @@ fn example_puts_every_safety_property_to_the_test() {
     // watches, and it demands no bounds of liveness.
     assert_eq!(
         silent,
-        ["P12", "P13", "P14", "P15", "P16", "P17", "P18", "P19", "P20", "W10", "L1", "L2", "L3", "L4", "L5", "L6"],
+        [
+            "P12", "P13", "P14", "P15", "P16", "P17", "P18", "P19", "P20", "P21", "P22", "W10", "L1", "L2", "L3", "L4",
+            "L5", "L6"
+        ],
         "{report}"
     );
 }

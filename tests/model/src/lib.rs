@@ -19,6 +19,7 @@ mod sharing;
 mod state;
 mod stored;
 mod unseen;
+pub mod work;
 
 pub use holder::{DURATION, Holder};
 pub use runs::{Runs, RunsAction, RunsState};

@@ -2,7 +2,10 @@
 
 use std::sync::Arc;
 
-use tenure_lease::{Acquire, Applied, Command, Entry, LeaseKey, LeaseTable, LeaseTime, Options, SessionId};
+use tenure_lease::{
+    Acquire, Applied, Command, Entry, LeaseKey, LeaseTable, LeaseTime, Options, ReleaseBy, SessionId,
+    engine::{self},
+};
 
 use crate::replicated::{ReplicatedTable, raft_leader};
 
@@ -38,7 +41,17 @@ pub(crate) fn apply(table: &mut LeaseTable, command: Option<Command>, options: O
 pub(crate) fn apply_after(table: &mut LeaseTable, ms: u64, commands: Vec<Command>, options: Options) -> Applied {
     let stamp = LeaseTime(table.clock().0 + ms);
     let entry = Entry { proposer: raft_leader(1), stamp, commands, ..Entry::default() };
-    table.apply_with(raft_leader(1), entry, vec![options], false)
+    let mut entry = engine::Entry::from_released(entry, vec![options]);
+    // A shard that is released without a success waits, which `work` explores.
+    for command in &mut entry.commands {
+        if let engine::Command::Release { release, result, .. } = command
+            && let ReleaseBy::Token(token) = release.by
+            && table.key_of_token(token).is_some_and(|key| key.name.contains(':'))
+        {
+            *result = Some(Arc::default());
+        }
+    }
+    table.execute(raft_leader(1), entry, false).released()
 }
 
 /// Returns a request that waits for longer than any path lasts.

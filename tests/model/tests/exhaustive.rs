@@ -1,7 +1,7 @@
 //! Explores the protocol within bounds that take seconds. `cargo run --release -p tenure-model` has wider bounds.
 
 use stateright::{Checker as _, DiscoveryClassification::Counterexample, HasDiscoveries, Model as _};
-use tenure_model::{Bounds, Bug, Protocol, Runs, Several, SeveralBug, Shards, Sharing};
+use tenure_model::{Bounds, Bug, Protocol, Runs, Several, SeveralBug, Shards, Sharing, work};
 
 const CLOCKS: Bounds = Bounds { horizon: 4, ..Bounds::CLOCKS };
 const ANSWERS: Bounds = Bounds { horizon: 3, ..Bounds::ANSWERS };
@@ -116,13 +116,18 @@ where
     println!("noticed after {:?}", checker.assert_any_discovery(claim).into_actions());
 }
 
+#[cfg(tenure_bugs)]
+fn found(explored: Result<usize, &str>) {
+    println!("noticed after this: {}", explored.expect_err("the checker has found nothing"));
+}
+
 /// A process can make only one mistake of the table, so the test starts itself again for each.
 #[cfg(tenure_bugs)]
 #[test]
 fn each_deliberate_mistake_of_the_table_breaks_its_rule() {
     use tenure_model::Rule;
 
-    const MISTAKES: [(&str, fn()); 14] = [
+    const MISTAKES: [(&str, fn()); 22] = [
         ("bug_writer_beside_readers", || notice(SHARES, Rule::Exclusion.claim())),
         ("bug_own_limit_only", || notice(SHARES, Rule::Limits.claim())),
         ("bug_sublease_granted_twice", || notice(SHARES, Rule::GrantedOnce.claim())),
@@ -134,9 +139,17 @@ fn each_deliberate_mistake_of_the_table_breaks_its_rule() {
         ("bug_uneven_shards", || notice(BALANCE, Shards::BALANCED)),
         ("bug_join_moves_all", || notice(BALANCE, Shards::FEW_MOVES)),
         ("bug_shard_not_yielded_but_taken", || notice(BALANCE, Shards::EXCLUSION)),
+        ("bug_reclaim_shortens", || notice(FAULTS, Shards::EXCLUSION)),
         ("bug_grant_uses_run_up", || notice(RUNS, Runs::REMEMBERED)),
         ("bug_done_run_granted", || notice(RUNS, Runs::NOT_AGAIN)),
         ("bug_done_until_forgotten", || notice(RUNS, Runs::REMEMBERED)),
+        ("bug_next_of_old_schedule", || found(work::explore_job(9))),
+        ("bug_pause_made_up", || found(work::explore_job(9))),
+        ("bug_begun_run_dropped", || found(work::explore_job(9))),
+        ("bug_failure_not_counted", || found(work::explore_job(9))),
+        ("bug_hung_run_is_healthy", || found(work::explore_job(9))),
+        ("bug_failing_shard_stays", || found(work::explore_group(8))),
+        ("bug_dead_group_forgotten", || found(work::explore_group(8))),
     ];
     if let Ok(chosen) = std::env::var("TENURE_BUG") {
         let (bug, explore) = MISTAKES.into_iter().find(|(bug, _)| *bug == chosen).expect("the mistake is known");
@@ -154,4 +167,11 @@ fn each_deliberate_mistake_of_the_table_breaks_its_rule() {
         let path = said.lines().find_map(|line| Some(line.split_once("noticed after ")?.1));
         println!("{bug}: {}", path.unwrap_or_else(|| panic!("{bug} goes unnoticed:\n{said}{errors}")));
     }
+}
+
+#[test]
+fn job_makes_its_runs_and_group_heals_and_both_show_their_failures() {
+    let states = [work::explore_job(9), work::explore_group(8)];
+    assert!(states.iter().all(|states| states.is_ok_and(|states| states > 1_000)), "{states:?}");
+    println!("{states:?} states");
 }

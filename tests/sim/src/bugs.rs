@@ -93,9 +93,19 @@ bugs! {
     "bug_uneven_shards" "a worker that has one shard more than its part never yields" Seeds(Shards, 20);
     "bug_join_moves_all" "a join makes workers yield shards that they get back" Seeds(Shards, 20);
     "bug_shard_not_yielded_but_taken" "a shard that must move is revoked" Seeds(Shards, 20);
+    "bug_reclaim_shortens" "a reclaim does not inherit the deadline" Seeds(Shards, 20);
+    "bug_reclaim_given_back" "a reclaim that nobody has received frees the lease" Seeds(Shards, 20);
     "bug_grant_uses_run_up" "a grant marks its due time as done" Seeds(Shards, 20);
     "bug_done_run_granted" "standbys stay in the queue when their due time is done" Seeds(Shards, 20);
     "bug_done_until_forgotten" "snapshots leave out which due time is done" Seeds(Shards, 20);
+    "bug_next_of_old_schedule" "a runner that has missed a change of the schedule writes the next run" LeaseTest("jobs::runner_that_has_missed_a_change_of_the_schedule_writes_nothing");
+    "bug_pause_made_up" "the due times of a pause are granted after it" LeaseTest("jobs::pause_grants_no_due_time_to_any_runner_and_makes_none_up");
+    "bug_begun_run_dropped" "a runner moves past a run that has begun" Seeds(Shards, 20);
+    "bug_failure_not_counted" "a failure counts as a success" Seeds(Shards, 20);
+    "bug_hung_run_is_healthy" "a job is never overdue while a run holds it" Seeds(Shards, 20);
+    "bug_failing_shard_stays" "a shard that has failed goes to its worker again at once" Seeds(Shards, 20);
+    "bug_dead_group_forgotten" "a group is not missed when its last worker has died" LeaseTest("healing::group_is_missed_unless_its_last_worker_has_left");
+    "bug_results_before_version" "a table of version 7 takes up the rules of version 8" LeaseTest("healing::table_of_version_7_grants_a_failed_shard_again_at_once_and_keeps_nothing_of_it");
 }
 
 static CHOSEN: OnceLock<&'static Bug> = OnceLock::new();

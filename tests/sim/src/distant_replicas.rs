@@ -1,5 +1,5 @@
-//! A run without any fault but distance. A cluster whose timing fits the distance is founded, serves, and survives the
-//! loss of its raft leader behind links that drop everything silently.
+//! A run without any fault but distance. A cluster is founded, serves, and survives the loss of its raft leader, which
+//! has several entries under way, behind links that drop everything silently.
 
 use std::{cell::Cell, rc::Rc, sync::Arc, time::Duration};
 
@@ -18,13 +18,14 @@ use crate::{
 
 /// The longest simulated time for one step.
 const STEP_TIMEOUT: Duration = Duration::from_secs(60);
-/// The time after which a cluster with the wrong timing has logged its advice.
-const ADVICE_AFTER: Duration = Duration::from_secs(20);
 /// The number of leases that are granted and released before a step counts as done.
-const SERVED: u32 = 3;
+const SERVED: u32 = 3 * USERS;
+/// The number of users that write side by side.
+const USERS: u32 = 12;
+/// The number of entries that are under way when the raft leader is lost.
+const UNDER_WAY: u64 = 3;
 
-/// Runs the cluster, once in a process. `fits`: the timing is made for the distance. Otherwise it is the default, and
-/// the run only shows what the replicas log.
+/// Runs the cluster, once in a process. `fits`: the timing is configured for the distance. Otherwise it is the default.
 ///
 /// # Errors
 /// The cluster did not complete a step in time.
@@ -70,15 +71,10 @@ pub(crate) fn run(one_way: Duration, fits: bool) -> anyhow::Result<()> {
         println!("{what}: after {:?}", sim.elapsed() - begun);
         Ok(())
     };
-    if !fits {
-        while sim.elapsed() < ADVICE_AFTER {
-            sim.step().map_err(|error| anyhow::anyhow!("a simulated program failed: {error}"))?;
-        }
-        return Ok(());
-    }
     until(&mut sim, "the cluster is founded and serves", &|| served.get() >= SERVED)?;
     let first = committed.leader();
-    let lost = &machines.iter().find(|machine| machine.id == first).context("the raft leader is one of them")?.name;
+    let Machine { name: lost, disk, .. } = machines.iter().find(|it| it.id == first).context("no raft leader")?;
+    until(&mut sim, "entries overlap", &|| disk.last_index() >= committed.newest() + UNDER_WAY)?;
     let others: Vec<&str> = names.iter().filter(|name| *name != lost).map(String::as_str).chain(["user"]).collect();
     others.iter().for_each(|other| sim.partition(lost.as_str(), *other));
     served.set(0);
@@ -86,19 +82,28 @@ pub(crate) fn run(one_way: Duration, fits: bool) -> anyhow::Result<()> {
         committed.leader() != first && served.get() >= SERVED
     })?;
     others.iter().for_each(|other| sim.repair(lost.as_str(), *other));
-    until(&mut sim, "the one that was lost is back", &|| committed.all_agree(&names))
+    let missed = committed.newest();
+    until(&mut sim, "the one that was lost is back", &|| committed.progress(&names).iter().all(|at| *at >= missed))
 }
 
 /// Acquires and releases leases for ever.
 async fn serve(user: UserMachine, seed: u64, served: Rc<Cell<u32>>) -> turmoil::Result {
     let client = user.default_client(seed)?;
-    for n in 0_u32.. {
-        if let Ok(lease) =
-            client.lease(format!("far-{n}")).namespace(NAMESPACE).duration(Duration::from_secs(30)).acquire().await
-            && lease.release().await.is_ok()
-        {
-            served.set(served.get() + 1);
+    let one_user = async |user: u32| {
+        for n in 0_u32.. {
+            tokio::time::sleep(Duration::from_millis(5) * user).await;
+            if let Ok(lease) = client
+                .lease(format!("far-{user}-{n}"))
+                .namespace(NAMESPACE)
+                .duration(Duration::from_secs(30))
+                .acquire()
+                .await
+                && lease.release().await.is_ok()
+            {
+                served.set(served.get() + 1);
+            }
         }
-    }
+    };
+    futures::future::join_all((0..USERS).map(one_user)).await;
     Ok(())
 }

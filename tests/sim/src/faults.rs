@@ -25,6 +25,8 @@ pub(crate) struct Faults {
     users: Vec<UserMachine>,
     /// The fault of each kind that is under way, or the time of the next one.
     slots: [Slot; 5],
+    /// The time at which a user is restarted while a link holds its requests back.
+    restart: Option<(u64, usize)>,
     /// The number of faults so far.
     pub(crate) count: u64,
 }
@@ -82,6 +84,7 @@ impl Faults {
             machines: machines.to_vec(),
             users: users.to_vec(),
             slots,
+            restart: None,
             count: 0,
         }
     }
@@ -94,6 +97,11 @@ impl Faults {
     /// Ends the faults that are due, and begins new ones unless `hold_off` is set.
     pub(crate) fn step(&mut self, sim: &mut Sim<'_>, hold_off: bool) {
         let now = nanoseconds(sim.elapsed());
+        if let Some((_, user)) = self.restart.take_if(|(at, _)| *at <= now) {
+            sim.crash(self.users[user].name());
+            self.run.machine_died(self.users[user].name(), now);
+            sim.bounce(self.users[user].name());
+        }
         for at in 0..self.slots.len() {
             match &self.slots[at].active {
                 Some(active) if now >= active.until => self.heal(sim, at, now),
@@ -106,6 +114,7 @@ impl Faults {
 
     /// Ends every fault for good.
     pub(crate) fn heal_all(&mut self, sim: &mut Sim<'_>) {
+        self.restart = None;
         let now = nanoseconds(sim.elapsed());
         for at in 0..self.slots.len() {
             self.heal(sim, at, now);
@@ -130,7 +139,11 @@ impl Faults {
     }
 
     fn crash_disk(&self, at: usize, now: u64) {
-        let loss = self.machines[at].disk.crash();
+        let Machine { id, disk, .. } = &self.machines[at];
+        if *id == self.committed.leader() && disk.last_index() >= self.committed.newest() + 2 {
+            self.run.covered("raft leader lost with several entries under way");
+        }
+        let loss = disk.crash();
         if loss.records > 0 {
             self.run.covered("records lost in a crash");
         }
@@ -280,6 +293,14 @@ impl Faults {
     fn user(&mut self, sim: &mut Sim<'_>, now: u64) -> (&'static str, Vec<String>, Duration, Undo) {
         let at = self.rng.random_range(0..self.users.len());
         let name = self.users[at].name().to_owned();
+        if self.rng.random_bool(0.3) {
+            // Whatever the process sends to one replica arrives when the next process is at work.
+            let (target, length) = (self.target(), self.length(1_000, 8_000));
+            let replica = self.machines[target].name.clone();
+            sim.hold(name.as_str(), replica.as_str());
+            self.restart = Some((now + nanoseconds(length) / 4, at));
+            return ("late requests", vec![name.clone()], length, Undo::Links(vec![(name, replica)]));
+        }
         sim.crash(name.as_str());
         self.run.machine_died(&name, now);
         ("kill", vec![name], self.length(10, 3_000), Undo::StartUser(at))

@@ -113,8 +113,9 @@ fn broken(run: &Output) -> Option<String> {
 fn lease_test(bug: &'static Bug, test: &str) -> anyhow::Result<Search> {
     let cargo = std::env::var("CARGO").unwrap_or_else(|_| "cargo".into());
     let mut command = Command::new(cargo);
-    command.current_dir(env!("CARGO_MANIFEST_DIR"));
-    command.args(["test", "--locked", "-p", "tenure-lease", "--test", "rules", "--", "--exact", test]);
+    // With the default members of the workspace, this uses what `cargo test` has built.
+    command.current_dir(concat!(env!("CARGO_MANIFEST_DIR"), "/../.."));
+    command.args(["test", "--locked", "--test", "rules", "--", "--exact", test]);
     command.env("TENURE_BUG", bug.name);
     let output = command.output().context("cannot start cargo")?;
     let text = String::from_utf8_lossy(&output.stdout);

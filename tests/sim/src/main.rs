@@ -30,6 +30,7 @@ mod trace;
 mod users;
 mod verdict;
 mod vote_loss_trap;
+mod work;
 
 use std::{ops::Range, path::PathBuf, process::ExitCode};
 
@@ -61,7 +62,7 @@ struct Args {
     /// cuts off its raft leader.
     #[arg(long, group = "what", value_name = "MS")]
     far: Option<u64>,
-    /// Keeps the default timing, only to see what the replicas log. Goes with `--far` and `--verbose`.
+    /// Keeps the default timing, which follows the measured round trip. Goes with `--far`.
     #[arg(long)]
     untimed: bool,
     /// Makes this mistake. Goes with `--seed` and `--seeds`.

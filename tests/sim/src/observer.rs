@@ -11,8 +11,9 @@ use std::{
 };
 
 use parking_lot::Mutex;
-use tenure_checker::history::{Committed, HistoryEvent};
+use tenure_checker::history::{Committed, GroupSeen, HistoryEvent};
 use tenure_lease::{Applied, EndReason, Event, EventKind, LeaseTable, NoticeKind, RaftLeaderId, Scope, Selector};
+use tenure_model::work;
 use tenure_server::ApplyObserver;
 
 use crate::{
@@ -57,6 +58,11 @@ impl CommittedLog {
         self.state.lock().leader.node
     }
 
+    /// Returns the index of the newest entry that any replica has applied.
+    pub(crate) fn newest(&self) -> u64 {
+        self.state.lock().newest
+    }
+
     /// Returns the number of the newest change.
     pub(crate) fn revision(&self) -> u64 {
         self.state.lock().revision
@@ -98,20 +104,38 @@ impl CommittedLog {
         if applied.notices.iter().any(|notice| notice.kind == NoticeKind::Moved) {
             self.run.covered("waiter moved to another replica");
         }
+        self.work(state, table);
         for event in &applied.events {
             if event.revision <= state.revision {
                 self.run.violation(now(), "revision", format!("revision {} after {}", event.revision, state.revision));
             }
             state.revision = event.revision;
-            self.event(state, event, leader, within, table);
+            if &*event.lease.namespace != work::NAMESPACE {
+                self.event(state, event, leader, within, table);
+            }
         }
         if self.run.plan.has_terms() {
-            for queue in state.queues.next(index, table, applied) {
+            for queue in
+                state.queues.next(index, table, applied).into_iter().filter(|it| !it.lease.starts_with(work::NAMESPACE))
+            {
                 self.run.record(HistoryEvent::Queue(queue));
             }
             if table.counts().preemptions > 0 && !std::mem::replace(&mut state.has_preempted, true) {
                 self.run.covered("yield for a higher priority");
             }
+        }
+    }
+
+    /// Records what an entry has made of the job with a record, and of the group with broken workers.
+    fn work(&self, state: &State, table: &LeaseTable) {
+        let events = table.event_views_after(state.revision.max(table.watch_floor())).unwrap_or_default();
+        events.iter().filter_map(work::job_seen).for_each(|seen| self.run.record(HistoryEvent::Job(seen)));
+        // The SDK leaves a group when it gives up, so only the model judges one without workers.
+        if let Some(mut seen) = work::group_seen(table, &events) {
+            if seen.workers.is_empty() {
+                seen = GroupSeen::default();
+            }
+            self.run.record(HistoryEvent::Group(seen));
         }
     }
 

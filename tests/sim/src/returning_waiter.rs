@@ -76,7 +76,7 @@ async fn open(asked: &AcquireCall, (_, channel): &Replica) -> Result<Streaming<A
 /// Repeats the request, and reads its stream until the decision.
 async fn wait(user: &User, asked: &AcquireCall, replica: &Replica) -> Outcome {
     let op = user.begin(Some(&replica.0), asked.call());
-    // The end of the first stream may detach the waiter.
+    // The end of the first stream may come before this call, and detach the waiter until then.
     user.environment.record(HistoryEvent::Detached { op });
     let decided = timeout(ANSWER_TIMEOUT / 2, async {
         let mut answers = open(asked, replica).await?;

@@ -42,7 +42,8 @@ pub(crate) struct Broken {
 }
 
 /// The things that a campaign must have seen.
-pub(crate) const COVERED: [&str; 41] = [
+pub(crate) const COVERED: [&str; 45] = [
+    "raft leader lost with several entries under way",
     "expiry by a new raft leader",
     "renewal during a change of raft leader",
     "snapshot installed with live leases",
@@ -80,8 +81,11 @@ pub(crate) const COVERED: [&str; 41] = [
     "several leases denied",
     "shard asked to yield",
     "shard reclaimed",
+    "request of an earlier life answered",
     "request that fits no group refused",
     "run completed",
+    "run of a record completed",
+    "shard failed",
     "run already done",
     "completion came too late",
 ];

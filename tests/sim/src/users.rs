@@ -19,6 +19,7 @@ use crate::{
     plan::{Plan, Work},
     reads, replica, returning_waiter,
     run_state::RunState,
+    work,
 };
 
 /// The namespace of every lease in a simulation.
@@ -200,8 +201,11 @@ fn tasks_with_terms(user: &impl Fn(&str) -> User, machine: &str) -> Vec<JoinHand
 fn tasks_with_shards(user: &impl Fn(&str) -> User, machine: &str, shards: u32) -> Vec<JoinHandle<()>> {
     vec![
         spawn_local(user("worker").work_on_shards(machine.to_owned(), shards)),
+        spawn_local(user("late").outlive_requests(machine.to_owned(), shards)),
         spawn_local(user("run").run_job()),
         spawn_local(user("script").run_job_by_hand()),
+        spawn_local(work::run_job(user("cron"))),
+        spawn_local(work::work(user("heal"), machine != "c1")),
         spawn_local(reads::read(user("read"))),
         match machine {
             "c1" => spawn_local(user("watch").watch_shards()),

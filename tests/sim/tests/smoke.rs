@@ -41,20 +41,12 @@ fn the_same_seed_is_the_same_run_to_the_byte() {
 #[test]
 fn replicas_far_from_each_other_elect_serve_and_survive_the_loss_of_one() {
     for one_way_ms in ["25", "50", "100", "200", "250"] {
-        let mut command = sim();
-        command.args(["--far", one_way_ms]);
-        run(command);
+        for timing in [None, Some("--untimed")] {
+            let mut command = sim();
+            command.args(["--far", one_way_ms]).args(timing);
+            run(command);
+        }
     }
-}
-
-#[test]
-fn replicas_too_far_for_their_timing_say_what_to_configure() {
-    let output = sim().args(["--far", "250", "--untimed", "--verbose"]).output().expect("it starts");
-    let text = String::from_utf8_lossy(&output.stdout);
-    let advice: Vec<&str> = text.lines().filter(|line| line.contains("raft.election_min")).collect();
-    // The simulated network opens a connection in half a round trip, so a distance of 500 ms there and back is measured
-    // as 375 ms.
-    assert!(advice.iter().any(|line| line.contains("1200ms")), "{advice:?}");
 }
 
 #[test]

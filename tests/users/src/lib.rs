@@ -8,6 +8,7 @@
 //! witness of its own correctness.
 
 mod competing;
+mod earlier_life;
 mod environment;
 pub mod from_wire;
 mod holding;

@@ -61,7 +61,12 @@ impl<E: Environment> User<E> {
             };
             for _ in 0..self.rng.random_range(1..4) {
                 self.pause(300).await;
-                let request = v1::CompleteRequest { namespace: asked.namespace.clone(), name: JOB.into(), token };
+                let request = v1::CompleteRequest {
+                    namespace: asked.namespace.clone(),
+                    name: JOB.into(),
+                    token,
+                    ..Default::default()
+                };
                 match self.rng.random_range(0..5) {
                     0 => drop(self.acquire_on(&asked, terms, false).await),
                     1 => drop(self.release(JOB, token).await),

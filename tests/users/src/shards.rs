@@ -13,10 +13,9 @@ use tokio::{
 use crate::{Environment, User, holding::LOOK_EVERY, terms::GROUP};
 
 /// The time that every worker names to step down.
-const DRAIN_MS: u64 = 600;
-/// The duration of every shard. It is not longer than the time for a claim, so a reclaim that arrives after the death of
-/// its process gives no shard to another worker before the deadline of the hold that it has ended.
-const DURATION: Duration = Duration::from_millis(1_500);
+pub(crate) const DRAIN_MS: u64 = 600;
+/// The duration of every shard. It is longer than the time for a claim, so a reclaim has a deadline to inherit.
+pub(crate) const DURATION: Duration = Duration::from_millis(3_000);
 
 impl<E: Environment> User<E> {
     /// Is a worker in a group of `count` shards until the run ends, and leaves or restarts now and then. All processes

@@ -4,6 +4,7 @@
 use serde::{Deserialize, Serialize};
 
 use super::{
+    GroupSeen, JobSeen,
     calls::{Invoke, Return},
     sharing::{Queue, Terms},
 };
@@ -153,6 +154,10 @@ pub enum HistoryEvent {
     },
     /// The queue of a lease after a log entry.
     Queue(Queue),
+    /// The one job with a record, after a change.
+    Job(JobSeen),
+    /// The one group with broken workers, after a log entry.
+    Group(GroupSeen),
     /// A remark for people who read the history.
     Note {
         /// The node that makes the remark.

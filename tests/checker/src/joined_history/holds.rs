@@ -92,8 +92,13 @@ pub(super) fn of<'h>(joined: &JoinedHistory<'h>) -> Holds<'h> {
             learn_from_view(&mut holds, op.answered, view);
         }
     }
-    // A later token of the same lease proves that every earlier hold is over.
     for of_lease in holds.values_mut() {
+        let mut inherited = 0;
+        for hold in of_lease.values_mut().filter(|hold| hold.latest_deadline != 0) {
+            hold.latest_deadline = hold.latest_deadline.max(inherited);
+            inherited = if hold.reason == Some(EndReason::Reclaimed) { hold.latest_deadline } else { 0 };
+        }
+        // A later token of the same lease proves that every earlier hold is over.
         let mut later: Option<u64> = None;
         for hold in of_lease.values_mut().rev() {
             if let Some(at) = later {

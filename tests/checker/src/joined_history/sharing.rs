@@ -4,7 +4,7 @@
 use std::collections::{BTreeMap, HashMap};
 
 use super::parent;
-use crate::history::{History, HistoryEvent, Queue, Terms};
+use crate::history::{GroupSeen, History, HistoryEvent, JobSeen, Queue, Terms};
 
 /// One call for several leases.
 #[derive(Clone, Debug)]
@@ -22,6 +22,10 @@ pub struct SetCall<'h> {
 pub struct Sharing<'h> {
     /// The queues with their times, in the order of the log.
     pub queues: Vec<(u64, &'h Queue)>,
+    /// The states of the job with a record, in the order of the log.
+    pub job: Vec<(u64, &'h JobSeen)>,
+    /// The states of the group with broken workers, in the order of the log.
+    pub group: Vec<(u64, &'h GroupSeen)>,
     /// The first time at which a holder heard of a yield, by token.
     pub yields_heard: BTreeMap<u64, u64>,
     /// The runners that heard that their due time is done: time, lease and holder name.
@@ -49,6 +53,8 @@ impl<'h> Sharing<'h> {
                 HistoryEvent::Yielding { token } => {
                     sharing.yields_heard.entry(*token).or_insert(at);
                 }
+                HistoryEvent::Job(seen) => sharing.job.push((at, seen)),
+                HistoryEvent::Group(seen) => sharing.group.push((at, seen)),
                 HistoryEvent::AlreadyDone { lease, holder } => sharing.already_done.push((at, lease, holder)),
                 HistoryEvent::AcquireAll { holder, leases } => {
                     sharing.sets.insert(holder, SetCall { sent: at, leases, answer: None });

@@ -10,7 +10,7 @@ use std::collections::BTreeMap;
 
 use crate::{
     findings::{Findings, Property},
-    history::Call,
+    history::{Call, EndReason},
     joined_history::{BeliefInterval, JoinedHistory},
     text,
 };
@@ -62,7 +62,11 @@ fn check(history: &JoinedHistory<'_>, findings: &mut Findings) {
 fn taken_by_force(history: &JoinedHistory<'_>, earlier: &BeliefInterval<'_>, later: &BeliefInterval<'_>) -> bool {
     // The answer to a revoked holder may arrive after that to the next one.
     let is_late = later.belief.token < earlier.belief.token;
-    if history.was_revoked(&earlier.belief.lease, earlier.belief.token)
+    // A revocation also ends the deadline that a reclaim has inherited.
+    let holds = history.holds.get(earlier.belief.lease.as_str()).filter(|it| it.contains_key(&earlier.belief.token));
+    let heir = holds
+        .and_then(|it| it.range(earlier.belief.token..).find(|(_, hold)| hold.reason != Some(EndReason::Reclaimed)));
+    if history.was_revoked(&earlier.belief.lease, heir.map_or(earlier.belief.token, |(token, _)| *token))
         || (is_late && history.was_revoked(&later.belief.lease, later.belief.token))
     {
         return true;

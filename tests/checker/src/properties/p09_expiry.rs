@@ -2,6 +2,7 @@
 //!
 //! Every replica decides an expiry from the log alone, so the log must justify it: the entry's clock has passed the
 //! deadline, counted from the latest renewal before it. This is P3 without any tolerance for clocks, seen from inside.
+//! A reclaim inherits the deadline of the hold that it ends.
 //!
 //! A former raft leader whose entries still take effect would break it, and so would a new one that starts its clock
 //! behind the log, or that proposes an expiry from a list that it made before a renewal.
@@ -57,7 +58,7 @@ fn check(history: &JoinedHistory<'_>, findings: &mut Findings) {
         let _ = lease.apply(committed);
         if let (Some(shown), Some(hold)) = (committed.deadline_ms, lease.hold())
             && let Some(deadline) = hold.deadline_ms
-            && !hold.unclaimed
+            && (!hold.unclaimed || change.reason == Some(EndReason::Reclaimed))
         {
             findings.check(shown >= deadline, *at, &change.lease, || {
                 format!(
@@ -88,6 +89,23 @@ mod tests {
             change(ChangeKind::Renewed, 2, "a", 1),
         );
         history
+    }
+
+    #[test]
+    fn reclaim_that_shortens_the_deadline_is_found() {
+        let expires_at = |clock| {
+            let (mut history, mut reclaim) =
+                (held(), ended(ChangeKind::Acquired, 3, "a", 3, "a", EndReason::Reclaimed));
+            reclaim.duration_ms = 100;
+            history.stamped(2, 700, reclaim).stamped(
+                3,
+                clock,
+                ended(ChangeKind::Expired, 4, "", 3, "a", EndReason::Expired),
+            );
+            history
+        };
+        expires_at(1601).passes("P9");
+        expires_at(801).fails("P9");
     }
 
     #[test]

@@ -102,14 +102,17 @@ fn agreed_yields(history: &JoinedHistory<'_>) -> HashSet<u64> {
         let (lease, sharing) = (&step.queue.lease, &history.sharing);
         for change in step.changes.iter().map(|committed| &committed.change) {
             let holder = sharing.terms(lease, &change.holder);
-            let may_preempt = |place: &Place| {
-                let terms = sharing.terms(lease, &place.holder);
-                let waited = step.queue.clock_ms.saturating_sub(place.since_ms.unwrap_or(0));
-                (terms.priority > holder.priority || place.successor)
-                    && terms.preempt_after_ms.is_some_and(|after| waited >= after)
+            let waited = |place: &Place| step.queue.clock_ms.saturating_sub(place.since_ms.unwrap_or(0));
+            let queued = step.before.iter().chain(&step.queue.waiters).map(|place| (&place.holder, waited(place)));
+            // A waiter that joins and is granted within one entry is in neither queue.
+            let later = step.changes.iter().map(|it| &it.change).filter(|it| it.revision > change.revision);
+            let granted = later.filter(|it| it.kind == ChangeKind::Acquired).map(|it| (&it.holder, 0));
+            let may_preempt = |(waiter, waited): (&String, u64)| {
+                let terms = sharing.terms(lease, waiter);
+                terms.priority > holder.priority && terms.preempt_after_ms.is_some_and(|after| waited >= after)
             };
             let consents = holder.drain_ms.is_some() && sublease_number(&change.lease).is_none();
-            if consents && step.before.iter().chain(&step.queue.waiters).any(may_preempt) {
+            if consents && queued.chain(granted).any(may_preempt) {
                 agreed.insert(change.revision);
             }
         }
@@ -236,6 +239,20 @@ mod tests {
         preempted(Some(200), 0, Some(100)).fails("P17");
         preempted(Some(200), 1, Some(101)).fails("P17");
         preempted(Some(200), 1, None).fails("P17");
+    }
+
+    #[test]
+    fn waiter_that_is_granted_in_the_entry_of_its_join_may_have_preempted() {
+        let preempted = |after| {
+            let mut history = asked(1000);
+            history.terms("a", Terms { drain_ms: Some(200), ..Terms::default() });
+            history.terms("b", Terms { priority: 1, preempt_after_ms: Some(after), ..Terms::default() });
+            history.at(100, at(100, ended(ChangeKind::Acquired, 4, "b", 4, "a", EndReason::Revoked), 1100, None));
+            history.queue(100, 2, 4, &[]);
+            history
+        };
+        preempted(0).passes("P17");
+        preempted(1).fails("P17");
     }
 
     #[test]

@@ -4,7 +4,8 @@
 //! is free, and counts that differ by more than 1 lead to a yield. The table asks only a worker to yield that has more
 //! than its part, and grants only to one that has less than its part or the fewest. Shards of a worker that is detached
 //! are left alone. So a join moves only what the new worker gets, a leave moves only what the worker had, and a restart
-//! with reclaim or a change of raft leader moves nothing, as long as no hold runs out.
+//! with reclaim or a change of raft leader moves nothing, as long as no hold runs out. While a shard heals, P22 counts
+//! instead.
 //!
 //! A table that leaves one worker two shards ahead of another would break it, and so would one that deals all shards
 //! anew at a join. P1 finds two workers on one shard, and P6 finds a shard that was taken instead of yielded.
@@ -27,6 +28,8 @@ pub(super) const PROPERTY: Property = Property {
 
 /// The time for which a join may delay grants and yields, in milliseconds of lease clock.
 const PAUSE_MS: u64 = 2_000;
+/// The time for which a shard that was released early is outside the balance after its next grant.
+const TRIAL_MS: u64 = 10_000;
 /// The largest number of workers that may have come or gone within an entry whose moves are judged.
 const MAX_UNCERTAIN: usize = 6;
 
@@ -36,13 +39,39 @@ struct Group<'h> {
     holders: Holders<'h>,
     /// The lease clock of the newest join.
     joined_ms: u64,
+    /// The end of the trial of each shard that its worker has released unasked; `None` until its next grant.
+    trials: BTreeMap<u32, Option<u64>>,
+    /// The number of times that each shard has expired or was released unasked.
+    strikes: BTreeMap<u32, u32>,
+}
+
+impl Group<'_> {
+    /// Tells whether a shard may wait or be on trial during an entry, or a worker may have lost its share.
+    fn is_healing(&mut self, step: &Step<'_, '_>) -> bool {
+        for change in step.changes.iter().map(|committed| &committed.change) {
+            let Some(number) = sublease_number(&change.lease) else { continue };
+            let is_unasked = change.reason == Some(EndReason::Released)
+                && self.holders.subleases.get(&number).is_none_or(|held| held.yield_at_ms.is_none())
+                && step.before.iter().any(|place| place.holder == change.previous_holder);
+            *self.strikes.entry(number).or_default() +=
+                u32::from(is_unasked || change.reason == Some(EndReason::Expired));
+            if is_unasked {
+                self.trials.insert(number, None);
+            } else if change.kind == ChangeKind::Acquired {
+                self.trials.entry(number).and_modify(|end| *end = end.or(Some(step.queue.clock_ms + TRIAL_MS)));
+            }
+        }
+        let is_healing = !self.trials.is_empty() || self.strikes.values().any(|strikes| *strikes > 3);
+        self.trials.retain(|_, end| end.is_none_or(|end| step.queue.clock_ms < end));
+        is_healing
+    }
 }
 
 /// The shards that count for each attached worker. One that yields counts for nobody.
 #[derive(Debug)]
 struct Division<'h> {
     counts: BTreeMap<&'h str, usize>,
-    /// The number of shards that these workers divide: all that no other holder keeps.
+    /// The number of shards that these workers divide: all, also those that other holders still keep.
     shards: usize,
 }
 
@@ -50,10 +79,7 @@ impl<'h> Division<'h> {
     fn of(shards: u32, workers: impl Iterator<Item = &'h str>, holders: &Holders<'h>) -> Self {
         let mut division = Self { counts: workers.map(|worker| (worker, 0)).collect(), shards: shards as usize };
         for held in holders.subleases.values().filter(|held| held.yield_at_ms.is_none()) {
-            match division.counts.get_mut(held.change.holder.as_str()) {
-                Some(count) => *count += 1,
-                None => division.shards = division.shards.saturating_sub(1),
-            }
+            division.counts.entry(held.change.holder.as_str()).and_modify(|count| *count += 1);
         }
         division
     }
@@ -72,8 +98,7 @@ impl<'h> Division<'h> {
     }
 
     fn is_even(&self) -> bool {
-        let (least, most) = (self.counts.values().min(), self.counts.values().max());
-        least.zip(most).is_none_or(|(least, most)| most - least <= 1)
+        !self.counts.keys().any(|worker| self.has_too_many(worker))
     }
 }
 
@@ -93,6 +118,9 @@ fn check(history: &JoinedHistory<'_>, findings: &mut Findings) {
         let mut places = step.before.iter().chain(&step.queue.waiters);
         let Some(shards) = places.find_map(|place| history.sharing.terms(lease, &place.holder).shards) else { return };
         has_one_place_each(findings, step);
+        if group.is_healing(step) {
+            return group.holders.clone_from(step.holders);
+        }
         // Without waiters before the entry, changes may have been made that no step has shown.
         if !step.queue.may_reattach && !step.before.is_empty() {
             for committed in &step.changes {

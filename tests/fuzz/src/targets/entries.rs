@@ -16,11 +16,11 @@ pub(super) const TARGET: Target = Target {
 
 fn run(input: &[u8]) -> bool {
     // The first byte, which chooses a type of message in other targets, has no meaning here.
-    let Some(Ok((entry, options))) = input.get(1..).map(server::entry) else { return false };
+    let Some(Ok((entry, format))) = input.get(1..).map(server::entry) else { return false };
     let (mut one, mut other) = (table::sample_for(input), table::sample_for(input));
     let stamp = entry.stamp;
-    let first = one.apply_with(entry.proposer, entry.clone(), options.clone(), true);
-    let second = other.apply_with(entry.proposer, entry, options, true);
+    let first = table::apply(&mut one, entry.clone(), format);
+    let second = table::apply(&mut other, entry, format);
     assert_eq!(
         (&first.outcomes, &first.events, &first.notices),
         (&second.outcomes, &second.events, &second.notices),

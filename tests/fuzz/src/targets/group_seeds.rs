@@ -58,7 +58,7 @@ fn run(holder: &str, number: u64) -> Kind {
 }
 
 fn complete(token: u64) -> Kind {
-    Kind::Complete(peer::Complete { key: key("report"), token })
+    Kind::Complete(peer::Complete { key: key("report"), token, ..Default::default() })
 }
 
 /// Returns commands that work on the table of [`sample_entries`].
@@ -86,7 +86,15 @@ fn requests() -> NamedInputs {
     let join = v1::AcquireRequest { name: "mail".into(), shards: 4, reclaim: true, drain: seconds(2), ..plain.clone() };
     let once = v1::AcquireRequest { name: "report".into(), due_time: due_time(), wait_for: seconds(30), ..plain };
     let complete = v1::CompleteRequest { name: "report".into(), token: RUN, ..Default::default() };
+    let next = Some(v1::NextRun { due_time: due_time(), ..Default::default() });
+    let result = Some(v1::HoldResult { failed: true, code: 42, message: "disk full".into() });
+    let cancel =
+        v1::UpdateJobRequest { name: "report".into(), action: 6, runner: "runner".into(), ..Default::default() };
+    let attend = v1::UpdateJobRequest { action: 1, schedules: vec!["@daily".into()], next, ..cancel.clone() };
     vec![
+        ("complete-result", with_kind(13, &v1::CompleteRequest { result, next, ..complete.clone() }.encode_to_vec())),
+        ("job-attend", with_kind(14, &attend.encode_to_vec())),
+        ("job-cancel", with_kind(14, &cancel.encode_to_vec())),
         ("acquire-shards", with_kind(0, &join.encode_to_vec())),
         ("acquire-due-time", with_kind(0, &once.encode_to_vec())),
         ("complete", with_kind(13, &complete.encode_to_vec())),

@@ -87,7 +87,8 @@ fn check_limits(command: &Command) {
             durations_ms.iter().filter(|ms| **ms != 0).for_each(|ms| check_duration(*ms));
             keys.iter().filter(|key| !key.name.is_empty()).for_each(|key| check_any_name(Some(key)));
         }
-        Kind::Release(Release { key, token, holder, request_id, undelivered, successor }) => {
+        Kind::Release(Release { key, token, holder, request_id, undelivered, successor, result }) => {
+            assert!(result.as_ref().is_none_or(|result| result.message.len() <= 256 && *token != 0));
             (if *token == 0 { check_name } else { check_any_name })(key.as_ref());
             assert!(successor.len() <= 256 && (successor.is_empty() || *token != 0));
             assert!(!undelivered, "only a replica may mark a release as undelivered");
@@ -108,6 +109,10 @@ fn check_limits(command: &Command) {
         Kind::Complete(complete) => {
             check_any_name(complete.key.as_ref());
             assert_ne!(complete.token, 0);
+        }
+        Kind::UpdateJob(job) => {
+            check_name(job.key.as_ref());
+            assert!(job.runner.len() <= 256 && job.schedules.len() <= 8 && job.schedules.concat().len() <= 4096);
         }
         Kind::SetData(set) => check_any_name(set.key.as_ref()),
         Kind::KeepSession(_) | Kind::Detach(_) | Kind::Replace(_) | Kind::SetLimits(_) | Kind::Bootstrap(_) => {

@@ -28,7 +28,7 @@ pub(super) fn of(target: &str) -> NamedInputs {
 
 /// Encodes the entry that adds a semaphore with waiters, a yield and a preemption to the sample table.
 pub(super) fn sample_entry() -> Vec<u8> {
-    let room = peer::SetLimits { leases_per_namespace: 12, waiters_per_lease: 6, finish_upgrade: false };
+    let room = peer::SetLimits { leases_per_namespace: 12, waiters_per_lease: 6, ..Default::default() };
     let ranked = peer::Terms { priority: 5, preempt_after_ms: Some(1_500), drain_ms: Some(700), ..Default::default() };
     let commands = [
         Kind::SetLimits(room),

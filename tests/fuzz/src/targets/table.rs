@@ -6,7 +6,10 @@ use std::{
     sync::{Arc, LazyLock},
 };
 
-use tenure_lease::{Entry, Labels, LeaseTable, LeaseTime, MAX_AHEAD_MS, RaftLeaderId, Scope, Selector, UnixMillis};
+use tenure_lease::{
+    Entry, Labels, LeaseTable, LeaseTime, MAX_AHEAD_MS, RaftLeaderId, Scope, Selector, UnixMillis,
+    engine::{self},
+};
 use tenure_proto::peer::v1 as peer;
 use tenure_server::fuzzing as server;
 
@@ -59,16 +62,24 @@ pub(super) fn check_aging(mut table: LeaseTable) {
 pub(super) fn sample() -> LeaseTable {
     let mut table = LeaseTable::new();
     for entry in seeds::entries() {
-        table.apply(entry.proposer, entry, false);
+        table.execute(entry.proposer, entry, false);
     }
     table
+}
+
+/// Applies an entry by the rules of its format, if that is 7 or later.
+pub(super) fn apply(table: &mut LeaseTable, entry: engine::Entry, format: u32) -> engine::Applied {
+    if format >= 7 {
+        table.use_version(format);
+    }
+    table.execute(entry.proposer, entry, true)
 }
 
 /// Returns the sample table after it has got subleases, priorities and yields.
 pub(super) fn shared_sample() -> LeaseTable {
     static ENTRY: LazyLock<Vec<u8>> = LazyLock::new(shared_seeds::sample_entry);
-    let (mut table, (entry, options)) = (sample(), server::entry(&ENTRY).expect("a written entry can be read"));
-    table.apply_with(entry.proposer, entry, options, false);
+    let (mut table, (entry, format)) = (sample(), server::entry(&ENTRY).expect("a written entry can be read"));
+    apply(&mut table, entry, format);
     assert!(table.subleases_held() == 2 && table.counts().yields == 1, "the sample has what it is meant to have");
     table
 }
@@ -78,8 +89,8 @@ pub(super) fn group_sample() -> LeaseTable {
     static ENTRIES: LazyLock<[Vec<u8>; 2]> = LazyLock::new(group_seeds::sample_entries);
     let mut table = LeaseTable::new();
     for bytes in &*ENTRIES {
-        let (entry, options) = server::entry(bytes).expect("a written entry can be read");
-        table.apply_with(entry.proposer, entry, options, false);
+        let (entry, format) = server::entry(bytes).expect("a written entry can be read");
+        apply(&mut table, entry, format);
     }
     let has_run = table.key_of_token(group_seeds::RUN).is_some_and(|key| &*key.name == "report");
     assert!(has_run && table.subleases_held() == 4 && table.counts().completions == 1, "the sample is complete");
@@ -103,10 +114,10 @@ pub(super) fn check_commands(commands: &[peer::Command]) {
     // The clocks of all samples stand at 2,000.
     let stamp = LeaseTime(2_005);
     let logged = server::entry_bytes(RAFT_LEADER, stamp, commands);
-    let (entry, options) = server::entry(&logged).expect("an accepted command can be read from the log");
+    let (entry, format) = server::entry(&logged).expect("an accepted command can be read from the log");
     let mut table = sample_for(&logged);
     assert_eq!(entry.commands.len(), commands.len());
-    let applied = table.apply_with(RAFT_LEADER, entry, options, true);
+    let applied = apply(&mut table, entry, format);
     assert_eq!(applied.outcomes.len(), commands.len(), "each command has its outcome");
     for (outcome, command) in applied.outcomes.into_iter().zip(commands) {
         let _encoded = server::outcome(outcome, stamp, command);

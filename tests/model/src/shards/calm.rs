@@ -1,11 +1,12 @@
 //! The calm futures of a state, in which the workers stay the same, claim at once, and release when they are asked.
+//! Those without a place release everything, because the fair share of the others waits for their shards.
 
 use tenure_lease::LeaseTable;
 
 use super::{ShardsAction, ShardsState};
 
 /// The number of steps of time after which a calm group must be at rest.
-const CALM_STEPS: usize = 2;
+const CALM_STEPS: usize = 3;
 
 impl ShardsState {
     /// Tells whether a calm future leaves no shard free and the attached workers with equal parts.
@@ -50,6 +51,9 @@ impl ShardsState {
         let mut yields = state.drain(&mut table);
         for _ in 0..CALM_STEPS {
             state.step(&mut table, ShardsAction::Tick(None));
+            while let Some(hold) = state.holds.iter().find(|hold| state.place(hold.worker).is_none()) {
+                state.step(&mut table, ShardsAction::Release(hold.number));
+            }
             yields += state.drain(&mut table);
         }
         (state, yields)

@@ -148,6 +148,8 @@ impl ShardsState {
         let plain = |table: &mut LeaseTable, command| apply(table, Some(command), Options::default());
         let release = |table: &mut LeaseTable, by| plain(table, Command::Release(Box::new(Release { key: key(), by })));
         let at = |worker| self.places.iter().position(|place| place.worker == worker).expect("the worker has a place");
+        let deadline = |table: &LeaseTable, token| table.get(&table.key_of_token(token)?)?.deadline;
+        let promised: Vec<_> = self.holds.iter().map(|hold| (*hold.token, deadline(table, *hold.token))).collect();
         let applied = match action {
             ShardsAction::Tick(silent) => self.tick(table, silent),
             ShardsAction::Join(worker) => self.join(table, worker, false),
@@ -181,6 +183,11 @@ impl ShardsState {
                 release(table, ReleaseBy::Token(*hold.token))
             }
         };
+        // A reclaim may be a late one of an earlier process, while the present one relies on its deadline.
+        for event in applied.events.iter().filter(|event| event.reason() == Some(EndReason::Reclaimed)) {
+            let before = promised.iter().find(|(token, _)| event.ended.as_ref().is_some_and(|it| it.token == *token));
+            self.has_taken_a_shard |= before.is_some_and(|(_, deadline)| event.lease.deadline < *deadline);
+        }
         self.hear(&applied);
     }
 

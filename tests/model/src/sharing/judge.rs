@@ -106,7 +106,7 @@ impl SharingState {
     /// Returns the number of steps until the first attached waiter may make this hold yield, if it ever may.
     fn preempts_in(&self, hold: &Hold) -> Option<i8> {
         let waiter = &self.waiters[self.first_attached()?];
-        let is_higher = !hold.is_successor && (waiter.is_successor || waiter.kind.priority > hold.kind.priority);
+        let is_higher = !hold.is_successor && waiter.kind.priority > hold.kind.priority;
         waiter.preempts_in.filter(|_| is_higher && hold.number.is_none() && hold.kind.drain.is_some())
     }
 

@@ -47,6 +47,14 @@ impl Written {
     }
 }
 
+impl SimDisk {
+    /// Returns the index of the entry that was appended last.
+    pub(crate) fn last_index(&self) -> u64 {
+        let index = |change: &Change| if let Change::Append(at, _) = change { Some(at.index) } else { None };
+        self.state.lock().log.changes.iter().rev().find_map(index).unwrap_or(0)
+    }
+}
+
 /// Opens the log. Everything that is in it counts as durable from then on.
 pub(super) fn open(disk: &SimDisk, expected: Expected) -> anyhow::Result<OpenedLog> {
     let mut state = disk.state.lock();
