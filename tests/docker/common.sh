@@ -91,10 +91,11 @@ need_command() {
 }
 
 # Sets base_image to a Debian of this machine's release, made by debootstrap from this machine's package mirror. The
-# image stays in the engine between runs, because making it takes a minute or more.
-need_base_image() { alone image make_base_image; }
+# image stays in the engine between runs, because making it takes a minute or more. An argument names other packages.
+need_base_image() { alone image make_base_image "$@"; }
 make_base_image() {
-    local packages=systemd,systemd-sysv,openssh-server,openssh-client,ca-certificates,procps,curl,jq codename mirror
+    local packages=${1:-systemd,systemd-sysv,openssh-server,openssh-client,ca-certificates,procps,curl,jq}
+    local codename mirror
     codename=$(. /etc/os-release && echo "${VERSION_CODENAME:-unknown}")
     base_image="tenure-test-base:$codename-$(sha256sum <<<"$packages" | cut -c -8)"
     ! docker image inspect "$base_image" >/dev/null 2>&1 || return 0
@@ -106,6 +107,7 @@ make_base_image() {
         sed -nE 's/^deb +(\[[^]]*\] +)?([^ ]+) +'"$codename"' .*/\2/p' | head -n 1) || true
     [ -n "$mirror" ] || mirror=$(cat /etc/apt/sources.list.d/*.sources 2>/dev/null |
         sed -nE 's/^URIs: *([^ ]+).*/\1/p' | head -n 1) || true
+    [[ $mirror != mirror+file:* ]] || mirror=$(awk '/^http/ { print $1; exit }' "${mirror#*:}")
     [ -n "$mirror" ] || fail "this machine's package mirror is not known"
     timeout 900 debootstrap --variant=minbase --include="$packages" "$codename" "$scratch/root" "$mirror" \
         >"$scratch/debootstrap.log" 2>&1 || {

@@ -4,7 +4,7 @@
 #
 # Where no image can be pulled, both base images are made here: a Debian of this machine's own release by debootstrap, from this machine's
 # own package mirror. In the one that stands in for the Rust image, `cargo` hands out the binaries that were built on this machine: the
-# Dockerfile runs as it is, but nothing is compiled twice.
+# Dockerfile runs as it is, but nothing is compiled twice. image-test.sh lets it compile.
 #
 # TENURE_BIN_DIR: where tenured and tenure are (default: built here, target/debug).
 set -euo pipefail

@@ -197,6 +197,14 @@ impl Api {
             .await?
             .into_inner())
     }
+
+    /// Returns the node id and the problem of each member that is not healthy.
+    pub async fn problems(&self) -> Result<Vec<(u64, String)>, Status> {
+        let request = v1::StatusRequest { include_health: true, ..Default::default() };
+        let members = self.cluster.clone().status(request).await?.into_inner().members.into_iter();
+        let problems = members.map(|member| (member.node_id, member.health.unwrap_or_default().problem));
+        Ok(problems.filter(|(_, problem)| !problem.is_empty()).collect())
+    }
 }
 
 /// Returns a request for a lease without any option.

@@ -20,6 +20,7 @@ pub mod proxy;
 pub mod releases;
 pub mod replica;
 mod skip;
+pub mod slow_disk;
 pub mod storage;
 pub mod stored;
 pub mod tool;

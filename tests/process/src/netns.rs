@@ -151,22 +151,27 @@ pub struct Net {
 }
 
 impl Net {
-    /// Creates hosts, each with the last byte of its address.
-    pub fn new(owner: u32, hosts: &[(String, u8)]) -> anyhow::Result<Self> {
+    /// Creates hosts, each with the last byte of its address. The round trip is between those below 100.
+    pub fn new(owner: u32, hosts: &[(String, u8)], round_trip_ms: u16) -> anyhow::Result<Self> {
         let mut net = Self { owner, hosts: BTreeMap::new(), rules: Mutex::default() };
         for (name, last) in hosts {
-            net.add(name, *last)?;
+            net.add(name, *last, if *last < 100 { round_trip_ms } else { 0 })?;
         }
         Ok(net)
     }
 
-    fn add(&mut self, name: &str, last: u8) -> anyhow::Result<()> {
+    fn add(&mut self, name: &str, last: u8, round_trip_ms: u16) -> anyhow::Result<()> {
         let netns = format!("{PREFIX}{}-{name}", self.owner);
         run("ip", &["netns", "add", &netns], "")?;
         let port = format!("port{last}");
-        let batch = format!(
-            "link add {port} type veth peer name eth0 netns {netns}\nlink set {port} master br0\nlink set {port} up\n"
-        );
+        let wire = if round_trip_ms == 0 {
+            format!("link add {port} type veth peer name eth0 netns {netns}")
+        } else {
+            let one_way = (f64::from(round_trip_ms) / 2e3).to_string();
+            run("python3", &["-", "eth0", &port, &one_way], include_str!("long_wire.py"))?;
+            format!("link set eth0 netns {netns}")
+        };
+        let batch = format!("{wire}\nlink set {port} master br0\nlink set {port} up\n");
         run("ip", &["-batch", "-"], &batch)?;
         let batch = format!("link set lo up\naddr add {}/24 dev eth0\nlink set eth0 up\n", address(last));
         run("ip", &["-n", &netns, "-batch", "-"], &batch)?;

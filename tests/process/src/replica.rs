@@ -3,7 +3,7 @@
 use std::{
     fs,
     path::{Path, PathBuf},
-    process::{Child, ExitStatus},
+    process::{Child, Command, ExitStatus},
     time::Duration,
 };
 
@@ -15,6 +15,7 @@ use crate::{
     api::Api,
     binaries, clock,
     disk::Mount,
+    installed,
     netns::Place,
     ports::{self, Port},
 };
@@ -145,15 +146,35 @@ impl Replica {
     /// failed, and then no other process must hear of that.
     pub fn lose_power(&self, disk: &Mount) -> anyhow::Result<()> {
         if self.running() {
-            self.signal(Signal::STOP)?;
-            let begun = clock::now();
-            while !self.stands_still()? {
-                ensure!(clock::since(begun) < HANG_TIMEOUT, "replica {} does not stop", self.id);
-                std::thread::sleep(Duration::from_millis(1));
-            }
+            self.freeze()?;
         }
         disk.power_loss()?;
         if self.running() { self.signal(Signal::KILL) } else { Ok(()) }
+    }
+
+    fn freeze(&self) -> anyhow::Result<()> {
+        self.signal(Signal::STOP)?;
+        let begun = clock::now();
+        while !self.stands_still()? {
+            ensure!(clock::since(begun) < HANG_TIMEOUT, "replica {} does not stop", self.id);
+            std::thread::sleep(Duration::from_millis(1));
+        }
+        Ok(())
+    }
+
+    /// Copies the data directory of the running process, as the snapshot of a volume does. Returns the copy.
+    pub fn copy_data(&self) -> anyhow::Result<PathBuf> {
+        let copy = self.config.with_extension(format!("copy-{}", clock::now()));
+        self.freeze()?;
+        installed::run(Command::new("cp").arg("-a").arg(&self.data_dir).arg(&copy))?;
+        self.signal(Signal::CONT).map(|()| copy)
+    }
+
+    /// Kills the process, and replaces its data directory by a copy.
+    pub fn set_back_to(&mut self, copy: &Path) -> anyhow::Result<()> {
+        self.kill()?;
+        self.wipe()?;
+        installed::run(Command::new("cp").arg("-a").arg(copy).arg(&self.data_dir))
     }
 
     /// Tells whether each thread is stopped, or is in a system call that it leaves only to be stopped.
@@ -278,7 +299,20 @@ impl Replica {
         format!("--- replica {} ({})\n{}", self.id, self.log.display(), tenure_launch::tail(&self.log, lines))
     }
 
-    /// Returns everything that it printed.
+    /// Waits until it has printed these words, and returns everything that it printed.
+    pub async fn log_with(&self, words: &str) -> anyhow::Result<String> {
+        let begun = clock::now();
+        loop {
+            let text = self.log_text()?;
+            if text.contains(words) {
+                return Ok(text);
+            }
+            anyhow::ensure!(clock::since(begun) < 2 * HANG_TIMEOUT, "{words:?} is not logged");
+            tokio::time::sleep(Duration::from_millis(20)).await;
+        }
+    }
+
+    /// Returns everything that it printed. A running replica prints a line a moment after its cause.
     pub fn log_text(&self) -> anyhow::Result<String> {
         Ok(String::from_utf8_lossy(&fs::read(&self.log)?).into_owned())
     }

@@ -4,6 +4,7 @@
 //! `tests/data` is written once. If this build answers differently, this build is wrong.
 
 mod ask;
+mod sharing;
 mod write;
 
 use std::{

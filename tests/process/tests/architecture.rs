@@ -1,4 +1,4 @@
-//! The folders of the server and of the command line import only from top to bottom, as ARCHITECTURE.md shows.
+//! The folders of the server, the command line and the SDK import only from top to bottom, as ARCHITECTURE.md shows.
 
 use std::{
     collections::BTreeSet,
@@ -130,7 +130,11 @@ fn upward_imports(src: &Path, folders: &[Folder]) -> BTreeSet<String> {
 
 #[test]
 fn folders_import_only_from_those_below_them() {
-    for (heading, src) in [("## The server's folders", "server/src"), ("## The command line's folders", "cli/src")] {
+    for (heading, src) in [
+        ("## The server's folders", "server/src"),
+        ("## The command line's folders", "cli/src"),
+        ("## The Rust SDK's folders", "client/src"),
+    ] {
         assert_eq!(upward_imports(&repository().join(src), &picture(heading)), BTreeSet::new(), "{src}");
     }
 }

@@ -89,12 +89,20 @@ fn against_measures_tls_beside_plain_connections_in_one_run() -> anyhow::Result<
 }
 
 #[test]
+fn holders_keep_their_leases_when_the_raft_leader_is_killed() -> anyhow::Result<()> {
+    let lines = measured(&["holders", "--clients", "200"])?;
+    ensure!(lines[0]["lost"] == 0.0 && lines[0]["servers_kib_per_holder"].as_f64() > Some(0.0), "{lines:?}");
+    Ok(())
+}
+
+#[test]
 fn reconnect_accounts_for_every_client() -> anyhow::Result<()> {
-    let lines = measured(&["reconnect", "--clients", "6", "--lease-ms", "3000"])?;
+    // CPU time has steps of 10 ms, and so many handshakes take several of them.
+    let lines = measured(&["reconnect", "--clients", "100", "--lease-ms", "3000"])?;
     let count = |name: &str| lines[0][name].as_f64().with_context(|| format!("{name} is missing: {lines:?}"));
     // A busy machine may lose a lease, but each client has either renewed or lost.
-    ensure!(count("n")? + count("lost_at_clients")? >= 6.0 && count("n")? <= 6.0, "{lines:?}");
-    ensure!(count("lost")? >= count("lost_at_servers")? && count("storm_servers_cpu_percent")? >= 0.0, "{lines:?}");
+    ensure!(count("n")? + count("lost_at_clients")? >= 100.0 && count("n")? <= 100.0, "{lines:?}");
+    ensure!(count("lost")? >= count("lost_at_servers")? && count("storm_servers_cpu_percent")? > 0.0, "{lines:?}");
     Ok(())
 }
 
@@ -132,6 +140,13 @@ fn shards_reports_each_stage_at_two_sizes() -> anyhow::Result<()> {
     Ok(())
 }
 
+#[test]
+fn jobs_reports_each_figure_at_two_sizes() -> anyhow::Result<()> {
+    let rows = measured(&["jobs", "--quick"])?;
+    ensure!(rows.len() == 9 && rows.iter().all(|row| row["value"].is_number()), "{rows:?}");
+    Ok(())
+}
+
 /// Runs every measurement of `compare` at a size that says nothing about speed. The command checks every answer and
 /// every count itself. etcd is not available here.
 #[test]
@@ -154,12 +169,24 @@ fn compare_measures_every_row_of_the_goals() -> anyhow::Result<()> {
         );
     }
     let beside_plain = rows.iter().filter(|row| row["beside"]["system"] == "tenure" && row["ratio"].is_number());
-    ensure!(beside_plain.count() == 1, "{report}");
+    ensure!(beside_plain.count() == 2, "{report}");
+    let far = rows.iter().filter(|row| row["what"].as_str().is_some_and(|what| what.contains("round trip of 10 ms")));
+    ensure!(far.filter(|row| row["tenure"].as_f64() >= Some(10.0)).count() == 5, "the delay is missing: {report}");
     ensure!(elections["tenure"].is_number(), "{elections}");
     let markdown = fs::read_to_string(out.path().join("compare.md"))?;
     ensure!(
         markdown.lines().count() == rows.len() + 4 && stdout.contains(rows[0]["what"].as_str().context("what")?),
         "{markdown}\n{stdout}"
     );
+    Ok(())
+}
+
+#[test]
+fn closed_pipe_does_not_end_a_measurement() -> anyhow::Result<()> {
+    let (_, closed) = std::io::pipe()?;
+    let mut bench = Command::new(binaries::bench()?);
+    let status =
+        bench.args(["--start", "--seconds", "1", "idle"]).stdout(closed.try_clone()?).stderr(closed).status()?;
+    ensure!(status.success(), "{status}");
     Ok(())
 }

@@ -19,7 +19,8 @@ use tenure_tests::{
 
 #[test]
 fn chaos_on_hosts_of_its_own_violates_nothing() -> anyhow::Result<()> {
-    let scenarios = "kill-leader,leader-isolated-from-peers,healthy-soak,kube-elections,sdk-elections,sharing,shards";
+    let scenarios =
+        "kill-leader,leader-isolated-from-peers,healthy-soak,health,kube-elections,sdk-elections,sharing,shards";
     let mut command = Command::new(env!("CARGO_BIN_EXE_chaos"));
     let output = command.args(["all", "--seconds", "6", "--only", scenarios]).output()?;
     let text = String::from_utf8_lossy(&output.stdout);

@@ -14,6 +14,7 @@ pub(super) mod handshakes;
 pub(super) mod kube;
 pub(super) mod peers;
 mod raw_connection;
+pub(super) mod sharing;
 pub(super) mod streams;
 pub(super) mod writes;
 

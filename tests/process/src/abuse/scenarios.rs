@@ -2,7 +2,7 @@
 
 use super::{
     DiskFault, Expect, SHIPPED, Scenario, Secured, Setup,
-    attacks::{bodies, calls, connections, frames, handshakes, kube, peers, streams, writes},
+    attacks::{bodies, calls, connections, frames, handshakes, kube, peers, sharing, streams, writes},
 };
 
 /// The number of leases for attacks that ask for all of them.
@@ -128,6 +128,18 @@ pub const ALL: &[Scenario] = &[
         name: "cancelled-acquires",
         what: "whole Acquires on four connections, each reset a millisecond later",
         attack: |orders| Box::pin(calls::cancelled_acquires(orders)),
+        ..USUAL
+    },
+    Scenario {
+        name: "annotated-renewals",
+        what: "a hold with a priority and 4,000 annotations is renewed 10,000 times in each message, while renewals are watched",
+        attack: |orders| Box::pin(sharing::annotated_renewals(orders)),
+        ..USUAL
+    },
+    Scenario {
+        name: "sharing-commands",
+        what: "floods of shares, priorities, due times, joins of 131,072 shards, yields, completions and releases to successors",
+        attack: |orders| Box::pin(sharing::every_command(orders)),
         ..USUAL
     },
     Scenario {

@@ -81,6 +81,9 @@ struct How {
     /// The number of replicas.
     #[arg(long, default_value_t = 3, value_parser = clap::value_parser!(u64).range(3..=5))]
     replicas: u64,
+    /// The round trip between replicas. Users have no delay.
+    #[arg(long, default_value_t = 0, value_parser = clap::value_parser!(u16).range(..=500))]
+    round_trip_ms: u16,
 }
 
 fn main() -> ExitCode {
@@ -128,6 +131,7 @@ fn all(how: How, times: u64, only: &[String]) -> anyhow::Result<ExitCode> {
         seed: how.seed.unwrap_or_else(fresh),
         seconds: how.seconds,
         replicas: how.replicas,
+        round_trip_ms: how.round_trip_ms,
     };
     Ok(if campaign.run()? { ExitCode::SUCCESS } else { ExitCode::FAILURE })
 }
@@ -147,7 +151,9 @@ fn one(scenario: &'static Scenario, how: How, owner: Option<u32>) -> anyhow::Res
             return inside(hub, scenario, How { seed: Some(seed), ..how });
         }
     }
-    let plan = Plan { scenario, seed, seconds: how.seconds, replicas: how.replicas, owner };
+    anyhow::ensure!(owner.is_some() || how.round_trip_ms == 0, "--round-trip-ms needs network namespaces, and so root");
+    let plan =
+        Plan { scenario, seed, seconds: how.seconds, replicas: how.replicas, round_trip_ms: how.round_trip_ms, owner };
     let runtime = tokio::runtime::Builder::new_multi_thread().worker_threads(2).enable_all().build()?;
     let summary = runtime.block_on(chaos::run(plan));
     runtime.shutdown_timeout(Duration::from_secs(1));
@@ -174,6 +180,7 @@ fn inside(hub: netns::Place, scenario: &Scenario, how: How) -> anyhow::Result<Ex
         &how.seconds.to_string(),
         "--replicas",
         &how.replicas.to_string(),
+        &format!("--round-trip-ms={}", how.round_trip_ms),
     ]);
     if let Some(seed) = how.seed {
         command.args(["--seed", &seed.to_string()]);

@@ -25,6 +25,8 @@ pub struct Campaign {
     pub seconds: u64,
     /// The number of replicas.
     pub replicas: u64,
+    /// The round trip between replicas, in milliseconds.
+    pub round_trip_ms: u16,
 }
 
 #[derive(Clone, Copy, Debug, Default)]
@@ -86,6 +88,7 @@ impl Campaign {
         let (seed, seconds, replicas) = (seed.to_string(), self.seconds.to_string(), self.replicas.to_string());
         let mut command = Command::new(std::env::current_exe()?);
         command.args(["run", scenario.name, "--seed", &seed, "--seconds", &seconds, "--replicas", &replicas]);
+        command.arg(format!("--round-trip-ms={}", self.round_trip_ms));
         let output = command.stdin(Stdio::null()).stderr(Stdio::inherit()).output().context("cannot start a run")?;
         let text = String::from_utf8_lossy(&output.stdout);
         let line = text.lines().last().unwrap_or_default();

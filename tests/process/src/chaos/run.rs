@@ -43,6 +43,8 @@ pub struct Plan {
     pub seconds: u64,
     /// The number of replicas.
     pub replicas: u64,
+    /// The round trip between replicas, in milliseconds.
+    pub round_trip_ms: u16,
     /// The process that owns the hosts. `None`: there are no hosts, and everything runs on loopback.
     pub owner: Option<u32>,
 }
@@ -51,9 +53,9 @@ impl Plan {
     /// Returns the command that repeats the run.
     #[must_use]
     pub fn command(&self) -> String {
-        let Self { scenario, seed, seconds, replicas, .. } = self;
+        let Self { scenario, seed, seconds, replicas, round_trip_ms, .. } = self;
         format!(
-            "cargo run -p tenure-tests --bin chaos -- run {} --seed {seed} --seconds {seconds} --replicas {replicas}",
+            "cargo run -p tenure-tests --bin chaos -- run {} --seed {seed} --seconds {seconds} --replicas {replicas} --round-trip-ms {round_trip_ms}",
             scenario.name
         )
     }
@@ -235,7 +237,7 @@ async fn build(plan: Plan, setup: Setup, history: &Arc<History>) -> anyhow::Resu
     let ids = 1..=setup.replicas + setup.spares;
     let mut hosts: Vec<(String, u8)> = ids.clone().map(|id| (host(id), u8::try_from(id).unwrap_or(0))).collect();
     hosts.extend((1..=setup.users).map(|number| (format!("u{number}"), 100 + u8::try_from(number).unwrap_or(0))));
-    let net = plan.owner.map(|owner| Net::new(owner, &hosts)).transpose()?;
+    let net = plan.owner.map(|owner| Net::new(owner, &hosts, plan.round_trip_ms)).transpose()?;
     let place = |name: &str| net.as_ref().map_or_else(|| Ok(Place::default()), |net| net.place(name));
     let own_ip = net.as_ref().map_or(Place::default().ip, Net::own_ip);
 

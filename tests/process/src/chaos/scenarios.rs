@@ -4,6 +4,7 @@ mod clocks;
 mod crashes;
 mod cron;
 mod disks;
+mod health;
 mod kube;
 mod links;
 mod network;
@@ -25,6 +26,7 @@ pub const ALL: &[&[Scenario]] = &[
     pauses::ALL,
     clocks::ALL,
     operations::ALL,
+    health::ALL,
     work::ALL,
     kube::ALL,
     sdks::ALL,

@@ -70,7 +70,7 @@ impl Answers {
         Ok(())
     }
 
-    /// Reads the cluster and every lease with its queue. Returns the leases.
+    /// Reads the cluster and every lease with its queue and its subleases. Returns the leases.
     async fn read(&mut self, kind: Kind) -> anyhow::Result<Vec<v1::Lease>> {
         let list = v1::ListRequest { all_namespaces: true, ..Default::default() };
         let list = self.api.lease.clone().list(list).await?.into_inner();
@@ -84,7 +84,12 @@ impl Answers {
             self.all.insert("cluster".into(), header.unwrap_or_default().cluster_id.into());
         }
         let mut leases = Vec::new();
-        for v1::Lease { namespace, name, .. } in list.leases.iter().cloned() {
+        let mut all = list.leases.clone();
+        for v1::Lease { namespace, name, .. } in list.leases.iter().filter(|lease| lease.subleases > 0).cloned() {
+            let subleases = v1::ListRequest { namespace, subleases_of: name, ..Default::default() };
+            all.extend(self.api.lease.clone().list(subleases).await?.into_inner().leases);
+        }
+        for v1::Lease { namespace, name, .. } in all {
             let question = format!("get {namespace}/{name}");
             let get = v1::GetRequest { namespace, name, include_queue: true, ..Default::default() };
             let answer = self.api.lease.clone().get(get).await?.into_inner();
@@ -161,7 +166,7 @@ fn settle(field: &str, value: &mut Value, last: u64, asking: &RangeInclusive<i64
             object.sort_keys();
         }
         Value::Array(items) => items.iter_mut().for_each(|item| settle(field, item, last, asking)),
-        Value::String(text) if field == "expiresIn" || field == "waited" => {
+        Value::String(text) if matches!(field, "expiresIn" | "waited" | "yieldIn") => {
             let seconds = text.parse::<prost_types::Duration>().map_or(-3_600, |duration| duration.seconds);
             *text = format!("{} whole hours", seconds / 3_600);
         }

@@ -7,7 +7,7 @@ use serde_json::json;
 use tenure_client::{Client, Tls};
 use tonic::Streaming;
 
-use super::{HOLD_SECONDS, Kind, PARTS, Recorded, Revisions, folder, lone_replica, open_and_ask, tar};
+use super::{HOLD_SECONDS, Kind, PARTS, Recorded, Revisions, folder, lone_replica, open_and_ask, sharing, tar};
 use crate::{
     Api, api, clock,
     faketime::{Faketime, Jumps},
@@ -76,9 +76,14 @@ async fn store(release: &Release, kind: Kind, data: &Path) -> anyhow::Result<Rev
         leases(&api, namespace).await?;
         later_features(replica, release, namespace).await?;
         for namespace in &PARTS[..=n] {
-            for holder in WAITERS {
-                streams.push(wait(&api, namespace, holder).await?);
+            for request in
+                WAITERS.map(|holder| waiting(namespace, holder)).into_iter().chain(sharing::waiting(release, namespace))
+            {
+                streams.push(wait(&api, request).await?);
             }
+        }
+        if release.version >= sharing::VERSION {
+            sharing::yields(&api, namespace).await?;
         }
         if n == 0 {
             snapshot_index = fill_until_snapshot(&api).await?;
@@ -176,6 +181,9 @@ async fn later_features(replica: &Replica, release: &Release, namespace: &str) -
             .renew(vec![v1::RenewItem { holder_data: Some(b"newer".into()), data_sequence: 5, ..renewal }])
             .await?;
     }
+    if release.version >= sharing::VERSION {
+        sharing::holds(&replica.api, namespace).await?;
+    }
     Ok(())
 }
 
@@ -206,8 +214,8 @@ async fn restart(replica: &mut Replica, config: &str) -> anyhow::Result<()> {
 }
 
 /// Joins a queue, or comes back to it. The waiter is attached for as long as the stream is kept.
-async fn wait(api: &Api, namespace: &str, holder: &str) -> anyhow::Result<Streaming<v1::AcquireResponse>> {
-    let mut answers = api.lease.clone().acquire(waiting(namespace, holder)).await?.into_inner();
+async fn wait(api: &Api, request: v1::AcquireRequest) -> anyhow::Result<Streaming<v1::AcquireResponse>> {
+    let mut answers = api.lease.clone().acquire(request).await?.into_inner();
     let answer = answers.message().await?.and_then(|answer| answer.result);
     ensure!(matches!(answer, Some(v1::acquire_response::Result::Queued(_))), "{answer:?}");
     Ok(answers)

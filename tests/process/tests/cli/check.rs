@@ -162,7 +162,7 @@ async fn what_a_replica_writes_is_its_owners_alone_and_a_wider_directory_is_said
     // An earlier version or a mounted volume may leave such permissions behind.
     fs::set_permissions(&dir, fs::Permissions::from_mode(0o755))?;
     cluster.start_all().await?;
-    let (said, advice) = (cluster.replica(1)?.log_text()?, format!("chmod 700 {}", dir.display()));
+    let (said, advice) = (cluster.replica(1)?.log_with("0755").await?, format!("chmod 700 {}", dir.display()));
     ensure!(said.matches(&advice).count() == 1 && said.contains("0755"), "{said}");
     cluster.passed()
 }

@@ -17,10 +17,10 @@ use crate::{
 
 /// Prints the due time in seconds since 1970.
 const PRINT: &str = r#"echo "run $(date -u -d "$TENURE_DUE_TIME" +%s) $$""#;
-const DAY: i64 = 24 * 3600;
+pub(crate) const DAY: i64 = 24 * 3600;
 
 /// Starts a runner whose command prints its due time, and then runs `script`.
-fn runner(
+pub(crate) fn runner(
     cluster: &Cluster,
     schedule: &str,
     line: &str,
@@ -34,17 +34,17 @@ fn runner(
     Tool::spawn(command)
 }
 
-fn times(text: &str) -> Vec<i64> {
+pub(crate) fn times(text: &str) -> Vec<i64> {
     lines_of(text, "run").iter().filter_map(|words| words.first()?.parse().ok()).collect()
 }
 
 /// Waits for so many runs, and returns the due times of all so far.
-async fn runs(runner: &Tool, count: usize) -> anyhow::Result<Vec<i64>> {
+pub(crate) async fn runs(runner: &Tool, count: usize) -> anyhow::Result<Vec<i64>> {
     lines(runner, "run", count).await?;
     Ok(times(&runner.printed()))
 }
 
-async fn stop(runner: Tool) -> anyhow::Result<Vec<i64>> {
+pub(crate) async fn stop(runner: Tool) -> anyhow::Result<Vec<i64>> {
     runner.signal(Signal::TERM)?;
     Ok(times(&runner.ended().await?.exited(0)?.out))
 }
@@ -192,7 +192,7 @@ async fn local_time_that_does_not_exist_runs_at_the_end_of_the_gap() -> anyhow::
 }
 
 /// Returns a daily schedule whose last due time was an hour or two ago, with that time.
-fn daily() -> (String, i64) {
+pub(crate) fn daily() -> (String, i64) {
     let last = hour_before(3600);
     (format!("0 {} * * *", last % DAY / 3600), last)
 }
@@ -201,14 +201,14 @@ fn daily() -> (String, i64) {
 async fn standby_makes_up_a_run_that_was_interrupted_or_lost() -> anyhow::Result<()> {
     let (cluster, (schedule, due)) = (alone("cli-cron-standby").await?, daily());
     cluster.api().run("job", "earlier", due - DAY).await?;
-    let first = runner(&cluster, &schedule, "job --holder a --catch-up last", "exec cat", None)?;
+    let first = runner(&cluster, &schedule, "job --holder a --catch-up last", "exec sleep 120", None)?;
     ensure!(runs(&first, 1).await? == [due]);
     // This runner catches nothing up, but finds a run under way.
     let second = runner(&cluster, &schedule, "job --holder b --duration 3s", "[ -e again ] || exec cat", None)?;
     becomes(&cluster, "job", "waited for", |lease| lease.waiters == 1).await?;
     stop(first).await?;
     let lost = lines(&second, "run", 1).await?;
-    ensure!(tenure(&cluster, "history job", 0).await?.out.lines().nth(1).is_some_and(|row| row.ends_with("running")));
+    ensure!(tenure(&cluster, "history job", 0).await?.out.lines().nth(1).is_some_and(|row| row.contains(" running")));
     std::fs::write(cluster.dir().join("again"), "")?;
     tenure(&cluster, "revoke job", 0).await?;
     second.says("is completed").await?;
@@ -216,7 +216,7 @@ async fn standby_makes_up_a_run_that_was_interrupted_or_lost() -> anyhow::Result
     ensure!(stop(second).await? == [due, due]);
 
     let table = tenure(&cluster, "history job", 0).await?.out;
-    let ends = |row: &str| Some(format!("{} {}", row.split(' ').next()?, row.split(' ').next_back()?));
+    let ends = |row: &str| Some(format!("{} {}", row.split(' ').next()?, row.split_whitespace().nth(7)?));
     let rows: Vec<_> = table.lines().filter_map(ends).collect();
     ensure!(rows == ["HOLDER COMPLETED", "b yes", "b no", "a no", "earlier yes"], "{table}");
     let holds = tenure(&cluster, "history job -o json", 0).await?.out.parse::<Value>()?["holds"].take();
@@ -282,6 +282,9 @@ async fn wrong_schedule_or_flag_is_named_and_changes_nothing() -> anyhow::Result
         (&["@daily", "--time-zone", "Berlin", "--", "true"], 2, "the time zone \"Berlin\""),
         (&["@daily", "--catch-up", "some", "--", "true"], 2, "--catch-up"),
         (&["@daily", "--start-within", "0s", "--", "true"], 2, "--start-within"),
+        (&["@daily", "--duration", "25h", "--", "true"], 2, "--duration"),
+        (&["@daily", "--duration", "PT30S", "--", "true"], 2, "write 30s"),
+        (&["@daily", "TZ=Asia/Tokyo @weekly", "--next", "1"], 2, "one time zone"),
         (&["@daily", "--next", "0"], 2, "--next"),
         (&["@daily", "--stop-before", "1m", "--", "true"], 2, "--stop-before"),
         (&["@daily", "--", "no-such-command"], 127, "no such command"),
@@ -290,6 +293,14 @@ async fn wrong_schedule_or_flag_is_named_and_changes_nothing() -> anyhow::Result
         ensure!(refused.err.contains(named), "{words:?}: {refused:?}");
     }
     ensure!(tenure(&cluster, "cron No/Name @daily -- true", 2).await?.err.contains("change NAME"));
+    for (line, named) in [
+        ("cron list", "`tenure jobs`"),
+        ("shards list", "`tenure groups`"),
+        ("jobs delete a", "`tenure delete NAME`"),
+        ("get Nightly_Report", "nightly-report"),
+    ] {
+        ensure!(tenure(&cluster, line, 2).await?.err.contains(named), "{line}");
+    }
     ensure!(tenure(&cluster, "list", 0).await?.out.is_empty());
     let next = tenure(&cluster, "cron job @yearly --next 2 -o json --endpoints 127.0.0.1:1", 0).await?.out;
     ensure!(next.parse::<Value>()?["next"][1].as_str().is_some_and(|due| due.ends_with("-01-01T00:00:00Z")), "{next}");

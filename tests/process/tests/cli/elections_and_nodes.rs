@@ -123,7 +123,7 @@ async fn nodes_are_ready_unknown_or_left() -> anyhow::Result<()> {
     let rows: Vec<Vec<&str>> = table.out.lines().map(|line| line.split_whitespace().take(3).collect()).collect();
     let expected = [
         ["NAME", "STATE", "HOLDER"],
-        ["dies", "Gone", "dies"],
+        ["dies", "Unknown", "dies"],
         ["leaves", "Left", "leaves"],
         ["restarts", "Ready", "restarts"],
     ];

@@ -256,11 +256,12 @@ async fn stopped_runner_that_wakes_up_is_stopped_and_its_late_write_is_refused()
     let second = run(&second_file)?;
     second.says("position 1").await?;
     // This stops all processes, as a pause of the machine does.
+    kill_process(crate::exec_survivors::guard_of(&first, None).await?, Signal::STOP)?;
     first.signal(Signal::STOP)?;
     kill_process(command, Signal::STOP)?;
     let new = second.line("wrote", wrote).await?;
     ensure!(new > old);
-    // The worst order: the command goes on, but the process that must stop it is still stopped.
+    // The worst order: the command goes on, but the processes that must stop it are still stopped.
     kill_process(command, Signal::USR1)?;
     kill_process(command, Signal::CONT)?;
     first.line("refused", |line| (line == format!("refused {old}")).then_some(())).await?;

@@ -9,7 +9,11 @@ use rustix::process::{Pid, Signal, kill_process, test_kill_process};
 use tenure_tests::{
     Cluster, Tool, api, binaries, clock, cluster::Settings, replica::HANG_TIMEOUT, v1, v1::lease::State,
 };
-use tokio::process::Command;
+use tokio::{
+    io::AsyncReadExt as _,
+    net::{TcpListener, TcpStream},
+    process::Command,
+};
 
 async fn lease(cluster: &Cluster, name: &str) -> anyhow::Result<v1::Lease> {
     let request = v1::GetRequest { namespace: "default".into(), name: name.into(), ..Default::default() };
@@ -385,6 +389,29 @@ async fn acquire_whose_token_nobody_can_read_gives_the_lease_back() -> anyhow::R
     cluster.passed()
 }
 
+/// Waits until a program has a handler for a signal.
+async fn handles(tool: &Tool, signal: Signal) -> anyhow::Result<()> {
+    let begun = clock::now();
+    loop {
+        let status = fs::read_to_string(format!("/proc/{}/status", tool.pid().as_raw_nonzero()))?;
+        let caught = status.lines().find_map(|line| line.strip_prefix("SigCgt:")).context("no SigCgt")?;
+        if u64::from_str_radix(caught.trim(), 16)? & (1 << (signal.as_raw() - 1)) != 0 {
+            return Ok(());
+        }
+        ensure!(clock::since(begun) < HANG_TIMEOUT, "the program does not handle {signal:?}");
+        tokio::time::sleep(Duration::from_millis(10)).await;
+    }
+}
+
+/// Returns a connection once the message of a request has arrived on it, which names the namespace.
+async fn unanswered_acquire(listener: &TcpListener) -> anyhow::Result<TcpStream> {
+    let (mut connection, mut received) = (listener.accept().await?.0, Vec::new());
+    while !received.ends_with(b"default") {
+        received.push(connection.read_u8().await?);
+    }
+    Ok(connection)
+}
+
 #[tokio::test]
 async fn interrupted_attempt_ends_at_once_where_nothing_was_sent_and_at_the_second_word_where_it_may_have_been()
 -> anyhow::Result<()> {
@@ -393,26 +420,19 @@ async fn interrupted_attempt_ends_at_once_where_nothing_was_sent_and_at_the_seco
         command.arg("--default-signal").arg(binaries::tenure()?).env("TENURE_ENDPOINTS", endpoint).args(args);
         Tool::spawn(command)
     };
-    let (nobody, silent) = {
-        let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await?;
-        let nobody = tokio::net::TcpListener::bind("127.0.0.1:0").await?.local_addr()?;
-        (nobody.to_string(), listener)
-    };
-    // The kernel accepts connections for this socket, and no process answers them.
-    let mute = silent.local_addr()?.to_string();
+    let unused = tenure_launch::ports::find()?;
+    let nobody = unused.addr();
     for args in [["acquire", "a", "--wait", "60s"].as_slice(), &["exec", "a", "--", "true"]] {
         let tool = start(&nobody, args)?;
-        tokio::time::sleep(Duration::from_millis(300)).await;
+        handles(&tool, Signal::INT).await?;
         let begun = clock::now();
         tool.signal(Signal::INT)?;
         let ended = tool.ended().await?.exited(130)?;
         ensure!(clock::since(begun) < Duration::from_secs(2), "{args:?} took {:?}: {ended:?}", clock::since(begun));
 
-        let tool = start(&mute, args)?;
-        let (mut taken, _) = silent.accept().await?;
-        // The client has sent something.
-        tokio::io::AsyncReadExt::read(&mut taken, &mut [0; 24]).await?;
-        tokio::time::sleep(Duration::from_millis(300)).await;
+        let silent = TcpListener::bind("127.0.0.1:0").await?;
+        let tool = start(&silent.local_addr()?.to_string(), args)?;
+        let _open = tokio::time::timeout(HANG_TIMEOUT, unanswered_acquire(&silent)).await.context("no request")??;
         let begun = clock::now();
         tool.signal(Signal::INT)?;
         tool.says("press Ctrl-C again").await?;

@@ -147,7 +147,7 @@ async fn work_that_outlives_its_lease_is_named_and_not_said_to_be_killed() -> an
 async fn lease_is_held_until_work_that_refuses_term_and_kill_has_ended() -> anyhow::Result<()> {
     let Some(cluster) = cluster_for_root("exec-survivor-term").await? else { return Ok(()) };
     let cases = work_out_of_reach().map(async |(name, wrapper, script)| {
-        let (tool, work) = exec(&cluster, wrapper, &format!("{name} {DURATION} --kill-after 100ms"), &script).await?;
+        let (tool, work) = exec(&cluster, wrapper, &format!("{name} {DURATION} --kill-after 1s"), &script).await?;
         tool.signal(Signal::TERM)?;
         tool.says(&work.named()).await?;
         is_renewed(&cluster, name).await?;
@@ -193,7 +193,7 @@ async fn killed_exec_leaves_a_guard_that_names_surviving_work_and_renews_its_lea
 }
 
 /// Waits until `tenure exec` has another guard than `but`, and returns it.
-async fn guard_of(tool: &Tool, but: Option<Pid>) -> anyhow::Result<Pid> {
+pub(crate) async fn guard_of(tool: &Tool, but: Option<Pid>) -> anyhow::Result<Pid> {
     let mut guard = None;
     until("a guard", async || {
         let children = fs::read_to_string(format!("/proc/{0}/task/{0}/children", tool.pid().as_raw_nonzero()))?;
@@ -227,6 +227,32 @@ async fn work_ends_when_exec_or_its_command_is_killed() -> anyhow::Result<()> {
         ensure!(work.state().is_none(), "the work goes on without a lease: {script}");
         ensure!(lease(&cluster, &name).await?.state() == State::Free);
     }
+    cluster.passed()
+}
+
+#[tokio::test]
+async fn work_of_a_stopped_holder_ends_with_its_lease_and_not_before() -> anyhow::Result<()> {
+    let cluster = one_replica("exec-stopped").await?;
+    // This work has neither the process group nor the variables of its command, and is an orphan.
+    let script = "(env -i setsid sh -c 'echo work $$; exec sleep 100' &); sleep 100";
+    let holders = [("exec a", "a"), ("shards b --count 1", "b:0"), ("cron c '@every 1s'", "c")];
+    let cases = holders.map(async |(args, name)| {
+        let (tool, work) = start(&cluster, "", &format!("{args} --duration 8s --stop-before 2500ms"), script).await?;
+        // Four renewals outlast the first deadline.
+        is_renewed(&cluster, name).await?;
+        is_renewed(&cluster, name).await?;
+        ensure!(work.state().is_some(), "the work of {args} has ended under its lease");
+        tool.signal(Signal::STOP)?;
+        until("the end of the lease", async || Ok(lease(&cluster, name).await?.state() != State::Held)).await?;
+        // A process that is killed needs the processor once more, for which it may wait on a busy machine.
+        let expired = clock::now();
+        until("the end of the work", async || Ok(work.state().is_none())).await?;
+        ensure!(clock::since(expired) < Duration::from_secs(2), "the work of {args} has outlived its lease");
+        tool.says("its guard kills the work").await?;
+        tool.signal(Signal::CONT)?;
+        tool.says(&format!("default/{name} is lost")).await
+    });
+    futures::future::try_join_all(cases).await?;
     cluster.passed()
 }
 

@@ -21,7 +21,7 @@ fn commands<const N: usize>(page: &str) -> anyhow::Result<[String; N]> {
     lines.try_into().map_err(|lines| anyhow::anyhow!("this test knows {N} commands of {page}, not {lines:?}"))
 }
 
-fn install(cluster: &Cluster, name: &str, script: &str) -> anyhow::Result<()> {
+pub(crate) fn install(cluster: &Cluster, name: &str, script: &str) -> anyhow::Result<()> {
     let path = cluster.dir().join(name);
     fs::write(&path, format!("#!/bin/sh\n{script}\n"))?;
     Ok(fs::set_permissions(path, fs::Permissions::from_mode(0o755))?)
@@ -43,7 +43,7 @@ async fn run(cluster: &Cluster, line: &str) -> anyhow::Result<Output> {
 #[tokio::test]
 async fn worker_of_the_guide_runs_1024_commands_with_few_descriptors_threads_and_helpers() -> anyhow::Result<()> {
     let cluster = alone("cli-guide-shards").await?;
-    let [mail, get, list, ask, orders] = commands("shards.md")?;
+    let [mail, groups, history, get, list, ask, orders] = commands("shards.md")?;
     install(&cluster, "consume", "echo start $TENURE_NUMBER $$; exec sleep 600")?;
     let (worker, keeper) = (start(&cluster, &mail)?, start(&cluster, &orders)?);
     let started = lines(&worker, "start", 1024).await?;
@@ -54,6 +54,14 @@ async fn worker_of_the_guide_runs_1024_commands_with_few_descriptors_threads_and
     ensure!(children <= 1024 + 1 && threads <= 8, "{children} children and {threads} threads");
 
     ensure!(run(&cluster, &get).await?.err.contains("has 1024 shards and 1 worker. Every shard has a holder."));
+    ensure!(
+        run(&cluster, &groups)
+            .await?
+            .out
+            .lines()
+            .any(|row| row.split_whitespace().eq(["mail", "1024", "1", "0", "0", "0"]))
+    );
+    ensure!(run(&cluster, &history).await?.err.lines().filter(|row| row.contains(" HELD ")).count() == 100);
     ensure!(run(&cluster, &list).await?.out.lines().count() == 1 + 1024);
     ensure!(run(&cluster, &ask).await?.out.contains("is asked to yield"));
     lines(&keeper, "start", 16).await?;
@@ -69,18 +77,28 @@ async fn worker_of_the_guide_runs_1024_commands_with_few_descriptors_threads_and
 #[tokio::test]
 async fn runner_of_the_guide_makes_up_the_last_report() -> anyhow::Result<()> {
     let cluster = alone("cli-guide-cron").await?;
-    let [cron, history, get, next] = commands("cron.md")?;
+    let [cron, jobs, history, get, pause, now, resume, cancel, delete, next] = commands("cron.md")?;
     install(&cluster, "report", "echo report $TENURE_DUE_TIME")?;
     cluster.api().run("report", "earlier", clock::wall_seconds() - 3 * 24 * 3600).await?;
     let runner = start(&cluster, &cron)?;
     let due = &lines(&runner, "report", 1).await?[0][0];
     runner.says("is completed").await?;
     let table = run(&cluster, &history).await?.out;
-    ensure!(table.lines().any(|row| row.ends_with(&format!("{due}   yes"))), "{table}");
+    ensure!(table.lines().any(|row| row.contains(&format!("{due}   yes")) && row.ends_with("ok")), "{table}");
     let shown = run(&cluster, &get).await?.err;
     ensure!(shown.contains("is done until") && shown.contains("'30 2 * * *' in Europe/Berlin"), "{shown}");
     ensure!(run(&cluster, &next).await?.out.lines().filter(|row| row.contains(" 02:30:00 ")).count() == 5);
+    for (line, said) in [
+        (pause, "is paused"),
+        (jobs, "PAUSED"),
+        (now, "the result ok"),
+        (resume, "is resumed"),
+        (cancel, "no run to cancel"),
+    ] {
+        ensure!(run(&cluster, &line).await?.out.contains(said), "{line}");
+    }
     runner.signal(Signal::TERM)?;
     runner.ended().await?.exited(0)?;
+    run(&cluster, &delete).await?;
     cluster.passed()
 }

@@ -170,3 +170,55 @@ async fn dev_begins_with_its_banner_and_quotes_its_paths() -> anyhow::Result<()>
     ensure!(!banner.contains("INFO") && banner.contains("--ca 'my data/certificates/ca.pem'"), "{banner}");
     Ok(())
 }
+
+#[tokio::test]
+async fn flag_without_effect_is_named_once() -> anyhow::Result<()> {
+    let cluster = alone("cli-no-effect").await?;
+    let start = |line: &str| Tool::start(&cluster, &line.split(' ').collect::<Vec<_>>());
+    for _ in 0..2 {
+        let same = start("exec a b c d e --label zone=a --retention 2h -- true")?.ended().await?.exited(0)?;
+        ensure!(!same.err.contains("warning"), "{same:?}");
+    }
+    let other = start("exec a --label zone=a --retention 3h -o json -- sleep 1")?.ended().await?.exited(0)?;
+    for words in ["no effect: --retention 3h", "--output has no effect"] {
+        ensure!(other.err.matches(words).count() == 1, "{other:?}");
+    }
+    for line in [
+        "acquire b --limit 2 --label zone=b",
+        "heartbeat c -n default --label zone=b",
+        "shards d --count 1 --label zone=b -- sleep 100",
+        "cron e @yearly --label zone=b -- true",
+    ] {
+        start(line)?.says("no effect: --label zone=b").await?;
+    }
+    cluster.passed()
+}
+
+#[tokio::test]
+async fn closed_pipe_changes_no_exit_code_and_a_full_disk_does() -> anyhow::Result<()> {
+    let cluster = alone("cli-closed-pipe").await?;
+    let command = |line: &str| {
+        let mut words = line.split(' ');
+        let mut command = std::process::Command::new(binaries::bin_dir()?.join(words.next().unwrap_or_default()));
+        command.args(words).current_dir(cluster.dir()).env("TENURE_ENDPOINTS", cluster.endpoints());
+        anyhow::Ok(command)
+    };
+    for (line, code) in [
+        ("tenured version", 0),
+        ("tenured cert init", 0),
+        ("tenured token ci", 0),
+        ("tenured check --data-dir missing", 2),
+        ("tenured check-config --config missing", 1),
+        ("tenure version", 0),
+        ("tenure completions bash", 0),
+        ("tenure list -A -o yaml", 0),
+        ("tenure exec job -- true", 0),
+    ] {
+        let (_, closed) = std::io::pipe()?;
+        let status = command(line)?.stdout(closed.try_clone()?).stderr(closed).status()?;
+        ensure!(status.code() == Some(code), "{line}: {status}");
+    }
+    let full = command("tenured token ci")?.stdout(std::fs::File::options().write(true).open("/dev/full")?).output()?;
+    ensure!(full.status.code() == Some(1) && String::from_utf8(full.stderr)?.contains("could not be written"));
+    cluster.passed()
+}

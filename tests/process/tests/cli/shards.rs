@@ -29,7 +29,7 @@ pub(crate) fn in_folder(cluster: &Cluster) -> anyhow::Result<Command> {
     Ok(command)
 }
 
-fn worker(cluster: &Cluster, line: &str, script: &str) -> anyhow::Result<Tool> {
+pub(crate) fn worker(cluster: &Cluster, line: &str, script: &str) -> anyhow::Result<Tool> {
     let mut command = in_folder(cluster)?;
     command.arg("shards").args(line.split(' ')).args(["--", "sh", "-c", script]);
     Tool::spawn(command)
@@ -92,6 +92,7 @@ async fn new_worker_gets_its_share_and_each_shard_is_drained_before_it_moves() -
     for (line, code, named) in [
         ("shards mail --count 5 -- true", 1, "give --count 4"),
         ("shards plain --count 5 -- true", 1, "in use without shards"),
+        ("shards mail --count 1,024 -- true", 2, "write 1024"),
         ("shards mail --count 0 -- true", 2, "--count"),
         ("shards mail --count 131073 -- true", 2, "--count"),
         ("shards mail --count 4 --reclaim -- true", 2, "--holder"),
@@ -184,20 +185,27 @@ async fn restart_with_reclaim_moves_no_shard() -> anyhow::Result<()> {
 }
 
 #[tokio::test]
-async fn command_that_ends_is_restarted_and_one_that_cannot_start_ends_the_worker() -> anyhow::Result<()> {
+async fn command_that_ends_is_restarted_and_one_that_fails_releases_its_shard() -> anyhow::Result<()> {
     let cluster = alone("cli-shards-restart").await?;
     // The first start leaves a process that nothing ties to its shard.
     let script = r#"
-        exec 9>lock; flock -n 9 || echo overlap; echo "start $TENURE_TOKEN"
-        [ -e second ] && exec ./missing; [ -e first ] && touch second; touch first
+        exec 9>lock; flock -n 9 || echo overlap; echo "start $TENURE_TOKEN $TENURE_SHARDS"
+        [ -e third ] && exec sleep 120
+        [ -e second ] && touch third && exec ./missing; [ -e first ] && touch second; touch first
         env -i setsid sh -c 'touch "left-$1"; exec sleep 120' - $$ >/dev/null 2>&1 &
-        until [ -e left-$$ ]; do sleep 0.01; done; exit 3"#;
-    let ended = worker(&cluster, "mail --count 1", script)?.ended().await?.exited(127)?;
-    let started = lines_of(&ended.out, "start");
-    ensure!(started.len() == 3 && column(&started, 0).len() == 1 && !ended.out.contains("overlap"), "{ended:?}");
-    for said in ["exit code 3, and starts again in 250ms", "again in 500ms", "default/mail:0 cannot be started"] {
-        ensure!(ended.err.contains(said), "{ended:?}");
+        until [ -e left-$$ ]; do sleep 0.01; done; exit 0"#;
+    let worker = worker(&cluster, "mail --count 1", script)?;
+    let started = lines(&worker, "start", 4).await?;
+    ensure!(
+        column(&started[..3], 0).len() == 1 && started[3][0] > started[2][0] && started[0][1] == "1",
+        "{started:?}"
+    );
+    for said in ["exit code 0, and starts again in 250ms", "again in 500ms", "127; the shard is released"] {
+        worker.says(said).await?;
     }
+    ensure!(tenure(&cluster, "history mail", 0).await?.err.contains("exit 127"));
+    ensure!(tenure(&cluster, "get mail", 0).await?.err.contains("1 shard is failing"));
+    stop(worker).await?;
     ensure!(status(&cluster, "mail").await?["state"] == "FREE");
     cluster.passed()
 }

@@ -7,7 +7,7 @@ use anyhow::{Context as _, ensure};
 use futures::future::try_join_all;
 use serde_json::{Value, json};
 use tenure_tests::{
-    Cluster,
+    Cluster, clock,
     kube::{KubeApi, leases},
     replica::HANG_TIMEOUT,
 };
@@ -66,6 +66,19 @@ async fn failover_port_is_closed_without_a_majority_and_the_other_port_is_not() 
     cluster.passed()
 }
 
+/// Sends a request that must succeed. It is repeated if its outcome is unknown, as after a change of raft leader.
+async fn until_known(api: &KubeApi, method: &str, path: &str, body: &Value) -> anyhow::Result<Value> {
+    let begun = clock::now();
+    loop {
+        let (code, answer) = api.send(method, path, body).await?;
+        if code == 200 {
+            return Ok(answer);
+        }
+        ensure!(code.is_server_error() && clock::since(begun) < HANG_TIMEOUT, "{method} {body}: {answer}");
+        sleep(Duration::from_millis(50)).await;
+    }
+}
+
 #[tokio::test]
 async fn patches_without_a_version_at_all_replicas_never_conflict() -> anyhow::Result<()> {
     const WRITERS: usize = 9;
@@ -77,14 +90,13 @@ async fn patches_without_a_version_at_all_replicas_never_conflict() -> anyhow::R
     let write = async |(writer, api): (usize, &KubeApi)| {
         for n in 1..=PATCHES {
             let patch = json!({ "metadata": { "labels": { format!("writer-{writer}"): n.to_string() } } });
-            // A change of raft leader on a busy machine leaves an outcome unknown.
-            let (code, answer) = api.send("PATCH", &path, &patch).await?;
-            ensure!(code == 200 || code.is_server_error(), "{answer}");
+            until_known(api, "PATCH", &path, &patch).await?;
         }
-        Ok(())
+        anyhow::Ok(())
     };
     try_join_all(apis.iter().cycle().take(WRITERS).enumerate().map(write)).await?;
-    let (_, lease) = apis[0].send("GET", &path, &Value::Null).await?;
-    ensure!(lease["metadata"]["labels"].as_object().is_some_and(|labels| labels.len() == WRITERS), "{lease}");
+    let lease = until_known(&apis[0], "GET", &path, &Value::Null).await?;
+    let last: Value = (0..WRITERS).map(|writer| (format!("writer-{writer}"), PATCHES.to_string())).collect();
+    ensure!(lease["metadata"]["labels"] == last, "{lease}");
     cluster.passed()
 }

@@ -211,7 +211,8 @@ async fn removed_replica_that_still_runs_refuses_everything_and_ends_its_streams
     ensure!(refusal_of_all(&there).await.as_deref() == REMOVED);
     let (status, ready) = tenure_tests::page(&cluster.replicas[2].http.addr(), "/readyz").await?;
     ensure!(status == 503 && ready.ends_with("removed from the cluster\n"), "{ready}");
-    let notices = cluster.replicas[2].log_text()?.matches("was removed from its cluster").count();
+    let notice = "was removed from its cluster";
+    let notices = cluster.replicas[2].log_with(notice).await?.matches(notice).count();
     ensure!(notices == 1, "its log says so {notices} times");
 
     // A client finds another replica. A client that knows no other one gets an error at once.

@@ -122,12 +122,11 @@ async fn limit_that_the_cluster_was_not_founded_with_is_said_at_the_start() -> a
     std::fs::write(&replica.log, "")?;
     replica.spawn()?;
     replica.ready().await?;
-    let said = replica.log_text()?;
     for words in [
         "limits.leases_per_namespace\" configured=7 in_force=2000000",
         "limits.waiters_per_lease\" configured=3 in_force=10000",
     ] {
-        ensure!(said.contains(words), "{words:?} is not in: {said}");
+        replica.log_with(words).await?;
     }
     cluster.passed()
 }

@@ -5,7 +5,7 @@ use rustix::process::Signal;
 use serde_json::Value;
 use tenure_tests::{Cluster, Settings};
 
-use crate::operator::{configure, eventually, says, tenure};
+use crate::operator::{configure, eventually, granted, says, tenure, times_logged};
 
 /// Waits until the health of a member has stayed the same for three seconds. Returns the whole report.
 async fn health_settles(cluster: &Cluster, at: usize, healthy: bool, code: i32) -> anyhow::Result<Value> {
@@ -53,5 +53,28 @@ async fn learner_is_promoted_only_once_the_autopilot_is_turned_on() -> anyhow::R
         (!tenure(&cluster, "cluster status", 0).await?.out.contains("LEARNER")).then_some(()).context("a learner")
     };
     eventually(promoted).await?;
+    cluster.passed()
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn replica_that_stays_a_learner_serves_clients_and_is_promoted_by_nobody() -> anyhow::Result<()> {
+    let top = "autopilot = { enabled = true, stable_for = '1s' }";
+    let mut cluster = Cluster::start("stays-learner", Settings { top, ..Settings::default() }).await?;
+    let learner = cluster.add_replica(4)?;
+    let config = std::fs::read_to_string(&learner.config)?.replace("[limits]\n", "[limits]\nconnections = 123\n");
+    std::fs::write(&learner.config, format!("learner = true\n{config}"))?;
+    learner.spawn()?;
+    learner.log_with("clients=123 ").await?;
+    let add = format!("cluster add-member 4 {}", learner.peer_addr());
+    tenure(&cluster, &format!("{add} --learner-only"), 0).await?;
+    says(&tenure(&cluster, &add, 1).await?, "learner = true")?;
+    ensure!(health_settles(&cluster, 3, true, 0).await?["members"][3]["role"] == "LEARNER");
+    ensure!(times_logged(&cluster, "the autopilot")? == 0);
+
+    let token = granted(&cluster.replicas[3], "lease", "me").await?.token;
+    let (raft_leader, api) = (cluster.raft_leader().await?, cluster.replicas[3].api.clone());
+    cluster.replica(raft_leader)?.kill()?;
+    eventually(async || api.renewed(token).await).await?;
+    ensure!(api.get("default", "lease").await?.token == token);
     cluster.passed()
 }

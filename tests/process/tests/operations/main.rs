@@ -1,17 +1,23 @@
 //! The work of an operator, done with the real programs: backups, recoveries, upgrades, monitoring and reloads.
 
+mod addresses;
 mod authorities;
 mod autopilot;
 mod backups;
+mod copies;
+mod distance;
+mod health;
 mod issuers;
 mod monitoring;
 mod openssl;
 mod operator;
 mod recovery;
 mod reload;
+mod results;
 mod rolling;
 mod shards;
 mod sharing;
+mod stalls;
 mod stored_data;
 mod stores;
 mod traces;

@@ -129,7 +129,7 @@ async fn alerts_notice_real_faults() -> anyhow::Result<()> {
     prometheus.notices(&["FrequentElections"], async || run(&cluster, "cluster transfer-leader").await).await?;
     let raft_leader = cluster.raft_leader().await?;
     cluster.replica(raft_leader % 3 + 1)?.kill()?;
-    prometheus.notices(&["MemberDown"], async || ()).await?;
+    prometheus.notices(&["MemberDown", "MemberUnhealthy"], async || ()).await?;
     cluster.replica(raft_leader)?.kill()?;
     let stopped = ["NoMajority", "NoRaftLeader", "LeaseClockSlow", "CallsFailing", "CallsSlow"];
     prometheus.notices(&stopped, async || run(&cluster, "get any --timeout 1s").await).await?;

@@ -4,7 +4,7 @@ use std::{fs, path::Path, time::Duration};
 
 use anyhow::{Context as _, ensure};
 use tenure_tests::{
-    Cluster, Tool, binaries, clock,
+    Cluster, Tool, api, binaries, clock,
     replica::{HANG_TIMEOUT, Replica},
     tool::Output,
     v1,
@@ -49,10 +49,7 @@ pub(crate) async fn eventually<T>(mut check: impl AsyncFnMut() -> anyhow::Result
 
 /// Waits until a replica has logged these words.
 pub(crate) async fn logged(replica: &Replica, words: &str) -> anyhow::Result<()> {
-    eventually(async || {
-        replica.log_text()?.contains(words).then_some(()).with_context(|| format!("{words:?} is not logged"))
-    })
-    .await
+    replica.log_with(words).await.map(drop)
 }
 
 /// Returns how often all replicas together have logged these words.
@@ -95,4 +92,40 @@ pub(crate) async fn metric(replica: &Replica, name: &str) -> anyhow::Result<f64>
 
 pub(crate) async fn cluster_id(replica: &Replica) -> anyhow::Result<String> {
     Ok(replica.api.status().await?.header.context("an answer has a header")?.cluster_id)
+}
+
+/// A timing under which a busy machine causes no elections.
+pub(crate) const CALM: &str = "raft.round_trip = '200ms'";
+
+/// Waits until a replica grants a lease for an hour.
+pub(crate) async fn granted(replica: &Replica, name: &str, holder: &str) -> anyhow::Result<v1::Lease> {
+    let request = v1::AcquireRequest { reclaim: true, ..api::acquire("default", name, holder, 3_600_000) };
+    eventually(async || replica.api.grant(request.clone()).await).await
+}
+
+/// Waits until `tenure cluster health` passes.
+pub(crate) async fn healthy(cluster: &Cluster) -> anyhow::Result<()> {
+    eventually(async || tenure(cluster, "cluster health", 0).await.map(drop)).await
+}
+
+/// Waits until the command line, the console and the metrics all say that this member is not healthy.
+pub(crate) async fn unhealthy(cluster: &Cluster, id: u64, words: &str) -> anyhow::Result<()> {
+    eventually(async || {
+        let table = tenure(cluster, "cluster health", 1).await?.out;
+        ensure!(table.lines().any(|row| row.starts_with(&format!("{id} ")) && row.contains(words)), "{table}");
+        let raft_leader = &cluster.replicas[usize::try_from(cluster.raft_leader().await? - 1)?];
+        ensure!(metric(raft_leader, &format!("tenure_member_healthy{{node=\"{id}\"}}")).await? == 0.0);
+        ensure!(metric(raft_leader, "tenure_failure_tolerance").await? < 1.0);
+        let (_, page) = tenure_tests::page(&raft_leader.http.addr(), "/ui/cluster").await?;
+        ensure!(page.contains(words), "{page}");
+        Ok(())
+    })
+    .await
+}
+
+/// Starts a prepared cluster, and waits until it is healthy and replica 1 leads it.
+pub(crate) async fn start_led_by_first(cluster: &mut Cluster) -> anyhow::Result<()> {
+    cluster.start_all().await?;
+    eventually(async || tenure(cluster, "cluster transfer-leader 1", 0).await).await?;
+    healthy(cluster).await
 }

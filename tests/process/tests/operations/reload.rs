@@ -10,33 +10,37 @@ use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use crate::operator::{eventually, logged, says, tenure, tenured};
 
 /// The line that a replica logs at the level debug for a request that is no HTTP.
-const DEBUG_LINE: &str = "an HTTP connection ended with an error";
+const DEBUG_LINE: &str = "invalid HTTP version parsed";
 
-/// Sends a request that is no HTTP, and tells whether the replica has logged that.
-async fn logs_at_debug(replica: &Replica) -> anyhow::Result<bool> {
-    let before = replica.log_text()?.matches(DEBUG_LINE).count();
+/// Sends a request that is no HTTP. A line about it comes before those of all later calls.
+async fn cause_debug_line(replica: &Replica) -> anyhow::Result<()> {
     let mut connection = tokio::net::TcpStream::connect(replica.http.addr()).await?;
     connection.write_all(b"GET no path at all HTTP/1.1\r\n\r\n").await?;
     connection.read_to_end(&mut Vec::new()).await?;
     // The thread that logs the line also answers this request, after it.
-    tenure_tests::page(&replica.http.addr(), "/healthz").await?;
-    Ok(replica.log_text()?.matches(DEBUG_LINE).count() > before)
+    tenure_tests::page(&replica.http.addr(), "/healthz").await.map(drop)
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn log_level_changes_on_all_replicas_and_goes_back_by_itself() -> anyhow::Result<()> {
     let cluster = Cluster::three("log-level").await?;
-    ensure!(!logs_at_debug(&cluster.replicas[1]).await?);
+    cause_debug_line(&cluster.replicas[1]).await?;
     let set =
         async |time| says(&tenure(&cluster, &format!("cluster log-level debug --for {time}"), 0).await?, "[1, 2, 3]");
     eventually(async || set("10m").await).await?;
     for replica in &cluster.replicas {
-        ensure!(logs_at_debug(replica).await?);
+        cause_debug_line(replica).await?;
+        logged(replica, DEBUG_LINE).await?;
     }
     eventually(async || set("100ms").await).await?;
     for replica in &cluster.replicas {
         logged(replica, "the configured log level holds again").await?;
-        ensure!(!logs_at_debug(replica).await?);
+        cause_debug_line(replica).await?;
+    }
+    eventually(async || set("7s").await).await?;
+    for replica in &cluster.replicas {
+        let lines = replica.log_with("duration=7s").await?.matches(DEBUG_LINE).count();
+        ensure!(lines == 1, "replica {} has logged {lines} of the requests", replica.id);
     }
     says(&tenure(&cluster, "cluster log-level debug --for 25h", 2).await?, "at most 24h")?;
     cluster.passed()
@@ -69,6 +73,7 @@ async fn wrong_configuration_changes_nothing_and_a_right_one_says_what_needs_a_r
     tenured(&cluster, check, 0).await?;
     replica.signal(Signal::HUP)?;
     logged(replica, "take effect at the next start: raft\n").await?;
-    ensure!(logs_at_debug(replica).await?);
+    cause_debug_line(replica).await?;
+    logged(replica, DEBUG_LINE).await?;
     cluster.passed()
 }

@@ -26,6 +26,9 @@ use crate::{
 /// The duration of the holds, which no slow election outlasts.
 const DURATION_MS: u64 = 15_000;
 
+/// The first cluster version with subleases and yields.
+const FIRST_WITH_SHARING: u32 = 7;
+
 /// A cluster between a release and this build.
 struct Roll {
     cluster: Cluster,
@@ -99,11 +102,13 @@ impl Roll {
                     );
                 }
             }
-            if supported != [NEWEST; 3] {
+            if supported.iter().any(|version| *version < FIRST_WITH_SHARING) {
                 if self.is_upgraded(replica.id) {
                     sharing_is_refused(&replica.api, "rolled", "lease-0").await.with_context(at)?;
                 }
                 sdk_fails_and_holds_nothing(&replica.api).await.with_context(at)?;
+            } else if self.release.version >= FIRST_WITH_SHARING {
+                eventually(async || sharing_works(&replica.api).await).await.with_context(at)?;
             }
             if self.is_upgraded(raft_leader) {
                 eventually(async || broken_rule_is_refused(&replica.api).await).await.with_context(at)?;
@@ -229,13 +234,17 @@ async fn roll_from(release: Release) -> anyhow::Result<()> {
         roll.cluster.start_all().await?;
         roll.compare_states().await?;
         let finish = async || tenure(&roll.cluster, "cluster upgrade --finish", 1).await;
-        eventually(async || says(&finish().await?, "upgrade it first")).await?;
+        if roll.release.version < NEWEST {
+            eventually(async || says(&finish().await?, "upgrade it first")).await?;
+        }
         roll.stop(1).await?;
         releases::install(roll.cluster.replica(1)?, None)?;
         roll.cluster.start_all().await?;
     }
     let check = async || tenure(&roll.cluster, "cluster upgrade --check", 0).await;
-    eventually(async || says(&check().await?, "upgrade --finish")).await?;
+    if roll.release.version < NEWEST {
+        eventually(async || says(&check().await?, "upgrade --finish")).await?;
+    }
     eventually(async || tenure(&roll.cluster, "cluster upgrade --finish", 0).await).await?;
     eventually(async || says(&check().await?, &format!("that supports {NEWEST}"))).await?;
     for api in roll.cluster.apis() {

@@ -47,7 +47,8 @@ pub(crate) async fn sharing_is_refused(api: &Api, namespace: &str, held: &str) -
         let v1::Lease { namespace, name, token, .. } = api.get(namespace, held).await?;
         let asked = v1::YieldRequest { namespace: namespace.clone(), name: name.clone(), ..Default::default() };
         refused_as(api.lease.clone().r#yield(asked).await, Code::FailedPrecondition, TOO_OLD)?;
-        let complete = v1::CompleteRequest { namespace: namespace.clone(), name: name.clone(), token };
+        let complete =
+            v1::CompleteRequest { namespace: namespace.clone(), name: name.clone(), token, ..Default::default() };
         refused_as(api.lease.clone().complete(complete).await, Code::FailedPrecondition, TOO_OLD)?;
         let release = v1::ReleaseRequest { namespace, name, token, successor: "next".into(), ..Default::default() };
         refused_as(api.lease.clone().release(release).await, Code::FailedPrecondition, TOO_OLD)
@@ -106,6 +107,9 @@ async fn old_replica_shares_nothing_and_its_holder_is_a_writer_after_the_upgrade
     ensure!(reader.granted().await?.token > old.token);
     // The check fails only because a lone replica cannot restart without an outage.
     eventually(async || says(&tenure(&cluster, "cluster upgrade --check", 1).await?, "that supports 7")).await?;
+    logged(cluster.replica(1)?, "the cluster uses version 7: no member can go back").await?;
+    says(&tenure(&cluster, "cluster upgrade --finish", 0).await?, "uses version 8")?;
+    logged(cluster.replica(1)?, "the cluster uses version 8: no member can go back").await?;
     cluster.passed()
 }
 

@@ -1,15 +1,16 @@
 //! Scheduled backups in places that have files of others, odd names, narrow rights, or only a part of the API of S3.
 
 use std::{
-    collections::BTreeSet,
+    collections::{BTreeMap, BTreeSet},
     ffi::OsStr,
     fs,
     os::unix::ffi::OsStrExt as _,
     sync::{Arc, Mutex, MutexGuard, PoisonError},
+    time::Duration,
 };
 
 use anyhow::{Context as _, ensure};
-use tenure_tests::{Cluster, Settings};
+use tenure_tests::{Cluster, Settings, binaries, v1};
 use tokio::{
     io::{AsyncBufReadExt as _, AsyncReadExt as _, AsyncWriteExt as _, BufReader},
     net::{TcpListener, TcpStream},
@@ -24,6 +25,14 @@ struct Bucket {
     keys: BTreeSet<String>,
     /// The beginning of the keys to which the replica has a right.
     allowed: &'static str,
+    /// The bytes of the uploads in parts that are neither completed nor aborted, by key.
+    unfinished: BTreeMap<String, Vec<u8>>,
+    /// The bytes of the last upload in parts that was completed.
+    completed: Vec<u8>,
+    /// True while parts and aborts are refused.
+    cuts_uploads: bool,
+    /// The time that each PUT takes.
+    delay: Duration,
 }
 
 #[derive(Clone, Default)]
@@ -40,17 +49,35 @@ fn unescaped(text: &str) -> String {
 }
 
 impl Bucket {
-    fn answer(&mut self, method: &str, target: &str) -> (u16, String) {
+    fn answer(&mut self, method: &str, target: &str, body: Vec<u8>) -> (u16, String) {
         let (path, query) = target.split_once('?').unwrap_or((target, ""));
         let prefix = query.split('&').find_map(|pair| pair.strip_prefix("prefix="));
         let key = unescaped(prefix.or(path.strip_prefix("/bucket/")).unwrap_or_default());
         match method {
             _ if !key.starts_with(self.allowed) => (403, String::new()),
             "GET" => (200, self.list(&key)),
+            "POST" if query.starts_with("uploads") => {
+                self.unfinished.insert(key.clone(), Vec::new());
+                (200, format!("<Result><UploadId>{key}</UploadId></Result>"))
+            }
+            _ if query.contains("uploadId") => self.go_on_with_upload(method, key, body),
             "PUT" if self.keys.insert(key.clone()) => (200, String::new()),
             "DELETE" if self.keys.remove(&key) => (204, String::new()),
             _ => (400, String::new()),
         }
+    }
+
+    fn go_on_with_upload(&mut self, method: &str, key: String, body: Vec<u8>) -> (u16, String) {
+        match method {
+            _ if self.cuts_uploads => return (403, String::new()),
+            "PUT" => self.unfinished.entry(key).or_default().extend(body),
+            "POST" => {
+                self.completed = self.unfinished.remove(&key).unwrap_or_default();
+                self.keys.insert(key);
+            }
+            _ => drop(self.unfinished.remove(&key)),
+        }
+        (200, "<Result><ETag>1</ETag></Result>".into())
     }
 
     fn list(&self, prefix: &str) -> String {
@@ -77,9 +104,14 @@ impl Store {
             ensure!(stream.read_line(&mut head).await? > 0, "the request is not whole");
         }
         let length = head.lines().find_map(|line| line.strip_prefix("content-length: ")).unwrap_or("0");
-        stream.read_exact(&mut vec![0; length.parse()?]).await?;
+        let (mut body, delay) = (vec![0; length.parse()?], self.bucket().delay);
+        stream.read_exact(&mut body).await?;
+        if head.starts_with("PUT") {
+            tokio::time::sleep(delay).await;
+        }
         let mut words = head.split(' ');
-        let (status, body) = self.bucket().answer(words.next().unwrap_or_default(), words.next().unwrap_or_default());
+        let (status, body) =
+            self.bucket().answer(words.next().unwrap_or_default(), words.next().unwrap_or_default(), body);
         let head = format!("HTTP/1.1 {status} -\r\netag: \"1\"\r\nconnection: close\r\ncontent-length: {}", body.len());
         Ok(stream.write_all(format!("{head}\r\n\r\n{body}").as_bytes()).await?)
     }
@@ -153,7 +185,7 @@ async fn folder_is_taken_as_written_and_backups_under_its_escaped_name_still_cou
 
     // This is the bucket of an earlier version, with a right that was made to fit it.
     let old = format!("{escaped}/{}", old_backup(&cluster).await?);
-    *store.bucket() = Bucket { keys: [old].into(), allowed: escaped };
+    *store.bucket() = Bucket { keys: [old].into(), allowed: escaped, ..Bucket::default() };
     store.has_two_in(escaped, &[]).await?;
     logged(&cluster.replicas[0], "to this folder with an escaped name").await?;
     store.bucket().allowed = "";
@@ -173,5 +205,47 @@ async fn no_foreign_file_in_a_directory_stops_backups() -> anyhow::Result<()> {
     cluster.start_all().await?;
     logged(&cluster.replicas[0], "backup written").await.context("there is no backup")?;
     ensure!(fs::read_dir(&dir)?.count() == 3);
+    cluster.passed()
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn upload_whose_abort_has_failed_is_aborted_later_and_the_next_one_is_whole() -> anyhow::Result<()> {
+    let store = Store::default();
+    store.bucket().cuts_uploads = true;
+    let (cluster, _serving) = store.start("cut-upload", "prod").await?;
+    let put = async |number: u32| {
+        let annotations = [("text".to_owned(), format!("{number:05}").repeat(3_000))].into();
+        cluster
+            .api()
+            .lease
+            .put(v1::PutRequest { name: format!("big-{number}"), annotations, ..Default::default() })
+            .await
+    };
+    for first in (0..800).step_by(20) {
+        futures::future::try_join_all((first..first + 20).map(&put)).await?;
+    }
+    logged(&cluster.replicas[0], "s3:AbortMultipartUpload").await?;
+    ensure!(!store.bucket().unfinished.is_empty());
+    store.bucket().cuts_uploads = false;
+    let file = cluster.dir().join("sent.backup");
+    eventually(async || {
+        let bucket = store.bucket();
+        ensure!(bucket.unfinished.is_empty() && !bucket.completed.is_empty(), "{:?}", bucket.unfinished.keys());
+        Ok(fs::write(&file, &bucket.completed)?)
+    })
+    .await?;
+    let checked = std::process::Command::new(binaries::tenured()?).args(["check", "--backup"]).arg(file).output()?;
+    ensure!(checked.status.success(), "{checked:?}");
+    cluster.passed()
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn backup_may_take_longer_than_other_requests_to_the_store() -> anyhow::Result<()> {
+    // The library gives a request 30 s.
+    let (store, delay) = (Store::default(), Duration::from_secs(31));
+    store.bucket().delay = delay;
+    let (cluster, _serving) = store.start("slow-store", "prod").await?;
+    tokio::time::sleep(delay).await;
+    logged(&cluster.replicas[0], "backup written").await?;
     cluster.passed()
 }

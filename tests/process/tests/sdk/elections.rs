@@ -226,3 +226,27 @@ async fn observers_see_proclaimed_data_under_the_same_token() -> anyhow::Result<
     ensure!(leadership.proclaim(b"too late").await.is_err());
     cluster.passed()
 }
+
+#[tokio::test]
+async fn work_that_ends_because_of_a_loss_has_the_loss_as_its_outcome() -> anyhow::Result<()> {
+    let cluster = Cluster::three("sdk-loss-first").await?;
+    let client = Client::builder().endpoints(endpoints(&cluster)).build()?;
+    let election = client.election("vote").retry_period(LEASE / 10).build()?;
+    let (started, ended) = (CancellationToken::new(), CancellationToken::new());
+    let work = |stop: Cancellation, _| {
+        started.cancel();
+        let ended = ended.clone();
+        async move {
+            stop.cancelled().await;
+            ended.cancel();
+        }
+    };
+    let mut run = std::pin::pin!(election.run(std::future::pending(), work, || {}, |_| {}));
+    ensure!(started.run_until_cancelled(&mut run).await.is_none());
+    // The election is not polled meanwhile, so it finds the loss and the end of the work at once.
+    client.revoke("vote").await?;
+    tokio::time::timeout(HANG_TIMEOUT, ended.cancelled()).await?;
+    let outcome = run.await?;
+    ensure!(matches!(outcome, RunOutcome::Lost(_)), "{outcome:?}");
+    cluster.passed()
+}

@@ -52,6 +52,19 @@ async fn lease_is_kept_handed_over_and_lost_with_the_reason() -> anyhow::Result<
     cluster.passed()
 }
 
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn grant_from_the_queue_has_its_whole_duration_when_it_is_returned() -> anyhow::Result<()> {
+    let cluster = Cluster::three("sdk-claim-first").await?;
+    let request = client(&cluster).lease("job").duration(60 * SECOND);
+    let first = request.clone().holder("first").acquire().await?;
+    let mut second = request.wait_forever().begin()?;
+    let Step::Queued { .. } = soon("queued", second.next()).await?? else { bail!("not queued") };
+    first.release().await?;
+    let Step::Held(second) = soon("handed over", second.next()).await?? else { bail!("not handed over") };
+    ensure!(second.remaining() > 2 * SECOND, "{:?} remain", second.remaining());
+    cluster.passed()
+}
+
 #[tokio::test]
 async fn waiter_acts_before_its_claim_unless_its_work_needs_long_to_stop() -> anyhow::Result<()> {
     let cluster = Cluster::three("sdk-valid-for").await?;
@@ -146,7 +159,7 @@ async fn deadline_counts_from_the_send_and_not_from_the_answer() -> anyhow::Resu
     let lease = client.lease("job").duration(2 * SECOND).acquire().await?;
     let took = clock::since(begun);
     ensure!(took >= Duration::from_millis(600), "the proxy did not delay: {took:?}");
-    let limit = begun + clock::nanos(Duration::from_millis(1_996));
+    let limit = begun + clock::nanos(Duration::from_millis(2_400));
     ensure!(lease.deadline().boottime_ns <= limit, "counts from later than the send");
     // Answers that take longer than a third of the duration still keep the lease.
     tokio::time::sleep(5 * SECOND).await;

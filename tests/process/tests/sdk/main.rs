@@ -12,6 +12,7 @@ mod nodes;
 mod once;
 mod partition;
 mod rolling_restart;
+mod runtimes;
 mod shards;
 mod sharing;
 mod yielding;

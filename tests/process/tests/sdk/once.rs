@@ -3,7 +3,7 @@
 use std::time::{Duration, SystemTime};
 
 use anyhow::{Context as _, bail, ensure};
-use tenure_client::{Client, EndReason, Error, LostReason, RunAttempt, RunStep};
+use tenure_client::{Client, EndReason, Error, HoldResult, LostReason, RunAttempt, RunStep};
 
 use crate::{
     leases::{client, soon},
@@ -75,5 +75,29 @@ async fn run_whose_hold_has_ended_is_lost_and_wrong_runs_are_refused() -> anyhow
     let error = report().once(due(50_000_000)).await.err().context("a run of the far future was granted")?;
     ensure!(matches!(error, Error::Misuse(_)) && error.to_string().contains("due_time"), "{error}");
     ensure!(matches!(report().acquire().await?.complete().await, Err(Error::Misuse(_))));
+    cluster.passed()
+}
+
+#[tokio::test]
+async fn error_panic_and_completion_each_leave_their_result() -> anyhow::Result<()> {
+    let cluster = alone("sdk-once-results").await?;
+    let client = client(&cluster);
+    let take = async || {
+        soon("the run", client.lease("report").duration(10 * MINUTE).once(due(1))).await??.context("the run is done")
+    };
+    let run = take().await?;
+    run.set_result(HoldResult::of(&"secret".parse::<u8>()));
+    run.release().await?;
+    let run = take().await?;
+    ensure!(tokio::spawn(async move { assert!(!run.is_held(), "the work panics") }).await.is_err());
+    let run = take().await?;
+    ensure!(client.get("report").await?.failures == 2);
+    run.set_next_due(due(2));
+    run.complete().await?;
+    let results: Vec<_> = client.history("report").await?.holds.into_iter().filter_map(|hold| hold.result).collect();
+    ensure!(results[..2] == [HoldResult::success(), HoldResult::failure(0, "panic")], "{results:?}");
+    ensure!(results[2].failed && results[2].message.ends_with("ParseIntError"), "{results:?}");
+    let job = cluster.api().get("default", "report").await?.job.context("the job has no record")?;
+    ensure!(job.state().as_str_name() == "OVERDUE", "{job:?}");
     cluster.passed()
 }

@@ -11,14 +11,14 @@ use super::{
 };
 use crate::{api, clock, v1};
 
-const ACQUIRE: &str = "/tenure.v1.LeaseService/Acquire";
-const RELEASE: &str = "/tenure.v1.LeaseService/Release";
+pub(super) const ACQUIRE: &str = "/tenure.v1.LeaseService/Acquire";
+pub(super) const RELEASE: &str = "/tenure.v1.LeaseService/Release";
 const PUT: &str = "/tenure.v1.LeaseService/Put";
 const LIST: &str = "/tenure.v1.LeaseService/List";
 const BACKUP: &str = "/tenure.v1.ClusterService/Backup";
 const STATUS: &str = "/tenure.v1.ClusterService/Status";
 
-fn flood(addrs: &[String], path: &'static str, connections: usize, in_flight: usize) -> CallFlood {
+pub(super) fn flood(addrs: &[String], path: &'static str, connections: usize, in_flight: usize) -> CallFlood {
     CallFlood {
         addrs: addrs.to_vec(),
         connections,

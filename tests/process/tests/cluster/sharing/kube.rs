@@ -4,7 +4,7 @@ use anyhow::ensure;
 use serde_json::{Value, json};
 use tenure_tests::{
     Cluster, Worker,
-    api::{shared, timestamp, worker},
+    api::{shared, timestamp, whole, worker},
     kube::{KubeApi, leases},
 };
 
@@ -63,7 +63,13 @@ async fn kubernetes_client_sees_no_sublease_and_cannot_end_the_placeholder() -> 
     }
     let (status, answer) = kube.send("DELETE", &path, &json!({})).await?;
     ensure!(status == 409, "{answer}");
-    kube.send("DELETE", &leases("default"), &json!({})).await?;
+    // These leases come after the shared one, and are more than are deleted at a time.
+    for number in 0..70 {
+        api.grant(whole(&format!("task-{number}"), "plain")).await?;
+    }
+    let (status, answer) = kube.send("DELETE", &leases("default"), &json!({})).await?;
+    ensure!(api.list("default", "").await?.len() == 1, "the shared lease has kept others from being deleted");
+    ensure!(status == 409 && answer.to_string().contains("stop those who share it"), "{answer}");
     let (status, edited) = kube.send("PATCH", &path, &json!({ "metadata": { "labels": { "app": "db" } } })).await?;
     ensure!(status == 200 && !shows_inner_key(&edited), "{edited}");
     let parent = api.get("default", "schema").await?;
@@ -78,7 +84,10 @@ async fn kubernetes_client_sees_no_sublease_and_cannot_end_the_placeholder() -> 
     ensure!(super::denied(&api, shared("schema", "late", 0, 0)).await?.holder == "pod");
     let last = api.get("default", "schema").await?.renew_revision;
     for (_, lease) in kube.watch("default", first.revision, last).await? {
-        ensure!(lease["metadata"]["name"] == "schema" && !shows_inner_key(&lease), "{lease}");
+        ensure!(
+            lease["metadata"]["name"].as_str().is_some_and(|name| !name.contains(':')) && !shows_inner_key(&lease),
+            "{lease}"
+        );
     }
     cluster.passed()
 }

@@ -2,6 +2,7 @@
 
 mod bad_input;
 mod kube;
+mod returning;
 mod rights;
 mod runs;
 mod shards;

@@ -171,6 +171,8 @@ async fn only_the_user_of_a_hold_completes_it_and_the_audit_records_that() -> an
     ensure!(bob.complete("gpus", token).await.is_err(), "another user has completed the run");
     ensure!(alice.get("default", "gpus").await?.done_until.is_none());
     ensure!(alice.complete("gpus", token).await?.done_until == api::timestamp(1_000));
+    audited(&cluster, |it| it["principal"] == "user:bob" && it["allowed"] == false).await?;
+    refused_as(bob.complete("gpus", token).await, Code::FailedPrecondition, "HOLD_ENDED")?;
 
     let record = audited(&cluster, |it| it["outcome"] == "COMPLETED").await?;
     ensure!(record["principal"] == "user:alice" && record["verb"] == "acquire" && record["token"] == token, "{record}");

@@ -1,0 +1,94 @@
+//! Replicas that are far from each other, and the time at which they elect.
+
+use std::time::Duration;
+
+use anyhow::ensure;
+use futures::future::join_all;
+use tenure_tests::{Cluster, Settings, api, clock, proxy::Proxy};
+
+use crate::operator::{CALM, eventually, granted, healthy, logged, start_led_by_first, times_logged};
+
+/// Prepares a cluster with a round trip of 200 ms between its replicas.
+async fn far(name: &str, top: &'static str) -> anyhow::Result<(Cluster, Vec<Proxy>)> {
+    let mut cluster = Cluster::prepare(name, Settings { top, ..Settings::default() })?;
+    let mut proxies = Vec::new();
+    for replica in &mut cluster.replicas {
+        let proxy = Proxy::start(&replica.peer.addr()).await?;
+        proxy.delay_answers(Duration::from_millis(200));
+        replica.advertised_peer = Some(proxy.addr.clone());
+        proxies.push(proxy);
+    }
+    let members = Vec::from_iter(cluster.replicas.iter().map(|replica| (replica.id, replica.peer_addr())));
+    cluster.replicas.iter().try_for_each(|replica| cluster.configure(replica, &members, true))?;
+    Ok((cluster, proxies))
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn idle_cluster_whose_round_trip_outlasts_a_heartbeat_keeps_its_term_and_reads() -> anyhow::Result<()> {
+    let (mut cluster, _proxies) = far("far", "server_identity = false").await?;
+    cluster.start_all().await?;
+    healthy(&cluster).await?;
+    let (term, begun) = (cluster.api().status().await?.term, clock::now());
+    while clock::since(begun) < Duration::from_secs(5) {
+        for api in cluster.apis() {
+            api.list("default", "").await?;
+            ensure!(api.status().await?.term == term);
+        }
+    }
+    cluster.passed()
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn follower_becomes_ready_although_some_entry_is_always_under_way() -> anyhow::Result<()> {
+    let (mut cluster, _proxies) = far("far-restart", "").await?;
+    start_led_by_first(&mut cluster).await?;
+    let (token, api) = (granted(&cluster.replicas[0], "busy", "me").await?.token, cluster.replicas[0].api.clone());
+    let renew = async |writer: u32| {
+        for _ in 0..1_000 {
+            tokio::time::sleep(Duration::from_millis(7) * writer).await;
+            let _ = api.renew(vec![api::renewal(token)]).await;
+        }
+    };
+    let follower = cluster.replica(2)?;
+    follower.kill()?;
+    let restart = async {
+        // The writers spread over the round trip meanwhile.
+        tokio::time::sleep(Duration::from_secs(1)).await;
+        follower.spawn()?;
+        follower.ready().await
+    };
+    tokio::select! {
+        _ = join_all((0..12).map(renew)) => anyhow::bail!("the writers have ended first"),
+        ready = restart => ready?,
+    }
+    cluster.passed()
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn replicas_too_far_for_their_timing_say_what_to_configure() -> anyhow::Result<()> {
+    let (mut cluster, _proxies) = far("too-far", "raft.round_trip = '120ms'").await?;
+    cluster.start_all().await?;
+    logged(&cluster.replicas[0], "remove the section [raft]").await?;
+    cluster.passed()
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn follower_stands_early_only_if_the_process_of_the_raft_leader_is_gone() -> anyhow::Result<()> {
+    const EARLY: &str = "the process of the raft leader is gone";
+    let mut cluster = Cluster::prepare("early", Settings { top: CALM, ..Settings::default() })?;
+    start_led_by_first(&mut cluster).await?;
+    cluster.replicas[0].signal(rustix::process::Signal::STOP)?;
+    granted(&cluster.replicas[1], "lease", "me").await?;
+    cluster.replicas[0].signal(rustix::process::Signal::CONT)?;
+    healthy(&cluster).await?;
+    ensure!(times_logged(&cluster, EARLY)? == 0);
+    let raft_leader = cluster.raft_leader().await?;
+    cluster.replica(raft_leader)?.kill()?;
+    eventually(async || {
+        ensure!(times_logged(&cluster, EARLY)? > 0);
+        Ok(())
+    })
+    .await?;
+    granted(cluster.replica(raft_leader % 3 + 1)?, "lease", "me").await?;
+    cluster.passed()
+}
