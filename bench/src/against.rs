@@ -3,6 +3,7 @@
 use std::path::PathBuf;
 
 use anyhow::ensure;
+use tenure_text::errln;
 
 use crate::{
     MAX_COUNT,
@@ -69,7 +70,7 @@ impl Against {
         for case in &self.loads {
             let sides =
                 sides.clone().map(|(name, binaries)| Side { name: name.to_owned(), binaries, case: case.clone() });
-            let show = |figure: &Figure| eprintln!("  {}", figure.line());
+            let show = |figure: &Figure| errln!("  {}", figure.line());
             let turns = turns::on_new_clusters(case.what(Target::Tenure), &sides, self.pairs, plan, show).await?;
             turns.print(&QUANTITIES, json);
         }

@@ -99,10 +99,7 @@ impl Running {
         let begun = self.begin();
         self.on_for(plan.time).await?;
         let (latency, time) = (self.take()?, begun.passed());
-        let usage = match before {
-            Some(before) => Some(cluster.used_since(&before).await?),
-            None => None,
-        };
+        let usage = cluster.used_since(before).await?;
         let system_calls = match plan.count_system_calls && cluster.is_ours() {
             true => self.system_calls(cluster).await?,
             false => None,

@@ -3,6 +3,8 @@
 //!
 //! It has no limits for times: people and programs compare the results.
 
+#![warn(clippy::print_stdout, clippy::print_stderr, reason = "these macros panic at a closed pipe")]
+
 mod against;
 mod apiserver;
 mod cli;
@@ -13,12 +15,14 @@ mod compare;
 mod connect;
 mod etcd;
 mod exclusive;
+mod jobs;
 mod load;
 mod report;
 mod scenario;
 mod sdk;
 mod shards;
 mod sharing;
+mod storm;
 mod tenure;
 mod turns;
 mod usage;
@@ -27,6 +31,7 @@ use std::time::Duration;
 
 use anyhow::{bail, ensure};
 use clap::Parser as _;
+use tenure_text::outln;
 use tokio::{
     signal::unix::{SignalKind, signal},
     task::LocalSet,
@@ -54,7 +59,7 @@ const WARM_UP: Duration = Duration::from_secs(1);
 /// The upper limit for numbers of clients, streams and repetitions.
 const MAX_COUNT: usize = 10_000;
 
-fn main() -> anyhow::Result<()> {
+fn main() -> anyhow::Result<std::process::ExitCode> {
     let args = Args::parse();
     // One thread is enough, and the load generator shares the machine with the replicas.
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
@@ -66,13 +71,15 @@ fn main() -> anyhow::Result<()> {
             _ = tokio::signal::ctrl_c() => bail!("interrupted"),
             _ = terminate.recv() => bail!("terminated"),
         }
-    })
+    })?;
+    Ok(tenure_text::print::exit_code("tenure-bench", std::process::ExitCode::SUCCESS))
 }
 
 async fn run(Args { setup, command }: Args) -> anyhow::Result<()> {
     let tls = setup.tls.load()?;
     let kube = matches!(command, Command::Kube { .. } | Command::Http { .. });
-    let own = kube || matches!(command, Command::Reconnect { .. } | Command::Endurance { .. });
+    let own =
+        kube || matches!(command, Command::Reconnect { .. } | Command::Endurance { .. } | Command::Holders { .. });
     let binaries = Binaries {
         tenured: setup.tenured_bin.clone(),
         etcd: setup.etcd_bin.clone(),
@@ -80,19 +87,26 @@ async fn run(Args { setup, command }: Args) -> anyhow::Result<()> {
         certificates: None,
         kube,
         settings: String::new(),
+        listen: "",
+        round_trip: setup.round_trip.unwrap_or_default(),
     };
     let factory = ClusterFactory {
-        start: setup.start || setup.secure || own,
+        start: setup.start || setup.secure || setup.round_trip.is_some() || own,
         endpoints: setup.endpoints.iter().map(|at| Address { at: at.clone(), tls: tls.clone() }).collect(),
         binaries: if setup.secure { binaries.secured()? } else { binaries },
     };
     let (time, rate) = (Duration::from_secs(setup.seconds), setup.rate.map(f64::from));
     let plan = Plan { warm_up: WARM_UP, time, rate, count_system_calls: true };
     match command {
-        Command::Compare(compare) => compare.run(&factory, setup.seconds, setup.rounds).await,
+        Command::Compare(compare) => compare.run(&factory, setup.seconds, setup.rounds, setup.round_trip).await,
+        Command::Hold { first, end } => scenario::holders::hold(&setup.endpoints, first..end).await,
         Command::Against(against) => against.run(&factory.binaries, plan, setup.json).await,
         Command::KubeApiserver(apiserver) => apiserver.run(&factory.binaries, plan, setup.json).await,
         Command::Sharing(sharing) => sharing.run(&cluster_for_sdk(&factory, &setup).await?, plan, setup.json).await,
+        Command::Jobs(jobs) => {
+            check_for_sdk(&setup)?;
+            jobs.run(&factory.binaries, setup.json).await
+        }
         Command::Shards(shards) => {
             check_for_sdk(&setup)?;
             shards.run(&factory.binaries, setup.json).await
@@ -143,7 +157,7 @@ async fn both_formats(
 }
 
 fn show(figure: &Figure, setup: &Setup) {
-    if setup.json { println!("{}", figure.json()) } else { println!("{}", figure.line()) }
+    if setup.json { outln!("{}", figure.json()) } else { outln!("{}", figure.line()) }
 }
 
 fn within(what: &str, value: usize, max: usize) -> anyhow::Result<()> {
@@ -194,6 +208,7 @@ fn cases(command: Command) -> anyhow::Result<Vec<Case>> {
             within("--connections", connections, MAX_COUNT)?;
             Ok(vec![Case::Endurance { clients, connections, time: Duration::from_secs_f64(minutes * 60.0) }])
         }
+        Command::Holders { clients } => within("--clients", clients, 100_000).map(|()| vec![Case::Holders(clients)]),
         Command::Idle => Ok(vec![Case::Idle]),
         Command::Failover { times } => Ok(vec![Case::Failover { times }]),
         Command::Transfer { times } => Ok(vec![Case::Transfer { times }]),

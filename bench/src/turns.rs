@@ -1,6 +1,7 @@
 //! Measures two sides in turns.
 
 use anyhow::Context as _;
+use tenure_text::errln;
 
 use crate::{
     cluster::{Binaries, Cluster, Target},
@@ -28,7 +29,7 @@ pub(crate) async fn measure(
     let mut pairs = Vec::new();
     for pair in 1..=count {
         let of = async |side: usize| {
-            eprintln!("pair {pair} of {count}, {}: {what}", names[side]);
+            errln!("pair {pair} of {count}, {}: {what}", names[side]);
             one(side).await.with_context(|| format!("{}: {what}", names[side]))
         };
         let first = usize::from(pair.is_multiple_of(2));

@@ -10,6 +10,7 @@ mod watch;
 use std::{cell::Cell, path::PathBuf, rc::Rc, time::Duration};
 
 use anyhow::{Context as _, ensure};
+use tenure_text::errln;
 use tokio::task::JoinSet;
 
 use self::{keys::Keys, process::Process, watch::Watch};
@@ -65,14 +66,14 @@ impl Apiserver {
         within("--leases", *leases, 100_000)?;
         within("--clients", *clients, 4_000.min(*leases))?;
         ensure!(binary.is_file(), "--kube-apiserver-bin: {} does not exist", binary.display());
-        eprintln!("{} and {}", binaries.version(Target::Tenure)?, binaries.version(Target::Etcd)?);
+        errln!("{} and {}", binaries.version(Target::Tenure)?, binaries.version(Target::Etcd)?);
         let keys = Keys::make()?;
         let binaries = Binaries { kube: true, settings: keys.front_proxy(), ..binaries.secured()? };
         let what =
             format!("{leases} leases of nodes, renewed by protobuf PUT through a kube-apiserver, clients: {clients}");
         let one = async |side: usize| {
             let figure = self.once(what.clone(), [Target::Tenure, Target::Etcd][side], &binaries, &keys, plan).await?;
-            eprintln!("  {}", figure.line());
+            errln!("  {}", figure.line());
             Ok(figure)
         };
         let names = ["Leases in Tenure", "Leases in etcd"].map(str::to_owned);

@@ -6,6 +6,7 @@ use anyhow::{Context as _, bail, ensure};
 use bytes::{Buf as _, Bytes, BytesMut};
 use prost::Message;
 use serde_json::Value;
+use tenure_text::errln;
 use tokio::task::JoinSet;
 
 use crate::{
@@ -68,7 +69,7 @@ async fn read(connection: Connection, mut answer: Answer, renewals: Rc<Cell<u64>
                 last = object;
             }
         }
-        eprintln!("  the server has ended the watch, which resumes");
+        errln!("  the server has ended the watch, which resumes");
         answer = request(&connection, &resource_version(last.clone())?).await?;
     }
     bail!("the server has ended the watch {MAX_RESUMPTIONS} times")

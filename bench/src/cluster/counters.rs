@@ -90,13 +90,14 @@ impl Cluster {
         })
     }
 
-    /// Returns the resources that were used since `before`.
-    pub(crate) async fn used_since(&self, before: &Counters) -> anyhow::Result<Usage> {
+    /// Returns the resources that were used since `before`, if there are counters.
+    pub(crate) async fn used_since(&self, before: Option<Counters>) -> anyhow::Result<Option<Usage>> {
+        let Some(before) = before else { return Ok(None) };
         let now = self.processes()?;
         let (syncs, entries) = counted(self).await?;
         let since = |now: Option<f64>, before: Option<f64>| Some(now? - before?);
         let [wakeups, preemptions] = now.switches.since(&before.switches);
-        Ok(Usage {
+        Ok(Some(Usage {
             wakeups,
             preemptions,
             time: before.at.until(now.at),
@@ -105,7 +106,7 @@ impl Cluster {
             written: now.written.saturating_sub(before.written),
             syncs: since(syncs, before.syncs),
             entries: since(entries, before.entries),
-        })
+        }))
     }
 
     /// Returns the bytes that each member has in RAM.

@@ -3,6 +3,7 @@
 
 mod certificates;
 mod counters;
+mod delay;
 mod etcd;
 mod http;
 mod system_calls;
@@ -20,7 +21,9 @@ use anyhow::{Context as _, bail, ensure};
 use clap::ValueEnum;
 use tempfile::TempDir;
 use tenure_launch::ports::Port;
+use tokio_util::task::AbortOnDropHandle;
 
+use self::delay::Delay;
 pub(crate) use self::{
     certificates::{Certificates, SERVICE},
     counters::Usage,
@@ -61,6 +64,10 @@ pub(crate) struct Binaries {
     pub(crate) kube: bool,
     /// More sections for the configuration of each replica.
     pub(crate) settings: String,
+    /// More lines for the section `[listen]`.
+    pub(crate) listen: &'static str,
+    /// The round trip between the members. Clients reach each of them without a delay.
+    pub(crate) round_trip: Duration,
 }
 
 impl Binaries {
@@ -111,6 +118,7 @@ pub(crate) struct Cluster {
     dir: Option<TempDir>,
     /// The certificates that the replicas of a new cluster were given.
     pub(crate) certificates: Option<Rc<Certificates>>,
+    pub(crate) round_trip: Duration,
 }
 
 #[derive(Debug)]
@@ -130,6 +138,9 @@ struct Launch {
     binary: PathBuf,
     arguments: Vec<String>,
     log: PathBuf,
+    delay: Delay,
+    /// The proxy of the delay, which runs while the member does.
+    proxy: Option<AbortOnDropHandle<()>>,
     /// The ports, which stay reserved while the member is down.
     _ports: Vec<Port>,
 }
@@ -153,7 +164,13 @@ impl Cluster {
             launch: None,
             child: None,
         };
-        Self { target, members: endpoints.iter().map(member).collect(), dir: None, certificates: None }
+        Self {
+            target,
+            members: endpoints.iter().map(member).collect(),
+            dir: None,
+            certificates: None,
+            round_trip: Duration::ZERO,
+        }
     }
 
     /// Starts three new processes with default settings (except addresses and folders), and waits until they are ready.
@@ -161,9 +178,15 @@ impl Cluster {
         let dir = binaries.folder()?;
         let members = match target {
             Target::Tenure => tenure::members(binaries, dir.path())?,
-            Target::Etcd => etcd::members(binaries.etcd.as_deref(), dir.path())?,
+            Target::Etcd => etcd::members(binaries, dir.path())?,
         };
-        let mut cluster = Self { target, members, dir: Some(dir), certificates: binaries.certificates.clone() };
+        let mut cluster = Self {
+            target,
+            members,
+            dir: Some(dir),
+            certificates: binaries.certificates.clone(),
+            round_trip: binaries.round_trip,
+        };
         for at in 0..cluster.members.len() {
             cluster.restart(at)?;
         }
@@ -273,13 +296,15 @@ impl Cluster {
         child.kill()?;
         child.wait()?;
         self.members[at].child = None;
+        self.members[at].launch.iter_mut().for_each(|launch| launch.proxy = None);
         Ok(())
     }
 
     /// Starts a member that was killed, with the data that it had.
     pub(crate) fn restart(&mut self, at: usize) -> anyhow::Result<()> {
         let member = &mut self.members[at];
-        let launch = member.launch.as_ref().context("this program did not start the member")?;
+        let launch = member.launch.as_mut().context("this program did not start the member")?;
+        launch.proxy = launch.delay.clone().start();
         member.child = Some(tenure_launch::spawn(Command::new(&launch.binary).args(&launch.arguments), &launch.log)?);
         Ok(())
     }

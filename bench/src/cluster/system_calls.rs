@@ -4,6 +4,7 @@
 use std::{process::Stdio, sync::Once, time::Duration};
 
 use anyhow::{Context as _, bail};
+use tenure_text::errln;
 use tokio::{
     io::{AsyncReadExt as _, AsyncWriteExt as _},
     process::{Child, Command},
@@ -57,7 +58,7 @@ fn count(output: &str) -> anyhow::Result<u64> {
 
 fn explain(error: anyhow::Error) {
     static SAID: Once = Once::new();
-    SAID.call_once(|| eprintln!("system calls are not counted, which needs perf and the right to trace: {error:#}"));
+    SAID.call_once(|| errln!("system calls are not counted, which needs perf and the right to trace: {error:#}"));
 }
 
 #[cfg(test)]

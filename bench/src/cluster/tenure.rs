@@ -9,7 +9,7 @@ use anyhow::{Context as _, ensure};
 use tenure_launch::{Configuration, ports::Port};
 use tenure_proto::v1::{TransferLeaderRequest, cluster_service_client::ClusterServiceClient};
 
-use super::{Binaries, Launch, Member, Status, http::Metrics, log_file, ports};
+use super::{Binaries, Delay, Launch, Member, Status, http::Metrics, log_file, ports};
 use crate::connect;
 
 /// Returns the path of the tenured binary. The default is the one beside this program.
@@ -29,10 +29,11 @@ pub(super) fn binary(named: Option<&Path>) -> anyhow::Result<PathBuf> {
 /// Returns the members, which are not started yet.
 pub(super) fn members(binaries: &Binaries, dir: &Path) -> anyhow::Result<Vec<Member>> {
     let binary = binary(binaries.tenured.as_deref())?;
-    let ports = ports(4)?;
+    let ports = ports(5)?;
+    let delay = |ports: &[Port]| Delay::new(ports[4].addr(), ports[1].addr(), binaries.round_trip);
     let tls = binaries.certificates.as_ref().map(|all| all.of_user("bench").load()).transpose()?.flatten();
     let address = |port: &Port| connect::Address { at: port.addr(), tls: tls.clone() };
-    let founders: Vec<(u64, String)> = (1..).zip(&ports).map(|(id, ports)| (id, ports[1].addr())).collect();
+    let founders: Vec<(u64, String)> = (1..).zip(&ports).map(|(id, ports)| (id, delay(ports).front)).collect();
     let member = |(id, ports): (usize, Vec<Port>)| {
         let (file, kube) = (dir.join(format!("node-{id}.toml")), binaries.kube.then_some(&ports[3]));
         let configuration = Configuration {
@@ -45,10 +46,17 @@ pub(super) fn members(binaries: &Binaries, dir: &Path) -> anyhow::Result<Vec<Mem
             members: &founders,
         };
         let security = binaries.certificates.as_ref().map(|all| all.section(id)).unwrap_or_default();
+        let delay = delay(&ports);
+        let mut addresses = format!("[listen]\n{}", binaries.listen);
+        if delay.front != delay.back {
+            addresses = format!("[advertise]\npeer = \"{}\"\n{addresses}", delay.front);
+        }
+        let configuration = configuration.to_string().replace("[listen]\n", &addresses);
         fs::write(&file, format!("{configuration}{security}\n{}", binaries.settings))?;
         let arguments = ["serve", "--config", file.to_str().context("a path in UTF-8")?].map(String::from).into();
         let (client, http, kube) = (address(&ports[0]), ports[2].addr(), kube.map(address));
-        let launch = Launch { binary: binary.clone(), arguments, log: log_file(dir, id), _ports: ports };
+        let launch =
+            Launch { binary: binary.clone(), arguments, log: log_file(dir, id), delay, proxy: None, _ports: ports };
         Ok(Member { client, http, kube, launch: Some(launch), child: None })
     };
     (1..).zip(ports).map(member).collect()

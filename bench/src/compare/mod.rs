@@ -5,9 +5,15 @@ mod plots;
 mod rows;
 mod table;
 
-use std::{fs, path::PathBuf, time::Duration};
+use std::{
+    fs,
+    path::{Path, PathBuf},
+    process::Command,
+    time::Duration,
+};
 
 use anyhow::{Context as _, ensure};
+use tenure_text::{errln, out, outln};
 
 use self::{
     rows::{Row, Side, Sizes, System},
@@ -80,12 +86,12 @@ impl Results {
     async fn add(&mut self, side: Side, round: Option<u32>, plan: Plan, systems: &Systems) {
         let Some((_, binaries)) = systems.iter().find(|(system, _)| *system == side.system) else { return };
         let when = round.map_or_else(|| "beside the rows".to_owned(), |round| format!("round {round}"));
-        eprintln!("{when}, {}: {}", side.system.name(), side.case.what(side.system.target()));
+        errln!("{when}, {}: {}", side.system.name(), side.case.what(side.system.target()));
         match one(&side, plan, binaries).await {
             Ok(figure) => self.measured.push(Measured { side, round, figure }),
             Err(error) => {
                 let error = format!("{error:#}");
-                eprintln!("  FAILED: {error}");
+                errln!("  FAILED: {error}");
                 self.failed.push(Failed { side, error });
             }
         }
@@ -108,9 +114,14 @@ impl Compare {
 
     fn systems(&self, binaries: &Binaries) -> anyhow::Result<Vec<(System, Binaries)>> {
         let mut systems = vec![(System::Tenure, binaries.clone())];
-        match &binaries.etcd {
-            Some(_) => systems.push((System::Etcd, binaries.clone())),
-            None => eprintln!("no --etcd-bin: only Tenure is measured, and nothing is compared with etcd"),
+        let install = || {
+            let installed =
+                (!self.quick && binaries.certificates.is_none()).then(|| install_etcd(&self.out.join("etcd")))?;
+            installed.inspect_err(|error| errln!("cannot install the etcd of Debian: {error:#}")).ok()
+        };
+        match binaries.etcd.clone().or_else(install) {
+            Some(etcd) => systems.push((System::Etcd, Binaries { etcd: Some(etcd), ..binaries.clone() })),
+            None => errln!("no --etcd-bin: only Tenure is measured, and nothing is compared with etcd"),
         }
         if let Some(earlier) = &self.earlier_tenured_bin {
             ensure!(earlier.is_file(), "--earlier-tenured-bin: {} does not exist", earlier.display());
@@ -134,14 +145,20 @@ impl Compare {
     }
 
     /// Measures everything and writes the report. `seconds` is the length of each load.
-    pub(crate) async fn run(&self, factory: &ClusterFactory, seconds: u64, rounds: u32) -> anyhow::Result<()> {
+    pub(crate) async fn run(
+        &self,
+        factory: &ClusterFactory,
+        seconds: u64,
+        rounds: u32,
+        round_trip: Option<Duration>,
+    ) -> anyhow::Result<()> {
         let (begun, sizes, systems) = (clock::now(), self.sizes(), self.systems(&factory.binaries)?);
         // Without etcd, a row still shows the value of Tenure.
         let is_there = |side: &Side| side.system == System::Etcd || systems.iter().any(|(is, _)| *is == side.system);
-        let mut rows = rows::all(&sizes);
+        let mut rows = rows::all(&sizes, round_trip);
         rows.retain(|row| self.wants(row.group) && row.sides().all(is_there));
         let setting = Setting::new(&systems, &factory.binaries, seconds)?;
-        eprintln!("{}", setting.line());
+        errln!("{}", setting.line());
         let (warm_up, time) = match self.quick {
             true => (Duration::from_millis(200), Duration::from_millis(500)),
             false => (Duration::from_secs(1), Duration::from_secs(seconds)),
@@ -169,7 +186,7 @@ impl Compare {
         let Results { measured, failed } = results;
         let mut lines: Vec<Line> = rows.iter().map(|row| Line::new(row, &measured, &failed, self.quick)).collect();
         lines.push(Line::elections(&measured));
-        print!("\n{}\n\n{}", setting.line(), table::text(&lines));
+        out!("\n{}\n\n{}", setting.line(), table::text(&lines));
         fs::create_dir_all(&self.out).with_context(|| format!("no folder {}", self.out.display()))?;
         let (json, markdown) = (table::json(&lines, &measured, &setting), table::markdown(&lines, &setting));
         fs::write(self.out.join("compare.json"), format!("{json:#}\n"))?;
@@ -178,16 +195,21 @@ impl Compare {
             fs::write(self.out.join(file), plot.svg())?;
         }
         let (count, took) = (measured.len(), begun.passed().as_secs());
-        println!(
-            "\n{count} measurements in {took} s; compare.json, compare.md and plots are in {}",
-            self.out.display()
-        );
+        outln!("\n{count} measurements in {took} s; compare.json, compare.md and plots are in {}", self.out.display());
         for Failed { side: Side { system, case }, error } in &failed {
-            eprintln!("FAILED: {}: {}: {error}", system.name(), case.what(system.target()));
+            errln!("FAILED: {}: {}: {error}", system.name(), case.what(system.target()));
         }
         ensure!(failed.is_empty(), "{} of {} measurements failed", failed.len(), failed.len() + count);
         Ok(())
     }
+}
+
+/// Unpacks the newest etcd that Debian has into a folder, and returns its path.
+fn install_etcd(folder: &Path) -> anyhow::Result<PathBuf> {
+    let script = ["-c", include_str!("../../install-etcd.sh"), "install-etcd.sh"];
+    let output = Command::new("bash").args(script).arg(folder).output().context("cannot run bash")?;
+    ensure!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr).trim());
+    Ok(String::from_utf8(output.stdout)?.trim_end().into())
 }
 
 /// The machine and the versions, for the head of the report.
@@ -197,6 +219,7 @@ pub(crate) struct Setting {
     file_system: String,
     versions: Vec<String>,
     seconds: u64,
+    round_trip: Duration,
 }
 
 impl Setting {
@@ -205,13 +228,15 @@ impl Setting {
         let versions = named.map(|(system, its)| its.version(system.target())).collect::<anyhow::Result<_>>()?;
         let file_system = binaries.file_system();
         if file_system.contains("memory") {
-            eprintln!("the data will be in memory, where fsync costs nothing: set --data-dir to a folder on a disk");
+            errln!("the data will be in memory, where fsync costs nothing: set --data-dir to a folder on a disk");
         }
-        Ok(Self { machine: usage::machine(), file_system, versions, seconds })
+        Ok(Self { machine: usage::machine(), file_system, versions, seconds, round_trip: binaries.round_trip })
     }
 
     fn line(&self) -> String {
-        format!("{}; {}; data on {}", self.versions.join(" and "), self.machine, self.file_system)
+        let Self { machine, file_system, round_trip, .. } = self;
+        let delay = if round_trip.is_zero() { String::new() } else { format!("; round trip {round_trip:?}") };
+        format!("{}; {machine}; data on {file_system}{delay}", self.versions.join(" and "))
     }
 }
 
@@ -233,7 +258,7 @@ fn in_order(group: &[Row], round: u32) -> Vec<Side> {
 async fn one(Side { system, case }: &Side, plan: Plan, binaries: &Binaries) -> anyhow::Result<Figure> {
     let mut cluster = Cluster::start(system.target(), &case.needs(binaries)?).await?;
     let figure = case.run(&mut cluster, plan).await?;
-    eprintln!("  {}", figure.line());
+    errln!("  {}", figure.line());
     check(case, &figure)?;
     Ok(figure)
 }

@@ -6,15 +6,16 @@ use std::time::Duration;
 use crate::{
     cluster::Target,
     report::Goal,
-    scenario::{Case, Fanout, Size},
+    scenario::{Case, Fanout, Size, distance},
 };
 
 /// The names of the groups of rows that are measured together. The last group has plots instead of rows.
-pub(super) const GROUPS: [&str; 15] = [
+pub(super) const GROUPS: [&str; 16] = [
     "renew",
     "batch",
     "pair",
     "contend",
+    "distance",
     "failover",
     "transfer",
     "storm",
@@ -37,6 +38,8 @@ pub(super) struct Sizes {
     batchers: usize,
     clients: usize,
     waiters: usize,
+    /// The round trips between the members, in milliseconds.
+    round_trips: &'static [u64],
     kills: usize,
     transfers: usize,
     expiries: usize,
@@ -58,6 +61,7 @@ impl Sizes {
         batchers: 16,
         clients: 64,
         waiters: 64,
+        round_trips: &[0, 2, 30, 80],
         kills: 20,
         transfers: 20,
         expiries: 500,
@@ -80,6 +84,7 @@ impl Sizes {
         batchers: 4,
         clients: 8,
         waiters: 8,
+        round_trips: &[10],
         kills: 1,
         transfers: 1,
         expiries: 20,
@@ -162,9 +167,14 @@ impl Row {
 /// The number of connections of every load, the same for both targets.
 pub(super) const CONNECTIONS: usize = 16;
 
-pub(super) fn all(sizes: &Sizes) -> Vec<Row> {
+/// Returns all rows. `round_trip` takes the place of the usual ones in the group `distance`.
+pub(super) fn all(sizes: &Sizes, round_trip: Option<Duration>) -> Vec<Row> {
     let mut rows = renewals(sizes);
     rows.extend(holds(sizes));
+    match round_trip {
+        Some(round_trip) => rows.extend(distances(round_trip)),
+        None => rows.extend(sizes.round_trips.iter().flat_map(|ms| distances(Duration::from_millis(*ms)))),
+    }
     rows.extend(failovers(sizes));
     rows.extend(ends(sizes));
     rows.extend(many(sizes));
@@ -202,15 +212,28 @@ fn renewals(sizes: &Sizes) -> Vec<Row> {
     let keep_alive = Case::KeepAlive { streams, connections: CONNECTIONS };
     let one = format!("durable renewal, one lease a message, {streams} streams");
     let on = |system| Side { system, case: renew(1) };
-    let of_two = |title: &str, tenure, beside, ratio| Row {
+    let of_two = |title: &str, value, tenure, beside, goal| Row {
         tenure: on(tenure),
         beside: Some(on(beside)),
-        ..row("renew", title.to_owned(), RATE, renew(1), None, Goal::RatioAtLeast(ratio))
+        ..row("renew", title.to_owned(), value, renew(1), None, goal)
     };
     vec![
         row("renew", format!("{one}, beside compare + put"), RATE, renew(1), Some(renew(1)), Goal::RatioAtLeast(8.0)),
-        of_two("the same, beside an earlier tenured", System::Tenure, System::Earlier, 1.1),
-        of_two("the same with mutual TLS and a policy, beside plain", System::Secured, System::Tenure, 0.9),
+        of_two("the same, beside an earlier tenured", RATE, System::Tenure, System::Earlier, Goal::RatioAtLeast(0.98)),
+        of_two(
+            "the same with mutual TLS and a policy, beside plain",
+            RATE,
+            System::Secured,
+            System::Tenure,
+            Goal::None,
+        ),
+        of_two(
+            "server CPU of such a renewal, beside plain",
+            CPU,
+            System::Secured,
+            System::Tenure,
+            Goal::RatioAtMost(1.15),
+        ),
         row(
             "renew",
             format!("{one}, beside LeaseKeepAlive (not durable)"),
@@ -261,19 +284,29 @@ fn holds(sizes: &Sizes) -> Vec<Row> {
             ("ms", "p50_ms"),
             one,
             one_etcd,
-            Goal::RatioAtMost(0.5),
+            Goal::RatioAtMost(0.6),
         ),
-        row("pair", format!("acquire + release, {clients} clients"), RATE, many, many_etcd, Goal::RatioAtLeast(4.0)),
+        row("pair", format!("acquire + release, {clients} clients"), RATE, many, many_etcd, Goal::RatioAtLeast(3.0)),
         row(
             "contend",
             format!("contended hand-over, {waiters} waiters"),
             RATE,
             hand,
             hand_etcd.clone(),
-            Goal::RatioAtLeast(3.0),
+            Goal::RatioAtLeast(3.5),
         ),
         row("contend", unclaimed, RATE, contend(false), hand_etcd, Goal::None),
     ]
+}
+
+fn distances(round_trip: Duration) -> impl Iterator<Item = Row> {
+    let (case, ms) = (Case::Distance(round_trip), round_trip.as_secs_f64() * 1e3);
+    distance::LOADS.into_iter().map(move |load| {
+        // Below that, disks and CPU take a large part of the time.
+        let goal = if ms >= 30.0 { Goal::AtMost(load.goal * ms) } else { Goal::None };
+        let title = format!("round trip of {ms} ms: {}, p50", load.title);
+        row("distance", title, ("ms", load.value), case.clone(), Some(case.clone()), goal)
+    })
 }
 
 fn failovers(sizes: &Sizes) -> Vec<Row> {
@@ -285,7 +318,7 @@ fn failovers(sizes: &Sizes) -> Vec<Row> {
         row("transfer", title.to_owned(), ("ms", value), transfer.clone(), Some(transfer.clone()), goal)
     };
     vec![
-        gap("kill -9 of the raft leader: time without a write, median", "p50_ms", Goal::RatioAtMost(0.45)),
+        gap("kill -9 of the raft leader: time without a write, median", "p50_ms", Goal::RatioAtMost(0.3)),
         Row { summary: Summary::Max, ..gap("the same, worst", "max_ms", Goal::RatioAtMost(0.6)) },
         planned("planned transfer: time without a write, median", "p50_ms", Goal::RatioAtMost(1.0)),
         Row { summary: Summary::Max, ..planned("the same, worst", "max_ms", Goal::None) },

@@ -138,6 +138,7 @@ pub(super) fn json(lines: &[Line], measured: &[Measured], setting: &Setting) -> 
         "file_system": setting.file_system,
         "versions": setting.versions,
         "seconds": setting.seconds,
+        "round_trip_ms": setting.round_trip.as_secs_f64() * 1e3,
         "rows": rows,
         "figures": figures,
     })

@@ -5,6 +5,7 @@ use std::time::Duration;
 use anyhow::ensure;
 use hdrhistogram::Histogram;
 use serde_json::json;
+use tenure_text::{out, outln};
 
 use super::numbers::{Goal, columns, with_unit};
 
@@ -40,12 +41,12 @@ pub(crate) fn print_rows(rows: &[Row], quick: bool, json: bool) {
         let verdict = if quick { "not judged".to_owned() } else { goal.verdict(Some(*value), None) };
         if json {
             let goal = goal.text(unit);
-            println!("{}", json!({ "what": what, "value": value, "unit": unit, "goal": goal, "verdict": verdict }));
+            outln!("{}", json!({ "what": what, "value": value, "unit": unit, "goal": goal, "verdict": verdict }));
         } else {
             table.push([what.clone(), with_unit(*value, unit), goal.text(unit), verdict]);
         }
     }
     if !json {
-        print!("{}", columns(&table));
+        out!("{}", columns(&table));
     }
 }

@@ -1,6 +1,7 @@
 //! The results of two sides that were measured in turns, as a table and as JSON.
 
 use serde_json::{Map, Value, json};
+use tenure_text::outln;
 
 use super::{Figure, Goal, Spread, columns, with_unit};
 
@@ -48,7 +49,7 @@ struct Compared {
 impl Turns {
     /// Prints a table, or one line of JSON that also has every result.
     pub(crate) fn print(&self, quantities: &[Quantity], json: bool) {
-        if json { println!("{}", self.json(quantities)) } else { println!("{}", self.text(quantities)) }
+        if json { outln!("{}", self.json(quantities)) } else { outln!("{}", self.text(quantities)) }
     }
 
     fn compare(&self, Quantity { name, unit, goal, .. }: &Quantity) -> Compared {

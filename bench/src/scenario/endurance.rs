@@ -3,6 +3,7 @@
 use std::{cell::RefCell, rc::Rc, time::Duration};
 
 use hdrhistogram::Histogram;
+use tenure_text::errln;
 use tonic::Code;
 
 use crate::{
@@ -36,7 +37,7 @@ impl<O: Op> Op for Patient<O> {
             Ok(_) => self.1.borrow_mut().latency.record(nanos(sent.passed())?)?,
             Err(error) if is_refusal(&error) => {
                 if self.1.borrow().refusals == 0 {
-                    eprintln!("  the first refusal: {error}");
+                    errln!("  the first refusal: {error}");
                 }
                 self.1.borrow_mut().refusals += 1;
                 tokio::time::sleep(RETRY_DELAY).await;
@@ -62,7 +63,7 @@ pub(super) async fn run(what: String, cluster: &Cluster, clients: Vec<Pair>, tim
         let Tally { latency, refusals } = &*tally.borrow();
         let rate = (latency.len() - before) as f64 / since.passed().as_secs_f64();
         let rss: Vec<f64> = cluster.rss()?.into_iter().map(|bytes| bytes as f64 / MIB).collect();
-        eprintln!("  after {:.0?}: {rate:.0} a second, {refusals} refusals so far, {rss:.0?} MiB", begun.passed());
+        errln!("  after {:.0?}: {rate:.0} a second, {refusals} refusals so far, {rss:.0?} MiB", begun.passed());
         rates.push(rate);
         memory.push(rss);
     }
@@ -79,7 +80,7 @@ pub(super) async fn run(what: String, cluster: &Cluster, clients: Vec<Pair>, tim
         ("rss_mib", largest(&memory.concat())),
         ("rss_growth_mib", largest(&growth)),
     ]);
-    eprintln!("  growth of each replica in the second half: {growth:.1?} MiB");
+    errln!("  growth of each replica in the second half: {growth:.1?} MiB");
     figure.lists.extend([
         ("member_rss_growth_mib", growth),
         ("lap_per_second", rates),

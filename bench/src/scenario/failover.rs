@@ -6,6 +6,7 @@
 use std::{cell::RefCell, rc::Rc, time::Duration};
 
 use anyhow::{bail, ensure};
+use tenure_text::errln;
 use tokio::task::JoinSet;
 
 use super::LONG;
@@ -42,7 +43,7 @@ pub(super) async fn run(what: String, cluster: &mut Cluster, times: usize, fault
     for turn in 0..times {
         let (gap, around) = once(cluster, fault).await?;
         gaps.record(nanos(gap)?)?;
-        eprintln!("  {} of {times}: {:.0} ms without a write", turn + 1, gap.as_secs_f64() * 1000.0);
+        errln!("  {} of {times}: {:.0} ms without a write", turn + 1, gap.as_secs_f64() * 1000.0);
         if turn == 0 {
             timeline = around;
         }
@@ -53,7 +54,7 @@ pub(super) async fn run(what: String, cluster: &mut Cluster, times: usize, fault
 }
 
 async fn once(cluster: &mut Cluster, fault: Fault) -> anyhow::Result<(Duration, Vec<f64>)> {
-    let leader = cluster.raft_leader().await?;
+    let (leader, patience) = (cluster.raft_leader().await?, WRITE_TIMEOUT + 3 * cluster.round_trip);
     let (mut clients, mut acknowledged): (JoinSet<anyhow::Result<()>>, Vec<Acknowledged>) =
         (JoinSet::new(), Vec::new());
     for (at, address) in cluster.endpoints().iter().enumerate().filter(|(at, _)| *at != leader) {
@@ -63,19 +64,20 @@ async fn once(cluster: &mut Cluster, fault: Fault) -> anyhow::Result<(Duration, 
             Target::Tenure => {
                 let mut client = tenure::Client::new(channel);
                 let token = tenure::acquire(&mut client, &format!("writes-{at}"), LONG).await?;
-                clients.spawn_local(write(tenure::renew::Unary { client, token }, mine));
+                clients.spawn_local(write(tenure::renew::Unary { client, token }, patience, mine));
             }
             Target::Etcd => {
                 let client = etcd::pb::kv_client::KvClient::new(channel);
                 clients.spawn_local(write(
                     etcd::renew::Put { client, key: format!("tenure-bench/writes-{at}").into() },
+                    patience,
                     mine,
                 ));
             }
         }
     }
     let begun = clock::now();
-    wait(&mut clients, STEADY_TIME).await?;
+    wait(&mut clients, STEADY_TIME + 5 * cluster.round_trip).await?;
     let struck = clock::now();
     match fault {
         Fault::Kill => cluster.kill(leader)?,
@@ -110,9 +112,9 @@ async fn once(cluster: &mut Cluster, fault: Fault) -> anyhow::Result<(Duration, 
     }
 }
 
-async fn write<O: Op>(mut op: O, acknowledged: Acknowledged) -> anyhow::Result<()> {
+async fn write<O: Op>(mut op: O, patience: Duration, acknowledged: Acknowledged) -> anyhow::Result<()> {
     loop {
-        match tokio::time::timeout(WRITE_TIMEOUT, op.once()).await {
+        match tokio::time::timeout(patience, op.once()).await {
             Ok(Ok(_)) => acknowledged.borrow_mut().push(clock::now()),
             // Refusals and broken connections are expected. Any other error is a wrong answer.
             Ok(Err(error)) if !error.is::<tonic::Status>() => return Err(error),

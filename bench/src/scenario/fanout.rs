@@ -4,25 +4,22 @@
 //! The lateness of a change is the time from before it was requested until a watcher has it. Every watcher must get
 //! every change of its namespace once and in order.
 
-use std::{
-    cell::{Cell, RefCell},
-    collections::HashMap,
-    rc::Rc,
-    time::Duration,
-};
+use std::{cell::RefCell, collections::HashMap, rc::Rc, time::Duration};
 
 use anyhow::{Context as _, ensure};
 use tenure_proto::v1::{AcquireRequest, ReleaseRequest, release_response::Outcome};
+use tenure_text::errln;
 use tokio::task::JoinSet;
 use tonic::transport::Channel;
 
-use super::LONG;
+use super::{LONG, steady};
 use crate::{
     clock::{self, Moment},
     cluster::{Cluster, Target},
     connect, etcd,
     load::{Op, Plan, Running, histogram, nanos},
     report::Figure,
+    storm::in_flight,
     tenure,
 };
 
@@ -55,7 +52,6 @@ struct Shared {
     counts: RefCell<Vec<u64>>,
     /// The revisions that watchers received, with the times.
     deliveries: RefCell<Vec<(u64, Moment)>>,
-    delivered: Cell<u64>,
 }
 
 pub(super) async fn run(what: String, cluster: &Cluster, size: Fanout, plan: Plan) -> anyhow::Result<Figure> {
@@ -72,7 +68,7 @@ pub(super) async fn run(what: String, cluster: &Cluster, size: Fanout, plan: Pla
     shared.changes.take();
     shared.counts.replace(vec![0; NAMESPACES]);
     let mut watchers = watchers(cluster.target, &channels, size, &shared).await?;
-    eprintln!("  {} watchers; {:.0} renewals a second without them", watchers.len(), without.renewals_per_second);
+    errln!("  {} watchers; {:.0} renewals a second without them", watchers.len(), without.renewals_per_second);
     let changers = self::changers(cluster.target, &channels, &shared);
     let with = tokio::select! {
         with = phase(cluster, &channels, changers, size, plan) => with?,
@@ -83,21 +79,13 @@ pub(super) async fn run(what: String, cluster: &Cluster, size: Fanout, plan: Pla
         let all: u64 = counts.iter().sum();
         (0..size.watchers).map(|n| counts[n % NAMESPACES]).sum::<u64>() + all * size.of_everything as u64
     };
-    let begun = clock::now();
-    while shared.delivered.get() < expected {
-        ensure!(
-            begun.passed() < DELIVERY_TIMEOUT,
-            "the watchers received {} of {expected} changes",
-            shared.delivered.get()
-        );
+    let (begun, delivered) = (clock::now(), || shared.deliveries.borrow().len() as u64);
+    while delivered() < expected {
+        ensure!(begun.passed() < DELIVERY_TIMEOUT, "the watchers received {} of {expected} changes", delivered());
         tokio::time::sleep(Duration::from_millis(20)).await;
     }
     watchers.shutdown().await;
-    ensure!(
-        shared.delivered.get() == expected,
-        "the watchers received {} of {expected} changes",
-        shared.delivered.get()
-    );
+    ensure!(delivered() == expected, "the watchers received {} of {expected} changes", delivered());
     let (changes, mut behind) = (shared.changes.borrow(), histogram()?);
     for (revision, arrived) in shared.deliveries.borrow().iter() {
         let asked = changes
@@ -131,7 +119,7 @@ async fn phase(
     size: Fanout,
     plan: Plan,
 ) -> anyhow::Result<Phase> {
-    let mut renewals = renewals(cluster.target, channels).await?;
+    let mut renewals = steady::renewals(cluster.target, channels, RENEWERS, 1, None).await?;
     let mut changes = Running::start(changers, Some(f64::from(size.rate)))?;
     let begun = changes.begin();
     renewals.on_until(changes.on_for(plan.warm_up)).await??;
@@ -142,25 +130,6 @@ async fn phase(
     changes.end().await?;
     renewals.end().await?;
     Ok(Phase { time, changes_per_second: changed as f64 / time.as_secs_f64(), renewals_per_second })
-}
-
-async fn renewals(target: Target, channels: &[Channel]) -> anyhow::Result<Running> {
-    match target {
-        Target::Tenure => {
-            let mut ops = Vec::new();
-            for (channel, tokens) in tenure::renew::tokens(channels, RENEWERS, 1, LONG).await? {
-                ops.push(tenure::renew::Renewals::open(channel, &tokens).await?);
-            }
-            Running::start(ops, None)
-        }
-        Target::Etcd => {
-            let mut ops = Vec::new();
-            for n in 0..RENEWERS {
-                ops.push(etcd::renew::Durable::new(channels[n % channels.len()].clone(), n, 1).await?);
-            }
-            Running::start(ops, None)
-        }
-    }
 }
 
 /// A client that changes one lease after the other in its own namespaces.
@@ -279,28 +248,19 @@ async fn watchers(
     size: Fanout,
     shared: &Rc<Shared>,
 ) -> anyhow::Result<JoinSet<anyhow::Result<()>>> {
-    let (mut opening, mut listening) = (JoinSet::new(), JoinSet::new());
     let namespaces = (0..size.watchers).map(|n| Some(n % NAMESPACES)).chain((0..size.of_everything).map(|_| None));
-    for (n, namespace) in namespaces.enumerate() {
-        if opening.len() >= MAX_OPENING {
-            listen(opening.join_next().await.context("is being opened")???, shared, &mut listening);
-        }
-        opening.spawn_local(AnyWatch::open(target, channels[n % channels.len()].clone(), namespace));
-    }
-    while let Some(opened) = opening.join_next().await {
-        listen(opened??, shared, &mut listening);
+    let open = |(namespace, channel)| AnyWatch::open(target, channel, namespace);
+    let mut listening = JoinSet::new();
+    for watch in in_flight(MAX_OPENING, namespaces.zip(channels.iter().cloned().cycle()).map(open)).await? {
+        listening.spawn_local(listen(watch, Rc::clone(shared)));
     }
     Ok(listening)
 }
 
-fn listen(mut watch: AnyWatch, shared: &Rc<Shared>, listening: &mut JoinSet<anyhow::Result<()>>) {
-    let shared = Rc::clone(shared);
-    listening.spawn_local(async move {
-        loop {
-            let revisions = watch.next().await?;
-            let now = clock::now();
-            shared.delivered.set(shared.delivered.get() + revisions.len() as u64);
-            shared.deliveries.borrow_mut().extend(revisions.into_iter().map(|revision| (revision, now)));
-        }
-    });
+async fn listen(mut watch: AnyWatch, shared: Rc<Shared>) -> anyhow::Result<()> {
+    loop {
+        let revisions = watch.next().await?;
+        let now = clock::now();
+        shared.deliveries.borrow_mut().extend(revisions.into_iter().map(|revision| (revision, now)));
+    }
 }

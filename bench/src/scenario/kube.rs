@@ -3,7 +3,6 @@
 
 use anyhow::ensure;
 use serde_json::Value;
-use tokio::task::JoinSet;
 
 use crate::{
     clock,
@@ -11,6 +10,7 @@ use crate::{
     connect,
     load::{self, Plan},
     report::Figure,
+    storm::in_flight,
     tenure::{
         http,
         kube::{Connection, Format, Heartbeat},
@@ -77,16 +77,9 @@ impl Kube {
     }
 
     async fn list(self, cluster: &Cluster, connections: &[Connection], leases: usize) -> anyhow::Result<Figure> {
-        let (before, mut creators) = (cluster.rss()?, JoinSet::new());
-        for (first, connection) in connections.iter().cycle().take(CREATORS).cloned().enumerate() {
-            creators.spawn_local(async move {
-                for number in (first..leases).step_by(CREATORS) {
-                    Heartbeat::create(connection.clone(), Format::Json, number).await?;
-                }
-                anyhow::Ok(())
-            });
-        }
-        creators.join_all().await.into_iter().collect::<anyhow::Result<()>>()?;
+        let before = cluster.rss()?;
+        let create = |(n, connection)| async move { Heartbeat::create(connection, Format::Json, n).await.map(drop) };
+        in_flight(CREATORS, (0..leases).zip(connections.iter().cloned().cycle()).map(create)).await?;
         let grown = cluster.rss()?.into_iter().zip(before).map(|(now, before)| now.saturating_sub(before)).max();
         let (mut latency, mut list) = (load::histogram()?, Vec::new());
         for _ in 0..LISTS {

@@ -10,7 +10,7 @@ use anyhow::{Context as _, bail, ensure};
 use tenure_proto::v1::{AcquireRequest, event::Type};
 use tokio::task::JoinHandle;
 
-use super::LONG;
+use super::{LONG, node_leases, steady};
 use crate::{
     clock::{self, Moment},
     cluster::{Cluster, Target},
@@ -18,7 +18,7 @@ use crate::{
     etcd::{self, pb::event::EventType},
     load::Running,
     report::Figure,
-    tenure::{self, renew::Renewals, watch::Watch},
+    tenure::{self, watch::Watch},
 };
 
 const NAMESPACE: &str = "tenure-bench-mass";
@@ -40,19 +40,15 @@ pub(super) async fn run(what: String, cluster: &Cluster, leases: usize) -> anyho
     let endpoints = cluster.endpoints();
     let channels = connect::channels(&endpoints, OTHERS_CONNECTIONS).await?;
     let watching = connect::channel(&endpoints[endpoints.len() - 1]).await?;
+    let others = steady::renewals(cluster.target, &channels, OTHERS, 1, Some(OTHERS_RATE));
     match cluster.target {
         Target::Tenure => {
-            let mut others = Vec::new();
-            for (channel, tokens) in tenure::renew::tokens(&channels, OTHERS, 1, LONG).await? {
-                others.push(Renewals::open(channel, &tokens).await?);
-            }
-            let trial =
-                tenure::storm::acquire(&endpoints, TRIAL.min(leases), move |n| request(leases + n, LONG)).await?;
+            let trial = tenure::acquire_all(&endpoints, TRIAL.min(leases), move |n| request(leases + n, LONG)).await?;
             let each = trial.time.div_f64(trial.tokens.len() as f64);
             let ends = tokio::task::spawn_local(ends_in_tenure(Watch::open(watching, Some(NAMESPACE)).await?, leases));
             let all = async move {
                 let (begun, until) = (clock::now(), each.mul_f64(leases as f64 * 1.5) + Duration::from_secs(5));
-                let storm = tenure::storm::acquire(&endpoints, leases, move |n| {
+                let storm = tenure::acquire_all(&endpoints, leases, move |n| {
                     let left = until.checked_sub(begun.passed()).filter(|left| *left >= Duration::from_secs(1));
                     request(n, left.context("the leases were granted too slowly to expire at the same time")?)
                 });
@@ -65,13 +61,9 @@ pub(super) async fn run(what: String, cluster: &Cluster, leases: usize) -> anyho
                     acquired_per_second,
                 })
             };
-            measure(what, cluster, leases, Running::start(others, Some(OTHERS_RATE))?, all, ends).await
+            measure(what, cluster, leases, others.await?, all, ends).await
         }
         Target::Etcd => {
-            let mut others = Vec::new();
-            for n in 0..OTHERS {
-                others.push(etcd::renew::Durable::new(channels[n % channels.len()].clone(), n, 1).await?);
-            }
             let ends =
                 tokio::task::spawn_local(ends_in_etcd(etcd::watch::Watch::open(watching, PREFIX).await?, leases));
             let all = async move {
@@ -79,24 +71,17 @@ pub(super) async fn run(what: String, cluster: &Cluster, leases: usize) -> anyho
                     etcd::storm::put_all(&endpoints, leases, Some(TTL), |n| format!("{PREFIX}node-{n:07}")).await?;
                 let acquired_per_second = leases as f64 / storm.time.as_secs_f64();
                 // The keep-alives restart the duration of all leases.
-                let (first, last) = etcd::storm::keep_all(&endpoints, &storm.leases).await?;
+                let (first, last) = etcd::storm::keep_all(&endpoints, &storm.tokens).await?;
                 Ok(Due { counted: first, at: TTL, within: first.until(last), acquired_per_second })
             };
-            measure(what, cluster, leases, Running::start(others, Some(OTHERS_RATE))?, all, ends).await
+            measure(what, cluster, leases, others.await?, all, ends).await
         }
     }
 }
 
 fn request(n: usize, length: Duration) -> anyhow::Result<AcquireRequest> {
-    let (namespace, name) = (NAMESPACE.to_owned(), format!("node-{n:07}"));
-    Ok(AcquireRequest {
-        namespace,
-        holder: name.clone(),
-        name,
-        duration: tenure::duration(length)?,
-        reclaim: true,
-        ..Default::default()
-    })
+    let (namespace, duration) = (NAMESPACE.to_owned(), tenure::duration(length)?);
+    Ok(AcquireRequest { namespace, duration, ..node_leases::request(n)? })
 }
 
 /// The time at which all leases should expire.
@@ -127,10 +112,7 @@ async fn measure(
         others.on_until(tokio::time::timeout(EXPIRY_TIMEOUT, ends)).await?.context("not all leases ended")???;
     let (first, last) = (due.counted.until(first), due.counted.until(last));
     let latency = others.take()?;
-    let usage = match before {
-        Some(before) => Some(cluster.used_since(&before).await?),
-        None => None,
-    };
+    let usage = cluster.used_since(before).await?;
     others.end().await?;
     ensure!(first + ROUNDING >= due.at, "a lease ended {:?} before its time", due.at.saturating_sub(first));
     let (ms, late) = (|length: Duration| length.as_secs_f64() * 1000.0, last.saturating_sub(due.at));

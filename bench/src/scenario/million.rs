@@ -7,6 +7,7 @@ use std::{rc::Rc, time::Duration};
 
 use anyhow::{Context as _, ensure};
 use tenure_proto::v1::{BackupRequest, cluster_service_client::ClusterServiceClient};
+use tenure_text::errln;
 use tokio::task::JoinSet;
 
 use super::{node_leases::request, restart};
@@ -17,10 +18,9 @@ use crate::{
     load::{self, Plan, Running},
     report::Figure,
     tenure::{
-        self,
+        self, acquire_all,
         agent::{self, Round},
         renew::{Cycle, Renewals},
-        storm,
     },
 };
 
@@ -61,7 +61,7 @@ pub(super) async fn run(what: String, cluster: &mut Cluster, size: Size, plan: P
     let more = last.leases.saturating_sub(first.leases).max(1) as f64;
     let rss =
         first.rss.iter().zip(&last.rss).map(|(few, many)| many.saturating_sub(*few) as f64 / more).fold(0.0, f64::max);
-    eprintln!("  memory: {rss:.0} bytes a lease");
+    errln!("  memory: {rss:.0} bytes a lease");
 
     let (round, mut agents) = (Round::new(size.every)?, JoinSet::new());
     let held: Vec<Vec<Vec<u64>>> =
@@ -127,14 +127,14 @@ async fn grow(cluster: &Cluster, leases: usize, plan: Plan) -> anyhow::Result<Gr
     let mut next = FEW.min(leases);
     loop {
         let begun = tokens.len();
-        let storm = storm::acquire(&cluster.endpoints(), next - begun, move |n| request(begun + n)).await?;
+        let storm = acquire_all(&cluster.endpoints(), next - begun, move |n| request(begun + n)).await?;
         tokens.extend(storm.tokens);
         time += storm.time;
         let (before, cost) = (cluster.rss()?, cost(cluster, &tokens, plan).await?);
         // The first renewals fill caches that do not belong to the leases. The memory of the first step is read after
         // them and that of the others before, so the caches are no part of the difference.
         let rss = if steps.is_empty() { cluster.rss()? } else { before };
-        eprintln!("  {next} leases; {cost:.2} µs of CPU a renewal");
+        errln!("  {next} leases; {cost:.2} µs of CPU a renewal");
         steps.push(Step { leases: next, rss, cost });
         if next == leases {
             let acquired = leases as f64 / time.as_secs_f64();
@@ -196,7 +196,7 @@ async fn steady(cluster: &Cluster, size: Size, round: &Round, agents: &mut Agent
         for (at, index) in cluster.snapshots().await?.into_iter().enumerate() {
             if std::mem::replace(&mut indexes[at], index) != index {
                 snapshots[at] += 1;
-                eprintln!("  {:.0} s: a snapshot", begun.passed().as_secs_f64());
+                errln!("  {:.0} s: a snapshot", begun.passed().as_secs_f64());
             }
         }
     }
@@ -204,7 +204,7 @@ async fn steady(cluster: &Cluster, size: Size, round: &Round, agents: &mut Agent
     probes.end().await?;
     let renewed_per_second = lap.renewed as f64 / time.as_secs_f64();
     let (p99, stall_ms) = (lap.latency.value_at_quantile(0.99) as f64 / 1e6, probed.max() as f64 / 1e6);
-    eprintln!(
+    errln!(
         "  {renewed_per_second:.0} renewals a second for {:.0} s: p99 {p99:.1} ms; longest wait of a small one {stall_ms:.1} ms",
         time.as_secs_f64()
     );
@@ -234,7 +234,7 @@ async fn backups(cluster: &Cluster, size: Size, round: &Round) -> anyhow::Result
     let (lap, seconds) = (round.lap()?, begun.passed().as_secs_f64());
     let (p99, rate) = (lap.latency.value_at_quantile(0.99) as f64 / 1e6, lap.renewed as f64 / seconds);
     let megabytes = bytes / MEMBERS / 1_000_000;
-    eprintln!(
+    errln!(
         "  {MEMBERS} backups of {megabytes} MB in {seconds:.1} s beside {rate:.0} renewals a second: p99 {p99:.1} ms"
     );
     Ok(p99)
@@ -245,13 +245,13 @@ async fn faults(cluster: &mut Cluster, size: Size, round: &Round, agents: &mut A
     for of_leader in [false, true] {
         let leader = cluster.raft_leader().await?;
         let dies = if of_leader { leader } else { (leader + 1) % MEMBERS };
-        eprintln!("  kill -9 of {}", if of_leader { "the raft leader" } else { "a follower" });
+        errln!("  kill -9 of {}", if of_leader { "the raft leader" } else { "a follower" });
         cluster.kill(dies)?;
         on_for(agents, DOWNTIME).await?;
         cluster.restart(dies)?;
         let begun = clock::now();
         cluster.ready().await?;
-        eprintln!("  back after {:.1} s", begun.passed().as_secs_f64());
+        errln!("  back after {:.1} s", begun.passed().as_secs_f64());
         // Waits until every lease has been renewed again.
         on_for(agents, size.every).await?;
     }

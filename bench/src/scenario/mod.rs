@@ -1,9 +1,11 @@
 //! The measurements. Each case runs on a cluster of Tenure or etcd and returns a result.
 
+pub(crate) mod distance;
 mod endurance;
 mod expiry;
 mod failover;
 mod fanout;
+pub(crate) mod holders;
 mod idle;
 pub(crate) mod kube;
 mod mass;
@@ -22,10 +24,9 @@ use anyhow::bail;
 pub(crate) use self::{fanout::Fanout, million::Size};
 use crate::{
     cluster::{Binaries, Cluster, Target},
-    etcd,
     load::Plan,
     report::Figure,
-    tenure,
+    storm::MAX_IN_FLIGHT,
 };
 
 /// A measurement with its size.
@@ -65,6 +66,10 @@ pub(crate) enum Case {
     Reconnect { clients: usize, lease: Duration },
     /// Acquire and release at the full rate for a long time.
     Endurance { clients: usize, connections: usize, time: Duration },
+    /// Writes and reads with a round trip between the members.
+    Distance(Duration),
+    /// `kill -9` of the raft leader under this many holders without TLS, each with a connection.
+    Holders(usize),
     /// No load at all.
     Idle,
 }
@@ -80,6 +85,7 @@ impl Case {
             | Self::Million(_)
             | Self::Restart { .. }
             | Self::Kube(_)
+            | Self::Holders(_)
             | Self::Reconnect { .. }
             | Self::Endurance { .. } => target == Target::Tenure,
             Self::Contend { claim, .. } => target == Target::Tenure || *claim,
@@ -91,6 +97,8 @@ impl Case {
     pub(crate) fn needs(&self, binaries: &Binaries) -> anyhow::Result<Binaries> {
         match self {
             Self::Reconnect { clients, .. } => reconnect::prepare(binaries, *clients),
+            Self::Holders(count) => holders::prepare(binaries, *count),
+            Self::Distance(round_trip) => Ok(Binaries { round_trip: *round_trip, ..binaries.clone() }),
             _ => Ok(binaries.clone()),
         }
     }
@@ -145,10 +153,10 @@ impl Case {
                 format!("{leases} leases that end in one moment; latency is of the renewals of others meanwhile")
             }
             Self::Storm { leases } if tenure => {
-                format!("{leases} leases acquired, {} at a time", tenure::storm::MAX_IN_FLIGHT)
+                format!("{leases} leases acquired, {MAX_IN_FLIGHT} at a time")
             }
             Self::Storm { leases } => {
-                format!("{leases} leases granted and records put with them, {} at a time", etcd::storm::MAX_IN_FLIGHT)
+                format!("{leases} leases granted and records put with them, {MAX_IN_FLIGHT} at a time")
             }
             Self::Million(size) => format!(
                 "{} live leases, each renewed every {:.0} s for {:.0} s; latency is of their messages",
@@ -169,6 +177,11 @@ impl Case {
             Self::Endurance { clients, connections, time } => {
                 format!("acquire + release for {time:?}, clients: {clients} on {}", on(*clients, *connections))
             }
+            Self::Distance(time) => format!("writes and reads at a round trip of {time:?}; latency is of 2 writers"),
+            Self::Holders(count) => format!(
+                "kill -9 of the raft leader under {count} connected holders with leases of {:?}",
+                holders::DURATION
+            ),
             Self::Idle => "an idle cluster, all members together".to_owned(),
             Self::Reads { leases } => format!(
                 "get, 64 clients on 16 connections, among {leases} leases; select and list are whole lists in pages of 1,000"
@@ -198,6 +211,7 @@ impl Case {
             Self::Failover { .. }
                 | Self::Transfer { .. }
                 | Self::Million(_)
+                | Self::Holders(_)
                 | Self::Restart { .. }
                 | Self::Reconnect { .. }
         )
@@ -228,6 +242,8 @@ impl Case {
             Self::Endurance { clients, connections, time } => {
                 endurance::run(what, cluster, steady::pairs(cluster, clients, connections).await?, time).await
             }
+            Self::Distance(_) => distance::run(what, cluster, plan).await,
+            Self::Holders(count) => holders::run(what, cluster, count).await,
             Self::Idle => idle::run(what, cluster, plan).await,
             Self::Reads { leases } => reads::run(what, cluster, leases, plan).await,
         }

@@ -18,7 +18,7 @@ use crate::{
     },
     load::{self, Op, Plan},
     report::Figure,
-    tenure::{self, storm},
+    tenure,
 };
 
 const CONNECTIONS: usize = 16;
@@ -39,15 +39,26 @@ fn request(n: usize) -> anyhow::Result<AcquireRequest> {
     })
 }
 
-pub(super) async fn run(what: String, cluster: &Cluster, leases: usize, plan: Plan) -> anyhow::Result<Figure> {
+/// Creates the leases to read from.
+pub(super) async fn fill(cluster: &Cluster, leases: usize) -> anyhow::Result<()> {
     let endpoints = cluster.endpoints();
     match cluster.target {
-        Target::Tenure => drop(storm::acquire(&endpoints, leases, request).await?),
+        Target::Tenure => drop(tenure::acquire_all(&endpoints, leases, request).await?),
         Target::Etcd => {
             drop(etcd::storm::put_all(&endpoints, leases, None, |n| format!("tenure-bench/{}", name_of(n))).await?)
         }
     }
-    let channels = connect::channels(&endpoints, CONNECTIONS).await?;
+    Ok(())
+}
+
+/// Returns a client that reads the first lease.
+pub(super) fn of_first(target: Target, channel: Channel) -> impl Op {
+    Reader { target, channel, kind: ReadKind::One, leases: 1, next: 0 }
+}
+
+pub(super) async fn run(what: String, cluster: &Cluster, leases: usize, plan: Plan) -> anyhow::Result<Figure> {
+    fill(cluster, leases).await?;
+    let channels = connect::channels(&cluster.endpoints(), CONNECTIONS).await?;
     let reader = |n: usize, kind| Reader {
         target: cluster.target,
         channel: channels[n % channels.len()].clone(),

@@ -8,16 +8,15 @@ use std::{collections::HashSet, time::Duration};
 use anyhow::{Context as _, ensure};
 use rustix::process::{Resource, getrlimit};
 use tenure_client::{Client, Lease, LeaseState, Tls};
-use tokio::{
-    runtime::{Handle, Runtime},
-    task::JoinSet,
-};
+use tenure_text::errln;
+use tokio::runtime::{Handle, Runtime};
 
 use crate::{
     clock::{self, Moment},
     cluster::{Binaries, Cluster},
     load::{histogram, nanos},
     report::Figure,
+    storm::in_flight,
     tenure::NAMESPACE,
     usage,
 };
@@ -42,7 +41,7 @@ pub(super) async fn run(
     // The clients stand for as many machines, so they must not wait for each other on the generator's one thread.
     let machines = Machines(Some(tokio::runtime::Builder::new_multi_thread().enable_all().build()?));
     let leases = connect_all(cluster, clients, duration, machines.0.as_ref().context("it runs")?.handle()).await?;
-    eprintln!("  {clients} clients hold their leases");
+    errln!("  {clients} clients hold their leases");
     let steady = Cpu::begin(cluster)?;
     tokio::time::sleep(duration).await;
     let steady = steady.percent()?;
@@ -86,7 +85,7 @@ pub(super) async fn run(
         ("storm_servers_cpu_percent", storm[1]),
     ]);
     // A lease that is only dropped would go on trying to release itself during the next measurement.
-    in_flight(leases.into_iter().map(|lease| async move { Ok(lease.release().await.is_ok()) })).await?;
+    in_flight(MAX_IN_FLIGHT, leases.into_iter().map(|lease| async move { Ok(lease.release().await.is_ok()) })).await?;
     Ok(figure)
 }
 
@@ -128,24 +127,7 @@ async fn connect_all(
         let task = machines.spawn(lease);
         async move { task.await? }
     };
-    in_flight(users.into_iter().map(acquire)).await
-}
-
-/// Does all work, [`MAX_IN_FLIGHT`] at a time.
-async fn in_flight<T: 'static>(
-    work: impl Iterator<Item = impl Future<Output = anyhow::Result<T>> + 'static>,
-) -> anyhow::Result<Vec<T>> {
-    let (mut tasks, mut done) = (JoinSet::new(), Vec::new());
-    for task in work {
-        tasks.spawn_local(task);
-        if tasks.len() >= MAX_IN_FLIGHT {
-            done.push(tasks.join_next().await.context("is under way")???);
-        }
-    }
-    while let Some(task) = tasks.join_next().await {
-        done.push(task??);
-    }
-    Ok(done)
+    in_flight(MAX_IN_FLIGHT, users.into_iter().map(acquire)).await
 }
 
 /// Returns the tokens of the holds that the cluster has.

@@ -4,6 +4,7 @@
 use std::time::Duration;
 
 use anyhow::ensure;
+use tenure_text::errln;
 
 use super::node_leases::request;
 use crate::{
@@ -11,7 +12,7 @@ use crate::{
     cluster::{Cluster, MEMBERS},
     connect,
     report::Figure,
-    tenure::{renew::Renewals, storm},
+    tenure::{acquire_all, renew::Renewals},
 };
 
 const RESTART_TIMEOUT: Duration = Duration::from_secs(300);
@@ -26,7 +27,7 @@ pub(super) struct Restart {
 
 pub(super) async fn run(what: String, cluster: &mut Cluster, leases: usize) -> anyhow::Result<Figure> {
     ensure!(cluster.is_ours(), "this command kills the members of the cluster, so it needs --start");
-    let storm = storm::acquire(&cluster.endpoints(), leases, request).await?;
+    let storm = acquire_all(&cluster.endpoints(), leases, request).await?;
     let restart = all(cluster, &storm.tokens).await?;
     let mut figure = Figure::new(what, cluster.target);
     figure.values.push(("restart_first_s", restart.first.as_secs_f64()));
@@ -60,7 +61,7 @@ pub(super) async fn all(cluster: &mut Cluster, tokens: &[u64]) -> anyhow::Result
     for some in tokens.chunks(10_000) {
         renew(&endpoints[0], some).await?;
     }
-    eprintln!(
+    errln!(
         "  restart: a renewal after {:.2} s, all ready after {:.2} s, all {} leases held",
         first.as_secs_f64(),
         all_ready.as_secs_f64(),

@@ -1,34 +1,54 @@
 //! Runs the cases in which clients repeat one operation.
 
 use anyhow::{bail, ensure};
+use tonic::transport::Channel;
 
 use super::{Case, LONG};
 use crate::{
     cluster::{Cluster, Target},
     connect, etcd,
     exclusive::Exclusive,
-    load::{self, Loaded, Plan},
+    load::{self, Loaded, Plan, Running},
     tenure,
 };
 
 pub(super) async fn run(case: &Case, cluster: &Cluster, plan: Plan) -> anyhow::Result<Loaded> {
+    if let Case::Renew { streams, connections, leases } = *case {
+        let channels = connect::channels(&cluster.endpoints(), connections.min(streams)).await?;
+        return renewals(cluster.target, &channels, streams, leases, plan.rate).await?.measure(plan, cluster).await;
+    }
     match cluster.target {
         Target::Tenure => on_tenure(case, cluster, plan).await,
         Target::Etcd => on_etcd(case, cluster, plan).await,
     }
 }
 
+/// Starts `streams` clients, each of which durably renews `leases` leases at a time.
+pub(super) async fn renewals(
+    target: Target,
+    channels: &[Channel],
+    streams: usize,
+    leases: usize,
+    rate: Option<f64>,
+) -> anyhow::Result<Running> {
+    match target {
+        Target::Tenure => {
+            let mut ops = Vec::new();
+            for (channel, tokens) in tenure::renew::tokens(channels, streams, leases, LONG).await? {
+                ops.push(tenure::renew::Renewals::open(channel, &tokens).await?);
+            }
+            Running::start(ops, rate)
+        }
+        Target::Etcd => {
+            let ops = (0..streams).map(|n| etcd::renew::Durable::new(channels[n % channels.len()].clone(), n, leases));
+            Running::start(futures::future::try_join_all(ops).await?, rate)
+        }
+    }
+}
+
 async fn on_tenure(case: &Case, cluster: &Cluster, plan: Plan) -> anyhow::Result<Loaded> {
     let endpoints = cluster.endpoints();
     match *case {
-        Case::Renew { streams, connections, leases } => {
-            let channels = connect::channels(&endpoints, connections.min(streams)).await?;
-            let mut ops = Vec::new();
-            for (channel, tokens) in tenure::renew::tokens(&channels, streams, leases, LONG).await? {
-                ops.push(tenure::renew::Renewals::open(channel, &tokens).await?);
-            }
-            load::run(ops, plan, cluster).await
-        }
         Case::RenewUnary { clients, connections } => {
             let channels = connect::channels(&endpoints, connections.min(clients)).await?;
             let holders = tenure::renew::tokens(&channels, clients, 1, LONG).await?;
@@ -72,14 +92,6 @@ pub(super) async fn pairs(
 async fn on_etcd(case: &Case, cluster: &Cluster, plan: Plan) -> anyhow::Result<Loaded> {
     let endpoints = cluster.endpoints();
     match *case {
-        Case::Renew { streams, connections, leases } => {
-            let channels = connect::channels(&endpoints, connections.min(streams)).await?;
-            let mut ops = Vec::new();
-            for n in 0..streams {
-                ops.push(etcd::renew::Durable::new(channels[n % channels.len()].clone(), n, leases).await?);
-            }
-            load::run(ops, plan, cluster).await
-        }
         Case::KeepAlive { streams, connections } => {
             let channels = connect::channels(&endpoints, connections.min(streams)).await?;
             let mut ops = Vec::new();

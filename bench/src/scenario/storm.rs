@@ -6,25 +6,17 @@ use crate::{
     etcd,
     load::Loaded,
     report::Figure,
+    storm::Storm,
     tenure,
 };
 
 pub(super) async fn run(what: String, cluster: &Cluster, leases: usize) -> anyhow::Result<Figure> {
     let (endpoints, before) = (cluster.endpoints(), cluster.counters().await?);
-    let (latency, time) = match cluster.target {
-        Target::Tenure => {
-            let storm = tenure::storm::acquire(&endpoints, leases, request).await?;
-            (storm.latency, storm.time)
-        }
-        Target::Etcd => {
-            let storm =
-                etcd::storm::put_all(&endpoints, leases, Some(LONG), |n| format!("tenure-bench/node-{n:07}")).await?;
-            (storm.latency, storm.time)
-        }
+    let key = |n| format!("tenure-bench/node-{n:07}");
+    let Storm { latency, time, .. } = match cluster.target {
+        Target::Tenure => tenure::acquire_all(&endpoints, leases, request).await?,
+        Target::Etcd => etcd::storm::put_all(&endpoints, leases, Some(LONG), key).await?,
     };
-    let usage = match before {
-        Some(before) => Some(cluster.used_since(&before).await?),
-        None => None,
-    };
+    let usage = cluster.used_since(before).await?;
     Ok(Figure::of_load(what, cluster.target, &Loaded { latency, time, usage, system_calls: None }, 1))
 }

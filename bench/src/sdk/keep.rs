@@ -2,14 +2,18 @@
 
 use std::time::Duration;
 
-use anyhow::{Context as _, bail, ensure};
-use tenure_client::{Client, Lease, Step};
-use tokio::task::JoinSet;
+use anyhow::{bail, ensure};
+use tenure_client::{Client, Step};
+use tenure_text::errln;
 
-use crate::{clock, cluster::Target, report::Figure, usage::cpu};
+use crate::{
+    clock,
+    cluster::Target,
+    report::Figure,
+    storm::{MAX_IN_FLIGHT, in_flight},
+    usage::cpu,
+};
 
-/// The number of acquires in flight at the same time.
-const MAX_IN_FLIGHT: usize = 256;
 const SETTLE_TIME: Duration = Duration::from_secs(5);
 
 /// Keeps a number of leases for `time`, and measures the CPU of this process and of the processes in `replicas`.
@@ -21,23 +25,16 @@ pub(crate) async fn keep(
     replicas: &[u32],
 ) -> anyhow::Result<Figure> {
     let client = Client::builder().endpoints(endpoints).build()?;
-    let (mut asked, mut held): (JoinSet<anyhow::Result<Lease>>, Vec<Lease>) = (JoinSet::new(), Vec::new());
-    for at in 0..leases {
-        let mut asking = client.lease(format!("kept-{at}")).namespace("tenure-bench").duration(duration).begin()?;
-        asked.spawn(async move {
-            match asking.next().await? {
-                Step::Held(lease) => Ok(lease),
-                other => bail!("not granted: {other:?}"),
-            }
-        });
-        if asked.len() >= MAX_IN_FLIGHT {
-            held.push(asked.join_next().await.context("is under way")???);
+    let requests =
+        (0..leases).map(|at| client.lease(format!("kept-{at}")).namespace("tenure-bench").duration(duration));
+    let acquires = requests.map(|request| async move {
+        match request.begin()?.next().await? {
+            Step::Held(lease) => Ok(lease),
+            other => bail!("not granted: {other:?}"),
         }
-    }
-    while let Some(lease) = asked.join_next().await {
-        held.push(lease??);
-    }
-    eprintln!("holding {leases} leases");
+    });
+    let held = in_flight(MAX_IN_FLIGHT, acquires).await?;
+    errln!("holding {leases} leases");
     tokio::time::sleep(SETTLE_TIME).await;
     let used = || replicas.iter().map(|pid| cpu(*pid)).collect::<anyhow::Result<Vec<_>>>();
     let (mine, theirs, begun) = (cpu(std::process::id())?, used()?, clock::now());

@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use anyhow::Context as _;
 use tenure_client::Client;
+use tenure_text::errln;
 use tokio::task::JoinSet;
 
 use super::{
@@ -129,7 +130,7 @@ impl Stages {
 
     async fn start(&mut self, clients: Vec<Client>) -> anyhow::Result<Cost> {
         let (pids, Size { shards, workers, .. }) = (self.cluster.pids(), self.size);
-        eprintln!("{workers} workers join a group of {shards} shards");
+        errln!("{workers} workers join a group of {shards} shards");
         let (rss, cpu, begun) = (self.cluster.rss()?, usage::cpu_of_all(&pids)?, clock::now());
         let joins = clients.into_iter().enumerate().map(|(who, client)| self.group.clone().join(client, who, false));
         self.workers = joins.collect::<JoinSet<_>>().join_all().await.into_iter().collect::<Result<_, _>>()?;

@@ -21,7 +21,7 @@ const CLAIM_TIME: Duration = Duration::from_secs(2);
 /// The SDKs' default for [`LEASE`].
 const STOP_BEFORE: Duration = Duration::from_millis(250);
 
-/// Tells whether the SDKs would act on a grant before they claim it (`sdk-tests/claims.json`).
+/// Tells whether an SDK without `claim_first` would act on a grant before it claims it (`sdk-tests/claims.json`).
 fn may_act_before_claim(valid_for: Option<prost_types::Duration>, elapsed: Duration) -> bool {
     let valid_for = valid_for.and_then(|valid_for| Duration::try_from(valid_for).ok()).unwrap_or_default();
     let left = (valid_for - valid_for / 500).saturating_sub(Duration::from_millis(1) + elapsed);

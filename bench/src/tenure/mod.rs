@@ -6,7 +6,6 @@ pub(crate) mod http;
 pub(crate) mod kube;
 pub(crate) mod pair;
 pub(crate) mod renew;
-pub(crate) mod storm;
 pub(crate) mod watch;
 mod wire;
 
@@ -24,6 +23,11 @@ use tenure_proto::v1::{
     self, AcquireRequest, acquire_response::Result as Answer, lease_service_client::LeaseServiceClient,
 };
 use tonic::transport::Channel;
+
+use crate::{
+    connect,
+    storm::{self, Storm},
+};
 
 pub(crate) type Client = LeaseServiceClient<Channel>;
 
@@ -67,4 +71,13 @@ pub(crate) async fn granted(client: &mut Client, request: AcquireRequest) -> any
         Some(Answer::Granted(v1::Granted { lease: Some(lease), .. })) => Ok(lease.token),
         other => bail!("not granted: {other:?}"),
     }
+}
+
+/// Sends `request(n)` for each number below `count`, as fast as possible. Every request must be granted.
+pub(crate) async fn acquire_all(
+    endpoints: &[connect::Address],
+    count: usize,
+    request: impl Fn(usize) -> anyhow::Result<AcquireRequest> + 'static,
+) -> anyhow::Result<Storm> {
+    storm::run(endpoints, count, async move |channel, n| granted(&mut Client::new(channel), request(n)?).await).await
 }

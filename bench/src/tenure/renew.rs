@@ -13,7 +13,7 @@ use super::{
     Client, acquire,
     wire::{self, Answer, Wire},
 };
-use crate::load::Op;
+use crate::{load::Op, storm::in_flight};
 
 const PATH: &str = "/tenure.v1.LeaseService/Renew";
 
@@ -135,20 +135,12 @@ pub(crate) async fn tokens(
     duration: Duration,
 ) -> anyhow::Result<Vec<(Channel, Vec<u64>)>> {
     // Each client acquires one lease after the other. Together they fill the batches of the replicas.
-    let mut holders = tokio::task::JoinSet::new();
-    for n in 0..clients {
-        let channel = channels[n % channels.len()].clone();
-        holders.spawn_local(async move {
-            let (mut client, mut tokens) = (Client::new(channel.clone()), Vec::with_capacity(leases));
-            for lease in 0..leases {
-                tokens.push(acquire(&mut client, &format!("renew-{n}-{lease}"), duration).await?);
-            }
-            anyhow::Ok((channel, tokens))
-        });
-    }
-    let mut ready = Vec::with_capacity(clients);
-    while let Some(holder) = holders.join_next().await {
-        ready.push(holder??);
-    }
-    Ok(ready)
+    let holder = |(n, channel): (usize, Channel)| async move {
+        let (mut client, mut tokens) = (Client::new(channel.clone()), Vec::with_capacity(leases));
+        for lease in 0..leases {
+            tokens.push(acquire(&mut client, &format!("renew-{n}-{lease}"), duration).await?);
+        }
+        Ok((channel, tokens))
+    };
+    in_flight(clients, (0..clients).zip(channels.iter().cloned().cycle()).map(holder)).await
 }

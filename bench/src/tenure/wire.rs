@@ -42,11 +42,11 @@ impl Answer {
 /// Counts the results of an answer. Returns `None` if one of them is not `renewed`, or if the bytes are no such answer.
 fn renewed(mut bytes: &[u8]) -> Option<usize> {
     let mut count = 0;
-    while let Some((&key, rest)) = bytes.split_first() {
+    while let Some((&key, mut rest)) = bytes.split_first() {
         if key & 7 != MESSAGE {
             return None;
         }
-        let (length, rest) = length(rest)?;
+        let length = prost::decode_length_delimiter(&mut rest).ok()?;
         let (field, rest) = rest.split_at_checked(length)?;
         if key == RESULTS {
             if field.first() != Some(&RENEWED) {
@@ -57,17 +57,6 @@ fn renewed(mut bytes: &[u8]) -> Option<usize> {
         bytes = rest;
     }
     Some(count)
-}
-
-fn length(bytes: &[u8]) -> Option<(usize, &[u8])> {
-    let mut length = 0;
-    for (at, byte) in bytes.iter().enumerate().take(4) {
-        length |= usize::from(byte & 0x7f) << (7 * at);
-        if byte & 0x80 == 0 {
-            return Some((length, &bytes[at + 1..]));
-        }
-    }
-    None
 }
 
 /// The gRPC codec that sends bytes and receives [`Answer`]s.

@@ -1,0 +1,81 @@
+//! A proxy in front of a peer port, which holds every byte for half a round trip in each direction.
+//!
+//! A new connection costs one more round trip, as the handshake of TCP does. Threads do the waiting, because the timers
+//! of tokio have steps of a millisecond.
+
+use std::{
+    io::{self, Read as _, Write as _},
+    net::{Shutdown, TcpStream},
+    sync::mpsc::sync_channel,
+    thread,
+    time::Duration,
+};
+
+use tenure_text::errln;
+use tokio::net::TcpListener;
+use tokio_util::task::AbortOnDropHandle;
+
+use crate::clock::{self, Moment};
+
+/// The largest number of reads whose bytes are under way in one direction.
+const MAX_PIECES: usize = 1_024;
+
+/// The way from the other members to one member.
+#[derive(Clone, Debug)]
+pub(super) struct Delay {
+    /// The address to which the other members connect.
+    pub(super) front: String,
+    pub(super) back: String,
+    round_trip: Duration,
+}
+
+impl Delay {
+    /// Returns the way to the port `back`. The port `spare` is used only if there is a round trip.
+    pub(super) fn new(spare: String, back: String, round_trip: Duration) -> Self {
+        Self { front: if round_trip.is_zero() { back.clone() } else { spare }, back, round_trip }
+    }
+
+    /// Takes connections until the handle is dropped.
+    pub(super) fn start(self) -> Option<AbortOnDropHandle<()>> {
+        let is_needed = self.front != self.back;
+        let serve = async move {
+            if let Err(error) = self.serve().await {
+                errln!("the delay at {} has failed: {error}", self.front);
+            }
+        };
+        is_needed.then(|| AbortOnDropHandle::new(tokio::spawn(serve)))
+    }
+
+    async fn serve(&self) -> io::Result<()> {
+        let listener = TcpListener::bind(&self.front).await?;
+        loop {
+            let caller = listener.accept().await?.0.into_std()?;
+            // The member may not listen yet.
+            let Ok(member) = TcpStream::connect(&self.back) else { continue };
+            caller.set_nonblocking(false)?;
+            for (from, to) in [(&caller, &member), (&member, &caller)] {
+                to.set_nodelay(true)?;
+                pass_on(from.try_clone()?, to.try_clone()?, self.round_trip);
+            }
+        }
+    }
+}
+
+fn pass_on(mut from: TcpStream, mut to: TcpStream, round_trip: Duration) {
+    let (sender, pieces) = sync_channel::<(Moment, Vec<u8>)>(MAX_PIECES);
+    thread::spawn(move || {
+        thread::sleep(round_trip);
+        let mut buffer = vec![0; 64 << 10];
+        while let Ok(size @ 1..) = from.read(&mut buffer)
+            && sender.send((clock::now(), buffer[..size].to_vec())).is_ok()
+        {}
+    });
+    thread::spawn(move || {
+        // Either side may end the connection, and the other one is told by the shutdown.
+        let _ = pieces.iter().try_for_each(|(read_at, bytes)| {
+            thread::sleep((round_trip / 2).saturating_sub(read_at.passed()));
+            to.write_all(&bytes)
+        });
+        to.shutdown(Shutdown::Both)
+    });
+}
