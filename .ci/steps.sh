@@ -1,5 +1,5 @@
 # The steps of .ci/run, which sources this file. The function step_NAME is the step NAME.
-# shellcheck shell=bash disable=SC2154 # .ci/run sets target and logs.
+# shellcheck shell=bash disable=SC2154 # .ci/run sets all, target and logs.
 
 # Each line has the name of a step, its lane, the programs that it needs, and what it checks. The lanes are:
 #   source   needs no build, and runs beside the others from the start
@@ -7,6 +7,7 @@
 #   build    needs the programs, and the lock of the target folder
 #   wait     mostly waits for real clusters, so these steps run one at a time, and before all others get a core
 #   compute  only computes, and runs beside those that wait. It may hold the lock, so those never call cargo.
+#   last     makes an optimised build of its own, when all other steps are done
 # shellcheck disable=SC2034 # .ci/run reads it.
 STEPS="\
 test        | first   |                                  | cargo test: the crates of the product, the checker, and real clusters
@@ -14,10 +15,13 @@ format      | source  | python3                          | the formatting of Rus
 protos      | source  | venv                             | the linter of the protos
 packages    | source  |                                  | the crates can be packaged
 licences    | source  |                                  | the licences, bans and sources of dependencies
+advisories  | source  | git                              | no dependency has a known vulnerability
+workflows   | source  |                                  | the hosted workflows are valid, and run every step
 lint        | source  | venv git                         | linters and type checkers on new files of the other languages
 oldest-rust | source  |                                  | the libraries compile with the oldest Rust that they promise
 macos       | source  | venv                             | the server, the command line and the Rust SDK compile for macOS
 released    | build   | venv javac node                  | everything that a release offers to programs is still there
+old-tests   | build   | venv git javac                   | the SDK tests and examples of each release pass with this build
 tools       | wait    | venv faketime ip mkfs.ext4 ps    | the tests that cargo test ignores, because they take long or need a tool or a privilege
 storage     | wait    | python3 mkfs.ext4 strace         | a few rounds of each layer of the storage campaign
 abuse       | wait    |                                  | a few attacks of careless clients
@@ -32,14 +36,26 @@ compose     | wait    | python3 strip                    | the composed cluster,
 kube        | wait    | venv                             | kubectl and the libraries of Kubernetes
 kubernetes  | wait    | venv haproxy ip nft              | a real control plane and real kubelets keep their Leases in Tenure
 chaos       | wait    | venv ip nft javac node           | a few scenarios of faults, on hosts of their own
-operations  | wait    | git openssl promtool             | backups, recoveries, monitoring, and the upgrade from each release
+operations  | wait    | faketime git openssl promtool    | backups, recoveries, monitoring, and the upgrade from each release
 runbook     | wait    | strip                            | the commands of the runbook, in Docker
 install     | wait    | strip                            | the unit, the Debian package and the chart, in Docker
 simulation  | compute |                                  | whole clusters in simulated time: known seeds and new ones
 bugs        | compute |                                  | every mistake on purpose is found
 model       | compute |                                  | every state of the protocol, within bounds
 fuzz        | compute |                                  | every corpus of the fuzzer, and mutations of it
-clippy      | compute |                                  | the linter of Rust, and the documentation of the crates"
+clippy      | compute |                                  | the linter of Rust, and the documentation of the crates
+readme      | last    | python3                          | the first command of the README, built as users build it
+image       | last    |                                  | the Dockerfile compiles, and its programs work"
+
+# The steps that run only when they are named, or with `all`. docs/decisions/test-steps.md says why.
+# shellcheck disable=SC2034 # .ci/run reads it.
+LONG_STEPS="macos bench compose kubernetes runbook install bugs model readme image"
+# The steps that need more of the internet than registries of packages. They run only when they are named.
+# shellcheck disable=SC2034 # .ci/run reads it.
+ONLINE_STEPS="advisories"
+# The steps of `quick`. None of them needs an optimised build.
+# shellcheck disable=SC2034 # .ci/run reads it.
+QUICK_STEPS="test format protos licences workflows clippy"
 
 # Installs the packages of Debian for those of these programs that are missing.
 install_programs() {
@@ -118,13 +134,27 @@ step_packages() {
     cargo package --locked --no-verify --allow-dirty --quiet "${published[@]/#/--package=tenure-}"
 }
 
-step_licences() {
+cargo_deny() {
     # conda-forge has the program ready; cargo needs minutes to compile it.
     if ! from_conda_forge cargo-deny=0.19.0; then
         cargo install --quiet --locked --root "$target/tools" cargo-deny@0.19.0
         PATH=$target/tools/bin:$PATH
     fi
-    cargo-deny --locked check bans licenses sources
+    cargo-deny --locked check "$@"
+}
+
+step_licences() { cargo_deny bans licenses sources; }
+step_advisories() { cargo_deny advisories; }
+
+step_workflows() {
+    local hosted
+    from_conda_forge actionlint=1.7.12
+    actionlint .github/workflows/*.yml
+    hosted=$(sed -nE 's,^ *- (steps:|run: \.ci/run) ([a-z -]+)$,\2,p' .github/workflows/*.yml | tr ' ' '\n' | sort)
+    if ! diff <(printf '%s\n' "${all[@]}" | sort) - <<<"$hosted"; then
+        echo "each step must be in one job of .github/workflows: add those with <, and remove those with >" >&2
+        return 1
+    fi
 }
 
 step_lint() {
@@ -161,6 +191,7 @@ step_macos() {
 }
 
 step_released() { timeout 900 tests/released/programs.sh; }
+step_old_tests() { timeout 900 tests/released/tests.sh; }
 
 step_tools() {
     local name outcome=0
@@ -184,6 +215,9 @@ step_operations() { built operations; }
 step_runbook() { timeout 1500 bash tests/docker/runbook-test.sh; }
 step_install() { timeout 1500 bash tests/docker/packages-test.sh; }
 
+step_image() { timeout 5000 bash tests/docker/image-test.sh; }
+step_readme() { env -u RUSTFLAGS tests/first_command.py; }
+
 step_kubernetes() {
     from_conda_forge kubernetes-server=1.34.3 kubernetes-node=1.34.3 kubernetes-client=1.34.3 etcd=3.4.16
     timeout --kill-after 10 900 tests/kubernetes/test.sh
@@ -199,7 +233,9 @@ step_model() { built exhaustive; }
 step_fuzz() { built wire && built corpora; }
 
 step_clippy() {
-    cargo clippy --quiet --locked --workspace --all-targets --test '*' -- -D warnings
+    cargo clippy --quiet --locked --workspace --all-targets -- -D warnings
+    # "All targets" leaves out the tests that `cargo test` leaves out.
+    cargo clippy --quiet --locked --workspace --test '*' -- -D warnings
     # The examples select the features with which clippy has checked the dependencies.
     RUSTDOCFLAGS="-D warnings" cargo doc --quiet --locked --workspace --lib --examples \
         --bin tenured --bin tenure-bench --bin tenure-sim --no-deps --document-private-items

@@ -1,0 +1,70 @@
+# The jobs only call .ci/run, so each can be repeated on any machine. The step workflows checks that no step is missing.
+name: CI
+
+on:
+  push:
+    branches: [main]
+  pull_request:
+  workflow_dispatch:
+
+permissions:
+  contents: read
+
+concurrency:
+  group: ci-${{ github.ref }}
+  cancel-in-progress: ${{ github.event_name == 'pull_request' }}
+
+jobs:
+  debian:
+    name: ${{ matrix.steps }}
+    runs-on: ubuntu-24.04
+    timeout-minutes: 90
+    container:
+      image: rust:1.95-bookworm
+      # Tests mount disks, make network namespaces, and need somebody who reaps orphans.
+      options: --privileged --init
+    env:
+      # The checkout belongs to another user than the container's.
+      GIT_CONFIG_COUNT: 1
+      GIT_CONFIG_KEY_0: safe.directory
+      GIT_CONFIG_VALUE_0: "*"
+    strategy:
+      fail-fast: false
+      matrix:
+        include:
+          - steps: test readme
+          - steps: format protos packages licences lint workflows oldest-rust macos clippy
+          - steps: released old-tests operations
+          - steps: sdk-python sdk-go sdk-js sdk-java sdks web fuzz
+          - steps: tools storage abuse bench simulation bugs model
+          - steps: kube kubernetes chaos
+    steps:
+      - uses: actions/checkout@v5
+        with:
+          # The guards take the releases from the history.
+          fetch-depth: 0
+          persist-credentials: false
+      - uses: mamba-org/setup-micromamba@v2
+      - uses: Swatinem/rust-cache@v2
+        with:
+          key: ${{ strategy.job-index }}
+      - run: .ci/run ${{ matrix.steps }}
+
+  # These steps reach their containers over loopback, so they run beside the engine.
+  docker:
+    name: ${{ matrix.steps }}
+    runs-on: ubuntu-24.04
+    timeout-minutes: 90
+    strategy:
+      fail-fast: false
+      matrix:
+        include:
+          - steps: compose runbook install
+          - steps: image
+    steps:
+      - uses: actions/checkout@v5
+        with:
+          fetch-depth: 0
+          persist-credentials: false
+      - uses: mamba-org/setup-micromamba@v2
+      - run: sudo -E env "PATH=$PATH" .ci/run ${{ matrix.steps }}
