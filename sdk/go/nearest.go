@@ -8,7 +8,7 @@ import (
 	"time"
 )
 
-// sdk/README.md has the rule by which all SDKs find the nearest replica.
+// docs/sdks.md has the rule by which all SDKs find the nearest replica.
 const (
 	firstSearchDelay        = time.Second
 	searchDelayAfterFailure = time.Minute

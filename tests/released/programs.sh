@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# Fails if something that a release offers to programs has gone or changed (docs/releases.md).
+# Fails if something that a release offers to programs has gone or changed (docs/contributing/releases.md).
 #
 #     [TENURE_BIN_DIR=target/debug] programs.sh [KIND...]    checks all kinds, or those that are named
 #     programs.sh --record RELEASE                           checks, and then adds these sources as a release

@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# Runs the SDK tests and examples of each release against the present SDKs and server (docs/releases.md).
+# Runs the SDK tests and examples of each release against the present SDKs and server (docs/contributing/releases.md).
 #
 #     [TENURE_BIN_DIR=target/debug] tests.sh [SDK...]    tests all SDKs, or those that are named
 #

@@ -1,7 +1,7 @@
 //! Moves a client to one of the nearest replicas, as the time to connect tells.
 //!
 //! The distances are measured in the background: once the client has been in use for a second, and again a minute after
-//! its last failure. sdk/README.md has the rule, which all SDKs share.
+//! its last failure. docs/sdks.md has the rule, which all SDKs share.
 
 use std::{
     sync::{Arc, Mutex, MutexGuard, PoisonError},

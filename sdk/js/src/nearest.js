@@ -1,4 +1,4 @@
-// Finds the nearest replica by the time to connect. sdk/README.md has the rule, which all SDKs share.
+// Finds the nearest replica by the time to connect. docs/sdks.md has the rule, which all SDKs share.
 import { setTimeout as pause } from 'node:timers/promises';
 import { now } from './clock.js';
 

@@ -140,7 +140,7 @@ pub fn find(name: &str) -> Option<&'static Scenario> {
     ALL.iter().find(|scenario| scenario.name == name)
 }
 
-/// Returns the table of docs/abuse.md.
+/// Returns the table of docs/contributing/abuse.md.
 #[must_use]
 pub fn markdown() -> String {
     let mut text = "| scenario | what happens | what must hold |\n|---|---|---|\n".to_owned();

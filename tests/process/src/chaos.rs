@@ -81,7 +81,7 @@ pub fn all() -> impl Iterator<Item = &'static Scenario> {
     ALL.iter().flat_map(|group| group.iter())
 }
 
-/// Returns the table of docs/chaos.md.
+/// Returns the table of docs/contributing/chaos.md.
 #[must_use]
 pub fn table() -> String {
     let mut text = "| name | what happens | what must hold |\n|---|---|---|\n".to_owned();

@@ -57,7 +57,7 @@ fn attack_on_tls_says_that_it_needs_a_secured_cluster() -> anyhow::Result<()> {
 
 #[test]
 fn page_about_abuse_has_every_scenario_as_it_is() -> anyhow::Result<()> {
-    let page = std::fs::read_to_string(tenure_tests::binaries::repository().join("docs/abuse.md"))?;
+    let page = std::fs::read_to_string(tenure_tests::binaries::repository().join("docs/contributing/abuse.md"))?;
     let table = tenure_tests::abuse::markdown();
     ensure!(page.contains(&table), "`abuse list --markdown` prints what belongs there:\n{table}");
     Ok(())

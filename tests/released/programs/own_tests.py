@@ -223,7 +223,7 @@ def main() -> int:
         failed = [run for run in failed if not keeps_promise(*run)]
     if not failed:
         return 0
-    print("Programs of a release rely on what these tests show. Keep it working: see docs/releases.md.")
+    print("Programs of a release rely on what these tests show. Keep it working: see docs/contributing/releases.md.")
     return 1
 
 

@@ -39,7 +39,7 @@ struct Args {
     /// The folder of `tenured`. The default is the profile of this program, which is built when it is missing or stale.
     #[arg(long, value_name = "DIR")]
     bin_dir: Option<PathBuf>,
-    /// Prints the table of docs/abuse.md. Goes with `list`.
+    /// Prints the table of docs/contributing/abuse.md. Goes with `list`.
     #[arg(long)]
     markdown: bool,
 }

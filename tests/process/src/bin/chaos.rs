@@ -27,7 +27,7 @@ struct Args {
 enum Sub {
     /// Prints all scenarios.
     List {
-        /// Prints the table of docs/chaos.md.
+        /// Prints the table of docs/contributing/chaos.md.
         #[arg(long)]
         markdown: bool,
     },

@@ -1,4 +1,4 @@
-"""Finds the nearest replicas by the time to connect. sdk/README.md has the rule, which all SDKs share."""
+"""Finds the nearest replicas by the time to connect. docs/sdks.md has the rule, which all SDKs share."""
 
 from __future__ import annotations
 

@@ -10,7 +10,7 @@ import java.util.Collections;
 import java.util.List;
 import java.util.concurrent.locks.LockSupport;
 
-/** Finds the nearest replica by the time to connect. sdk/README.md has the rule, which all SDKs share. */
+/** Finds the nearest replica by the time to connect. docs/sdks.md has the rule, which all SDKs share. */
 final class Nearest {
     static final long FIRST_DELAY = Clock.SECOND;
     static final long DELAY_AFTER_FAILURE = 60 * Clock.SECOND;
