@@ -6,6 +6,8 @@ ARG RUNTIME_IMAGE=debian:bookworm-slim
 FROM ${RUST_IMAGE} AS build
 WORKDIR /src
 COPY . .
+# The commit that `--version` shows.
+ARG TENURE_COMMIT
 # Without debug information the programs are a quarter of the size, and backtraces still name functions.
 RUN cargo build --profile dist --config profile.dist.strip=\"debuginfo\" --locked --bin tenured --bin tenure
 

@@ -61,7 +61,7 @@ fn start(mut cli: Cli) -> Result<(), Failed> {
         return Printer::new(None).text(&String::from_utf8_lossy(&script));
     }
     if let Command::Version = cli.command {
-        return Printer::new(None).line(concat!("tenure ", env!("CARGO_PKG_VERSION")));
+        return Printer::new(None).line(&format!("tenure {}", tenure_text::version::printed()));
     }
     if let Command::Cron(args @ cron::CronArgs { next: Some(count), .. }) = &cli.command {
         return cron::print_next(Printer::new(cli.global.output), args, *count);

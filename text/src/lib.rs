@@ -6,5 +6,7 @@ pub mod file;
 pub mod look_alike;
 pub mod print;
 pub mod shell;
+#[doc(hidden)]
+pub mod version;
 #[cfg(feature = "yaml")]
 pub mod yaml;

@@ -24,7 +24,8 @@ use crate::{
 
 /// Take, watch and manage the leases of a Tenure cluster
 #[derive(Debug, Parser)]
-#[command(name = "tenure", version, after_help = help::EXIT_CODES, infer_long_args = false, max_term_width = 120)]
+#[command(name = "tenure", version = tenure_text::version::printed())]
+#[command(after_help = help::EXIT_CODES, infer_long_args = false, max_term_width = 120)]
 pub(crate) struct Cli {
     #[command(flatten)]
     pub(crate) global: Global,

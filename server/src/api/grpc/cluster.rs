@@ -143,7 +143,7 @@ impl ClusterService for Cluster {
             watches: self.0.parts.watches.open_watches() as u64,
             // Some clients compare this field without asking for it. A constant would make any replicas look equal.
             state_hash: state_hash.unwrap_or_else(|| self.0.parts.consensus.node_id()),
-            version: env!("CARGO_PKG_VERSION").to_owned(),
+            version: tenure_text::version::reported(),
             progress_known,
             policy_digest: self.0.parts.access.as_ref().map(Access::policy_digest).unwrap_or_default(),
             cluster_version: survey.and_then(|(survey, _)| survey.cluster_version()).unwrap_or(0),

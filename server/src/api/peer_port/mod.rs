@@ -374,7 +374,7 @@ impl peer_service_server::PeerService for PeerService {
             peer_address: peer,
             client_address: client,
             http_address: http,
-            version: env!("CARGO_PKG_VERSION").to_owned(),
+            version: tenure_text::version::reported(),
             supported_version: VERSION,
             needed_version: self.own.applied.as_ref().map_or(0, |state| state.version_needed_after(snapshot_index)),
             restored: self.own.restored.clone(),

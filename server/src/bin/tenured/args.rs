@@ -22,7 +22,7 @@ use super::log_lines::{EscapedFields, EscapedJson};
 ///
 /// To try it out, run `tenured dev`. For production, run one `tenured serve` on each machine.
 #[derive(Debug, Parser)]
-#[command(name = "tenured", version, about, arg_required_else_help = true)]
+#[command(name = "tenured", version = tenure_text::version::printed(), about, arg_required_else_help = true)]
 pub(crate) struct Args {
     #[command(subcommand)]
     pub(crate) command: Command,

@@ -38,7 +38,7 @@ fn run() -> ExitCode {
     file_modes::restrict_new_files();
     let result = match args.command {
         Command::Version => {
-            outln!("tenured {}", env!("CARGO_PKG_VERSION"));
+            outln!("tenured {}", tenure_text::version::printed());
             Ok(())
         }
         Command::Cert(command) => cert::run(&command),
