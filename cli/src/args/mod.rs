@@ -1,5 +1,8 @@
 //! Lists the commands, and parses the command line. Each command defines its own flags.
 
+mod details;
+mod groups;
+mod other_words;
 pub(crate) mod unanswered;
 pub(crate) mod without_effect;
 
@@ -25,7 +28,7 @@ use crate::{
 /// Take, watch and manage the leases of a Tenure cluster
 #[derive(Debug, Parser)]
 #[command(name = "tenure", version = tenure_text::version::printed())]
-#[command(after_help = help::EXIT_CODES, infer_long_args = false, max_term_width = 120)]
+#[command(after_help = help::OVERVIEW, infer_long_args = false, max_term_width = 120)]
 pub(crate) struct Cli {
     #[command(flatten)]
     pub(crate) global: Global,
@@ -37,7 +40,7 @@ impl Cli {
     /// Parses the command line of this process. A mistake in it ends the process with a message and exit code 2.
     pub(crate) fn read() -> Self {
         let words: Vec<_> = std::env::args_os().collect();
-        let mut command = minus_is_a_value(Self::command());
+        let mut command = groups::list_in_groups(details::add(minus_is_a_value(Self::command())));
         let matches = command.try_get_matches_from_mut(&words).map_err(|error| escaped(with_tip(error, &words)));
         let read = matches.and_then(|matches| Ok((Self::from_arg_matches(&matches)?, matches)));
         let (mut cli, matches) = read.unwrap_or_else(|error| error.exit());
@@ -79,6 +82,9 @@ fn with_tip(mut error: clap::Error, words: &[OsString]) -> clap::Error {
         matches!(error.get(ContextKind::InvalidArg), Some(ContextValue::String(word)) if !word.starts_with('-'));
     let commands = Cli::command();
     let command = words.iter().skip(1).find_map(|word| commands.find_subcommand(word));
+    if other_words::suggest(&mut error, words, &commands) {
+        return error;
+    }
     let other = command.filter(|_| !has_dashes).and_then(|command| other_command(command.get_name(), words));
     let tip = command.and_then(|command| match command.get_name() {
         "exec" if !has_dashes => Some("put -- before the command: tenure exec NAME -- CMD..."),
@@ -170,8 +176,10 @@ pub(crate) enum Command {
     #[command(after_help = help::APPLY)]
     Apply(apply::ApplyArgs),
     /// Delete leases
+    #[command(after_help = "Example:\n  tenure delete report-job")]
     Delete(hold::DeleteArgs),
     /// Show who held a lease, when, and why each hold ended
+    #[command(after_help = "Example:\n  tenure history report-job --limit 10")]
     History(history::HistoryArgs),
     /// Run a command while holding a lease, and stop it if the lease is lost
     #[command(after_help = help::EXEC)]
@@ -186,6 +194,7 @@ pub(crate) enum Command {
     #[command(after_help = help::JOBS)]
     Jobs(jobs::JobsArgs),
     /// List groups with their workers, and the shards that fail or have no holder
+    #[command(after_help = "Example:\n  tenure groups -A")]
     Groups(read::Scope),
     /// Campaign to be the elected leader, and print who leads
     #[command(after_help = help::ELECT)]
@@ -194,6 +203,7 @@ pub(crate) enum Command {
     #[command(after_help = help::HEARTBEAT)]
     Heartbeat(heartbeat::HeartbeatArgs),
     /// Show which nodes are alive
+    #[command(after_help = "Example:\n  tenure nodes -l zone=a -w")]
     Nodes(nodes::NodesArgs),
     /// Show leases changing hands, heartbeats and the health of the replicas, live
     #[command(after_help = help::TOP)]
@@ -202,21 +212,25 @@ pub(crate) enum Command {
     #[command(after_help = help::MCP)]
     Mcp(mcp::args::McpArgs),
     /// Show who you are to the cluster
+    #[command(after_help = "Example:\n  tenure whoami --context prod")]
     Whoami,
     /// Tell whether you may do something
     #[command(after_help = help::CAN)]
     Can(access::CanArgs),
     /// Show or change the replicas of the cluster
     #[command(subcommand)]
+    #[command(after_help = "Example:\n  tenure cluster health")]
     Cluster(Cluster),
     /// Save global options under a name, and choose which ones to use
     #[command(subcommand)]
+    #[command(after_help = "Example:\n  tenure context use prod")]
     Context(context::ContextArgs),
     /// Print a kubeconfig, with which kubectl and other Kubernetes clients use the leases of this cluster
     #[command(after_help = help::KUBECONFIG)]
     Kubeconfig(kubeconfig::KubeconfigArgs),
     /// Let a Kubernetes cluster keep its Leases in Tenure
     #[command(subcommand)]
+    #[command(after_help = "Example:\n  tenure kubernetes check")]
     Kubernetes(kubernetes::args::Kubernetes),
     /// Print the version, as --version does
     #[command(hide = true)]

@@ -1,6 +1,10 @@
 //! The text below the options in `--help`: examples, exit codes and what else the options do not say.
 
-pub(crate) const EXIT_CODES: &str = "\
+pub(crate) const OVERVIEW: &str = "\
+Examples:
+  tenure exec report -- ./report.sh             Run a command on one machine at a time
+  tenure help cron                              Show the options and examples of a command
+
 Exit codes:
   0    success
   1    refused: the lease is held by somebody else, lost or not found; nothing changed
@@ -104,6 +108,8 @@ Exit codes:
   1    something is missing
   2    the command is wrong, or there is no kubectl";
 pub(crate) const KUBERNETES_DISCONNECT: &str = "\
+Example:
+  tenure kubernetes disconnect --kubeconfig /etc/kubernetes/admin.conf
 Stop the schedulers and controller managers first. The cluster then has no Leases until its kube-apiservers have
 started without --runtime-config=coordination.k8s.io/v1=false. The leases in Tenure stay.";
 pub(crate) const CAN: &str = "\

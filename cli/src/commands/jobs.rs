@@ -42,14 +42,19 @@ pub(crate) struct JobsArgs {
 #[derive(clap::Subcommand, Debug)]
 enum JobsCommand {
     /// List jobs with their schedules and states, as `tenure jobs` alone does
+    #[command(after_help = "Example:\n  tenure jobs list -A")]
     List(Scope),
     /// Run a job now on one of its runners, wait, and exit as the run did
+    #[command(after_help = "Example:\n  tenure jobs run backup --wait 1h")]
     Run(RunArgs),
     /// Let no run of a job begin until it is resumed
+    #[command(after_help = "Example:\n  tenure jobs pause backup")]
     Pause(Named),
     /// End the pause of a job; the runs within it are not made up
+    #[command(after_help = "Example:\n  tenure jobs resume backup")]
     Resume(Named),
     /// Stop the run that is under way, and count it as failed
+    #[command(after_help = "Example:\n  tenure jobs cancel backup")]
     Cancel(Named),
 }
 

@@ -32,7 +32,7 @@ def _command(words: list[str]) -> Iterator[str]:
                 if head.endswith("..."):
                     yield f"{command} argument {at + 1} can be repeated"
                 required += [str(at + 1)] * head.startswith("<")
-            elif title == "Commands" and head != "help":
+            elif title.startswith("Commands") and head != "help":
                 yield from _command([*words, head])
     yield closed(f"{command} requires the arguments", required)
 

@@ -38,13 +38,16 @@ pub(crate) enum ContextArgs {
         replace: bool,
     },
     /// Use the options of a context from now on
+    #[command(after_help = "Example:\n  tenure context use prod")]
     Use {
         /// Name of the context
         name: String,
     },
     /// Show all contexts
+    #[command(after_help = "Example:\n  tenure context list")]
     List,
     /// Remove a context
+    #[command(after_help = "Example:\n  tenure context remove test")]
     Remove {
         /// Name of the context
         name: String,

@@ -23,6 +23,7 @@ use super::log_lines::{EscapedFields, EscapedJson};
 /// To try it out, run `tenured dev`. For production, run one `tenured serve` on each machine.
 #[derive(Debug, Parser)]
 #[command(name = "tenured", version = tenure_text::version::printed(), about, arg_required_else_help = true)]
+#[command(after_help = "Example:\n  tenured dev")]
 pub(crate) struct Args {
     #[command(subcommand)]
     pub(crate) command: Command,
@@ -31,13 +32,16 @@ pub(crate) struct Args {
 #[derive(Debug, Subcommand)]
 pub(crate) enum Command {
     /// Run a cluster of three replicas in this process, on loopback, for development.
+    #[command(after_help = "Example:\n  tenured dev --secure")]
     Dev(Dev),
     /// Run one replica with the settings of a configuration file.
+    #[command(after_help = "Example:\n  tenured serve --config /etc/tenure/tenured.toml")]
     Serve(Serve),
     /// Verify a data directory that no replica is using, or a backup, and change nothing in it.
     ///
     /// It verifies the identity, the log, the snapshots and the history. The exit code is 0 if all of them are sound, 1
     /// if one is damaged, and 2 if there is nothing to verify: no replica has kept data there, or one is running on it.
+    #[command(after_help = "Example:\n  tenured check --backup prod.backup")]
     Check {
         /// Verify this directory.
         #[arg(long, value_name = "DIR", required_unless_present = "backup")]
@@ -47,6 +51,7 @@ pub(crate) enum Command {
         backup: Option<PathBuf>,
     },
     /// Verify a configuration, with the certificates and the policy that it names, and start nothing.
+    #[command(after_help = "Example:\n  tenured check-config --config /etc/tenure/tenured.toml")]
     CheckConfig {
         /// Verify this TOML file.
         #[arg(long, value_name = "FILE")]
@@ -56,17 +61,22 @@ pub(crate) enum Command {
     ///
     /// Stop all replicas of the old cluster first. Run this for one member, or for several, and then start all members
     /// of `[[members]]` with `bootstrap = true`. The others need empty data directories.
+    #[command(after_help = "Example:\n  tenured restore prod.backup --config /etc/tenure/tenured.toml")]
     Restore(Restore),
     /// Make a new cluster of the members that are left, when a majority is lost for good.
     ///
     /// Stop the replicas that are left, look at the preview, run this for each of them, and start them again.
+    #[command(after_help = "Example:\n  tenured recover --data-dir /var/lib/tenure/data --preview")]
     Recover(Recover),
     /// Make certificates for members, servers and users, with an authority of your own in a directory.
     #[command(subcommand)]
+    #[command(after_help = "Example:\n  tenured cert init")]
     Cert(Cert),
     /// Make a token for a program that has no certificate.
+    #[command(after_help = "Example:\n  tenured token ci --group builders > ci.token")]
     Token(Token),
     /// Tell whether a policy allows something, and by which role. The exit code is 0 if it does, and 1 if not.
+    #[command(after_help = "Example:\n  tenured check-policy --config tenured.toml --as user:alice get nodes/node-1")]
     CheckPolicy(CheckPolicy),
     /// Print the version, as --version does.
     #[command(hide = true)]
@@ -74,6 +84,7 @@ pub(crate) enum Command {
     /// Ask a running replica whether it is ready to serve clients, and exit with 1 if it is not.
     ///
     /// This is for health checks of containers that have no curl.
+    #[command(after_help = "Example:\n  tenured health --addr tenure-1:7402")]
     Health {
         /// Ask the replica at this HTTP address.
         #[arg(long, value_name = "HOST:PORT", default_value = "127.0.0.1:7402")]
@@ -87,12 +98,14 @@ pub(crate) enum Command {
 #[derive(Debug, Subcommand)]
 pub(crate) enum Cert {
     /// Make an authority: a key that signs certificates, and the certificate by which others recognise them.
+    #[command(after_help = "Example:\n  tenured cert init --dir tenure-ca")]
     Init {
         /// Keep the authority in this directory.
         #[arg(long, value_name = "DIR", default_value = "./tenure-ca")]
         dir: PathBuf,
     },
     /// Make certificates for members of a cluster. One file serves all ports of a member.
+    #[command(after_help = "Example:\n  tenured cert member --cluster prod --name 'tenure-{id}' 1 2 3")]
     Member {
         #[command(flatten)]
         signing: Signing,
@@ -108,6 +121,7 @@ pub(crate) enum Cert {
         node_ids: Vec<u64>,
     },
     /// Make a certificate for the ports that clients use, if it is not to be that of the member.
+    #[command(after_help = "Example:\n  tenured cert server tenure.example.com")]
     Server {
         #[command(flatten)]
         signing: Signing,
@@ -116,6 +130,7 @@ pub(crate) enum Cert {
         names: Vec<String>,
     },
     /// Make certificates for users.
+    #[command(after_help = "Example:\n  tenured cert user --cluster prod alice")]
     User {
         #[command(flatten)]
         signing: Signing,
@@ -130,6 +145,7 @@ pub(crate) enum Cert {
     ///
     /// Replicas whose configuration names the list (`security.crl`) then refuse these certificates, and end their
     /// connections. Without a certificate, the command makes a list that revokes no more than before.
+    #[command(after_help = "Example:\n  tenured cert revoke tenure-ca/user-alice.pem")]
     Revoke {
         /// Use the authority in this directory.
         #[arg(long, value_name = "DIR", default_value = "./tenure-ca")]
