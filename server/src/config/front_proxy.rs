@@ -26,8 +26,11 @@ pub(crate) struct FrontProxy {
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
 pub(super) struct FrontProxySection {
+    /// The file with the authority of a kube-apiserver's front proxy. Required.
     ca: PathBuf,
+    /// The common names that its certificate may have. Default: `["front-proxy-client"]`.
     names: Option<Spanned<Vec<String>>>,
+    /// The text before its users and groups: up to 32 bytes that end in a colon. Default: "kubernetes:".
     prefix: Option<Spanned<String>>,
 }
 

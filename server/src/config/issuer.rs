@@ -40,15 +40,23 @@ pub struct JwtIssuer {
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
 pub(super) struct IssuerSection {
+    /// The claim `iss` of its tokens. Required.
     issuer: String,
+    /// One audience, or a list. Required.
     audience: Audiences,
+    /// The file or URL with its keys. Required.
     jwks: KeySetSource,
+    /// The file with the authorities for that URL. Default: the system's.
     jwks_ca: Option<PathBuf>,
+    /// The file with a token for that URL.
     jwks_token_file: Option<PathBuf>,
+    /// The claim that names the user. Default: "sub".
     #[serde(default = "default_user_claim")]
     user: String,
+    /// The claim that names the groups. Default: "groups".
     #[serde(default = "default_groups_claim")]
     groups: String,
+    /// The text before these names.
     #[serde(default)]
     prefix: String,
 }

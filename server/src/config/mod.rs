@@ -2,6 +2,8 @@
 //! checked.
 //!
 //! This module reads neither the environment nor a clock: the file alone decides.
+//!
+//! The comments on the keys of the file become docs/configuration.md, by `docs/site/build --update`.
 
 mod console;
 pub(crate) mod file;

@@ -71,23 +71,31 @@ pub struct AutopilotSettings {
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
 pub(super) struct BackupSection {
+    /// The time between backups. Range: 1s to 31d. Default: 1h.
     every: Option<Spanned<DurationText>>,
+    /// The number that is kept. Range: 1 to 10000. Default: 24.
     keep: Option<Spanned<u64>>,
+    /// A directory, or `s3://BUCKET/FOLDER`. Required.
     to: Spanned<String>,
 }
 
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
 pub(super) struct AutopilotSection {
+    /// Turns the autopilot on. Required.
     enabled: bool,
+    /// The time for which a learner must be healthy. Range: 1s to 7d. Default: 10s.
     stable_for: Option<Spanned<DurationText>>,
+    /// The time for which a voter must be silent. Range: 1s to 7d. Default: 5m.
     dead_after: Option<Spanned<DurationText>>,
+    /// The voters that must be left after a removal. Range: 3 to 10000. Default: 3.
     min_voters: Option<Spanned<u64>>,
 }
 
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
 pub(super) struct TracingSection {
+    /// The URL of a collector for OTLP over HTTP. Required.
     endpoint: Spanned<String>,
 }
 

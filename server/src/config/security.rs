@@ -81,12 +81,12 @@ pub const DEFAULT_MAX_CONNECTION_AGE: Duration = Duration::from_secs(24 * 3600);
 #[derive(Clone, Debug, PartialEq, Eq, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct AuditSettings {
-    /// The file to which records are appended, one JSON object a line.
+    /// The file to which records are appended, one JSON object a line. Required.
     pub file: PathBuf,
-    /// The calls that are recorded.
+    /// The calls that are recorded: "changes" with refusals, or "all". Default: "changes".
     #[serde(default)]
     pub level: AuditLevel,
-    /// The treatment of calls while the disk is behind and the queue of records is full.
+    /// The answer to a slow disk: "drop" lines, or "refuse" changes. Default: "drop".
     #[serde(default)]
     pub on_full: AuditOnFull,
 }
@@ -130,17 +130,26 @@ pub enum TlsMode {
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
 pub(super) struct SecuritySection {
+    /// The name of the cluster in certificates. Required.
     cluster: Spanned<String>,
+    /// The use of TLS: "require", "off", or "accept", which also takes plain connections and enforces no right.
+    /// Default: "require".
     mode: Option<TlsMode>,
+    /// The file with the replica's certificate.
     cert: Option<PathBuf>,
+    /// The file with its key.
     key: Option<PathBuf>,
+    /// The file with the trusted authorities.
     ca: Option<PathBuf>,
+    /// The file with their revocation lists.
     crl: Option<PathBuf>,
     peer: Option<PortSection>,
     client: Option<ClientSection>,
+    /// The HTTP port has TLS only if this section exists.
     http: Option<PortSection>,
     audit: Option<AuditSettings>,
     pub(super) front_proxy: Option<FrontProxySection>,
+    /// The members and users that SPIFFE ids stand for.
     #[serde(default)]
     spiffe: BTreeMap<String, Spanned<String>>,
 }
@@ -163,10 +172,13 @@ struct ClientSection {
     key: Option<PathBuf>,
     ca: Option<PathBuf>,
     crl: Option<PathBuf>,
+    /// The file with rights and quotas.
     policy: Option<PathBuf>,
+    /// The file with the digests of tokens.
     tokens: Option<PathBuf>,
     #[serde(default)]
     jwt: Vec<IssuerSection>,
+    /// The age, give or take 10 %, at which a connection takes no more calls. Range: 1m to 365d. Default: 24h.
     max_connection_age: Option<Spanned<DurationText>>,
 }
 

@@ -60,22 +60,36 @@ impl std::error::Error for ConfigError {}
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
 struct Document {
+    /// The number of this replica, unique in the cluster for ever. Range: 1 or more. Required.
     node_id: Spanned<u64>,
+    /// The data directory. Every write waits for a sync there, so a disk of its own lowers latency. Required.
     data_dir: Spanned<PathBuf>,
+    /// Allows founding the cluster, which happens once, when all `members` are reachable and empty. Default: false.
     #[serde(default)]
     bootstrap: bool,
+    /// Keeps this replica from ever getting a vote. It excludes `bootstrap`. Default: false.
     learner: Option<Spanned<bool>>,
+    /// Keeps ended holds beyond the last 8 of each lease. Default: true.
     history: Option<bool>,
+    /// Publishes the replica's own lease. Default: true.
     server_identity: Option<bool>,
+    /// The duration of that lease, within `[limits]`. Range: 1s to 1h. Default: 30s.
     server_identity_duration: Option<Spanned<DurationText>>,
+    /// The host name in that lease. Set it where the name changes with every start. Default: the machine's.
     host_name: Option<Spanned<String>>,
+    /// The format of log lines, "text" or "json". Default: "text".
     #[serde(default)]
     log: LogFormat,
+    /// The level from "error" to "trace", also for a module: "info,tenure_server::write=debug". Default: "info".
     log_level: Option<Spanned<String>>,
+    /// The addresses of the ports. `[::]:PORT` takes IPv4 and IPv6.
     listen: Option<AddressSection>,
+    /// The addresses at which others reach the ports. They default to `listen`, unless that is `0.0.0.0` or `[::]`.
     advertise: Option<AddressSection>,
+    /// The founding members, this one included. Later they help to find members that have moved.
     #[serde(default)]
     members: Vec<Spanned<MemberSection>>,
+    /// The timing of elections, which also follows the measured round trip.
     #[serde(default)]
     raft: RaftSection,
     #[serde(default)]
@@ -90,6 +104,8 @@ struct Document {
     autopilot: Option<AutopilotSection>,
     tracing: Option<TracingSection>,
     security: Option<SecuritySection>,
+    /// Allows listening beyond loopback without certificates. Whoever reaches the ports controls the cluster. Default:
+    /// false.
     #[serde(default)]
     insecure: bool,
 }
@@ -97,41 +113,62 @@ struct Document {
 #[derive(Default, Deserialize)]
 #[serde(deny_unknown_fields)]
 struct AddressSection {
+    /// The port for gRPC. Default: 127.0.0.1:7400.
     client: Option<Spanned<String>>,
+    /// The port for other replicas. Default: 127.0.0.1:7401.
     peer: Option<Spanned<String>>,
+    /// The port for health, metrics and the console. Default: 127.0.0.1:7402.
     http: Option<Spanned<String>>,
+    /// The port for Kubernetes and JSON clients, or "off". If the default is taken, the replica does without it.
+    /// Default: 127.0.0.1:7403.
     kube: Option<Spanned<String>>,
+    /// A second port for Kubernetes clients, which is closed without a majority. Only `listen` has it.
     failover: Option<Spanned<String>>,
 }
 
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
 struct MemberSection {
+    /// The member's number. Required.
     node_id: Spanned<u64>,
+    /// Its advertised peer address. Required.
     peer: Spanned<String>,
 }
 
 #[derive(Default, Deserialize)]
 #[serde(deny_unknown_fields)]
 struct LimitsSection {
+    /// The shortest duration of a lease. Range: 100ms to 24h. Default: 1s.
     min_duration: Option<Spanned<DurationText>>,
+    /// The longest one. Unless it is below 24h, a Kubernetes hold may last 49 days. Range: 100ms to 24h. Default: 24h.
     max_duration: Option<Spanned<DurationText>>,
+    /// The writes that may wait in each of two queues. A hundred renewals count as one. Range: 16 to 1000000. Default:
+    /// 65536.
     queue: Option<Spanned<u64>>,
+    /// The most leases of a namespace. After the founding, only `tenure cluster limits` changes it. Range: 1 to 2^40.
+    /// Default: 2000000.
     leases_per_namespace: Option<Spanned<u64>>,
+    /// The most waiters of a lease, which is changed in the same way. Range: 1 to 10000. Default: 10000.
     waiters_per_lease: Option<Spanned<u64>>,
+    /// The most connections to a port for clients, if the descriptors suffice. Range: 16 to 60000. Default: by memory.
     connections: Option<Spanned<u64>>,
+    /// The most connections from one address. Raise it behind a NAT or proxy. Range: 1 to 1000000. Default: a quarter
+    /// of the port.
     connections_per_source: Option<Spanned<u64>>,
 }
 
 #[derive(Default, Deserialize)]
 #[serde(deny_unknown_fields)]
 struct KubeSection {
+    /// The holder that Kubernetes clients see after an expiry: "auto", "keep" or "clear". Default: "auto".
     expired_holder: Option<Spanned<String>>,
 }
 
 #[derive(Default, Deserialize)]
 #[serde(deny_unknown_fields)]
 struct SnapshotSection {
+    /// The amount of log between two snapshots, and so about the most that a restart replays. Range: 64KiB or more.
+    /// Default: 64MiB.
     log_bytes: Option<Spanned<ByteSizeText>>,
 }
 
