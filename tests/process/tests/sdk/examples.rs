@@ -7,8 +7,8 @@ use rustix::process::Signal;
 use tenure_tests::{Cluster, binaries, clock, program::Program, replica::HANG_TIMEOUT};
 
 /// The examples. Each has a test below.
-const EXAMPLES: [&str; 8] =
-    ["fencing", "fencing_sqlite", "heartbeat", "leader_election", "lock", "nodes", "semaphore", "shards"];
+const EXAMPLES: [&str; 9] =
+    ["fencing", "fencing_sqlite", "heartbeat", "leader_election", "lock", "nodes", "once", "semaphore", "shards"];
 
 fn start(cluster: &Cluster, example: &str, args: &[&str]) -> anyhow::Result<Program> {
     Program::start(&binaries::examples()?.join(example), &cluster.endpoints(), cluster.dir(), args)
@@ -160,5 +160,15 @@ async fn shards_example_hands_its_shards_over_at_ctrl_c() -> anyhow::Result<()> 
     first.signal(Signal::INT)?;
     output(first).await?;
     second.line("working on shard 0").await?;
+    cluster.passed()
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn once_example_makes_one_report_a_day() -> anyhow::Result<()> {
+    let cluster = crate::sharing::alone("examples-once").await?;
+    ensure!(output(start(&cluster, "once", &[])?).await?.contains("reporting with token"));
+    // A new day may begin before one of these, but not before both.
+    let later = [output(start(&cluster, "once", &[])?).await?, output(start(&cluster, "once", &[])?).await?];
+    ensure!(later.concat().contains("done already"), "{later:?}");
     cluster.passed()
 }
