@@ -1,5 +1,5 @@
 # Three replicas with certificates, on the same ports of this machine as those of `tenured dev`. Start them with: docker compose up --build
-# Clients need the certificate of a user, which docs/start.md shows. The ports are published on loopback only. Set TENURE_PUBLISH=0.0.0.0 to publish them on every interface.
+# Clients need the certificate of a user, which docs/operations/containers.md shows. The ports are published on loopback only. Set TENURE_PUBLISH=0.0.0.0 to publish them on every interface.
 x-image: &image
   image: tenure:${TENURE_TAG:-local}
   build:

@@ -1,0 +1,12 @@
+"""Shows that a node is alive, until Ctrl-C."""
+
+import time
+from contextlib import suppress
+
+import tenure
+
+with suppress(KeyboardInterrupt), tenure.Client() as client:
+    with client.heartbeat("node-1", labels={"zone": "a"}):
+        while True:
+            print("beating")
+            time.sleep(1)
