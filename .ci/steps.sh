@@ -32,6 +32,7 @@ sdk-js      | wait    | python3                          | the SDK for JavaScrip
 sdk-java    | wait    | python3 javac                    | the SDK for Java
 sdks        | wait    | venv ip javac node openssl       | all five SDKs behave alike in the same scenes
 web         | wait    | venv chromium nginx curl jq      | the HTTP API, the console in a browser, and a proxy
+site        | wait    | venv chromium git javac          | the manual as a site: links, length, references, examples, and search in a browser
 compose     | wait    | python3 strip                    | the composed cluster, in Docker
 kube        | wait    | venv                             | kubectl and the libraries of Kubernetes
 kubernetes  | wait    | venv haproxy ip nft              | a real control plane and real kubelets keep their Leases in Tenure
@@ -208,6 +209,7 @@ step_sdk_js() { timeout 900 sdk/js/test.sh; }
 step_sdk_java() { timeout 900 sdk/java/test.sh; }
 step_sdks() { timeout 900 sdk-tests/behave.py; }
 step_web() { timeout 900 tests/web/test.sh; }
+step_site() { timeout 900 tests/site/test.sh; }
 step_compose() { timeout 1500 bash tests/docker/compose-test.sh; }
 step_kube() { built kube; }
 step_chaos() { built chaos; }

@@ -35,7 +35,7 @@ jobs:
           - steps: test readme
           - steps: format protos packages licences lint workflows oldest-rust macos clippy
           - steps: released old-tests operations
-          - steps: sdk-python sdk-go sdk-js sdk-java sdks web fuzz
+          - steps: sdk-python sdk-go sdk-js sdk-java sdks web site fuzz
           - steps: tools storage abuse bench simulation bugs model
           - steps: kube kubernetes chaos
     steps:

@@ -1,0 +1,98 @@
+"""The manual is short, its links lead somewhere, and its references follow the code."""
+
+import html
+import re
+from functools import cache
+from pathlib import Path
+from urllib.parse import unquote, urlsplit
+
+import assemble
+import commands
+import pytest
+import settings
+from places import DOCS, HTML, ROOT, output
+
+MAX_WORDS, MAX_WORDS_OF_A_PAGE = 60_000, 2_500
+NAMES = output("git", "ls-files", "--cached", "--others", "--exclude-standard", "*.md").splitlines()
+TEXTS = {name: (ROOT / name).read_text() for name in NAMES}
+
+
+def test_the_manual_is_short() -> None:
+    words = {name: len(text.split()) for name, text in TEXTS.items()}
+    assert words["README.md"] < sum(words.values()) <= MAX_WORDS
+    assert not {name: count for name, count in words.items() if count > MAX_WORDS_OF_A_PAGE}
+
+
+def test_the_readme_begins_with_its_two_commands() -> None:
+    start = "\n".join(TEXTS["README.md"].splitlines()[:35])
+    assert "\ncargo run --release --bin tenured -- dev" in start and "\ncargo test" in start
+
+
+def test_only_one_page_names_the_commits_of_releases() -> None:
+    commits = re.findall(r"(?m)^[0-9a-f]{7}", (ROOT / "tests/releases").read_text())
+    assert commits
+    for commit in commits:
+        assert [name for name, text in TEXTS.items() if commit in text] == ["docs/releases.md"]
+
+
+def test_all_packages_have_the_version_of_the_programs() -> None:
+    version = commands.help_of("tenure", "--version").split()[1]
+    assert commands.help_of("tenured", "--version").split()[1] == version
+    for name in [
+        "sdk/java/pom.xml",
+        "sdk/js/package.json",
+        "sdk/python/pyproject.toml",
+        "packaging/helm/tenure/Chart.yaml",
+    ]:
+        assert re.findall(r"\bversion\W+(\d+\.\d+\.\d+)", (ROOT / name).read_text())[0] == version, name
+    assert f"## {version}\n" in TEXTS["CHANGELOG.md"] and f"| {version} |" in TEXTS["docs/releases.md"]
+
+
+@cache
+def anchors(page: Path) -> set[str]:
+    return set(re.findall(r' id="([^"]*)"', page.read_text()))
+
+
+def test_links_lead_somewhere_and_to_every_page() -> None:
+    # The references of the SDKs, in deeper folders, are up to their tools.
+    pages = {*HTML.glob("*.html"), *HTML.glob("*/*.html")} - {HTML / "404.html"}
+    broken, reached = [], set()
+    for page in pages:
+        for link in set(re.findall(r'<[^>]* (?:href|src)="([^"]*)"', page.read_text())):
+            if (url := urlsplit(html.unescape(link))).netloc:
+                continue
+            target = (page.parent / unquote(url.path)).resolve() if url.path else page
+            reached |= {target} - {page}
+            if not target.exists() or (url.fragment and unquote(url.fragment) not in anchors(target)):
+                broken.append(f"{page.relative_to(HTML)}: {link}")
+    assert not broken, "\n".join(broken)
+    assert len(pages) > 50 and not pages - reached
+
+
+def test_pages_that_programs_name_exist() -> None:
+    # The messages and files of releases name these.
+    released = "cli configuration errors fencing kubernetes-cluster operations operations/install security"
+    folders = ["cli", "client", "cluster-configs", "console", "packaging", "sdk", "server"]
+    named = output("git", "grep", "-IohE", r"docs/[a-z/-]+\.md", "--", *folders).split()
+    assert not {*named, *(f"docs/{name}.md" for name in released.split())} - TEXTS.keys()
+
+
+def test_every_page_for_users_is_in_the_navigation_and_the_index() -> None:
+    navigation = (DOCS / "site/zensical.toml").read_text()
+    for page in {*DOCS.glob("*.md"), *DOCS.glob("operations/*.md")} - {DOCS / "README.md"}:
+        name = page.relative_to(DOCS)
+        assert f'"{name}"' in navigation and f"({name})" in TEXTS["docs/README.md"], name
+
+
+@pytest.mark.parametrize("program", ["tenure", "tenured"])
+def test_every_command_has_an_example_and_is_in_the_reference(program: str) -> None:
+    found = list(commands.below(program))
+    assert len(found) > 10 and not [command for command in found if "\nExample" not in commands.help_of(command)]
+    assert {command.replace(" ", "-") for command in found} <= anchors(HTML / f"{program}.html")
+
+
+@pytest.mark.parametrize(("comment", "advice"), [("", "describe Document.colour"), ("/// A colour.\n", "--update")])
+def test_a_new_setting_stops_the_build_until_the_page_has_it(comment: str, advice: str) -> None:
+    code = settings.source().replace("struct Document {\n", f"struct Document {{\n{comment}    colour: bool,\n")
+    with pytest.raises(SystemExit, match=advice):
+        assemble.keep_current("configuration.md", settings.reference(code), may_write=False)
