@@ -1,4 +1,4 @@
-//! Deliberate mistakes, which prove that the tests would notice a real one. docs/contributing/simulation.md lists them, and
+//! Deliberate mistakes, which prove that the tests would notice a real one. The simulation lists them, and
 //! `tenure-sim --bugs` looks for each.
 //!
 //! They are compiled in with `RUSTFLAGS="--cfg tenure_bugs"` only; in every other build `bug!` is `false`.

@@ -1,4 +1,77 @@
-"""The runner's side of the protocol of drivers, which README.md describes."""
+"""The runner's side of the protocol of drivers.
+
+A driver reads one JSON object from each line of stdin, and answers each with one line on stdout before it reads the
+next. It is one process, so a script starts it with `exec`, and it exits at the end of stdin. It only translates, and
+never retries, checks a value or hides a secret.
+- A success is `{"ok": true}` with the fields below.
+- A failure is `{"ok": false, "error": TEXT}`. The text is all that a program would log of the error, with its causes.
+- Warnings reach stderr in the way that they do in a program that configures nothing: `logging`, `log/slog`,
+  `process.emitWarning` and `System.Logger`. The Rust driver installs a subscriber of `tracing` at the level WARN.
+
+The field `do` names one of these commands:
+- `connect` (client options): Makes the client of all later commands. It may drop an earlier one. Answer: `shown`: the
+  client as `repr`, `%+v`, `inspect`, `toString` or `{:?}` print it.
+- `acquire` (`name`, lease options): Acquires, and keeps the lease under its name. A lease that another holds for
+  `wait_ms` is a failure. Answer: `token`, a number; `number`, which is null unless it is a sublease.
+- `acquire_all` (`leases`, `wait_ms`): Acquires a list of leases, each of which has a `name` and lease options, and
+  keeps each under its name. Answer: `tokens`, in the order of the list.
+- `held` (`name`): Asks the SDK whether that lease is still held. Answer: `held`, true or false.
+- `lost` (`name`, `wait_ms`): Waits at most so long for the SDK's signal that this lease is lost. Answer: `lost`, true
+  or false; `reason`, the SDK's text.
+- `yielding` (`name`, `wait_ms`): Waits at most so long for the SDK's signal that this holder is asked to yield. Answer:
+  `requested`, true or false; `yield_in_ms`, a number or null.
+- `release` (`name`, and perhaps `successor`): Releases that lease.
+- `set_result` (`name`, `fail`, `code`, `message`): Sets the result of that lease.
+- `results` (`name`): Gets the lease of this name. Answer: `failures`; `failed`, `code` and `message` of the last
+  result.
+- `yield` (`name`, and perhaps `drain_ms` and `successor`): Asks the holder of the lease of this name to yield, through
+  the client.
+- `subleases` (`name`): Lists the subleases of the lease of this name. Answer: `holders`: the `number`, `holder` and
+  `weight` of each that is held.
+- `campaign` (`name`, lease options): Campaigns until it leads, and keeps the lease under its name. Answer: `token`.
+- `join` (`name`, `count`, lease options): Joins a group, and keeps it under its name. It takes no shard by itself.
+- `next_shard` (`name`, `wait_ms`): Waits at most so long for the next shard of that group, and keeps it under
+  `NAME:NUMBER`. A group that has failed is a failure. Answer: `number` and `token`, which are null if none came;
+  `ended`, true if the iteration is over.
+- `leave` (`name`): Leaves that group.
+- `close_group` (`name`, `keep`): Closes that group, and keeps its shards if `keep` is true.
+- `once` (`name`, `due_ms` (since 1970), `at_most_once`, lease options): Asks for a run, and keeps it under its name.
+  Without `wait_ms` it waits as the SDK does by default. Answer: `token`, which is null if the run is done already.
+- `complete` (`name`): Completes that run.
+- `run_once` (those of `once`, and one of `fail`, `cancel` and `next_due_ms`): Uses the block form with work that ends
+  normally, fails with the type `WorkFailed`, is cancelled, or sets the next due time. It swallows the failure and the
+  cancellation. The Rust driver completes and releases by hand. Answer: `ran`, true or false.
+- `cancelled` (`name`, `duration_ms`, `steps`): Acquires, ends the caller's context, and then takes the steps
+  `"release"` and `"close"` that are listed. It ignores their errors. After a `close` it answers and exits at once. It
+  uses a client that is made from the environment.
+
+The caller's context has ended when Go's context is cancelled, JavaScript's signal is aborted, or Java's thread is
+interrupted. In Python, each step runs with `tenure.aio` in a task that is cancelled at its first wait, and the program
+then leaves `asyncio.run` as usual. In Rust, the future of the release is polled once and dropped, and `close` is what
+the README tells a program to do before it exits.
+
+An option that a command lacks is not given to the SDK, so that its default and the environment count.
+
+These are the client options:
+- `urls`: A list of URLs. The Rust driver gets `host:port` of the gRPC ports here.
+- `timeout_ms`: The time for which a call is tried.
+- `ca`, `cert`, `key`, `token_file`: Paths. The Rust driver takes no credentials from the environment, so the scenes
+  always pass them here.
+- `token`: A bearer token.
+- `discovery`: True or false.
+
+These are the lease options:
+- `holder`, `reclaim`: A text, and true or false.
+- `duration_ms`: A number, which may have a fraction: 0.000015 is Go's `Duration: 15`.
+- `limit`, `weight`, `shared`: Two numbers, and true or false. A `campaign` does not get them.
+- `priority`, `preempt_after_ms`, `drain_ms`: Numbers. A time of 0 differs from none.
+- `wait_ms`: The time for which `acquire` waits in the queue. Without it, it does not wait.
+- `as`: The name under which the driver keeps the lease, so that it can keep several subleases of one.
+
+Both kinds of options may have two more fields. With `"typed": true`, the Python driver gives durations as `timedelta`
+and not as seconds; the others always use their language's type. `extra` is an object that the Python and JavaScript
+drivers add to the options as it is. The other three never get it, because their compilers refuse unknown options.
+"""
 
 from __future__ import annotations
 

@@ -5,8 +5,7 @@ from contextlib import suppress
 
 import tenure
 
-with suppress(KeyboardInterrupt), tenure.Client() as client:
-    with client.heartbeat("node-1", labels={"zone": "a"}):
-        while True:
-            print("beating")
-            time.sleep(1)
+with suppress(KeyboardInterrupt), tenure.Client() as client, client.heartbeat("node-1"):
+    while True:
+        print("beating")
+        time.sleep(1)

@@ -1,7 +1,6 @@
 """Works on its share of four shards, until Ctrl-C. Start it twice."""
 
 from concurrent.futures import ThreadPoolExecutor
-from contextlib import suppress
 
 import tenure
 
@@ -13,10 +12,11 @@ def consume(shard: tenure.Lease) -> None:
             shard.check()
 
 
-with tenure.Client() as client, client.shard_group("inbox", 4) as group:
-    with ThreadPoolExecutor(4) as consumers, suppress(KeyboardInterrupt):
-        try:
-            for shard in group:
-                consumers.submit(consume, shard)
-        finally:
-            group.leave()  # This asks all shards to yield.
+with tenure.Client() as client, client.shard_group("inbox", 4) as group, ThreadPoolExecutor(4) as pool:
+    try:
+        for shard in group:
+            pool.submit(consume, shard)
+    except KeyboardInterrupt:
+        print("leaving")
+    finally:
+        group.leave()  # This asks all shards to yield, and the pool waits for them.

@@ -1,4 +1,17 @@
-"""Names, their addresses, and the discovery of replicas."""
+"""Names, their addresses, and the discovery of replicas.
+
+- `dead-address`: The only URL is a name whose first address refuses connections, or drops packets. An acquire succeeds,
+  also with TLS and a certificate for the name.
+- `frozen-address`: The address of the name that is in use stops answering. A lease of 10 s is kept through the other
+  one. A new client, whose first address accepts and never answers, acquires too.
+- `moved-name`: A name gets another address, and the old one closes or freezes. A lease of 10 s is kept.
+- `slow-names`: With a name server that needs 4 s for each answer, an acquire with a timeout of 30 s succeeds.
+- `silent-names`: The name server stops answering, and the connection breaks. A lease of 10 s is kept through the last
+  good address.
+- `underscore`: A host with an underscore is reached, or the failure says `underscore`.
+- `discovery`: With `discovery`, a client that was given one replica keeps its lease when that replica goes away. It
+  uses no advertised address at which another cluster answers, and none at all without the option.
+"""
 
 from __future__ import annotations
 

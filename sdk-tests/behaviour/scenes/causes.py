@@ -1,4 +1,19 @@
-"""Mistakes in the address or the authority, which look like a cluster that is down unless the SDK tells them."""
+"""Mistakes in the address or the authority, which look like a cluster that is down unless the SDK tells them.
+
+"Told at once" means that a failure or a warning has the cause within 10 s, which allows for a busy machine, although
+the call may take 60 s. The cause is found by the words below, in any case of letters. "A candidate goes on" means that
+it warns at once with the same words, and leads when the mistake is mended from outside.
+
+- `wrong-ca`: An acquire is told at once if the replica's certificate or its own is from another authority:
+  `certificate`. A candidate goes on.
+- `wrong-host`: An acquire is told at once that the lookup of a name has failed. A candidate goes on.
+- `wrong-port`: An acquire is told at once: `refused` where nothing listens, and `port` at a replica's port for another
+  protocol. A candidate goes on.
+- `wrong-scheme`: An acquire is told at once: `https://` or `TLS` without encryption at a port that needs it, and
+  `http://` or `TLS` the other way round. A candidate goes on.
+- `one-wrong-url`: A first URL with a wrong certificate, port or scheme does not fail a call that the second URL can
+  serve.
+"""
 
 from __future__ import annotations
 

@@ -1,4 +1,15 @@
-"""Certificates, keys and tokens as they are on disk, and the secrets among them."""
+"""Certificates, keys and tokens as they are on disk, and the secrets among them.
+
+- `renewed-certificate`: The files are replaced, and the next connection has the new identity, also if it could resume a
+  session. While only one of the two files is replaced, the last good pair is used.
+- `key-formats`: RSA keys as PKCS #1 and PKCS #8, EC keys as SEC 1 (also after `EC PARAMETERS`) and PKCS #8, and Ed25519
+  keys are taken, also in one file with the certificate, in either order. An encrypted key is refused: `encrypted`.
+- `saved-files`: The authority, the certificate, the key and the token file are taken with a byte order mark, with CRLF,
+  without a last line break, and with text around the PEM blocks. A file in UTF-16 is taken, or the failure says
+  `UTF-16`.
+- `no-secrets`: No failure, warning or `shown` has the password of a URL (also of a malformed one), a bearer token (also
+  one with a line break), or a private key (also one that is damaged, or given in place of a path).
+"""
 
 from __future__ import annotations
 

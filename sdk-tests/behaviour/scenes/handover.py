@@ -1,4 +1,13 @@
-"""The order of the queue, and holders that are asked to step down."""
+"""The order of the queue, and holders that are asked to step down.
+
+- `priority`: An acquire and a campaign wait behind higher and earlier equal priorities, and before lower ones.
+- `preemption`: A holder with a drain time hears of a waiter of higher priority that has a `preempt_after`, and holds
+  the lease until it releases. Nobody yields if one of the two options is missing.
+- `switchover`: After a yield or a release with a successor, that waiter is next. If it does not wait, the yield fails
+  with `NO_SUCH_WAITER` and changes nothing, and the release succeeds.
+- `ignored-yield`: A holder that does not release is told of a loss before its successor holds the lease: `preempted`.
+  The SDK leaves the hold to run out, unless the program releases it.
+"""
 
 from __future__ import annotations
 

@@ -1,4 +1,10 @@
-"""The ways in which a hold ends early."""
+"""The ways in which a hold ends early.
+
+- `reclaim`: With `reclaim`, the same holder name gets a greater token, and the first process loses its hold. Without
+  it, or with another name, the acquire fails. A campaign refuses it, and says `reclaim`; Rust's elections have no such
+  option.
+- `ended-context`: After `release`, after `close`, and after both, the lease is free long before its end.
+"""
 
 from __future__ import annotations
 

@@ -1,4 +1,14 @@
-"""Options and variables as people write them from memory."""
+"""Options and variables as people write them from memory.
+
+- `wrong-options`: A duration of 15 ns is refused: `duration`. Python and JavaScript refuse a misspelt option of a
+  client, a lease or an election by its name, and a duration that is `true`. Without a replica, every SDK names a weight
+  that is above the limit or has none, `shared` with a limit, `reclaim` with either, and a `drain` or `preempt_after` of
+  25 h.
+- `durations`: A lease of 90.5 s in the language's own type lasts 90.5 s at the replica. A timeout in that type ends a
+  call.
+- `other-variable`: With only `TENURE_ENDPOINTS` set, a warning names `TENURE_URLS`; in Rust it is the other way round.
+  The client still uses the addresses of `tenured dev`, as programs of earlier releases expect.
+"""
 
 from __future__ import annotations
 

@@ -1,4 +1,14 @@
-"""Holds that tell how their work went."""
+"""Holds that tell how their work went.
+
+- `result`: A release and a completion send the result that the program has set, and `get` shows it with the failures in
+  a row. A long message is cut. At a replica that refuses results, both calls succeed without one, and a successor still
+  counts.
+- `exception`: The block form reports a success, or a failure with the type of the exception and without its text, also
+  with `at_most_once`. Cancelled work has no result. In Rust the exception is a panic, and a release after
+  `at_most_once` is a success.
+- `next-due`: The completion writes the next due time, and the job becomes overdue.
+- `failing-shard`: A shard that is released with a failure comes back after growing pauses, and the other one stays.
+"""
 
 from __future__ import annotations
 

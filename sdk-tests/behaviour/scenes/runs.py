@@ -1,4 +1,14 @@
-"""Runs of a job, each of which has a due time and is completed once."""
+"""Runs of a job, each of which has a due time and is completed once.
+
+- `once`: A run has its due time without the fraction of a second, and stays held after `complete`. That due time and
+  earlier ones then give no run. A call stands by while another holds the lease: it gets the run after a release, and
+  none after a completion. The end of its wait is a failure.
+- `once-block`: The block form completes and releases after work that ends normally, and only releases after work that
+  fails. With `at_most_once` the run is done before the program gets it. `complete` fails after a revocation, and the
+  run is then lost and not done.
+- `once-refused`: A due time that is an hour ahead is refused: `due`. Without a replica, every SDK names a `limit`. At
+  an old replica the call holds nothing: `too old`.
+"""
 
 from __future__ import annotations
 

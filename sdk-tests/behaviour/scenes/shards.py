@@ -1,4 +1,19 @@
-"""Groups of workers, among whom the cluster divides shards."""
+"""Groups of workers, among whom the cluster divides shards.
+
+- `shards`: A worker gets each shard once, as a lease with its number and token. After a join it hears of a yield for
+  half of them, and holds those until it releases them. The SDK itself releases a shard that is asked to yield before
+  the program has taken it. The shards of a worker that leaves come back with larger tokens.
+- `shards-leave`: `leave` ends the place and the iteration, releases the shards that were not taken, and asks the
+  program to yield the others, which stay held. `close` releases the rest.
+- `shards-restart`: `close` with `keep` ends the place and the handles, and releases nothing. A join with `reclaim` then
+  gets the same shards with larger tokens. A second place of the same holder makes the group fail, and its shards are
+  asked to yield: `another process`.
+- `shards-connection`: A broken connection changes no token, and later offers arrive. A worker that has lost its place,
+  because it could not claim its shards, joins again.
+- `shards-refused`: Another count, a plain request for a group, and a worker for a lease in plain use fail without
+  another attempt: `SHARDS_MISMATCH`. Without a replica, every SDK names a `count` of 0 or 131,073, a `limit` and a
+  `priority`. At an old replica a join holds nothing: `too old`.
+"""
 
 from __future__ import annotations
 

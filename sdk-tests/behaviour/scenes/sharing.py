@@ -1,4 +1,16 @@
-"""Leases with several holders, holders with several leases, and replicas that know neither."""
+"""Leases with several holders, holders with several leases, and replicas that know neither.
+
+- `semaphore`: The weights of the holders stay within the smallest limit. Each gets the lowest free number and a larger
+  token, also from the queue, and a list shows them. An exclusive request fails until all have released.
+- `readers`: Readers hold a lease together. A writer waits for the readers before it, and later readers wait for the
+  writer.
+- `acquire-all`: Two callers that name the same leases in opposite orders both get them, with the tokens in their own
+  order. A denial, a timeout and a refusal leave no hold and no waiter. An empty list is refused, and so is a lease that
+  is named twice, by its name. A yield of a lease that it has makes the call release that lease, leave its queue, and
+  begin again.
+- `old-replica`: A relay refuses or drops the fields that the release 0.1.1 does not know. A request with a limit, as a
+  reader or with a priority fails without another attempt, and holds nothing: `too old`. Other requests succeed.
+"""
 
 from __future__ import annotations
 

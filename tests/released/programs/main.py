@@ -114,7 +114,7 @@ def main() -> int:
         print("".join(f"  {message}\n" for message in messages), end="", flush=True)
         failed |= bool(messages)
     if failed:
-        print("Programs rely on all that a release offers. Keep it, and add only on purpose: see docs/contributing/releases.md.")
+        print("Keep all that a release offers, and add only on purpose: see docs/contributing/releases.md.")
     elif args.record:
         record(LISTINGS / args.record)
     return int(failed)

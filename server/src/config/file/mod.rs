@@ -89,7 +89,7 @@ struct Document {
     /// The founding members, this one included. Later they help to find members that have moved.
     #[serde(default)]
     members: Vec<Spanned<MemberSection>>,
-    /// The timing of elections, which also follows the measured round trip.
+    /// The timing of elections. The default follows the measured round trip, up to 500 ms.
     #[serde(default)]
     raft: RaftSection,
     #[serde(default)]
