@@ -24,7 +24,9 @@ def write_pages(with_rust: bool) -> None:
 
 def add_sites(with_rust: bool) -> None:
     """Adds the references that bring their own HTML."""
-    output(sys.executable, "-m", "pdoc", "-o", HTML / "api/python", "tenure", "tenure.aio", cwd=ROOT / "sdk/python/src")
+    # pdoc warns of each key that a TypedDict inherits.
+    pdoc = [sys.executable, "-W", "ignore:Cannot determine where", "-m", "pdoc"]
+    output(*pdoc, "-o", HTML / "api/python", "tenure", cwd=ROOT / "sdk/python/src")
     options = [
         "-quiet",
         "-notimestamp",
