@@ -42,6 +42,8 @@ use tenure_client::{
 
 /// The shortest rest of a wait for which a request is sent again.
 const MIN_REST_OF_WAIT: Duration = Duration::from_millis(10);
+/// The number of grants that the cluster may give back before `acquire` stops asking anew.
+const MAX_GRANTS_GIVEN_BACK: u32 = 3;
 /// The number of times that `delete --force` revokes the holders of a shared lease, whose places waiters take.
 const MAX_REVOKE_ROUNDS: u32 = 100;
 
@@ -289,7 +291,8 @@ async fn decide(
     asked: &Asked<'_>,
 ) -> Result<v1::Lease, Failed> {
     let place = asked.place;
-    let (begun, mut last_position) = (clock::readings(), 0);
+    let (begun, mut last_position, mut repeats) = (clock::readings(), 0, 0..MAX_GRANTS_GIVEN_BACK);
+    let rest_of_wait = || asked.wait.unwrap_or_default().saturating_sub(clock::readings().elapsed_max(begun));
     loop {
         let answer: AcquireResponse =
             acquiring.next().await?.expect("a decision returns before the stream can say that it is over");
@@ -307,12 +310,19 @@ async fn decide(
             Some(Answer::Granted(granted)) => {
                 let lease = granted.lease.unwrap_or_default();
                 if granted.must_renew {
-                    renewed(client, place, RenewItem { token: lease.token, ..Default::default() }).await?;
+                    let claim =
+                        client.raw().renew(vec![RenewItem { token: lease.token, ..Default::default() }]).await?;
+                    if is_given_back(&claim) && request.request_id.is_empty() && repeats.next().is_some() {
+                        let wait_for = request.wait_for.map(|_| wire(rest_of_wait()));
+                        *acquiring = client.raw().acquire(AcquireRequest { wait_for, ..request.clone() });
+                        continue;
+                    }
+                    renewed(place, lease.token, claim)?;
                 }
                 return Ok(lease);
             }
             Some(Answer::Denied(denied)) => {
-                let rest = asked.wait.unwrap_or_default().saturating_sub(clock::readings().elapsed_max(begun));
+                let rest = rest_of_wait();
                 if last_position == 0 || rest < MIN_REST_OF_WAIT {
                     return Err(self::denied(client, asked, denied.lease.unwrap_or_default()).await);
                 }
@@ -369,10 +379,14 @@ pub(crate) async fn denied(client: &Client, asked: &Asked<'_>, mut lease: v1::Le
         .hint(format!("{wait}{reclaim}"))
 }
 
-/// Renews the lease of one token once.
-async fn renewed(client: &Client, place: &str, item: RenewItem) -> Result<Renewed, Failed> {
-    let token = item.token;
-    let answer = client.raw().renew(vec![item]).await?;
+/// Tells whether a grant has ended before its claim, because that was late or an earlier attempt was cut off.
+fn is_given_back(claim: &v1::RenewResponse) -> bool {
+    let reasons = [EndReason::Released, EndReason::Unclaimed];
+    claim.results.iter().any(|it| matches!(&it.result, Some(Renewal::Lost(end)) if reasons.contains(&end.reason())))
+}
+
+/// Reads the answer to the renewal of one token.
+fn renewed(place: &str, token: u64, answer: v1::RenewResponse) -> Result<Renewed, Failed> {
     let renew_within = duration(answer.renew_within.as_ref());
     match answer.results.into_iter().next().and_then(|result| result.result) {
         Some(Renewal::Renewed(v1::Renewed { data_error: Some(error), .. })) => Err(unpublished(place, &error)),
@@ -438,7 +452,7 @@ pub(crate) async fn renew(client: &Client, printer: Printer, namespace: &str, ar
         holder_data,
         data_sequence: 0,
     };
-    let renewed = renewed(client, &place, item).await?;
+    let renewed = renewed(&place, item.token, client.raw().renew(vec![item]).await?)?;
     match printer.output {
         Some(Output::Json | Output::Yaml) => printer.document(&renewed),
         _ => {

@@ -460,6 +460,27 @@ async fn place_of_an_interrupted_waiter_and_grant_of_a_cut_off_attempt_are_given
 }
 
 #[tokio::test]
+async fn acquire_asks_anew_if_its_grant_was_given_back_before_the_claim() -> anyhow::Result<()> {
+    let cluster = crate::commands::alone("asks-anew").await?;
+    let mut token = cluster.api().grant(api::acquire("default", "job", "other", 600_000)).await?.token;
+    let tool = Tool::start(&cluster, &["acquire", "job", "--wait", "10m", "--duration", "10m"])?;
+    tool.says("position 1").await?;
+    tool.signal(Signal::STOP)?;
+    // The first release grants the lease to the waiter, and the second gives that grant back.
+    for _ in 0..2 {
+        let request =
+            v1::ReleaseRequest { namespace: "default".into(), name: "job".into(), token, ..Default::default() };
+        cluster.api().lease.release(request).await?;
+        token = lease(&cluster, "job").await?.token;
+    }
+    tool.signal(Signal::CONT)?;
+    let printed: u64 = tool.ended().await?.exited(0)?.out.trim().parse()?;
+    let held = lease(&cluster, "job").await?;
+    ensure!(printed > token && held.token == printed && held.state() == State::Held, "{printed}: {held:?}");
+    cluster.passed()
+}
+
+#[tokio::test]
 async fn conflict_that_is_no_failure_is_no_error_and_quiet_says_nothing_of_it() -> anyhow::Result<()> {
     let cluster = Cluster::three("exec-quiet").await?;
     cluster.api().grant(api::acquire("default", "job", "other", 60_000)).await?;
