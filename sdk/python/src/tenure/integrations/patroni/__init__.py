@@ -1,0 +1,1 @@
+"""Tenure as the store of Patroni. `tenure-patroni register` makes it known to Patroni (docs/postgresql.md)."""

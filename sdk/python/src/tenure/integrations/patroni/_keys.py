@@ -1,0 +1,141 @@
+"""The keys of one cluster of Patroni. Each is a lease: a hold, or a record in the annotations of one that nobody holds.
+
+Invariant: nothing is renewed in the background, and nothing waits in a queue. A Patroni that hangs must lose its
+holds, and Patroni chooses the successor itself.
+"""
+
+from __future__ import annotations
+
+import base64
+import uuid
+from typing import NamedTuple
+
+from ... import Client, Misuse, OutcomeUnknown, Refused
+from ..._core import clock
+from ..._core.http import Request
+from ..._core.transport import Call, lease_path, namespace_path
+from ..._info import Json, lease_of
+from ._values import KEY, MAX_RECORD_BYTES, SCOPE, VALUE, WRITE_ID, name_of, pack, unpack
+
+_PAGE_SIZE = 10_000
+_CONFLICTS = ("REVISION_MISMATCH", "LEASE_EXISTS", "LEASE_NOT_FOUND")
+
+
+class Entry(NamedTuple):
+    """A key that exists. A record has no holder, and the token 0."""
+
+    revision: int
+    value: str
+    holder: str = ""
+    token: int = 0
+
+
+def selector_of(scope: str) -> str:
+    """Returns the selector for all leases below the path of a scope."""
+    return f"{SCOPE}={name_of(scope)}"
+
+
+class Keys:
+    """The calls of one operation, which together take at most `seconds`. All of them may be repeated."""
+
+    def __init__(self, client: Client, scope: str, seconds: float) -> None:
+        self._client, self._scope, self._deadline = client, scope, clock.now().plus(seconds)
+
+    def read(self, prefix: str) -> dict[str, Entry]:
+        """Returns the keys below a prefix, from one linearizable list."""
+        entries = {}
+        for path, found in self._leases(prefix).items():
+            lease, key = lease_of(found), path[len(prefix) :]
+            if VALUE in lease.annotations:
+                entries[key] = Entry(lease.revision, unpack(path, lease.annotations[VALUE]))
+            elif lease.held:
+                value = unpack(path, lease.data.decode(errors="replace"))
+                entries[key] = Entry(lease.revision, value, lease.holder, lease.token)
+        return entries
+
+    def acquire(self, path: str, holder: str, ttl: int, data: str = "", **fields: object) -> int:
+        """Returns the token of a new hold, or 0 if the key is held."""
+        fields.update(holder=holder, duration=f"{ttl}s", requestId=uuid.uuid4().hex, holderData=_base64(data))
+        granted = self._send("POST", self._route(path) + "/acquire", {**fields, **self._marks(path)}).get("granted")
+        if not granted:
+            return 0
+        lease = lease_of(granted["lease"])
+        if SCOPE not in lease.labels or KEY not in lease.annotations:
+            # Somebody else has created the lease, and lists would miss it.
+            self._send("PUT", self._route(path), self._marks(path))
+        return lease.token if not granted.get("mustRenew") or self.renew(path, lease.token, ttl) else 0
+
+    def renew(self, path: str, token: int, ttl: int, data: str | None = None) -> bool:
+        """Tells whether the hold goes on."""
+        item = {"token": token, "duration": f"{ttl}s", "namespace": self._client.namespace, "name": name_of(path)}
+        if data is not None:
+            item["holderData"] = _base64(data)
+        renewed = self._send("POST", "/v1/renew", {"items": [item]})["results"][0].get("renewed")
+        if renewed and "dataError" in renewed:
+            raise Refused(f"{path} is renewed, but keeps its old value: {renewed['dataError']}")
+        return renewed is not None
+
+    def release(self, path: str, token: int) -> bool:
+        """Ends a hold, and tells whether it was that of the token."""
+        return bool(self._send("POST", self._route(path) + "/release", {"token": token})["outcome"] != "NOT_HOLDER")
+
+    def put(self, path: str, value: str, revision: int | None = None, create: bool = False) -> int:
+        """Writes a record, and returns its new revision, or 0 if the condition is not met."""
+        fields, write_id = self._marks(path), uuid.uuid4().hex
+        fields["annotations"].update({VALUE: pack(path, value, MAX_RECORD_BYTES), WRITE_ID: write_id})
+        fields.update(ifRevision=revision or 0, mustNotExist=create)
+        # A repeated attempt conflicts with the success of an earlier one, which the id shows.
+        answer = self._unless(_CONFLICTS, "PUT", path, fields) or self._unless(_CONFLICTS, "GET", path, {})
+        lease = answer.get("lease", {})
+        return int(lease["revision"]) if lease.get("annotations", {}).get(WRITE_ID) == write_id else 0
+
+    def delete(self, path: str, revision: int | None = None) -> bool:
+        """Tells whether the record is gone. It stays if it has another revision."""
+        try:
+            self._unless(("LEASE_NOT_FOUND",), "DELETE", path, {"ifRevision": revision or 0})
+        except Refused as error:
+            if error.reason != "REVISION_MISMATCH":
+                raise
+            return False
+        return True
+
+    def delete_all(self, prefix: str) -> bool:
+        """Deletes the keys below a prefix. It releases their holds, so it needs no right to revoke."""
+        for path, lease in self._leases(prefix).items():
+            if lease["state"] == "HELD":
+                self.release(path, int(lease["token"]))
+            self.delete(path)
+        return True
+
+    def _leases(self, prefix: str) -> dict[str, Json]:
+        fields = {"labelSelector": selector_of(self._scope), "pageSize": _PAGE_SIZE}
+        page = self._send("GET", namespace_path(self._client.namespace) + "/leases", fields)
+        if page.get("nextPageToken"):
+            raise Misuse(f"too many leases have the label {fields['labelSelector']}; delete those of former members")
+        leases = ((lease.get("annotations", {}).get(KEY, ""), lease) for lease in page.get("leases", []))
+        return {path: lease for path, lease in leases if path.startswith(prefix) and lease["name"] == name_of(path)}
+
+    def _marks(self, path: str) -> Json:
+        return {"labels": {SCOPE: name_of(self._scope)}, "annotations": {KEY: path}}
+
+    def _route(self, path: str) -> str:
+        return lease_path(self._client.namespace, name_of(path))
+
+    def _unless(self, reasons: tuple[str, ...], method: str, path: str, fields: Json) -> Json:
+        try:
+            return self._send(method, self._route(path), fields)
+        except Refused as error:
+            if error.reason not in reasons:
+                raise
+            return {}
+
+    def _send(self, method: str, route: str, fields: Json) -> Json:
+        # The last pause of a call may exceed its limit by a tenth.
+        left, request = clock.now().until(self._deadline) / 1.1, Request(method, route, fields)
+        if left <= 0:
+            raise OutcomeUnknown("the replicas have not answered within retry_timeout")
+        return self._client._call(lambda session: Call(session, useful_for=left).unary(request)).wait()
+
+
+def _base64(text: str) -> str:
+    return base64.b64encode(text.encode()).decode()

@@ -1,0 +1,48 @@
+"""The section `tenure` of Patroni's configuration."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from typing import Any
+
+from ... import Client, Misuse
+
+# The keys that are options of the client, with their names there.
+_OPTIONS = {
+    "cacert": "ca",
+    "cert": "cert",
+    "key": "key",
+    "token": "token",
+    "token_file": "token_file",
+    "lease_namespace": "namespace",
+    "discovery": "discovery",
+}
+_KEYS = ("hosts", "protocol", *_OPTIONS)
+_ADDED_BY_PATRONI = ("namespace", "name", "scope", "loop_wait", "patronictl", "ttl", "retry_timeout")
+# Each call has a shorter limit of its own, from `retry_timeout`.
+_REQUEST_TIMEOUT = 3600
+
+
+def own_keys(section: Mapping[str, Any]) -> dict[str, Any]:
+    """Returns what the user has written into the section."""
+    return {key: value for key, value in section.items() if key not in _ADDED_BY_PATRONI}
+
+
+def client_of(section: Mapping[str, Any]) -> Client:
+    """Returns a client, and sends nothing. Raises Misuse if the section is wrong."""
+    for key, value in own_keys(section).items():
+        if key not in _KEYS:
+            raise Misuse(f"the key {key!r} is unknown; the keys are {', '.join(_KEYS)}")
+        if key != "hosts" and not isinstance(value, bool if key == "discovery" else str):
+            raise Misuse(f"{key} must be {'true or false' if key == 'discovery' else 'a text'}")
+    hosts = section.get("hosts")
+    if isinstance(hosts, str):
+        hosts = hosts.split(",")
+    if not (hosts and isinstance(hosts, list) and all(isinstance(host, str) and host.strip() for host in hosts)):
+        raise Misuse("hosts must list the HTTP APIs of the replicas, such as [tenure-1:7403, tenure-2:7403]")
+    if section.get("protocol", "http") not in ("http", "https"):
+        raise Misuse("protocol must be http or https")
+    scheme = section["protocol"] + "://" if "protocol" in section else ""
+    options: dict[str, Any] = {"namespace": "patroni", "request_timeout": _REQUEST_TIMEOUT}
+    options.update((name, section[key]) for key, name in _OPTIONS.items() if key in section)
+    return Client([("" if "://" in host else scheme) + host.strip() for host in hosts], **options)
