@@ -287,7 +287,7 @@ mod tests {
         (include_str!("../commands/cluster/mod.rs"), &["cluster add-member"]),
         (include_str!("../commands/context/mod.rs"), &["context add"]),
         (include_str!("../commands/cron/schedule.rs"), &["cron"]),
-        (include_str!("../commands/elect.rs"), &["elect"]),
+        (include_str!("../commands/elect/mod.rs"), &["elect"]),
         (include_str!("../commands/exec/mod.rs"), &["exec"]),
         (include_str!("../commands/exec/args.rs"), &["exec"]),
         (include_str!("../supervise/rules.rs"), &["exec"]),
