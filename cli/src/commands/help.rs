@@ -79,6 +79,7 @@ pub(crate) const ELECT: &str = "\
 Examples:
   tenure elect main --data 10.0.0.7:8080        Campaign, and lead until Ctrl-C
   tenure elect db --priority 10 --preempt-after 1m --drain 20s    Take over from a candidate of lower priority
+  tenure elect db --address 10.0.0.100/24 --dev eth0 --check 'pg_isready -q'    Move an address
   tenure elect main --observe                   Print who leads
 To run a command on the elected leader only: tenure exec main -- CMD...";
 pub(crate) const HEARTBEAT: &str = "\
