@@ -1,15 +1,25 @@
 //! The `elect` command: campaigns as one candidate, and prints who the elected leader is.
 //!
-//! It does no work as the elected leader, so a loss of the lease only adds a line to its output, and it resigns at
-//! once when it is asked to yield.
+//! It has no work to finish as the elected leader, so it resigns at once when it is asked to yield.
+//!
+//! **Invariant**: the duties of a leadership have ended before its lease is released.
 
-use std::pin::Pin;
+mod address;
+mod announcement;
+mod check;
+#[cfg_attr(not(target_os = "linux"), path = "without_linux.rs")]
+mod device;
+mod duties;
+mod listen;
+
+use std::{pin::Pin, sync::Arc};
 
 use rustix::process::Signal;
 use serde::Serialize;
 use tenure_client::{Client, ElectionBuilder, EndReason, Error, LeaderElection, LeaderWatch, Leadership, LostReason};
 use tokio::time::{Duration, Sleep, sleep};
 
+use self::duties::{Duties, DutyArgs, Fitness};
 use crate::{
     base::{
         clock,
@@ -50,6 +60,8 @@ pub(crate) struct ElectArgs {
     /// Print who leads without being a candidate
     #[arg(long, conflicts_with_all = ["priority", "preempt_after", "drain"])]
     pub(crate) observe: bool,
+    #[command(flatten)]
+    pub(crate) duties: DutyArgs,
 }
 
 /// A change of the elected leader, as a document.
@@ -86,17 +98,22 @@ pub(crate) async fn elect(client: &Client, printer: Printer, namespace: &str, ar
         last: None,
     };
     let mut signals = Signals::listen(&[Signal::INT, Signal::TERM, Signal::HUP])?;
+    let mut duties = tokio::select! {
+        _ = signals.next() => return Ok(()),
+        duties = Duties::prepare(&args.duties, &election, args.duration) => duties?,
+    };
+    let fitness = duties.fitness.clone();
     if !args.observe {
         note(&format!("campaigning for {place} as {}", election.holder()));
     }
     let mut watching = Watching { election: &election, observation: None };
-    let mut leadership: Option<Leadership> = None;
+    let mut leadership: Option<Arc<Leadership>> = None;
     let mut doubt: Option<Pin<Box<Sleep>>> = None;
     let result = {
-        let campaign = campaign(&election, args.observe, None);
+        let campaign = campaign(&election, &fitness, args.observe, None);
         tokio::pin!(campaign);
         loop {
-            let led = end_of(leadership.as_ref());
+            let led = end_of(leadership.as_deref(), &fitness);
             let doubted = async {
                 match &mut doubt {
                     Some(doubt) => doubt.await,
@@ -107,17 +124,19 @@ pub(crate) async fn elect(client: &Client, printer: Printer, namespace: &str, ar
                 biased;
                 _ = signals.next() => break Ok(()),
                 failed = shown.lines.failed() => break Err(failed),
-                reason = led => {
-                    note(&format!("this process does not lead any more: {reason}; it campaigns again"));
-                    let lasts =
-                        matches!(reason, LostReason::Yielded | LostReason::Ended { reason: EndReason::Preempted });
+                (reason, lasts) = led => {
+                    if let Err(failed) = duties.end() {
+                        break Err(failed);
+                    }
+                    note(&format!("this process does not lead any more: {reason}"));
                     shown.lost();
-                    campaign.set(self::campaign(&election, false, leadership.take().filter(|_| lasts)));
+                    campaign.set(self::campaign(&election, &fitness, false, leadership.take().filter(|_| lasts)));
                 }
+                failed = duties.keep(leadership.as_deref()) => break Err(failed),
                 elected = &mut campaign, if leadership.is_none() => match elected {
                     Ok(elected) => {
                         shown.elected(elected.token());
-                        leadership = Some(elected);
+                        leadership = Some(duties.begin(elected));
                     }
                     Err(error) => break Err(error.into()),
                 },
@@ -139,6 +158,7 @@ pub(crate) async fn elect(client: &Client, printer: Printer, namespace: &str, ar
         }
     };
     if let Some(leadership) = leadership {
+        duties.end()?;
         // This hands the lease to the next candidate.
         leadership.resign().await?;
         note(&format!("{place} is resigned"));
@@ -147,24 +167,42 @@ pub(crate) async fn elect(client: &Client, printer: Printer, namespace: &str, ar
     result
 }
 
-/// Waits until a leadership is lost or asked to yield, and for ever if there is none.
-async fn end_of(leadership: Option<&Leadership>) -> LostReason {
+/// Waits until a leadership must end, and for ever if there is none. Returns the reason, and whether its hold lasts.
+async fn end_of(leadership: Option<&Leadership>, fitness: &Fitness) -> (String, bool) {
     let Some(leadership) = leadership else { return std::future::pending().await };
-    tokio::select! {
+    let reason = tokio::select! {
         biased;
         reason = leadership.lost() => reason,
         () = leadership.yield_requested() => LostReason::Yielded,
-    }
+        () = fitness.is(false) => return ("it steps down until it may lead again".to_owned(), true),
+    };
+    let lasts = matches!(reason, LostReason::Yielded | LostReason::Ended { reason: EndReason::Preempted });
+    (format!("{reason}; it campaigns again"), lasts)
 }
 
 /// Resigns the leadership that has yielded, if there is one, and waits until this process leads.
-async fn campaign(election: &LeaderElection, observe: bool, yielded: Option<Leadership>) -> Result<Leadership, Error> {
+async fn campaign(
+    election: &LeaderElection,
+    fitness: &Fitness,
+    observe: bool,
+    yielded: Option<Arc<Leadership>>,
+) -> Result<Leadership, Error> {
     if let Some(leadership) = yielded
         && let Err(error) = leadership.resign().await
     {
         note(&format!("the lease could not be released, and runs out by itself: {error}"));
     }
-    if observe { std::future::pending().await } else { election.campaign().await }
+    if observe {
+        return std::future::pending().await;
+    }
+    loop {
+        fitness.is(true).await;
+        tokio::select! {
+            biased;
+            () = fitness.is(false) => {}
+            elected = election.campaign() => return elected,
+        }
+    }
 }
 
 /// A watch of the elected leader that keeps trying while no replica answers.
