@@ -27,8 +27,8 @@ use crate::{
     },
     base::{command, fail::Failed, note::note},
     commands::{
-        access, apply, cluster, context, cron, elect, exec, heartbeat, history, hold, jobs, kubeconfig, kubernetes,
-        mcp, nodes, read, revoke, shards, top, yielding,
+        access, apply, cluster, context, cron, elect, exec, fence, heartbeat, history, hold, jobs, kubeconfig,
+        kubernetes, mcp, nodes, read, revoke, shards, top, yielding,
     },
     output::print::Printer,
     process::signals::{self, Inherited},
@@ -76,6 +76,9 @@ fn start(mut cli: Cli) -> Result<(), Failed> {
         args.is_namespace_given = cli.global.namespace.is_some();
     }
     context::complete(&mut cli.global, is_about_nodes)?;
+    if let Command::Fence(command) = &cli.command {
+        return fence::print(Printer::new(cli.global.output), cli.namespace(), command);
+    }
     // Must run while there is only one thread.
     let inherited = Inherited::set_aside()?;
     if !matches!(
@@ -177,6 +180,7 @@ async fn dispatch(
         Command::Can(args) => access::can(client, printer, namespace, args).await,
         Command::Cluster(command) => cluster::run(client, printer, command).await,
         Command::Context(_)
+        | Command::Fence(_)
         | Command::Kubeconfig(_)
         | Command::Kubernetes(_)
         | Command::Version

@@ -189,6 +189,9 @@ pub(crate) enum Command {
     /// Campaign to be the elected leader, and print who leads
     #[command(after_help = help::ELECT)]
     Elect(elect::ElectArgs),
+    /// Make a database refuse the writes of earlier holders
+    #[command(subcommand)]
+    Fence(crate::commands::fence::Fence),
     /// Send heartbeats for this node, so that others see that it is alive
     #[command(after_help = help::HEARTBEAT)]
     Heartbeat(heartbeat::HeartbeatArgs),

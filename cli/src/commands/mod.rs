@@ -8,6 +8,7 @@ pub(crate) mod cron;
 pub(crate) mod elect;
 #[cfg_attr(not(target_os = "linux"), path = "exec/without_linux.rs")]
 pub(crate) mod exec;
+pub(crate) mod fence;
 pub(crate) mod global;
 pub(crate) mod heartbeat;
 pub(crate) mod help;
