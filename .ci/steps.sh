@@ -34,6 +34,8 @@ sdks        | wait    | venv ip javac node openssl       | all five SDKs behave 
 web         | wait    | venv chromium nginx curl jq      | the HTTP API, the console in a browser, and a proxy
 compose     | wait    | python3 strip                    | the composed cluster, in Docker
 kube        | wait    | venv                             | kubectl and the libraries of Kubernetes
+postgresql  | wait    | venv haproxy ip curl             | a failover of PostgreSQL, the address of an elected leader, and fencing
+patroni     | wait    | venv haproxy ip curl             | the suite of Patroni passes on Tenure, and a cluster moves from etcd
 kubernetes  | wait    | venv haproxy ip nft              | a real control plane and real kubelets keep their Leases in Tenure
 chaos       | wait    | venv ip nft javac node           | a few scenarios of faults, on hosts of their own
 operations  | wait    | faketime git openssl promtool    | backups, recoveries, monitoring, and the upgrade from each release
@@ -49,7 +51,7 @@ image       | last    |                                  | the Dockerfile compil
 
 # The steps that run only when they are named, or with `all`. docs/decisions/test-steps.md says why.
 # shellcheck disable=SC2034 # .ci/run reads it.
-LONG_STEPS="macos bench compose kubernetes runbook install bugs model readme image"
+LONG_STEPS="macos bench compose patroni kubernetes runbook install bugs model readme image"
 # The steps that need more of the internet than registries of packages. They run only when they are named.
 # shellcheck disable=SC2034 # .ci/run reads it.
 ONLINE_STEPS="advisories"
@@ -210,6 +212,8 @@ step_sdks() { timeout 900 sdk-tests/behave.py; }
 step_web() { timeout 900 tests/web/test.sh; }
 step_compose() { timeout 1500 bash tests/docker/compose-test.sh; }
 step_kube() { built kube; }
+step_postgresql() { timeout 1200 tests/postgresql/test.sh; }
+step_patroni() { timeout 900 tests/postgresql/test.sh move && timeout 3600 tests/postgresql/patroni.sh; }
 step_chaos() { built chaos; }
 step_operations() { built operations; }
 step_runbook() { timeout 1500 bash tests/docker/runbook-test.sh; }

@@ -38,6 +38,7 @@ jobs:
           - steps: sdk-python sdk-go sdk-js sdk-java sdks web fuzz
           - steps: tools storage abuse bench simulation bugs model
           - steps: kube kubernetes chaos
+          - steps: postgresql patroni
     steps:
       - uses: actions/checkout@v5
         with:

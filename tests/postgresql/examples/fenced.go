@@ -1,0 +1,39 @@
+// Runs the statements of its input in one fenced transaction (docs/fencing.md).
+// Build it with a file that imports a driver, such as github.com/lib/pq.
+package main
+
+import (
+	"bufio"
+	"context"
+	"database/sql"
+	"log"
+	"os"
+	"time"
+
+	tenure "tenure.dev/sdk/go"
+)
+
+func main() {
+	ctx := context.Background()
+	client := must(tenure.New(tenure.Config{}))
+	defer client.Close()
+	lease := must(client.Acquire(ctx, "import", tenure.LeaseOptions{Duration: 15 * time.Second}))
+	defer lease.Release(ctx)
+
+	tx := must(must(sql.Open("postgres", "")).Begin())
+	must(tx.Exec("CALL tenure.begin_hold('default/import', $1)", lease.Token()))
+	must(tx.Exec("SELECT set_config('tenure.token', $1, true)", lease.Token()))
+	for statements := bufio.NewScanner(os.Stdin); statements.Scan(); {
+		must(tx.Exec(statements.Text()))
+	}
+	if err := tx.Commit(); err != nil {
+		log.Fatal(err)
+	}
+}
+
+func must[T any](value T, err error) T {
+	if err != nil {
+		log.Fatal(err)
+	}
+	return value
+}

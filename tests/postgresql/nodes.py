@@ -1,0 +1,106 @@
+"""Nodes of Patroni on hosts of their own, and etcd as the other store."""
+
+import json
+import signal
+import urllib.request
+from typing import Any
+
+from hosts import Host, three_hosts
+from lab import AS_POSTGRES, FILES, run, start, until
+
+FAST = {"ttl": 20, "loop_wait": 2, "retry_timeout": 5}
+
+
+def document(url: str, body: bytes | None = None) -> dict[str, Any]:
+    """Returns the JSON at a URL, which is empty after a failure."""
+    try:
+        with urllib.request.urlopen(url, body, timeout=3) as response:
+            return json.load(response)
+    except OSError:
+        return {}
+
+
+class Etcd:
+    """Three members with default settings."""
+
+    def __init__(self, program: str) -> None:
+        three_hosts()
+        self._program, self.processes = program, {}
+        self.section = {"etcd3": {"hosts": [f"10.0.0.1:{node}2379" for node in (1, 2, 3)]}}
+        for node in (1, 2, 3):
+            self.start(node)
+        self.raft_leader()
+
+    def start(self, node: int) -> None:
+        client, peer = f"http://10.0.0.1:{node}2379", f"http://10.0.0.1:{node}2380"
+        members = ",".join(f"e{it}=http://10.0.0.1:{it}2380" for it in (1, 2, 3))
+        flags = f"""--name e{node} --initial-cluster {members} --listen-client-urls {client} --listen-peer-urls {peer}
+            --advertise-client-urls {client} --initial-advertise-peer-urls {peer}"""
+        self.processes[node] = start(f"etcd{node}", self._program, *flags.split())
+
+    def kill(self, node: int) -> None:
+        with self.processes.pop(node) as process:
+            process.kill()
+
+    def raft_leader(self) -> int:
+        def leads(node: int) -> bool:
+            status = document(f"http://10.0.0.1:{node}2379/v3/maintenance/status", b"{}")
+            return bool(status) and status.get("leader") == status["header"]["member_id"]
+
+        return until("etcd has a raft leader", lambda: next(filter(leads, self.processes), None))
+
+
+class Node:
+    """A node in synchronous mode. `dsn` names its Unix socket, which the test reaches in a partition, too."""
+
+    def __init__(self, host: Host, store: dict[str, Any], times: dict[str, int]) -> None:
+        self.host, self._times, self.file = host, times, FILES / f"{host.name}.yml"
+        self._sockets = f"/run/postgresql/{host.name}"
+        self.dsn = f"host={self._sockets} user=postgres connect_timeout=5"
+        run("install", "-d", "-o", "postgres", self._sockets)
+        self.configure(store)
+        self.start()
+
+    def configure(self, store: dict[str, Any]) -> None:
+        name, ip = self.host.name, self.host.ip
+        postgresql = {
+            "listen": "0.0.0.0:5432",
+            "connect_address": f"{ip}:5432",
+            "data_dir": f"{FILES}/{name}",
+            "parameters": {"unix_socket_directories": self._sockets, "shared_buffers": "16MB"},
+            "basebackup": {"checkpoint": "fast"},
+            "use_pg_rewind": True,
+            "remove_data_directory_on_rewind_failure": True,
+            "pg_hba": ["local all all trust", "host all all all trust", "host replication all all trust"],
+            "authentication": {"superuser": {"username": "postgres"}, "replication": {"username": "replicator"}},
+        }
+        config = {"scope": "shop", "name": name, "postgresql": postgresql, **store}
+        config["restapi"] = {"listen": "0.0.0.0:8008", "connect_address": f"{ip}:8008"}
+        config["bootstrap"] = {"dcs": {**self._times, "synchronous_mode": True}}
+        self.file.write_text(json.dumps(config))
+
+    def start(self) -> None:
+        self.process = start(self.host.name, *self.host.enter, *AS_POSTGRES, "python", "-m", "patroni", self.file)
+
+    def kill(self) -> None:
+        self.host.signal(signal.SIGKILL)
+        self.process.wait()
+
+    def get(self, path: str) -> dict[str, Any]:
+        return document(f"http://{self.host.ip}:8008/{path}")
+
+    def patronictl(self, words: str) -> str:
+        return run("patronictl", "-c", self.file, *words.split())
+
+
+def settled(nodes: list[Node]) -> Node:
+    """Returns the primary, once both standbys stream from it and one of them is synchronous."""
+
+    def primary() -> Node | None:
+        for node in nodes:
+            states = [it["state"] for it in node.get("primary").get("replication", [])]
+            if states == ["streaming"] * 2 and any(other.get("synchronous") for other in nodes):
+                return node
+        return None
+
+    return until("the nodes have settled", primary, 300, 1)

@@ -1,0 +1,139 @@
+"""`tenure elect` with an address, a check and HAProxy, on hosts with one bridge (docs/address.md)."""
+
+import json
+import signal
+import socket
+
+import psutil
+import pytest
+from candidates import ADDRESSES, FAULTS, FLAGS, Candidates, owner
+from hosts import HAS_IPV6, Replicas, three_hosts
+from lab import FILES, attempt, blocks, log_of, run, start, until
+
+
+@pytest.fixture(scope="module")
+def replicas():
+    with Replicas() as replicas:
+        yield replicas
+
+
+@pytest.fixture
+def hosts(replicas):
+    yield three_hosts()
+    for host in three_hosts():
+        host.signal(signal.SIGKILL)
+        host.connect()
+        host.run_ip("address flush dev eth0 dynamic")
+
+
+def page(url):
+    return attempt("curl", "-fsm", "5", url).stdout
+
+
+def status(url):
+    return attempt("curl", "-sm", "5", "-o", "/dev/null", "-w", "%{http_code}", url).stdout
+
+
+def test_no_fault_leaves_the_address_on_two_hosts(hosts):
+    # Nothing is sent to these addresses, so only an announcement can correct the entries.
+    for address in ADDRESSES:
+        run("ip", "neighbour", "replace", address, "dev", "lan", "lladdr", "02:00:00:00:00:99", "nud", "stale")
+    candidates = Candidates(hosts, "faults")
+    for fault in (*FAULTS, "stop"):
+        candidates.suffer(fault)
+        until("the neighbour knows the new host", candidates.is_known_to_the_neighbour)
+    until("all moves are recorded", lambda: len(candidates.gaps) + candidates.overlaps >= 4 * len(ADDRESSES))
+    assert candidates.overlaps == 0
+    if HAS_IPV6:
+        for host in hosts:
+            start("observer", *host.enter, "tenure", "elect", "faults", "--observe", "--listen", "[::]:4040")
+            assert "src fd00::100" not in host.run_ip("route get fd00::1")
+            assert "expires" not in host.run_ip("-6 route")
+        until("the address of IPv6 answers", lambda: status("http://[fd00::100]:4040/leader") == "503")
+
+    for host in hosts:
+        host.run_ip("address replace 10.0.0.100/24 dev eth0 valid_lft 9 preferred_lft 9")
+    until("the record shows an overlap that was made on purpose", lambda: candidates.overlaps)
+
+
+def test_the_address_and_haproxy_follow_a_check_a_yield_and_a_link(hosts):
+    hosts = hosts[:2]
+    for host in hosts:
+        (FILES / host.name).mkdir()
+        (FILES / host.name / "ready").write_text(host.name)
+        start("web", *host.enter, "python", "-m", "http.server", "8080", "-d", host.name)
+        start(f"web-{host.name}", *host.enter, "sh", "-c", blocks("address.md", "sh")[0])
+    head = "defaults\n mode http\n timeout connect 5s\n timeout client 5s\n timeout server 5s\n timeout check 5s\n"
+    head += "frontend all\n bind 127.0.0.1:80\n default_backend web\n"
+    (FILES / "haproxy.cfg").write_text(head + blocks("address.md", "text")[0])
+    start("haproxy", "haproxy", "-n", "50", "-f", "haproxy.cfg")
+
+    def serves(host):
+        fronts = ("10.0.0.100:8080", "127.0.0.1", "127.0.0.1")
+        until(f"{host.name} serves", lambda: all(page(f"http://{it}/ready") == host.name for it in fronts))
+
+    first = owner(hosts, addresses={"10.0.0.100"})
+    (second,) = set(hosts) - {first}
+    serves(first)
+    (FILES / first.name / "ready").unlink()
+    serves(second)
+    assert "the check has failed (exit status: 22) curl" in log_of(f"web-{first.name}")
+    assert status(f"http://{first.ip}:4040/leader") == "503" and "10.0.0.100" not in first.addresses()
+    until("both name the leader", lambda: page(f"http://{first.ip}:4040/") == page(f"http://{second.ip}:4040/leader"))
+
+    (FILES / first.name / "ready").write_text(first.name)
+    until("it campaigns again", lambda: waiters("web") == 1)
+    run("tenure", "yield", "web")
+    serves(first)
+    until("the other campaigns again", lambda: waiters("web") == 1)
+    (FILES / second.name / "ready").unlink()
+    until("it has left the queue", lambda: waiters("web") == 0)
+    run("ip", "link", "set", first.name, "down")
+    until("it steps down", lambda: "eth0 has no link" in log_of(f"web-{first.name}"))
+    until("the address is gone", lambda: "10.0.0.100" not in first.addresses())
+
+
+def waiters(name):
+    return json.loads(page(f"http://10.0.0.1:17413/v1/namespaces/default/leases/{name}"))["lease"].get("waiters", 0)
+
+
+def test_a_check_that_hangs_fails_and_leaves_no_process(hosts):
+    process = start("hang", "tenure", "elect", "hang", "--duration", "3s", "--check", "sleep 987 & sleep 987")
+    until("the check has failed", lambda: "has not ended within 1" in log_of("hang"))
+    process.terminate()
+    assert process.wait(60) == 0 and "ELECTED" not in log_of("hang")
+    until("it is gone", lambda: all(it.info["cmdline"] != ["sleep", "987"] for it in psutil.process_iter(["cmdline"])))
+
+
+@pytest.mark.parametrize(
+    ("without", "flags", "error"),
+    [
+        ("net_admin", " ".join(FLAGS), "CAP_NET_ADMIN"),
+        ("net_raw", " ".join(FLAGS), "CAP_NET_RAW"),
+        ("", "--address 10.0.0.100/24 --dev eth9", "eth9: there is no such device"),
+        ("", "--address 10.0.0.100/24", "--dev"),
+        ("", "--address 10.0.0.100/24 --dev eth0 --duration 5s", "at least 6"),
+        ("", "--address 10.0.0.11/24 --dev eth0 --duration 6s", "something else keeps 10.0.0.11"),
+        ("", "--listen 10.0.0.12:4040", "change --listen"),
+        ("", "--check=", "would always succeed"),
+    ],
+)
+def test_a_mistake_fails_at_the_start(hosts, without, flags, error):
+    rights = ["setpriv", f"--bounding-set=-{without}", f"--inh-caps=-{without}"] if without else []
+    done = attempt(*hosts[0].enter, *rights, "tenure", "elect", "mistake", *flags.split())
+    assert done.returncode == 2 and error in done.stderr and "campaigning" not in done.stderr, done.stderr
+    assert hosts[0].ip in hosts[0].addresses()
+
+
+def test_health_goes_by_the_clock_of_the_lease_in_an_outage(replicas):
+    for port, duration in ((4041, "10m"), (4042, "4s")):
+        flags = ["--holder", 'a "b"', "--duration", duration, "--timeout", "2s", "--listen", f"127.0.0.1:{port}"]
+        start("outage", "tenure", "elect", f"outage-{port}", *flags)
+        until("it leads", lambda port=port: status(f"http://127.0.0.1:{port}/leader") == "200")
+    for node in (1, 2, 3):
+        replicas.kill(node)
+    until("the short lease has no known leader", lambda: page("http://127.0.0.1:4042/") == '{"name":""}\n')
+    assert status("http://127.0.0.1:4042/leader") == "503" and status("http://127.0.0.1:4042/other") == "404"
+    idle = [socket.create_connection(("127.0.0.1", 4041)) for _ in range(140)]
+    assert json.loads(page("http://127.0.0.1:4041/leader")) == {"name": 'a "b"'}
+    assert idle[0].recv(1) == b""
