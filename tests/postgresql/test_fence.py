@@ -119,6 +119,16 @@ def test_an_old_snapshot_does_not_hide_the_new_token(level):
     assert_refused(old, WRITE)
 
 
+def test_a_timeout_ends_a_frozen_holder_that_has_only_locked_rows():
+    begin_hold(33)
+    old = session(33)
+    old.execute("SET idle_in_transaction_session_timeout = '1s'; TABLE orders FOR UPDATE")
+    begin_hold(34)
+    session(34).execute(WRITE)
+    with pytest.raises(psycopg2.Error):
+        old.connection.commit()
+
+
 def test_the_sessions_of_one_holder_leave_each_other_alone():
     begin_hold(33)
     cursors = [session(token) for token in (33, *[34] * 8)]
