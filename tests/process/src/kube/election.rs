@@ -86,7 +86,17 @@ pub struct Election {
 impl Election {
     /// Prepares an election in a namespace that has no leases.
     pub async fn new(cluster: &Cluster, namespace: &str) -> anyhow::Result<Self> {
-        let start = cluster.api().status().await?.header.context("an answer has a header")?.revision;
+        // A new cluster has the revision 0 until its first command is applied, and a watch from 0 replays nothing.
+        let first_revision = async {
+            loop {
+                match cluster.api().status().await?.header.context("an answer has a header")?.revision {
+                    0 => tokio::time::sleep(std::time::Duration::from_millis(20)).await,
+                    revision => return anyhow::Ok(revision),
+                }
+            }
+        };
+        let start =
+            tokio::time::timeout(HANG_TIMEOUT, first_revision).await.context("the cluster has no revision")??;
         Ok(Self { candidates: Vec::new(), holders: Vec::new(), namespace: namespace.to_owned(), start })
     }
 
