@@ -26,7 +26,7 @@ const MAX_CONNECTIONS: usize = 128;
 const MAX_REQUEST_BYTES: usize = 16 * 1024;
 const CONNECTION_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// What this process knows of the election.
+/// Holds what this process knows of the election.
 #[derive(Default)]
 pub(super) struct Known {
     pub(super) own: Option<Arc<Leadership>>,
