@@ -1,4 +1,4 @@
-"""The manual is short, its links lead somewhere, and its references follow the code."""
+"""The links of the manual lead somewhere, and its references follow the code."""
 
 import html
 import re
@@ -12,15 +12,8 @@ import pytest
 import settings
 from places import DOCS, HTML, ROOT, output
 
-MAX_WORDS, MAX_WORDS_OF_A_PAGE = 60_000, 2_500
 NAMES = output("git", "ls-files", "--cached", "--others", "--exclude-standard", "*.md").splitlines()
 TEXTS = {name: (ROOT / name).read_text() for name in NAMES}
-
-
-def test_the_manual_is_short() -> None:
-    words = {name: len(text.split()) for name, text in TEXTS.items()}
-    assert words["README.md"] < sum(words.values()) <= MAX_WORDS
-    assert not {name: count for name, count in words.items() if count > MAX_WORDS_OF_A_PAGE}
 
 
 def test_the_readme_begins_with_its_two_commands() -> None:
