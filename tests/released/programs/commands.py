@@ -125,7 +125,7 @@ def facts() -> Iterator[str]:
     signal.signal(signal.SIGINT, signal.default_int_handler)
     with Cluster() as cluster:
         shell = Shell(cluster)
-        for scenario in (_leases, _exec, _recipes, _agents):
+        for scenario in (_leases, _exec, _recipes, _agents, _jobs_and_groups):
             scenario(shell)
         _without_a_cluster(shell, cluster)
         _operations(shell, cluster)
@@ -197,6 +197,30 @@ def _recipes(shell: Shell) -> None:
         shell.facts += fields(line, json.loads(next((it for it in pipe_of(candidate.stdout) if "ELECTED" in it), "{}")))
         shell.follow("tenure elect main --observe -o json", 1)
         shell.follow("tenure elect main --observe", 2)
+
+
+def _jobs_and_groups(shell: Shell) -> None:
+    def wait_for(process: subprocess.Popen[str], line: str, word: str) -> None:
+        before = len(shell.facts)
+        while process.poll() is None and word not in shell.run(line):
+            time.sleep(0.1)
+        # What a command prints on the way to a state is a matter of chance.
+        del shell.facts[before:]
+
+    with shell.running("tenure cron nightly '0 0 29 2 *' --holder alice -- sh -c 'exit 42'") as runner:
+        wait_for(runner, "tenure jobs", "nightly")
+        shell.run("tenure jobs run nightly")
+        wait_for(runner, "tenure get nightly -o json", "FREE")
+        for line in ("jobs", "get nightly", "history nightly"):
+            shell.show(f"tenure {line}")
+        for action in ("pause", "resume", "cancel"):
+            shell.run(f"tenure jobs {action} nightly -o json")
+    with shell.running("tenure shards mail --count 1 --holder alice -- sleep 600") as worker:
+        wait_for(worker, "tenure get mail:0", "alice")
+        for line in ("groups", "get mail", "get mail:0"):
+            shell.show(f"tenure {line}")
+    shell.run("tenure jobs pause missing")
+    shell.run("tenure fence postgresql import --table orders")
 
 
 def _agents(shell: Shell) -> None:

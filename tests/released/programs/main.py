@@ -52,10 +52,15 @@ def check_protos() -> list[str]:
     return []
 
 
+def released_facts(kind: str) -> dict[str, str]:
+    """Returns each fact of a kind with the release that has added it."""
+    files = LISTINGS.glob(f"*/{kind}.txt")
+    return {fact: file.parent.name for file in files for fact in file.read_text().splitlines()}
+
+
 def check(kind: str) -> list[str]:
     """Returns a message for each released fact of a kind that does not hold, and for each promise by accident."""
-    files = LISTINGS.glob(f"*/{kind}.txt")
-    released = {fact: file.parent.name for file in files for fact in file.read_text().splitlines()}
+    released = released_facts(kind)
     if not released:
         return [f"no release in {LISTINGS} has a listing of this kind"]
     harmless = set(HARMLESS.read_text().splitlines())
@@ -76,14 +81,15 @@ def check(kind: str) -> list[str]:
 
 
 def record(folder: Path) -> None:
-    """Writes the listings of a release, and makes its protos the baseline."""
+    """Writes the facts that no earlier release has, and makes the present protos the baseline."""
     listings = {
         kind: set.intersection(*(set(facts()) for _ in range(RUNS.get(kind, 1)))) for kind, facts in KINDS.items()
     }
     folder.mkdir()
     for kind, facts in listings.items():
-        promised = sorted(fact for fact in facts if not fact.startswith(rust.HIDDEN))
-        (folder / f"{kind}.txt").write_text("".join(f"{fact}\n" for fact in promised))
+        added = sorted(fact for fact in facts - released_facts(kind).keys() if not fact.startswith(rust.HIDDEN))
+        if added:
+            (folder / f"{kind}.txt").write_text("".join(f"{fact}\n" for fact in added))
     output("buf", "build", "proto", "--exclude-source-info", "--output", "proto/baseline.binpb")
 
 
