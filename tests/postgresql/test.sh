@@ -1,14 +1,14 @@
 #!/usr/bin/env bash
 # Tests Patroni's store, the address and fencing with the real programs. It needs root, and installs the rest.
 #
-#     [TENURE_BIN_DIR=target/debug] test.sh [guide] [store] [address] [fence] [move]
+#     [TENURE_BIN_DIR=target/debug] test.sh [guide] [store] [address] [fence] [released] [move]
 #
 # Each part has namespaces of its own, and all run at once. `move` needs etcd, and runs only when it is named.
 set -euo pipefail
 cd "$(dirname "$0")/../.."
 # shellcheck source=lab.sh
 . tests/postgresql/lab.sh
-[ $# != 0 ] || set -- guide store address fence
+[ $# != 0 ] || set -- guide store address fence released
 [ -e /proc/net/if_inet6 ] || .ci/skip ipv6 "the address of an elected leader is tested with IPv4 alone"
 
 part() {

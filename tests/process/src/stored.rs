@@ -5,6 +5,7 @@
 
 mod ask;
 mod sharing;
+mod work;
 mod write;
 
 use std::{

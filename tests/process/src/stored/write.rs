@@ -7,7 +7,7 @@ use serde_json::json;
 use tenure_client::{Client, Tls};
 use tonic::Streaming;
 
-use super::{HOLD_SECONDS, Kind, PARTS, Recorded, Revisions, folder, lone_replica, open_and_ask, sharing, tar};
+use super::{HOLD_SECONDS, Kind, PARTS, Recorded, Revisions, folder, lone_replica, open_and_ask, sharing, tar, work};
 use crate::{
     Api, api, clock,
     faketime::{Faketime, Jumps},
@@ -74,10 +74,13 @@ async fn store(release: &Release, kind: Kind, data: &Path) -> anyhow::Result<Rev
             as_user(replica, release, &dir.join(namespace), namespace).await?;
         }
         leases(&api, namespace).await?;
+        if release.version >= work::VERSION {
+            work::results(&api, namespace).await?;
+        }
         later_features(replica, release, namespace).await?;
         for namespace in &PARTS[..=n] {
-            for request in
-                WAITERS.map(|holder| waiting(namespace, holder)).into_iter().chain(sharing::waiting(release, namespace))
+            let waiters = WAITERS.map(|holder| waiting(namespace, holder)).into_iter();
+            for request in waiters.chain(sharing::waiting(release, namespace)).chain(work::waiting(release, namespace))
             {
                 streams.push(wait(&api, request).await?);
             }
