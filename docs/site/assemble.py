@@ -6,6 +6,7 @@ import sys
 
 import commands
 import pages
+import protos
 import sdks
 import settings
 from places import DOCS, HTML, PAGES, WORK, output
@@ -34,6 +35,8 @@ def main() -> None:
         output("cargo", "build", "--locked", "--bin=tenure", "--bin=tenured")
     keep_current("cli.md", commands.table(), args.update)
     keep_current("configuration.md", settings.reference(settings.source()), args.update)
+    keep_current("grpc-reference.md", protos.reference(), args.update)
+    keep_current("grpc.md", f"```python\n{(DOCS / 'examples/grpcio/holder.py').read_text()}```\n", args.update)
 
     for folder in (PAGES, HTML):
         shutil.rmtree(folder, ignore_errors=True)
@@ -42,6 +45,7 @@ def main() -> None:
         (PAGES / f"{program}.md").write_text(commands.reference(program))
     sdks.write_pages(not args.no_cargo)
     shutil.copy(DOCS / "site/zensical.toml", WORK)
+    shutil.copy(DOCS / "site/style.css", PAGES)
     output(WORK / "venv/bin/zensical", "build", "--clean", cwd=WORK)
     sdks.add_sites(not args.no_cargo)
     print(f"The site is built. To read it: python3 -m http.server --bind 127.0.0.1 --directory {HTML}")

@@ -3,13 +3,14 @@
 import re
 from collections.abc import Iterator
 
+import help_text
 from places import BIN_DIR, output
 
 
 def help_of(command: str, flag: str = "-h") -> str:
     program, *words = command.split()
-    # The help shows the values of variables, so it gets none of this machine.
-    return output(BIN_DIR / program, *words, flag, env={"COLUMNS": "96", "NO_COLOR": "1"})
+    # The help shows the values of variables, so it gets none of this machine. Wide lines keep each example whole.
+    return output(BIN_DIR / program, *words, flag, env={"COLUMNS": "120", "NO_COLOR": "1"})
 
 
 def groups(command: str) -> Iterator[tuple[str, list[str]]]:
@@ -30,11 +31,10 @@ def reference(program: str) -> str:
     """Returns a page with the help of each command. The global options stand only at its top."""
     parts = []
     for command in below(program):
-        text, _, details = help_of(command, "--help").partition("\nDetails:\n")
+        text = help_of(command, "--help")
         if command != program:
             text = re.sub(r"(?m)^Global options:\n(?: .*\n|\n)+", "", text)
-        text = re.sub(r"\n *\n(?= )", "\n", text).strip()
-        parts.append(f"{'#' * len(command.split())} {command}\n\n```text\n{text}\n```\n\n{details}")
+        parts.append(f"{'#' * len(command.split())} {command}\n\n{help_text.as_markdown(command, text)}")
     return "\n".join(parts)
 
 

@@ -19,7 +19,7 @@ OUTSIDE = {
     "SECURITY.md": "contributing/vulnerabilities.md",
     "sdk-tests/README.md": "contributing/sdk-tests.md",
     "client/README.md": "sdk/rust.md",
-    "proto/README.md": "grpc.md",
+    "proto/README.md": "sdk/rust-proto.md",
     **{f"sdk/{name}/README.md": f"sdk/{name}.md" for name in ("go", "java", "js", "python")},
 }
 # The site has these pages in the place of those that lead to them.

@@ -3,15 +3,16 @@
 import shutil
 import sys
 
+import godoc
 from places import HTML, PAGES, ROOT, WORK, output
 
 
 def write_pages(with_rust: bool) -> None:
     """Writes the references that are pages of the site, and the page that leads to all."""
-    go, types = output("go", "doc", "-all", cwd=ROOT / "sdk/go"), (ROOT / "sdk/js/index.d.ts").read_text()
+    types = (ROOT / "sdk/js/index.d.ts").read_text()
     rust = "[Rust](rust/tenure_client/index.html), by rustdoc" if with_rust else "Rust: `cargo doc -p tenure-client`"
     pages = {
-        "go": f"# The API for Go\n\n````text\n{go}````\n",
+        "go": godoc.reference(),
         "js": f"# The API for JavaScript\n\n````typescript\n{types}````\n",
         "references": f"# API references\n\n- {rust}\n- [Python](python/tenure.html), by pdoc\n"
         "- [Go](go.md), by go doc\n- [JavaScript](js.md), as declarations for TypeScript\n"

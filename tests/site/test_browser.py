@@ -54,7 +54,8 @@ def page(browser: Browser, site: str, request: pytest.FixtureRequest) -> Iterato
 
 def test_navigation_leads_through_all_parts(page: Page) -> None:
     for part, title in [
-        ("Start", "Getting started"),
+        ("Start", "Tutorial"),
+        ("Guides", "gRPC"),
         ("Guides", "Leader election"),
         ("Operate", "Troubleshooting"),
         ("Reference", "Configuration"),
@@ -87,6 +88,21 @@ def test_each_sdk_has_a_reference(page: Page, language: str) -> None:
     page.locator("article").get_by_role("link", name=language, exact=True).click()
     expect(page.locator("body")).to_contain_text("ShardGroup")
     page.wait_for_load_state()
+
+
+def test_the_reference_of_go_has_an_anchor_for_each_method(page: Page) -> None:
+    page.goto("api/go.html")
+    page.locator(".md-sidebar--secondary").get_by_role("link", name="Election.Campaign").click()
+    expect(page.locator("#electioncampaign")).to_be_in_viewport()
+
+
+@pytest.mark.parametrize("name", ["tenure", "tenured", "grpc-reference", "api/go"])
+def test_nothing_in_a_reference_runs_out_of_its_box(page: Page, name: str) -> None:
+    page.set_viewport_size({"width": 1280, "height": 1000})
+    page.goto(f"{name}.html")
+    boxes = page.locator("article, article :is(pre > code, dl, .md-typeset__scrollwrap)")
+    too_wide = "boxes => boxes.filter(box => box.scrollWidth > box.clientWidth + 1).map(box => box.innerText)"
+    assert boxes.count() > 10 and not boxes.evaluate_all(too_wide)
 
 
 def test_a_page_fits_a_phone(page: Page) -> None:

@@ -2,8 +2,6 @@
 
 import json
 import os
-import signal
-import subprocess
 import sys
 import time
 from collections.abc import Callable, Iterator
@@ -13,33 +11,9 @@ from pathlib import Path
 import pytest
 from cluster import Cluster
 from places import BIN_DIR, DOCS, ROOT, WORK, output
+from program import TIMEOUT, Program
 
-TIMEOUT = 60
 LANGUAGES = ("python", "go")
-
-
-class Program:
-    def __init__(self, command: list[str | Path], env: dict[str, str], log: Path) -> None:
-        self.log = log
-        with log.open("w") as file:
-            # A shell ignores INT for what it runs in the background, and Python would inherit that.
-            self.process = subprocess.Popen(["env", "--default-signal=INT", *command], env=env, stdout=file)
-
-    def says(self, words: str) -> None:
-        deadline = time.monotonic() + TIMEOUT
-        while words not in self.log.read_text():
-            assert time.monotonic() < deadline, f"no {words!r} in {self.log.read_text()!r}"
-            time.sleep(0.05)
-
-    def ended(self) -> str:
-        assert self.process.wait(TIMEOUT) == 0
-        return self.log.read_text()
-
-    def interrupt(self) -> None:
-        self.process.send_signal(signal.SIGINT)
-        self.ended()
-
-
 Start = Callable[[str, str], Program]
 
 

@@ -8,6 +8,7 @@ from urllib.parse import unquote, urlsplit
 
 import assemble
 import commands
+import help_text
 import pytest
 import settings
 from places import DOCS, HTML, ROOT, output
@@ -82,6 +83,23 @@ def test_every_command_has_an_example_and_is_in_the_reference(program: str) -> N
     found = list(commands.below(program))
     assert len(found) > 10 and not [command for command in found if "\nExample" not in commands.help_of(command)]
     assert {command.replace(" ", "-") for command in found} <= anchors(HTML / f"{program}.html")
+
+
+@pytest.mark.parametrize("program", ["tenure", "tenured"])
+def test_the_reference_of_commands_loses_no_word_of_the_help(program: str) -> None:
+    for command in commands.below(program):
+        text = commands.help_of(command, "--help")
+        shown = html.unescape(help_text.as_markdown(command, text))
+        # The reference leaves out how to ask for help.
+        text = re.sub(r"(?m)^(Options:|  help  .*(\n {7}.*)*|  -h, --help.*(\n {7}.*)*)$|Usage:", "", text)
+        assert not set(re.findall(r"[\w-]+", text)) - set(re.findall(r"[\w-]+", shown)), command
+
+
+def test_the_grpc_reference_has_every_public_call_and_type() -> None:
+    source = "".join(file.read_text() for file in (ROOT / "proto/proto/tenure/v1").glob("*.proto"))
+    declared = set(re.findall(r"(?m)^ *(?:service|rpc|message|enum) (\w+)", source))
+    headings = set(re.findall(r"(?m)^###? (?:\w+\.)?(\w+)$", TEXTS["docs/grpc-reference.md"]))
+    assert declared == headings - {"Messages", "Enums"}
 
 
 @pytest.mark.parametrize(("comment", "advice"), [("", "describe Document.colour"), ("/// A colour.\n", "--update")])
