@@ -24,7 +24,8 @@ def as_markdown(command: str, text: str) -> str:
 
 
 def prose(text: str) -> str:
-    """Escapes what Markdown would take for a tag, a link or an emphasis, except in code."""
+    """Marks flags as code, and escapes what Markdown would take for a tag, a link or an emphasis."""
+    text = re.sub(r"(`[^`]*`)|(?<![\w-])--[a-z][a-z-]*", lambda it: it[1] or f"`{it[0]}`", text)
     return re.sub(r"(`[^`]*`)|[<*\[]", lambda it: it[1] or f"&#{ord(it[0])};", text.strip())
 
 

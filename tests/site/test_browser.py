@@ -100,7 +100,7 @@ def test_the_reference_of_go_has_an_anchor_for_each_method(page: Page) -> None:
 def test_nothing_in_a_reference_runs_out_of_its_box(page: Page, name: str) -> None:
     page.set_viewport_size({"width": 1280, "height": 1000})
     page.goto(f"{name}.html")
-    boxes = page.locator("article, article :is(pre > code, dl, .md-typeset__scrollwrap)")
+    boxes = page.locator("html, article :is(pre > code, dl, .md-typeset__scrollwrap)")
     too_wide = "boxes => boxes.filter(box => box.scrollWidth > box.clientWidth + 1).map(box => box.innerText)"
     assert boxes.count() > 10 and not boxes.evaluate_all(too_wide)
 

@@ -13,7 +13,6 @@ from pathlib import Path
 from typing import TypeVar
 
 import grpc
-
 from tenure.v1 import lease_pb2 as pb
 from tenure.v1.lease_pb2_grpc import LeaseServiceStub
 
