@@ -92,6 +92,7 @@ def test_once(start: Start) -> None:
         assert "reporting with token" in start(first, "once").ended()
         # A new day may begin before one of these, but not before both.
         assert "done already" in start(second, "once").ended() + start(second, "once").ended()
+        assert "T00:00:00Z" in (jobs := start("tenure", "jobs").ended()) and "ok: 42 rows" in jobs
         start("tenure", "delete daily-report").ended()
 
 

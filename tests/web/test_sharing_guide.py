@@ -1,4 +1,4 @@
-"""Every command of docs/sharing.md does what the page says. Each line of a block runs in a terminal of its own."""
+"""Every command of docs/sharing.md does what the page says. Each one runs in a terminal of its own."""
 
 import os
 import re
@@ -76,8 +76,9 @@ def shell(tmp_path: Path, cluster: Cluster) -> Iterator[Shell]:
 
 
 def lines(section: str) -> list[str]:
+    """Returns the commands of a section, without their prompts and their output."""
     [block] = BLOCKS[section]
-    return block.splitlines()
+    return re.findall(r"(?m)^\$ (.*)", block)
 
 
 def holder(api: Api, key: str) -> str | None:

@@ -13,11 +13,11 @@ use crate::{
     sharing::status,
 };
 
-/// Returns the lines of the blocks of commands in a guide.
+/// Returns the commands of a guide, without their prompts and their output.
 fn commands<const N: usize>(page: &str) -> anyhow::Result<[String; N]> {
     let text = fs::read_to_string(binaries::repository().join("docs").join(page))?;
     let blocks = text.split("```console\n").skip(1).filter_map(|rest| Some(rest.split_once("```")?.0));
-    let lines: Vec<_> = blocks.flat_map(str::lines).map(str::to_owned).collect();
+    let lines: Vec<_> = blocks.flat_map(str::lines).filter_map(|it| it.strip_prefix("$ ")).map(str::to_owned).collect();
     lines.try_into().map_err(|lines| anyhow::anyhow!("this test knows {N} commands of {page}, not {lines:?}"))
 }
 
@@ -43,7 +43,7 @@ async fn run(cluster: &Cluster, line: &str) -> anyhow::Result<Output> {
 #[tokio::test]
 async fn worker_of_the_guide_runs_1024_commands_with_few_descriptors_threads_and_helpers() -> anyhow::Result<()> {
     let cluster = alone("cli-guide-shards").await?;
-    let [mail, groups, history, get, list, ask, orders] = commands("shards.md")?;
+    let [mail, groups, get, list, history, ask, orders] = commands("shards.md")?;
     install(&cluster, "consume", "echo start $TENURE_NUMBER $$; exec sleep 600")?;
     let (worker, keeper) = (start(&cluster, &mail)?, start(&cluster, &orders)?);
     let started = lines(&worker, "start", 1024).await?;
