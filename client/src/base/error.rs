@@ -11,7 +11,7 @@ use tonic::{ConnectError, Status};
 use tonic_types::{ErrorDetails, StatusExt as _};
 
 use crate::base::{
-    cause::{Cause, NO_TOKEN},
+    cause::{Cause, NO_TOKEN, REQUIRES_TLS},
     code::Code,
     convert,
     outage::{PORT_ADVICE, is_wrong_setting},
@@ -217,6 +217,13 @@ impl Failure {
             None if status.metadata().contains_key(NO_TOKEN) => Some(Cause::NoToken),
             None => (failure.reason.as_deref() == Some("NO_RAFT_LEADER")).then_some(Cause::NoRaftLeader),
         };
+        if failure.reason.as_deref() == Some("TLS_REQUIRED") {
+            // This stands for the TLS alert of earlier replicas and of proxies. The server's advice is for grpcurl.
+            failure.wrong_setting = true;
+            failure.unsent = true;
+            failure.cause = Some(Cause::ServerRequiresTls);
+            failure.message = format!("cannot connect: {REQUIRES_TLS}");
+        }
         failure
     }
 

@@ -90,6 +90,8 @@ reasons! {
     REQUEST_TOO_SLOW: ResourceExhausted, retry ms(1_000), "Not applied. Send the whole request at once; wait as RetryInfo says.";
     /// The caller sends more calls a second than its quota allows.
     TOO_MANY_REQUESTS: ResourceExhausted, retry ms(1_000), "Not applied. Wait as RetryInfo says; renewals and releases are never refused for this.";
+    /// The port requires TLS, and the connection has none.
+    TLS_REQUIRED: Unavailable, retry None, "Not applied. Connect with TLS, and trust the certificate of the cluster's authority.";
     /// The replica authenticates its callers, and the call came without a certificate or token.
     CREDENTIALS_MISSING: Unauthenticated, retry None, "Show a client certificate of the cluster's authority, or send a token (authorization: Bearer ...).";
     /// The certificate or the token is not accepted here; the text says why.

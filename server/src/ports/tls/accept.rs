@@ -14,7 +14,7 @@ use tokio::io::{AsyncRead, AsyncReadExt as _, AsyncWrite, AsyncWriteExt as _, Re
 use tokio_rustls::{LazyConfigAcceptor, server::TlsStream};
 use tokio_util::task::AbortOnDropHandle;
 
-use super::{PortTls, TlsRole, UNCHECKED, explain};
+use super::{PortTls, TlsRole, UNCHECKED, explain, plaintext};
 use crate::{
     config::TlsMode,
     ports::{
@@ -80,12 +80,7 @@ impl AcceptedStream {
                         return Poll::Ready(Err(io::ErrorKind::UnexpectedEof.into()));
                     }
                     let conn = Peeked { first: Some(first[0]), conn };
-                    // A connection without TLS gets the alert with which a handshake fails, so that its client can tell why.
-                    self.state = if first[0] == TLS_HANDSHAKE || self.tls.0.settings.mode == TlsMode::Require {
-                        State::Handshake(self.tls.handshake(conn))
-                    } else {
-                        State::Plain(conn)
-                    };
+                    self.state = self.tls.begin(conn);
                 }
                 State::Handshake(handshake) => {
                     let done = ready!(handshake.poll_unpin(cx));
@@ -128,7 +123,24 @@ impl AcceptedStream {
 }
 
 impl PortTls {
-    /// Does a handshake, on the runtime that is for them. A connection that is closed meanwhile gives it up.
+    /// Decides by the first byte what becomes of a connection.
+    fn begin(&self, conn: Peeked) -> State {
+        if conn.first == Some(TLS_HANDSHAKE) {
+            State::Handshake(self.handshake(conn))
+        } else if self.0.settings.mode != TlsMode::Require {
+            State::Plain(conn)
+        } else if matches!(self.0.role, TlsRole::Peer(_)) {
+            // A stranger at the peer port gets only the alert with which the handshake fails.
+            State::Handshake(self.handshake(conn))
+        } else {
+            State::Handshake(self.spawn_handshake(async move {
+                plaintext::refuse(conn).await;
+                Err(io::Error::other("it does not use TLS"))
+            }))
+        }
+    }
+
+    /// Does a handshake.
     ///
     /// When many clients connect at once, those that have been answered come first, so that they finish in time. For
     /// that, only a few new ones are answered at a time. Waiting for a client takes no place from others.
@@ -162,6 +174,14 @@ impl PortTls {
             }
             Err(error)
         };
+        self.spawn_handshake(handshake)
+    }
+
+    /// Moves a handshake to the runtime that is for them. A connection that is closed meanwhile gives it up.
+    fn spawn_handshake(
+        &self,
+        handshake: impl Future<Output = io::Result<Accepted>> + Send + 'static,
+    ) -> BoxFuture<'static, io::Result<Accepted>> {
         match &self.0.handshakes {
             None => handshake.boxed(),
             Some(runtime) => {

@@ -16,6 +16,7 @@ mod explain;
 mod front_proxy;
 mod material;
 pub(crate) mod pem;
+mod plaintext;
 mod revocation;
 #[cfg(test)]
 pub(crate) mod tests;
