@@ -153,6 +153,7 @@ fn connect(command: &Value) -> Result<Client, tenure_client::Error> {
         Value::Null => Client::builder().endpoints_from_env(),
         urls => Client::builder().endpoints(texts(urls)),
     };
+    builder = builder.credentials_from_env()?;
     if let Some(timeout) = duration(&command["timeout_ms"]) {
         builder = builder.request_timeout(timeout);
     }

@@ -7,7 +7,7 @@ use tenure_client::{Client, FencedError, FencedWriter};
 
 #[tokio::main]
 async fn main() -> Result<(), Box<dyn std::error::Error>> {
-    let client = Client::from_env()?;
+    let client = Client::from_env_with_credentials()?;
     let path = std::env::temp_dir().join("tenure-fencing-example");
     let report = FencedWriter::new(&path);
 

@@ -16,7 +16,7 @@ fn write(database: &Connection, token: u64, text: &str) -> Result<bool, Box<dyn 
 
 #[tokio::main]
 async fn main() -> Result<(), Box<dyn std::error::Error>> {
-    let client = Client::from_env()?;
+    let client = Client::from_env_with_credentials()?;
     let database = Connection::open(std::env::args().nth(1).unwrap_or_else(|| ":memory:".into()))?;
     database.execute_batch(
         "CREATE TABLE IF NOT EXISTS report (id INTEGER PRIMARY KEY, text TEXT, token INTEGER NOT NULL);

@@ -5,7 +5,7 @@ use tenure_client::{Client, HeartbeatStatus};
 
 #[tokio::main]
 async fn main() -> Result<(), Box<dyn std::error::Error>> {
-    let client = Client::from_env()?;
+    let client = Client::from_env_with_credentials()?;
     // Without an argument the node has the name of this host.
     let node = std::env::args().nth(1).unwrap_or_default();
     let mut heartbeat = client.heartbeat(node).label("zone", "a").data("10.0.0.1:9000").start()?;

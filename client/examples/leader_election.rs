@@ -9,7 +9,7 @@ use tokio::signal::unix::{SignalKind, signal};
 
 #[tokio::main]
 async fn main() -> Result<(), Box<dyn std::error::Error>> {
-    let client = Client::from_env()?;
+    let client = Client::from_env_with_credentials()?;
     let seconds = std::env::args().nth(1).map_or(Ok(15), |seconds| seconds.parse())?;
     // Real programs publish the address at which others find the elected leader.
     let data = format!("pid {}", std::process::id());

@@ -7,7 +7,7 @@ use tenure_client::{Client, Step};
 
 #[tokio::main]
 async fn main() -> Result<(), Box<dyn std::error::Error>> {
-    let client = Client::from_env()?;
+    let client = Client::from_env_with_credentials()?;
     let lease = client.lease("nightly-report").duration(Duration::from_secs(5)).wait_for(Duration::from_secs(60));
     let mut attempt = lease.begin()?;
     let lease = loop {

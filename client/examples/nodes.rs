@@ -5,7 +5,7 @@ use tenure_client::{Client, NodeCondition};
 
 #[tokio::main]
 async fn main() -> Result<(), Box<dyn std::error::Error>> {
-    let client = Client::from_env()?;
+    let client = Client::from_env_with_credentials()?;
     let selector = std::env::args().nth(1).unwrap_or_default();
     let mut nodes = client.nodes().selector(selector).watch().await?;
     let mut view = nodes.view();

@@ -9,7 +9,7 @@ const DAY: u64 = 24 * 3600;
 
 #[tokio::main]
 async fn main() -> Result<(), Box<dyn std::error::Error>> {
-    let client = Client::from_env()?;
+    let client = Client::from_env_with_credentials()?;
     // All machines name the same due time, which usually comes from your scheduler.
     let due = UNIX_EPOCH + Duration::from_secs(UNIX_EPOCH.elapsed()?.as_secs() / DAY * DAY);
     let Some(run) = client.lease("daily-report").once(due).await? else {

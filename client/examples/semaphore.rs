@@ -8,7 +8,7 @@ use tenure_client::Client;
 
 #[tokio::main]
 async fn main() -> Result<(), Box<dyn std::error::Error>> {
-    let client = Client::from_env()?;
+    let client = Client::from_env_with_credentials()?;
     let gpu = client.lease("gpus").limit(2).duration(Duration::from_secs(3)).acquire().await?;
     println!("working on GPU {} with token {}", gpu.number().ok_or("a sublease has a number")?, gpu.token());
     tokio::select! {

@@ -7,7 +7,7 @@ use tenure_client::{Client, Error, Lease};
 
 #[tokio::main]
 async fn main() -> Result<(), Box<dyn std::error::Error>> {
-    let client = Client::from_env()?;
+    let client = Client::from_env_with_credentials()?;
     let mut group = client.lease("mail").duration(Duration::from_secs(3)).shard_group(8).await?;
     let mut consumers = tokio::task::JoinSet::new();
     let mut ctrl_c = Box::pin(tokio::signal::ctrl_c());

@@ -6,8 +6,8 @@
 //! use tenure_client::Client;
 //!
 //! # fn main() -> Result<(), tenure_client::Error> {
-//! // Takes the replicas in TENURE_ENDPOINTS, or those of `tenured dev` on this machine.
-//! let client = Client::from_env()?;
+//! // Reads TENURE_ENDPOINTS, TENURE_CA, TENURE_CERT and TENURE_KEY. The default is `tenured dev` on this machine.
+//! let client = Client::from_env_with_credentials()?;
 //! // Names them itself, with all other settings.
 //! let client = Client::builder().endpoints(["a.example:7400", "b.example:7400"]).build()?;
 //! # Ok(())
@@ -98,7 +98,8 @@
 //! # Security
 //! [`ClientBuilder::tls`] encrypts connections, and shows the certificate of this client to servers.
 //! [`ClientBuilder::token_file`] sends a token with every call. Replaced files are used without a restart.
-//! [`Client::who_am_i`] and [`Client::check_access`] tell what the cluster makes of them.
+//! [`ClientBuilder::credentials_from_env`] takes both from the environment. [`Client::who_am_i`] and
+//! [`Client::check_access`] tell what the cluster makes of them.
 //!
 //! # Errors
 //! Every call ends by the [request timeout](ClientBuilder::request_timeout). The variant of an [`Error`] tells what you
@@ -199,6 +200,8 @@ mod guides {
     /// The guides are in the repository and not in the package. There, `.cargo/config.toml` sets the cfg.
     #[cfg(tenure_guides)]
     mod repository {
+        #[doc = include_str!("../../README.md")]
+        struct Readme;
         #[doc = include_str!("../../docs/fencing.md")]
         struct Fencing;
         #[doc = include_str!("../../docs/heartbeats.md")]

@@ -55,8 +55,7 @@ An option that a command lacks is not given to the SDK, so that its default and 
 These are the client options:
 - `urls`: A list of URLs. The Rust driver gets `host:port` of the gRPC ports here.
 - `timeout_ms`: The time for which a call is tried.
-- `ca`, `cert`, `key`, `token_file`: Paths. The Rust driver takes no credentials from the environment, so the scenes
-  always pass them here.
+- `ca`, `cert`, `key`, `token_file`: Paths.
 - `token`: A bearer token.
 - `discovery`: True or false.
 

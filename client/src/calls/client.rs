@@ -51,6 +51,8 @@ impl Client {
     /// Makes a client with the default settings and the [endpoints of the
     /// environment](ClientBuilder::endpoints_from_env). Connects to no replica yet.
     ///
+    /// This client uses no TLS. [`Client::from_env_with_credentials`] also reaches a secure cluster.
+    ///
     /// # Errors
     /// [`Error::Misuse`] if an endpoint is not `host:port`.
     pub fn from_env() -> Result<Self, Error> {

@@ -3,6 +3,7 @@
 pub(crate) mod access;
 pub(crate) mod client;
 pub(crate) mod cluster;
+mod environment;
 pub(crate) mod lease_builder;
 pub(crate) mod release_all;
 pub(crate) mod requests;

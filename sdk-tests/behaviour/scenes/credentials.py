@@ -7,6 +7,8 @@
 - `saved-files`: The authority, the certificate, the key and the token file are taken with a byte order mark, with CRLF,
   without a last line break, and with text around the PEM blocks. A file in UTF-16 is taken, or the failure says
   `UTF-16`.
+- `environment`: `TENURE_CA`, `TENURE_CERT` and `TENURE_KEY` name the files. Without the last, the key is in the file of
+  the certificate.
 - `no-secrets`: No failure, warning or `shown` has the password of a URL (also of a malformed one), a bearer token (also
   one with a line break), or a private key (also one that is damaged, or given in place of a path).
 """
@@ -39,6 +41,16 @@ def expect_taken(stage: Stage, driver: Driver, user: str, what: str, **options: 
     answer = driver.ask("connect", urls=[stage.direct(stage.world.secure)], timeout_ms=PATIENT_MS, **options)
     expect(answer["ok"], f"with {what}, there is no client: {answer.get('error')}")
     expect_user(stage, driver, user, f"with {what}")
+
+
+@scene("environment")
+def variables_name_the_credentials(stage: Stage) -> None:
+    cert, key = stage.world.authority.pair("alice")
+    ca = str(stage.world.authority.file)
+    driver = stage.driver(TENURE_CA=ca, TENURE_CERT=stage.file(cert), TENURE_KEY=stage.file(key))
+    expect_taken(stage, driver, "alice", "three variables")
+    driver = stage.driver(TENURE_CA=ca, TENURE_CERT=stage.file(cert + key))
+    expect_taken(stage, driver, "alice", "the key in the file of TENURE_CERT")
 
 
 @scene("renewed-certificate")
