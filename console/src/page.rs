@@ -17,15 +17,8 @@ use crate::{
 };
 
 /// The entries of the navigation, each with its key.
-const SECTIONS: [(u8, &str); 7] = [
-    (0, "Overview"),
-    (1, "Leases"),
-    (2, "Elections"),
-    (3, "Heartbeats"),
-    (5, "Shards"),
-    (6, "Schedules"),
-    (4, "Cluster"),
-];
+const SECTIONS: [(u8, &str); 7] =
+    [(0, "Overview"), (1, "Leases"), (2, "Elections"), (3, "Heartbeats"), (5, "Shards"), (6, "Jobs"), (4, "Cluster")];
 /// The number of namespaces that the overview has links to. Others can be typed.
 const MAX_NAMESPACE_LINKS: usize = 12;
 

@@ -139,7 +139,7 @@ impl Screen {
             [] if query.is_empty() => Self::Overview(filter),
             ["overview"] => Self::Overview(Filter { namespace: filter.namespace, ..Filter::default() }),
             ["shards"] => Self::Shards(filter),
-            ["schedules"] => Self::Schedules(filter),
+            ["jobs" | "schedules"] => Self::Schedules(filter),
             [] | ["leases"] => Self::Leases(filter),
             ["elections"] => Self::Elections(filter),
             ["heartbeats"] if filter.namespace.is_empty() => {
@@ -161,7 +161,7 @@ impl Screen {
             Self::Cluster => "Cluster",
             Self::Overview(_) => "Overview",
             Self::Shards(_) => "Shards",
-            Self::Schedules(_) => "Schedules",
+            Self::Schedules(_) => "Jobs",
         }
     }
 

@@ -45,7 +45,7 @@ def test_pages_and_streams_show_nothing_without_the_right(guarded, user, status)
     screens = ["leases", "elections", "heartbeats", f"leases/{key}"]
     screens.append(f"leases/{key}/revoke?token={token}")
     others = {"heartbeats": key, "cluster": "voter", "overview?namespace=nodes": "voters"}
-    others |= {"shards": "No group matches", "schedules": "No schedule matches"}
+    others |= {"shards": "No group matches", "jobs": "No job matches", "schedules": "No job matches"}
     for screen, secret in {**dict.fromkeys(screens, "secret-holder"), **others}.items():
         # Alice looks first, so the replica has the rendered screen in its cache.
         until(lambda: secret in guarded.client("alice", "http").send("GET", f"/ui/{screen}").text)

@@ -25,7 +25,7 @@ SCREENS = {
     "overview": ("", ["is healthy", "4 of 200 nodes", "exit 42", "search/reindex3 of 16", "still running"]),
     "shards": ("shards", ["128 of 128", "13 of 16", "0 of 8"]),
     "group": (f"leases/{INBOXES}", ["128 of 128", "mailer-8", "yielding", "Latest moves"]),
-    "schedules": ("schedules", ["overdue", "running", "not completed", "Next due", "exit 42", "paused"]),
+    "schedules": ("jobs", ["overdue", "running", "not completed", "Next due", "exit 42", "paused"]),
     "schedule": (f"leases/{INVOICES}", ["*/15 * * * * Europe/Berlin", "not completed", "Completed until"]),
     "job": (f"leases/{BACKUP}", ["failing", "2 failures in a row", "Run now"]),
     "nodes": ("heartbeats", ["zone=eu-west-1a", "nodes/node-037"]),

@@ -161,15 +161,9 @@ pub(crate) fn render(replica: &dyn Replica, filter: &Filter, health: Part) -> Ve
     let waits =
         if found.contended.first.keys().any(|(Reverse((is_long, _)), _)| *is_long) { "contended" } else { "idle" };
     let [failed, overdue, without_runner, gone, unheld, failing, contended] = [
-        panel("Failed runs", to("schedules", chosen, "failing"), "failing", "jobs", "No job is failing."),
-        panel("Overdue runs", to("schedules", chosen, "overdue"), "overdue", jobs, "No run is overdue."),
-        panel(
-            "Jobs without a runner",
-            to("schedules", chosen, "without a runner"),
-            "nobody",
-            "jobs",
-            "None is missed.",
-        ),
+        panel("Failed runs", to("jobs", chosen, "failing"), "failing", "jobs", "No job is failing."),
+        panel("Overdue runs", to("jobs", chosen, "overdue"), "overdue", jobs, "No run is overdue."),
+        panel("Jobs without a runner", to("jobs", chosen, "without a runner"), "nobody", "jobs", "None is missed."),
         panel("Nodes that are gone", to("heartbeats", nodes, "gone"), "gone", "nodes", "No node is gone."),
         panel("Shards without a holder", to("shards", chosen, "incomplete"), "nobody", "shards", "None is missing."),
         panel("Failing shards", to("shards", chosen, "failing"), "failing", "shards", "No shard is failing."),

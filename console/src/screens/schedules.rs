@@ -1,4 +1,4 @@
-//! The table of schedules, each with the row of its last runs.
+//! The table of jobs, each with the row of its last runs.
 
 use maud::html;
 
@@ -16,7 +16,7 @@ use crate::{
 
 const PAGE_SIZE: usize = 25;
 const MAX_RUNS: usize = 6;
-const COLUMNS: [(&str, &str); 3] = [("Schedule", "longer"), ("State", "broad"), ("Last runs, by due time in UTC", "")];
+const COLUMNS: [(&str, &str); 3] = [("Job", "longer"), ("State", "broad"), ("Last runs, by due time in UTC", "")];
 
 pub(crate) fn render(replica: &dyn Replica, filter: &Filter) -> Vec<Part> {
     let (leases, changes, now) = (replica.leases(), replica.changes(), replica.wall_time());
@@ -42,8 +42,8 @@ pub(crate) fn render(replica: &dyn Replica, filter: &Filter) -> Vec<Part> {
         }
     };
     let list = match selection.total {
-        0 => nothing("schedule", "tenure cron my-job @hourly -- ./job"),
-        _ => table("Schedules", &COLUMNS, &rows),
+        0 => nothing("job", "tenure cron my-job @hourly -- ./job"),
+        _ => table("Jobs", &COLUMNS, &rows),
     };
     let pager = html! {
         (selection.pager(filter))
