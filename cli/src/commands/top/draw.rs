@@ -257,7 +257,7 @@ fn leases(frame: &mut Frame<'_>, area: Rect, model: &Model, now: Timestamp) {
         let place = if scope.all_namespaces { &all } else { &scope.namespace };
         let with = if scope.label_selector.is_empty() { "" } else { " with " };
         let count = if leases.partial { "a part of those".to_owned() } else { leases.recent.len().to_string() };
-        format!("{count} in {place}{with}{}, last changed first", scope.label_selector)
+        format!("{count} in {place}{with}{}, trouble first, then last changed", scope.label_selector)
     });
     let Some((leases, area)) = opened else { return };
     let selected = model.selected_row();

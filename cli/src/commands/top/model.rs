@@ -223,6 +223,12 @@ impl Lease {
         (!matches!(state, job::State::Running | job::State::Idle)).then_some(state)
     }
 
+    /// Tells whether this is a job or a group that needs attention.
+    fn is_in_trouble(&self, now: Timestamp) -> bool {
+        let is_ailing = |group: v1::Group| group.failing > 0 || (group.shards > 0 && group.workers == 0);
+        self.group.is_some_and(is_ailing) || self.job_state(now).is_some_and(|state| state != job::State::Paused)
+    }
+
     pub(super) fn key(&self) -> Key {
         (self.namespace.clone(), self.name.clone())
     }
@@ -250,7 +256,7 @@ pub(super) enum Change {
 
 #[derive(Default)]
 pub(super) struct Leases {
-    /// The leases that changed last, the newest first.
+    /// The leases in trouble, and then those that changed last, the newest first.
     pub(super) recent: VecDeque<Lease>,
     /// Set if the scope has leases that are not kept.
     pub(super) partial: bool,
@@ -289,6 +295,7 @@ impl Leases {
         }
         let holds = lease.recent_holds.clone();
         *known = Lease { next: next_in_line(&queue), asked: known.asked, ..Lease::new(lease, now) };
+        self.sort_and_trim(now);
         // The token of a hold is the revision of its grant, which may also have ended the hold before.
         for (at, hold) in holds.iter().enumerate() {
             let successor = holds[..at].last().filter(|next| next.token == hold.end_revision);
@@ -318,6 +325,12 @@ impl Leases {
         }
     }
 
+    fn sort_and_trim(&mut self, now: Timestamp) {
+        self.recent.make_contiguous().sort_by_key(|lease| (!lease.is_in_trouble(now), Reverse(lease.revision)));
+        self.partial |= self.recent.len() > MAX_ROWS;
+        self.recent.truncate(MAX_ROWS);
+    }
+
     fn record(&mut self, revision: u64, time: Timestamp, change: Change) {
         self.changes.entry((revision, matches!(change, Change::Gap))).or_insert((time, change));
         if self.changes.len() > MAX_ROWS {
@@ -329,9 +342,8 @@ impl Leases {
 impl Follower for Leases {
     fn add_page(&mut self, leases: Vec<v1::Lease>, more: bool, now: Timestamp) -> bool {
         self.recent.extend(leases.into_iter().map(|lease| Lease::new(lease, now)));
-        self.recent.make_contiguous().sort_by_key(|lease| Reverse(lease.revision));
-        self.partial = more || self.recent.len() > MAX_ROWS;
-        self.recent.truncate(MAX_ROWS);
+        self.partial = more;
+        self.sort_and_trim(now);
         more && self.recent.len() < MAX_ROWS
     }
 
@@ -344,8 +356,7 @@ impl Follower for Leases {
         self.recent.retain(|known| !known.has_key(&key));
         if kind != Type::Deleted {
             self.recent.push_front(lease);
-            self.partial |= self.recent.len() > MAX_ROWS;
-            self.recent.truncate(MAX_ROWS);
+            self.sort_and_trim(now);
         }
         if is_shown && (kind == Type::Acquired || reason != EndReason::Unspecified) {
             self.record(event.revision, time, Change::Holder { key, from: event.previous_holder, to, reason, failed });

@@ -337,3 +337,16 @@ fn failing_jobs_and_dead_groups_are_shown_and_usual_runs_are_no_changes() {
         &["mail 0/3 shards NO WORKER"],
     );
 }
+
+#[test]
+fn leases_in_trouble_stay_above_any_number_of_newer_ones() {
+    let job = Some(Box::new(v1::Job { states: vec![v1::job::State::Overdue.into()], ..Default::default() }));
+    let group = Some(v1::Group { shards: 3, workers: 1, failing: 1, ..Default::default() });
+    let mut model = model(3, changed(Type::Updated, v1::Lease { job, ..lease("backup", "", State::Free) }));
+    let leases = model.leases.data.as_mut().unwrap();
+    leases.apply(changed(Type::Updated, v1::Lease { group, ..lease("mail", "", State::Free) }), NOW);
+    for number in 0..MAX_ROWS {
+        leases.apply(handed_over(&format!("lock-{number}"), "a"), NOW);
+    }
+    assert_shows(&model, &["backup (job) OVERDUE", "mail - FAILING"]);
+}
