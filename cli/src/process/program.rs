@@ -46,9 +46,20 @@ pub(crate) fn obstacle(program: &OsStr) -> Option<Obstacle> {
         None if candidates.iter().any(|path| path.exists()) => {
             (exec_code::NOT_EXECUTABLE, format!("{shown} cannot be executed"), "change CMD, or its permissions")
         }
+        None if needs_shell(program) => (
+            exec_code::NOT_FOUND,
+            format!("{shown}: no such command"),
+            "CMD is started without a shell: write a line of shell as sh -c 'cd DIR && COMMAND'",
+        ),
         None => (exec_code::NOT_FOUND, format!("{shown}: no such command"), "change CMD, or PATH"),
     };
     Some(Obstacle { code, why, hint })
+}
+
+/// Tells whether the first word of a command is a built-in of the shell, an assignment, or a whole line in quotes.
+fn needs_shell(program: &OsStr) -> bool {
+    let word = program.to_string_lossy();
+    matches!(&*word, "cd" | "source" | "export" | "exec" | "umask" | "ulimit") || word.contains([' ', '=', ';', '|'])
 }
 
 fn candidates(program: &OsStr) -> Vec<PathBuf> {

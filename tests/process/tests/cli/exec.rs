@@ -82,6 +82,8 @@ async fn command_sees_its_lease_and_its_exit_code_is_passed_on() -> anyhow::Resu
         missing.err.contains("no-such-command: no such command") && missing.err.contains("change CMD"),
         "{missing:?}"
     );
+    let built_in = Tool::start(&cluster, &["exec", "job", "--", "cd", "/"])?.ended().await?.exited(127)?;
+    ensure!(built_in.err.contains("sh -c"), "{built_in:?}");
     let plain = cluster.dir().join("plain-file");
     fs::write(&plain, "no program")?;
     Tool::start(&cluster, &["exec", "job", "--", text(&plain)?])?.ended().await?.exited(126)?;
