@@ -1,5 +1,5 @@
 # Builds an image with tenured and tenure on a small Debian. Both base images are arguments, so that a machine without access to a registry can build with its
-# own (tests/docker/compose-test.sh does so). The build needs no protoc, because the protos are compiled in Rust.
+# own (tests/docker/compose.sh does so). The build needs no protoc, because the protos are compiled in Rust.
 ARG RUST_IMAGE=rust:1.95-bookworm
 ARG RUNTIME_IMAGE=debian:bookworm-slim
 
@@ -8,15 +8,19 @@ WORKDIR /src
 COPY . .
 # The commit that `--version` shows.
 ARG TENURE_COMMIT
+# `dist` makes the fastest programs. `release`, which docker-compose.yml chooses, builds in less than half the time.
+ARG PROFILE=dist
 # Without debug information the programs are a quarter of the size, and backtraces still name functions.
-RUN cargo build --profile dist --config profile.dist.strip=\"debuginfo\" --locked --bin tenured --bin tenure
+RUN case "$PROFILE" in release | dist) ;; *) echo "the profile must be release or dist, not $PROFILE" >&2; exit 2 ;; esac \
+    && CARGO_PROFILE_RELEASE_DEBUG=false cargo build --profile "$PROFILE" --locked --bin tenured --bin tenure \
+    && mkdir /programs && cp "target/$PROFILE/tenured" "target/$PROFILE/tenure" /programs
 
 FROM ${RUNTIME_IMAGE}
 # The directories get their owner before volumes are mounted on them, because a new named volume takes over that owner.
 RUN groupadd --system --gid 7400 tenure \
     && useradd --system --uid 7400 --gid tenure --no-create-home --shell /usr/sbin/nologin tenure \
     && install -d -o tenure -g tenure -m 0700 /var/lib/tenure /var/backups/tenure /authority /certificates
-COPY --from=build /src/target/dist/tenured /src/target/dist/tenure /usr/local/bin/
+COPY --from=build /programs/ /usr/local/bin/
 # Backups to S3 and the keys of identity providers need the public authorities, which the small Debian lacks.
 # This COPY is the last one: if it changes nothing in another base, the classic builder of Docker fails at the next.
 COPY --from=build /etc/ssl/certs/ca-certificates.crt /etc/ssl/certs/

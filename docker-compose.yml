@@ -1,12 +1,14 @@
-# Three replicas with certificates, on the same ports of this machine as those of `tenured dev`. Start them with: docker compose up --build
-# Clients need the certificate of a user, which docs/operations/containers.md shows. The ports are published on loopback only. Set TENURE_PUBLISH=0.0.0.0 to publish them on every interface.
+# Three replicas with TLS, on the same ports of this machine as those of `tenured dev`:
+#
+#   docker compose up --wait
+#   docker compose cp certificates:/authority/tenure-credentials .
+#   . tenure-credentials/env
+#
+# docs/tutorial.md goes on from there, and docs/operations/containers.md explains the variables of this file.
 x-image: &image
   image: tenure:${TENURE_TAG:-local}
-  build:
-    context: .
-    args:
-      RUST_IMAGE: ${RUST_IMAGE:-rust:1.95-bookworm}
-      RUNTIME_IMAGE: ${RUNTIME_IMAGE:-debian:bookworm-slim}
+  # The image is built here, and no registry has it.
+  pull_policy: never
   # Nothing here needs capabilities, and programs write only to their volumes.
   read_only: true
   cap_drop: [ALL]
@@ -38,22 +40,29 @@ x-replica: &replica
     retries: 3
 
 services:
-  # Makes an authority at the first start, and new certificates for the replicas and the user `admin` at every start. Replicas take them while they run.
-  # The authority's key stays in a volume that no replica has.
+  # Makes the certificates and a token, and exits.
   certificates:
     <<: *image
-    entrypoint: ["/bin/sh", "-euc"]
-    command:
-      - |
-        cd /authority
-        [ -e ca.pem ] || tenured cert init --dir .
-        tenured cert member --dir . --days 3650 --cluster compose --name 'tenure-{id}' 1 2 3
-        tenured cert user --dir . --days 3650 --cluster compose admin
-        cp ca.pem member-* user-* /certificates
+    # Only this service builds the image. Several builds of one tag at the same time can fail.
+    build:
+      context: .
+      args:
+        PROFILE: ${TENURE_PROFILE:-release}
+        RUST_IMAGE: ${RUST_IMAGE:-rust:1.95-bookworm}
+        RUNTIME_IMAGE: ${RUNTIME_IMAGE:-debian:bookworm-slim}
+    entrypoint: ["/bin/sh", "/etc/tenure/certificates.sh"]
+    environment:
+      TENURE_PORT_1: ${TENURE_PORT_1:-7400}
+      TENURE_PORT_2: ${TENURE_PORT_2:-7410}
+      TENURE_PORT_3: ${TENURE_PORT_3:-7420}
+      TENURE_KUBE_PORT_1: ${TENURE_KUBE_PORT_1:-7403}
+      TENURE_KUBE_PORT_2: ${TENURE_KUBE_PORT_2:-7413}
+      TENURE_KUBE_PORT_3: ${TENURE_KUBE_PORT_3:-7423}
     restart: "no"
     volumes:
       - authority:/authority
       - certificates:/certificates
+      - ./cluster-configs/compose/certificates.sh:/etc/tenure/certificates.sh:ro
   tenure-1:
     <<: *replica
     hostname: tenure-1

@@ -28,7 +28,7 @@ cluster:
 
 # The composed cluster, end to end; needs a Docker engine.
 docker:
-    bash tests/docker/compose-test.sh
+    .ci/run compose
 
 # Fuzz campaigns, guided by coverage: `just fuzz all --seconds 120`, `just fuzz requests`.
 fuzz *ARGS:

@@ -2,81 +2,18 @@
 # The composed cluster, end to end: callers without a certificate are refused; acquire through one container, kill the raft leader's,
 # renew through another, start the dead one again and see it catch up. Needs a Docker engine; without one it is reported through .ci/skip.
 #
-# Where no image can be pulled, both base images are made here: a Debian of this machine's own release by debootstrap, from this machine's
-# own package mirror. In the one that stands in for the Rust image, `cargo` hands out the binaries that were built on this machine: the
-# Dockerfile runs as it is, but nothing is compiled twice. image-test.sh lets it compile.
-#
 # TENURE_BIN_DIR: where tenured and tenure are (default: built here, target/debug).
 set -euo pipefail
 
-. "$(dirname "$0")/common.sh"
+. "$(dirname "$0")/compose.sh"
 
-need_docker
-if docker compose version >/dev/null 2>&1; then
-    compose=(docker compose)
-else
-    need_command docker-compose
-    compose=(docker-compose)
-fi
-
-project="tenuretest$$"
-export TENURE_TAG="test-$$"
-rust_stand_in="tenure-test-rust:$$"
-compose+=(-p "$project" --project-directory "$root" -f "$root/docker-compose.yml")
-
-clean_up_test() {
-    if [ "$1" -ne 0 ]; then
-        echo "--- the containers' last words" >&2
-        timeout 30 "${compose[@]}" logs --no-color --tail=40 >&2 || true
-    fi
-    timeout 90 "${compose[@]}" down -v --remove-orphans >/dev/null 2>&1 || true
-    docker image rm -f "tenure:$TENURE_TAG" "$rust_stand_in" >/dev/null 2>&1 || true
-}
-
-need_programs
 tenure=$TENURE_BIN_DIR/tenure
-
-# Base images.
-if [ "${TENURE_DOCKER_PULL:-}" = 1 ]; then
-    for image in rust:1.95-bookworm debian:bookworm-slim; do must "$image cannot be pulled" timeout 600 docker pull -q "$image"; done
-    say "the usual base images can be pulled: compiling in the container"
-else
-    need_base_image
-    mkdir "$scratch/stand-in"
-    # Without debug information they are a tenth of the size.
-    strip -o "$scratch/stand-in/tenured" "$TENURE_BIN_DIR/tenured"
-    strip -o "$scratch/stand-in/tenure" "$TENURE_BIN_DIR/tenure"
-    cat >"$scratch/stand-in/cargo" <<'CARGO'
-#!/bin/sh
-mkdir -p target/dist && cp /prebuilt/tenured /prebuilt/tenure target/dist/
-CARGO
-    chmod +x "$scratch/stand-in/cargo"
-    cat >"$scratch/stand-in/Dockerfile" <<DOCKERFILE
-FROM $base_image
-COPY tenured tenure /prebuilt/
-COPY cargo /usr/local/bin/cargo
-DOCKERFILE
-    DOCKER_BUILDKIT=0 docker build -q -t "$rust_stand_in" "$scratch/stand-in" >/dev/null 2>&1 || fail "the stand-in for the Rust image cannot be built"
-    export RUST_IMAGE=$rust_stand_in RUNTIME_IMAGE=$base_image DOCKER_BUILDKIT=0 COMPOSE_DOCKER_CLI_BUILD=0
-fi
-
-# Ports that nobody uses: another cluster may run here.
-read -r TENURE_PORT_1 TENURE_PORT_2 TENURE_PORT_3 TENURE_HTTP_PORT_1 TENURE_HTTP_PORT_2 TENURE_HTTP_PORT_3 \
-    TENURE_KUBE_PORT_1 TENURE_KUBE_PORT_2 TENURE_KUBE_PORT_3 < <(python3 - <<'PYTHON'
-import socket
-held = [socket.socket() for _ in range(9)]
-for s in held:
-    s.bind(("127.0.0.1", 0))
-print(*(s.getsockname()[1] for s in held))
-PYTHON
-)
-export TENURE_PORT_1 TENURE_PORT_2 TENURE_PORT_3 TENURE_HTTP_PORT_1 TENURE_HTTP_PORT_2 TENURE_HTTP_PORT_3
-export TENURE_KUBE_PORT_1 TENURE_KUBE_PORT_2 TENURE_KUBE_PORT_3
+compose=(docker compose --project-directory "$root")
 ports=("" "$TENURE_PORT_1" "$TENURE_PORT_2" "$TENURE_PORT_3")
 http_ports=("" "$TENURE_HTTP_PORT_1" "$TENURE_HTTP_PORT_2" "$TENURE_HTTP_PORT_3")
 
 say "building and starting"
-timeout 1200 "${compose[@]}" up --build -d >"$scratch/up.log" 2>&1 || { tail -n 40 "$scratch/up.log" >&2; fail "compose up"; }
+must "compose up" timeout 1200 "${compose[@]}" up --wait
 
 # Compose takes up to a second to answer, so it is asked once.
 ids=("")
@@ -89,7 +26,7 @@ page = urllib.request.urlopen(f"http://127.0.0.1:{sys.argv[1]}/metrics", timeout
 print(next(line.split()[1] for line in page.splitlines() if line.startswith(f"tenure_{sys.argv[2]} ")))
 PYTHON
 }
-for n in 1 2 3; do within 60 "container $n is not healthy" healthy "$n"; done
+for n in 1 2 3; do healthy "$n" || fail "container $n is not healthy after up --wait"; done
 say "three healthy containers"
 [ "$(docker exec "$(container 1)" id -u)" != 0 ] || fail "the container runs as root"
 inside() { docker exec "$(container 1)" "$@"; }
@@ -101,8 +38,8 @@ limits=$(docker inspect -f '{{.HostConfig.Memory}} {{.HostConfig.PidsLimit}}' "$
 [ "$limits" = "$((2 << 30)) 1024" ] || fail "the limits of memory and threads are $limits"
 say "the replica runs read-only, without capabilities, and within limits"
 
-"${compose[@]}" cp tenure-1:/certificates "$scratch/certificates" >/dev/null 2>&1 ||
-    docker cp "$(container 1):/certificates" "$scratch/certificates" >/dev/null || fail "the certificates cannot be copied"
+# Scripts that were written for earlier releases take the certificates from a replica.
+must "the certificates cannot be copied" "${compose[@]}" cp tenure-1:/certificates "$scratch/certificates"
 [ ! -e "$scratch/certificates/ca.key" ] || fail "a replica has the key of the authority"
 user=(--ca "$scratch/certificates/ca.pem" --cert "$scratch/certificates/user-admin.pem" --key "$scratch/certificates/user-admin.key")
 through() { timeout 20 "$tenure" --endpoints "127.0.0.1:${ports[$1]}" "${user[@]}" "${@:2}"; }
@@ -111,6 +48,10 @@ if timeout 20 "$tenure" --endpoints "127.0.0.1:${ports[1]}" --ca "${user[1]}" --
 fi
 grep -q -- --cert "$scratch/anonymous" || { cat "$scratch/anonymous" >&2; fail "the refusal does not say what is missing"; }
 say "a caller without a certificate was refused"
+mkdir "$scratch/with space"
+must "the credentials cannot be copied" "${compose[@]}" cp certificates:/authority/tenure-credentials "$scratch/with space"
+python3 -B tests/docker/compose_clients.py "$scratch/with space/tenure-credentials" || fail "a client cannot use the cluster"
+say "grpcurl, tenure, the five SDKs and the console work with the credentials, and callers without TLS are told so"
 json() { python3 -c 'import json,sys; v=json.load(sys.stdin)
 for k in sys.argv[1:]: v=v[k]
 print(v)' "$@"; }
@@ -160,4 +101,10 @@ docker stop "$(container "$other")" >/dev/null
 [ $((SECONDS - started)) -lt 12 ] || fail "stopping took $((SECONDS - started)) s"
 [ "$(docker inspect -f '{{.State.ExitCode}}' "$(container "$other")")" = 0 ] || fail "a graceful stop exits with $(docker inspect -f '{{.State.ExitCode}}' "$(container "$other")")"
 say "container $other stopped gracefully"
+
+must "compose down" "${compose[@]}" down
+must "the second compose up" timeout 300 "${compose[@]}" up --wait
+python3 -B tests/docker/compose_clients.py "$scratch/with space/tenure-credentials" tenure console ||
+    fail "the credentials do not outlast a new start"
+say "the same credentials work after a new start"
 echo "1 passed, 0 failed"

@@ -1,0 +1,84 @@
+# The tests of docker-compose.yml source this file. It gives `docker compose` a project, an image and ports that nobody
+# else uses, and removes all of them at the end. The ports are the usual ones with PORT_PREFIX in the place of 74.
+#
+# Unless TENURE_DOCKER_PULL is 1, no image is pulled. Both base images are then a Debian that is made here. In the one
+# that stands in for the Rust image, `cargo` hands out the programs in TENURE_BIN_DIR: the Dockerfile runs as it is, but
+# nothing is compiled twice. image-test.sh lets it compile.
+# shellcheck shell=bash
+
+# shellcheck source=tests/docker/common.sh
+. "$(dirname "${BASH_SOURCE[0]}")/common.sh"
+
+export COMPOSE_PROJECT_NAME=tenuretest$$ TENURE_TAG=test-$$
+rust_stand_in=tenure-test-rust:$$
+
+clean_up_test() {
+    if [ "$1" -ne 0 ]; then
+        echo "--- the last lines that the containers have logged" >&2
+        timeout 30 docker compose logs --no-color --tail=40 >&2 || true
+    fi
+    timeout 90 docker compose down --volumes --remove-orphans >/dev/null 2>&1 || true
+    docker image rm --force "tenure:$TENURE_TAG" "$rust_stand_in" >/dev/null 2>&1 || true
+    # The stage that builds has no name. It inherits this label.
+    docker image prune --force --filter "label=tenure-test=$scratch" >/dev/null 2>&1 || true
+}
+
+# Makes `docker compose` run the docker-compose on the PATH, if Docker has no plug-in of its own.
+need_compose_plugin() {
+    ! docker compose version >/dev/null 2>&1 || return 0
+    export DOCKER_CONFIG=$scratch/docker
+    mkdir -p "$DOCKER_CONFIG/cli-plugins"
+    ln -s "$(command -v docker-compose)" "$DOCKER_CONFIG/cli-plugins/docker-compose" || true
+    must "Compose 2 or later is missing: install it, or use .ci/run" docker compose version
+}
+
+make_rust_stand_in() {
+    local folder=$scratch/stand-in
+    need_base_image
+    mkdir "$folder"
+    # Without debug information they are a tenth of the size.
+    strip -o "$folder/tenured" "$TENURE_BIN_DIR/tenured"
+    strip -o "$folder/tenure" "$TENURE_BIN_DIR/tenure"
+    cat >"$folder/cargo" <<'CARGO'
+#!/bin/sh
+case "$*" in
+"build --profile release "*) mkdir -p target/release && cp /prebuilt/* target/release ;;
+*) echo "Compose must build with the profile release, and not with: cargo $*" && exit 1 ;;
+esac
+CARGO
+    chmod +x "$folder/cargo"
+    cat >"$folder/Dockerfile" <<DOCKERFILE
+FROM $base_image
+LABEL tenure-test=$scratch
+COPY tenured tenure /prebuilt/
+COPY cargo /usr/local/bin/cargo
+DOCKERFILE
+    export RUST_IMAGE=$rust_stand_in RUNTIME_IMAGE=$base_image DOCKER_BUILDKIT=0 COMPOSE_BAKE=false
+    must "the stand-in for the Rust image cannot be built" docker build --force-rm --tag "$rust_stand_in" "$folder"
+}
+
+# Prints three digits with which 30 free ports begin, below those that the kernel hands out.
+free_port_prefix() {
+    python3 - <<'PYTHON'
+import contextlib, random, socket
+for prefix in random.sample(range(100, 170), 70):
+    with contextlib.suppress(OSError):
+        for port in range(prefix * 100, prefix * 100 + 30):
+            socket.create_server(("127.0.0.1", port)).close()
+        print(prefix)
+        break
+else:
+    raise SystemExit("no 30 ports in a row are free")
+PYTHON
+}
+
+need_docker
+need_compose_plugin
+need_programs
+[ "${TENURE_DOCKER_PULL:-}" = 1 ] || make_rust_stand_in
+PORT_PREFIX=$(free_port_prefix)
+export PORT_PREFIX TENURE_BIN_DIR
+for node in 1 2 3; do
+    tens=$PORT_PREFIX$((node - 1))
+    export "TENURE_PORT_$node=${tens}0" "TENURE_HTTP_PORT_$node=${tens}2" "TENURE_KUBE_PORT_$node=${tens}3"
+done
