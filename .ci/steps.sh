@@ -33,7 +33,8 @@ sdk-java    | wait    | python3 javac                    | the SDK for Java
 sdks        | wait    | venv ip javac node openssl       | all five SDKs behave alike in the same scenes
 web         | wait    | venv chromium nginx curl jq      | the HTTP API, the console in a browser, and a proxy
 site        | wait    | venv chromium git javac          | the manual as a site: links, length, references, examples, and search in a browser
-compose     | wait    | python3 strip                    | the composed cluster, in Docker
+compose     | wait    | venv strip git curl javac node   | the composed cluster, in Docker, with every kind of client
+tutorial    | wait    | python3 strip git ip jq          | the commands of the tutorial and the README, on both kinds of cluster
 kube        | wait    | venv                             | kubectl and the libraries of Kubernetes
 postgresql  | wait    | venv haproxy ip curl             | a failover of PostgreSQL, the address of an elected leader, and fencing
 patroni     | wait    | venv haproxy ip curl             | the suite of Patroni passes on Tenure, and a cluster moves from etcd
@@ -52,7 +53,7 @@ image       | last    |                                  | the Dockerfile compil
 
 # The steps that run only when they are named, or with `all`. docs/decisions/test-steps.md says why.
 # shellcheck disable=SC2034 # .ci/run reads it.
-LONG_STEPS="macos bench compose patroni kubernetes runbook install bugs model readme image"
+LONG_STEPS="macos bench patroni kubernetes runbook install bugs model readme image"
 # The steps that need more of the internet than registries of packages. They run only when they are named.
 # shellcheck disable=SC2034 # .ci/run reads it.
 ONLINE_STEPS="advisories"
@@ -82,7 +83,7 @@ install_programs() {
 # Prints what chosen steps would otherwise make for themselves, and what can be made from the source or the programs.
 preparations() {
     if [ "$1" = source ]; then
-        if is_chosen compose || is_chosen runbook || is_chosen install; then echo base-image; fi
+        if is_chosen compose || is_chosen tutorial || is_chosen runbook || is_chosen install; then echo base-image; fi
         if is_chosen kube || is_chosen chaos || is_chosen install; then echo kube-clients; fi
     else
         if is_chosen operations; then echo releases; fi
@@ -211,8 +212,6 @@ step_sdk_js() { timeout 900 sdk/js/test.sh; }
 step_sdk_java() { timeout 900 sdk/java/test.sh; }
 step_sdks() { timeout 900 sdk-tests/behave.py; }
 step_web() { timeout 900 tests/web/test.sh; }
-step_site() { timeout 900 tests/site/test.sh; }
-step_compose() { timeout 1500 bash tests/docker/compose-test.sh; }
 step_kube() { built kube; }
 step_postgresql() { timeout 1200 tests/postgresql/test.sh; }
 step_patroni() { timeout 900 tests/postgresql/test.sh move && timeout 3600 tests/postgresql/patroni.sh; }
@@ -220,6 +219,28 @@ step_chaos() { built chaos; }
 step_operations() { built operations; }
 step_runbook() { timeout 1500 bash tests/docker/runbook-test.sh; }
 step_install() { timeout 1500 bash tests/docker/packages-test.sh; }
+
+need_grpcurl() { from_conda_forge grpcurl=1.9.3; }
+
+# Debian has only the first Compose, which lacks `up --wait` and `cp`.
+need_compose() { docker compose version >/dev/null 2>&1 || from_conda_forge docker-compose=2.40.1; }
+
+step_site() {
+    need_grpcurl
+    timeout 900 tests/site/test.sh
+}
+
+step_compose() {
+    need_grpcurl
+    need_compose
+    timeout 1500 bash tests/docker/compose-test.sh
+}
+
+step_tutorial() {
+    need_grpcurl
+    need_compose
+    timeout 1500 tests/tutorial/test.sh
+}
 
 step_image() { timeout 5000 bash tests/docker/image-test.sh; }
 step_readme() { env -u RUSTFLAGS tests/first_command.py; }

@@ -60,7 +60,7 @@ jobs:
       fail-fast: false
       matrix:
         include:
-          - steps: compose runbook install
+          - steps: compose tutorial runbook install
           - steps: image
     steps:
       - uses: actions/checkout@v5
