@@ -32,7 +32,7 @@ sdk-js      | wait    | python3                          | the SDK for JavaScrip
 sdk-java    | wait    | python3 javac                    | the SDK for Java
 sdks        | wait    | venv ip javac node openssl       | all five SDKs behave alike in the same scenes
 web         | wait    | venv chromium nginx curl jq      | the HTTP API, the console in a browser, and a proxy
-site        | wait    | venv chromium git javac          | the manual as a site: links, length, references, examples, and search in a browser
+site        | wait    | venv chromium git javac jq       | the manual as a site: links, references, examples, and search in a browser
 compose     | wait    | venv strip git curl javac node   | the composed cluster, in Docker, with every kind of client
 tutorial    | wait    | python3 strip git ip jq          | the commands of the tutorial and the README, on both kinds of cluster
 kube        | wait    | venv                             | kubectl and the libraries of Kubernetes
