@@ -24,12 +24,12 @@ cp ca.pem user-admin.pem user-admin.key admin.token tenure-credentials
 cd tenure-credentials
 # This keeps the keys out of any repository into which the folder is copied.
 echo '*' >.gitignore
-cat >env <<END
+cat >./env <<END
 # Points \`tenure\` and all SDKs at the cluster of Docker Compose, as the user admin. Load it with: . tenure-credentials/env
 export TENURE_ENDPOINTS=127.0.0.1:$TENURE_PORT_1,127.0.0.1:$TENURE_PORT_2,127.0.0.1:$TENURE_PORT_3
 export TENURE_URLS=https://127.0.0.1:$TENURE_KUBE_PORT_1,https://127.0.0.1:$TENURE_KUBE_PORT_2,https://127.0.0.1:$TENURE_KUBE_PORT_3
 END
-cat >>env <<'END'
+cat >>./env <<'END'
 # bash and zsh know where this file is. Other shells must load it from the folder above.
 tenure_credentials=$(CDPATH='' cd -- "$(dirname -- "${BASH_SOURCE:-$0}")" >/dev/null && pwd)
 [ -e "$tenure_credentials/admin.token" ] || tenure_credentials=$PWD/tenure-credentials

@@ -34,6 +34,7 @@ need_compose_plugin() {
 
 make_rust_stand_in() {
     local folder=$scratch/stand-in
+    # shellcheck disable=SC2119 # The usual packages are right.
     need_base_image
     mkdir "$folder"
     # Without debug information they are a tenth of the size.

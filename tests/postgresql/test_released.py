@@ -3,6 +3,7 @@
 import base64
 import json
 import logging
+import runpy
 import zlib
 
 import patroni.dcs
@@ -69,8 +70,7 @@ def test_keys_are_written_in_the_form_that_a_release_reads(release, cluster):
 
 
 def test_the_module_that_a_release_has_registered_loads_the_store(release):
-    module = {}
-    exec((release / "patroni-module.txt").read_text(), module)
+    module = runpy.run_path(str(release / "patroni-module.txt"))
     assert issubclass(module["Tenure"], patroni.dcs.AbstractDCS)
 
 

@@ -332,7 +332,8 @@ mod tests {
             let flags = other.unwrap_or_else(|| here.to_vec());
             flags_in(part).filter(move |flag| !flags.iter().any(|flags| flags.has(flag))).collect::<Vec<_>>()
         };
-        text.split('`').enumerate().flat_map(part).collect()
+        let is_for_the_shell = |(at, part): &(usize, &str)| at % 2 == 1 && part.starts_with("sh ");
+        text.split('`').enumerate().filter(|it| !is_for_the_shell(it)).flat_map(part).collect()
     }
 
     /// The codes with which calls fail.

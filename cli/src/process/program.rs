@@ -49,7 +49,7 @@ pub(crate) fn obstacle(program: &OsStr) -> Option<Obstacle> {
         None if needs_shell(program) => (
             exec_code::NOT_FOUND,
             format!("{shown}: no such command"),
-            "CMD is started without a shell: write a line of shell as sh -c 'cd DIR && COMMAND'",
+            "CMD is started without a shell: write a line of shell as `sh -c 'cd DIR && COMMAND'`",
         ),
         None => (exec_code::NOT_FOUND, format!("{shown}: no such command"), "change CMD, or PATH"),
     };
