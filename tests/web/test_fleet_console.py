@@ -132,4 +132,4 @@ def test_a_schedule_is_a_row_of_runs_and_is_overdue_until_somebody_runs_it(api: 
     expect(page.locator("tbody tr")).to_contain_text(["completed released", "completed", "not completed released"])
     assert page.locator("main img").count() == 0
     page.goto("/ui/schedules?namespace=timed&state=overdue")
-    expect(page.locator(".empty")).to_contain_text("No schedule matches.")
+    expect(page.locator(".empty")).to_contain_text("No job matches.")
