@@ -63,6 +63,11 @@ def test_links_lead_somewhere_and_to_every_page() -> None:
     assert len(pages) > 50 and not pages - reached
 
 
+def test_no_block_of_code_is_shown_as_prose() -> None:
+    pages = [*HTML.glob("*.html"), *HTML.glob("*/*.html")]
+    assert pages and not [page.name for page in pages if "```" in page.read_text()]
+
+
 def test_pages_that_programs_name_exist() -> None:
     # The messages and files of releases name these.
     released = "cli configuration errors fencing kubernetes-cluster operations operations/install security"
