@@ -96,6 +96,7 @@ async fn answer_http2(conn: impl AsyncRead + AsyncWrite + Unpin) -> anyhow::Resu
 }
 
 #[cfg(test)]
+#[expect(clippy::disallowed_methods, reason = "these tests read the paused clock of tokio")]
 mod tests {
     use http::Request;
     use tokio::{io::DuplexStream, task::JoinHandle, time::Instant};
