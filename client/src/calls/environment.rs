@@ -22,7 +22,8 @@ impl Client {
 
 impl ClientBuilder {
     /// Takes the settings of [`tls`](Self::tls) and [`token_file`](Self::token_file) from the environment. An empty
-    /// variable counts as not set, and with none set nothing changes.
+    /// variable counts as not set, and with none set nothing changes. `TENURE_CA` replaces all that an earlier call of
+    /// `tls` has set, also its certificate.
     ///
     /// | variable | value |
     /// |---|---|
