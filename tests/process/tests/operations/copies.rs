@@ -125,11 +125,13 @@ async fn clone_stops_while_the_member_answers_and_the_member_takes_its_place_bac
     // While the member is down, its clone counts as that member after a move.
     cluster.replica(3)?.kill()?;
     clone.spawn()?;
+    // Until the clone is in touch with the raft leader, it goes by the record from before the move, and would give way.
+    clone.ready().await?;
     eventually(async || on_record(clone.peer_addr()).await).await?;
     stops(cluster.replica(3)?, "is a clone of it").await?;
     clone.kill()?;
     cluster.start_all().await?;
-    on_record(cluster.replicas[2].peer_addr()).await?;
+    eventually(async || on_record(cluster.replicas[2].peer_addr()).await).await?;
     healthy(&cluster).await?;
     cluster.passed()
 }
