@@ -187,6 +187,7 @@ async fn sleep_until(at: u64) {
 
 enum Got {
     Granted { token: u64, must_renew: bool },
+    TakenBack,
     Not(Outcome),
 }
 
@@ -210,6 +211,7 @@ async fn ask(plan: &Plan, history: &History, op: u64, request: &v1::AcquireReque
                                 Got::Granted { token: lease.token, must_renew: *must_renew }
                             }
                             Answer::Denied { .. } => Got::Not(Outcome::Denied),
+                            Answer::Ended { reason: EndReason::Released, .. } => Got::TakenBack,
                             _ => Got::Not(Outcome::Ended),
                         };
                         history.end(op, outcome);
@@ -240,6 +242,22 @@ pub async fn hold(
     stopped: impl Future<Output = Ending>,
     granted: Option<watch::Sender<u64>>,
 ) -> Hold {
+    let mut stopped = std::pin::pin!(stopped);
+    loop {
+        if let Some(hold) = hold_by_one_request(plan, history, stopped.as_mut(), granted.as_ref()).await {
+            return hold;
+        }
+    }
+}
+
+/// Returns `None` if the grant was taken back before the holder could rely on it. A replica releases the grant of an
+/// attempt that timed out, and the same request is never granted again, so the holder needs a new one.
+async fn hold_by_one_request(
+    plan: &Plan,
+    history: &History,
+    stopped: impl Future<Output = Ending>,
+    granted: Option<&watch::Sender<u64>>,
+) -> Option<Hold> {
     let mut turn = 0;
     let sent = clock::now();
     let request = v1::AcquireRequest {
@@ -260,7 +278,8 @@ pub async fn hold(
     let op = history.begin(&plan.holder, call);
     let (token, must_renew) = match ask(plan, history, op, &request, &mut turn).await {
         Got::Granted { token, must_renew } => (token, must_renew),
-        Got::Not(outcome) => return Hold { token: 0, renewals: 0, outcome, ended_at: clock::now(), deadline: 0 },
+        Got::TakenBack => return None,
+        Got::Not(outcome) => return Some(Hold { token: 0, renewals: 0, outcome, ended_at: clock::now(), deadline: 0 }),
     };
 
     // A grant that must be renewed first does not count yet. The belief begins with the answer to that renewal.
@@ -282,7 +301,7 @@ pub async fn hold(
     let mut stopped = std::pin::pin!(stopped);
     if believes {
         believe(until);
-        if let Some(granted) = granted.as_ref() {
+        if let Some(granted) = granted {
             granted.send_replace(token);
         }
     }
@@ -317,7 +336,7 @@ pub async fn hold(
                     believe(until);
                     if !believes {
                         believes = true;
-                        if let Some(granted) = granted.as_ref() {
+                        if let Some(granted) = granted {
                             granted.send_replace(token);
                         }
                     }
@@ -344,6 +363,9 @@ pub async fn hold(
         }
     };
 
+    if !believes && outcome == Outcome::Lost(EndReason::Released) {
+        return None;
+    }
     let ended_at = clock::now();
     // A holder that only stops renewing believes until its deadline.
     if believes && outcome != Outcome::Stopped(Ending::Silence) && ended_at < until {
@@ -352,7 +374,7 @@ pub async fn hold(
     if outcome == Outcome::Stopped(Ending::Release) {
         release(plan, history, &lease, token, &mut turn).await;
     }
-    Hold { token, renewals, outcome, ended_at, deadline: until }
+    Some(Hold { token, renewals, outcome, ended_at, deadline: until })
 }
 
 async fn release(plan: &Plan, history: &History, lease: &str, token: u64, turn: &mut usize) {
