@@ -39,7 +39,10 @@ pub async fn at(round: &mut Round, point: Point) -> anyhow::Result<()> {
     let program = binaries::tenured_failpoints()?;
     // A replica that comes back must find a log that contradicts its own, and not a snapshot.
     let snapshot_log_bytes = if point.drive == Drive::Conflict { "64MiB" } else { "64KiB" };
-    let mut cluster = Cluster::prepare("storage-failpoints", Settings { snapshot_log_bytes, ..Settings::default() })?;
+    // The armed replica must lead for the whole change of the members, so a busy machine must cause no election.
+    let top = if point.drive == Drive::Change { "raft.round_trip = '200ms'" } else { "" };
+    let settings = Settings { snapshot_log_bytes, top, ..Settings::default() };
+    let mut cluster = Cluster::prepare("storage-failpoints", settings)?;
     for replica in &mut cluster.replicas {
         replica.program = Some(program.clone());
     }
@@ -295,11 +298,13 @@ impl FailpointRun<'_> {
         };
         let begun = clock::now();
         while self.lives(id, begun)? {
-            if drive == Drive::Change {
-                self.transfer(id).await;
+            if drive == Drive::Member {
+                drop(add(&others[0]).await);
+            } else if self.cluster.raft_leader().await? == id {
                 drop(add(&victim).await);
             } else {
-                drop(add(&others[0]).await);
+                // A follower would pass the change on, and then no change would be left for it to make.
+                self.transfer(id).await;
             }
             tokio::time::sleep(Duration::from_millis(50)).await;
         }
