@@ -27,6 +27,9 @@ use crate::{
 /// The longest wait for one answer before the next replica is tried.
 const ATTEMPT_TIMEOUT: Duration = Duration::from_millis(700);
 
+/// The number of times that a holder asks anew after its grant was taken back.
+const MAX_NEW_REQUESTS: usize = 10;
+
 /// The behaviour of a holder.
 #[derive(Clone, Debug)]
 pub struct Plan {
@@ -84,6 +87,8 @@ pub enum Outcome {
     Denied,
     /// The request was ended before a grant arrived.
     Ended,
+    /// A replica released the grant of an attempt that the holder had given up, before the holder could rely on it.
+    TakenBack,
     /// The holder stopped as planned.
     Stopped(Ending),
     /// The cluster ended the hold.
@@ -186,14 +191,14 @@ async fn sleep_until(at: u64) {
 }
 
 enum Got {
-    Granted { token: u64, must_renew: bool },
-    TakenBack,
+    Granted { token: u64, must_renew: bool, is_repeat: bool },
     Not(Outcome),
 }
 
 /// Sends one request again and again until it is answered. All attempts are one operation.
 async fn ask(plan: &Plan, history: &History, op: u64, request: &v1::AcquireRequest, turn: &mut usize) -> Got {
     let longest = plan.wait_ms.map_or(ATTEMPT_TIMEOUT, |ms| ATTEMPT_TIMEOUT + Duration::from_millis(ms));
+    let mut is_repeat = false;
     loop {
         let api = &plan.replicas[*turn % plan.replicas.len()];
         let mut queued = false;
@@ -208,10 +213,12 @@ async fn ask(plan: &Plan, history: &History, op: u64, request: &v1::AcquireReque
                     Acquired::Decided(outcome) => {
                         let got = match &outcome {
                             Answer::Granted { lease, must_renew, .. } => {
-                                Got::Granted { token: lease.token, must_renew: *must_renew }
+                                Got::Granted { token: lease.token, must_renew: *must_renew, is_repeat }
                             }
                             Answer::Denied { .. } => Got::Not(Outcome::Denied),
-                            Answer::Ended { reason: EndReason::Released, .. } => Got::TakenBack,
+                            Answer::Ended { token: 1.., reason: EndReason::Released } if is_repeat => {
+                                Got::Not(Outcome::TakenBack)
+                            }
                             _ => Got::Not(Outcome::Ended),
                         };
                         history.end(op, outcome);
@@ -230,6 +237,7 @@ async fn ask(plan: &Plan, history: &History, op: u64, request: &v1::AcquireReque
         if queued {
             history.record(HistoryEvent::Detached { op });
         }
+        is_repeat = true;
         *turn += 1;
         tokio::time::sleep(Duration::from_millis(5)).await;
     }
@@ -243,21 +251,23 @@ pub async fn hold(
     granted: Option<watch::Sender<u64>>,
 ) -> Hold {
     let mut stopped = std::pin::pin!(stopped);
+    let mut new_requests = 0;
     loop {
-        if let Some(hold) = hold_by_one_request(plan, history, stopped.as_mut(), granted.as_ref()).await {
+        let hold = hold_by_one_request(plan, history, stopped.as_mut(), granted.as_ref()).await;
+        // A request whose grant was taken back is never granted again, so the holder needs a new one.
+        if hold.outcome != Outcome::TakenBack || new_requests == MAX_NEW_REQUESTS {
             return hold;
         }
+        new_requests += 1;
     }
 }
 
-/// Returns `None` if the grant was taken back before the holder could rely on it. A replica releases the grant of an
-/// attempt that timed out, and the same request is never granted again, so the holder needs a new one.
 async fn hold_by_one_request(
     plan: &Plan,
     history: &History,
     stopped: impl Future<Output = Ending>,
     granted: Option<&watch::Sender<u64>>,
-) -> Option<Hold> {
+) -> Hold {
     let mut turn = 0;
     let sent = clock::now();
     let request = v1::AcquireRequest {
@@ -276,10 +286,9 @@ async fn hold_by_one_request(
         reclaim: false,
     };
     let op = history.begin(&plan.holder, call);
-    let (token, must_renew) = match ask(plan, history, op, &request, &mut turn).await {
-        Got::Granted { token, must_renew } => (token, must_renew),
-        Got::TakenBack => return None,
-        Got::Not(outcome) => return Some(Hold { token: 0, renewals: 0, outcome, ended_at: clock::now(), deadline: 0 }),
+    let (token, must_renew, is_repeat) = match ask(plan, history, op, &request, &mut turn).await {
+        Got::Granted { token, must_renew, is_repeat } => (token, must_renew, is_repeat),
+        Got::Not(outcome) => return Hold { token: 0, renewals: 0, outcome, ended_at: clock::now(), deadline: 0 },
     };
 
     // A grant that must be renewed first does not count yet. The belief begins with the answer to that renewal.
@@ -344,7 +353,8 @@ async fn hold_by_one_request(
                 }
                 Answer::Lost { reason, holder } => {
                     history.end(op, Answer::Lost { reason, holder });
-                    break Outcome::Lost(reason);
+                    let is_taken_back = is_repeat && !believes && reason == EndReason::Released;
+                    break if is_taken_back { Outcome::TakenBack } else { Outcome::Lost(reason) };
                 }
                 broken => {
                     history.end(op, broken);
@@ -363,9 +373,6 @@ async fn hold_by_one_request(
         }
     };
 
-    if !believes && outcome == Outcome::Lost(EndReason::Released) {
-        return None;
-    }
     let ended_at = clock::now();
     // A holder that only stops renewing believes until its deadline.
     if believes && outcome != Outcome::Stopped(Ending::Silence) && ended_at < until {
@@ -374,7 +381,7 @@ async fn hold_by_one_request(
     if outcome == Outcome::Stopped(Ending::Release) {
         release(plan, history, &lease, token, &mut turn).await;
     }
-    Some(Hold { token, renewals, outcome, ended_at, deadline: until })
+    Hold { token, renewals, outcome, ended_at, deadline: until }
 }
 
 async fn release(plan: &Plan, history: &History, lease: &str, token: u64, turn: &mut usize) {

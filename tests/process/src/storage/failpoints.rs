@@ -39,7 +39,7 @@ pub async fn at(round: &mut Round, point: Point) -> anyhow::Result<()> {
     let program = binaries::tenured_failpoints()?;
     // A replica that comes back must find a log that contradicts its own, and not a snapshot.
     let snapshot_log_bytes = if point.drive == Drive::Conflict { "64MiB" } else { "64KiB" };
-    // The armed replica must lead for the whole change of the members, so a busy machine must cause no election.
+    // The armed replica must lead for the whole change of the members, so followers wait longer before they campaign.
     let top = if point.drive == Drive::Change { "raft.round_trip = '200ms'" } else { "" };
     let settings = Settings { snapshot_log_bytes, top, ..Settings::default() };
     let mut cluster = Cluster::prepare("storage-failpoints", settings)?;
