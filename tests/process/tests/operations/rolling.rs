@@ -4,7 +4,7 @@
 use std::sync::Arc;
 
 use anyhow::{Context as _, bail, ensure};
-use futures::future::join_all;
+use futures::{StreamExt as _, TryStreamExt as _, stream};
 use serde_json::{Value, json};
 use tenure_client::Client;
 use tenure_tests::{
@@ -25,6 +25,12 @@ use crate::{
 
 /// The duration of the holds, which no slow election outlasts.
 const DURATION_MS: u64 = 15_000;
+
+/// A timing under which a busy machine causes few elections, in settings that every release knows.
+const PATIENT: &str = "raft = { election_min = '600ms', election_max = '1200ms' }";
+
+/// The number of clusters that roll at a time. The programs of the releases are not optimised, and need much CPU.
+const ROLLS_AT_A_TIME: usize = 2;
 
 /// The first cluster version with subleases and yields.
 const FIRST_WITH_SHARING: u32 = 7;
@@ -183,7 +189,8 @@ async fn wait_for(name: String, endpoints: Vec<String>) -> anyhow::Result<()> {
 }
 
 async fn roll_from(release: Release) -> anyhow::Result<()> {
-    let mut cluster = Cluster::prepare("rolling", Settings { snapshot_log_bytes: "64KiB", ..Settings::default() })?;
+    let settings = Settings { top: PATIENT, snapshot_log_bytes: "64KiB", ..Settings::default() };
+    let mut cluster = Cluster::prepare("rolling", settings)?;
     cluster.replicas.iter_mut().try_for_each(|replica| releases::install(replica, Some(&release)))?;
     cluster.start_all().await?;
     let history = Arc::new(History::of("rolling"));
@@ -266,5 +273,5 @@ async fn roll_from(release: Release) -> anyhow::Result<()> {
 async fn cluster_rolls_from_every_release_under_every_raft_leader_and_loses_no_lease() -> anyhow::Result<()> {
     let roll =
         async |release: Release| roll_from(release.clone()).await.with_context(|| format!("from {}", release.name()));
-    join_all(releases::all()?.into_iter().map(roll)).await.into_iter().collect()
+    stream::iter(releases::all()?).map(roll).buffer_unordered(ROLLS_AT_A_TIME).try_collect().await
 }
