@@ -100,6 +100,7 @@ async fn catching_up_begins_with_a_first_run_that_nobody_has_completed() -> anyh
 
 /// lukas-krecan/ShedLock#6.
 #[tokio::test]
+#[ignore = "needs libfaketime: .ci/run tools"]
 async fn late_machine_does_not_run_a_short_job_again() -> anyhow::Result<()> {
     let cluster = alone("cli-cron-late").await?;
     let early = runner(&cluster, "@every 1s", "job", "", None)?;
@@ -118,6 +119,7 @@ async fn late_machine_does_not_run_a_short_job_again() -> anyhow::Result<()> {
 }
 
 #[tokio::test]
+#[ignore = "needs libfaketime: .ci/run tools"]
 async fn wrong_clock_uses_no_runs_up_and_is_followed_when_it_is_set() -> anyhow::Result<()> {
     let cluster = alone("cli-cron-clock").await?;
     let faked = Faketime::new(cluster.dir(), "wrong")?;
@@ -174,6 +176,7 @@ async fn election_and_outage_repeat_no_run_and_lose_none() -> anyhow::Result<()>
 
 /// temporalio/temporal#8205, robfig/cron#541 and spring-projects/spring-framework#36859.
 #[tokio::test]
+#[ignore = "needs libfaketime: .ci/run tools"]
 async fn local_time_that_does_not_exist_runs_at_the_end_of_the_gap() -> anyhow::Result<()> {
     /// 2025-03-30T01:00:00Z, when the clocks of Berlin went from 02:00 to 03:00.
     const CHANGE: i64 = 1_743_296_400;
