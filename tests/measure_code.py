@@ -1,9 +1,8 @@
 #!/usr/bin/env python3
-"""Measures how readable the source is, crate by crate, and names what exceeds the limits below.
+"""Measures the files of each crate, and names those that are too long, or that use each other across folders.
 
-    python3 tests/measure_code.py             prints a table for each measure
-    python3 tests/measure_code.py --list DIR  lists every doc comment in DIR that begins with a fragment
-    python3 tests/measure_code.py --check     also exits with 1 if a limit is exceeded, as CI wants it
+    python3 tests/measure_code.py          prints a table, and the findings
+    python3 tests/measure_code.py --check  also exits with 1 if there is a finding, as CI wants it
 
 It needs nothing but Python 3.9 and git.
 """
@@ -15,29 +14,10 @@ import sys
 from collections import defaultdict
 from pathlib import Path
 
-# Limits, per crate where a crate has its own figure.
-MAX_FRAGMENTS = 0.02  # Share of doc comments that begin with a preposition, a conjunction or a participle.
-MAX_QUESTIONS = 0.02  # Share of doc comments that begin with a question word.
 MAX_FILE_LINES = 600
-MAX_LONG_FUNCTIONS = 20  # Functions over LONG_FUNCTION lines, in the crates that are shipped.
-LONG_FUNCTION = 60
-SHIPPED = ["proto", "names", "text", "lease", "kube", "gateway", "console", "server", "client", "cli"]
 
 ROOT = Path(__file__).resolve().parent.parent
 CRATES = ["proto", "names", "text", "lease", "kube", "gateway", "console", "server", "client", "cli", "bench", "tests/checker", "tests/fuzz", "tests/launch", "tests/model", "tests/process", "tests/sim", "tests/users"]
-
-PREPOSITIONS = set(
-    "about above across after against along also although among and around as at because before behind below beneath beside besides between beyond but by "
-    "despite down during except for from if in inside into like near of off on once only onto or out outside over past per since so than though through "
-    "throughout till to toward towards under unless until up upon via while with within without".split()
-)
-QUESTIONS = set("how what whatever when where whether which whichever who whoever whom whose why".split())
-IRREGULAR = set("bound built done drawn found given gone heard held kept known left lost made meant seen sent shown taken told written".split())
-# Words that end like participles and are none, or that begin a noun phrase.
-NOUNS = set(
-    "anything bed embedded encoding everything feed finding heading king listing meaning need nothing ping reading red ring seed setting something speed "
-    "spelling spring string thing timing warning".split()
-)
 
 
 def sources():
@@ -52,47 +32,6 @@ def sources():
             if crate:
                 found[crate].append(name)
     return found
-
-
-def doc_comments(text):
-    """Yields the line number and the first line of every doc comment."""
-    before = False
-    for number, line in enumerate(text.splitlines(), 1):
-        comment = re.match(r"\s*//[/!] ?(.*)", line)
-        if comment and not before and comment.group(1).strip():
-            yield number, comment.group(1).strip()
-        before = bool(comment)
-
-
-def fault(comment):
-    """Returns "fragment" or "question" if the comment begins as no sentence does."""
-    word = re.match(r"[`\[(*]*([A-Za-z']+)(?:-\w+)*(.?)", comment)
-    if not word or comment.startswith("`"):
-        return None
-    first = word.group(1).lower()
-    if first in QUESTIONS:
-        return "question"
-    participle = re.fullmatch(r"\w{2,}(ed|ing)", first) and first not in NOUNS
-    if first in PREPOSITIONS or first in IRREGULAR or participle:
-        return "fragment"
-    return None
-
-
-def functions(text):
-    """Yields the name and the length of every function, by the indentation that rustfmt gives."""
-    lines = text.splitlines()
-    for start, line in enumerate(lines):
-        head = re.match(r"(\s*)(?:pub(?:\([^)]*\))? )?(?:const |async |unsafe |extern \"C\" )*fn (\w+)", line)
-        if not head:
-            continue
-        for end in range(start, len(lines)):
-            if lines[end].startswith(head.group(1) + "}"):
-                yield head.group(2), end - start + 1
-                break
-            if lines[end].startswith(head.group(1) + ")") and lines[end].endswith(";"):
-                break  # A method of a trait has no body.
-            if end == start and line.rstrip().endswith((";", "}")):
-                break
 
 
 def without_tests(text):
@@ -216,33 +155,11 @@ class Modules:
 def main():
     sys.setrecursionlimit(10_000)
     found, broken = sources(), []
-    if "--list" in sys.argv:
-        folder = sys.argv[sys.argv.index("--list") + 1].strip("/")
-        for name in (name for names in found.values() for name in names if name.startswith(folder + "/")):
-            for number, comment in doc_comments((ROOT / name).read_text()):
-                if fault(comment):
-                    print(f"{name}:{number}: {comment}")
-        return 0
-
-    print("crate           files  median  largest  long functions  doc comments  fragments  questions")
-    long_functions = 0
+    print("crate           files  median  largest")
     for crate in CRATES:
-        texts = {name: (ROOT / name).read_text() for name in found[crate]}
-        lines = {name: text.count("\n") for name, text in texts.items()}
-        comments = [comment for text in texts.values() for _, comment in doc_comments(text)]
-        faults = [fault(comment) for comment in comments]
-        fragments, questions = (faults.count(kind) / max(1, len(comments)) for kind in ("fragment", "question"))
-        long = [name for text in texts.values() for name, length in functions(text) if length > LONG_FUNCTION]
-        long_functions += len(long) if crate in SHIPPED else 0
-        print(
-            f"{crate:<14}{len(texts):>7}{statistics.median(lines.values()):>8.0f}{max(lines.values()):>9}{len(long):>16}"
-            f"{len(comments):>14}{fragments:>11.1%}{questions:>11.1%}"
-        )
-        if fragments > MAX_FRAGMENTS or questions > MAX_QUESTIONS:
-            broken.append(f"{crate}: too many doc comments are no sentences; see --list {crate}")
+        lines = {name: (ROOT / name).read_text().count("\n") for name in found[crate]}
+        print(f"{crate:<14}{len(lines):>7}{statistics.median(lines.values()):>8.0f}{max(lines.values()):>9}")
         broken += [f"{name} has {count} lines; the limit is {MAX_FILE_LINES}" for name, count in lines.items() if count > MAX_FILE_LINES]
-    if long_functions > MAX_LONG_FUNCTIONS:
-        broken.append(f"{long_functions} functions of the shipped crates have more than {LONG_FUNCTION} lines; the limit is {MAX_LONG_FUNCTIONS}")
 
     for crate in CRATES:
         for circle in Modules(crate, found[crate]).circles():
