@@ -7,7 +7,12 @@ use std::{path::Path, process::Command, sync::OnceLock};
 
 use anyhow::{Context as _, bail, ensure};
 
-use crate::plan::Work;
+use crate::{
+    durability::{CANDIDACY, COMMIT, ELECTION, INSTALL, PURGE},
+    plan::Work,
+    reversions::REVERSION,
+    run_state::RunState,
+};
 
 /// The environment of a build that contains the mistakes.
 pub(crate) const BUILD_WITH: &str = "RUSTFLAGS=\"--cfg tenure_bugs\"";
@@ -15,6 +20,8 @@ pub(crate) const BUILD_WITH: &str = "RUSTFLAGS=\"--cfg tenure_bugs\"";
 /// A mistake, and the test that must find it.
 pub(crate) struct Bug {
     pub(crate) name: &'static str,
+    /// The guarantee of `docs/guarantees.md` that it breaks, or `-`.
+    pub(crate) guarantee: &'static str,
     /// A short description. The comment at the place of the mistake says more.
     pub(crate) what: &'static str,
     pub(crate) found_by: FoundBy,
@@ -25,87 +32,92 @@ pub(crate) struct Bug {
 pub(crate) enum FoundBy {
     /// The simulation, within this number of the seeds whose users do this work.
     Seeds(Work, u64),
+    /// These rules of the simulation, all in one run, and in at `least` so many `of` so many seeds. No other violation
+    /// counts, so that each of the rules is seen to work.
+    Rules { rules: &'static [&'static str], least: u64, of: u64 },
     /// A test of the lease table, which must fail. Some mistakes show rarely or never in a whole cluster.
     LeaseTest(&'static str),
 }
 
 macro_rules! bugs {
-    ($($name:tt $what:literal $found_by:expr;)*) => {
+    ($($name:tt $guarantee:literal $what:literal $found_by:expr;)*) => {
         /// All mistakes, in the order of the search.
-        pub(crate) const BUGS: &[Bug] = &[$(Bug { name: $name, what: $what, found_by: $found_by }),*];
+        pub(crate) const BUGS: &[Bug] = &[$(Bug { name: $name, guarantee: $guarantee, what: $what, found_by: $found_by }),*];
     };
 }
 
-use FoundBy::{LeaseTest, Seeds};
+use FoundBy::{LeaseTest, Rules, Seeds};
 use Work::{Plain, Shards, Terms};
 
 bugs! {
-    "bug_vote_unsynced" "a vote is answered before it is on disk" Seeds(Plain, 60);
-    "bug_ack_unsynced" "an entry is acknowledged before it is on disk" Seeds(Plain, 60);
-    "bug_mark_after_failed_write" "a log is marked as synced after a write to it has failed" Seeds(Plain, 60);
-    "bug_snapshot_unsynced" "a snapshot is renamed before it is on disk" Seeds(Plain, 60);
-    "bug_former_term" "an entry counts under a raft leader that did not stamp it" LeaseTest("entries::inert_entry_changes_nothing_not_even_the_clock");
-    "bug_expiry_without_term" "a deposed raft leader ends a hold that its successor renewed" Seeds(Plain, 60);
-    "bug_leader_clock" "deadlines are instants of the raft leader's own clock" Seeds(Plain, 60);
-    "bug_clock_in_outage" "the lease clock runs while nothing can be committed" Seeds(Plain, 60);
-    "bug_clock_catches_up" "the lease clock follows a clock that is slewed forward after it has fallen behind" Seeds(Plain, 60);
-    "bug_deadlines_reset" "a new raft leader gives every hold its full time again" Seeds(Plain, 60);
-    "bug_expiry_first" "an entry expires holds before it applies its renewals" Seeds(Plain, 60);
-    "bug_expiry_at_deadline" "a hold ends at its deadline, not after it" Seeds(Plain, 60);
-    "bug_renewal_shortens" "a renewal with a shorter duration shortens the hold" Seeds(Plain, 60);
-    "bug_tokens_reset" "a restored table has forgotten its largest numbers" Seeds(Plain, 60);
-    "bug_requests_forgotten" "snapshots leave out the ended requests" Seeds(Plain, 60);
-    "bug_waiters_forgotten" "snapshots leave out the queues" Seeds(Plain, 60);
-    "bug_granted_twice" "a request whose grant has ended is granted again" Seeds(Plain, 60);
-    "bug_no_floor" "a numbered request whose hold was forgotten early is granted again" Seeds(Plain, 60);
-    "bug_valid_since_first_attempt" "the validity of a grant counts from an earlier attempt than the one that it answers" Seeds(Plain, 60);
-    "bug_detach_ends_hold" "the end of an old stream ends a grant on which its waiter relies" Seeds(Plain, 60);
-    "bug_detached_granted" "a lease is granted to a waiter that is disconnected" Seeds(Plain, 60);
-    "bug_last_first" "the last waiter is granted first" Seeds(Plain, 60);
-    "bug_wait_never_ends" "a lease is granted to a waiter whose wait is over" Seeds(Plain, 60);
-    "bug_stale_release" "an old token releases the present hold" Seeds(Plain, 60);
-    "bug_stale_revoke" "an old token revokes the present hold" LeaseTest("revoke_and_data::revocation_hands_over_and_its_repeat_spares_the_next_holder");
-    "bug_late_data" "holder data that arrives late replaces newer data" LeaseTest("revoke_and_data::late_data_never_replaces_newer_data_of_its_hold");
-    "bug_gives_back_renewed" "a broken stream gives back a hold that was renewed" Seeds(Plain, 60);
-    "bug_any_principal" "whoever knows a token may use it" Seeds(Plain, 60);
-    "bug_write_retried" "an edit without an answer is sent again" Seeds(Plain, 60);
-    "bug_replaces_changed" "a replace overwrites what its sender has not read" Seeds(Plain, 60);
-    "bug_replace_takes_over" "a replace takes a lease from its holder" Seeds(Plain, 60);
-    "bug_read_local" "a replica answers reads from its own state, however old" Seeds(Plain, 60);
-    "bug_read_deposed" "a raft leader answers reads without asking a quorum" Seeds(Plain, 60);
-    "bug_watch_drops" "events that do not fit into a watcher's queue are left out" Seeds(Plain, 60);
-    "bug_watch_misses_snapshot" "changes that came in a snapshot are not shown to watchers" Seeds(Plain, 60);
-    "bug_resume_skips_one" "a watch resumes one change too late" Seeds(Plain, 60);
-    "bug_counts_from_answer" "the SDK counts from the answer, not from the send" Seeds(Plain, 60);
-    "bug_holds_past_deadline" "the SDK ignores its deadline and holds until the cluster refuses a renewal" Seeds(Plain, 60);
-    "bug_believes_unclaimed" "the SDK relies on a grant from the queue before it has renewed it" Seeds(Plain, 60);
-    "bug_retry_is_another_request" "the SDK gives each attempt a request id of its own" Seeds(Plain, 60);
-    "bug_writer_beside_readers" "the placeholder ends with the first sublease that ends" Seeds(Terms, 20);
-    "bug_own_limit_only" "the limits of the present holders are ignored" Seeds(Terms, 20);
-    "bug_sublease_granted_twice" "a repeated request gets a second sublease" Seeds(Terms, 20);
-    "bug_reader_overtakes" "a new share that fits passes attached waiters" Seeds(Terms, 20);
-    "bug_next_not_woken" "nothing is settled when a waiter leaves" Seeds(Terms, 20);
-    "bug_renews_after_yield" "a hold is renewed after its yield time" Seeds(Terms, 20);
-    "bug_yield_shortens" "a yield sets the deadline to the yield time" Seeds(Terms, 20);
-    "bug_yields_without_consent" "a waiter preempts a holder that has named no drain time" Seeds(Terms, 20);
-    "bug_acquire_all_unsorted" "the SDK acquires several leases in the order of its caller" Seeds(Terms, 20);
-    "bug_acquire_all_keeps_part" "the SDK keeps a part of several leases when its call fails" Seeds(Terms, 20);
-    "bug_uneven_shards" "a worker that has one shard more than its part never yields" Seeds(Shards, 20);
-    "bug_join_moves_all" "a join makes workers yield shards that they get back" Seeds(Shards, 20);
-    "bug_shard_not_yielded_but_taken" "a shard that must move is revoked" Seeds(Shards, 20);
-    "bug_reclaim_shortens" "a reclaim does not inherit the deadline" Seeds(Shards, 20);
-    "bug_reclaim_given_back" "a reclaim that nobody has received frees the lease" Seeds(Shards, 20);
-    "bug_grant_uses_run_up" "a grant marks its due time as done" Seeds(Shards, 20);
-    "bug_done_run_granted" "standbys stay in the queue when their due time is done" Seeds(Shards, 20);
-    "bug_done_until_forgotten" "snapshots leave out which due time is done" Seeds(Shards, 20);
-    "bug_next_of_old_schedule" "a runner that has missed a change of the schedule writes the next run" LeaseTest("jobs::runner_that_has_missed_a_change_of_the_schedule_writes_nothing");
-    "bug_pause_made_up" "the due times of a pause are granted after it" LeaseTest("jobs::pause_grants_no_due_time_to_any_runner_and_makes_none_up");
-    "bug_begun_run_dropped" "a runner moves past a run that has begun" Seeds(Shards, 20);
-    "bug_failure_not_counted" "a failure counts as a success" Seeds(Shards, 20);
-    "bug_hung_run_is_healthy" "a job is never overdue while a run holds it" Seeds(Shards, 20);
-    "bug_failing_shard_stays" "a shard that has failed goes to its worker again at once" Seeds(Shards, 20);
-    "bug_dead_group_forgotten" "a group is not missed when its last worker has died" LeaseTest("healing::group_is_missed_unless_its_last_worker_has_left");
-    "bug_results_before_version" "a table of version 7 takes up the rules of version 8" LeaseTest("healing::table_of_version_7_grants_a_failed_shard_again_at_once_and_keeps_nothing_of_it");
+    "bug_vote_unsynced" "G5" "a vote is answered before it is on disk" Rules { rules: &[CANDIDACY, ELECTION], least: 1, of: 20 };
+    "bug_ack_unsynced" "G5" "an entry is acknowledged before it is on disk" Rules { rules: &[COMMIT], least: 10, of: 20 };
+    "bug_tail_dropped" "G5" "a replica that starts drops the entries that it does not know to be committed" Rules { rules: &[REVERSION], least: 1, of: 20 };
+    "bug_mark_after_failed_write" "G5" "a log is marked as synced after a write to it has failed" Seeds(Plain, 60);
+    "bug_snapshot_unsynced" "G5" "a snapshot is renamed before it is on disk" Rules { rules: &[PURGE], least: 1, of: 20 };
+    "bug_install_unsynced" "G5" "a received snapshot is installed before it is on disk" Rules { rules: &[INSTALL], least: 1, of: 20 };
+    "bug_former_term" "G1" "an entry counts under a raft leader that did not stamp it" LeaseTest("entries::inert_entry_changes_nothing_not_even_the_clock");
+    "bug_expiry_without_term" "G3" "a deposed raft leader ends a hold that its successor renewed" Seeds(Plain, 60);
+    "bug_leader_clock" "G3" "deadlines are instants of the raft leader's own clock" Seeds(Plain, 60);
+    "bug_clock_in_outage" "G4" "the lease clock runs while nothing can be committed" Seeds(Plain, 60);
+    "bug_clock_catches_up" "G3" "the lease clock follows a clock that is slewed forward after it has fallen behind" Seeds(Plain, 60);
+    "bug_deadlines_reset" "G4" "a new raft leader gives every hold its full time again" Seeds(Plain, 60);
+    "bug_expiry_first" "G3" "an entry expires holds before it applies its renewals" Seeds(Plain, 60);
+    "bug_expiry_at_deadline" "G3" "a hold ends at its deadline, not after it" Seeds(Plain, 60);
+    "bug_renewal_shortens" "G3" "a renewal with a shorter duration shortens the hold" Seeds(Plain, 60);
+    "bug_tokens_reset" "G2" "a restored table has forgotten its largest numbers" Seeds(Plain, 60);
+    "bug_requests_forgotten" "G9" "snapshots leave out the ended requests" Seeds(Plain, 60);
+    "bug_waiters_forgotten" "G8" "snapshots leave out the queues" Seeds(Plain, 60);
+    "bug_granted_twice" "G9" "a request whose grant has ended is granted again" Seeds(Plain, 60);
+    "bug_no_floor" "G9" "a numbered request whose hold was forgotten early is granted again" Seeds(Plain, 60);
+    "bug_valid_since_first_attempt" "G3" "the validity of a grant counts from an earlier attempt than the one that it answers" Seeds(Plain, 60);
+    "bug_detach_ends_hold" "G3" "the end of an old stream ends a grant on which its waiter relies" Seeds(Plain, 60);
+    "bug_detached_granted" "G8" "a lease is granted to a waiter that is disconnected" Seeds(Plain, 60);
+    "bug_last_first" "G8" "the last waiter is granted first" Seeds(Plain, 60);
+    "bug_wait_never_ends" "G8" "a lease is granted to a waiter whose wait is over" Seeds(Plain, 60);
+    "bug_stale_release" "G1" "an old token releases the present hold" Seeds(Plain, 60);
+    "bug_stale_revoke" "G1" "an old token revokes the present hold" LeaseTest("revoke_and_data::revocation_hands_over_and_its_repeat_spares_the_next_holder");
+    "bug_late_data" "-" "holder data that arrives late replaces newer data" LeaseTest("revoke_and_data::late_data_never_replaces_newer_data_of_its_hold");
+    "bug_gives_back_renewed" "G3" "a broken stream gives back a hold that was renewed" Seeds(Plain, 60);
+    "bug_any_principal" "-" "whoever knows a token may use it" Seeds(Plain, 60);
+    "bug_write_retried" "-" "an edit without an answer is sent again" Seeds(Plain, 60);
+    "bug_replaces_changed" "-" "a replace overwrites what its sender has not read" Seeds(Plain, 60);
+    "bug_replace_takes_over" "G1" "a replace takes a lease from its holder" Seeds(Plain, 60);
+    "bug_read_local" "G6" "a replica answers reads from its own state, however old" Seeds(Plain, 60);
+    "bug_read_deposed" "G6" "a raft leader answers reads without asking a quorum" Seeds(Plain, 60);
+    "bug_watch_drops" "G7" "events that do not fit into a watcher's queue are left out" Seeds(Plain, 60);
+    "bug_watch_misses_snapshot" "G7" "changes that came in a snapshot are not shown to watchers" Seeds(Plain, 60);
+    "bug_resume_skips_one" "G7" "a watch resumes one change too late" Seeds(Plain, 60);
+    "bug_counts_from_answer" "G3" "the SDK counts from the answer, not from the send" Seeds(Plain, 60);
+    "bug_holds_past_deadline" "G3" "the SDK ignores its deadline and holds until the cluster refuses a renewal" Seeds(Plain, 60);
+    "bug_believes_unclaimed" "G3" "the SDK relies on a grant from the queue before it has renewed it" Seeds(Plain, 60);
+    "bug_retry_is_another_request" "G9" "the SDK gives each attempt a request id of its own" Seeds(Plain, 60);
+    "bug_writer_beside_readers" "G11" "the placeholder ends with the first sublease that ends" Seeds(Terms, 20);
+    "bug_own_limit_only" "G11" "the limits of the present holders are ignored" Seeds(Terms, 20);
+    "bug_sublease_granted_twice" "G9" "a repeated request gets a second sublease" Seeds(Terms, 20);
+    "bug_reader_overtakes" "G8" "a new share that fits passes attached waiters" Seeds(Terms, 20);
+    "bug_next_not_woken" "G8" "nothing is settled when a waiter leaves" Seeds(Terms, 20);
+    "bug_renews_after_yield" "G12" "a hold is renewed after its yield time" Seeds(Terms, 20);
+    "bug_yield_shortens" "G12" "a yield sets the deadline to the yield time" Seeds(Terms, 20);
+    "bug_yields_without_consent" "G12" "a waiter preempts a holder that has named no drain time" Seeds(Terms, 20);
+    "bug_acquire_all_unsorted" "G13" "the SDK acquires several leases in the order of its caller" Seeds(Terms, 20);
+    "bug_acquire_all_keeps_part" "G13" "the SDK keeps a part of several leases when its call fails" Seeds(Terms, 20);
+    "bug_uneven_shards" "G14" "a worker that has one shard more than its part never yields" Seeds(Shards, 20);
+    "bug_join_moves_all" "G14" "a join makes workers yield shards that they get back" Seeds(Shards, 20);
+    "bug_shard_not_yielded_but_taken" "G14" "a shard that must move is revoked" Seeds(Shards, 20);
+    "bug_reclaim_shortens" "G3" "a reclaim does not inherit the deadline" Seeds(Shards, 20);
+    "bug_reclaim_given_back" "G3" "a reclaim that nobody has received frees the lease" Seeds(Shards, 20);
+    "bug_grant_uses_run_up" "G15" "a grant marks its due time as done" Seeds(Shards, 20);
+    "bug_done_run_granted" "G15" "standbys stay in the queue when their due time is done" Seeds(Shards, 20);
+    "bug_done_until_forgotten" "G15" "snapshots leave out which due time is done" Seeds(Shards, 20);
+    "bug_next_of_old_schedule" "G16" "a runner that has missed a change of the schedule writes the next run" LeaseTest("jobs::runner_that_has_missed_a_change_of_the_schedule_writes_nothing");
+    "bug_pause_made_up" "G16" "the due times of a pause are granted after it" LeaseTest("jobs::pause_grants_no_due_time_to_any_runner_and_makes_none_up");
+    "bug_begun_run_dropped" "G16" "a runner moves past a run that has begun" Seeds(Shards, 20);
+    "bug_failure_not_counted" "G16" "a failure counts as a success" Seeds(Shards, 20);
+    "bug_hung_run_is_healthy" "G16" "a job is never overdue while a run holds it" Seeds(Shards, 20);
+    "bug_failing_shard_stays" "G17" "a shard that has failed goes to its worker again at once" Seeds(Shards, 20);
+    "bug_dead_group_forgotten" "G17" "a group is not missed when its last worker has died" LeaseTest("healing::group_is_missed_unless_its_last_worker_has_left");
+    "bug_results_before_version" "-" "a table of version 7 takes up the rules of version 8" LeaseTest("healing::table_of_version_7_grants_a_failed_shard_again_at_once_and_keeps_nothing_of_it");
 }
 
 static CHOSEN: OnceLock<&'static Bug> = OnceLock::new();
@@ -129,9 +141,24 @@ pub(crate) fn choose(name: &str) -> anyhow::Result<()> {
     Ok(())
 }
 
-/// Tells whether this process makes a mistake.
-pub(crate) fn is_chosen() -> bool {
-    CHOSEN.get().is_some()
+/// Tells whether this process makes a mistake, and the run has found it.
+pub(crate) fn is_found(run: &RunState) -> bool {
+    CHOSEN.get().is_some_and(|bug| match bug.found_by {
+        Rules { rules, .. } => rules.iter().all(|rule| run.has_broken(rule)),
+        Seeds(..) | LeaseTest(_) => run.is_violated(),
+    })
+}
+
+/// Returns the mistakes that have one of these names or break one of these guarantees. No word selects all.
+///
+/// # Errors
+/// A word selects nothing.
+pub(crate) fn selected(words: &[String]) -> anyhow::Result<Vec<&'static Bug>> {
+    let selects = |word: &String, bug: &Bug| word == bug.name || word == bug.guarantee;
+    for word in words {
+        ensure!(BUGS.iter().any(|bug| selects(word, bug)), "{word} is neither a bug nor the guarantee of one");
+    }
+    Ok(BUGS.iter().filter(|bug| words.is_empty() || words.iter().any(|word| selects(word, bug))).collect())
 }
 
 /// Passes the chosen mistake on to another run.

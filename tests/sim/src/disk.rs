@@ -19,6 +19,8 @@ use rand::{Rng as _, SeedableRng as _, rngs::StdRng};
 use tenure_server::disk::{Disk, Expected, NewFile, OpenedLog};
 use tokio::time::sleep;
 
+use crate::durability::Durability;
+
 /// The disk of one machine.
 #[derive(Clone)]
 pub(crate) struct SimDisk {
@@ -28,6 +30,7 @@ pub(crate) struct SimDisk {
 struct State {
     /// The node id of its replica.
     node: u64,
+    durability: Arc<Durability>,
     rng: StdRng,
     files: BTreeMap<u64, Inode>,
     next: u64,
@@ -102,9 +105,10 @@ pub(crate) struct Loss {
 }
 
 impl SimDisk {
-    pub(crate) fn new(node: u64, seed: u64, slowest_sync: Duration) -> Self {
+    pub(crate) fn new(node: u64, seed: u64, slowest_sync: Duration, durability: Arc<Durability>) -> Self {
         let state = State {
             node,
+            durability,
             rng: StdRng::seed_from_u64(seed),
             files: BTreeMap::new(),
             next: 0,
@@ -147,6 +151,11 @@ impl SimDisk {
         if let Watched::Voted(candidate) = self.state.lock().vote { Some(candidate) } else { None }
     }
 
+    /// Returns the last entry of the newest snapshot that would survive any crash.
+    pub(crate) fn durable_snapshot(&self) -> Option<u64> {
+        self.state.lock().durable_snapshot()
+    }
+
     /// Cuts the power. A random part of the data that was not synced survives.
     pub(crate) fn crash(&self) -> Loss {
         self.lose(false)
@@ -169,7 +178,7 @@ impl SimDisk {
         let pending = state.log.pending();
         let kept = if all { 0 } else { state.rng.random_range(0..=pending) };
         loss.records = pending - kept;
-        state.log.keep(kept);
+        state.keep_pending(kept);
         // Either all of the latest renames are durable, or none.
         if state.rng.random_bool(0.5) {
             state.names = state.durable_names.clone();
@@ -234,6 +243,13 @@ impl State {
             Some(failure) => Err(io::Error::other(format!("the disk failed: {}", failure.name()))),
             None => Ok(()),
         }
+    }
+
+    /// See [`SimDisk::durable_snapshot`]. Both the name `<index>-<term>.snap` and the content must be synced.
+    fn durable_snapshot(&self) -> Option<u64> {
+        let is_synced = |id: &u64| self.files.get(id).is_some_and(|file| file.synced.as_ref() == Some(&file.data));
+        let index = |path: &Path| path.file_name()?.to_str()?.strip_suffix(".snap")?.split_once('-')?.0.parse().ok();
+        self.durable_names.iter().filter(|(_, id)| is_synced(id)).filter_map(|(path, _)| index(path)).max()
     }
 
     fn inode(&self, path: &Path) -> io::Result<&Inode> {

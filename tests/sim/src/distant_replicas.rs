@@ -11,6 +11,7 @@ use crate::{
     panics,
     plan::{Clocks, Plan},
     replica::Machine,
+    reversions,
     run_state::RunState,
     trace::Trace,
     users::{NAMESPACE, UserMachine},
@@ -56,6 +57,7 @@ pub(crate) fn run(one_way: Duration, fits: bool) -> anyhow::Result<()> {
     let served = Rc::new(Cell::new(0));
     sim.client("user", serve(user, seed, Rc::clone(&served)));
     panics::are_violations(&run);
+    reversions::are_violations(&run);
 
     let until = |sim: &mut turmoil::Sim<'_>, what: &str, done: &dyn Fn() -> bool| -> anyhow::Result<()> {
         let begun = sim.elapsed();

@@ -33,20 +33,21 @@ struct Search {
     most: u64,
 }
 
-/// Searches for all mistakes, each within its own number of seeds or `within`. Begins with the seeds that are known to
-/// find it.
+/// Searches for all mistakes or `only` for some, each within its own number of seeds or `within`. Begins with the seeds
+/// that are known to find it.
 ///
 /// # Errors
 /// A process cannot be started.
-pub(crate) fn run(jobs: usize, within: Option<u64>, known: Option<&Path>) -> anyhow::Result<bool> {
+pub(crate) fn run(jobs: usize, within: Option<u64>, known: Option<&Path>, only: &[String]) -> anyhow::Result<bool> {
     ensure!(cfg!(tenure_bugs), "this build makes no mistakes on purpose: build it with {}", bugs::BUILD_WITH);
     let known = known.map(bugs::known).transpose()?.unwrap_or_default();
+    let selected = bugs::selected(only)?;
     let (next, searches) = (AtomicUsize::new(0), Mutex::new(Vec::new()));
     let result = thread::scope(|scope| {
         let workers: Vec<_> = (0..jobs.max(1))
             .map(|_| {
                 scope.spawn(|| -> anyhow::Result<()> {
-                    while let Some(bug) = BUGS.get(next.fetch_add(1, Ordering::Relaxed)) {
+                    while let Some(bug) = selected.get(next.fetch_add(1, Ordering::Relaxed)) {
                         let first = known.iter().filter(|(name, _)| name == bug.name).map(|(_, seed)| *seed);
                         let one = search(bug, first.collect(), within)?;
                         eprintln!("{}", one.text());
@@ -63,24 +64,33 @@ pub(crate) fn run(jobs: usize, within: Option<u64>, known: Option<&Path>) -> any
     let mut searches = searches.into_inner().unwrap_or_else(PoisonError::into_inner);
     searches.sort_by_key(|one| BUGS.iter().position(|bug| bug.name == one.bug.name));
     let mut failed_without_bug = 0;
-    for seed in SEEDS_WITHOUT_BUG {
-        failed_without_bug += u64::from(broken(&seed_with(None, seed)?).is_some());
+    let without_bug = if only.is_empty() { &SEEDS_WITHOUT_BUG[..] } else { &[] };
+    for seed in without_bug {
+        failed_without_bug += u64::from(broken(&seed_with(None, *seed)?).is_some());
     }
-    Ok(tell(&searches, failed_without_bug))
+    Ok(tell(&searches, without_bug.len(), failed_without_bug))
 }
 
 fn search(bug: &'static Bug, first: Vec<u64>, within: Option<u64>) -> anyhow::Result<Search> {
-    let (work, most) = match bug.found_by {
+    let (work, rules, least, most) = match bug.found_by {
         FoundBy::LeaseTest(test) => return lease_test(bug, test),
-        FoundBy::Seeds(work, most) => (work, within.unwrap_or(most)),
+        FoundBy::Seeds(work, most) => (Some(work), &[][..], 1, most),
+        FoundBy::Rules { rules, least, of } => (None, rules, least, of),
     };
+    let most = within.unwrap_or(most);
     // The users of each kind of run do what the others leave out.
-    let others = (1..).filter(|seed| Work::of(*seed) == work && !first.contains(seed));
+    let others = (1..).filter(|seed| work.is_none_or(|work| Work::of(*seed) == work) && !first.contains(seed));
+    let has_rules = |by: &String| rules.iter().all(|rule| by.split(' ').any(|broken| broken == *rule));
     let mut seeds = 0;
+    let mut finds = 0;
     for seed in first.iter().copied().chain(others).take(usize::try_from(most)?) {
         seeds += 1;
-        if let Some(by) = broken(&seed_with(Some(bug), seed)?) {
-            return Ok(Search { bug, by: Some(by), seed, seeds, most });
+        if let Some(by) = broken(&seed_with(Some(bug), seed)?).filter(has_rules) {
+            finds += 1;
+            if finds == least {
+                let by = if least == 1 { by } else { format!("{}, {least} times", rules.join(" ")) };
+                return Ok(Search { bug, by: Some(by), seed, seeds, most });
+            }
         }
     }
     Ok(Search { bug, by: None, seed: 0, seeds, most })
@@ -140,12 +150,12 @@ impl Search {
     }
 }
 
-fn tell(searches: &[Search], failed_without_bug: u64) -> bool {
+fn tell(searches: &[Search], without_bug: usize, failed_without_bug: u64) -> bool {
     println!("| bug | what it does | found by | seed | seeds until then | at most |\n|---|---|---|---|---|---|");
     for Search { bug, by, seed, seeds, most } in searches {
         let by = by.as_deref().unwrap_or("NOTHING");
         match bug.found_by {
-            FoundBy::Seeds(..) => {
+            FoundBy::Seeds(..) | FoundBy::Rules { .. } => {
                 println!("| `{}` | {} | {by} | {seed} | {seeds} | {most} |", bug.name, bug.what)
             }
             FoundBy::LeaseTest(_) => println!("| `{}` | {} | {by} | – | – | – |", bug.name, bug.what),
@@ -154,9 +164,8 @@ fn tell(searches: &[Search], failed_without_bug: u64) -> bool {
     let found = searches.iter().filter(|one| one.by.is_some()).count();
     let seeds: u64 = searches.iter().map(|one| one.seeds).sum();
     println!(
-        "{} bugs, {found} found in {seeds} seeds; {} seeds without a bug, {failed_without_bug} of them with violations",
-        searches.len(),
-        SEEDS_WITHOUT_BUG.len()
+        "{} bugs, {found} found in {seeds} seeds; {without_bug} seeds without a bug, {failed_without_bug} of them with violations",
+        searches.len()
     );
     found == searches.len() && failed_without_bug == 0
 }

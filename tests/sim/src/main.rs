@@ -9,6 +9,7 @@ mod clock;
 mod direct_calls;
 mod disk;
 mod distant_replicas;
+mod durability;
 mod entry_rules;
 mod faults;
 mod find_bugs;
@@ -24,6 +25,7 @@ mod queues;
 mod reads;
 mod replica;
 mod returning_waiter;
+mod reversions;
 mod run;
 mod run_state;
 mod trace;
@@ -35,6 +37,7 @@ mod work;
 use std::{ops::Range, path::PathBuf, process::ExitCode};
 
 use clap::Parser;
+use tracing_subscriber::{EnvFilter, Layer as _, layer::SubscriberExt as _, util::SubscriberInitExt as _};
 
 // `tenured` has the same allocator. Allocations take a tenth of the time of a run.
 #[global_allocator]
@@ -74,6 +77,10 @@ struct Args {
     /// Tries the seeds of this file first. Each line has the name of a mistake and a seed. Goes with `--bugs`.
     #[arg(long, value_name = "FILE")]
     known: Option<PathBuf>,
+    /// Searches only for the mistakes that break these guarantees or have these names, as in `G1,G5,bug_no_floor`, and
+    /// runs no seed without a mistake. Goes with `--bugs`.
+    #[arg(long, value_name = "LIST", value_delimiter = ',')]
+    only: Vec<String>,
     /// Sets the number of processes at a time. Goes with `--seeds` and `--bugs`.
     #[arg(long, default_value_t = 2)]
     jobs: usize,
@@ -107,9 +114,7 @@ fn run(args: Args) -> anyhow::Result<bool> {
         bugs::choose(bug)?;
     }
     if let Some(ms) = args.far {
-        if args.verbose {
-            log_lines()?;
-        }
+        log_lines(args.verbose)?;
         return distant_replicas::run(std::time::Duration::from_millis(ms), !args.untimed).map(|()| true);
     }
     match (args.seed, args.seeds, args.regressions) {
@@ -118,24 +123,28 @@ fn run(args: Args) -> anyhow::Result<bool> {
         (_, _, Some(file)) => {
             campaign::listed(&file).and_then(|seeds| campaign::run(seeds, args.jobs, args.within, false))
         }
-        _ => find_bugs::run(args.jobs, args.within_seeds, args.known.as_deref()),
+        _ => find_bugs::run(args.jobs, args.within_seeds, args.known.as_deref(), &args.only),
     }
 }
 
 fn one(seed: u64, verbose: bool, trace: Option<&std::path::Path>, history: Option<PathBuf>) -> anyhow::Result<bool> {
-    if verbose {
-        log_lines()?;
-    }
+    log_lines(verbose)?;
     let run = run::run(seed, trace)?;
     verdict::print(&run, history)
 }
 
-fn log_lines() -> anyhow::Result<()> {
+/// Listens to the log lines of the run, and prints them if `verbose` is set.
+fn log_lines(verbose: bool) -> anyhow::Result<()> {
     let quiet = "debug,h2=info,hyper_util=info,tower=info,turmoil=info";
     let filter = std::env::var("RUST_LOG").unwrap_or_else(|_| quiet.into());
     // The subscriber starts on a thread of its own. A hash map that is made on this thread would change the seeds of
     // all later ones, and so the run.
-    let started = std::thread::spawn(|| tracing_subscriber::fmt().without_time().with_env_filter(filter).init()).join();
+    let started = std::thread::spawn(move || {
+        let printer =
+            verbose.then(|| tracing_subscriber::fmt::layer().without_time().with_filter(EnvFilter::new(filter)));
+        tracing_subscriber::registry().with(reversions::layer()).with(printer).init();
+    })
+    .join();
     anyhow::ensure!(started.is_ok(), "cannot write log lines");
     Ok(())
 }

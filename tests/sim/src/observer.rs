@@ -14,16 +14,23 @@ use parking_lot::Mutex;
 use tenure_checker::history::{Committed, GroupSeen, HistoryEvent};
 use tenure_lease::{Applied, EndReason, Event, EventKind, LeaseTable, NoticeKind, RaftLeaderId, Scope, Selector};
 use tenure_model::work;
-use tenure_server::ApplyObserver;
+use tenure_server::{ApplyObserver, disk::LogPosition};
 
 use crate::{
-    clock::now, direct_calls::EDIT, entry_rules::Before, from_table, front_end, panics, queues::Queues,
+    clock::now,
+    direct_calls::EDIT,
+    disk::SimDisk,
+    durability::{Durability, INSTALL},
+    entry_rules::Before,
+    from_table, front_end, panics,
+    queues::Queues,
     run_state::RunState,
 };
 
 /// The committed part of the log, as the observers of all replicas know it.
 pub(crate) struct CommittedLog {
     run: Arc<RunState>,
+    pub(crate) durability: Arc<Durability>,
     state: Mutex<State>,
 }
 
@@ -50,7 +57,7 @@ struct State {
 
 impl CommittedLog {
     pub(crate) fn new(run: Arc<RunState>) -> Arc<Self> {
-        Arc::new(Self { run, state: Mutex::default() })
+        Arc::new(Self { durability: Durability::new(Arc::clone(&run)), run, state: Mutex::default() })
     }
 
     /// Returns the node id of the raft leader that wrote the newest entry, 0 before the first entry.
@@ -93,6 +100,7 @@ impl CommittedLog {
     }
 
     fn first(&self, state: &mut State, index: u64, leader: RaftLeaderId, table: &LeaseTable, applied: &Applied) {
+        self.durability.applies(LogPosition { term: leader.term, node: leader.node, index });
         if leader != state.leader {
             (state.leader, state.leader_since) = (leader, now());
             self.run.record(HistoryEvent::RaftLeader { node: format!("n{}", leader.node), term: leader.term });
@@ -199,7 +207,9 @@ impl CommittedLog {
 
 /// The observer of one replica.
 pub(crate) struct ReplicaObserver {
+    pub(crate) id: u64,
     pub(crate) node: String,
+    pub(crate) disk: SimDisk,
     pub(crate) committed: Arc<CommittedLog>,
     /// Tells whether the replica has reported its first state.
     pub(crate) started: AtomicBool,
@@ -252,6 +262,9 @@ impl ApplyObserver for ReplicaObserver {
             return;
         }
         self.look(index, table);
+        if !starting {
+            self.committed.durability.relies_on_snapshot(INSTALL, self.id, index, self.disk.durable_snapshot());
+        }
         if starting {
             self.committed.run.covered("restart from a snapshot");
         } else if table.totals().held > 0 {

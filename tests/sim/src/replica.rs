@@ -67,7 +67,7 @@ impl Machine {
             rng.random_range(-100_000..100_000),
             run.plan.slew(&name),
         );
-        let disk = SimDisk::new(id, rng.random(), run.plan.slowest_sync);
+        let disk = SimDisk::new(id, rng.random(), run.plan.slowest_sync, Arc::clone(&committed.durability));
         Self {
             id,
             name,
@@ -125,7 +125,9 @@ impl Machine {
         self.stop.send_replace(false);
         let listeners = net::listeners(&self.name, self.run.plan.authenticated, &self.run.trace).await?;
         let observer = ReplicaObserver {
+            id: self.id,
             node: self.name.clone(),
+            disk: self.disk.clone(),
             committed: Arc::clone(&self.committed),
             started: AtomicBool::new(false),
         };

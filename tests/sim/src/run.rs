@@ -21,6 +21,7 @@ use crate::{
     panics,
     plan::{Clocks, Plan},
     replica::Machine,
+    reversions,
     run_state::RunState,
     trace::Trace,
     users::UserMachine,
@@ -89,6 +90,7 @@ pub(crate) fn run(seed: u64, trace: Option<&Path>) -> anyhow::Result<Report> {
     let mut faults = Faults::new(&run, &committed, &machines, &users);
     let mut trap = VoteLossTrap::new(&run, &committed, &machines);
     panics::are_violations(&run);
+    reversions::are_violations(&run);
     let mut goes_on = true;
     while goes_on && sim.elapsed() < plan.busy {
         goes_on = step(&mut sim, &run)?.is_some();
@@ -140,13 +142,13 @@ pub(crate) fn run(seed: u64, trace: Option<&Path>) -> anyhow::Result<Report> {
 }
 
 /// Lets a millisecond pass. Returns whether the operator is done, or `None` if the run cannot go on. A run with a
-/// mistake on purpose ends at its first violation.
+/// mistake on purpose ends as soon as that is found.
 fn step(sim: &mut turmoil::Sim<'_>, run: &RunState) -> anyhow::Result<Option<bool>> {
     let stepped = catch_unwind(AssertUnwindSafe(|| sim.step()));
     // The hook has reported the panic as a violation.
     let Ok(stepped) = stepped else { return Ok(None) };
     let done = stepped.map_err(|error| anyhow::anyhow!("a simulated program failed: {error}"))?;
-    Ok((!bugs::is_chosen() || !run.is_violated()).then_some(done))
+    Ok((!bugs::is_found(run)).then_some(done))
 }
 
 fn meta(plan: &Plan) -> Meta {

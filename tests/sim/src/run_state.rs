@@ -133,6 +133,10 @@ impl RunState {
         !self.violations.lock().is_empty()
     }
 
+    pub(crate) fn has_broken(&self, rule: &str) -> bool {
+        self.violations.lock().iter().any(|broken| broken.rule == rule)
+    }
+
     /// Counts something that a campaign should have seen.
     pub(crate) fn covered(&self, what: &'static str) {
         debug_assert!(COVERED.contains(&what), "{what}");

@@ -206,6 +206,13 @@ impl RaftLogStorage<TypeConfig> for LogStore {
     type LogReader = Self;
 
     async fn get_log_state(&mut self) -> io::Result<LogState<TypeConfig>> {
+        if bug!("bug_tail_dropped")
+            && let Some(committed) = self.head().await?.committed
+        {
+            // A replica that starts drops the entries that it does not know to be committed, although it has
+            // acknowledged them (Kafka's truncation to the high watermark, before KIP-101).
+            self.truncate_after(Some(log_id_at(committed))).await?;
+        }
         let head = self.head().await?;
         Ok(LogState {
             last_purged_log_id: head.purged.map(log_id_at),

@@ -220,6 +220,10 @@ where
     if received != size {
         return Err(Status::invalid_argument(format!("a snapshot of {received} bytes, {size} were announced")));
     }
+    if tenure_lease::bug!("bug_install_unsynced") {
+        // A received snapshot is installed and acknowledged before it is on disk.
+        return Ok(());
+    }
     blocking(disk, move || file.sync_all()).await.map_err(failed)
 }
 

@@ -81,6 +81,16 @@ impl Record {
         self.body.len()
     }
 
+    /// Returns the voter sets, if the record is a membership. The simulation counts its quorums by them.
+    #[cfg(tenure_bugs)]
+    #[doc(hidden)]
+    #[must_use]
+    pub fn voter_sets(&self) -> Option<Vec<Vec<u64>>> {
+        let body = (self.kind == RecordKind::Membership).then_some(&self.body[..])?;
+        let membership: tenure_proto::peer::v1::Membership = prost::Message::decode(body).ok()?;
+        Some(membership.configs.into_iter().map(|set| set.ids).collect())
+    }
+
     pub(crate) fn new(kind: RecordKind, body: Bytes) -> Self {
         Self { kind, body }
     }

@@ -9,7 +9,8 @@ use tenure_server::disk::{
 };
 use tokio::{sync::mpsc, time::sleep};
 
-use super::{Failure, SimDisk, Watched};
+use super::{Failure, SimDisk, State, Watched};
+use crate::durability::{Change, PURGE};
 
 /// The changes to the log in order, the part of them that is durable, and the part that the replica knows to be
 /// durable.
@@ -21,29 +22,43 @@ pub(super) struct Written {
     exists: bool,
 }
 
-#[derive(Clone)]
-enum Change {
-    Append(LogPosition, Record),
-    Vote(SavedVote),
-    Committed(LogPosition),
-    Truncate(u64),
-    Purge(LogPosition),
-}
-
 impl Written {
     /// Returns the number of changes that are not durable.
     pub(super) fn pending(&self) -> usize {
         self.changes.len() - self.durable
     }
 
-    /// Keeps only the first `pending` changes that were not durable, and makes them durable.
-    pub(super) fn keep(&mut self, pending: usize) {
-        self.changes.truncate(self.durable + pending);
-        self.durable = self.changes.len();
-    }
-
     fn end(&self) -> u64 {
         self.changes.len() as u64
+    }
+}
+
+impl State {
+    /// Keeps only the first `pending` changes of the log that were not durable, and makes them durable.
+    pub(super) fn keep_pending(&mut self, pending: usize) {
+        let end = self.log.durable + pending;
+        self.log.changes.truncate(end);
+        self.sync_log(end);
+    }
+
+    /// Makes the first `end` changes of the log durable.
+    fn sync_log(&mut self, end: usize) {
+        while self.log.durable < end {
+            self.durability.synced(self.node, &self.log.changes[self.log.durable]);
+            self.log.durable += 1;
+        }
+    }
+
+    /// Has a change checked that the replica writes to a log that ends at `last`.
+    fn check_change(&self, last: Option<LogPosition>, change: &Change) {
+        match change {
+            Change::Append(at, record) => self.durability.appends(last, *at, record),
+            Change::Vote(vote) => self.durability.votes(self.node, last, *vote),
+            Change::Purge(upto) => {
+                self.durability.relies_on_snapshot(PURGE, self.node, upto.index, self.durable_snapshot());
+            }
+            Change::Committed(_) | Change::Truncate(_) => {}
+        }
     }
 }
 
@@ -77,9 +92,10 @@ pub(super) fn open(disk: &SimDisk, expected: Expected) -> anyhow::Result<OpenedL
         mark.end <= log.end() && (mark.vote, mark.last) == (at_mark.vote, at_mark.last),
         "the log says {at_mark:?} where it is marked with {mark:?}"
     );
-    log.keep(log.pending());
     log.mark = Mark { end: log.end(), vote: view.head.vote, last: view.head.last };
     let end = log.end();
+    let pending = log.pending();
+    state.keep_pending(pending);
     drop(state);
 
     let after = expected.snapshot_index.map_or(0, |index| index + 1);
@@ -149,6 +165,7 @@ impl SimJournal {
             self.view.take(change);
             return Ok(0);
         }
+        state.check_change(self.view.head.last, &change);
         state.may(Failure::Write)?;
         state.log.changes.push(change.clone());
         self.view.take(change);
@@ -210,7 +227,7 @@ impl Journal for SimJournal {
         let upto = state.log.changes.len();
         if state.working && state.boot == self.boot {
             // Closing the log waits for the disk.
-            state.log.durable = upto;
+            state.sync_log(upto);
             drop(state);
             done(Ok(()));
             return Ok(());
@@ -244,7 +261,7 @@ async fn sync(disk: SimDisk, boot: u64, mut asked: mpsc::UnboundedReceiver<(usiz
             }
             let failed = state.may(Failure::Sync).is_err();
             if !failed && let Some((upto, _)) = all.last() {
-                state.log.durable = state.log.durable.max(*upto);
+                state.sync_log(*upto);
             }
             failed
         };
