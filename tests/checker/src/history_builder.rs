@@ -11,6 +11,7 @@ use crate::{
         WitnessScope,
     },
     joined_history::JoinedHistory,
+    lapsed_requests,
     properties::ALL,
     sublease_names,
 };
@@ -242,6 +243,7 @@ impl HistoryBuilder {
     /// Returns what a property finds in this history.
     pub(crate) fn find(&self, id: &str) -> Findings {
         let history = History::sorted(self.records.clone());
+        let history = lapsed_requests::rename(&history);
         let history = sublease_names::resolve(&history);
         let joined = JoinedHistory::of(&history);
         let ids: HashSet<&str> = ALL.iter().map(|property| property.id).collect();

@@ -11,6 +11,7 @@ pub mod history;
 mod history_builder;
 mod holders;
 pub mod joined_history;
+mod lapsed_requests;
 pub mod model;
 mod properties;
 mod report;

@@ -8,6 +8,7 @@ use crate::{
     findings::{Findings, Violation},
     history::History,
     joined_history::JoinedHistory,
+    lapsed_requests,
     properties::ALL,
     sublease_names,
 };
@@ -46,7 +47,8 @@ pub struct ReportLine {
 /// Checks a history against every property.
 #[must_use]
 pub fn judge(history: &History) -> Report {
-    let history = sublease_names::resolve(history);
+    let history = lapsed_requests::rename(history);
+    let history = sublease_names::resolve(&history);
     let joined = JoinedHistory::of(&history);
     let lines = ALL.iter().map(|property| {
         let mut findings = Findings::default();

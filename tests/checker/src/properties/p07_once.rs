@@ -6,6 +6,8 @@
 //! A replica that remembers request ids only in its own memory would break it, and so would a raft leader that forgets
 //! them at a failover. A numbered request may be answered as too old to tell, but then it holds nothing from there on.
 //!
+//! The promise ends five minutes after the hold. `lapsed_requests` makes a new request of a later repeat.
+//!
 //! The request of a worker may have many grants. P19 demands that it has one place.
 
 use std::collections::{HashMap, HashSet};
@@ -136,6 +138,38 @@ mod tests {
         history.passes("P7");
         request(&mut history, 8, "r", granted(3));
         history.fails("P7");
+    }
+
+    #[test]
+    fn request_may_be_granted_anew_five_minutes_after_its_hold_and_not_before() {
+        let granted_anew_at = |at: u64| {
+            let mut history = HistoryBuilder::default();
+            request(&mut history, 0, "r", granted(1));
+            history.renewed(100_000, 100_001, 1, 1_000);
+            request(&mut history, at, "r", granted(2));
+            history.committed(1, change(ChangeKind::Acquired, 1, "a", 1));
+            history.committed(at + 1, change(ChangeKind::Acquired, 2, "a", 2));
+            history
+        };
+        granted_anew_at(390_000).fails("P7");
+        let mut history = granted_anew_at(401_000);
+        history.passes("P7");
+        // The new grant has the whole promise.
+        request(&mut history, 410_000, "r", granted(3));
+        history.fails("P7");
+    }
+
+    #[test]
+    fn lapsed_request_may_be_remembered_or_be_granted_without_an_answer() {
+        let mut history = HistoryBuilder::default();
+        request(&mut history, 0, "r", granted(1));
+        request(&mut history, 300_000, "r", Outcome::Unknown { error: String::new() });
+        request(&mut history, 300_100, "r", Outcome::Ended { token: 1, reason: EndReason::Expired });
+        request(&mut history, 300_200, "r", Outcome::Ended { token: 0, reason: EndReason::UnknownToken });
+        request(&mut history, 310_000, "r", Outcome::Unknown { error: String::new() });
+        history.committed(310_001, change(ChangeKind::Acquired, 2, "a", 2));
+        request(&mut history, 320_000, "r", granted(2));
+        history.committed(1, change(ChangeKind::Acquired, 1, "a", 1)).passes("P7");
     }
 
     #[test]
