@@ -8,11 +8,14 @@ use std::{
     time::Duration,
 };
 
-use anyhow::{Context as _, bail};
+use anyhow::Context as _;
 use rustix::process::{Pid, Signal, kill_process};
 use tenure_checker::history::{self as format, HistoryEvent};
 
-use crate::{clock, history::History, replica::HANG_TIMEOUT};
+use crate::{
+    history::History,
+    wait::{Fatal, HANG_TIMEOUT, eventually_within},
+};
 
 /// One `candidate` process. Dropping it kills the process.
 #[derive(Debug)]
@@ -78,14 +81,12 @@ impl Candidate {
 
     /// Waits until it believes to lead after the moment `since`. Returns the time from which it does.
     pub async fn leads_after(&self, since: u64) -> anyhow::Result<u64> {
-        while clock::since(since) < HANG_TIMEOUT {
-            if let Some(belief) = self.beliefs()?.into_iter().find(|belief| belief.to > since) {
-                return Ok(belief.from.max(since));
-            }
-            // The belief is in another process, so this one has to poll.
-            tokio::time::sleep(Duration::from_millis(2)).await;
-        }
-        bail!("it was not elected within {HANG_TIMEOUT:?}: {:?}", self.beliefs()?)
+        eventually_within(HANG_TIMEOUT, async || {
+            let beliefs = self.beliefs().context(Fatal)?;
+            let belief = beliefs.iter().find(|belief| belief.to > since);
+            Ok(belief.with_context(|| format!("it was not elected: {beliefs:?}"))?.from.max(since))
+        })
+        .await
     }
 }
 

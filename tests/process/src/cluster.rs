@@ -5,21 +5,20 @@ use std::{fmt::Write as _, fs, path::PathBuf, time::Duration};
 use anyhow::{Context as _, bail, ensure};
 use tempfile::TempDir;
 use tenure_launch::Configuration;
+use tokio::time::timeout;
 
-use crate::{
-    api::Api,
-    binaries, clock,
-    netns::Place,
-    ports,
-    replica::{HANG_TIMEOUT, Replica},
-    v1,
-};
+use crate::{api::Api, binaries, netns::Place, ports, replica::Replica, v1, wait::eventually};
 
-/// The differences between the clusters of tests.
+/// A timing under which a busy machine causes no elections, in settings that every release knows.
+const CALM_TIMING: &str = "raft = { heartbeat = '100ms', election_min = '600ms', election_max = '1200ms' }";
+
+/// The differences between the clusters of tests. Each test begins with the simplest cluster that can show its claim.
 #[derive(Clone, Debug)]
 pub struct Settings {
     /// The number of replicas that found the cluster.
     pub replicas: u64,
+    /// True if followers wait long before they start an election.
+    pub is_calm: bool,
     /// The setting `limits.min_duration`.
     pub min_duration: &'static str,
     /// The setting `limits.max_duration`.
@@ -37,10 +36,25 @@ pub struct Settings {
     pub peers: Vec<String>,
 }
 
-impl Default for Settings {
-    fn default() -> Self {
+impl Settings {
+    /// One replica, for tests of what a client sees.
+    #[must_use]
+    pub fn one() -> Self {
+        Self { replicas: 1, ..Self::failovers() }
+    }
+
+    /// Three replicas that keep their raft leader unless the test takes it away.
+    #[must_use]
+    pub fn calm() -> Self {
+        Self { is_calm: true, ..Self::failovers() }
+    }
+
+    /// Three replicas with the default timing. The test must expect an election at any moment.
+    #[must_use]
+    pub fn failovers() -> Self {
         Self {
             replicas: 3,
+            is_calm: false,
             min_duration: "1s",
             max_duration: "24h",
             snapshot_log_bytes: "64MiB",
@@ -64,15 +78,26 @@ pub struct Cluster {
 }
 
 impl Cluster {
-    /// Starts three replicas with the defaults, and waits until they serve.
-    pub async fn three(test: &str) -> anyhow::Result<Self> {
-        Self::start(test, Settings::default()).await
+    /// Starts a cluster with [`Settings::one`].
+    pub async fn one(test: &str) -> anyhow::Result<Self> {
+        Self::start(test, Settings::one()).await
     }
 
-    /// Starts a cluster, and waits until each replica serves.
+    /// Starts a cluster with [`Settings::calm`].
+    pub async fn calm(test: &str) -> anyhow::Result<Self> {
+        Self::start(test, Settings::calm()).await
+    }
+
+    /// Starts a cluster with [`Settings::failovers`].
+    pub async fn failovers(test: &str) -> anyhow::Result<Self> {
+        Self::start(test, Settings::failovers()).await
+    }
+
+    /// Starts a cluster, and waits until each replica serves and the first command is applied.
     pub async fn start(test: &str, settings: Settings) -> anyhow::Result<Self> {
         let mut cluster = Self::prepare(test, settings)?;
         cluster.start_all().await?;
+        cluster.revision().await?;
         Ok(cluster)
     }
 
@@ -100,11 +125,12 @@ impl Cluster {
     /// Writes the configuration file of one replica.
     pub fn configure(&self, replica: &Replica, members: &[(u64, String)], bootstrap: bool) -> anyhow::Result<()> {
         let Settings { min_duration, max_duration, snapshot_log_bytes, top, .. } = &self.settings;
+        let timing = if self.settings.is_calm { CALM_TIMING } else { "" };
         let mut text = Configuration {
             id: replica.id,
             data_dir: &replica.data_dir,
             bootstrap,
-            top: &format!("insecure = true\n{top}"),
+            top: &format!("insecure = true\n{timing}\n{top}"),
             ports: [&replica.client, &replica.peer, &replica.http],
             kube: Some(&replica.kube),
             members,
@@ -192,27 +218,33 @@ impl Cluster {
         self.replicas.iter().map(|replica| replica.client.addr()).collect::<Vec<_>>().join(",")
     }
 
+    /// Returns the revision of replica 1. A new cluster is waited for, because a watch from 0 replays nothing.
+    pub async fn revision(&self) -> anyhow::Result<u64> {
+        eventually(async || {
+            let revision = self.api().status().await?.header.unwrap_or_default().revision;
+            ensure!(revision > 0, "no command is applied");
+            Ok(revision)
+        })
+        .await
+    }
+
     /// Waits until a running replica says of itself that it is the raft leader, and answers a linearizable call.
     /// Returns its id.
     pub async fn raft_leader(&self) -> anyhow::Result<u64> {
-        let begun = clock::now();
-        while clock::since(begun) < HANG_TIMEOUT {
-            let mut best: Option<(u64, u64)> = None;
+        eventually(async || {
+            let mut claims = Vec::new();
+            let mut others = Vec::new();
             for replica in self.replicas.iter().filter(|replica| replica.running()) {
-                let Ok(Ok(status)) = tokio::time::timeout(Duration::from_millis(500), replica.api.status()).await
-                else {
-                    continue;
-                };
-                if status.members.iter().any(|member| member.node_id == replica.id && member.is_raft_leader) {
-                    best = best.max(Some((status.term, replica.id)));
+                let leads = |member: &v1::Member| member.node_id == replica.id && member.is_raft_leader;
+                match timeout(Duration::from_millis(500), replica.api.status()).await {
+                    Ok(Ok(status)) if status.members.iter().any(leads) => claims.push((status.term, replica.id)),
+                    other => others.push(other),
                 }
             }
-            if let Some((_, id)) = best {
-                return Ok(id);
-            }
-            tokio::time::sleep(Duration::from_millis(10)).await;
-        }
-        bail!("no raft leader after {HANG_TIMEOUT:?}")
+            let (_term, id) = claims.into_iter().max().with_context(|| format!("no raft leader: {others:?}"))?;
+            Ok(id)
+        })
+        .await
     }
 
     /// Returns a client of each replica: first the followers, and last the raft leader.
@@ -224,24 +256,17 @@ impl Cluster {
 
     /// Waits until all running replicas have applied the same entries. Returns their statuses.
     pub async fn settled(&self) -> anyhow::Result<Vec<v1::StatusResponse>> {
-        let begun = clock::now();
-        let mut seen = Vec::new();
-        while clock::since(begun) < HANG_TIMEOUT {
-            seen.clear();
+        eventually(async || {
+            let mut statuses = Vec::new();
             for replica in self.replicas.iter().filter(|replica| replica.running()) {
-                if let Ok(Ok(status)) = tokio::time::timeout(Duration::from_secs(1), replica.api.status()).await {
-                    seen.push(status);
-                }
+                let status = timeout(Duration::from_secs(1), replica.api.status()).await;
+                statuses.push(status.with_context(|| format!("replica {} does not answer", replica.id))??);
             }
-            let running = self.replicas.iter().filter(|replica| replica.running()).count();
-            let first = seen.first().map(|status| status.applied_index);
-            if seen.len() == running && seen.iter().all(|status| Some(status.applied_index) == first) {
-                return Ok(seen);
-            }
-            tokio::time::sleep(Duration::from_millis(5)).await;
-        }
-        let indexes: Vec<u64> = seen.iter().map(|status| status.applied_index).collect();
-        bail!("replicas do not come to one applied index: {indexes:?}")
+            let indexes = Vec::from_iter(statuses.iter().map(|status| status.applied_index));
+            ensure!(indexes.iter().all(|index| *index == indexes[0]), "the applied indexes differ: {indexes:?}");
+            Ok(statuses)
+        })
+        .await
     }
 
     /// Ends a test that succeeded: checks that no replica panicked, and deletes the folder.

@@ -24,6 +24,7 @@ pub mod slow_disk;
 pub mod storage;
 pub mod stored;
 pub mod tool;
+pub mod wait;
 pub mod waiter;
 pub mod watcher;
 pub mod worker;

@@ -11,7 +11,10 @@ use anyhow::{Context as _, bail, ensure};
 use rustix::process::{Pid, Signal, kill_process};
 use tokio::sync::mpsc;
 
-use crate::{clock, replica::HANG_TIMEOUT};
+use crate::{
+    clock,
+    wait::{HANG_TIMEOUT, soon},
+};
 
 /// A line, and the moment of [`clock::now`] at which it was read.
 pub type Line = (u64, String);
@@ -55,7 +58,7 @@ impl Program {
             }
             None
         };
-        match tokio::time::timeout(HANG_TIMEOUT, waiting).await {
+        match soon(waiting).await {
             Ok(Some(line)) => Ok(line),
             Ok(None) => bail!("it ended without {text:?}: {:?}", self.seen),
             Err(_) => bail!("{text:?} did not come within {HANG_TIMEOUT:?}: {:?}", self.seen),
@@ -82,11 +85,7 @@ impl Program {
                 self.seen.push(line);
             }
         };
-        ensure!(
-            tokio::time::timeout(HANG_TIMEOUT, reading).await.is_ok(),
-            "it did not end within {HANG_TIMEOUT:?}: {:?}",
-            self.seen
-        );
+        ensure!(soon(reading).await.is_ok(), "it did not end within {HANG_TIMEOUT:?}: {:?}", self.seen);
         // The process has closed its output, so it ends soon.
         let status = self.child.wait()?;
         Ok((status, self.seen.iter().map(|(_, line)| format!("{line}\n")).collect()))

@@ -7,7 +7,7 @@ use std::{
     time::Duration,
 };
 
-use anyhow::{Context as _, bail, ensure};
+use anyhow::{Context as _, anyhow, bail, ensure};
 use rustix::process::{Pid, Signal, kill_process};
 use tonic_health::pb::{HealthCheckRequest, health_check_response::ServingStatus, health_client::HealthClient};
 
@@ -18,10 +18,8 @@ use crate::{
     installed,
     netns::Place,
     ports::{self, Port},
+    wait::{Fatal, HANG_TIMEOUT, eventually, soon},
 };
-
-/// The time after which a test reports a hang. A busy machine may be slow.
-pub const HANG_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// A replica, over all starts of its process.
 #[derive(Debug)]
@@ -200,7 +198,7 @@ impl Replica {
         let mut child = self.child.take().with_context(|| format!("replica {} does not run", self.id))?;
         let pid = Pid::from_raw(i32::try_from(child.id())?).context("a process has an id")?;
         let waiting = tokio::task::spawn_blocking(move || child.wait());
-        match tokio::time::timeout(HANG_TIMEOUT, waiting).await {
+        match soon(waiting).await {
             Ok(status) => Ok(status??),
             Err(_) => {
                 kill_process(pid, Signal::KILL).ok();
@@ -226,16 +224,12 @@ impl Replica {
 
     /// Waits until it serves (`None`), or until it has ended. Fails if it does neither.
     pub async fn ready_or_ended(&mut self) -> anyhow::Result<Option<ExitStatus>> {
-        let begun = clock::now();
-        while clock::since(begun) < HANG_TIMEOUT {
-            if let Some(status) = self.ended()? {
-                return Ok(Some(status));
-            }
-            if self.serves_soon().await {
-                return Ok(None);
-            }
-        }
-        bail!("replica {} neither serves nor ends\n{}", self.id, self.log_tail(30))
+        let outcome = eventually(async || {
+            let status = self.ended().context(Fatal)?;
+            ensure!(status.is_some() || self.serves_soon().await, "replica {} neither serves nor ends", self.id);
+            Ok(status)
+        });
+        outcome.await.map_err(|error| anyhow!("{error:#}\n{}", self.log_tail(30)))
     }
 
     /// Tells whether it serves within a tenth of a second.
@@ -260,20 +254,18 @@ impl Replica {
 
     /// Waits until its health is SERVING.
     pub async fn ready(&mut self) -> anyhow::Result<()> {
-        let begun = clock::now();
-        let mut seen = "no answer".to_owned();
-        while clock::since(begun) < HANG_TIMEOUT {
-            self.still_alive()?;
-            let left = HANG_TIMEOUT.saturating_sub(clock::since(begun));
-            match tokio::time::timeout(left, self.watch_health()).await {
-                Ok(Ok(())) => return Ok(()),
-                Ok(Err(status)) => seen = status.to_string(),
-                Err(_) => seen = "NOT_SERVING".to_owned(),
-            }
-            // Nothing announces an open port, so this polls.
-            tokio::time::sleep(Duration::from_millis(10)).await;
-        }
-        bail!("replica {} is not ready after {HANG_TIMEOUT:?}: {seen}\n{}", self.id, self.log_tail(30))
+        let ready = eventually(async || {
+            self.still_alive().context(Fatal)?;
+            Ok(soon(self.watch_health()).await.context("its health is NOT_SERVING").context(Fatal)??)
+        });
+        ready.await.with_context(|| {
+            format!(
+                "replica {} is not ready
+{}",
+                self.id,
+                self.log_tail(30)
+            )
+        })
     }
 
     async fn watch_health(&self) -> Result<(), tonic::Status> {
@@ -301,15 +293,17 @@ impl Replica {
 
     /// Waits until it has printed these words, and returns everything that it printed.
     pub async fn log_with(&self, words: &str) -> anyhow::Result<String> {
-        let begun = clock::now();
-        loop {
+        eventually(async || {
             let text = self.log_text()?;
-            if text.contains(words) {
-                return Ok(text);
-            }
-            anyhow::ensure!(clock::since(begun) < 2 * HANG_TIMEOUT, "{words:?} is not logged");
-            tokio::time::sleep(Duration::from_millis(20)).await;
-        }
+            ensure!(
+                text.contains(words),
+                "{words:?} is not logged
+{}",
+                self.log_tail(10)
+            );
+            Ok(text)
+        })
+        .await
     }
 
     /// Returns everything that it printed. A running replica prints a line a moment after its cause.

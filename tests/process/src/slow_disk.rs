@@ -15,7 +15,10 @@ fn delay_file(replica: &Replica) -> PathBuf {
 pub fn install(replica: &mut Replica) -> anyhow::Result<()> {
     let (source, library) = ("tests/process/src/slow_disk.c", replica.config.with_extension("so"));
     installed::run(
-        Command::new("cc").args(["-shared", "-fPIC", "-o"]).arg(&library).arg(binaries::repository().join(source)),
+        Command::new("cc")
+            .args(["-Wall", "-Wextra", "-Werror", "-shared", "-fPIC", "-o"])
+            .arg(&library)
+            .arg(binaries::repository().join(source)),
     )?;
     let variables = [("LD_PRELOAD", library), ("SLOW_DISK_FILE", delay_file(replica))];
     replica.env.extend(variables.map(|(name, path)| (name.to_owned(), path.display().to_string())));

@@ -100,8 +100,7 @@ pub async fn differences(release: &Release, kind: Kind) -> anyhow::Result<Vec<St
 
 /// Prepares one replica that writes nothing by itself, and takes a snapshot early.
 fn lone_replica(program: Option<&Release>) -> anyhow::Result<Cluster> {
-    let settings =
-        Settings { replicas: 1, top: "server_identity = false", snapshot_log_bytes: "64KiB", ..Settings::default() };
+    let settings = Settings { top: "server_identity = false", snapshot_log_bytes: "64KiB", ..Settings::one() };
     let mut cluster = Cluster::prepare("stored", settings)?;
     releases::install(cluster.replica(1)?, program)?;
     Ok(cluster)

@@ -14,7 +14,10 @@ use tokio::{
     sync::watch,
 };
 
-use crate::{Cluster, binaries, replica::HANG_TIMEOUT};
+use crate::{
+    Cluster, binaries,
+    wait::{HANG_TIMEOUT, soon},
+};
 
 /// A running command. Dropping it kills the process.
 #[derive(Debug)]
@@ -147,7 +150,7 @@ impl Tool {
     }
 
     async fn wait<T>(&self, text: &Text, what: &str, found: impl FnMut(&str) -> Option<T>) -> anyhow::Result<T> {
-        match tokio::time::timeout(HANG_TIMEOUT, text.find(found)).await {
+        match soon(text.find(found)).await {
             Ok(Some(found)) => Ok(found),
             Ok(None) => bail!("ended before {what}; stdout: {}; stderr: {}", self.out.now(), self.err.now()),
             Err(_) => {

@@ -4,10 +4,9 @@ use anyhow::{Context as _, bail};
 use tonic::Streaming;
 
 use crate::{
-    Api,
-    replica::HANG_TIMEOUT,
-    seconds,
+    Api, seconds,
     v1::{self, acquire_response::Result as Answer},
+    wait::soon,
 };
 
 /// A place in a queue. Dropping it detaches the waiter.
@@ -68,6 +67,6 @@ impl Waiter {
 
 /// Returns the next answer of a stream that must go on.
 pub(crate) async fn next(answers: &mut Streaming<v1::AcquireResponse>) -> anyhow::Result<Answer> {
-    let answer = tokio::time::timeout(HANG_TIMEOUT, answers.message()).await.context("the replica says nothing")??;
+    let answer = soon(answers.message()).await.context("the replica says nothing")??;
     answer.and_then(|answer| answer.result).context("the stream has ended")
 }

@@ -17,8 +17,8 @@ use tonic::{Code, Status};
 use crate::{
     api::{Api, may_retry},
     history::History,
-    replica::HANG_TIMEOUT,
     v1,
+    wait::soon,
 };
 
 /// A running watch.
@@ -65,9 +65,7 @@ impl Watcher {
 
     /// Waits until it has seen every change up to a revision.
     pub async fn reached(&mut self, revision: u64) -> anyhow::Result<()> {
-        let came = tokio::time::timeout(HANG_TIMEOUT, self.seen.wait_for(|seen| *seen >= revision))
-            .await
-            .map(|seen| seen.is_ok());
+        let came = soon(self.seen.wait_for(|seen| *seen >= revision)).await.map(|seen| seen.is_ok());
         match came {
             Ok(true) => Ok(()),
             Ok(false) => bail!("the watch ended: {:?}", (&mut self.task).await),

@@ -22,6 +22,7 @@ use crate::{
     clock,
     history::History,
     v1,
+    wait::soon,
 };
 
 /// The longest wait for one answer before the next replica is tried.
@@ -143,7 +144,7 @@ impl Holder {
 
     /// Waits for the grant. Returns its token.
     pub async fn granted(&mut self) -> anyhow::Result<u64> {
-        match tokio::time::timeout(crate::replica::HANG_TIMEOUT, self.holds.wait_for(|token| *token > 0)).await {
+        match soon(self.holds.wait_for(|token| *token > 0)).await {
             Ok(Ok(token)) => Ok(*token),
             Ok(Err(_)) => anyhow::bail!("{} ended without a grant", self.plan.holder),
             Err(_) => anyhow::bail!("{} has no grant of {}", self.plan.holder, self.plan.lease),

@@ -5,7 +5,7 @@
 
 use std::{path::Path, process::Command, time::Duration};
 
-use anyhow::ensure;
+use anyhow::{Context as _, ensure};
 use tenure_tests::{
     Cluster, Settings,
     chaos::{
@@ -14,7 +14,7 @@ use tenure_tests::{
     },
     clock,
     netns::Place,
-    replica::HANG_TIMEOUT,
+    wait::{Fatal, eventually},
 };
 
 #[test]
@@ -22,7 +22,8 @@ fn chaos_on_hosts_of_its_own_violates_nothing() -> anyhow::Result<()> {
     let scenarios =
         "kill-leader,leader-isolated-from-peers,healthy-soak,health,kube-elections,sdk-elections,sharing,shards";
     let mut command = Command::new(env!("CARGO_BIN_EXE_chaos"));
-    let output = command.args(["all", "--seconds", "6", "--only", scenarios]).output()?;
+    let seed = clock::Rng::seeded("chaos").below(1 << 32).to_string();
+    let output = command.args(["all", "--seconds", "6", "--only", scenarios, "--seed", &seed]).output()?;
     let text = String::from_utf8_lossy(&output.stdout);
     println!("{text}{}", String::from_utf8_lossy(&output.stderr));
     ensure!(output.status.success(), "{}", output.status);
@@ -43,7 +44,7 @@ fn page_about_chaos_has_every_scenario_as_it_is() -> anyhow::Result<()> {
 
 #[tokio::test]
 async fn judge_of_sharing_finds_processes_that_work_after_their_release() -> anyhow::Result<()> {
-    let cluster = Cluster::start("careless", Settings { replicas: 1, ..Settings::default() }).await?;
+    let cluster = Cluster::one("careless").await?;
     let heavy = ("gpus", Role::Permit { limit: 3, weight: 2 });
     let mut workers = Vec::new();
     for (seed, (lease, role)) in (0..).zip([heavy, heavy, ("schema", Role::Reader), ("schema", Role::Writer)]) {
@@ -52,13 +53,14 @@ async fn judge_of_sharing_finds_processes_that_work_after_their_release() -> any
         let orders = Orders { name, lease: lease.into(), role, habit: Habit::Careless, seed, endpoints, journal };
         workers.push(Worker::start(Path::new(env!("CARGO_BIN_EXE_chaos")), Place::default(), orders)?);
     }
-    let begun = clock::now();
     for (lease, words) in [("gpus", "the weights are above the limit"), ("schema", "a writer works beside another")] {
-        while !violations(&works_of(&workers, lease)).iter().any(|found| found.starts_with(words)) {
-            ensure!(clock::since(begun) < HANG_TIMEOUT, "the judge does not find that {words}");
-            tokio::time::sleep(Duration::from_millis(50)).await;
-            workers.iter_mut().try_for_each(Worker::read)?;
-        }
+        eventually(async || {
+            workers.iter_mut().try_for_each(Worker::read).context(Fatal)?;
+            let found = violations(&works_of(&workers, lease));
+            ensure!(found.iter().any(|it| it.starts_with(words)), "the judge does not find that {words}: {found:?}");
+            Ok(())
+        })
+        .await?;
     }
     drop(workers);
     cluster.passed()

@@ -20,12 +20,12 @@ use crate::{
     binaries, clock,
     kube::KubeApi,
     v1,
+    wait::{answered, eventually, soon},
 };
 
 /// The time after the end of an attack at which an attacking process is killed.
 const KILL_AFTER: Duration = Duration::from_secs(15);
 /// The longest time in which service may come back.
-const HANG_TIMEOUT: Duration = Duration::from_secs(30);
 /// The number of calls at a time that create leases before the attack.
 const FILLING: usize = 192;
 /// The namespace of the leases that exist before the attack.
@@ -46,7 +46,7 @@ impl AttackedCluster {
     pub(super) fn prepare(plan: &Plan) -> anyhow::Result<Self> {
         let setup = &plan.scenario.setup;
         let dir = tempfile::Builder::new().prefix("abuse-disks-").tempdir_in(binaries::scratch())?;
-        let mut settings = Settings { snapshot_log_bytes: setup.snapshot_log_bytes, ..Settings::default() };
+        let mut settings = Settings { snapshot_log_bytes: setup.snapshot_log_bytes, ..Settings::failovers() };
         let disks =
             Disks::mount(dir.path(), settings.replicas, setup.disk_mib).context("no file systems of its own")?;
         settings.data_dirs = disks.data_dirs();
@@ -141,23 +141,15 @@ impl AttackedCluster {
     /// Returns the index of the raft leader. Asks with an acquire, because a status takes long where there are many
     /// leases.
     pub(super) async fn raft_leader(&self) -> anyhow::Result<usize> {
-        let begun = clock::now();
-        loop {
-            let request =
-                v1::AcquireRequest { reclaim: true, ..api::acquire("abuse-before", "lease", "new-client", 3_000) };
-            let asked = self.cluster.replicas[0].api.acquire(request);
-            let header = tokio::time::timeout(Duration::from_secs(5), asked)
-                .await
-                .ok()
-                .and_then(Result::ok)
-                .and_then(|answer| answer.header);
-            let leads = |addr: &String| self.cluster.replicas.iter().position(|replica| replica.client.addr() == *addr);
-            if let Some(leader) = header.as_ref().and_then(|header| leads(&header.raft_leader_address)) {
-                return Ok(leader);
-            }
-            ensure!(clock::since(begun) < HANG_TIMEOUT, "no raft leader after {HANG_TIMEOUT:?}");
-            tokio::time::sleep(Duration::from_millis(50)).await;
-        }
+        let request =
+            v1::AcquireRequest { reclaim: true, ..api::acquire("abuse-before", "lease", "new-client", 3_000) };
+        let replicas = &self.cluster.replicas;
+        eventually(async || {
+            let header = answered(|| replicas[0].api.acquire(request.clone())).await?.header.unwrap_or_default();
+            let leader = replicas.iter().position(|replica| replica.client.addr() == header.raft_leader_address);
+            leader.with_context(|| format!("no replica is the raft leader: {header:?}"))
+        })
+        .await
     }
 
     /// Returns the present term, if a replica answers in time.
@@ -252,7 +244,7 @@ impl AttackedCluster {
             });
         }
         let all = async { while tasks.join_next().await.is_some() {} };
-        tokio::time::timeout(HANG_TIMEOUT, all).await.ok()?;
+        soon(all).await.ok()?;
         Some(clock::since(since))
     }
 

@@ -8,10 +8,9 @@ use std::{
     fs::File,
     path::PathBuf,
     process::{Child, Stdio},
-    time::Duration,
 };
 
-use anyhow::{Context as _, bail, ensure};
+use anyhow::{Context as _, bail};
 use rustix::process::{Pid, Signal, kill_process};
 
 use self::job::Journal;
@@ -20,7 +19,7 @@ pub use self::{
     judge::{Completion, is_balanced, run_violations, shard_violations},
 };
 use super::ScenarioContext;
-use crate::{binaries, clock, netns::Place, replica::HANG_TIMEOUT};
+use crate::{binaries, netns::Place, wait::eventually};
 
 /// The runners of one lease.
 #[derive(Debug)]
@@ -107,12 +106,11 @@ impl Runner {
 
     /// Sends a signal to the runner alone, and waits for its end.
     pub(super) async fn end(&mut self, signal: Signal) -> anyhow::Result<()> {
-        let (Some(child), begun) = (&mut self.child, clock::now()) else { return Ok(()) };
+        let Some(child) = &mut self.child else { return Ok(()) };
         kill_process(Pid::from_child(child), signal)?;
-        while child.try_wait()?.is_none() {
-            ensure!(clock::since(begun) < HANG_TIMEOUT, "{} does not end after {signal:?}", self.job.runner);
-            tokio::time::sleep(Duration::from_millis(5)).await;
-        }
+        let runner = &self.job.runner;
+        eventually(async || child.try_wait()?.with_context(|| format!("{runner} does not end after {signal:?}")))
+            .await?;
         self.child = None;
         Ok(())
     }

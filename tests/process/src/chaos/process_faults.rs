@@ -12,10 +12,10 @@ use std::{
     time::Duration,
 };
 
-use anyhow::{Context as _, bail};
+use anyhow::{Context as _, anyhow, ensure};
 use rustix::process::{Pid, Signal, kill_process};
 
-use crate::{clock, replica::HANG_TIMEOUT};
+use crate::wait::{Fatal, eventually};
 
 /// A process whose system calls fail or take long.
 #[derive(Debug)]
@@ -49,16 +49,14 @@ impl InjectedSyscalls {
             .spawn()
             .context("cannot run strace")?;
         let mut this = Self { strace };
-        let begun = clock::now();
-        while !all_traced(&number) {
-            if this.strace.try_wait()?.is_some() {
-                bail!("strace ended at once");
+        eventually(async || {
+            if let Some(status) = this.strace.try_wait()? {
+                return Err(anyhow!("strace ended at once: {status}").context(Fatal));
             }
-            if clock::since(begun) > HANG_TIMEOUT {
-                bail!("strace does not come to trace process {number}");
-            }
-            tokio::time::sleep(Duration::from_millis(5)).await;
-        }
+            ensure!(all_traced(&number), "strace does not trace process {number}");
+            Ok(())
+        })
+        .await?;
         Ok(this)
     }
 }

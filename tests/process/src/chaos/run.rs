@@ -22,7 +22,7 @@ use crate::{
     history::History,
     netns::{Net, Place},
     proxy::Proxy,
-    replica::HANG_TIMEOUT,
+    wait::soon,
     watcher::Watcher,
 };
 
@@ -258,7 +258,7 @@ async fn build(plan: Plan, setup: Setup, history: &Arc<History>) -> anyhow::Resu
         data_dirs: mounts.iter().map(|mount| mount.path.join("data")).collect(),
         places,
         peers: peer_proxies.iter().map(|proxy| proxy.addr.clone()).collect(),
-        ..Settings::default()
+        ..Settings::failovers()
     };
     let mut cluster = Cluster::prepare(&name, settings)?;
     let (mut faketimes, dir) = (Vec::new(), cluster.dir().to_owned());
@@ -389,7 +389,7 @@ async fn shut_down(context: &mut ScenarioContext, summary: &mut Summary) -> anyh
         let dir: PathBuf = replica.data_dir.clone();
         let output =
             tokio::process::Command::new(binaries::tenured()?).args(["check", "--data-dir"]).arg(&dir).output();
-        let output = tokio::time::timeout(HANG_TIMEOUT, output).await.context("tenured check does not end")??;
+        let output = soon(output).await.context("tenured check does not end")??;
         if !output.status.success() {
             summary.wrong.push(format!("replica {}: {}", replica.id, String::from_utf8_lossy(&output.stdout)));
         }

@@ -22,8 +22,8 @@ use crate::{
     history::History,
     netns::Net,
     proxy::Proxy,
-    replica::HANG_TIMEOUT,
     v1::TransferLeaderRequest,
+    wait::{Fatal, HANG_TIMEOUT, eventually_within},
 };
 
 /// The running cluster of a scenario, with its users and tools.
@@ -195,28 +195,36 @@ impl ScenarioContext {
         Ok(())
     }
 
+    /// Lets the scenario go on until a check passes. That must not take long, because the faults leave a quorum.
+    #[track_caller]
+    pub fn until<T>(
+        &mut self,
+        mut check: impl AsyncFnMut(&mut Self) -> anyhow::Result<T>,
+    ) -> impl Future<Output = anyhow::Result<T>> {
+        eventually_within(HANG_TIMEOUT, async move || {
+            self.pass(Duration::ZERO).await.context(Fatal)?;
+            check(self).await
+        })
+    }
+
     /// Waits until an operation is served that was answered after this moment.
     pub async fn served_after(&mut self, moment: u64) -> anyhow::Result<()> {
-        let begun = clock::now();
-        while self.users.served(moment, u64::MAX) == 0 {
-            ensure!(clock::since(begun) < HANG_TIMEOUT, "nothing was served for {HANG_TIMEOUT:?}");
-            self.pass(Duration::from_millis(50)).await?;
-        }
-        Ok(())
+        self.until(async |context| {
+            ensure!(context.users.served(moment, u64::MAX) > 0, "nothing was served");
+            Ok(())
+        })
+        .await
     }
 
     /// Waits until a replica other than this one is the raft leader. Returns its id.
     pub async fn led_by_another_than(&mut self, id: u64) -> anyhow::Result<u64> {
-        let begun = clock::now();
-        loop {
+        self.until(async |context| {
             // A replica that is cut off may still believe that it leads, but then another one has a larger term.
-            let leads = self.raft_leader().await?;
-            if leads != id {
-                return Ok(leads);
-            }
-            ensure!(clock::since(begun) < HANG_TIMEOUT, "replica {id} still leads after {HANG_TIMEOUT:?}");
-            self.pass(Duration::from_millis(50)).await?;
-        }
+            let leads = context.raft_leader().await?;
+            ensure!(leads != id, "replica {id} still leads");
+            Ok(leads)
+        })
+        .await
     }
 
     /// Hands raft leadership to a replica. Whether it becomes the raft leader is up to the cluster.

@@ -7,7 +7,6 @@ use std::{
     path::{Path, PathBuf},
     process::{Child, ExitStatus, Stdio},
     sync::Arc,
-    time::Duration,
 };
 
 use anyhow::{Context as _, bail, ensure};
@@ -17,7 +16,7 @@ use tenure_checker::history::{HistoryEvent, Outcome, Record};
 use tenure_users::{LOST, MAY_STILL_ARRIVE};
 
 use super::user::Orders;
-use crate::{clock, history::History, netns::Place, replica::HANG_TIMEOUT};
+use crate::{history::History, netns::Place, wait::eventually};
 
 /// One user, over all starts of its process.
 #[derive(Debug)]
@@ -118,18 +117,12 @@ impl UserProcess {
     async fn ended(&mut self) -> anyhow::Result<ExitStatus> {
         let mut child = self.child.take().with_context(|| format!("{} does not run", self.name))?;
         drop(child.stdin.take());
-        let begun = clock::now();
-        loop {
-            if let Some(status) = child.try_wait()? {
-                return Ok(status);
-            }
-            if clock::since(begun) > 2 * HANG_TIMEOUT {
-                child.kill()?;
-                child.wait()?;
-                bail!("{} did not end:\n{}", self.name, self.log());
-            }
-            tokio::time::sleep(Duration::from_millis(10)).await;
+        let ended = eventually(async || child.try_wait()?.context("it runs")).await;
+        if ended.is_err() {
+            child.kill()?;
+            child.wait()?;
         }
+        ended.with_context(|| format!("{} did not end:\n{}", self.name, self.log()))
     }
 }
 

@@ -10,11 +10,7 @@ use tenure_checker::history::{self, HistoryEvent};
 
 use super::{KubeApi, leases};
 use crate::{
-    Cluster, History, Tool, binaries, clock, installed,
-    netns::Place,
-    replica::{HANG_TIMEOUT, Replica},
-    v1,
-    watcher::replay,
+    Cluster, History, Tool, binaries, clock, installed, netns::Place, replica::Replica, v1, wait::soon, watcher::replay,
 };
 
 /// The duration of the lease of an election, in seconds.
@@ -86,17 +82,7 @@ pub struct Election {
 impl Election {
     /// Prepares an election in a namespace that has no leases.
     pub async fn new(cluster: &Cluster, namespace: &str) -> anyhow::Result<Self> {
-        // A new cluster has the revision 0 until its first command is applied, and a watch from 0 replays nothing.
-        let first_revision = async {
-            loop {
-                match cluster.api().status().await?.header.context("an answer has a header")?.revision {
-                    0 => tokio::time::sleep(std::time::Duration::from_millis(20)).await,
-                    revision => return anyhow::Ok(revision),
-                }
-            }
-        };
-        let start =
-            tokio::time::timeout(HANG_TIMEOUT, first_revision).await.context("the cluster has no revision")??;
+        let start = cluster.revision().await?;
         Ok(Self { candidates: Vec::new(), holders: Vec::new(), namespace: namespace.to_owned(), start })
     }
 
@@ -155,7 +141,7 @@ impl Election {
                 }
             }
         };
-        tokio::time::timeout(HANG_TIMEOUT, renewed).await.context("the lease is not renewed")?
+        soon(renewed).await.context("the lease is not renewed")?
     }
 
     /// Returns the beliefs so far, in the order of their beginnings.

@@ -8,15 +8,15 @@ use rustix::process::Signal;
 
 use crate::{
     Cluster, History, Settings, api, binaries, clock,
-    replica::HANG_TIMEOUT,
     storage::{
         Round,
-        load::{Load, settled},
+        load::Load,
         points::{Drive, POINTS, Point},
         terms::Terms,
         verdict,
     },
     v1::{AddMemberRequest, TransferLeaderRequest},
+    wait::{Fatal, HANG_TIMEOUT, answered, eventually},
 };
 
 const NAMESPACE: &str = "storage";
@@ -40,8 +40,8 @@ pub async fn at(round: &mut Round, point: Point) -> anyhow::Result<()> {
     // A replica that comes back must find a log that contradicts its own, and not a snapshot.
     let snapshot_log_bytes = if point.drive == Drive::Conflict { "64MiB" } else { "64KiB" };
     // The armed replica must lead for the whole change of the members, so followers wait longer before they campaign.
-    let top = if point.drive == Drive::Change { "raft.round_trip = '200ms'" } else { "" };
-    let settings = Settings { snapshot_log_bytes, top, ..Settings::default() };
+    let is_calm = point.drive == Drive::Change;
+    let settings = Settings { is_calm, snapshot_log_bytes, ..Settings::failovers() };
     let mut cluster = Cluster::prepare("storage-failpoints", settings)?;
     for replica in &mut cluster.replicas {
         replica.program = Some(program.clone());
@@ -208,7 +208,7 @@ impl FailpointRun<'_> {
         // The raft leader may still have the entries that the replica has missed, because it was about to send them.
         // Then it sends no snapshot, and another attempt is needed.
         for _ in 0..6 {
-            let last = settled(|| api.status()).await?.last_log_index;
+            let last = answered(|| api.status()).await?.last_log_index;
             self.cluster.replica(id)?.kill()?;
             self.others_purge(id, last, load).await?;
             self.arm(id)?;
@@ -228,18 +228,15 @@ impl FailpointRun<'_> {
 
     /// Waits until the other replicas have a snapshot long after `last`, and so no longer need the entries before it.
     async fn others_purge(&self, id: u64, last: u64, load: &Load) -> anyhow::Result<()> {
-        let begun = clock::now();
-        loop {
-            load.goes_on(100).await?;
-            let mut behind = 0;
+        eventually(async || {
+            load.goes_on(100).await.context(Fatal)?;
             for replica in self.cluster.replicas.iter().filter(|replica| replica.id != id) {
-                behind += u64::from(settled(|| replica.api.status()).await?.snapshot_index > last + MISSED);
+                let index = answered(|| replica.api.status()).await?.snapshot_index;
+                ensure!(index > last + MISSED, "the snapshot of replica {} is at {index}", replica.id);
             }
-            if behind == 2 {
-                return Ok(());
-            }
-            ensure!(clock::since(begun) < HANG_TIMEOUT * 2, "the others take no snapshots");
-        }
+            Ok(())
+        })
+        .await
     }
 
     async fn conflict(&mut self, load: &Load) -> anyhow::Result<()> {
@@ -309,14 +306,7 @@ impl FailpointRun<'_> {
             tokio::time::sleep(Duration::from_millis(50)).await;
         }
         // The other replicas finish the change, which may be half done.
-        let begun = clock::now();
-        loop {
-            match add(&others[0]).await {
-                Ok(Ok(_)) => break,
-                other => ensure!(clock::since(begun) < HANG_TIMEOUT * 2, "replica 4 cannot be added: {other:?}"),
-            }
-            tokio::time::sleep(Duration::from_millis(100)).await;
-        }
+        eventually(async || Ok(add(&others[0]).await??)).await.context("replica 4 cannot be added")?;
         Ok(())
     }
 
@@ -354,19 +344,17 @@ impl FailpointRun<'_> {
         for id in 1..=3 {
             if self.victims.contains(&id) { self.arm(id)? } else { self.cluster.replica(id)?.spawn()? }
         }
-        let begun = clock::now();
-        let mut dead = Vec::new();
-        while dead.is_empty() {
+        let dead = eventually(async || {
+            let mut dead = Vec::new();
             for id in self.victims.clone() {
                 if self.cluster.replica(id)?.ended()?.is_some() {
                     dead.push(id);
                 }
             }
-            if clock::since(begun) > HANG_TIMEOUT {
-                bail!("{} is not passed", self.armed);
-            }
-            tokio::time::sleep(Duration::from_millis(10)).await;
-        }
+            ensure!(!dead.is_empty(), "{} is not passed", self.armed);
+            Ok(dead)
+        })
+        .await?;
         for id in dead {
             let said = self.cluster.replica(id)?.log_text()?;
             ensure!(said.contains("failpoint "), "replica {id} ended by itself: {said}");

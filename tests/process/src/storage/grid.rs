@@ -14,13 +14,13 @@ use anyhow::{Context as _, bail, ensure};
 
 use crate::{
     Cluster, History, Settings, api, clock,
-    replica::HANG_TIMEOUT,
     storage::{
         Round,
-        load::{Load, settled},
+        load::Load,
         outage::{CAUSES, Cause, Outage},
         verdict,
     },
+    wait::{HANG_TIMEOUT, answered, eventually},
 };
 
 const NAMESPACE: &str = "storage";
@@ -114,7 +114,7 @@ struct GridRun {
 impl GridRun {
     fn prepare(victims: &[u64]) -> anyhow::Result<Self> {
         let mut cluster =
-            Cluster::prepare("storage-grid", Settings { snapshot_log_bytes: "64KiB", ..Settings::default() })?;
+            Cluster::prepare("storage-grid", Settings { snapshot_log_bytes: "64KiB", ..Settings::failovers() })?;
         let mut outages = BTreeMap::new();
         for id in victims {
             let outage = Outage::new(cluster.dir(), &id.to_string())?;
@@ -286,11 +286,8 @@ impl GridRun {
         if joining {
             for id in [1, 2, 3].into_iter().filter(|id| *id != late) {
                 self.start(id)?;
-                let (begun, file) = (clock::now(), self.cluster.replica(id)?.data_dir.join("identity.json"));
-                while !file.exists() {
-                    ensure!(clock::since(begun) < HANG_TIMEOUT, "replica {id} does not start");
-                    tokio::time::sleep(Duration::from_millis(5)).await;
-                }
+                let file = self.cluster.replica(id)?.data_dir.join("identity.json");
+                eventually(async || file.metadata().with_context(|| format!("replica {id} does not start"))).await?;
             }
             // The directory is synced after the file got its name.
             tokio::time::sleep(Duration::from_millis(100)).await;
@@ -313,7 +310,7 @@ impl GridRun {
         self.end()?;
         self.recover(cause).await.context("the cause is gone")?;
         for api in self.cluster.apis() {
-            settled(|| api.list(NAMESPACE, "")).await?;
+            answered(|| api.list(NAMESPACE, "")).await?;
         }
         self.cluster.api().grant(api::acquire(NAMESPACE, "first", "me", 1000)).await?;
         round.counts.faults += self.victims.len() as u64;

@@ -18,9 +18,9 @@ use tokio::task::JoinSet;
 
 use crate::{
     Api, History, api,
-    clock::{self, Rng},
-    replica::HANG_TIMEOUT,
+    clock::Rng,
     v1,
+    wait::{HANG_TIMEOUT, answered, eventually_within},
 };
 
 /// The longest wait for one answer.
@@ -120,25 +120,10 @@ impl Ledger {
 
     /// Checks the leases that a replica lists, as [`Self::verify`] does.
     pub async fn verify_at(&self, api: &Api, namespace: &str) -> anyhow::Result<()> {
-        let leases = settled(|| api.list(namespace, "")).await.with_context(|| format!("list at {}", api.addr))?;
-        let status = settled(|| api.status()).await?;
+        let leases = answered(|| api.list(namespace, "")).await.with_context(|| format!("list at {}", api.addr))?;
+        let status = answered(|| api.status()).await?;
         self.verify(&leases, status.header.map_or(0, |header| header.revision))
             .with_context(|| format!("replica at {}", api.addr))
-    }
-}
-
-/// Repeats a call until it has an answer, because the raft leader may be changing.
-pub async fn settled<T, F: Future<Output = Result<T, tonic::Status>>>(ask: impl Fn() -> F) -> anyhow::Result<T> {
-    let begun = clock::now();
-    loop {
-        match tokio::time::timeout(Duration::from_secs(5), ask()).await {
-            Ok(Ok(answer)) => return Ok(answer),
-            Ok(Err(status)) if !api::may_retry(&status) => return Err(status.into()),
-            other => {
-                ensure!(clock::since(begun) < HANG_TIMEOUT, "no answer: {:?}", other.map(|answer| answer.map(|_| ())))
-            }
-        }
-        tokio::time::sleep(Duration::from_millis(20)).await;
     }
 }
 
@@ -192,16 +177,13 @@ impl Load {
 
     /// Waits for a number of further acknowledged calls.
     pub async fn goes_on(&self, more: u64) -> anyhow::Result<()> {
-        let (begun, from) = (clock::now(), self.acknowledged());
-        while self.acknowledged() < from + more {
-            ensure!(
-                clock::since(begun) < HANG_TIMEOUT,
-                "only {} calls were acknowledged in {HANG_TIMEOUT:?}",
-                self.acknowledged() - from
-            );
-            tokio::time::sleep(Duration::from_millis(5)).await;
-        }
-        Ok(())
+        let from = self.acknowledged();
+        eventually_within(HANG_TIMEOUT, async || {
+            let acknowledged = self.acknowledged() - from;
+            ensure!(acknowledged >= more, "only {acknowledged} of {more} calls were acknowledged");
+            Ok(())
+        })
+        .await
     }
 
     /// Stops the workers. Returns what was acknowledged.

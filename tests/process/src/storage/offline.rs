@@ -51,9 +51,7 @@ impl Template {
         // A small log is purged after each of many snapshots. A large one never is.
         let small = rng.below(4) > 0;
         let snapshot_log_bytes = if small { "64KiB" } else { "64MiB" };
-        let mut cluster =
-            Cluster::start("storage-offline", Settings { replicas: 1, snapshot_log_bytes, ..Settings::default() })
-                .await?;
+        let mut cluster = Cluster::start("storage-offline", Settings { snapshot_log_bytes, ..Settings::one() }).await?;
         let (dir, api) = (cluster.replica(1)?.data_dir.clone(), cluster.api());
         let older = cluster.dir().join("older");
         if rng.below(2) == 0 {

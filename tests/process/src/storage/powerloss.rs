@@ -30,7 +30,8 @@ pub async fn round(round: &mut Round) -> anyhow::Result<()> {
     let data_dirs: Vec<PathBuf> = mounts.iter().map(|mount| mount.path.join("data")).collect();
     let snapshot_log_bytes = if round.rng.below(2) == 0 { "64KiB" } else { "64MiB" };
     let mut cluster =
-        Cluster::start("storage-powerloss", Settings { data_dirs, snapshot_log_bytes, ..Settings::default() }).await?;
+        Cluster::start("storage-powerloss", Settings { data_dirs, snapshot_log_bytes, ..Settings::failovers() })
+            .await?;
     let history = Arc::new(History::of("storage-powerloss"));
     let start = cluster.api().grant(api::acquire(NAMESPACE, "first", "me", 1000)).await?.revision;
     let load = Load::spawn(&history, &cluster.apis(), NAMESPACE, "load", 8, &mut round.rng);

@@ -20,7 +20,8 @@ const NAMESPACE: &str = "storage";
 /// Builds such a cluster, and damages the replica in a number of ways.
 pub async fn round(round: &mut Round, layer: Layer, cases: u64) -> anyhow::Result<()> {
     let snapshot_log_bytes = if round.rng.below(3) > 0 { "64KiB" } else { "64MiB" };
-    let mut cluster = Cluster::start("storage-quorum", Settings { snapshot_log_bytes, ..Settings::default() }).await?;
+    let mut cluster =
+        Cluster::start("storage-quorum", Settings { snapshot_log_bytes, ..Settings::failovers() }).await?;
     let history = Arc::new(History::of("storage-quorum"));
     // One replica will be damaged, one misses the last entries, and one will be down.
     let first = round.rng.below(3);

@@ -28,7 +28,7 @@ pub async fn with(round: &mut Round, delay: Duration) -> anyhow::Result<()> {
     round.what = format!("the raft leader's fdatasync {when} takes {delay:?}");
     tracer::possible()?;
     let mut cluster =
-        Cluster::start("storage-slow", Settings { snapshot_log_bytes: "64KiB", ..Settings::default() }).await?;
+        Cluster::start("storage-slow", Settings { snapshot_log_bytes: "64KiB", ..Settings::failovers() }).await?;
     let history = Arc::new(History::of("storage-slow"));
     let start = cluster.api().grant(api::acquire(NAMESPACE, "first", "me", 1000)).await?.revision;
     // These short leases would expire at a raft leader that does not know that it is deposed.

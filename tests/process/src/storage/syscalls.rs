@@ -13,13 +13,13 @@ use anyhow::{Context as _, ensure};
 use crate::{
     Cluster, History, Settings, clock,
     disk::Mount,
-    replica::HANG_TIMEOUT,
     storage::{
         Round,
         load::Load,
         tracer::{self, Injection, Tracer},
         verdict,
     },
+    wait::HANG_TIMEOUT,
 };
 
 const NAMESPACE: &str = "storage";
@@ -152,11 +152,8 @@ pub async fn at(round: &mut Round, case: usize) -> anyhow::Result<()> {
     let data_dirs = vec![mount.as_ref().map_or(dir.path(), |mount| &mount.path).join("data")];
     // The log begins new files often, unless one file must stay for the call to happen on it.
     let snapshot_log_bytes = if case.on == On::Log && !case.starting { "64MiB" } else { "64KiB" };
-    let mut cluster = Cluster::start(
-        "storage-syscalls",
-        Settings { replicas: 1, snapshot_log_bytes, data_dirs, ..Settings::default() },
-    )
-    .await?;
+    let mut cluster =
+        Cluster::start("storage-syscalls", Settings { snapshot_log_bytes, data_dirs, ..Settings::one() }).await?;
     let out = cluster.dir().join("trace");
     let history = Arc::new(History::of("storage-syscalls"));
     let load = Load::spawn(&history, &cluster.apis(), NAMESPACE, "before", 6, &mut round.rng);

@@ -6,13 +6,12 @@ use std::{
     path::{Path, PathBuf},
     process::{Child, Command, Stdio},
     sync::OnceLock,
-    time::Duration,
 };
 
 use anyhow::{Context as _, ensure};
 use rustix::process::Pid;
 
-use crate::{clock, replica::HANG_TIMEOUT, storage::Skipped};
+use crate::{storage::Skipped, wait::eventually};
 
 /// Checks that this machine allows tracing.
 pub fn possible() -> Result<(), Skipped> {
@@ -85,15 +84,12 @@ impl Tracer {
             .spawn()
             .context("cannot run strace")?;
         let tracer = Self { child };
-        let begun = clock::now();
-        while !std::fs::read_to_string(&said)?.contains("attached") {
-            ensure!(
-                clock::since(begun) < HANG_TIMEOUT,
-                "strace does not get hold of it: {}",
-                std::fs::read_to_string(&said)?
-            );
-            tokio::time::sleep(Duration::from_millis(5)).await;
-        }
+        eventually(async || {
+            let said = std::fs::read_to_string(&said)?;
+            ensure!(said.contains("attached"), "strace does not get hold of it: {said}");
+            Ok(())
+        })
+        .await?;
         Ok(tracer)
     }
 }

@@ -19,8 +19,9 @@ use crate::{
     Api, api, clock,
     kube::{self, KubeApi},
     releases::Release,
-    replica::{HANG_TIMEOUT, Replica},
+    replica::Replica,
     v1,
+    wait::soon,
 };
 
 /// The answers so far, by question.
@@ -50,7 +51,7 @@ pub(super) async fn start_and_ask(
     }
     answers.repeat_requests().await?;
     answers.histories(&leases).await?;
-    let events = tokio::time::timeout(HANG_TIMEOUT, events(&replica.api, revisions)).await;
+    let events = soon(events(&replica.api, revisions)).await;
     answers.note("events", "WatchResponse", events.context("a watch does not reach the last change")?)?;
     answers.renew(&leases, release).await?;
     let mut answers = Value::Object(answers.all);

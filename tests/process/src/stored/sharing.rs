@@ -1,11 +1,9 @@
 //! Has a release store what came with cluster version 7: subleases, priorities, yields, shards and runs.
 
-use std::time::Duration;
-
-use anyhow::ensure;
+use anyhow::Context as _;
 
 use super::{HOLD_SECONDS, write::request};
-use crate::{Api, clock, releases::Release, replica::HANG_TIMEOUT, seconds, v1, worker::Worker};
+use crate::{Api, releases::Release, seconds, v1, wait::eventually, worker::Worker};
 
 /// The first cluster version with these.
 pub(super) const VERSION: u32 = 7;
@@ -66,11 +64,8 @@ pub(super) async fn holds(api: &Api, namespace: &str) -> anyhow::Result<()> {
 /// Waits until the group has asked for a shard, which it would otherwise do in the middle of the questions. Then it asks
 /// a holder to yield to the last of its waiters.
 pub(super) async fn yields(api: &Api, namespace: &str) -> anyhow::Result<()> {
-    let begun = clock::now();
-    while api.get(namespace, "group:2").await?.yield_in.is_none() {
-        ensure!(clock::since(begun) < HANG_TIMEOUT, "the last shard is not asked to yield");
-        tokio::time::sleep(Duration::from_millis(50)).await;
-    }
+    eventually(async || api.get(namespace, "group:2").await?.yield_in.context("the last shard is not asked to yield"))
+        .await?;
     let (namespace, name, successor) = (namespace.into(), "yielding".into(), "heir".into());
     let asked = v1::YieldRequest { namespace, name, successor, drain: seconds(HOLD_SECONDS), token: 0 };
     api.lease.clone().r#yield(asked).await?;

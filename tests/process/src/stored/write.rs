@@ -9,13 +9,14 @@ use tonic::Streaming;
 
 use super::{HOLD_SECONDS, Kind, PARTS, Recorded, Revisions, folder, lone_replica, open_and_ask, sharing, tar, work};
 use crate::{
-    Api, api, clock,
+    Api, api,
     faketime::{Faketime, Jumps},
     installed::run,
     kube::{self, KubeApi},
     releases::Release,
-    replica::{HANG_TIMEOUT, Replica},
+    replica::Replica,
     seconds, v1,
+    wait::{HANG_TIMEOUT, eventually},
 };
 
 /// The holders that wait for the lease `held`, in their order. No more fit into a queue.
@@ -142,12 +143,12 @@ async fn leases(api: &Api, namespace: &str) -> anyhow::Result<()> {
         .clone()
         .release(v1::ReleaseRequest { namespace: namespace(), name: name(), request_id, holder, ..Default::default() })
         .await?;
-    let begun = clock::now();
-    while api.get(&namespace(), "expired").await?.state() != v1::lease::State::Expired {
-        ensure!(clock::since(begun) < HANG_TIMEOUT, "a hold of a second does not expire");
-        tokio::time::sleep(Duration::from_millis(50)).await;
-    }
-    Ok(())
+    eventually(async || {
+        let state = api.get(&namespace(), "expired").await?.state();
+        ensure!(state == v1::lease::State::Expired, "a hold of a second is {state:?}");
+        Ok(())
+    })
+    .await
 }
 
 /// Stores what came with each later cluster version.

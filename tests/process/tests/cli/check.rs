@@ -45,7 +45,7 @@ fn content(dir: &Path) -> anyhow::Result<BTreeMap<String, Vec<u8>>> {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn check_reads_everything_finds_damage_and_changes_nothing() -> anyhow::Result<()> {
-    let mut cluster = Cluster::start("check", Settings { replicas: 1, ..Settings::default() }).await?;
+    let mut cluster = Cluster::one("check").await?;
     let dir = cluster.replica(1)?.data_dir.clone();
     for at in 0..20 {
         let granted = cluster.api().grant(api::acquire("default", "lease", &format!("holder-{at}"), 5000)).await?;
@@ -132,8 +132,7 @@ fn private(dir: &Path) -> anyhow::Result<()> {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn what_a_replica_writes_is_its_owners_alone_and_a_wider_directory_is_said_at_the_start() -> anyhow::Result<()> {
-    let mut cluster =
-        Cluster::prepare("private", Settings { replicas: 1, snapshot_log_bytes: "64KiB", ..Settings::default() })?;
+    let mut cluster = Cluster::prepare("private", Settings { snapshot_log_bytes: "64KiB", ..Settings::one() })?;
     let dir = cluster.replica(1)?.data_dir.clone();
     // The parent of this replica shares all files that it makes.
     cluster.replica(1)?.wrapper = ["sh", "-c", "umask 0; exec \"$@\"", "sh"].map(Into::into).into();

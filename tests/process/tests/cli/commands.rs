@@ -1,12 +1,8 @@
 //! The output of `tenure` for people and scripts, against real clusters.
 
 use anyhow::{Context as _, ensure};
-use tenure_tests::{Cluster, Settings, Tool, binaries, ports, tool::Output};
+use tenure_tests::{Cluster, Tool, binaries, ports, tool::Output};
 use tokio::{net::TcpListener, process::Command};
-
-pub(crate) async fn alone(test: &str) -> anyhow::Result<Cluster> {
-    Cluster::start(test, Settings { replicas: 1, ..Settings::default() }).await
-}
 
 pub(crate) async fn run(cluster: &Cluster, args: &[&str]) -> anyhow::Result<Output> {
     Tool::start(cluster, args)?.ended().await
@@ -21,7 +17,7 @@ pub(crate) async fn fed(cluster: &Cluster, args: &[&str], text: &str) -> anyhow:
 
 #[tokio::test]
 async fn an_export_restores_what_people_have_set_and_takes_no_hold() -> anyhow::Result<()> {
-    let cluster = alone("cli-export").await?;
+    let cluster = Cluster::one("cli-export").await?;
     let token = run(
         &cluster,
         &["acquire", "nightly", "--holder", "a", "--label", "app=on", "--data", "x: y\n", "--duration", "10m"],
@@ -72,7 +68,7 @@ async fn an_export_restores_what_people_have_set_and_takes_no_hold() -> anyhow::
 
 #[tokio::test]
 async fn a_watch_says_when_what_happened_and_whose_hold_it_was() -> anyhow::Result<()> {
-    let cluster = alone("cli-watch").await?;
+    let cluster = Cluster::one("cli-watch").await?;
     let before = run(&cluster, &["list", "-o", "json"]).await?.exited(0)?.out;
     let revision = serde_json::from_str::<serde_json::Value>(&before)?["metadata"]["revision"]
         .as_u64()
@@ -108,7 +104,7 @@ async fn a_watch_says_when_what_happened_and_whose_hold_it_was() -> anyhow::Resu
 
 #[tokio::test]
 async fn release_says_how_a_hold_has_ended_that_is_over() -> anyhow::Result<()> {
-    let cluster = alone("cli-release").await?;
+    let cluster = Cluster::one("cli-release").await?;
     let short = run(&cluster, &["acquire", "job", "--duration", "1s", "-o", "json"]).await?.exited(0)?.out;
     let short: serde_json::Value = serde_json::from_str(&short)?;
     let token = short["token"].to_string();
@@ -149,7 +145,7 @@ async fn silence_of_the_cluster_is_told_long_before_a_command_gives_up() -> anyh
 
 #[tokio::test]
 async fn revoke_hands_over_to_the_waiter_that_get_shows() -> anyhow::Result<()> {
-    let cluster = alone("cli-revoke").await?;
+    let cluster = Cluster::one("cli-revoke").await?;
     let token = run(&cluster, &["acquire", "job", "--holder", "a", "--duration", "10m"]).await?.exited(0)?.out;
     let token = token.trim();
     run(&cluster, &["renew", "--token", token, "--data", "step 2"]).await?.exited(0)?;

@@ -9,7 +9,7 @@ use tenure_tests::{
 };
 
 use crate::{
-    commands::{alone, run},
+    commands::run,
     exec::becomes,
     shards::{all_gone, column, in_folder, lines, lines_of},
     sharing::{status, tenure},
@@ -61,7 +61,7 @@ fn hour_before(seconds: i64) -> i64 {
 /// kubernetes/kubernetes#42649.
 #[tokio::test]
 async fn thousand_missed_runs_do_not_stop_the_schedule() -> anyhow::Result<()> {
-    let cluster = alone("cli-cron-missed").await?;
+    let cluster = Cluster::one("cli-cron-missed").await?;
     let (now, done) = (clock::wall_seconds(), clock::wall_seconds() - 1_001);
     for name in ["all", "last", "none", "within"] {
         cluster.api().run(name, "earlier", done).await?;
@@ -86,7 +86,7 @@ async fn thousand_missed_runs_do_not_stop_the_schedule() -> anyhow::Result<()> {
 
 #[tokio::test]
 async fn catching_up_begins_with_a_first_run_that_nobody_has_completed() -> anyhow::Result<()> {
-    let cluster = alone("cli-cron-first").await?;
+    let cluster = Cluster::one("cli-cron-first").await?;
     let first = hour_before(2 * 3600);
     let token = cluster.api().grant(api::due("job", "died", first)).await?.token;
     cluster.api().release("default", "job", token).await?;
@@ -102,7 +102,7 @@ async fn catching_up_begins_with_a_first_run_that_nobody_has_completed() -> anyh
 #[tokio::test]
 #[ignore = "needs libfaketime: .ci/run tools"]
 async fn late_machine_does_not_run_a_short_job_again() -> anyhow::Result<()> {
-    let cluster = alone("cli-cron-late").await?;
+    let cluster = Cluster::one("cli-cron-late").await?;
     let early = runner(&cluster, "@every 1s", "job", "", None)?;
     let first = runs(&early, 3).await?[0];
     let mut all = stop(early).await?;
@@ -121,7 +121,7 @@ async fn late_machine_does_not_run_a_short_job_again() -> anyhow::Result<()> {
 #[tokio::test]
 #[ignore = "needs libfaketime: .ci/run tools"]
 async fn wrong_clock_uses_no_runs_up_and_is_followed_when_it_is_set() -> anyhow::Result<()> {
-    let cluster = alone("cli-cron-clock").await?;
+    let cluster = Cluster::one("cli-cron-clock").await?;
     let faked = Faketime::new(cluster.dir(), "wrong")?;
     faked.jump(365 * DAY)?;
     let ahead = runner(&cluster, "@every 1s", "ahead -q", "", Some(&faked))?;
@@ -146,7 +146,7 @@ async fn wrong_clock_uses_no_runs_up_and_is_followed_when_it_is_set() -> anyhow:
 /// dkron-io/dkron#541, #998 and #1210.
 #[tokio::test]
 async fn election_and_outage_repeat_no_run_and_lose_none() -> anyhow::Result<()> {
-    let mut cluster = Cluster::three("cli-cron-election").await?;
+    let mut cluster = Cluster::failovers("cli-cron-election").await?;
     let start = |cluster: &Cluster| runner(cluster, "@every 1s", "job --catch-up all --duration 10m", "", None);
     let runners = [start(&cluster)?, start(&cluster)?];
     let made = || {
@@ -180,7 +180,7 @@ async fn election_and_outage_repeat_no_run_and_lose_none() -> anyhow::Result<()>
 async fn local_time_that_does_not_exist_runs_at_the_end_of_the_gap() -> anyhow::Result<()> {
     /// 2025-03-30T01:00:00Z, when the clocks of Berlin went from 02:00 to 03:00.
     const CHANGE: i64 = 1_743_296_400;
-    let cluster = alone("cli-cron-gap").await?;
+    let cluster = Cluster::one("cli-cron-gap").await?;
     let faked = Faketime::new(cluster.dir(), "spring")?;
     faked.jump(CHANGE - 600 - clock::wall_seconds())?;
     let runner = runner(&cluster, "30 2 * * *", "job --time-zone Europe/Berlin", "", Some(&faked))?;
@@ -202,7 +202,7 @@ pub(crate) fn daily() -> (String, i64) {
 
 #[tokio::test]
 async fn standby_makes_up_a_run_that_was_interrupted_or_lost() -> anyhow::Result<()> {
-    let (cluster, (schedule, due)) = (alone("cli-cron-standby").await?, daily());
+    let (cluster, (schedule, due)) = (Cluster::one("cli-cron-standby").await?, daily());
     cluster.api().run("job", "earlier", due - DAY).await?;
     let first = runner(&cluster, &schedule, "job --holder a --catch-up last", "exec sleep 120", None)?;
     ensure!(runs(&first, 1).await? == [due]);
@@ -234,7 +234,7 @@ async fn standby_makes_up_a_run_that_was_interrupted_or_lost() -> anyhow::Result
 
 #[tokio::test]
 async fn run_at_most_once_is_not_made_up_and_dies_with_its_runner() -> anyhow::Result<()> {
-    let (cluster, (schedule, due)) = (alone("cli-cron-at-most-once").await?, daily());
+    let (cluster, (schedule, due)) = (Cluster::one("cli-cron-at-most-once").await?, daily());
     cluster.api().run("job", "earlier", due - 3 * DAY).await?;
     let line = "job --catch-up all --at-most-once";
     let killed = runner(&cluster, &schedule, line, "setsid sleep 120 & echo helper $!; wait", None)?;
@@ -250,7 +250,7 @@ async fn run_at_most_once_is_not_made_up_and_dies_with_its_runner() -> anyhow::R
 
 #[tokio::test]
 async fn run_that_is_due_during_another_waits_is_skipped_or_replaces_it() -> anyhow::Result<()> {
-    let cluster = alone("cli-cron-overlap").await?;
+    let cluster = Cluster::one("cli-cron-overlap").await?;
     let start = |line: &str, script: &str| runner(&cluster, "@every 1s", line, script, None);
     let slow = "mkdir ${TENURE_LEASE#*/} 2>/dev/null && sleep 2.2; true";
     let (wait, replace) = (start("wait", slow)?, start("replace --overlap replace --duration 3s", "exec sleep 120")?);
@@ -275,7 +275,7 @@ async fn run_that_is_due_during_another_waits_is_skipped_or_replaces_it() -> any
 
 #[tokio::test]
 async fn wrong_schedule_or_flag_is_named_and_changes_nothing() -> anyhow::Result<()> {
-    let cluster = alone("cli-cron-wrong").await?;
+    let cluster = Cluster::one("cli-cron-wrong").await?;
     for (words, code, named) in [
         (&["0 25 * * *", "--", "true"][..], 2, "the hour field \"25\""),
         (&["0 0 * * 1–5", "--next", "1"], 2, "a typographic dash"),

@@ -20,7 +20,7 @@ async fn line(tool: &Tool, fields: &[(&str, &str)]) -> anyhow::Result<serde_json
 
 #[tokio::test]
 async fn elections_are_told_live_and_handed_over() -> anyhow::Result<()> {
-    let cluster = Cluster::three("cli-elect").await?;
+    let cluster = Cluster::one("cli-elect").await?;
     let observer = Tool::start(&cluster, &["elect", "main", "--observe", "-o", "json"])?;
     line(&observer, &[("state", "VACANT")]).await?;
     let campaign = |holder: &str, data: &str| {
@@ -63,7 +63,7 @@ async fn elections_are_told_live_and_handed_over() -> anyhow::Result<()> {
 
 #[tokio::test]
 async fn nodes_are_ready_unknown_or_left() -> anyhow::Result<()> {
-    let cluster = Cluster::three("cli-nodes").await?;
+    let cluster = Cluster::one("cli-nodes").await?;
     // A lock is not a node.
     Tool::start(&cluster, &["acquire", "lock", "--duration", "10m"])?.ended().await?.exited(0)?;
     let empty = Tool::start(&cluster, &["nodes"])?.ended().await?.exited(0)?;
@@ -146,7 +146,7 @@ async fn nodes_are_ready_unknown_or_left() -> anyhow::Result<()> {
 /// `nodes` once read every node that is not held, one after the other, even those that never sent a heartbeat.
 #[tokio::test]
 async fn nodes_reads_single_leases_only_for_the_times_that_it_prints() -> anyhow::Result<()> {
-    let cluster = Cluster::three("cli-nodes-reads").await?;
+    let cluster = Cluster::calm("cli-nodes-reads").await?;
     let client = Client::builder().endpoints(cluster.replicas.iter().map(|replica| replica.client.addr())).build()?;
     for n in 0..20 {
         client.put(format!("never-{n}")).namespace("nodes").labels([("zone", "a")]).await?;

@@ -9,8 +9,8 @@ use tenure_tests::{
     candidate::{Belief, judge},
     clock,
     clock::Rng,
-    replica::HANG_TIMEOUT,
     v1::{self, lease::State},
+    wait::{HANG_TIMEOUT, eventually, eventually_within},
 };
 
 const RUNNER: &str = env!("CARGO_BIN_EXE_runner");
@@ -27,17 +27,13 @@ pub(crate) async fn becomes(
     what: &str,
     wanted: impl Fn(&v1::Lease) -> bool,
 ) -> anyhow::Result<v1::Lease> {
-    let begun = clock::now();
-    let mut seen = None;
-    while clock::since(begun) < HANG_TIMEOUT {
+    eventually(async || {
         // The lease may not exist yet, or there may be no raft leader.
-        seen = lease(cluster, name).await.ok().or(seen);
-        if let Some(lease) = seen.as_ref().filter(|lease| wanted(lease)) {
-            return Ok(lease.clone());
-        }
-        tokio::time::sleep(Duration::from_millis(10)).await;
-    }
-    anyhow::bail!("{name} has not become {what} within {HANG_TIMEOUT:?}: {seen:?}")
+        let lease = lease(cluster, name).await?;
+        ensure!(wanted(&lease), "{name} has not become {what}: {lease:?}");
+        Ok(lease)
+    })
+    .await
 }
 
 fn text(path: &Path) -> anyhow::Result<&str> {
@@ -49,22 +45,22 @@ async fn pid(tool: &Tool) -> anyhow::Result<Pid> {
     Pid::from_raw(pid).context("a process has an id")
 }
 
-/// Waits until a process has ended. A zombie counts as ended.
+/// Fails unless a process has ended. A zombie counts as ended.
+pub(crate) fn has_ended(pid: Pid) -> anyhow::Result<()> {
+    let Ok(status) = fs::read_to_string(format!("/proc/{}/status", pid.as_raw_nonzero())) else { return Ok(()) };
+    ensure!(status.contains("State:\tZ"), "{pid:?} lives on: {status}");
+    Ok(())
+}
+
+/// Waits until a process has ended.
 pub(crate) async fn gone(pid: Pid) -> anyhow::Result<()> {
-    let status = format!("/proc/{}/status", pid.as_raw_nonzero());
-    let begun = clock::now();
-    while clock::since(begun) < HANG_TIMEOUT {
-        if fs::read_to_string(&status).map_or(true, |status| status.contains("State:\tZ")) {
-            return Ok(());
-        }
-        tokio::time::sleep(Duration::from_millis(5)).await;
-    }
-    anyhow::bail!("{pid:?} lives on")
+    // Some processes of these tests would end by themselves during a longer wait.
+    eventually_within(HANG_TIMEOUT, async || has_ended(pid)).await
 }
 
 #[tokio::test]
 async fn command_sees_its_lease_and_its_exit_code_is_passed_on() -> anyhow::Result<()> {
-    let cluster = Cluster::three("exec-plain").await?;
+    let cluster = Cluster::one("exec-plain").await?;
     let print = "echo $TENURE_LEASE $TENURE_HOLDER $TENURE_TOKEN; exit 7";
     let ended =
         Tool::start(&cluster, &["exec", "job", "--holder", "me", "--", "sh", "-c", print])?.ended().await?.exited(7)?;
@@ -106,7 +102,7 @@ async fn command_sees_its_lease_and_its_exit_code_is_passed_on() -> anyhow::Resu
 
 #[tokio::test]
 async fn command_is_not_run_while_somebody_else_holds_the_lease() -> anyhow::Result<()> {
-    let cluster = Cluster::three("exec-denied").await?;
+    let cluster = Cluster::one("exec-denied").await?;
     let held = cluster.api().grant(api::acquire("default", "job", "other", 60_000)).await?;
     let refused =
         Tool::start(&cluster, &["exec", "job", "--no-wait", "--", "echo", "ran"])?.ended().await?.exited(121)?;
@@ -139,7 +135,7 @@ async fn command_is_not_run_while_somebody_else_holds_the_lease() -> anyhow::Res
 
 #[tokio::test]
 async fn signals_reach_all_of_the_command() -> anyhow::Result<()> {
-    let cluster = Cluster::three("exec-signals").await?;
+    let cluster = Cluster::one("exec-signals").await?;
     // Each of the two shells runs something in the foreground, so that both receive only signals to the group.
     let shell = "for s in INT HUP QUIT USR1 USR2; do trap \"echo $0 $s\" $s; done; trap 'echo $0 TERM; exit 9' TERM; echo $0 ready; \
                  [ $0 = outer ] && sh -c \"$LOOP\" inner & while :; do sleep 0.05; done";
@@ -194,7 +190,7 @@ async fn signals_reach_all_of_the_command() -> anyhow::Result<()> {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn command_is_told_to_stop_and_then_killed_before_the_lease_can_be_somebody_elses() -> anyhow::Result<()> {
-    let mut cluster = Cluster::three("exec-lost").await?;
+    let mut cluster = Cluster::failovers("exec-lost").await?;
     let (stubborn_file, polite_file) = (cluster.dir().join("stubborn"), cluster.dir().join("polite"));
     let duration = Duration::from_secs(6);
     let stubborn = Tool::start(
@@ -242,7 +238,7 @@ async fn command_is_told_to_stop_and_then_killed_before_the_lease_can_be_somebod
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn stopped_runner_that_wakes_up_is_stopped_and_its_late_write_is_refused() -> anyhow::Result<()> {
-    let cluster = Cluster::three("exec-paused").await?;
+    let cluster = Cluster::one("exec-paused").await?;
     let report = cluster.dir().join("report");
     let run = |file: &Path| {
         let file = text(file)?.to_owned();
@@ -280,7 +276,7 @@ async fn stopped_runner_that_wakes_up_is_stopped_and_its_late_write_is_refused()
 
 #[tokio::test]
 async fn killed_exec_takes_its_command_along() -> anyhow::Result<()> {
-    let cluster = Cluster::three("exec-killed").await?;
+    let cluster = Cluster::one("exec-killed").await?;
     let tool = Tool::start(
         &cluster,
         &["exec", "job", "--duration", "3s", "--", RUNNER, text(&cluster.dir().join("runs"))?, "120000"],
@@ -324,7 +320,7 @@ async fn round(cluster: &mut Cluster, rng: &mut Rng, args: &[&str]) -> anyhow::R
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn cron_job_on_five_hosts_runs_once_a_round_while_replicas_are_killed() -> anyhow::Result<()> {
     let mut rng = Rng::seeded("exec-cron");
-    let mut cluster = Cluster::three("exec-cron").await?;
+    let mut cluster = Cluster::failovers("exec-cron").await?;
     let file = cluster.dir().join("runs");
     let rounds = if std::env::var_os("TENURE_TEST_LONG").is_some() { 30 } else { 4 };
     let mut runs = 0;
@@ -367,7 +363,7 @@ pub(crate) fn at_a_terminal(cluster: &Cluster, line: &str) -> anyhow::Result<Too
 
 #[tokio::test]
 async fn terminal_stays_usable() -> anyhow::Result<()> {
-    let cluster = Cluster::three("exec-terminal").await?;
+    let cluster = Cluster::one("exec-terminal").await?;
     let mut tool = at_a_terminal(
         &cluster,
         "tenure exec a -- sh -c 'echo ready; read line; echo got:$line'; echo next; read after; echo then:$after; exit 4",
@@ -401,7 +397,7 @@ async fn terminal_stays_usable() -> anyhow::Result<()> {
 
 #[tokio::test]
 async fn command_that_was_stopped_at_the_terminal_goes_on_only_under_its_lease() -> anyhow::Result<()> {
-    let cluster = Cluster::three("exec-fg").await?;
+    let cluster = Cluster::one("exec-fg").await?;
     let mut shell = at_a_terminal(&cluster, "bash --norc --noprofile -i")?;
     let number = |line: &str| line.trim_end().rsplit_once("tick").and_then(|(_, number)| number.parse::<u64>().ok());
     let last = |shell: &Tool| shell.printed().lines().filter_map(number).max().unwrap_or_default();

@@ -7,13 +7,19 @@ use std::{fs, time::Duration};
 use anyhow::{Context as _, ensure};
 use rustix::process::{Pid, Signal, kill_process, test_kill_process};
 use tenure_tests::{
-    Cluster, Tool, api, binaries, clock, cluster::Settings, replica::HANG_TIMEOUT, v1, v1::lease::State,
+    Cluster, Tool, api, binaries, clock,
+    cluster::Settings,
+    v1,
+    v1::lease::State,
+    wait::{Fatal, HANG_TIMEOUT, eventually, eventually_within, soon},
 };
 use tokio::{
     io::AsyncReadExt as _,
     net::{TcpListener, TcpStream},
     process::Command,
 };
+
+use crate::exec::{gone, has_ended};
 
 async fn lease(cluster: &Cluster, name: &str) -> anyhow::Result<v1::Lease> {
     let request = v1::GetRequest { namespace: "default".into(), name: name.into(), ..Default::default() };
@@ -32,19 +38,6 @@ fn script(cluster: &Cluster, text: &str) -> anyhow::Result<Tool> {
     through(cluster, "sh", &["-c", text], &[])
 }
 
-/// Waits until a process has ended. A zombie counts as ended.
-async fn gone(pid: Pid) -> anyhow::Result<()> {
-    let status = format!("/proc/{}/status", pid.as_raw_nonzero());
-    let begun = clock::now();
-    while clock::since(begun) < HANG_TIMEOUT {
-        if fs::read_to_string(&status).map_or(true, |status| status.contains("State:\tZ")) {
-            return Ok(());
-        }
-        tokio::time::sleep(Duration::from_millis(5)).await;
-    }
-    anyhow::bail!("{pid:?} lives on")
-}
-
 /// Waits for a line `WORD N`. Returns N as a process id.
 async fn pid(tool: &Tool, word: &str) -> anyhow::Result<Pid> {
     let pid = tool.line(word, |line| line.strip_prefix(word)?.trim().parse().ok()).await?;
@@ -53,7 +46,7 @@ async fn pid(tool: &Tool, word: &str) -> anyhow::Result<Pid> {
 
 #[tokio::test]
 async fn exec_ends_with_its_command_whatever_signals_were_ignored_or_blocked_at_its_start() -> anyhow::Result<()> {
-    let cluster = Cluster::three("exec-inherited").await?;
+    let cluster = Cluster::one("exec-inherited").await?;
     for (number, how) in
         [["--ignore-signal=CHLD"], ["--block-signal=CHLD"], ["--block-signal"], ["--ignore-signal=PIPE"]]
             .iter()
@@ -78,7 +71,7 @@ async fn exec_ends_with_its_command_whatever_signals_were_ignored_or_blocked_at_
 
 #[tokio::test]
 async fn command_begins_with_the_signals_that_its_runner_was_started_with() -> anyhow::Result<()> {
-    let cluster = Cluster::three("exec-signals-inherited").await?;
+    let cluster = Cluster::one("exec-signals-inherited").await?;
     let look = [
         "--default-signal",
         "--ignore-signal=HUP",
@@ -99,7 +92,7 @@ async fn command_begins_with_the_signals_that_its_runner_was_started_with() -> a
 
 #[tokio::test]
 async fn commands_keep_their_exit_codes_where_descriptors_are_closed_or_full() -> anyhow::Result<()> {
-    let cluster = Cluster::three("exec-descriptors").await?;
+    let cluster = Cluster::one("exec-descriptors").await?;
     script(&cluster, "exec $0 exec job -- sh -c 'exit 7' <&- >&- 2>&-")?.ended().await?.exited(7)?;
     // The exit code 101 would mean a panic. A message that cannot be written is no reason for one.
     script(&cluster, "exec $0 get missing 2>/dev/full")?.ended().await?.exited(1)?;
@@ -139,26 +132,21 @@ fn contained(cluster: &Cluster, args: &[&str]) -> anyhow::Result<Option<Tool>> {
 /// Returns the process that has the id 1 inside of the namespace.
 async fn inside(tool: &Tool) -> anyhow::Result<Pid> {
     let children = format!("/proc/{0}/task/{0}/children", tool.pid().as_raw_nonzero());
-    let begun = clock::now();
-    while clock::since(begun) < HANG_TIMEOUT {
-        if let Some(pid) = fs::read_to_string(&children)?.split_whitespace().next() {
-            let pid = Pid::from_raw(pid.parse()?).context("a process has an id")?;
-            // The process may still have to execute its program.
-            if fs::read_link(format!("/proc/{}/exe", pid.as_raw_nonzero()))
-                .is_ok_and(|program| binaries::tenure().is_ok_and(|tenure| *tenure == *program))
-            {
-                return Ok(pid);
-            }
-        }
-        tokio::time::sleep(Duration::from_millis(5)).await;
-    }
-    anyhow::bail!("nothing runs inside")
+    eventually(async || {
+        let children = fs::read_to_string(&children).context(Fatal)?;
+        let pid = children.split_whitespace().next().context("nothing runs inside")?;
+        // The process may still have to execute its program.
+        let program = fs::read_link(format!("/proc/{pid}/exe"))?;
+        ensure!(program == binaries::tenure()?, "{} runs inside", program.display());
+        Pid::from_raw(pid.parse()?).context("a process has an id")
+    })
+    .await
 }
 
 #[tokio::test]
 #[ignore = "needs namespaces: .ci/run tools"]
 async fn first_process_of_a_container_reaps_orphans_and_ends_with_all_that_its_command_started() -> anyhow::Result<()> {
-    let cluster = Cluster::three("exec-first").await?;
+    let cluster = Cluster::one("exec-first").await?;
     let job = [
         "exec",
         "job",
@@ -182,7 +170,7 @@ async fn first_process_of_a_container_reaps_orphans_and_ends_with_all_that_its_c
 #[tokio::test]
 #[ignore = "needs namespaces: .ci/run tools"]
 async fn every_command_ends_on_term_as_the_first_process_of_a_container() -> anyhow::Result<()> {
-    let cluster = Cluster::three("first-commands").await?;
+    let cluster = Cluster::one("first-commands").await?;
     let held = Tool::start(&cluster, &["acquire", "job", "--duration", "1h"])?.ended().await?.exited(0)?;
     let waits = ["acquire", "job", "--wait", "1h"];
     for args in [
@@ -197,17 +185,13 @@ async fn every_command_ends_on_term_as_the_first_process_of_a_container() -> any
         let Some(tool) = contained(&cluster, args)? else { return cluster.passed() };
         let first = inside(&tool).await?;
         // The process handles the signal soon after its start. Before that the kernel drops it.
-        let begun = clock::now();
-        while test_kill_process(first).is_ok() {
-            ensure!(clock::since(begun) < HANG_TIMEOUT, "{args:?} goes on after TERM");
-            let _ = kill_process(first, Signal::TERM);
-            tokio::time::sleep(Duration::from_millis(50)).await;
-            if fs::read_to_string(format!("/proc/{}/status", first.as_raw_nonzero()))
-                .map_or(true, |status| status.contains("State:\tZ"))
-            {
-                break;
-            }
-        }
+        eventually_within(HANG_TIMEOUT, async || {
+            has_ended(first).inspect_err(|_| {
+                let _ = kill_process(first, Signal::TERM);
+            })
+        })
+        .await
+        .with_context(|| format!("{args:?} goes on after TERM"))?;
         tool.ended().await?;
     }
     Tool::start(&cluster, &["release", "job", "--token", held.out.trim()])?.ended().await?.exited(0)?;
@@ -249,7 +233,7 @@ async fn stops_all(cluster: &Cluster, runners: &[&str], signal: Signal) -> anyho
 
 #[tokio::test]
 async fn what_cleans_up_after_term_is_not_told_to_end_itself() -> anyhow::Result<()> {
-    let cluster = Cluster::three("exec-cleans-up").await?;
+    let cluster = Cluster::one("exec-cleans-up").await?;
     let cleans = "setsid sh -c 'trap \"sleep 0.5 && echo cleaned \\$\\$; exit\" TERM; echo below $$; while :; do sleep 0.05; done' & wait";
     let tool = script(&cluster, &format!("exec $0 exec outer -- sh -c {}", quoted(cleans)))?;
     pid(&tool, "below ").await?;
@@ -266,7 +250,7 @@ fn quoted(text: &str) -> String {
 
 #[tokio::test]
 async fn term_to_the_outer_of_nested_runners_stops_everything_below_and_releases_both_leases() -> anyhow::Result<()> {
-    let cluster = Cluster::three("exec-nested").await?;
+    let cluster = Cluster::one("exec-nested").await?;
     stops_all(&cluster, RUNNERS, Signal::TERM).await?;
     // A shell goes on after SIGINT while it waits for a process in the foreground, so these processes are in the
     // background.
@@ -277,7 +261,7 @@ async fn term_to_the_outer_of_nested_runners_stops_everything_below_and_releases
 #[tokio::test]
 #[ignore = "takes long: .ci/run tools"]
 async fn everything_below_is_killed_when_the_lease_of_the_outer_runner_is_lost() -> anyhow::Result<()> {
-    let cluster = Cluster::three("exec-nested-lost").await?;
+    let cluster = Cluster::one("exec-nested-lost").await?;
     for runner in RUNNERS {
         let stubborn = format!("trap '' TERM; {runner}");
         let text = format!("T=$0; export T; exec $0 exec outer -- sh -c {}", quoted(&stubborn));
@@ -295,7 +279,7 @@ async fn everything_below_is_killed_when_the_lease_of_the_outer_runner_is_lost()
 
 #[tokio::test]
 async fn what_was_there_before_exec_and_what_a_command_leaves_on_purpose_are_left_alone() -> anyhow::Result<()> {
-    let cluster = Cluster::three("exec-left-alone").await?;
+    let cluster = Cluster::one("exec-left-alone").await?;
     let tool =
         script(&cluster, "sleep 1000 & echo before $!; exec $0 exec job -- sh -c 'echo ready; sleep 1000 & wait'")?;
     let before = pid(&tool, "before ").await?;
@@ -320,7 +304,7 @@ async fn what_was_there_before_exec_and_what_a_command_leaves_on_purpose_are_lef
 
 #[tokio::test]
 async fn command_that_ignores_term_is_killed_after_the_time_that_was_given() -> anyhow::Result<()> {
-    let cluster = Cluster::three("exec-kill-after").await?;
+    let cluster = Cluster::one("exec-kill-after").await?;
     let stubborn = [
         "exec",
         "job",
@@ -342,7 +326,7 @@ async fn command_that_ignores_term_is_killed_after_the_time_that_was_given() -> 
 
 #[tokio::test]
 async fn min_hold_beyond_the_clusters_limit_is_refused_before_the_command_runs() -> anyhow::Result<()> {
-    let cluster = Cluster::start("exec-limit", Settings { max_duration: "5s", ..Settings::default() }).await?;
+    let cluster = Cluster::start("exec-limit", Settings { max_duration: "5s", ..Settings::one() }).await?;
     let job = ["exec", "job", "--no-wait", "--duration", "3s", "--min-hold", "20s", "--", "echo", "ran"];
     let refused = Tool::start(&cluster, &job)?.ended().await?.exited(125)?;
     ensure!(
@@ -355,7 +339,7 @@ async fn min_hold_beyond_the_clusters_limit_is_refused_before_the_command_runs()
 
 #[tokio::test]
 async fn short_min_hold_is_held_for_that_long_and_no_longer() -> anyhow::Result<()> {
-    let cluster = Cluster::three("exec-min-hold").await?;
+    let cluster = Cluster::one("exec-min-hold").await?;
     let begun = clock::now();
     Tool::start(&cluster, &["exec", "job", "--min-hold", "2s", "--", "sh", "-c", "exit 5"])?
         .ended()
@@ -369,7 +353,7 @@ async fn short_min_hold_is_held_for_that_long_and_no_longer() -> anyhow::Result<
 
 #[tokio::test]
 async fn acquire_whose_token_nobody_can_read_gives_the_lease_back() -> anyhow::Result<()> {
-    let cluster = Cluster::three("acquire-unread").await?;
+    let cluster = Cluster::one("acquire-unread").await?;
     let full = script(&cluster, "exec $0 acquire job > /dev/full")?.ended().await?.exited(3)?;
     ensure!(full.err.contains("could not be printed") && full.err.contains("nothing is held"), "{full:?}");
     ensure!(lease(&cluster, "job").await?.state() == State::Free);
@@ -391,16 +375,14 @@ async fn acquire_whose_token_nobody_can_read_gives_the_lease_back() -> anyhow::R
 
 /// Waits until a program has a handler for a signal.
 async fn handles(tool: &Tool, signal: Signal) -> anyhow::Result<()> {
-    let begun = clock::now();
-    loop {
-        let status = fs::read_to_string(format!("/proc/{}/status", tool.pid().as_raw_nonzero()))?;
+    eventually(async || {
+        let status = fs::read_to_string(format!("/proc/{}/status", tool.pid().as_raw_nonzero())).context(Fatal)?;
         let caught = status.lines().find_map(|line| line.strip_prefix("SigCgt:")).context("no SigCgt")?;
-        if u64::from_str_radix(caught.trim(), 16)? & (1 << (signal.as_raw() - 1)) != 0 {
-            return Ok(());
-        }
-        ensure!(clock::since(begun) < HANG_TIMEOUT, "the program does not handle {signal:?}");
-        tokio::time::sleep(Duration::from_millis(10)).await;
-    }
+        let mask = u64::from_str_radix(caught.trim(), 16)?;
+        ensure!(mask & (1 << (signal.as_raw() - 1)) != 0, "the program handles {mask:x}, and not {signal:?}");
+        Ok(())
+    })
+    .await
 }
 
 /// Returns a connection once the message of a request has arrived on it, which names the namespace.
@@ -413,7 +395,8 @@ async fn unanswered_acquire(listener: &TcpListener) -> anyhow::Result<TcpStream>
 }
 
 #[tokio::test]
-async fn interrupted_attempt_ends_at_once_where_nothing_was_sent_and_at_the_second_word_where_it_may_have_been()
+#[ignore = "measures time: .ci/run timed"]
+async fn timed_interrupted_attempt_ends_at_once_where_nothing_was_sent_and_at_the_second_word_where_it_may_have_been()
 -> anyhow::Result<()> {
     let start = |endpoint: &str, args: &[&str]| {
         let mut command = Command::new("env");
@@ -432,7 +415,7 @@ async fn interrupted_attempt_ends_at_once_where_nothing_was_sent_and_at_the_seco
 
         let silent = TcpListener::bind("127.0.0.1:0").await?;
         let tool = start(&silent.local_addr()?.to_string(), args)?;
-        let _open = tokio::time::timeout(HANG_TIMEOUT, unanswered_acquire(&silent)).await.context("no request")??;
+        let _open = soon(unanswered_acquire(&silent)).await.context("no request")??;
         let begun = clock::now();
         tool.signal(Signal::INT)?;
         tool.says("press Ctrl-C again").await?;
@@ -446,7 +429,7 @@ async fn interrupted_attempt_ends_at_once_where_nothing_was_sent_and_at_the_seco
 
 #[tokio::test]
 async fn place_of_an_interrupted_waiter_and_grant_of_a_cut_off_attempt_are_given_back() -> anyhow::Result<()> {
-    let cluster = Cluster::three("given-back").await?;
+    let cluster = Cluster::one("given-back").await?;
     cluster.api().grant(api::acquire("default", "job", "other", 60_000)).await?;
     for args in [["acquire", "job", "--wait", "60s"].as_slice(), &["exec", "job", "--", "true"]] {
         let tool = Tool::start(&cluster, args)?;
@@ -461,7 +444,7 @@ async fn place_of_an_interrupted_waiter_and_grant_of_a_cut_off_attempt_are_given
 
 #[tokio::test]
 async fn acquire_asks_anew_if_its_grant_was_given_back_before_the_claim() -> anyhow::Result<()> {
-    let cluster = crate::commands::alone("asks-anew").await?;
+    let cluster = Cluster::one("asks-anew").await?;
     let mut token = cluster.api().grant(api::acquire("default", "job", "other", 600_000)).await?.token;
     let tool = Tool::start(&cluster, &["acquire", "job", "--wait", "10m", "--duration", "10m"])?;
     tool.says("position 1").await?;
@@ -482,7 +465,7 @@ async fn acquire_asks_anew_if_its_grant_was_given_back_before_the_claim() -> any
 
 #[tokio::test]
 async fn conflict_that_is_no_failure_is_no_error_and_quiet_says_nothing_of_it() -> anyhow::Result<()> {
-    let cluster = Cluster::three("exec-quiet").await?;
+    let cluster = Cluster::one("exec-quiet").await?;
     cluster.api().grant(api::acquire("default", "job", "other", 60_000)).await?;
     let no_failure = ["exec", "job", "--no-wait", "--conflict-exit-code", "0", "--", "echo", "ran"];
     let output = Tool::start(&cluster, &no_failure)?.ended().await?.exited(0)?;
@@ -504,7 +487,7 @@ async fn conflict_that_is_no_failure_is_no_error_and_quiet_says_nothing_of_it() 
 
 #[tokio::test]
 async fn reclaiming_exec_takes_over_from_its_own_name_and_the_old_command_is_killed() -> anyhow::Result<()> {
-    let cluster = Cluster::three("exec-reclaim").await?;
+    let cluster = Cluster::one("exec-reclaim").await?;
     let old = Tool::start(
         &cluster,
         &["exec", "job", "--holder", "me", "--duration", "3s", "--", "sh", "-c", "echo ready; sleep 1000; :"],
@@ -530,7 +513,7 @@ async fn reclaiming_exec_takes_over_from_its_own_name_and_the_old_command_is_kil
 
 #[tokio::test]
 async fn last_document_is_printed_however_a_command_ends() -> anyhow::Result<()> {
-    let cluster = Cluster::three("last-line").await?;
+    let cluster = Cluster::one("last-line").await?;
     for _ in 0..10 {
         let ended = Tool::start(&cluster, &["heartbeat", "NOT_A_NAME", "-o", "json"])?.ended().await?.exited(2)?;
         ensure!(ended.out.lines().last().is_some_and(|line| line.contains("STOPPED")), "{ended:?}");

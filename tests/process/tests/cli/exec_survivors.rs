@@ -7,16 +7,17 @@ use std::{fs, process::Command as Blocking, time::Duration};
 use anyhow::{Context as _, anyhow, ensure};
 use rustix::process::{Pid, Signal, kill_process};
 use tenure_tests::{
-    Cluster, Settings, Tool, binaries, clock,
-    replica::HANG_TIMEOUT,
-    skip,
+    Cluster, Tool, binaries, skip,
     v1::{self, lease::State},
+    wait::{Fatal, eventually, eventually_within},
 };
 use tokio::process::Command;
 
 use crate::exec::at_a_terminal;
 
 const WITHOUT_CAP_KILL: &str = "setpriv --bounding-set=-kill --inh-caps=-kill";
+use crate::exec::{gone, has_ended};
+
 /// The words after which /proc shows only the processes of the same user.
 const HIDING_PROC: &str = "unshare --mount sh -c 'mount -t proc -o hidepid=2,gid=12345 proc /proc && exec \"$@\"' sh \
                            setpriv --bounding-set=-kill,-sys_ptrace --inh-caps=-kill,-sys_ptrace";
@@ -32,11 +33,7 @@ async fn cluster_for_root(test: &str) -> anyhow::Result<Option<Cluster>> {
         skip(test, &anyhow!("it needs root: {}", String::from_utf8_lossy(&may.stderr)));
         return Ok(None);
     }
-    one_replica(test).await.map(Some)
-}
-
-async fn one_replica(test: &str) -> anyhow::Result<Cluster> {
-    Cluster::start(test, Settings { replicas: 1, ..Settings::default() }).await
+    Cluster::one(test).await.map(Some)
 }
 
 /// A process that the command has started. Dropping it kills the process.
@@ -55,6 +52,14 @@ impl Work {
     fn state(&self) -> Option<char> {
         let stat = fs::read_to_string(format!("/proc/{}/stat", self.0.as_raw_nonzero())).ok()?;
         stat.rsplit_once(") ")?.1.chars().next().filter(|state| *state != 'Z')
+    }
+
+    async fn reaches(&self, state: char) -> anyhow::Result<()> {
+        eventually(async || {
+            ensure!(self.state() == Some(state));
+            Ok(())
+        })
+        .await
     }
 }
 
@@ -85,25 +90,28 @@ async fn lease(cluster: &Cluster, name: &str) -> anyhow::Result<v1::Lease> {
     Ok(cluster.api().lease.get(request).await?.into_inner().lease.unwrap_or_default())
 }
 
-async fn until(what: &str, mut holds: impl AsyncFnMut() -> anyhow::Result<bool>) -> anyhow::Result<()> {
-    let begun = clock::now();
-    while !holds().await? {
-        ensure!(clock::since(begun) < HANG_TIMEOUT, "not within {HANG_TIMEOUT:?}: {what}");
-        tokio::time::sleep(Duration::from_millis(20)).await;
-    }
-    Ok(())
+async fn expired(cluster: &Cluster, name: &str) -> anyhow::Result<()> {
+    eventually(async || {
+        let lease = lease(cluster, name).await?;
+        ensure!(lease.state() == State::Expired, "{lease:?}");
+        Ok(())
+    })
+    .await
 }
 
 /// Waits for two renewals of a lease, and fails if it is not held meanwhile.
 async fn is_renewed(cluster: &Cluster, name: &str) -> anyhow::Result<()> {
     let (mut before, mut renewals) = (i64::MAX, 0);
-    until("two renewals", async || {
-        let now = lease(cluster, name).await?;
-        ensure!(now.state() == State::Held, "{name} is not held while its work goes on: {now:?}");
+    eventually(async || {
+        let now = lease(cluster, name).await.context(Fatal)?;
+        if now.state() != State::Held {
+            return Err(anyhow!("{name} is not held while its work goes on: {now:?}").context(Fatal));
+        }
         let left = now.expires_in.map_or(0, |left| left.seconds * 1_000 + i64::from(left.nanos) / 1_000_000);
         renewals += u32::from(left.saturating_sub(before) > 200);
         before = left;
-        Ok(renewals >= 2)
+        ensure!(renewals >= 2, "{name} was renewed {renewals} times");
+        Ok(())
     })
     .await
 }
@@ -186,7 +194,7 @@ async fn killed_exec_leaves_a_guard_that_names_surviving_work_and_renews_its_lea
         tool.says(&work.named()).await?;
         is_renewed(&cluster, name).await?;
         drop(work);
-        until("the end of the lease", async || Ok(lease(&cluster, name).await?.state() == State::Expired)).await
+        expired(&cluster, name).await
     });
     futures::future::try_join_all(cases).await?;
     cluster.passed()
@@ -194,21 +202,19 @@ async fn killed_exec_leaves_a_guard_that_names_surviving_work_and_renews_its_lea
 
 /// Waits until `tenure exec` has another guard than `but`, and returns it.
 pub(crate) async fn guard_of(tool: &Tool, but: Option<Pid>) -> anyhow::Result<Pid> {
-    let mut guard = None;
-    until("a guard", async || {
+    eventually(async || {
         let children = fs::read_to_string(format!("/proc/{0}/task/{0}/children", tool.pid().as_raw_nonzero()))?;
         let is_guard =
             |pid: &&str| fs::read(format!("/proc/{pid}/cmdline")).is_ok_and(|words| words.starts_with(b"tenure-guard"));
-        guard = children.split_whitespace().find(is_guard).and_then(|pid| Pid::from_raw(pid.parse().ok()?));
-        Ok(guard.is_some() && guard != but)
+        let guard = children.split_whitespace().find(is_guard).and_then(|pid| Pid::from_raw(pid.parse().ok()?));
+        guard.filter(|guard| Some(*guard) != but).with_context(|| format!("no new guard among {children}"))
     })
-    .await?;
-    guard.context("it was found")
+    .await
 }
 
 #[tokio::test]
 async fn work_ends_when_exec_or_its_command_is_killed() -> anyhow::Result<()> {
-    let cluster = one_replica("exec-deaths").await?;
+    let cluster = Cluster::one("exec-deaths").await?;
     let work = "sh -c 'echo work $$; exec sleep 100'";
     for (number, script) in [format!("{work}; true"), format!("(setsid {work} &); sleep 100")].iter().enumerate() {
         let (tool, work) = exec(&cluster, "", &format!("exec-{number}"), script).await?;
@@ -217,7 +223,7 @@ async fn work_ends_when_exec_or_its_command_is_killed() -> anyhow::Result<()> {
         kill_process(first, Signal::KILL)?;
         guard_of(&tool, Some(first)).await?;
         tool.signal(Signal::KILL)?;
-        until("the end of the work", async || Ok(work.state().is_none())).await?;
+        gone(work.0).await?;
 
         let name = format!("command-{number}");
         let (tool, work) = exec(&cluster, "", &name, &format!("echo command $$; {script}")).await?;
@@ -231,8 +237,9 @@ async fn work_ends_when_exec_or_its_command_is_killed() -> anyhow::Result<()> {
 }
 
 #[tokio::test]
-async fn work_of_a_stopped_holder_ends_with_its_lease_and_not_before() -> anyhow::Result<()> {
-    let cluster = one_replica("exec-stopped").await?;
+#[ignore = "measures time: .ci/run timed"]
+async fn timed_work_of_a_stopped_holder_ends_with_its_lease_and_not_before() -> anyhow::Result<()> {
+    let cluster = Cluster::one("exec-stopped").await?;
     // This work has neither the process group nor the variables of its command, and is an orphan.
     let script = "(env -i setsid sh -c 'echo work $$; exec sleep 100' &); sleep 100";
     let holders = [("exec a", "a"), ("shards b --count 1", "b:0"), ("cron c '@every 1s'", "c")];
@@ -243,11 +250,10 @@ async fn work_of_a_stopped_holder_ends_with_its_lease_and_not_before() -> anyhow
         is_renewed(&cluster, name).await?;
         ensure!(work.state().is_some(), "the work of {args} has ended under its lease");
         tool.signal(Signal::STOP)?;
-        until("the end of the lease", async || Ok(lease(&cluster, name).await?.state() != State::Held)).await?;
+        expired(&cluster, name).await?;
         // A process that is killed needs the processor once more, for which it may wait on a busy machine.
-        let expired = clock::now();
-        until("the end of the work", async || Ok(work.state().is_none())).await?;
-        ensure!(clock::since(expired) < Duration::from_secs(2), "the work of {args} has outlived its lease");
+        let ended = eventually_within(Duration::from_secs(2), async || has_ended(work.0)).await;
+        ended.with_context(|| format!("the work of {args} has outlived its lease"))?;
         tool.says("its guard kills the work").await?;
         tool.signal(Signal::CONT)?;
         tool.says(&format!("default/{name} is lost")).await
@@ -258,7 +264,7 @@ async fn work_of_a_stopped_holder_ends_with_its_lease_and_not_before() -> anyhow
 
 #[tokio::test]
 async fn work_that_a_command_leaves_behind_is_named_and_holds_the_lease_if_wanted() -> anyhow::Result<()> {
-    let cluster = one_replica("exec-background").await?;
+    let cluster = Cluster::one("exec-background").await?;
     let script = "sleep 100 >/dev/null 2>&1 & echo work $!; exit 7";
     let (tool, work) = exec(&cluster, "", "job", script).await?;
     let ended = tool.ended().await?.exited(7)?;
@@ -297,9 +303,9 @@ async fn ctrl_z_stops_the_renewals_only_together_with_all_of_the_work() -> anyho
     let work = Work::of(&shell).await?;
     shell.type_in("\u{1a}").await?;
     shell.line("Stopped", |line| line.contains("Stopped").then_some(())).await?;
-    until("the stop of the work", async || Ok(work.state() == Some('T'))).await?;
+    work.reaches('T').await?;
     shell.type_in("fg; exit\n").await?;
-    until("that the work goes on", async || Ok(work.state() == Some('S'))).await?;
+    work.reaches('S').await?;
     drop(work);
     shell.ended().await?;
 

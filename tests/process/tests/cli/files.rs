@@ -3,10 +3,10 @@
 use std::{fs, path::Path};
 
 use anyhow::ensure;
-use tenure_tests::{Tool, binaries, tool::Output};
+use tenure_tests::{Cluster, Tool, binaries, tool::Output};
 use tokio::process::Command;
 
-use crate::commands::{alone, fed, run};
+use crate::commands::{fed, run};
 
 /// The address space of a command that reads a manifest.
 const MAX_MEMORY_KIB: usize = 512 << 10;
@@ -45,7 +45,7 @@ async fn manifest_past_a_limit_is_refused_under_a_cap_on_memory() -> anyhow::Res
 
 #[tokio::test]
 async fn export_of_nothing_and_of_everything_is_applied_again() -> anyhow::Result<()> {
-    let cluster = alone("cli-export-all").await?;
+    let cluster = Cluster::one("cli-export-all").await?;
     for scope in [&["-n", "default"][..], &["-A"]] {
         for format in ["yaml", "json"] {
             let export = run(&cluster, &[&["list", "-o", format], scope].concat()).await?.exited(0)?.out;

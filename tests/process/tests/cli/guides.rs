@@ -4,11 +4,10 @@ use std::{fs, os::unix::fs::PermissionsExt as _};
 
 use anyhow::{Context as _, ensure};
 use rustix::process::Signal;
-use tenure_tests::{Cluster, Tool, binaries, clock, replica::HANG_TIMEOUT, tool::Output};
+use tenure_tests::{Cluster, Tool, binaries, clock, tool::Output, wait::HANG_TIMEOUT};
 use tokio::process::Command;
 
 use crate::{
-    commands::alone,
     shards::{all_gone, column, lines},
     sharing::status,
 };
@@ -42,7 +41,7 @@ async fn run(cluster: &Cluster, line: &str) -> anyhow::Result<Output> {
 
 #[tokio::test]
 async fn worker_of_the_guide_runs_1024_commands_with_few_descriptors_threads_and_helpers() -> anyhow::Result<()> {
-    let cluster = alone("cli-guide-shards").await?;
+    let cluster = Cluster::one("cli-guide-shards").await?;
     let [mail, groups, get, list, history, ask, orders] = commands("shards.md")?;
     install(&cluster, "consume", "echo start $TENURE_NUMBER $$; exec sleep 600")?;
     let (worker, keeper) = (start(&cluster, &mail)?, start(&cluster, &orders)?);
@@ -76,7 +75,7 @@ async fn worker_of_the_guide_runs_1024_commands_with_few_descriptors_threads_and
 
 #[tokio::test]
 async fn runner_of_the_guide_makes_up_the_last_report() -> anyhow::Result<()> {
-    let cluster = alone("cli-guide-cron").await?;
+    let cluster = Cluster::one("cli-guide-cron").await?;
     let [cron, jobs, history, get, pause, now, resume, cancel, delete, next] = commands("cron.md")?;
     install(&cluster, "report", "echo report $TENURE_DUE_TIME")?;
     cluster.api().run("report", "earlier", clock::wall_seconds() - 3 * 24 * 3600).await?;

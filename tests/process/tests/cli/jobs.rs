@@ -7,7 +7,7 @@ use rustix::process::Signal;
 use tenure_tests::{Cluster, Tool, clock, v1};
 
 use crate::{
-    commands::{alone, run},
+    commands::run,
     cron::{DAY, daily, runner, runs, stop, times},
     exec::becomes,
     guides::install,
@@ -24,7 +24,7 @@ pub(crate) async fn has_runners(cluster: &Cluster, name: &str, count: usize) -> 
 
 #[tokio::test]
 async fn failed_run_is_retried_over_all_runners_and_every_view_tells() -> anyhow::Result<()> {
-    let cluster = alone("cli-jobs-retries").await?;
+    let cluster = Cluster::one("cli-jobs-retries").await?;
     let start = || {
         runner(
             &cluster,
@@ -64,7 +64,7 @@ async fn failed_run_is_retried_over_all_runners_and_every_view_tells() -> anyhow
 
 #[tokio::test]
 async fn run_that_hangs_is_timed_out_or_cancelled() -> anyhow::Result<()> {
-    let cluster = alone("cli-jobs-hang").await?;
+    let cluster = Cluster::one("cli-jobs-hang").await?;
     let limited = runner(&cluster, SELDOM, "limited --run-timeout 1s --drain 100ms", "trap '' TERM; sleep 120", None)?;
     let free = runner(&cluster, SELDOM, "free --timeout 1s --duration 6s", "exec sleep 120", None)?;
     has_runners(&cluster, "limited", 1).await?;
@@ -82,7 +82,7 @@ async fn run_that_hangs_is_timed_out_or_cancelled() -> anyhow::Result<()> {
 
 #[tokio::test]
 async fn command_that_does_not_start_completes_nothing() -> anyhow::Result<()> {
-    let cluster = alone("cli-jobs-start").await?;
+    let cluster = Cluster::one("cli-jobs-start").await?;
     install(&cluster, "work", "true")?;
     let mut command = in_folder(&cluster)?;
     command.args(["cron", "job", SELDOM, "--", "./work"]);
@@ -100,7 +100,7 @@ async fn command_that_does_not_start_completes_nothing() -> anyhow::Result<()> {
 
 #[tokio::test]
 async fn restart_makes_the_run_that_has_begun_and_a_drain_lets_it_finish() -> anyhow::Result<()> {
-    let (cluster, (schedule, due)) = (alone("cli-jobs-restart").await?, daily());
+    let (cluster, (schedule, due)) = (Cluster::one("cli-jobs-restart").await?, daily());
     cluster.api().run("job", "earlier", due - DAY).await?;
     let first = runner(&cluster, &schedule, "job --catch-up last", "exec sleep 120", None)?;
     runs(&first, 1).await?;
@@ -116,7 +116,7 @@ async fn restart_makes_the_run_that_has_begun_and_a_drain_lets_it_finish() -> an
 
 #[tokio::test]
 async fn runner_follows_a_deletion_a_new_schedule_and_a_pause_but_not_what_it_cannot_read() -> anyhow::Result<()> {
-    let cluster = alone("cli-jobs-follow").await?;
+    let cluster = Cluster::one("cli-jobs-follow").await?;
     let old = runner(&cluster, SELDOM, "job --catch-up all", "", None)?;
     has_runners(&cluster, "job", 1).await?;
     tenure(&cluster, "delete job", 0).await?;

@@ -1,14 +1,17 @@
 //! `tenure mcp`, spoken to as the host of an agent does.
 
-use std::{fs, time::Duration};
+use std::fs;
 
 use anyhow::{Context as _, ensure};
 use futures::future::try_join_all;
 use rustix::process::Signal;
 use serde_json::{Value, json};
-use tenure_tests::{Cluster, Tool, replica::HANG_TIMEOUT};
+use tenure_tests::{
+    Cluster, Tool,
+    wait::{Fatal, eventually},
+};
 
-use crate::commands::{alone, run};
+use crate::commands::run;
 
 struct Agent {
     server: Tool,
@@ -59,13 +62,12 @@ impl Agent {
 
     /// Waits until exactly these agents wait for a resource.
     async fn until_queue(&mut self, resource: &str, queue: Value) -> anyhow::Result<()> {
-        let polling = async {
-            while self.call("who", on(resource)).await?["queue"] != queue {
-                tokio::time::sleep(Duration::from_millis(20)).await;
-            }
+        eventually(async || {
+            let answer = self.call("who", on(resource)).await.context(Fatal)?;
+            ensure!(answer["queue"] == queue, "the queue is not {queue}: {answer}");
             Ok(())
-        };
-        tokio::time::timeout(HANG_TIMEOUT, polling).await.with_context(|| format!("the queue is not {queue}"))?
+        })
+        .await
     }
 }
 
@@ -79,7 +81,7 @@ fn waiting_for(resource: &str) -> Value {
 
 #[tokio::test]
 async fn eight_agents_race_for_three_resources_and_none_is_claimed_twice() -> anyhow::Result<()> {
-    let cluster = Cluster::three("mcp-race").await?;
+    let cluster = Cluster::one("mcp-race").await?;
     // All have one name, as agents with a shared configuration do.
     let mut agents = try_join_all((0..8).map(|_| Agent::start(&cluster, "agent", "10m"))).await?;
     let resources = ["file:src/Main.rs", "branch:größe", "port-8080"];
@@ -108,7 +110,7 @@ async fn eight_agents_race_for_three_resources_and_none_is_claimed_twice() -> an
 
 #[tokio::test]
 async fn claims_renew_themselves_and_end_when_their_agent_is_killed() -> anyhow::Result<()> {
-    let cluster = alone("mcp-kill").await?;
+    let cluster = Cluster::one("mcp-kill").await?;
     let (mut a, mut b) = (Agent::start(&cluster, "a", "3s").await?, Agent::start(&cluster, "b", "10m").await?);
     a.claim(on("task 1")).await?;
     ensure!(b.call("wait", json!({"resource": "task 1", "wait_seconds": 4})).await?["holder"] == "a");
@@ -120,7 +122,7 @@ async fn claims_renew_themselves_and_end_when_their_agent_is_killed() -> anyhow:
 
 #[tokio::test]
 async fn only_detached_claims_outlive_their_session() -> anyhow::Result<()> {
-    let cluster = alone("mcp-end").await?;
+    let cluster = Cluster::one("mcp-end").await?;
     let mut b = Agent::start(&cluster, "b", "10m").await?;
     b.claim(on("busy")).await?;
     for by_signal in [false, true] {
@@ -146,7 +148,7 @@ async fn only_detached_claims_outlive_their_session() -> anyhow::Result<()> {
 
 #[tokio::test]
 async fn a_cancelled_or_expired_wait_leaves_nothing_behind() -> anyhow::Result<()> {
-    let cluster = alone("mcp-cancel").await?;
+    let cluster = Cluster::one("mcp-cancel").await?;
     let (mut a, mut b) = (Agent::start(&cluster, "a", "10m").await?, Agent::start(&cluster, "b", "10m").await?);
     a.claim(on("task")).await?;
     ensure!(b.call("claim", json!({"resource": "task", "wait_seconds": 301})).await?["error"].is_string());
@@ -162,7 +164,7 @@ async fn a_cancelled_or_expired_wait_leaves_nothing_behind() -> anyhow::Result<(
 
 #[tokio::test]
 async fn a_lost_claim_is_told_and_the_next_one_has_its_own_labels() -> anyhow::Result<()> {
-    let cluster = alone("mcp-lost").await?;
+    let cluster = Cluster::one("mcp-lost").await?;
     let (mut a, mut b) = (Agent::start(&cluster, "a", "10m").await?, Agent::start(&cluster, "b", "10m").await?);
     let path = "A/long/path/".repeat(80);
     a.claim(json!({"resource": path, "labels": {"branch": "one"}})).await?;
@@ -182,7 +184,7 @@ async fn a_lost_claim_is_told_and_the_next_one_has_its_own_labels() -> anyhow::R
 
 #[tokio::test]
 async fn call_that_waits_reports_progress_to_a_host_that_asks_for_it() -> anyhow::Result<()> {
-    let cluster = alone("mcp-progress").await?;
+    let cluster = Cluster::one("mcp-progress").await?;
     let mut agent = Agent::start(&cluster, "a", "10m").await?;
     agent.claim(on("task")).await?;
     let arguments = json!({"resource": "task", "wait_seconds": 300.0});
@@ -197,7 +199,7 @@ async fn call_that_waits_reports_progress_to_a_host_that_asks_for_it() -> anyhow
 
 #[tokio::test]
 async fn agent_sees_subleases_and_priority_and_hears_that_it_is_asked_to_yield() -> anyhow::Result<()> {
-    let cluster = alone("mcp-yield").await?;
+    let cluster = Cluster::one("mcp-yield").await?;
     let mut agent = Agent::start(&cluster, "agent", "4s").await?;
     run(&cluster, &["acquire", "gpus", "--limit", "8", "--duration", "10m"]).await?.exited(0)?;
     run(&cluster, &["acquire", "db", "--priority", "3", "--duration", "10m"]).await?.exited(0)?;
@@ -208,16 +210,13 @@ async fn agent_sees_subleases_and_priority_and_hears_that_it_is_asked_to_yield()
     run(&cluster, &["yield", "task", "--drain", "10m", "--no-wait"]).await?.exited(0)?;
     let renewed = agent.call("renew", on("task")).await?;
     ensure!(renewed["held"] == true && renewed["yield_in_seconds"].is_u64(), "{renewed}");
-    let polling = async {
-        loop {
-            let answer = agent.call("who", on("task")).await?;
-            if answer["asked_to_yield"][0]["resource"] == "task" {
-                return anyhow::Ok(answer);
-            }
-            tokio::time::sleep(Duration::from_millis(20)).await;
-        }
-    };
-    ensure!(tokio::time::timeout(HANG_TIMEOUT, polling).await??["yield_in_seconds"].is_u64());
+    let answer = eventually(async || {
+        let answer = agent.call("who", on("task")).await.context(Fatal)?;
+        ensure!(answer["asked_to_yield"][0]["resource"] == "task", "{answer}");
+        Ok(answer)
+    })
+    .await?;
+    ensure!(answer["yield_in_seconds"].is_u64());
     let released = agent.call("release", on("task")).await?;
     ensure!(released["released"] == true && released.get("asked_to_yield").is_none(), "{released}");
     cluster.passed()

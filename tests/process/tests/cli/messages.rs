@@ -6,11 +6,11 @@ use serde_json::Value;
 use tenure_tests::{Cluster, Tool, binaries, ports};
 use tokio::process::Command;
 
-use crate::commands::{alone, fed, run};
+use crate::commands::{fed, run};
 
 #[tokio::test]
 async fn holder_writes_no_line_and_no_hidden_character_into_any_output() -> anyhow::Result<()> {
-    let (cluster, holder) = (alone("cli-escapes").await?, "a\nFORGED\n  FORGED\u{9b}\u{202e}");
+    let (cluster, holder) = (Cluster::one("cli-escapes").await?, "a\nFORGED\n  FORGED\u{9b}\u{202e}");
     let mut printed = vec![run(&cluster, &["acquire", "job", "--holder", holder, "--duration", "10m"]).await?];
     for command in [
         "acquire job --holder b",
@@ -37,7 +37,7 @@ async fn holder_writes_no_line_and_no_hidden_character_into_any_output() -> anyh
 
 #[tokio::test]
 async fn printed_command_runs_as_it_stands_against_the_same_cluster() -> anyhow::Result<()> {
-    let mut cluster = alone("cli-printed-command").await?;
+    let mut cluster = Cluster::one("cli-printed-command").await?;
     run(&cluster, &["acquire", "job", "--duration", "10m"]).await?.exited(0)?;
     let holder = "--holder=-it's $(touch ran)\n7";
     let waiter = Tool::start(&cluster, &["acquire", "job", holder, "--request-id=a;b", "--wait=1s", "--timeout=1s"])?;
@@ -60,7 +60,7 @@ async fn printed_command_runs_as_it_stands_against_the_same_cluster() -> anyhow:
 
 #[tokio::test]
 async fn waiter_of_a_lease_that_is_deleted_gets_the_next_one() -> anyhow::Result<()> {
-    let cluster = alone("cli-deleted-waiter").await?;
+    let cluster = Cluster::one("cli-deleted-waiter").await?;
     run(&cluster, &["acquire", "job", "--holder", "a", "--duration", "10m"]).await?.exited(0)?;
     let waiter = Tool::start(&cluster, &["acquire", "job", "--holder", "b", "--wait", "10m"])?;
     waiter.says("position 1").await?;
@@ -71,7 +71,7 @@ async fn waiter_of_a_lease_that_is_deleted_gets_the_next_one() -> anyhow::Result
 
 #[tokio::test]
 async fn candidate_that_takes_over_is_never_led_by_itself() -> anyhow::Result<()> {
-    let cluster = alone("cli-elect-itself").await?;
+    let cluster = Cluster::one("cli-elect-itself").await?;
     for election in ["a", "b", "c"] {
         let token = run(&cluster, &["acquire", election, "--holder", "first", "--duration", "10m"]).await?.out;
         let second = Tool::start(&cluster, &["elect", election, "--holder", "second", "-o", "json"])?;
@@ -88,7 +88,7 @@ async fn candidate_that_takes_over_is_never_led_by_itself() -> anyhow::Result<()
 
 #[tokio::test]
 async fn apply_names_a_namespace_that_it_uses_in_place_of_the_given_one() -> anyhow::Result<()> {
-    let cluster = alone("cli-apply-namespace").await?;
+    let cluster = Cluster::one("cli-apply-namespace").await?;
     let lease = "---\napiVersion: tenure.dev/v1\nkind: Lease\nmetadata: {name: a, namespace: prod}\n".repeat(2);
     let other = fed(&cluster, &["apply", "-n", "staging", "-f", "-"], &lease).await?.exited(0)?.err;
     ensure!(other.contains("the namespace prod is used, and not staging") && other.lines().count() == 1, "{other}");
@@ -100,7 +100,7 @@ async fn apply_names_a_namespace_that_it_uses_in_place_of_the_given_one() -> any
 
 #[tokio::test]
 async fn missing_majority_is_the_first_thing_that_an_error_says() -> anyhow::Result<()> {
-    let mut cluster = Cluster::three("cli-no-majority").await?;
+    let mut cluster = Cluster::failovers("cli-no-majority").await?;
     cluster.replica(2)?.kill()?;
     cluster.replica(3)?.kill()?;
     let failed = run(&cluster, &["list"]).await?.exited(3)?.err;
@@ -113,18 +113,12 @@ async fn missing_majority_is_the_first_thing_that_an_error_says() -> anyhow::Res
 
 #[tokio::test]
 async fn replica_that_is_no_member_yet_waits_without_an_error_and_its_status_says_so() -> anyhow::Result<()> {
-    let mut cluster = alone("cli-waiting-replica").await?;
+    let mut cluster = Cluster::one("cli-waiting-replica").await?;
     let members = [(1, cluster.replica(1)?.peer_addr()), (2, cluster.add_replica(2)?.peer_addr())];
     cluster.configure(&cluster.replicas[1], &members, true)?;
     let replica = cluster.replica(2)?;
     replica.spawn()?;
-    let logged = async {
-        while !replica.log_text()?.contains("tenure cluster add-member 2") {
-            tokio::time::sleep(std::time::Duration::from_millis(50)).await;
-        }
-        replica.log_text()
-    };
-    let log = tokio::time::timeout(tenure_tests::replica::HANG_TIMEOUT, logged).await??;
+    let log = replica.log_with("tenure cluster add-member 2").await?;
     ensure!(log.contains("waiting to be added") && !log.contains("ERROR"), "{log}");
     let endpoint = replica.client.addr();
     let status = run(&cluster, &["cluster", "status", "--endpoints", &endpoint]).await?.exited(0)?;
@@ -135,14 +129,14 @@ async fn replica_that_is_no_member_yet_waits_without_an_error_and_its_status_say
 
 #[tokio::test]
 async fn watch_prints_its_header_before_the_first_change() -> anyhow::Result<()> {
-    let cluster = alone("cli-watch-header").await?;
+    let cluster = Cluster::one("cli-watch-header").await?;
     Tool::start(&cluster, &["watch"])?.line("a header", |line| line.starts_with("TIME").then_some(())).await?;
     cluster.passed()
 }
 
 #[tokio::test]
 async fn list_tells_when_nodes_have_left_so_that_none_is_read_singly() -> anyhow::Result<()> {
-    let cluster = alone("cli-nodes-left").await?;
+    let cluster = Cluster::one("cli-nodes-left").await?;
     let token = run(&cluster, &["acquire", "a", "-n", "nodes"]).await?.exited(0)?.out;
     run(&cluster, &["release", "a", "-n", "nodes", "--token", token.trim()]).await?.exited(0)?;
     let client = tenure_client::Client::builder().endpoints([cluster.endpoints()]).build()?;
@@ -173,7 +167,7 @@ async fn dev_begins_with_its_banner_and_quotes_its_paths() -> anyhow::Result<()>
 
 #[tokio::test]
 async fn flag_without_effect_is_named_once() -> anyhow::Result<()> {
-    let cluster = alone("cli-no-effect").await?;
+    let cluster = Cluster::one("cli-no-effect").await?;
     let start = |line: &str| Tool::start(&cluster, &line.split(' ').collect::<Vec<_>>());
     for _ in 0..2 {
         let same = start("exec a b c d e --label zone=a --retention 2h -- true")?.ended().await?.exited(0)?;
@@ -196,7 +190,7 @@ async fn flag_without_effect_is_named_once() -> anyhow::Result<()> {
 
 #[tokio::test]
 async fn closed_pipe_changes_no_exit_code_and_a_full_disk_does() -> anyhow::Result<()> {
-    let cluster = alone("cli-closed-pipe").await?;
+    let cluster = Cluster::one("cli-closed-pipe").await?;
     let command = |line: &str| {
         let mut words = line.split(' ');
         let mut command = std::process::Command::new(binaries::bin_dir()?.join(words.next().unwrap_or_default()));

@@ -1,15 +1,14 @@
 //! `tenure shards` has one command for each shard, whatever joins, leaves, dies or is paused.
 
-use std::{collections::BTreeSet, time::Duration};
+use std::collections::BTreeSet;
 
 use anyhow::{Context as _, ensure};
 use rustix::process::{Pid, Signal};
 use serde_json::json;
-use tenure_tests::{Cluster, Tool, binaries, clock, replica::HANG_TIMEOUT};
+use tenure_tests::{Cluster, Tool, binaries, wait::eventually};
 use tokio::process::Command;
 
 use crate::{
-    commands::alone,
     exec::gone,
     sharing::{acquire, status, tenure},
 };
@@ -43,18 +42,16 @@ pub(crate) fn lines_of(text: &str, first: &str) -> Vec<Vec<String>> {
 
 /// Waits until so many lines of stdout begin with `first`. Only a time without a new one counts as a hang.
 pub(crate) async fn lines(tool: &Tool, first: &str, count: usize) -> anyhow::Result<Vec<Vec<String>>> {
-    let (mut seen, mut since) = (0, clock::now());
-    loop {
-        let found = lines_of(&tool.printed(), first);
-        if found.len() >= count {
-            return Ok(found);
-        }
-        if found.len() > seen {
-            (seen, since) = (found.len(), clock::now());
-        }
-        ensure!(clock::since(since) < HANG_TIMEOUT, "only {seen} of {count} lines {first:?}: {}", tool.printed());
-        tokio::time::sleep(Duration::from_millis(20)).await;
+    let mut found = lines_of(&tool.printed(), first);
+    while found.len() < count {
+        found = eventually(async || {
+            let now = lines_of(&tool.printed(), first);
+            ensure!(now.len() > found.len(), "only {} of {count} lines {first:?}: {}", now.len(), tool.printed());
+            Ok(now)
+        })
+        .await?;
     }
+    Ok(found)
 }
 
 pub(crate) fn column(lines: &[Vec<String>], at: usize) -> BTreeSet<String> {
@@ -80,7 +77,7 @@ async fn stop(worker: Tool) -> anyhow::Result<String> {
 /// awslabs/amazon-kinesis-client#708 and akka/akka-core#31715.
 #[tokio::test]
 async fn new_worker_gets_its_share_and_each_shard_is_drained_before_it_moves() -> anyhow::Result<()> {
-    let cluster = alone("cli-shards-move").await?;
+    let cluster = Cluster::one("cli-shards-move").await?;
     let first = worker(&cluster, "mail --count 4 --holder a --duration 6s", CONSUMER)?;
     let started = lines(&first, "start", 4).await?;
     ensure!(column(&started, 0).iter().eq(["0", "1", "2", "3"]), "{started:?}");
@@ -127,7 +124,7 @@ async fn new_worker_gets_its_share_and_each_shard_is_drained_before_it_moves() -
 /// Azure/durabletask#1389.
 #[tokio::test]
 async fn killed_worker_leaves_no_process_and_no_shard_without_a_holder() -> anyhow::Result<()> {
-    let cluster = alone("cli-shards-kill").await?;
+    let cluster = Cluster::one("cli-shards-kill").await?;
     let killed = worker(&cluster, "mail --count 2 --duration 4s", CONSUMER)?;
     let started = lines(&killed, "start", 2).await?;
     let pid = format!("-{}-", killed.pid().as_raw_nonzero());
@@ -142,7 +139,7 @@ async fn killed_worker_leaves_no_process_and_no_shard_without_a_holder() -> anyh
 
 #[tokio::test]
 async fn worker_that_is_cut_off_or_paused_stops_its_commands_and_joins_again() -> anyhow::Result<()> {
-    let mut cluster = alone("cli-shards-pause").await?;
+    let mut cluster = Cluster::one("cli-shards-pause").await?;
     let worker = worker(&cluster, "mail --count 1 --duration 4s --stop-before 2s", CONSUMER)?;
     let started = lines(&worker, "start", 1).await?;
     cluster.replica(1)?.signal(Signal::STOP)?;
@@ -164,7 +161,7 @@ async fn worker_that_is_cut_off_or_paused_stops_its_commands_and_joins_again() -
 
 #[tokio::test]
 async fn restart_with_reclaim_moves_no_shard() -> anyhow::Result<()> {
-    let cluster = alone("cli-shards-reclaim").await?;
+    let cluster = Cluster::one("cli-shards-reclaim").await?;
     let line = "mail --count 2 --holder a --reclaim --duration 10m --drain 1s";
     let first = worker(&cluster, line, CONSUMER)?;
     let before = lines(&first, "start", 2).await?;
@@ -186,7 +183,7 @@ async fn restart_with_reclaim_moves_no_shard() -> anyhow::Result<()> {
 
 #[tokio::test]
 async fn command_that_ends_is_restarted_and_one_that_fails_releases_its_shard() -> anyhow::Result<()> {
-    let cluster = alone("cli-shards-restart").await?;
+    let cluster = Cluster::one("cli-shards-restart").await?;
     // The first start leaves a process that nothing ties to its shard.
     let script = r#"
         exec 9>lock; flock -n 9 || echo overlap; echo "start $TENURE_TOKEN $TENURE_SHARDS"

@@ -5,9 +5,9 @@ use std::time::Duration;
 use anyhow::{Context as _, ensure};
 use rustix::process::Signal;
 use serde_json::{Value, json};
-use tenure_tests::{Cluster, Tool, replica::HANG_TIMEOUT, tool::Output};
+use tenure_tests::{Cluster, Tool, tool::Output, wait::HANG_TIMEOUT};
 
-use crate::commands::{alone, fed, run};
+use crate::commands::{fed, run};
 
 /// Starts `tenure` with words that are separated by spaces.
 pub(crate) fn start(cluster: &Cluster, line: &str) -> anyhow::Result<Tool> {
@@ -47,7 +47,7 @@ pub(crate) async fn waiter(cluster: &Cluster, line: &str) -> anyhow::Result<Tool
 
 #[tokio::test]
 async fn commands_share_a_semaphore_by_weight_and_know_their_numbers() -> anyhow::Result<()> {
-    let cluster = alone("cli-semaphore").await?;
+    let cluster = Cluster::one("cli-semaphore").await?;
     let train = |weight: &str| {
         exec(&cluster, &format!("gpus --limit 8 --weight {weight}"), "echo $TENURE_LEASE $TENURE_NUMBER; exec cat")
     };
@@ -82,7 +82,7 @@ async fn commands_share_a_semaphore_by_weight_and_know_their_numbers() -> anyhow
 
 #[tokio::test]
 async fn readers_are_listed_by_number_watched_and_never_exported() -> anyhow::Result<()> {
-    let cluster = alone("cli-readers").await?;
+    let cluster = Cluster::one("cli-readers").await?;
     let watch = start(&cluster, "watch --subleases-of schema")?;
     let one = start(&cluster, "watch schema:10")?;
     first_line(&watch).await?;
@@ -121,7 +121,7 @@ async fn readers_are_listed_by_number_watched_and_never_exported() -> anyhow::Re
 
 #[tokio::test]
 async fn revoke_ends_the_present_subleases_and_a_forced_delete_those_of_the_waiters_too() -> anyhow::Result<()> {
-    let cluster = alone("cli-revoke-shared").await?;
+    let cluster = Cluster::one("cli-revoke-shared").await?;
     let tokens = [acquire(&cluster, "pool --limit 2").await?, acquire(&cluster, "pool --limit 2").await?];
     let next = waiter(&cluster, "pool --limit 2").await?;
     let revoked: Value = tenure(&cluster, "revoke pool -o json", 0).await?.out.parse()?;
@@ -143,7 +143,7 @@ async fn revoke_ends_the_present_subleases_and_a_forced_delete_those_of_the_wait
 
 #[tokio::test]
 async fn command_runs_with_all_of_its_leases_or_not_at_all() -> anyhow::Result<()> {
-    let cluster = alone("cli-several").await?;
+    let cluster = Cluster::one("cli-several").await?;
     let in_the_way = acquire(&cluster, "account-7").await?;
     let denied = tenure(&cluster, "exec account-7 account-3 --no-wait -- echo ran", 121).await?;
     ensure!(denied.out.is_empty() && denied.err.contains("default/account-7 is held by"), "{denied:?}");
@@ -186,7 +186,7 @@ async fn command_runs_with_all_of_its_leases_or_not_at_all() -> anyhow::Result<(
 
 #[tokio::test]
 async fn wrong_flags_are_named_and_change_nothing() -> anyhow::Result<()> {
-    let cluster = alone("cli-wrong-terms").await?;
+    let cluster = Cluster::one("cli-wrong-terms").await?;
     for (line, code, named) in [
         ("acquire a --limit 0", 2, "--limit"),
         ("acquire a --limit -1", 2, "--limit"),

@@ -1,10 +1,10 @@
 //! `tenure top` at a real terminal.
 
-use std::{fs, path::Path, time::Duration};
+use std::{fs, path::Path};
 
-use anyhow::{Context as _, ensure};
+use anyhow::ensure;
 use rustix::process::{Pid, Signal, kill_process};
-use tenure_tests::{Cluster, Settings, Tool, binaries, replica::HANG_TIMEOUT};
+use tenure_tests::{Cluster, Tool, binaries, wait::eventually};
 use tokio::process::Command;
 
 use crate::commands::run;
@@ -21,13 +21,12 @@ fn start(cluster: &Cluster, record: &Path, flags: &str) -> anyhow::Result<Tool> 
 }
 
 async fn shows(record: &Path, word: &str) -> anyhow::Result<()> {
-    let read = || String::from_utf8_lossy(&fs::read(record).unwrap_or_default()).into_owned();
-    let appears = async {
-        while !read().contains(word) {
-            tokio::time::sleep(Duration::from_millis(20)).await;
-        }
-    };
-    tokio::time::timeout(HANG_TIMEOUT, appears).await.with_context(|| format!("no {word} in {:?}", read()))
+    eventually(async || {
+        let screen = String::from_utf8_lossy(&fs::read(record)?).into_owned();
+        ensure!(screen.contains(word), "no {word} in {screen:?}");
+        Ok(())
+    })
+    .await
 }
 
 async fn restores_the_terminal(top: Tool) -> anyhow::Result<()> {
@@ -40,7 +39,7 @@ async fn restores_the_terminal(top: Tool) -> anyhow::Result<()> {
 
 #[tokio::test]
 async fn top_opens_a_shared_lease_and_follows_its_subleases() -> anyhow::Result<()> {
-    let cluster = Cluster::start("cli-top-shared", Settings { replicas: 1, ..Settings::default() }).await?;
+    let cluster = Cluster::one("cli-top-shared").await?;
     let acquire =
         |holder| ["acquire", "gpus", "--holder", holder, "--limit", "8", "--weight", "3", "--duration", "10m"];
     run(&cluster, &acquire("ZZZ")).await?.exited(0)?;
@@ -59,7 +58,7 @@ async fn top_opens_a_shared_lease_and_follows_its_subleases() -> anyhow::Result<
 
 #[tokio::test]
 async fn top_shows_all_namespaces_with_earlier_changes_and_who_is_next() -> anyhow::Result<()> {
-    let cluster = Cluster::start("cli-top-next", Settings { replicas: 1, ..Settings::default() }).await?;
+    let cluster = Cluster::one("cli-top-next").await?;
     let acquire = |holder| ["acquire", "job", "-n", "ci", "--holder", holder, "--duration", "10m"];
     run(&cluster, &acquire("QQQ")).await?.exited(0)?;
     run(&cluster, &["revoke", "job", "-n", "ci"]).await?.exited(0)?;
@@ -80,7 +79,7 @@ async fn top_shows_all_namespaces_with_earlier_changes_and_who_is_next() -> anyh
 
 #[tokio::test]
 async fn top_is_live_and_honest_and_restores_the_terminal() -> anyhow::Result<()> {
-    let mut cluster = Cluster::three("cli-top").await?;
+    let mut cluster = Cluster::failovers("cli-top").await?;
     ensure!(run(&cluster, &["top"]).await?.exited(2)?.err.contains("needs a terminal"));
     run(&cluster, &["acquire", "job", "--holder", "worker", "--duration", "10m"]).await?.exited(0)?;
     let [live, interrupted, alone] = ["live", "interrupted", "alone"].map(|name| cluster.dir().join(name));

@@ -57,7 +57,7 @@ async fn is_up_to_date(cluster: &Cluster) -> anyhow::Result<v1::Lease> {
 #[tokio::test]
 #[ignore = "takes half a minute: .ci/run tools"]
 async fn no_run_is_lost_or_repeated_no_failure_is_silent_and_shards_heal() -> anyhow::Result<()> {
-    let mut cluster = Cluster::three("cli-work-under-faults").await?;
+    let mut cluster = Cluster::failovers("cli-work-under-faults").await?;
     let (dir, mut machines) = (cluster.dir().to_owned(), Vec::new());
     for name in ["a", "b", "c"] {
         install(&cluster, &format!("run-{name}"), RUN)?;
@@ -112,7 +112,7 @@ async fn no_run_is_lost_or_repeated_no_failure_is_silent_and_shards_heal() -> an
 #[tokio::test]
 #[ignore = "builds the releases: .ci/run tools"]
 async fn runners_and_workers_go_on_through_the_upgrade_that_brings_results() -> anyhow::Result<()> {
-    let mut cluster = Cluster::prepare("cli-work-upgrade", Settings { replicas: 1, ..Settings::default() })?;
+    let mut cluster = Cluster::prepare("cli-work-upgrade", Settings::one())?;
     releases::install(cluster.replica(1)?, Some(&releases::named("1e19452")?))?;
     cluster.start_all().await?;
     let steady = runner(&cluster, "@every 1s", "job --duration 10m", "", None)?;

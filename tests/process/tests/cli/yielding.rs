@@ -3,12 +3,9 @@
 use anyhow::ensure;
 use rustix::process::Signal;
 use serde_json::Value;
-use tenure_tests::{Tool, replica::HANG_TIMEOUT};
+use tenure_tests::{Cluster, Tool, wait::soon};
 
-use crate::{
-    commands::alone,
-    sharing::{acquire, exec, first_line, start, status, tenure, waiter},
-};
+use crate::sharing::{acquire, exec, first_line, start, status, tenure, waiter};
 
 /// A command that says when it gets TERM, and ends only with its standard input.
 const DRAINS: &str = "trap 'echo term' TERM; echo ready; until read line; do :; done";
@@ -19,7 +16,7 @@ async fn prints(tool: &Tool, words: &[&str]) -> anyhow::Result<()> {
 
 #[tokio::test]
 async fn exec_sends_term_keeps_the_lease_until_the_end_and_hands_it_to_the_successor() -> anyhow::Result<()> {
-    let cluster = alone("cli-yield").await?;
+    let cluster = Cluster::one("cli-yield").await?;
     let mut holder = exec(&cluster, "db --holder node-1 --duration 4s --min-hold 1h", DRAINS)?;
     first_line(&holder).await?;
     let _passed_over = waiter(&cluster, "db --holder node-3 --priority 7").await?;
@@ -50,7 +47,7 @@ async fn exec_sends_term_keeps_the_lease_until_the_end_and_hands_it_to_the_succe
 
 #[tokio::test]
 async fn command_that_ignores_a_preemption_is_killed_before_the_next_one_runs() -> anyhow::Result<()> {
-    let cluster = alone("cli-preempt").await?;
+    let cluster = Cluster::one("cli-preempt").await?;
     let stubborn = "trap 'echo term' TERM; echo $$; while :; do sleep 0.05; done";
     let low = exec(&cluster, "db --duration 6s --stop-before 2500ms --drain 0s", stubborn)?;
     let pid = first_line(&low).await?;
@@ -66,7 +63,7 @@ async fn command_that_ignores_a_preemption_is_killed_before_the_next_one_runs() 
 
 #[tokio::test]
 async fn yield_waits_for_a_bounded_time_and_renewals_tell_of_it() -> anyhow::Result<()> {
-    let cluster = alone("cli-yield-waits").await?;
+    let cluster = Cluster::one("cli-yield-waits").await?;
     let token = acquire(&cluster, "db --holder a").await?;
     let asked: Value = tenure(&cluster, "yield db --no-wait -o json", 0).await?.out.parse()?;
     ensure!(asked["yieldingToken"] == token && asked["lease"]["status"]["yieldIn"].is_string(), "{asked}");
@@ -94,7 +91,7 @@ async fn yield_waits_for_a_bounded_time_and_renewals_tell_of_it() -> anyhow::Res
 
 #[tokio::test]
 async fn one_sublease_yields_and_history_shows_a_hold_that_ran_out_as_preempted() -> anyhow::Result<()> {
-    let cluster = alone("cli-yield-sublease").await?;
+    let cluster = Cluster::one("cli-yield-sublease").await?;
     let token = acquire(&cluster, "gpus --limit 1").await?;
     let short = start(&cluster, "acquire gpus --limit 1 --holder a --duration 4s --wait 10m")?;
     short.says("waiting for").await?;
@@ -110,7 +107,7 @@ async fn one_sublease_yields_and_history_shows_a_hold_that_ran_out_as_preempted(
 
 #[tokio::test]
 async fn candidate_steps_down_and_queues_again() -> anyhow::Result<()> {
-    let cluster = alone("cli-elect-yields").await?;
+    let cluster = Cluster::one("cli-elect-yields").await?;
     let low = start(&cluster, "elect db --holder low --duration 4s --drain 10m")?;
     prints(&low, &["ELECTED"]).await?;
     let high = start(&cluster, "elect db --holder high --duration 4s --priority 10 --preempt-after 100ms --drain 10m")?;
@@ -121,7 +118,7 @@ async fn candidate_steps_down_and_queues_again() -> anyhow::Result<()> {
         while status(&cluster, "db").await?["waiters"] == 0 {}
         anyhow::Ok(())
     };
-    tokio::time::timeout(HANG_TIMEOUT, queued).await??;
+    soon(queued).await??;
     let back = tenure(&cluster, "yield db --to low", 0).await?;
     ensure!(back.out.contains("low holds it now"), "{back:?}");
     let holds = tenure(&cluster, "history db", 0).await?.out;

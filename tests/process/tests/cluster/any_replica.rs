@@ -12,7 +12,7 @@ use tonic::Code;
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn every_call_works_through_every_replica() -> anyhow::Result<()> {
-    let cluster = Cluster::three("any-replica").await?;
+    let cluster = Cluster::calm("any-replica").await?;
     let mut cluster_ids = Vec::new();
     for (at, replica) in cluster.apis().into_iter().enumerate() {
         let name = format!("lease-{at}");
@@ -128,7 +128,7 @@ fn waits_of_thread(replica: &tenure_tests::replica::Replica, name: &str) -> anyh
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn what_clients_send_is_read_and_answered_by_another_thread_than_raft_runs_on() -> anyhow::Result<()> {
     const CALLS: u64 = 500;
-    let cluster = Cluster::three("client-thread").await?;
+    let cluster = Cluster::calm("client-thread").await?;
     for (replica, api) in cluster.replicas.iter().zip(cluster.apis()) {
         let before = waits_of_thread(replica, "clients")?;
         // The reads come one after the other, and each needs only this replica. So its thread waits for the next read,
@@ -151,7 +151,7 @@ async fn what_clients_send_is_read_and_answered_by_another_thread_than_raft_runs
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_read_sees_what_another_replica_acknowledged_just_before() -> anyhow::Result<()> {
-    let cluster = Cluster::three("linearizable").await?;
+    let cluster = Cluster::calm("linearizable").await?;
     let replicas = cluster.apis();
     for turn in 0..60_usize {
         let (writer, reader) = (&replicas[turn % 3], &replicas[(turn + 1 + turn / 3 % 2) % 3]);
@@ -170,7 +170,7 @@ async fn a_read_sees_what_another_replica_acknowledged_just_before() -> anyhow::
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn waiters_at_different_replicas_are_granted_in_the_order_of_their_enqueueing() -> anyhow::Result<()> {
-    let cluster = Cluster::three("queue").await?;
+    let cluster = Cluster::calm("queue").await?;
     let replicas = cluster.apis();
     let mut token = replicas[0].grant(api::acquire("default", "queue", "first", 30_000)).await?.token;
     let mut waiting = Vec::new();

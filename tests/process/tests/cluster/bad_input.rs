@@ -18,21 +18,27 @@ use tokio::{
 use tonic::{Code, Status};
 use tonic_types::StatusExt as _;
 
-/// A holder of a lease of the shortest duration, renewed through all replicas. No test may cost it its lease.
+const BYSTANDER_LEASE_MS: u64 = 3_000;
+/// The term of a forged vote, which would depose the raft leader if any replica believed it.
+const FORGED_TERM: u64 = 1_000_000;
+
+/// A holder of a short lease, renewed through all replicas. No test may cost it its lease.
 struct Bystander(Holder, Arc<History>);
 
 impl Bystander {
     async fn at(cluster: &Cluster) -> anyhow::Result<Self> {
         let history = Arc::new(History::of("bystander"));
-        let mut holder =
-            Holder::spawn(Plan::new("bystander", "lease", "bystander", 1500, &cluster.apis(), 0), Arc::clone(&history));
+        let mut holder = Holder::spawn(
+            Plan::new("bystander", "lease", "bystander", BYSTANDER_LEASE_MS, &cluster.apis(), 0),
+            Arc::clone(&history),
+        );
         holder.granted().await?;
         Ok(Self(holder, history))
     }
 
     async fn ends_unharmed(self) -> anyhow::Result<()> {
         // This is longer than the lease lasts, so any harm to the cluster has had time to show.
-        tokio::time::sleep(Duration::from_secs(2)).await;
+        tokio::time::sleep(Duration::from_millis(BYSTANDER_LEASE_MS + 500)).await;
         let hold = self.0.stop(Ending::Release).await?;
         ensure!(
             hold.outcome == Outcome::Stopped(Ending::Release) && hold.renewals > 2,
@@ -124,7 +130,7 @@ fn bad_acquires() -> Vec<(&'static str, v1::AcquireRequest, &'static str)> {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn every_field_out_of_range_is_refused_and_named() -> anyhow::Result<()> {
-    let cluster = Cluster::three("bad-fields").await?;
+    let cluster = Cluster::calm("bad-fields").await?;
     let bystander = Bystander::at(&cluster).await?;
     for replica in cluster.apis() {
         for (what, request, field) in bad_acquires() {
@@ -204,7 +210,7 @@ async fn every_field_out_of_range_is_refused_and_named() -> anyhow::Result<()> {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn unknown_names_and_stale_tokens_get_clear_answers() -> anyhow::Result<()> {
-    let cluster = Cluster::three("unknown-names").await?;
+    let cluster = Cluster::calm("unknown-names").await?;
     let bystander = Bystander::at(&cluster).await?;
     for (at, replica) in cluster.apis().into_iter().enumerate() {
         let mut client = replica.lease.clone();
@@ -290,7 +296,7 @@ async fn unknown_names_and_stale_tokens_get_clear_answers() -> anyhow::Result<()
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn messages_over_the_limit_and_broken_streams_harm_nobody() -> anyhow::Result<()> {
-    let cluster = Cluster::three("broken-streams").await?;
+    let cluster = Cluster::calm("broken-streams").await?;
     let bystander = Bystander::at(&cluster).await?;
     for replica in cluster.apis() {
         // The limit is 1 MiB, and the connection survives a refusal.
@@ -333,7 +339,7 @@ async fn messages_over_the_limit_and_broken_streams_harm_nobody() -> anyhow::Res
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn garbage_on_any_port_harms_nobody() -> anyhow::Result<()> {
     let mut rng = Rng::seeded("garbage_on_any_port_harms_nobody");
-    let mut cluster = Cluster::three("garbage").await?;
+    let mut cluster = Cluster::calm("garbage").await?;
     let bystander = Bystander::at(&cluster).await?;
     let preface = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n".to_vec();
     let mut noise = vec![0_u8; 64 << 10];
@@ -391,9 +397,8 @@ async fn garbage_on_any_port_harms_nobody() -> anyhow::Result<()> {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn peer_of_another_cluster_is_not_listened_to() -> anyhow::Result<()> {
-    let cluster = Cluster::three("wrong-peer").await?;
+    let cluster = Cluster::calm("wrong-peer").await?;
     let bystander = Bystander::at(&cluster).await?;
-    let before = cluster.api().status().await?;
     for replica in &cluster.replicas {
         let mut peer = PeerServiceClient::connect(format!("http://{}", replica.peer.addr())).await?;
         let hello = peer.hello(HelloRequest {}).await?.into_inner();
@@ -425,8 +430,7 @@ async fn peer_of_another_cluster_is_not_listened_to() -> anyhow::Result<()> {
             ),
         ];
         for (what, metadata) in cases {
-            // A vote of the distant future would depose the raft leader if any replica believed it.
-            let vote = tenure_proto::peer::v1::Vote { term: 1_000_000, node: 1, committed: false };
+            let vote = tenure_proto::peer::v1::Vote { term: FORGED_TERM, node: 1, committed: false };
             let mut request =
                 tonic::Request::new(VoteRequest { vote: Some(vote), last_log_id: None, leadership_transfer: true });
             for (key, value) in &metadata {
@@ -447,8 +451,9 @@ async fn peer_of_another_cluster_is_not_listened_to() -> anyhow::Result<()> {
             peer.read_index(request).await.err().with_context(|| format!("{what}: answered"))?;
         }
     }
-    let after = cluster.api().status().await?;
-    ensure!(after.term == before.term, "the term went from {} to {}", before.term, after.term);
+    for api in cluster.apis() {
+        ensure!(api.status().await?.term < FORGED_TERM);
+    }
     bystander.ends_unharmed().await?;
     cluster.passed()
 }

@@ -96,7 +96,7 @@ fn nothing_lost(report: &Report) -> anyhow::Result<()> {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn kill_dash_nine_of_all_three_replicas_loses_nothing() -> anyhow::Result<()> {
     let mut rng = Rng::seeded("kill_dash_nine_of_all_three_replicas_loses_nothing");
-    let mut cluster = Cluster::three("kill-all").await?;
+    let mut cluster = Cluster::failovers("kill-all").await?;
     let history = Arc::new(History::of("kill-9-of-all-replicas"));
     let mut start = cluster.api().grant(api::acquire("churn", "first", "me", 1000)).await?.revision;
     for round in 0..3 {
@@ -145,12 +145,8 @@ async fn power_loss_takes_no_acknowledged_write() -> anyhow::Result<()> {
             return Ok(());
         }
     };
-    let settings = Settings {
-        replicas: 1,
-        data_dirs: vec![mount.path.join("data")],
-        snapshot_log_bytes: "256KiB",
-        ..Settings::default()
-    };
+    let settings =
+        Settings { data_dirs: vec![mount.path.join("data")], snapshot_log_bytes: "256KiB", ..Settings::one() };
     let mut cluster = Cluster::prepare("power-loss", settings)?;
     for round in 0..4 {
         cluster.start_all().await?;

@@ -7,7 +7,7 @@ use tenure_tests::{
     Cluster, History, api,
     clock::{self, Rng},
     probe::{Probe, distribution},
-    replica::HANG_TIMEOUT,
+    wait::HANG_TIMEOUT,
     watcher::Watcher,
     workload::{self, Ending, Holder, Outcome, Plan},
 };
@@ -75,7 +75,7 @@ fn contenders(cluster: &Cluster, history: &Arc<History>, rng: &mut Rng) -> JoinS
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn killing_the_raft_leader_ten_times_loses_no_lease_and_no_event() -> anyhow::Result<()> {
     let mut rng = Rng::seeded("killing_the_raft_leader_ten_times_loses_no_lease_and_no_event");
-    let mut cluster = Cluster::three("kill-leader").await?;
+    let mut cluster = Cluster::failovers("kill-leader").await?;
     let history = Arc::new(History::of("killing-the-raft-leader"));
     let start = cluster.api().grant(api::acquire("load", "first", "me", 1000)).await?.revision;
     let watchers: Vec<Watcher> =
@@ -144,7 +144,7 @@ async fn killing_the_raft_leader_ten_times_loses_no_lease_and_no_event() -> anyh
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn sigterm_of_the_raft_leader_fails_no_call_for_good() -> anyhow::Result<()> {
-    let mut cluster = Cluster::three("sigterm-leader").await?;
+    let mut cluster = Cluster::failovers("sigterm-leader").await?;
     let history = Arc::new(History::of("sigterm-of-the-raft-leader"));
     let probe = Probe::spawn(&cluster.apis(), &history).await?;
     let keepers = keepers(&cluster, &history, 20, 3000).await?;
@@ -172,7 +172,7 @@ async fn sigterm_of_the_raft_leader_fails_no_call_for_good() -> anyhow::Result<(
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn rolling_restart_keeps_fifty_leases_of_three_seconds() -> anyhow::Result<()> {
-    let mut cluster = Cluster::three("rolling-restart").await?;
+    let mut cluster = Cluster::failovers("rolling-restart").await?;
     let history = Arc::new(History::of("rolling-restart"));
     let keepers = keepers(&cluster, &history, 50, 3000).await?;
     for id in 1..=3 {

@@ -1,9 +1,9 @@
 //! A replica behind the front proxy of a kube-apiserver: which certificates may speak for others, and what becomes of the
 //! names that they pass on.
 
-use std::{fs, net::Ipv4Addr, path::Path, process::Command, sync::Arc, time::Duration};
+use std::{fs, net::Ipv4Addr, path::Path, process::Command, sync::Arc};
 
-use anyhow::{Context as _, ensure};
+use anyhow::ensure;
 use bytes::Bytes;
 use http::{Request, Response};
 use rcgen::{BasicConstraints, CertificateParams, CertifiedIssuer, DnType, IsCa, KeyPair, SanType};
@@ -12,7 +12,7 @@ use rustls::{
     pki_types::{CertificateDer, PrivateKeyDer, pem::PemObject as _},
 };
 use serde_json::{Value, json};
-use tenure_tests::{Cluster, Settings, binaries, kube::leases, replica::HANG_TIMEOUT};
+use tenure_tests::{Cluster, Settings, binaries, kube::leases, wait::eventually};
 use tokio::net::TcpStream;
 use tokio_rustls::TlsConnector;
 
@@ -44,7 +44,7 @@ fn named(common_name: &str) -> CertificateParams {
 
 impl Scene {
     async fn start(test: &str) -> anyhow::Result<Self> {
-        let mut cluster = Cluster::prepare(test, Settings { replicas: 1, ..Settings::default() })?;
+        let mut cluster = Cluster::prepare(test, Settings::one())?;
         let dir = cluster.dir().to_owned();
         for line in ["cert init", "cert member --cluster prod 1", "cert user --cluster prod alice"] {
             let made = Command::new(binaries::tenured()?).args(line.split(' ')).arg("--dir").arg(&dir).output()?;
@@ -62,12 +62,12 @@ impl Scene {
         );
         fs::write(&replica.config, fs::read_to_string(&replica.config)? + &security)?;
         replica.spawn()?;
-        let ready = async {
-            while !tenure_launch::page(&replica.http.addr(), "/readyz").await.is_ok_and(|(code, _)| code == 200) {
-                tokio::time::sleep(Duration::from_millis(50)).await;
-            }
-        };
-        tokio::time::timeout(HANG_TIMEOUT, ready).await.with_context(|| replica.log_tail(20))?;
+        eventually(async || {
+            let (code, text) = tenure_launch::page(&replica.http.addr(), "/readyz").await?;
+            ensure!(code == 200, "{code}: {text}");
+            Ok(())
+        })
+        .await?;
         Ok(Self { cluster, authority })
     }
 
@@ -196,10 +196,10 @@ async fn users_behind_the_front_proxy_have_their_own_rights_names_and_shares_and
 }
 
 async fn recorded(audit: &Path, text: &str) -> anyhow::Result<()> {
-    let written = async {
-        while !fs::read_to_string(audit).is_ok_and(|lines| lines.contains(text)) {
-            tokio::time::sleep(Duration::from_millis(50)).await;
-        }
-    };
-    tokio::time::timeout(HANG_TIMEOUT, written).await.with_context(|| format!("the audit lacks {text}"))
+    eventually(async || {
+        let lines = fs::read_to_string(audit)?;
+        ensure!(lines.contains(text), "the audit lacks {text}: {lines}");
+        Ok(())
+    })
+    .await
 }

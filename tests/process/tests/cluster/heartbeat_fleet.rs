@@ -6,8 +6,8 @@ use anyhow::{Context as _, ensure};
 use tenure_tests::{
     Cluster, History, api, binaries, clock,
     probe::Probe,
-    replica::HANG_TIMEOUT,
     v1::{self, event, lease},
+    wait::HANG_TIMEOUT,
     watcher::Watcher,
     workload::{Ending, Holder, Outcome, Plan},
 };
@@ -28,7 +28,7 @@ fn tenure(cluster: &Cluster, args: &[&str]) -> anyhow::Result<String> {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 #[ignore = "takes long: .ci/run tools"]
 async fn fleet_of_two_hundred_nodes_outlives_the_raft_leader() -> anyhow::Result<()> {
-    let mut cluster = Cluster::three("fleet").await?;
+    let mut cluster = Cluster::failovers("fleet").await?;
     let history = Arc::new(History::of("fleet"));
     let probe = Probe::spawn(&cluster.apis(), &history).await?;
     let start = cluster.api().status().await?.header.context("a header")?.revision;
@@ -132,7 +132,7 @@ async fn fleet_of_two_hundred_nodes_outlives_the_raft_leader() -> anyhow::Result
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn servers_are_found_by_label() -> anyhow::Result<()> {
-    let cluster = Cluster::three("identity").await?;
+    let cluster = Cluster::calm("identity").await?;
     let manifest = cluster.dir().join("servers.yaml");
     let mut text = String::new();
     for server in ["kube-apiserver-a", "kube-apiserver-b"] {

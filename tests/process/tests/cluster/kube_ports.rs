@@ -1,37 +1,29 @@
 //! The ports for Kubernetes clients of several replicas: which of them stay open without a majority, and writes of one
 //! lease at all of them.
 
-use std::{fs, io::ErrorKind, time::Duration};
+use std::{fs, io::ErrorKind};
 
-use anyhow::{Context as _, ensure};
+use anyhow::{Context as _, anyhow, ensure};
 use futures::future::try_join_all;
 use serde_json::{Value, json};
 use tenure_tests::{
-    Cluster, clock,
+    Cluster, Settings,
     kube::{KubeApi, leases},
-    replica::HANG_TIMEOUT,
+    wait::{Fatal, eventually, soon},
 };
 use tokio::{
     io::{AsyncReadExt as _, AsyncWriteExt as _},
     net::TcpStream,
-    time::{sleep, timeout},
 };
 
 async fn opened(address: &str) -> anyhow::Result<TcpStream> {
-    let connecting = async {
-        loop {
-            match TcpStream::connect(address).await {
-                Ok(connection) => return connection,
-                Err(_) => sleep(Duration::from_millis(50)).await,
-            }
-        }
-    };
-    timeout(HANG_TIMEOUT, connecting).await.context("the failover port does not open")
+    eventually(async || TcpStream::connect(address).await.context("the failover port does not open")).await
 }
 
 #[tokio::test]
 async fn failover_port_is_closed_without_a_majority_and_the_other_port_is_not() -> anyhow::Result<()> {
-    let (mut cluster, port) = (Cluster::prepare("failover-port", Default::default())?, tenure_launch::ports::find()?);
+    let (mut cluster, port) =
+        (Cluster::prepare("failover-port", Settings::failovers())?, tenure_launch::ports::find()?);
     let (config, failover) = (cluster.replica(1)?.config.clone(), port.addr());
     fs::write(
         &config,
@@ -53,7 +45,7 @@ async fn failover_port_is_closed_without_a_majority_and_the_other_port_is_not() 
     for id in [2, 3] {
         cluster.replica(id)?.kill()?;
     }
-    drop(timeout(HANG_TIMEOUT, watch.read_to_end(&mut Vec::new())).await.context("the connection stays open")?);
+    drop(soon(watch.read_to_end(&mut Vec::new())).await.context("the connection stays open")?);
     let again = TcpStream::connect(&failover).await.map(drop).map_err(|error| error.kind());
     ensure!(again == Err(ErrorKind::ConnectionRefused), "{again:?}");
     ensure!(first.send("GET", &format!("{path}?resourceVersion=0"), &Value::Null).await?.0 == 200, "a stale read");
@@ -68,22 +60,19 @@ async fn failover_port_is_closed_without_a_majority_and_the_other_port_is_not() 
 
 /// Sends a request that must succeed. It is repeated if its outcome is unknown, as after a change of raft leader.
 async fn until_known(api: &KubeApi, method: &str, path: &str, body: &Value) -> anyhow::Result<Value> {
-    let begun = clock::now();
-    loop {
-        let (code, answer) = api.send(method, path, body).await?;
-        if code == 200 {
-            return Ok(answer);
-        }
-        ensure!(code.is_server_error() && clock::since(begun) < HANG_TIMEOUT, "{method} {body}: {answer}");
-        sleep(Duration::from_millis(50)).await;
-    }
+    eventually(async || match api.send(method, path, body).await.context(Fatal)? {
+        (code, answer) if code == 200 => Ok(answer),
+        (code, answer) if code.is_server_error() => Err(anyhow!("{method} {body}: {answer}")),
+        (_, answer) => Err(anyhow!("{method} {body}: {answer}").context(Fatal)),
+    })
+    .await
 }
 
 #[tokio::test]
 async fn patches_without_a_version_at_all_replicas_never_conflict() -> anyhow::Result<()> {
     const WRITERS: usize = 9;
     const PATCHES: usize = 30;
-    let cluster = Cluster::three("patches").await?;
+    let cluster = Cluster::calm("patches").await?;
     let apis: Vec<_> = cluster.replicas.iter().map(|replica| KubeApi::new(&replica.kube.addr())).collect();
     let path = format!("{}/job", leases("default"));
     ensure!(apis[0].send("PUT", &path, &json!({ "metadata": { "name": "job" } })).await?.0 == 201);

@@ -11,7 +11,7 @@ use std::{
 
 use anyhow::{Context as _, ensure};
 use tenure_client::Client;
-use tenure_tests::{Cluster, api, binaries, replica::HANG_TIMEOUT};
+use tenure_tests::{Cluster, Settings, api, binaries, wait::HANG_TIMEOUT};
 use tokio_util::sync::CancellationToken;
 
 /// Makes an authority with a certificate for each replica, as docs/security.md says.
@@ -37,7 +37,7 @@ fn set_mode(config: &Path, dir: &Path, id: u64, mode: &str) -> anyhow::Result<()
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn replicas_with_certificates_form_a_cluster_that_lets_nobody_else_in() -> anyhow::Result<()> {
-    let mut cluster = Cluster::prepare("member-tls", Default::default())?;
+    let mut cluster = Cluster::prepare("member-tls", Settings::failovers())?;
     let dir = cluster.replicas[0].config.parent().context("is in a folder")?.join("ca");
     make_certificates(&dir)?;
     for replica in &cluster.replicas {
@@ -80,7 +80,7 @@ async fn replicas_with_certificates_form_a_cluster_that_lets_nobody_else_in() ->
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 #[ignore = "takes long: .ci/run tools"]
 async fn running_cluster_changes_to_tls_and_back_without_a_failed_call() -> anyhow::Result<()> {
-    let mut cluster = Cluster::three("tls-rolling").await?;
+    let mut cluster = Cluster::failovers("tls-rolling").await?;
     let dir = cluster.replicas[0].config.parent().context("is in a folder")?.join("ca");
     make_certificates(&dir)?;
     let client = Client::builder().endpoints(cluster.endpoints().split(',')).build()?;

@@ -5,12 +5,12 @@ use std::sync::Arc;
 use anyhow::{Context as _, ensure};
 use tenure_client::Client;
 use tenure_tests::{
-    Cluster, History, Tool,
+    Cluster, History, Settings, Tool,
     api::{self, Api},
     clock,
     probe::Probe,
-    replica::HANG_TIMEOUT,
     v1::{self, AddMemberRequest, RemoveMemberRequest, TransferLeaderRequest, member},
+    wait::{HANG_TIMEOUT, answered, eventually, soon},
     workload::{Ending, Holder, Outcome, Plan},
 };
 use tonic::{Status, Streaming};
@@ -19,7 +19,7 @@ use tonic_types::StatusExt as _;
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn dead_replica_is_replaced_under_load() -> anyhow::Result<()> {
     // The log is small, so that the new replica needs a snapshot.
-    let settings = tenure_tests::Settings { snapshot_log_bytes: "64KiB", ..Default::default() };
+    let settings = Settings { snapshot_log_bytes: "64KiB", ..Settings::failovers() };
     let mut cluster = Cluster::start("replace", settings).await?;
     let history = Arc::new(History::of("dead-replica-is-replaced"));
     // The snapshot must contain these leases.
@@ -43,7 +43,7 @@ async fn dead_replica_is_replaced_under_load() -> anyhow::Result<()> {
     let removed = cluster.api().cluster.clone().remove_member(RemoveMemberRequest { node_id: 3 }).await?.into_inner();
     ensure!(removed.members.iter().all(|member| member.node_id != 3), "{removed:?}");
     // The old directory must not come back. The replacement begins with an empty one, and joins when it is added.
-    let addr = {
+    let _addr = {
         let replica = cluster.replica(3)?;
         replica.wipe()?;
         replica.peer.addr()
@@ -52,18 +52,7 @@ async fn dead_replica_is_replaced_under_load() -> anyhow::Result<()> {
     cluster.configure(replica, &[], false)?;
     cluster.replica(3)?.spawn()?;
     // The call goes through another replica this time, so that one of the two did not reach the raft leader directly.
-    let mut adding = cluster.apis()[1].cluster.clone();
-    let added = loop {
-        match adding.add_member(AddMemberRequest { node_id: 3, peer_address: addr.clone(), learner_only: false }).await
-        {
-            Ok(added) => break added.into_inner(),
-            // The replica may not listen yet.
-            Err(status) if api::may_retry(&status) && clock::since(begun) < HANG_TIMEOUT => {
-                tokio::time::sleep(std::time::Duration::from_millis(50)).await
-            }
-            Err(status) => return Err(status.into()),
-        }
-    };
+    let added = add(&cluster, 3, &cluster.apis()[1]).await?;
     ensure!(
         added.members.iter().any(|member| member.node_id == 3 && member.role() == member::Role::Voter),
         "{added:?}"
@@ -80,15 +69,7 @@ async fn dead_replica_is_replaced_under_load() -> anyhow::Result<()> {
     cluster.replica(1)?.kill()?;
     let killed = clock::now();
     ensure!(probe.writes_again(killed, HANG_TIMEOUT).await, "no write with the new replica and an old one");
-    let led = loop {
-        match cluster.apis()[2].cluster.clone().transfer_leader(TransferLeaderRequest { node_id: 3 }).await {
-            Ok(led) => break led.into_inner().raft_leader_id,
-            Err(status) if api::may_retry(&status) && clock::since(killed) < HANG_TIMEOUT => {
-                tokio::time::sleep(std::time::Duration::from_millis(50)).await
-            }
-            Err(status) => return Err(status.into()),
-        }
-    };
+    let led = transfer(&cluster.apis()[2], 3).await?;
     ensure!(led == 3 && cluster.raft_leader().await? == 3, "replica {led} leads");
     cluster.start_all().await?;
     for holder in holders {
@@ -102,11 +83,10 @@ async fn dead_replica_is_replaced_under_load() -> anyhow::Result<()> {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn newcomer_learns_from_a_raft_leader_that_was_replaced_itself() -> anyhow::Result<()> {
-    let mut cluster = Cluster::three("replaced-leader").await?;
+    let mut cluster = Cluster::failovers("replaced-leader").await?;
     for at in 0..40 {
         cluster.api().grant(api::acquire("default", &format!("lease-{at}"), "me", 600_000)).await?;
     }
-    let begun = clock::now();
     // Node 3 is replaced by another replica, which becomes the raft leader.
     cluster.replica(3)?.kill()?;
     cluster.api().cluster.clone().remove_member(RemoveMemberRequest { node_id: 3 }).await?;
@@ -114,16 +94,17 @@ async fn newcomer_learns_from_a_raft_leader_that_was_replaced_itself() -> anyhow
     let replica = cluster.replicas.last().expect("is there");
     cluster.configure(replica, &[], false)?;
     cluster.replica(3)?.spawn()?;
-    add(&cluster, 3, begun).await?;
+    add(&cluster, 3, &cluster.api()).await?;
     cluster.replica(3)?.ready().await?;
-    while cluster.raft_leader().await? != 3 {
-        ensure!(clock::since(begun) < HANG_TIMEOUT, "node 3 does not come to lead");
-        let asked = cluster.api().cluster.clone().transfer_leader(TransferLeaderRequest { node_id: 3 }).await;
-        ensure!(asked.as_ref().map_or_else(api::may_retry, |_| true), "{asked:?}");
-    }
+    eventually(async || {
+        transfer(&cluster.api(), 3).await?;
+        ensure!(cluster.raft_leader().await? == 3);
+        Ok(())
+    })
+    .await?;
     // The new replica reads of the first node 3 in the log long before it reads of the second one.
     cluster.add_replica(4)?.spawn()?;
-    add(&cluster, 4, begun).await?;
+    add(&cluster, 4, &cluster.api()).await?;
     cluster.replica(4)?.ready().await?;
     let statuses = cluster.settled().await?;
     ensure!(statuses.iter().all(|status| status.state_hash == statuses[0].state_hash), "replicas differ: {statuses:?}");
@@ -131,19 +112,16 @@ async fn newcomer_learns_from_a_raft_leader_that_was_replaced_itself() -> anyhow
 }
 
 /// Adds a running replica, which may not listen yet.
-async fn add(cluster: &Cluster, node_id: u64, begun: u64) -> anyhow::Result<()> {
-    let peer_address =
-        cluster.replicas.iter().rev().find(|replica| replica.id == node_id).expect("is there").peer.addr();
-    loop {
-        let request = AddMemberRequest { node_id, peer_address: peer_address.clone(), learner_only: false };
-        match tokio::time::timeout(HANG_TIMEOUT, cluster.api().cluster.clone().add_member(request)).await? {
-            Ok(_) => return Ok(()),
-            Err(status) if api::may_retry(&status) && clock::since(begun) < HANG_TIMEOUT => {
-                tokio::time::sleep(std::time::Duration::from_millis(50)).await
-            }
-            Err(status) => return Err(status.into()),
-        }
-    }
+async fn add(cluster: &Cluster, node_id: u64, through: &Api) -> anyhow::Result<v1::AddMemberResponse> {
+    let replica = cluster.replicas.iter().rev().find(|replica| replica.id == node_id).expect("is there");
+    let request = AddMemberRequest { node_id, peer_address: replica.peer.addr(), learner_only: false };
+    Ok(answered(|| async { through.cluster.clone().add_member(request.clone()).await }).await?.into_inner())
+}
+
+/// Hands raft leadership to a replica. Returns the raft leader that the answer names.
+async fn transfer(through: &Api, node_id: u64) -> anyhow::Result<u64> {
+    let call = || async { through.cluster.clone().transfer_leader(TransferLeaderRequest { node_id }).await };
+    Ok(answered(call).await?.into_inner().raft_leader_id)
 }
 
 /// Returns the reason in an error that a replica sent.
@@ -162,7 +140,7 @@ async fn end<T>(mut stream: Streaming<T>) -> anyhow::Result<Option<String>> {
             }
         }
     };
-    tokio::time::timeout(HANG_TIMEOUT, ended).await.context("the stream goes on")
+    soon(ended).await.context("the stream goes on")
 }
 
 /// Returns the reason with which a replica refuses every call, if it is the same for all.
@@ -192,7 +170,7 @@ const REMOVED: Option<&str> = Some("REMOVED_FROM_CLUSTER");
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn removed_replica_that_still_runs_refuses_everything_and_ends_its_streams() -> anyhow::Result<()> {
-    let mut cluster = Cluster::three("removed").await?;
+    let mut cluster = Cluster::failovers("removed").await?;
     let there = cluster.apis()[2].clone();
     cluster.api().grant(api::acquire("default", "held", "me", 600_000)).await?;
     let watch = there.lease.clone().watch(v1::WatchRequest::default()).await?.into_inner();
@@ -219,25 +197,26 @@ async fn removed_replica_that_still_runs_refuses_everything_and_ends_its_streams
     let addrs: Vec<String> = cluster.replicas.iter().rev().map(|replica| replica.client.addr()).collect();
     Client::builder().endpoints(&addrs).build()?.get("held").await?;
     let lonely = Client::builder().endpoints([&addrs[0]]).request_timeout(10 * HANG_TIMEOUT).build()?;
-    let error = tokio::time::timeout(HANG_TIMEOUT, lonely.get("held")).await?.expect_err("it was removed");
+    let error = soon(lonely.get("held")).await?.expect_err("it was removed");
     ensure!(error.reason() == REMOVED, "{error}");
 
     // The replica remembers its removal after a restart.
     let replica = cluster.replica(3)?;
     replica.terminate().await?;
     replica.spawn()?;
-    let begun = clock::now();
-    while refusal_of_all(&there).await.as_deref() != REMOVED {
-        ensure!(clock::since(begun) < HANG_TIMEOUT, "{}", cluster.replicas[2].log_tail(30));
-        tokio::time::sleep(std::time::Duration::from_millis(50)).await;
-    }
+    eventually(async || {
+        let refusal = refusal_of_all(&there).await;
+        ensure!(refusal.as_deref() == REMOVED, "{refusal:?}");
+        Ok(())
+    })
+    .await?;
 
     // The replica serves again after it was added anew.
     let replica = cluster.replica(3)?;
     replica.terminate().await?;
     replica.wipe()?;
     replica.spawn()?;
-    add(&cluster, 3, clock::now()).await?;
+    add(&cluster, 3, &cluster.api()).await?;
     cluster.replica(3)?.ready().await?;
     ensure!(there.get("default", "held").await?.holder == "me");
     cluster.passed()

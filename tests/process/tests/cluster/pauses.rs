@@ -7,8 +7,8 @@ use anyhow::ensure;
 use rustix::process::Signal;
 use tenure_tests::{
     Cluster, History, api, clock,
-    replica::HANG_TIMEOUT,
     v1::lease,
+    wait::answered,
     watcher::Watcher,
     workload::{Ending, Holder, Outcome, Plan},
 };
@@ -20,12 +20,12 @@ fn pause() -> Duration {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn stopping_all_replicas_ends_no_lease_with_time_left() -> anyhow::Result<()> {
-    let mut cluster = Cluster::three("sigstop-all").await?;
+    let mut cluster = Cluster::failovers("sigstop-all").await?;
     // The durations are shorter than the pause. All leases would be over if the lease clock ran on.
-    let mut held = Vec::new();
-    for at in 0..30_usize {
-        held.push(cluster.apis()[at % 3].grant(api::acquire("default", &format!("lease-{at}"), "me", 5000)).await?);
-    }
+    let apis = cluster.apis();
+    let grants =
+        (0..30_usize).map(|at| apis[at % 3].grant(api::acquire("default", &format!("lease-{at}"), "me", 5000)));
+    let held = futures::future::try_join_all(grants).await?;
     let before = cluster.api().status().await?.lease_clock_ms;
     for replica in &cluster.replicas {
         replica.signal(Signal::STOP)?;
@@ -38,16 +38,8 @@ async fn stopping_all_replicas_ends_no_lease_with_time_left() -> anyhow::Result<
     for replica in &mut cluster.replicas {
         replica.ready().await?;
     }
-    let after = loop {
-        // A linearizable read shows the state of a quorum.
-        match cluster.api().list("default", "").await {
-            Ok(leases) => break leases,
-            Err(status) if api::may_retry(&status) && clock::since(continued) < HANG_TIMEOUT => {
-                tokio::time::sleep(Duration::from_millis(10)).await
-            }
-            Err(status) => return Err(status.into()),
-        }
-    };
+    // A linearizable read shows the state of a quorum.
+    let after = answered(|| async { cluster.api().list("default", "").await }).await?;
     let waited = clock::since(continued);
     for granted in &held {
         let now = after.iter().find(|lease| lease.name == granted.name);
@@ -65,7 +57,7 @@ async fn stopping_all_replicas_ends_no_lease_with_time_left() -> anyhow::Result<
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn raft_leader_that_slept_through_its_replacement_does_no_harm() -> anyhow::Result<()> {
-    let cluster = Cluster::three("sigstop-leader").await?;
+    let cluster = Cluster::failovers("sigstop-leader").await?;
     let history = Arc::new(History::of("raft-leader-that-slept"));
     let start = cluster.api().grant(api::acquire("load", "first", "me", 1000)).await?.revision;
     let mut watcher = Watcher::recorded(&cluster.apis(), 0, "load", start, &history);

@@ -146,7 +146,7 @@ fn bad() -> Vec<(&'static str, Kind)> {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn member_can_pass_on_nothing_that_a_client_cannot_send() -> anyhow::Result<()> {
-    let mut cluster = Cluster::three("passed-on").await?;
+    let mut cluster = Cluster::calm("passed-on").await?;
     let raft_leader = cluster.raft_leader().await?;
     let mut impostor = Impostor::of(&mut cluster, raft_leader % 3 + 1, raft_leader).await?;
 

@@ -9,7 +9,7 @@ use tenure_tests::{Cluster, binaries, installed};
 #[ignore = "needs Python and PyPI: .ci/run tools"]
 async fn python_drives_every_port_by_reflection_alone() -> anyhow::Result<()> {
     let python = installed::from_pypi(&["grpcio", "grpcio-reflection"])?.join("python");
-    let cluster = Cluster::three("reflection").await?;
+    let cluster = Cluster::calm("reflection").await?;
     let script = binaries::repository().join("tests/grpc_by_reflection.py");
     for replica in &cluster.replicas {
         let output = tokio::task::spawn_blocking({

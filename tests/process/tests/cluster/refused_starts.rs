@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use anyhow::ensure;
-use tenure_tests::{Cluster, api, clock, replica::HANG_TIMEOUT};
+use tenure_tests::{Cluster, Settings, api, clock, wait::HANG_TIMEOUT};
 
 /// Starts replica `id` and expects it to end with an error that contains all these words.
 async fn refuses(cluster: &mut Cluster, id: u64, words: &[&str]) -> anyhow::Result<()> {
@@ -23,7 +23,7 @@ async fn refuses(cluster: &mut Cluster, id: u64, words: &[&str]) -> anyhow::Resu
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn configuration_typo_is_named_with_its_line() -> anyhow::Result<()> {
-    let mut cluster = Cluster::prepare("config-typo", Default::default())?;
+    let mut cluster = Cluster::prepare("config-typo", Settings::failovers())?;
     let path = cluster.replica(1)?.config.clone();
     let good = std::fs::read_to_string(&path)?;
     let line = good.lines().position(|line| line.starts_with("bootstrap")).expect("is there") + 1;
@@ -38,7 +38,7 @@ async fn configuration_typo_is_named_with_its_line() -> anyhow::Result<()> {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn port_in_use_is_named() -> anyhow::Result<()> {
-    let mut cluster = Cluster::prepare("port-in-use", Default::default())?;
+    let mut cluster = Cluster::prepare("port-in-use", Settings::failovers())?;
     let ports = [cluster.replica(1)?.client.addr(), cluster.replica(1)?.peer.addr(), cluster.replica(1)?.http.addr()];
     for addr in ports {
         let taken = std::net::TcpListener::bind(&addr)?;
@@ -50,7 +50,7 @@ async fn port_in_use_is_named() -> anyhow::Result<()> {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn data_directory_of_another_node_or_in_use_is_refused() -> anyhow::Result<()> {
-    let mut cluster = Cluster::three("foreign-dir").await?;
+    let mut cluster = Cluster::failovers("foreign-dir").await?;
     cluster.api().grant(api::acquire("default", "lease", "me", 60_000)).await?;
     let (one, two) = (cluster.replica(1)?.data_dir.clone(), cluster.replica(2)?.data_dir.clone());
 
@@ -71,7 +71,7 @@ async fn data_directory_of_another_node_or_in_use_is_refused() -> anyhow::Result
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn wiped_directory_of_a_known_member_does_not_vote() -> anyhow::Result<()> {
-    let mut cluster = Cluster::three("amnesia").await?;
+    let mut cluster = Cluster::failovers("amnesia").await?;
     cluster.api().grant(api::acquire("default", "lease", "me", 600_000)).await?;
     cluster.kill_all()?;
     cluster.replica(3)?.wipe()?;
@@ -109,8 +109,7 @@ async fn wiped_directory_of_a_known_member_does_not_vote() -> anyhow::Result<()>
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn limit_that_the_cluster_was_not_founded_with_is_said_at_the_start() -> anyhow::Result<()> {
-    let mut cluster =
-        Cluster::start("other-limits", tenure_tests::Settings { replicas: 1, ..Default::default() }).await?;
+    let mut cluster = Cluster::one("other-limits").await?;
     let replica = cluster.replica(1)?;
     ensure!(!replica.log_text()?.contains("has another limit"), "nothing differs: {}", replica.log_text()?);
     replica.terminate().await?;

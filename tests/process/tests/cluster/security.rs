@@ -11,7 +11,7 @@ use std::{
 use anyhow::{Context as _, ensure};
 use rustix::process::Signal;
 use tenure_client::{Client, Tls};
-use tenure_tests::{Cluster, Tool, binaries, replica::HANG_TIMEOUT, tool::Output};
+use tenure_tests::{Cluster, Settings, Tool, binaries, tool::Output, wait::HANG_TIMEOUT};
 use tokio::{process::Command, task::JoinHandle};
 use tokio_util::sync::CancellationToken;
 
@@ -66,7 +66,7 @@ impl Certificates {
 }
 
 async fn secured(test: &str, more: &str) -> anyhow::Result<(Cluster, Certificates)> {
-    let mut cluster = Cluster::prepare(test, Default::default())?;
+    let mut cluster = Cluster::prepare(test, Settings::calm())?;
     let certificates = Certificates::new(cluster.dir().join("ca")).await?;
     for replica in &cluster.replicas {
         certificates.configure(&replica.config, replica.id, "require", more)?;
@@ -226,7 +226,7 @@ async fn restart_with(cluster: &mut Cluster, certificates: &Certificates, mode: 
 #[ignore = "takes long: .ci/run tools"]
 async fn running_cluster_changes_to_certificates_renews_them_and_goes_back_without_a_failed_call() -> anyhow::Result<()>
 {
-    let mut cluster = Cluster::three("secured-rolling").await?;
+    let mut cluster = Cluster::failovers("secured-rolling").await?;
     let certificates = Certificates::new(cluster.dir().join("ca")).await?;
     let endpoints: Vec<String> = cluster.endpoints().split(',').map(str::to_owned).collect();
     let plain = || Client::builder().endpoints(endpoints.clone()).build();

@@ -6,9 +6,9 @@ use anyhow::{Context as _, ensure};
 use rustix::process::Signal;
 use tenure_client::{Client, Error, LostReason};
 use tenure_tests::{
-    Cluster, Settings, Tool, api, binaries, clock,
-    replica::HANG_TIMEOUT,
+    Cluster, Settings, Tool, api, binaries,
     v1::{self, lease::State},
+    wait::{Fatal, HANG_TIMEOUT, eventually, eventually_within},
 };
 
 const NAMESPACE: &str = "tenure-system";
@@ -26,27 +26,17 @@ fn said(lease: &v1::Lease) -> anyhow::Result<serde_json::Value> {
 
 /// Waits until the identity leases are as wanted. Asks the replicas that run.
 async fn servers(cluster: &Cluster, what: &str, wanted: impl Fn(&Servers) -> bool) -> anyhow::Result<Servers> {
-    let begun = clock::now();
-    let mut seen = String::new();
-    while clock::since(begun) < HANG_TIMEOUT {
-        for replica in cluster.replicas.iter().filter(|replica| replica.running()) {
-            match tokio::time::timeout(Duration::from_secs(2), replica.api.list(NAMESPACE, SELECTOR)).await {
-                Ok(Ok(leases)) => {
-                    let servers = leases
-                        .into_iter()
-                        .map(|lease| Ok((said(&lease)?["node_id"].as_u64().context("a number")?, lease)));
-                    let servers = servers.collect::<anyhow::Result<Servers>>()?;
-                    if wanted(&servers) {
-                        return Ok(servers);
-                    }
-                    seen = format!("{servers:#?}");
-                }
-                other => seen = format!("{other:?}"),
-            }
-        }
-        tokio::time::sleep(Duration::from_millis(50)).await;
-    }
-    anyhow::bail!("not {what} after {HANG_TIMEOUT:?}: {seen}")
+    let mut running = cluster.replicas.iter().filter(|replica| replica.running()).cycle();
+    eventually_within(HANG_TIMEOUT, async || {
+        let replica = running.next().context("no replica runs")?;
+        let leases = tokio::time::timeout(Duration::from_secs(2), replica.api.list(NAMESPACE, SELECTOR)).await??;
+        let servers =
+            leases.into_iter().map(|lease| Ok((said(&lease)?["node_id"].as_u64().context("a number")?, lease)));
+        let servers = servers.collect::<anyhow::Result<Servers>>().context(Fatal)?;
+        ensure!(wanted(&servers), "not {what}: {servers:#?}");
+        Ok(servers)
+    })
+    .await
 }
 
 fn states(servers: &Servers) -> Vec<State> {
@@ -59,7 +49,7 @@ fn all_live(servers: &Servers) -> bool {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn every_replica_publishes_itself_and_its_end_shows() -> anyhow::Result<()> {
-    let mut cluster = Cluster::start("identity", Settings { top: SHORT, ..Settings::default() }).await?;
+    let mut cluster = Cluster::start("identity", Settings { top: SHORT, ..Settings::failovers() }).await?;
     let born = servers(&cluster, "three live servers", all_live).await?;
     for (id, lease) in &born {
         ensure!(lease.name.starts_with("tenured-") && lease.name.len() == 34, "{lease:?}");
@@ -107,7 +97,7 @@ async fn every_replica_publishes_itself_and_its_end_shows() -> anyhow::Result<()
 async fn killed_replica_reclaims_its_lease_as_soon_as_it_is_back() -> anyhow::Result<()> {
     // The duration is an hour, so that no lease can expire during the test.
     let top = "server_identity_duration = \"1h\"\n";
-    let mut cluster = Cluster::start("identity-reclaim", Settings { top, ..Settings::default() }).await?;
+    let mut cluster = Cluster::start("identity-reclaim", Settings { top, ..Settings::failovers() }).await?;
     let born = servers(&cluster, "three live servers", all_live).await?;
     cluster.replica(3)?.kill()?;
     cluster.move_away(3)?;
@@ -123,7 +113,7 @@ async fn killed_replica_reclaims_its_lease_as_soon_as_it_is_back() -> anyhow::Re
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn turned_off_nothing_is_published() -> anyhow::Result<()> {
     let cluster =
-        Cluster::start("identity-off", Settings { top: "server_identity = false\n", ..Settings::default() }).await?;
+        Cluster::start("identity-off", Settings { top: "server_identity = false\n", ..Settings::calm() }).await?;
     // A replica publishes itself as soon as it knows a raft leader. This loop lasts much longer.
     for at in 0..20 {
         cluster.api().grant(api::acquire("ns", &format!("lease-{at}"), "me", 10_000)).await?;
@@ -136,19 +126,16 @@ async fn turned_off_nothing_is_published() -> anyhow::Result<()> {
 
 /// Waits until a client knows the wanted servers.
 async fn knows(client: &Client, what: &str, wanted: impl Fn(&[String]) -> bool) -> anyhow::Result<()> {
-    let begun = clock::now();
-    while clock::since(begun) < HANG_TIMEOUT {
-        if wanted(&client.endpoints()) {
-            return Ok(());
-        }
-        tokio::time::sleep(Duration::from_millis(20)).await;
-    }
-    anyhow::bail!("{what}: the client knows {:?}", client.endpoints())
+    eventually(async || {
+        ensure!(wanted(&client.endpoints()), "{what}: the client knows {:?}", client.endpoints());
+        Ok(())
+    })
+    .await
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn client_that_was_given_one_endpoint_goes_on_when_that_replica_is_killed() -> anyhow::Result<()> {
-    let mut cluster = Cluster::three("identity-discover").await?;
+    let mut cluster = Cluster::failovers("identity-discover").await?;
     servers(&cluster, "three live servers", all_live).await?;
     let addresses: Vec<String> = cluster.replicas.iter().map(|replica| replica.client.addr()).collect();
     let simple = Client::builder().endpoints([&addresses[0]]).build()?;
@@ -180,7 +167,7 @@ async fn client_that_was_given_one_endpoint_goes_on_when_that_replica_is_killed(
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn command_with_discover_goes_on_when_the_only_server_that_it_was_given_is_killed() -> anyhow::Result<()> {
-    let mut cluster = Cluster::three("identity-command").await?;
+    let mut cluster = Cluster::failovers("identity-command").await?;
     servers(&cluster, "three live servers", all_live).await?;
     let addresses: Vec<String> = cluster.replicas.iter().map(|replica| replica.client.addr()).collect();
     let heartbeat = Tool::start(
@@ -190,17 +177,13 @@ async fn command_with_discover_goes_on_when_the_only_server_that_it_was_given_is
     heartbeat.line("that it is heard", |line| (line == "READY").then_some(())).await?;
     let api = cluster.apis().remove(1);
     let renewed = async |after: u64| {
-        let begun = clock::now();
-        while clock::since(begun) < HANG_TIMEOUT {
+        eventually(async || {
             // There may be no raft leader at the moment.
-            if let Ok(lease) = api.get("nodes", "node-1").await
-                && lease.renew_revision > after
-            {
-                return Ok(lease.renew_revision);
-            }
-            tokio::time::sleep(Duration::from_millis(20)).await;
-        }
-        anyhow::bail!("not renewed after revision {after}; it printed {}", heartbeat.printed())
+            let revision = api.get("nodes", "node-1").await?.renew_revision;
+            ensure!(revision > after, "not renewed after revision {after}; it printed {}", heartbeat.printed());
+            Ok(revision)
+        })
+        .await
     };
     // A new client learns all addresses at once, and the command has had the time of two heartbeats.
     let client = Client::builder().endpoints([&addresses[0]]).discover(true).build()?;
@@ -219,7 +202,7 @@ async fn command_with_discover_goes_on_when_the_only_server_that_it_was_given_is
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn held_lease_survives_the_move_of_every_replica_to_another_address() -> anyhow::Result<()> {
-    let mut cluster = Cluster::three("identity-move").await?;
+    let mut cluster = Cluster::failovers("identity-move").await?;
     servers(&cluster, "three live servers", all_live).await?;
     let old: Vec<String> = cluster.replicas.iter().map(|replica| replica.client.addr()).collect();
     let client = Client::builder().endpoints(old.clone()).discover(true).build()?;
@@ -257,7 +240,7 @@ async fn held_lease_survives_the_move_of_every_replica_to_another_address() -> a
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn address_where_another_cluster_answers_is_not_learned() -> anyhow::Result<()> {
-    let one = || Settings { replicas: 1, ..Settings::default() };
+    let one = || Settings::one();
     let (mine, other) = (Cluster::start("identity-mine", one()).await?, Cluster::start("identity-other", one()).await?);
     let is_live = |servers: &Servers| states(servers) == [State::Held];
     servers(&mine, "a live server", is_live).await?;

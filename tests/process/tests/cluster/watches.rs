@@ -5,8 +5,9 @@ use std::{sync::Arc, time::Duration};
 use anyhow::{Context as _, ensure};
 use tenure_tests::{
     Cluster, History, api, clock,
-    replica::{HANG_TIMEOUT, Replica},
+    replica::Replica,
     v1::{self, lease_service_client::LeaseServiceClient},
+    wait::{answered, eventually},
     watcher::Watcher,
 };
 use tokio::task::JoinSet;
@@ -22,7 +23,7 @@ fn rss_mib(replica: &Replica) -> anyhow::Result<u64> {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 #[ignore = "takes long: .ci/run tools"]
 async fn consumer_that_does_not_read_gets_an_explicit_end_and_harms_nobody() -> anyhow::Result<()> {
-    let cluster = Cluster::three("slow-consumer").await?;
+    let cluster = Cluster::calm("slow-consumer").await?;
     let start = cluster.api().grant(api::acquire("busy", "first", "me", 1000)).await?.revision;
     let mut stuck = Vec::new();
     for replica in cluster.apis() {
@@ -47,13 +48,9 @@ async fn consumer_that_does_not_read_gets_an_explicit_end_and_harms_nobody() -> 
                     annotations: [("turn".to_owned(), format!("{turn:0>600}"))].into(),
                     ..Default::default()
                 };
-                let begun = clock::now();
-                while let Err(status) = replica.lease.clone().put(put.clone()).await {
-                    ensure!(api::may_retry(&status) && clock::since(begun) < HANG_TIMEOUT, "{status}");
-                    tokio::time::sleep(Duration::from_millis(20)).await;
-                }
+                answered(|| async { replica.lease.clone().put(put.clone()).await }).await?;
             }
-            Ok(())
+            anyhow::Ok(())
         });
     }
     let begun = clock::now();
@@ -124,7 +121,7 @@ async fn consumer_that_does_not_read_gets_an_explicit_end_and_harms_nobody() -> 
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn watches_of_all_kinds_go_on_when_the_raft_leader_dies() -> anyhow::Result<()> {
-    let mut cluster = Cluster::three("watch-failover").await?;
+    let mut cluster = Cluster::failovers("watch-failover").await?;
     let start = cluster.api().grant(api::acquire("ns", "first", "me", 1000)).await?.revision;
     let raft_leader = cluster.raft_leader().await?;
     let survivor = usize::try_from(raft_leader % 3)?;
@@ -136,14 +133,8 @@ async fn watches_of_all_kinds_go_on_when_the_raft_leader_dies() -> anyhow::Resul
     let write = |cluster: &Cluster, name: String| {
         let api = Arc::new(cluster.apis()[survivor].clone());
         async move {
-            let begun = clock::now();
             let request = v1::AcquireRequest { request_id: name.clone(), ..api::acquire("ns", &name, "me", 60_000) };
-            loop {
-                match tokio::time::timeout(Duration::from_secs(1), api.grant(request.clone())).await {
-                    Ok(Ok(lease)) => return Ok(lease),
-                    _ => ensure!(clock::since(begun) < HANG_TIMEOUT, "{name} could not be written"),
-                }
-            }
+            eventually(async || tokio::time::timeout(Duration::from_secs(1), api.grant(request.clone())).await?).await
         }
     };
     for at in 0..50 {

@@ -11,7 +11,7 @@ use tenure_tests::{
 /// Starts all candidates at once, spread over the replicas, and kills one elected leader after the other.
 async fn elect(name: &'static str, candidates: usize) -> anyhow::Result<()> {
     let library = Library::install(name)?;
-    let cluster = Cluster::three(name).await?;
+    let cluster = Cluster::calm(name).await?;
     let mut election = Election::new(&cluster, name).await?;
     if name == "kubert" {
         election.create_lease(&cluster.replicas[0]).await?;

@@ -1,13 +1,13 @@
 //! Several replicas come back at other addresses.
 
 use anyhow::ensure;
-use tenure_tests::Cluster;
+use tenure_tests::{Cluster, wait::eventually};
 
-use crate::operator::{eventually, granted, healthy, tenured};
+use crate::operator::{granted, healthy, tenured};
 
 /// Returns a cluster that has granted a lease, and was killed.
 async fn stopped(name: &str) -> anyhow::Result<Cluster> {
-    let mut cluster = Cluster::three(name).await?;
+    let mut cluster = Cluster::failovers(name).await?;
     granted(&cluster.replicas[0], "before", "me").await?;
     cluster.kill_all()?;
     Ok(cluster)
@@ -56,7 +56,7 @@ async fn survivors_of_a_recovery_have_moved() -> anyhow::Result<()> {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn follower_passes_a_new_address_on_to_a_raft_leader_that_has_moved_too() -> anyhow::Result<()> {
-    let mut cluster = Cluster::three("two-move").await?;
+    let mut cluster = Cluster::failovers("two-move").await?;
     // Replica 1 lacks an entry, so one of the others becomes the raft leader.
     cluster.replica(1)?.kill()?;
     granted(&cluster.replicas[1], "before", "me").await?;

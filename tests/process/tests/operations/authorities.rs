@@ -2,11 +2,11 @@
 
 use anyhow::ensure;
 use rustix::process::Signal;
-use tenure_tests::Cluster;
+use tenure_tests::{Cluster, wait::eventually};
 
 use crate::{
     openssl::{AUTHORITY, DAY, HOUR, member, secured, shell, sign},
-    operator::{eventually, logged, metric, says, tenure, tenured},
+    operator::{logged, metric, says, tenure, tenured},
 };
 
 const CHECK: &str = "check-config --config node-1.toml";

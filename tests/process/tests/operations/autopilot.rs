@@ -3,9 +3,9 @@
 use anyhow::{Context as _, ensure};
 use rustix::process::Signal;
 use serde_json::Value;
-use tenure_tests::{Cluster, Settings};
+use tenure_tests::{Cluster, Settings, wait::eventually};
 
-use crate::operator::{configure, eventually, granted, says, tenure, times_logged};
+use crate::operator::{configure, granted, says, tenure, times_logged};
 
 /// Waits until the health of a member has stayed the same for three seconds. Returns the whole report.
 async fn health_settles(cluster: &Cluster, at: usize, healthy: bool, code: i32) -> anyhow::Result<Value> {
@@ -29,7 +29,7 @@ async fn add_learner(cluster: &mut Cluster) -> anyhow::Result<()> {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn dead_voter_stays_a_member_until_a_learner_can_replace_it() -> anyhow::Result<()> {
     let top = "autopilot = { enabled = true, stable_for = '1s', dead_after = '1s' }";
-    let mut cluster = Cluster::start("autopilot", Settings { top, ..Settings::default() }).await?;
+    let mut cluster = Cluster::start("autopilot", Settings { top, ..Settings::failovers() }).await?;
     cluster.replica(3)?.kill()?;
     let report = health_settles(&cluster, 2, false, 1).await?;
     ensure!(
@@ -44,7 +44,7 @@ async fn dead_voter_stays_a_member_until_a_learner_can_replace_it() -> anyhow::R
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn learner_is_promoted_only_once_the_autopilot_is_turned_on() -> anyhow::Result<()> {
-    let mut cluster = Cluster::three("autopilot-off").await?;
+    let mut cluster = Cluster::failovers("autopilot-off").await?;
     add_learner(&mut cluster).await?;
     ensure!(health_settles(&cluster, 3, true, 0).await?["members"][3]["role"] == "LEARNER");
     configure(&cluster, "[autopilot]\nenabled = true\nstable_for = '1s'\n")?;
@@ -59,7 +59,7 @@ async fn learner_is_promoted_only_once_the_autopilot_is_turned_on() -> anyhow::R
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn replica_that_stays_a_learner_serves_clients_and_is_promoted_by_nobody() -> anyhow::Result<()> {
     let top = "autopilot = { enabled = true, stable_for = '1s' }";
-    let mut cluster = Cluster::start("stays-learner", Settings { top, ..Settings::default() }).await?;
+    let mut cluster = Cluster::start("stays-learner", Settings { top, ..Settings::failovers() }).await?;
     let learner = cluster.add_replica(4)?;
     let config = std::fs::read_to_string(&learner.config)?.replace("[limits]\n", "[limits]\nconnections = 123\n");
     std::fs::write(&learner.config, format!("learner = true\n{config}"))?;

@@ -8,11 +8,12 @@ use tenure_tests::{
     Cluster, History, Settings, Tool, api,
     clock::Rng,
     installed, ports, v1,
+    wait::eventually,
     workload::{Ending, Holder, Plan},
 };
 use tokio::process::Command;
 
-use crate::operator::{cluster_id, configure, eventually, logged, metric, says, tenure, tenured};
+use crate::operator::{cluster_id, configure, logged, metric, says, tenure, tenured};
 
 /// Kills the cluster, deletes its data, and starts it again from a backup that these replicas get.
 pub(crate) async fn restore(cluster: &mut Cluster, file_and_flags: &str, to: &[u64]) -> anyhow::Result<()> {
@@ -27,7 +28,7 @@ pub(crate) async fn restore(cluster: &mut Cluster, file_and_flags: &str, to: &[u
 /// Lets a lease change hands after a backup, restores the backup while the second holder relies on the lease, and has a
 /// third one ask for it. Returns the number of overlaps that the checker finds.
 async fn overlaps_across_a_restore(flags: &str, duration_ms: u64) -> anyhow::Result<u64> {
-    let (mut cluster, history) = (Cluster::three("restore-belief").await?, Arc::new(History::of("restore")));
+    let (mut cluster, history) = (Cluster::failovers("restore-belief").await?, Arc::new(History::of("restore")));
     let apis = cluster.apis();
     let hold = async |name: &str| {
         let plan = Plan { wait_ms: Some(60_000), ..Plan::new("default", "job", name, duration_ms, &apis, 0) };
@@ -59,7 +60,7 @@ async fn no_two_holders_overlap_across_a_restore_unless_the_quarantine_is_off() 
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn each_restore_of_one_backup_has_larger_tokens_a_new_id_and_tells_every_old_watch() -> anyhow::Result<()> {
-    let mut cluster = Cluster::three("restore-twice").await?;
+    let mut cluster = Cluster::failovers("restore-twice").await?;
     let mut tokens = vec![cluster.api().grant(api::acquire("default", "held", "old", 600_000)).await?.token];
     tenure(&cluster, "cluster backup file", 0).await?;
     tokens.push(cluster.api().grant(api::acquire("default", "later", "old", 600_000)).await?.token);
@@ -98,7 +99,7 @@ async fn each_restore_of_one_backup_has_larger_tokens_a_new_id_and_tells_every_o
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn stale_backup_needs_no_majority_and_every_damaged_copy_of_it_is_refused() -> anyhow::Result<()> {
     let mut cluster =
-        Cluster::start("damaged-backup", Settings { top: "server_identity = false", ..Settings::default() }).await?;
+        Cluster::start("damaged-backup", Settings { top: "server_identity = false", ..Settings::failovers() }).await?;
     cluster.api().grant(api::acquire("default", "held", "me", 600_000)).await?;
     cluster.settled().await?;
     [1, 2].into_iter().try_for_each(|id| cluster.replica(id)?.kill())?;
@@ -137,7 +138,7 @@ async fn more_backups(cluster: &Cluster, count: usize) -> anyhow::Result<()> {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn schedule_outlives_a_failure_and_a_raft_leader_and_deletes_only_its_own_old_backups() -> anyhow::Result<()> {
-    let mut cluster = Cluster::three("schedule").await?;
+    let mut cluster = Cluster::failovers("schedule").await?;
     let dir = cluster.dir().join("backups");
     fs::write(&dir, "a file is in the way")?;
     configure(&cluster, &format!("[backup]\nevery = '1s'\nkeep = 2\nto = {dir:?}\n"))?;
@@ -169,8 +170,7 @@ async fn schedule_outlives_a_failure_and_a_raft_leader_and_deletes_only_its_own_
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn scheduled_backup_in_an_s3_store_restores_a_cluster() -> anyhow::Result<()> {
     let bin = installed::from_conda_forge("rclone")?;
-    let (mut cluster, port) =
-        (Cluster::prepare("s3", Settings { replicas: 1, ..Settings::default() })?, ports::find()?);
+    let (mut cluster, port) = (Cluster::prepare("s3", Settings::one())?, ports::find()?);
     fs::create_dir_all(cluster.dir().join("store/bucket/prod"))?;
     let mut rclone = Command::new(bin.join("rclone"));
     rclone.current_dir(cluster.dir()).args([

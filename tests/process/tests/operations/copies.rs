@@ -1,12 +1,12 @@
 //! Machines that are set back to an older copy, or cloned.
 
 use anyhow::ensure;
-use tenure_tests::{Cluster, Settings, replica::Replica};
+use tenure_tests::{Cluster, Settings, replica::Replica, wait::eventually};
 
-use crate::operator::{CALM, eventually, granted, healthy, logged, metric, says, start_led_by_first, tenure, tenured};
+use crate::operator::{granted, healthy, logged, metric, says, start_led_by_first, tenure, tenured};
 
 async fn calm(name: &str) -> anyhow::Result<Cluster> {
-    let mut cluster = Cluster::prepare(name, Settings { top: CALM, ..Settings::default() })?;
+    let mut cluster = Cluster::prepare(name, Settings::calm())?;
     start_led_by_first(&mut cluster).await?;
     Ok(cluster)
 }
@@ -81,7 +81,7 @@ async fn replica_whose_committed_log_is_contradicted_stops_for_good_and_rejoins_
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn replica_with_another_table_under_the_same_log_ids_stops() -> anyhow::Result<()> {
     for top in ["", "server_identity = false"] {
-        let mut cluster = Cluster::start("other-table", Settings { replicas: 1, top, ..Settings::default() }).await?;
+        let mut cluster = Cluster::start("other-table", Settings { top, ..Settings::one() }).await?;
         cluster.add_replica(2)?.spawn()?;
         let (address, voter) = (cluster.replicas[1].peer_addr(), cluster.replicas[0].client.addr());
         let add = format!("cluster add-member 2 {address} --learner-only --endpoints {voter}");

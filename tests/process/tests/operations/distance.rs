@@ -4,13 +4,13 @@ use std::time::Duration;
 
 use anyhow::ensure;
 use futures::future::join_all;
-use tenure_tests::{Cluster, Settings, api, clock, proxy::Proxy};
+use tenure_tests::{Cluster, Settings, api, clock, proxy::Proxy, wait::eventually};
 
-use crate::operator::{CALM, eventually, granted, healthy, logged, start_led_by_first, times_logged};
+use crate::operator::{granted, healthy, logged, start_led_by_first, times_logged};
 
 /// Prepares a cluster with a round trip of 200 ms between its replicas.
 async fn far(name: &str, top: &'static str) -> anyhow::Result<(Cluster, Vec<Proxy>)> {
-    let mut cluster = Cluster::prepare(name, Settings { top, ..Settings::default() })?;
+    let mut cluster = Cluster::prepare(name, Settings { top, ..Settings::failovers() })?;
     let mut proxies = Vec::new();
     for replica in &mut cluster.replicas {
         let proxy = Proxy::start(&replica.peer.addr()).await?;
@@ -24,7 +24,8 @@ async fn far(name: &str, top: &'static str) -> anyhow::Result<(Cluster, Vec<Prox
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn idle_cluster_whose_round_trip_outlasts_a_heartbeat_keeps_its_term_and_reads() -> anyhow::Result<()> {
+#[ignore = "measures time: .ci/run timed"]
+async fn timed_idle_cluster_whose_round_trip_outlasts_a_heartbeat_keeps_its_term_and_reads() -> anyhow::Result<()> {
     let (mut cluster, _proxies) = far("far", "server_identity = false").await?;
     cluster.start_all().await?;
     healthy(&cluster).await?;
@@ -75,7 +76,7 @@ async fn replicas_too_far_for_their_timing_say_what_to_configure() -> anyhow::Re
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn follower_stands_early_only_if_the_process_of_the_raft_leader_is_gone() -> anyhow::Result<()> {
     const EARLY: &str = "the process of the raft leader is gone";
-    let mut cluster = Cluster::prepare("early", Settings { top: CALM, ..Settings::default() })?;
+    let mut cluster = Cluster::prepare("early", Settings::calm())?;
     start_led_by_first(&mut cluster).await?;
     cluster.replicas[0].signal(rustix::process::Signal::STOP)?;
     granted(&cluster.replicas[1], "lease", "me").await?;

@@ -14,7 +14,7 @@ use crate::operator::{granted, healthy, logged, metric, unhealthy};
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn replica_with_a_late_wall_clock_is_reported_and_takes_the_runs_that_the_majority_takes() -> anyhow::Result<()> {
-    let mut cluster = Cluster::prepare("late-clock", Settings::default())?;
+    let mut cluster = Cluster::prepare("late-clock", Settings::failovers())?;
     let time = Faketime::new(cluster.dir(), "late")?;
     cluster.replica(2)?.env = time.env(Jumps::Wall);
     cluster.start_all().await?;
@@ -45,7 +45,7 @@ async fn snapshot_that_does_not_fit_leaves_room_for_the_log_is_reported_and_is_t
         }
     };
     let (data_dirs, top) = (vec![disk.path.join("data")], "history = false");
-    let settings = Settings { replicas: 1, data_dirs, top, snapshot_log_bytes: "8MiB", ..Settings::default() };
+    let settings = Settings { data_dirs, top, snapshot_log_bytes: "8MiB", ..Settings::one() };
     let cluster = Cluster::start("no-room", settings).await?;
     healthy(&cluster).await?;
     let (replica, ballast) = (&cluster.replicas[0], disk.path.join("ballast"));

@@ -6,8 +6,9 @@ use serde_json::json;
 
 use crate::{
     openssl::{secured, shell},
-    operator::{eventually, says, tenure, tenured},
+    operator::{says, tenure, tenured},
 };
+use tenure_tests::wait::eventually;
 
 const BASE64: &str = "url() { openssl base64 -A | tr +/ -_ | tr -d =; }";
 

@@ -8,10 +8,11 @@ use tempfile::TempDir;
 use tenure_tests::{
     Api, Cluster, Settings, Tool, api, binaries,
     ports::{self, Port},
+    wait::eventually,
 };
 use tokio::process::Command;
 
-use crate::operator::{configure, eventually, run, tenure};
+use crate::operator::{configure, run, tenure};
 
 fn files() -> PathBuf {
     binaries::repository().join("packaging/monitoring")
@@ -114,7 +115,7 @@ async fn promtool_accepts_the_metrics_and_every_panel_of_the_dashboard_has_data(
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn alerts_notice_real_faults() -> anyhow::Result<()> {
-    let mut cluster = Cluster::prepare("alerts", Settings::default())?;
+    let mut cluster = Cluster::prepare("alerts", Settings::failovers())?;
     configure(&cluster, "[backup]\nto = '/dev/null/nowhere'\n")?;
     cluster.start_all().await?;
     let prometheus = Prometheus::scraping(&Vec::from_iter(cluster.replicas.iter().map(|replica| replica.http.addr())))?;

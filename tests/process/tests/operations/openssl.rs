@@ -53,7 +53,7 @@ pub(crate) fn member(id: u64, usages: &str) -> String {
 
 /// Prepares a cluster whose members have certificates of the authority `ca`, and more lines in `[security]`.
 pub(crate) async fn secured(test: &str, replicas: u64, more: &str) -> anyhow::Result<Cluster> {
-    let cluster = Cluster::prepare(test, Settings { replicas, ..Settings::default() })?;
+    let cluster = Cluster::prepare(test, Settings { replicas, ..Settings::failovers() })?;
     sign(cluster.dir(), "ca", "ca", [-HOUR, 365 * DAY], AUTHORITY).await?;
     for replica in &cluster.replicas {
         let id = replica.id;

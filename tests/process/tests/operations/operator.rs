@@ -3,12 +3,7 @@
 use std::{fs, path::Path, time::Duration};
 
 use anyhow::{Context as _, ensure};
-use tenure_tests::{
-    Cluster, Tool, api, binaries, clock,
-    replica::{HANG_TIMEOUT, Replica},
-    tool::Output,
-    v1,
-};
+use tenure_tests::{Cluster, Tool, api, binaries, clock, replica::Replica, tool::Output, v1, wait::eventually};
 use tokio::process::Command;
 
 /// Runs a program in a folder. `line` has its arguments, separated by spaces.
@@ -34,17 +29,6 @@ pub(crate) async fn tenured(cluster: &Cluster, line: &str, code: i32) -> anyhow:
 pub(crate) fn says(output: &Output, words: &str) -> anyhow::Result<()> {
     ensure!(output.out.contains(words) || output.err.contains(words), "{words:?} is not in {output:?}");
     Ok(())
-}
-
-/// Repeats a check until it passes. Files, logs and other programs announce no changes.
-pub(crate) async fn eventually<T>(mut check: impl AsyncFnMut() -> anyhow::Result<T>) -> anyhow::Result<T> {
-    let begun = clock::now();
-    loop {
-        match check().await {
-            Err(_) if clock::since(begun) < 2 * HANG_TIMEOUT => tokio::time::sleep(Duration::from_millis(100)).await,
-            result => return result,
-        }
-    }
 }
 
 /// Waits until a replica has logged these words.
@@ -93,9 +77,6 @@ pub(crate) async fn metric(replica: &Replica, name: &str) -> anyhow::Result<f64>
 pub(crate) async fn cluster_id(replica: &Replica) -> anyhow::Result<String> {
     Ok(replica.api.status().await?.header.context("an answer has a header")?.cluster_id)
 }
-
-/// A timing under which a busy machine causes no elections.
-pub(crate) const CALM: &str = "raft.round_trip = '200ms'";
 
 /// Waits until a replica grants a lease for an hour.
 pub(crate) async fn granted(replica: &Replica, name: &str, holder: &str) -> anyhow::Result<v1::Lease> {

@@ -10,7 +10,7 @@ use crate::operator::{cluster_id, run, says, tenure, tenured};
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn last_of_three_becomes_a_new_cluster_that_the_dead_cannot_rejoin() -> anyhow::Result<()> {
     let mut cluster =
-        Cluster::start("recover-3", Settings { snapshot_log_bytes: "64KiB", ..Settings::default() }).await?;
+        Cluster::start("recover-3", Settings { snapshot_log_bytes: "64KiB", ..Settings::failovers() }).await?;
     let (api, mut last) = (cluster.replicas[2].api.clone(), 0);
     // Some of the leases are in a snapshot, and the others only in the log.
     for n in 0..600 {
@@ -58,7 +58,7 @@ async fn last_of_three_becomes_a_new_cluster_that_the_dead_cannot_rejoin() -> an
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn two_of_five_become_one_cluster_with_the_newer_of_their_states() -> anyhow::Result<()> {
-    let mut cluster = Cluster::start("recover-5", Settings { replicas: 5, ..Settings::default() }).await?;
+    let mut cluster = Cluster::start("recover-5", Settings { replicas: 5, ..Settings::failovers() }).await?;
     cluster.api().grant(api::acquire("default", "early", "old", 600_000)).await?;
     cluster.settled().await?;
     cluster.replica(2)?.kill()?;

@@ -4,10 +4,10 @@ use std::fs;
 
 use anyhow::ensure;
 use rustix::process::Signal;
-use tenure_tests::{Cluster, Settings, api, replica::Replica};
+use tenure_tests::{Cluster, Settings, api, replica::Replica, wait::eventually};
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 
-use crate::operator::{eventually, logged, says, tenure, tenured};
+use crate::operator::{logged, says, tenure, tenured};
 
 /// The line that a replica logs at the level debug for a request that is no HTTP.
 const DEBUG_LINE: &str = "invalid HTTP version parsed";
@@ -23,7 +23,7 @@ async fn cause_debug_line(replica: &Replica) -> anyhow::Result<()> {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn log_level_changes_on_all_replicas_and_goes_back_by_itself() -> anyhow::Result<()> {
-    let cluster = Cluster::three("log-level").await?;
+    let cluster = Cluster::calm("log-level").await?;
     cause_debug_line(&cluster.replicas[1]).await?;
     let set =
         async |time| says(&tenure(&cluster, &format!("cluster log-level debug --for {time}"), 0).await?, "[1, 2, 3]");
@@ -48,7 +48,7 @@ async fn log_level_changes_on_all_replicas_and_goes_back_by_itself() -> anyhow::
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn wrong_configuration_changes_nothing_and_a_right_one_says_what_needs_a_restart() -> anyhow::Result<()> {
-    let cluster = Cluster::start("reload", Settings { replicas: 1, ..Settings::default() }).await?;
+    let cluster = Cluster::one("reload").await?;
     let replica = &cluster.replicas[0];
     let (original, check) = (fs::read_to_string(&replica.config)?, "check-config --config node-1.toml");
     for (line, error) in [

@@ -6,10 +6,11 @@ use tenure_tests::{
     api::{self, Api},
     releases,
     v1::{self, job::State, update_job_request::Action},
+    wait::eventually,
 };
 use tonic::Code;
 
-use crate::operator::{eventually, metric, tenure};
+use crate::operator::{metric, tenure};
 
 fn failure(message: String) -> Option<v1::HoldResult> {
     Some(v1::HoldResult { failed: true, code: 42, message })
@@ -32,7 +33,7 @@ async fn fail_run(api: &Api) -> anyhow::Result<()> {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn results_leave_the_way_back_open_and_are_kept_once_the_upgrade_is_finished() -> anyhow::Result<()> {
-    let mut cluster = Cluster::prepare("results", Settings { replicas: 1, ..Settings::default() })?;
+    let mut cluster = Cluster::prepare("results", Settings::one())?;
     let (old, api) = (releases::named("1e19452")?, cluster.api());
     for release in [Some(&old), None, Some(&old), None] {
         cluster.kill_all()?;
@@ -62,7 +63,7 @@ async fn results_leave_the_way_back_open_and_are_kept_once_the_upgrade_is_finish
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn jobs_in_trouble_show_in_bounded_metrics_and_in_pages_from_any_replica() -> anyhow::Result<()> {
-    let cluster = Cluster::start("job-trouble", Settings::default()).await?;
+    let cluster = Cluster::start("job-trouble", Settings::calm()).await?;
     let (api, replica) = (cluster.api(), &cluster.replicas[0]);
     ensure!(metric(replica, r#"tenure_jobs{state="overdue"}"#).await? == 0.0);
     for name in (0..104).map(|number| format!("late-{number}")).chain(["job".into()]) {

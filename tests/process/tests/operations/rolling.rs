@@ -10,24 +10,21 @@ use tenure_client::Client;
 use tenure_tests::{
     Api, Cluster, History, Settings, api,
     releases::{self, Release},
-    replica::HANG_TIMEOUT,
     v1,
+    wait::{HANG_TIMEOUT, eventually, soon},
     workload::{Ending, Holder, Outcome, Plan},
 };
 use tokio::task::JoinSet;
 use tonic::Code;
 
 use crate::{
-    operator::{eventually, says, tenure, times_logged, write_until_snapshot_is_needed},
+    operator::{says, tenure, times_logged, write_until_snapshot_is_needed},
     sharing::{sdk_fails_and_holds_nothing, sharing_is_refused, sharing_works},
     upgrade::{NEWEST, later_writes},
 };
 
 /// The duration of the holds, which no slow election outlasts.
 const DURATION_MS: u64 = 15_000;
-
-/// A timing under which a busy machine causes few elections, in settings that every release knows.
-const PATIENT: &str = "raft = { election_min = '600ms', election_max = '1200ms' }";
 
 /// The number of clusters that roll at a time. The programs of the releases are not optimised, and need much CPU.
 const ROLLS_AT_A_TIME: usize = 2;
@@ -189,7 +186,7 @@ async fn wait_for(name: String, endpoints: Vec<String>) -> anyhow::Result<()> {
 }
 
 async fn roll_from(release: Release) -> anyhow::Result<()> {
-    let settings = Settings { top: PATIENT, snapshot_log_bytes: "64KiB", ..Settings::default() };
+    let settings = Settings { snapshot_log_bytes: "64KiB", ..Settings::calm() };
     let mut cluster = Cluster::prepare("rolling", settings)?;
     cluster.replicas.iter_mut().try_for_each(|replica| releases::install(replica, Some(&release)))?;
     cluster.start_all().await?;
@@ -264,7 +261,7 @@ async fn roll_from(release: Release) -> anyhow::Result<()> {
         let hold = holder.stop(Ending::Release).await?;
         ensure!(hold.outcome == Outcome::Stopped(Ending::Release), "{hold:?}");
     }
-    tokio::time::timeout(HANG_TIMEOUT, waiters.join_all()).await?.into_iter().try_for_each(|granted| granted)?;
+    soon(waiters.join_all()).await?.into_iter().try_for_each(|granted| granted)?;
     history.check()?;
     roll.cluster.passed()
 }

@@ -6,19 +6,16 @@ use tenure_tests::{
     api::{due, timestamp, worker},
     clock,
     v1::{self, acquire_response::Result as Answer, hold::EndReason, lease::State},
+    wait::eventually,
 };
 
 use crate::{
     backups::restore,
-    operator::{eventually, logged, metric, tenure, write_until_snapshot_is_needed},
+    operator::{logged, metric, tenure, write_until_snapshot_is_needed},
 };
 
 /// A due time in the past, in seconds since 1970.
 const DUE: i64 = 1_700_000_000;
-
-fn alone() -> Settings {
-    Settings { replicas: 1, ..Settings::default() }
-}
 
 /// Returns what a replica has of the group `mail` and the schedule `report`, without the times that run.
 async fn standing(api: &Api) -> anyhow::Result<Vec<String>> {
@@ -34,7 +31,7 @@ async fn standing(api: &Api) -> anyhow::Result<Vec<String>> {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn log_and_snapshot_keep_groups_and_due_times() -> anyhow::Result<()> {
-    let settings = Settings { snapshot_log_bytes: "64KiB", ..Settings::default() };
+    let settings = Settings { snapshot_log_bytes: "64KiB", ..Settings::failovers() };
     let mut cluster = Cluster::start("shards-restart", settings).await?;
     let api = cluster.api();
     cluster.replica(3)?.terminate().await?;
@@ -64,7 +61,7 @@ async fn log_and_snapshot_keep_groups_and_due_times() -> anyhow::Result<()> {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn restore_lets_workers_wait_for_the_quarantine_and_repeats_no_run() -> anyhow::Result<()> {
-    let mut cluster = Cluster::start("shards-restore", alone()).await?;
+    let mut cluster = Cluster::one("shards-restore").await?;
     let api = cluster.api();
     let mut old = Worker::join(&api, worker("mail", "old", 2)).await?;
     old.claim(2).await?;
@@ -96,7 +93,7 @@ async fn restore_lets_workers_wait_for_the_quarantine_and_repeats_no_run() -> an
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn metrics_count_moves_shards_without_a_holder_and_completed_runs() -> anyhow::Result<()> {
-    let cluster = Cluster::start("shards-metrics", alone()).await?;
+    let cluster = Cluster::one("shards-metrics").await?;
     let api = cluster.api();
     let are = async |wanted: [f64; 3]| {
         let names = ["shard_moves_total", "shards_without_holder", "runs_completed_total"];

@@ -6,23 +6,19 @@ use tenure_tests::{
     Api, Cluster, Settings, Waiter,
     api::{self, refused_as, shared, whole},
     clock, releases,
-    replica::HANG_TIMEOUT,
     v1::{self, lease::State},
+    wait::{HANG_TIMEOUT, eventually},
 };
 use tonic::Code;
 
 use crate::{
     backups::restore,
-    operator::{eventually, logged, metric, says, tenure, write_until_snapshot_is_needed},
+    operator::{logged, metric, says, tenure, write_until_snapshot_is_needed},
 };
 
 /// The last release without subleases and yields.
 const BEFORE_SHARING: &str = "6c21122";
 const TOO_OLD: &str = "CLUSTER_VERSION_TOO_OLD";
-
-fn alone() -> Settings {
-    Settings { replicas: 1, ..Settings::default() }
-}
 
 fn fresh_name() -> String {
     format!("new-{}", clock::now())
@@ -87,7 +83,7 @@ pub(crate) async fn sharing_works(api: &Api) -> anyhow::Result<()> {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn old_replica_shares_nothing_and_its_holder_is_a_writer_after_the_upgrade() -> anyhow::Result<()> {
-    let mut cluster = Cluster::prepare("before-sharing", alone())?;
+    let mut cluster = Cluster::prepare("before-sharing", Settings::one())?;
     releases::install(cluster.replica(1)?, Some(&releases::named(BEFORE_SHARING)?))?;
     cluster.start_all().await?;
     let api = cluster.api();
@@ -128,7 +124,7 @@ async fn standing(api: &Api) -> anyhow::Result<Vec<String>> {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn log_and_snapshot_keep_subleases_priorities_yields_and_successors() -> anyhow::Result<()> {
-    let settings = Settings { snapshot_log_bytes: "64KiB", ..Settings::default() };
+    let settings = Settings { snapshot_log_bytes: "64KiB", ..Settings::failovers() };
     let mut cluster = Cluster::start("sharing-restart", settings).await?;
     let api = cluster.api();
     let join = async || {
@@ -180,7 +176,7 @@ async fn log_and_snapshot_keep_subleases_priorities_yields_and_successors() -> a
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn restore_revokes_all_subleases_and_gives_their_lease_one_quarantine() -> anyhow::Result<()> {
-    let mut cluster = Cluster::start("sharing-restore", alone()).await?;
+    let mut cluster = Cluster::one("sharing-restore").await?;
     let api = cluster.api();
     let lasting = |seconds| v1::AcquireRequest { duration: api::seconds(seconds), ..shared("gpus", "old", 2, 1) };
     let holds = [api.grant(lasting(600)).await?, api.grant(lasting(900)).await?];
@@ -210,7 +206,7 @@ async fn restore_revokes_all_subleases_and_gives_their_lease_one_quarantine() ->
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn metrics_count_subleases_yields_and_those_that_a_priority_has_asked_for() -> anyhow::Result<()> {
-    let cluster = Cluster::start("sharing-metrics", alone()).await?;
+    let cluster = Cluster::one("sharing-metrics").await?;
     let api = cluster.api();
     let are = async |wanted: [f64; 3]| {
         for (name, wanted) in ["subleases_held", "yields_total", "preemptions_total"].into_iter().zip(wanted) {

@@ -7,11 +7,10 @@ use tenure_tests::{
     Cluster, Settings, page,
     slow_disk::{self, HANGS, delay_syncs},
     v1,
+    wait::eventually,
 };
 
-use crate::operator::{
-    CALM, eventually, granted, healthy, logged, metric, run, start_led_by_first, times_logged, unhealthy,
-};
+use crate::operator::{granted, healthy, logged, metric, run, start_led_by_first, times_logged, unhealthy};
 
 async fn with_slow_disks(name: &str, settings: Settings) -> anyhow::Result<Cluster> {
     let mut cluster = Cluster::prepare(name, settings)?;
@@ -22,7 +21,7 @@ async fn with_slow_disks(name: &str, settings: Settings) -> anyhow::Result<Clust
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn raft_leader_whose_disk_hangs_is_unhealthy_at_once_and_hands_over() -> anyhow::Result<()> {
-    let mut cluster = with_slow_disks("hung", Settings { top: CALM, ..Settings::default() }).await?;
+    let mut cluster = with_slow_disks("hung", Settings::calm()).await?;
     let hung = &cluster.replicas[0];
     delay_syncs(hung, HANGS)?;
     ensure!(cluster.replicas[1].api.problems().await?.iter().any(|(id, _)| *id == 1));
@@ -39,7 +38,7 @@ async fn raft_leader_whose_disk_hangs_is_unhealthy_at_once_and_hands_over() -> a
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn replica_whose_disk_hangs_at_a_new_log_file_answers_probes_and_ends_at_term() -> anyhow::Result<()> {
-    let settings = Settings { top: CALM, snapshot_log_bytes: "64KiB", ..Settings::default() };
+    let settings = Settings { snapshot_log_bytes: "64KiB", ..Settings::calm() };
     let mut cluster = with_slow_disks("hung-file", settings).await?;
     delay_syncs(&cluster.replicas[2], HANGS)?;
     let put = v1::PutRequest {
@@ -63,7 +62,7 @@ async fn replica_whose_disk_hangs_at_a_new_log_file_answers_probes_and_ends_at_t
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn disks_that_need_half_a_second_for_a_sync_elect_write_and_read() -> anyhow::Result<()> {
-    let mut cluster = with_slow_disks("slow", Settings::default()).await?;
+    let mut cluster = with_slow_disks("slow", Settings::failovers()).await?;
     cluster.replicas.iter().try_for_each(|replica| delay_syncs(replica, Duration::from_millis(500)))?;
     let dead = cluster.raft_leader().await?;
     cluster.replica(dead)?.kill()?;
@@ -77,7 +76,7 @@ async fn disks_that_need_half_a_second_for_a_sync_elect_write_and_read() -> anyh
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn replica_whose_log_nobody_reads_votes_counts_the_lost_lines_and_ends_at_term() -> anyhow::Result<()> {
-    let mut cluster = Cluster::prepare("pipe", Settings { top: CALM, ..Settings::default() })?;
+    let mut cluster = Cluster::prepare("pipe", Settings::calm())?;
     run("mkfifo", cluster.dir(), "pipe").await?.exited(0)?;
     let pipe = cluster.dir().join("pipe").display().to_string();
     cluster.replica(2)?.wrapper = ["sh", "-c", r#"RUST_LOG=debug exec "$@" 2<>"$0""#, &pipe].map(String::from).into();

@@ -10,14 +10,14 @@ use std::{
 };
 
 use anyhow::{Context as _, ensure};
-use tenure_tests::{Cluster, Settings, binaries, v1};
+use tenure_tests::{Cluster, Settings, binaries, v1, wait::eventually};
 use tokio::{
     io::{AsyncBufReadExt as _, AsyncReadExt as _, AsyncWriteExt as _, BufReader},
     net::{TcpListener, TcpStream},
 };
 use tokio_util::task::AbortOnDropHandle;
 
-use crate::operator::{cluster_id, configure, eventually, logged, metric};
+use crate::operator::{cluster_id, configure, logged, metric};
 
 /// A bucket without DeleteObjects. No store that runs here lacks it, or keeps a key such as `a//b`.
 #[derive(Default)]
@@ -125,7 +125,7 @@ impl Store {
                 tokio::spawn(store.clone().serve(stream));
             }
         }));
-        let mut cluster = Cluster::prepare(test, Settings { replicas: 1, ..Settings::default() })?;
+        let mut cluster = Cluster::prepare(test, Settings::one())?;
         configure(&cluster, &format!("[backup]\nevery = '1s'\nkeep = 2\nto = 's3://bucket/{folder}'\n"))?;
         let variables = [
             ("AWS_ENDPOINT", &*endpoint),
@@ -195,7 +195,7 @@ async fn folder_is_taken_as_written_and_backups_under_its_escaped_name_still_cou
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn no_foreign_file_in_a_directory_stops_backups() -> anyhow::Result<()> {
-    let mut cluster = Cluster::prepare("odd-files", Settings { replicas: 1, ..Settings::default() })?;
+    let mut cluster = Cluster::prepare("odd-files", Settings::one())?;
     let dir = cluster.dir().join("backups");
     fs::create_dir(&dir)?;
     for name in [&b"Icon\r"[..], b"k\xf6ln"] {

@@ -5,19 +5,19 @@ use std::collections::BTreeSet;
 use anyhow::{Context as _, ensure};
 use opentelemetry_proto::tonic::{collector::trace::v1::ExportTraceServiceRequest, trace::v1::Span};
 use prost::Message as _;
-use tenure_tests::{Api, Cluster, Settings, v1};
+use tenure_tests::{Api, Cluster, Settings, v1, wait::eventually};
 use tokio::{
     io::{AsyncBufReadExt as _, AsyncReadExt as _, AsyncWriteExt as _, BufReader},
     net::TcpListener,
     sync::mpsc,
 };
 
-use crate::operator::{configure, eventually};
+use crate::operator::configure;
 
 /// Starts a cluster that sends its spans to the returned port.
 async fn traced_cluster(test: &str) -> anyhow::Result<(Cluster, TcpListener)> {
     let (mut cluster, collector) =
-        (Cluster::prepare(test, Settings::default())?, TcpListener::bind("127.0.0.1:0").await?);
+        (Cluster::prepare(test, Settings::failovers())?, TcpListener::bind("127.0.0.1:0").await?);
     configure(&cluster, &format!("[tracing]\nendpoint = 'http://{}'\n", collector.local_addr()?))?;
     for replica in &mut cluster.replicas {
         replica.env = vec![("OTEL_BSP_SCHEDULE_DELAY".into(), "50".into()), ("NO_PROXY".into(), "127.0.0.1".into())];

@@ -10,9 +10,10 @@ use tenure_tests::{
     releases,
     replica::Replica,
     v1,
+    wait::eventually,
 };
 
-use crate::operator::{eventually, logged, says, tenure, tenured};
+use crate::operator::{logged, says, tenure, tenured};
 
 /// The newest cluster version that this build supports.
 pub(crate) const NEWEST: u32 = 8;
@@ -31,7 +32,7 @@ pub(crate) async fn later_writes(replica: &Replica, name: &str) -> anyhow::Resul
 
 async fn of_first_release(test: &str, top: &'static str) -> anyhow::Result<Cluster> {
     let (mut cluster, first) =
-        (Cluster::prepare(test, Settings { top, ..Settings::default() })?, releases::named(FIRST_RELEASE)?);
+        (Cluster::prepare(test, Settings { top, ..Settings::failovers() })?, releases::named(FIRST_RELEASE)?);
     cluster.replicas.iter_mut().try_for_each(|replica| releases::install(replica, Some(&first)))?;
     cluster.start_all().await.map(|()| cluster)
 }
@@ -91,7 +92,7 @@ async fn replica_with_users_writes_nothing_beside_the_first_release_and_says_why
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn new_cluster_uses_the_newest_version_and_keeps_changed_limits() -> anyhow::Result<()> {
-    let mut cluster = Cluster::three("limits").await?;
+    let mut cluster = Cluster::failovers("limits").await?;
     says(&tenure(&cluster, "cluster limits --waiters-per-lease 10001", 2).await?, "at most 10000")?;
     cluster.replica(3)?.kill()?;
     eventually(async || tenure(&cluster, "cluster limits --leases-per-namespace 1", 0).await).await?;

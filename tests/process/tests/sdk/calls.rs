@@ -33,7 +33,7 @@ async fn granted(client: &Client, request: v1::AcquireRequest) -> anyhow::Result
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_renewal_stream_answers_every_message_in_order_while_its_replica_is_killed() -> anyhow::Result<()> {
-    let mut cluster = Cluster::three("client-renew").await?;
+    let mut cluster = Cluster::failovers("client-renew").await?;
     let raft_leader = cluster.raft_leader().await?;
     let client = client(&cluster, raft_leader)?;
     let mut tokens = Vec::new();
@@ -70,7 +70,7 @@ async fn a_renewal_stream_answers_every_message_in_order_while_its_replica_is_ki
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_watch_resumes_on_another_replica_without_gap_or_repeat() -> anyhow::Result<()> {
-    let mut cluster = Cluster::three("client-watch").await?;
+    let mut cluster = Cluster::failovers("client-watch").await?;
     let raft_leader = cluster.raft_leader().await?;
     let (watcher, writer) = (client(&cluster, raft_leader)?, client(&cluster, raft_leader % 3 + 1)?);
     let mut initial = watcher
@@ -107,7 +107,7 @@ async fn a_watch_resumes_on_another_replica_without_gap_or_repeat() -> anyhow::R
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_waiter_keeps_its_place_when_the_replica_that_it_waits_at_is_killed() -> anyhow::Result<()> {
-    let mut cluster = Cluster::three("client-wait").await?;
+    let mut cluster = Cluster::failovers("client-wait").await?;
     let raft_leader = cluster.raft_leader().await?;
     let (first, second) = (client(&cluster, raft_leader)?, client(&cluster, raft_leader % 3 + 1)?);
     let held = granted(&second, api::acquire("ns", "l", "holder", 60_000)).await?;
@@ -140,7 +140,7 @@ async fn a_waiter_keeps_its_place_when_the_replica_that_it_waits_at_is_killed() 
 /// nothing was changed.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn wait_that_was_cut_off_ends_with_its_outcome_unknown() -> anyhow::Result<()> {
-    let mut cluster = Cluster::three("client-doubt").await?;
+    let mut cluster = Cluster::failovers("client-doubt").await?;
     let client = Client::builder()
         .endpoints(cluster.endpoints().split(',').map(str::to_owned))
         .request_timeout(Duration::from_secs(2))

@@ -19,7 +19,7 @@ use tenure_tests::{
     candidate::{Belief, Candidate, judge},
     clock,
     faketime::{Faketime, Jumps},
-    replica::HANG_TIMEOUT,
+    wait::soon,
 };
 
 const SECOND: Duration = Duration::from_secs(1);
@@ -32,7 +32,7 @@ fn client(cluster: &Cluster) -> anyhow::Result<Client> {
 
 /// Starts replicas whose clocks can jump, each for itself.
 async fn cluster(test: &str, jumps: Jumps) -> anyhow::Result<(Cluster, Vec<Faketime>)> {
-    let mut cluster = Cluster::prepare(test, tenure_tests::Settings::default())?;
+    let mut cluster = Cluster::prepare(test, tenure_tests::Settings::failovers())?;
     let faked: anyhow::Result<Vec<Faketime>> = cluster
         .replicas
         .iter()
@@ -71,7 +71,7 @@ async fn handed_over_in_time(
             }
         }
     };
-    let (granted, at) = tokio::time::timeout(HANG_TIMEOUT, waiting).await??;
+    let (granted, at) = soon(waiting).await??;
     ensure!(at >= deadline.boottime_ns, "granted {:?} early", Duration::from_nanos(deadline.boottime_ns - at));
     ensure!(granted.token() > token, "the token went back from {token} to {}", granted.token());
     println!("{name}: granted {:?} after the deadline", Duration::from_nanos(at - deadline.boottime_ns));
@@ -130,7 +130,7 @@ async fn timers_of_the_raft_leader_that_jump_an_hour_end_no_lease_and_grant_none
 }
 
 async fn jumping_holders(test: &str, jumps: Jumps, to: &[i64], stays: bool) -> anyhow::Result<()> {
-    let cluster = Cluster::three(test).await?;
+    let cluster = Cluster::failovers(test).await?;
     let files: Vec<PathBuf> = (0..2).map(|at| cluster.dir().join(format!("believed-{at}"))).collect();
     let (mut candidates, mut faked) = (Vec::new(), Vec::new());
     for (at, file) in files.iter().enumerate() {
@@ -144,7 +144,7 @@ async fn jumping_holders(test: &str, jumps: Jumps, to: &[i64], stays: bool) -> a
             .iter()
             .enumerate()
             .map(|(at, candidate)| Box::pin(async move { candidate.leads_after(since).await.map(|_| at) }));
-        anyhow::Ok(tokio::time::timeout(HANG_TIMEOUT, futures::future::select_ok(leading)).await??.0)
+        anyhow::Ok(soon(futures::future::select_ok(leading)).await??.0)
     };
     for seconds in to {
         let leading = leads(clock::now()).await?;
@@ -183,7 +183,7 @@ impl Clock for Jumping {
 
 #[tokio::test]
 async fn holder_whose_very_clocks_jump_gives_up_at_once_and_nobody_is_granted_early() -> anyhow::Result<()> {
-    let cluster = Cluster::three("sdk-clock-elapsed").await?;
+    let cluster = Cluster::calm("sdk-clock-elapsed").await?;
     let jumping = Arc::new(Jumping::default());
     let shared: Arc<dyn Clock> = Arc::clone(&jumping) as _;
     let far = Client::builder()
@@ -200,7 +200,7 @@ async fn holder_whose_very_clocks_jump_gives_up_at_once_and_nobody_is_granted_ea
     jumping.0.store(3600, Ordering::Relaxed);
     // The guard reports the loss at once when it is asked, and cancels its token within a quarter of a second.
     ensure!(!lease.is_held() && lease.remaining().is_zero(), "{:?} left", lease.remaining());
-    tokio::time::timeout(HANG_TIMEOUT, stop.cancelled()).await?;
+    soon(stop.cancelled()).await?;
     let reason = lease.lost().await;
     ensure!(matches!(reason, LostReason::NotRenewed(_)), "{reason}");
     // The cluster has clocks of its own, so the lease is not free yet for anybody else.
@@ -209,7 +209,7 @@ async fn holder_whose_very_clocks_jump_gives_up_at_once_and_nobody_is_granted_ea
         other.release().await?;
     }
     // Calls, campaigns and renewals go on after the jump.
-    let leadership = tokio::time::timeout(HANG_TIMEOUT, far.election("job").duration(LEASE).campaign()).await??;
+    let leadership = soon(far.election("job").duration(LEASE).campaign()).await??;
     tokio::time::sleep(2 * LEASE).await;
     ensure!(leadership.is_leader(), "{:?}", leadership.lease().lost_reason());
     cluster.passed()

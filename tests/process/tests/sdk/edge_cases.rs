@@ -11,7 +11,11 @@ use std::{
 
 use anyhow::{bail, ensure};
 use tenure_client::{Acquired, Cancellation, Client, EndReason, Error, LeaderElection, LostReason, RunError};
-use tenure_tests::{Cluster, clock, proxy::Proxy, replica::HANG_TIMEOUT};
+use tenure_tests::{
+    Cluster, clock,
+    proxy::Proxy,
+    wait::{HANG_TIMEOUT, soon},
+};
 use tokio_util::sync::CancellationToken;
 
 const SECOND: Duration = Duration::from_secs(1);
@@ -24,17 +28,13 @@ fn election(client: &Client, name: &str, lease: Duration) -> anyhow::Result<Lead
     Ok(client.election(name).duration(lease).build()?)
 }
 
-async fn soon<T>(what: &str, future: impl IntoFuture<Output = T>) -> anyhow::Result<T> {
-    tokio::time::timeout(HANG_TIMEOUT, future).await.map_err(|_| anyhow::anyhow!("{what}: not within {HANG_TIMEOUT:?}"))
-}
-
 async fn ends(client: &Client, name: &str) -> anyhow::Result<Vec<EndReason>> {
     Ok(client.history(name).await?.holds.iter().filter_map(|hold| hold.end_reason).collect())
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn work_that_never_comes_back_is_reported_and_its_lease_is_left_to_run_out() -> anyhow::Result<()> {
-    let cluster = Cluster::three("sdk-still-running").await?;
+    let cluster = Cluster::one("sdk-still-running").await?;
     let client = client(&cluster)?;
     let (cancel, let_go, stopped) =
         (CancellationToken::new(), Arc::new(AtomicBool::new(false)), Arc::new(AtomicBool::new(false)));
@@ -47,15 +47,12 @@ async fn work_that_never_comes_back_is_reported_and_its_lease_is_left_to_run_out
         }
     };
     let running = election(&client, "stuck", SECOND)?;
-    let finished = soon(
-        "reported",
-        running.run(cancel.cancelled_owned(), work, || stopped.store(true, Ordering::Relaxed), |_| ()),
-    )
-    .await?;
+    let finished =
+        soon(running.run(cancel.cancelled_owned(), work, || stopped.store(true, Ordering::Relaxed), |_| ())).await?;
     let_go.store(true, Ordering::Relaxed);
     ensure!(matches!(finished, Err(RunError::StillRunning)), "{finished:?}");
     ensure!(stopped.load(Ordering::Relaxed), "on_stopped is called however it ended");
-    let next = soon("elected", election(&client, "stuck", SECOND)?.campaign()).await??;
+    let next = soon(election(&client, "stuck", SECOND)?.campaign()).await??;
     ensure!(next.is_leader());
     let ends = ends(&client, "stuck").await?;
     ensure!(ends == [EndReason::Expired], "somebody else was let in while the work ran on: {ends:?}");
@@ -64,32 +61,27 @@ async fn work_that_never_comes_back_is_reported_and_its_lease_is_left_to_run_out
 
 #[tokio::test]
 async fn each_callback_may_panic_and_the_next_one_leads_at_once() -> anyhow::Result<()> {
-    let cluster = Cluster::three("sdk-callbacks").await?;
+    let cluster = Cluster::one("sdk-callbacks").await?;
     let client = client(&cluster)?;
     let election = election(&client, "panics", 20 * SECOND)?;
     let begun = clock::now();
-    let error = soon(
-        "ended",
-        election.run(
-            std::future::pending(),
-            |_, _| -> std::future::Ready<()> { panic!("at the start") },
-            || (),
-            |_| (),
-        ),
-    )
+    let error = soon(election.run(
+        std::future::pending(),
+        |_, _| -> std::future::Ready<()> { panic!("at the start") },
+        || (),
+        |_| (),
+    ))
     .await?;
     ensure!(matches!(&error, Err(RunError::Panicked(words)) if words == "at the start"), "{error:?}");
-    let error =
-        soon("ended", election.run(std::future::pending(), |_, _| async {}, || panic!("at the end"), |_| ())).await?;
+    let error = soon(election.run(std::future::pending(), |_, _| async {}, || panic!("at the end"), |_| ())).await?;
     ensure!(matches!(&error, Err(RunError::Panicked(words)) if words == "at the end"), "{error:?}");
     // The candidate still waits, and hears that somebody else was elected.
     let other = self::election(&client, "panics", 20 * SECOND)?;
-    let leading = soon("elected", other.campaign()).await??;
-    let error =
-        soon("ended", election.run(std::future::pending(), |_, _| async {}, || (), |_| panic!("at the news"))).await?;
+    let leading = soon(other.campaign()).await??;
+    let error = soon(election.run(std::future::pending(), |_, _| async {}, || (), |_| panic!("at the news"))).await?;
     ensure!(matches!(&error, Err(RunError::Panicked(words)) if words == "at the news"), "{error:?}");
     leading.resign().await?;
-    let leading = soon("elected", other.campaign()).await??;
+    let leading = soon(other.campaign()).await??;
     ensure!(leading.is_leader() && clock::since(begun) < 20 * SECOND, "a lease was left behind");
     let ends = ends(&client, "panics").await?;
     // A candidate that leaves just when it is granted the lease has not claimed it.
@@ -108,9 +100,9 @@ impl Drop for Alive {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn dropping_anything_at_any_moment_leaves_no_belief_no_place_and_no_work_behind() -> anyhow::Result<()> {
-    let cluster = Cluster::three("sdk-dropped").await?;
+    let cluster = Cluster::calm("sdk-dropped").await?;
     let near = client(&cluster)?;
-    let first = soon("elected", election(&near, "main", SECOND)?.campaign()).await??;
+    let first = soon(election(&near, "main", SECOND)?.campaign()).await??;
 
     // The campaign is dropped in the queue, together with its client.
     {
@@ -132,11 +124,11 @@ async fn dropping_anything_at_any_moment_leaves_no_belief_no_place_and_no_work_b
     let running = other.run(std::future::pending(), work, || (), |_| ());
     let stop = tokio::select! {
         finished = running => bail!("ended: {finished:?}"),
-        stop = soon("started", started.1) => stop??,
+        stop = soon(started.1) => stop??,
     };
     // The end of the select drops it.
-    soon("told to stop", stop.cancelled()).await?;
-    soon("aborted", async {
+    soon(stop.cancelled()).await?;
+    soon(async {
         while alive.load(Ordering::Relaxed) > 0 {
             tokio::time::sleep(Duration::from_millis(1)).await;
         }
@@ -157,13 +149,13 @@ async fn dropping_anything_at_any_moment_leaves_no_belief_no_place_and_no_work_b
 
     // Nothing may be left that blocks the next candidate.
     let next = election(&near, "main", SECOND)?;
-    let (resigned, next) = tokio::join!(first.resign(), soon("elected", next.campaign()));
+    let (resigned, next) = tokio::join!(first.resign(), soon(next.campaign()));
     resigned?;
     let next = next??;
     let seen = near.get("main").await?;
     ensure!(next.is_leader() && seen.waiters == 0 && seen.token == next.token(), "{seen:?}");
     for name in ["other", "third"] {
-        ensure!(soon("elected", election(&near, name, SECOND)?.campaign()).await??.is_leader());
+        ensure!(soon(election(&near, name, SECOND)?.campaign()).await??.is_leader());
     }
     cluster.passed()
 }
@@ -171,7 +163,7 @@ async fn dropping_anything_at_any_moment_leaves_no_belief_no_place_and_no_work_b
 #[test]
 fn runtime_that_is_shut_down_takes_every_belief_along() -> anyhow::Result<()> {
     let outer = tokio::runtime::Runtime::new()?;
-    let cluster = outer.block_on(Cluster::three("sdk-shutdown"))?;
+    let cluster = outer.block_on(Cluster::one("sdk-shutdown"))?;
     for round in 0..10 {
         let inner = tokio::runtime::Builder::new_multi_thread().worker_threads(1).enable_all().build()?;
         let client = client(&cluster)?;
@@ -181,7 +173,7 @@ fn runtime_that_is_shut_down_takes_every_belief_along() -> anyhow::Result<()> {
         ensure!(lease.is_held() && !stop.is_cancelled());
         inner.shutdown_timeout(HANG_TIMEOUT);
         // No renewal comes any more, so work under the lease in another runtime must learn of the loss.
-        let reason = outer.block_on(soon("lost", lease.lost()))?;
+        let reason = outer.block_on(soon(lease.lost()))?;
         ensure!(stop.is_cancelled() && !lease.is_held() && matches!(reason, LostReason::NotRenewed(_)), "{reason}");
     }
     outer.block_on(async { cluster.passed() })
@@ -189,25 +181,25 @@ fn runtime_that_is_shut_down_takes_every_belief_along() -> anyhow::Result<()> {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn without_a_quorum_calls_say_so_holders_stop_in_time_and_nobody_is_elected() -> anyhow::Result<()> {
-    let mut cluster = Cluster::three("sdk-quorum").await?;
+    let mut cluster = Cluster::failovers("sdk-quorum").await?;
     let client = Client::builder()
         .endpoints(cluster.replicas.iter().map(|replica| replica.client.addr()))
         .request_timeout(2 * SECOND)
         .build()?;
-    let leading = soon("elected", election(&client, "main", 3 * SECOND)?.campaign()).await??;
+    let leading = soon(election(&client, "main", 3 * SECOND)?.campaign()).await??;
     let lease = client.lease("job").duration(3 * SECOND).acquire().await?;
     let candidate = election(&client, "main", 3 * SECOND)?;
     let campaign = tokio::spawn(async move { candidate.campaign().await });
     // The remaining replica must know of the grant. A replica hears of a commit a moment after its client.
     let staying = Client::builder().endpoints([cluster.replicas[2].client.addr()]).build()?;
-    soon("known everywhere", staying.get("job")).await??;
+    soon(staying.get("job")).await??;
     for id in [1, 2] {
         cluster.replica(id)?.kill()?;
     }
-    let (reason, stopped) = (soon("lost", leading.lost()).await?, leading.lease().remaining());
+    let (reason, stopped) = (soon(leading.lost()).await?, leading.lease().remaining());
     ensure!(matches!(reason, LostReason::NotRenewed(Some(_))), "it does not say why: {reason}");
     ensure!(!leading.is_leader() && !stopped.is_zero(), "told in time to stop in: {stopped:?}");
-    ensure!(matches!(soon("lost", lease.lost()).await?, LostReason::NotRenewed(Some(_))));
+    ensure!(matches!(soon(lease.lost()).await?, LostReason::NotRenewed(Some(_))));
 
     // Each call ends by its deadline, and its error says what the caller may conclude.
     let begun = clock::now();
@@ -229,9 +221,9 @@ async fn without_a_quorum_calls_say_so_holders_stop_in_time_and_nobody_is_electe
     ensure!(!campaign.is_finished(), "elected by a minority");
 
     cluster.start_all().await?;
-    let next = soon("elected", campaign).await???;
+    let next = soon(campaign).await???;
     ensure!(next.is_leader() && next.token() > leading.token());
-    let Acquired::Held(lease) = soon("granted", client.lease("new").duration(SECOND).try_acquire()).await?? else {
+    let Acquired::Held(lease) = soon(client.lease("new").duration(SECOND).try_acquire()).await?? else {
         bail!("the failed attempt left a hold")
     };
     lease.release().await?;
@@ -240,10 +232,10 @@ async fn without_a_quorum_calls_say_so_holders_stop_in_time_and_nobody_is_electe
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn replicas_that_come_back_at_new_addresses_cost_no_lease_while_one_is_where_it_was() -> anyhow::Result<()> {
-    let mut cluster = Cluster::three("sdk-moved").await?;
+    let mut cluster = Cluster::failovers("sdk-moved").await?;
     let client = client(&cluster)?;
     let lease = client.lease("job").duration(4 * SECOND).acquire().await?;
-    let leading = soon("elected", election(&client, "main", 4 * SECOND)?.campaign()).await??;
+    let leading = soon(election(&client, "main", 4 * SECOND)?.campaign()).await??;
     let founders: Vec<(u64, String)> =
         cluster.replicas.iter().map(|replica| (replica.id, replica.peer.addr())).collect();
     let mut old = Vec::new();
@@ -260,7 +252,7 @@ async fn replicas_that_come_back_at_new_addresses_cost_no_lease_while_one_is_whe
     ensure!(client.endpoint() == cluster.replicas[2].client.addr(), "{}", client.endpoint());
     // A client that receives the new address goes on with the same lease.
     let moved = Client::builder().endpoints([cluster.replicas[0].client.addr()]).build()?;
-    let seen = soon("found", moved.get("job")).await??;
+    let seen = soon(moved.get("job")).await??;
     ensure!(seen.token == lease.token() && seen.holder == lease.holder(), "{seen:?}");
     let status = moved.cluster().status().await?;
     ensure!(
@@ -272,7 +264,7 @@ async fn replicas_that_come_back_at_new_addresses_cost_no_lease_while_one_is_whe
 
 /// Waits until this many wait for the lease `main`.
 async fn queued(client: &Client, waiters: u32) -> anyhow::Result<()> {
-    soon("queued", async {
+    soon(async {
         while client.get("main").await?.waiters != waiters {
             tokio::time::sleep(Duration::from_millis(5)).await;
         }
@@ -284,26 +276,26 @@ async fn queued(client: &Client, waiters: u32) -> anyhow::Result<()> {
 /// If a proclaim brought a new token, a replica would release it while the caller relies on the old one.
 #[tokio::test]
 async fn proclaim_whose_answer_is_lost_never_makes_two_that_believe() -> anyhow::Result<()> {
-    let cluster = Cluster::three("sdk-proclaim-lost").await?;
+    let cluster = Cluster::calm("sdk-proclaim-lost").await?;
     let proxy = Proxy::start(&cluster.replicas[0].client.addr()).await?;
     let far = Client::builder().endpoints([&proxy.addr]).request_timeout(SECOND).build()?;
     let near = client(&cluster)?;
-    let leading = soon("elected", election(&far, "main", 60 * SECOND)?.campaign()).await??;
+    let leading = soon(election(&far, "main", 60 * SECOND)?.campaign()).await??;
     let next = tokio::spawn(near.election("main").campaign());
     queued(&near, 1).await?;
     proxy.cut_answers(true);
-    let error = soon("given up", leading.proclaim(b"moved")).await?.unwrap_err();
+    let error = soon(leading.proclaim(b"moved")).await?.unwrap_err();
     ensure!(error.outcome_unknown(), "{error}");
     ensure!(leading.is_leader() && near.get("main").await?.token == leading.token() && !next.is_finished());
     proxy.cut_answers(false);
-    soon("resigned", async { while leading.resign().await.is_err() {} }).await?;
-    ensure!(soon("elected", next).await???.token() > leading.token());
+    soon(async { while leading.resign().await.is_err() {} }).await?;
+    ensure!(soon(next).await???.token() > leading.token());
     cluster.passed()
 }
 
 #[tokio::test]
 async fn revoke_hands_over_and_its_repeat_spares_the_next_hold() -> anyhow::Result<()> {
-    let cluster = Cluster::three("sdk-revoke").await?;
+    let cluster = Cluster::one("sdk-revoke").await?;
     let client = client(&cluster)?;
     let first = client.lease("main").duration(600 * SECOND).acquire().await?;
     let next = tokio::spawn(client.lease("main").holder("next").acquire());
@@ -311,7 +303,7 @@ async fn revoke_hands_over_and_its_repeat_spares_the_next_hold() -> anyhow::Resu
     let queue = client.get("main").include_queue(true).await?.queue;
     ensure!(matches!(&queue[..], [waiter] if waiter.holder == "next" && !waiter.detached), "{queue:?}");
     ensure!(client.revoke("main").await? == Some(first.token()));
-    let next = soon("granted", next).await???;
+    let next = soon(next).await???;
     ensure!(client.revoke("main").token(first.token()).await? == Some(first.token()));
     next.set_data("mine").await?;
     ensure!(matches!(first.set_data("late").await, Err(Error::Refused(_))));

@@ -12,17 +12,20 @@ use std::{
 
 use anyhow::ensure;
 use rustix::process::Signal;
-use tenure_client::{Cancellation, Client, LeaderElection, RunError, RunOutcome};
+use tenure_client::{Cancellation, Client, EndReason, LeaderElection, RunError, RunOutcome};
 use tenure_tests::{
     Cluster,
     candidate::{Candidate, judge},
     clock,
     clock::Rng,
-    replica::HANG_TIMEOUT,
+    wait::soon,
 };
 use tokio_util::sync::CancellationToken;
 
+use crate::leases::client;
+
 const LEASE: Duration = Duration::from_secs(1);
+const PATIENT_LEASE: Duration = Duration::from_secs(5);
 
 fn endpoints(cluster: &Cluster) -> Vec<String> {
     cluster.replicas.iter().map(|replica| replica.client.addr()).collect()
@@ -36,7 +39,7 @@ fn election(cluster: &Cluster, name: &str) -> anyhow::Result<LeaderElection> {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn no_two_candidates_believe_at_once_while_they_and_the_replicas_die() -> anyhow::Result<()> {
     let mut rng = Rng::seeded("sdk-election");
-    let mut cluster = Cluster::three("sdk-election").await?;
+    let mut cluster = Cluster::failovers("sdk-election").await?;
     let addresses = endpoints(&cluster).join(",");
     let files: Vec<PathBuf> = (0..8).map(|at| cluster.dir().join(format!("believed-{at}"))).collect();
     let start = |at: usize| Candidate::start(env!("CARGO_BIN_EXE_candidate"), &addresses, "main", LEASE, &files[at]);
@@ -88,18 +91,30 @@ async fn soon_leads(candidates: &[Candidate], since: u64) -> anyhow::Result<usiz
         .iter()
         .enumerate()
         .map(|(at, candidate)| Box::pin(async move { candidate.leads_after(since).await.map(|_| at) }));
-    Ok(tokio::time::timeout(HANG_TIMEOUT, futures::future::select_ok(leading)).await??.0)
+    Ok(soon(futures::future::select_ok(leading)).await??.0)
 }
 
 async fn others_lead(candidates: &[Candidate], others: [usize; 2], since: u64) -> anyhow::Result<u64> {
     let leading = others.map(|at| Box::pin(candidates[at].leads_after(since)));
-    Ok(tokio::time::timeout(HANG_TIMEOUT, futures::future::select_ok(leading)).await??.0)
+    Ok(soon(futures::future::select_ok(leading)).await??.0)
+}
+
+/// Returns an election whose lease a busy machine does not lose.
+fn patient_election(cluster: &Cluster, name: &str) -> anyhow::Result<LeaderElection> {
+    Ok(client(cluster).election(name).duration(PATIENT_LEASE).build()?)
+}
+
+/// Fails unless the last hold of an election has been released.
+async fn is_released(cluster: &Cluster, name: &str) -> anyhow::Result<()> {
+    let holds = client(cluster).history(name).await?.holds;
+    ensure!(holds.first().is_some_and(|hold| hold.end_reason == Some(EndReason::Released)), "{holds:?}");
+    Ok(())
 }
 
 #[tokio::test]
 async fn run_calls_back_in_order_and_releases_on_cancel() -> anyhow::Result<()> {
-    let cluster = Cluster::three("sdk-run").await?;
-    let election = election(&cluster, "run")?;
+    let cluster = Cluster::one("sdk-run").await?;
+    let election = patient_election(&cluster, "run")?;
     let (seen, mut said) = tokio::sync::mpsc::unbounded_channel::<String>();
     let cancel = CancellationToken::new();
     let (started, stopped, leads) = (seen.clone(), seen.clone(), seen);
@@ -127,16 +142,14 @@ async fn run_calls_back_in_order_and_releases_on_cancel() -> anyhow::Result<()> 
     cancel.cancel();
     ensure!(said.recv().await.as_deref() == Some("ended") && said.recv().await.as_deref() == Some("stopped"));
     ensure!(matches!(running.await??, RunOutcome::Cancelled));
-    let begun = clock::now();
-    let next = self::election(&cluster, "run")?.campaign().await?;
-    ensure!(next.is_leader() && clock::since(begun) < LEASE / 2, "it was not released");
+    is_released(&cluster, "run").await?;
     cluster.passed()
 }
 
 #[tokio::test]
 async fn callback_that_panics_or_never_ends_keeps_nobody_waiting() -> anyhow::Result<()> {
-    let cluster = Cluster::three("sdk-panic").await?;
-    let election = election(&cluster, "panic")?;
+    let cluster = Cluster::one("sdk-panic").await?;
+    let election = patient_election(&cluster, "panic")?;
     let stopped = Arc::new(AtomicU64::new(0));
     let count = || {
         stopped.fetch_add(1, Ordering::Relaxed);
@@ -175,36 +188,34 @@ async fn callback_that_panics_or_never_ends_keeps_nobody_waiting() -> anyhow::Re
             |_| (),
         )
         .await?;
-    ensure!(matches!(finished, RunOutcome::Cancelled) && clock::since(begun) < 2 * LEASE);
+    ensure!(matches!(finished, RunOutcome::Cancelled) && clock::since(begun) < 2 * PATIENT_LEASE);
     ensure!(stopped.load(Ordering::Relaxed) == times + 1);
-    let begun = clock::now();
-    let next = self::election(&cluster, "panic")?.campaign().await?;
-    ensure!(next.is_leader() && clock::since(begun) < LEASE / 2, "it was not released");
+    is_released(&cluster, "panic").await?;
     cluster.passed()
 }
 
 #[tokio::test]
 async fn observers_see_each_elected_leader_with_its_data() -> anyhow::Result<()> {
-    let cluster = Cluster::three("sdk-observe").await?;
+    let cluster = Cluster::one("sdk-observe").await?;
     let election = election(&cluster, "seen")?;
     let mut observed = election.observe().await?;
     ensure!(observed.next().await?.is_none());
     for _ in 0..3 {
         let leadership = election.campaign().await?;
-        let leader = tokio::time::timeout(HANG_TIMEOUT, observed.next()).await??;
+        let leader = soon(observed.next()).await??;
         ensure!(
             leader.as_ref().is_some_and(|leader| leader.token == leadership.token() && leader.data == b"seen"),
             "{leader:?}"
         );
         leadership.resign().await?;
-        ensure!(tokio::time::timeout(HANG_TIMEOUT, observed.next()).await??.is_none());
+        ensure!(soon(observed.next()).await??.is_none());
     }
     cluster.passed()
 }
 
 #[tokio::test]
 async fn observers_see_proclaimed_data_under_the_same_token() -> anyhow::Result<()> {
-    let cluster = Cluster::three("sdk-proclaim").await?;
+    let cluster = Cluster::one("sdk-proclaim").await?;
     let client = Client::builder().endpoints(endpoints(&cluster)).build()?;
     let election = client.election("main").data("here").build()?;
     let leadership = election.campaign().await?;
@@ -212,7 +223,7 @@ async fn observers_see_proclaimed_data_under_the_same_token() -> anyhow::Result<
     let mut observed = election.observe().await?;
     for data in ["here", "moved", ""] {
         leadership.proclaim(data.as_bytes()).await?;
-        let seen = tokio::time::timeout(HANG_TIMEOUT, observed.next()).await??.map(|seen| (seen.token, seen.data));
+        let seen = soon(observed.next()).await??.map(|seen| (seen.token, seen.data));
         ensure!(seen == Some((leadership.token(), data.into())), "{seen:?}");
     }
     // A replica that was frozen delivers an attempt of the second call.
@@ -229,7 +240,7 @@ async fn observers_see_proclaimed_data_under_the_same_token() -> anyhow::Result<
 
 #[tokio::test]
 async fn work_that_ends_because_of_a_loss_has_the_loss_as_its_outcome() -> anyhow::Result<()> {
-    let cluster = Cluster::three("sdk-loss-first").await?;
+    let cluster = Cluster::one("sdk-loss-first").await?;
     let client = Client::builder().endpoints(endpoints(&cluster)).build()?;
     let election = client.election("vote").retry_period(LEASE / 10).build()?;
     let (started, ended) = (CancellationToken::new(), CancellationToken::new());
@@ -245,7 +256,7 @@ async fn work_that_ends_because_of_a_loss_has_the_loss_as_its_outcome() -> anyho
     ensure!(started.run_until_cancelled(&mut run).await.is_none());
     // The election is not polled meanwhile, so it finds the loss and the end of the work at once.
     client.revoke("vote").await?;
-    tokio::time::timeout(HANG_TIMEOUT, ended.cancelled()).await?;
+    soon(ended.cancelled()).await?;
     let outcome = run.await?;
     ensure!(matches!(outcome, RunOutcome::Lost(_)), "{outcome:?}");
     cluster.passed()

@@ -4,7 +4,7 @@ use std::{collections::BTreeSet, path::Path, time::Duration};
 
 use anyhow::{Context as _, ensure};
 use rustix::process::Signal;
-use tenure_tests::{Cluster, binaries, clock, program::Program, replica::HANG_TIMEOUT};
+use tenure_tests::{Cluster, binaries, clock, program::Program, wait::HANG_TIMEOUT};
 
 /// The examples. Each has a test below.
 const EXAMPLES: [&str; 9] =
@@ -35,7 +35,7 @@ fn every_example_is_run_here_and_short() -> anyhow::Result<()> {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn late_writes_of_the_fencing_examples_are_refused() -> anyhow::Result<()> {
-    let cluster = Cluster::three("examples-fencing").await?;
+    let cluster = Cluster::one("examples-fencing").await?;
     let text = output(start(&cluster, "fencing", &[])?).await?;
     ensure!(text.contains("refused: token ") && text.trim_end().ends_with("says: by the second"), "{text}");
 
@@ -55,7 +55,7 @@ async fn late_writes_of_the_fencing_examples_are_refused() -> anyhow::Result<()>
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn second_lock_example_waits_for_the_first() -> anyhow::Result<()> {
-    let cluster = Cluster::three("examples-lock").await?;
+    let cluster = Cluster::one("examples-lock").await?;
     let mut first = start(&cluster, "lock", &[])?;
     let (_, holding) = first.line("holding it with token").await?;
     let mut second = start(&cluster, "lock", &[])?;
@@ -76,7 +76,7 @@ async fn second_lock_example_waits_for_the_first() -> anyhow::Result<()> {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn nodes_example_shows_the_heartbeat_example_come_and_go() -> anyhow::Result<()> {
-    let cluster = Cluster::three("examples-members").await?;
+    let cluster = Cluster::one("examples-members").await?;
     let mut members = start(&cluster, "nodes", &["zone=a"])?;
     members.line("revision").await?;
     let mut heartbeat = start(&cluster, "heartbeat", &["node-1"])?;
@@ -95,7 +95,7 @@ const LEASE: Duration = Duration::from_secs(6);
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn leader_election_example_hands_over_at_sigterm_and_outlives_kill_9() -> anyhow::Result<()> {
-    let cluster = Cluster::three("examples-election").await?;
+    let cluster = Cluster::one("examples-election").await?;
     let seconds = LEASE.as_secs().to_string();
     let mut programs = Vec::new();
     for _ in 0..3 {
@@ -139,7 +139,7 @@ async fn leads(programs: &mut [Program]) -> anyhow::Result<(usize, u64)> {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn semaphore_example_makes_room_when_it_is_asked_to() -> anyhow::Result<()> {
-    let cluster = crate::sharing::alone("examples-semaphore").await?;
+    let cluster = Cluster::one("examples-semaphore").await?;
     let mut first = start(&cluster, "semaphore", &[])?;
     first.line("working on GPU 0").await?;
     let mut second = start(&cluster, "semaphore", &[])?;
@@ -153,7 +153,7 @@ async fn semaphore_example_makes_room_when_it_is_asked_to() -> anyhow::Result<()
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn shards_example_hands_its_shards_over_at_ctrl_c() -> anyhow::Result<()> {
-    let cluster = crate::sharing::alone("examples-shards").await?;
+    let cluster = Cluster::one("examples-shards").await?;
     let mut first = start(&cluster, "shards", &[])?;
     first.line("working on shard 0").await?;
     let mut second = start(&cluster, "shards", &[])?;
@@ -165,7 +165,7 @@ async fn shards_example_hands_its_shards_over_at_ctrl_c() -> anyhow::Result<()> 
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn once_example_makes_one_report_a_day() -> anyhow::Result<()> {
-    let cluster = crate::sharing::alone("examples-once").await?;
+    let cluster = Cluster::one("examples-once").await?;
     ensure!(output(start(&cluster, "once", &[])?).await?.contains("reporting with token"));
     // A new day may begin before one of these, but not before both.
     let later = [output(start(&cluster, "once", &[])?).await?, output(start(&cluster, "once", &[])?).await?];

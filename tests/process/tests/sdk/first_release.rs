@@ -3,7 +3,7 @@
 
 use std::time::Duration;
 
-use anyhow::{Context as _, bail, ensure};
+use anyhow::{Context as _, anyhow, bail, ensure};
 use serde_json::{Value, json};
 use tenure_client::{
     Acquiring, Asking, Builder, CancellationToken, Client, Condition, Finished, Heartbeat, Leader, LeaderElection,
@@ -12,13 +12,16 @@ use tenure_client::{
     host_name,
     v1::{self, EndReason},
 };
-use tenure_tests::{Cluster, Settings, Tool, api, kube::KubeApi, replica::HANG_TIMEOUT};
-use tokio::time::timeout;
+use tenure_tests::{
+    Cluster, Settings, Tool, api,
+    kube::KubeApi,
+    wait::{Fatal, HANG_TIMEOUT, eventually, soon},
+};
 
 const LONG: Duration = Duration::from_secs(600);
 
 async fn start(test: &str, replicas: u64) -> anyhow::Result<(Cluster, Client)> {
-    let cluster = Cluster::start(test, Settings { replicas, ..Settings::default() }).await?;
+    let cluster = Cluster::start(test, Settings { replicas, ..Settings::failovers() }).await?;
     let builder: Builder = Client::builder().clock(SystemClock::shared()).request_timeout(HANG_TIMEOUT);
     let client = builder.endpoints(cluster.endpoints().split(',')).build()?;
     Ok((cluster, client))
@@ -40,7 +43,7 @@ async fn election_runs_until_its_token_is_cancelled() -> anyhow::Result<()> {
         }
     };
     let both = async { tokio::join!(election.run(cancel.clone(), work, || {}, |_| {}), interrupt) };
-    let (finished, led) = timeout(HANG_TIMEOUT, both).await?;
+    let (finished, led) = soon(both).await?;
     ensure!(matches!(finished?, Finished::Cancelled));
     ensure!(led? == (election.identity().to_owned(), Some(LONG)));
     cluster.passed()
@@ -53,7 +56,7 @@ async fn members_show_a_heartbeat_come_and_go() -> anyhow::Result<()> {
     loop {
         match heartbeat.pulse() {
             Pulse::Beating { .. } => break,
-            Pulse::Waiting { .. } | Pulse::Lost(_) => drop(timeout(HANG_TIMEOUT, heartbeat.changed()).await?),
+            Pulse::Waiting { .. } | Pulse::Lost(_) => drop(soon(heartbeat.changed()).await?),
             Pulse::Stopped(error) => bail!("{error:?}"),
         }
     }
@@ -63,7 +66,7 @@ async fn members_show_a_heartbeat_come_and_go() -> anyhow::Result<()> {
     let [member @ Member { condition: Condition::Ready, lease }] = &seen[..] else { bail!("{seen:?}") };
     ensure!(member.name() == "a" && lease.holder_data == "x");
     heartbeat.stop().await?;
-    while timeout(HANG_TIMEOUT, members.changed()).await?.members[0].condition != Condition::Left {}
+    while soon(members.changed()).await?.members[0].condition != Condition::Left {}
     cluster.passed()
 }
 
@@ -106,18 +109,17 @@ async fn json_of_the_api_has_the_addresses_under_both_names() -> anyhow::Result<
     let newcomer = cluster.add_replica(2)?;
     newcomer.spawn()?;
     let address = newcomer.peer_addr();
-    let mut answer = Value::Null;
+    let body = json!({"node_id": 2, "peer_addr": address, "learner_only": true});
     // The call is refused until the new replica listens.
-    let adding = async {
-        while answer["members"].is_null() {
-            let body = json!({"node_id": 2, "peer_addr": address, "learner_only": true});
-            answer = http.send("POST", "/v1/cluster/members", &body).await?.1;
-            ensure!(answer["error"]["reason"] != "INVALID_REQUEST", "{answer}");
-            tokio::time::sleep(Duration::from_millis(50)).await;
+    let answer = eventually(async || {
+        let (_, answer) = http.send("POST", "/v1/cluster/members", &body).await.context(Fatal)?;
+        if answer["error"]["reason"] == "INVALID_REQUEST" {
+            return Err(anyhow!("{answer}").context(Fatal));
         }
-        anyhow::Ok(())
-    };
-    timeout(HANG_TIMEOUT, adding).await??;
+        ensure!(!answer["members"].is_null(), "{answer}");
+        Ok(answer)
+    })
+    .await?;
     let (first, replica) = (&answer["members"][0], &cluster.replicas[0]);
     ensure!(answer["members"][1]["peerAddr"] == address && answer["members"][1]["peerAddress"] == address, "{answer}");
     ensure!(first["clientAddr"] == replica.client.addr() && first["httpAddr"] == replica.http.addr(), "{answer}");

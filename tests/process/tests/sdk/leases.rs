@@ -2,51 +2,56 @@
 
 use std::time::Duration;
 
-use anyhow::{bail, ensure};
-use tenure_client::{Acquired, Client, EndReason, HeartbeatStatus, LostReason, Step};
-use tenure_tests::{Cluster, clock, proxy::Proxy, replica::HANG_TIMEOUT};
+use anyhow::{Context as _, bail, ensure};
+use tenure_client::{Acquired, Client, EndReason, HeartbeatStatus, Lease, LostReason, Step};
+use tenure_tests::{Cluster, clock, proxy::Proxy, wait::soon};
 
 pub(crate) fn client(cluster: &Cluster) -> Client {
     let endpoints: Vec<_> = cluster.replicas.iter().map(|replica| replica.client.addr()).collect();
     Client::builder().endpoints(endpoints).build().expect("they are addresses")
 }
 
-pub(crate) async fn soon<T>(what: &str, future: impl Future<Output = T>) -> anyhow::Result<T> {
-    tokio::time::timeout(HANG_TIMEOUT, future).await.map_err(|_| anyhow::anyhow!("{what}: not within {HANG_TIMEOUT:?}"))
-}
-
 const SECOND: Duration = Duration::from_secs(1);
+/// A duration that a test can outlast, and whose renewals may be a second late.
+const SHORT: Duration = Duration::from_secs(4);
+
+/// Waits until the present deadlines have passed. Only leases that are renewed meanwhile are held then.
+async fn are_renewed(leases: &[&Lease]) -> anyhow::Result<()> {
+    tokio::time::sleep(leases.iter().map(|lease| lease.remaining()).max().unwrap_or_default()).await;
+    for lease in leases {
+        ensure!(lease.is_held(), "{} was lost: {:?}", lease.name(), lease.lost_reason());
+    }
+    Ok(())
+}
 
 #[tokio::test]
 async fn lease_is_kept_handed_over_and_lost_with_the_reason() -> anyhow::Result<()> {
-    let cluster = Cluster::three("sdk-lease").await?;
+    let cluster = Cluster::one("sdk-lease").await?;
     let client = client(&cluster);
-    let first = client.lease("job").duration(SECOND).data("10.0.0.1").acquire().await?;
-    ensure!(first.is_held() && first.remaining() <= SECOND);
+    let first = client.lease("job").duration(SHORT).data("10.0.0.1").acquire().await?;
+    ensure!(first.is_held() && first.remaining() <= SHORT);
 
     let Acquired::Denied(denied) = client.lease("job").duration(SECOND).try_acquire().await? else {
         bail!("granted twice")
     };
     ensure!(denied.holder == first.holder() && denied.data == b"10.0.0.1", "{denied:?}");
 
-    let mut second = client.lease("job").duration(SECOND).wait_forever().begin()?;
-    let Step::Queued { position: 1, .. } = soon("queued", second.next()).await?? else { bail!("not queued") };
-    // The SDK renews the lease for three times its duration.
-    tokio::time::sleep(3 * SECOND).await;
-    ensure!(first.is_held() && first.lost_reason().is_none());
+    let mut second = client.lease("job").duration(SHORT).wait_forever().begin()?;
+    let Step::Queued { position: 1, .. } = soon(second.next()).await?? else { bail!("not queued") };
+    are_renewed(&[&first]).await?;
 
     let cancelled = first.cancellation();
     let begun = clock::now();
     first.release().await?;
     ensure!(cancelled.is_cancelled() && !first.is_held() && matches!(first.lost().await, LostReason::Released));
-    let Step::Held(second) = soon("handed over", second.next()).await?? else { bail!("not handed over") };
+    let Step::Held(second) = soon(second.next()).await?? else { bail!("not handed over") };
     println!("handed over after {:?}", clock::since(begun));
     ensure!(second.token() > first.token());
     drop(first);
 
     // The next renewal reports the end of a lease that an operator deleted.
     client.delete("job").force(true).await?;
-    let reason = soon("lost", second.lost()).await?;
+    let reason = soon(second.lost()).await?;
     ensure!(matches!(reason, LostReason::Ended { reason: EndReason::Revoked, .. }), "{reason}");
     ensure!(!second.is_held() && second.remaining().is_zero());
     cluster.passed()
@@ -54,29 +59,29 @@ async fn lease_is_kept_handed_over_and_lost_with_the_reason() -> anyhow::Result<
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn grant_from_the_queue_has_its_whole_duration_when_it_is_returned() -> anyhow::Result<()> {
-    let cluster = Cluster::three("sdk-claim-first").await?;
+    let cluster = Cluster::one("sdk-claim-first").await?;
     let request = client(&cluster).lease("job").duration(60 * SECOND);
     let first = request.clone().holder("first").acquire().await?;
     let mut second = request.wait_forever().begin()?;
-    let Step::Queued { .. } = soon("queued", second.next()).await?? else { bail!("not queued") };
+    let Step::Queued { .. } = soon(second.next()).await?? else { bail!("not queued") };
     first.release().await?;
-    let Step::Held(second) = soon("handed over", second.next()).await?? else { bail!("not handed over") };
+    let Step::Held(second) = soon(second.next()).await?? else { bail!("not handed over") };
     ensure!(second.remaining() > 2 * SECOND, "{:?} remain", second.remaining());
     cluster.passed()
 }
 
 #[tokio::test]
 async fn waiter_acts_before_its_claim_unless_its_work_needs_long_to_stop() -> anyhow::Result<()> {
-    let cluster = Cluster::three("sdk-valid-for").await?;
+    let cluster = Cluster::one("sdk-valid-for").await?;
     let client = client(&cluster);
     // Returns the time that a grant from the queue has left at first. It must get its whole duration afterwards.
     let hand_over = async |stop_before: Duration| {
         let first = client.lease("job").duration(60 * SECOND).acquire().await?;
         let second = client.lease("job").duration(60 * SECOND).stop_before(stop_before).claim_first(false);
         let mut second = second.wait_forever().begin()?;
-        let Step::Queued { .. } = soon("queued", second.next()).await?? else { bail!("not queued") };
+        let Step::Queued { .. } = soon(second.next()).await?? else { bail!("not queued") };
         first.release().await?;
-        let Step::Held(second) = soon("handed over", second.next()).await?? else { bail!("not handed over") };
+        let Step::Held(second) = soon(second.next()).await?? else { bail!("not handed over") };
         let at_first = second.remaining();
         while second.remaining() <= 2 * SECOND {
             ensure!(second.is_held(), "{:?}", second.lost_reason());
@@ -97,94 +102,89 @@ async fn waiter_acts_before_its_claim_unless_its_work_needs_long_to_stop() -> an
 
 #[tokio::test]
 async fn program_with_one_thread_may_block_it_right_after_a_grant_from_the_queue() -> anyhow::Result<()> {
-    let cluster = Cluster::three("sdk-blocked-thread").await?;
+    let cluster = Cluster::one("sdk-blocked-thread").await?;
     let client = client(&cluster);
     let first = client.lease("job").duration(60 * SECOND).acquire().await?;
     let mut second = client.lease("job").duration(60 * SECOND).wait_forever().begin()?;
-    let Step::Queued { .. } = soon("queued", second.next()).await?? else { bail!("not queued") };
+    let Step::Queued { .. } = soon(second.next()).await?? else { bail!("not queued") };
     first.release().await?;
-    let Step::Held(second) = soon("handed over", second.next()).await?? else { bail!("not handed over") };
+    let Step::Held(second) = soon(second.next()).await?? else { bail!("not handed over") };
     ensure!(second.remaining() > 2 * SECOND, "only {:?} are left without a renewal", second.remaining());
     cluster.passed()
 }
 
 #[tokio::test]
 async fn dropped_guards_and_dropped_waits_leave_nothing_behind() -> anyhow::Result<()> {
-    let cluster = Cluster::three("sdk-drop").await?;
+    let cluster = Cluster::one("sdk-drop").await?;
     let client = client(&cluster);
-    let held = client.lease("a").duration(SECOND).acquire().await?;
+    let held = client.lease("a").duration(SHORT).acquire().await?;
     let cancelled = held.cancellation();
-    let mut waiting = client.lease("a").duration(SECOND).wait_forever().begin()?;
-    soon("queued", waiting.next()).await??;
-    let mut behind = client.lease("a").duration(SECOND).wait_forever().begin()?;
-    soon("queued", behind.next()).await??;
+    let mut waiting = client.lease("a").duration(600 * SECOND).wait_forever().begin()?;
+    soon(waiting.next()).await??;
+    let mut behind = client.lease("a").duration(600 * SECOND).wait_forever().begin()?;
+    soon(behind.next()).await??;
     drop(waiting);
     drop(held);
     ensure!(cancelled.is_cancelled());
-    let begun = clock::now();
-    loop {
-        if let Step::Held(_) = soon("granted", behind.next()).await?? {
-            break;
-        }
-    }
-    // The dropped hold has expired, and the dropped waiter is not in the way.
-    ensure!(clock::since(begun) < 2 * SECOND, "took {:?}", clock::since(begun));
+    while !matches!(soon(behind.next()).await??, Step::Held(_)) {}
+    // The dropped hold has expired, and the dropped waiter was not in the way.
+    let holds = client.history("a").await?.holds;
+    ensure!(holds.len() == 2 && holds[1].end_reason == Some(EndReason::Expired), "{holds:?}");
     // An attempt that is dropped at any moment leaves no hold behind.
     for millis in 0..20 {
-        let attempt = client.lease(format!("b{millis}")).duration(30 * SECOND).try_acquire();
-        // An attempt that was faster holds the lease, and would do so for 30 seconds.
+        let attempt = client.lease(format!("b{millis}")).duration(600 * SECOND).try_acquire();
+        // An attempt that was faster holds the lease, and would do so for ten minutes.
         if let Ok(Ok(Acquired::Held(lease))) = tokio::time::timeout(Duration::from_micros(millis * 200), attempt).await
         {
             lease.release().await?;
         }
     }
-    let begun = clock::now();
     for millis in 0..20 {
-        let name = format!("b{millis}");
-        drop(soon("free again", client.lease(name).duration(SECOND).acquire()).await??);
+        let next = client.lease(format!("b{millis}")).acquire();
+        drop(soon(next).await.context("an abandoned attempt holds on")??);
     }
-    ensure!(clock::since(begun) < 15 * SECOND, "an abandoned attempt held on: {:?}", clock::since(begun));
     cluster.passed()
 }
 
 #[tokio::test]
 async fn deadline_counts_from_the_send_and_not_from_the_answer() -> anyhow::Result<()> {
-    let cluster = Cluster::three("sdk-late").await?;
+    let cluster = Cluster::one("sdk-late").await?;
     let proxy = Proxy::start(&cluster.replicas[0].client.addr()).await?;
     let client = Client::builder().endpoints([&proxy.addr]).build()?;
     // This call opens the connection.
     client.list().await?;
-    proxy.delay_answers(Duration::from_millis(600));
+    let duration = 6 * SECOND;
+    let delay = duration / 4;
+    proxy.delay_answers(delay);
     let begun = clock::now();
-    let lease = client.lease("job").duration(2 * SECOND).acquire().await?;
+    let lease = client.lease("job").duration(duration).acquire().await?;
     let took = clock::since(begun);
-    ensure!(took >= Duration::from_millis(600), "the proxy did not delay: {took:?}");
-    let limit = begun + clock::nanos(Duration::from_millis(2_400));
+    ensure!(took >= delay, "the proxy did not delay: {took:?}");
+    let limit = begun + clock::nanos(duration + delay * 2 / 3);
     ensure!(lease.deadline().boottime_ns <= limit, "counts from later than the send");
-    // Answers that take longer than a third of the duration still keep the lease.
-    tokio::time::sleep(5 * SECOND).await;
-    ensure!(lease.is_held(), "{:?}", lease.lost_reason());
+    // Late answers still keep the lease.
+    are_renewed(&[&lease]).await?;
     // Answers that arrive after the deadline do not.
-    proxy.delay_answers(3 * SECOND);
-    let reason = soon("lost", lease.lost()).await?;
+    proxy.delay_answers(duration);
+    let reason = soon(lease.lost()).await?;
     ensure!(matches!(reason, LostReason::NotRenewed(_)) && !lease.is_held(), "{reason}");
     ensure!(!lease.remaining().is_zero(), "told before the deadline, with time to stop");
     proxy.delay_answers(Duration::ZERO);
-    tokio::time::sleep(SECOND).await;
+    tokio::time::sleep(duration / 2).await;
     ensure!(!lease.is_held(), "a late answer revived it");
     cluster.passed()
 }
 
 #[tokio::test]
 async fn holder_that_is_cut_off_stops_before_the_next_one_starts() -> anyhow::Result<()> {
-    let cluster = Cluster::three("sdk-cut").await?;
+    let cluster = Cluster::one("sdk-cut").await?;
     let proxy = Proxy::start(&cluster.replicas[0].client.addr()).await?;
     let far = Client::builder().endpoints([&proxy.addr]).build()?;
     let near = client(&cluster);
     for round in 0..5 {
         let lease = far.lease("job").duration(SECOND).acquire().await?;
         let mut next = near.lease("job").duration(SECOND).wait_forever().begin()?;
-        soon("queued", next.next()).await??;
+        soon(next.next()).await??;
         proxy.cut(true);
         let (stopped, started) = tokio::join!(
             async {
@@ -193,7 +193,7 @@ async fn holder_that_is_cut_off_stops_before_the_next_one_starts() -> anyhow::Re
             },
             async {
                 loop {
-                    if let Step::Held(lease) = soon("granted", next.next()).await?? {
+                    if let Step::Held(lease) = soon(next.next()).await?? {
                         return anyhow::Ok((lease, clock::now()));
                     }
                 }
@@ -213,17 +213,17 @@ async fn holder_that_is_cut_off_stops_before_the_next_one_starts() -> anyhow::Re
 
 #[tokio::test]
 async fn replicas_that_die_one_after_the_other_cost_no_lease_and_no_place() -> anyhow::Result<()> {
-    let mut cluster = Cluster::three("sdk-rolling").await?;
+    let mut cluster = Cluster::failovers("sdk-rolling").await?;
     let client = client(&cluster);
     let mut held = Vec::new();
     for at in 0..50 {
-        held.push(client.lease(format!("lease-{at}")).duration(3 * SECOND).acquire().await?);
+        held.push(client.lease(format!("lease-{at}")).duration(2 * SHORT).acquire().await?);
     }
     let mut waiting = Vec::new();
     for at in 0..3 {
         let mut asking =
-            client.lease("lease-0").holder(format!("waiter-{at}")).duration(3 * SECOND).wait_forever().begin()?;
-        soon("queued", asking.next()).await??;
+            client.lease("lease-0").holder(format!("waiter-{at}")).duration(2 * SHORT).wait_forever().begin()?;
+        soon(asking.next()).await??;
         waiting.push(asking);
     }
     for id in 1..=3 {
@@ -231,14 +231,12 @@ async fn replicas_that_die_one_after_the_other_cost_no_lease_and_no_place() -> a
         tokio::time::sleep(2 * SECOND).await;
         cluster.start_all().await?;
     }
-    for lease in &held {
-        ensure!(lease.is_held(), "{} was lost: {:?}", lease.name(), lease.lost_reason());
-    }
+    are_renewed(&Vec::from_iter(&held)).await?;
     held[0].release().await?;
     let mut tokens = vec![held[0].token()];
     for (at, mut asking) in waiting.into_iter().enumerate() {
         let lease = loop {
-            if let Step::Held(lease) = soon("granted", asking.next()).await?? {
+            if let Step::Held(lease) = soon(asking.next()).await?? {
                 break lease;
             }
         };
@@ -258,43 +256,40 @@ async fn wrong_endpoints_and_silent_servers_end_calls_and_not_campaigns() -> any
         let quickly = Duration::from_millis(300);
         Client::builder().endpoints([endpoint]).attempt_timeout(quickly / 3).request_timeout(quickly).build()
     };
-    let error = soon("refused", build(&nobody)?.lease("job").try_acquire()).await?.unwrap_err();
+    let error = soon(build(&nobody)?.lease("job").try_acquire()).await?.unwrap_err();
     ensure!(error.is_retryable() && error.to_string().contains(&nobody), "{error}");
     let silent = silent.local_addr()?.to_string();
-    let error = soon("given up", build(&silent)?.lease("job").try_acquire()).await?.unwrap_err();
+    let error = soon(build(&silent)?.lease("job").try_acquire()).await?.unwrap_err();
     ensure!(error.outcome_unknown(), "{error}");
     // An election without a time limit goes on until it is dropped, and reports the reason of its wait.
     let election = build(&silent)?.election("job").build()?;
     ensure!(tokio::time::timeout(2 * SECOND, election.campaign()).await.is_err(), "elected by nobody");
     let mut heartbeat = build(&silent)?.heartbeat("a").start()?;
-    let status = soon("told", heartbeat.changed()).await?;
+    let status = soon(heartbeat.changed()).await?;
     ensure!(matches!(status, HeartbeatStatus::Waiting { error: Some(_), .. }), "{status:?}");
     Ok(())
 }
 
 #[tokio::test]
 async fn one_replica_that_goes_silent_costs_no_lease() -> anyhow::Result<()> {
-    let cluster = Cluster::three("sdk-silent").await?;
+    let cluster = Cluster::calm("sdk-silent").await?;
     let proxy = Proxy::start(&cluster.replicas[0].client.addr()).await?;
     // The client uses the silent replica, and has to notice that it is silent.
     let client = Client::builder().endpoints([proxy.addr.clone(), cluster.replicas[1].client.addr()]).build()?;
     let mut held = Vec::new();
     for at in 0..20 {
-        held.push(client.lease(format!("lease-{at}")).duration(2 * SECOND).acquire().await?);
+        held.push(client.lease(format!("lease-{at}")).duration(SHORT).acquire().await?);
     }
     for cut in [true, false, true] {
         proxy.cut(cut);
-        tokio::time::sleep(3 * SECOND).await;
-    }
-    for lease in &held {
-        ensure!(lease.is_held(), "{} was lost: {:?}", lease.name(), lease.lost_reason());
+        are_renewed(&Vec::from_iter(&held)).await?;
     }
     cluster.passed()
 }
 
 #[tokio::test]
 async fn release_all_frees_every_lease_and_ends_a_heartbeat() -> anyhow::Result<()> {
-    let cluster = Cluster::three("sdk-release-all").await?;
+    let cluster = Cluster::one("sdk-release-all").await?;
     let client = client(&cluster);
     let mut leases = Vec::new();
     for n in 0..40 {
@@ -302,11 +297,11 @@ async fn release_all_frees_every_lease_and_ends_a_heartbeat() -> anyhow::Result<
     }
     let leadership = client.election("main").duration(600 * SECOND).campaign().await?;
     let mut heartbeat = client.heartbeat("node-1").start()?;
-    while !matches!(soon("beating", heartbeat.changed()).await?, HeartbeatStatus::Beating { .. }) {}
+    while !matches!(soon(heartbeat.changed()).await?, HeartbeatStatus::Beating { .. }) {}
 
     client.release_all().await?;
     ensure!(!leadership.is_leader() && leases.iter().all(|lease| !lease.is_held()));
-    while !matches!(soon("stopped", heartbeat.changed()).await?, HeartbeatStatus::Stopped(None)) {}
+    while !matches!(soon(heartbeat.changed()).await?, HeartbeatStatus::Stopped(None)) {}
     let listed = client.list().await?.leases;
     ensure!(listed.len() == 41 && listed.iter().all(|lease| lease.holder.is_empty()), "{listed:?}");
     cluster.passed()

@@ -10,7 +10,12 @@ use std::{
 
 use anyhow::ensure;
 use tenure_client::Client;
-use tenure_tests::{Cluster, Settings, Tool, api, binaries, clock, ports::Port, replica::HANG_TIMEOUT, tool::Output};
+use tenure_tests::{
+    Cluster, Settings, Tool, api, binaries, clock,
+    ports::Port,
+    tool::Output,
+    wait::{HANG_TIMEOUT, eventually},
+};
 use tokio::process::Command;
 
 use self::server::NameServer;
@@ -25,7 +30,7 @@ fn host(number: u8) -> Ipv4Addr {
 /// Prepares three replicas that know each other as `node-N.test`.
 fn named_cluster(test: &str, names: &NameServer) -> anyhow::Result<Cluster> {
     let peers = (1..=3).map(|id| format!("node-{id}.test:{PEER_PORT}")).collect();
-    let mut cluster = Cluster::prepare(test, Settings { peers, ..Settings::default() })?;
+    let mut cluster = Cluster::prepare(test, Settings { peers, ..Settings::failovers() })?;
     for id in 1..=3 {
         names.set(&format!("node-{id}.test"), &[host(id)]);
         place(&mut cluster, id.into(), host(id))?;
@@ -40,20 +45,16 @@ fn place(cluster: &mut Cluster, id: u64, address: Ipv4Addr) -> anyhow::Result<()
     cluster.configure(&cluster.replicas[usize::try_from(id - 1)?], &founders, true)
 }
 
-async fn until(what: &str, mut holds: impl FnMut() -> bool) -> anyhow::Result<()> {
-    let begun = clock::now();
-    while !holds() {
-        ensure!(clock::since(begun) < HANG_TIMEOUT, "not within {HANG_TIMEOUT:?}: {what}");
-        tokio::time::sleep(Duration::from_millis(10)).await;
-    }
-    Ok(())
-}
-
 /// Waits until the data directory of each replica has the addresses of all members.
 async fn remembered(cluster: &Cluster) -> anyhow::Result<()> {
     for replica in &cluster.replicas {
         let file = replica.data_dir.join("addresses.json");
-        until("three names", || fs::read_to_string(&file).is_ok_and(|text| text.matches("node-").count() == 3)).await?;
+        eventually(async || {
+            let text = fs::read_to_string(&file)?;
+            ensure!(text.matches("node-").count() == 3, "{text}");
+            Ok(())
+        })
+        .await?;
     }
     Ok(())
 }
@@ -82,10 +83,7 @@ async fn cluster_elects_stops_and_starts_while_the_name_server_is_silent() -> an
     let second = cluster.raft_leader().await?;
     let replica = cluster.replica(second)?;
     replica.api.grant(api::acquire("default", "job", "me", 60_000)).await?;
-    until("a word about the name server", || {
-        replica.log_text().is_ok_and(|log| log.contains("the lookup of a name is slow"))
-    })
-    .await?;
+    replica.log_with("the lookup of a name is slow").await?;
     let threads = fs::read_dir(format!("/proc/{}/task", replica.pid()?.as_raw_nonzero()))?.flatten();
     let lookups = threads.filter(|thread| fs::read(thread.path().join("comm")).is_ok_and(|name| name == b"lookup\n"));
     ensure!((1..=3).contains(&lookups.count()), "there is not one lookup for each name at most");
@@ -156,7 +154,7 @@ fn clients_go_on_and_end_while_the_name_server_is_silent() -> anyhow::Result<()>
     let Some(names) = NameServer::in_own_namespaces()? else { return Ok(()) };
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
     runtime.block_on(async {
-        let mut cluster = Cluster::three("names-clients").await?;
+        let mut cluster = Cluster::failovers("names-clients").await?;
         let named = |replica: &tenure_tests::replica::Replica| {
             names.set(&format!("node-{}.test", replica.id), &[Ipv4Addr::LOCALHOST]);
             format!("node-{}.test:{}", replica.id, replica.client.number)
@@ -164,7 +162,9 @@ fn clients_go_on_and_end_while_the_name_server_is_silent() -> anyhow::Result<()>
         let endpoints: Vec<_> = cluster.replicas.iter().map(named).collect();
         let client = Client::builder().endpoints(&endpoints).request_timeout(HANG_TIMEOUT).build()?;
         client.list().await?;
-        until("lookups of all endpoints", || (1..=3).all(|id| names.has_answered(&format!("node-{id}.test")))).await?;
+        for id in 1..=3 {
+            names.until_answered(&format!("node-{id}.test")).await?;
+        }
         names.fall_silent();
         let in_use = endpoints.iter().position(|endpoint| *endpoint == client.endpoint());
         cluster.replicas[in_use.expect("it is one of them")].kill()?;
@@ -175,7 +175,7 @@ fn clients_go_on_and_end_while_the_name_server_is_silent() -> anyhow::Result<()>
             let error = client.build()?.list().await.expect_err("the name is not known");
             ensure!(error.is_retryable() && error.to_string().contains("the name server"), "{error}");
         }
-        until("a question", || names.unanswered("new.test") > 0).await?;
+        names.until_unanswered("new.test").await?;
         ensure!(names.unanswered("new.test") == 1, "lookups pile up");
 
         let alone = run(binaries::tenure()?, &["--endpoints", &endpoints[0], "--timeout", "300ms", "list"]).await?;
@@ -196,7 +196,7 @@ fn clients_go_on_and_end_while_the_name_server_is_silent() -> anyhow::Result<()>
 async fn replica_stops_while_the_names_of_its_store_and_collector_get_no_answer() -> anyhow::Result<()> {
     let Some(names) = NameServer::in_own_namespaces()? else { return Ok(()) };
     names.fall_silent();
-    let mut cluster = Cluster::prepare("names-store", Settings { replicas: 1, ..Settings::default() })?;
+    let mut cluster = Cluster::prepare("names-store", Settings::one())?;
     let replica = cluster.replica(1)?;
     let more = "\n[backup]\nto = \"s3://bucket/folder\"\nevery = \"1s\"\n\n[tracing]\nendpoint = \"http://traces.test:4318\"\n";
     fs::write(&replica.config, fs::read_to_string(&replica.config)? + more)?;
@@ -215,8 +215,8 @@ async fn replica_stops_while_the_names_of_its_store_and_collector_get_no_answer(
     traced.metadata_mut().insert("traceparent", "00-0af7651916cd43dd8448eb211c80319c-b7ad6b7169203331-01".parse()?);
     traced.get_mut().namespace = "default".into();
     cluster.api().lease.list(traced).await?;
-    until("a question for the collector", || names.unanswered("traces.test") > 0).await?;
-    until("a question for the store", || names.unanswered("store.test") > 0).await?;
+    names.until_unanswered("traces.test").await?;
+    names.until_unanswered("store.test").await?;
     ensure!(cluster.replica(1)?.terminate().await?.success());
     cluster.passed()
 }

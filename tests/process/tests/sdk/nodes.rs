@@ -4,7 +4,7 @@ use std::time::{Duration, SystemTime};
 
 use anyhow::ensure;
 use tenure_client::{Client, Heartbeat, HeartbeatBuilder, HeartbeatStatus, NodeCondition, Nodes, NodesView};
-use tenure_tests::{Cluster, proxy::Proxy, replica::HANG_TIMEOUT};
+use tenure_tests::{Cluster, proxy::Proxy, wait::soon};
 
 fn client(cluster: &Cluster) -> Client {
     Client::builder()
@@ -25,7 +25,7 @@ async fn pulse(heartbeat: &mut Heartbeat, so: impl Fn(&HeartbeatStatus) -> bool)
         }
         now
     };
-    Ok(tokio::time::timeout(HANG_TIMEOUT, waiting).await?)
+    soon(waiting).await
 }
 
 async fn members(members: &mut Nodes, so: impl Fn(&NodesView) -> bool) -> anyhow::Result<NodesView> {
@@ -36,7 +36,7 @@ async fn members(members: &mut Nodes, so: impl Fn(&NodesView) -> bool) -> anyhow
         }
         now
     };
-    match tokio::time::timeout(HANG_TIMEOUT, waiting).await {
+    match soon(waiting).await {
         Ok(now) => Ok(now),
         Err(_) => anyhow::bail!("not seen: {:?}", members.view()),
     }
@@ -48,7 +48,7 @@ fn is(snapshot: &NodesView, name: &str, so: impl Fn(NodeCondition) -> bool) -> b
 
 #[tokio::test]
 async fn members_show_who_is_ready_who_fell_silent_and_who_left() -> anyhow::Result<()> {
-    let mut cluster = Cluster::three("sdk-members").await?;
+    let mut cluster = Cluster::failovers("sdk-members").await?;
     let client = client(&cluster);
     let mut view = client.nodes().selector("tier=web").watch().await?;
     ensure!(view.view().nodes.is_empty());
@@ -85,7 +85,7 @@ async fn members_show_who_is_ready_who_fell_silent_and_who_left() -> anyhow::Res
 
 #[tokio::test]
 async fn restarted_node_has_its_lease_back_at_once_and_two_of_one_name_do_not_fight() -> anyhow::Result<()> {
-    let cluster = Cluster::three("sdk-heartbeat").await?;
+    let cluster = Cluster::one("sdk-heartbeat").await?;
     let client = client(&cluster);
     let mut old = heartbeat(&client, "a").duration(Duration::from_secs(3)).start()?;
     let HeartbeatStatus::Beating { token } =

@@ -5,11 +5,8 @@ use std::time::{Duration, SystemTime};
 use anyhow::{Context as _, bail, ensure};
 use tenure_client::{Client, EndReason, Error, HoldResult, LostReason, RunAttempt, RunStep};
 
-use crate::{
-    leases::{client, soon},
-    shards::refused_field,
-    sharing::{MINUTE, alone},
-};
+use crate::{leases::client, shards::refused_field, sharing::MINUTE};
+use tenure_tests::{Cluster, wait::soon};
 
 fn due(minute: u32) -> SystemTime {
     SystemTime::UNIX_EPOCH + Duration::from_secs(1_700_000_000) + minute * MINUTE
@@ -17,13 +14,13 @@ fn due(minute: u32) -> SystemTime {
 
 async fn standby(client: &Client, due: SystemTime) -> anyhow::Result<RunAttempt> {
     let mut attempt = client.lease("report").duration(MINUTE).begin_once(due)?;
-    ensure!(matches!(soon("queued", attempt.next()).await??, RunStep::Queued { .. }));
+    ensure!(matches!(soon(attempt.next()).await??, RunStep::Queued { .. }));
     Ok(attempt)
 }
 
 async fn decision(attempt: &mut RunAttempt) -> anyhow::Result<RunStep> {
     loop {
-        match soon("a decision", attempt.next()).await?? {
+        match soon(attempt.next()).await?? {
             RunStep::Queued { .. } => {}
             step => return Ok(step),
         }
@@ -32,7 +29,7 @@ async fn decision(attempt: &mut RunAttempt) -> anyhow::Result<RunStep> {
 
 #[tokio::test]
 async fn run_goes_to_the_next_standby_until_one_completes_it() -> anyhow::Result<()> {
-    let cluster = alone("sdk-once").await?;
+    let cluster = Cluster::one("sdk-once").await?;
     let client = client(&cluster);
     let report = || client.lease("report").duration(MINUTE);
     let failing = report().once(due(1) + Duration::from_millis(999)).await?.context("the run is done")?;
@@ -59,7 +56,7 @@ async fn run_goes_to_the_next_standby_until_one_completes_it() -> anyhow::Result
 
 #[tokio::test]
 async fn run_whose_hold_has_ended_is_lost_and_wrong_runs_are_refused() -> anyhow::Result<()> {
-    let cluster = alone("sdk-once-lost").await?;
+    let cluster = Cluster::one("sdk-once-lost").await?;
     let client = client(&cluster);
     let report = || client.lease("report").duration(10 * MINUTE);
     let run = report().once(due(1)).await?.context("the run is done")?;
@@ -80,11 +77,10 @@ async fn run_whose_hold_has_ended_is_lost_and_wrong_runs_are_refused() -> anyhow
 
 #[tokio::test]
 async fn error_panic_and_completion_each_leave_their_result() -> anyhow::Result<()> {
-    let cluster = alone("sdk-once-results").await?;
+    let cluster = Cluster::one("sdk-once-results").await?;
     let client = client(&cluster);
-    let take = async || {
-        soon("the run", client.lease("report").duration(10 * MINUTE).once(due(1))).await??.context("the run is done")
-    };
+    let take =
+        async || soon(client.lease("report").duration(10 * MINUTE).once(due(1))).await??.context("the run is done");
     let run = take().await?;
     run.set_result(HoldResult::of(&"secret".parse::<u8>()));
     run.release().await?;

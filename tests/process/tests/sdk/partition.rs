@@ -9,7 +9,7 @@ use tenure_tests::{
     clock,
     clock::Rng,
     proxy::Proxy,
-    replica::HANG_TIMEOUT,
+    wait::soon,
 };
 
 const LEASE: Duration = Duration::from_millis(600);
@@ -30,13 +30,13 @@ async fn leads(candidates: &[ProxiedCandidate], besides: Option<usize>, since: u
     let others = candidates.iter().enumerate().filter(|(at, _)| Some(*at) != besides);
     let leading =
         others.map(|(at, candidate)| Box::pin(async move { candidate.candidate.leads_after(since).await.map(|_| at) }));
-    Ok(tokio::time::timeout(HANG_TIMEOUT, futures::future::select_ok(leading)).await??.0)
+    Ok(soon(futures::future::select_ok(leading)).await??.0)
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn elected_leader_that_is_cut_off_stops_before_the_next_one_starts() -> anyhow::Result<()> {
     let mut rng = Rng::seeded("sdk-partition");
-    let cluster = Cluster::start("sdk-partition", Settings { min_duration: "500ms", ..Settings::default() }).await?;
+    let cluster = Cluster::start("sdk-partition", Settings { min_duration: "500ms", ..Settings::failovers() }).await?;
     let mut candidates = Vec::new();
     let files: Vec<PathBuf> = (0..CANDIDATES).map(|at| cluster.dir().join(format!("believed-{at}"))).collect();
     for file in &files {

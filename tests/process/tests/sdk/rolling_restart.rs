@@ -10,7 +10,10 @@ use std::{
 
 use anyhow::{Context as _, bail, ensure};
 use tenure_client::{Acquired, Client, Heartbeat, HeartbeatStatus, LeaderWatch, Leadership};
-use tenure_tests::{Cluster, clock, replica::HANG_TIMEOUT, v1};
+use tenure_tests::{
+    Cluster, clock, v1,
+    wait::{HANG_TIMEOUT, soon},
+};
 use tokio::task::{JoinHandle, JoinSet};
 
 const NODES: usize = 200;
@@ -74,7 +77,7 @@ struct Election {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn rolling_restart_loses_no_lease_changes_no_hands_and_fails_no_call() -> anyhow::Result<()> {
-    let mut cluster = Cluster::three("sdk-roll").await?;
+    let mut cluster = Cluster::failovers("sdk-roll").await?;
     let endpoints: Vec<String> = cluster.replicas.iter().map(|replica| replica.client.addr()).collect();
     let mut beating = JoinSet::new();
     for at in 0..NODES {
@@ -98,7 +101,7 @@ async fn rolling_restart_loses_no_lease_changes_no_hands_and_fails_no_call() -> 
             Ok(client(&endpoints)?.election(format!("election-{at}")).namespace("elections").duration(LEASE).build()?)
         };
         let (first, second) = (candidate()?, candidate()?);
-        let leadership = tokio::time::timeout(HANG_TIMEOUT, first.campaign()).await??;
+        let leadership = soon(first.campaign()).await??;
         let mut observation = second.observe().await?;
         let leader = observation.next().await?;
         ensure!(leader.is_some_and(|leader| leader.token == leadership.token()));
@@ -125,7 +128,7 @@ async fn rolling_restart_loses_no_lease_changes_no_hands_and_fails_no_call() -> 
 
     stop.store(true, Ordering::Relaxed);
     for caller in callers {
-        tokio::time::timeout(HANG_TIMEOUT, caller).await??.context("a call that may be sent again failed")?;
+        soon(caller).await??.context("a call that may be sent again failed")?;
     }
     println!("{} calls", made.load(Ordering::Relaxed));
     for (node, before) in nodes.iter_mut().zip(before) {
@@ -143,7 +146,7 @@ async fn rolling_restart_loses_no_lease_changes_no_hands_and_fails_no_call() -> 
     let mut ended = client(&endpoints)?.watch().all_namespaces(true).after_revision(start).await?;
     let last = cluster.api().status().await?.header.context("a header")?.revision;
     while ended.revision() < last {
-        for event in tokio::time::timeout(HANG_TIMEOUT, ended.next()).await?? {
+        for event in soon(ended.next()).await?? {
             let lease = &event.lease;
             let expected = ["calls", "tenure-system"].contains(&lease.namespace.as_str());
             ensure!(expected, "{}/{} changed: {event:?}", lease.namespace, lease.name);
@@ -153,7 +156,7 @@ async fn rolling_restart_loses_no_lease_changes_no_hands_and_fails_no_call() -> 
     for election in elections {
         election.watching.abort();
         election.leadership.resign().await?;
-        let next = tokio::time::timeout(HANG_TIMEOUT, election.waiting).await???;
+        let next = soon(election.waiting).await???;
         ensure!(next.is_leader() && next.token() > election.leadership.token());
     }
     cluster.passed()

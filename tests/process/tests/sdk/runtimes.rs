@@ -3,17 +3,17 @@
 use std::time::Duration;
 
 use anyhow::ensure;
-use tenure_tests::{Cluster, Settings};
+use tenure_tests::{Cluster, wait::soon};
 use tokio::runtime::{Builder, Runtime};
 
-use crate::leases::{client, soon};
+use crate::leases::client;
 
 fn runtime() -> std::io::Result<Runtime> {
     Builder::new_current_thread().enable_all().build()
 }
 
 fn alone(runtime: &Runtime, test: &str) -> anyhow::Result<Cluster> {
-    runtime.block_on(Cluster::start(test, Settings { replicas: 1, ..Settings::default() }))
+    runtime.block_on(Cluster::one(test))
 }
 
 #[test]
@@ -38,7 +38,7 @@ fn lease_is_renewed_until_the_last_runtime_has_ended() -> anyhow::Result<()> {
     drop(first);
     for lease in &leases {
         let deadline = lease.deadline();
-        second.block_on(soon("a renewal", async {
+        second.block_on(soon(async {
             while lease.is_held() && lease.deadline() == deadline {
                 tokio::time::sleep(Duration::from_millis(10)).await;
             }

@@ -4,11 +4,11 @@ use std::{collections::BTreeSet, time::Duration};
 
 use anyhow::{Context as _, ensure};
 use tenure_client::{Client, EndReason, Error, HoldInfo, Lease, LeaseBuilder, LeaseState, ShardGroup};
-use tenure_tests::{Cluster, proxy::Proxy};
+use tenure_tests::{Cluster, proxy::Proxy, wait::soon};
 
 use crate::{
-    leases::{client, soon},
-    sharing::{MINUTE, alone, until},
+    leases::client,
+    sharing::{MINUTE, until},
 };
 
 /// Returns a worker whose shards outlast any test, and that hears of a yield soon.
@@ -19,7 +19,7 @@ fn worker(client: &Client, holder: &str) -> LeaseBuilder {
 async fn take(group: &mut ShardGroup, count: usize) -> anyhow::Result<Vec<Lease>> {
     let mut shards = Vec::new();
     while shards.len() < count {
-        shards.push(soon("a shard", group.next()).await??.context("the group has ended")?);
+        shards.push(soon(group.next()).await??.context("the group has ended")?);
     }
     Ok(shards)
 }
@@ -38,7 +38,7 @@ pub(crate) fn refused_field<T: std::fmt::Debug>(result: Result<T, Error>) -> Str
 
 #[tokio::test]
 async fn shard_moves_only_when_it_is_released_and_a_worker_that_leaves_drains() -> anyhow::Result<()> {
-    let cluster = alone("sdk-shards-move").await?;
+    let cluster = Cluster::one("sdk-shards-move").await?;
     let client = client(&cluster);
     let mut first = worker(&client, "first").shard_group(2).await?;
     let shards = take(&mut first, 2).await?;
@@ -46,7 +46,7 @@ async fn shard_moves_only_when_it_is_released_and_a_worker_that_leaves_drains() 
 
     let mut second = worker(&client, "second").shard_group(2).await?;
     let yields = futures::future::select_all(shards.iter().map(|shard| Box::pin(shard.yield_requested())));
-    let at = soon("a yield", yields).await?.1;
+    let at = soon(yields).await?.1;
     let (moving, staying) = (&shards[at], &shards[1 - at]);
     let lease = client.get("mail").await?;
     ensure!((lease.shards, lease.subleases, lease.waiters) == (2, 2, 2), "{lease:?}");
@@ -71,7 +71,7 @@ async fn shard_moves_only_when_it_is_released_and_a_worker_that_leaves_drains() 
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn shards_that_the_program_has_not_taken_are_claimed_and_handed_over() -> anyhow::Result<()> {
-    let cluster = alone("sdk-shards-untaken").await?;
+    let cluster = Cluster::one("sdk-shards-untaken").await?;
     let client = client(&cluster);
     // More than one offer can hold.
     let mut idle = worker(&client, "idle").shard_group(300).await?;
@@ -82,14 +82,14 @@ async fn shards_that_the_program_has_not_taken_are_claimed_and_handed_over() -> 
     ensure!(taken[0].is_held() && numbers(&taken).is_disjoint(&numbers(&shards)));
     drop(idle);
     shards.extend(take(&mut busy, 149).await?);
-    soon("a yield", taken[0].yield_requested()).await?;
+    soon(taken[0].yield_requested()).await?;
     ensure!(numbers(&shards).len() == 299 && numbers(&taken).is_disjoint(&numbers(&shards)) && taken[0].is_held());
     cluster.passed()
 }
 
 #[tokio::test]
 async fn restart_with_reclaim_gets_the_shards_back_and_a_twin_fails_the_group() -> anyhow::Result<()> {
-    let cluster = alone("sdk-shards-restart").await?;
+    let cluster = Cluster::one("sdk-shards-restart").await?;
     let client = client(&cluster);
     let mut before = worker(&client, "w").shard_group(3).await?;
     let kept = take(&mut before, 2).await?;
@@ -102,16 +102,16 @@ async fn restart_with_reclaim_gets_the_shards_back_and_a_twin_fails_the_group() 
     ensure!(numbers(&shards).len() == 3 && shards[0].token() > kept[1].token());
 
     let _twin = worker(&client, "w").shard_group(3).await?;
-    let error = soon("the failure", after.next()).await?.err().context("the group goes on")?;
+    let error = soon(after.next()).await?.err().context("the group goes on")?;
     ensure!(error.reason() == Some("RECLAIMED") && error.to_string().contains("another process"), "{error}");
-    soon("a yield", shards[0].yield_requested()).await?;
+    soon(shards[0].yield_requested()).await?;
     ensure!(after.next().await.is_err() && shards[0].is_held());
     cluster.passed()
 }
 
 #[tokio::test]
 async fn worker_keeps_its_place_and_its_tokens_when_its_replica_the_raft_leader_dies() -> anyhow::Result<()> {
-    let mut cluster = Cluster::three("sdk-shards-failover").await?;
+    let mut cluster = Cluster::failovers("sdk-shards-failover").await?;
     let leader = cluster.raft_leader().await?;
     let address = cluster.replica(leader)?.client.addr();
     let client = (0..1_000)
@@ -133,7 +133,7 @@ async fn worker_keeps_its_place_and_its_tokens_when_its_replica_the_raft_leader_
 
 #[tokio::test]
 async fn worker_that_has_missed_its_claim_joins_again() -> anyhow::Result<()> {
-    let cluster = alone("sdk-shards-unclaimed").await?;
+    let cluster = Cluster::one("sdk-shards-unclaimed").await?;
     let (near, network) = (client(&cluster), Proxy::start(&cluster.replicas[0].client.addr()).await?);
     let far = Client::builder().endpoints([&network.addr]).build()?;
     let mut group = worker(&far, "far").shard_group(1).await?;
@@ -150,7 +150,7 @@ async fn worker_that_has_missed_its_claim_joins_again() -> anyhow::Result<()> {
 
 #[tokio::test]
 async fn wrong_count_and_options_of_a_worker_are_refused_by_name() -> anyhow::Result<()> {
-    let cluster = alone("sdk-shards-refused").await?;
+    let cluster = Cluster::one("sdk-shards-refused").await?;
     let client = client(&cluster);
     let mail = || client.lease("mail");
     for (field, builder, count) in [

@@ -5,20 +5,19 @@ use std::time::Duration;
 use anyhow::{Context as _, bail, ensure};
 use futures::future::try_join_all;
 use tenure_client::{Acquired, Client, Error, EventKind, LeaseAttempt, LeaseBuilder, LeaseInfo, LeaseState, Step};
-use tenure_tests::{Cluster, Settings};
+use tenure_tests::{
+    Cluster,
+    wait::{eventually, soon},
+};
 
-use crate::leases::{client, soon};
+use crate::leases::client;
 
 pub(crate) const MINUTE: Duration = Duration::from_secs(60);
-
-pub(crate) async fn alone(test: &str) -> anyhow::Result<Cluster> {
-    Cluster::start(test, Settings { replicas: 1, ..Settings::default() }).await
-}
 
 /// Returns an attempt that has its place in the queue.
 pub(crate) async fn queued(lease: LeaseBuilder) -> anyhow::Result<LeaseAttempt> {
     let mut attempt = lease.wait_forever().begin()?;
-    match soon("queued", attempt.next()).await?? {
+    match soon(attempt.next()).await?? {
         Step::Queued { .. } => Ok(attempt),
         step => bail!("not queued: {step:?}"),
     }
@@ -26,32 +25,29 @@ pub(crate) async fn queued(lease: LeaseBuilder) -> anyhow::Result<LeaseAttempt> 
 
 pub(crate) async fn granted(attempt: &mut LeaseAttempt) -> anyhow::Result<tenure_client::Lease> {
     loop {
-        if let Step::Held(lease) = soon("granted", attempt.next()).await?? {
+        if let Step::Held(lease) = soon(attempt.next()).await?? {
             return Ok(lease);
         }
     }
 }
 
-/// Waits until a lease is as wanted, by polling.
+/// Waits until a lease is as wanted.
 pub(crate) async fn until(
     client: &Client,
     name: &str,
     wanted: impl Fn(&LeaseInfo) -> bool,
 ) -> anyhow::Result<LeaseInfo> {
-    let polling = async {
-        loop {
-            match client.get(name).include_queue(true).await {
-                Ok(lease) if wanted(&lease) => return lease,
-                _ => tokio::time::sleep(Duration::from_millis(10)).await,
-            }
-        }
-    };
-    soon(name, polling).await
+    eventually(async || {
+        let lease = client.get(name).include_queue(true).await?;
+        ensure!(wanted(&lease), "{lease:?}");
+        Ok(lease)
+    })
+    .await
 }
 
 #[tokio::test]
 async fn semaphore_admits_weights_up_to_its_limit_and_numbers_its_holders() -> anyhow::Result<()> {
-    let cluster = alone("sdk-semaphore").await?;
+    let cluster = Cluster::one("sdk-semaphore").await?;
     let client = client(&cluster);
     let mut watch = client.watch().subleases_of("gpus").await?;
     let gpus = |weight| client.lease("gpus").limit(13).weight(weight).duration(MINUTE);
@@ -67,7 +63,7 @@ async fn semaphore_admits_weights_up_to_its_limit_and_numbers_its_holders() -> a
     ensure!((share.limit, share.weight, listed[0].priority, listed[0].token) == (Some(13), 2, 4, heavy.token()));
     ensure!(client.list().await?.leases.len() == 1, "a plain list leaves subleases out");
     let first = loop {
-        if let Some(event) = soon("event", watch.next()).await??.into_iter().find(|it| it.kind == EventKind::Acquired) {
+        if let Some(event) = soon(watch.next()).await??.into_iter().find(|it| it.kind == EventKind::Acquired) {
             break event.lease;
         }
     };
@@ -88,7 +84,7 @@ async fn semaphore_admits_weights_up_to_its_limit_and_numbers_its_holders() -> a
 
 #[tokio::test]
 async fn writer_waits_for_the_readers_before_it_and_later_readers_wait_for_it() -> anyhow::Result<()> {
-    let cluster = alone("sdk-readers").await?;
+    let cluster = Cluster::one("sdk-readers").await?;
     let client = client(&cluster);
     let schema = || client.lease("schema").duration(MINUTE);
     let readers = try_join_all([schema().shared().acquire(), schema().shared().acquire()]).await?;
@@ -105,7 +101,7 @@ async fn writer_waits_for_the_readers_before_it_and_later_readers_wait_for_it() 
 
 #[tokio::test]
 async fn wrong_options_are_named_and_nothing_is_sent() -> anyhow::Result<()> {
-    let cluster = alone("sdk-wrong-options").await?;
+    let cluster = Cluster::one("sdk-wrong-options").await?;
     let client = client(&cluster);
     let (lease, long) = (|| client.lease("a"), Duration::from_secs(25 * 3600));
     let names = |error: Option<Error>, option: &str| {
@@ -140,7 +136,7 @@ async fn wrong_options_are_named_and_nothing_is_sent() -> anyhow::Result<()> {
 
 #[tokio::test]
 async fn sets_in_opposite_orders_do_not_deadlock() -> anyhow::Result<()> {
-    let cluster = alone("sdk-sets").await?;
+    let cluster = Cluster::one("sdk-sets").await?;
     let client = client(&cluster);
     let work = async |names: [&str; 3]| {
         for _ in 0..10 {
@@ -150,13 +146,13 @@ async fn sets_in_opposite_orders_do_not_deadlock() -> anyhow::Result<()> {
         }
         Ok(())
     };
-    soon("all", try_join_all([work(["a", "b", "c"]), work(["c", "b", "a"]), work(["b", "c", "a"])])).await??;
+    soon(try_join_all([work(["a", "b", "c"]), work(["c", "b", "a"]), work(["b", "c", "a"])])).await??;
     cluster.passed()
 }
 
 #[tokio::test]
 async fn set_that_fails_or_is_dropped_leaves_no_hold_and_no_waiter() -> anyhow::Result<()> {
-    let cluster = alone("sdk-set-fails").await?;
+    let cluster = Cluster::one("sdk-set-fails").await?;
     let client = client(&cluster);
     let lease = |name: &str| client.lease(name).duration(MINUTE);
     let _in_the_way = lease("b").holder("other").acquire().await?;
@@ -165,7 +161,7 @@ async fn set_that_fails_or_is_dropped_leaves_no_hold_and_no_waiter() -> anyhow::
         Ok(())
     };
     let limited = [lease("b").wait_for(MINUTE * 60), lease("a").wait_for(Duration::from_millis(200))];
-    let error = soon("denied", Client::acquire_all(limited)).await?.err().context("b is granted twice")?;
+    let error = soon(Client::acquire_all(limited)).await?.err().context("b is granted twice")?;
     ensure!(matches!(error, Error::Refused(_)) && error.to_string().contains("other holds default/b"), "{error}");
     nothing_is_left().await?;
 
@@ -177,14 +173,14 @@ async fn set_that_fails_or_is_dropped_leaves_no_hold_and_no_waiter() -> anyhow::
         leases = Client::acquire_all([lease("b"), lease("a")]) => bail!("b is granted twice: {leases:?}"),
         waited = until(&client, "b", |lease| lease.waiters == 1) => waited?,
     };
-    soon("settled", client.settled()).await?;
+    soon(client.settled()).await?;
     nothing_is_left().await?;
     cluster.passed()
 }
 
 #[tokio::test]
 async fn set_begins_again_when_a_part_is_revoked_or_asked_to_yield() -> anyhow::Result<()> {
-    let cluster = alone("sdk-set-again").await?;
+    let cluster = Cluster::one("sdk-set-again").await?;
     let client = client(&cluster);
     let lease = |name: &str| client.lease(name).duration(MINUTE).renew_every(Duration::from_millis(50));
     let in_the_way = lease("b").acquire().await?;
@@ -196,7 +192,7 @@ async fn set_begins_again_when_a_part_is_revoked_or_asked_to_yield() -> anyhow::
     let yielded = client.request_yield("a").drain(MINUTE * 60).await?.context("a is held")?;
     let last = held_after(yielded).await?;
     in_the_way.release().await?;
-    let leases = soon("the set", set).await???;
+    let leases = soon(set).await???;
     ensure!(leases[1].token() == last.token && leases[0].token() > last.token && leases[1].yield_in().is_none());
     cluster.passed()
 }

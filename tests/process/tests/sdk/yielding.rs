@@ -6,9 +6,10 @@ use anyhow::{Context as _, ensure};
 use tenure_client::{Cancellation, Client, EndReason, Error, HeartbeatStatus, LeaseBuilder, LostReason, RunOutcome};
 
 use crate::{
-    leases::{client, soon},
-    sharing::{MINUTE, alone, granted, queued, until},
+    leases::client,
+    sharing::{MINUTE, granted, queued, until},
 };
+use tenure_tests::{Cluster, wait::soon};
 
 const OFTEN: Duration = Duration::from_millis(50);
 
@@ -19,13 +20,13 @@ fn db(client: &Client, holder: &str) -> LeaseBuilder {
 
 #[tokio::test]
 async fn holder_that_has_agreed_yields_to_a_higher_priority() -> anyhow::Result<()> {
-    let cluster = alone("sdk-priority").await?;
+    let cluster = Cluster::one("sdk-priority").await?;
     let client = client(&cluster);
     let low = db(&client, "low").priority(-1).drain(MINUTE).acquire().await?;
     let _patient = queued(db(&client, "patient")).await?;
     ensure!(low.yield_in().is_none());
     let mut high = queued(db(&client, "high").priority(10).preempt_after(Duration::ZERO)).await?;
-    soon("yield", low.yield_requested()).await?;
+    soon(low.yield_requested()).await?;
     ensure!(low.is_held() && low.yield_in().is_some_and(|left| !left.is_zero() && left <= MINUTE));
     let info = client.get("db").await?;
     ensure!(info.priority == -1 && info.yield_in.is_some(), "{info:?}");
@@ -36,7 +37,7 @@ async fn holder_that_has_agreed_yields_to_a_higher_priority() -> anyhow::Result<
 
 #[tokio::test]
 async fn preempted_lease_is_lost_and_lasts_until_the_program_releases_it() -> anyhow::Result<()> {
-    let cluster = alone("sdk-preempted").await?;
+    let cluster = Cluster::one("sdk-preempted").await?;
     let client = client(&cluster);
     let first = db(&client, "first").acquire().await?;
     let _passed_over = queued(db(&client, "second").priority(5)).await?;
@@ -45,10 +46,10 @@ async fn preempted_lease_is_lost_and_lasts_until_the_program_releases_it() -> an
     ensure!(error.reason() == Some("NO_SUCH_WAITER") && client.get("db").await?.yield_in.is_none(), "{error}");
 
     ensure!(client.request_yield("db").drain(Duration::ZERO).successor("third").await? == Some(first.token()));
-    let reason = soon("lost", first.lost()).await?;
+    let reason = soon(first.lost()).await?;
     ensure!(matches!(reason, LostReason::Ended { reason: EndReason::Preempted }), "{reason}");
     ensure!(!first.is_held() && first.remaining() > MINUTE, "the work has the time until the deadline to stop");
-    soon("settled", client.settled()).await?;
+    soon(client.settled()).await?;
     let info = client.get("db").include_queue(true).await?;
     ensure!(info.holder == "first" && info.queue[0].holder == "third" && info.queue[0].successor, "{info:?}");
     first.release().await?;
@@ -61,7 +62,7 @@ async fn preempted_lease_is_lost_and_lasts_until_the_program_releases_it() -> an
 
 #[tokio::test]
 async fn release_names_its_successor_and_is_made_without_it() -> anyhow::Result<()> {
-    let cluster = alone("sdk-successor").await?;
+    let cluster = Cluster::one("sdk-successor").await?;
     let client = client(&cluster);
     let first = db(&client, "first").acquire().await?;
     let (mut second, mut third) = (queued(db(&client, "second")).await?, queued(db(&client, "third")).await?);
@@ -75,7 +76,7 @@ async fn release_names_its_successor_and_is_made_without_it() -> anyhow::Result<
 
 #[tokio::test]
 async fn election_with_callbacks_stops_its_work_and_resigns() -> anyhow::Result<()> {
-    let cluster = alone("sdk-election-yields").await?;
+    let cluster = Cluster::one("sdk-election-yields").await?;
     let client = client(&cluster);
     let candidate = |holder: &str| client.election("db").holder(holder).duration(10 * MINUTE).retry_period(OFTEN);
     for drain in [MINUTE, Duration::ZERO] {
@@ -91,7 +92,7 @@ async fn election_with_callbacks_stops_its_work_and_resigns() -> anyhow::Result<
             anyhow::Ok(candidate("high").priority(1).preempt_after(Duration::ZERO).campaign().await?)
         };
         let both = async { tokio::join!(low.run(std::future::pending(), work, || {}, |_| {}), high) };
-        let (outcome, high) = soon("handed over", both).await?;
+        let (outcome, high) = soon(both).await?;
         match outcome? {
             // Even without a drain time, a renewal in the same instant as the yield succeeds, and tells of it.
             RunOutcome::Lost(LostReason::Yielded) => {}
@@ -106,12 +107,12 @@ async fn election_with_callbacks_stops_its_work_and_resigns() -> anyhow::Result<
 
 #[tokio::test]
 async fn heartbeat_comes_back_after_a_preemption() -> anyhow::Result<()> {
-    let cluster = alone("sdk-heartbeat-yields").await?;
+    let cluster = Cluster::one("sdk-heartbeat-yields").await?;
     let client = client(&cluster);
     let mut heartbeat = client.heartbeat("node").namespace("default").duration(Duration::from_secs(2)).start()?;
     until(&client, "node", |lease| lease.holder == "node").await?;
     let asked = client.request_yield("node").drain(Duration::ZERO).await?.context("it is held")?;
-    while !matches!(soon("status", heartbeat.changed()).await?, HeartbeatStatus::Beating { token } if token > asked) {}
+    while !matches!(soon(heartbeat.changed()).await?, HeartbeatStatus::Beating { token } if token > asked) {}
     let holds = client.history("node").await?.holds;
     ensure!(holds.iter().any(|it| it.token == asked && it.end_reason == Some(EndReason::Preempted)), "{holds:?}");
     cluster.passed()

@@ -14,8 +14,8 @@ use tenure_tests::{
     Api, Cluster, Settings,
     clock::{self, Rng},
     disk::{Mount, fill},
-    replica::HANG_TIMEOUT,
     skip, v1,
+    wait::{answered, eventually},
 };
 use tokio::task::JoinSet;
 
@@ -91,7 +91,7 @@ async fn full_disk_stops_its_replica_and_loses_nothing() -> anyhow::Result<()> {
         }
     };
     let data_dirs: Vec<PathBuf> = mounts.iter().map(|mount| mount.path.join("data")).collect();
-    let settings = Settings { data_dirs, snapshot_log_bytes: "4MiB", ..Settings::default() };
+    let settings = Settings { data_dirs, snapshot_log_bytes: "4MiB", ..Settings::failovers() };
     let mut cluster = Cluster::start("full-disk", settings).await?;
 
     // Only the disk of the raft leader is full, and the others go on.
@@ -102,20 +102,15 @@ async fn full_disk_stops_its_replica_and_loses_nothing() -> anyhow::Result<()> {
     let writers = Writers::spawn(&others, &mut rng);
     let ballast = fill(&mounts[at].path)?;
     let begun = clock::now();
-    while !cluster.replicas[at].log_text()?.to_lowercase().contains("no space") {
-        ensure!(clock::since(begun) < HANG_TIMEOUT, "replica {full} does not say that its disk is full");
-        tokio::time::sleep(Duration::from_millis(50)).await;
-    }
-    let mut again = 0;
-    while again < 20 {
-        let put = v1::PutRequest { namespace: "full".into(), name: "others".into(), ..Default::default() };
-        match tokio::time::timeout(Duration::from_secs(1), others[again % 2].lease.clone().put(put)).await {
-            Ok(Ok(_)) => again += 1,
-            other => {
-                ensure!(clock::since(begun) < HANG_TIMEOUT, "the others do not go on: {other:?}");
-                tokio::time::sleep(Duration::from_millis(20)).await;
-            }
-        }
+    eventually(async || {
+        let log = cluster.replicas[at].log_text()?.to_lowercase();
+        ensure!(log.contains("no space"), "replica {full} does not say that its disk is full");
+        Ok(())
+    })
+    .await?;
+    let put = v1::PutRequest { namespace: "full".into(), name: "others".into(), ..Default::default() };
+    for other in others.iter().cycle().take(20) {
+        answered(|| async { other.lease.clone().put(put.clone()).await }).await.context("the others do not go on")?;
     }
     println!("the others went on {:?} after the disk was full", clock::since(begun));
     let acknowledged = writers.finish().await;

@@ -12,8 +12,8 @@ use super::super::{
 use crate::{
     Api, clock,
     faketime::{Faketime, Jumps},
-    replica::HANG_TIMEOUT,
     v1,
+    wait::HANG_TIMEOUT,
 };
 
 pub(super) const ALL: &[Scenario] = &[

@@ -4,7 +4,6 @@ use std::{
     fs::{self, File},
     io::{Seek as _, SeekFrom, Write as _},
     path::PathBuf,
-    time::Duration,
 };
 
 use anyhow::{Context as _, ensure};
@@ -14,7 +13,7 @@ use super::{
     super::{Disks, Need, Scenario, ScenarioContext, process_faults::InjectedSyscalls},
     operations::replace,
 };
-use crate::{clock, disk::fill, replica::HANG_TIMEOUT};
+use crate::{clock, disk::fill};
 
 pub(super) const ALL: &[Scenario] = &[
     Scenario {
@@ -99,11 +98,13 @@ async fn disk_full(context: &mut ScenarioContext) -> anyhow::Result<()> {
         for id in &struck {
             ballast.push(fill(&context.mounts[usize::try_from(id - 1)?].path)?);
         }
-        let begun = clock::now();
-        while context.cluster.replica(leader)?.log_text()?.to_lowercase().matches("no space").count() == before {
-            ensure!(clock::since(begun) < HANG_TIMEOUT, "replica {leader} does not say that its disk is full");
-            context.pass(Duration::from_millis(50)).await?;
-        }
+        context
+            .until(async |context| {
+                let times = context.cluster.replica(leader)?.log_text()?.to_lowercase().matches("no space").count();
+                ensure!(times > before, "replica {leader} does not say that its disk is full");
+                Ok(())
+            })
+            .await?;
         if struck.len() == 1 {
             context.served_after(clock::now()).await?;
         }

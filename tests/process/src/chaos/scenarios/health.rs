@@ -8,7 +8,7 @@ use std::{fs, time::Duration};
 use anyhow::{Context as _, ensure};
 
 use super::super::{Disks, Need, Scenario, ScenarioContext, scenario_context::host};
-use crate::{clock, disk::fill, replica::HANG_TIMEOUT, slow_disk};
+use crate::{clock, disk::fill, slow_disk, wait::Fatal};
 
 pub(super) const ALL: &[Scenario] = &[Scenario {
     name: "health",
@@ -95,11 +95,12 @@ async fn is_healthy(context: &mut ScenarioContext, asked: u64) -> anyhow::Result
 }
 
 async fn until_healthy(context: &mut ScenarioContext) -> anyhow::Result<()> {
-    let begun = clock::now();
-    while !is_healthy(context, 1).await? {
-        ensure!(clock::since(begun) < HANG_TIMEOUT, "not healthy: {:?}", context.cluster.api().problems().await);
-        context.restart_what_ended().await?;
-        context.pass(Duration::from_millis(100)).await?;
-    }
-    Ok(())
+    context
+        .until(async |context| {
+            context.restart_what_ended().await.context(Fatal)?;
+            let is_healthy = is_healthy(context, 1).await.context(Fatal)?;
+            ensure!(is_healthy, "not healthy: {:?}", context.cluster.api().problems().await);
+            Ok(())
+        })
+        .await
 }

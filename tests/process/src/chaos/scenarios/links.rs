@@ -7,7 +7,12 @@ use anyhow::ensure;
 use tenure_checker::history::HistoryEvent;
 
 use super::super::{Need, Scenario, ScenarioContext, scenario_context::host, user::Extra};
-use crate::{api::may_retry, clock, proxy::Proxy, replica::HANG_TIMEOUT, v1};
+use crate::{
+    clock,
+    proxy::Proxy,
+    v1,
+    wait::{HANG_TIMEOUT, answered},
+};
 
 const NEEDS: &[Need] = &[Need::Hosts];
 
@@ -142,7 +147,6 @@ async fn retries(context: &mut ScenarioContext) -> anyhow::Result<()> {
 
 /// Makes the log grow by `count` large changes, sent through one replica.
 async fn ballast(context: &ScenarioContext, through: u64, count: u64) -> anyhow::Result<()> {
-    let begun = clock::now();
     let api = &context.cluster.replicas[usize::try_from(through - 1)?].api;
     for number in 0..count {
         let annotations = [("weight".to_owned(), format!("{number:0>8000}"))].into();
@@ -152,10 +156,7 @@ async fn ballast(context: &ScenarioContext, through: u64, count: u64) -> anyhow:
             annotations,
             ..v1::PutRequest::default()
         };
-        while let Err(status) = api.lease.clone().put(put.clone()).await {
-            ensure!(may_retry(&status) && clock::since(begun) < HANG_TIMEOUT, "{status}");
-            tokio::time::sleep(Duration::from_millis(20)).await;
-        }
+        answered(|| async { api.lease.clone().put(put.clone()).await }).await?;
     }
     Ok(())
 }
@@ -192,11 +193,12 @@ async fn slow_follower_snapshot(context: &mut ScenarioContext) -> anyhow::Result
         ballast(context, leader, 60).await?;
         context.pass_some(200, 1_000).await?;
         context.net()?.mend(&host(slow))?;
-        let mended = clock::now();
-        while received(context)? == before {
-            ensure!(clock::since(mended) < HANG_TIMEOUT, "replica {slow} was not sent a snapshot");
-            context.pass(Duration::from_millis(50)).await?;
-        }
+        context
+            .until(async |context| {
+                ensure!(received(context)? > before, "replica {slow} was not sent a snapshot");
+                Ok(())
+            })
+            .await?;
         context.history.record(HistoryEvent::Note { node: slow.to_string(), text: RECEIVED.into() });
         context.history.healed(fault);
         context.pass_some(300, 1_000).await?;

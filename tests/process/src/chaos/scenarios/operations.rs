@@ -9,8 +9,9 @@ use super::super::{Need, Scenario, ScenarioContext, scenario_context::host};
 use crate::{
     api::may_retry,
     clock,
-    replica::{HANG_TIMEOUT, Replica},
+    replica::Replica,
     v1::{AddMemberRequest, RemoveMemberRequest},
+    wait::{HANG_TIMEOUT, soon},
 };
 
 const NEEDS: &[Need] = &[Need::Hosts];
@@ -78,7 +79,7 @@ async fn repeat_until_done<T>(
         if !context.cluster.replicas[at].running() {
             continue;
         }
-        match tokio::time::timeout(HANG_TIMEOUT, ask(&mut context.cluster.replicas[at])).await {
+        match soon(ask(&mut context.cluster.replicas[at])).await {
             Ok(Ok(done)) => return Ok(done),
             Ok(Err(status)) if !may_retry(&status) => anyhow::bail!("{what}: {status}"),
             other => ensure!(
@@ -238,8 +239,7 @@ async fn config_mismatch(context: &mut ScenarioContext) -> anyhow::Result<()> {
         other.spawn()?;
         other.ready().await?;
         let request = AddMemberRequest { node_id: 8, peer_address: other.peer_addr(), learner_only: false };
-        let added =
-            tokio::time::timeout(HANG_TIMEOUT, context.cluster.api().cluster.clone().add_member(request)).await?;
+        let added = soon(context.cluster.api().cluster.clone().add_member(request)).await?;
         ensure!(added.is_err(), "a member of another cluster was added: {added:?}");
         other.kill()?;
         context.history.healed(fault);

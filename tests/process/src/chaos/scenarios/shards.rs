@@ -1,7 +1,5 @@
 //! Three `tenure shards` divide a group, while they and the raft leader are killed and restarted.
 
-use std::time::Duration;
-
 use anyhow::{Context as _, ensure};
 use rustix::process::Signal;
 
@@ -9,7 +7,7 @@ use super::super::{
     Need, Scenario, ScenarioContext,
     fleet::{Fleet, Shift, is_balanced, shard_violations},
 };
-use crate::{clock, replica::HANG_TIMEOUT};
+use crate::{clock, wait::Fatal};
 
 pub(super) const ALL: &[Scenario] = &[Scenario {
     name: "shards",
@@ -68,12 +66,12 @@ impl Group<'_> {
 
     /// Lets all work until `holds` is true. Fails with `otherwise` if it does not become so.
     async fn until(&mut self, otherwise: &str, holds: impl Fn(&[Shift]) -> bool) -> anyhow::Result<()> {
-        let begun = clock::now();
-        while !holds(&self.fleet.shifts()?) {
-            ensure!(clock::since(begun) < HANG_TIMEOUT, "{otherwise}");
-            self.context.pass(Duration::from_millis(50)).await?;
-        }
-        Ok(())
+        self.context
+            .until(async |_| {
+                ensure!(holds(&self.fleet.shifts().context(Fatal)?), "{otherwise}");
+                Ok(())
+            })
+            .await
     }
 
     async fn balanced(&mut self) -> anyhow::Result<()> {

@@ -8,7 +8,10 @@ use super::super::{
     Need, Scenario, ScenarioContext,
     workers::{self, Habit, Orders, Role, Work, Worker, works_of},
 };
-use crate::{clock, replica::HANG_TIMEOUT};
+use crate::{
+    clock,
+    wait::{Fatal, HANG_TIMEOUT},
+};
 
 pub(super) const ALL: &[Scenario] = &[Scenario {
     name: "sharing",
@@ -110,15 +113,13 @@ impl<'a> Crew<'a> {
 
     /// Lets all work until `holds` is true. Fails with `otherwise` if it does not become so.
     async fn until(&mut self, otherwise: &str, holds: impl Fn(&[Worker]) -> bool) -> anyhow::Result<()> {
-        let begun = clock::now();
-        loop {
-            self.workers.iter_mut().try_for_each(Worker::read)?;
-            if holds(&self.workers) {
-                return Ok(());
-            }
-            ensure!(clock::since(begun) < HANG_TIMEOUT, "{otherwise}");
-            self.context.pass(Duration::from_millis(50)).await?;
-        }
+        self.context
+            .until(async |_| {
+                self.workers.iter_mut().try_for_each(Worker::read).context(Fatal)?;
+                ensure!(holds(&self.workers), "{otherwise}");
+                Ok(())
+            })
+            .await
     }
 
     /// Waits until a candidate works, and new holds of both other leases have begun.

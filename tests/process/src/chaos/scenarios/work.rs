@@ -10,7 +10,7 @@ use tokio::task::JoinSet;
 use tonic::Code;
 
 use super::super::{Scenario, ScenarioContext, user::Extra};
-use crate::{Api, History, api, clock, replica::HANG_TIMEOUT, v1, watcher::Watcher};
+use crate::{Api, History, api, clock, v1, wait::HANG_TIMEOUT, watcher::Watcher};
 
 pub(super) const ALL: &[Scenario] = &[
     Scenario {

@@ -12,7 +12,7 @@ use super::PLACEHOLDER;
 
 /// Starts three replicas, and returns a client of the Kubernetes API of a follower.
 async fn at_follower(test: &str) -> anyhow::Result<(Cluster, KubeApi)> {
-    let mut cluster = Cluster::three(test).await?;
+    let mut cluster = Cluster::calm(test).await?;
     let follower = cluster.raft_leader().await? % 3 + 1;
     let kube = KubeApi::new(&cluster.replica(follower)?.kube.addr());
     Ok((cluster, kube))

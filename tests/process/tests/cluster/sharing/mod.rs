@@ -12,8 +12,8 @@ mod yields;
 use anyhow::{Context as _, ensure};
 use tenure_tests::{
     Api, Cluster, Settings,
-    replica::HANG_TIMEOUT,
     v1::{self, acquire_response::Result as Answer},
+    wait::soon,
 };
 use tonic::Streaming;
 
@@ -22,12 +22,12 @@ const PLACEHOLDER: &str = "tenure.dev/shared";
 
 /// Returns the settings of one replica that writes nothing by itself.
 fn quiet() -> Settings {
-    Settings { replicas: 1, top: "server_identity = false", ..Settings::default() }
+    Settings { top: "server_identity = false", ..Settings::one() }
 }
 
 /// Starts three replicas, and returns a client of a follower.
 async fn at_follower(test: &str) -> anyhow::Result<(Cluster, Api)> {
-    let cluster = Cluster::three(test).await?;
+    let cluster = Cluster::calm(test).await?;
     let follower = cluster.followers_first().await?.swap_remove(0);
     Ok((cluster, follower))
 }
@@ -63,7 +63,7 @@ impl Watch {
             }
             anyhow::Ok(())
         };
-        let read = tokio::time::timeout(HANG_TIMEOUT, reading).await;
+        let read = soon(reading).await;
         read.with_context(|| format!("fewer than {count} events: {:?}", self.1))??;
         Ok(self.1.drain(..count).collect())
     }

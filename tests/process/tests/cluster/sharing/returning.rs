@@ -5,7 +5,7 @@ use tenure_tests::{Cluster, Waiter, api::whole, v1};
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn waiter_that_comes_back_is_attached_and_granted() -> anyhow::Result<()> {
-    let cluster = Cluster::three("returning").await?;
+    let cluster = Cluster::calm("returning").await?;
     let apis = cluster.followers_first().await?;
     for round in 0..12 {
         let (name, here, elsewhere) = (format!("job-{round}"), &apis[round % 3], &apis[(round + 1) % 3]);

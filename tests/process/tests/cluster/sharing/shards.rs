@@ -5,10 +5,9 @@ use std::time::Duration;
 use anyhow::{Context as _, ensure};
 use tenure_tests::{
     Api, Cluster, Worker,
-    api::{self, may_retry, refused_as, shared, whole, worker},
-    clock,
-    replica::HANG_TIMEOUT,
+    api::{self, refused_as, shared, whole, worker},
     v1::{self, hold::EndReason, lease::State},
+    wait::{Fatal, answered, eventually},
 };
 use tonic::Code;
 use tonic_types::StatusExt as _;
@@ -25,30 +24,22 @@ async fn holds(api: &Api) -> anyhow::Result<Vec<(String, u64)>> {
 
 /// Waits until a worker is asked to yield this many shards, and returns their numbers.
 async fn asked_to_yield(worker: &Worker, count: usize) -> anyhow::Result<Vec<u32>> {
-    let begun = clock::now();
-    loop {
-        let numbers = worker.yielding().await?;
-        if numbers.len() >= count {
-            return Ok(numbers);
-        }
-        ensure!(clock::since(begun) < HANG_TIMEOUT, "only {numbers:?} are asked to yield");
-        tokio::time::sleep(Duration::from_millis(50)).await;
-    }
+    eventually(async || {
+        let numbers = worker.yielding().await.context(Fatal)?;
+        ensure!(numbers.len() >= count, "only {numbers:?} are asked to yield");
+        Ok(numbers)
+    })
+    .await
 }
 
 /// Waits until a replica has a raft leader again.
 async fn serves(api: &Api) -> anyhow::Result<()> {
-    let begun = clock::now();
-    while let Err(status) = api.get("default", "mail").await {
-        ensure!(may_retry(&status) && clock::since(begun) < HANG_TIMEOUT, "{status}");
-        tokio::time::sleep(Duration::from_millis(50)).await;
-    }
-    Ok(())
+    answered(|| api.get("default", "mail")).await.map(drop)
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn join_and_leave_move_shards_after_their_release_and_a_new_raft_leader_moves_none() -> anyhow::Result<()> {
-    let mut cluster = Cluster::three("shards").await?;
+    let mut cluster = Cluster::failovers("shards").await?;
     let apis = cluster.followers_first().await?;
     let (api, mut first) = (&apis[0], Worker::join(&apis[0], worker("mail", "first", 4)).await?);
     ensure!((&*first.group.holder, first.group.shards) == (PLACEHOLDER, 4), "{:?}", first.group);

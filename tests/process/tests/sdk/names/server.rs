@@ -11,7 +11,7 @@ use std::{
 };
 
 use anyhow::{Context as _, ensure};
-use tenure_tests::{binaries, skip};
+use tenure_tests::{binaries, skip, wait::eventually};
 
 /// The variable that is set for a test that runs in its namespaces.
 const INSIDE: &str = "TENURE_TEST_OWN_NAMES";
@@ -100,8 +100,22 @@ impl NameServer {
     }
 
     /// Tells whether both questions of a lookup, for IPv4 and for IPv6, got an answer.
-    pub(super) fn has_answered(&self, name: &str) -> bool {
-        self.zone().answered.get(name).is_some_and(|questions| *questions >= 2)
+    pub(super) async fn until_answered(&self, name: &str) -> anyhow::Result<()> {
+        eventually(async || {
+            let answered = &self.zone().answered;
+            anyhow::ensure!(answered.get(name).is_some_and(|questions| *questions >= 2), "{name}: {answered:?}");
+            Ok(())
+        })
+        .await
+    }
+
+    /// Waits until a question for the name is left without an answer.
+    pub(super) async fn until_unanswered(&self, name: &str) -> anyhow::Result<()> {
+        eventually(async || {
+            anyhow::ensure!(self.unanswered(name) > 0, "nobody asks for {name}");
+            Ok(())
+        })
+        .await
     }
 
     pub(super) fn unanswered(&self, name: &str) -> usize {
