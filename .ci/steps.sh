@@ -2,27 +2,29 @@
 # shellcheck shell=bash disable=SC2154 # .ci/run sets all, target and logs.
 
 # Each line has the name of a step, its lane, the programs that it needs, and what it checks. The lanes are:
-#   source   needs no build, and runs beside the others from the start
+#   early    needs no build, and ends the run if it fails
+#   source   needs no build, and runs beside the others
 #   first    is the command of the README
 #   build    needs the programs, and the lock of the target folder
 #   wait     mostly waits for real clusters, so these steps run one at a time, and before all others get a core
 #   compute  only computes, and runs beside those that wait. It may hold the lock, so those never call cargo.
+#   alone    measures times of the programs, so nothing runs beside it
 #   last     makes an optimised build of its own, when all other steps are done
 # shellcheck disable=SC2034 # .ci/run reads it.
 STEPS="\
+format      | early   | python3                          | the formatting of Rust, and the size and the circles of the source
+lint        | early   | venv git                         | linters and type checkers on new files of the other languages
 test        | first   |                                  | cargo test: the crates of the product, the checker, and real clusters
-format      | source  | python3                          | the formatting of Rust, and how readable the source is
 protos      | source  | venv                             | the linter of the protos
 packages    | source  |                                  | the crates can be packaged
 licences    | source  |                                  | the licences, bans and sources of dependencies
 advisories  | source  | git                              | no dependency has a known vulnerability
 workflows   | source  |                                  | the hosted workflows are valid, and run every step
-lint        | source  | venv git                         | linters and type checkers on new files of the other languages
+lint-test   | source  | venv git                         | each linter and type checker finds a mistake on purpose
 oldest-rust | source  |                                  | the libraries compile with the oldest Rust that they promise
 macos       | source  | venv                             | the server, the command line and the Rust SDK compile for macOS
 released    | build   | venv javac node                  | everything that a release offers to programs is still there
 old-tests   | build   | venv git javac                   | the SDK tests and examples of each release pass with this build
-tools       | wait    | venv faketime ip mkfs.ext4 ps    | the tests that cargo test ignores, because they take long or need a tool or a privilege
 storage     | wait    | python3 mkfs.ext4 strace         | a few rounds of each layer of the storage campaign
 abuse       | wait    |                                  | a few attacks of careless clients
 bench       | wait    |                                  | tenure-bench reports what it promises
@@ -41,6 +43,7 @@ patroni     | wait    | venv haproxy ip curl             | the suite of Patroni 
 kubernetes  | wait    | venv haproxy ip nft              | a real control plane and real kubelets keep their Leases in Tenure
 chaos       | wait    | venv ip nft javac node           | a few scenarios of faults, on hosts of their own
 operations  | wait    | faketime git openssl promtool    | backups, recoveries, monitoring, and the upgrade from each release
+tools       | wait    | venv faketime ip mkfs.ext4 ps    | the tests that cargo test ignores, because they take long or need a tool or a privilege
 runbook     | wait    | strip                            | the commands of the runbook, in Docker
 install     | wait    | strip                            | the unit, the Debian package and the chart, in Docker
 simulation  | compute |                                  | whole clusters in simulated time: known seeds and new ones
@@ -48,6 +51,7 @@ bugs        | compute |                                  | every mistake on purp
 model       | compute |                                  | every state of the protocol, within bounds
 fuzz        | compute |                                  | every corpus of the fuzzer, and mutations of it
 clippy      | compute |                                  | the linter of Rust, and the documentation of the crates
+timed       | alone   |                                  | the process tests whose subject is time
 readme      | last    | python3                          | the first command of the README, built as users build it
 image       | last    |                                  | the Dockerfile compiles, and its programs work"
 
@@ -86,7 +90,7 @@ preparations() {
         if is_chosen compose || is_chosen tutorial || is_chosen runbook || is_chosen install; then echo base-image; fi
         if is_chosen kube || is_chosen chaos || is_chosen install; then echo kube-clients; fi
     else
-        if is_chosen operations; then echo releases; fi
+        if is_chosen operations || is_chosen tools; then echo releases; fi
         if is_chosen runbook || is_chosen install; then echo debs; fi
     fi
 }
@@ -119,6 +123,7 @@ from_conda_forge() {
     PATH=$prefix/bin:$PATH
 }
 
+step_test_build() { timeout 3000 cargo test --locked --no-run; }
 step_test() { timeout 3000 cargo test --locked --no-fail-fast; }
 
 step_format() {
@@ -161,10 +166,8 @@ step_workflows() {
     fi
 }
 
-step_lint() {
-    .ci/lint
-    .ci/lint-test
-}
+step_lint() { .ci/lint; }
+step_lint_test() { .ci/lint-test; }
 
 # Another compiler compiles everything anew, so this checks only the crates that other programs depend on.
 step_oldest_rust() {
@@ -199,7 +202,13 @@ step_old_tests() { timeout 900 tests/released/tests.sh; }
 
 step_tools() {
     local name outcome=0
-    for name in cli cluster sdk; do built "$name" --ignored || outcome=1; done
+    for name in cli cluster sdk; do built "$name" --ignored --skip ::timed_ || outcome=1; done
+    return "$outcome"
+}
+
+step_timed() {
+    local name outcome=0
+    for name in cli operations; do built "$name" --ignored --test-threads 1 ::timed_ || outcome=1; done
     return "$outcome"
 }
 
@@ -252,7 +261,7 @@ step_kubernetes() {
 
 step_simulation() {
     built smoke
-    timeout 3000 "$target/debug/tenure-sim" --seeds 2000..2050 --jobs "$(nproc)"
+    timeout 3000 "$target/debug/tenure-sim" --seeds "$TENURE_TEST_SEED..$((TENURE_TEST_SEED + 50))" --jobs "$(nproc)"
 }
 
 step_bugs() { timeout 3000 "$target/debug/tenure-sim" --bugs --known tests/sim/bugs.txt --jobs "$(nproc)"; }

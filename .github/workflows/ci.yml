@@ -33,8 +33,8 @@ jobs:
       matrix:
         include:
           - steps: test readme
-          - steps: format protos packages licences lint workflows oldest-rust macos clippy
-          - steps: released old-tests operations
+          - steps: format protos packages licences lint lint-test workflows oldest-rust macos clippy
+          - steps: released old-tests operations timed
           - steps: sdk-python sdk-go sdk-js sdk-java sdks web site fuzz
           - steps: tools storage abuse bench simulation bugs model
           - steps: kube kubernetes chaos
