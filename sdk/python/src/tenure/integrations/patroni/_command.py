@@ -5,6 +5,7 @@ from __future__ import annotations
 import argparse
 import sys
 from pathlib import Path
+from typing import Any, cast
 
 from ... import Misuse
 from ._section import client_of
@@ -32,7 +33,7 @@ def validate(file: str) -> None:
 
     if "tenure" not in validator.available_dcs:
         sys.exit("error: Patroni does not know Tenure; run tenure-patroni register")
-    for key, case in validator.schema.validator.items():
+    for key, case in cast("dict[Any, Any]", validator.schema.validator).items():
         if isinstance(key, validator.Or) and "tenure" in key.args:
             case._schema["tenure"] = dict
     validator.populate_validate_params(ignore_listen_port=True)

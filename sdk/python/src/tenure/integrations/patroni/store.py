@@ -25,7 +25,7 @@ _log = logging.getLogger("patroni.dcs.tenure")
 _LEADER_RETENTION = f"{30 * 24 * 3600}s"
 
 
-class Tenure(dcs.AbstractDCS):  # type: ignore[misc]
+class Tenure(dcs.AbstractDCS):
     """The store. It keeps no cache, so each turn of Patroni's loop sees the present state."""
 
     def __init__(self, config: dict[str, Any], mpp: Any) -> None:
