@@ -14,6 +14,8 @@ out=$target/sdk/python/$("$python" -c 'import platform; print(platform.python_ve
 bin=$out/venv/bin
 export TENURE_BIN_DIR PYTHONPYCACHEPREFIX=$out/pycache
 unset PYTHONPATH PYTHONDONTWRITEBYTECODE
+export TENURE_SEED=${TENURE_SEED:-0}
+echo "TENURE_SEED=$TENURE_SEED"
 cd "$here"
 
 case ${1:-} in
@@ -38,20 +40,16 @@ fi
 "$bin/ruff" format --quiet --no-cache --diff src tests examples
 "$bin/mypy" --cache-dir "$out/mypy"
 
-names=() pids=()
-start() {
-    "${@:2}" >"$out/$1.log" 2>&1 &
-    names+=("$1") pids+=($!)
-}
 cluster=("$bin/python" ../../sdk-tests/cluster.py)
-start tests "${pytest[@]}"
-start tooz "${cluster[@]}" -- "$bin/python" tests/tooz_suite.py
-start tooz-with-kills "${cluster[@]}" --kill-raft-leader-every 5 -- "$bin/python" tests/tooz_suite.py
-
+tooz=(-- "$bin/python" tests/tooz_suite.py)
 status=0
-for at in "${!pids[@]}"; do
-    wait "${pids[at]}" || status=1
-    echo "== ${names[at]}"
-    cat "$out/${names[at]}.log"
-done
+"${cluster[@]}" "${tooz[@]}" >"$out/tooz.log" 2>&1 &
+echo "== tests"
+"${pytest[@]}" || status=1
+wait $! || status=1
+echo "== tooz"
+cat "$out/tooz.log"
+# An election takes long on a busy machine, so nothing runs beside the kills.
+echo "== tooz-with-kills"
+"${cluster[@]}" --kill-raft-leader-every 5 "${tooz[@]}" || status=1
 exit $status
