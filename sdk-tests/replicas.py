@@ -20,37 +20,8 @@ import threading
 from http.server import BaseHTTPRequestHandler, HTTPServer
 
 sys.dont_write_bytecode = True
-from cluster import BIN_DIR, Cluster
-
-
-class SecureCluster(Cluster):
-    """Three replicas that accept the certificate of alice, and one token."""
-
-    def __init__(self):
-        super().__init__()
-        self.urls = [url.replace("http:", "https:") for url in self.urls]
-        self.secrets = self.dir / "tenure-ca"
-        self._tenured("cert init")
-        self._tenured(f"cert member --cluster test --name {self.host} 1 2 3")
-        self._tenured("cert user --cluster test alice")
-        token = self._tenured("token ci")
-        (self.secrets / "token").write_text(token.stdout)
-        (self.secrets / "tokens.toml").write_text(token.stderr[token.stderr.index("[[token]]") :])
-
-    def _tenured(self, arguments):
-        command = [BIN_DIR.resolve() / "tenured", *arguments.split()]
-        return subprocess.run(command, cwd=self.dir, check=True, capture_output=True, text=True)
-
-    def start(self, node):
-        self._more_config = f"""
-            [security]
-            cluster = "test"
-            ca = "{self.secrets}/ca.pem"
-            cert = "{self.secrets}/member-{node}.pem"
-            key = "{self.secrets}/member-{node}.key"
-            client.tokens = "{self.secrets}/tokens.toml"
-        """
-        super().start(node)
+from cluster import CALM, FAILOVERS, Cluster
+from secure import SecureCluster
 
 
 class Faults:
@@ -70,7 +41,7 @@ class Faults:
         return self._choose(self._cluster.raft_leader() % 3 + 1)
 
     def freeze(self):
-        self._cluster.processes[self._node].send_signal(signal.SIGSTOP)
+        self._cluster.suspend(self._node)
 
     def kill(self):
         self._cluster.kill(self._node)
@@ -78,7 +49,7 @@ class Faults:
     def heal(self):
         if self._node not in self._cluster.processes:
             self._cluster.start(self._node)
-        self._cluster.processes[self._node].send_signal(signal.SIGCONT)
+        self._cluster.resume()
         self._cluster.wait_until_ready()
 
 
@@ -95,7 +66,7 @@ class Handler(BaseHTTPRequestHandler):
 
 def main():
     signal.signal(signal.SIGTERM, lambda *_: sys.exit(1))
-    with Cluster() as cluster, SecureCluster() as secure, socket.create_server(("127.0.0.1", 0)) as silent:
+    with Cluster(FAILOVERS) as cluster, SecureCluster(CALM) as secure, socket.create_server(("127.0.0.1", 0)) as silent:
         server = HTTPServer(("127.0.0.1", 0), Handler)
         server.faults = Faults(cluster)
         threading.Thread(target=server.serve_forever, daemon=True).start()

@@ -3,10 +3,6 @@
 from __future__ import annotations
 
 import re
-import time
-from collections.abc import Callable
-
-POLL_INTERVAL = 0.1
 
 
 class Failure(Exception):
@@ -32,11 +28,3 @@ def expect_named(error: str, word: str) -> None:
 def expect_too_old(error: str) -> None:
     """Fails unless an error says that the replica is too old."""
     expect(re.search(r"too\s+old", error, re.IGNORECASE), f"the failure does not say too old: {error}")
-
-
-def eventually(condition: Callable[[], object], seconds: float, otherwise: str) -> None:
-    """Fails the scene unless the condition holds within so many seconds."""
-    deadline = time.monotonic() + seconds
-    while not condition():
-        expect(time.monotonic() < deadline, f"{otherwise} within {seconds:g} s")
-        time.sleep(POLL_INTERVAL)

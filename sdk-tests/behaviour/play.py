@@ -10,6 +10,8 @@ from contextlib import ExitStack
 from dataclasses import dataclass
 from pathlib import Path
 
+from waiting import WaitedInVain
+
 from .checks import Failure
 from .stage import Case, Stage
 from .world import World
@@ -34,12 +36,14 @@ def play_one(world: World, sdk: str, program: Path, case: Case, verbose: bool) -
         stage = Stage(world, sdk, program, stack)
         try:
             case.play(stage, *case.arguments)
-        except Failure as error:
+        except (Failure, WaitedInVain) as error:
             failure = str(error)
         except Exception:  # noqa: BLE001 - A fault of one scene must not take the table of the others with it.
             failure = traceback.format_exc()
     if failure or verbose:
         lines = [f"{sdk}, {case.scene}, {case}, {time.monotonic() - began:.1f} s: {failure or 'ok'}"]
+        if failure:
+            lines.insert(0, f"FAILED {sdk}::{case.scene}::{case}")
         for driver in stage.drivers:
             said = driver.transcript()
             said = said if verbose else [line[:TRANSCRIPT_COLUMNS] for line in said[-TRANSCRIPT_LINES:]]

@@ -6,7 +6,9 @@ import contextlib
 import json
 import threading
 
-from .checks import eventually, expect
+from waiting import until
+
+from .checks import expect
 from .driver import Json
 from .world import Replica
 
@@ -47,12 +49,12 @@ class Rival:
 
     def expect_granted(self) -> int:
         """Waits until the rival holds the lease, and returns its token."""
-        eventually(lambda: self.token, SOON, f"{self._request['holder']} has not got the lease")
+        until(lambda: self.token, f"{self._request['holder']} has got the lease", SOON)
         return self.token
 
     def expect_yielding(self) -> None:
         """Waits until the holder of the lease is asked to yield."""
-        eventually(lambda: "yieldIn" in self._replica.get(self._path)["lease"], SOON, "nobody was asked to yield")
+        until(lambda: "yieldIn" in self._replica.get(self._path)["lease"], "a holder is asked to yield", SOON)
 
     def complete(self) -> None:
         """Marks the due time of the hold as done."""
@@ -84,7 +86,7 @@ class Worker(Rival):
 
     def expect_shards(self, count: int) -> dict[int, int]:
         """Waits until the worker holds so many shards, and returns them."""
-        eventually(lambda: len(self.shards) == count, SOON, f"{self._request['holder']} has not got {count} shards")
+        until(lambda: len(self.shards) == count, f"{self._request['holder']} has got {count} shards", SOON)
         return self.shards
 
     def leave(self) -> None:
@@ -102,9 +104,9 @@ def expect_queue(replica: Replica, name: str, *holders: str) -> None:
         answer = replica.get(f"namespaces/default/leases/{name}?includeQueue=true")
         return tuple(waiter["holder"] for waiter in answer.get("queue", []))
 
-    eventually(lambda: waiting() == holders, SOON, f"the queue of {name} has not become {list(holders)}")
+    until(lambda: waiting() == holders, f"the queue of {name} is {list(holders)}", SOON)
 
 
 def expect_free(replica: Replica, name: str) -> None:
     """Waits until nobody holds a lease or waits for it."""
-    eventually(lambda: replica.lease(name).get("state") != "HELD", SOON, f"{name} was not released")
+    until(lambda: replica.lease(name).get("state") != "HELD", f"{name} is released", SOON)

@@ -11,7 +11,7 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import Any
 
-from .checks import POLL_INTERVAL, expect
+from .checks import expect
 from .driver import Driver
 from .far_link import FarLink
 from .names import Name
@@ -154,7 +154,7 @@ class Stage:
         """Fails unless SDK and replica count a lease as held for longer than any earlier renewal lasts."""
         began = time.monotonic()
         while (elapsed := time.monotonic() - began) < HOLD + 1:
-            time.sleep(10 * POLL_INTERVAL)
+            time.sleep(1)
             expect(driver.must("held", name=name)["held"], f"the lease was lost {elapsed + 1:.0f} s after the fault")
         expect(replica.lease(name).get("state") == "HELD", "the SDK believes in a lease that has run out")
 

@@ -12,19 +12,16 @@ from dataclasses import dataclass, field
 from http.client import HTTPResponse
 from pathlib import Path
 
-from cluster import BIN_DIR, PORTS, Cluster
+from cluster import BIN_DIR, CALM, ONE, PORTS, Cluster
+from waiting import NotYet, until
 
 from .authority import CLUSTER, KEY_TYPES, Authority
-from .checks import eventually
 from .driver import Json
 from .names import NameServer
 
 # The certificate of the secure replica is for the names in this domain.
 DOMAIN = "tenure.test"
-START_TIMEOUT = 60
 DEV_PORT = 7400
-# With these slow timers, idle replicas cost little, and a busy machine does not replace the raft leader.
-SLOW_RAFT = 'raft.round_trip = "500ms"'
 
 
 @dataclass
@@ -67,13 +64,13 @@ class Replica:
         """Returns a lease of the default namespace, which is empty if there is none."""
         return dict(self.get(f"namespaces/default/leases/{name}").get("lease", {}))
 
-    def serves(self, identities: int) -> bool:
-        """Tells whether the cluster answers, and at least so many of its replicas advertise themselves."""
+    def identities(self) -> int:
+        """Returns the number of replicas that advertise themselves."""
+        path = "namespaces/tenure-system/leases?labelSelector=tenure.dev/identity=tenured"
         try:
-            path = "namespaces/tenure-system/leases?labelSelector=tenure.dev/identity=tenured"
-            return len(self.get(path).get("leases", [])) >= identities
-        except OSError:
-            return False
+            return len(self.get(path).get("leases", []))
+        except OSError as error:
+            raise NotYet(error) from error
 
 
 class World:
@@ -85,7 +82,7 @@ class World:
     """
 
     def __init__(self, folder: Path, stack: ExitStack) -> None:
-        self.folder, self._stack = folder, stack
+        self.folder = folder
         self.name_server = NameServer(folder)
         self.authority, self.stranger = Authority(folder / "ours"), Authority(folder / "theirs")
         self.authority.sign_member(f"DNS:*.{DOMAIN},IP:127.0.0.3")
@@ -99,46 +96,22 @@ class World:
         self.token = made.stdout.strip()
         (folder / "tokens.toml").write_text(made.stderr[made.stderr.index("[[token]]") :])
         security = {
-            "cluster": CLUSTER,
-            "ca": self.authority.file,
-            "cert": self.authority.folder / "member.pem",
-            "key": self.authority.folder / "member.key",
-            "client.tokens": folder / "tokens.toml",
+            "security.cluster": CLUSTER,
+            "security.ca": self.authority.file,
+            "security.cert": self.authority.folder / "member.pem",
+            "security.key": self.authority.folder / "member.key",
+            "security.client.tokens": folder / "tokens.toml",
         }
         tls = ssl.create_default_context(cafile=self.authority.file)
 
         self.dev, self.plain, self.behind_nat = Replica("127.0.0.1"), Replica("127.0.0.2"), Replica("127.0.0.4")
         self.secure = Replica("127.0.0.3", tls=tls, headers={"Authorization": f"Bearer {self.token}"})
-        quiet = "server_identity = false"
-        self._start(self.dev)
-        self._start(self.plain, quiet)
-        self._start(self.secure, quiet, *(f'security.{key} = "{value}"' for key, value in security.items()))
-        self._start(self.behind_nat, *(_setting("advertise", self.dev, port) for port in ("client", "kube")))
-        cluster = stack.enter_context(Cluster(SLOW_RAFT))
-        self.discoverable = Replica(cluster.host, int(cluster.address(1, PORTS[0]).split(":")[1]))
-        self._wait_for(self.discoverable, identities=3)
-        self._wait_for(self.behind_nat, identities=1)
-        for replica in self.dev, self.plain, self.secure:
-            self._wait_for(replica, identities=0)
-
-    def _start(self, replica: Replica, *settings: str) -> None:
-        base = self.folder / replica.host
-        member = 'members = [{{ node_id = 1, peer = "{}:{}" }}]'.format(*replica.address("peer"))
-        lines = ["node_id = 1", f'data_dir = "{base}"', "bootstrap = true", member, SLOW_RAFT, *settings]
-        Path(f"{base}.toml").write_text("\n".join(lines + [_setting("listen", replica, port) for port in PORTS]))
-        with open(f"{base}.log", "wb") as log:
-            process = subprocess.Popen([BIN_DIR / "tenured", "serve", "--config", f"{base}.toml"], stderr=log)
-        self._stack.callback(process.wait)
-        self._stack.callback(process.kill)
-
-    def _wait_for(self, replica: Replica, identities: int) -> None:
-        try:
-            eventually(lambda: replica.serves(identities), START_TIMEOUT, f"{replica.host} does not serve")
-        except Exception:
-            for log in self.folder.glob(f"{replica.host}.log"):
-                print(log.read_text())
-            raise
-
-
-def _setting(section: str, replica: Replica, port: str) -> str:
-    return '{}.{} = "{}:{}"'.format(section, port, *replica.address(port))
+        quiet = {"server_identity": False}
+        nat = {f"advertise.{port}": "{}:{}".format(*self.dev.address(port)) for port in ("client", "kube")}
+        singles = (self.dev, {}), (self.plain, quiet), (self.secure, quiet | security), (self.behind_nat, nat)
+        for replica, settings in singles:
+            stack.enter_context(Cluster(ONE, settings, host=replica.host, first_port=replica.first_port))
+        cluster = stack.enter_context(Cluster(CALM))
+        self.discoverable = Replica(cluster.host, cluster.first_port)
+        until(lambda: self.discoverable.identities() >= 3, "three replicas advertise themselves")
+        until(self.behind_nat.identities, "the replica behind the NAT advertises itself")

@@ -1,39 +1,23 @@
-"""Requests over HTTPS, and waits for what they show."""
+"""Requests over HTTPS."""
 
 import http.client
 import json
 import ssl
-import time
-from collections.abc import Callable
 from dataclasses import dataclass
 from pathlib import Path
-from typing import Any, TypeVar
+from typing import Any
 
-T = TypeVar("T")
+from waiting import NotYet, until
+
 LEASES = "/apis/coordination.k8s.io/v1"
-# The time for anything that is to happen. Only a test that fails waits so long.
-PATIENCE = 120.0
 
 
 def lease_path(namespace: str, name: str = "") -> str:
     return f"{LEASES}/namespaces/{namespace}/leases/{name}".rstrip("/")
 
 
-class Unanswered(Exception):
+class Unanswered(NotYet):
     """A request has had no answer, or not the expected one."""
-
-
-def until(what: str, probe: Callable[[], T | None]) -> T:
-    """Returns the first result of `probe` that is true."""
-    deadline, last = time.monotonic() + PATIENCE, ""
-    while time.monotonic() < deadline:
-        try:
-            if result := probe():
-                return result
-        except Unanswered as error:
-            last = f"; the last error was: {error}"
-        time.sleep(0.2)
-    raise AssertionError(f"waited in vain until {what}{last}")
 
 
 @dataclass(frozen=True)
@@ -71,4 +55,4 @@ class Client:
 
     def get(self, path: str) -> Any:
         """Returns a document. A read may fail while replicas elect, so it is repeated."""
-        return json.loads(until(f"{path} can be read", lambda: self.text(path)))
+        return json.loads(until(lambda: self.text(path), f"{path} can be read"))

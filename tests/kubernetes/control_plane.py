@@ -8,8 +8,9 @@ import re
 import signal
 from pathlib import Path
 
-from calls import Client, until
+from calls import Client
 from machine import ADDRESS, HOME, Process, run
+from waiting import until
 
 FILES = Path("/etc/kubernetes")
 PKI = FILES / "pki"
@@ -68,7 +69,7 @@ class ControlPlane:
             return self.admin.text("/readyz")
 
         self.apiserver = Process("kube-apiserver", *command_of("kube-apiserver"))
-        until("the kube-apiserver is ready", is_ready)
+        until(is_ready, "the kube-apiserver is ready")
 
     def follow_manifests(self) -> None:
         """Starts, restarts and stops the programs as their manifests say."""
@@ -90,7 +91,7 @@ class ControlPlane:
                 process.assert_running()
             return [process for process in self.candidates[program] if has_led(process)]
 
-        found = until(f"a {program} leads", leaders)
+        found = until(leaders, f"a {program} leads")
         assert len(found) == 1, f"two of {program} lead"
         return found[0]
 

@@ -4,11 +4,12 @@ import json
 from dataclasses import dataclass, field
 from typing import Any
 
-from calls import lease_path, until
+from calls import lease_path
 from control_plane import ELECTED, ControlPlane
 from guide import Guide
 from machine import Process, attempt, run
 from replicas import Replicas
+from waiting import until
 
 NODES = ("node-1", "node-2")
 NODE_LEASES = "kube-node-lease"
@@ -47,8 +48,8 @@ class Lab:
         leases = leases or (*((NODE_LEASES, node) for node in NODES), *(("kube-system", name) for name in ELECTED))
         before = {key: self.lease(*key)["spec"].get("renewTime") for key in leases}
         until(
-            f"{leases} are renewed",
             lambda: all(self.lease(*key)["spec"].get("renewTime") != time for key, time in before.items()),
+            f"{leases} are renewed",
         )
 
     def readiness(self, node: str) -> Any:
@@ -62,7 +63,7 @@ class Lab:
             exists = self.plane.admin.send("GET", f"/api/v1/nodes/{node}").status == 200
             return exists and self.readiness(node)["status"] == status
 
-        until(f"Ready of {node} is {status}", has_status)
+        until(has_status, f"Ready of {node} is {status}")
 
     def ready_since(self) -> list[str]:
         """Returns the times since which the nodes are Ready."""

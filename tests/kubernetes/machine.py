@@ -12,7 +12,8 @@ from pathlib import Path
 
 HOME = Path("/run/lab")
 ADDRESS = "192.0.2.10"
-REPLICAS = {1: "192.0.2.11", 2: "192.0.2.12", 3: "192.0.2.13"}
+REPLICA_ADDRESS = "192.0.2.1{node}"
+REPLICAS = {node: REPLICA_ADDRESS.format(node=node) for node in (1, 2, 3)}
 # This name has the addresses of all replicas.
 ALL_REPLICAS = "tenure.test"
 # Replicas and balancers have machines of their own in a real cluster, so starting programs must not starve them here.

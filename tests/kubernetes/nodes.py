@@ -9,8 +9,8 @@ import os
 import sys
 from pathlib import Path
 
-from calls import until
 from machine import ADDRESS, HOME, Process, run
+from waiting import until
 
 NOBODY = 65534
 SOCKET = HOME / "runtime.sock"
@@ -23,7 +23,7 @@ CONFINED = (
 
 def start_runtime() -> Process:
     process = Process("runtime", sys.executable, Path(__file__).with_name("runtime.py"), SOCKET)
-    until("the container runtime listens", SOCKET.exists)
+    until(SOCKET.exists, "the container runtime listens")
     os.chown(SOCKET, NOBODY, NOBODY)
     return process
 

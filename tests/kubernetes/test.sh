@@ -20,4 +20,4 @@ fi
 
 PATH=$(realpath "${TENURE_BIN_DIR:-$target/debug}"):$PATH:/usr/sbin
 rm -rf "$target/kubernetes/logs"
-exec "${apart[@]}" "$venv/bin/python" -u tests/kubernetes/main.py --logs "$target/kubernetes/logs" "$@"
+PYTHONPATH=$PWD/sdk-tests exec "${apart[@]}" "$venv/bin/python" -u tests/kubernetes/main.py --logs "$target/kubernetes/logs" "$@"

@@ -3,7 +3,7 @@
 import os
 from pathlib import Path
 
-from secure import SecureCluster
+from store_cluster import StoreCluster
 from tenure.integrations.patroni._keys import Keys
 from tenure.integrations.patroni._section import client_of
 
@@ -11,7 +11,7 @@ from tenure.integrations.patroni._section import client_of
 class Controller:
     def start(self) -> None:
         # The suite makes an outage with `suspend` and `resume` of this attribute.
-        self._handle = SecureCluster(Path("policy.toml").resolve()).__enter__()
+        self._handle = StoreCluster(Path("policy.toml").resolve()).__enter__()
         self._client = client_of(self._handle.section)
         os.environ.update({f"PATRONI_TENURE_{key.upper()}": value for key, value in self._handle.section.items()})
 

@@ -6,7 +6,8 @@ import threading
 import time
 
 from hosts import HAS_IPV6, Host
-from lab import run, start, until
+from lab import run, start
+from waiting import until
 
 PREFIXED = ["10.0.0.100/24", "fd00::100/64"] if HAS_IPV6 else ["10.0.0.100/24"]
 ADDRESSES = {it.partition("/")[0] for it in PREFIXED}
@@ -17,7 +18,7 @@ FAULTS = ("kill", "freeze", "partition")
 def owner(hosts: list[Host], but: Host | None = None, addresses: set[str] = ADDRESSES) -> Host:
     """Waits until a host has the addresses."""
     others = [host for host in hosts if host is not but]
-    return until("a host has the address", lambda: next((it for it in others if addresses <= it.addresses()), None))
+    return until(lambda: next((it for it in others if addresses <= it.addresses()), None), "a host has the address")
 
 
 class Candidates:
@@ -30,7 +31,7 @@ class Candidates:
         self._monitor = subprocess.Popen(["ip", "-o", "monitor", "address", "all-nsid"], stdout=-1, text=True)
         self._hears = threading.Event()
         threading.Thread(target=self._record, daemon=True).start()
-        until("the monitor hears", lambda: hosts[0].run_ip("address replace 127.0.0.2 dev lo") or self._hears.is_set())
+        until(lambda: hosts[0].run_ip("address replace 127.0.0.2 dev lo") or self._hears.is_set(), "the monitor hears")
         for host in hosts:
             self.start(host)
 

@@ -5,7 +5,8 @@ import signal
 import subprocess
 
 import psutil
-from lab import AS_POSTGRES, FILES, blocks, family, run, send, start, until
+from lab import AS_POSTGRES, FILES, blocks, family, run, send, start
+from waiting import until
 
 
 def start_database() -> None:
@@ -43,12 +44,12 @@ def late_rows(take_overs: int, fenced: bool) -> tuple[int, int]:
     former, pids = None, []
     for holders in range(1, take_overs + 2):
         holder = start_import("pgbench -n -c 4 -T 300 -f log.sql")
-        until("the holder writes", lambda n=holders: sql("SELECT count(DISTINCT token) FROM log") == str(n))
+        until(lambda n=holders: sql("SELECT count(DISTINCT token) FROM log") == str(n), "the holder writes")
         if former:
             # Only pgbench goes on, because `tenure exec` would stop it at once.
             before, pgbench = sql(count), pids[-1]
             send([pgbench], signal.SIGCONT)
-            until("it has tried to write", lambda n=before, pid=pgbench: has_ended(pid) or sql(count) != n)
+            until(lambda n=before, pid=pgbench: has_ended(pid) or sql(count) != n, "it has tried to write")
             send(pids, signal.SIGKILL)
             former.wait()
         former, pids = holder, family(holder)

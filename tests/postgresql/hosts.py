@@ -5,7 +5,7 @@ import os
 import signal
 from functools import cache
 
-from cluster import NODES, Cluster
+from cluster import FAILOVERS, Cluster
 from lab import run, send
 
 HAS_IPV6 = os.path.exists("/proc/net/if_inet6")
@@ -54,9 +54,7 @@ class Replicas(Cluster):
     """Three replicas that the hosts reach, and that later commands find in the environment."""
 
     def __init__(self) -> None:
-        super().__init__("insecure = true")
+        super().__init__(FAILOVERS, {"insecure": True}, host="10.0.0.1")
         three_hosts()
-        self.host = "10.0.0.1"
-        self.urls = [f"http://{self.address(node, 'kube')}" for node in NODES]
         self.section = {"tenure": {"hosts": self.urls}}
-        os.environ["TENURE_ENDPOINTS"] = ",".join(self.address(node, "client") for node in NODES)
+        os.environ["TENURE_ENDPOINTS"] = self.env["TENURE_ENDPOINTS"]

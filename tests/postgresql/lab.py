@@ -1,11 +1,10 @@
-"""Commands, processes, waits and pages, for everything that lab.sh runs."""
+"""Commands, processes and pages, for everything that lab.sh runs."""
 
 import os
 import re
 import signal
 import subprocess
-import time
-from collections.abc import Callable, Iterable
+from collections.abc import Iterable
 from contextlib import suppress
 from pathlib import Path
 from typing import Any
@@ -37,15 +36,6 @@ def start(log: str, *command: str | Path, **options: Any) -> subprocess.Popen[st
 
 def log_of(name: str) -> str:
     return (FILES / f"{name}.log").read_text()
-
-
-def until(what: str, condition: Callable[[], Any], seconds: float = 120, pause: float = 0.1) -> Any:
-    """Returns the first true value of a function."""
-    deadline = time.monotonic() + seconds
-    while not (value := condition()):
-        assert time.monotonic() < deadline, f"waited for {seconds} s until {what}"
-        time.sleep(pause)
-    return value
 
 
 def send(pids: Iterable[int], which: signal.Signals) -> None:

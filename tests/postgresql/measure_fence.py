@@ -5,7 +5,7 @@ import re
 import statistics
 import sys
 
-from cluster import Cluster
+from cluster import FAILOVERS, Cluster
 from database import late_rows, protect, sql, start_database
 from lab import run
 
@@ -23,7 +23,7 @@ def rate(fenced: bool) -> float:
 
 def main(pairs: int) -> None:
     start_database()
-    with Cluster() as cluster:
+    with Cluster(FAILOVERS) as cluster:
         os.environ.update(cluster.env)
         for fenced in (True, False):
             late, rows = late_rows(10, fenced)

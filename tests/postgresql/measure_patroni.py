@@ -11,8 +11,9 @@ from typing import NamedTuple
 
 import psycopg2
 from hosts import Replicas, three_hosts
-from lab import log_of, run, until
+from lab import log_of, run
 from nodes import FAST, Etcd, Node, settled
+from waiting import until
 
 INSERT = "INSERT INTO log VALUES (%s) RETURNING left(pg_walfile_name(pg_current_wal_lsn()), 8)"
 IDS = itertools.count()
@@ -49,7 +50,7 @@ def keep_writing(nodes: list[Node], commit: str) -> list[Write]:
 
 
 def first_of_successor(writes: list[Write], last: Write) -> Write:
-    return until("another node writes", lambda: next((it for it in writes if it.timeline > last.timeline), None), 300)
+    return until(lambda: next((it for it in writes if it.timeline > last.timeline), None), "another node writes", 300)
 
 
 def late(writes: list[Write], everything: list[Write]) -> int:
@@ -67,7 +68,7 @@ def failover(store: Replicas | Etcd, nodes: list[Node], count: int) -> None:
             return log_of(name).count("the leader with the lock")
 
         wanted = renewals() + 2
-        until("the primary has just renewed", lambda wanted=wanted: renewals() >= wanted, pause=0.02)
+        until(lambda wanted=wanted: renewals() >= wanted, "the primary has just renewed", pause=0.02)
         primary.kill()
         last = writes[-1]
         if with_raft_leader:
@@ -97,7 +98,7 @@ def faults(_: Replicas | Etcd, nodes: list[Node], count: int) -> None:
         primary.host.signal(signal.SIGCONT)
         if fault == "kill":
             primary.start()
-        until("it is a standby", lambda primary=primary: primary.get("replica"), 300, 1)
+        until(lambda primary=primary: primary.get("replica"), "it is a standby", 300, 1)
         print(f"{fault}: {gap:.1f} s; {late(local, writes + local) - before} late writes with synchronous_commit=local")
     acknowledged = {it.id for it in writes}
     stored = set(map(int, run("psql", settled(nodes).dsn, "-Atc", "TABLE log").split()))

@@ -6,7 +6,8 @@ import urllib.request
 from typing import Any
 
 from hosts import Host, three_hosts
-from lab import AS_POSTGRES, FILES, run, start, until
+from lab import AS_POSTGRES, FILES, run, start
+from waiting import until
 
 FAST = {"ttl": 20, "loop_wait": 2, "retry_timeout": 5}
 
@@ -47,7 +48,7 @@ class Etcd:
             status = document(f"http://10.0.0.1:{node}2379/v3/maintenance/status", b"{}")
             return bool(status) and status.get("leader") == status["header"]["member_id"]
 
-        return until("etcd has a raft leader", lambda: next(filter(leads, self.processes), None))
+        return until(lambda: next(filter(leads, self.processes), None), "etcd has a raft leader")
 
 
 class Node:
@@ -103,4 +104,4 @@ def settled(nodes: list[Node]) -> Node:
                 return node
         return None
 
-    return until("the nodes have settled", primary, 300, 1)
+    return until(primary, "the nodes have settled", 300, 1)

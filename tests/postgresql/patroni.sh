@@ -35,7 +35,8 @@ echo "Patroni $version; its logs are in $out/behave-$version/source/features/out
 # shellcheck disable=SC2016 # The inner shell expands them.
 apart "behave-$version" bash -euc '
     cp -r "$0" ~/source
-    cp tests/postgresql/{behave_store,secure}.py sdk-tests/cluster.py packaging/patroni/policy.toml ~/source
+    cp tests/postgresql/{behave_store,store_cluster}.py sdk-tests/{cluster,secure,waiting}.py ~/source
+    cp packaging/patroni/policy.toml ~/source
     cd ~/source
     export PYTHONPATH=$PWD DCS=tenure BUILD_NUMBER=1
     tenure-patroni register

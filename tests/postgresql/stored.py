@@ -11,7 +11,7 @@ import urllib.request
 from pathlib import Path
 
 import patroni.dcs
-from cluster import Cluster
+from cluster import ONE, Cluster
 from lab import ROOT, run
 
 # Their keys get plain names, and names with a digest because of other characters and because of their length.
@@ -75,7 +75,7 @@ def view(cluster, scope):
 def record(folder):
     if (folder / "patroni.json").exists():
         sys.exit(f"{folder} has these files already, and the data of a release is written only once")
-    with Cluster() as cluster:
+    with Cluster(ONE) as cluster:
         write_keys(cluster)
         keys = {"leases": leases(cluster), "views": {scope: view(cluster, scope) for scope in SCOPES}}
         # Patroni never closes a store, so their watches go on and would complain.

@@ -8,7 +8,8 @@ import psutil
 import pytest
 from candidates import ADDRESSES, FAULTS, FLAGS, Candidates, owner
 from hosts import HAS_IPV6, Replicas, three_hosts
-from lab import FILES, attempt, blocks, log_of, run, start, until
+from lab import FILES, attempt, blocks, log_of, run, start
+from waiting import until
 
 
 @pytest.fixture(scope="module")
@@ -41,19 +42,19 @@ def test_no_fault_leaves_the_address_on_two_hosts(hosts):
     candidates = Candidates(hosts, "faults")
     for fault in (*FAULTS, "stop"):
         candidates.suffer(fault)
-        until("the neighbour knows the new host", candidates.is_known_to_the_neighbour)
-    until("all moves are recorded", lambda: len(candidates.gaps) + candidates.overlaps >= 4 * len(ADDRESSES))
+        until(candidates.is_known_to_the_neighbour, "the neighbour knows the new host")
+    until(lambda: len(candidates.gaps) + candidates.overlaps >= 4 * len(ADDRESSES), "all moves are recorded")
     assert candidates.overlaps == 0
     if HAS_IPV6:
         for host in hosts:
             start("observer", *host.enter, "tenure", "elect", "faults", "--observe", "--listen", "[::]:4040")
             assert "src fd00::100" not in host.run_ip("route get fd00::1")
             assert "expires" not in host.run_ip("-6 route")
-        until("the address of IPv6 answers", lambda: status("http://[fd00::100]:4040/leader") == "503")
+        until(lambda: status("http://[fd00::100]:4040/leader") == "503", "the address of IPv6 answers")
 
     for host in hosts:
         host.run_ip("address replace 10.0.0.100/24 dev eth0 valid_lft 9 preferred_lft 9")
-    until("the record shows an overlap that was made on purpose", lambda: candidates.overlaps)
+    until(lambda: candidates.overlaps, "the record shows an overlap that was made on purpose")
 
 
 def test_the_address_and_haproxy_follow_a_check_a_yield_and_a_link(hosts):
@@ -70,7 +71,7 @@ def test_the_address_and_haproxy_follow_a_check_a_yield_and_a_link(hosts):
 
     def serves(host):
         fronts = ("10.0.0.100:8080", "127.0.0.1", "127.0.0.1")
-        until(f"{host.name} serves", lambda: all(page(f"http://{it}/ready") == host.name for it in fronts))
+        until(lambda: all(page(f"http://{it}/ready") == host.name for it in fronts), f"{host.name} serves")
 
     first = owner(hosts, addresses={"10.0.0.100"})
     (second,) = set(hosts) - {first}
@@ -79,18 +80,18 @@ def test_the_address_and_haproxy_follow_a_check_a_yield_and_a_link(hosts):
     serves(second)
     assert "the check has failed (exit status: 22) curl" in log_of(f"web-{first.name}")
     assert status(f"http://{first.ip}:4040/leader") == "503" and "10.0.0.100" not in first.addresses()
-    until("both name the leader", lambda: page(f"http://{first.ip}:4040/") == page(f"http://{second.ip}:4040/leader"))
+    until(lambda: page(f"http://{first.ip}:4040/") == page(f"http://{second.ip}:4040/leader"), "both name the leader")
 
     (FILES / first.name / "ready").write_text(first.name)
-    until("it campaigns again", lambda: waiters("web") == 1)
+    until(lambda: waiters("web") == 1, "it campaigns again")
     run("tenure", "yield", "web")
     serves(first)
-    until("the other campaigns again", lambda: waiters("web") == 1)
+    until(lambda: waiters("web") == 1, "the other campaigns again")
     (FILES / second.name / "ready").unlink()
-    until("it has left the queue", lambda: waiters("web") == 0)
+    until(lambda: waiters("web") == 0, "it has left the queue")
     run("ip", "link", "set", first.name, "down")
-    until("it steps down", lambda: "eth0 has no link" in log_of(f"web-{first.name}"))
-    until("the address is gone", lambda: "10.0.0.100" not in first.addresses())
+    until(lambda: "eth0 has no link" in log_of(f"web-{first.name}"), "it steps down")
+    until(lambda: "10.0.0.100" not in first.addresses(), "the address is gone")
 
 
 def waiters(name):
@@ -99,10 +100,10 @@ def waiters(name):
 
 def test_a_check_that_hangs_fails_and_leaves_no_process(hosts):
     process = start("hang", "tenure", "elect", "hang", "--duration", "3s", "--check", "sleep 987 & sleep 987")
-    until("the check has failed", lambda: "has not ended within 1" in log_of("hang"))
+    until(lambda: "has not ended within 1" in log_of("hang"), "the check has failed")
     process.terminate()
     assert process.wait(60) == 0 and "ELECTED" not in log_of("hang")
-    until("it is gone", lambda: all(it.info["cmdline"] != ["sleep", "987"] for it in psutil.process_iter(["cmdline"])))
+    until(lambda: all(it.info["cmdline"] != ["sleep", "987"] for it in psutil.process_iter(["cmdline"])), "it is gone")
 
 
 @pytest.mark.parametrize(
@@ -129,10 +130,10 @@ def test_health_goes_by_the_clock_of_the_lease_in_an_outage(replicas):
     for port, duration in ((4041, "10m"), (4042, "4s")):
         flags = ["--holder", 'a "b"', "--duration", duration, "--timeout", "2s", "--listen", f"127.0.0.1:{port}"]
         start("outage", "tenure", "elect", f"outage-{port}", *flags)
-        until("it leads", lambda port=port: status(f"http://127.0.0.1:{port}/leader") == "200")
+        until(lambda port=port: status(f"http://127.0.0.1:{port}/leader") == "200", "it leads")
     for node in (1, 2, 3):
         replicas.kill(node)
-    until("the short lease has no known leader", lambda: page("http://127.0.0.1:4042/") == '{"name":""}\n')
+    until(lambda: page("http://127.0.0.1:4042/") == '{"name":""}\n', "the short lease has no known leader")
     assert status("http://127.0.0.1:4042/leader") == "503" and status("http://127.0.0.1:4042/other") == "404"
     idle = [socket.create_connection(("127.0.0.1", 4041)) for _ in range(140)]
     assert json.loads(page("http://127.0.0.1:4041/leader")) == {"name": 'a "b"'}

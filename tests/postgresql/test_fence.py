@@ -10,9 +10,10 @@ from pathlib import Path
 
 import psycopg2
 import pytest
-from cluster import Cluster
+from cluster import ONE, Cluster
 from database import late_rows, pg_ctl, protect, sql, start_database, start_import
-from lab import FILES, ROOT, attempt, blocks, family, run, send, start, until
+from lab import FILES, ROOT, attempt, blocks, family, run, send, start
+from waiting import until
 
 EXAMPLES = ROOT / "tests/postgresql/examples"
 WRITE = "UPDATE orders SET writer = writer || '{}';\n"
@@ -21,7 +22,7 @@ WRITE = "UPDATE orders SET writer = writer || '{}';\n"
 @pytest.fixture(scope="module", autouse=True)
 def servers():
     start_database()
-    with Cluster() as cluster:
+    with Cluster(ONE) as cluster:
         os.environ.update(cluster.env)
         yield
 
@@ -49,7 +50,7 @@ def assert_refused(cursor, statement):
 
 
 def wait_for_session(condition):
-    until(condition, lambda: sql(f"SELECT pid FROM pg_stat_activity WHERE query LIKE 'UPDATE%' AND {condition}"))
+    until(lambda: sql(f"SELECT pid FROM pg_stat_activity WHERE query LIKE 'UPDATE%' AND {condition}"), condition)
 
 
 def build_go():
@@ -211,10 +212,10 @@ def test_a_file_is_blocked_until_its_frozen_writer_is_killed():
     # The writer stops at this pipe, after it has locked and saved its token.
     os.mkfifo(pipe := file.with_suffix(".new"))
     old = start("file", example)
-    until("it is in the pipe", lambda: file.with_suffix(".token").exists() and file.with_suffix(".token").read_text())
+    until(lambda: file.with_suffix(".token").exists() and file.with_suffix(".token").read_text(), "it is in the pipe")
     old.send_signal(signal.SIGSTOP)
     new = start("file", example)
-    until("the successor waits", lambda: f"-> FLOCK  ADVISORY  WRITE {new.pid} " in Path("/proc/locks").read_text())
+    until(lambda: f"-> FLOCK  ADVISORY  WRITE {new.pid} " in Path("/proc/locks").read_text(), "the successor waits")
     pipe.unlink()
     old.kill()
     assert new.wait(120) == 0 and file.read_text() == "by the second"

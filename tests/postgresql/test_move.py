@@ -4,8 +4,9 @@ import os
 
 import psycopg2
 from hosts import Replicas, three_hosts
-from lab import attempt, blocks, run, start, until
+from lab import attempt, blocks, run, start
 from nodes import FAST, Etcd, Node, settled
+from waiting import until
 
 
 def has_the_address(node):
@@ -33,8 +34,8 @@ def test_the_primary_keeps_running_and_its_address_follows_a_switchover():
             etcd.kill(member)
         for node in sorted(nodes, key=lambda node: node is primary):
             node.start()
-            until("the node is listed", lambda node=node: node.host.name in node.patronictl("list"))
-        until("the list says so", lambda: "Maintenance mode: on" in primary.patronictl("list"))
+            until(lambda node=node: node.host.name in node.patronictl("list"), "the node is listed")
+        until(lambda: "Maintenance mode: on" in primary.patronictl("list"), "the list says so")
         primary.patronictl("resume --wait")
         assert settled(nodes) is primary
         assert primary.patronictl("show-config") == config
@@ -42,8 +43,8 @@ def test_the_primary_keeps_running_and_its_address_follows_a_switchover():
 
         for node in nodes:
             start("elect", *node.host.enter, "sh", "-c", blocks("postgresql.md", "sh")[-1])
-        until("the primary has the address", lambda: has_the_address(primary))
+        until(lambda: has_the_address(primary), "the primary has the address")
         successor = next(node for node in nodes if node.get("synchronous"))
         primary.patronictl(f"switchover --force --candidate {successor.host.name}")
-        until("the address has followed", lambda: has_the_address(successor))
+        until(lambda: has_the_address(successor), "the address has followed")
         assert run("psql", successor.dsn, "-Atc", "TABLE orders") == "open during the move\n"

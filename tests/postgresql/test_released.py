@@ -8,7 +8,7 @@ import zlib
 
 import patroni.dcs
 import pytest
-from cluster import Cluster
+from cluster import ONE, Cluster
 from database import protect, sql, start_database
 from lab import ROOT
 from stored import call, leases, store, view, write_keys
@@ -20,7 +20,7 @@ pytestmark = pytest.mark.parametrize("release", RELEASES, ids=lambda folder: fol
 
 @pytest.fixture
 def cluster():
-    with Cluster() as cluster:
+    with Cluster(ONE) as cluster:
         yield cluster
         # Patroni never closes a store, so their watches go on and would complain.
         logging.disable()

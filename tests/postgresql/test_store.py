@@ -7,18 +7,19 @@ import uuid
 
 import pytest
 import tenure
-from lab import ROOT, attempt, run, until
+from lab import ROOT, attempt, run
 from patroni.dcs import get_dcs
 from patroni.exceptions import DCSError
-from secure import SecureCluster
+from store_cluster import StoreCluster
 from tenure.integrations.patroni._keys import Keys
 from tenure.integrations.patroni._section import client_of
 from tenure.integrations.patroni._values import name_of
+from waiting import until
 
 
 @pytest.fixture(scope="module")
 def replicas():
-    with SecureCluster(ROOT / "packaging/patroni/policy.toml") as replicas:
+    with StoreCluster(ROOT / "packaging/patroni/policy.toml") as replicas:
         yield replicas
         # Patroni never closes a store, so their watches go on and would complain.
         logging.disable()
@@ -57,13 +58,13 @@ def test_one_node_leads_and_keeps_its_hold_over_a_restart(node):
 def test_a_node_that_hangs_loses_its_keys(node):
     a = node("a", ttl=2)
     assert a.touch_member({"role": "primary"}) and a.attempt_to_acquire_leader()
-    until("both keys are gone", lambda: not (it := a.get_cluster()).leader and not it.members)
+    until(lambda: not (it := a.get_cluster()).leader and not it.members, "both keys are gone")
 
 
 def test_a_change_of_the_leader_wakes_the_others(node):
     a, b = node("a"), node("b")
     assert not b.watch(None, 0.1)
-    until("the loop is woken", lambda: a.take_leader() and b.watch(None, 1))
+    until(lambda: a.take_leader() and b.watch(None, 1), "the loop is woken")
 
 
 def test_records_are_compared_and_set(node):

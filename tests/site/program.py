@@ -2,8 +2,9 @@
 
 import signal
 import subprocess
-import time
 from pathlib import Path
+
+from waiting import until
 
 TIMEOUT = 60
 
@@ -16,10 +17,7 @@ class Program:
             self.process = subprocess.Popen(["env", "--default-signal=INT", *command], env=env, stdout=file)
 
     def says(self, words: str, times: int = 1) -> None:
-        deadline = time.monotonic() + TIMEOUT
-        while self.log.read_text().count(words) < times:
-            assert time.monotonic() < deadline, f"no {words!r} in {self.log.read_text()!r}"
-            time.sleep(0.05)
+        until(lambda: self.log.read_text().count(words) >= times, f"it says {words!r}", TIMEOUT, pause=0.05)
 
     def ended(self) -> str:
         assert self.process.wait(TIMEOUT) == 0

@@ -9,7 +9,7 @@ from contextlib import ExitStack
 from pathlib import Path
 
 import pytest
-from cluster import Cluster
+from cluster import ONE, Cluster
 from places import BIN_DIR, DOCS, ROOT, WORK, output
 from program import TIMEOUT, Program
 
@@ -20,7 +20,7 @@ Start = Callable[[str, str], Program]
 @pytest.fixture(scope="module")
 def env() -> Iterator[dict[str, str]]:
     output("go", "build", "-o", f"{WORK}/examples/", "./...", cwd=DOCS / "examples/go")
-    with Cluster() as cluster:
+    with Cluster(ONE) as cluster:
         yield {
             "PATH": os.environ["PATH"],
             "PYTHONPATH": str(ROOT / "sdk/python/src"),

@@ -5,14 +5,14 @@ import re
 import shutil
 import signal
 import subprocess
-import time
 from contextlib import suppress
 from pathlib import Path
 
-from cluster import Cluster
+from cluster import CALM, Cluster
 from places import DOCS, output
 from program import TIMEOUT
-from replicas import SecureCluster
+from secure import SecureCluster
+from waiting import until
 
 GUIDE = (DOCS / "grpc.md").read_text()
 ADDRESS = "127.0.0.1:7400"
@@ -34,12 +34,12 @@ def run_until(command: str, expected: str, log: Path) -> str:
     expected, is_endless, _ = expected.partition("^C")
     with log.open("w") as file:
         process = subprocess.Popen(["bash", "-c", command], stdout=file, stderr=file, start_new_session=True)
+
+    def is_done() -> bool:
+        return process.poll() is not None or bool(is_endless) and len(shape(log.read_text())) >= len(shape(expected))
+
     try:
-        deadline = time.monotonic() + TIMEOUT
-        while process.poll() is None and time.monotonic() < deadline:
-            if is_endless and len(shape(log.read_text())) >= len(shape(expected)):
-                break
-            time.sleep(0.05)
+        until(is_done, f"{command} has printed all", TIMEOUT)
     finally:
         with suppress(ProcessLookupError):
             os.killpg(process.pid, signal.SIGKILL)
@@ -53,7 +53,7 @@ def test_each_command_prints_what_the_guide_shows(tmp_path: Path) -> None:
     assert shutil.which("grpcurl"), "grpcurl is not on the PATH: `.ci/run site` installs it"
     commands = COMMAND.findall(GUIDE)
     assert len(commands) > 10
-    with Cluster() as cluster:
+    with Cluster(CALM) as cluster:
         real = {ADDRESS: cluster.address(1, "client")}
         for command, expected in commands:
             for shown, value in real.items():

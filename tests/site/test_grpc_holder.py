@@ -13,10 +13,10 @@ from datetime import datetime
 from pathlib import Path
 
 import pytest
-from cluster import NODES, Cluster
+from cluster import FAILOVERS, NODES, Cluster
 from places import BIN_DIR, DOCS, ROOT, output
 from program import TIMEOUT, Program
-from replicas import SecureCluster
+from secure import SecureCluster
 
 HOLDER = DOCS / "examples/grpcio/holder.py"
 DURATION = 10
@@ -36,7 +36,7 @@ def stubs(tmp_path_factory: pytest.TempPathFactory) -> Path:
 
 @pytest.fixture
 def cluster() -> Iterator[Cluster]:
-    with Cluster() as cluster:
+    with Cluster(FAILOVERS) as cluster:
         yield cluster
 
 

@@ -11,6 +11,8 @@ from pathlib import Path
 from typing import NamedTuple
 from urllib.parse import urlsplit
 
+from waiting import until
+
 ROOT = Path(__file__).resolve().parents[2]
 # The seconds that a test waits for anything. Only a test that fails waits so long.
 TIMEOUT = 60
@@ -18,15 +20,6 @@ TIMEOUT = 60
 TRANSIENT = (429, 503, 504)
 # A duration that outlasts every test.
 LONG = "3600s"
-
-
-def until(condition):
-    """Returns the first true result of a function."""
-    deadline = time.monotonic() + TIMEOUT
-    while not (result := condition()):
-        assert time.monotonic() < deadline, "the condition did not become true"
-        time.sleep(0.1)
-    return result
 
 
 def path(key):

@@ -5,7 +5,7 @@ from contextlib import ExitStack
 
 import pytest
 from api import TIMEOUT, Api
-from cluster import Cluster
+from cluster import CALM, Cluster
 from guarded import GuardedCluster
 from playwright.sync_api import expect, sync_playwright
 
@@ -14,7 +14,7 @@ expect.set_options(timeout=TIMEOUT * 1000)
 
 @pytest.fixture(scope="module")
 def cluster():
-    with Cluster('[console]\nmode = "write"') as cluster:
+    with Cluster(CALM, {"console.mode": "write"}) as cluster:
         yield cluster
         assert all(process.poll() is None for process in cluster.processes.values()), "a replica has died"
 

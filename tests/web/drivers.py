@@ -4,8 +4,9 @@ import json
 import subprocess
 from datetime import UTC, datetime
 
-from api import TIMEOUT, TRANSIENT, acquire_request, path, until
+from api import TIMEOUT, TRANSIENT, acquire_request, path
 from cluster import BIN_DIR
+from waiting import until
 
 LEASES = "/apis/coordination.k8s.io/v1/namespaces/{}/leases"
 MERGE_PATCH = {"Content-Type": "application/merge-patch+json"}

@@ -3,11 +3,11 @@
 import json
 import signal
 import ssl
-from contextlib import suppress
 
-from api import Api, until
-from cluster import Cluster
-from replicas import SecureCluster
+from api import Api
+from cluster import CALM
+from secure import SecureCluster
+from waiting import NotYet, until
 
 # Alice has a certificate, and ci has a token.
 OPERATOR_POLICY = """
@@ -34,39 +34,27 @@ lease_bytes = 500
 
 
 class GuardedCluster(SecureCluster):
+    # The user who may read the metrics.
+    operator = "alice"
+
     def __init__(self):
-        super().__init__()
-        self.token = (self.secrets / "token").read_text().strip()
-        self.limits = ""
+        super().__init__(CALM)
+        self.settings |= {
+            "console.mode": "write",
+            "security.client.policy": self.dir / "policy.toml",
+            "security.audit.file": self.dir / "audit-{node}.json",
+            "security.http": {},
+        }
         self.set_policy(POLICY)
 
-    def start(self, node):
-        self._more_config = f"""
-            [console]
-            mode = "write"
-            [limits]
-            {self.limits}
-            [security]
-            cluster = "test"
-            ca = "{self.secrets}/ca.pem"
-            cert = "{self.secrets}/member-{node}.pem"
-            key = "{self.secrets}/member-{node}.key"
-            [security.client]
-            tokens = "{self.secrets}/tokens.toml"
-            policy = "{self.dir}/policy.toml"
-            [security.audit]
-            file = "{self.dir}/audit-{node}.json"
-            [security.http]
-        """
-        Cluster.start(self, node)
-
-    def wait_until_ready(self):
-        def is_ready():
-            assert self.processes[1].poll() is None, (self.dir / "1.log").read_text()
-            with suppress(OSError):
-                return all(self.client(None, "http", node).send("GET", "/readyz").status == 200 for node in (1, 2, 3))
-
-        until(is_ready)
+    def page(self, node, path):
+        try:
+            answer = self.client(self.operator, "http", node).send("GET", path, retry=False)
+        except OSError as error:
+            raise NotYet(error) from error
+        if answer.status != 200:
+            raise NotYet(answer.text)
+        return answer.text
 
     def set_policy(self, policy):
         (self.dir / "new.toml").write_text(policy)

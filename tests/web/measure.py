@@ -8,13 +8,16 @@ import random
 import shutil
 import statistics
 import subprocess
+import sys
 import tempfile
 import time
 from contextlib import suppress
 from pathlib import Path
 
-from api import ROOT, Api, until
+sys.path.append(str(Path(__file__).resolve().parents[2] / "sdk-tests"))
+from api import ROOT, Api
 from playwright.sync_api import sync_playwright
+from waiting import until
 
 LEASES = 10_000
 BASE_PORT = 27400

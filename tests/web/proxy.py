@@ -7,8 +7,9 @@ import socket
 import subprocess
 from contextlib import suppress
 
-from api import ROOT, until
+from api import ROOT
 from cluster import NODES
+from waiting import until
 
 
 class Proxy:

@@ -8,7 +8,8 @@ import time
 from contextlib import closing
 
 import pytest
-from api import ROOT, TIMEOUT, Api, acquire_request, encoded, events, path, until
+from api import ROOT, TIMEOUT, Api, acquire_request, encoded, events, path
+from waiting import until
 
 
 def test_the_commands_of_the_guide_work(api):

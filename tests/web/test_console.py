@@ -6,8 +6,9 @@ import subprocess
 from urllib.parse import quote
 
 import pytest
-from api import TIMEOUT, Api, encoded, until
+from api import TIMEOUT, Api, encoded
 from playwright.sync_api import expect
+from waiting import until
 
 MARKUP = """"'><img/src=x/onerror=alert(1)><script>alert(2)</script>&amp;"""
 INJECTED = "main img, main script"

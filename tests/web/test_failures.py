@@ -3,14 +3,15 @@
 import re
 
 import pytest
-from api import Api, path, until
-from cluster import NODES, Cluster
+from api import Api, path
+from cluster import FAILOVERS, NODES, Cluster
 from playwright.sync_api import expect
+from waiting import until
 
 
 @pytest.fixture(scope="module")
 def cluster():
-    with Cluster() as cluster:
+    with Cluster(FAILOVERS) as cluster:
         yield cluster
 
 

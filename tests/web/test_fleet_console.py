@@ -3,9 +3,10 @@
 import re
 import time
 
-from api import Api, encoded, path, until
+from api import Api, encoded, path
 from playwright.sync_api import Locator, Page, expect
 from waiters import enqueue
+from waiting import until
 from workers import Group, begin_run, finish_run
 
 MARKUP = """"'><img/src=x/onerror=alert(1)>"""

@@ -4,7 +4,7 @@ import json
 import uuid
 
 import pytest
-from api import Api, path, until
+from api import Api, path
 from drivers import (
     DUE_TIME,
     HOLDER,
@@ -19,6 +19,7 @@ from drivers import (
     now,
 )
 from guarded import GuardedCluster
+from waiting import until
 
 RIGHTS = {
     "owner": ["acquire", "get", "put"],
@@ -76,15 +77,14 @@ DRIVERS = (Grpc, Json, Kubernetes, KubernetesDryRun, Console)
 class MatrixCluster(GuardedCluster):
     """Each user has a token, and the operator has set limits."""
 
+    operator = "operator"
+
     def __init__(self):
         super().__init__()
         for user in RIGHTS:
-            made = self._tenured(f"token {user}")
-            (self.secrets / user).write_text(made.stdout)
-            with open(self.secrets / "tokens.toml", "a") as tokens:
-                tokens.write(made.stderr[made.stderr.index("[[token]]") :])
+            self.add_token(user, file=user)
         self.set_policy(POLICY + LIMITS)
-        self.limits = 'min_duration = "5s"\nmax_duration = "1h"'
+        self.settings |= {"limits.min_duration": "5s", "limits.max_duration": "1h"}
 
     def client(self, user, port="kube", node=1):
         anonymous = super().client(None, port, node)

@@ -7,7 +7,7 @@ from itertools import count
 
 import pytest
 from api import TIMEOUT, Api, path
-from cluster import BIN_DIR, Cluster
+from cluster import BIN_DIR, FAILOVERS, Cluster
 from drivers import LEASES
 from proxy import Proxy
 
@@ -81,7 +81,7 @@ def test_an_event_passes_the_buffers_of_the_proxy(proxy, api, watch):
 
 
 def test_a_list_whose_replica_is_gone_is_told_to_begin_anew():
-    with Cluster() as cluster:
+    with Cluster(FAILOVERS) as cluster:
         first, second = Api(cluster.urls[0]), Api(cluster.urls[1])
         for name in "ab":
             first.call("PUT", path(f"default/{name}"), {})

@@ -6,9 +6,10 @@ import subprocess
 from html import unescape
 
 import pytest
-from api import TIMEOUT, encoded, events, path, until
+from api import TIMEOUT, encoded, events, path
 from guarded import OPERATOR_POLICY, POLICY
 from playwright.sync_api import expect
+from waiting import until
 
 STREAM = {"Accept": "text/event-stream"}
 

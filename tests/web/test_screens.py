@@ -5,9 +5,10 @@ import re
 import time
 
 import pytest
-from api import ROOT, encoded, path, until
+from api import ROOT, encoded, path
 from axe_playwright_python.sync_playwright import Axe
 from playwright.sync_api import expect
+from waiting import until
 from waiters import enqueue
 from workers import Group, attend, begin_run, finish_run, kill_group, make_run, stamp
 

@@ -4,8 +4,9 @@ import json
 from contextlib import closing
 
 import pytest
-from api import Api, acquire_request, events, path, until
+from api import Api, acquire_request, events, path
 from waiters import enqueue
+from waiting import until
 
 
 def test_a_sublease_is_reached_by_its_name_and_listed_only_on_request(api: Api) -> None:

@@ -3,10 +3,11 @@
 import re
 from concurrent.futures import ThreadPoolExecutor
 
-from api import Api, path, until
+from api import Api, path
 from cluster import Cluster
 from playwright.sync_api import Page, expect
 from waiters import enqueue
+from waiting import until
 
 MARKUP = """"'><img/src=x/onerror=alert(1)>"""
 

@@ -8,8 +8,9 @@ from contextlib import ExitStack
 from pathlib import Path
 
 import pytest
-from api import ROOT, TIMEOUT, Api, path, until
+from api import ROOT, TIMEOUT, Api, path
 from cluster import BIN_DIR, Cluster
+from waiting import until
 
 SECTIONS = dict(
     re.findall(r"^## (.*?)\n(.*?)(?=^## |\Z)", (ROOT / "docs/sharing.md").read_text(), re.MULTILINE | re.DOTALL)

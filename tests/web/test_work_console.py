@@ -3,10 +3,11 @@
 import re
 import time
 
-from api import TRANSIENT, Api, path, until
+from api import TRANSIENT, Api, path
 from playwright.sync_api import Page, expect
 from test_fleet_console import HOUR, MARKUP, panel
 from waiters import enqueue
+from waiting import until
 from workers import Group, attend, kill_group, make_run, stamp
 
 

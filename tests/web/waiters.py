@@ -4,7 +4,8 @@ import threading
 from contextlib import suppress
 from http.client import HTTPException
 
-from api import Api, acquire_request, until
+from api import Api, acquire_request
+from waiting import until
 
 
 def enqueue(api: Api, key: str, holder: str, **fields: object) -> None:

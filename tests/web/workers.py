@@ -6,7 +6,8 @@ import time
 from contextlib import closing, suppress
 from http.client import HTTPException
 
-from api import Api, acquire_request, encoded, path, until
+from api import Api, acquire_request, encoded, path
+from waiting import until
 
 # The number of times that a worker joins. On a busy machine it may claim too late, and lose its place.
 MAX_JOINS = 20

@@ -15,7 +15,9 @@
 
 from __future__ import annotations
 
-from ..checks import eventually, expect
+from waiting import until
+
+from ..checks import expect
 from ..driver import Driver
 from ..stage import HOLD, PATIENT_MS, Stage, scene
 from ..world import Replica
@@ -72,7 +74,7 @@ def renewals_move_to_the_nearest_replica_and_away_when_it_fails(stage: Stage) ->
     # The Rust SDK begins at random, so most of the URLs are far away.
     driver = stage.connected(*(stage.far_url(replica) for _ in range(4)), stage.url(near.host))
     name = stage.hold(driver)
-    eventually(lambda: near.bytes_from_clients, 3 * HOLD, "no renewal has gone to the nearest replica")
+    until(lambda: near.bytes_from_clients, "a renewal has gone to the nearest replica", 3 * HOLD)
     near.freeze()
     stage.expect_kept(driver, replica, name)
 
@@ -107,7 +109,7 @@ def hold_until_renewed(stage: Stage, driver: Driver, replica: Replica) -> str:
     """Returns the name of a lease after its first renewal, by which a client has had the time to discover."""
     name = stage.hold(driver)
     granted = replica.lease(name)["renewTime"]
-    eventually(lambda: replica.lease(name)["renewTime"] != granted, HOLD, "the lease was not renewed")
+    until(lambda: replica.lease(name)["renewTime"] != granted, "the lease is renewed", HOLD)
     return name
 
 

@@ -22,8 +22,10 @@ import time
 from collections.abc import Callable
 from dataclasses import dataclass
 
+from waiting import until
+
 from ..authority import Authority
-from ..checks import eventually, expect
+from ..checks import expect
 from ..stage import Play, Stage, scene
 
 # An SDK needs about a second to tell a cause. The rest is for a busy machine.
@@ -111,7 +113,7 @@ def acquire_is_told_at_once(stage: Stage, make: Callable[[Stage], Mistake]) -> N
     def warns() -> bool:
         return bool(re.search(mistake.cause, driver.warnings(), re.IGNORECASE))
 
-    eventually(lambda: warns() or driver.has_answered(), AT_ONCE, f"nothing says /{mistake.cause}/")
+    until(lambda: warns() or driver.has_answered(), f"something says /{mistake.cause}/", AT_ONCE)
     if not warns():
         error = driver.answer().get("error", "")
         expect(re.search(mistake.cause, error, re.IGNORECASE), f"the failure does not say /{mistake.cause}/: {error}")
@@ -122,10 +124,10 @@ def candidate_warns_and_goes_on(stage: Stage, make: Callable[[Stage], Mistake]) 
     mistake = make(stage)
     driver = stage.connected(mistake.url, timeout_ms=CALL_TIMEOUT_MS, **mistake.options)
     driver.send("campaign", name=stage.lease_name())
-    eventually(
+    until(
         lambda: re.search(mistake.cause, driver.warnings(), re.IGNORECASE) or driver.has_answered(),
+        f"a warning says /{mistake.cause}/",
         AT_ONCE,
-        f"no warning says /{mistake.cause}/",
     )
     time.sleep(GOES_ON)
     expect(not driver.has_answered(), "the campaign has ended")

@@ -8,7 +8,9 @@
 
 from __future__ import annotations
 
-from ..checks import eventually, expect
+from waiting import until
+
+from ..checks import expect
 from ..stage import HOLD, LONG_MS, Stage, scene
 
 RELEASE_TIMEOUT = 15
@@ -24,7 +26,7 @@ def same_holder_takes_the_lease_over(stage: Stage) -> None:
     expect(first.must("held", name=name)["held"], "the lease was lost before it was reclaimed")
     new = second.must("acquire", name=name, holder="web-1", reclaim=True, duration_ms=LONG_MS)["token"]
     expect(new > old, f"the token {new} does not fence {old}")
-    eventually(lambda: not first.must("held", name=name)["held"], HOLD + 5, "the first process was not told")
+    until(lambda: not first.must("held", name=name)["held"], "the first process is told", HOLD + 5)
     first.ask("release", name=name)
     lease = stage.world.plain.lease(name)
     expect((lease["state"], lease.get("token")) == ("HELD", str(new)), "the first process has ended the new hold")
@@ -41,4 +43,4 @@ def lease_is_released_all_the_same(stage: Stage, steps: str) -> None:
     if "close" in steps:
         driver.wait_for_exit()
     expect(replica.lease(name), "the lease was never acquired")
-    eventually(lambda: replica.lease(name)["state"] == "FREE", RELEASE_TIMEOUT, "the lease was not released")
+    until(lambda: replica.lease(name)["state"] == "FREE", "the lease is released", RELEASE_TIMEOUT)

@@ -12,7 +12,9 @@
 
 from __future__ import annotations
 
-from ..checks import eventually, expect, expect_named
+from waiting import until
+
+from ..checks import expect, expect_named
 from ..driver import Json
 from ..stage import PATIENT_MS, Stage, scene
 
@@ -82,7 +84,7 @@ def missing_variable_is_named(stage: Stage) -> None:
     driver.must("connect", timeout_ms=PATIENT_MS)
     driver.must("acquire", name=name)
     expect(world.dev.lease(name), "the lease is not at the replica of tenured dev")
-    eventually(lambda: stage.variable in driver.warnings(), 5, f"no warning names {stage.variable}")
+    until(lambda: stage.variable in driver.warnings(), f"a warning names {stage.variable}", 5)
 
     driver = stage.driver(**other, **{stage.variable: stage.direct(world.plain)})
     for options in {}, {"urls": [stage.direct(world.plain)]}:

@@ -14,7 +14,9 @@ from __future__ import annotations
 
 import time
 
-from ..checks import eventually, expect, expect_equal, expect_named, expect_too_old
+from waiting import until
+
+from ..checks import expect, expect_equal, expect_named, expect_too_old
 from ..driver import Json
 from ..rival import SOON, expect_free, expect_queue
 from ..stage import LONG_MS, Stage, scene
@@ -51,7 +53,7 @@ def run_is_made_once_and_others_stand_by(stage: Stage) -> None:
     for _ in range(2):
         driver.must("complete", name=name)
     expect_done(replica, name, 10)
-    eventually(lambda: standby.end_reason == "ALREADY_DONE", SOON, "the standby has not heard of the completion")
+    until(lambda: standby.end_reason == "ALREADY_DONE", "the standby has heard of the completion", SOON)
     expect(driver.must("held", name=name)["held"], "the completion has ended the hold")
     driver.must("release", name=name)
     for second in 10, 9:

@@ -17,7 +17,9 @@
 
 from __future__ import annotations
 
-from ..checks import eventually, expect, expect_equal, expect_named, expect_too_old
+from waiting import until
+
+from ..checks import expect, expect_equal, expect_named, expect_too_old
 from ..driver import Driver, Json
 from ..rival import SOON, expect_free, expect_queue
 from ..stage import HOLD, LONG_MS, Stage, scene
@@ -81,10 +83,10 @@ def join_moves_half_of_the_shards_by_yields(stage: Stage) -> None:
         driver.must("join", name=group, count=4, **ALERT)
     shards = take(driver, name, 4)
     expect_equal(shards, held(replica, name), "the tokens of the shards")
-    eventually(lambda: len(held(replica, unread)) == 4, SOON, "the second group has got no shards")
+    until(lambda: len(held(replica, unread)) == 4, "the second group has got shards", SOON)
     rival, other = stage.worker(name, "rival", 4), stage.worker(unread, "rival", 4)
 
-    eventually(lambda: len(held(replica, name, yielding=True)) == 2, SOON, "two shards were not asked to yield")
+    until(lambda: len(held(replica, name, yielding=True)) == 2, "two shards are asked to yield", SOON)
     moving = held(replica, name, yielding=True)
     expect_asked_to_yield(driver, name, moving)
     expect_undisturbed(driver, name, {number: shards[number] for number in shards.keys() - moving.keys()})
@@ -125,9 +127,9 @@ def broken_connection_moves_nothing(stage: Stage) -> None:
         return [waiter["holder"] for waiter in queue if not waiter.get("detached")]
 
     relay.close()
-    eventually(lambda: attached() == ["rival"], SOON, "the replica has not noticed the broken connection")
+    until(lambda: attached() == ["rival"], "the replica has noticed the broken connection", SOON)
     relay.open(stage.api(replica))
-    eventually(lambda: attached() == ["web-1", "rival"], SOON, "the worker has not come back to its place")
+    until(lambda: attached() == ["web-1", "rival"], "the worker has come back to its place", SOON)
     expect_equal(held(replica, name), {**ours, **theirs}, "the tokens of the shards")
     rival.leave()
     expect_moved(take(driver, name, 2), theirs)
@@ -145,7 +147,7 @@ def program_drains_what_it_has_taken(stage: Stage) -> None:
     expect_queue(replica, name)
     answer = driver.must("next_shard", name=name, wait_ms=SOON * 1000)
     expect(answer.get("ended") and answer.get("token") is None, f"after the leave the group gave {answer}")
-    eventually(lambda: held(replica, name) == taken, SOON, f"the shards that are held have not become {taken}")
+    until(lambda: held(replica, name) == taken, f"the shards that are held are {taken}", SOON)
     expect_asked_to_yield(driver, name, taken)
     driver.must("release", name=f"{name}:{min(taken)}")
     driver.must("close_group", name=name, keep=False)

@@ -4,23 +4,17 @@ import signal
 import socket
 import socketserver
 import threading
-import time
 from contextlib import contextmanager, suppress
+from functools import partial
 from pathlib import Path
 from urllib.parse import urlsplit
+
+import waiting
 
 SDK = Path(__file__).resolve().parents[1]
 # The seconds after which something that must happen has failed to.
 TIMEOUT = 45
-
-
-def until(condition):
-    """Returns the first true result of a function."""
-    deadline = time.monotonic() + TIMEOUT
-    while not (result := condition()):
-        assert time.monotonic() < deadline, "the condition has not come true"
-        time.sleep(0.05)
-    return result
+until = partial(waiting.until, seconds=TIMEOUT, pause=0.05)
 
 
 def queue_of(client, name):

@@ -2,11 +2,12 @@
 
 import shutil
 
-from calls import Unanswered, until
+from calls import Unanswered
 from control_plane import ELECTED, PKI
 from lab import BALANCER, NODES, Lab
 from machine import ALL_REPLICAS, PREFERRED, REPLICAS, Process, run
 from nodes import start_kubelet, start_runtime
+from waiting import until
 
 PREPARE = "2. Prepare the replicas"
 
@@ -20,7 +21,7 @@ def expect_advice(lab: Lab, names: str, advice: str) -> None:
             raise Unanswered(f"these have failed: {failed}")
         return True
 
-    until(f"the check of {names} advises {advice!r}", is_given)
+    until(is_given, f"the check of {names} advises {advice!r}")
 
 
 def check_names_each_missing_step(lab: Lab) -> None:
@@ -35,7 +36,7 @@ def check_names_each_missing_step(lab: Lab) -> None:
 
     shutil.copy(PKI / "front-proxy-ca.crt", "/etc/tenure/")
     config = run("tenure", "kubernetes", "connect", "--print", "config")
-    lab.tenure.more_config = "\n".join(line for line in config.splitlines() if not line.startswith("policy"))
+    lab.tenure.configure("\n".join(line for line in config.splitlines() if not line.startswith("policy")))
     lab.tenure.restart()
     lab.connect(REPLICAS[2])
     expect_advice(lab, "leases", "a certificate with the name tenure.kube-system.svc")
@@ -52,7 +53,7 @@ def check_names_each_missing_step(lab: Lab) -> None:
 def guide_connects_a_new_cluster(lab: Lab) -> None:
     lab.guide.follow(PREPARE)
     shutil.copy("policy.toml", "/etc/tenure/")
-    lab.tenure.more_config = run("tenure", "kubernetes", "connect", "--print", "config")
+    lab.tenure.configure(run("tenure", "kubernetes", "connect", "--print", "config"))
     lab.tenure.restart()
     lab.guide.follow("3. Start a balancer")
     Process("haproxy", *PREFERRED, "haproxy", "-db", "-f", "/etc/haproxy/haproxy.cfg")

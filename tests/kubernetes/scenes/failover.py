@@ -7,10 +7,11 @@ import uuid
 from collections.abc import Iterator
 from contextlib import contextmanager, suppress
 
-from calls import PATIENCE, Unanswered, lease_path, until
+from calls import Unanswered, lease_path
 from control_plane import ELECTED
 from lab import BALANCER, Lab
 from machine import ALL_REPLICAS, REPLICAS, run
+from waiting import PATIENCE, until
 
 # The seconds for which a cut may keep the cluster from its Leases.
 MAX_COST = 5.0
@@ -39,8 +40,8 @@ def replica_in_use(lab: Lab) -> int:
         lease = {"apiVersion": "coordination.k8s.io/v1", "kind": "Lease", "metadata": {"name": name}}
         return name if lab.plane.admin.send("POST", lease_path("default"), lease).status == 201 else None
 
-    name = until("a lease is created", create)
-    return int(until("the lease is in an audit", lambda: lab.tenure.audit(name=name))[0]["node"])
+    name = until(create, "a lease is created")
+    return int(until(lambda: lab.tenure.audit(name=name), "the lease is in an audit")[0]["node"])
 
 
 def outage(lab: Lab, what: str, faulty: int) -> float:
@@ -73,7 +74,7 @@ def leaders_stay_when_the_raft_leader_is_killed(lab: Lab) -> None:
     with nobody_disturbed(lab):
         node = replica_in_use(lab)
         lab.tenure.make_raft_leader(node)
-        lab.tenure.processes[node].end()
+        lab.tenure.kill(node)
         outage(lab, "kill -9 of the raft leader", node)
         lab.tenure.start(node)
 
@@ -81,7 +82,7 @@ def leaders_stay_when_the_raft_leader_is_killed(lab: Lab) -> None:
 def leaders_stay_when_a_replica_hangs_behind_the_balancer(lab: Lab) -> None:
     with nobody_disturbed(lab):
         node = replica_in_use(lab)
-        with lab.tenure.processes[node].paused():
+        with lab.tenure.paused(node):
             outage(lab, "a replica that hangs", node)
 
 

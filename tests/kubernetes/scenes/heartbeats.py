@@ -1,10 +1,11 @@
 """The leases of kubelets."""
 
-from calls import lease_path, until
+from calls import lease_path
 from control_plane import client_of
 from lab import NODE_LEASES, Lab
 from machine import run
 from nodes import kubeconfig_of
+from waiting import until
 
 
 def node_cannot_write_the_lease_of_another(lab: Lab) -> None:
@@ -18,7 +19,7 @@ def node_cannot_write_the_lease_of_another(lab: Lab) -> None:
         answer = node.send("POST", lease_path(NODE_LEASES), lease)
         assert answer.status == 403 and "user:kubernetes:system:node:node-1" in answer.text, answer
     refusal = {"principal": "user:kubernetes:system:node:node-1", "name": "node-9", "allowed": False}
-    until("the audit has the refusal", lambda: lab.tenure.audit(**refusal))
+    until(lambda: lab.tenure.audit(**refusal), "the audit has the refusal")
     assert lab.token(NODE_LEASES, "node-2") == token
 
 
@@ -27,7 +28,7 @@ def _wait_for_a_new_hold(lab: Lab, node: str, token: int, reason: str) -> None:
         status = lab.tenure.status(NODE_LEASES, node)
         return bool(status["state"] == "HELD" and status["holder"] == node and status["token"] > token)
 
-    until(f"{node} holds its lease with a larger token", is_held)
+    until(is_held, f"{node} holds its lease with a larger token")
     holds = lab.tenure.holds(NODE_LEASES, node)
     assert [hold["endReason"] for hold in holds if hold["token"] == token] == [reason], holds
 

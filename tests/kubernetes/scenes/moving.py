@@ -1,8 +1,8 @@
 """Moves a cluster that is running, in both directions, by the commands of the guide."""
 
-from calls import until
 from control_plane import ELECTED
 from lab import NODE_LEASES, NODES, Lab
+from waiting import until
 
 
 def _step(lab: Lab, heading: str) -> None:
@@ -32,7 +32,7 @@ def running_cluster_moves_to_etcd_and_to_tenure(lab: Lab) -> None:
     def failed() -> list[str]:
         return [name for name, finding in lab.check().items() if finding["result"] != "ok"]
 
-    until("only the flag is missing", lambda: failed() == ["flag"])
+    until(lambda: failed() == ["flag"], "only the flag is missing")
     _step(lab, "Move a running cluster")
     left_behind = lab.plane.leases_in_etcd()
     _step(lab, "Move a running cluster")

@@ -4,10 +4,11 @@ import json
 import re
 from typing import Any
 
-from calls import lease_path, until
+from calls import lease_path
 from control_plane import ELECTED
 from lab import NODE_LEASES, NODES, Lab
 from machine import run
+from waiting import until
 
 CONFIG_MAPS = "/api/v1/namespaces/default/configmaps"
 
@@ -17,7 +18,7 @@ def kubectl_and_the_console_show_the_real_leases(lab: Lab) -> None:
         row = run("kubectl", "-n", NODE_LEASES, "get", "lease", node, "--no-headers")
         assert row.split()[:2] == [node, node], row
     identities = lease_path("kube-system") + "?labelSelector=apiserver.kubernetes.io/identity=kube-apiserver"
-    [identity] = until("the kube-apiserver has a lease", lambda: lab.plane.admin.get(identities)["items"])
+    [identity] = until(lambda: lab.plane.admin.get(identities)["items"], "the kube-apiserver has a lease")
     assert identity["metadata"]["labels"]["kubernetes.io/hostname"] == "control"
     holders = {program: lab.lease("kube-system", program)["spec"]["holderIdentity"] for program in ELECTED}
 
@@ -32,8 +33,8 @@ def kubectl_and_the_console_show_the_real_leases(lab: Lab) -> None:
         page = console.text(f"/ui/heartbeats?namespace={NODE_LEASES}")
         return tuple(re.findall(r'<a class="ready"[^>]* title="([^"]*)"', page))
 
-    until("the console shows the heartbeats", lambda: live_nodes() == NODES)
-    until("the console shows the leaders", lambda: all(it in console.text("/ui/elections") for it in holders.values()))
+    until(lambda: live_nodes() == NODES, "the console shows the heartbeats")
+    until(lambda: all(it in console.text("/ui/elections") for it in holders.values()), "the console shows the leaders")
 
 
 def audit_and_history_name_the_users_of_kubernetes(lab: Lab) -> None:
@@ -65,7 +66,7 @@ def owned_objects_follow_the_propagation_policy(lab: Lab) -> None:
     def left() -> list[Any]:
         return [item["metadata"] for item in lab.plane.admin.get(CONFIG_MAPS)["items"]]
 
-    until("two ConfigMaps are collected", lambda: not {"background", "foreground"} & {it["name"] for it in left()})
+    until(lambda: not {"background", "foreground"} & {it["name"] for it in left()}, "two ConfigMaps are collected")
     assert [metadata.get("ownerReferences") for metadata in left() if metadata["name"] == "orphan"] == [None], left()
 
 
@@ -73,7 +74,7 @@ def openapi_of_the_cluster_describes_leases(lab: Lab) -> None:
     def has_lease() -> bool:
         return "io.k8s.api.coordination.v1.Lease" in lab.plane.admin.get("/openapi/v2")["definitions"]
 
-    until("/openapi/v2 has Lease", has_lease)
+    until(has_lease, "/openapi/v2 has Lease")
     assert "holderIdentity" in run("kubectl", "explain", "lease.spec")
 
 

@@ -4,10 +4,11 @@ import re
 import signal
 import time
 
-from calls import lease_path, until
+from calls import lease_path
 from control_plane import FILES, has_led
 from lab import Lab
 from machine import Process, attempt, dropped, run
+from waiting import until
 
 NAMESPACE = "releases"
 # The former leader runs in this group, so that its packets can be dropped.
@@ -43,14 +44,14 @@ def _answers(process: Process, verb: str, begin: int = 0) -> list[str]:
 def _late_release(lab: Lab, lease: str) -> bool:
     """Lets a leader release after another has taken over. Returns False if it has ended without a release."""
     former = _scheduler(lease, 8, "1s", GROUP)
-    until("the first scheduler leads", lambda: has_led(former))
+    until(lambda: has_led(former), "the first scheduler leads")
     # The third asks so often that it would find a free lease before the second renews it.
     second, third = _scheduler(lease, 15, "2s"), _scheduler(lease, 15, "100ms")
-    until("the third scheduler is a candidate", lambda: _answers(third, "GET"))
+    until(lambda: _answers(third, "GET"), "the third scheduler is a candidate")
     # The first must not hear of the second before it releases, so it is cut off until it is ending.
     with dropped(f"meta skgid {GROUP} tcp dport 6443"):
         with former.paused(), third.paused():
-            until("the second scheduler leads", lambda: has_led(second))
+            until(lambda: has_led(second), "the second scheduler leads")
             token, begin = lab.token(NAMESPACE, lease), len(former.log())
             former.send(signal.SIGTERM)
         time.sleep(0.5)
@@ -58,7 +59,7 @@ def _late_release(lab: Lab, lease: str) -> bool:
     has_released = "200" in _answers(former, "PUT", begin)
 
     asked = len(_answers(third, "GET"))
-    until("the third scheduler has looked again", lambda: has_led(third) or len(_answers(third, "GET")) > asked + 2)
+    until(lambda: has_led(third) or len(_answers(third, "GET")) > asked + 2, "the third scheduler has looked again")
     second.assert_running()
     assert not has_led(third), "two schedulers lead"
     lab.wait_for_renewals((NAMESPACE, lease))
@@ -81,12 +82,12 @@ def true_release_frees_the_lease_at_once(lab: Lab) -> None:
     _allow_schedulers(lab)
     # The lease lasts longer than any wait of the test, so only a release can free it.
     first = _scheduler("true", 600, "200ms")
-    until("the first scheduler leads", lambda: has_led(first))
+    until(lambda: has_led(first), "the first scheduler leads")
     second = _scheduler("true", 600, "200ms")
-    until("the second scheduler is a candidate", lambda: _answers(second, "GET"))
+    until(lambda: _answers(second, "GET"), "the second scheduler is a candidate")
     began = time.monotonic()
     first.end(signal.SIGTERM)
-    until("the second scheduler leads", lambda: has_led(second))
+    until(lambda: has_led(second), "the second scheduler leads")
     print(f"        the hand-over has taken {time.monotonic() - began:.1f} s")
     assert lab.tenure.holds(NAMESPACE, "true")[1]["endReason"] == "RELEASED"
     second.end()

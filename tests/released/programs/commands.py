@@ -9,13 +9,13 @@ import signal
 import socket
 import subprocess
 import threading
-import time
 from collections.abc import Iterator
 from typing import IO, Any
 
 import yaml
-from cluster import Cluster
-from replicas import SecureCluster
+from cluster import CALM, Cluster
+from secure import SecureCluster
+from waiting import until
 
 from common import BIN_DIR, NEVER, closed
 from shapes import fields
@@ -123,7 +123,7 @@ def facts() -> Iterator[str]:
     """Yields the facts of all scenarios."""
     # A shell ignores this signal in its background jobs, and the commands would inherit that.
     signal.signal(signal.SIGINT, signal.default_int_handler)
-    with Cluster() as cluster:
+    with Cluster(CALM) as cluster:
         shell = Shell(cluster)
         for scenario in (_leases, _exec, _recipes, _agents, _jobs_and_groups):
             scenario(shell)
@@ -143,9 +143,7 @@ def _with_certificates() -> Iterator[str]:
         shell.run("tenure kubeconfig -o json")
         (cluster.dir / "policy.toml").write_text(POLICY)
         configuration = (cluster.dir / "1.toml").read_text()
-        (cluster.dir / "4.toml").write_text(
-            configuration.replace("[security]", '[security]\nclient.policy = "policy.toml"')
-        )
+        (cluster.dir / "4.toml").write_text(f'security.client.policy = "policy.toml"\n{configuration}')
         for verb in ("get", "put", "fly"):
             shell.run(f"tenured check-policy --config 4.toml --as user:alice {verb} default/job")
         yield from (f"with certificates, {fact}" for fact in shell.facts)
@@ -160,8 +158,7 @@ def _leases(shell: Shell) -> None:
     shell.variables["TOKEN"] = "".join(re.findall(r'"token": (\d+)', printed)[:1])
     shell.run("tenure renew job --token $TOKEN -o json")
     with shell.running("tenure acquire job --holder bob --wait 10m", signal.SIGINT) as waiter:
-        while waiter.poll() is None and '"waiters": 0' in shell.run("tenure get job -o json"):
-            time.sleep(0.1)
+        until(lambda: waiter.poll() is not None or '"waiters": 0' not in shell.run("tenure get job -o json"))
         for line in ("get job", "list", "get -l app=web", "history job"):
             shell.show(f"tenure {line}")
     for line in ("get job -o yaml", "list -o yaml", "list -o name", "get lease job -o name"):
@@ -202,8 +199,7 @@ def _recipes(shell: Shell) -> None:
 def _jobs_and_groups(shell: Shell) -> None:
     def wait_for(process: subprocess.Popen[str], line: str, word: str) -> None:
         before = len(shell.facts)
-        while process.poll() is None and word not in shell.run(line):
-            time.sleep(0.1)
+        until(lambda: process.poll() is not None or word in shell.run(line))
         # What a command prints on the way to a state is a matter of chance.
         del shell.facts[before:]
 

@@ -1,6 +1,7 @@
 """Runs the SDK tests and examples of each release, as git has them, against the present SDKs and server.
 
-A test that is the same today, as are its helpers and its examples, is left to the tests of today.
+A test that is the same today, as are its helpers and its examples, is left to the tests of today. One that is
+the same in a later release is left to that release.
 """
 
 import os
@@ -28,14 +29,18 @@ BESIDE_REPLICAS: list[str | Path] = [sys.executable, ROOT / "sdk-tests/replicas.
 class Release:
     """The sources of a release in a folder, with the edits of its exceptions."""
 
-    def __init__(self, commit: str, folder: Path) -> None:
+    def __init__(self, commit: str, folder: Path, covered: set[str]) -> None:
         self.name, self.root = commit[:7], folder / commit[:7]
+        # The tests that a later release has run, with all the text that they depend on.
+        self._covered = covered
         output("git", "archive", f"--prefix={self.name}/", "--output", folder / "sources.tar", commit)
         output("tar", "-xf", "sources.tar", cwd=folder)
         exceptions = EXCEPTIONS.get(self.name, {})
         self.left_out: list[str] = EXCEPTIONS["left-out"] + exceptions.get("left-out", [])
-        for pattern, old, new in exceptions.get("edits", []):
-            if not (files := [file for file in self.files(pattern) if re.search(old, file.read_text())]):
+        for edit in EXCEPTIONS["edits"] + exceptions.get("edits", []):
+            pattern, old, new = edit
+            files = [file for file in self.files(pattern) if re.search(old, file.read_text())]
+            if not files and edit not in EXCEPTIONS["edits"]:
                 raise RuntimeError(f"no file {pattern} of {self.name} has {old!r}: correct exceptions.toml")
             for file in files:
                 file.write_text(re.sub(old, new, file.read_text()))
@@ -46,11 +51,7 @@ class Release:
         return sorted(file for file in found if str(file.relative_to(self.root)) not in self.left_out)
 
     def differs(self, file: Path) -> bool:
-        """Tells whether a file is another today. Only the code of a page counts."""
-
-        def content(path: Path) -> list[str]:
-            return path.read_text().split("```")[1::2] if path.suffix == ".md" else [path.read_text()]
-
+        """Tells whether a file is another today."""
         today = ROOT / file.relative_to(self.root)
         return not today.is_file() or content(file) != content(today)
 
@@ -67,7 +68,14 @@ class Release:
             other = [it for it in definitions(file) if it not in kept or any(word in it for word in words)]
             if not all(re.search(heading, it) for it in other):
                 other = definitions(file)
-            tests += [(file, name) for it in other for name in re.findall(heading, it) if name not in self.left_out]
+            helpers = [it for it in definitions(file) if not re.search(heading, it)]
+            for text in other:
+                names = [name for name in re.findall(heading, text) if name not in self.left_out]
+                used = [pattern for pattern, word in uses.items() if any(word in it for it in [text, *helpers])]
+                whole = repr([text, helpers, [content(it) for it in self.files(*used)]])
+                if names and whole not in self._covered:
+                    self._covered.add(whole)
+                    tests += [(file, name) for name in names]
         return tests
 
     def take_present(self, *patterns: str) -> None:
@@ -81,6 +89,11 @@ class Release:
                     copy = self.root / file.relative_to(ROOT)
                     copy.parent.mkdir(parents=True, exist_ok=True)
                     shutil.copy(file, copy)
+
+
+def content(file: Path) -> list[str]:
+    """Returns what counts of a file, which for a page is only its code."""
+    return file.read_text().split("```")[1::2] if file.suffix == ".md" else [file.read_text()]
 
 
 def definitions(file: Path) -> list[str]:
@@ -196,7 +209,7 @@ def keeps_promise(sdk: str, release: Release) -> bool:
     except (RuntimeError, OSError) as error:
         print(f"{release.name} {sdk}: FAILED\n{error}", flush=True)
         return False
-    outcome = f"{count} tests pass ({time.monotonic() - began:.0f} s)" if count else "has no test that today lacks"
+    outcome = f"{count} tests pass ({time.monotonic() - began:.0f} s)" if count else "has no test of its own"
     print(f"{release.name} {sdk}: {outcome}", flush=True)
     return True
 
@@ -211,17 +224,13 @@ def main() -> int:
     os.environ["TENURE_BIN_DIR"] = str(BIN_DIR)
     commits = re.findall(r"(?m)^\w{40}", (ROOT / "tests/releases").read_text())
     with tempfile.TemporaryDirectory(prefix="tenure-releases-") as folder, ThreadPoolExecutor(MAX_SDKS) as pool:
+        covered: set[str] = set()
         try:
-            releases = [Release(commit, Path(folder)) for commit in commits]
+            releases = [Release(commit, Path(folder), covered) for commit in reversed(commits)]
         except RuntimeError as error:
             sys.exit(f"The releases cannot be taken from the history of git, which must be whole: {error}")
-        runs = pool.map(lambda sdk: [(sdk, it) for it in releases if not keeps_promise(sdk, it)], sdks)
-        failed = [run for of_sdk in runs for run in of_sdk]
-        # Some tests hold leases of a second, which the compilers of the other SDKs can cost on a small machine.
-        if failed:
-            print("The tests that have failed beside others run once more, alone.", flush=True)
-        failed = [run for run in failed if not keeps_promise(*run)]
-    if not failed:
+        outcomes = list(pool.map(lambda sdk: [keeps_promise(sdk, release) for release in releases], sdks))
+    if all(map(all, outcomes)):
         return 0
     print("Programs of a release rely on what these tests show. Keep it working: see docs/contributing/releases.md.")
     return 1

@@ -7,11 +7,11 @@ import ssl
 from collections.abc import Iterator
 from typing import Any
 
-from cluster import Cluster
-from replicas import SecureCluster
+from cluster import CALM, Cluster
+from secure import SecureCluster
 
 from commands import Shell
-from common import BIN_DIR, NEVER, ROOT, closed, output
+from common import NEVER, ROOT, closed
 from shapes import fields
 
 LEASE = "/v1/namespaces/default/leases/job"
@@ -62,7 +62,7 @@ class Port:
 
 def routes() -> Iterator[str]:
     """Yields the facts of the API as JSON, of the Kubernetes API, and of the HTTP port."""
-    with Cluster() as cluster:
+    with Cluster(CALM) as cluster:
         api, kube, pages = (Port(name, cluster.address(1, port)) for name, port in _PORTS.items())
         yield from _openapi(api.send("GET /v1/openapi.json"))
         _json(api)
@@ -166,31 +166,18 @@ def _kubernetes(kube: Port) -> Iterator[str]:
     kube.send(f"DELETE {LEASES}?labelSelector=app%3Dnone")
 
 
-class _WithEveryMetric(SecureCluster):
-    """A cluster whose certificates can be revoked."""
-
-    def start(self, node: int) -> None:
-        if node == 1:
-            output(BIN_DIR / "tenured", "cert", "revoke", "--dir", self.secrets)
-        self._more_config = f"""
-            security.cluster = "test"
-            security.ca = "{self.secrets}/ca.pem"
-            security.crl = "{self.secrets}/ca.crl"
-            security.cert = "{self.secrets}/member-{node}.pem"
-            security.key = "{self.secrets}/member-{node}.key"
-            security.client.tokens = "{self.secrets}/tokens.toml"
-        """
-        Cluster.start(self, node)
-
-
 def metrics() -> Iterator[str]:
     """Yields the metrics of all replicas with their types and labels."""
-    with (cluster := _WithEveryMetric()):
+    cluster = SecureCluster()
+    # Some metrics exist only where certificates can be revoked.
+    cluster.tenured("cert revoke --dir tenure-ca")
+    cluster.settings["security.crl"] = cluster.secrets / "ca.crl"
+    with cluster:
         files = {"TENURE_CA": "ca.pem", "TENURE_TOKEN_FILE": "token"}
         shell = Shell(cluster, **{name: str(cluster.secrets / file) for name, file in files.items()})
         for line in ("acquire job", "acquire job --holder bob", "get missing", "list", "exec other -- true"):
             shell.run(f"tenure {line}")
-        bearer = {"Authorization": "Bearer " + (cluster.secrets / "token").read_text().strip()}
+        bearer = {"Authorization": "Bearer " + cluster.token}
         Port("", cluster.address(1, "kube"), ssl.create_default_context(cafile=cluster.secrets / "ca.pem")).send(
             f"GET {LEASES}/job", headers=bearer
         )
