@@ -120,6 +120,24 @@ bugs! {
     "bug_results_before_version" "-" "a table of version 7 takes up the rules of version 8" LeaseTest("healing::table_of_version_7_grants_a_failed_shard_again_at_once_and_keeps_nothing_of_it");
 }
 
+/// Tests of the lease table that find in a moment what takes the simulation a whole run, and that depend on no seed.
+const SHORTCUTS: [(&str, &str); 7] = [
+    ("bug_expiry_first", "entries::renewal_in_the_same_entry_prevents_the_expiry"),
+    ("bug_expiry_at_deadline", "holds::lease_expires_once_the_clock_is_past_its_deadline"),
+    ("bug_renewal_shortens", "holds::renewal_never_shortens_a_deadline"),
+    ("bug_detach_ends_hold", "queues::detach_ends_no_hold_from_version_7_on"),
+    ("bug_stale_release", "releases::release_with_a_token_that_does_not_hold_the_lease_changes_nothing"),
+    ("bug_replace_takes_over", "replace::unexpired_lease_is_not_taken_from_its_holder"),
+    ("bug_reclaim_shortens", "safeguards::no_kind_of_reclaim_shortens_the_deadline"),
+];
+
+impl Bug {
+    /// Returns the test of the lease table that a quick search runs instead of the simulation.
+    pub(crate) fn shortcut(&self) -> Option<&'static str> {
+        SHORTCUTS.iter().find(|(name, _)| *name == self.name).map(|(_, test)| *test)
+    }
+}
+
 static CHOSEN: OnceLock<&'static Bug> = OnceLock::new();
 
 /// Has this process make a mistake from now on.

@@ -34,11 +34,17 @@ struct Search {
 }
 
 /// Searches for all mistakes or `only` for some, each within its own number of seeds or `within`. Begins with the seeds
-/// that are known to find it.
+/// that are known to find it. A `quick` search takes the shortcuts.
 ///
 /// # Errors
 /// A process cannot be started.
-pub(crate) fn run(jobs: usize, within: Option<u64>, known: Option<&Path>, only: &[String]) -> anyhow::Result<bool> {
+pub(crate) fn run(
+    jobs: usize,
+    within: Option<u64>,
+    known: Option<&Path>,
+    only: &[String],
+    quick: bool,
+) -> anyhow::Result<bool> {
     ensure!(cfg!(tenure_bugs), "this build makes no mistakes on purpose: build it with {}", bugs::BUILD_WITH);
     let known = known.map(bugs::known).transpose()?.unwrap_or_default();
     let selected = bugs::selected(only)?;
@@ -49,7 +55,10 @@ pub(crate) fn run(jobs: usize, within: Option<u64>, known: Option<&Path>, only: 
                 scope.spawn(|| -> anyhow::Result<()> {
                     while let Some(bug) = selected.get(next.fetch_add(1, Ordering::Relaxed)) {
                         let first = known.iter().filter(|(name, _)| name == bug.name).map(|(_, seed)| *seed);
-                        let one = search(bug, first.collect(), within)?;
+                        let one = match bug.shortcut().filter(|_| quick) {
+                            Some(test) => lease_test(bug, test)?,
+                            None => search(bug, first.collect(), within)?,
+                        };
                         eprintln!("{}", one.text());
                         searches.lock().unwrap_or_else(PoisonError::into_inner).push(one);
                     }
@@ -154,11 +163,10 @@ fn tell(searches: &[Search], without_bug: usize, failed_without_bug: u64) -> boo
     println!("| bug | what it does | found by | seed | seeds until then | at most |\n|---|---|---|---|---|---|");
     for Search { bug, by, seed, seeds, most } in searches {
         let by = by.as_deref().unwrap_or("NOTHING");
-        match bug.found_by {
-            FoundBy::Seeds(..) | FoundBy::Rules { .. } => {
-                println!("| `{}` | {} | {by} | {seed} | {seeds} | {most} |", bug.name, bug.what)
-            }
-            FoundBy::LeaseTest(_) => println!("| `{}` | {} | {by} | – | – | – |", bug.name, bug.what),
+        if *seeds == 0 {
+            println!("| `{}` | {} | {by} | – | – | – |", bug.name, bug.what);
+        } else {
+            println!("| `{}` | {} | {by} | {seed} | {seeds} | {most} |", bug.name, bug.what);
         }
     }
     let found = searches.iter().filter(|one| one.by.is_some()).count();

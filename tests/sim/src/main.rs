@@ -81,6 +81,9 @@ struct Args {
     /// runs no seed without a mistake. Goes with `--bugs`.
     #[arg(long, value_name = "LIST", value_delimiter = ',')]
     only: Vec<String>,
+    /// Lets a test of the lease table find a mistake instead of the simulation, where one is known. Goes with `--bugs`.
+    #[arg(long)]
+    quick: bool,
     /// Sets the number of processes at a time. Goes with `--seeds` and `--bugs`.
     #[arg(long, default_value_t = 2)]
     jobs: usize,
@@ -123,7 +126,7 @@ fn run(args: Args) -> anyhow::Result<bool> {
         (_, _, Some(file)) => {
             campaign::listed(&file).and_then(|seeds| campaign::run(seeds, args.jobs, args.within, false))
         }
-        _ => find_bugs::run(args.jobs, args.within_seeds, args.known.as_deref(), &args.only),
+        _ => find_bugs::run(args.jobs, args.within_seeds, args.known.as_deref(), &args.only, args.quick),
     }
 }
 

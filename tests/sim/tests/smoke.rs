@@ -1,8 +1,16 @@
-//! The simulation in CI: one seed gives one run, distant replicas serve, and what seeds have found stays fixed.
+//! The simulation in CI: one seed gives one run, distant replicas serve, and the rules of entries judge rightly.
 //!
 //! Each run is a process of its own. Longer campaigns: `cargo run -p tenure-sim -- --seeds A..B`.
 
-use std::{fs, path::Path, process::Command};
+#[path = "../src/entry_rules.rs"]
+mod entry_rules;
+
+use std::{fs, process::Command, sync::Arc};
+
+use tenure_lease::{
+    Acquire, EndReason, Entry, LeaseKey, LeaseTable, LeaseTime, Limits, Lost, Outcome, RaftLeaderId, RenewResult,
+    SessionId, UnixMillis,
+};
 
 fn sim() -> Command {
     Command::new(env!("CARGO_BIN_EXE_tenure-sim"))
@@ -50,8 +58,39 @@ fn replicas_far_from_each_other_elect_serve_and_survive_the_loss_of_one() {
 }
 
 #[test]
-fn seeds_that_found_something_once_find_nothing_now() {
-    let mut command = sim();
-    command.arg("--regressions").arg(Path::new(env!("CARGO_MANIFEST_DIR")).join("regressions.txt"));
-    run(command);
+fn only_a_renewal_that_is_lost_by_the_expiry_of_its_own_entry_breaks_the_order() {
+    let leader = RaftLeaderId { term: 1, node: 1 };
+    let mut table = LeaseTable::new();
+    let mut apply = |stamp, commands| {
+        let entry =
+            Entry { proposer: leader, stamp: LeaseTime(stamp), wall: UnixMillis(0), commands, senders: Vec::new() };
+        table.apply(leader, entry, true)
+    };
+    let acquire = Acquire {
+        key: LeaseKey::trusted("sim", "lease"),
+        holder: "holder".into(),
+        duration_ms: 500,
+        request_id: "request".into(),
+        wait_ms: 0,
+        reclaim: false,
+        holder_data: Arc::default(),
+        session: SessionId(0),
+        retention_ms: 3_600_000,
+        labels: Arc::default(),
+        annotations: Arc::default(),
+    };
+    apply(0, vec![tenure_lease::Command::Bootstrap { counter_start: 1, limits: Limits::default() }]);
+    apply(0, vec![tenure_lease::Command::Acquire(Box::new(acquire))]);
+    let expiry = apply(600, Vec::new());
+    let token = expiry.events[0].ended.as_ref().expect("the hold has expired").token;
+    let broken_rules = |reason| {
+        let mut applied = expiry.clone();
+        let lost = RenewResult::Lost(Box::new(Lost { reason, holder: None, token }));
+        applied.outcomes.push(Outcome::Renewed(vec![lost]));
+        let broken = entry_rules::Before::default().next(&table, &applied, false);
+        broken.into_iter().map(|(rule, _)| rule).collect::<Vec<_>>()
+    };
+    assert_eq!(broken_rules(EndReason::Expired), ["order"]);
+    // The renewal of another principal is refused for this reason, and prevents no expiry.
+    assert!(broken_rules(EndReason::UnknownToken).is_empty());
 }
