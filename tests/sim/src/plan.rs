@@ -30,7 +30,7 @@ pub(crate) enum Work {
 impl Work {
     /// Returns the work of a seed. Half of all runs are plain, and a quarter is of each other kind.
     pub(crate) fn of(seed: u64) -> Self {
-        // The numbers are chosen so that the seeds in bugs.txt and regressions.txt have the work that they need.
+        // The numbers are chosen so that the seeds in bugs.txt have the work that they need.
         if (derived(seed, "32 shards") >> 32).is_multiple_of(4) {
             Self::Shards
         } else if (derived(seed, "terms 892") >> 32).is_multiple_of(3) {
