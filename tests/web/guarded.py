@@ -35,7 +35,7 @@ lease_bytes = 500
 
 class GuardedCluster(SecureCluster):
     # The user who may read the metrics.
-    operator = "alice"
+    monitor = "alice"
 
     def __init__(self):
         super().__init__(CALM)
@@ -49,7 +49,7 @@ class GuardedCluster(SecureCluster):
 
     def page(self, node, path):
         try:
-            answer = self.client(self.operator, "http", node).send("GET", path, retry=False)
+            answer = self.client(self.monitor, "http", node).send("GET", path, retry=False)
         except OSError as error:
             raise NotYet(error) from error
         if answer.status != 200:

@@ -42,6 +42,14 @@ POLICY = "".join(
     for user, verbs in RIGHTS.items()
     if verbs
 )
+MONITOR = """
+    [[role]]
+    name = "monitor"
+    allow = [{ cluster = ["*"] }]
+    [[grant]]
+    role = "monitor"
+    to = ["user:monitor"]
+"""
 LIMITS = """
     [quota."namespace:full"]
     leases = 1
@@ -77,13 +85,13 @@ DRIVERS = (Grpc, Json, Kubernetes, KubernetesDryRun, Console)
 class MatrixCluster(GuardedCluster):
     """Each user has a token, and the operator has set limits."""
 
-    operator = "operator"
+    monitor = "monitor"
 
     def __init__(self):
         super().__init__()
-        for user in RIGHTS:
+        for user in (*RIGHTS, self.monitor):
             self.add_token(user, file=user)
-        self.set_policy(POLICY + LIMITS)
+        self.set_policy(POLICY + MONITOR + LIMITS)
         self.settings |= {"limits.min_duration": "5s", "limits.max_duration": "1h"}
 
     def client(self, user, port="kube", node=1):
