@@ -253,12 +253,10 @@ impl AttackedCluster {
         let mut missing = Vec::new();
         for replica in &self.cluster.replicas {
             for (name, number) in acknowledged.iter().filter(|(_, number)| **number > 0) {
-                let there = replica
-                    .api
-                    .get(AttackReport::NAMESPACE, name)
-                    .await
-                    .ok()
-                    .and_then(|lease| lease.labels.get(AttackReport::NUMBER)?.parse::<u64>().ok());
+                // A full port may have closed the connection of this client, which says nothing about the lease.
+                let lease = answered(|| replica.api.get(AttackReport::NAMESPACE, name)).await;
+                let lease = lease.with_context(|| format!("replica {}: {name} was acknowledged", replica.id))?;
+                let there = lease.labels.get(AttackReport::NUMBER).and_then(|there| there.parse::<u64>().ok());
                 if there.is_none_or(|there| there < *number) {
                     missing
                         .push(format!("replica {}: {name} is at {there:?}, and {number} was acknowledged", replica.id));

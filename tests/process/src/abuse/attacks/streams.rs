@@ -9,6 +9,7 @@ use std::{
 };
 
 use bytes::Bytes;
+use futures::{StreamExt as _, TryStreamExt as _, stream};
 use tokio::task::JoinSet;
 
 use super::{
@@ -27,6 +28,8 @@ const RENEW: &str = "/tenure.v1.LeaseService/Renew";
 const RETRY_DELAY: Duration = Duration::from_secs(1);
 /// The number of streams on one connection. A connection of the client port allows more, so that none has to wait.
 const STREAMS_EACH: usize = 1_000;
+/// The number of acquires that are under way while an attack prepares its leases.
+const GRANTS_AT_ONCE: usize = 100;
 
 /// A plan of many streams of one kind.
 struct OpenStreams {
@@ -161,10 +164,13 @@ async fn waiters(
     cut_after: Option<Duration>,
 ) -> anyhow::Result<AttackReport> {
     let connection = RawConnection::open(orders.leader_client()).await?;
-    for lease in 0..leases {
+    // One write after the other would take longer than a short attack lasts.
+    let grants = stream::iter(0..leases).map(|lease| {
+        let connection = connection.clone();
         let request = api::acquire("waited-for", &format!("lease-{lease}"), "holder", 600_000);
-        connection.ask::<v1::AcquireResponse>(ACQUIRE, &request).await?;
-    }
+        async move { connection.ask::<v1::AcquireResponse>(ACQUIRE, &request).await.map(drop) }
+    });
+    grants.buffer_unordered(GRANTS_AT_ONCE).try_collect::<()>().await?;
     let held = OpenStreams {
         addrs: vec![orders.leader_client().to_owned()],
         streams: waiters,
