@@ -46,7 +46,9 @@ operations  | wait    | faketime git openssl promtool    | backups, recoveries, 
 tools       | wait    | venv faketime ip mkfs.ext4 ps    | the tests that cargo test ignores, because they take long or need a tool or a privilege
 runbook     | wait    | strip                            | the commands of the runbook, in Docker
 install     | wait    | strip                            | the unit, the Debian package and the chart, in Docker
-simulation  | compute |                                  | whole clusters in simulated time: known seeds and new ones
+simulation  | compute |                                  | whole clusters in simulated time: 20 seeds from the commit
+safety-bugs | compute |                                  | the mistakes on purpose that break G1 to G6 are found
+campaign    | compute |                                  | 50 fixed seeds of the simulation reach every situation
 bugs        | compute |                                  | every mistake on purpose is found
 model       | compute |                                  | every state of the protocol, within bounds
 fuzz        | compute |                                  | every corpus of the fuzzer, and mutations of it
@@ -57,7 +59,7 @@ image       | last    |                                  | the Dockerfile compil
 
 # The steps that run only when they are named, or with `all`. docs/decisions/test-steps.md says why.
 # shellcheck disable=SC2034 # .ci/run reads it.
-LONG_STEPS="macos bench patroni kubernetes runbook install bugs model readme image"
+LONG_STEPS="macos bench patroni kubernetes runbook install campaign bugs model readme image"
 # The steps that need more of the internet than registries of packages. They run only when they are named.
 # shellcheck disable=SC2034 # .ci/run reads it.
 ONLINE_STEPS="advisories"
@@ -261,10 +263,15 @@ step_kubernetes() {
 
 step_simulation() {
     built smoke
-    timeout 3000 "$target/debug/tenure-sim" --seeds "$TENURE_TEST_SEED..$((TENURE_TEST_SEED + 50))" --jobs "$(nproc)"
+    timeout 3000 "$target/debug/tenure-sim" --seeds "$TENURE_TEST_SEED..$((TENURE_TEST_SEED + 20))" --jobs "$(nproc)"
 }
 
-step_bugs() { timeout 3000 "$target/debug/tenure-sim" --bugs --known tests/sim/bugs.txt --jobs "$(nproc)"; }
+step_campaign() { timeout 3000 "$target/debug/tenure-sim" --seeds 2000..2050 --jobs "$(nproc)"; }
+
+find_bugs() { timeout 3000 "$target/debug/tenure-sim" --bugs --known tests/sim/bugs.txt --jobs "$(nproc)" "$@"; }
+
+step_safety_bugs() { find_bugs --only G1,G2,G3,G4,G5,G6 --quick; }
+step_bugs() { find_bugs; }
 step_model() { built exhaustive; }
 step_fuzz() { built wire && built corpora; }
 

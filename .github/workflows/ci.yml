@@ -36,7 +36,7 @@ jobs:
           - steps: format protos packages licences lint lint-test workflows oldest-rust macos clippy
           - steps: released old-tests operations timed
           - steps: sdk-python sdk-go sdk-js sdk-java sdks web site fuzz
-          - steps: tools storage abuse bench simulation bugs model
+          - steps: tools storage abuse bench simulation safety-bugs campaign bugs model
           - steps: kube kubernetes chaos
           - steps: postgresql patroni
     steps:
