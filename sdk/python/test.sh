@@ -14,8 +14,8 @@ out=$target/sdk/python/$("$python" -c 'import platform; print(platform.python_ve
 bin=$out/venv/bin
 export TENURE_BIN_DIR PYTHONPYCACHEPREFIX=$out/pycache
 unset PYTHONPATH PYTHONDONTWRITEBYTECODE
-export TENURE_SEED=${TENURE_SEED:-0}
-echo "TENURE_SEED=$TENURE_SEED"
+export TENURE_TEST_SEED=${TENURE_TEST_SEED:-0}
+echo "TENURE_TEST_SEED=$TENURE_TEST_SEED"
 cd "$here"
 
 case ${1:-} in

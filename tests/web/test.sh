@@ -14,7 +14,7 @@ fi
 
 TENURE_BIN_DIR=$(realpath "${TENURE_BIN_DIR:-$target/debug}")
 export TENURE_BIN_DIR CARGO_TARGET_DIR=$target HYPOTHESIS_STORAGE_DIRECTORY=$target/web/hypothesis no_proxy='*'
-export TENURE_SEED=${TENURE_SEED:-0}
-echo "TENURE_SEED=$TENURE_SEED"
+export TENURE_TEST_SEED=${TENURE_TEST_SEED:-0}
+echo "TENURE_TEST_SEED=$TENURE_TEST_SEED"
 cd tests/web
 exec "$venv/bin/python" -m pytest "$@"

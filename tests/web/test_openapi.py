@@ -13,7 +13,7 @@ from schemathesis.specs.openapi.checks import (
     status_code_conformance,
 )
 
-SEED = int(os.environ.get("TENURE_SEED") or 0)
+SEED = int(os.environ.get("TENURE_TEST_SEED") or 0)
 EXAMPLES_PER_CALL = 15
 # A busy machine may answer any call with these.
 UNAVAILABLE = {503, 504}

@@ -174,7 +174,7 @@ def test_a_tooz_reader_enters_again_before_a_writer_and_can_be_broken(cluster, n
 
 
 def test_random_sets_of_leases_exclude_each_other_without_a_deadlock(client, pool):
-    seed, in_use = int(os.environ.get("TENURE_SEED") or 0), set()
+    seed, in_use = int(os.environ.get("TENURE_TEST_SEED") or 0), set()
     print("seed", seed)
 
     def work(number):
