@@ -37,13 +37,18 @@ class Release:
         output("tar", "-xf", "sources.tar", cwd=folder)
         exceptions = EXCEPTIONS.get(self.name, {})
         self.left_out: list[str] = EXCEPTIONS["left-out"] + exceptions.get("left-out", [])
-        for edit in EXCEPTIONS["edits"] + exceptions.get("edits", []):
-            pattern, old, new = edit
-            files = [file for file in self.files(pattern) if re.search(old, file.read_text())]
-            if not files and edit not in EXCEPTIONS["edits"]:
+        for edit in EXCEPTIONS["edits"]:
+            self.edit(*edit)
+        for pattern, old, new in exceptions.get("edits", []):
+            if not self.edit(pattern, old, new):
                 raise RuntimeError(f"no file {pattern} of {self.name} has {old!r}: correct exceptions.toml")
-            for file in files:
-                file.write_text(re.sub(old, new, file.read_text()))
+
+    def edit(self, pattern: str, old: str, new: str) -> bool:
+        """Replaces a regular expression in the files of a pattern. Tells whether one of them has it."""
+        files = [file for file in self.files(pattern) if re.search(old, file.read_text())]
+        for file in files:
+            file.write_text(re.sub(old, new, file.read_text()))
+        return bool(files)
 
     def files(self, *patterns: str) -> list[Path]:
         """Returns the files of these patterns that are not left out."""
@@ -63,8 +68,7 @@ class Release:
         words = [word for pattern, word in uses.items() if any(map(self.differs, self.files(pattern)))]
         tests = []
         for file in files:
-            today = ROOT / file.relative_to(self.root)
-            kept = set(definitions(today)) if today.is_file() else set()
+            kept = kept_definitions(file.relative_to(self.root))
             other = [it for it in definitions(file) if it not in kept or any(word in it for word in words)]
             if not all(re.search(heading, it) for it in other):
                 other = definitions(file)
@@ -96,11 +100,34 @@ def content(file: Path) -> list[str]:
     return file.read_text().split("```")[1::2] if file.suffix == ".md" else [file.read_text()]
 
 
-def definitions(file: Path) -> list[str]:
+def definitions(file: Path, text: str | None = None) -> list[str]:
     """Returns the tests and the helpers in a file, without imports and without the words for their visibility."""
     indent = " {0,4}" if file.suffix == ".java" else ""
-    parts = re.split(rf"\n\n+(?={indent}\S)", re.sub(r"pub\(crate\) |private ", "", file.read_text()).strip())
+    text = file.read_text() if text is None else text
+    parts = re.split(rf"\n\n+(?={indent}\S)", re.sub(r"pub\(crate\) |private ", "", text).strip())
     return [part for part in parts if not re.search(r"(?m)^(import|from|use) |^//!", part)]
+
+
+@cache
+def kept_definitions(path: Path) -> set[str]:
+    """Returns the tests and helpers of a file of today, also in the words that they had before they were mended."""
+
+    def name(definition: str) -> str:
+        found = re.search(r"\b(?:fn|def|func|const|void) (\w+)", definition)
+        return found[1] if found else definition
+
+    if not (ROOT / path).is_file():
+        return set()
+    kept = set(definitions(ROOT / path))
+    for commit in reversed(EXCEPTIONS["mended-in"]):
+        if not output("git", "diff", "--name-only", "--diff-filter=M", f"{commit}^", commit, "--", path):
+            continue
+        before = definitions(path, output("git", "show", f"{commit}^:{path}"))
+        after = definitions(path, output("git", "show", f"{commit}:{path}"))
+        # What has changed again since then no longer stands for its earlier words.
+        changed_since = {name(it) for it in after if it not in kept}
+        kept |= {it for it in before if name(it) not in changed_since}
+    return kept
 
 
 def passed(printed: str, pattern: str) -> int:
@@ -183,6 +210,8 @@ def rust(release: Release) -> int:
     heading = r"(?s)#\[(?:tokio::)?test\b.*?fn (\w+)"
     if not (changed := release.changed(tests, heading, {"client/examples/*.rs": "binaries::examples"})):
         return 0
+    for old, new in EXCEPTIONS["rust-fixtures"]:
+        release.edit("tests/**/*.rs", old, new)
     programs, main = Path(tempfile.mkdtemp(dir=release.root)), tests[0].with_name("main.rs")
     (programs / "examples").mkdir()
     for name in "tenure", "tenured":
