@@ -97,8 +97,9 @@ preparations() {
     fi
 }
 
-step_base_image() { timeout 1200 bash -euo pipefail -c '. tests/docker/common.sh; need_docker; need_base_image'; }
-step_debs() { timeout 2400 bash -euo pipefail -c '. tests/docker/common.sh; need_docker; need_debs'; }
+# With --foreground, timeout stays in the process group of its lane, which .ci/run ends when it stops early.
+step_base_image() { timeout --foreground 1200 bash -euo pipefail -c '. tests/docker/common.sh; need_docker; need_base_image'; }
+step_debs() { timeout --foreground 2400 bash -euo pipefail -c '. tests/docker/common.sh; need_docker; need_debs'; }
 step_kube_clients() { cd tests/kube-clients && RUSTFLAGS="" cargo build --quiet --locked --target-dir "$target/kube-clients"; }
 step_releases() { "$target/debug/previous-release"; }
 
@@ -125,7 +126,7 @@ from_conda_forge() {
     PATH=$prefix/bin:$PATH
 }
 
-step_test_build() { timeout 3000 cargo test --locked --no-run; }
+step_test_build() { timeout --foreground 3000 cargo test --locked --no-run; }
 step_test() { timeout 3000 cargo test --locked --no-fail-fast; }
 
 step_format() {
@@ -210,7 +211,7 @@ step_tools() {
 
 step_timed() {
     local name outcome=0
-    for name in cli operations; do built "$name" --ignored --test-threads 1 ::timed_ || outcome=1; done
+    for name in cli cluster sdk operations; do built "$name" --ignored --test-threads 1 ::timed_ || outcome=1; done
     return "$outcome"
 }
 
@@ -262,8 +263,9 @@ step_kubernetes() {
 }
 
 step_simulation() {
+    local first=$((TENURE_TEST_SEED * 20))
     built smoke
-    timeout 3000 "$target/debug/tenure-sim" --seeds "$TENURE_TEST_SEED..$((TENURE_TEST_SEED + 20))" --jobs "$(nproc)"
+    timeout 3000 "$target/debug/tenure-sim" --seeds "$first..$((first + 20))" --jobs "$(nproc)"
 }
 
 step_campaign() { timeout 3000 "$target/debug/tenure-sim" --seeds 2000..2050 --jobs "$(nproc)"; }

@@ -1,15 +1,20 @@
 //! Knows when G9 ends: five minutes after its hold, the cluster may take a repeated request for a new one. Such repeats
 //! get a request id of their own, so that every property judges them as a new request.
 
-use std::{borrow::Cow, collections::HashMap};
+use std::{
+    borrow::Cow,
+    collections::{HashMap, HashSet},
+};
 
 use crate::{
-    history::{Call, EndReason, History, HistoryEvent, Outcome, ReleaseOutcome},
+    history::{Call, ChangeKind, EndReason, History, HistoryEvent, Outcome, ReleaseOutcome, Return},
     joined_history::parent,
 };
 
-/// The five minutes of G9 in nanoseconds, less the 1 % by which the clock of the cluster may run fast.
-const REMEMBERED_FOR: u64 = 297_000_000_000;
+/// The shortest true length of a millisecond of the cluster, whose clock may run 1 % fast.
+const NANOS_PER_CLUSTER_MS: u64 = 990_000;
+/// The five minutes of G9.
+const REMEMBERED_FOR: u64 = 300_000 * NANOS_PER_CLUSTER_MS;
 
 /// The attempts of a request that the cluster must take for one. A request that never lapses has one generation.
 struct Generation {
@@ -66,8 +71,8 @@ fn generation_of(
     if let Some(number) = generations.iter().rposition(is_remembered) {
         return number;
     }
-    let decided_by = answer.map_or(sent, |(answered, _)| answered);
-    let has_lapsed = |last: &Generation| !last.tokens.is_empty() && decided_by >= last.held_at + REMEMBERED_FOR;
+    let taken_up = answer.map_or(sent, |(taken_up, _)| taken_up);
+    let has_lapsed = |last: &Generation| !last.tokens.is_empty() && taken_up >= last.held_at + REMEMBERED_FOR;
     if generations.last().is_none_or(has_lapsed) {
         generations.push(Generation { tokens: Vec::new(), held_at: sent });
     }
@@ -80,27 +85,56 @@ fn generation_of(
     number
 }
 
-/// Returns the time and the outcome of each answer, by operation.
+/// Returns the outcome of each operation, and the time by which the cluster had taken the operation up. For one that
+/// waits, that is the time at which it was queued.
 fn answers(history: &History) -> HashMap<u64, (u64, &Outcome)> {
-    let answers = history.records.iter().filter_map(|record| match &record.event {
-        HistoryEvent::Return(answer) => Some((answer.op, (record.at, &answer.outcome))),
-        _ => None,
-    });
-    answers.collect()
+    let mut queued = HashMap::new();
+    let mut answers = HashMap::new();
+    for record in &history.records {
+        match &record.event {
+            HistoryEvent::Queued { op, .. } => {
+                queued.entry(*op).or_insert(record.at);
+            }
+            HistoryEvent::Return(answer) => {
+                let taken_up = queued.get(&answer.op).copied().unwrap_or(record.at);
+                answers.insert(answer.op, (taken_up, &answer.outcome));
+            }
+            _ => {}
+        }
+    }
+    answers
 }
 
-/// Returns for each token the time at which the last call was sent that found its hold alive.
+/// Returns for each token the latest time at which its hold cannot have ended yet.
 fn last_held(history: &History, answers: &HashMap<u64, (u64, &Outcome)>) -> HashMap<u64, u64> {
+    let expired: HashSet<u64> = history.records.iter().filter_map(|record| expired_token(&record.event)).collect();
     let mut last_held = HashMap::new();
     for record in &history.records {
         let HistoryEvent::Invoke(invoke) = &record.event else { continue };
-        let token = match (&invoke.call, answers.get(&invoke.op).map(|(_, outcome)| *outcome)) {
-            (Call::Acquire { .. }, Some(Outcome::Granted { lease, .. })) => lease.token,
-            (Call::Renew { token, .. }, Some(Outcome::Renewed { .. }))
-            | (Call::Release { token, .. }, Some(Outcome::Released { did: ReleaseOutcome::Released, .. })) => *token,
+        let (token, promised_ms) = match (&invoke.call, answers.get(&invoke.op).map(|(_, outcome)| *outcome)) {
+            (Call::Acquire { duration_ms, .. }, Some(Outcome::Granted { lease, must_renew, valid_for_ms, .. })) => {
+                (lease.token, if *must_renew { *valid_for_ms } else { *duration_ms })
+            }
+            (Call::Renew { token, .. }, Some(Outcome::Renewed { duration_ms, .. })) => (*token, *duration_ms),
+            (Call::Release { token, .. }, Some(Outcome::Released { did: ReleaseOutcome::Released, .. })) => (*token, 0),
             _ => continue,
         };
-        last_held.insert(token, record.at);
+        // A hold that has expired has lasted for all that was promised. Any other may have ended right after the call.
+        let lasted = if expired.contains(&token) { promised_ms * NANOS_PER_CLUSTER_MS } else { 0 };
+        let held = last_held.entry(token).or_default();
+        *held = (record.at + lasted).max(*held);
     }
     last_held
+}
+
+fn expired_token(event: &HistoryEvent) -> Option<u64> {
+    match event {
+        HistoryEvent::Committed(committed) if committed.change.kind == ChangeKind::Expired => {
+            Some(committed.change.token)
+        }
+        HistoryEvent::Return(Return { outcome: Outcome::Ended { token, reason: EndReason::Expired }, .. }) => {
+            Some(*token)
+        }
+        _ => None,
+    }
 }

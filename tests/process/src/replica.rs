@@ -258,14 +258,7 @@ impl Replica {
             self.still_alive().context(Fatal)?;
             Ok(soon(self.watch_health()).await.context("its health is NOT_SERVING").context(Fatal)??)
         });
-        ready.await.with_context(|| {
-            format!(
-                "replica {} is not ready
-{}",
-                self.id,
-                self.log_tail(30)
-            )
-        })
+        ready.await.with_context(|| format!("replica {} is not ready\n{}", self.id, self.log_tail(30)))
     }
 
     async fn watch_health(&self) -> Result<(), tonic::Status> {
@@ -295,12 +288,7 @@ impl Replica {
     pub async fn log_with(&self, words: &str) -> anyhow::Result<String> {
         eventually(async || {
             let text = self.log_text()?;
-            ensure!(
-                text.contains(words),
-                "{words:?} is not logged
-{}",
-                self.log_tail(10)
-            );
+            ensure!(text.contains(words), "{words:?} is not logged\n{}", self.log_tail(10));
             Ok(text)
         })
         .await

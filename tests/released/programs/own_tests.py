@@ -126,6 +126,9 @@ def kept_definitions(path: Path) -> set[str]:
         after = definitions(path, output("git", "show", f"{commit}:{path}"))
         # What has changed again since then no longer stands for its earlier words.
         changed_since = {name(it) for it in after if it not in kept}
+        if changed_since - {name(it) for it in before}:
+            # The commit has added this helper, which may be a part of any test.
+            continue
         kept |= {it for it in before if name(it) not in changed_since}
     return kept
 

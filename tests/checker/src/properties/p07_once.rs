@@ -107,20 +107,23 @@ struct Requests<'h> {
 #[cfg(test)]
 mod tests {
     use crate::{
-        history::{Call, ChangeKind, EndReason, Outcome},
+        history::{Call, ChangeKind, EndReason, HistoryEvent, Outcome},
         history_builder::{HistoryBuilder, LEASE, change, ended, state, worker},
     };
 
-    fn request(history: &mut HistoryBuilder, at: u64, id: &str, outcome: Outcome) {
-        let call = Call::Acquire {
+    fn call(id: &str) -> Call {
+        Call::Acquire {
             lease: LEASE.into(),
             holder: "a".into(),
             request_id: id.into(),
             duration_ms: 1000,
             wait_ms: None,
             reclaim: false,
-        };
-        history.op(at, at + 1, "a", call, outcome);
+        }
+    }
+
+    fn request(history: &mut HistoryBuilder, at: u64, id: &str, outcome: Outcome) {
+        history.op(at, at + 1, "a", call(id), outcome);
     }
 
     fn granted(token: u64) -> Outcome {
@@ -157,6 +160,26 @@ mod tests {
         // The new grant has the whole promise.
         request(&mut history, 410_000, "r", granted(3));
         history.fails("P7");
+    }
+
+    #[test]
+    fn five_minutes_begin_when_a_long_hold_expires() {
+        for (at, violations) in [(850_000, 1), (901_000, 0)] {
+            let mut history = HistoryBuilder::default();
+            request(&mut history, 0, "r", granted(1));
+            history.renewed(2, 3, 1, 600_000);
+            history.committed(600_002, ended(ChangeKind::Expired, 2, "", 1, "a", EndReason::Expired));
+            request(&mut history, at, "r", granted(3));
+            assert_eq!(history.find("P7").violated, violations, "at {at} ms");
+        }
+    }
+
+    #[test]
+    fn repeat_that_is_queued_within_the_five_minutes_is_not_granted_after_them() {
+        let mut history = HistoryBuilder::default();
+        request(&mut history, 0, "r", granted(1));
+        history.op(1_000, 400_000, "a", call("r"), granted(2));
+        history.at(1_001, HistoryEvent::Queued { op: 2, position: 1 }).fails("P7");
     }
 
     #[test]

@@ -25,7 +25,6 @@ use crate::{
 
 /// The time after the end of an attack at which an attacking process is killed.
 const KILL_AFTER: Duration = Duration::from_secs(15);
-/// The longest time in which service may come back.
 /// The number of calls at a time that create leases before the attack.
 const FILLING: usize = 192;
 /// The namespace of the leases that exist before the attack.

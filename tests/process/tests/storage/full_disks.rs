@@ -15,7 +15,7 @@ use tenure_tests::{
     clock::{self, Rng},
     disk::{Mount, fill},
     skip, v1,
-    wait::{answered, eventually},
+    wait::{answered, eventually, soon},
 };
 use tokio::task::JoinSet;
 
@@ -109,9 +109,13 @@ async fn full_disk_stops_its_replica_and_loses_nothing() -> anyhow::Result<()> {
     })
     .await?;
     let put = v1::PutRequest { namespace: "full".into(), name: "others".into(), ..Default::default() };
-    for other in others.iter().cycle().take(20) {
-        answered(|| async { other.lease.clone().put(put.clone()).await }).await.context("the others do not go on")?;
-    }
+    let writes = async {
+        for other in others.iter().cycle().take(20) {
+            answered(|| async { other.lease.clone().put(put.clone()).await }).await?;
+        }
+        anyhow::Ok(())
+    };
+    soon(writes).await.context("the others do not go on")??;
     println!("the others went on {:?} after the disk was full", clock::since(begun));
     let acknowledged = writers.finish().await;
     nothing_lost(&others[0], &acknowledged).await?;
