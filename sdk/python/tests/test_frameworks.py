@@ -97,11 +97,13 @@ def test_a_short_django_command_runs_once_for_four_cron_daemons(start, runs):
 
 
 def test_a_fastapi_lifespan_works_in_one_worker_and_resigns_at_shutdown(start, client, runs, runs_through_kills):
-    options = "--workers 4 --port 0 --log-level warning --timeout-worker-healthcheck 60".split()
-    [server] = start(1, "-m", "uvicorn", "fastapi_app:app", *options)
+    # With --workers, a kill during a health check of uvicorn would block its supervisor until that check times out.
+    workers = start(4, "-m", "uvicorn", "fastapi_app:app", "--port", "0", "--log-level", "warning")
     assert_one_at_a_time(runs_through_kills(10), runs("start"))
-    server.terminate()
-    server.wait(TIMEOUT)
+    for worker in workers:
+        worker.terminate()
+    for worker in workers:
+        worker.wait(TIMEOUT)
     assert "RELEASED" in [hold.end_reason for hold in client.history("work")]
 
 
