@@ -3,11 +3,11 @@
 //!
 //! This is a test binary of its own, because a busy machine would serve too few operations.
 
-use std::{path::Path, process::Command, time::Duration};
+use std::{path::Path, process::Command};
 
 use anyhow::{Context as _, ensure};
 use tenure_tests::{
-    Cluster, Settings,
+    Cluster,
     chaos::{
         fleet::{Completion, Shift, is_balanced, run_violations, shard_violations},
         workers::{Habit, Orders, Role, Work, Worker, violations, works_of},

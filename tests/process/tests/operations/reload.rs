@@ -4,7 +4,7 @@ use std::fs;
 
 use anyhow::ensure;
 use rustix::process::Signal;
-use tenure_tests::{Cluster, Settings, api, replica::Replica, wait::eventually};
+use tenure_tests::{Cluster, api, replica::Replica, wait::eventually};
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 
 use crate::operator::{logged, says, tenure, tenured};
