@@ -5,6 +5,7 @@
 #   early    needs no build, and ends the run if it fails
 #   source   needs no build, and runs beside the others
 #   first    is the command of the README
+#   side     needs the programs, and neither much CPU nor a quiet machine, so it runs beside the lanes below
 #   build    needs the programs, and the lock of the target folder
 #   wait     mostly waits for real clusters, so these steps run one at a time, and before all others get a core
 #   compute  only computes, and runs beside those that wait. It may hold the lock, so those never call cargo.
@@ -23,11 +24,10 @@ workflows   | source  |                                  | the hosted workflows 
 lint-test   | source  | venv git                         | each linter and type checker finds a mistake on purpose
 oldest-rust | source  |                                  | the libraries compile with the oldest Rust that they promise
 macos       | source  | venv                             | the server, the command line and the Rust SDK compile for macOS
-released    | build   | venv javac node                  | everything that a release offers to programs is still there
+released    | side    | venv javac node                  | everything that a release offers to programs is still there
+compose     | side    | venv strip git curl javac node   | the composed cluster, in Docker, with every kind of client
+tutorial    | side    | python3 strip git ip jq          | the commands of the tutorial and the README, on both kinds of cluster
 old-tests   | build   | venv git javac                   | the SDK tests and examples of each release pass with this build
-storage     | wait    | python3 mkfs.ext4 strace         | a few rounds of each layer of the storage campaign
-abuse       | wait    |                                  | a few attacks of careless clients
-bench       | wait    |                                  | tenure-bench reports what it promises
 sdk-python  | wait    | venv                             | the SDK for Python
 sdk-go      | wait    | venv                             | the SDK for Go
 sdk-js      | wait    | python3                          | the SDK for JavaScript
@@ -35,14 +35,16 @@ sdk-java    | wait    | python3 javac                    | the SDK for Java
 sdks        | wait    | venv ip javac node openssl       | all five SDKs behave alike in the same scenes
 web         | wait    | venv chromium nginx curl jq      | the HTTP API, the console in a browser, and a proxy
 site        | wait    | venv chromium git javac jq       | the manual as a site: links, references, examples, and search in a browser
-compose     | wait    | venv strip git curl javac node   | the composed cluster, in Docker, with every kind of client
-tutorial    | wait    | python3 strip git ip jq          | the commands of the tutorial and the README, on both kinds of cluster
+storage     | wait    | python3 mkfs.ext4 strace         | a few rounds of each layer of the storage campaign
+abuse       | wait    |                                  | a few attacks of careless clients
+bench       | wait    |                                  | tenure-bench reports what it promises
 kube        | wait    | venv                             | kubectl and the libraries of Kubernetes
 postgresql  | wait    | venv haproxy ip curl             | a failover of PostgreSQL, the address of an elected leader, and fencing
 patroni     | wait    | venv haproxy ip curl             | the suite of Patroni passes on Tenure, and a cluster moves from etcd
 kubernetes  | wait    | venv haproxy ip nft              | a real control plane and real kubelets keep their Leases in Tenure
 chaos       | wait    | venv ip nft javac node           | a few scenarios of faults, on hosts of their own
-operations  | wait    | faketime git openssl promtool    | backups, recoveries, monitoring, and the upgrade from each release
+operations  | wait    | faketime git openssl promtool    | backups, recoveries, monitoring, and the upgrade from the latest release
+upgrades    | wait    | git                              | the upgrades from the older releases
 tools       | wait    | venv faketime ip mkfs.ext4 ps    | the tests that cargo test ignores, because they take long or need a tool or a privilege
 runbook     | wait    | strip                            | the commands of the runbook, in Docker
 install     | wait    | strip                            | the unit, the Debian package and the chart, in Docker
@@ -59,7 +61,7 @@ image       | last    |                                  | the Dockerfile compil
 
 # The steps that run only when they are named, or with `all`. docs/decisions/test-steps.md says why.
 # shellcheck disable=SC2034 # .ci/run reads it.
-LONG_STEPS="macos bench patroni kubernetes runbook install campaign bugs model readme image"
+LONG_STEPS="oldest-rust macos bench patroni kubernetes upgrades runbook install campaign bugs model readme image"
 # The steps that need more of the internet than registries of packages. They run only when they are named.
 # shellcheck disable=SC2034 # .ci/run reads it.
 ONLINE_STEPS="advisories"
@@ -92,7 +94,7 @@ preparations() {
         if is_chosen compose || is_chosen tutorial || is_chosen runbook || is_chosen install; then echo base-image; fi
         if is_chosen kube || is_chosen chaos || is_chosen install; then echo kube-clients; fi
     else
-        if is_chosen operations || is_chosen tools; then echo releases; fi
+        if is_chosen operations; then echo latest-release; fi
         if is_chosen runbook || is_chosen install; then echo debs; fi
     fi
 }
@@ -101,7 +103,7 @@ preparations() {
 step_base_image() { timeout --foreground 1200 bash -euo pipefail -c '. tests/docker/common.sh; need_docker; need_base_image'; }
 step_debs() { timeout --foreground 2400 bash -euo pipefail -c '. tests/docker/common.sh; need_docker; need_debs'; }
 step_kube_clients() { cd tests/kube-clients && RUSTFLAGS="" cargo build --quiet --locked --target-dir "$target/kube-clients"; }
-step_releases() { "$target/debug/previous-release"; }
+step_latest_release() { "$target/debug/previous-release"; }
 
 # Builds the programs and the long tests with the optimised profile, and with the features of the whole workspace.
 step_programs() {
@@ -122,7 +124,11 @@ built() {
 # from_conda_forge PACKAGE=VERSION... installs packages, and puts their programs first on the PATH.
 from_conda_forge() {
     local prefix=$target/tools-${1/=/-}
-    [ -d "$prefix/bin" ] || micromamba create --yes --quiet --channel conda-forge --prefix "$prefix" "$@" >/dev/null || return
+    # Steps of two lanes may need the same package.
+    (
+        flock 9
+        [ -d "$prefix/bin" ] || micromamba create --yes --quiet --channel conda-forge --prefix "$prefix" "$@" >/dev/null
+    ) 9>"$prefix.lock" || return
     PATH=$prefix/bin:$PATH
 }
 
@@ -205,7 +211,14 @@ step_old_tests() { timeout 900 tests/released/tests.sh; }
 
 step_tools() {
     local name outcome=0
-    for name in cli cluster sdk; do built "$name" --ignored --skip ::timed_ || outcome=1; done
+    for name in cli cluster sdk; do built "$name" --ignored --skip ::timed_ --skip ::older_release || outcome=1; done
+    return "$outcome"
+}
+
+step_upgrades() {
+    local name outcome=0
+    "$target/debug/previous-release" --all
+    for name in cli operations; do built "$name" --ignored ::older_release || outcome=1; done
     return "$outcome"
 }
 

@@ -58,11 +58,11 @@ DOCKERFILE
     must "the stand-in for the Rust image cannot be built" docker build --force-rm --tag "$rust_stand_in" "$folder"
 }
 
-# Prints three digits with which 30 free ports begin, below those that the kernel hands out.
+# Prints three digits with which 30 free ports begin, below those of the process tests, which may run meanwhile.
 free_port_prefix() {
     python3 - <<'PYTHON'
 import contextlib, random, socket
-for prefix in random.sample(range(100, 170), 70):
+for prefix in random.sample(range(100, 120), 20):
     with contextlib.suppress(OSError):
         for port in range(prefix * 100, prefix * 100 + 30):
             socket.create_server(("127.0.0.1", port)).close()

@@ -42,26 +42,25 @@ pub fn sdk_candidate(language: &str) -> anyhow::Result<PathBuf> {
     Ok(dir.join("candidate"))
 }
 
-/// Builds the `tenured` of these releases from the history of git. Returns a folder with a `NAME/tenured` for each.
-pub fn releases(releases: &[Release]) -> anyhow::Result<PathBuf> {
-    let names: Vec<&str> = releases.iter().map(Release::name).collect();
-    once(&format!("tenured-{}", names.join("-")), |dir| {
-        // A folder below this workspace would have its settings for cargo, too. The builds share their dependencies.
+/// Builds the `tenured` of a release from the history of git, and returns its folder.
+pub fn release(release: &Release) -> anyhow::Result<PathBuf> {
+    once(&format!("tenured-{}", release.name()), |dir| {
+        // The releases share their dependencies, so they are built in one target folder, one at a time.
+        let target = binaries::scratch().join("releases");
+        let _turn = lock(&target)?;
+        // A folder below this workspace would have its settings for cargo, too.
         let work = tempfile::tempdir()?;
-        for release in releases {
-            let (sources, target) = (work.path().join(release.name()), work.path().join("target"));
-            unpack(&release.commit, &sources)?;
-            let mut cargo = cargo_in(&sources);
-            cargo.envs([
-                ("CARGO_PROFILE_DEV_OPT_LEVEL", "0"),
-                ("CARGO_PROFILE_DEV_DEBUG", "false"),
-                ("CARGO_INCREMENTAL", "0"),
-            ]);
-            run(cargo.args(["build", "--quiet", "--locked", "-p", "tenure-server", "--target-dir"]).arg(&target))?;
-            let bin = dir.join("bin").join(release.name());
-            fs::create_dir_all(&bin)?;
-            fs::copy(target.join("debug/tenured"), bin.join("tenured"))?;
-        }
+        let sources = work.path().join(release.name());
+        unpack(&release.commit, &sources)?;
+        let mut cargo = cargo_in(&sources);
+        cargo.envs([
+            ("CARGO_PROFILE_DEV_OPT_LEVEL", "0"),
+            ("CARGO_PROFILE_DEV_DEBUG", "false"),
+            ("CARGO_INCREMENTAL", "0"),
+        ]);
+        run(cargo.args(["build", "--quiet", "--locked", "-p", "tenure-server", "--target-dir"]).arg(&target))?;
+        fs::create_dir_all(dir.join("bin"))?;
+        fs::copy(target.join("debug/tenured"), dir.join("bin/tenured"))?;
         Ok(())
     })
 }
@@ -90,14 +89,20 @@ fn cargo_in(workspace: &Path) -> Command {
 /// Calls `install` with a folder, unless an earlier call has succeeded. Tests that need the same folder wait meanwhile.
 fn once(name: &str, install: impl FnOnce(&Path) -> anyhow::Result<()>) -> anyhow::Result<PathBuf> {
     let dir = binaries::scratch().join(name.replace(|c: char| !c.is_ascii_alphanumeric(), "-"));
-    let lock = File::create(dir.with_extension("lock"))?;
-    lock.lock()?;
+    let _turn = lock(&dir)?;
     let mark = dir.join("installed");
     if !mark.exists() {
         install(&dir).with_context(|| format!("cannot install {name}"))?;
         fs::write(mark, "")?;
     }
     Ok(dir.join("bin"))
+}
+
+/// Waits until no other test uses a folder, and keeps it until the result is dropped.
+fn lock(dir: &Path) -> anyhow::Result<File> {
+    let lock = File::create(dir.with_extension("lock"))?;
+    lock.lock()?;
+    Ok(lock)
 }
 
 /// Runs a program to its end, and fails with its errors if it fails.

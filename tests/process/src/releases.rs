@@ -29,6 +29,11 @@ pub fn all() -> anyhow::Result<Vec<Release>> {
     lines.map(|line| release(line).with_context(|| format!("tests/releases: {line:?} is not COMMIT VERSION"))).collect()
 }
 
+/// Returns the latest release.
+pub fn latest() -> anyhow::Result<Release> {
+    all()?.pop().context("tests/releases has no release")
+}
+
 /// Returns the release whose commit begins like this.
 pub fn named(name: &str) -> anyhow::Result<Release> {
     let release = all()?.into_iter().find(|release| release.commit.starts_with(name));
@@ -46,10 +51,10 @@ impl Release {
     /// with a `NAME/tenured` for each release, which is used instead.
     pub fn tenured(&self) -> anyhow::Result<PathBuf> {
         let dir = match std::env::var_os("TENURE_RELEASES_DIR") {
-            Some(dir) => dir.into(),
-            None => installed::releases(&all()?)?,
+            Some(dir) => PathBuf::from(dir).join(self.name()),
+            None => installed::release(self)?,
         };
-        Ok(dir.join(self.name()).join("tenured"))
+        Ok(dir.join("tenured"))
     }
 }
 

@@ -1,7 +1,15 @@
-//! Builds the `tenured` of every release ahead of the tests of upgrades, and prints the paths.
+//! Builds the `tenured` of the latest release ahead of the tests of upgrades, and prints its path. With `--all`, it does
+//! so for every release.
+
+use tenure_tests::releases;
 
 fn main() -> anyhow::Result<()> {
-    for release in tenure_tests::releases::all()? {
+    let chosen = match std::env::args().nth(1).as_deref() {
+        None => vec![releases::latest()?],
+        Some("--all") => releases::all()?,
+        Some(other) => anyhow::bail!("the only option is --all, and not {other}"),
+    };
+    for release in chosen {
         println!("{}", release.tenured()?.display());
     }
     Ok(())

@@ -110,8 +110,8 @@ async fn no_run_is_lost_or_repeated_no_failure_is_silent_and_shards_heal() -> an
 }
 
 #[tokio::test]
-#[ignore = "builds the releases: .ci/run tools"]
-async fn runners_and_workers_go_on_through_the_upgrade_that_brings_results() -> anyhow::Result<()> {
+#[ignore = "builds an older release: .ci/run upgrades"]
+async fn older_release_is_upgraded_to_results_while_runners_and_workers_go_on() -> anyhow::Result<()> {
     let mut cluster = Cluster::prepare("cli-work-upgrade", Settings::one())?;
     releases::install(cluster.replica(1)?, Some(&releases::named("1e19452")?))?;
     cluster.start_all().await?;

@@ -32,7 +32,8 @@ async fn fail_run(api: &Api) -> anyhow::Result<()> {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn results_leave_the_way_back_open_and_are_kept_once_the_upgrade_is_finished() -> anyhow::Result<()> {
+#[ignore = "builds an older release: .ci/run upgrades"]
+async fn older_release_can_return_until_the_upgrade_is_finished_and_then_results_are_kept() -> anyhow::Result<()> {
     let mut cluster = Cluster::prepare("results", Settings::one())?;
     let (old, api) = (releases::named("1e19452")?, cluster.api());
     for release in [Some(&old), None, Some(&old), None] {

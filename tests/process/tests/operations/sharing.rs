@@ -82,7 +82,8 @@ pub(crate) async fn sharing_works(api: &Api) -> anyhow::Result<()> {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn old_replica_shares_nothing_and_its_holder_is_a_writer_after_the_upgrade() -> anyhow::Result<()> {
+#[ignore = "builds an older release: .ci/run upgrades"]
+async fn older_release_shares_nothing_and_its_holder_is_a_writer_after_the_upgrade() -> anyhow::Result<()> {
     let mut cluster = Cluster::prepare("before-sharing", Settings::one())?;
     releases::install(cluster.replica(1)?, Some(&releases::named(BEFORE_SHARING)?))?;
     cluster.start_all().await?;

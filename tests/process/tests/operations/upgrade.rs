@@ -38,7 +38,9 @@ async fn of_first_release(test: &str, top: &'static str) -> anyhow::Result<Clust
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn upgraded_cluster_needs_all_members_only_for_its_first_command_of_the_newest_version() -> anyhow::Result<()> {
+#[ignore = "builds an older release: .ci/run upgrades"]
+async fn older_release_once_upgraded_needs_all_members_only_for_the_first_command_of_the_newest_version()
+-> anyhow::Result<()> {
     // Nothing writes here, so the version must rise without a command.
     let mut cluster = of_first_release("first-use", "server_identity = false").await?;
     cluster.kill_all()?;
@@ -66,7 +68,8 @@ async fn upgraded_cluster_needs_all_members_only_for_its_first_command_of_the_ne
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn replica_with_users_writes_nothing_beside_the_first_release_and_says_why() -> anyhow::Result<()> {
+#[ignore = "builds an older release: .ci/run upgrades"]
+async fn older_release_keeps_a_replica_with_users_from_writing_and_that_says_why() -> anyhow::Result<()> {
     let mut cluster = of_first_release("users", "").await?;
     for words in ["init", "member --cluster prod 1", "user --cluster prod alice"] {
         tenured(&cluster, &format!("cert {words} --dir ca"), 0).await?;
@@ -105,7 +108,15 @@ async fn new_cluster_uses_the_newest_version_and_keeps_changed_limits() -> anyho
         &eventually(async || tenure(&cluster, "cluster upgrade --check", 0).await).await?,
         "Every program that supports 8",
     )?;
+    cluster.passed()
+}
 
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "builds an older release: .ci/run upgrades"]
+async fn older_release_cannot_join_a_new_cluster() -> anyhow::Result<()> {
+    let mut cluster = Cluster::calm("old-member").await?;
+    let check = async || tenure(&cluster, "cluster upgrade --check", 0).await;
+    eventually(async || says(&check().await?, &format!("that supports {NEWEST}"))).await?;
     let old = cluster.add_replica(4)?;
     releases::install(old, Some(&releases::named(FIRST_RELEASE)?))?;
     old.spawn()?;
