@@ -1,9 +1,9 @@
 //! The commands and the waits that all tests here share.
 
-use std::{fs, path::Path, time::Duration};
+use std::{fs, path::Path};
 
 use anyhow::{Context as _, ensure};
-use tenure_tests::{Cluster, Tool, api, binaries, clock, replica::Replica, tool::Output, v1, wait::eventually};
+use tenure_tests::{Cluster, Tool, api, binaries, replica::Replica, tool::Output, v1, wait::eventually};
 use tokio::process::Command;
 
 /// Runs a program in a folder. `line` has its arguments, separated by spaces.
