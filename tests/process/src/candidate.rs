@@ -24,7 +24,7 @@ pub struct Candidate {
     file: PathBuf,
 }
 
-/// A time for which one process believed to lead under one token, in nanoseconds of [`clock::now`].
+/// A time for which one process believed to lead under one token, in nanoseconds of [`crate::clock::now`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Belief {
     /// The first moment at which it believed so.
