@@ -24,6 +24,7 @@ workflows   | source  |                                  | the hosted workflows 
 lint-test   | source  | venv git                         | each linter and type checker finds a mistake on purpose
 oldest-rust | source  |                                  | the libraries compile with the oldest Rust that they promise
 macos       | source  | venv                             | the server, the command line and the Rust SDK compile for macOS
+site        | side    | venv chromium git javac jq       | the manual as a site: links, references, examples, and search in a browser
 released    | side    | venv javac node                  | everything that a release offers to programs is still there
 compose     | side    | venv strip git curl javac node   | the composed cluster, in Docker, with every kind of client
 tutorial    | side    | python3 strip git ip jq          | the commands of the tutorial and the README, on both kinds of cluster
@@ -34,11 +35,11 @@ sdk-js      | wait    | python3                          | the SDK for JavaScrip
 sdk-java    | wait    | python3 javac                    | the SDK for Java
 sdks        | wait    | venv ip javac node openssl       | all five SDKs behave alike in the same scenes
 web         | wait    | venv chromium nginx curl jq      | the HTTP API, the console in a browser, and a proxy
-site        | wait    | venv chromium git javac jq       | the manual as a site: links, references, examples, and search in a browser
 storage     | wait    | python3 mkfs.ext4 strace         | a few rounds of each layer of the storage campaign
 abuse       | wait    |                                  | a few attacks of careless clients
 bench       | wait    |                                  | tenure-bench reports what it promises
-kube        | wait    | venv                             | kubectl and the libraries of Kubernetes
+kube        | wait    | venv                             | kubectl and the Python client of Kubernetes
+kube-rs     | wait    | venv ip nft                      | elections with the crates for kube-rs, also under faults
 postgresql  | wait    | venv haproxy ip curl             | a failover of PostgreSQL, the address of an elected leader, and fencing
 patroni     | wait    | venv haproxy ip curl             | the suite of Patroni passes on Tenure, and a cluster moves from etcd
 kubernetes  | wait    | venv haproxy ip nft              | a real control plane and real kubelets keep their Leases in Tenure
@@ -61,7 +62,7 @@ image       | last    |                                  | the Dockerfile compil
 
 # The steps that run only when they are named, or with `all`. docs/decisions/test-steps.md says why.
 # shellcheck disable=SC2034 # .ci/run reads it.
-LONG_STEPS="oldest-rust macos bench patroni kubernetes upgrades runbook install campaign bugs model readme image"
+LONG_STEPS="oldest-rust macos bench kube-rs patroni kubernetes upgrades runbook install campaign bugs model readme image"
 # The steps that need more of the internet than registries of packages. They run only when they are named.
 # shellcheck disable=SC2034 # .ci/run reads it.
 ONLINE_STEPS="advisories"
@@ -92,7 +93,7 @@ install_programs() {
 preparations() {
     if [ "$1" = source ]; then
         if is_chosen compose || is_chosen tutorial || is_chosen runbook || is_chosen install; then echo base-image; fi
-        if is_chosen kube || is_chosen chaos || is_chosen install; then echo kube-clients; fi
+        if is_chosen kube-rs || is_chosen install; then echo kube-clients; fi
     else
         if is_chosen operations; then echo latest-release; fi
         if is_chosen runbook || is_chosen install; then echo debs; fi
@@ -238,6 +239,7 @@ step_sdk_java() { timeout 900 sdk/java/test.sh; }
 step_sdks() { timeout 900 sdk-tests/behave.py; }
 step_web() { timeout 900 tests/web/test.sh; }
 step_kube() { built kube; }
+step_kube_rs() { built kube --ignored && built chaos --ignored; }
 step_postgresql() { timeout 1200 tests/postgresql/test.sh; }
 step_patroni() { timeout 900 tests/postgresql/test.sh move && timeout 3600 tests/postgresql/patroni.sh; }
 step_chaos() { built chaos; }

@@ -37,7 +37,7 @@ jobs:
           - steps: released old-tests operations upgrades timed
           - steps: sdk-python sdk-go sdk-js sdk-java sdks web site fuzz
           - steps: tools storage abuse bench simulation safety-bugs campaign bugs model
-          - steps: kube kubernetes chaos
+          - steps: kube kube-rs kubernetes chaos
           - steps: postgresql patroni
     steps:
       - uses: actions/checkout@v5

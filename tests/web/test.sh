@@ -6,11 +6,16 @@ cd "$(dirname "$0")/../.."
 
 target=$(realpath -m "${CARGO_TARGET_DIR:-target}")
 venv=$target/web/venv
-if ! cmp -s tests/web/requirements.txt "$venv/requirements.txt"; then
-    python3 -m venv --clear "$venv"
-    "$venv/bin/pip" install --quiet --no-compile --requirement tests/web/requirements.txt
-    cp tests/web/requirements.txt "$venv/"
-fi
+mkdir -p "$target/web"
+# The tests of the site use these packages too, and may run at the same time.
+(
+    flock 9
+    if ! cmp -s tests/web/requirements.txt "$venv/requirements.txt"; then
+        python3 -m venv --clear "$venv"
+        "$venv/bin/pip" install --quiet --no-compile --requirement tests/web/requirements.txt
+        cp tests/web/requirements.txt "$venv/"
+    fi
+) 9>"$venv.lock"
 
 TENURE_BIN_DIR=$(realpath "${TENURE_BIN_DIR:-$target/debug}")
 export TENURE_BIN_DIR CARGO_TARGET_DIR=$target HYPOTHESIS_STORAGE_DIRECTORY=$target/web/hypothesis no_proxy='*'

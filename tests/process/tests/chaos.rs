@@ -17,10 +17,8 @@ use tenure_tests::{
     wait::{Fatal, eventually},
 };
 
-#[test]
-fn chaos_on_hosts_of_its_own_violates_nothing() -> anyhow::Result<()> {
-    let scenarios =
-        "kill-leader,leader-isolated-from-peers,healthy-soak,health,kube-elections,sdk-elections,sharing,shards";
+/// Runs these scenarios for the test with this name.
+fn run_scenarios(test: &str, scenarios: &str) -> anyhow::Result<()> {
     let mut command = Command::new(env!("CARGO_BIN_EXE_chaos"));
     let seed = clock::Rng::seeded("chaos").below(1 << 32).to_string();
     let output = command.args(["all", "--seconds", "6", "--only", scenarios, "--seed", &seed]).output()?;
@@ -29,9 +27,21 @@ fn chaos_on_hosts_of_its_own_violates_nothing() -> anyhow::Result<()> {
     ensure!(output.status.success(), "{}", output.status);
     let skipped = text.lines().filter(|line| line.contains(" SKIPPED: "));
     for line in skipped {
-        tenure_tests::skip("chaos_on_hosts_of_its_own_violates_nothing", &anyhow::anyhow!("{line}"));
+        tenure_tests::skip(test, &anyhow::anyhow!("{line}"));
     }
     Ok(())
+}
+
+#[test]
+fn chaos_on_hosts_of_its_own_violates_nothing() -> anyhow::Result<()> {
+    let scenarios = "kill-leader,leader-isolated-from-peers,healthy-soak,health,sdk-elections,sharing,shards";
+    run_scenarios("chaos_on_hosts_of_its_own_violates_nothing", scenarios)
+}
+
+#[test]
+#[ignore = "builds four versions of kube-rs: .ci/run kube-rs"]
+fn chaos_among_clients_of_kubernetes_violates_nothing() -> anyhow::Result<()> {
+    run_scenarios("chaos_among_clients_of_kubernetes_violates_nothing", "kube-elections")
 }
 
 #[test]

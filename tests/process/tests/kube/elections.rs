@@ -36,11 +36,13 @@ async fn python_elects_one_candidate_at_a_time() -> anyhow::Result<()> {
 
 /// This crate takes a lease over without a resource version, so Kubernetes lets several candidates win.
 #[tokio::test]
+#[ignore = "builds four versions of kube-rs: .ci/run kube-rs"]
 async fn kube_leader_election_elects_one_of_five_candidates_that_try_at_the_same_moment() -> anyhow::Result<()> {
     elect("kube-leader-election", 5).await
 }
 
 #[tokio::test]
+#[ignore = "builds four versions of kube-rs: .ci/run kube-rs"]
 async fn kubert_elects_one_candidate_at_a_time() -> anyhow::Result<()> {
     elect("kubert", 3).await
 }
@@ -48,12 +50,14 @@ async fn kubert_elects_one_candidate_at_a_time() -> anyhow::Result<()> {
 /// This crate releases an expired lease without a resource version. With a third candidate, a release that is late on a
 /// busy machine could end the next hold, in Kubernetes as well.
 #[tokio::test]
+#[ignore = "builds four versions of kube-rs: .ci/run kube-rs"]
 async fn kube_lease_manager_elects_one_candidate_at_a_time() -> anyhow::Result<()> {
     elect("kube-lease-manager", 2).await
 }
 
 /// This crate creates the lease by force, so Kubernetes lets several of the first candidates win.
 #[tokio::test]
+#[ignore = "builds four versions of kube-rs: .ci/run kube-rs"]
 async fn kube_coordinate_elects_one_candidate_at_a_time() -> anyhow::Result<()> {
     elect("kube-coordinate", 3).await
 }
