@@ -158,7 +158,7 @@ def python(release: Release) -> int:
         return 0
     release.take_present("sdk-tests/*.py", ".ci/*skip*")
     tests = [f"{file}::{name}" for file, name in changed]
-    options = ["-q", "-rp", "-p", "report_skips", "--timeout", "180"]
+    options = ["-q", "-rpfE", "-p", "report_skips", "--timeout", "180"]
     return passed(output(pytest(), *options, *tests, cwd=release.root / "sdk/python"), "^PASSED ")
 
 
