@@ -5,7 +5,7 @@
 #   early    needs no build, and ends the run if it fails
 #   source   needs no build, and runs beside the others
 #   first    is the command of the README
-#   side     needs the programs, and neither much CPU nor a quiet machine, so it runs beside the lanes below
+#   side     needs the programs and bears a busy machine, so it runs beside the lanes below
 #   build    needs the programs, and the lock of the target folder
 #   wait     mostly waits for real clusters, so these steps run one at a time, and before all others get a core
 #   compute  only computes, and runs beside those that wait. It may hold the lock, so those never call cargo.
@@ -24,8 +24,8 @@ workflows   | source  |                                  | the hosted workflows 
 lint-test   | source  | venv git                         | each linter and type checker finds a mistake on purpose
 oldest-rust | source  |                                  | the libraries compile with the oldest Rust that they promise
 macos       | source  | venv                             | the server, the command line and the Rust SDK compile for macOS
-site        | side    | venv chromium git javac jq       | the manual as a site: links, references, examples, and search in a browser
 released    | side    | venv javac node                  | everything that a release offers to programs is still there
+site        | side    | venv chromium git javac jq       | the manual as a site: links, references, examples, and search in a browser
 compose     | side    | venv strip git curl javac node   | the composed cluster, in Docker, with every kind of client
 tutorial    | side    | python3 strip git ip jq          | the commands of the tutorial and the README, on both kinds of cluster
 old-tests   | build   | venv git javac                   | the SDK tests and examples of each release pass with this build
@@ -46,7 +46,7 @@ kubernetes  | wait    | venv haproxy ip nft              | a real control plane 
 chaos       | wait    | venv ip nft javac node           | a few scenarios of faults, on hosts of their own
 operations  | wait    | faketime git openssl promtool    | backups, recoveries, monitoring, and the upgrade from the latest release
 upgrades    | wait    | git                              | the upgrades from the older releases
-tools       | wait    | venv faketime ip mkfs.ext4 ps    | the tests that cargo test ignores, because they take long or need a tool or a privilege
+tools       | wait    | venv faketime ip mkfs.ext4 ps    | the ignored tests that take long or need a tool or a privilege
 runbook     | wait    | strip                            | the commands of the runbook, in Docker
 install     | wait    | strip                            | the unit, the Debian package and the chart, in Docker
 simulation  | compute |                                  | whole clusters in simulated time: 20 seeds from the commit
@@ -100,9 +100,8 @@ preparations() {
     fi
 }
 
-# With --foreground, timeout stays in the process group of its lane, which .ci/run ends when it stops early.
-step_base_image() { timeout --foreground 1200 bash -euo pipefail -c '. tests/docker/common.sh; need_docker; need_base_image'; }
-step_debs() { timeout --foreground 2400 bash -euo pipefail -c '. tests/docker/common.sh; need_docker; need_debs'; }
+step_base_image() { timeout 1200 bash -euo pipefail -c '. tests/docker/common.sh; need_docker; need_base_image'; }
+step_debs() { timeout 2400 bash -euo pipefail -c '. tests/docker/common.sh; need_docker; need_debs'; }
 step_kube_clients() { cd tests/kube-clients && RUSTFLAGS="" cargo build --quiet --locked --target-dir "$target/kube-clients"; }
 step_latest_release() { "$target/debug/previous-release"; }
 
@@ -133,7 +132,7 @@ from_conda_forge() {
     PATH=$prefix/bin:$PATH
 }
 
-step_test_build() { timeout --foreground 3000 cargo test --locked --no-run; }
+step_test_build() { timeout 3000 cargo test --locked --no-run; }
 step_test() { timeout 3000 cargo test --locked --no-fail-fast; }
 
 step_format() {
@@ -212,7 +211,9 @@ step_old_tests() { timeout 900 tests/released/tests.sh; }
 
 step_tools() {
     local name outcome=0
-    for name in cli cluster sdk; do built "$name" --ignored --skip ::timed_ --skip ::older_release || outcome=1; done
+    for name in cli cluster sdk operations; do
+        built "$name" --ignored --skip ::timed_ --skip ::older_release || outcome=1
+    done
     return "$outcome"
 }
 
@@ -220,6 +221,12 @@ step_upgrades() {
     local name outcome=0
     "$target/debug/previous-release" --all
     for name in cli operations; do built "$name" --ignored ::older_release || outcome=1; done
+    return "$outcome"
+}
+
+step_kube_rs() {
+    local name outcome=0
+    for name in kube chaos; do built "$name" --ignored || outcome=1; done
     return "$outcome"
 }
 
@@ -239,7 +246,6 @@ step_sdk_java() { timeout 900 sdk/java/test.sh; }
 step_sdks() { timeout 900 sdk-tests/behave.py; }
 step_web() { timeout 900 tests/web/test.sh; }
 step_kube() { built kube; }
-step_kube_rs() { built kube --ignored && built chaos --ignored; }
 step_postgresql() { timeout 1200 tests/postgresql/test.sh; }
 step_patroni() { timeout 900 tests/postgresql/test.sh move && timeout 3600 tests/postgresql/patroni.sh; }
 step_chaos() { built chaos; }
