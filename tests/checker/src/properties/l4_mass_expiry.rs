@@ -25,7 +25,9 @@ fn check(history: &JoinedHistory<'_>, findings: &mut Findings) {
         return;
     };
     let mut ends: Vec<(u64, u64)> = Vec::new();
-    for hold in history.holds.values().flat_map(|holds| holds.values()) {
+    let holds = history.holds.values().flat_map(|holds| holds.values());
+    // The deadline is 0 where no answer and no witness has told it.
+    for hold in holds.filter(|hold| hold.latest_deadline != 0) {
         if let (Some(EndReason::Expired), Some(ended)) = (hold.reason, hold.ended_before) {
             ends.push((hold.latest_deadline, ended));
         }
@@ -72,5 +74,16 @@ mod tests {
         };
         many(2501).passes("L4");
         many(2502).fails("L4");
+    }
+
+    #[test]
+    fn holds_with_unknown_deadlines_are_no_mass_expiry() {
+        let mut history = HistoryBuilder::default();
+        history.bounds(Bounds { mass_expiry: Some(500), ..Bounds::default() });
+        for token in 1..=150 {
+            let expiry = ended(ChangeKind::Expired, 1000 + token, "", token, "a", EndReason::Expired);
+            history.committed(10_000 * token, Change { lease: format!("n/{token}"), ..expiry });
+        }
+        assert_eq!(history.find("L4").violated, 0);
     }
 }
