@@ -53,8 +53,9 @@ struct Variant {
 
 /// The number of missed due times that are made up between two faults.
 const MISSED_PER_FAULT: i64 = 50;
-/// The longest time after the faults in which the schedules must reach the present.
-const CATCH_UP_SECONDS: i64 = 300;
+/// The longest time after the faults in which the lag of the schedules may fail to shrink. The whole catch-up has no
+/// limit, because it takes longer with every millisecond of a round trip.
+const MAX_STALL_SECONDS: i64 = 60;
 const CATCH_UP: &str = "--catch-up=all";
 const AT_MOST_ONCE: &str = "--at-most-once";
 const STEADY: Variant = Variant {
@@ -180,8 +181,16 @@ impl Crew<'_> {
         }
         // The runner whose clock is ahead must run before the true time, which also shows that its clock is faked.
         let (last, ahead) = (clock::wall_seconds(), variant.skews.iter().copied().max().unwrap_or(0) / 2);
+        let mut least_lag = i64::MAX;
+        let mut shrunk_at = last;
         while self.done_until() <= last || (ahead > 0 && self.done_until() < clock::wall_seconds() + ahead) {
-            ensure!(clock::wall_seconds() < last + CATCH_UP_SECONDS, "the schedules do not catch up with the clocks");
+            let now = clock::wall_seconds();
+            let lag = now - self.done_until();
+            if lag < least_lag {
+                least_lag = lag;
+                shrunk_at = now;
+            }
+            ensure!(now < shrunk_at + MAX_STALL_SECONDS, "the schedules do not catch up: they stay {lag} s behind");
             self.each_completes(1).await?;
         }
         Ok(())
