@@ -11,7 +11,7 @@ use std::collections::{HashMap, HashSet};
 
 use crate::{
     findings::{Findings, Property},
-    history::{Call, ChangeKind, Committed, EndReason, Outcome, Place, Terms},
+    history::{Call, Change, ChangeKind, Committed, EndReason, Outcome, Place, Terms},
     holders,
     joined_history::{JoinedHistory, sublease_number},
     text,
@@ -99,25 +99,32 @@ fn was_called(history: &JoinedHistory<'_>, at: u64, committed: &Committed, drain
 fn agreed_yields(history: &JoinedHistory<'_>) -> HashSet<u64> {
     let mut agreed = HashSet::new();
     holders::for_each_step(history, |step| {
-        let (lease, sharing) = (&step.queue.lease, &history.sharing);
         for change in step.changes.iter().map(|committed| &committed.change) {
-            let holder = sharing.terms(lease, &change.holder);
             let waited = |place: &Place| step.queue.clock_ms.saturating_sub(place.since_ms.unwrap_or(0));
-            let queued = step.before.iter().chain(&step.queue.waiters).map(|place| (&place.holder, waited(place)));
-            // A waiter that joins and is granted within one entry is in neither queue.
-            let later = step.changes.iter().map(|it| &it.change).filter(|it| it.revision > change.revision);
-            let granted = later.filter(|it| it.kind == ChangeKind::Acquired).map(|it| (&it.holder, 0));
-            let may_preempt = |(waiter, waited): (&String, u64)| {
-                let terms = sharing.terms(lease, waiter);
-                terms.priority > holder.priority && terms.preempt_after_ms.is_some_and(|after| waited >= after)
-            };
-            let consents = holder.drain_ms.is_some() && sublease_number(&change.lease).is_none();
-            if consents && queued.chain(granted).any(may_preempt) {
+            let mut queued = step.before.iter().chain(&step.queue.waiters);
+            if queued.any(|place| may_preempt(history, change, &place.holder, waited(place))) {
                 agreed.insert(change.revision);
             }
         }
     });
+    // A waiter that joins and is granted within one entry is in no queue, and such an entry may record none.
+    let changes = &history.witness.changes;
+    for (index, (_, asked)) in changes.iter().enumerate().filter(|(_, (_, it))| it.yield_at_ms.is_some()) {
+        let later = changes[index + 1..].iter().take_while(|(_, it)| it.clock_ms == asked.clock_ms);
+        let mut grants = later.map(|(_, it)| &it.change).filter(|it| it.kind == ChangeKind::Acquired);
+        if grants.any(|grant| may_preempt(history, &asked.change, &grant.holder, 0)) {
+            agreed.insert(asked.change.revision);
+        }
+    }
     agreed
+}
+
+/// Tells whether the terms of both sides let a waiter have the exclusive holder of a change yield.
+fn may_preempt(history: &JoinedHistory<'_>, change: &Change, waiter: &str, waited_ms: u64) -> bool {
+    let holder = history.sharing.terms(&change.lease, &change.holder);
+    let waiter = history.sharing.terms(&change.lease, waiter);
+    let consents = holder.drain_ms.is_some() && sublease_number(&change.lease).is_none();
+    consents && waiter.priority > holder.priority && waiter.preempt_after_ms.is_some_and(|after| waited_ms >= after)
 }
 
 /// Checks that clients hear of a yield only if there is one, and that every renewal after it tells of it.
@@ -248,7 +255,6 @@ mod tests {
             history.terms("a", Terms { drain_ms: Some(200), ..Terms::default() });
             history.terms("b", Terms { priority: 1, preempt_after_ms: Some(after), ..Terms::default() });
             history.at(100, at(100, ended(ChangeKind::Acquired, 4, "b", 4, "a", EndReason::Revoked), 1100, None));
-            history.queue(100, 2, 4, &[]);
             history
         };
         preempted(0).passes("P17");
