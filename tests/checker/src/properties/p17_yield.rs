@@ -112,7 +112,8 @@ fn agreed_yields(history: &JoinedHistory<'_>) -> HashSet<u64> {
     for (index, (_, asked)) in changes.iter().enumerate().filter(|(_, (_, it))| it.yield_at_ms.is_some()) {
         let later = changes[index + 1..].iter().take_while(|(_, it)| it.clock_ms == asked.clock_ms);
         let mut grants = later.map(|(_, it)| &it.change).filter(|it| it.kind == ChangeKind::Acquired);
-        if grants.any(|grant| may_preempt(history, &asked.change, &grant.holder, 0)) {
+        let is_of_lease = |grant: &Change| grant.lease.split(':').next() == Some(asked.change.lease.as_str());
+        if grants.any(|grant| is_of_lease(grant) && may_preempt(history, &asked.change, &grant.holder, 0)) {
             agreed.insert(asked.change.revision);
         }
     }
