@@ -4,7 +4,7 @@
 
 use std::{
     collections::HashMap,
-    future::poll_fn,
+    future::{pending, poll_fn},
     io,
     pin::pin,
     task::Poll,
@@ -14,7 +14,7 @@ use std::{
 use serde_json::{Value, json};
 use tenure_client::{
     Acquired, Client, ElectionBuilder, HoldResult, Leadership, Lease, LeaseBuilder, LeaseState, RequestYield,
-    ShardGroup, Tls,
+    RunOutcome, ShardGroup, Tls,
 };
 use tokio::{runtime::Builder, time::timeout};
 
@@ -61,6 +61,7 @@ impl Driver {
             "acquire" => Kept::Lease(acquire(self.client()?, name, command).await?),
             "acquire_all" => return self.acquire_all(command).await,
             "campaign" => Kept::Leadership(campaign(self.client()?, name, command).await?),
+            "lead" => return lead(self.client()?, name, command).await,
             "held" => return Ok(json!({"held": self.lease(name)?.is_held()})),
             "yielding" => return Ok(yielding(self.lease(name)?, command).await),
             "lost" => return Ok(lost(self.lease(name)?, command).await),
@@ -215,6 +216,7 @@ async fn acquire(client: &Client, name: &str, command: &Value) -> Result<Lease, 
 async fn once(client: &Client, name: &str, command: &Value) -> Result<Option<Lease>, Box<dyn std::error::Error>> {
     let builder = set(builder(client, name, command)?, duration(&command["wait_ms"]), LeaseBuilder::wait_for);
     let builder = if command["at_most_once"] == true { builder.at_most_once() } else { builder };
+    let builder = builder.release_on_panic(true);
     let millis = command["due_ms"].as_i64().ok_or("due_ms must be a whole number")?;
     let (epoch, distance) = (SystemTime::UNIX_EPOCH, Duration::from_millis(millis.unsigned_abs()));
     Ok(builder.once(if millis < 0 { epoch - distance } else { epoch + distance }).await?)
@@ -263,6 +265,16 @@ async fn campaign(client: &Client, name: &str, command: &Value) -> Result<Leader
     builder = set(builder, duration(&command["preempt_after_ms"]), ElectionBuilder::preempt_after);
     builder = set(builder, duration(&command["drain_ms"]), ElectionBuilder::drain);
     Ok(timeout(duration(&command["wait_ms"]).unwrap_or(Duration::MAX), builder.campaign()).await??)
+}
+
+async fn lead(client: &Client, name: &str, command: &Value) -> Answer {
+    let builder = set(client.election(name), duration(&command["duration_ms"]), ElectionBuilder::duration);
+    let election = set(builder, command["holder"].as_str(), ElectionBuilder::holder).build()?;
+    let first = election.run(pending::<()>(), |stop, _| async move { stop.cancelled().await }, || {}, |_| {}).await?;
+    if matches!(first, RunOutcome::Lost(_)) {
+        election.run(pending::<()>(), |_, _| async {}, || {}, |_| {}).await?;
+    }
+    Ok(json!({}))
 }
 
 async fn yielding(lease: &Lease, command: &Value) -> Value {

@@ -92,6 +92,7 @@ fn deadlines_are_those_of_the_vectors() {
             renew_every: Duration::MAX,
             jitter: 0.0,
             claim_first: false,
+            release_on_panic: false,
         };
         let hold = clock.hold(7, terms, millis(&case["duration_ms"]));
         for step in case["steps"].as_array().unwrap() {
@@ -140,7 +141,13 @@ fn time_of_a_client_is_that_of_the_vectors() {
         pass(&case["before"]);
         let (sent, shown) = (clock.readings(), source.readings());
         let key = HoldKey { namespace: "default".into(), name: "a".into(), holder: "me".into(), token: 7 };
-        let terms = Terms { stop_before: Duration::ZERO, renew_every: Duration::MAX, jitter: 0.0, claim_first: false };
+        let terms = Terms {
+            stop_before: Duration::ZERO,
+            renew_every: Duration::MAX,
+            jitter: 0.0,
+            claim_first: false,
+            release_on_panic: false,
+        };
         let hold = Hold::new(key, terms, Arc::clone(&clock), sent, DURATION);
         pass(&case["after"]);
         let (name, elapsed) = (&case["name"], millis(&case["elapsed_ms"]));

@@ -1,8 +1,9 @@
-//! The only file of this crate that draws random numbers: for jitter, for the first endpoint and for request ids. None
-//! of them must be secret.
+//! The only file of this crate that draws random numbers: for jitter, for the order of the endpoints and for request
+//! ids. None of them must be secret.
 
 use std::{
     fmt::Write as _,
+    ops::RangeInclusive,
     sync::{
         Mutex, OnceLock, PoisonError,
         atomic::{AtomicU64, Ordering},
@@ -45,6 +46,10 @@ impl Random {
     /// Returns a number below `bound`, or 0 if that is 0.
     pub(crate) fn below(&self, bound: usize) -> usize {
         if bound == 0 { 0 } else { self.with(|rng| rng.random_range(0..bound)) }
+    }
+
+    pub(crate) fn within(&self, range: RangeInclusive<Duration>) -> Duration {
+        self.with(|rng| rng.random_range(range))
     }
 
     /// Returns between half of `delay` and all of it, so that clients that failed together do not come back together.

@@ -2,6 +2,7 @@
 
 use std::{path::PathBuf, sync::Arc, time::Duration};
 
+use tokio::sync::Semaphore;
 use tokio_util::task::TaskTracker;
 
 use crate::{
@@ -15,12 +16,14 @@ use crate::{
     },
     held::{
         keepalive::{Keepalive, SharedKeepalive},
+        lease::MAX_RELEASES,
         shard_worker::Workers,
     },
     raw::{client::RawClient, discovery},
     transport::{
-        endpoints::{Dial, Endpoints},
-        nearest::Nearest,
+        endpoints::Endpoints,
+        home::SearchTimer,
+        link::{Dial, Limits},
         shared::{CompanionTask, Transport},
         silence::{Silence, SilenceListener},
         tls::Tls,
@@ -186,8 +189,8 @@ impl Default for ClientBuilder {
 }
 
 impl ClientBuilder {
-    /// Sets the endpoints of the replicas, each `host:port`. All replicas are equal: the client starts with any of
-    /// them, and stays with one that works.
+    /// Sets the endpoints of the replicas, each `host:port`. All replicas are equal: each client prefers them in a random
+    /// order of its own, and the nearest first.
     pub fn endpoints<S: Into<String>>(mut self, endpoints: impl IntoIterator<Item = S>) -> Self {
         self.endpoints = without_credentials(endpoints.into_iter().map(Into::into).collect());
         self
@@ -213,8 +216,12 @@ impl ClientBuilder {
         /// is added once a replica has answered. Default: 10 s.
         request_timeout(timeout: Duration) => request_timeout = timeout;
         /// Sets the time that one endpoint has for an answer before the next one is tried. Default: 3 s.
+        ///
+        /// The renewals of a lease go by its duration instead: a late answer counts, and another endpoint is asked as
+        /// well when half of the time that the lease had left has passed.
         attempt_timeout(timeout: Duration) => attempt_timeout = timeout;
         /// Sets the time for making a connection. A TLS handshake has the attempt timeout in addition. Default: 1 s.
+        /// A connection for renewals gets at least 5 s.
         ///
         /// The first lookup of a host name gets as much time again. If it takes longer, it goes on while other
         /// endpoints are tried. Later connections use the last good addresses of the name whenever the name server is
@@ -261,14 +268,14 @@ impl ClientBuilder {
         /// Sets the clock that leases are measured with. Default: the clocks of this machine
         /// ([`SystemClock`](crate::clock::SystemClock)).
         clock(clock: Arc<dyn Clock>) => clock = clock;
-        /// Sets the seed of all random choices, which makes jitter, the first endpoint and request ids repeatable. Two
-        /// clients at the same time must not share a seed, because their request ids would collide. Default: a random
-        /// one.
+        /// Sets the seed of all random choices, which makes jitter, the order of the endpoints and request ids
+        /// repeatable. Two clients at the same time must not share a seed, because their request ids would
+        /// collide. Default: a random one.
         seed(seed: u64) => seed = Some(seed);
     }
 
     /// Sets the function that makes connections, for example through a proxy or in a simulation. It is called for each
-    /// endpoint, on each tokio runtime that uses it. The channel must connect lazily, and reconnect by itself.
+    /// new connection, on the tokio runtime that uses it. The channel must connect lazily, and reconnect by itself.
     /// Default: the TCP of this machine.
     #[cfg_attr(not(feature = "raw"), doc(hidden), deprecated(note = "enable the feature `raw`"))]
     pub fn dial(
@@ -299,15 +306,14 @@ impl ClientBuilder {
             Dial { tls: None, .. } => {}
         }
         let random = self.seed.map_or_else(Random::from_os, Random::seeded);
-        // A random first endpoint spreads processes with the same configuration over the replicas.
-        let start = random.below(self.endpoints.len());
-        let dial = Dial { handshake: self.attempt_timeout, ..self.dial };
-        let endpoints = Endpoints::new(&self.endpoints, self.connect_timeout, start, dial)
+        let limits =
+            Limits { lookup: self.connect_timeout, connect: self.connect_timeout, handshake: self.attempt_timeout };
+        let endpoints = Endpoints::new(&self.endpoints, self.dial, limits, &random)
             .map_err(|message| Error::misuse("endpoints", message))?;
         let clock = HolderClock::shared(Arc::clone(&self.clock));
         let transport = Transport {
             endpoints,
-            nearest: Nearest::new(Arc::clone(&clock)),
+            search_timer: SearchTimer::new(Arc::clone(&clock), &random),
             token: self.token.map(|source| Arc::new(Token::new(source, Arc::clone(&self.clock)))),
             clock,
             random,
@@ -317,6 +323,7 @@ impl ClientBuilder {
             warnings: Warnings::default(),
             companion: CompanionTask::new(self.discover.then_some(discovery::spawn)),
             cleanups: TaskTracker::new(),
+            late_releases: Arc::new(Semaphore::new(MAX_RELEASES)),
         };
         Ok(Client { raw: RawClient::new(Arc::new(transport)), keepalive: Arc::default(), workers: Arc::default() })
     }

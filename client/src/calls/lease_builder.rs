@@ -35,6 +35,7 @@ pub struct LeaseBuilder {
     renew_every: Option<Duration>,
     jitter: f64,
     claim_first: bool,
+    release_on_panic: bool,
 }
 
 /// The answer to [`LeaseBuilder::try_acquire`].
@@ -70,6 +71,7 @@ impl Client {
             renew_every: None,
             jitter: 0.0,
             claim_first: true,
+            release_on_panic: false,
         }
     }
 }
@@ -137,6 +139,9 @@ impl LeaseBuilder {
         /// time, but the grant runs out after 2 s if the program drops it, ends or blocks the runtime in its first
         /// 50 ms. Default: yes.
         claim_first(claim_first: bool) => claim_first = claim_first;
+        /// Sets whether a panic that drops the guard releases the lease, with a failure as its result. Set it only if
+        /// no work outlives the guard, such as a thread or a spawned task. Default: no, the lease runs out.
+        release_on_panic(release: bool) => release_on_panic = release;
     }
 
     /// Asks as a reader: any number of readers hold the lease at once, but none beside a holder of the whole lease.
@@ -243,6 +248,7 @@ impl LeaseBuilder {
         // Two renewals fit into the time until the lease is given up, whatever interval is set.
         let max_interval = (self.duration / 3).min((safe_duration - stop_before) / 2);
         let renew_every = self.renew_every.unwrap_or(max_interval).min(max_interval);
-        Ok(Terms { stop_before, renew_every, jitter: self.jitter, claim_first: self.claim_first })
+        let Self { jitter, claim_first, release_on_panic, .. } = *self;
+        Ok(Terms { stop_before, renew_every, jitter, claim_first, release_on_panic })
     }
 }

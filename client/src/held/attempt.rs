@@ -19,11 +19,11 @@ use crate::{
         info::{EndReason, LeaseInfo},
     },
     held::{
-        hold::{CLAIM_DELAY, CLAIM_TIMEOUT, Hold, HoldKey, Terms, may_act_before_claim},
+        hold::{CLAIM_DELAY, Hold, HoldKey, Terms, claim_urgency, may_act_before_claim},
         keepalive::{FirstRenewal, Keepalive},
         lease::Lease,
     },
-    raw::{acquire::AcquireStream, client::RawClient},
+    raw::{acquire::AcquireStream, client::RawClient, hedging::Answered},
 };
 
 /// The longest wait of one request. Longer waits are made of several.
@@ -230,23 +230,21 @@ impl LeaseAttempt {
     /// Renews a grant once before this process relies on it; `None` if it is lost.
     async fn claim(&mut self, token: u64) -> Result<Option<Lease>, Error> {
         let transport = self.raw.transport();
-        let (begun, limit) = (transport.clock.readings(), self.duration.min(CLAIM_TIMEOUT));
-        let (sent, answer) = loop {
+        let begun = transport.clock.readings();
+        let urgency = claim_urgency(self.duration, transport.request_timeout);
+        let answer = loop {
             let items = vec![RenewItem { token, ..RenewItem::default() }];
-            let (sent, answer) = match self.keepalive.stream().send_within(items, limit).await {
-                Ok(renewal) => (renewal.sent(), renewal.await),
-                Err(error) => return Err(self.failed(error)),
-            };
+            let answer = self.keepalive.stream().renew(items, urgency).await;
             // The grant may be claimed until the cluster says otherwise, because the lease clock stands still while
             // nothing can be committed.
-            if !matches!(answer, Err(Error::NotApplied(_) | Error::OutcomeUnknown(_)))
-                || transport.clock.readings().elapsed_max(begun) >= transport.request_timeout
-            {
-                break (sent, answer);
+            let is_unanswered = matches!(&answer, Err(Error::NotApplied(failure) | Error::OutcomeUnknown(failure))
+                if failure.code != Code::Cancelled);
+            if !is_unanswered || transport.clock.readings().elapsed_max(begun) >= transport.request_timeout {
+                break answer;
             }
         };
-        match answer.map(|answer| answer.results.into_iter().next().and_then(|result| result.result)) {
-            Ok(Some(renew_result::Result::Renewed(renewed))) => {
+        match answer.map(|Answered { response, sent }| Some((response.results.into_iter().next()?.result?, sent))) {
+            Ok(Some((renew_result::Result::Renewed(renewed), sent))) => {
                 let duration = convert::duration(renewed.duration).unwrap_or_default();
                 // An answer that took long leaves little time: renew once more.
                 let late = transport.clock.readings().elapsed_max(sent) > duration / 2;
@@ -255,7 +253,7 @@ impl LeaseAttempt {
                 }
                 Ok(Some(self.held(token, sent, duration, convert::duration(renewed.yield_in))))
             }
-            Ok(Some(renew_result::Result::Lost(lost))) => {
+            Ok(Some((renew_result::Result::Lost(lost), _))) => {
                 // A preempted grant would keep the others waiting until it runs out.
                 if convert::end_reason(lost.reason) == Some(EndReason::Preempted) {
                     self.release_in_background();

@@ -1,7 +1,7 @@
 //! The deadline until which a holder may rely on its lease, shared by the guard and the task that renews it.
 //!
-//! **Invariant**: a hold that has ended never begins again, and no duration counts from later than before the first
-//! send of its request.
+//! **Invariant**: a hold that has ended never begins again, and no duration counts from later than before the send
+//! of the attempt that was answered.
 
 use std::{
     fmt,
@@ -11,11 +11,14 @@ use std::{
 
 use tokio_util::sync::CancellationToken;
 
-use crate::base::{
-    bugs::bug,
-    clock::{HolderClock, Readings},
-    error::Error,
-    info::{EndReason, HoldResult},
+use crate::{
+    base::{
+        bugs::bug,
+        clock::{HolderClock, Readings},
+        error::Error,
+        info::{EndReason, HoldResult},
+    },
+    raw::hedging::Urgency,
 };
 
 /// The reason why a lease is not held any more.
@@ -77,7 +80,12 @@ pub(crate) fn safe_duration(duration: Duration) -> Duration {
 }
 
 /// The time within which the cluster must hear of a grant from the queue. Then the next waiter gets the lease.
-pub(crate) const CLAIM_TIMEOUT: Duration = Duration::from_secs(2);
+const CLAIM_TIMEOUT: Duration = Duration::from_secs(2);
+
+/// Returns the times for a claim. It must arrive soon, so it is hedged early, but its answer may be late.
+pub(crate) fn claim_urgency(duration: Duration, request_timeout: Duration) -> Urgency {
+    Urgency::hedged_after(duration.min(CLAIM_TIMEOUT) / 2, duration.min(request_timeout))
+}
 
 /// The time after which a holder claims a grant on which it relies already. A claim at once would take the one entry that
 /// the cluster has under way, and delay the release of a short hold.
@@ -107,6 +115,8 @@ pub(crate) struct Terms {
     pub(crate) jitter: f64,
     /// Set if a grant from the queue is always renewed before the program gets it.
     pub(crate) claim_first: bool,
+    /// Set if a guard that a panic drops is released.
+    pub(crate) release_on_panic: bool,
 }
 
 #[derive(Debug)]
@@ -215,6 +225,16 @@ impl Hold {
         if state.lost.is_some() { Duration::ZERO } else { self.until_stop(&state) }
     }
 
+    /// Tells whether the hold has ended here for want of renewals, so that the cluster may still have it.
+    pub(crate) fn is_given_up(&self) -> bool {
+        let state = self.state();
+        !state.released
+            && match &state.lost {
+                Some(reason) => matches!(reason, LostReason::NotRenewed(_)),
+                None => self.until_stop(&state).is_zero(),
+            }
+    }
+
     fn until_stop(&self, state: &State) -> Duration {
         if bug!("bug_holds_past_deadline") {
             // The hold lasts until the cluster says otherwise, even if the cluster cannot be reached (etcd#6127;
@@ -287,7 +307,11 @@ mod tests {
     const SECOND: Duration = Duration::from_secs(1);
 
     fn hold(clock: &Arc<ManualClock>, stop_before: Duration) -> Hold {
-        clock.hold(7, Terms { stop_before, renew_every: SECOND, jitter: 0.0, claim_first: false }, 10 * SECOND)
+        clock.hold(
+            7,
+            Terms { stop_before, renew_every: SECOND, jitter: 0.0, claim_first: false, release_on_panic: false },
+            10 * SECOND,
+        )
     }
 
     #[test]

@@ -11,7 +11,7 @@ use std::{
     time::Duration,
 };
 
-use tenure_proto::v1::{Lost, RenewItem, RenewResponse, Renewed, renew_result::Result as Answer};
+use tenure_proto::v1::{Lost, RenewItem, Renewed, renew_result::Result as Answer};
 use tokio::{
     sync::{Mutex as AsyncMutex, mpsc, oneshot},
     task::{JoinError, JoinSet},
@@ -27,7 +27,11 @@ use crate::{
         per_runtime::PerRuntime,
     },
     held::hold::{Hold, LostReason},
-    raw::{client::RawClient, renew::RenewStream},
+    raw::{
+        client::RawClient,
+        hedging::{Answered, Urgency},
+        renew::RenewStream,
+    },
     transport::shared::Transport,
 };
 
@@ -133,8 +137,7 @@ struct Kept {
 /// The answer to one message, with the tokens that it renews.
 struct BatchAnswer {
     tokens: Vec<u64>,
-    sent: Readings,
-    answer: Result<RenewResponse, Error>,
+    answer: Result<Answered, Error>,
 }
 
 /// The state of the task. Times count from `base`.
@@ -231,6 +234,7 @@ impl Task {
         let (mut due, mut still_held) = (Vec::new(), Vec::new());
         // The time for which the answer is of use to all holds in the message.
         let mut limit = Duration::MAX;
+        let mut interval = Duration::MAX;
         while let Some(Reverse((at, token))) =
             self.timers.peek().copied().filter(|Reverse((at, _))| *at <= now + BATCH_WINDOW)
         {
@@ -251,34 +255,30 @@ impl Task {
             if kept.due.is_some_and(|due| due <= now + early) {
                 kept.due = None;
                 limit = limit.min(left);
+                interval = interval.min(kept.hold.terms.renew_every);
                 due.push(token);
             }
         }
         still_held.into_iter().for_each(|token| self.set_timer(token));
         for tokens in due.chunks(MAX_BATCH) {
-            self.renew(stream.clone(), tokens.to_vec(), limit);
+            self.renew(stream.clone(), tokens.to_vec(), Urgency::of_holds(limit, interval));
         }
     }
 
-    fn renew(&mut self, stream: RenewStream, tokens: Vec<u64>, limit: Duration) {
+    fn renew(&mut self, stream: RenewStream, tokens: Vec<u64>, urgency: Urgency) {
         let items = tokens.iter().map(|&token| RenewItem { token, ..RenewItem::default() }).collect();
-        let now = self.transport.clock.readings();
-        self.answers.spawn(async move {
-            match stream.send_within(items, limit).await {
-                Ok(renewal) => BatchAnswer { tokens, sent: renewal.sent(), answer: renewal.await },
-                Err(error) => BatchAnswer { tokens, sent: now, answer: Err(error) },
-            }
-        });
+        self.answers.spawn(async move { BatchAnswer { tokens, answer: stream.renew(items, urgency).await } });
     }
 
     fn answered(&mut self, answer: Result<BatchAnswer, JoinError>) {
         // These tasks do not panic, and nobody aborts them while this one runs.
-        let Ok(BatchAnswer { tokens, sent, answer }) = answer else { return };
-        let results = answer.map(|answer| answer.results);
+        let Ok(BatchAnswer { tokens, answer }) = answer else { return };
         for (at, token) in tokens.into_iter().enumerate() {
             let Some(kept) = self.kept.get_mut(&token) else { continue };
-            match results.as_ref().map(|results| results.get(at).and_then(|result| result.result.as_ref())) {
-                Ok(Some(Answer::Renewed(Renewed { duration, yield_in, .. }))) => {
+            let result =
+                answer.as_ref().map(|answer| Some((answer.response.results.get(at)?.result.as_ref()?, answer.sent)));
+            match result {
+                Ok(Some((Answer::Renewed(Renewed { duration, yield_in, .. }), sent))) => {
                     let duration = convert::duration(*duration).unwrap_or_default();
                     kept.hold.renewed(sent, duration);
                     kept.hold.note_yield(sent, convert::duration(*yield_in));
@@ -288,7 +288,7 @@ impl Task {
                     let interval = self.transport.random.spread(interval, kept.hold.terms.jitter);
                     kept.due = Some(sent.elapsed_max(self.base) + interval);
                 }
-                Ok(Some(Answer::Lost(Lost { reason, .. }))) => {
+                Ok(Some((Answer::Lost(Lost { reason, .. }), _))) => {
                     kept.hold
                         .lose(LostReason::Ended { reason: convert::end_reason(*reason).unwrap_or(EndReason::Other) });
                 }
@@ -364,6 +364,7 @@ mod tests {
                     renew_every: millis(&group["renew_every_ms"]),
                     jitter: 0.0,
                     claim_first: false,
+                    release_on_panic: false,
                 };
                 let due = group["due_in_ms"].as_i64().map(|ms| Duration::from_millis((3_600_000 + ms).unsigned_abs()));
                 let hold = Arc::new(clock.hold(token, terms, HOUR));

@@ -23,6 +23,7 @@ use crate::{
     },
     held::{
         cancellation::Cancellation,
+        given_up::{is_unanswered, release_until_answered},
         hold::{Hold, LostReason},
         keepalive::{FirstRenewal, Keepalive},
     },
@@ -36,7 +37,10 @@ use crate::{
 ///   ([`FencedWriter`](crate::FencedWriter)).
 /// - Finish the work and release the lease when [`Lease::yield_requested`] returns.
 /// - End with [`Lease::release`], which hands the lease over at once. Dropping the guard only stops the renewals:
-///   nobody else gets the lease before it runs out. A panic that drops it releases it with a failure.
+///   nobody else gets the lease before it runs out. The same holds for a panic, unless
+///   [`release_on_panic`](crate::LeaseBuilder::release_on_panic) is set.
+/// - Release it after a loss too, once the work has ended: the cluster keeps a hold through an outage, and the next
+///   holder would wait for it. A lost leadership, run or shard that is dropped is released after its deadline.
 #[derive(Debug)]
 #[must_use = "dropping the guard stops the renewals"]
 pub struct Lease {
@@ -49,6 +53,8 @@ pub struct Lease {
     next_due: AtomicI64,
     /// The number of the newest data. Its lock makes newer data wait for the answer to older data.
     data_sequence: Mutex<u64>,
+    /// Set if a hold that was given up is released when the guard is dropped.
+    releases_after_loss: bool,
 }
 
 impl Lease {
@@ -61,11 +67,25 @@ impl Lease {
     ) -> Self {
         let hold = Arc::new(hold);
         keepalive.keep(&hold, first);
-        Self { raw, keepalive, hold, number, due_time: None, next_due: AtomicI64::new(0), data_sequence: Mutex::new(0) }
+        Self {
+            raw,
+            keepalive,
+            hold,
+            number,
+            due_time: None,
+            next_due: AtomicI64::new(0),
+            data_sequence: Mutex::new(0),
+            releases_after_loss: false,
+        }
     }
 
     pub(crate) fn with_due_time(mut self, due_time: Option<SystemTime>) -> Self {
         self.due_time = due_time;
+        self.releasing_after_loss(due_time.is_some())
+    }
+
+    pub(crate) fn releasing_after_loss(mut self, releases: bool) -> Self {
+        self.releases_after_loss = releases;
         self
     }
 
@@ -276,7 +296,8 @@ impl Lease {
     ///
     /// # Errors
     /// [`Error::NotApplied`] or [`Error::OutcomeUnknown`] if no replica confirmed the release within the request
-    /// timeout. The lease then runs out by itself within its duration.
+    /// timeout. The lease then runs out by itself within its duration. If it was lost for want of renewals, the release
+    /// is repeated in the background until a replica answers.
     pub async fn release(&self) -> Result<(), Error> {
         self.send_release(release_of(&self.hold)).await
     }
@@ -296,21 +317,21 @@ impl Lease {
 
     /// Ends the hold here at once, and releases it in the background. Without a runtime it is left to run out.
     pub(crate) fn release_in_background(self) -> Option<JoinHandle<Result<(), Error>>> {
-        self.end(LostReason::Released);
-        self.spawn_release(release_of(&self.hold))
-    }
-
-    fn spawn_release(&self, request: ReleaseRequest) -> Option<JoinHandle<Result<(), Error>>> {
-        let (raw, runtime) = (self.raw.clone(), Handle::try_current().ok()?);
-        Some(self.raw.transport().cleanups.spawn_on(async move { raw.release(request).await.map(drop) }, &runtime))
+        self.begin_release(release_of(&self.hold)).spawn()
     }
 
     async fn send_release(&self, request: ReleaseRequest) -> Result<(), Error> {
-        self.end(LostReason::Released);
-        let mut unfinished = UnfinishedRelease(Some((self, request.clone())));
-        let released = self.raw.release(request).await;
+        let release = self.begin_release(request);
+        let mut unfinished = UnfinishedRelease(Some(release.clone()));
+        let released = release.send().await;
         unfinished.0 = None;
-        released.map(drop)
+        released
+    }
+
+    fn begin_release(&self, request: ReleaseRequest) -> Release {
+        let is_given_up = self.hold.is_given_up();
+        self.end(LostReason::Released);
+        Release { raw: self.raw.clone(), request, is_given_up }
     }
 
     fn end(&self, reason: LostReason) {
@@ -321,23 +342,48 @@ impl Lease {
 
 impl Drop for Lease {
     fn drop(&mut self) {
-        let has_failed = std::thread::panicking() && self.is_held();
-        self.end(LostReason::Dropped);
-        if has_failed {
+        if self.hold.terms.release_on_panic && std::thread::panicking() && self.is_held() {
+            self.end(LostReason::Dropped);
             self.set_result(HoldResult::failure(0, "panic"));
-            self.spawn_release(release_of(&self.hold));
+            self.begin_release(release_of(&self.hold)).spawn();
+        } else if self.releases_after_loss && self.hold.is_given_up() {
+            // Work may outlive the guard, and has until the deadline to stop.
+            release_until_answered(&self.raw, release_of(&self.hold), self.remaining());
         }
+        self.end(LostReason::Dropped);
+    }
+}
+
+/// The release of a hold that has ended here.
+#[derive(Clone)]
+struct Release {
+    raw: RawClient,
+    request: ReleaseRequest,
+    is_given_up: bool,
+}
+
+impl Release {
+    async fn send(self) -> Result<(), Error> {
+        let released = self.raw.release(self.request.clone()).await.map(drop);
+        if self.is_given_up && is_unanswered(&released) {
+            release_until_answered(&self.raw, self.request, Duration::ZERO);
+        }
+        released
+    }
+
+    fn spawn(self) -> Option<JoinHandle<Result<(), Error>>> {
+        let runtime = Handle::try_current().ok()?;
+        let cleanups = self.raw.transport().cleanups.clone();
+        Some(cleanups.spawn_on(self.send(), &runtime))
     }
 }
 
 /// A release that is sent again in the background if its future is dropped, as by a timeout or a signal to stop.
-struct UnfinishedRelease<'a>(Option<(&'a Lease, ReleaseRequest)>);
+struct UnfinishedRelease(Option<Release>);
 
-impl Drop for UnfinishedRelease<'_> {
+impl Drop for UnfinishedRelease {
     fn drop(&mut self) {
-        if let Some((lease, request)) = self.0.take() {
-            lease.spawn_release(request);
-        }
+        self.0.take().map(Release::spawn);
     }
 }
 

@@ -2,6 +2,7 @@
 
 pub(crate) mod attempt;
 pub(crate) mod cancellation;
+pub(crate) mod given_up;
 pub(crate) mod hold;
 pub(crate) mod keepalive;
 pub(crate) mod lease;

@@ -11,10 +11,13 @@ use crate::{
     base::{convert, error::Error, info::EndReason},
     held::{
         attempt::{MAX_WAIT, ended},
-        hold::CLAIM_TIMEOUT,
+        hold::claim_urgency,
         shard_worker::{Offer, Worker},
     },
-    raw::acquire::AcquireStream,
+    raw::{
+        acquire::AcquireStream,
+        hedging::{Answered, Urgency},
+    },
 };
 
 /// The longest pause before a request is sent again whose own retries are over.
@@ -28,7 +31,7 @@ pub(crate) struct Place {
     worker: Arc<Worker>,
     stream: AcquireStream,
     call: String,
-    claim_time: Duration,
+    claim_urgency: Urgency,
     claims: Arc<Semaphore>,
 }
 
@@ -36,9 +39,10 @@ impl Place {
     /// Waits until the cluster has confirmed the place, and keeps it in the background until the worker ends.
     pub(crate) async fn join(worker: Arc<Worker>, mut request: AcquireRequest) -> Result<(), Error> {
         request.wait_for = MAX_WAIT.try_into().ok();
+        let duration = convert::duration(request.duration).unwrap_or_default();
         let mut place = Self {
             call: format!("acquire {}/{}", request.namespace, request.name),
-            claim_time: convert::duration(request.duration).unwrap_or_default().min(CLAIM_TIMEOUT),
+            claim_urgency: claim_urgency(duration, worker.raw.transport().request_timeout),
             claims: Arc::new(Semaphore::new(MAX_CLAIMS)),
             stream: worker.raw.acquire(request),
             worker,
@@ -104,9 +108,10 @@ impl Place {
             return;
         }
         let permit = Arc::clone(&self.claims).acquire_owned().await;
-        let (worker, limit) = (Arc::clone(&self.worker), self.claim_time);
+        let worker = Arc::clone(&self.worker);
+        let urgency = self.claim_urgency;
         self.worker.claims.spawn(async move {
-            claim(&worker, &offers, limit).await;
+            claim(&worker, &offers, urgency).await;
             drop(permit);
         });
     }
@@ -121,15 +126,11 @@ impl Drop for Place {
 
 /// Renews offered shards in one message, and gives the worker the results. They may be claimed until the cluster says
 /// otherwise, because the lease clock stands still while nothing can be committed.
-async fn claim(worker: &Arc<Worker>, offers: &[Offer], limit: Duration) {
+async fn claim(worker: &Arc<Worker>, offers: &[Offer], urgency: Urgency) {
     loop {
         let items = offers.iter().map(|offer| RenewItem { token: offer.token, ..RenewItem::default() }).collect();
-        let answer = async {
-            let renewal = worker.keepalive.stream().send_within(items, limit).await?;
-            Ok((renewal.sent(), renewal.await?))
-        };
-        match answer.await {
-            Ok((sent, answer)) => return worker.admit(offers, sent, answer.results).await,
+        match worker.keepalive.stream().renew(items, urgency).await {
+            Ok(Answered { response, sent }) => return worker.admit(offers, sent, response.results).await,
             Err(_) if worker.stopped.is_cancelled() => return,
             Err(Error::NotApplied(_) | Error::OutcomeUnknown(_)) => pause(worker).await,
             Err(error) => return worker.fail(error),

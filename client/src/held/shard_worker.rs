@@ -161,7 +161,8 @@ impl Worker {
         }
         let newest = state.newest.get_mut(&offer.number).filter(|newest| newest.0 == offer.token)?;
         let first = FirstRenewal::IntervalAfter(sent);
-        let shard = Lease::keep(self.raw.clone(), Arc::clone(&self.keepalive), hold, Some(offer.number), first);
+        let shard = Lease::keep(self.raw.clone(), Arc::clone(&self.keepalive), hold, Some(offer.number), first)
+            .releasing_after_loss(true);
         newest.1 = Some(Arc::clone(shard.hold()));
         let watcher = tokio::spawn(Arc::clone(self).watch_untaken(Arc::clone(shard.hold())));
         state.untaken.insert(offer.token, (shard, watcher.abort_handle()));

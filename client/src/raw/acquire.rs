@@ -131,14 +131,16 @@ impl AcquireStream {
                 self.open().await?;
                 continue;
             };
-            // A waiter in the queue may hear nothing for long, while HTTP/2 pings watch over the connection. The first
-            // answer, however, must come soon.
-            let timeout = if self.fresh { self.retry.attempt_timeout() } else { self.retry.remaining() };
             let answer = async {
                 let answer = stream.message().await?.filter(|answer| answer.result.is_some());
                 answer.ok_or_else(|| Status::unknown("the stream ended without a decision"))
             };
-            let answer = match self.retry.answer(timeout, answer).await {
+            let answer = if self.fresh {
+                self.retry.answer(self.retry.attempt_timeout(), answer).await
+            } else {
+                self.retry.later_answer(self.retry.remaining(), answer).await
+            };
+            let answer = match answer {
                 Ok(answer) => answer,
                 Err(mut failure) => {
                     // An earlier attempt of this very call was late and took over the place, although nobody reads its
@@ -154,6 +156,7 @@ impl AcquireStream {
             };
             self.fresh = false;
             self.retry.reset_failures();
+            self.retry.note_answer();
             self.retry.extend(std::mem::take(&mut self.wait));
             // A worker that comes back must not take its own shards over.
             self.request.reclaim &= self.request.shards == 0;

@@ -19,8 +19,9 @@ use crate::{
     raw::client::RawClient,
     transport::{
         channel::{AttemptChannel, SentFlag},
+        link::{Link, checked_address},
         retry::next_message,
-        shared::{Transport, lease_service, with_timeout},
+        shared::{Transport, identities, lease_service, with_timeout},
     },
 };
 
@@ -66,18 +67,19 @@ async fn run(client: Weak<Transport>) {
 /// nothing here may keep the client alive.
 #[derive(Default)]
 struct ServerWatch {
-    /// The endpoint that the stream is on.
-    endpoint: usize,
+    /// The connection that the stream is on.
+    link: Option<Link>,
     stream: Option<Streaming<WatchResponse>>,
 }
 
 impl ServerWatch {
     /// Watches on the endpoint in use. If it does not answer there is no stream, and the timer has to do.
     async fn follow(&mut self, transport: &Transport) {
-        let (endpoint, channel) = transport.endpoints.current();
-        if self.stream.is_some() && self.endpoint == endpoint {
+        let link = transport.endpoints.current();
+        if self.stream.is_some() && self.link.as_ref() == Some(&link) {
             return;
         }
+        let channel = transport.endpoints.channel(&link);
         let ListRequest { namespace, label_selector, .. } = identities();
         let request = WatchRequest { namespace, label_selector, ..WatchRequest::default() };
         let opening = async {
@@ -88,7 +90,7 @@ impl ServerWatch {
             next_message(&mut stream).await?;
             Ok::<_, tonic::Status>(stream)
         };
-        self.endpoint = endpoint;
+        self.link = Some(link);
         self.stream = tokio::time::timeout(transport.attempt_timeout, opening).await.ok().and_then(Result::ok);
     }
 
@@ -123,12 +125,14 @@ pub(crate) async fn discover(raw: &RawClient) -> Result<Vec<String>, Error> {
         advertised.into_iter().partition(|address| known.contains(address));
     let mut probes = JoinSet::new();
     for address in unknown {
-        let Some(channel) = endpoints.probe(&address, transport.attempt_timeout) else { continue };
+        let Ok(link) = checked_address(&address).map(Link::new) else { continue };
+        let channel = endpoints.probing_channel(&link, transport.attempt_timeout);
         let channel = AttemptChannel::new(channel, transport.token.clone(), SentFlag::default());
         let (timeout, cluster_id) = (transport.attempt_timeout, cluster_id.clone());
         probes.spawn(async move {
             let request = with_timeout(ListRequest { page_size: 1, ..identities() }, timeout);
             let answer = lease_service(channel).list(request).await;
+            drop(link);
             let there = answer.ok().and_then(|answer| answer.into_inner().header).map(|header| header.cluster_id);
             (there.as_ref() == Some(&cluster_id)).then_some(address)
         });
@@ -138,19 +142,14 @@ pub(crate) async fn discover(raw: &RawClient) -> Result<Vec<String>, Error> {
     }
     // If no server can be reached at its address, the given endpoints are as good as before.
     if !live.is_empty() {
-        endpoints.learn(&live);
+        endpoints.learn(&live, &transport.random);
     }
     let now = endpoints.addresses();
     if now != known {
+        transport.search_timer.plan(&transport.random);
         tracing::debug!(target: "tenure_client::discovery", endpoints = ?now, "discovered");
     }
     Ok(now)
-}
-
-/// Returns the request for the identity leases. It is a stale read, which any replica answers, also without a quorum.
-fn identities() -> ListRequest {
-    let (namespace, label_selector) = ("tenure-system".to_owned(), "tenure.dev/identity=tenured".to_owned());
-    ListRequest { namespace, label_selector, stale: true, ..ListRequest::default() }
 }
 
 /// Returns the address that a live server advertises to clients.

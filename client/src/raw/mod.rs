@@ -4,5 +4,6 @@ pub(crate) mod acquire;
 pub(crate) mod bid;
 pub(crate) mod client;
 pub(crate) mod discovery;
+pub(crate) mod hedging;
 pub(crate) mod renew;
 pub(crate) mod watch;

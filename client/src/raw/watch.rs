@@ -87,8 +87,12 @@ impl WatchStream {
                 self.open().await?;
                 continue;
             };
-            let timeout = if self.fresh { self.retry.attempt_timeout() } else { MAX_SILENCE };
-            match self.retry.answer(timeout, next_message(stream)).await {
+            let answer = if self.fresh {
+                self.retry.answer(self.retry.attempt_timeout(), next_message(stream)).await
+            } else {
+                self.retry.later_answer(MAX_SILENCE, next_message(stream)).await
+            };
+            match answer {
                 Ok(answer) => {
                     let leases = answer.events.iter().filter_map(|event| event.lease.as_ref());
                     if let Err(error) = check_subleases("watch", &self.request.subleases_of, leases) {
@@ -97,6 +101,11 @@ impl WatchStream {
                     }
                     self.fresh = false;
                     self.retry.succeeded();
+                    self.retry.note_answer();
+                    // After a bare bookmark the watch is up to date, so another replica remembers all that follows.
+                    if answer.events.is_empty() && answer.bookmark != 0 && self.retry.is_left_behind() {
+                        self.stream = None;
+                    }
                     self.take(answer);
                 }
                 Err(failure) => {

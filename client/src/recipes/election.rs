@@ -159,7 +159,7 @@ impl LeaderElection {
         let mut attempt = self.lease().wait_forever().begin()?;
         loop {
             match attempt.next().await {
-                Ok(Step::Held(lease)) => return Ok(Leadership { lease }),
+                Ok(Step::Held(lease)) => return Ok(Leadership { lease: lease.releasing_after_loss(true) }),
                 Ok(Step::Queued { position, .. }) => {
                     tracing::debug!(target: "tenure_client::election", election = self.name, position, "in the queue")
                 }
@@ -212,6 +212,9 @@ impl LeaderElection {
     /// left to run out, and the error is [`RunError::StillRunning`]. On a current-thread runtime such work stops this
     /// future too; the lease runs out all the same, and [`Leadership::is_leader`] reads the clock.
     ///
+    /// A lease that was lost for want of renewals is released in the background once the work has ended, so that the
+    /// next campaign does not wait behind it.
+    ///
     /// After a request to yield, the work has the whole drain time to end, and the outcome is [`RunOutcome::Lost`] with
     /// [`LostReason::Yielded`]. So a program that runs again after a loss also queues again after a yield.
     ///
@@ -249,9 +252,14 @@ impl LeaderElection {
             }
             Err(panicked) => Err(panicked),
         };
-        let resign = !matches!(outcome, Err(RunError::StillRunning))
-            && leadership.lease.lost_reason().is_none_or(|reason| reason.is_preempted());
-        if resign && let Err(error) = leadership.resign().await {
+        if matches!(outcome, Err(RunError::StillRunning)) {
+            drop(leadership.lease.releasing_after_loss(false));
+        } else if leadership.lease.hold().is_given_up() {
+            // The program hears of the loss now, and not when the outage is over.
+            leadership.lease.release_in_background();
+        } else if leadership.lease.lost_reason().is_none_or(|reason| reason.is_preempted())
+            && let Err(error) = leadership.resign().await
+        {
             tracing::warn!(target: "tenure_client::election", election = self.name, %error, "cannot resign; the lease runs out by itself");
         }
         catch_panic(on_stopped).and(outcome)
@@ -418,7 +426,7 @@ pub enum RunError {
 /// The leadership of this process. It is renewed in the background until it is resigned, lost or dropped.
 ///
 /// Dropping it only stops the renewals: the others wait until the lease runs out. [`Leadership::resign`] hands over at
-/// once.
+/// once. One that is dropped after a loss is released when its deadline has passed.
 #[derive(Debug)]
 #[must_use = "dropping a leadership ends it"]
 pub struct Leadership {

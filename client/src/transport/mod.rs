@@ -2,9 +2,11 @@
 
 pub(crate) mod channel;
 pub(crate) mod endpoints;
-pub(crate) mod nearest;
+pub(crate) mod home;
+pub(crate) mod link;
 pub(crate) mod retry;
 pub(crate) mod shared;
 pub(crate) mod silence;
 pub(crate) mod tls;
 pub(crate) mod token;
+pub(crate) mod watchdog;

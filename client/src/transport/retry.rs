@@ -22,14 +22,16 @@ use crate::{
     },
     transport::{
         channel::{AttemptChannel, SentFlag},
+        link::Link,
         shared::Transport,
         silence::{FailedAttempts, SilenceTimer},
+        watchdog::{PING_TIMEOUT, Watchdog},
     },
 };
 
 /// The first back-off; each further one is twice as long, up to [`MAX_BACKOFF`].
 const MIN_BACKOFF: Duration = Duration::from_millis(10);
-const MAX_BACKOFF: Duration = Duration::from_millis(500);
+pub(crate) const MAX_BACKOFF: Duration = Duration::from_millis(500);
 
 /// The time for which a call goes on when the settings fit no endpoint. A file may be about to be replaced, and the
 /// listener for silent calls is told within this time.
@@ -73,8 +75,10 @@ pub(crate) struct Retry {
     started: Readings,
     /// The time for all attempts, from `started`.
     limit: Duration,
-    /// The endpoint of the present attempt.
-    endpoint: usize,
+    /// The connection of the present attempt.
+    link: Option<Link>,
+    /// Runs while the present attempt is a stream that has answered.
+    watchdog: Option<Arc<Watchdog>>,
     failures: u32,
     /// The number of endpoints in a row that said that their cluster has removed them.
     removed: usize,
@@ -100,7 +104,8 @@ impl Retry {
             call,
             started: transport.clock.readings(),
             limit,
-            endpoint: 0,
+            link: None,
+            watchdog: None,
             failures: 0,
             removed: 0,
             unfit: BTreeSet::new(),
@@ -124,7 +129,7 @@ impl Retry {
             match self.answer(timeout, send(channel, timeout)).await {
                 Ok(answer) => {
                     self.transport.warnings.answered();
-                    self.transport.look_for_nearer();
+                    self.note_answer();
                     return Ok(answer);
                 }
                 Err(failure) => self.after(failure).await?,
@@ -134,6 +139,15 @@ impl Retry {
 
     /// Begins an attempt, and returns a connection to the endpoint in use with the time that it has.
     pub(crate) fn attempt(&mut self) -> (AttemptChannel, Duration) {
+        self.start_background_tasks();
+        let link = self.transport.endpoints.current();
+        let channel = self.transport.endpoints.channel(&link);
+        self.turn_to(link, SentFlag::default());
+        (AttemptChannel::new(channel, self.transport.token.clone(), self.sent.clone()), self.attempt_timeout())
+    }
+
+    /// Starts what runs beside an attempt: the companion task, and the timer of the listener for silent calls.
+    pub(crate) fn start_background_tasks(&mut self) {
         self.transport.run_companion();
         if self.silence.is_none() {
             let transport = Arc::downgrade(&self.transport);
@@ -141,16 +155,49 @@ impl Retry {
             self.silence =
                 SilenceTimer::start(&self.transport.silence, &self.failed, self.remaining(), endpoint_in_use);
         }
-        let (endpoint, channel) = self.transport.endpoints.current();
-        self.endpoint = endpoint;
-        self.sent_before = self.may_be_sent();
-        self.sent = SentFlag::default();
-        (AttemptChannel::new(channel, self.transport.token.clone(), self.sent.clone()), self.attempt_timeout())
     }
 
-    /// Tells whether the client has left the endpoint of the present attempt for a nearer one.
+    /// Makes this attempt the present one.
+    pub(crate) fn turn_to(&mut self, link: Link, sent: SentFlag) {
+        self.sent_before = self.may_be_sent();
+        self.sent = sent;
+        self.link = Some(link);
+        self.watchdog = None;
+    }
+
+    /// Tells whether the client has left the connection of the present attempt for one that works.
     pub(crate) fn is_left_behind(&self) -> bool {
-        self.transport.nearest.is_settled() && self.transport.endpoints.current_id() != self.endpoint
+        self.link.as_ref().is_some_and(|link| self.transport.endpoints.is_left_behind(link))
+    }
+
+    /// Notes that the replica of the present attempt serves the call.
+    pub(crate) fn note_answer(&self) {
+        if let Some(link) = &self.link {
+            self.transport.answered(link);
+        }
+    }
+
+    fn address(&self) -> String {
+        self.link.as_ref().map_or_else(|| self.transport.endpoints.current_address(), |link| link.address().to_owned())
+    }
+
+    /// Waits for a message after the first one of a stream, which may rightly be silent for as long as `limit`.
+    ///
+    /// # Errors
+    /// Those of [`Retry::answer`], and a failure if the replica does not answer a ping.
+    pub(crate) async fn later_answer<T>(
+        &mut self,
+        limit: Duration,
+        answer: impl Future<Output = Result<T, Status>>,
+    ) -> Result<T, Failure> {
+        if self.watchdog.is_none() {
+            self.watchdog = self.link.as_ref().and_then(Link::watchdog);
+        }
+        let answer = self.answer(limit, answer);
+        match &self.watchdog {
+            Some(watchdog) => watchdog.guard(answer).await.unwrap_or_else(|| Err(self.no_answer(PING_TIMEOUT))),
+            None => answer.await,
+        }
     }
 
     /// Waits for the answer to the present attempt.
@@ -173,7 +220,24 @@ impl Retry {
     ///
     /// # Errors
     /// The error of the whole call.
-    pub(crate) async fn after(&mut self, mut failure: Failure) -> Result<(), Error> {
+    pub(crate) async fn after(&mut self, failure: Failure) -> Result<(), Error> {
+        let (backoff, failure) = self.judge(failure)?;
+        tokio::time::sleep(backoff).await;
+        // A busy machine oversleeps. An attempt without any time would only hide why the others have failed.
+        if self.remaining().is_zero() {
+            return Err(self.give_up(failure));
+        }
+        self.remember(failure);
+        Ok(())
+    }
+
+    /// Ends the present attempt, and returns the back-off before the next one with the failure to remember.
+    ///
+    /// # Errors
+    /// The error of the whole call.
+    pub(crate) fn judge(&mut self, mut failure: Failure) -> Result<(Duration, Failure), Error> {
+        let link = self.link.take();
+        self.watchdog = None;
         let conclusion = failure.conclusion();
         match conclusion {
             Conclusion::Refused => return Err(Error::Refused(self.sum_up(failure))),
@@ -188,9 +252,10 @@ impl Retry {
         // raft leader. Limits of its own are another matter.
         let own_limit =
             matches!(failure.reason.as_deref(), Some("TOO_MANY_CALLS" | "TOO_MANY_WATCHES" | "TOO_MANY_LISTS"));
-        if own_limit || !matches!(failure.code, Code::ResourceExhausted | Code::Aborted | Code::Unauthenticated) {
-            self.transport.nearest.failed();
-            self.transport.endpoints.failed(self.endpoint);
+        if let Some(link) = link
+            && (own_limit || !matches!(failure.code, Code::ResourceExhausted | Code::Aborted | Code::Unauthenticated))
+        {
+            self.transport.failed(&link, failure.reason.is_some());
         }
         self.failures += 1;
         self.removed = if failure.reason.as_deref() == Some("REMOVED_FROM_CLUSTER") { self.removed + 1 } else { 0 };
@@ -206,16 +271,15 @@ impl Retry {
             return Err(self.give_up(failure));
         }
         tracing::debug!(target: "tenure_client::retry", error = %failure, ?backoff, "trying again");
-        tokio::time::sleep(backoff).await;
-        // A busy machine oversleeps. An attempt without any time would only hide why the others have failed.
-        if self.remaining().is_zero() {
-            return Err(self.give_up(failure));
-        }
+        Ok((backoff, failure))
+    }
+
+    /// Keeps the failure of an attempt for the error of the call, and for the listener for silent calls.
+    pub(crate) fn remember(&mut self, failure: Failure) {
         if let Some(cause) = failure.cause {
             self.causes.entry(cause).or_insert_with(|| failure.endpoint.clone());
         }
         self.failed.add(failure.endpoint, failure.message);
-        Ok(())
     }
 
     /// Remembers whether the settings fit the endpoint of a failure, and warns if the failure will not pass soon.
@@ -302,7 +366,7 @@ impl Retry {
 
     /// Describes how the present attempt has failed. A token that was not accepted is asked for anew.
     pub(crate) fn failure(&self, status: &Status) -> Failure {
-        let endpoint = self.transport.endpoints.address(self.endpoint);
+        let endpoint = self.address();
         let mut failure = Failure::from_status(self.call.text.clone(), endpoint, status);
         failure.unsent |= failure.local && !self.sent.may_have_been_seen();
         if failure.code == Code::Unauthenticated
@@ -316,7 +380,7 @@ impl Retry {
     pub(crate) fn no_answer(&self, after: Duration) -> Failure {
         let after = Duration::from_millis(after.as_millis().try_into().unwrap_or(u64::MAX));
         let unsent = !self.sent.may_have_been_seen();
-        let endpoint = self.transport.endpoints.address(self.endpoint);
+        let endpoint = self.address();
         let message = match self.transport.endpoints.unknown_name_in(&endpoint) {
             _ if !unsent => format!("no answer within {after:?}"),
             Some(host) => format!("cannot connect within {after:?}: the name server has not answered for {host}"),
@@ -365,12 +429,6 @@ mod tests {
     fn retry(effect: Effect, limit: Duration) -> Retry {
         let client = Client::builder().endpoints(["a:1", "b:1", "c:1"]).seed(1).build().unwrap();
         Retry::new(client.transport(), Call::new("put", "", "x", effect), limit)
-    }
-
-    /// Judges a failure of the endpoint with this number.
-    async fn after(retry: &mut Retry, endpoint: usize, failure: Failure) -> Result<(), Error> {
-        retry.endpoint = endpoint;
-        retry.after(failure).await
     }
 
     fn unknown() -> Failure {
@@ -454,14 +512,14 @@ mod tests {
         };
         let mut one_works = retry(Effect::Read, Duration::from_secs(3_600));
         for _ in 0..2 {
-            after(&mut one_works, 0, removed("a:1")).await.unwrap();
-            after(&mut one_works, 1, removed("b:1")).await.unwrap();
-            after(&mut one_works, 2, unknown()).await.unwrap();
+            one_works.after(removed("a:1")).await.unwrap();
+            one_works.after(removed("b:1")).await.unwrap();
+            one_works.after(unknown()).await.unwrap();
         }
         let mut none_works = retry(Effect::Read, Duration::from_secs(3_600));
-        after(&mut none_works, 0, removed("a:1")).await.unwrap();
-        after(&mut none_works, 1, removed("b:1")).await.unwrap();
-        let error = after(&mut none_works, 2, removed("c:1")).await.unwrap_err();
+        none_works.after(removed("a:1")).await.unwrap();
+        none_works.after(removed("b:1")).await.unwrap();
+        let error = none_works.after(removed("c:1")).await.unwrap_err();
         assert!(error.is_retryable() && error.failure().earlier.len() == 2, "{error}");
     }
 
@@ -469,9 +527,9 @@ mod tests {
     async fn refused_connection_moves_on_at_once_and_is_reported() {
         let mut retry = retry(Effect::Once, Duration::from_secs(10));
         for endpoint in [0, 1, 2] {
-            after(&mut retry, endpoint, refused_connection(&format!("{endpoint}:1"))).await.unwrap();
+            retry.after(refused_connection(&format!("{endpoint}:1"))).await.unwrap();
         }
-        let error = after(&mut retry, 0, unknown()).await.unwrap_err();
+        let error = retry.after(unknown()).await.unwrap_err();
         assert_eq!(error.failure().earlier.len(), 3, "{error}");
     }
 }

@@ -8,17 +8,22 @@ use std::{
 };
 
 use tenure_proto::v1::{
-    access_service_client::AccessServiceClient, cluster_service_client::ClusterServiceClient,
+    ListRequest, access_service_client::AccessServiceClient, cluster_service_client::ClusterServiceClient,
     lease_service_client::LeaseServiceClient,
 };
-use tokio::task::JoinHandle;
+use tokio::{sync::Semaphore, task::JoinHandle};
 use tokio_util::task::TaskTracker;
 use tonic::Request;
 
 use crate::{
     base::{clock::HolderClock, outage::Warnings, random::Random},
     transport::{
-        channel::AttemptChannel, endpoints::Endpoints, nearest::Nearest, silence::SilenceListener, token::Token,
+        channel::AttemptChannel,
+        endpoints::Endpoints,
+        home::{self, SearchTimer},
+        link::Link,
+        silence::SilenceListener,
+        token::Token,
     },
 };
 
@@ -29,7 +34,7 @@ const MAX_ANSWER_BYTES: usize = 256 << 20;
 #[derive(Debug)]
 pub(crate) struct Transport {
     pub(crate) endpoints: Endpoints,
-    pub(crate) nearest: Nearest,
+    pub(crate) search_timer: SearchTimer,
     /// The token that is sent with every call, if there is one.
     pub(crate) token: Option<Arc<Token>>,
     pub(crate) clock: Arc<HolderClock>,
@@ -43,6 +48,8 @@ pub(crate) struct Transport {
     pub(crate) companion: CompanionTask,
     /// Background calls that release a place in a queue, or a grant that no guard took over.
     pub(crate) cleanups: TaskTracker,
+    /// Limits the releases that are repeated until a replica answers.
+    pub(crate) late_releases: Arc<Semaphore>,
 }
 
 /// A task that runs beside the calls of a client and ends with it.
@@ -70,12 +77,19 @@ impl Drop for CompanionTask {
 }
 
 impl Transport {
-    /// Looks for a nearer replica in the background, if that is due. Must be called on a tokio runtime.
-    pub(crate) fn look_for_nearer(self: &Arc<Self>) {
-        if self.endpoints.can_compare() && self.nearest.take_turn() {
-            let this = Arc::clone(self);
-            tokio::spawn(async move { this.nearest.search(&this.endpoints, &this.random).await });
+    /// Notes that a connection has served a call, and looks for the home of the client in the background if that is
+    /// due. Must be called on a tokio runtime.
+    pub(crate) fn answered(self: &Arc<Self>, link: &Link) {
+        self.endpoints.answered(link);
+        if self.endpoints.can_compare() && self.search_timer.take_turn() {
+            tokio::spawn(home::search(Arc::clone(self)));
         }
+    }
+
+    /// Notes a failure as [`Endpoints::failed`] does.
+    pub(crate) fn failed(&self, link: &Link, has_answered: bool) {
+        self.search_timer.postpone(&self.random);
+        self.endpoints.failed(link, has_answered);
     }
 
     /// Starts the companion task, unless there is none or it runs already. Must be called on a tokio runtime.
@@ -99,6 +113,12 @@ pub(crate) fn cluster_service(channel: AttemptChannel) -> ClusterServiceClient<A
 
 pub(crate) fn access_service(channel: AttemptChannel) -> AccessServiceClient<AttemptChannel> {
     AccessServiceClient::new(channel)
+}
+
+/// Returns the request for the identity leases. It is a stale read, which any replica answers, also without a quorum.
+pub(crate) fn identities() -> ListRequest {
+    let (namespace, label_selector) = ("tenure-system".to_owned(), "tenure.dev/identity=tenured".to_owned());
+    ListRequest { namespace, label_selector, stale: true, ..ListRequest::default() }
 }
 
 /// Makes a request that tells the server how long its answer is of use.

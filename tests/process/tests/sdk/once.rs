@@ -79,8 +79,8 @@ async fn run_whose_hold_has_ended_is_lost_and_wrong_runs_are_refused() -> anyhow
 async fn error_panic_and_completion_each_leave_their_result() -> anyhow::Result<()> {
     let cluster = Cluster::one("sdk-once-results").await?;
     let client = client(&cluster);
-    let take =
-        async || soon(client.lease("report").duration(10 * MINUTE).once(due(1))).await??.context("the run is done");
+    let report = client.lease("report").duration(10 * MINUTE).release_on_panic(true);
+    let take = async || soon(report.clone().once(due(1))).await??.context("the run is done");
     let run = take().await?;
     run.set_result(HoldResult::of(&"secret".parse::<u8>()));
     run.release().await?;

@@ -1,0 +1,39 @@
+//! Releases holds that this process has given up, once a replica answers again.
+//!
+//! The lease clock stands still during an outage. So the cluster keeps a hold that its holder has long given up for up
+//! to a whole duration more, and all candidates would wait behind it.
+
+use std::{sync::Arc, time::Duration};
+
+use tenure_proto::v1::ReleaseRequest;
+use tokio::runtime::Handle;
+
+use crate::{base::error::Error, raw::client::RawClient};
+
+/// The longest pause between two calls, each of which lasts for the request timeout during an outage.
+const PAUSE: Duration = Duration::from_millis(250);
+
+/// Releases a hold in the background after `delay`, and repeats that until it is answered or the client is gone.
+///
+/// No hold is granted while no replica answers, so the tasks are bounded by the holds of the client.
+pub(crate) fn release_until_answered(raw: &RawClient, request: ReleaseRequest, delay: Duration) {
+    let Ok(runtime) = Handle::try_current() else { return };
+    let client = Arc::downgrade(raw.transport());
+    let turns = Arc::clone(&raw.transport().late_releases);
+    runtime.spawn(async move {
+        tokio::time::sleep(delay).await;
+        let _turn = turns.acquire().await;
+        while let Some(raw) = client.upgrade().map(RawClient::new) {
+            if !is_unanswered(&raw.release(request.clone()).await) {
+                return;
+            }
+            let pause = raw.transport().random.jitter(PAUSE);
+            drop(raw);
+            tokio::time::sleep(pause).await;
+        }
+    });
+}
+
+pub(crate) fn is_unanswered<T>(outcome: &Result<T, Error>) -> bool {
+    matches!(outcome, Err(Error::NotApplied(_) | Error::OutcomeUnknown(_)))
+}

@@ -1,0 +1,386 @@
+//! The task behind a stream of renewals. It hedges: while a replica is silent, the unanswered messages also go to a
+//! second one, and then to a third. The first answer wins. docs/sdks.md has the rule, which all SDKs share.
+//!
+//! **Invariant**: every open attempt carries all unanswered messages, in order, and an answer counts from the sending
+//! of its own attempt. No attempt is given up for its silence while one of its answers is of use.
+
+use std::{
+    collections::{BTreeMap, VecDeque},
+    future::poll_fn,
+    pin::Pin,
+    sync::{Arc, Mutex, PoisonError},
+    task::{Context, Poll, ready},
+    time::Duration,
+};
+
+use tenure_proto::v1::{RenewRequest, RenewResponse};
+use tokio::sync::{mpsc, oneshot};
+use tokio_stream::{Stream as _, wrappers::UnboundedReceiverStream};
+use tonic::{Response, Status, Streaming, codegen::BoxFuture};
+
+use crate::{
+    base::{
+        bugs::bug,
+        clock::Readings,
+        code::Code,
+        error::{Error, Failure},
+    },
+    transport::{
+        channel::{AttemptChannel, SentFlag},
+        link::Link,
+        retry::{Call, Effect, MAX_BACKOFF, Retry},
+        shared::{Transport, lease_service},
+    },
+};
+
+/// The number of messages without an answer; further ones wait in their channel.
+pub(super) const MAX_IN_FLIGHT: usize = 256;
+/// The number of messages by which an attempt may lag, those included whose answers are of no use any more.
+const MAX_LAG: usize = 2 * MAX_IN_FLIGHT;
+/// The shortest silence after which a message is hedged.
+const MIN_HEDGE_DELAY: Duration = Duration::from_millis(20);
+/// The name of the call in messages.
+pub(super) const CALL: &str = "renew";
+
+/// The times that decide when a message is hedged and given up.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Urgency {
+    /// The time for which the answer is of use.
+    limit: Duration,
+    /// The longest silence before the second attempt.
+    patience: Duration,
+    /// The usual time between such messages.
+    interval: Duration,
+}
+
+impl Urgency {
+    /// For holds that have the time `left`, and are renewed every `interval`.
+    pub(crate) const fn of_holds(left: Duration, interval: Duration) -> Self {
+        Self { limit: left, patience: Duration::MAX, interval }
+    }
+
+    /// For a single message, whose answer is of use for `limit`.
+    pub(crate) const fn hedged_after(patience: Duration, limit: Duration) -> Self {
+        Self { limit, patience, interval: Duration::ZERO }
+    }
+
+    /// Returns the silences after which the second and the third attempt begin. The third waits for one and a half
+    /// intervals, so that slow answers at most double what a client sends.
+    fn hedge_delays(self, left: Duration) -> [Duration; 2] {
+        let second = (left / 2).min(self.patience).max(MIN_HEDGE_DELAY);
+        let base = second.max(self.interval);
+        [second, base.saturating_add(base / 2)]
+    }
+}
+
+#[derive(Debug)]
+pub(super) struct Message {
+    pub(super) request: RenewRequest,
+    pub(super) begun: Readings,
+    pub(super) urgency: Urgency,
+    pub(super) reply: oneshot::Sender<Result<Answered, Error>>,
+}
+
+/// The answer to a message.
+#[derive(Debug)]
+pub(crate) struct Answered {
+    pub(crate) response: RenewResponse,
+    /// The time before the attempt was sent that brought this answer. The renewed durations count from it.
+    pub(crate) sent: Readings,
+}
+
+/// The last failure of the stream, if nothing was answered since.
+pub(super) type Trouble = Arc<Mutex<Option<Failure>>>;
+
+pub(super) fn too_late(endpoint: String) -> Failure {
+    Failure::new(CALL.into(), endpoint, Code::DeadlineExceeded, "no answer in time".into())
+}
+
+/// One gRPC stream at one replica.
+struct Attempt {
+    link: Link,
+    sent_flag: SentFlag,
+    requests: mpsc::UnboundedSender<RenewRequest>,
+    answers: Answers,
+    /// The numbers of the messages that it has not answered, with the times of their sending.
+    outstanding: VecDeque<(u64, Readings)>,
+    /// Set if it began beside another attempt.
+    is_hedge: bool,
+    /// Set if another attempt began beside it.
+    is_hedged: bool,
+}
+
+enum Answers {
+    Opening(BoxFuture<Response<Streaming<RenewResponse>>, Status>),
+    Open(Box<Streaming<RenewResponse>>),
+}
+
+impl Attempt {
+    fn send(&mut self, number: u64, request: &RenewRequest, now: Readings) {
+        // A stream that takes no more messages tells the reason with its answers.
+        let _ = self.requests.send(request.clone());
+        self.outstanding.push_back((number, now));
+    }
+
+    fn poll_answer(&mut self, context: &mut Context<'_>) -> Poll<Result<RenewResponse, Status>> {
+        loop {
+            match &mut self.answers {
+                Answers::Opening(opening) => {
+                    self.answers = Answers::Open(Box::new(ready!(opening.as_mut().poll(context))?.into_inner()));
+                }
+                Answers::Open(answers) => {
+                    let answer = ready!(Pin::new(&mut **answers).poll_next(context));
+                    let ended = || Err(Status::unknown("the stream ended without an answer"));
+                    return Poll::Ready(answer.unwrap_or_else(ended));
+                }
+            }
+        }
+    }
+}
+
+/// A message without an answer.
+struct Unanswered {
+    message: Message,
+    /// The time at which its answer is of no use any more.
+    expires: Duration,
+    /// Set once an attempt has ended that a server may have seen.
+    was_tried: bool,
+}
+
+/// The state of the task. Times count from `base`.
+pub(super) struct Pipeline {
+    transport: Arc<Transport>,
+    messages: mpsc::Receiver<Message>,
+    closing: bool,
+    /// The messages by their numbers, which is the order of sending.
+    unanswered: BTreeMap<u64, Unanswered>,
+    next_number: u64,
+    /// The open attempts, the oldest first. Without a message there is at most one.
+    attempts: Vec<Attempt>,
+    retry: Retry,
+    trouble: Trouble,
+    base: Readings,
+    last_answer: Duration,
+    /// The end of the back-off after a failure.
+    resume_at: Duration,
+}
+
+impl Pipeline {
+    pub(super) fn new(transport: &Arc<Transport>, messages: mpsc::Receiver<Message>, trouble: Trouble) -> Self {
+        Self {
+            transport: Arc::clone(transport),
+            messages,
+            closing: false,
+            unanswered: BTreeMap::new(),
+            next_number: 0,
+            attempts: Vec::new(),
+            retry: Retry::new(transport, Call::new(CALL, "", "", Effect::Idempotent), Duration::MAX),
+            trouble,
+            base: transport.clock.readings(),
+            last_answer: Duration::ZERO,
+            resume_at: Duration::ZERO,
+        }
+    }
+
+    pub(super) async fn run(mut self) {
+        loop {
+            let now = self.now();
+            self.expire(now);
+            if self.unanswered.is_empty() {
+                if self.closing {
+                    return;
+                }
+                self.attempts.retain(|attempt| !self.transport.endpoints.is_left_behind(&attempt.link));
+            }
+            let next_attempt = self.next_attempt();
+            if next_attempt.is_some_and(|due| due <= now) {
+                self.begin_attempt(now);
+                continue;
+            }
+            let wake_at = self.unanswered.values().map(|unanswered| unanswered.expires).chain(next_attempt).min();
+            let attempts = &mut self.attempts;
+            tokio::select! {
+                // An answer that has arrived while this process was paused must not be taken for silence.
+                biased;
+                (at, answer) = poll_fn(|context| poll_first(attempts, context)) => match answer {
+                    Ok(response) => self.deliver(at, response),
+                    Err(status) => self.fail(at, |retry| retry.failure(&status)),
+                },
+                message = self.messages.recv(), if !self.closing && self.unanswered.len() < MAX_IN_FLIGHT => {
+                    match message {
+                        Some(message) => self.take(message),
+                        None => self.closing = true,
+                    }
+                }
+                () = tokio::time::sleep(wake_at.unwrap_or_default().saturating_sub(now)), if wake_at.is_some() => {}
+            }
+        }
+    }
+
+    fn now(&self) -> Duration {
+        self.transport.clock.readings().elapsed_max(self.base)
+    }
+
+    fn take(&mut self, message: Message) {
+        let now = self.transport.clock.readings();
+        let left = message.urgency.limit.saturating_sub(now.elapsed_max(message.begun));
+        if left.is_zero() {
+            let failure = too_late(self.transport.endpoints.current_address());
+            let _ = message.reply.send(Err(Error::NotApplied(Box::new(failure))));
+            return;
+        }
+        // The client may have moved while the stream was idle.
+        if self.unanswered.is_empty() {
+            self.attempts.retain(|attempt| !self.transport.endpoints.is_left_behind(&attempt.link));
+        }
+        self.next_number += 1;
+        for attempt in &mut self.attempts {
+            attempt.send(self.next_number, &message.request, now);
+        }
+        let expires = now.elapsed_max(self.base).saturating_add(left);
+        self.unanswered.insert(self.next_number, Unanswered { message, expires, was_tried: false });
+    }
+
+    /// Returns the time at which one more attempt is to begin. Silence counts from the last answer at the earliest, so
+    /// that a replica which works through a backlog is not hedged again after each answer.
+    fn next_attempt(&self) -> Option<Duration> {
+        let due = |unanswered: &Unanswered| {
+            let urgency = unanswered.message.urgency;
+            let silent_since = unanswered.expires.saturating_sub(urgency.limit).max(self.last_answer);
+            let [second, third] = urgency.hedge_delays(unanswered.expires.saturating_sub(silent_since));
+            let delay = *[Duration::ZERO, second, third].get(self.attempts.len())?;
+            Some(silent_since.saturating_add(delay).max(self.resume_at))
+        };
+        self.unanswered.values().filter_map(due).min()
+    }
+
+    fn begin_attempt(&mut self, now: Duration) {
+        let endpoints = &self.transport.endpoints;
+        self.retry.start_background_tasks();
+        for slow in self.attempts.iter_mut().filter(|attempt| !attempt.is_hedged) {
+            slow.is_hedged = true;
+            endpoints.is_slow(&slow.link);
+        }
+        let busy: Vec<Link> = self.attempts.iter().map(|attempt| attempt.link.clone()).collect();
+        let link = endpoints.beside(&busy);
+        let last_expiry = self.unanswered.values().map(|unanswered| unanswered.expires).max().unwrap_or_default();
+        let channel = endpoints.patient_channel(&link, last_expiry.saturating_sub(now));
+        let sent_flag = SentFlag::default();
+        let mut service = lease_service(AttemptChannel::new(channel, self.transport.token.clone(), sent_flag.clone()));
+        let (requests, outbound) = mpsc::unbounded_channel();
+        let answers =
+            Answers::Opening(Box::pin(async move { service.renew(UnboundedReceiverStream::new(outbound)).await }));
+        let is_hedge = !busy.is_empty();
+        let mut attempt =
+            Attempt { link, sent_flag, requests, answers, outstanding: VecDeque::new(), is_hedge, is_hedged: false };
+        let sent = self.transport.clock.readings();
+        for (number, unanswered) in &self.unanswered {
+            attempt.send(*number, &unanswered.message.request, sent);
+        }
+        self.attempts.push(attempt);
+    }
+
+    /// Hands an answer to its message, and closes all other attempts.
+    fn deliver(&mut self, at: usize, response: RenewResponse) {
+        let mut winner = self.attempts.remove(at);
+        let Some((number, mut sent)) = winner.outstanding.pop_front() else { return };
+        if bug!("bug_counts_from_newest_attempt") {
+            // A late answer to the first attempt counts from the sending of the hedged one, which may never arrive.
+            let hedged = self.attempts.last().and_then(|newest| newest.outstanding.front());
+            sent = hedged.map_or(sent, |(_, sent)| *sent);
+        }
+        if !self.attempts.is_empty() {
+            self.attempts.clear();
+            self.unanswered.values_mut().for_each(|unanswered| unanswered.was_tried = true);
+        }
+        if std::mem::take(&mut winner.is_hedge) {
+            self.transport.endpoints.move_to(&winner.link);
+            self.transport.search_timer.postpone(&self.transport.random);
+        }
+        winner.is_hedged = false;
+        self.transport.answered(&winner.link);
+        self.attempts.push(winner);
+        self.last_answer = self.now();
+        self.resume_at = Duration::ZERO;
+        self.retry.succeeded();
+        *self.trouble.lock().unwrap_or_else(PoisonError::into_inner) = None;
+        if let Some(Unanswered { message, .. }) = self.unanswered.remove(&number) {
+            let _ = message.reply.send(Ok(Answered { response, sent }));
+        }
+    }
+
+    /// Closes an attempt that has failed, and plans the back-off before the one that replaces it.
+    fn fail(&mut self, at: usize, describe: impl FnOnce(&Retry) -> Failure) {
+        let Attempt { link, sent_flag, outstanding, .. } = self.attempts.remove(at);
+        // The end of an idle stream is no failure: the next renewal opens another one.
+        let Some((oldest, _)) = outstanding.front() else { return };
+        self.retry.turn_to(link.clone(), sent_flag);
+        let failure = describe(&self.retry);
+        self.unanswered.values_mut().for_each(|unanswered| unanswered.was_tried |= !failure.unsent);
+        *self.trouble.lock().unwrap_or_else(PoisonError::into_inner) = Some(failure.clone());
+        let backoff = match self.retry.judge(failure) {
+            Ok((backoff, failure)) => {
+                self.retry.remember(failure);
+                backoff
+            }
+            Err(error @ (Error::Refused(_) | Error::Misuse(_))) if self.attempts.is_empty() => {
+                // Answers come in order, so the failure is about the oldest message.
+                if let Some(Unanswered { message, .. }) = self.unanswered.remove(oldest) {
+                    let _ = message.reply.send(Err(error));
+                }
+                Duration::ZERO
+            }
+            // A call would end here, but a hold is worth more attempts for as long as it lasts.
+            Err(_) => {
+                self.transport.failed(&link, true);
+                self.transport.random.jitter(MAX_BACKOFF)
+            }
+        };
+        self.resume_at = self.now().saturating_add(backoff);
+    }
+
+    /// Fails the messages whose answers would be of no use any more, and closes the attempts that have no other.
+    fn expire(&mut self, now: Duration) {
+        let is_any_of_use = self.unanswered.values().any(|unanswered| unanswered.expires > now);
+        let is_useless = |attempt: &Attempt| {
+            attempt.outstanding.len() > MAX_LAG || (!is_any_of_use && !attempt.outstanding.is_empty())
+        };
+        while let Some(at) = self.attempts.iter().rposition(is_useless) {
+            let silence = self.transport.clock.readings().elapsed_max(self.attempts[at].outstanding[0].1);
+            self.fail(at, |retry| retry.no_answer(silence));
+        }
+        let is_late = |(number, unanswered): (&u64, &Unanswered)| (unanswered.expires <= now).then_some(*number);
+        let late: Vec<u64> = self.unanswered.iter().filter_map(is_late).collect();
+        for Unanswered { message, was_tried, .. } in late.iter().filter_map(|number| self.unanswered.remove(number)) {
+            let known = self.trouble.lock().unwrap_or_else(PoisonError::into_inner).clone();
+            let failure = Box::new(known.unwrap_or_else(|| too_late(self.transport.endpoints.current_address())));
+            let may_be_applied = was_tried || !self.attempts.is_empty();
+            let error = if may_be_applied { Error::OutcomeUnknown(failure) } else { Error::NotApplied(failure) };
+            let _ = message.reply.send(Err(error));
+        }
+    }
+}
+
+/// Returns the next answer or failure of any attempt, with the index of that attempt.
+fn poll_first(attempts: &mut [Attempt], context: &mut Context<'_>) -> Poll<(usize, Result<RenewResponse, Status>)> {
+    for (at, attempt) in attempts.iter_mut().enumerate() {
+        if let Poll::Ready(answer) = attempt.poll_answer(context) {
+            return Poll::Ready((at, answer));
+        }
+    }
+    Poll::Pending
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn hold_is_hedged_at_half_of_its_time_and_slow_answers_at_most_double_its_attempts() {
+        let millis = Duration::from_millis;
+        let delays = |left, interval| Urgency::of_holds(millis(left), millis(interval)).hedge_delays(millis(left));
+        assert_eq!(delays(9_720, 5_000), [millis(4_860), millis(7_500)], "a lock of 15 s");
+        assert_eq!(delays(8_000, 2_000), [millis(4_000), millis(6_000)], "an election of 15 s");
+        assert_eq!(delays(3_000, 5_000), [millis(1_500), millis(7_500)], "after a late answer");
+    }
+}

@@ -1,0 +1,136 @@
+//! Moves a client to its home: the first of the nearest replicas in its own order of the endpoints.
+//!
+//! The order is random and never changes, so clients return to an even spread after any kill or restart, and those at
+//! home have nothing to do. docs/sdks.md has the rule, which all SDKs share.
+
+use std::{
+    ops::RangeInclusive,
+    sync::{Arc, Mutex, MutexGuard, PoisonError},
+    time::Duration,
+};
+
+use tenure_names::{Names, Patience};
+use tenure_proto::v1::ListRequest;
+use tokio::{net::TcpStream, time::timeout};
+use tonic::Code;
+
+use crate::{
+    base::{
+        clock::{HolderClock, Readings},
+        random::Random,
+    },
+    transport::{
+        channel::{AttemptChannel, SentFlag},
+        link::Link,
+        shared::{Transport, identities, lease_service, with_timeout},
+    },
+};
+
+const FIRST_DELAY: RangeInclusive<Duration> = Duration::from_secs(1)..=Duration::from_secs(5);
+const LATER_DELAY: RangeInclusive<Duration> = Duration::from_secs(30)..=Duration::from_secs(60);
+/// The time to connect below which no replica is nearer, and by which times may differ among equals.
+const NEAR: Duration = Duration::from_millis(1);
+/// The number of connections of which the fastest counts, the pause before each, and the time for one.
+const SAMPLES: usize = 2;
+const PAUSE: Duration = Duration::from_millis(20);
+const CONNECT_TIMEOUT: Duration = Duration::from_secs(1);
+/// The time in which a replica must answer a read before the client moves there.
+const READ_TIMEOUT: Duration = Duration::from_secs(2);
+
+/// The time of the next search. `None`: one has begun, and nothing has failed since.
+#[derive(Debug)]
+pub(crate) struct SearchTimer {
+    clock: Arc<HolderClock>,
+    due: Mutex<Option<Readings>>,
+}
+
+impl SearchTimer {
+    pub(crate) fn new(clock: Arc<HolderClock>, random: &Random) -> Self {
+        Self { due: Mutex::new(Some(clock.readings().plus(random.within(FIRST_DELAY)))), clock }
+    }
+
+    fn due(&self) -> MutexGuard<'_, Option<Readings>> {
+        self.due.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Plans a search for when the cluster is calm again.
+    pub(crate) fn postpone(&self, random: &Random) {
+        *self.due() = Some(self.clock.readings().plus(random.within(LATER_DELAY)));
+    }
+
+    /// Plans a search, unless one is planned.
+    pub(crate) fn plan(&self, random: &Random) {
+        self.due().get_or_insert_with(|| self.clock.readings().plus(random.within(LATER_DELAY)));
+    }
+
+    /// Tells whether the caller is to begin a search.
+    pub(crate) fn take_turn(&self) -> bool {
+        self.due().take_if(|due| self.clock.readings().until(*due).is_zero()).is_some()
+    }
+}
+
+/// Moves to the best replica that answers, and plans another search if a better one may come back.
+pub(crate) async fn search(transport: Arc<Transport>) {
+    let Transport { endpoints, search_timer, random, .. } = &*transport;
+    let mut unmeasured = endpoints.in_order().into_iter();
+    let mut measured: Vec<(String, Duration)> = Vec::new();
+    let mut has_missed_one = false;
+    loop {
+        // If the first one is near, none that is later in the order can be better.
+        while measured.first().is_none_or(|(_, time)| *time > NEAR)
+            && let Some(address) = unmeasured.next()
+        {
+            match time_to_connect(&transport.clock, &address).await {
+                Some(time) => measured.push((address, time)),
+                None => has_missed_one = true,
+            }
+        }
+        let Some(shortest) = measured.iter().map(|(_, time)| *time).min() else { break };
+        let best = measured.iter().position(|(_, time)| *time <= shortest * 3 / 2 + NEAR).unwrap_or_default();
+        if move_if_it_answers(&transport, &measured.remove(best).0).await {
+            break;
+        }
+        has_missed_one = true;
+    }
+    if has_missed_one {
+        search_timer.plan(random);
+    } else {
+        endpoints.forget_failures();
+    }
+}
+
+/// Returns false unless the client uses this replica now. The kernel of a frozen replica accepts connections, and one
+/// without a majority answers stale reads, so only a linearizable read proves that it works.
+async fn move_if_it_answers(transport: &Transport, address: &str) -> bool {
+    let current = transport.endpoints.current();
+    if current.address() == address && current.has_answered() {
+        return true;
+    }
+    let link = Link::new(address);
+    let channel = AttemptChannel::new(transport.endpoints.channel(&link), transport.token.clone(), SentFlag::default());
+    let request = with_timeout(ListRequest { page_size: 1, stale: false, ..identities() }, READ_TIMEOUT);
+    let has_answered = match timeout(READ_TIMEOUT, lease_service(channel).list(request)).await {
+        Ok(Ok(_)) => true,
+        Ok(Err(status)) => status.code() == Code::PermissionDenied,
+        Err(_) => false,
+    };
+    if has_answered {
+        transport.endpoints.move_to(&link);
+    }
+    has_answered
+}
+
+async fn time_to_connect(clock: &HolderClock, address: &str) -> Option<Duration> {
+    let address = *Names::shared().resolve(address, Patience::up_to(CONNECT_TIMEOUT)).await.ok()?.first()?;
+    let mut shortest = CONNECT_TIMEOUT;
+    for _ in 0..SAMPLES {
+        tokio::time::sleep(PAUSE).await;
+        let begun = clock.readings();
+        let _open = timeout(CONNECT_TIMEOUT, TcpStream::connect(address)).await.ok()?.ok()?;
+        shortest = shortest.min(clock.readings().elapsed_max(begun));
+        if shortest <= NEAR {
+            break;
+        }
+    }
+    Some(shortest)
+}
