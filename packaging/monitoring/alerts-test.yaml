@@ -153,6 +153,22 @@ tests:
         exp_samples: [{ labels: '{alertname="TenureConnectionsNearLimit",job="tenure-faulty"}', value: 1 }]
   - interval: 1m
     input_series:
+      - { series: 'tenure_connections{job="tenure-faulty",instance="a",port="kube"}', values: 60x40 }
+      - { series: 'tenure_connections_limit{job="tenure-faulty",instance="a",port="kube"}', values: 100x40 }
+      - { series: 'tenure_connections{job="tenure-faulty",instance="b",port="kube"}', values: 41x40 }
+      - { series: 'tenure_connections_limit{job="tenure-faulty",instance="b",port="kube"}', values: 100x40 }
+      - { series: 'tenure_connections{job="tenure-sound",instance="a",port="kube"}', values: 60x40 }
+      - { series: 'tenure_connections_limit{job="tenure-sound",instance="a",port="kube"}', values: 100x40 }
+      - { series: 'tenure_connections{job="tenure-sound",instance="b",port="kube"}', values: 40x40 }
+      - { series: 'tenure_connections_limit{job="tenure-sound",instance="b",port="kube"}', values: 100x40 }
+      - { series: 'tenure_connections{job="tenure-alone",instance="a",port="kube"}', values: 60x40 }
+      - { series: 'tenure_connections_limit{job="tenure-alone",instance="a",port="kube"}', values: 100x40 }
+    promql_expr_test:
+      - expr: count by (alertname, job) (ALERTS{alertstate="firing"})
+        eval_time: 30m
+        exp_samples: [{ labels: '{alertname="TenureNoRoomForFailover",job="tenure-faulty"}', value: 1 }]
+  - interval: 1m
+    input_series:
       - { series: 'tenure_backup_last_success_timestamp_seconds{job="tenure-faulty"}', values: 0x40 }
       - { series: 'tenure_backup_last_success_timestamp_seconds{job="tenure-sound"}', values: 0+60x40 }
       - { series: 'tenure_backup_interval_seconds{job="tenure-faulty"}', values: 300x40 }

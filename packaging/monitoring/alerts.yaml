@@ -137,6 +137,15 @@ groups:
         labels: { severity: warning }
         annotations:
           summary: A port has nearly all its connections. Let clients share theirs, or allow more open files.
+      - alert: TenureNoRoomForFailover
+        expr: >-
+          sum by (job, port) (tenure_connections{port=~"client|kube"})
+          > sum by (job, port) (tenure_connections_limit) - max by (job, port) (tenure_connections_limit)
+          and count by (job, port) (tenure_connections_limit) > 1
+        for: 10m
+        labels: { severity: warning }
+        annotations:
+          summary: If one replica fails, the others have no room for all clients. Run `tenure cluster health`.
       - alert: TenureBackupOld
         expr: time() - max by (job) (tenure_backup_last_success_timestamp_seconds) > 2 * max by (job) (tenure_backup_interval_seconds > 0)
         for: 5m

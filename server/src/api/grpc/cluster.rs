@@ -149,6 +149,7 @@ impl ClusterService for Cluster {
             cluster_version: survey.and_then(|(survey, _)| survey.cluster_version()).unwrap_or(0),
             limits: Some(v1::ClusterLimits { leases_per_namespace, waiters_per_lease }),
             max_round_trip: self.0.parts.config.raft.max_round_trip().try_into().ok(),
+            warnings: if request.get_ref().include_health { self.0.parts.members.warnings() } else { Vec::new() },
         }))
     }
 

@@ -90,6 +90,9 @@ impl Store for Replica {
                 errors::refusal(&status::TOO_MANY_CALLS.status("too many requests from your address are under way"))
             })?),
         };
+        if let Some(holder) = connection.as_ref().filter(|_| kind == RequestKind::Update) {
+            holder.note_holder();
+        }
         let is_forwarded = permissions.principal().is_some_and(|principal| principal.front_proxy().is_some());
         let process = is_forwarded.then(|| access::process_of(&request.headers).unwrap_or_default().to_owned());
         let (by, memory) = (Author { permissions, router }, connection.map(CountedMemory::new));

@@ -5,7 +5,7 @@
 
 use std::{collections::BTreeMap, time::Duration};
 
-use tenure_proto::peer::v1::{TableHash, Vitals};
+use tenure_proto::peer::v1::{PortUse, TableHash, Vitals};
 
 /// The age of a sync from which its member is not healthy.
 pub(super) const SLOW_SYNC: Duration = Duration::from_secs(1);
@@ -59,6 +59,28 @@ impl Reports {
         } else {
             return None;
         })
+    }
+
+    /// Returns a warning for each kind of port at which the survivors of one failure have no room for all connections.
+    /// A single replica has no survivors, and members of older releases do not tell their ports.
+    pub(super) fn crowded_ports(&self) -> Vec<String> {
+        if self.members.len() < 2 || self.members.values().any(|report| report.vitals.client_ports.is_empty()) {
+            return Vec::new();
+        }
+        let warning = |(name, api): (&str, &str)| {
+            let ports = self.members.values().flat_map(|report| &report.vitals.client_ports);
+            let ports: Vec<&PortUse> = ports.filter(|port| port.name == name).collect();
+            let connections: u64 = ports.iter().map(|port| port.connections).sum();
+            let largest = ports.iter().map(|port| port.limit).max()?;
+            let room = ports.iter().map(|port| port.limit).sum::<u64>() - largest;
+            (connections > room).then(|| {
+                format!(
+                    "clients of {api} have {connections} connections, but after the failure of one replica there is \
+                     room for {room}: raise limits.connections and the limit of open files, or add a learner"
+                )
+            })
+        };
+        [("client", "gRPC"), ("kube", "the JSON and Kubernetes APIs")].into_iter().filter_map(warning).collect()
     }
 
     /// Returns an index after which a majority has another table than this member.
@@ -122,6 +144,19 @@ mod tests {
             assert_eq!(unhealthy(&reports), ill);
             assert_eq!(Vec::from_iter((1..=3).filter(|id| reports.outvoted_at(*id).is_some())), outvoted);
         }
+    }
+
+    #[test]
+    fn port_is_crowded_if_its_clients_do_not_fit_without_the_largest_replica() {
+        let port = |connections, limit| Vitals {
+            client_ports: vec![PortUse { name: "client".into(), connections, limit }],
+            ..Vitals::default()
+        };
+        assert_eq!(of([port(100, 100), port(100, 100), port(0, 500)]).crowded_ports(), [""; 0]);
+        let warnings = of([port(100, 100), port(100, 100), port(1, 500)]).crowded_ports();
+        assert!(matches!(&warnings[..], [only] if only.contains("201 connections") && only.contains("room for 200")));
+        assert_eq!(of([port(100, 100), port(100, 100), Vitals::default()]).crowded_ports(), [""; 0]);
+        assert_eq!(of([port(100, 100)]).crowded_ports(), [""; 0]);
     }
 
     #[test]

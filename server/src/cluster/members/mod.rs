@@ -36,6 +36,7 @@ use crate::{
         peer::{Kept, Node, PeerError, Peers},
     },
     config::{Addresses, Config},
+    ports::admission::Port,
     storage::identity::Identity,
 };
 
@@ -69,6 +70,7 @@ pub(crate) struct Members {
     configured: Arc<[(u64, String)]>,
     snapshot_log_bytes: u64,
     stays_learner: bool,
+    client_ports: Arc<[Arc<Port>]>,
 }
 
 /// Makes a change for another replica: the answer to `PeerService.ChangeMembers`.
@@ -105,12 +107,23 @@ impl Members {
             configured: config.initial_members.clone().into(),
             snapshot_log_bytes: config.snapshot_log_bytes,
             stays_learner: false,
+            client_ports: Arc::default(),
         }
     }
 
     /// Says whether this replica tells the others not to promote it.
     pub(crate) fn staying_learner(self, stays_learner: bool) -> Self {
         Self { stays_learner, ..self }
+    }
+
+    /// Names the ports for clients, whose use this replica tells the others.
+    pub(crate) fn serving_at(self, client_ports: Vec<Arc<Port>>) -> Self {
+        Self { client_ports: client_ports.into(), ..self }
+    }
+
+    /// Returns what makes no member unhealthy, but would cost leases after the next failure.
+    pub(crate) fn warnings(&self) -> Vec<String> {
+        self.reports().crowded_ports()
     }
 
     /// Asks all members for their versions.

@@ -5,11 +5,12 @@
 
 use std::{
     collections::{BTreeMap, VecDeque},
+    sync::Arc,
     time::Duration,
 };
 
 use futures::future::{join, join_all};
-use tenure_proto::peer::v1::{TableHash, Vitals, VitalsRequest};
+use tenure_proto::peer::v1::{PortUse, TableHash, Vitals, VitalsRequest};
 use tokio::time::timeout;
 use tonic::Code;
 
@@ -20,6 +21,7 @@ use super::{
 use crate::{
     base::clock::Readings,
     cluster::peer::{Kept, Node},
+    ports::admission::Port,
 };
 
 /// The time between two rounds of questions.
@@ -67,6 +69,11 @@ impl Members {
     pub(crate) fn own_vitals(&self) -> Vitals {
         let ((syncs, room), applied_index) = (self.consensus.disk(), self.consensus.progress().applied_index);
         let record = self.vitals.lock();
+        let use_of = |port: &Arc<Port>| PortUse {
+            name: port.rules.port.to_owned(),
+            connections: port.open() as u64,
+            limit: port.rules.connections as u64,
+        };
         Vitals {
             durable_index: syncs.durable_index,
             applied_index,
@@ -79,6 +86,7 @@ impl Members {
             unreachable: record.others.iter().filter(|(_, heard)| heard.is_silent).map(|(id, _)| *id).collect(),
             address_of_caller: String::new(),
             stays_learner: self.stays_learner,
+            client_ports: self.client_ports.iter().map(use_of).collect(),
         }
     }
 

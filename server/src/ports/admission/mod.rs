@@ -3,7 +3,7 @@
 //! A [`Port`] counts connections, in all and by source address. When it is full, a new connection replaces an idle one:
 //! of the source address with the most connections, the one that has been idle longest. Only when none is idle is the
 //! new connection refused. So neither many silent connections nor one host with many connections keeps others out, and
-//! a call under way is never disturbed.
+//! a call under way is never disturbed. On the ports for clients, the connections of newcomers and holders are not idle.
 //!
 //! [`CallsLayer`] limits requests: the length of a message, the time it may take to arrive, and the memory for
 //! unfinished messages of a connection, a source address and the port.
@@ -20,6 +20,7 @@ mod connection_limits;
 mod port;
 mod scheduler;
 mod source;
+mod table;
 #[cfg(test)]
 mod tests;
 mod time_share;

@@ -1,11 +1,11 @@
 //! The connections of one port: which are accepted, and which are closed to make room.
 
 use std::{
-    collections::BTreeMap,
     sync::{
         Arc, OnceLock,
         atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering},
     },
+    time::Duration,
 };
 
 use futures::{Stream, StreamExt as _, task::AtomicWaker};
@@ -14,21 +14,35 @@ use parking_lot::Mutex;
 use super::{
     Admitted, Busy, Rules,
     source::{Source, may_have},
+    table::{ConnectionTable, Standing},
     time_share::SourceTime,
 };
 use crate::{
-    base::log_throttle::LogThrottle,
+    base::{clock::Clock, log_throttle::LogThrottle},
     ports::{
         certificate_owner::{CertificateOwner, VerifiedOwner},
         net::{Conn, Incoming},
     },
 };
 
+/// The time for which a port for clients spares a new connection, so that newcomers do not replace each other before
+/// their first calls are read.
+const NEWCOMER_GRACE: Duration = Duration::from_secs(1);
+/// The time for which it spares a connection after a call that takes or renews a lease. Over HTTP/1.1 a holder has no
+/// call between its renewals. One that renews less often has minutes to find another place.
+const HOLDER_GRACE: Duration = Duration::from_secs(60);
+/// The number of evicted connections that may still have their descriptors. They count among the reserved ones.
+const MAX_UNCLOSED: usize = 16;
+
 /// A port and its connections. The accepting loop, the connections and the metrics share it.
 #[derive(Debug)]
 pub(crate) struct Port {
     pub(crate) rules: Rules,
+    /// `None`: the port spares no idle connection.
+    clock: Option<Arc<dyn Clock>>,
     table: Mutex<ConnectionTable>,
+    /// True once the port accepts no more connections. It changes under the lock of the table.
+    closing: AtomicBool,
     /// The number of connections whose descriptors are open, including evicted ones that have not closed yet.
     open: AtomicUsize,
     /// The number of events so far. It orders them, so that the connection idle longest is known without a clock.
@@ -40,22 +54,6 @@ pub(crate) struct Port {
     /// The memory that calls under way have counted.
     memory: AtomicUsize,
     log_throttle: LogThrottle,
-}
-
-#[derive(Debug, Default)]
-struct ConnectionTable {
-    sources: BTreeMap<Source, SourceConnections>,
-    taken: usize,
-    next_id: u64,
-    /// True once the port accepts no more connections.
-    closing: bool,
-}
-
-/// The connections of one source address.
-#[derive(Debug, Default)]
-struct SourceConnections {
-    connections: BTreeMap<u64, Arc<ConnectionState>>,
-    totals: Arc<Totals>,
 }
 
 /// The totals of all connections of one source address, or of one user.
@@ -86,9 +84,12 @@ impl Drop for ConnectionUser {
 }
 
 /// The state of one connection.
-#[derive(Debug, Default)]
+#[derive(Debug)]
 pub(super) struct ConnectionState {
-    source: Option<Source>,
+    pub(super) id: u64,
+    pub(super) source: Source,
+    /// The time until which it is not replaced, in nanoseconds.
+    spared_until: AtomicU64,
     calls: AtomicUsize,
     /// The event by which the connection was last busy.
     pub(super) last_busy: AtomicU64,
@@ -101,6 +102,21 @@ pub(super) struct ConnectionState {
 }
 
 impl ConnectionState {
+    fn new(id: u64, source: Source, of_source: Arc<Totals>) -> Self {
+        Self {
+            id,
+            source,
+            spared_until: AtomicU64::new(0),
+            calls: AtomicUsize::new(0),
+            last_busy: AtomicU64::new(0),
+            evicted: AtomicBool::new(false),
+            waker: AtomicWaker::new(),
+            unfinished: AtomicUsize::new(0),
+            of_source,
+            user: OnceLock::new(),
+        }
+    }
+
     fn evict(&self) {
         self.evicted.store(true, Ordering::Release);
         self.waker.wake();
@@ -187,7 +203,7 @@ impl Caller {
 
     /// Returns the source address of the connection.
     pub(crate) fn source(&self) -> Option<Source> {
-        self.connection.source.clone()
+        Some(self.connection.source.clone())
     }
 
     /// Counts the connection for a user, until it is closed, unless it is counted for one already. Returns false if the
@@ -227,14 +243,17 @@ impl Caller {
         if !may_have(own, all, 1, limit) {
             return None;
         }
-        for counter in self.call_counters() {
-            counter.fetch_add(1, Ordering::Relaxed);
+        self.share().calls.fetch_add(1, Ordering::Relaxed);
+        self.port.calls.fetch_add(1, Ordering::Relaxed);
+        if self.connection.calls.fetch_add(1, Ordering::Relaxed) == 0 {
+            self.port.update(&mut self.port.table.lock(), &self.connection);
         }
         Some(CallUnderWay(self.clone()))
     }
 
-    fn call_counters(&self) -> [&AtomicUsize; 3] {
-        [&self.connection.calls, &self.share().calls, &self.port.calls]
+    /// Notes that the call under way takes or renews a lease, so that the connection will be needed again.
+    pub(crate) fn note_holder(&self) {
+        self.port.spare(&self.connection, HOLDER_GRACE);
     }
 }
 
@@ -296,9 +315,11 @@ impl Drop for UnfinishedBytes {
 
 impl Drop for CallUnderWay {
     fn drop(&mut self) {
-        self.0.port.mark_busy(&self.0.connection);
-        for counter in self.0.call_counters() {
-            counter.fetch_sub(1, Ordering::Relaxed);
+        let Caller { port, connection, .. } = &self.0;
+        self.0.share().calls.fetch_sub(1, Ordering::Relaxed);
+        port.calls.fetch_sub(1, Ordering::Relaxed);
+        if connection.calls.fetch_sub(1, Ordering::Relaxed) == 1 {
+            port.mark_busy(connection);
         }
     }
 }
@@ -307,48 +328,13 @@ impl Drop for CallUnderWay {
 #[derive(Debug)]
 pub(super) struct Permit {
     pub(super) caller: Caller,
-    source: Source,
-    id: u64,
 }
 
 impl Drop for Permit {
     fn drop(&mut self) {
         let port = &self.caller.port;
-        port.table.lock().remove(&self.source, self.id);
+        port.table.lock().remove(self.caller.connection.id);
         port.open.fetch_sub(1, Ordering::Relaxed);
-    }
-}
-
-impl ConnectionTable {
-    fn remove(&mut self, source: &Source, id: u64) {
-        let Some(of_source) = self.sources.get_mut(source) else { return };
-        if of_source.connections.remove(&id).is_some() {
-            of_source.totals.connections.fetch_sub(1, Ordering::Relaxed);
-            self.taken -= 1;
-        }
-        if of_source.connections.is_empty() {
-            self.sources.remove(source);
-        }
-    }
-
-    /// Returns the connection of this source address that has been idle longest.
-    fn idlest_of(&self, source: &Source, busy: Busy) -> Option<u64> {
-        let idle = self
-            .sources
-            .get(source)?
-            .connections
-            .iter()
-            .filter(|(_, connection)| busy == Busy::WithBytes || !connection.has_calls());
-        idle.min_by_key(|(id, connection)| (connection.last_busy.load(Ordering::Relaxed), **id)).map(|(id, _)| *id)
-    }
-
-    /// Returns the connection that a new one replaces. Of the source addresses that have an idle connection, the one
-    /// with the most connections loses its idlest.
-    fn idlest_of_all(&self, busy: Busy) -> Option<(Source, u64)> {
-        let mut sources: Vec<(&Source, usize)> =
-            self.sources.iter().map(|(source, its)| (source, its.connections.len())).collect();
-        sources.sort_by_key(|(_, number)| std::cmp::Reverse(*number));
-        sources.into_iter().find_map(|(source, _)| self.idlest_of(source, busy).map(|id| (source.clone(), id)))
     }
 }
 
@@ -364,9 +350,20 @@ pub(super) enum Admission {
 
 impl Port {
     pub(crate) fn new(rules: Rules) -> Arc<Self> {
+        Self::with_clock(rules, None)
+    }
+
+    /// Makes a port that does not replace the connections of newcomers and holders.
+    pub(crate) fn for_clients(rules: Rules, clock: Arc<dyn Clock>) -> Arc<Self> {
+        Self::with_clock(rules, Some(clock))
+    }
+
+    fn with_clock(rules: Rules, clock: Option<Arc<dyn Clock>>) -> Arc<Self> {
         Arc::new(Self {
             rules,
+            clock,
             table: Mutex::default(),
+            closing: AtomicBool::new(false),
             open: AtomicUsize::new(0),
             events: AtomicU64::new(1),
             unfinished: AtomicUsize::new(0),
@@ -388,62 +385,74 @@ impl Port {
 
     /// Closes every connection, and refuses all that are still to come.
     pub(crate) fn end_all(&self) {
-        let mut table = self.table.lock();
-        table.closing = true;
-        table.sources.values().flat_map(|its| its.connections.values()).for_each(|connection| connection.evict());
+        let table = self.table.lock();
+        self.closing.store(true, Ordering::Relaxed);
+        table.all().for_each(ConnectionState::evict);
+    }
+
+    fn now(&self) -> u64 {
+        self.clock.as_ref().map_or(0, |clock| clock.readings().monotonic_raw_ns)
+    }
+
+    fn next_event(&self) -> u64 {
+        self.events.fetch_add(1, Ordering::Relaxed)
+    }
+
+    /// Keeps a connection from being replaced. It counts from the next [`Port::update`].
+    fn spare(&self, connection: &ConnectionState, time: Duration) {
+        if self.clock.is_some() {
+            let until = self.now().saturating_add(u64::try_from(time.as_nanos()).unwrap_or(u64::MAX));
+            connection.spared_until.fetch_max(until, Ordering::Relaxed);
+        }
     }
 
     pub(super) fn mark_busy(&self, connection: &ConnectionState) {
-        connection.last_busy.store(self.events.fetch_add(1, Ordering::Relaxed), Ordering::Relaxed);
+        connection.last_busy.store(self.next_event(), Ordering::Relaxed);
+        self.update(&mut self.table.lock(), connection);
+    }
+
+    /// Brings the table up to date with a connection.
+    fn update(&self, table: &mut ConnectionTable, connection: &ConnectionState) {
+        let spared_until = connection.spared_until.load(Ordering::Relaxed);
+        let standing = if self.rules.busy == Busy::WithCalls && connection.has_calls() {
+            Standing::Busy
+        } else if spared_until > self.now() {
+            Standing::Spared(spared_until)
+        } else {
+            Standing::Idle(connection.last_busy.load(Ordering::Relaxed))
+        };
+        table.set_standing(connection.id, standing);
     }
 
     pub(super) fn decide(self: &Arc<Self>, peer: &str) -> Admission {
         let source = Source::of(peer);
         let mut table = self.table.lock();
-        if table.closing {
+        if self.closing.load(Ordering::Relaxed) {
             return Admission::Closing;
         }
-        let of_source = table.sources.get(&source).map_or(0, |its| its.connections.len());
-        let evicted = if of_source >= self.rules.per_source {
-            table.idlest_of(&source, self.rules.busy).map(|id| (source.clone(), id))
-        } else if table.taken >= self.rules.connections {
-            table.idlest_of_all(self.rules.busy)
-        } else {
-            None
-        };
-        if let Some((source, id)) = &evicted {
-            if let Some(connection) = table.sources.get(source).and_then(|its| its.connections.get(id)) {
-                connection.evict();
-            }
-            table.remove(source, *id);
-        } else if of_source >= self.rules.per_source || table.taken >= self.rules.connections {
-            return Admission::Full { source, of_source, in_all: table.taken };
+        table.advance(self.now());
+        let of_source = table.count_of(&source);
+        let is_source_full = of_source >= self.rules.per_source;
+        let mut evicted = None;
+        if is_source_full || table.len() >= self.rules.connections {
+            let idlest = if is_source_full { table.idlest_of(&source) } else { table.idlest_of_all() };
+            let Some(replaced) = idlest.and_then(|id| table.remove(id)) else {
+                return Admission::Full { source, of_source, in_all: table.len() };
+            };
+            replaced.evict();
+            evicted = Some(replaced.source.clone());
         }
-        let id = table.next_id;
-        table.next_id += 1;
-        table.taken += 1;
-        let its = table.sources.entry(source.clone()).or_default();
-        let connection = Arc::new(ConnectionState {
-            source: Some(source.clone()),
-            of_source: Arc::clone(&its.totals),
-            ..ConnectionState::default()
-        });
-        self.mark_busy(&connection);
-        its.connections.insert(id, Arc::clone(&connection));
-        its.totals.connections.fetch_add(1, Ordering::Relaxed);
+        let id = self.next_event();
+        let connection = table.insert(&source, |totals| ConnectionState::new(id, source.clone(), totals));
+        connection.last_busy.store(id, Ordering::Relaxed);
+        self.spare(&connection, NEWCOMER_GRACE);
+        self.update(&mut table, &connection);
         self.open.fetch_add(1, Ordering::Relaxed);
-        Admission::Accepted {
-            permit: Permit {
-                caller: Caller { port: Arc::clone(self), connection, owner: Arc::default(), share: None },
-                source,
-                id,
-            },
-            evicted: evicted.map(|(source, _)| source),
-        }
+        let caller = Caller { port: Arc::clone(self), connection, owner: Arc::default(), share: None };
+        Admission::Accepted { permit: Permit { caller }, evicted }
     }
 
-    /// Accepts a connection or closes it. If the runtime has one thread, a connection that was evicted for it is closed
-    /// when this returns.
+    /// Accepts a connection or closes it.
     pub(crate) async fn admit(self: &Arc<Self>, conn: Conn) -> Option<Admitted> {
         let port = self.rules.port;
         match self.decide(&conn.peer) {
@@ -453,15 +462,18 @@ impl Port {
                     if let Some(times) = self.log_throttle.record() {
                         tracing::info!(port, %source, times, "closed an idle connection to make room for another");
                     }
-                    // This frees the descriptor before another connection is accepted.
-                    tokio::task::yield_now().await;
+                    // Evicted connections close when their tasks run. A busy thread would accept only one connection in
+                    // each round of all its tasks if this waited every time.
+                    if self.open() > self.table.lock().len() + MAX_UNCLOSED {
+                        tokio::task::yield_now().await;
+                    }
                 }
                 Some(Admitted::new(conn, permit))
             }
             Admission::Full { source, of_source, in_all } => {
                 if let Some(times) = self.log_throttle.record() {
                     let (limit, per_source) = (self.rules.connections, self.rules.per_source);
-                    tracing::warn!(port, %source, of_source, per_source, in_all, limit, times, "refused a connection: the limit is reached and no connection is idle");
+                    tracing::warn!(port, %source, of_source, per_source, in_all, limit, times, "refused a connection: the limit is reached, and every connection is in use");
                 }
                 None
             }

@@ -1,12 +1,21 @@
 //! Ports against many connections, silent connections, and clients that read nothing.
 
-use std::{io, sync::Arc};
+use std::{
+    io,
+    sync::{
+        Arc,
+        atomic::{AtomicU64, Ordering},
+    },
+};
 
 use futures::StreamExt as _;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _, DuplexStream};
 
 use super::*;
-use crate::ports::net::{Conn, Incoming};
+use crate::{
+    base::clock::{Clock, Readings},
+    ports::net::{Conn, Incoming},
+};
 
 const TIMEOUT: Duration = Duration::from_secs(10);
 const IDLE: Duration = Duration::from_secs(300);
@@ -109,6 +118,41 @@ async fn new_connection_replaces_the_idlest_one_of_the_source_with_most() {
         let still_open = futures::poll!(std::pin::pin!(conn.read(&mut [0; 1])));
         assert!(still_open.is_pending());
     }
+}
+
+#[derive(Debug, Default)]
+struct ManualClock(AtomicU64);
+
+impl Clock for ManualClock {
+    fn readings(&self) -> Readings {
+        let now = self.0.load(Ordering::Relaxed) * 1_000_000_000;
+        Readings { boottime_ns: now, monotonic_raw_ns: now }
+    }
+
+    fn wall_unix_ms(&self) -> u64 {
+        0
+    }
+}
+
+#[tokio::test]
+async fn port_for_clients_spares_newcomers_for_a_second_and_holders_for_a_minute() {
+    let clock = Arc::new(ManualClock::default());
+    let port = Port::for_clients(rules(2, 2), clock.clone());
+    let mut holder = connect(&port, "a:1").await.1.expect("room");
+    let mut silent = connect(&port, "b:1").await.1.expect("room");
+    let caller = tonic::transport::server::Connected::connect_info(&holder);
+    let renewal = caller.begin_call(true);
+    caller.note_holder();
+    drop(renewal);
+    assert!(connect(&port, "c:1").await.1.is_none(), "the silent one has just come");
+    clock.0.store(59, Ordering::Relaxed);
+    let newcomer = connect(&port, "c:2").await.1.expect("it replaces the silent one");
+    assert_eq!(ended(&mut silent).await, io::ErrorKind::ConnectionAborted);
+    let _watch = tonic::transport::server::Connected::connect_info(&newcomer).begin_call(false);
+    assert!(connect(&port, "c:3").await.1.is_none(), "the holder stays");
+    clock.0.store(60, Ordering::Relaxed);
+    assert!(connect(&port, "c:4").await.1.is_some());
+    assert_eq!(ended(&mut holder).await, io::ErrorKind::ConnectionAborted);
 }
 
 #[tokio::test]

@@ -2,14 +2,22 @@
 
 use std::{
     io,
-    net::{Ipv4Addr, SocketAddr, TcpListener},
+    net::{Ipv4Addr, SocketAddr, TcpListener, ToSocketAddrs},
 };
 
 use rustix::io::Errno;
 
 /// Binds a socket. Where the kernel has no IPv6, `[::]` takes the IPv4 that it would have taken as well.
 pub(crate) fn bind(addr: &str) -> io::Result<TcpListener> {
-    bind_with(addr, |addr| TcpListener::bind(addr))
+    bind_with(addr, |addr| listen(addr))
+}
+
+/// Binds a socket with the longest backlog that the kernel allows. The standard library asks for 128, but all clients
+/// of a dead replica come at once, and one that finds no room is tried again only after a second.
+pub(super) fn listen(addr: impl ToSocketAddrs) -> io::Result<TcpListener> {
+    let listener = TcpListener::bind(addr)?;
+    rustix::net::listen(&listener, i32::MAX)?;
+    Ok(listener)
 }
 
 fn bind_with<T>(addr: &str, bind: impl Fn(&str) -> io::Result<T>) -> io::Result<T> {

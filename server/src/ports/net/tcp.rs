@@ -74,7 +74,7 @@ impl Network {
     /// Binds a socket, and blocks the thread if the host is a name. The standard library sets SO_REUSEADDR, so a
     /// restart does not wait until the kernel has forgotten old connections.
     pub(crate) fn listen(&mut self, addr: &str) -> io::Result<TcpListener> {
-        let bind = |patience| TcpListener::bind(block_on(self.names.resolve(addr, patience))??.as_slice());
+        let bind = |patience| super::dual_stack::listen(block_on(self.names.resolve(addr, patience))??.as_slice());
         let listener = match name_in(addr) {
             None => super::dual_stack::bind(addr)?,
             Some(host) => {

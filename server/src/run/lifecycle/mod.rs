@@ -147,8 +147,10 @@ async fn run_to_its_end(
     tracing::info!(node = config.node_id, version = env!("CARGO_PKG_VERSION"), data_dir = %config.data_dir.display(), "starting");
     environment.supervision.operations.send_replace(config.operations.clone());
     let descriptors = environment.descriptors;
-    let ports = Ports::share_out(&config, &extras, environment.listeners.kube.is_some(), descriptors)?;
-    let (replica, listeners) = Replica::construct(config, environment, extras, fresh_replica_id, &mut rng).await?;
+    let ports =
+        Ports::share_out(&config, &extras, environment.listeners.kube.is_some(), descriptors, &environment.clock)?;
+    let (replica, listeners) =
+        Replica::construct(config, environment, extras, &ports, fresh_replica_id, &mut rng).await?;
     replica.spawn_tasks();
     let serving = replica.open_ports(listeners, ports, descriptors, &mut rng);
     replica.spawn_operations();
@@ -209,6 +211,7 @@ impl Replica {
         config: Config,
         environment: Environment,
         extras: Extras,
+        ports: &Ports,
         fresh_replica_id: uuid::Uuid,
         rng: &mut StdRng,
     ) -> anyhow::Result<(Self, Listeners)> {
@@ -256,7 +259,8 @@ impl Replica {
             Router::new(consensus.clone(), proposer.clone(), to_raft_leader, &config.limits, clients.clone(), seed);
         let reads = LinearizableReader::new(consensus.clone(), Arc::clone(&applied), peers.clone());
         let members = Members::new(&config, identity.clone(), consensus.clone(), peers.clone(), Arc::clone(&clock))
-            .staying_learner(extras.stays_learner);
+            .staying_learner(extras.stays_learner)
+            .serving_at(ports.for_clients());
         let stopping = CancellationToken::new();
         let replica = Self {
             config,

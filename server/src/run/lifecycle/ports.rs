@@ -156,13 +156,15 @@ impl Ports {
         extras: &Extras,
         has_kube: bool,
         descriptors: Descriptors,
+        clock: &Arc<dyn Clock>,
     ) -> anyhow::Result<Self> {
+        let for_clients = |rules| Port::for_clients(rules, Arc::clone(clock));
         let shares = ConnectionLimits::for_descriptors(descriptors.limit, has_kube, extras.connections)?;
         let ports = Self {
-            client: Port::new(grpc::rules(shares.clients, config.limits.connections_per_source)),
+            client: for_clients(grpc::rules(shares.clients, config.limits.connections_per_source)),
             peer: Port::new(peer_port::rules(shares.peers)),
             http: Port::new(http::rules(shares.http)),
-            kube: has_kube.then(|| Port::new(kube::rules(shares.kube, config.limits.connections_per_source))),
+            kube: has_kube.then(|| for_clients(kube::rules(shares.kube, config.limits.connections_per_source))),
         };
         let (clients, per_source) = (ports.client.rules.connections, ports.client.rules.per_source);
         tracing::info!(
@@ -175,6 +177,10 @@ impl Ports {
             "connections taken at a time"
         );
         Ok(ports)
+    }
+
+    pub(super) fn for_clients(&self) -> Vec<Arc<Port>> {
+        [&self.client].into_iter().chain(&self.kube).cloned().collect()
     }
 
     /// Returns all ports.

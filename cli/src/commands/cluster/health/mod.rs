@@ -75,6 +75,7 @@ impl Report {
                 "ok": problem.is_none(),
                 "problem": problem,
                 "failureTolerance": self.failure_tolerance(),
+                "warnings": self.status.warnings,
                 "clusterVersion": self.status.cluster_version,
                 "members": self.members.iter().map(member_document).collect::<Value>(),
             }))?;
@@ -121,7 +122,8 @@ pub(super) async fn health(client: &Client, printer: Printer) -> Result<(), Fail
         Some(0) => "The cluster stops if a healthy voter fails.".to_owned(),
         Some(voters) => format!("The cluster survives the failure of {voters} of its healthy voters."),
     };
-    let text = format!("{table}\n{}{verdict}\n", report.timing_advice().unwrap_or_default());
+    let warnings: String = report.status.warnings.iter().map(|it| format!("Warning: {}.\n", shown(it))).collect();
+    let text = format!("{table}\n{warnings}{}{verdict}\n", report.timing_advice().unwrap_or_default());
     report.answer(printer, &text, report.problem())
 }
 
