@@ -9,6 +9,7 @@ from __future__ import annotations
 
 import argparse
 import os
+import resource
 import signal
 import subprocess
 import sys
@@ -33,7 +34,7 @@ def parse_arguments() -> argparse.Namespace:
     parser.add_argument("scenes", nargs="*", metavar="SCENE", help=f"default: all, which are {', '.join(SCENES)}")
     parser.add_argument("--sdk", action="append", choices=FOLDERS, help="may be repeated; default: all")
     parser.add_argument("--checkout", type=Path, metavar="DIR", help="take the SDKs from another checkout")
-    parser.add_argument("--jobs", type=int, default=12, help="the number of cases at a time; default: 12")
+    parser.add_argument("--jobs", type=int, default=16, help="the number of cases at a time; default: 16")
     parser.add_argument("--verbose", action="store_true", help="print all that the drivers say")
     # The run in the namespaces gets the folder of the drivers here.
     parser.add_argument("--inside", type=Path, help=argparse.SUPPRESS)
@@ -74,6 +75,8 @@ def play(args: argparse.Namespace) -> int:
     if os.getpid() != 1:
         sys.exit("--inside is only for the run that behave.py starts in namespaces; leave it out")
     subprocess.run(["ip", "link", "set", "lo", "up"], env={"PATH": os.environ["PATH"] + ":/usr/sbin"}, check=True)
+    # The relays of a crowd of clients need more descriptors than the usual soft limit.
+    resource.setrlimit(resource.RLIMIT_NOFILE, (resource.getrlimit(resource.RLIMIT_NOFILE)[1],) * 2)
     programs = {sdk: args.inside / sdk / "driver" for sdk in args.sdk}
     # In memory, no replica waits for a busy disk, and no file outlasts the run.
     folder = args.inside / "run"

@@ -9,8 +9,8 @@ never retries, checks a value or hides a secret.
   `process.emitWarning` and `System.Logger`. The Rust driver installs a subscriber of `tracing` at the level WARN.
 
 The field `do` names one of these commands:
-- `connect` (client options): Makes the client of all later commands. It may drop an earlier one. Answer: `shown`: the
-  client as `repr`, `%+v`, `inspect`, `toString` or `{:?}` print it.
+- `connect` (client options): Makes the client of all later commands. The leases of an earlier one go on.
+  Answer: `shown`: the client as `repr`, `%+v`, `inspect`, `toString` or `{:?}` print it.
 - `acquire` (`name`, lease options): Acquires, and keeps the lease under its name. A lease that another holds for
   `wait_ms` is a failure. Answer: `token`, a number; `number`, which is null unless it is a sublease.
 - `acquire_all` (`leases`, `wait_ms`): Acquires a list of leases, each of which has a `name` and lease options, and
@@ -29,6 +29,9 @@ The field `do` names one of these commands:
 - `subleases` (`name`): Lists the subleases of the lease of this name. Answer: `holders`: the `number`, `holder` and
   `weight` of each that is held.
 - `campaign` (`name`, lease options): Campaigns until it leads, and keeps the lease under its name. Answer: `token`.
+- `lead` (`name`, `fail`, lease options): Lets the SDK run the work of an election for two terms. The first work waits
+  until it is told to stop, and then ends, or with `fail` fails with the type `WorkFailed`. The second ends at once.
+  Where a run ends at a loss, the driver begins the second only if the SDK has reported a loss. Rust's work cannot fail.
 - `join` (`name`, `count`, lease options): Joins a group, and keeps it under its name. It takes no shard by itself.
 - `next_shard` (`name`, `wait_ms`): Waits at most so long for the next shard of that group, and keeps it under
   `NAME:NUMBER`. A group that has failed is a failure. Answer: `number` and `token`, which are null if none came;

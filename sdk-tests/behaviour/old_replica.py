@@ -2,13 +2,13 @@
 
 from __future__ import annotations
 
-import contextlib
 import json
 import re
 import socket
 from collections.abc import Iterator
 from io import BufferedReader
 
+from .link import Link
 from .relay import Relay
 
 # The release 1e19452 lacks only these.
@@ -34,17 +34,12 @@ class OldReplica(Relay):
     names = NEW_NAMES
     numbers: tuple[int, ...] = NEW_NUMBERS
 
-    def _copy(self, source: socket.socket, sink: socket.socket, from_client: bool) -> None:
-        if not from_client:
-            super()._copy(source, sink, from_client)
-            return
-        with contextlib.suppress(OSError), source.makefile("rb") as reader:
+    def _requests(self, link: Link) -> Iterator[bytes]:
+        with link.client.makefile("rb") as reader:
             is_grpc = reader.peek(1).startswith(b"PRI")
-            for data in _frames(reader, self.numbers) if is_grpc else self._requests(reader, source):
-                sink.sendall(data)
-            sink.shutdown(socket.SHUT_WR)
+            yield from _frames(reader, self.numbers) if is_grpc else self._http_requests(reader, link.client)
 
-    def _requests(self, reader: BufferedReader, client: socket.socket) -> Iterator[bytes]:
+    def _http_requests(self, reader: BufferedReader, client: socket.socket) -> Iterator[bytes]:
         while head := b"".join(iter(lambda: reader.readline().removeprefix(b"\r\n"), b"")):
             length = re.search(rb"(?im)^content-length: *(\d+)", head)
             body = reader.read(int(length[1])) if length else b""

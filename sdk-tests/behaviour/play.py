@@ -48,6 +48,8 @@ def play_one(world: World, sdk: str, program: Path, case: Case, verbose: bool) -
             said = driver.transcript()
             said = said if verbose else [line[:TRANSCRIPT_COLUMNS] for line in said[-TRANSCRIPT_LINES:]]
             lines += [f"    {line}" for line in said]
+        for command in stage.commands:
+            lines += [f"    {line[:TRANSCRIPT_COLUMNS]}" for line in command.transcript()[-TRANSCRIPT_LINES:]]
         print("\n".join(lines) + "\n", flush=True)
     return Outcome(sdk, case, failure)
 
@@ -58,16 +60,17 @@ def play_all(folder: Path, programs: dict[str, Path], cases: Iterable[Case], job
         world = World(folder, stack)
         pool = ThreadPoolExecutor(jobs)
         stack.callback(pool.shutdown, cancel_futures=True)
-        runs = [pool.submit(play_one, world, *driver, case, verbose) for case in cases for driver in programs.items()]
+        plays = [(sdk, programs[sdk], case) for case in cases for sdk in programs if case.applies_to(sdk)]
+        runs = [pool.submit(play_one, world, *play, verbose) for play in plays]
         return [run.result() for run in runs]
 
 
 def table(sdks: list[str], scenes: list[str], outcomes: list[Outcome]) -> str:
-    """Returns the table of scenes and SDKs. A cell without any outcome counts as failed."""
+    """Returns the table of scenes and SDKs. A cell without any case has a dash."""
 
     def cell(sdk: str, scene: str) -> str:
         failures = [outcome.failure for outcome in outcomes if (outcome.sdk, outcome.case.scene) == (sdk, scene)]
-        return "ok" if failures and not any(failures) else "FAILED"
+        return "FAILED" if any(failures) else "ok" if failures else "-"
 
     rows = [["scene", *sdks]] + [[scene, *(cell(sdk, scene) for sdk in sdks)] for scene in scenes]
     width = max(len(row[0]) for row in rows)

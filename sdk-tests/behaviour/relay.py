@@ -5,7 +5,9 @@ from __future__ import annotations
 import contextlib
 import socket
 import threading
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
+
+from .link import Link, end
 
 Address = tuple[str, int]
 
@@ -19,9 +21,13 @@ class Relay:
     def __init__(self, host: str) -> None:
         self.host = host
         self.bytes_from_clients = 0
+        # All connections since the last break, and the functions that see what clients send before it is passed on.
+        self.links: list[Link] = []
+        self.listeners: list[Callable[[Relay, Link, bytes], None]] = []
+        self._delay = 0.0
         self._target: Address | None = None
         self._listener: socket.socket | None = None
-        self._connections: list[socket.socket] = []
+        self._plugs: list[socket.socket] = []
         self._lock = threading.Lock()
         self._passes_requests = threading.Event()
         self._passes_requests.set()
@@ -35,9 +41,19 @@ class Relay:
 
     def freeze(self) -> Relay:
         """Accepts connections and keeps them, but passes nothing on, like a process that is stopped."""
-        self._target = None
+        with self._lock:
+            self._target = None
+            for link in self.links:
+                link.is_black_hole = True
         self._listen()
         return self
+
+    def delay_answers(self, seconds: float) -> None:
+        """Makes all answers from now on so late, like an overloaded replica."""
+        with self._lock:
+            self._delay = seconds
+            for link in self.links:
+                link.delay = seconds
 
     @contextlib.contextmanager
     def delaying_requests(self) -> Iterator[None]:
@@ -52,22 +68,24 @@ class Relay:
         """Lets nobody connect and tells nobody so, like a machine without power. The relay must be closed."""
         # Linux ignores further attempts while the queue of a listener is full.
         listener = socket.create_server((self.host, PORT), backlog=0)
-        self._connections += [listener, socket.create_connection((self.host, PORT))]
+        self._plugs += [listener, socket.create_connection((self.host, PORT))]
         return self
 
     def break_connections(self) -> None:
         """Ends the connections that there are."""
         with self._lock:
-            connections, self._connections = self._connections, []
-        for connection in connections:
-            _end(connection)
+            links, plugs, self.links, self._plugs = self.links, self._plugs, [], []
+        for link in links:
+            link.end()
+        for plug in plugs:
+            end(plug)
 
     def close(self) -> None:
         """Refuses connections, and ends those that there are."""
         with self._lock:
             listener, self._listener = self._listener, None
         if listener:
-            _end(listener)
+            end(listener)
         self.break_connections()
 
     def _listen(self) -> None:
@@ -83,32 +101,22 @@ class Relay:
                     if self._listener is listener:
                         self._pass_on(client)
                     else:
-                        _end(client)
+                        end(client)
 
     def _pass_on(self, client: socket.socket) -> None:
-        self._connections.append(client)
-        if target := self._target:
-            # A source address for each relay keeps the scenes clear of the replica's limits for one source.
-            replica = socket.create_connection(target, source_address=(self.host, 0))
-            self._connections.append(replica)
-            for source, sink in ((client, replica), (replica, client)):
-                sink.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
-                threading.Thread(target=self._copy, args=(source, sink, source is client), daemon=True).start()
+        # A source address for each relay keeps the scenes clear of the replica's limits for one source.
+        replica = socket.create_connection(self._target, source_address=(self.host, 0)) if self._target else None
+        for side in filter(None, (client, replica)):
+            side.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
+        link = Link(client, replica)
+        link.delay = self._delay
+        self.links.append(link)
+        threading.Thread(target=link.carry, args=(self._requests(link),), daemon=True).start()
 
-    def _copy(self, source: socket.socket, sink: socket.socket, from_client: bool) -> None:
-        with contextlib.suppress(OSError):
-            while (data := source.recv(1 << 16)) and self._target:
-                if from_client:
-                    self.bytes_from_clients += len(data)
-                    self._passes_requests.wait()
-                sink.sendall(data)
-        if self._target:
-            with contextlib.suppress(OSError):
-                sink.shutdown(socket.SHUT_WR)
-
-
-def _end(connection: socket.socket) -> None:
-    # Only the shutdown wakes a thread that waits on the socket.
-    with contextlib.suppress(OSError):
-        connection.shutdown(socket.SHUT_RDWR)
-    connection.close()
+    def _requests(self, link: Link) -> Iterator[bytes]:
+        for data in link.requests():
+            self.bytes_from_clients += len(data)
+            for listener in self.listeners:
+                listener(self, link, data)
+            self._passes_requests.wait()
+            yield data

@@ -12,11 +12,13 @@ from pathlib import Path
 from typing import Any
 
 from .checks import expect
+from .command import Command
 from .driver import Driver
 from .far_link import FarLink
 from .names import Name
 from .old_replica import RESULT_NAMES, OldReplica
 from .relay import PORT, Address, Relay
+from .renewals import Renewals
 from .rival import Rival, Worker
 from .world import DOMAIN, Replica, World
 
@@ -49,6 +51,7 @@ class Stage:
         self.speaks_grpc = sdk == "rust"
         self.variable = "TENURE_ENDPOINTS" if self.speaks_grpc else "TENURE_URLS"
         self.drivers: list[Driver] = []
+        self.commands: list[Command] = []
         self._program, self._stack = program, stack
 
     def driver(self, **env: str) -> Driver:
@@ -63,6 +66,13 @@ class Stage:
         driver = self.driver()
         driver.must("connect", **{"urls": urls, "timeout_ms": PATIENT_MS, **options})
         return driver
+
+    def command(self, relays: list[Relay], *arguments: str) -> Command:
+        """Starts `tenure` with these endpoints."""
+        command = Command([self.url(relay.host) for relay in relays], arguments, Path(self.file("")))
+        self._stack.callback(command.close)
+        self.commands.append(command)
+        return command
 
     def api(self, replica: Replica) -> Address:
         """Returns the address at which a replica speaks the protocol of this SDK."""
@@ -86,6 +96,16 @@ class Stage:
         relay = Relay(_new_host())
         self._stack.callback(relay.close)
         return relay.open(self.api(replica)) if replica else relay
+
+    def relays(self, count: int) -> list[Relay]:
+        """Returns new addresses of the plain replica, which a client takes for so many replicas."""
+        return [self.relay(self.world.plain) for _ in range(count)]
+
+    def holder(self, driver: Driver, relays: list[Relay], seconds: float) -> Renewals:
+        """Makes a new client with these URLs, acquires a new lease of that duration, and follows its renewals."""
+        name = self.lease_name()
+        driver.must("connect", urls=[self.url(relay.host) for relay in relays], timeout_ms=PATIENT_MS)
+        return Renewals(name, driver.must("acquire", name=name, duration_ms=seconds * 1000)["token"], relays)
 
     def far_url(self, replica: Replica) -> str:
         """Returns a new URL of a replica, to which every packet takes a long time."""
@@ -166,6 +186,10 @@ class Case:
     scene: str
     play: Play
     arguments: tuple[object, ...]
+
+    def applies_to(self, sdk: str) -> bool:
+        """Tells whether the case is played with an SDK. The commands of `tenure` are made of the one for Rust."""
+        return sdk == "rust" or not self.scene.startswith("tenure-")
 
     def __str__(self) -> str:
         arguments = (str(getattr(argument, "__name__", argument)) for argument in self.arguments)

@@ -1,16 +1,35 @@
-"""The scenes. Importing a module registers its scenes, and those that wait longest come first."""
+"""The scenes. Importing a module registers its scenes."""
 
-from . import addresses, causes, credentials, handover, holds, options, results, runs, shards, sharing
+from . import (
+    addresses,
+    causes,
+    commands,
+    credentials,
+    handover,
+    holds,
+    options,
+    renewing,
+    results,
+    resuming,
+    runs,
+    shards,
+    sharing,
+    spread,
+)
 
 __all__ = [
     "addresses",
     "causes",
+    "commands",
     "credentials",
     "handover",
     "holds",
     "options",
+    "renewing",
     "results",
+    "resuming",
     "runs",
     "shards",
     "sharing",
+    "spread",
 ]

@@ -67,18 +67,6 @@ def lease_follows_the_name(stage: Stage, fault: str) -> None:
     stage.expect_kept(driver, replica, name)
 
 
-@scene("nearest")
-def renewals_move_to_the_nearest_replica_and_away_when_it_fails(stage: Stage) -> None:
-    replica = stage.world.plain
-    near = stage.relay(replica)
-    # The Rust SDK begins at random, so most of the URLs are far away.
-    driver = stage.connected(*(stage.far_url(replica) for _ in range(4)), stage.url(near.host))
-    name = stage.hold(driver)
-    until(lambda: near.bytes_from_clients, "a renewal has gone to the nearest replica", 3 * HOLD)
-    near.freeze()
-    stage.expect_kept(driver, replica, name)
-
-
 @scene("slow-names")
 def lookup_outlasts_an_attempt(stage: Stage) -> None:
     host = stage.name(stage.relay(stage.world.plain))

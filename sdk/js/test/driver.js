@@ -1,8 +1,9 @@
 // Translates the commands of the suite of behaviour (sdk-tests/README.md) into calls of the SDK.
+import { once } from 'node:events';
 import { createInterface } from 'node:readline';
 import { setTimeout } from 'node:timers/promises';
 import { inspect } from 'node:util';
-import { Client } from '../index.js';
+import { Client, LeaseLostError } from '../index.js';
 
 const CLIENT_OPTIONS = {
   urls: 'urls',
@@ -72,6 +73,18 @@ const COMMANDS = {
   },
   async campaign(command) {
     return keep(command, await client.election(command.name, optionsOf(command, LEASE_OPTIONS)).campaign());
+  },
+  async lead(command) {
+    const election = client.election(command.name, optionsOf(command, LEASE_OPTIONS));
+    try {
+      await election.run(async (signal) => {
+        await once(signal, 'abort');
+        if (command.fail) throw new WorkFailed('the work fails, as the command asks');
+      });
+    } catch (error) {
+      if (!(error instanceof LeaseLostError)) throw error;
+      await election.run(() => {});
+    }
   },
   held: ({ name }) => ({ held: leases.get(name).remainingMs() > 0 }),
   async yielding({ name, wait_ms }) {

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import itertools
 import json
 import sys
 import traceback
@@ -71,6 +72,16 @@ class Driver:
         lease = self.client.election(command["name"], **options_of(command)).campaign()
         self.leases[command.get("as", command["name"])] = lease
         return {"token": lease.token}
+
+    def lead(self, command: Json) -> Json:
+        terms = itertools.count()
+
+        def work(lease: tenure.Lease) -> None:
+            if next(terms) == 0 and lease.lost.wait() and command.get("fail"):
+                raise WorkFailed("the work fails, as the command asks")
+
+        self.client.election(command["name"], **options_of(command)).run(work)
+        return {}
 
     def held(self, command: Json) -> Json:
         return {"held": self.leases[command["name"]].valid}

@@ -100,6 +100,8 @@ func (d *driver) run(c command, result answer) (err error) {
 		lease, err = d.client.TryAcquire(ctx, c.Name, c.options())
 	case c.Do == "campaign":
 		lease, err = d.client.Election(c.Name, c.options()).Campaign(ctx)
+	case c.Do == "lead":
+		return d.lead(ctx, c)
 	case c.Do == "acquire_all" && c.Wait > 0:
 		return d.acquireAll(waiting, "AcquireAll", c.Leases, result)
 	case c.Do == "acquire_all":
@@ -127,6 +129,18 @@ func (d *driver) run(c command, result answer) (err error) {
 		d.leases[cmp.Or(c.As, c.Name)], result["token"], result["number"] = lease, lease.Token(), number(lease)
 	}
 	return err
+}
+
+func (d *driver) lead(ctx context.Context, c command) error {
+	election := d.client.Election(c.Name, c.options())
+	err := election.Run(ctx, func(ctx context.Context, lease *tenure.Lease) error {
+		<-ctx.Done()
+		return c.work(ctx, lease)
+	})
+	if lost := new(*tenure.LostError); !errors.As(err, lost) {
+		return err
+	}
+	return election.Run(ctx, func(context.Context, *tenure.Lease) error { return nil })
 }
 
 // use runs a command for a lease that the driver keeps.

@@ -108,12 +108,30 @@ final class Driver {
                 }
             }
             case "yield" -> requestYield(command);
+            case "lead" -> lead(command);
             case "cancelled" -> cancelled(command);
             default -> {
                 return runJob(command, name);
             }
         }
         return Map.of();
+    }
+
+    private void lead(Json command) throws Exception {
+        Election election = options(client, command).election();
+        try {
+            election.run(lease -> {
+                try {
+                    Thread.sleep(Long.MAX_VALUE);
+                } catch (InterruptedException stop) {
+                    if (isSet(command, "fail")) {
+                        throw new WorkFailed();
+                    }
+                }
+            });
+        } catch (LeaseLostException lost) {
+            election.run(lease -> { });
+        }
     }
 
     /** Runs a command for shards or scheduled runs. */
