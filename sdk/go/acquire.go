@@ -17,8 +17,6 @@ const (
 	maxWait = 24 * time.Hour
 	// maxQueueSilence is more than two of the intervals at which a replica repeats the position.
 	maxQueueSilence = 5 * time.Second
-	// claimTimeout lets three replicas be asked within the 2 s for which a grant from the queue lasts.
-	claimTimeout = 600 * time.Millisecond
 )
 
 // LeaseOptions has the settings of a hold. Its zero value is valid.
@@ -164,9 +162,16 @@ func (c *Client) request(
 			position = m.Queued.Position
 			o.OnQueued(position)
 		}
+		if m.Granted != nil {
+			// No waiter may take this connection before the hold is kept.
+			c.transport.pool.holds.Add(1)
+		}
 		return m.Queued == nil, nil
 	}
 	defer func() {
+		if answer.Granted != nil {
+			c.transport.pool.holds.Add(-1)
+		}
 		// Even after a denial, an attempt that was cut off may still arrive and be granted.
 		if lease == nil && (stream.inDoubt || answer.Granted != nil || answer.Queued != nil) {
 			c.giveUp(name, object{"holder": o.Holder, "requestId": id}, releases)
@@ -218,7 +223,7 @@ func (c *Client) claim(ctx context.Context, token uint64, o LeaseOptions, sent t
 	for ; due || now()-sent > duration/2; due = false {
 		var results []renewResult
 		renewal := renewCall([]object{{"token": token}}, &results)
-		renewal.attemptTimeout, sent = min(claimTimeout, terms.renewTimeout()), now()
+		renewal.attemptTimeout, sent = terms.claimTimeout(), now()
 		if err := c.transport.run(ctx, renewal); err != nil || results[0].Lost != nil {
 			return nil, err
 		}

@@ -20,6 +20,7 @@ const maxListRestarts = 3
 type Client struct {
 	transport *transport
 	keeper    *keeper
+	abandoned abandoned
 	// prefix is the path of the namespace.
 	prefix string
 	// mutex orders the beginning of a task and the end of open.
@@ -42,6 +43,7 @@ func New(config Config) (*Client, error) {
 	c := &Client{transport: t, keeper: &keeper{transport: t, holds: map[*hold]*Lease{}}, prefix: prefix}
 	c.groups = map[*ShardGroup]bool{}
 	c.open, c.close = context.WithCancel(context.Background())
+	c.abandoned.open = c.open
 	if config.Discovery {
 		t.discovery = &discovery{transport: t, open: c.open, given: t.list()}
 	}
@@ -51,7 +53,7 @@ func New(config Config) (*Client, error) {
 // Close ends all waits and watches, closes all groups, and releases all leases. Stop the work under them first. If a
 // release fails, Close returns its error, and the remaining leases run out by themselves.
 func (c *Client) Close() (err error) {
-	defer c.transport.disconnect()
+	defer c.transport.pool.close()
 	c.mutex.Lock()
 	c.close()
 	groups := slices.Collect(maps.Keys(c.groups))

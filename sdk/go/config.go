@@ -3,16 +3,15 @@ package tenure
 import (
 	"cmp"
 	"log/slog"
-	"math/rand/v2"
 	"os"
+	"slices"
 	"time"
 )
 
 // Config has the settings of a client. Its zero value reaches `tenured dev`.
 type Config struct {
 	// URLs are the HTTP addresses of the replicas. The default is TENURE_URLS, separated by commas. The first is asked
-	// first, and the others in a random order. A client moves to a replica that is clearly nearer. A host name stands
-	// for all its addresses.
+	// first, and clients then spread over the nearest replicas. A host name stands for all its addresses.
 	URLs []string
 	// Discovery lets the client also use the replicas that the cluster advertises.
 	Discovery bool
@@ -27,7 +26,8 @@ type Config struct {
 	CertFile, KeyFile string
 	// BearerToken identifies the caller, and comes before TokenFile.
 	BearerToken string
-	// TokenFile has a bearer token, and is read for each request. The default is TENURE_TOKEN_FILE.
+	// TokenFile has a bearer token, and is read for each request. The last token counts while the file cannot be read
+	// or is empty. The default is TENURE_TOKEN_FILE.
 	TokenFile string
 	// Logger gets the warnings about trouble that no call returns yet. The default is that of log/slog.
 	Logger *slog.Logger
@@ -54,7 +54,7 @@ func (c Config) transport() (*transport, error) {
 	if c.BearerToken != "" {
 		t.token = func() (string, error) { return c.BearerToken, nil }
 	} else if file := cmp.Or(c.TokenFile, os.Getenv("TENURE_TOKEN_FILE")); file != "" {
-		t.token = func() (string, error) { return readText("TokenFile", file) }
+		t.token = (&tokenFile{path: file, warnings: &t.warnings}).read
 		if _, err := t.token(); err != nil {
 			return nil, errorf(Misuse, "%w", err)
 		}
@@ -66,9 +66,8 @@ func (c Config) transport() (*transport, error) {
 	for _, address := range urls {
 		t.endpoints = append(t.endpoints, t.newEndpoint(address))
 	}
-	// The clients of a replica that dies spread over the others.
-	others := t.endpoints[1:]
-	rand.Shuffle(len(others), func(i, j int) { others[i], others[j] = others[j], others[i] })
-	t.searchDue = now() + firstSearchDelay
+	slices.SortFunc(t.endpoints[1:], byRank)
+	t.pool.current = t.current
+	t.searchDue = now() + firstSearch.pick()
 	return t, nil
 }

@@ -8,6 +8,7 @@ import (
 	"fmt"
 	"strings"
 	"sync"
+	"sync/atomic"
 )
 
 // tlsFiles has the files for TLS, which each new connection reads again. A path is empty if there is no such file.
@@ -83,4 +84,23 @@ func bearer(token string) (string, *Error) {
 		}
 	}
 	return "Bearer " + token, nil
+}
+
+// tokenFile remembers its last token, so that a renewal needs no descriptor for it.
+type tokenFile struct {
+	path     string
+	warnings *warnings
+	last     atomic.Pointer[string]
+}
+
+func (f *tokenFile) read() (string, error) {
+	text, err := readText("TokenFile", f.path)
+	last := f.last.Load()
+	if err == nil && strings.TrimSpace(text) != "" {
+		f.last.Store(&text)
+	} else if last != nil {
+		f.warnings.warn("the last token stays in use", cmp.Or(err, fmt.Errorf("TokenFile %s is empty", f.path)))
+		return *last, nil
+	}
+	return text, err
 }

@@ -72,6 +72,12 @@ type checkedConn struct {
 	checked bool
 	// closedAtOnce is set if the server has closed the connection without a byte, as the peer port does.
 	closedAtOnce atomic.Bool
+	closed       atomic.Bool
+}
+
+func (c *checkedConn) Close() error {
+	c.closed.Store(true)
+	return c.Conn.Close()
 }
 
 func (c *checkedConn) Read(buffer []byte) (int, error) {

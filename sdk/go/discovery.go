@@ -84,7 +84,7 @@ func (d *discovery) discover(source *endpoint) bool {
 			if its := d.identities(e); its != nil && its.Header.ClusterID == answer.Header.ClusterID {
 				t.add(e)
 			}
-			e.http.CloseIdleConnections()
+			t.pool.drop(e)
 		}()
 	}
 	probes.Wait()
@@ -109,7 +109,11 @@ func (d *discovery) identities(e *endpoint) (answer *message) {
 	list := &call{
 		request: func() (string, object) { return identitiesPath, nil },
 		read:    func(m *message) (bool, *Error) { answer = m; return true, nil },
+		// A holder needs no second connection for this.
+		mayTakeReserved: true,
 	}
-	d.transport.exchange(d.open, e, &route{}, list, attemptTimeout)
+	used := &route{}
+	d.transport.exchange(d.open, e, used, list, attemptTimeout)
+	d.transport.pool.put(used)
 	return answer
 }

@@ -6,6 +6,7 @@ import (
 	"crypto/tls"
 	"errors"
 	"fmt"
+	"math/rand/v2"
 	"net"
 	"net/http"
 	"net/netip"
@@ -14,10 +15,14 @@ import (
 	"time"
 )
 
-// connectStagger is the time after which the next address of a name is tried beside one that does not answer.
-const connectStagger = 250 * time.Millisecond
+const (
+	// connectTimeout does not bound a TLS handshake, which may take as long as its attempt.
+	connectTimeout = 5 * time.Second
+	// connectStagger is the time after which the next address of a name is tried beside one that does not answer.
+	connectStagger = 250 * time.Millisecond
+)
 
-// endpoint is one URL, with the addresses of its host and the connections to them.
+// endpoint is one URL, with the addresses of its host.
 type endpoint struct {
 	// url has no user and no password, so that messages may show it.
 	url       string
@@ -25,11 +30,25 @@ type endpoint struct {
 	secure    bool
 	port      string
 	addresses addresses
-	http      *http.Transport
+	// http is the pattern of its connections, and makes no request itself.
+	http *http.Transport
+	// rank is its place in the random order of this client.
+	rank uint64
+	// failedAt is the time of its last failure since the last search, or 0. The mutex of the transport guards it.
+	failedAt time.Duration
 }
 
-// route records the address that an attempt uses. The context of the request has it under routeKey.
-type route struct{ address atomic.Pointer[netip.Addr] }
+// route is the way of one attempt. The context of the request has it under routeKey.
+type route struct {
+	// isRenewal is set for the attempts of the keeper, which alone give up the reserved connection.
+	isRenewal bool
+	// leads is set if the client shall move to the replica when that answers.
+	leads bool
+	// ctx ends with the attempt. The context that net/http gives to a dial does not.
+	ctx        context.Context
+	connection *connection
+	address    atomic.Pointer[netip.Addr]
+}
 
 type routeKey struct{}
 
@@ -40,43 +59,34 @@ func (r *route) use(conn net.Conn) {
 	}
 }
 
+func (r *route) avoidAddress(e *endpoint) {
+	if address := r.address.Load(); address != nil {
+		e.addresses.avoid(*address)
+	}
+}
+
 func (t *transport) newEndpoint(address url.URL) *endpoint {
 	e := &endpoint{user: address.User, secure: address.Scheme == "https", port: cmp.Or(address.Port(), address.Scheme)}
-	address.User = nil
+	address.User, e.rank = nil, rand.Uint64()
 	e.url, e.addresses.host = address.String(), address.Hostname()
 	dial := func(ctx context.Context, _, hostPort string) (net.Conn, error) {
 		host, port, _ := net.SplitHostPort(hostPort)
 		e.addresses.spell(host)
-		return t.dial(ctx, e, host, port)
+		return t.dial(ctx.Value(routeKey{}).(*route), e, host, port)
 	}
 	// This transport speaks HTTP/1.1 only, so that an attempt that times out takes its dead connection with it.
-	e.http = &http.Transport{
-		DialContext: dial, DialTLSContext: dial, MaxIdleConnsPerHost: 16, IdleConnTimeout: 30 * time.Second,
-	}
+	e.http = &http.Transport{DialContext: dial, DialTLSContext: dial, IdleConnTimeout: 30 * time.Second}
 	return e
 }
 
-// failed makes the next attempt at this URL avoid whatever may have caused a failure.
-func (e *endpoint) failed(used *route, failure *Error) {
-	if address := used.address.Load(); address != nil && failure.temporary() {
-		e.addresses.avoid(*address)
-	}
-	// The other connections lead to the same address, and have the same certificate.
-	if failure.temporary() && (failure.Reason == "" || e.addresses.count() > 1) || failure.Status == "UNAUTHENTICATED" {
-		e.http.CloseIdleConnections()
-	}
-}
-
-func (t *transport) dial(ctx context.Context, e *endpoint, host, port string) (net.Conn, error) {
-	ctx, cancel := context.WithTimeout(ctx, attemptTimeout)
+func (t *transport) dial(used *route, e *endpoint, host, port string) (net.Conn, error) {
+	connecting, cancel := context.WithTimeout(used.ctx, connectTimeout)
 	defer cancel()
-	conn, err := e.connect(ctx, port)
+	conn, err := e.connect(connecting, port)
 	if err != nil {
 		return nil, err
 	}
-	if used, ok := ctx.Value(routeKey{}).(*route); ok {
-		used.use(conn)
-	}
+	used.use(conn)
 	if !e.secure {
 		return &checkedConn{Conn: conn}, nil
 	}
@@ -86,7 +96,7 @@ func (t *transport) dial(ctx context.Context, e *endpoint, host, port string) (n
 	}
 	config.ServerName = host
 	secured := tls.Client(conn, config)
-	if err := secured.HandshakeContext(ctx); err != nil {
+	if err := secured.HandshakeContext(used.ctx); err != nil {
 		conn.Close()
 		return nil, explainTLS(fmt.Errorf("the TLS handshake has failed: %w", err))
 	}

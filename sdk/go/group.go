@@ -180,7 +180,7 @@ func (g *ShardGroup) claim(batch []offer) {
 	terms, sent, renewal := newTerms(o.Duration, o.StopBefore), now(), renewCall(items, &results)
 	request := renewal.request
 	renewal.request = func() (string, object) { sent = now(); return request() }
-	renewal.attemptTimeout = min(claimTimeout, terms.renewTimeout())
+	renewal.attemptTimeout = terms.claimTimeout()
 	if err := g.client.transport.run(g.active, renewal); details(err).temporary() {
 		g.client.transport.warnings.warn("a worker cannot claim its shards, so they are granted anew", err)
 	} else if err != nil {

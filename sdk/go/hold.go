@@ -5,6 +5,7 @@ import (
 	"context"
 	"math"
 	"sync"
+	"sync/atomic"
 	"time"
 )
 
@@ -16,6 +17,8 @@ const (
 	claimTime = 2 * time.Second
 	// claimDelay keeps the first renewal out of the way of the release of a short hold.
 	claimDelay = 50 * time.Millisecond
+	// maxClaimTimeout lets three replicas be asked within claimTime.
+	maxClaimTimeout = 600 * time.Millisecond
 )
 
 // safeDuration returns the part of a duration that a holder may count on, although clocks run at different rates.
@@ -30,8 +33,8 @@ func newTerms(duration, stopBefore time.Duration) terms {
 	return terms{stopBefore, min(duration/3, (safeDuration(duration)-stopBefore)/2)}
 }
 
-// renewTimeout returns the time for one replica, so that at least two can be asked before a hold runs out.
-func (t terms) renewTimeout() time.Duration { return min(t.renewEvery/2, attemptTimeout) }
+// claimTimeout returns the time that one replica has for a claim, so that another can be asked before the grant ends.
+func (t terms) claimTimeout() time.Duration { return min(t.renewEvery/2, maxClaimTimeout) }
 
 // hold is the deadline of one grant. Its times are readings of the clock, and its end is final.
 type hold struct {
@@ -44,6 +47,8 @@ type hold struct {
 	yielded  chan struct{}
 	// due is the time of the next renewal. The mutex of the keeper guards it.
 	due time.Duration
+	// pool reserves a connection for the hold. It is nil before the hold is kept, and after its end.
+	pool atomic.Pointer[pool]
 
 	mutex    sync.Mutex
 	deadline time.Duration
@@ -79,7 +84,7 @@ func (h *hold) remaining(at time.Duration) time.Duration {
 	if left := h.deadline - h.stopBefore - at; left > 0 && h.ctx.Err() == nil {
 		return left
 	}
-	h.cancel(&LostError{Reason: "NOT_RENEWED", Cause: h.failure})
+	h.finish(&LostError{Reason: "NOT_RENEWED", Cause: h.failure})
 	return 0
 }
 
@@ -97,7 +102,14 @@ func (h *hold) failed(failure error) {
 	h.failure = failure
 }
 
-func (h *hold) end(reason string) { h.cancel(&LostError{Reason: reason}) }
+func (h *hold) end(reason string) { h.finish(&LostError{Reason: reason}) }
+
+func (h *hold) finish(loss *LostError) {
+	if pool := h.pool.Swap(nil); pool != nil {
+		pool.holds.Add(-1)
+	}
+	h.cancel(loss)
+}
 
 func (h *hold) apply(result renewResult, sent time.Duration) {
 	if result.Lost != nil {

@@ -1,10 +1,8 @@
 package tenure
 
 import (
-	"context"
 	"maps"
 	"math"
-	"math/rand/v2"
 	"slices"
 	"sync"
 	"time"
@@ -45,6 +43,8 @@ func (k *keeper) keep(lease *Lease) {
 	k.mutex.Lock()
 	defer k.mutex.Unlock()
 	k.holds[lease.hold] = lease
+	k.transport.pool.holds.Add(1)
+	lease.hold.pool.Store(&k.transport.pool)
 	k.wakeBy(min(lease.hold.due, now()+maxSleep))
 }
 
@@ -76,11 +76,11 @@ func (k *keeper) tick() {
 	defer k.mutex.Unlock()
 	at := now()
 	for _, batch := range batches(slices.Collect(maps.Keys(k.holds)), at) {
-		items, timeout := make([]object, len(batch)), attemptTimeout
+		items := make([]object, len(batch))
 		for i, h := range batch {
-			h.due, items[i], timeout = unanswered, object{"token": k.holds[h].token}, min(timeout, h.renewTimeout())
+			h.due, items[i] = unanswered, object{"token": k.holds[h].token}
 		}
-		go k.renew(batch, items, timeout)
+		go k.renew(newRenewal(k.transport, batch, items, at))
 	}
 	k.wakeAt = math.MaxInt64
 	for h := range k.holds {
@@ -92,23 +92,16 @@ func (k *keeper) tick() {
 	}
 }
 
-// renew makes one attempt. The next tick repeats it for the holds that still last.
-func (k *keeper) renew(batch []*hold, items []object, timeout time.Duration) {
-	var results []renewResult
-	sent := now()
-	_, failure := k.transport.attempt(context.Background(), k.transport.list()[0], renewCall(items, &results), timeout)
+func (k *keeper) renew(r *renewal) {
+	answered := r.run()
+	if answered == nil {
+		return
+	}
 	k.mutex.Lock()
 	defer k.mutex.Unlock()
-	// Clients that have lost the same replica come back at different times.
-	spread := 0.5 + rand.Float64()/2
-	for i, h := range batch {
-		if failure != nil {
-			h.failed(failure)
-			h.due = sent + time.Duration(spread*float64(min(h.renewEvery/10, maxSleep)))
-		} else {
-			h.apply(results[i], sent)
-			h.due = sent + h.renewEvery
-		}
-		k.wakeBy(min(h.due, sent+maxSleep))
+	for i, h := range r.holds {
+		h.apply(answered.results[i], answered.sent)
+		h.due = answered.sent + h.renewEvery
+		k.wakeBy(min(h.due, now()+maxSleep))
 	}
 }

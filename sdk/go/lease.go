@@ -12,7 +12,7 @@ import (
 const (
 	// releaseGrace is the time for which a release goes on after the end of its context.
 	releaseGrace = 3 * time.Second
-	// lostReleaseTimeout is short, because a lost lease is about to run out anyway.
+	// lostReleaseTimeout is short, because the program waits to be told of the loss.
 	lostReleaseTimeout = time.Second
 )
 
@@ -33,6 +33,8 @@ type Lease struct {
 	completed atomic.Bool
 	nextDue   atomic.Pointer[time.Time]
 	result    atomic.Pointer[HoldResult]
+	// isAbandoned is set once the release is repeated in the background.
+	isAbandoned atomic.Bool
 }
 
 func (c *Client) newLease(name, holder string, token uint64, number *int, h *hold) *Lease {
@@ -103,7 +105,7 @@ func (l *Lease) Publish(ctx context.Context, data []byte) error {
 }
 
 // Release ends the hold here, and then tells the cluster, which grants the lease to the next waiter. A repeat is
-// harmless. After an error the lease runs out by itself.
+// harmless. After an error the lease runs out by itself, but the release of a shard is repeated in the background.
 //
 // The end of ctx does not prevent the release. If ctx has ended before, as that of a deferred call often has, Release
 // takes up to 3 s. If it ends during the call, the release goes on for that time in the background, and
@@ -173,13 +175,22 @@ func (l *Lease) release(ctx context.Context, perReplica time.Duration, successor
 }
 
 func (l *Lease) sendRelease(ctx context.Context, release *call) error {
-	if l.set != nil {
-		return l.set.release(ctx, l, release)
+	if l.set == nil {
+		return l.client.transport.run(ctx, release)
 	}
-	return l.client.transport.run(ctx, release)
+	err := l.set.release(ctx, l, release)
+	if isUnconfirmed(ctx, err) {
+		l.client.abandoned.add(l)
+	}
+	return err
 }
 
-// resign releases the lease after its work. If that fails, the lease runs out, which does not undo the work.
+// isUnconfirmed tells whether a call has ended without the word of a replica.
+func isUnconfirmed(ctx context.Context, err error) bool {
+	return details(err).temporary() || err != nil && ctx.Err() != nil
+}
+
+// resign releases the lease after its work. If no replica confirms that, it is repeated in the background.
 func (l *Lease) resign() {
 	timeout := l.client.transport.timeout
 	if l.Err() != nil {
@@ -188,12 +199,43 @@ func (l *Lease) resign() {
 	ctx, cancel := context.WithTimeout(context.Background(), timeout)
 	defer cancel()
 	l.end()
-	_ = l.release(ctx, 0, "")
+	if isUnconfirmed(ctx, l.release(ctx, 0, "")) {
+		l.client.abandoned.add(l)
+	}
+}
+
+// resignAfter calls steps, and then resigns. After a panic, goroutines of the work may still run and rely on what
+// [Lease.Remaining] has told them. So the hold ends here at once, and is released only when that time is over.
+func (l *Lease) resignAfter(steps func() error) error {
+	returned := false
+	defer func() {
+		if returned {
+			l.resign()
+			return
+		}
+		left := l.Remaining()
+		l.end()
+		time.AfterFunc(left, func() { l.client.abandoned.add(l) })
+	}()
+	err := steps()
+	returned = true
+	return err
+}
+
+// withLoss joins the error of work with the loss that came before it.
+func withLoss(loss, err error) error {
+	if loss == nil || errors.Is(err, loss) {
+		return err
+	}
+	return errors.Join(loss, err)
 }
 
 // endingWith returns a context that also ends with another, and then has its cause.
 func endingWith(ctx, other context.Context) (context.Context, func()) {
 	ctx, cancel := context.WithCancelCause(ctx)
+	if other.Err() != nil {
+		cancel(context.Cause(other))
+	}
 	stop := context.AfterFunc(other, func() { cancel(context.Cause(other)) })
 	return ctx, func() { stop(); cancel(nil) }
 }

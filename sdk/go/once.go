@@ -44,11 +44,12 @@ func (c *Client) Once(ctx context.Context, name string, due time.Time, options O
 }
 
 // RunOnce calls work unless the run is done, and tells whether it has called it. It waits as [Client.Once] does. If
-// work returns nil, the run is completed, even if ctx has ended. After an error or a panic the lease is only released,
-// with a failure, so that a standby runs it again.
+// work returns nil, the run is completed, even if ctx has ended. After an error the lease is only released, with a
+// failure, so that a standby runs it again. After a panic that happens only when the lease is about to run out, because
+// other goroutines of the work may still run.
 //
 // The context of work ends with ctx, with the hold, and when the holder is asked to yield. Work that stops early must
-// return an error. RunOnce returns that error, or a [*LostError] if the hold has ended before the completion.
+// return an error. RunOnce returns that error, joined with a [*LostError] if the hold has ended before the completion.
 func (c *Client) RunOnce(
 	ctx context.Context, name string, due time.Time, options OnceOptions, work func(context.Context, *Lease) error,
 ) (ran bool, err error) {
@@ -56,11 +57,26 @@ func (c *Client) RunOnce(
 	if run == nil {
 		return false, err
 	}
-	defer run.resign()
-	if err := run.perform(ctx, work); err != nil {
-		return true, err
+	err = run.resignAfter(func() error {
+		// The completion of AtMostOnce may have outlasted the hold.
+		if lost := run.Err(); lost != nil {
+			return lost
+		}
+		ran = true
+		if err := run.perform(ctx, work); err != nil {
+			return withLoss(run.loss(), err)
+		}
+		return run.Complete(context.WithoutCancel(ctx))
+	})
+	return ran, err
+}
+
+// loss returns the end of the hold, unless the program has caused it by a release.
+func (l *Lease) loss() error {
+	if lost, _ := l.Err().(*LostError); lost != nil && lost.Reason != "RELEASED" {
+		return lost
 	}
-	return true, run.Complete(context.WithoutCancel(ctx))
+	return nil
 }
 
 // DueTime returns the due time of a lease from [Client.Once], in UTC. It is zero for any other lease.

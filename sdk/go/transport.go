@@ -10,7 +10,6 @@ import (
 	"math/rand/v2"
 	"net/http"
 	"net/http/httptrace"
-	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -42,43 +41,13 @@ type transport struct {
 	served atomic.Bool
 	// lookups begins the first lookups of all names together, so that their times do not add up.
 	lookups sync.Once
+	pool    pool
 
 	mutex sync.Mutex
-	// endpoints begins with the one in use. One that fails goes to the end.
+	// endpoints begins with the one in use. The others follow by their rank, and those that have failed come last.
 	endpoints []*endpoint
-	// searchDue is the time of the next search for a nearer replica. It is noTime from a search until a failure.
+	// searchDue is the time of the next search for the home. It is noTime from a search until a failure.
 	searchDue time.Duration
-}
-
-func (t *transport) list() []*endpoint {
-	t.mutex.Lock()
-	defer t.mutex.Unlock()
-	return slices.Clone(t.endpoints)
-}
-
-func (t *transport) add(e *endpoint) {
-	t.mutex.Lock()
-	defer t.mutex.Unlock()
-	t.endpoints = append(t.endpoints, e)
-}
-
-func (t *transport) forget(gone func(*endpoint) bool) {
-	t.mutex.Lock()
-	defer t.mutex.Unlock()
-	t.endpoints = slices.DeleteFunc(t.endpoints, gone)
-}
-
-func (t *transport) avoid(e *endpoint) {
-	t.mutex.Lock()
-	defer t.mutex.Unlock()
-	moveToEnd(t.endpoints, e)
-	t.searchDue = now() + searchDelayAfterFailure
-}
-
-func (t *transport) disconnect() {
-	for _, e := range t.list() {
-		e.http.CloseIdleConnections()
-	}
 }
 
 // call is a request that is harmless to repeat.
@@ -93,6 +62,8 @@ type call struct {
 	maxSilence time.Duration
 	// retryUntil is a reading of the clock before which the call is not given up.
 	retryUntil time.Duration
+	// mayTakeReserved allows the connection that is reserved for renewals.
+	mayTakeReserved bool
 	// inDoubt is set once a failed attempt may have taken effect.
 	inDoubt bool
 }
@@ -112,7 +83,7 @@ func (t *transport) run(ctx context.Context, c *call) error {
 		// Each round through the replicas allows more time, so that a slow cluster is still of use.
 		timeout := cmp.Or(c.attemptTimeout, min(attemptTimeout, t.timeout/3)) * time.Duration(1+failures/len(endpoints))
 		timeout = max(min(timeout, attemptTimeout, deadline-now()), time.Millisecond)
-		heard, failure := t.attempt(ctx, endpoints[0], c, timeout)
+		heard, failure := t.attempt(ctx, endpoints[0], &route{}, c, timeout)
 		if failure == nil {
 			return nil
 		}
@@ -161,39 +132,58 @@ func (t *transport) run(ctx context.Context, c *call) error {
 }
 
 // attempt sends a call to one replica, and tells whether any message came before the failure.
-func (t *transport) attempt(ctx context.Context, e *endpoint, c *call, timeout time.Duration) (bool, *Error) {
+func (t *transport) attempt(
+	ctx context.Context, e *endpoint, used *route, c *call, timeout time.Duration,
+) (bool, *Error) {
 	t.lookups.Do(func() {
 		for _, each := range t.list() {
 			each.addresses.refresh()
 		}
 	})
-	var used route
-	heard, failure := t.exchange(ctx, e, &used, c, timeout)
+	heard, failure := t.exchange(ctx, e, used, c, timeout)
+	if failure == nil && used.leads {
+		t.follow(e)
+	}
+	t.pool.put(used)
 	if failure == nil {
 		return heard, nil
 	}
 	failure.Message = e.url + ": " + failure.Message
 	// A caller whose deadlines are shorter than an attempt must get away from a frozen replica, too.
-	if ctx.Err() == nil || !heard {
-		e.failed(&used, failure)
-		if failure.temporary() {
-			t.avoid(e)
-		}
-		if failure.temporary() && t.discovery != nil {
-			t.discovery.hurry()
-		}
+	if ctx.Err() == nil || !heard && context.Cause(ctx) != errOvertaken {
+		t.failed(e, used, failure)
 	}
 	return heard, failure
 }
 
+// failed makes the next attempt avoid whatever may have caused a failure.
+func (t *transport) failed(e *endpoint, used *route, failure *Error) {
+	// The other connections lead to the same address, and have the same certificate.
+	if failure.temporary() && (failure.Reason == "" || e.addresses.count() > 1) || failure.Status == "UNAUTHENTICATED" {
+		if used.isRenewal {
+			t.pool.drop(e)
+		} else {
+			t.pool.doubt(e)
+		}
+	}
+	if failure.temporary() || used.isRenewal {
+		used.avoidAddress(e)
+		t.avoid(e)
+		if t.discovery != nil {
+			t.discovery.hurry()
+		}
+	}
+}
+
 func (t *transport) answered(e *endpoint) {
 	t.served.Store(true)
-	t.lookForNearer()
+	t.lookForHome()
 	if t.discovery != nil {
 		t.discovery.answered(e)
 	}
 }
 
+// exchange leaves its connection in the route, which the caller must put into the pool.
 func (t *transport) exchange(
 	ctx context.Context, e *endpoint, used *route, c *call, timeout time.Duration,
 ) (bool, *Error) {
@@ -243,11 +233,19 @@ func (t *transport) send(
 		content, _ = json.Marshal(body) // Strings, integers and bytes always have a JSON form.
 	}
 	var connected atomic.Pointer[checkedConn]
-	trace := &httptrace.ClientTrace{GotConn: func(got httptrace.GotConnInfo) {
-		connected.Store(got.Conn.(*checkedConn))
-		used.use(got.Conn)
-	}}
-	ctx = httptrace.WithClientTrace(context.WithValue(ctx, routeKey{}, used), trace)
+	connection := t.pool.take(e, c.mayTakeReserved)
+	used.connection, used.ctx = connection, ctx
+	ctx = httptrace.WithClientTrace(context.WithValue(ctx, routeKey{}, used), &httptrace.ClientTrace{
+		GotConn: func(got httptrace.GotConnInfo) {
+			connected.Store(got.Conn.(*checkedConn))
+			used.use(got.Conn)
+		},
+		PutIdleConn: func(err error) {
+			if err == nil {
+				connection.socket.Store(connected.Load())
+			}
+		},
+	})
 	request, err := http.NewRequestWithContext(ctx, method, e.url+path, bytes.NewReader(content))
 	if err != nil {
 		return nil, errorf(Misuse, "%w", err)
@@ -268,7 +266,7 @@ func (t *transport) send(
 		password, _ := e.user.Password()
 		request.SetBasicAuth(e.user.Username(), password)
 	}
-	response, err := e.http.RoundTrip(request)
+	response, err := connection.http.RoundTrip(request)
 	var wrong *mismatch
 	switch {
 	case err == nil:

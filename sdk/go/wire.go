@@ -150,5 +150,6 @@ func renewCall(items []object, results *[]renewResult) *call {
 		*results = answer.Results
 		return true, nil
 	}
-	return &call{request: func() (string, object) { return "/v1/renew", object{"items": items} }, read: read}
+	request := func() (string, object) { return "/v1/renew", object{"items": items} }
+	return &call{request: request, read: read, mayTakeReserved: true}
 }

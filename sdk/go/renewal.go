@@ -1,0 +1,147 @@
+package tenure
+
+import (
+	"context"
+	"errors"
+	"math/rand/v2"
+	"slices"
+	"time"
+)
+
+// maxRetryPause is the longest time between the sending of an attempt that fails at once and that of the next.
+const maxRetryPause = 250 * time.Millisecond
+
+// errOvertaken ends the attempts of a renewal that another attempt has won. It says nothing about their replicas.
+var errOvertaken = errors.New("another attempt was answered first")
+
+// renewal is a hedged request for a batch of holds. docs/sdks.md has the rule, which all SDKs share.
+type renewal struct {
+	transport *transport
+	holds     []*hold
+	items     []object
+	// hedges has the times at which further lanes begin.
+	hedges []time.Duration
+	pause  time.Duration
+	lanes  []*lane
+	// ended gets each lane whose attempt has ended.
+	ended chan *lane
+}
+
+// lane is a series of attempts, of which each replaces one that has failed.
+type lane struct {
+	endpoint *endpoint
+	route    *route
+	// due is the time of the next attempt, or unanswered.
+	sent, due time.Duration
+	results   []renewResult
+	failure   *Error
+}
+
+func newRenewal(t *transport, holds []*hold, items []object, at time.Duration) *renewal {
+	second, third, pause := noTime, noTime, maxRetryPause
+	for _, h := range holds {
+		second = min(second, h.renewEvery, h.remaining(at)/2)
+		third = min(third, h.renewEvery*3/2)
+		pause = min(pause, h.renewEvery/10)
+	}
+	hedges := []time.Duration{at + second, at + third}
+	return &renewal{
+		transport: t, holds: holds, items: items, hedges: hedges, pause: pause,
+		lanes: []*lane{{}}, ended: make(chan *lane, 1+len(hedges)),
+	}
+}
+
+// run returns the lane that is answered first, or nil when all holds are over.
+func (r *renewal) run() *lane {
+	ctx, cancel := context.WithCancelCause(context.Background())
+	defer cancel(nil)
+	for left := r.left(); left > 0; left = r.left() {
+		if now() >= r.hedgeDue() {
+			r.noteFailure(errorf(OutcomeUnknown, "%s: %w", r.lanes[0].endpoint.url, errSilent))
+			r.lanes, r.hedges = append(r.lanes, &lane{}), r.hedges[1:]
+		}
+		wakeAt := now() + maxSleep
+		for _, l := range r.lanes {
+			if now() >= l.due {
+				r.send(ctx, l, max(left, time.Millisecond))
+			}
+			wakeAt = min(wakeAt, l.due)
+		}
+		select {
+		case l := <-r.ended:
+			if l.failure == nil {
+				cancel(errOvertaken)
+				return l
+			}
+			r.noteFailure(l.failure)
+			// Clients that have lost the same replica come back at different times.
+			l.due = l.sent + r.pause/2 + rand.N(1+r.pause/2)
+		case <-time.After(min(wakeAt, r.hedgeDue()) - now()):
+		}
+	}
+	return nil
+}
+
+// left returns the time for which an answer is of use.
+func (r *renewal) left() (longest time.Duration) {
+	at := now()
+	for _, h := range r.holds {
+		longest = max(longest, h.remaining(at))
+	}
+	return longest
+}
+
+// hedgeDue returns the time of the next hedge. Attempts that fail at once are not silent, and so put it off.
+func (r *renewal) hedgeDue() time.Duration {
+	oldest := noTime
+	for _, l := range r.lanes {
+		if l.due == unanswered {
+			oldest = min(oldest, l.sent)
+		}
+	}
+	if len(r.hedges) == 0 || oldest == noTime {
+		return noTime
+	}
+	return max(r.hedges[0], oldest+r.pause)
+}
+
+func (r *renewal) noteFailure(failure error) {
+	for _, h := range r.holds {
+		h.failed(failure)
+	}
+}
+
+func (r *renewal) send(ctx context.Context, l *lane, timeout time.Duration) {
+	t := r.transport
+	l.endpoint = r.choose(l)
+	for _, other := range r.lanes {
+		// The connection and the address of a silent attempt may be to blame.
+		if other.endpoint == l.endpoint && other.due == unanswered {
+			other.route.avoidAddress(l.endpoint)
+			t.pool.drop(l.endpoint)
+		}
+	}
+	l.route = &route{isRenewal: true, leads: l.endpoint != t.current()}
+	l.sent, l.due = now(), unanswered
+	go func() {
+		_, l.failure = t.attempt(ctx, l.endpoint, l.route, renewCall(r.items, &l.results), timeout)
+		r.ended <- l
+	}()
+}
+
+// choose returns the first of the endpoints that the fewest other lanes have.
+func (r *renewal) choose(l *lane) *endpoint {
+	endpoints := r.transport.list()
+	if r.lanes[0].endpoint == nil {
+		if reserved := r.transport.pool.reserved(); slices.Contains(endpoints, reserved) {
+			return reserved
+		}
+	}
+	taken := map[*endpoint]int{}
+	for _, other := range r.lanes {
+		if other != l {
+			taken[other.endpoint]++
+		}
+	}
+	return slices.MinFunc(endpoints, func(a, b *endpoint) int { return taken[a] - taken[b] })
+}
