@@ -13,8 +13,6 @@ import { base64, leaseInfo, millis, seconds } from './wire.js';
 const MAX_WAIT_MS = 24 * 3600 * 1000;
 /** More than two of the intervals at which a replica repeats the position. */
 export const MAX_QUEUE_SILENCE_MS = 5000;
-/** The time that lets three replicas be asked within the 2 s for which a grant from the queue lasts. */
-export const CLAIM_TIMEOUT_MS = 600;
 
 export const uniqueHolder = () => `${hostname().slice(0, 200)}-${process.pid}-${randomUUID().slice(0, 8)}`;
 
@@ -100,7 +98,7 @@ function check({ granted, queued, denied, ended }) {
 /** Renews a grant if the cluster demands it, or if little of it is left. Returns nothing if the grant is over. */
 async function claim({ transport, signal }, granted, terms, sent) {
   const token = Number(granted.lease.token);
-  const attemptTimeoutMs = Math.min(CLAIM_TIMEOUT_MS, terms.renewTimeout);
+  const attemptTimeoutMs = terms.claimTimeout;
   let { duration } = terms;
   let yieldIn;
   for (let due = granted.mustRenew; due || now() - sent > duration / 2; due = false) {

@@ -1,4 +1,5 @@
 import { setMaxListeners } from 'node:events';
+import { Abandoned } from './abandoned.js';
 import { acquire, planOf } from './acquire.js';
 import { configure } from './config.js';
 import { Election } from './election.js';
@@ -14,6 +15,7 @@ import { link } from './signals.js';
 import { delayOf } from './standing.js';
 import { Transport } from './transport.js';
 import { leaseEvent, leaseInfo } from './wire.js';
+import { checkWork } from './work.js';
 
 const MAX_LIST_RESTARTS = 3;
 /** More than two of the intervals at which a replica sends bookmarks. */
@@ -25,6 +27,7 @@ export class Client {
   /** The path of the namespace. */
   #prefix;
   #closed = new AbortController();
+  #abandoned = new Abandoned(this.#closed.signal);
   /** The acquires and the releases. Closing waits for them. */
   #tasks = new Set();
   /** The groups that are not closed. */
@@ -80,6 +83,7 @@ export class Client {
 
   async runOnce(name, due, work, options = {}) {
     if (typeof work !== 'function') throw misuse('the work of runOnce must be a function, and come before the options');
+    checkWork(work);
     const run = await this.once(name, due, options);
     if (run) await perform(run, work, options.signal);
     return run !== null;
@@ -211,7 +215,7 @@ export class Client {
 
   #targetOf(name, options) {
     const parts = { transport: this.#transport, keeper: this.#keeper, track: (task) => this.#track(task) };
-    return { ...parts, name, path: this.#path(name), options };
+    return { ...parts, abandoned: this.#abandoned, name, path: this.#path(name), options };
   }
 
   #track(task) {

@@ -1,5 +1,8 @@
 import { uptime } from 'node:os';
 
+/** The bound of each timer, because timers stand still while the machine is suspended. */
+export const MAX_SLEEP_MS = 250;
+
 const isLinux = process.platform === 'linux';
 const countingSuspend = isLinux ? () => uptime() * 1000 : Date.now;
 // The time by which that clock may seem to fall behind without having done so. A wall clock ticks at least every 16 ms.

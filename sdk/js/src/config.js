@@ -18,11 +18,6 @@ export function configure({
   if (!(timeoutMs > 0)) throw misuse('timeoutMs must be positive');
   if (keyFile && !certFile) throw misuse('keyFile needs certFile, which names its certificate');
   urls = checkedUrls(String(urls) || urlsOfEnvironment(), caFile || certFile || tokenFile || bearerToken);
-  // The clients of a replica that dies spread over the others.
-  for (let at = urls.length - 1; at > 1; at--) {
-    const other = 1 + Math.floor(Math.random() * at);
-    [urls[at], urls[other]] = [urls[other], urls[at]];
-  }
   try {
     const certificates = caFile || certFile ? new Certificates({ caFile, certFile, keyFile }) : undefined;
     return { urls, timeoutMs, token: tokenSource(bearerToken, tokenFile), certificates, discovery };

@@ -16,7 +16,7 @@ const IDENTITIES =
 
 /** Adds the replicas that come to the endpoints of a client, and removes those that go. Given ones stay. */
 export class Discovery {
-  #endpoints;
+  #order;
   #given;
   #certificates;
   #ask;
@@ -25,13 +25,13 @@ export class Discovery {
   #isBusy = false;
 
   /**
-   * @param {Endpoint[]} endpoints The list that is changed.
+   * @param {import('./order.js').Order} order
    * @param {import('./credentials.js').Certificates | undefined} certificates
    * @param {Ask} ask
    */
-  constructor(endpoints, certificates, ask) {
-    this.#endpoints = endpoints;
-    this.#given = new Set(endpoints);
+  constructor(order, certificates, ask) {
+    this.#order = order;
+    this.#given = new Set(order.endpoints);
     this.#certificates = certificates;
     this.#ask = ask;
   }
@@ -59,15 +59,12 @@ export class Discovery {
     const { header, leases = [] } = await this.#ask(source, IDENTITIES);
     const advertised = new Set(leases.flatMap((lease) => urlsOf(lease, new URL(source.label).protocol)));
     if (advertised.size === 0 || !header.clusterId) return;
-    for (const endpoint of this.#endpoints.slice(1)) {
-      if (this.#given.has(endpoint) || advertised.has(endpoint.label)) continue;
-      this.#endpoints.splice(this.#endpoints.indexOf(endpoint), 1);
-    }
+    this.#order.forget((endpoint) => !this.#given.has(endpoint) && !advertised.has(endpoint.label));
     const probes = [...advertised].map(async (url) => {
-      if (this.#endpoints.some(({ label }) => label === url)) return;
+      if (this.#order.endpoints.some(({ label }) => label === url)) return;
       const endpoint = new Endpoint(url, this.#certificates);
-      const answer = await this.#ask(endpoint, IDENTITIES).finally(() => endpoint.close());
-      if (answer.header.clusterId === header.clusterId) this.#endpoints.push(endpoint);
+      const answer = await this.#ask(endpoint, IDENTITIES);
+      if (answer.header.clusterId === header.clusterId) this.#order.add(endpoint);
     });
     await Promise.allSettled(probes);
   }

@@ -5,6 +5,7 @@ import { resign } from './lease.js';
 import { ABORTABLE, checkOptions, LEASE } from './options.js';
 import { noteException } from './result.js';
 import { link, sleep } from './signals.js';
+import { checkDone, checkWork } from './work.js';
 
 const CAMPAIGN_RETRY_DELAY_MS = 500;
 
@@ -45,11 +46,12 @@ export class Election {
 
   async run(work, options = {}) {
     const outer = this.#signalOf('run', options);
+    checkWork(work);
     const lease = await this.campaign({ signal: outer });
     const { signal, unlink } = link(outer, lease.signal, lease.yieldSignal);
     try {
       signal.throwIfAborted();
-      const result = await work(signal, lease);
+      const result = checkDone(await work(signal, lease));
       checkWanted(lease);
       return result;
     } catch (error) {

@@ -1,15 +1,14 @@
-// Makes and keeps the connections to one URL. Its host name may stand for several replicas.
+// Makes the connections to one URL. Its host name may stand for several replicas.
 import http from 'node:http';
 import https from 'node:https';
 import { connect, isIP } from 'node:net';
+import { Connection } from './connection.js';
 import { nameOf } from './names.js';
 
 /** @typedef {import('./names.js').Address} Address */
-/** @typedef {{ destroy: () => void }} Socket */
-/** @typedef {Socket & { keepAlive: boolean, freeSockets: Record<string, Socket[]> }} Agent */
+/** @typedef {import('./connection.js').Agent} Agent */
 
-/** The settings of connections. An agent has one identity, because it keeps TLS sessions to resume. */
-const AGENT_OPTIONS = { keepAlive: true, maxFreeSockets: 16, timeout: 30_000 };
+const AGENT_OPTIONS = { keepAlive: true, timeout: 30_000 };
 
 export class Endpoint {
   #url;
@@ -18,12 +17,14 @@ export class Endpoint {
   #certificates;
   /** @type {object | undefined} The certificates of the present connections. */
   #context;
-  /** @type {Agent | undefined} */
-  #agent;
+  /** @type {Agent | undefined} It has one identity, because it keeps TLS sessions. A failure replaces it. */
+  #dialer;
   /** @type {string[]} The addresses that have failed, with the latest last. */
   #failed = [];
   /** @type {Set<string>} The wrong settings of which the program was warned since the last answer. */
   faults = new Set();
+  /** The place in the random order of this client. */
+  rank = Math.random();
 
   /**
    * @param {string} url
@@ -53,39 +54,60 @@ export class Endpoint {
     if (this.#name?.known.length === 0) this.#name.refresh();
   }
 
+  /** Takes up certificates that have changed. */
+  readCertificates() {
+    const context = this.#certificates?.context();
+    if (context !== this.#context) this.#dialer = undefined;
+    this.#context = context;
+  }
+
+  /** Returns a connection whose socket its first request makes. */
+  newConnection() {
+    const options = { ...AGENT_OPTIONS, secureContext: this.#context, lookup: this.#lookup.bind(this) };
+    const dialer = this.#dialer ?? new this.#protocol.Agent(options);
+    this.#dialer = dialer;
+    return new Connection(this, dialer, new this.#protocol.Agent(options));
+  }
+
+  /** @param {Connection} connection */
+  hasOldCertificates({ dialer }) {
+    return dialer.options.secureContext !== this.#context;
+  }
+
   /**
-   * Sends a request, and returns it with the agent that has its connection.
+   * Tells whether a call has failed here since a connection was made.
+   * @param {Connection} connection
+   */
+  doubts({ dialer }) {
+    return dialer !== this.#dialer;
+  }
+
+  /**
+   * Sends a request, and returns it.
+   * @param {Connection} connection
    * @param {string} path
    * @param {Record<string, string>} headers
    * @param {string} [body]
-   * @returns {{ request: object, agent: Agent }}
+   * @returns {object}
    */
-  send(path, headers, body) {
-    const secureContext = this.#certificates?.context();
-    if (secureContext !== this.#context) this.#retire();
-    this.#context = secureContext;
-    const lookup = this.#lookup.bind(this);
-    const agent = this.#agent ?? new this.#protocol.Agent({ ...AGENT_OPTIONS, secureContext, lookup });
-    this.#agent = agent;
+  send({ agent }, path, headers, body) {
     // The path is not given as a part of the URL, where a lease name such as ".." would be resolved.
     const prefix = this.#url.pathname.replace(/\/$/, '');
     const options = { method: body ? 'POST' : 'GET', path: prefix + path, headers, agent };
-    return { request: this.#protocol.request(this.#url, options).end(body), agent };
+    return this.#protocol.request(this.#url, options).end(body);
   }
 
   /**
    * Makes later requests open new connections, to another address if there is one. Requests that fail together count
-   * once: the result is false if the agent was given up before.
-   * @param {Agent} agent
+   * once.
+   * @param {Connection} connection
    * @param {string} [address] The address of the connection, if it was made.
-   * @returns {boolean}
    */
-  avoid(agent, address = this.#inOrder()[0]?.address) {
-    if (agent !== this.#agent) return false;
-    this.#retire();
+  avoid(connection, address = this.#inOrder()[0]?.address) {
+    if (this.doubts(connection)) return;
+    this.#dialer = undefined;
     const known = this.#name?.known.map((it) => it.address) ?? [];
     this.#failed = [...this.#failed.filter((it) => it !== address && known.includes(it)), address];
-    return true;
   }
 
   /**
@@ -102,18 +124,6 @@ export class Endpoint {
       socket.on('connect', () => resolve(performance.now() - begun));
       for (const failure of ['error', 'timeout']) socket.on(failure, () => resolve(Infinity));
     }).finally(() => socket.destroy());
-  }
-
-  close() {
-    this.#agent?.destroy();
-  }
-
-  /** Closes the idle connections now, and the others when their requests have ended. */
-  #retire() {
-    if (!this.#agent) return;
-    this.#agent.keepAlive = false;
-    for (const socket of Object.values(this.#agent.freeSockets).flat()) socket.destroy();
-    this.#agent = undefined;
   }
 
   #inOrder(addresses = this.#name?.known ?? []) {

@@ -1,6 +1,5 @@
 // Claims the shards that a worker is offered, and hands them to the program.
 import { EventEmitter, once, setMaxListeners } from 'node:events';
-import { CLAIM_TIMEOUT_MS } from './acquire.js';
 import { now } from './clock.js';
 import { isTemporary } from './errors.js';
 import { Hold } from './hold.js';
@@ -24,7 +23,7 @@ const [LEFT, KEPT] = ['LEFT', 'KEPT'];
 /** @typedef {{ number: number, hold: Hold, lease: Lease }} Shard */
 /**
  * @typedef {object} Plan
- * @property {{ stopBefore: number, renewEvery: number, renewTimeout: number }} terms
+ * @property {{ stopBefore: number, renewEvery: number, claimTimeout: number }} terms
  * @property {{ holder: string, shards: number, drain?: string }} body
  */
 
@@ -155,9 +154,8 @@ export class ShardGroup {
       sent = now();
       return '/v1/renew';
     };
-    const attemptTimeoutMs = Math.min(CLAIM_TIMEOUT_MS, terms.renewTimeout);
     const items = offers.map(({ token }) => ({ token }));
-    const call = renewCall(items, { path, attemptTimeoutMs, signal: this.#stopped.signal });
+    const call = renewCall(items, { path, attemptTimeoutMs: terms.claimTimeout, signal: this.#stopped.signal });
     const answer = await first(this.#target.transport.run(call)).catch((error) => {
       if (!isTemporary(error)) this.#stopped.abort(error);
     });
@@ -177,7 +175,12 @@ export class ShardGroup {
   #add(number, hold) {
     /** @param {() => Promise<unknown>} send */
     const inTurn = async (send) => {
-      if (hold.signal.reason?.reason !== KEPT) await this.#turns.take(send);
+      try {
+        if (hold.signal.reason?.reason !== KEPT) await this.#turns.take(send);
+      } catch (error) {
+        Lease.abandonAfter(lease, error);
+        throw error;
+      }
       if (this.#unreleased.get(number) === shard) this.#unreleased.delete(number);
     };
     const lease = new Lease({ ...this.#target, holder: this.#plan.body.holder, inTurn }, hold);

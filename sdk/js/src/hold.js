@@ -6,14 +6,16 @@ import { millis } from './wire.js';
 const CLAIM_TIME_MS = 2000;
 /** The time that keeps the first renewal out of the way of the release of a short hold. */
 const CLAIM_DELAY_MS = 50;
+/** The time that lets three replicas be asked within CLAIM_TIME_MS. */
+const MAX_CLAIM_TIMEOUT_MS = 600;
 
 /** Returns the part of a duration that a holder may count on, although clocks run at different rates. */
 export const safeDuration = (duration) => duration - duration / 500 - 1;
 
-/** Returns the times of a hold. `renewTimeout` lets at least two replicas be asked before the hold runs out. */
+/** Returns the times of a hold. `claimTimeout` lets another replica be asked before a grant ends. */
 export function termsOf(duration, stopBefore = Math.min(duration / 20, 250)) {
   const renewEvery = Math.min(duration / 3, (safeDuration(duration) - stopBefore) / 2);
-  return { duration, stopBefore, renewEvery, renewTimeout: renewEvery / 2 };
+  return { duration, stopBefore, renewEvery, claimTimeout: Math.min(renewEvery / 2, MAX_CLAIM_TIMEOUT_MS) };
 }
 
 /**
@@ -33,7 +35,7 @@ export function unclaimedHold(token, terms, validFor, sent, at) {
 export class Hold {
   #ended = new AbortController();
   signal = this.#ended.signal;
-  /** The error of the last renewal, if that failed. */
+  /** @type {unknown} The error of the last renewal, if that failed. */
   failure;
   #yielded = new AbortController();
   yieldSignal = this.#yielded.signal;

@@ -1,12 +1,10 @@
-import { now } from './clock.js';
+import { MAX_SLEEP_MS, now } from './clock.js';
 import { replicaError } from './errors.js';
-import { ATTEMPT_TIMEOUT_MS, first } from './transport.js';
+import { Renewal } from './renewal.js';
 
 /** The time by which a renewal may be early, to share a message with others. */
 const BATCH_WINDOW_MS = 100;
 const MAX_BATCH = 5000;
-/** The bound of each timer, because timers stand still while the machine is suspended. */
-const MAX_SLEEP_MS = 250;
 
 /** Returns the messages to send at this time. */
 export function batches(holds, at) {
@@ -25,7 +23,7 @@ export function renewCall(items, options) {
       if (renewed?.dataError) throw replicaError(renewed.dataError);
     }
   };
-  return { path: () => '/v1/renew', body: { items }, check, ...options };
+  return { path: () => '/v1/renew', body: { items }, check, mayTakeReserved: true, ...options };
 }
 
 /** Renews the holds of a client, and ends those that run out. Its timer never waits for the network. */
@@ -43,7 +41,10 @@ export class Keeper {
   }
 
   keep(hold, lease) {
+    const { pool } = this.#transport;
     this.#leases.set(hold, lease);
+    if (!hold.signal.aborted) pool.holds++;
+    hold.signal.addEventListener('abort', () => pool.holds--);
     this.#wakeBy(Math.min(hold.due, now() + MAX_SLEEP_MS));
     this.setReferenced(true, hold);
   }
@@ -93,20 +94,16 @@ export class Keeper {
     this.setReferenced(false, hold);
   }
 
-  /** Makes one attempt. The next tick repeats it for the holds that still last. */
-  async #renew(batch) {
+  #renew(batch) {
     for (const hold of batch) hold.due = Infinity;
-    const timeout = Math.min(ATTEMPT_TIMEOUT_MS, ...batch.map((hold) => hold.terms.renewTimeout));
-    const call = renewCall(batch.map(({ token }) => ({ token })), { isBackground: true });
-    const sent = now();
-    const { results, error } = await first(this.#transport.attempt(call, timeout)).catch((error) => ({ error }));
-    // Clients that have lost the same replica come back at different times.
-    const spread = 0.5 + Math.random() / 2;
-    for (const [index, hold] of batch.entries()) {
-      if (error) hold.failure = error;
-      else hold.apply(results[index], sent);
-      hold.due = sent + (error ? spread * Math.min(hold.terms.renewEvery / 10, MAX_SLEEP_MS) : hold.terms.renewEvery);
-      this.#wakeBy(Math.min(hold.due, sent + MAX_SLEEP_MS));
-    }
+    const call = renewCall(batch.map(({ token }) => ({ token })));
+    const apply = ({ sent, results }) => {
+      for (const [index, hold] of batch.entries()) {
+        hold.apply(results[index], sent);
+        hold.due = sent + hold.terms.renewEvery;
+        this.#wakeBy(Math.min(hold.due, sent + MAX_SLEEP_MS));
+      }
+    };
+    new Renewal(this.#transport, batch, call, apply).advance();
   }
 }

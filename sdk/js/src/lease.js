@@ -12,19 +12,22 @@ import { base64 } from './wire.js';
 const RELEASE_GRACE_MS = 2000;
 /** The time that lets three replicas be asked within that time. */
 const HURRIED_ATTEMPT_TIMEOUT_MS = 600;
-/** A short time, because a lost lease is about to run out anyway. */
+/** A short time, because the program waits to be told of the loss. */
 const LOST_RELEASE_TIMEOUT_MS = 1000;
 
-/** Releases a lease after its work. If that fails, the lease runs out, which does not undo the work. */
+const isRefusal = (error) => ['misuse', 'refused'].includes(error?.kind);
+
+/** Releases a lease after its work. If no replica confirms that, it is repeated in the background. */
 export async function resign(lease) {
   const signal = lease.signal.aborted ? AbortSignal.timeout(LOST_RELEASE_TIMEOUT_MS) : undefined;
-  await lease.release({ signal }).catch(() => {});
+  await Lease.releaseUntil(lease, signal).catch((error) => Lease.abandonAfter(lease, error));
 }
 
 export class Lease {
   #transport;
   #keeper;
   #track;
+  #abandoned;
   /** The options of the acquire. */
   #options;
   #path;
@@ -39,11 +42,12 @@ export class Lease {
   /** The run that follows, in the form of the API. */
   #next;
 
-  constructor({ transport, keeper, track, path, name, holder, options, dueTime = '', inTurn }, hold) {
+  constructor({ transport, keeper, track, abandoned, path, name, holder, options, dueTime = '', inTurn }, hold) {
     this.#inTurn = inTurn ?? ((send) => send());
     this.#transport = transport;
     this.#keeper = keeper;
     this.#track = track;
+    this.#abandoned = abandoned;
     this.#options = options;
     this.#path = path;
     this.#hold = hold;
@@ -142,13 +146,34 @@ export class Lease {
 
   async release(options = {}) {
     const { signal, successor } = checkOptions('release', options, RELEASE, this.#options);
-    if (this.remainingMs() > 0) this.#hold.end('RELEASED');
+    this.#end();
     // Programs release in a `finally` block, where the signal of their work has often been aborted.
     const grace = delayed(signal, RELEASE_GRACE_MS);
-    const call = { path: () => `${this.#path}/release`, body: { token: this.token }, signal: grace.signal };
+    const call = this.#releaseCall(grace.signal);
     if (signal?.aborted) call.attemptTimeoutMs = HURRIED_ATTEMPT_TIMEOUT_MS;
     const released = this.#track(this.#inTurn(() => this.#sendRelease(call, successor)).finally(grace.unlink));
     await (signal?.aborted ? released : unlessAborted(released, signal));
+  }
+
+  /** Releases a lease that is no shard, and stops as soon as the signal is aborted. */
+  static releaseUntil(lease, signal) {
+    lease.#end();
+    return lease.#track(lease.#sendRelease(lease.#releaseCall(signal)));
+  }
+
+  /** Repeats a release in the background, unless this failure of it is a refusal. */
+  static abandonAfter(lease, failure) {
+    if (isRefusal(failure)) return;
+    const release = (signal) => lease.#sendRelease({ ...lease.#releaseCall(signal), isBackground: true });
+    lease.#abandoned.add(lease.token, release);
+  }
+
+  #end() {
+    if (this.remainingMs() > 0) this.#hold.end('RELEASED');
+  }
+
+  #releaseCall(signal) {
+    return { path: () => `${this.#path}/release`, body: { token: this.token }, signal };
   }
 
   async #sendRelease(call, successor) {
@@ -158,7 +183,7 @@ export class Lease {
     try {
       await send(successor ? { ...call.body, successor } : call.body);
     } catch (error) {
-      if (!successor || !['misuse', 'refused'].includes(error?.kind)) throw error;
+      if (!successor || !isRefusal(error)) throw error;
       // The hold has ended here, so others must not wait for its deadline.
       await send(call.body);
       throw new TenureError(error.kind, `the lease is released, but without a successor: ${error.message}`, error);

@@ -2,6 +2,7 @@
 import { Lease, resign } from './lease.js';
 import { noteException } from './result.js';
 import { link } from './signals.js';
+import { checkDone } from './work.js';
 
 /** @typedef {import('../index.d.ts').Run} Run */
 
@@ -30,13 +31,17 @@ export async function completeFirst(run, signal) {
 export async function perform(run, work, outer) {
   const { signal, unlink } = link(outer, run.signal, run.yieldSignal);
   try {
-    await work(signal, run);
+    // The completion of `atMostOnce` may have outlasted the hold.
+    run.check();
+    checkDone(await work(signal, run));
     await run.complete();
   } catch (error) {
+    if (run.signal.reason?.reason !== 'RELEASED') run.check();
     noteException(run, error, signal);
     throw error;
   } finally {
-    unlink();
+    // The end of the hold aborts the signal, for parts of the work that still run.
     await resign(run);
+    unlink();
   }
 }

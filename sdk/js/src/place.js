@@ -22,6 +22,7 @@ const REJOIN_DELAY_MS = 250;
  * @property {string} path
  * @property {import('./transport.js').Transport} transport
  * @property {import('./keeper.js').Keeper} keeper
+ * @property {import('./abandoned.js').Abandoned} abandoned
  * @property {(task: Promise<unknown>) => Promise<unknown>} track
  * @property {object} options
  */

@@ -30,6 +30,6 @@ export function unlessAborted(work, source) {
 }
 
 /** Waits, or rejects with the reason of the signal. */
-export function sleep(delayMs, signal) {
-  return setTimeout(delayMs, undefined, { signal }).catch(() => signal.throwIfAborted());
+export function sleep(delayMs, signal, { ref = true } = {}) {
+  return setTimeout(delayMs, undefined, { signal, ref }).catch(() => signal.throwIfAborted());
 }

@@ -3,13 +3,20 @@ import { now } from './clock.js';
 import { Discovery } from './discovery.js';
 import { Endpoint } from './endpoint.js';
 import { isTemporary, parseMessage, TenureError } from './errors.js';
-import { Nearest } from './nearest.js';
+import { lookForHome } from './home.js';
+import { Order } from './order.js';
+import { Pool } from './pool.js';
 import { sleep } from './signals.js';
 import { Outage, warn } from './warnings.js';
 import { seconds } from './wire.js';
 
 /** The time that one replica has for its first message. */
-export const ATTEMPT_TIMEOUT_MS = 3000;
+const ATTEMPT_TIMEOUT_MS = 3000;
+/** The time to make a connection. A TLS handshake may take as long as its attempt. */
+const CONNECT_TIMEOUT_MS = 5000;
+const PROBE_TIMEOUT_MS = 2000;
+/** A linearizable read that every caller may make. The lease does not have to exist. */
+const PROBE_PATH = '/v1/namespaces/tenure-system/leases/probe';
 /** The time for the end of a response after its last message. Only then is a connection reused. */
 const DRAIN_TIMEOUT_MS = 50;
 /** The time within which streams are opened again. All streams of a replica break at once. */
@@ -32,31 +39,46 @@ const misconfigured = new WeakMap();
  * @property {number} [maxSilenceMs] The longest time between two messages. Only streams have it.
  * @property {number} [retryUntil] The time before which a call that has had an answer is not given up.
  * @property {boolean} [isBackground] True if its attempts do not keep the process alive.
+ * @property {boolean} [mayTakeReserved] True if it may take the connection that is reserved for renewals.
  * @property {boolean} [inDoubt] The transport sets this once a failed attempt may have taken effect.
+ */
+
+/**
+ * @typedef {object} Route The way of one attempt.
+ * @property {Endpoint} endpoint
+ * @property {boolean} [isRenewal] True for the attempts of the keeper, which alone give up the reserved connection.
+ * @property {boolean} [isDetached] True if its outcome has no effect on the order of the endpoints.
+ * @property {(refusal?: TenureError) => void} [onAnswer] Is told of an answer before the connection is given back.
+ * @property {import('./connection.js').Connection} [connection] The transport sets this and the address.
+ * @property {string} [address]
  */
 
 /** Sends calls to one replica until that fails, and then to the next. */
 export class Transport {
+  /** @type {Pool} */
+  pool = new Pool(() => this.order.current);
+  /** @type {Order} */
+  order;
   #config;
-  /** The endpoints in the order in which they are tried. */
-  #endpoints;
   #discovery;
-  #nearest = new Nearest();
   #outage = new Outage();
   #preparation;
 
   constructor(config) {
     this.#config = config;
-    this.#endpoints = config.urls.map((url) => new Endpoint(url, config.certificates));
-    const ask = (endpoint, path) =>
-      first(this.attempt({ path: () => path, isBackground: true }, ATTEMPT_TIMEOUT_MS, endpoint));
-    if (config.discovery) this.#discovery = new Discovery(this.#endpoints, config.certificates, ask);
+    this.order = new Order(config.urls.map((url) => new Endpoint(url, config.certificates)), () => this.pool.prune());
+    const ask = (endpoint, path) => {
+      // A holder needs no second connection for this.
+      const call = { path: () => path, isBackground: true, mayTakeReserved: true };
+      return first(this.attempt(call, ATTEMPT_TIMEOUT_MS, { endpoint, isDetached: true }));
+    };
+    if (config.discovery) this.#discovery = new Discovery(this.order, config.certificates, ask);
   }
 
   close() {
     clearTimeout(this.#preparation);
     this.#discovery = undefined;
-    this.#endpoints.forEach((endpoint) => endpoint.close());
+    this.pool.close();
   }
 
   unary(path, body, signal) {
@@ -74,7 +96,7 @@ export class Transport {
     for (let failures = 0; ; failures++) {
       call.signal?.throwIfAborted();
       // Each round through the replicas allows more time, so that a slow cluster is still of use.
-      const replicas = this.#endpoints.reduce((sum, endpoint) => sum + endpoint.size, 0);
+      const replicas = this.order.endpoints.reduce((sum, endpoint) => sum + endpoint.size, 0);
       const allowed = (call.attemptTimeoutMs ?? timeoutMs / 3) * (1 + Math.floor(failures / replicas));
       const limit = Math.max(Math.min(allowed, ATTEMPT_TIMEOUT_MS, deadline - now()), 1);
       let heard = false;
@@ -99,33 +121,40 @@ export class Transport {
         else wrong.clear();
         // A waiter or a watch that has worked has settings that were right, and something to lose.
         wasServed ||= heard;
-        const isHopeless = !wasServed && this.#endpoints.every((it) => wrong.get(it) >= it.size);
+        const isHopeless = !wasServed && this.order.endpoints.every((it) => wrong.get(it) >= it.size);
         if (isHopeless && now() - began >= WRONG_SETTING_TIMEOUT_MS) throw error;
-        await sleep(delay, call.signal);
+        await sleep(delay, call.signal, { ref: !call.isBackground });
       }
     }
   }
 
   /**
    * Yields the messages of one replica. The reader stops after the last one, so the end of the answer is an error.
-   * An attempt at a `chosen` endpoint has no effect on the order of the endpoints.
+   * @param {Call} call
+   * @param {number} timeoutMs
+   * @param {Route} route
    */
-  async *attempt(call, timeoutMs, chosen) {
-    const endpoint = chosen ?? this.#endpoints[0];
-    let request, agent, address, response, timer;
-    let [connected, heard] = [false, false];
+  async *attempt(call, timeoutMs, route = { endpoint: this.order.current }) {
+    const { endpoint } = route;
+    let request;
+    let response;
+    let timer;
+    let connectTimer;
+    let connected = false;
+    let heard = false;
     const abort = () => request.destroy(new Error('the call was aborted'));
     const expire = () => {
       const silent = endpoint.awaitsName ? 'the name server' : 'the replica';
       (response ?? request).destroy(new Error(`${silent} did not answer in time`));
     };
     try {
-      ({ request, agent } = this.#send(endpoint, call, timeoutMs));
+      request = this.#send(route, call, timeoutMs);
       request.on('socket', (socket) => {
         if (call.isBackground) socket.unref();
-        if (!socket.connecting) [connected, address] = [true, socket.remoteAddress];
+        if (!socket.connecting) [connected, route.address] = [true, socket.remoteAddress];
         else {
-          socket.once('connect', () => (address = socket.remoteAddress));
+          connectTimer = setTimeout(() => socket.connecting && expire(), CONNECT_TIMEOUT_MS).unref();
+          socket.once('connect', () => (route.address = socket.remoteAddress));
           socket.once(socket.encrypted ? 'secureConnect' : 'connect', () => (connected = true));
         }
       });
@@ -138,7 +167,8 @@ export class Transport {
         const message = parseMessage(response.statusCode, text);
         call.check?.(message);
         heard = true;
-        if (!chosen) this.#served(endpoint);
+        route.onAnswer?.();
+        if (!route.isDetached) this.#served(endpoint);
         yield message;
         timer = setTimeout(expire, call.maxSilenceMs);
       }
@@ -150,7 +180,8 @@ export class Transport {
       const error = cause instanceof TenureError
         ? new TenureError(cause.kind, message, cause)
         : new TenureError(kind, message, { cause });
-      if (chosen) throw error;
+      if (error.reason) route.onAnswer?.(error);
+      if (route.isDetached) throw error;
       if (fault) {
         if (!isAboutOwnCertificate(cause)) misconfigured.set(error, endpoint);
         if (!endpoint.faults.has(fault)) warn(message);
@@ -158,38 +189,67 @@ export class Transport {
       } else if (!isTemporary(error)) this.#served(endpoint);
       else if (!call.signal?.aborted) this.#outage.failed(message);
       // A caller whose deadlines are shorter than an attempt must get away from a frozen replica, too.
-      if (isTemporary(error) && !(heard && call.signal?.aborted)) this.#leave(endpoint, agent, address, error);
+      if ((isTemporary(error) || route.isRenewal) && !(heard && call.signal?.aborted)) this.#leave(route, error);
       throw error;
     } finally {
       clearTimeout(timer);
+      clearTimeout(connectTimer);
       call.signal?.removeEventListener('abort', abort);
       response?.resume();
       if (response?.complete === false) setTimeout(() => response.complete || abort(), DRAIN_TIMEOUT_MS).unref();
+      if (route.connection) this.pool.put(route.connection);
     }
+  }
+
+  /**
+   * Makes the next attempt at the endpoint of a renewal take a new connection, to another address if there is one.
+   * @param {Route} route
+   */
+  disconnect({ endpoint, connection, address }) {
+    if (connection) endpoint.avoid(connection, address);
+    this.pool.drop(endpoint);
+  }
+
+  async #probe(endpoint, onAnswer) {
+    let isAnswered = false;
+    const route = { endpoint, isDetached: true };
+    route.onAnswer = (refusal) => {
+      isAnswered = !refusal || refusal.reason === 'LEASE_NOT_FOUND';
+      if (isAnswered) onAnswer();
+    };
+    await first(this.attempt({ path: () => PROBE_PATH, isBackground: true }, PROBE_TIMEOUT_MS, route)).catch(() => {});
+    return isAnswered;
   }
 
   #served(endpoint) {
     endpoint.faults.clear();
     this.#outage.end();
     this.#discovery?.answered(endpoint);
-    this.#nearest.search(this.#endpoints);
-    this.#preparation ??= setTimeout(() => this.#endpoints.forEach((it) => it.prepare()), PREPARE_DELAY_MS).unref();
+    lookForHome(this.order, (home, onAnswer) => this.#probe(home, onAnswer));
+    const prepare = () => this.order.endpoints.forEach((it) => it.prepare());
+    this.#preparation ??= setTimeout(prepare, PREPARE_DELAY_MS).unref();
   }
 
   /** Prefers all other replicas to one that has failed. */
-  #leave(endpoint, agent, address, { status }) {
+  #leave(route, { status }) {
+    const { endpoint, connection, address } = route;
     // New connections would add to the load of a replica that has too much.
-    const isNews = status === 'RESOURCE_EXHAUSTED' || endpoint.avoid(agent, address);
-    if (isNews && this.#endpoints[0] === endpoint) this.#endpoints.push(this.#endpoints.shift());
+    if (connection && status !== 'RESOURCE_EXHAUSTED') {
+      if (route.isRenewal) {
+        connection.close();
+        this.disconnect(route);
+      } else endpoint.avoid(connection, address);
+    }
+    this.order.avoid(endpoint);
     this.#discovery?.hurry();
-    this.#nearest.failed();
   }
 
-  #send(endpoint, call, timeoutMs) {
+  #send(route, call, timeoutMs) {
     const headers = { 'Content-Type': 'application/json', 'Tenure-Timeout': seconds(timeoutMs) };
     const token = this.#config.token();
     if (token) headers.Authorization = `Bearer ${token}`;
-    return endpoint.send(call.path(), headers, JSON.stringify(call.body));
+    route.connection = this.pool.take(route.endpoint, call.mayTakeReserved);
+    return route.endpoint.send(route.connection, call.path(), headers, JSON.stringify(call.body));
   }
 }
 

@@ -1,0 +1,99 @@
+// Keeps the order in which a client tries the replicas. docs/sdks.md has the rule, which all SDKs share.
+import { now } from './clock.js';
+
+/** @typedef {import('./endpoint.js').Endpoint} Endpoint */
+
+/** The bounds of the time until a client looks for its home, after it was built and after a failure. */
+const FIRST_SEARCH_MS = { least: 1000, most: 5000 };
+const LATER_SEARCH_MS = { least: 30_000, most: 60_000 };
+
+/** @param {{ least: number, most: number }} bounds */
+const randomTime = ({ least, most }) => now() + least + Math.random() * (most - least);
+/** @type {(one: Endpoint, other: Endpoint) => number} */
+const byRank = (one, other) => one.rank - other.rank;
+
+export class Order {
+  /** @type {Endpoint[]} The one in use comes first. The others follow by their rank, and those that failed last. */
+  endpoints;
+  /** @type {Endpoint[]} The endpoints that have failed since the last search, with the latest last. */
+  #failed = [];
+  /** The time of the next search. It is infinite from a search until a failure. */
+  #searchDue = randomTime(FIRST_SEARCH_MS);
+  #onChange;
+
+  /**
+   * @param {Endpoint[]} endpoints
+   * @param {() => void} onChange
+   */
+  constructor([first, ...others], onChange) {
+    this.endpoints = [first, ...others.sort(byRank)];
+    this.#onChange = onChange;
+  }
+
+  get current() {
+    return this.endpoints[0];
+  }
+
+  /** @param {Endpoint} endpoint */
+  add(endpoint) {
+    this.endpoints.push(endpoint);
+    this.#sort(this.current);
+  }
+
+  /** @param {(endpoint: Endpoint) => boolean} isGone It does not remove the endpoint in use. */
+  forget(isGone) {
+    this.endpoints = this.endpoints.filter((it) => it === this.current || !isGone(it));
+    this.#failed = this.#failed.filter((it) => this.endpoints.includes(it));
+  }
+
+  /**
+   * Prefers all other endpoints to one that has failed.
+   * @param {Endpoint} endpoint
+   */
+  avoid(endpoint) {
+    this.#markFailed(endpoint);
+    this.#sort(endpoint === this.current ? undefined : this.current);
+  }
+
+  /**
+   * Goes on with an endpoint that has answered a renewal in place of the current one.
+   * @param {Endpoint} endpoint
+   */
+  follow(endpoint) {
+    if (endpoint !== this.current) this.#markFailed(this.current);
+    this.#sort(endpoint);
+  }
+
+  /** Returns the endpoints by their rank, if a search is due. */
+  beginSearch() {
+    if (this.endpoints.length < 2 || this.#searchDue === Infinity || now() < this.#searchDue) return undefined;
+    this.#searchDue = Infinity;
+    return this.endpoints.toSorted(byRank);
+  }
+
+  /**
+   * @param {Endpoint | undefined} home
+   * @param {Endpoint[]} unusable The endpoints that could not be reached or did not answer.
+   */
+  endSearch(home, unusable) {
+    // A failure during the search is newer than its findings.
+    if (this.#searchDue !== Infinity) return;
+    this.#failed = [];
+    for (const endpoint of unusable) this.#markFailed(endpoint);
+    this.#sort(home ?? this.current);
+  }
+
+  /** @param {Endpoint} endpoint */
+  #markFailed(endpoint) {
+    this.#failed = [...this.#failed.filter((it) => it !== endpoint), endpoint];
+    this.#searchDue = randomTime(LATER_SEARCH_MS);
+  }
+
+  /** @param {Endpoint} [first] */
+  #sort(first) {
+    /** @param {Endpoint} endpoint */
+    const placeOf = (endpoint) => (endpoint === first ? -2 : this.#failed.indexOf(endpoint));
+    this.endpoints = this.endpoints.toSorted((one, other) => placeOf(one) - placeOf(other) || byRank(one, other));
+    this.#onChange();
+  }
+}

@@ -1,0 +1,126 @@
+// Renews a batch of holds with a hedged request. docs/sdks.md has the rule, which all SDKs share.
+import { MAX_SLEEP_MS, now } from './clock.js';
+import { TenureError } from './errors.js';
+
+/** The longest time between the sending of an attempt that fails at once and that of the next. */
+const MAX_RETRY_PAUSE_MS = 250;
+
+/** @typedef {import('./endpoint.js').Endpoint} Endpoint */
+/** @typedef {import('./hold.js').Hold} Hold */
+/** @typedef {import('./transport.js').Route} Route */
+/** @typedef {{ sent: number, results: object[] }} Answer */
+/**
+ * @typedef {object} Lane A series of attempts, of which each replaces one that has failed.
+ * @property {Route} [route]
+ * @property {number} sent
+ * @property {number} due The time of the next attempt, or Infinity while one is unanswered.
+ */
+
+export class Renewal {
+  #transport;
+  #holds;
+  #call;
+  #onAnswer;
+  /** The times at which further lanes begin. */
+  #hedges;
+  #pause;
+  /** @type {Lane[]} */
+  #lanes = [{ sent: 0, due: -Infinity }];
+  #ended = new AbortController();
+  /** @type {ReturnType<typeof setTimeout> | undefined} */
+  #timer;
+
+  /**
+   * @param {import('./transport.js').Transport} transport
+   * @param {Hold[]} holds
+   * @param {import('./transport.js').Call} call
+   * @param {(answer: Answer) => void} onAnswer Gets the first answer, unless all holds are over before.
+   */
+  constructor(transport, holds, call, onAnswer) {
+    const at = now();
+    const interval = Math.min(...holds.map((hold) => hold.terms.renewEvery));
+    const left = Math.min(...holds.map((hold) => hold.remaining(at)));
+    this.#transport = transport;
+    this.#holds = holds;
+    this.#call = { ...call, signal: this.#ended.signal, isBackground: true };
+    this.#onAnswer = onAnswer;
+    this.#hedges = [at + Math.min(interval, left / 2), at + 1.5 * interval];
+    this.#pause = Math.min(interval / 10, MAX_RETRY_PAUSE_MS);
+  }
+
+  /** Sends the attempts that are due, and goes on by itself. */
+  advance() {
+    clearTimeout(this.#timer);
+    const at = now();
+    const left = Math.max(...this.#holds.map((hold) => hold.remaining(at)));
+    if (left === 0) return this.#ended.abort();
+    if (at >= this.#hedgeDue()) {
+      const message = `${this.#lanes[0].route?.endpoint.label}: the replica did not answer in time`;
+      this.#noteFailure(new TenureError('outcome_unknown', message));
+      this.#hedges.shift();
+      this.#lanes.push({ sent: at, due: at });
+    }
+    for (const lane of this.#lanes) if (at >= lane.due) this.#send(lane, Math.max(left, 1));
+    const wakeAt = Math.min(at + MAX_SLEEP_MS, this.#hedgeDue(), ...this.#lanes.map((lane) => lane.due));
+    this.#timer = setTimeout(() => this.advance(), Math.max(Math.ceil(wakeAt - at), 1));
+    Object(this.#timer).unref();
+  }
+
+  /** Returns the time of the next hedge. Attempts that fail at once are not silent, and so put it off. */
+  #hedgeDue() {
+    const oldest = Math.min(...this.#lanes.filter((lane) => lane.due === Infinity).map((lane) => lane.sent));
+    return Math.max(this.#hedges[0] ?? Infinity, oldest + this.#pause);
+  }
+
+  /** @param {unknown} failure */
+  #noteFailure(failure) {
+    for (const hold of this.#holds) hold.failure = failure;
+  }
+
+  /**
+   * @param {Lane} lane
+   * @param {number} timeoutMs
+   */
+  async #send(lane, timeoutMs) {
+    const { order } = this.#transport;
+    const endpoint = this.#choose(lane);
+    // The connection and the address of a silent attempt may be to blame.
+    for (const { route, due } of this.#lanes) {
+      if (route?.endpoint === endpoint && due === Infinity) this.#transport.disconnect(route);
+    }
+    const leads = endpoint !== order.current;
+    lane.route = { endpoint, isRenewal: true };
+    Object.assign(lane, { sent: now(), due: Infinity });
+    try {
+      for await (const { results } of this.#transport.attempt(this.#call, timeoutMs, lane.route)) {
+        if (this.#ended.signal.aborted) return;
+        if (leads) order.follow(endpoint);
+        for (const { route } of this.#lanes) if (route) route.isDetached = true;
+        this.#onAnswer({ sent: lane.sent, results });
+        break;
+      }
+      clearTimeout(this.#timer);
+      this.#ended.abort();
+    } catch (error) {
+      if (this.#ended.signal.aborted) return;
+      this.#noteFailure(error);
+      // Clients that have lost the same replica come back at different times.
+      lane.due = lane.sent + (this.#pause * (1 + Math.random())) / 2;
+      this.advance();
+    }
+  }
+
+  /**
+   * Returns the first of the endpoints that the fewest other lanes have.
+   * @param {Lane} lane
+   * @returns {Endpoint}
+   */
+  #choose(lane) {
+    const { order, pool } = this.#transport;
+    const reserved = this.#lanes[0].route ? undefined : pool.reserved;
+    if (reserved && order.endpoints.includes(reserved)) return reserved;
+    /** @param {Endpoint} endpoint */
+    const taken = (endpoint) => this.#lanes.filter((it) => it !== lane && it.route?.endpoint === endpoint).length;
+    return order.endpoints.toSorted((one, other) => taken(one) - taken(other))[0];
+  }
+}

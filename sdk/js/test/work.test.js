@@ -1,0 +1,68 @@
+// These tests need the replicas that ../test.sh starts.
+import assert from 'node:assert/strict';
+import { execFile } from 'node:child_process';
+import { test } from 'node:test';
+import { promisify } from 'node:util';
+import { Client } from '../index.js';
+
+const { TEST_SECRETS, TEST_SECURE_URLS } = process.env;
+// Test files run side by side, and another one breaks the replicas without TLS.
+const SETTINGS = {
+  urls: TEST_SECURE_URLS.split(','),
+  caFile: `${TEST_SECRETS}/ca.pem`,
+  tokenFile: `${TEST_SECRETS}/token`,
+  timeoutMs: 30_000,
+};
+const DUE = new Date('2024-01-01T00:00:00Z');
+
+function connect(t) {
+  const client = new Client(SETTINGS);
+  t.after(() => client.close());
+  return client;
+}
+
+test('work that would run only after the release is refused', async (t) => {
+  const client = connect(t);
+  async function* steps() {
+    yield assert.fail('The work has run.');
+  }
+  for (const work of [steps, () => steps()]) {
+    await assert.rejects(client.election('lazy').run(work), { kind: 'misuse' });
+    await assert.rejects(client.runOnce('lazy-job', DUE, work), { kind: 'misuse' });
+  }
+  assert.equal((await client.get('lazy-job')).doneUntil, undefined);
+});
+
+test('the parts of a run that outlast its failure are told to stop', async (t) => {
+  let given;
+  const work = (signal) => {
+    given = signal;
+    throw new RangeError('one part has failed');
+  };
+  await assert.rejects(connect(t).runOnce('parts', DUE, work), RangeError);
+  assert.equal(given.reason.reason, 'RELEASED');
+});
+
+test('the error of a run after its loss is that loss', async (t) => {
+  const client = connect(t);
+  const work = async (_, run) => {
+    await client.revoke('lost-run', run.token);
+    await run.publish('').catch(() => Promise.reject(new RangeError('wrapped')));
+  };
+  await assert.rejects(client.runOnce('lost-run', DUE, work), { name: 'LeaseLostError', reason: 'REVOKED' });
+});
+
+test('renewals go on while waiters lack descriptors', async () => {
+  const source = `
+    import { execFileSync } from 'node:child_process';
+    import { Client } from '../index.js';
+    const client = new Client(${JSON.stringify(SETTINGS)});
+    const lease = await client.acquire('descriptors', { durationMs: 5000 });
+    execFileSync('prlimit', ['--pid', process.pid, '--nofile=0:']);
+    const wait = await client.acquire('descriptors', { signal: AbortSignal.timeout(5000) }).catch((error) => error);
+    console.log(wait.name, lease.remainingMs() > 0);
+    process.exit();`;
+  const options = { cwd: new URL('.', import.meta.url), timeout: 60_000 };
+  const { stdout } = await promisify(execFile)(process.execPath, ['--input-type=module', '--eval', source], options);
+  assert.equal(stdout, 'TimeoutError true\n');
+});
