@@ -26,8 +26,6 @@ record Acquire(
     private static final long MAX_WAIT = 24 * 3600 * Clock.SECOND;
     /** More than two of the intervals at which a replica repeats the position. */
     static final long MAX_QUEUE_SILENCE = 5 * Clock.SECOND;
-    /** The time that lets three replicas be asked within the 2 s for which a grant from the queue lasts. */
-    private static final long CLAIM_TIMEOUT = 600 * Clock.MILLISECOND;
     /** The name under which this process numbers its requests. */
     private static final String CLIENT = UUID.randomUUID().toString().replace("-", "");
     private static final AtomicLong REQUESTS = new AtomicLong();
@@ -80,7 +78,7 @@ record Acquire(
             } finally {
                 // Even after a denial, an attempt that was cut off may still arrive and be granted.
                 if (mustGiveUp || call.inDoubt) {
-                    onRelease.accept(CompletableFuture.runAsync(() -> giveUp(call, id), Transport.THREADS));
+                    onRelease.accept(CompletableFuture.runAsync(() -> giveUp(call, id), Threads::startOrRun));
                 } else {
                     client.end(call);
                 }
@@ -179,7 +177,7 @@ record Acquire(
     /** Prepares the first renewal of grants. */
     Call claimCall(List<?> items, Runnable beforeAttempt) {
         Call renewal = Call.renew(client.transport, items, beforeAttempt);
-        renewal.attemptTimeout = Math.min(CLAIM_TIMEOUT, terms.renewTimeout());
+        renewal.attemptTimeout = terms.claimTimeout();
         return renewal;
     }
 

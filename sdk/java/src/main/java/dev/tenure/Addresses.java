@@ -52,7 +52,12 @@ final class Addresses {
         doubted = false;
         begun = Clock.now();
         String name = spell(host, spelling);
-        lookup = CompletableFuture.runAsync(() -> lookUp(name), Transport.THREADS);
+        try {
+            lookup = CompletableFuture.runAsync(() -> lookUp(name), Transport.THREADS);
+        } catch (OutOfMemoryError noThread) {
+            failure = new UnknownHostException("no thread can be started for the lookup");
+            lookup = CompletableFuture.completedFuture(null);
+        }
     }
 
     /** Changes the case of those letters of a name whose bits are set in a number. */

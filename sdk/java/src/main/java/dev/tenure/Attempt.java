@@ -6,21 +6,38 @@ import java.net.InetAddress;
 import java.net.UnknownHostException;
 import java.nio.channels.SocketChannel;
 import java.util.concurrent.Future;
+import java.util.function.Consumer;
 
 /** One request to one replica. One thread reads its messages, and any thread may close it. */
 final class Attempt implements AutoCloseable {
+    /** What the failure of an attempt changes. */
+    enum Role {
+        /** The client leaves the replica, but keeps the connection that is reserved for renewals. */
+        CALL,
+        /** The client leaves the replica, and closes all idle connections to it. */
+        RENEWAL,
+        /** Nothing changes. */
+        PROBE
+    }
+
+    static final String SILENT = "the replica did not answer in time";
+
     final Endpoint endpoint;
+    /** The receiver of a refusal, which comes before the connection is given back. */
+    Consumer<TenureException> onRefusal = refusal -> {};
+    private final Role role;
     private final Call call;
     private final String path;
     private final Cutoff cutoff = new Cutoff();
     /** The connection, once the request may have been sent. */
     private Connection connection;
-    private InetAddress address;
+    private volatile InetAddress address;
     private int httpStatus;
     /** A flag that is set while nobody reads, and the connection is fit for another request. */
     private boolean resting;
 
-    Attempt(Call call, Endpoint endpoint) {
+    Attempt(Call call, Endpoint endpoint, Role role) {
+        this.role = role;
         this.call = call;
         this.endpoint = endpoint;
         path = call.path.get();
@@ -52,10 +69,13 @@ final class Attempt implements AutoCloseable {
             rest(true);
             if (!failure.isTemporary()) {
                 call.transport.answered(endpoint);
+                onRefusal.accept(failure);
             }
         }
         close();
-        failed(failure);
+        if (!call.isClosed()) {
+            failed(failure);
+        }
         throw failure;
     }
 
@@ -64,9 +84,28 @@ final class Attempt implements AutoCloseable {
         failed(TenureException.unknown("the caller has given up"));
     }
 
+    /** Makes later connections prefer the other addresses of the host. */
+    void avoidAddress() {
+        if (address != null) {
+            endpoint.addresses.avoid(address);
+        }
+    }
+
+    /** Makes the next attempt avoid whatever may have caused a failure. */
     private void failed(TenureException failure) {
-        endpoint.failed(address, failure);
-        if (failure.isTemporary()) {
+        if (role == Role.PROBE) {
+            return;
+        }
+        // The other connections lead to the same address, and have the same certificate.
+        boolean blamesConnection = failure.status().equals("UNAUTHENTICATED")
+                || failure.isTemporary() && (failure.reason().isEmpty() || endpoint.addresses.count() > 1);
+        if (blamesConnection && role == Role.RENEWAL) {
+            call.transport.pool.drop(endpoint);
+        } else if (blamesConnection) {
+            call.transport.pool.doubt(endpoint);
+        }
+        if (failure.isTemporary() || role == Role.RENEWAL) {
+            avoidAddress();
             call.transport.avoid(endpoint);
         }
     }
@@ -102,7 +141,7 @@ final class Attempt implements AutoCloseable {
     }
 
     private void send(byte[] request) throws IOException, InterruptedException {
-        Connection opened = endpoint.reuse();
+        Connection opened = call.transport.pool.take(endpoint, call.mayTakeReserved);
         if (opened == null) {
             SocketChannel channel = new Dial(endpoint.addresses, endpoint.url.port()).connect(cutoff);
             address = channel.socket().getInetAddress();
@@ -117,7 +156,7 @@ final class Attempt implements AutoCloseable {
 
     private TenureException failure(IOException error) {
         boolean explained = error instanceof Mismatch || error instanceof UnknownHostException;
-        String why = cutoff.isCut() ? "the replica did not answer in time" : error.toString();
+        String why = cutoff.isCut() ? SILENT : error.toString();
         Kind kind = connection == null || error instanceof Mismatch ? Kind.NOT_APPLIED : Kind.OUTCOME_UNKNOWN;
         return new TenureException(kind, endpoint.url + ": " + (explained ? error.getMessage() : why), error);
     }
@@ -134,7 +173,7 @@ final class Attempt implements AutoCloseable {
     public synchronized void close() {
         if (resting && !cutoff.isCut()) {
             cutoff.guard(null);
-            endpoint.giveBack(connection);
+            call.transport.pool.put(endpoint, connection);
         }
         resting = false;
         cutoff.cut();

@@ -30,6 +30,8 @@ final class Call implements AutoCloseable {
     long maxSilence;
     /** The time before which a call that has had an answer is not given up. */
     long retryUntil;
+    /** A flag that allows the connection which is reserved for renewals. */
+    boolean mayTakeReserved;
     /** A flag that is set once an attempt without a result may have taken effect. */
     boolean inDoubt;
     /** The time before the newest attempt was sent. */
@@ -52,6 +54,7 @@ final class Call implements AutoCloseable {
             beforeAttempt.run();
             return "/v1/renew";
         }, Map.of("items", items));
+        call.mayTakeReserved = true;
         call.check = answer -> {
             List<Json> results = answer.list("results");
             if (results.size() != items.size() || !results.stream().allMatch(r -> r.has("renewed") || r.has("lost"))) {
@@ -111,8 +114,15 @@ final class Call implements AutoCloseable {
                 if (outage.isTotal(transport.endpoints())) {
                     transport.warnings.warn("no replica serves a call", telling);
                 }
-                TimeUnit.NANOSECONDS.sleep(delay);
+                pause(Clock.now() + delay);
             }
+        }
+    }
+
+    /** Waits for a time, or until the call is closed. */
+    private synchronized void pause(long until) throws InterruptedException {
+        while (!closed && Clock.now() < until) {
+            TimeUnit.NANOSECONDS.timedWait(this, until - Clock.now());
         }
     }
 
@@ -122,7 +132,7 @@ final class Call implements AutoCloseable {
         long allowed = Math.min(Math.min(attemptTimeout, Transport.ATTEMPT_TIMEOUT) * round, Transport.ATTEMPT_TIMEOUT);
         long limit = Math.max(Math.min(allowed, deadline - Clock.now()), Clock.MILLISECOND);
         attemptSent = Clock.now();
-        attempt = new Attempt(this, transport.current());
+        attempt = new Attempt(this, transport.current(), Attempt.Role.CALL);
         checkOpen();
         return attempt.next(limit);
     }
@@ -135,6 +145,10 @@ final class Call implements AutoCloseable {
         }
     }
 
+    boolean isClosed() {
+        return closed;
+    }
+
     void checkOpen() {
         if (closed) {
             throw TenureException.misuse("the client or the watch is closed");
@@ -144,6 +158,7 @@ final class Call implements AutoCloseable {
     @Override
     public synchronized void close() {
         closed = true;
+        notifyAll();
         if (attempt != null) {
             attempt.close();
         }

@@ -23,10 +23,11 @@ public final class Client implements AutoCloseable {
 
     final Transport transport;
     final Keeper keeper;
+    final Abandoned abandoned = new Abandoned();
     final String namespace;
     /** The path of the namespace. */
     private final String prefix;
-    /** The acquires and watches that closing ends. */
+    /** The acquires, watches and repeated releases that closing ends. */
     private final Set<Call> calls = new HashSet<>();
     /** The acquires that are neither decided nor given up, and the releases in the background. Closing waits. */
     private final Set<Call> acquires = new HashSet<>();

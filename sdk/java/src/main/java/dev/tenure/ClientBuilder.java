@@ -70,7 +70,10 @@ public final class ClientBuilder {
         return this;
     }
 
-    /** Names a file with a bearer token, which is read for each request. The default is TENURE_TOKEN_FILE. */
+    /**
+     * Names a file with a bearer token, which is read for each request. The last token counts while the file cannot be
+     * read or is empty. The default is TENURE_TOKEN_FILE.
+     */
     public ClientBuilder tokenFile(Path file) {
         this.token = () -> TextFile.decode(TextFile.read("tokenFile", file));
         return this;

@@ -8,7 +8,7 @@ import java.util.concurrent.TimeUnit;
 
 /** Ends the waits of an attempt, at a deadline or from another thread, by closing what the attempt waits on. */
 final class Cutoff {
-    private static final ScheduledThreadPoolExecutor TIMER = new ScheduledThreadPoolExecutor(1, Transport::daemon);
+    static final ScheduledThreadPoolExecutor TIMER = new ScheduledThreadPoolExecutor(1, Transport::daemon);
 
     static {
         TIMER.setRemoveOnCancelPolicy(true);

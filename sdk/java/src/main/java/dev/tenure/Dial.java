@@ -18,10 +18,14 @@ import java.util.Map;
 final class Dial {
     /** The milliseconds after which the next address is tried beside one that does not answer. */
     private static final long STAGGER_MILLIS = 250;
+    /** The time to make a connection. A TLS handshake may take as long as its attempt. */
+    private static final long TIMEOUT = 5 * Clock.SECOND;
+    private static final String SILENT = "no address has accepted the connection in time";
 
     private final Addresses addresses;
     private final int port;
     private final Map<SocketChannel, InetAddress> pending = new LinkedHashMap<>();
+    private final long deadline = Clock.now() + TIMEOUT;
     private IOException failure;
 
     Dial(Addresses addresses, int port) {
@@ -61,11 +65,13 @@ final class Dial {
                     return winner;
                 } else if (Thread.interrupted()) {
                     throw new InterruptedException();
+                } else if (Clock.now() >= deadline) {
+                    throw new ConnectException(SILENT);
                 }
             }
             throw failure;
         } catch (ClosedSelectorException cut) {
-            throw new ConnectException("no address has accepted the connection in time");
+            throw new ConnectException(SILENT);
         }
     }
 

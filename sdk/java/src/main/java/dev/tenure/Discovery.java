@@ -33,11 +33,16 @@ final class Discovery {
         if (running || interval > 0 && Clock.now() - last < interval) {
             return;
         }
-        running = true;
         last = Clock.now();
         interval = INTERVAL;
-        CompletableFuture.supplyAsync(() -> discover(source), Transport.THREADS)
-                .whenComplete((found, failure) -> ended(failure == null && found));
+        running = Threads.tryStart(() -> {
+            boolean found = false;
+            try {
+                found = discover(source);
+            } finally {
+                ended(found);
+            }
+        });
     }
 
     private synchronized void ended(boolean found) {
@@ -63,7 +68,7 @@ final class Discovery {
         transport.forget(each -> !advertised.contains(each.url) && each != source && !given.contains(each));
         transport.endpoints().forEach(each -> advertised.remove(each.url));
         String cluster = answer.get("header").text("clusterId");
-        advertised.stream().map(url -> CompletableFuture.runAsync(() -> probe(url, cluster), Transport.THREADS))
+        advertised.stream().map(url -> CompletableFuture.runAsync(() -> probe(url, cluster), Threads::startOrRun))
                 .toList().forEach(CompletableFuture::join);
         return true;
     }
@@ -83,15 +88,18 @@ final class Discovery {
     private void probe(Url url, String cluster) {
         var endpoint = new Endpoint(transport, url);
         Json answer = identities(endpoint);
-        if (!answer.has("header") || !answer.get("header").text("clusterId").equals(cluster)
-                || !transport.add(endpoint)) {
-            endpoint.close();
+        transport.pool.drop(endpoint);
+        if (answer.has("header") && answer.get("header").text("clusterId").equals(cluster)) {
+            transport.add(endpoint);
         }
     }
 
     /** Returns the leases of the replicas, or an empty value after a failure. */
     private Json identities(Endpoint endpoint) {
-        try (var attempt = new Attempt(new Call(transport, () -> IDENTITIES, null), endpoint)) {
+        var call = new Call(transport, () -> IDENTITIES, null);
+        // A holder needs no second connection for this.
+        call.mayTakeReserved = true;
+        try (var attempt = new Attempt(call, endpoint, Attempt.Role.PROBE)) {
             return attempt.next(Transport.ATTEMPT_TIMEOUT);
         } catch (TenureException | InterruptedException failure) {
             return new Json(null);

@@ -25,7 +25,7 @@ public final class Election {
     /** The work of an elected leader, or of a run. */
     @FunctionalInterface
     public interface Work<E extends Exception> {
-        /** Does the work, and ends when its thread is interrupted. */
+        /** Does the work, and ends when its thread is interrupted. It must wait for the tasks that it starts. */
         void run(Lease lease) throws E, InterruptedException;
     }
 
@@ -59,7 +59,7 @@ public final class Election {
      * Campaigns, runs the work once on this thread, and resigns when it has ended.
      *
      * @throws LeaseLostException if the hold ended first, or with the reason YIELDED if the elected leader was asked to
-     *     yield. The work was interrupted, and the interrupt is cleared.
+     *     yield. The work was interrupted, and the interrupt is cleared. An exception of the work is suppressed.
      */
     public <E extends Exception> void run(Work<E> work) throws E, InterruptedException {
         try (Lease lease = campaign()) {

@@ -16,9 +16,9 @@ final class Hold {
             return new Terms(stop, Math.min(duration / 3, (safeDuration(duration) - stop) / 2));
         }
 
-        /** Returns the time for one replica, so that at least two can be asked before a hold runs out. */
-        long renewTimeout() {
-            return Math.min(renewEvery / 2, Transport.ATTEMPT_TIMEOUT);
+        /** Returns the time that one replica has for a claim, so that three can be asked within the 2 s of a grant. */
+        long claimTimeout() {
+            return Math.min(renewEvery / 2, 600 * Clock.MILLISECOND);
         }
 
         /**
@@ -39,7 +39,7 @@ final class Hold {
 
     final long token;
     final Terms terms;
-    /** The reason of the end. Code of the program must depend on it asynchronously, or it would block the keeper. */
+    /** The reason of the end. Code of the program must learn it by a Notice, or it would block the keeper. */
     final CompletableFuture<String> ended = new CompletableFuture<>();
     /** A future that completes when the holder is asked to yield. The same rule holds for it. */
     final CompletableFuture<Void> yielded = new CompletableFuture<>();

@@ -1,5 +1,6 @@
 package dev.tenure;
 
+import dev.tenure.TenureException.Kind;
 import java.util.ArrayList;
 import java.util.Collection;
 import java.util.HashMap;
@@ -14,10 +15,15 @@ final class Keeper {
     private static final int MAX_BATCH = 5000;
     /** The bound of each wait, because timers stand still while the machine is suspended. */
     private static final long MAX_SLEEP = 250 * Clock.MILLISECOND;
+    /** The classes that a renewal or a loss may be the first to need. Loading one can take a descriptor. */
+    static final List<Class<?>> PRELOADED = List.of(
+            Renewal.class, Renewal.Lane.class, Home.class, LeaseLostException.class, TenureException.class, Kind.class,
+            Mismatch.class);
 
     private final Transport transport;
     /** The leases by their holds. The thread runs while there are any. */
     private final Map<Hold, Lease> leases = new HashMap<>();
+    private final List<Renewal> renewals = new ArrayList<>();
     private long wakeAt;
 
     Keeper(Transport transport) {
@@ -38,11 +44,15 @@ final class Keeper {
         return batches;
     }
 
+    /** Renews a hold from now on. It throws if the threads for that cannot be started. */
     synchronized void keep(Hold hold, Lease lease) {
-        if (leases.isEmpty()) {
-            Transport.THREADS.execute(this::run);
+        if (leases.isEmpty() && !Threads.tryStartWithReserve(this::run)) {
+            throw new TenureException(Kind.NOT_APPLIED,
+                    "no thread can be started to renew the lease: raise the limit of threads or processes", null);
         }
         leases.put(hold, lease);
+        transport.pool.holds.incrementAndGet();
+        hold.ended.thenRun(transport.pool.holds::decrementAndGet);
         wakeBy(hold.due);
     }
 
@@ -58,7 +68,7 @@ final class Keeper {
                         && !lease.remaining().isZero());
     }
 
-    private void wakeBy(long at) {
+    synchronized void wakeBy(long at) {
         if (at < wakeAt) {
             notifyAll();
         }
@@ -75,6 +85,7 @@ final class Keeper {
             // Holds are left only if this thread fails. Nothing would signal their loss later.
             leases.keySet().forEach(hold -> hold.ended.complete("NOT_RENEWED"));
             leases.clear();
+            renewals.clear();
         }
     }
 
@@ -83,32 +94,21 @@ final class Keeper {
         leases.keySet().removeIf(hold -> hold.remaining(at) == 0);
         for (List<Hold> batch : batches(leases.keySet(), at)) {
             batch.forEach(hold -> hold.due = Hold.UNANSWERED);
-            Transport.THREADS.execute(() -> renew(batch, at));
+            renewals.add(new Renewal(this, transport, batch, at));
         }
-        wakeAt = at + MAX_SLEEP;
+        renewals.removeIf(renewal -> !renewal.advance(at));
+        wakeAt = renewals.stream().mapToLong(Renewal::due).reduce(at + MAX_SLEEP, Math::min);
         leases.keySet().forEach(hold -> wakeAt = Math.min(wakeAt, Math.min(hold.due, at + hold.remaining(at))));
         return !leases.isEmpty();
     }
 
-    /** Makes one attempt. The next tick repeats it for the holds that still last. */
-    private void renew(List<Hold> batch, long sent) {
-        long timeout = batch.stream().mapToLong(hold -> hold.terms.renewTimeout()).min().orElseThrow();
-        var items = batch.stream().map(hold -> Map.of("token", hold.token)).toList();
-        try (var attempt = new Attempt(Call.renew(transport, items, () -> {}), transport.current())) {
-            var results = attempt.next(timeout).list("results").iterator();
-            batch.forEach(hold -> hold.apply(results.next(), sent));
-        } catch (RuntimeException | InterruptedException failure) {
-            batch.forEach(hold -> hold.failure = failure);
+    /** Takes the answer to a renewal. */
+    synchronized void renewed(List<Hold> batch, List<Json> results, long sent) {
+        for (Hold hold : batch) {
+            hold.due = sent + hold.terms.renewEvery();
+            wakeBy(hold.due);
         }
-        // Clients that have lost the same replica come back at different times.
-        double spread = 0.5 + Math.random() / 2;
-        synchronized (this) {
-            for (Hold hold : batch) {
-                long interval = hold.terms.renewEvery();
-                long pause = (long) (spread * Math.min(interval / 10, MAX_SLEEP));
-                hold.due = sent + (hold.failure == null ? interval : pause);
-                wakeBy(hold.due);
-            }
-        }
+        var each = results.iterator();
+        batch.forEach(hold -> hold.apply(each.next(), sent));
     }
 }

@@ -34,6 +34,10 @@ public final class Lease implements AutoCloseable {
     private final ReentrantLock publishing = new ReentrantLock(true);
     /** The number of the newest data, by which the cluster ignores late attempts. */
     private long dataSequence;
+    /** The newest publication, which ends with the hold, or null. */
+    private volatile Call publication;
+    private final Notice<LeaseLostException> lossNotice;
+    private final Notice<Void> yieldNotice;
 
     Lease(Acquire request, OptionalInt number, Hold hold, ShardSet shards) {
         client = request.client();
@@ -43,6 +47,13 @@ public final class Lease implements AutoCloseable {
         this.shards = shards;
         this.number = number;
         this.hold = hold;
+        lossNotice = new Notice<>(hold.ended, this::loss);
+        yieldNotice = new Notice<>(hold.yielded, () -> null);
+        hold.ended.thenRun(() -> Optional.ofNullable(publication).ifPresent(Call::close));
+    }
+
+    private LeaseLostException loss() {
+        return new LeaseLostException(hold.ended.join(), hold.failure);
     }
 
     /** Returns the name that was asked for, which for a sublease is that of its lease. */
@@ -78,7 +89,7 @@ public final class Lease implements AutoCloseable {
     /** Reads the clock, and throws a {@link LeaseLostException} if the hold is over. */
     public void check() {
         if (remaining().isZero()) {
-            throw new LeaseLostException(hold.ended.join(), hold.failure);
+            throw loss();
         }
     }
 
@@ -91,20 +102,23 @@ public final class Lease implements AutoCloseable {
     }
 
     /**
-     * Returns a new future that completes on a thread of its own when the hold ends, also by a release. It may be late
-     * after a pause of the process, so call {@link #check} before each step that needs the lease.
+     * Returns a new future that is complete if the hold has ended, also by a release, and else completes on a thread of
+     * its own when it does. That may be late after a pause of the process, so call {@link #check} before each step that
+     * needs the lease. The lease keeps each future until then, so a tight loop should ask {@link #remaining}.
      */
     public CompletableFuture<LeaseLostException> lost() {
-        return hold.ended.thenApplyAsync(reason -> new LeaseLostException(reason, hold.failure), Transport.THREADS);
+        hold.remaining(Clock.now());
+        return lossNotice.future();
     }
 
     /**
-     * Returns a new future that completes on a thread of its own when a renewal tells that this holder shall finish its
-     * work and release the lease. The lease stays held for {@link #yieldIn}, and is then lost with the reason
-     * PREEMPTED. A loss does not complete this future, so wait for {@link #lost} too.
+     * Returns a new future that is complete if a renewal has told that this holder shall finish its work and release
+     * the lease, and else completes on a thread of its own when one does. The lease stays held for {@link #yieldIn},
+     * which a tight loop should ask, and is then lost with the reason PREEMPTED. A loss does not complete this future,
+     * so wait for {@link #lost} too.
      */
     public CompletableFuture<Void> yieldRequested() {
-        return hold.yielded.thenRunAsync(() -> {}, Transport.THREADS);
+        return yieldNotice.future();
     }
 
     /** Returns the time for which the lease can still be renewed, or nothing if nobody has asked it to yield. */
@@ -123,8 +137,12 @@ public final class Lease implements AutoCloseable {
         try {
             long sent = Clock.now();
             var items = List.of(Map.of("token", hold.token, "holderData", data, "dataSequence", ++dataSequence));
-            hold.apply(Call.renew(client.transport, items, this::check).only().list("results").get(0), sent);
+            publication = Call.renew(client.transport, items, this::check);
+            hold.apply(publication.only().list("results").get(0), sent);
             check();
+        } catch (TenureException failure) {
+            check();
+            throw failure;
         } finally {
             publishing.unlock();
         }
@@ -201,7 +219,8 @@ public final class Lease implements AutoCloseable {
      * keeps the interrupt. After an interrupt during the call, the release goes on for that time in the background, and
      * {@link Client#close} waits for it.
      *
-     * @throws TenureException if no replica confirmed it, so that the lease runs out by itself
+     * @throws TenureException if no replica confirmed it, so that the lease runs out by itself. The release of a
+     *     shard is repeated in the background.
      */
     public void release() throws InterruptedException {
         tellRelease("");
@@ -278,10 +297,13 @@ public final class Lease implements AutoCloseable {
         return client.finishInBackground(releaseCall(client.transport.timeout, ""));
     }
 
-    /** Releases the lease, also on an interrupted thread, and throws nothing. If that fails, the lease runs out. */
+    /**
+     * Releases the lease, also on an interrupted thread, and throws nothing. If no replica confirms that, it is
+     * repeated in the background until one does or the client is closed.
+     */
     @Override
     public void close() {
-        // A lost lease is about to run out anyway, so it gets little time.
+        // A lost lease gets little time, because the program waits to be told of the loss.
         releaseQuietly(remaining().isZero() ? Clock.SECOND : client.transport.timeout);
     }
 
@@ -292,7 +314,29 @@ public final class Lease implements AutoCloseable {
             releaseDespiteInterrupts(timeout, "");
             return true;
         } catch (TenureException failure) {
+            if (failure.isTemporary()) {
+                abandon();
+            }
             return false;
+        }
+    }
+
+    /** Repeats the release in the background. */
+    void abandon() {
+        client.abandoned.add(this);
+    }
+
+    /** Repeats the release, and tells whether a replica has answered it or the client is closed. */
+    boolean releaseAgain() throws InterruptedException {
+        Call release = releaseCall(client.transport.timeout, "");
+        try {
+            client.begin(release);
+            release.only();
+            return true;
+        } catch (TenureException failure) {
+            return !failure.isTemporary();
+        } finally {
+            client.end(release);
         }
     }
 

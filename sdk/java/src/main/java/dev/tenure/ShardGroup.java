@@ -233,8 +233,8 @@ public final class ShardGroup implements AutoCloseable {
             var hold = new Hold(offer.token(), request.terms(), renewal.attemptSent, duration);
             hold.askToYield(renewed, renewal.attemptSent);
             var shard = new Lease(request, OptionalInt.of(offer.number()), hold, shards);
-            shards.add(shard);
             client.keeper.keep(hold, shard);
+            shards.add(shard);
         }
     }
 }

@@ -111,6 +111,7 @@ final class ShardSet {
         TenureException before = outage;
         return CompletableFuture.runAsync(() -> {
             if (outage != before) {
+                shard.abandon();
                 throw outage;
             }
             try {
@@ -118,6 +119,7 @@ final class ShardSet {
             } catch (TenureException failure) {
                 if (failure.isTemporary()) {
                     outage = failure;
+                    shard.abandon();
                 }
                 throw failure;
             } catch (InterruptedException interrupted) {

@@ -2,8 +2,6 @@ package dev.tenure;
 
 import dev.tenure.TenureException.Kind;
 import java.nio.charset.StandardCharsets;
-import java.util.ArrayList;
-import java.util.Collections;
 import java.util.List;
 import java.util.concurrent.Callable;
 import java.util.concurrent.Executor;
@@ -21,26 +19,25 @@ final class Transport {
     /** The files for TLS, or null if no URL uses it. */
     final TlsFiles files;
     final Warnings warnings = new Warnings();
+    final Order order;
+    final Pool pool;
     /** A flag that is set once a replica has answered, which proves the settings right. */
     volatile boolean served;
     private final Callable<String> token;
     /** The discovery, or null if it is switched off. */
     private final Discovery discovery;
-    /** The endpoints, which begin with the one in use. One that fails goes to the end. */
-    private final List<Endpoint> endpoints = new ArrayList<>();
-    /** The time of the next search for a nearer replica. It is NEVER from a search until a failure. */
-    private long searchDue = Clock.now() + Nearest.FIRST_DELAY;
+    /** The last good token, so that a renewal needs no descriptor for its file. */
+    private volatile String lastToken;
     private boolean used;
     private boolean closed;
 
     Transport(List<Url> urls, TlsFiles files, Callable<String> token, long timeout, boolean discovers) {
-        urls.forEach(url -> endpoints.add(new Endpoint(this, url)));
-        // The clients of a replica that dies spread over the others.
-        Collections.shuffle(endpoints.subList(1, urls.size()));
+        order = new Order(urls.stream().map(url -> new Endpoint(this, url)).toList());
+        pool = new Pool(order);
         this.files = files;
         this.token = token;
         this.timeout = timeout;
-        discovery = discovers ? new Discovery(this, List.copyOf(endpoints)) : null;
+        discovery = discovers ? new Discovery(this, order.list()) : null;
     }
 
     static Thread daemon(Runnable task) {
@@ -49,62 +46,62 @@ final class Transport {
         return thread;
     }
 
-    synchronized List<Endpoint> endpoints() {
-        return List.copyOf(endpoints);
+    List<Endpoint> endpoints() {
+        return order.list();
     }
 
     /** Returns the endpoint for the next attempt. */
     synchronized Endpoint current() {
         if (!used) {
             // The first lookups of all names begin together, so that their times do not add up.
-            endpoints.forEach(endpoint -> endpoint.addresses.refresh());
+            endpoints().forEach(endpoint -> endpoint.addresses.refresh());
             used = true;
         }
-        return endpoints.get(0);
+        return order.current();
     }
 
     /** Prefers all other endpoints to this one. */
-    synchronized void avoid(Endpoint endpoint) {
-        searchDue = Clock.now() + Nearest.DELAY_AFTER_FAILURE;
-        if (endpoints.remove(endpoint)) {
-            endpoints.add(endpoint);
-            if (discovery != null) {
-                discovery.hurry();
-            }
+    void avoid(Endpoint endpoint) {
+        order.avoid(endpoint);
+        pool.prune();
+        if (discovery != null) {
+            discovery.hurry();
         }
+    }
+
+    /** Goes on with an endpoint that has answered a renewal. */
+    void follow(Endpoint endpoint) {
+        order.follow(endpoint);
+        pool.prune();
     }
 
     synchronized void answered(Endpoint endpoint) {
         served = true;
-        if (discovery != null && !closed) {
+        if (closed) {
+            return;
+        }
+        if (discovery != null) {
             discovery.answered(endpoint);
         }
-        if (!closed && endpoints.size() > 1 && Clock.now() >= searchDue) {
-            searchDue = Nearest.NEVER;
-            THREADS.execute(() -> prefer(Nearest.among(endpoints())));
+        List<Endpoint> ranked = order.beginSearch();
+        if (!ranked.isEmpty() && !Threads.tryStart(new Home(this, ranked)::search)) {
+            order.postponeSearch();
         }
     }
 
-    private synchronized void prefer(Endpoint nearest) {
-        if (searchDue == Nearest.NEVER && endpoints.remove(nearest)) {
-            endpoints.add(0, nearest);
-        }
+    void add(Endpoint endpoint) {
+        order.add(endpoint);
     }
 
-    /** Adds an endpoint, and tells whether it is still wanted. */
-    synchronized boolean add(Endpoint endpoint) {
-        return !closed && endpoints.add(endpoint);
-    }
-
-    synchronized void forget(Predicate<Endpoint> gone) {
-        endpoints.stream().filter(gone).forEach(Endpoint::close);
-        endpoints.removeIf(gone);
+    void forget(Predicate<Endpoint> gone) {
+        order.forget(gone);
+        pool.prune();
     }
 
     /** Closes the idle connections. Later calls, such as a repeated release, each have a connection of their own. */
     synchronized void close() {
         closed = true;
-        endpoints.forEach(Endpoint::close);
+        pool.close();
     }
 
     /** Returns the bytes of a POST, or of a GET if the body is null. */
@@ -126,11 +123,16 @@ final class Transport {
     }
 
     private String bearerToken() {
-        String text;
+        String text = "";
         try {
             text = TextFile.trim(token.call());
         } catch (Exception error) {
-            throw new TenureException(Kind.NOT_APPLIED, error.getMessage(), error);
+            if (lastToken == null) {
+                throw new TenureException(Kind.NOT_APPLIED, error.getMessage(), error);
+            }
+        }
+        if (text.isEmpty() && lastToken != null) {
+            return lastToken;
         }
         for (int at = 0; at < text.length(); at++) {
             if (text.charAt(at) < ' ' || text.charAt(at) > '~') {
@@ -138,6 +140,7 @@ final class Transport {
                         + "check bearerToken or tokenFile").formatted(at + 1, text.codePointAt(at)));
             }
         }
+        lastToken = text;
         return text;
     }
 

@@ -1,0 +1,155 @@
+package dev.tenure;
+
+import java.util.ArrayDeque;
+import java.util.ArrayList;
+import java.util.Collections;
+import java.util.Comparator;
+import java.util.Deque;
+import java.util.List;
+import java.util.Map;
+
+/** A hedged request for a batch of holds, which the keeper drives. docs/sdks.md has the rule, which all SDKs share. */
+final class Renewal {
+    /** A series of attempts, of which each replaces one that has failed. */
+    static final class Lane {
+        private Attempt attempt;
+        private long sent;
+        /** The time of the next attempt, or UNANSWERED. */
+        private long due = Long.MIN_VALUE;
+    }
+
+    /** The longest time between the sending of an attempt that fails at once and that of the next. */
+    private static final long MAX_RETRY_PAUSE = 250 * Clock.MILLISECOND;
+    private static final long NEVER = Long.MAX_VALUE;
+
+    private final Keeper keeper;
+    private final Transport transport;
+    private final List<Hold> holds;
+    private final Call call;
+    /** The times at which further lanes begin. */
+    private final Deque<Long> hedges;
+    private final long pause;
+    private final List<Lane> lanes = new ArrayList<>(List.of(new Lane()));
+    private boolean ended;
+
+    Renewal(Keeper keeper, Transport transport, List<Hold> holds, long at) {
+        this.keeper = keeper;
+        this.transport = transport;
+        this.holds = holds;
+        call = Call.renew(transport, holds.stream().map(hold -> Map.of("token", hold.token)).toList(), () -> {});
+        long interval = holds.stream().mapToLong(hold -> hold.terms.renewEvery()).min().orElseThrow();
+        long left = holds.stream().mapToLong(hold -> hold.remaining(at)).min().orElseThrow();
+        hedges = new ArrayDeque<>(List.of(at + Math.min(interval, left / 2), at + interval * 3 / 2));
+        pause = Math.min(interval / 10, MAX_RETRY_PAUSE);
+    }
+
+    /** Sends the attempts that are due, and tells whether the renewal goes on. */
+    synchronized boolean advance(long at) {
+        if (ended) {
+            return false;
+        }
+        long left = holds.stream().mapToLong(hold -> hold.remaining(at)).max().orElseThrow();
+        if (left == 0) {
+            // A release may come at any time, so only an attempt that has had its time counts as a failure.
+            unanswered().stream().filter(lane -> at - lane.sent >= pause).forEach(lane -> lane.attempt.avoidReplica());
+            end();
+            return false;
+        }
+        if (at >= hedgeDue()) {
+            noteFailure(TenureException.unknown(lanes.get(0).attempt.endpoint.url + ": " + Attempt.SILENT));
+            hedges.remove();
+            lanes.add(new Lane());
+        }
+        for (Lane lane : lanes) {
+            if (at >= lane.due) {
+                send(lane, at, Math.max(left, Clock.MILLISECOND));
+            }
+        }
+        return true;
+    }
+
+    /** Returns the time of the next attempt. */
+    synchronized long due() {
+        return lanes.stream().mapToLong(lane -> lane.due).reduce(hedgeDue(), Math::min);
+    }
+
+    private List<Lane> unanswered() {
+        return lanes.stream().filter(lane -> lane.due == Hold.UNANSWERED).toList();
+    }
+
+    /** Returns the time of the next hedge. Attempts that fail at once are not silent, and so put it off. */
+    private long hedgeDue() {
+        long silent = unanswered().stream().mapToLong(lane -> lane.sent + pause).min().orElse(NEVER);
+        return hedges.isEmpty() ? NEVER : Math.max(hedges.peek(), silent);
+    }
+
+    private void noteFailure(Exception failure) {
+        holds.forEach(hold -> hold.failure = failure);
+    }
+
+    private void send(Lane lane, long at, long timeout) {
+        Endpoint endpoint = choose(lane);
+        // The connection and the address of a silent attempt may be to blame.
+        for (Lane other : unanswered()) {
+            if (other.attempt.endpoint == endpoint) {
+                other.attempt.avoidAddress();
+                transport.pool.drop(endpoint);
+            }
+        }
+        var attempt = new Attempt(call, endpoint, Attempt.Role.RENEWAL);
+        boolean leads = endpoint != transport.current();
+        lane.attempt = attempt;
+        lane.sent = at;
+        lane.due = Hold.UNANSWERED;
+        Threads.startRenewal(() -> {
+            try (attempt) {
+                List<Json> results = attempt.next(timeout).list("results");
+                if (win(lane, leads)) {
+                    keeper.renewed(holds, results, at);
+                }
+            } catch (RuntimeException | InterruptedException failure) {
+                keeper.wakeBy(failed(lane, failure));
+            }
+        });
+    }
+
+    /** Returns the first of the endpoints that the fewest other lanes have. */
+    private Endpoint choose(Lane lane) {
+        List<Endpoint> endpoints = transport.endpoints();
+        Endpoint reserved = lanes.get(0).attempt == null ? transport.pool.reserved() : null;
+        if (reserved != null && endpoints.contains(reserved)) {
+            return reserved;
+        }
+        List<Endpoint> taken = lanes.stream()
+                .filter(other -> other != lane && other.attempt != null).map(other -> other.attempt.endpoint).toList();
+        return Collections.min(endpoints, Comparator.comparingInt(each -> Collections.frequency(taken, each)));
+    }
+
+    /** Tells whether the answer to this lane is the first, and then ends the others. */
+    private synchronized boolean win(Lane lane, boolean leads) {
+        if (ended) {
+            return false;
+        }
+        if (leads) {
+            transport.follow(lane.attempt.endpoint);
+        }
+        end();
+        return true;
+    }
+
+    /** Returns the time of the attempt that replaces one that has failed. */
+    private synchronized long failed(Lane lane, Exception failure) {
+        if (!ended) {
+            noteFailure(failure);
+            // Clients that have lost the same replica come back at different times.
+            lane.due = lane.sent + (long) (pause * (1 + Math.random()) / 2);
+        }
+        return lane.due;
+    }
+
+    private void end() {
+        ended = true;
+        call.close();
+        lanes.stream().filter(lane -> lane.attempt != null).forEach(lane -> lane.attempt.close());
+    }
+}

@@ -1,0 +1,80 @@
+package dev.tenure;
+
+import static dev.tenure.ReplicaTests.LONG;
+import static dev.tenure.ReplicaTests.URLS;
+import static dev.tenure.ReplicaTests.connect;
+import static dev.tenure.Runner.equal;
+import static dev.tenure.Runner.fails;
+import static dev.tenure.Runner.spawn;
+
+import java.net.InetAddress;
+import java.net.ServerSocket;
+import java.time.Instant;
+import java.util.List;
+import java.util.concurrent.ExecutionException;
+
+/** Checks that a holder keeps its lease and learns of its loss, also in a process that is at its limits. */
+final class LossTests {
+    public static void aYieldAndALossCanBePolled() throws Exception {
+        Client client = connect(URLS);
+        Lease lease = client.lease("polled").duration(LONG).acquire();
+        equal(lease.yieldRequested().isDone(), false);
+        client.requestYield("polled");
+        lease.publish(new byte[0]);
+        equal(List.of(lease.yieldRequested().isDone(), lease.lost().isDone()), List.of(true, false));
+        client.revoke("polled", lease.token());
+        fails(LeaseLostException.class, () -> lease.publish(new byte[0]));
+        equal(lease.lost().getNow(null).reason(), "REVOKED");
+    }
+
+    public static void theExceptionOfARunAfterItsLossIsThatLoss() throws Exception {
+        Client client = connect(URLS);
+        var wrapper = new IllegalStateException();
+        var job = client.lease("lost-run").duration(LONG);
+        var lost = fails(LeaseLostException.class, () -> job.runOnce(Instant.ofEpochSecond(1), run -> {
+            client.revoke("lost-run", run.token());
+            fails(LeaseLostException.class, () -> run.publish(new byte[0]));
+            throw wrapper;
+        }));
+        equal(List.of(lost.reason(), List.of(lost.getSuppressed())), List.of("REVOKED", List.of(wrapper)));
+    }
+
+    public static void aPublicationEndsWithItsHold() throws Exception {
+        Client client = connect(URLS);
+        Lease lease = client.lease("publication").duration(LONG).acquire();
+        try (var silent = new ServerSocket(0, 50, InetAddress.getByName("127.0.0.1"))) {
+            Url url = Url.parse("127.0.0.1:" + silent.getLocalPort(), false).orElseThrow();
+            var endpoint = new Endpoint(client.transport, url);
+            client.transport.add(endpoint);
+            client.transport.follow(endpoint);
+            var publication = spawn(() -> {
+                lease.publish(new byte[0]);
+                return null;
+            });
+            try (var connection = silent.accept()) {
+                equal(connection.getInputStream().read(), (int) 'P');
+                lease.hold.ended.complete("REVOKED");
+                var failure = fails(ExecutionException.class, publication::get).getCause();
+                equal(((LeaseLostException) failure).reason(), "REVOKED");
+                // An attempt that had waited for its timeout would have made the client leave.
+                equal(client.transport.current(), endpoint);
+            }
+        }
+    }
+
+    public static void aLeaderWithoutThreadsRenewsAndIsToldOfItsLoss() throws Exception {
+        equal(starved("threads"), List.of("kept", "REVOKED"));
+    }
+
+    public static void renewalsGoOnWhileWaitersLackDescriptors() throws Exception {
+        equal(starved("descriptors"), List.of("kept", "RELEASED"));
+    }
+
+    private static List<String> starved(String resource) throws Exception {
+        Process java = new ProcessBuilder("java", "-XX:TieredStopAtLevel=1", "-Xlog:disable", "-Xss" + Starved.STACK,
+                "-cp", System.getProperty("java.class.path"), Starved.class.getName(), resource)
+                .redirectError(ProcessBuilder.Redirect.INHERIT).start();
+        Runner.CLEANUPS.push(java::destroy);
+        return java.inputReader().lines().toList();
+    }
+}
