@@ -84,6 +84,21 @@ def test_a_coroutine_job_of_a_scheduler_without_a_loop_runs(scheduler, function)
     assert it.events.get(timeout=TIMEOUT).retval[1] == "shop.a"
 
 
+def test_a_coroutine_job_keeps_its_lease_until_its_threads_have_ended(scheduler, client):
+    held = []
+
+    def step():
+        time.sleep(1)
+        held.append(client.get("shop.job").held)
+
+    async def job():
+        asyncio.get_running_loop().run_in_executor(None, step)
+
+    it = scheduler()
+    it.add_job(job, id="job")
+    assert it.events.get(timeout=TIMEOUT).exception is None and held == [True]
+
+
 def test_a_generator_job_is_refused_and_not_recorded(scheduler, client, caplog):
     scheduler().add_job(lambda: (yield), id="a")
     until(lambda: "is a generator" in caplog.text)

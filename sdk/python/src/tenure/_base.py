@@ -20,7 +20,6 @@ from ._core.runtime import Coro, T, log, process
 from ._core.session import Job, Session
 from ._core.settings import ClientArguments, ClientOptions, Settings
 from ._core.standing import Sharding, Standing
-from ._core.threads import start_callback
 from ._core.transport import lease_path
 from ._core.watch import Feed, Source, Views
 from ._durations import Timespan, optional_seconds
@@ -148,7 +147,7 @@ class BaseLease:
         """Calls a function on a thread of its own once the lease is lost. Your own release is no loss."""
         # The callback of a patched program needs the hub to be known.
         Hub.current()
-        self._at_loss(lambda: start_callback(callback, "tenure-lost"))
+        self._at_loss(lambda: self._session.runtime.standby.call(callback, "tenure-lost"))
 
     def on_yield(self, callback: Callable[[], object]) -> None:
         """Calls a function on a thread of its own once the holder is asked to finish its work and release."""
@@ -156,7 +155,7 @@ class BaseLease:
 
         def start() -> None:
             if self._hold.yields:
-                start_callback(callback, "tenure-yield")
+                self._session.runtime.standby.call(callback, "tenure-yield")
 
         self._hold.listen(start, or_yield=True)
 
@@ -191,6 +190,14 @@ class BaseLease:
         self.check()
         return Job.call(self._session, self._session.keepalive.publish(self._hold, as_bytes(data)))
 
+    def _begin_block(self, owner: object) -> None:
+        """Raises LeaseLost if a block cannot begin. The lease is then released, because nobody else would."""
+        if not self.valid:
+            error = self._lost_error()
+            self._release()
+            raise error
+        self._block_owner = owner
+
     @contextmanager
     def _leaving(self, kind: type[BaseException] | None, raise_on_loss: bool) -> Iterator[Job[bool]]:
         """Releases at the end of a block. The caller waits for the job in its own way."""
@@ -202,7 +209,7 @@ class BaseLease:
         try:
             yield job
         except TenureError as error:
-            log.warning("The release of %s has failed, so the lease runs out by itself: %s", self.name, error)
+            log.warning("The release of %s has failed, so others may have to wait for it: %s", self.name, error)
         if raise_on_loss and self._was_lost():
             raise self._lost_error()
 
@@ -287,15 +294,6 @@ class BaseLock(Generic[L]):
         holds[self._key(owner)] = hold
         return lease
 
-    @contextmanager
-    def _entering(self, lease: L) -> Iterator[None]:
-        """Gives up the entry of a block that cannot begin, because nobody else would."""
-        try:
-            yield
-        except LeaseLost:
-            lease._release()
-            raise
-
     def _granted(self, hold: Hold | None) -> Hold:
         if hold is None:
             raise NotAcquired(f"somebody else holds {self._spec.name}; try again later, or use a longer timeout")
@@ -326,13 +324,12 @@ class BaseElection:
         lease._ends_at_yield = True
         try:
             yield
-        except LeaseLost as error:
-            # The work may have lost some other lease.
+        except Exception as error:
+            # A LeaseLost may be that of some other lease.
             if not lease._was_lost():
                 raise
-            # A yield that came with the grant has kept the block from beginning, and so from releasing.
-            lease._release()
-            log.warning("The elected leader of %s campaigns again: %s", lease.name, error)
+            cause = error if isinstance(error, LeaseLost) else f"{lease._lost_error()}; its work has raised {error!r}"
+            log.warning("The elected leader of %s campaigns again: %s", lease.name, cause)
 
 
 class BaseWatch(Generic[T]):

@@ -20,9 +20,10 @@ from .._names import as_bytes, unique_holder
 from . import clock
 from .bid import Bid
 from .clock import Instant
+from .hedging import HedgedRequest
 from .hold import CLAIM_TIMEOUT, Hold, Terms
 from .http import Request
-from .keepalive import renew
+from .keepalive import renewal, results_of
 from .options import checked
 from .runtime import in_thread, log
 from .session import Session
@@ -173,15 +174,16 @@ async def campaign(session: Session, spec: Spec) -> Hold:
 async def claim(session: Session, spec: Spec, tokens: list[int]) -> tuple[Instant, list[Json]]:
     """Renews grants for the first time. Returns the time before the send, and the result for each token."""
     # The lease clock stands still during an outage, so a grant may be claimed until the cluster says otherwise.
-    begun, useful_for = clock.now(), min(spec.terms.duration, CLAIM_TIMEOUT)
-    while clock.since(begun) < session.settings.request_timeout:
-        sent = clock.now()
-        try:
-            results = await renew(Call(session, useful_for=useful_for), [{"token": token} for token in tokens])
-        except (NotApplied, OutcomeUnknown):
-            # The round trip may be longer than the attempts were.
-            useful_for *= 2
-            continue
+    begun, items = clock.now(), [{"token": token} for token in tokens]
+
+    def time_left() -> float:
+        return session.settings.request_timeout - clock.since(begun)
+
+    # The grant must outlast a frozen replica.
+    interval = min(spec.terms.duration, CLAIM_TIMEOUT) / 4
+    while time_left() > 0:
+        sent, answer = await HedgedRequest(session, renewal(items), time_left).send(interval)
+        results = results_of(answer, items)
         if not _is_late(spec.terms, sent) or all("lost" in result for result in results):
             return sent, results
     raise OutcomeUnknown(f"no replica has confirmed the grant of {spec.name} in time; acquire it again")
@@ -241,7 +243,8 @@ class _Acquire:
         # An attempt that was cut off may still arrive and be granted, even after a denial.
         if self._call.in_doubt or (self._answered and not self.denied):
             fields = {key: self._fields[key] for key in ("holder", "requestId")}
-            self._session.clean_up(Call(self._session).unary(Request("POST", self._spec.path + "/release", fields)))
+            request = Request("POST", self._spec.path + "/release", fields)
+            self._session.clean_up(self._session.releases.send(lambda: Call(self._session).unary(request)))
 
     async def _decision(self) -> Json:
         waits = self._rest_of_wait() > 0
@@ -250,7 +253,8 @@ class _Acquire:
             if waits:
                 self._fields["waitFor"] = duration_of(max(0.001, min(self._rest_of_wait(), MAX_WAIT)))
             self._attempt_sent = clock.now()
-            if not (opened := await self._call.attempt(Request("POST", self._spec.path + "/acquire", self._fields))):
+            request = Request("POST", self._spec.path + "/acquire", self._fields)
+            if not (opened := await self._call.attempt(request, is_stream=waits)):
                 continue
             exchange, message = opened
             self._answered = True
@@ -259,7 +263,7 @@ class _Acquire:
                     self._queued(message["queued"])
                     message = await self._call.receive(exchange, MAX_SILENCE)
                 if message:
-                    await exchange.finish()
+                    await self._call.finish(exchange)
                     return message
             finally:
                 exchange.close()

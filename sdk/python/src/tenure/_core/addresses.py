@@ -5,21 +5,23 @@ Invariant: one lookup at a time runs for a host, no call cancels it, and the las
 
 from __future__ import annotations
 
-import _socket
 import asyncio
 import ipaddress
 import os
 import random
 import socket
-from typing import Any, NamedTuple, cast
+from collections.abc import Callable
+from typing import Any, NamedTuple
 
 from . import clock
-from .runtime import keep
+from .descriptors import Purpose
+from .runtime import Runtime, keep
 
 # All durations are seconds. A new connection waits this long for the name server if older addresses are known.
 LOOKUP_GRACE = 0.1
 # The time after which the next address is tried beside one that is silent, as in RFC 8305.
 CONNECT_STAGGER = 0.25
+CONNECT_TIMEOUT = 5.0
 
 
 class Address(NamedTuple):
@@ -27,6 +29,26 @@ class Address(NamedTuple):
 
     family: int
     target: Any
+
+    def connect(self, purpose: Purpose) -> tuple[asyncio.Task[None], socket.socket]:
+        """Begins to connect a new socket. Raises OSError."""
+        opened = Runtime.current().reserve.socket(self.family, purpose)
+        opened.setblocking(False)
+        return keep(asyncio.create_task(asyncio.get_running_loop().sock_connect(opened, self.target)), set()), opened
+
+    async def time_to_connect(self) -> float:
+        """Returns the seconds in which a connection is accepted. Raises OSError."""
+        task, opened = self.connect(Purpose.CALL)
+        begun = clock.now()
+        try:
+            await task
+            return clock.since(begun)
+        finally:
+            _abandon(task, opened)
+
+
+# A function that picks the addresses to try from the known ones, in their order.
+Choice = Callable[[list[Address]], list[Address]]
 
 
 class Addresses:
@@ -49,11 +71,15 @@ class Addresses:
         """Prefers all other addresses to this one."""
         self.known = sorted(self.known, key=lambda other: other == address)
 
-    async def connect(self) -> tuple[socket.socket, Address]:
+    def prefer(self, address: Address) -> None:
+        """Prefers this address to all others."""
+        self.known = sorted(self.known, key=lambda other: other != address)
+
+    async def connect(self, purpose: Purpose, choose: Choice) -> tuple[socket.socket, Address]:
         """Returns a socket that is connected to the first address that accepts. Raises OSError."""
         if self._is_name:
-            await self._refresh()
-        untried = list(self.known)
+            await self.refresh()
+        untried = choose(list(self.known))
         attempts: dict[asyncio.Task[None], tuple[socket.socket, Address]] = {}
         error: BaseException = OSError(f"the name {self._host} has no address")
         try:
@@ -61,13 +87,16 @@ class Addresses:
                 if untried:
                     address = untried.pop(0)
                     try:
-                        attempts.update([self._attempt(address)])
+                        task, opened = address.connect(purpose)
                     except OSError as refusal:
                         # The host may lack this family of addresses.
                         error = refusal
                         continue
-                timeout = CONNECT_STAGGER if untried else None
+                    attempts[task] = opened, address
+                timeout = CONNECT_STAGGER if untried else CONNECT_TIMEOUT
                 done, _ = await asyncio.wait(attempts, timeout=timeout, return_when=asyncio.FIRST_COMPLETED)
+                if not (done or untried):
+                    raise TimeoutError(f"no connection was made within {CONNECT_TIMEOUT:g} s")
                 for task in done:
                     if not (failure := task.exception()):
                         return attempts.pop(task)
@@ -80,26 +109,8 @@ class Addresses:
                 self.failed(address)
                 _abandon(task, loser)
 
-    async def time_to_connect(self) -> float:
-        """Returns the seconds in which the first address accepts a connection. Raises OSError."""
-        if not self.known:
-            await self._refresh()
-        task, (opened, _) = self._attempt(self.known[0])
-        begun = clock.now()
-        try:
-            await task
-            return clock.since(begun)
-        finally:
-            _abandon(task, opened)
-
-    def _attempt(self, address: Address) -> tuple[asyncio.Task[None], tuple[socket.socket, Address]]:
-        # gevent and eventlet replace the class of `socket`, but not its base.
-        opened = cast(socket.socket, _socket.socket(address.family, socket.SOCK_STREAM, socket.IPPROTO_TCP))
-        opened.setblocking(False)
-        connecting = asyncio.get_running_loop().sock_connect(opened, address.target)
-        return keep(asyncio.create_task(connecting), set()), (opened, address)
-
-    async def _refresh(self) -> None:
+    async def refresh(self) -> None:
+        """Looks the name up, and waits only briefly if older addresses are known. Raises OSError."""
         now = asyncio.get_running_loop().time()
         if self._lookup is None or self._lookup.done():
             self._lookup, self._grace_ends = keep(asyncio.create_task(self._look_up()), self._tasks), now + LOOKUP_GRACE

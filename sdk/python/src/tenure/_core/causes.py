@@ -6,6 +6,7 @@ import re
 import ssl
 
 from .._errors import NotApplied, OutcomeUnknown, TenureError
+from .descriptors import is_shortage
 
 _OTHER_PORT = "check the port, which must be that of the HTTP API (7403 by default)"
 _REFUSED_CERTIFICATE = re.compile("ALERT.*(CERTIFICATE|UNKNOWN_CA|ACCESS_DENIED|DECRYPT_ERROR)")
@@ -14,6 +15,10 @@ _NO_TLS = re.compile("WRONG_VERSION_NUMBER|RECORD_LAYER_FAILURE|UNKNOWN_PROTOCOL
 
 class WrongSetup(NotApplied):
     """An address cannot serve this client until somebody changes a URL or a certificate."""
+
+
+class OwnFault(NotApplied):
+    """This process lacks something that a request needs, so the replica is not to blame."""
 
 
 def check_beginning(url: str, first_byte: bytes) -> None:
@@ -28,6 +33,8 @@ def check_beginning(url: str, first_byte: bytes) -> None:
 def failure(url: str, error: Exception, *, sent: bool, was_used: bool) -> TenureError:
     """Returns the error for a broken exchange. `was_used` tells that its connection has had an answer before."""
     text = str(error)
+    if is_shortage(error) and not sent:
+        return OwnFault(f"{url}: {text}; each waiter and watch takes a connection, so raise the limit of open files")
     if isinstance(error, ssl.SSLCertVerificationError):
         return WrongSetup(f"{url}: the replica's certificate is not accepted: {text}; check ca, and the URL's host")
     if isinstance(error, ssl.SSLError) and not was_used:

@@ -120,7 +120,8 @@ class Group:
 
     async def _follow_stream(self) -> bool:
         """Returns False if the stream has broken, and True if the place has ended and may be asked for again."""
-        if not (opened := await self._call.attempt(Request("POST", self.spec.path + "/acquire", self._fields))):
+        request = Request("POST", self.spec.path + "/acquire", self._fields)
+        if not (opened := await self._call.attempt(request, is_stream=True)):
             return False
         message: Json | None
         exchange, message = opened
@@ -219,6 +220,4 @@ class Group:
         if errors := [
             it for it in await asyncio.gather(*releases, return_exceptions=True) if isinstance(it, Exception)
         ]:
-            log.warning(
-                "%d shards of %s were not released, so they run out: %s", len(errors), self.spec.name, errors[0]
-            )
+            log.warning("%d shards of %s are not released yet: %s", len(errors), self.spec.name, errors[0])

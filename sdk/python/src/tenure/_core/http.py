@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import json
+import math
 from collections.abc import Callable
 from contextlib import suppress
 from typing import NamedTuple
@@ -12,7 +13,8 @@ from urllib.parse import urlencode, urlsplit
 from .._errors import NotApplied, error_of
 from .._info import Json, duration_of
 from . import causes
-from .addresses import Address, Addresses
+from .addresses import Address, Addresses, Choice
+from .descriptors import Purpose
 from .runtime import Coro, Runtime, within
 from .settings import Settings
 
@@ -47,29 +49,33 @@ class Endpoint:
         self.parts = urlsplit(url)
         self.settings = settings
         self.addresses = Addresses(self.parts.hostname or "", self.parts.port or (443 if self._is_secure else 80))
+        # The flag tells whether the replica has failed since the client last looked for its home.
+        self.has_failed = False
         self._idle: dict[Connection, asyncio.TimerHandle] = {}
 
     @property
     def _is_secure(self) -> bool:
         return self.parts.scheme == "https"
 
-    def unused(self) -> Connection | None:
-        """Returns a connection that was given back, if one is still open."""
-        while self._idle:
-            connection, timer = self._idle.popitem()
-            timer.cancel()
-            if not connection.reader.at_eof() and not connection.writer.is_closing():
-                return connection
-            _abort(connection.writer)
-        return None
+    def unused(self, leave: int = 0) -> Connection | None:
+        """Returns a connection that was given back, if more than `leave` are still open."""
+        for connection in list(self._idle):
+            if connection.reader.at_eof() or connection.writer.is_closing():
+                self._drop(connection)
+        if len(self._idle) <= leave:
+            return None
+        connection, timer = self._idle.popitem()
+        timer.cancel()
+        return connection
 
-    async def connect(self, chosen: Callable[[Address], None]) -> Connection:
+    async def connect(self, purpose: Purpose, choose: Choice, chosen: Callable[[Address], None]) -> Connection:
         """Returns a new connection. `chosen` learns its address before the handshake, which may fail or hang."""
         tls = self.settings.tls.context() if self._is_secure else None
-        opened, address = await self.addresses.connect()
+        opened, address = await self.addresses.connect(purpose, choose)
         chosen(address)
-        name = self.parts.hostname if tls else None
-        reader, writer = await asyncio.open_connection(sock=opened, ssl=tls, server_hostname=name)
+        # Only the timeout of the attempt ends a handshake.
+        secure: Json = {"ssl": tls, "server_hostname": self.parts.hostname, "ssl_handshake_timeout": math.inf}
+        reader, writer = await asyncio.open_connection(sock=opened, **(secure if tls else {}))
         Runtime.current().streams.add(writer)
         return Connection(reader, writer, address)
 
@@ -79,10 +85,11 @@ class Endpoint:
         if len(self._idle) > MAX_IDLE:
             self._drop(next(iter(self._idle)))
 
-    def disconnect(self) -> None:
-        """Closes all unused connections."""
+    def disconnect(self, but: Address | None = None) -> None:
+        """Closes all unused connections, except those to one address."""
         for connection in list(self._idle):
-            self._drop(connection)
+            if connection.address != but:
+                self._drop(connection)
 
     def _drop(self, connection: Connection) -> None:
         self._idle.pop(connection).cancel()
@@ -90,10 +97,16 @@ class Endpoint:
 
 
 class Exchange:
-    """One request and its response, which has a message on each line. Its owner must close it."""
+    """One request and its response, which has a message on each line. Its owner must close it.
 
-    def __init__(self, endpoint: Endpoint) -> None:
+    With `choose` it takes a new connection. A stream leaves `kept` unused connections to the renewals.
+    """
+
+    def __init__(
+        self, endpoint: Endpoint, purpose: Purpose = Purpose.CALL, choose: Choice | None = None, kept: int = 0
+    ) -> None:
         self.endpoint = endpoint
+        self._purpose, self._choose, self._kept = purpose, choose, kept
         self.address: Address | None = None
         self.sent = self._was_used = False
         self._connection: Connection | None = None
@@ -136,6 +149,12 @@ class Exchange:
                 raise NotApplied(f"{self.endpoint.url}: the name server has not answered yet") from error
             raise causes.failure(self.endpoint.url, error, sent=self.sent, was_used=self._was_used) from error
 
+    def _unused(self) -> Connection | None:
+        # While the reserve is not whole, an unused connection may have one of its descriptors.
+        if self._choose or (self._purpose is Purpose.STREAM and not Runtime.current().reserve.fill()):
+            return None
+        return self.endpoint.unused(self._kept)
+
     def _goes_to(self, address: Address) -> None:
         self.address = address
 
@@ -156,8 +175,9 @@ class Exchange:
             lines.append(f"Authorization: Bearer {token}")
         elif authorization := self.endpoint.settings.authorizations.get(self.endpoint.url):
             lines.append(f"Authorization: {authorization}")
-        unused = self.endpoint.unused()
-        reader, writer, self.address = self._connection = unused or await self.endpoint.connect(self._goes_to)
+        unused = self._unused()
+        self._connection = unused or await self.endpoint.connect(self._purpose, self._choose or list, self._goes_to)
+        reader, writer, self.address = self._connection
         self.sent, self._was_used = True, unused is not None
         writer.write("\r\n".join([*lines, "", ""]).encode() + body)
         causes.check_beginning(self.endpoint.url, head := await reader.readexactly(1))

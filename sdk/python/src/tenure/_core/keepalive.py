@@ -12,8 +12,10 @@ from .._errors import LeaseLost, NotApplied, OutcomeUnknown, Refused
 from .._info import Json, seconds_of
 from . import clock
 from .clock import MAX_SLEEP, Instant
+from .hedging import HedgedRequest
 from .hold import Hold
 from .http import Request
+from .runtime import Runtime, keep
 from .transport import Call, Transport
 
 # The seconds by which a renewal may be early, to share a message with others.
@@ -33,9 +35,14 @@ def batches(due: dict[Hold, Instant | None]) -> list[list[Hold]]:
     return [holds[at : at + MAX_BATCH] for at in range(0, len(holds), MAX_BATCH)]
 
 
-async def renew(call: Call, items: list[Json]) -> list[Json]:
-    """Sends one message, and returns the result of each item."""
-    results: list[Json] = (await call.unary(Request("POST", "/v1/renew", {"items": items}))).get("results", [])
+def renewal(items: list[Json]) -> Request:
+    """Returns the message that renews these holds."""
+    return Request("POST", "/v1/renew", {"items": items})
+
+
+def results_of(answer: Json, items: list[Json]) -> list[Json]:
+    """Returns the result of each item of a renewal."""
+    results: list[Json] = answer.get("results", [])
     if len(results) != len(items) or not all("renewed" in result or "lost" in result for result in results):
         raise OutcomeUnknown("the answer to a renewal does not have a result for each hold")
     return results
@@ -62,7 +69,19 @@ class Keepalive:
         self._wake_in(min(clock.now().until(due), hold.remaining()))
 
     async def publish(self, hold: Hold, data: bytes) -> None:
-        """Replaces the data of a hold, after all earlier data has been answered."""
+        """Replaces the data of a hold, after all earlier data has been answered. Raises LeaseLost at the loss."""
+        publishing = keep(asyncio.create_task(self._publish(hold, data)), set())
+        over = asyncio.create_task(hold.ended())
+        try:
+            await asyncio.wait([publishing, over], return_when=asyncio.FIRST_COMPLETED)
+            if not publishing.done():
+                raise lost_error(hold)
+            publishing.result()
+        finally:
+            publishing.cancel()
+            over.cancel()
+
+    async def _publish(self, hold: Hold, data: bytes) -> None:
         hold.publishing = hold.publishing or asyncio.Lock()
         hold.data_sequence += 1
         item = {"token": hold.token, "holderData": b64encode(data).decode(), "dataSequence": hold.data_sequence}
@@ -70,7 +89,7 @@ class Keepalive:
             begun, in_doubt = clock.now(), False
             while hold.remaining():
                 sent, call = clock.now(), Call(self._transport)
-                [result] = await renew(call, [item])
+                [result] = results_of(await call.unary(renewal([item])), [item])
                 _apply(hold, sent, result)
                 if "lost" in result:
                     break
@@ -96,6 +115,7 @@ class Keepalive:
 
     def _tick(self) -> None:
         self._timer = None
+        Runtime.current().reserve.fill()
         for batch in batches(self.due):
             self.due.update(dict.fromkeys(batch))
             self._transport.spawn(self._renew(batch))
@@ -112,12 +132,29 @@ class Keepalive:
     async def _renew(self, holds: list[Hold]) -> None:
         if not (holds := [hold for hold in holds if hold.remaining()]):
             return
-        sent = clock.now()
-        call = Call(self._transport, useful_for=min(hold.remaining() for hold in holds))
+        items = [{"token": hold.token} for hold in holds]
+        # One hold that lasts is enough to wait for the answer.
+        lasting = sorted(holds, key=Hold.remaining)
+        hedge_within = lasting[0].remaining() / 2
+
+        def time_left() -> float:
+            while lasting and not lasting[-1].remaining():
+                lasting.pop()
+            return lasting[-1].remaining() if lasting else 0
+
+        def note_trouble() -> None:
+            trouble = request.trouble
+            for hold in holds:
+                hold.last_error = trouble
+
+        request = HedgedRequest(self._transport, renewal(items), time_left)
         try:
-            results = await renew(call, [{"token": hold.token} for hold in holds])
+            sent, answer = await request.send(min(hold.terms.renew_every for hold in holds), hedge_within, note_trouble)
+            results = results_of(answer, items)
         except Exception as error:
-            self._transport.warn("The renewal of %d leases has failed: %s", len(holds), error)
+            # Nobody misses the answer about a hold that was released meanwhile.
+            if not all(hold.resigned or hold.reason() == "CLOSED" for hold in holds):
+                self._transport.warn("The renewal of %d leases has failed: %s", len(holds), error)
             for hold in holds:
                 hold.last_error = error
                 self.plan(hold, clock.now().plus(min(hold.terms.renew_every / 10, MAX_SLEEP)))

@@ -16,8 +16,9 @@ from contextlib import suppress
 from typing import Any, Generic, Protocol, TypeVar
 
 from . import green
+from .descriptors import Reserve
 from .selector import new_selector
-from .threads import Log, Signal, caller_is_alone, start_real
+from .threads import Log, Signal, Standby, caller_is_alone, start_real
 
 T = TypeVar("T")
 Coro = Coroutine[Any, Any, T]
@@ -58,6 +59,7 @@ class Runtime:
         self.loop = _Loop(new_selector())
         # The checks of the debug mode compare ids of threads, which change when a program patches.
         self.loop.set_debug(False)
+        self.reserve, self.standby = Reserve(), Standby()
         self.streams: weakref.WeakSet[asyncio.StreamWriter] = weakref.WeakSet()
         self.cleanups: set[asyncio.Task[Any]] = set()
         self.closed_at_exit: weakref.WeakSet[Closing] = weakref.WeakSet()
@@ -77,10 +79,19 @@ class Runtime:
         if key not in _runtimes:
             made = Runtime()
             if _runtimes.setdefault(key, made) is made:
-                start_real(made.loop.run_forever, "tenure")
+                made._start(key)
             else:
                 made.loop.close()
         return _runtimes[key]
+
+    def _start(self, key: tuple[int, int]) -> None:
+        try:
+            self.standby.start()
+            start_real(self.loop.run_forever, "tenure")
+        except RuntimeError:
+            # The process can start no thread now, so a later call tries again.
+            del _runtimes[key]
+            raise
 
 
 def keep(task: asyncio.Task[T], tasks: set[asyncio.Task[Any]]) -> asyncio.Task[T]:
@@ -165,7 +176,7 @@ def _after_fork() -> None:
 @atexit.register
 def _finish_cleanups() -> None:
     if runtime := _runtimes.get(process()):
-        finished, alone = Signal(), caller_is_alone()
+        finished, alone = Signal(), caller_is_alone() and runtime.standby.is_idle
 
         def finish() -> None:
             keep(asyncio.create_task(runtime.finish(alone)), tasks).add_done_callback(lambda _: finished.set())

@@ -8,18 +8,16 @@ import os
 from collections.abc import Callable
 from typing import Any, Generic
 
-from .._errors import Misuse, NotApplied, OutcomeUnknown, Refused, TenureError
+from .._errors import Misuse, Refused, TenureError
 from .bid import successor_field
 from .hold import Hold
 from .http import Request
 from .keepalive import Keepalive
+from .releases import Releases
 from .results import report
 from .runtime import Coro, Outcome, Runtime, T, drain, keep, process
 from .settings import Settings
 from .transport import Call, Transport, lease_path
-
-# Each release takes a connection, and a worker may give up thousands of shards at once.
-MAX_RELEASES = 64
 
 
 class Session(Transport):
@@ -32,11 +30,14 @@ class Session(Transport):
         self.cleanups: set[asyncio.Task[Any]] = set()
         self._process = process()
         self._name, self._numbers = os.urandom(8).hex(), itertools.count(1)
-        # Python 3.9 can make a semaphore only on the thread of its event loop.
-        self._releasing: asyncio.Semaphore | None = None
-        self._outage: TenureError | None = None
+        self.releases = Releases(self)
         if settings.release_at_exit:
             self.soon(lambda: self.runtime.closed_at_exit.add(self))
+
+    @property
+    def is_renewing(self) -> bool:
+        """Tells whether a connection must be kept for renewals."""
+        return bool(self.keepalive.due)
 
     def numbered_id(self) -> str:
         """Returns a request id whose hold takes no room in the cluster once it has ended."""
@@ -94,17 +95,7 @@ class Session(Transport):
         hold.given_back = True
         self.runtime.last_release = max(self.runtime.last_release, self.runtime.loop.time() + delay)
         await asyncio.sleep(delay)
-        self._releasing = self._releasing or asyncio.Semaphore(MAX_RELEASES)
-        earlier = self._outage
-        async with self._releasing:
-            # Those that have waited behind a release without an answer do not take as long again.
-            if self._outage is not earlier:
-                raise NotApplied(f"the release was not sent, because the one before it has failed: {self._outage}")
-            try:
-                return await self._send_release(hold, successor)
-            except (NotApplied, OutcomeUnknown) as error:
-                self._outage = error
-                raise
+        return await self.releases.send(lambda: self._send_release(hold, successor))
 
     async def _send_release(self, hold: Hold, successor: str) -> bool:
         call, path = Call(self), lease_path(hold.namespace, hold.name)

@@ -44,7 +44,7 @@ class ClientOptions(_ClientFields, total=False):
     request_timeout: float
     """The seconds for which a call is tried, over all replicas. Default: 10."""
     attempt_timeout: float
-    """The most seconds for which one replica is waited for. Default: 3."""
+    """The most seconds for which one replica is waited for, except by a renewal. Default: 3."""
 
 
 class ClientArguments(_ClientFields, total=False):
@@ -70,6 +70,7 @@ class Settings:
         self._secure = bool(ca or cert)
         self._token = options.get("token")
         self._token_file = options.get("token_file") or os.environ.get("TENURE_TOKEN_FILE")
+        self._last_read = ""
         self.authorizations = dict(self.checked_urls(urls or os.environ.get("TENURE_URLS") or _default_urls()))
         self.urls = tuple(self.authorizations)
         if not (self.request_timeout > 0 and self.attempt_timeout > 0):
@@ -88,13 +89,22 @@ class Settings:
             if callable(token):
                 token = await in_thread(token, start_callback)
             elif file and not token:
-                token = files.text(await in_thread(lambda: files.read("token_file", file)))
+                token = await self._read_token(file)
             token = token.lstrip("\ufeff").strip()
         except Exception as error:
             raise NotApplied(f"the token cannot be read: {error}; check token or token_file") from error
         if not re.fullmatch("[!-~]*", token):
             raise Misuse("the token must be one word of ASCII; check token or token_file")
         return token
+
+    async def _read_token(self, file: files.FilePath) -> str:
+        try:
+            self._last_read = files.text(await in_thread(lambda: files.read("token_file", file)))
+        except files.Unusable:
+            # The file is being replaced, or the process has no descriptor left.
+            if not self._last_read:
+                raise
+        return self._last_read
 
 
 def _default_urls() -> str:

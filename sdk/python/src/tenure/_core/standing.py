@@ -107,10 +107,16 @@ class Standing:
         fenced = self.hold and self.hold.reason() == "RECLAIMED"
         self.hold = await campaign(self.session, self.spec.but({"reclaim": False}) if fenced else self.spec)
 
+    def _give_back_if_lost(self, hold: Hold) -> None:
+        """Keeps the next request from waiting behind a hold that has outlasted an outage at the cluster."""
+        if hold.reason() == "NOT_RENEWED" and not hold.given_back and not self.spec.options.get("reclaim"):
+            self.session.clean_up(self.session.give_back(hold, hold.terms.stop_before))
+
     async def _run(self) -> None:
         while True:
             if self.hold:
                 await self.hold.ended()
+                self._give_back_if_lost(self.hold)
                 if self.hold.published is not None:
                     self.spec = self.spec.but({"data": self.hold.published})
             try:

@@ -12,6 +12,7 @@ import math
 import sys
 import threading
 import time
+from collections import deque
 from collections.abc import Callable
 from contextlib import suppress
 from typing import Any
@@ -20,6 +21,10 @@ from . import green
 
 # The seconds after which a greenlet looks at a signal again. Without a timer, gevent takes the wait for a deadlock.
 GREEN_POLL_INTERVAL = 5.0
+_OUR_THREADS = "tenure", "tenure-call", "tenure-standby"
+
+# A function that calls another on a new thread of that name.
+Start = Callable[[Callable[[], object], str], None]
 
 _local = green.original("_thread", "_local")()
 _allocate_lock = green.original("_thread", "allocate_lock")
@@ -58,7 +63,46 @@ def start_callback(function: Callable[[], object], name: str) -> None:
 def caller_is_alone() -> bool:
     """Tells whether the program certainly has no other thread that runs."""
     others = (thread for thread in threading.enumerate() if thread is not threading.current_thread())
-    return not green.library() and all(thread.name in ("tenure", "tenure-call") for thread in others)
+    return not green.library() and all(thread.name in _OUR_THREADS for thread in others)
+
+
+class Standby:
+    """A thread that is started ahead of time, to tell work of a loss in a process that can start no more threads."""
+
+    def __init__(self) -> None:
+        # A function stays here until it has returned.
+        self._functions: deque[Callable[[], object]] = deque()
+        self._bell = _allocate_lock()
+
+    @property
+    def is_idle(self) -> bool:
+        """Tells whether no function of the program runs here."""
+        return not self._functions
+
+    def start(self) -> None:
+        """Starts the thread."""
+        start_real(self._run, "tenure-standby")
+
+    def call(self, function: Callable[[], object], name: str, start: Start = start_callback) -> None:
+        """Calls a function on a new thread, or else on this one, after the earlier functions."""
+        try:
+            start(function, name)
+        except (RuntimeError, MemoryError):
+            self._functions.append(function)
+            # The bell may ring already.
+            with suppress(RuntimeError):
+                self._bell.release()
+
+    def _run(self) -> None:
+        while self._bell.acquire():
+            while self._functions:
+                try:
+                    self._functions[0]()
+                except SystemExit:
+                    pass
+                except BaseException:
+                    Log().exception("A callback has failed.")
+                self._functions.popleft()
 
 
 class Signal:

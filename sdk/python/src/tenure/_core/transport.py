@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 import json
 import math
+import os
 import random
 import re
 from contextlib import suppress
@@ -13,9 +14,10 @@ from urllib.parse import quote
 
 from .._errors import Misuse, NotApplied, OutcomeUnknown, TenureError
 from .._info import Json, lease_of
-from . import clock, nearest
+from . import clock, home
 from .addresses import Address
-from .causes import WrongSetup
+from .causes import OwnFault, WrongSetup
+from .descriptors import Purpose
 from .http import Endpoint, Exchange, Request
 from .runtime import Coro, T, keep, log
 from .settings import Settings
@@ -58,17 +60,23 @@ class Transport:
 
     def __init__(self, settings: Settings) -> None:
         self.settings = settings
+        self._seed = os.urandom(16).hex()
         first, *others = settings.urls
-        # The clients of a replica that dies spread over the others.
-        random.SystemRandom().shuffle(others)
-        self.endpoints = [Endpoint(url, settings) for url in (first, *others)]
+        self.endpoints = [Endpoint(url, settings) for url in (first, *sorted(others, key=self._rank))]
         self.tasks: set[asyncio.Task[Any]] = set()
         self.closed = False
         self._discovered = clock.now()
         self._discovery_interval = 0.0
-        # The time of the next search for a nearer replica. None: one has begun, and nothing has failed since.
-        self._search_due: clock.Instant | None = clock.now().plus(nearest.FIRST_DELAY)
+        # The time of the next search for the home, if one is planned.
+        self._search_due: clock.Instant | None = None
+        self._search: asyncio.Task[None] | None = None
+        self._plan_search(home.FIRST_DELAY)
         self._warned: dict[str, clock.Instant] = {}
+
+    @property
+    def is_renewing(self) -> bool:
+        """Tells whether a connection must be kept for renewals."""
+        return False
 
     def warn(self, message: str, *args: object) -> None:
         """Logs a warning about something that is tried again, unless the same one was logged recently."""
@@ -86,28 +94,73 @@ class Transport:
             task.cancel()
         return task
 
-    def failed(self, endpoint: Endpoint, address: Address | None) -> None:
-        """Prefers all other replicas to this one, and all its other addresses to this one."""
-        if address:
-            endpoint.addresses.failed(address)
-        endpoint.disconnect()
+    def failed(self, exchange: Exchange, error: TenureError | None = None) -> None:
+        """Prefers all other replicas to that of an exchange, and all its other addresses to that one."""
+        if isinstance(error, OwnFault):
+            return
+        endpoint = exchange.endpoint
+        if exchange.address:
+            endpoint.addresses.failed(exchange.address)
+        endpoint.has_failed = True
+        # A client stays with its only replica if that has answered, and its connections are then sound.
+        if not (error and error.reason) or self._has_choice():
+            endpoint.disconnect()
         self.endpoints = sorted(self.endpoints, key=lambda other: other is endpoint)
         self._discovery_interval = min(self._discovery_interval, MIN_DISCOVERY_INTERVAL)
-        self._search_due = clock.now().plus(nearest.DELAY_AFTER_FAILURE)
+        self._plan_search(home.DELAY_AFTER_FAILURE)
+
+    def won(self, winner: Exchange, overtaken: list[Exchange]) -> None:
+        """Goes on with the replica that has answered a hedged request first. The overtaken attempts were older."""
+        for loser in overtaken:
+            if (loser.endpoint, loser.address) != (winner.endpoint, winner.address):
+                loser.endpoint.has_failed = True
+        if overtaken or winner.endpoint is not self.endpoints[0]:
+            self._move(winner.endpoint, winner.address)
+            self._plan_search(home.DELAY_AFTER_FAILURE)
 
     def answered(self, endpoint: Endpoint) -> None:
-        """Looks for other replicas and for nearer ones, if that is due. An idle client thus sends nothing."""
+        """Looks for other replicas and for the home, if that is due. An idle client thus sends nothing."""
         if self.settings.discovery and clock.since(self._discovered) >= self._discovery_interval:
             self._discovered, self._discovery_interval = clock.now(), DISCOVERY_INTERVAL
             self.spawn(self._discover(endpoint))
-        if self._search_due and len(self.endpoints) > 1 and clock.now().until(self._search_due) <= 0:
-            self._search_due = None
-            self.spawn(self._prefer_nearest())
+        if self._search_due and not self._search and self._has_choice() and clock.since(self._search_due) >= 0:
+            self._search_due, self._search = None, self.spawn(self._go_home())
+        if endpoint is not self.endpoints[0]:
+            endpoint.disconnect()
 
-    async def _prefer_nearest(self) -> None:
-        found = await nearest.among(list(self.endpoints))
-        if self._search_due is None:
-            self.endpoints = sorted(self.endpoints, key=lambda other: other is not found)
+    def _rank(self, replica: object) -> float:
+        """Returns the place of a URL or an address in the random order of this client."""
+        return random.Random(f"{self._seed} {replica}").random()
+
+    def _has_choice(self) -> bool:
+        return len(self.endpoints) > 1 or len(self.endpoints[0].addresses.known) > 1
+
+    def _plan_search(self, delay: tuple[float, float]) -> None:
+        # Further failures must not put the search off for ever.
+        self._search_due = self._search_due or clock.now().plus(random.SystemRandom().uniform(*delay))
+
+    def _move(self, endpoint: Endpoint, address: Address | None) -> None:
+        if address:
+            endpoint.addresses.prefer(address)
+        self.endpoints = sorted(self.endpoints, key=lambda it: (it is not endpoint, it.has_failed, self._rank(it.url)))
+        for other in self.endpoints:
+            other.disconnect(but=address if other is endpoint else None)
+
+    async def _go_home(self) -> None:
+        in_use, search = self.endpoints[0], home.Search(list(self.endpoints), self._rank)
+        try:
+            place = await search.run()
+        finally:
+            self._search = None
+        # What a call has found out meanwhile is newer.
+        if place and self.endpoints[0] is in_use:
+            for endpoint in self.endpoints:
+                endpoint.has_failed = endpoint in search.failed
+            self._move(*place)
+        elif place and place.endpoint is not self.endpoints[0]:
+            place.endpoint.disconnect()
+        if search.failed:
+            self._plan_search(home.DELAY_AFTER_FAILURE)
 
     async def _discover(self, source: Endpoint) -> None:
         answer = await self._identities(source)
@@ -127,7 +180,9 @@ class Transport:
         # Behind NAT an advertised address may lead nowhere, or to another cluster.
         same = (await self._identities(endpoint))["header"]["clusterId"] == cluster_id
         if same and all(known.url != endpoint.url for known in self.endpoints):
-            self.endpoints.append(endpoint)
+            first, *others = *self.endpoints, endpoint
+            self.endpoints = [first, *sorted(others, key=lambda it: (it.has_failed, self._rank(it.url)))]
+            self._plan_search(home.FIRST_DELAY)
 
     async def _identities(self, endpoint: Endpoint) -> Json:
         exchange = Exchange(endpoint)
@@ -135,6 +190,8 @@ class Transport:
             return await exchange.send(_IDENTITIES, self.settings.attempt_timeout)
         finally:
             exchange.close()
+            if endpoint is not self.endpoints[0]:
+                endpoint.disconnect()
 
 
 class Call:
@@ -165,13 +222,14 @@ class Call:
         """Returns the only message of a response."""
         while (opened := await self.attempt(request)) is None:
             pass
-        await opened[0].finish()
+        await self.finish(opened[0])
         return opened[1]
 
-    async def attempt(self, request: Request) -> tuple[Exchange, Json] | None:
+    async def attempt(self, request: Request, *, is_stream: bool = False) -> tuple[Exchange, Json] | None:
         """Returns an open exchange with its first message, or None if the caller is to try again."""
         self._reads = request.method == "GET"
-        exchange = Exchange(self._transport.endpoints[0])
+        purpose, kept = (Purpose.STREAM, int(self._transport.is_renewing)) if is_stream else (Purpose.CALL, 0)
+        exchange = Exchange(self._transport.endpoints[0], purpose, kept=kept)
         timeout = max(MIN_ATTEMPT_TIMEOUT, min(self._attempt_timeout, self._limit - clock.since(self._begun)))
         try:
             message = await exchange.send(request, timeout)
@@ -182,19 +240,22 @@ class Call:
             self.in_doubt |= exchange.sent
             exchange.close()
             raise
-        self._transport.answered(exchange.endpoint)
         return exchange, message
+
+    async def finish(self, exchange: Exchange) -> None:
+        """Closes an exchange after its last message, so that the next one can take its connection."""
+        await exchange.finish()
+        self._transport.answered(exchange.endpoint)
 
     async def receive(self, exchange: Exchange, max_silence: float) -> Json | None:
         """Returns the next message of a stream, or None if the caller is to open it again."""
+        self._transport.answered(exchange.endpoint)
         try:
-            message = await exchange.receive(max_silence)
+            return await exchange.receive(max_silence)
         except TenureError as error:
             self.restart()
             await self._after(exchange, error, STREAM_SPREAD)
             return None
-        self._transport.answered(exchange.endpoint)
-        return message
 
     async def _after(self, exchange: Exchange, error: TenureError, spread: float = 0) -> None:
         exchange.close()
@@ -202,7 +263,7 @@ class Call:
         if not isinstance(error, (NotApplied, OutcomeUnknown)) and error.reason != "WAIT_MOVED":
             self._transport.answered(exchange.endpoint)
             raise error
-        self._transport.failed(exchange.endpoint, exchange.address)
+        self._transport.failed(exchange, error)
         self._errors[exchange.endpoint.url] = error
         if isinstance(error, WrongSetup):
             self._wrong.add((exchange.endpoint.url, exchange.address))

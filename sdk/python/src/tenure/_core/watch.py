@@ -85,7 +85,7 @@ class Events:
         try:
             if self._exchange:
                 message = await self._call.receive(self._exchange, MAX_SILENCE)
-            elif opened := await self._call.attempt(self._request()):
+            elif opened := await self._call.attempt(self._request(), is_stream=True):
                 self._exchange, message = opened
             return message
         finally:

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import builtins
 import functools
-import inspect
 from collections.abc import Callable, Iterable
 from datetime import datetime
 from typing import TYPE_CHECKING, overload
@@ -21,8 +20,8 @@ from .._core.threads import caller
 from .._core.watch import Events, WatchOptions
 from .._current import running_under
 from .._durations import Timespan
-from .._errors import Misuse
 from .._info import Event, HoldInfo, LeaseInfo, Listing
+from .._lazy import finished, refuse_lazy_function
 from .lease import Lease, Lock
 from .recipes import Election, Heartbeat, Members, Nodes, Shards, Watch
 from .work import Once, ShardGroup
@@ -110,9 +109,7 @@ class Client(BaseClient):
         lock = self.lease(name, timeout=timeout, **options)
 
         def decorate(function: Callable[P, T]) -> Callable[P, T | None]:
-            lazy = inspect.iscoroutinefunction, inspect.isgeneratorfunction, inspect.isasyncgenfunction
-            if any(is_lazy(function) for is_lazy in lazy):
-                raise Misuse("a coroutine or generator would run after the release; use tenure.aio or a with block")
+            refuse_lazy_function(function)
 
             @functools.wraps(function)
             def guarded(*args: P.args, **kwargs: P.kwargs) -> T | None:
@@ -120,7 +117,7 @@ class Client(BaseClient):
                     return None
                 with running_under(lease):
                     with lease:
-                        return function(*args, **kwargs)
+                        return finished(function(*args, **kwargs))
 
             return guarded
 

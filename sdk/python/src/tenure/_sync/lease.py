@@ -45,15 +45,14 @@ class Lease(BaseLease):
         self._publish(data).wait()
 
     def release(self, *, successor: str = "") -> bool:
-        """Ends the hold, and tells whether it lasted until now. After an error the lease runs out by itself.
+        """Ends the hold, and tells whether it lasted until now. After an error the client goes on trying.
 
         The waiter with the holder name `successor` is next, if there is one.
         """
         return self._release(successor=successor).wait()
 
     def __enter__(self) -> Lease:
-        self.check()
-        self._block_owner = caller()
+        self._begin_block(caller())
         return self
 
     def __exit__(self, kind: type[BaseException] | None, *_: object) -> None:
@@ -87,8 +86,7 @@ class Lock(BaseLock[Lease]):
     def __enter__(self) -> Lease:
         owner = caller()
         lease = self._enter(owner, self._granted(self._acquire(owner).wait()))
-        with self._entering(lease):
-            return self._entered.add(owner, lease.__enter__())
+        return self._entered.add(owner, lease.__enter__())
 
     def __exit__(self, kind: type[BaseException] | None, *_: object) -> None:
         self._entered.take(caller())._leave(kind, self._raise_on_loss)

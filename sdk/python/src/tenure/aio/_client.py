@@ -20,6 +20,7 @@ from .._core.watch import Events, WatchOptions
 from .._current import running_under
 from .._durations import Timespan
 from .._info import Event, HoldInfo, LeaseInfo, Listing
+from .._lazy import finished
 from ._lease import Lease, Lock, _task
 from ._recipes import Election, Heartbeat, Members, Nodes, Shards, Watch
 from ._work import Joining, Once, ShardGroup
@@ -113,7 +114,7 @@ class Client(BaseClient):
                     return None
                 with running_under(lease):
                     async with lease:
-                        return await function(*args, **kwargs)
+                        return finished(await function(*args, **kwargs))
 
             return guarded
 

@@ -50,15 +50,14 @@ class Lease(BaseLease):
         await self._publish(data).result()
 
     async def release(self, *, successor: str = "") -> bool:
-        """Ends the hold, and tells whether it lasted until now. After an error the lease runs out by itself.
+        """Ends the hold, and tells whether it lasted until now. After an error the client goes on trying.
 
         The waiter with the holder name `successor` is next, if there is one.
         """
         return await self._release(successor=successor).result()
 
     async def __aenter__(self) -> Lease:
-        self.check()
-        self._block_owner = _task()
+        self._begin_block(_task())
         self._guard = _Guard(self)
         return self
 
@@ -120,8 +119,7 @@ class Lock(BaseLock[Lease]):
     async def __aenter__(self) -> Lease:
         owner = _task()
         lease = self._enter(owner, self._granted(await self._acquire(owner).result()))
-        with self._entering(lease):
-            return self._entered.add(owner, await lease.__aenter__())
+        return self._entered.add(owner, await lease.__aenter__())
 
     async def __aexit__(self, kind: type[BaseException] | None, *_: object) -> bool:
         return await self._entered.take(_task())._leave(kind, self._raise_on_loss)

@@ -13,6 +13,7 @@ from .._core.standing import Standing, group_selector, member_spec, members_of, 
 from .._core.watch import Views, WatchOptions
 from .._durations import Timespan
 from .._info import Leader, Node, leader_of
+from .._lazy import finished
 from ._lease import Lease
 
 if TYPE_CHECKING:
@@ -56,14 +57,15 @@ class Election(BaseElection):
     async def run(self, work: Callable[[Lease], Awaitable[T]]) -> T:
         """Calls `work` whenever this candidate leads. The work is cancelled when the lease is lost.
 
-        Campaigns again after a loss. If the work ends while it leads, resigns and passes on its result or its error.
+        Campaigns again after a loss, whatever the work has raised since. If the work ends while it leads, resigns and
+        passes on its result or its error.
         The work is told of a yield as of a loss, and the lease is renewed until it has ended or the drain time is over.
         """
         while True:
             lease = await self.campaign()
             with self._until_lost(lease):
                 async with lease:
-                    return await work(lease)
+                    return finished(await work(lease))
 
     async def leader(self) -> Leader | None:
         """Returns the elected leader, or None if nobody leads."""

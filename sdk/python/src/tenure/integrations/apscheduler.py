@@ -29,6 +29,7 @@ from .. import Client, Lease, Misuse, NotAcquired, Run, TenureError, Timespan, a
 from .._core.results import note_exception
 from .._current import running_under
 from .._durations import seconds
+from ..aio._lease import _Guard
 from ._records import LastRun
 from ._runs import claim_run
 from ._triggers import is_due, is_planned
@@ -302,12 +303,25 @@ async def _under(lease: Lease | None, work: Any) -> Any:
             return await work
 
 
+async def _cancelled_at_loss(lease: Lease | None, work: Any) -> Any:
+    """Awaits work and releases nothing, because the tasks and threads that it has started end only with its loop."""
+    if lease is None:
+        return await work
+    guard = _Guard(aio.Lease(lease._session, lease._hold))
+    try:
+        return await work
+    except asyncio.CancelledError:
+        if guard.stop():
+            lease.check()
+        raise
+
+
 def _to_its_end(function: Any, lease: Lease | None) -> Any:
     """Returns a function that also runs the coroutine which the function of a job may return."""
 
     def call(*args: Any, **kwargs: Any) -> Any:
         result = function(*args, **kwargs)
-        return asyncio.run(_under(lease, result)) if inspect.iscoroutine(result) else result
+        return asyncio.run(_cancelled_at_loss(lease, result)) if inspect.iscoroutine(result) else result
 
     return call
 

@@ -61,8 +61,7 @@ class SingletonCommand(BaseCommand):  # type: ignore[misc]
                         if is_ours:
                             lease.check()
                             self.lease = lease
-                            # A greenlet could not end a command that blocks its hub.
-                            lease._at_loss(lambda: start_real(self.on_lease_lost, "tenure-lost"))
+                            self._watch(lease)
                             return super().execute(*args, **options)
         except TenureError as error:
             raise CommandError(str(error)) from error
@@ -83,6 +82,10 @@ class SingletonCommand(BaseCommand):  # type: ignore[misc]
                 os.write(2, f"The command ends, because it has lost {self.lease!r}.\n".encode())
             finally:
                 os._exit(EXIT_LOST)
+
+    def _watch(self, lease: Lease) -> None:
+        # A greenlet could not end a command that blocks its hub.
+        lease._at_loss(lambda: lease._session.runtime.standby.call(self.on_lease_lost, "tenure-lost", start_real))
 
     def _acquire(self, client: Client, name: str, options: dict[str, Any]) -> Lease | None:
         if self.at_least_once:

@@ -1,0 +1,129 @@
+"""Hedged requests, with which a late answer counts and a frozen replica costs no lease. docs/sdks.md has the rule.
+
+Invariant: no attempt is given up for its silence while an answer helps, and at most three are open.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import math
+import random
+from collections import Counter
+from collections.abc import Callable
+from typing import NamedTuple
+
+from .._errors import NotApplied, OutcomeUnknown, TenureError
+from .._info import Json
+from . import clock
+from .addresses import Address
+from .clock import MAX_SLEEP, Instant
+from .descriptors import Purpose
+from .http import Endpoint, Exchange, Request
+from .runtime import keep
+from .transport import MIN_BACKOFF, WARNING_DELAY, Transport
+
+# The seconds within which an attempt that has failed is replaced.
+MAX_BACKOFF = 0.25
+
+
+class _Attempt(NamedTuple):
+    exchange: Exchange
+    sent: Instant
+
+
+class HedgedRequest:
+    """A request that may be repeated. `time_left` returns the seconds for which an answer still helps."""
+
+    def __init__(self, transport: Transport, request: Request, time_left: Callable[[], float]) -> None:
+        self._transport, self._request, self._time_left = transport, request, time_left
+        self._begun = clock.now()
+        # The open attempts, with the oldest first.
+        self._open: dict[asyncio.Task[Json], _Attempt] = {}
+        self._tried: Counter[Endpoint] = Counter()
+        # The seconds after the beginning at which further attempts are due.
+        self._due: list[float] = []
+        self._backoff = MIN_BACKOFF
+        self._error: TenureError | None = None
+
+    @property
+    def trouble(self) -> TenureError:
+        """Returns why there is no answer yet."""
+        causes = [f"{url} has not answered" for url in sorted({it.exchange.endpoint.url for it in self._open.values()})]
+        causes += [str(self._error)] if self._error else []
+        text = f"no replica has confirmed the call within {clock.since(self._begun):.1f} s: {'; '.join(causes)}"
+        return OutcomeUnknown(text, self._error.reason if self._error else "")
+
+    async def send(
+        self, interval: float, hedge_within: float = math.inf, on_trouble: Callable[[], object] = lambda: None
+    ) -> tuple[Instant, Json]:
+        """Returns the first answer, with the time before the sending of its attempt.
+
+        The hedges follow after `interval` or `hedge_within` seconds, and after one and a half intervals. Raises
+        OutcomeUnknown once no time is left, and a refusal unless another attempt is open. `on_trouble` is called
+        whenever `trouble` may have news.
+        """
+        self._due = [0, min(interval, hedge_within), 1.5 * interval]
+        try:
+            while (left := self._time_left()) > 0:
+                while self._due and self._due[0] <= clock.since(self._begun):
+                    self._due.pop(0)
+                    self._start(left)
+                pause = min(left, MAX_SLEEP, *(due - clock.since(self._begun) for due in self._due))
+                for task in await self._ended_within(pause):
+                    if not (error := task.exception()):
+                        return self._won(task), task.result()
+                    self._failed(task, error)
+                on_trouble()
+            raise self.trouble
+        finally:
+            for task in self._open:
+                task.cancel()
+
+    async def _ended_within(self, seconds: float) -> list[asyncio.Task[Json]]:
+        """Returns the attempts that have ended, and the answered ones first."""
+        if self._open:
+            await asyncio.wait(self._open, timeout=seconds, return_when=asyncio.FIRST_COMPLETED)
+        else:
+            await asyncio.sleep(seconds)
+        return sorted((task for task in self._open if task.done()), key=lambda task: task.exception() is not None)
+
+    def _start(self, timeout: float) -> None:
+        endpoint = min(self._transport.endpoints, key=self._tried.__getitem__)
+        self._tried[endpoint] += 1
+        silent = [it.exchange.address for it in self._open.values() if it.exchange.endpoint is endpoint]
+
+        def others_first(addresses: list[Address]) -> list[Address]:
+            return sorted(addresses, key=silent.count)
+
+        purpose = Purpose.HEDGE if self._open else Purpose.RENEWAL
+        attempt = _Attempt(Exchange(endpoint, purpose, others_first if silent else None), clock.now())
+        self._open[keep(asyncio.create_task(self._answer(attempt.exchange, timeout)), set())] = attempt
+
+    async def _answer(self, exchange: Exchange, timeout: float) -> Json:
+        try:
+            answer = await exchange.send(self._request, timeout)
+            await exchange.finish()
+            return answer
+        finally:
+            exchange.close()
+
+    def _won(self, task: asyncio.Task[Json]) -> Instant:
+        attempts, (winner, sent) = list(self._open.values()), self._open[task]
+        if len(attempts) > 1:
+            overtaken = attempts[: attempts.index(self._open[task])]
+            self._transport.won(winner, [attempt.exchange for attempt in overtaken])
+        self._transport.answered(winner.endpoint)
+        return sent
+
+    def _failed(self, task: asyncio.Task[Json], error: BaseException) -> None:
+        exchange = self._open.pop(task).exchange
+        is_temporary = isinstance(error, (NotApplied, OutcomeUnknown))
+        if not isinstance(error, TenureError) or not (is_temporary or self._open):
+            raise error
+        self._error = error
+        self._transport.failed(exchange, error)
+        pause = random.SystemRandom().uniform(self._backoff / 2, self._backoff)
+        self._backoff = min(self._backoff * 2, MAX_BACKOFF)
+        self._due = sorted([*self._due, clock.since(self._begun) + pause])
+        if clock.since(self._begun) >= WARNING_DELAY:
+            self._transport.warn("An attempt has failed, and the call is tried again: %s", error)

@@ -1,0 +1,124 @@
+"""Work never runs after its release, no call outlasts its hold, and work resumes at once after a loss."""
+
+import asyncio
+import threading
+from datetime import datetime, timezone
+
+import pytest
+from support import TIMEOUT, proxy, until
+
+import tenure
+
+
+async def coroutine(*_):
+    raise AssertionError("the work has run")
+
+
+def generator(*_):
+    raise AssertionError("the work has run")
+    yield
+
+
+async def async_generator(*_):
+    raise AssertionError("the work has run")
+    yield
+
+
+LAZY = pytest.mark.parametrize("lazy", [coroutine, generator, async_generator])
+
+
+@LAZY
+def test_a_lazy_function_is_refused_before_the_campaign(client, lazy):
+    with pytest.raises(tenure.Misuse, match="after the release"):
+        client.election("a").run(lazy)
+    assert client.get("a") is None
+
+
+@LAZY
+def test_a_hidden_lazy_function_is_refused_for_threads(client, lazy):
+    for run in lambda: client.election("a").run(lambda _: lazy()), client.singleton("a")(lambda: lazy()):
+        with pytest.raises(tenure.Misuse, match="after the release"):
+            run()
+        assert not client.get("a").held
+
+
+@LAZY
+def test_a_lazy_result_is_refused_for_asyncio(cluster, namespace, lazy):
+    async def work(*_):
+        return lazy()
+
+    async def main():
+        async with tenure.aio.Client(cluster.urls, namespace=namespace) as client:
+            for run in lambda: client.election("a").run(work), client.singleton("a")(work):
+                with pytest.raises(tenure.Misuse, match="after the release"):
+                    await run()
+
+    asyncio.run(main())
+
+
+def test_a_generator_expression_is_a_result(client):
+    assert list(client.election("a").run(lambda _: (number for number in (1, 2)))) == [1, 2]
+
+
+def test_an_error_after_a_loss_does_not_end_a_candidate_of_asyncio(cluster, namespace):
+    async def main():
+        tokens = []
+
+        async def work(lease):
+            tokens.append(lease.token)
+            if len(tokens) == 1:
+                try:
+                    await client.revoke("a")
+                    await asyncio.sleep(TIMEOUT)
+                except asyncio.CancelledError as stop:
+                    raise RuntimeError("a library wraps the cancellation") from stop
+            return tokens
+
+        async with tenure.aio.Client(cluster.urls, namespace=namespace) as client:
+            return await client.election("a", duration=6).run(work)
+
+    first, second = asyncio.run(main())
+    assert first < second
+
+
+class Outage:
+    """Swallows all answers while it is on. The replica still gets the requests."""
+
+    def __init__(self):
+        self.on = threading.Event()
+
+    def __call__(self, piece):
+        return b"" if self.on.is_set() else piece
+
+
+def test_publish_ends_with_the_hold(cluster, connect):
+    with proxy(cluster.urls[0], outage := Outage()) as url:
+        lease = connect(url, request_timeout=600).lease("a", duration=3).acquire()
+        outage.on.set()
+        with pytest.raises(tenure.LeaseLost, match="NOT_RENEWED"):
+            lease.publish("data")
+        outage.on.clear()
+
+
+def test_a_block_that_cannot_begin_releases_its_lost_run(cluster, connect, client):
+    with proxy(cluster.urls[0], outage := Outage()) as url:
+        due = datetime.now(timezone.utc)
+        run = connect(url).once("a", due, duration=20, stop_before=10, renew_every=4).acquire()
+        outage.on.set()
+        assert run.lost.wait(TIMEOUT)
+        outage.on.clear()
+        with pytest.raises(tenure.LeaseLost), run:
+            pass
+        until(lambda: not client.get("a").held)
+    assert [hold.end_reason for hold in client.history("a")] == ["RELEASED"]
+
+
+def test_a_member_releases_the_shard_that_it_has_lost(cluster, connect, client):
+    with proxy(cluster.urls[0], outage := Outage()) as url:
+        with connect(url).shards("a", 1, duration=8, renew_every=2.5) as shards:
+            lost = until(shards.owned)[0]
+            outage.on.set()
+            assert lost.lost.wait(TIMEOUT)
+            outage.on.clear()
+            assert until(shards.owned)[0].token > lost.token
+    assert client.history(lost.name)[-1].end_reason == "RELEASED"
