@@ -3,10 +3,13 @@
 import json
 import logging
 import os
+import time
 import uuid
+from contextlib import closing
 
 import pytest
 import tenure
+from behaviour.relay import PORT, Relay
 from lab import ROOT, attempt, run
 from patroni.dcs import get_dcs
 from patroni.exceptions import DCSError
@@ -56,9 +59,9 @@ def test_one_node_leads_and_keeps_its_hold_over_a_restart(node):
 
 
 def test_a_node_that_hangs_loses_its_keys(node):
-    a = node("a", ttl=2)
+    a, b = node("a", ttl=2), node("b")
     assert a.touch_member({"role": "primary"}) and a.attempt_to_acquire_leader()
-    until(lambda: not (it := a.get_cluster()).leader and not it.members, "both keys are gone")
+    until(lambda: not (it := b.get_cluster()).leader and not it.members, "both keys are gone")
 
 
 def test_a_change_of_the_leader_wakes_the_others(node):
@@ -164,6 +167,35 @@ def test_a_file_is_validated(config, tmp_path, change, error):
 
 def test_registering_again_does_no_harm():
     assert "patroni/dcs/tenure.py" in run("tenure-patroni", "register")
+
+
+def test_no_turn_of_the_loop_outlasts_the_leader_key(node, replicas):
+    a = node("a", ttl=20, retry_timeout=15)
+    began = time.monotonic()
+    assert a.attempt_to_acquire_leader()
+    replicas.suspend()
+    try:
+        assert not a.set_history_value("[]")
+        failed = time.monotonic()
+        assert not a.touch_member({}) and not a.set_config_value("{}")
+        assert time.monotonic() - failed < 2
+        with pytest.raises(DCSError):
+            a.get_cluster()
+        assert time.monotonic() - began < 20
+    finally:
+        replicas.resume()
+    replicas.wait_until_ready()
+    a.get_cluster()
+    assert a.touch_member({})
+
+
+def test_a_late_answer_keeps_the_leader_key(node, replicas):
+    host, port = replicas.address(1, "kube").split(":")
+    with closing(Relay(host).open((host, int(port)))) as relay:
+        a = node("a", {**replicas.section, "hosts": f"{host}:{PORT}", "discovery": False})
+        assert a.attempt_to_acquire_leader()
+        relay.delay_answers(4)
+        assert a.update_leader(a.get_cluster(), None)
 
 
 def test_an_outage_is_not_taken_for_another_leader(node, replicas):

@@ -12,6 +12,7 @@ from typing import NamedTuple
 
 from ... import Client, Misuse, OutcomeUnknown, Refused
 from ..._core import clock
+from ..._core.hedging import HedgedRequest
 from ..._core.http import Request
 from ..._core.transport import Call, lease_path, namespace_path
 from ..._info import Json, lease_of
@@ -70,7 +71,7 @@ class Keys:
         item = {"token": token, "duration": f"{ttl}s", "namespace": self._client.namespace, "name": name_of(path)}
         if data is not None:
             item["holderData"] = _base64(data)
-        renewed = self._send("POST", "/v1/renew", {"items": [item]})["results"][0].get("renewed")
+        renewed = self._hedge("POST", "/v1/renew", {"items": [item]})["results"][0].get("renewed")
         if renewed and "dataError" in renewed:
             raise Refused(f"{path} is renewed, but keeps its old value: {renewed['dataError']}")
         return renewed is not None
@@ -109,7 +110,7 @@ class Keys:
 
     def _leases(self, prefix: str) -> dict[str, Json]:
         fields = {"labelSelector": selector_of(self._scope), "pageSize": _PAGE_SIZE}
-        page = self._send("GET", namespace_path(self._client.namespace) + "/leases", fields)
+        page = self._hedge("GET", namespace_path(self._client.namespace) + "/leases", fields)
         if page.get("nextPageToken"):
             raise Misuse(f"too many leases have the label {fields['labelSelector']}; delete those of former members")
         leases = ((lease.get("annotations", {}).get(KEY, ""), lease) for lease in page.get("leases", []))
@@ -129,9 +130,18 @@ class Keys:
                 raise
             return {}
 
+    def _hedge(self, method: str, route: str, fields: Json) -> Json:
+        """Sends a call whose failure would demote the primary, so that a late answer counts."""
+        request = HedgedRequest(self._client._session, Request(method, route, fields), self._time_left)
+        interval = min(self._time_left() / 3, self._client._settings.attempt_timeout)
+        return self._client._call(lambda _: request.send(interval)).wait()[1]
+
+    def _time_left(self) -> float:
+        return clock.now().until(self._deadline)
+
     def _send(self, method: str, route: str, fields: Json) -> Json:
         # The last pause of a call may exceed its limit by a tenth.
-        left, request = clock.now().until(self._deadline) / 1.1, Request(method, route, fields)
+        left, request = self._time_left() / 1.1, Request(method, route, fields)
         if left <= 0:
             raise OutcomeUnknown("the replicas have not answered within retry_timeout")
         return self._client._call(lambda session: Call(session, useful_for=left).unary(request)).wait()

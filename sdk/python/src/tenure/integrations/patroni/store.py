@@ -7,12 +7,15 @@ import logging
 import threading
 import time
 from collections.abc import Callable
+from functools import partial
 from typing import Any, TypeVar
 
 from patroni import dcs
 from patroni.exceptions import DCSError, PatroniFatalException
 
-from ... import Misuse, TenureError
+from ... import Misuse, NotApplied, OutcomeUnknown, TenureError
+from ..._core import clock
+from ._budget import Budget
 from ._keys import Entry, Keys, selector_of
 from ._section import client_of, own_keys
 from ._values import KEY, MAX_MEMBER_BYTES, TooLarge, newest_that_fit, pack
@@ -37,6 +40,7 @@ class Tenure(dcs.AbstractDCS):
         self._section = own_keys(config)
         self._ttl, self._retry_timeout = int(config.get("ttl") or 30), float(config.get("retry_timeout") or 10)
         self._leader_token = self._member_token = 0
+        self._budget = Budget()
         self._member_value = ""
         self._member_lock = threading.Lock()
         if not self._ctl:
@@ -91,26 +95,45 @@ class Tenure(dcs.AbstractDCS):
     def _ask(self, what: str, operation: Callable[[Keys], _T]) -> _T:
         """Raises DCSError without an answer. Failsafe mode depends on telling that from "another member leads"."""
         try:
-            return operation(Keys(self._client, self._base_path, self._retry_timeout))
+            return self._operate(what, operation)
+        except DCSError:
+            self._budget.reported_outage()
+            raise
+
+    def _try(self, what: str, operation: Callable[[Keys], int], *, in_outage: bool = False) -> int:
+        """Returns 0 without an answer. Patroni then goes on, so it is at once 0 in an outage, unless `in_outage`."""
+        if self._budget.is_cut_off and not in_outage:
+            _log.error("Cannot %s: the last call has had no answer", what)
+            return 0
+        try:
+            return self._operate(what, operation)
+        except DCSError:
+            return 0
+
+    def _operate(self, what: str, operation: Callable[[Keys], _T]) -> _T:
+        try:
+            result = operation(Keys(self._client, self._base_path, self._budget.seconds(self._retry_timeout)))
         except TenureError as error:
             if self._ctl:
                 # patronictl would ignore a failure, or take it for a concurrent change.
                 raise SystemExit(f"Error: cannot {what}: {error}") from None
+            self._budget.is_cut_off = isinstance(error, (NotApplied, OutcomeUnknown))
             _log.error("Cannot %s: %s", what, error)
             raise DCSError(f"cannot {what}: {error}") from None
-
-    def _try(self, what: str, operation: Callable[[Keys], int]) -> int:
-        """Returns 0 without an answer."""
-        try:
-            return self._ask(what, operation)
-        except DCSError:
-            return 0
+        self._budget.is_cut_off = False
+        return result
 
     def _load_cluster(self, path: str, loader: Callable[[str], _T]) -> _T:
         return loader(path)
 
     def _postgresql_cluster_loader(self, path: str) -> Any:
-        return self._cluster_of(self._ask(f"read {path}", lambda keys: keys.read(path)))
+        leader_token = self._leader_token
+        cluster = self._cluster_of(self._ask(f"read {path}", lambda keys: keys.read(path)))
+        # Another thread may have begun its read before this node got the key.
+        is_news = path == self.client_path("") and leader_token == self._leader_token
+        if is_news and cluster.leader and cluster.leader.name != self._name:
+            self._budget.follows()
+        return cluster
 
     def _mpp_cluster_loader(self, path: str) -> dict[int, Any]:
         groups: dict[int, dict[str, Entry]] = {}
@@ -154,10 +177,12 @@ class Tenure(dcs.AbstractDCS):
         )
 
     def _lead(self, keys: Keys, token: int = 0, reclaim: bool = False) -> bool:
-        if token and keys.renew(self.leader_path, token, self._ttl):
-            return True
-        token = keys.acquire(self.leader_path, self._name, self._ttl, reclaim=reclaim, retention=_LEADER_RETENTION)
-        self._leader_token = token or self._leader_token
+        sent = clock.now()
+        if not (token and keys.renew(self.leader_path, token, self._ttl)):
+            token = keys.acquire(self.leader_path, self._name, self._ttl, reclaim=reclaim, retention=_LEADER_RETENTION)
+            self._leader_token = token or self._leader_token
+        if token:
+            self._budget.leads(sent, self._ttl)
         return bool(token)
 
     def _own_token(self, leader: Any) -> int:
@@ -171,11 +196,14 @@ class Tenure(dcs.AbstractDCS):
         return self._ask("renew the leader key", lambda keys: self._lead(keys, self._own_token(leader)))
 
     def take_leader(self) -> bool:
-        return bool(self._try("acquire the leader key", lambda keys: self._lead(keys, reclaim=True)))
+        return bool(self._try("acquire the leader key", lambda keys: self._lead(keys, reclaim=True), in_outage=True))
 
     def _delete_leader(self, leader: Any) -> bool:
         token = self._own_token(leader)
-        return bool(token and self._try("release the leader key", lambda keys: keys.release(self.leader_path, token)))
+        # Patroni gives the key up only once its database takes no more writes.
+        self._budget.follows()
+        release = partial(Keys.release, path=self.leader_path, token=token)
+        return bool(token and self._try("release the leader key", release, in_outage=True))
 
     def touch_member(self, data: dict[str, Any]) -> bool:
         with self._member_lock:
