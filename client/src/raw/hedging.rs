@@ -213,6 +213,7 @@ impl Pipeline {
                     }
                 }
                 () = tokio::time::sleep(wake_at.unwrap_or_default().saturating_sub(now)), if wake_at.is_some() => {}
+                () = self.transport.endpoints.moved(), if self.unanswered.is_empty() => {}
             }
         }
     }
@@ -228,10 +229,6 @@ impl Pipeline {
             let failure = too_late(self.transport.endpoints.current_address());
             let _ = message.reply.send(Err(Error::NotApplied(Box::new(failure))));
             return;
-        }
-        // The client may have moved while the stream was idle.
-        if self.unanswered.is_empty() {
-            self.attempts.retain(|attempt| !self.transport.endpoints.is_left_behind(&attempt.link));
         }
         self.next_number += 1;
         for attempt in &mut self.attempts {

@@ -26,6 +26,7 @@ pub(crate) struct Endpoints {
     dial: Dial,
     limits: Limits,
     failures: Arc<Notify>,
+    moves: Notify,
 }
 
 #[derive(Debug)]
@@ -118,7 +119,7 @@ impl Endpoints {
         }
         let mut state = State { all, current: 0, failures: 0 };
         state.current = state.next();
-        Ok(Self { state: Mutex::new(state), dial, limits, failures: Arc::default() })
+        Ok(Self { state: Mutex::new(state), dial, limits, failures: Arc::default(), moves: Notify::new() })
     }
 
     fn state(&self) -> MutexGuard<'_, State> {
@@ -224,10 +225,13 @@ impl Endpoints {
     }
 
     pub(crate) fn answered(&self, link: &Link) {
-        link.note_answer();
+        let is_first = link.note_answer();
         let mut state = self.state();
         if state.is_in_use(link) {
             state.settle();
+            if is_first {
+                self.moves.notify_waiters();
+            }
         }
     }
 
@@ -239,6 +243,7 @@ impl Endpoints {
             state.current = at;
             state.all[at].link = Some(link.clone());
             state.settle();
+            self.moves.notify_waiters();
         }
     }
 
@@ -246,6 +251,11 @@ impl Endpoints {
     pub(crate) fn is_left_behind(&self, link: &Link) -> bool {
         let state = self.state();
         state.all[state.current].link.as_ref().is_some_and(|current| current != link && current.has_answered())
+    }
+
+    /// Waits until [`Endpoints::is_left_behind`] may have changed.
+    pub(crate) async fn moved(&self) {
+        self.moves.notified().await;
     }
 
     /// Restores the order of this client for the next failure.

@@ -120,17 +120,24 @@ async fn move_if_it_answers(transport: &Transport, address: &str) -> bool {
     has_answered
 }
 
+/// Returns the time of the fastest connection, less the time for which this task had to wait for its runtime. A busy
+/// client would otherwise take its own delay for distance.
 async fn time_to_connect(clock: &HolderClock, address: &str) -> Option<Duration> {
     let address = *Names::shared().resolve(address, Patience::up_to(CONNECT_TIMEOUT)).await.ok()?.first()?;
-    let mut shortest = CONNECT_TIMEOUT;
+    let mut fastest = (Duration::MAX, Duration::ZERO);
     for _ in 0..SAMPLES {
         tokio::time::sleep(PAUSE).await;
         let begun = clock.readings();
-        let _open = timeout(CONNECT_TIMEOUT, TcpStream::connect(address)).await.ok()?.ok()?;
-        shortest = shortest.min(clock.readings().elapsed_max(begun));
-        if shortest <= NEAR {
+        let own_delay = async {
+            tokio::task::yield_now().await;
+            clock.readings().elapsed_max(begun)
+        };
+        let (open, own_delay) = tokio::join!(timeout(CONNECT_TIMEOUT, TcpStream::connect(address)), own_delay);
+        let _open = open.ok()?.ok()?;
+        fastest = fastest.min((clock.readings().elapsed_max(begun), own_delay));
+        if fastest.0 <= NEAR {
             break;
         }
     }
-    Some(shortest)
+    Some(fastest.0.saturating_sub(fastest.1))
 }

@@ -174,8 +174,9 @@ impl Link {
         self.0.has_answered.load(Ordering::Relaxed)
     }
 
-    pub(crate) fn note_answer(&self) {
-        self.0.has_answered.store(true, Ordering::Relaxed);
+    /// Returns true for the first answer.
+    pub(crate) fn note_answer(&self) -> bool {
+        !self.0.has_answered.swap(true, Ordering::Relaxed)
     }
 
     /// Makes the next connection go to another address of the name, if it has several.

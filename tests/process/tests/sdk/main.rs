@@ -7,6 +7,7 @@ mod elections;
 mod examples;
 mod first_release;
 mod leases;
+mod liveness;
 mod names;
 mod nodes;
 mod once;
