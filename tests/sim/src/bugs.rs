@@ -89,6 +89,7 @@ bugs! {
     "bug_watch_misses_snapshot" "G7" "changes that came in a snapshot are not shown to watchers" Seeds(Plain, 60);
     "bug_resume_skips_one" "G7" "a watch resumes one change too late" Seeds(Plain, 60);
     "bug_counts_from_answer" "G3" "the SDK counts from the answer, not from the send" Seeds(Plain, 60);
+    "bug_counts_from_newest_attempt" "G3" "the SDK counts a late answer from the sending of the hedged attempt" Seeds(Plain, 60);
     "bug_holds_past_deadline" "G3" "the SDK ignores its deadline and holds until the cluster refuses a renewal" Seeds(Plain, 60);
     "bug_believes_unclaimed" "G3" "the SDK relies on a grant from the queue before it has renewed it" Seeds(Plain, 60);
     "bug_retry_is_another_request" "G9" "the SDK gives each attempt a request id of its own" Seeds(Plain, 60);

@@ -60,6 +60,7 @@ enum Undo {
     Start(Vec<usize>),
     Unstick(usize),
     StartUser(usize),
+    AnswerInTime(usize),
     Nothing,
 }
 
@@ -184,6 +185,7 @@ impl Faults {
             Undo::Start(machines) => machines.iter().for_each(|at| sim.bounce(self.machines[*at].name.as_str())),
             Undo::Unstick(machine) => self.machines[machine].disk.stick(false),
             Undo::StartUser(user) => sim.bounce(self.users[user].name()),
+            Undo::AnswerInTime(user) => self.users[user].delay_answers(Duration::ZERO),
             Undo::Nothing => {}
         }
         self.run.record_at(now, HistoryEvent::Healed { fault: active.fault });
@@ -293,6 +295,11 @@ impl Faults {
     fn user(&mut self, sim: &mut Sim<'_>, now: u64) -> (&'static str, Vec<String>, Duration, Undo) {
         let at = self.rng.random_range(0..self.users.len());
         let name = self.users[at].name().to_owned();
+        if self.rng.random_bool(0.3) {
+            // The leases last 250 ms to 2.5 s, so the answers for some come between their hedging and their end.
+            self.users[at].delay_answers(Duration::from_millis(self.rng.random_range(100..1_500)));
+            return ("late answers", vec![name], self.length(2_000, 8_000), Undo::AnswerInTime(at));
+        }
         if self.rng.random_bool(0.3) {
             // Whatever the process sends to one replica arrives when the next process is at work.
             let (target, length) = (self.target(), self.length(1_000, 8_000));

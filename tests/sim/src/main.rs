@@ -16,6 +16,7 @@ mod find_bugs;
 mod from_table;
 mod front_end;
 mod intruder;
+mod late_answers;
 mod net;
 mod observer;
 mod operator;

@@ -16,7 +16,11 @@ use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tonic::transport::{Channel, Endpoint};
 use turmoil::net::{TcpListener, TcpStream};
 
-use crate::{clock::now, trace::Trace};
+use crate::{
+    clock::now,
+    late_answers::{HeldBack, Lateness},
+    trace::Trace,
+};
 
 pub(crate) const CLIENT_PORT: u16 = 7400;
 pub(crate) const PEER_PORT: u16 = 7401;
@@ -27,11 +31,20 @@ struct Traced {
     stream: TcpStream,
     label: String,
     trace: Arc<Trace>,
+    lateness: Lateness,
+    held_back: HeldBack,
+}
+
+impl Traced {
+    fn new(stream: TcpStream, label: String, trace: Arc<Trace>, lateness: Lateness) -> Self {
+        Self { stream, label, trace, lateness, held_back: HeldBack::default() }
+    }
 }
 
 impl AsyncRead for Traced {
     fn poll_read(mut self: Pin<&mut Self>, cx: &mut Context<'_>, buf: &mut ReadBuf<'_>) -> Poll<io::Result<()>> {
-        Pin::new(&mut self.stream).poll_read(cx, buf)
+        let Self { stream, lateness, held_back, .. } = &mut *self;
+        held_back.poll_read(Pin::new(stream), lateness.get(), cx, buf)
     }
 }
 
@@ -60,7 +73,7 @@ async fn incoming(node: &str, port: u16, authenticates: bool, trace: &Arc<Trace>
         let conn = match listener.accept().await {
             Ok((stream, peer)) => {
                 let label = format!("{node}:{port}>{peer}");
-                let io = Traced { stream, label, trace: Arc::clone(&trace) };
+                let io = Traced::new(stream, label, Arc::clone(&trace), Lateness::default());
                 Ok(match turmoil::reverse_lookup(peer.ip()).filter(|_| authenticates) {
                     Some(machine) => Conn::authenticated(io, peer.to_string(), &machine),
                     None => Conn::new(io, peer.to_string()),
@@ -106,13 +119,18 @@ pub(crate) fn addresses(node: &str) -> tenure_server::config::Addresses {
 pub(crate) struct Dialer {
     pub(crate) node: String,
     pub(crate) trace: Arc<Trace>,
+    pub(crate) lateness: Lateness,
 }
 
 impl Dialer {
     async fn open(self, to: String) -> io::Result<Traced> {
         let stream = TcpStream::connect(to.as_str()).await?;
+        // The answer that opens a connection is late as well.
+        if !self.lateness.get().is_zero() {
+            tokio::time::sleep(self.lateness.get()).await;
+        }
         let label = format!("{}>{to}", self.node);
-        Ok(Traced { stream, label, trace: self.trace })
+        Ok(Traced::new(stream, label, self.trace, self.lateness))
     }
 
     /// Returns a channel for the SDK.

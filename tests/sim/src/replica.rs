@@ -18,6 +18,7 @@ use tokio::sync::watch;
 use crate::{
     clock::MachineClock,
     disk::SimDisk,
+    late_answers::Lateness,
     net::{self, Dialer, PEER_PORT},
     observer::{CommittedLog, ReplicaObserver},
     plan::{Clocks, Plan},
@@ -134,7 +135,11 @@ impl Machine {
         let environment = Environment {
             listeners,
             clients: None,
-            connector: Arc::new(Dialer { node: self.name.clone(), trace: Arc::clone(&self.run.trace) }),
+            connector: Arc::new(Dialer {
+                node: self.name.clone(),
+                trace: Arc::clone(&self.run.trace),
+                lateness: Lateness::default(),
+            }),
             clock: Arc::new(self.clock.clone()),
             disk: Arc::new(self.disk.clone()),
             descriptors: tenure_server::descriptors::Descriptors::boundless(),

@@ -15,6 +15,7 @@ use tokio::{
 use crate::{
     clock::{MachineClock, now},
     direct_calls, front_end,
+    late_answers::Lateness,
     net::{self, CLIENT_PORT, Dialer},
     plan::{Plan, Work},
     reads, replica, returning_waiter,
@@ -34,11 +35,12 @@ pub(crate) struct SimulatedMachine {
     pub(crate) name: String,
     pub(crate) clock: MachineClock,
     pub(crate) run: Arc<RunState>,
+    lateness: Lateness,
 }
 
 impl SimulatedMachine {
     pub(crate) fn dialer(&self) -> Dialer {
-        Dialer { node: self.name.clone(), trace: Arc::clone(&self.run.trace) }
+        Dialer { node: self.name.clone(), trace: Arc::clone(&self.run.trace), lateness: self.lateness.clone() }
     }
 }
 
@@ -101,7 +103,11 @@ impl UserMachine {
             run.plan.slew(&name),
         );
         let endpoints = replicas.iter().map(|replica| net::address(replica, CLIENT_PORT)).collect();
-        Self { machine: SimulatedMachine { name, clock, run: Arc::clone(run) }, boots: Rc::default(), endpoints }
+        Self {
+            machine: SimulatedMachine { name, clock, run: Arc::clone(run), lateness: Lateness::default() },
+            boots: Rc::default(),
+            endpoints,
+        }
     }
 
     pub(crate) fn name(&self) -> &str {
@@ -110,6 +116,11 @@ impl UserMachine {
 
     pub(crate) fn clock(&self) -> &MachineClock {
         &self.machine.clock
+    }
+
+    /// Delays everything that this machine receives from now on.
+    pub(crate) fn delay_answers(&self, delay: Duration) {
+        self.machine.lateness.set(delay);
     }
 
     pub(crate) fn run_state(&self) -> &Arc<RunState> {
