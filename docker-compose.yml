@@ -27,8 +27,9 @@ x-replica: &replica
   mem_limit: ${TENURE_MEMORY:-2g}
   memswap_limit: ${TENURE_MEMORY:-2g}
   pids_limit: 1024
+  # With these limits, 20,000 holders on gRPC and 8,000 on JSON have room after a failover (docs/limits.md#holders).
   ulimits:
-    nofile: 16384
+    nofile: ${TENURE_OPEN_FILES:-16384}
   # A replica needs less than 10 s to hand over raft leadership and to finish its calls.
   stop_grace_period: 15s
   # A replica is healthy only with a majority, so no replica may depend on the health of another.

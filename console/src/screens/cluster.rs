@@ -70,6 +70,7 @@ fn health(status: &StatusResponse) -> Markup {
             @if let Some((member, health)) = troubled.and_then(|member| Some((member, member.health.as_ref()?))) {
                 "Replica " (member.node_id) " " (health.problem) "."
             }
+            @for warning in &status.warnings { " Warning: " (warning) "." }
         }
     }
 }

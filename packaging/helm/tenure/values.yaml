@@ -60,6 +60,8 @@ storage:
   className: ""
 
 # There is no limit of processor time, because a throttled raft leader misses its heartbeats.
+# With this memory, three replicas carry 20,000 holders on gRPC and as many on JSON through a failover, if the container
+# runtime allows 41,000 open files. They then need one more core than is requested here (docs/limits.md#holders).
 resources:
   requests: {cpu: 250m, memory: 512Mi}
   limits: {memory: 2Gi}

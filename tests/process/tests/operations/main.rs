@@ -5,6 +5,7 @@ mod authorities;
 mod autopilot;
 mod backups;
 mod copies;
+mod crowd;
 mod distance;
 mod health;
 mod issuers;
