@@ -4,7 +4,7 @@
 use std::{process::Stdio, time::Duration};
 
 use anyhow::{Context as _, ensure};
-use tenure_client::Client;
+use tenure_client::{Client, ClientBuilder};
 use tenure_text::{errln, outln};
 use tokio::{
     io::{AsyncBufReadExt as _, BufReader},
@@ -40,6 +40,11 @@ pub(super) async fn run(what: String, cluster: &mut Cluster, holders: usize) -> 
         let end = holders.min(first + HOLDERS_PER_PROCESS);
         let mut command = Command::new(std::env::current_exe()?);
         command.args(["--endpoints", &endpoints.join(","), "hold", &first.to_string(), &end.to_string()]);
+        command
+            .env_remove("TENURE_CA")
+            .env_remove("TENURE_CERT")
+            .env_remove("TENURE_KEY")
+            .env_remove("TENURE_TOKEN_FILE");
         let mut copy = command.stdin(Stdio::piped()).stdout(Stdio::piped()).kill_on_drop(true).spawn()?;
         let mut lines = BufReader::new(copy.stdout.take().context("it is piped")?).lines();
         lines.next_line().await?.context("the holders have not got their leases")?;
@@ -76,7 +81,8 @@ pub(super) async fn run(what: String, cluster: &mut Cluster, holders: usize) -> 
 pub(crate) async fn hold(endpoints: &[String], numbers: std::ops::Range<usize>) -> anyhow::Result<()> {
     usage::allow_connections(numbers.len())?;
     let acquire = |number: usize| {
-        let client = Client::builder().endpoints(endpoints.to_vec()).build();
+        let client =
+            Client::builder().endpoints(endpoints.to_vec()).credentials_from_env().and_then(ClientBuilder::build);
         async move { Ok(client?.lease(format!("node-{number}")).namespace(NAMESPACE).duration(DURATION).acquire().await?) }
     };
     let leases = in_flight(MAX_IN_FLIGHT, numbers.map(acquire)).await?;
