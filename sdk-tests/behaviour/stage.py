@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import itertools
 import os
+import threading
 import time
 from collections.abc import Callable
 from contextlib import ExitStack
@@ -32,6 +33,7 @@ PATIENT_MS = 30_000
 Play = Callable[..., None]
 
 _numbers = itertools.count(1)
+_crowd = threading.Lock()
 
 
 def _new_host() -> str:
@@ -53,6 +55,10 @@ class Stage:
         self.drivers: list[Driver] = []
         self.commands: list[Command] = []
         self._program, self._stack = program, stack
+
+    def wait_for_other_crowds(self) -> None:
+        """Makes this the only case with many clients until its end. Several would overload a busy machine."""
+        self._stack.enter_context(_crowd)
 
     def driver(self, **env: str) -> Driver:
         """Starts a driver with these variables."""

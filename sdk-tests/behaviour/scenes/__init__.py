@@ -3,6 +3,7 @@
 from . import (
     addresses,
     causes,
+    choice,
     commands,
     credentials,
     handover,
@@ -14,12 +15,12 @@ from . import (
     runs,
     shards,
     sharing,
-    spread,
 )
 
 __all__ = [
     "addresses",
     "causes",
+    "choice",
     "commands",
     "credentials",
     "handover",
@@ -31,5 +32,4 @@ __all__ = [
     "runs",
     "shards",
     "sharing",
-    "spread",
 ]

@@ -42,6 +42,7 @@ def places(holders: list[Renewals]) -> Counter[Relay | None]:
 
 @scene("spread")
 def clients_spread_over_the_replicas_that_answer(stage: Stage) -> None:
+    stage.wait_for_other_crowds()
     driver, living, frozen = stage.driver(), stage.relays(4), stage.relay()
     # It refuses connections at first, so that no client waits for it with its first call.
     holders = [stage.holder(driver, [living[0], frozen, *living[1:]], HOLD) for _ in range(CLIENTS)]
