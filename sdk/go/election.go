@@ -55,20 +55,18 @@ func (e *Election) Campaign(ctx context.Context) (*Lease, error) {
 // and when the elected leader is asked to yield. Work must then return, and the lease is renewed until it has done so.
 //
 // Run returns the error of the campaign or of work, joined with a [*LostError] if the hold ended or yielded first. The
-// reason for a yield is YIELDED. After a panic of work, the lease is no longer renewed, and stays held until it is
-// about to run out, because other goroutines of the work may still run.
+// reason for a yield is YIELDED.
 func (e *Election) Run(ctx context.Context, work func(context.Context, *Lease) error) error {
 	lease, err := e.Campaign(ctx)
 	if err != nil {
 		return err
 	}
-	return lease.resignAfter(func() error {
-		if lost := lease.Err(); lost != nil {
-			return lost
-		}
-		err := lease.perform(ctx, work)
-		return withLoss(lease.stepDown(), err)
-	})
+	defer lease.resign()
+	if lost := lease.Err(); lost != nil {
+		return lost
+	}
+	err = lease.perform(ctx, work)
+	return withLoss(lease.stepDown(), err)
 }
 
 // Observe yields the present elected leader, and then each change of it or of its data. An error ends the sequence.

@@ -3,6 +3,7 @@ package tenure
 import (
 	"context"
 	"errors"
+	"fmt"
 	"net"
 	"strings"
 	"sync/atomic"
@@ -79,9 +80,15 @@ func TestARunIsCompletedOnlyByWorkThatSucceeds(t *testing.T) {
 	due := time.Date(2024, 1, 1, 2, 30, 0, 0, time.FixedZone("", 3600))
 	ctx, cancel := context.WithCancel(t.Context())
 	defer cancel()
-	run := func(work func(context.Context, *Lease) error) error {
+	run := func(work func(context.Context, *Lease) error) (err error) {
+		defer func() {
+			if cause := recover(); cause != nil {
+				err = fmt.Errorf("panic: %v", cause)
+			}
+		}()
 		return failure(client.RunOnce(ctx, "job", due, options, work))
 	}
+	equal(t, run(func(context.Context, *Lease) error { panic("at work") }).Error(), "panic: at work")
 	var lost *LostError
 	err := run(func(ctx context.Context, run *Lease) error {
 		must(client.Yield(ctx, "job", YieldOptions{}))

@@ -204,24 +204,6 @@ func (l *Lease) resign() {
 	}
 }
 
-// resignAfter calls steps, and then resigns. After a panic, goroutines of the work may still run and rely on what
-// [Lease.Remaining] has told them. So the hold ends here at once, and is released only when that time is over.
-func (l *Lease) resignAfter(steps func() error) error {
-	returned := false
-	defer func() {
-		if returned {
-			l.resign()
-			return
-		}
-		left := l.Remaining()
-		l.end()
-		time.AfterFunc(left, func() { l.client.abandoned.add(l) })
-	}()
-	err := steps()
-	returned = true
-	return err
-}
-
 // withLoss joins the error of work with the loss that came before it.
 func withLoss(loss, err error) error {
 	if loss == nil || errors.Is(err, loss) {

@@ -44,9 +44,8 @@ func (c *Client) Once(ctx context.Context, name string, due time.Time, options O
 }
 
 // RunOnce calls work unless the run is done, and tells whether it has called it. It waits as [Client.Once] does. If
-// work returns nil, the run is completed, even if ctx has ended. After an error the lease is only released, with a
-// failure, so that a standby runs it again. After a panic that happens only when the lease is about to run out, because
-// other goroutines of the work may still run.
+// work returns nil, the run is completed, even if ctx has ended. After an error or a panic the lease is only released,
+// with a failure, so that a standby runs it again.
 //
 // The context of work ends with ctx, with the hold, and when the holder is asked to yield. Work that stops early must
 // return an error. RunOnce returns that error, joined with a [*LostError] if the hold has ended before the completion.
@@ -57,18 +56,15 @@ func (c *Client) RunOnce(
 	if run == nil {
 		return false, err
 	}
-	err = run.resignAfter(func() error {
-		// The completion of AtMostOnce may have outlasted the hold.
-		if lost := run.Err(); lost != nil {
-			return lost
-		}
-		ran = true
-		if err := run.perform(ctx, work); err != nil {
-			return withLoss(run.loss(), err)
-		}
-		return run.Complete(context.WithoutCancel(ctx))
-	})
-	return ran, err
+	defer run.resign()
+	// The completion of AtMostOnce may have outlasted the hold.
+	if lost := run.Err(); lost != nil {
+		return false, lost
+	}
+	if err := run.perform(ctx, work); err != nil {
+		return true, withLoss(run.loss(), err)
+	}
+	return true, run.Complete(context.WithoutCancel(ctx))
 }
 
 // loss returns the end of the hold, unless the program has caused it by a release.
