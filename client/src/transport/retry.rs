@@ -195,7 +195,7 @@ impl Retry {
         }
         let answer = self.answer(limit, answer);
         match &self.watchdog {
-            Some(watchdog) => watchdog.guard(answer).await.unwrap_or_else(|| Err(self.no_answer(PING_TIMEOUT))),
+            Some(watchdog) => watchdog.guard(answer).await.ok_or_else(|| self.no_answer(PING_TIMEOUT))?,
             None => answer.await,
         }
     }
