@@ -12,15 +12,17 @@ use crate::{base::error::Error, raw::client::RawClient};
 
 /// The longest pause between two calls, each of which lasts for the request timeout during an outage.
 const PAUSE: Duration = Duration::from_millis(250);
+/// The time after which a release is given up. Those that are under way keep a client alive that its program has dropped.
+const MAX_TIME: Duration = Duration::from_secs(3_600);
 
-/// Releases a hold in the background after `delay`, and repeats that until it is answered or the client is gone.
+/// Releases a hold in the background after `delay`, and repeats that until it is answered, for an hour at most.
 ///
 /// No hold is granted while no replica answers, so the tasks are bounded by the holds of the client.
 pub(crate) fn release_until_answered(raw: &RawClient, request: ReleaseRequest, delay: Duration) {
     let Ok(runtime) = Handle::try_current() else { return };
     let client = Arc::downgrade(raw.transport());
     let turns = Arc::clone(&raw.transport().late_releases);
-    runtime.spawn(async move {
+    let releasing = async move {
         tokio::time::sleep(delay).await;
         let _turn = turns.acquire().await;
         while let Some(raw) = client.upgrade().map(RawClient::new) {
@@ -31,7 +33,8 @@ pub(crate) fn release_until_answered(raw: &RawClient, request: ReleaseRequest, d
             drop(raw);
             tokio::time::sleep(pause).await;
         }
-    });
+    };
+    runtime.spawn(async move { tokio::time::timeout(delay.saturating_add(MAX_TIME), releasing).await.is_ok() });
 }
 
 pub(crate) fn is_unanswered<T>(outcome: &Result<T, Error>) -> bool {

@@ -106,8 +106,6 @@ struct Attempt {
     outstanding: VecDeque<(u64, Readings)>,
     /// Set if it began beside another attempt.
     is_hedge: bool,
-    /// Set if another attempt began beside it.
-    is_hedged: bool,
 }
 
 enum Answers {
@@ -143,6 +141,8 @@ struct Unanswered {
     message: Message,
     /// The time at which its answer is of no use any more.
     expires: Duration,
+    /// The times from which it is to be on one, two and three attempts.
+    attempts_due: [Duration; 3],
     /// Set once an attempt has ended that a server may have seen.
     was_tried: bool,
 }
@@ -160,7 +160,6 @@ pub(super) struct Pipeline {
     retry: Retry,
     trouble: Trouble,
     base: Readings,
-    last_answer: Duration,
     /// The end of the back-off after a failure.
     resume_at: Duration,
 }
@@ -177,7 +176,6 @@ impl Pipeline {
             retry: Retry::new(transport, Call::new(CALL, "", "", Effect::Idempotent), Duration::MAX),
             trouble,
             base: transport.clock.readings(),
-            last_answer: Duration::ZERO,
             resume_at: Duration::ZERO,
         }
     }
@@ -234,31 +232,28 @@ impl Pipeline {
         for attempt in &mut self.attempts {
             attempt.send(self.next_number, &message.request, now);
         }
-        let expires = now.elapsed_max(self.base).saturating_add(left);
-        self.unanswered.insert(self.next_number, Unanswered { message, expires, was_tried: false });
+        let after = |delay| now.elapsed_max(self.base).saturating_add(delay);
+        let [second, third] = message.urgency.hedge_delays(left);
+        let attempts_due = [Duration::ZERO, second, third].map(after);
+        self.unanswered
+            .insert(self.next_number, Unanswered { message, expires: after(left), attempts_due, was_tried: false });
     }
 
-    /// Returns the time at which one more attempt is to begin. Silence counts from the last answer at the earliest, so
-    /// that a replica which works through a backlog is not hedged again after each answer.
+    /// Returns the time at which one more attempt is to begin.
     fn next_attempt(&self) -> Option<Duration> {
-        let due = |unanswered: &Unanswered| {
-            let urgency = unanswered.message.urgency;
-            let silent_since = unanswered.expires.saturating_sub(urgency.limit).max(self.last_answer);
-            let [second, third] = urgency.hedge_delays(unanswered.expires.saturating_sub(silent_since));
-            let delay = *[Duration::ZERO, second, third].get(self.attempts.len())?;
-            Some(silent_since.saturating_add(delay).max(self.resume_at))
-        };
-        self.unanswered.values().filter_map(due).min()
+        Some(self.attempt_due(self.attempts.len())?.max(self.resume_at))
+    }
+
+    /// Returns the time from which some message needs more than `open` attempts.
+    fn attempt_due(&self, open: usize) -> Option<Duration> {
+        self.unanswered.values().filter_map(|unanswered| unanswered.attempts_due.get(open).copied()).min()
     }
 
     fn begin_attempt(&mut self, now: Duration) {
         let endpoints = &self.transport.endpoints;
         self.retry.start_background_tasks();
-        for slow in self.attempts.iter_mut().filter(|attempt| !attempt.is_hedged) {
-            slow.is_hedged = true;
-            endpoints.is_slow(&slow.link);
-        }
         let busy: Vec<Link> = self.attempts.iter().map(|attempt| attempt.link.clone()).collect();
+        busy.iter().for_each(Link::avoid_its_address);
         let link = endpoints.beside(&busy);
         let last_expiry = self.unanswered.values().map(|unanswered| unanswered.expires).max().unwrap_or_default();
         let channel = endpoints.patient_channel(&link, last_expiry.saturating_sub(now));
@@ -268,8 +263,7 @@ impl Pipeline {
         let answers =
             Answers::Opening(Box::pin(async move { service.renew(UnboundedReceiverStream::new(outbound)).await }));
         let is_hedge = !busy.is_empty();
-        let mut attempt =
-            Attempt { link, sent_flag, requests, answers, outstanding: VecDeque::new(), is_hedge, is_hedged: false };
+        let mut attempt = Attempt { link, sent_flag, requests, answers, outstanding: VecDeque::new(), is_hedge };
         let sent = self.transport.clock.readings();
         for (number, unanswered) in &self.unanswered {
             attempt.send(*number, &unanswered.message.request, sent);
@@ -277,33 +271,36 @@ impl Pipeline {
         self.attempts.push(attempt);
     }
 
-    /// Hands an answer to its message, and closes all other attempts.
+    /// Hands the first answer for a message to its caller, and ends the race if that decides it.
     fn deliver(&mut self, at: usize, response: RenewResponse) {
-        let mut winner = self.attempts.remove(at);
-        let Some((number, mut sent)) = winner.outstanding.pop_front() else { return };
+        let Some((number, mut sent)) = self.attempts[at].outstanding.pop_front() else {
+            self.attempts.remove(at);
+            return;
+        };
+        let Some(Unanswered { message, .. }) = self.unanswered.remove(&number) else { return };
         if bug!("bug_counts_from_newest_attempt") {
             // A late answer to the first attempt counts from the sending of the hedged one, which may never arrive.
-            let hedged = self.attempts.last().and_then(|newest| newest.outstanding.front());
-            sent = hedged.map_or(sent, |(_, sent)| *sent);
+            let all = self.attempts.iter().flat_map(|attempt| &attempt.outstanding);
+            sent = all.rev().find(|(its, _)| *its == number).map_or(sent, |(_, sent)| *sent);
         }
-        if !self.attempts.is_empty() {
-            self.attempts.clear();
-            self.unanswered.values_mut().for_each(|unanswered| unanswered.was_tried = true);
+        let _ = message.reply.send(Ok(Answered { response, sent }));
+        self.resume_at = Duration::ZERO;
+        self.retry.succeeded();
+        *self.trouble.lock().unwrap_or_else(PoisonError::into_inner) = None;
+        // While the next messages are overdue as well, the hedged attempt may still win one of them.
+        let is_raced = self.attempts.len() > 1;
+        if is_raced && !self.attempts[at].is_hedge && self.attempt_due(1).is_some_and(|due| due <= self.now()) {
+            return;
         }
+        self.attempts.swap(0, at);
+        self.attempts.truncate(1);
+        self.unanswered.values_mut().for_each(|unanswered| unanswered.was_tried |= is_raced);
+        let winner = &mut self.attempts[0];
         if std::mem::take(&mut winner.is_hedge) {
             self.transport.endpoints.move_to(&winner.link);
             self.transport.search_timer.postpone(&self.transport.random);
         }
-        winner.is_hedged = false;
         self.transport.answered(&winner.link);
-        self.attempts.push(winner);
-        self.last_answer = self.now();
-        self.resume_at = Duration::ZERO;
-        self.retry.succeeded();
-        *self.trouble.lock().unwrap_or_else(PoisonError::into_inner) = None;
-        if let Some(Unanswered { message, .. }) = self.unanswered.remove(&number) {
-            let _ = message.reply.send(Ok(Answered { response, sent }));
-        }
     }
 
     /// Closes an attempt that has failed, and plans the back-off before the one that replaces it.

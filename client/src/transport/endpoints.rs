@@ -73,18 +73,15 @@ impl State {
         self.all[self.current].link.as_ref() == Some(link)
     }
 
-    /// Returns the endpoint to try next: those that have not failed in their order, then the others in turn.
-    fn next(&self) -> usize {
-        let order = |at: &usize| (self.all[*at].last_failure, self.all[*at].unadvertised, self.all[*at].rank);
+    /// Returns the endpoint to try next: those that have not failed in their order, then the others in turn. One that
+    /// is silent on a connection of `busy` comes last, because a failure at least ends.
+    fn next(&self, busy: &[Link]) -> usize {
+        let order = |at: &usize| {
+            let known = &self.all[*at];
+            let silent = busy.iter().filter(|link| link.address() == known.address).count();
+            (silent, known.last_failure, known.unadvertised, known.rank)
+        };
         (0..self.all.len()).min_by_key(order).unwrap_or_default()
-    }
-
-    fn put_last(&mut self, link: &Link) {
-        link.avoid_its_address();
-        if let Some(at) = self.position(link) {
-            self.failures += 1;
-            self.all[at].last_failure = self.failures;
-        }
     }
 
     /// Notes that the endpoint in use works. The connections to all others close when their calls have ended.
@@ -118,7 +115,7 @@ impl Endpoints {
             }
         }
         let mut state = State { all, current: 0, failures: 0 };
-        state.current = state.next();
+        state.current = state.next(&[]);
         Ok(Self { state: Mutex::new(state), dial, limits, failures: Arc::default(), moves: Notify::new() })
     }
 
@@ -154,11 +151,11 @@ impl Endpoints {
         state.all[state.current].link()
     }
 
-    /// Returns a connection for an attempt beside those on `busy`. It is a new one if no other endpoint is better.
+    /// Returns a connection for an attempt beside those on `busy`. It is a new one if all endpoints have one of them.
     pub(crate) fn beside(&self, busy: &[Link]) -> Link {
         let state = &mut *self.state();
         let is_busy = busy.iter().any(|link| link.address() == state.all[state.current].address);
-        let at = if is_busy { state.next() } else { state.current };
+        let at = if is_busy { state.next(busy) } else { state.current };
         let link = state.all[at].link();
         if busy.contains(&link) { Link::new(link.address()) } else { link }
     }
@@ -207,9 +204,13 @@ impl Endpoints {
     pub(crate) fn failed(&self, link: &Link, has_answered: bool) {
         let has_other_addresses = name_in(link.address()).is_some_and(|host| Names::shared().known(host).len() != 1);
         let state = &mut *self.state();
-        state.put_last(link);
+        link.avoid_its_address();
+        if let Some(at) = state.position(link) {
+            state.failures += 1;
+            state.all[at].last_failure = state.failures;
+        }
         if state.is_in_use(link) {
-            state.current = state.next();
+            state.current = state.next(&[]);
         }
         if let Some(known) = state.all.iter_mut().find(|known| known.link.as_ref() == Some(link))
             && (!has_answered || has_other_addresses)
@@ -217,11 +218,6 @@ impl Endpoints {
             known.link = None;
         }
         self.failures.notify_one();
-    }
-
-    /// Notes that an attempt is hedged. Its endpoint stays in use, but comes last for the other attempts.
-    pub(crate) fn is_slow(&self, link: &Link) {
-        self.state().put_last(link);
     }
 
     pub(crate) fn answered(&self, link: &Link) {
@@ -369,17 +365,23 @@ mod tests {
     }
 
     #[test]
-    fn hedged_attempt_takes_a_new_connection_if_all_other_endpoints_fail() {
-        let endpoints = endpoints(&THREE[..2], 0).unwrap();
-        let busy = [endpoints.current()];
-        endpoints.is_slow(&busy[0]);
-        let second = endpoints.beside(&busy);
-        assert_ne!(second.address(), busy[0].address());
-        endpoints.failed(&second, false);
-        let third = endpoints.beside(&busy);
-        assert!(third.address() == busy[0].address() && third != busy[0] && endpoints.current() == busy[0]);
-        endpoints.move_to(&third);
-        assert_eq!(endpoints.current(), third);
+    fn hedged_attempt_returns_to_a_silent_endpoint_only_if_all_are_silent() {
+        let endpoints = endpoints(&THREE, 0).unwrap();
+        let order = endpoints.in_order();
+        let mut busy = vec![endpoints.current()];
+        for expected in [1, 2, 1, 2] {
+            let refused = endpoints.beside(&busy);
+            assert_eq!(refused.address(), order[expected]);
+            endpoints.failed(&refused, false);
+        }
+        assert_eq!(endpoints.current(), busy[0]);
+        for _ in 0..2 {
+            busy.push(endpoints.beside(&busy));
+        }
+        let new = endpoints.beside(&busy);
+        assert!(new.address() == order[0] && new != busy[0]);
+        endpoints.move_to(&new);
+        assert_eq!(endpoints.current(), new);
     }
 
     #[test]

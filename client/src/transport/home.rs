@@ -4,6 +4,7 @@
 //! home have nothing to do. docs/sdks.md has the rule, which all SDKs share.
 
 use std::{
+    net::SocketAddr,
     ops::RangeInclusive,
     sync::{Arc, Mutex, MutexGuard, PoisonError},
     time::Duration,
@@ -120,10 +121,19 @@ async fn move_if_it_answers(transport: &Transport, address: &str) -> bool {
     has_answered
 }
 
+/// Measures the first address of a name that accepts a connection: `localhost` may begin with one that nobody uses.
+async fn time_to_connect(clock: &HolderClock, address: &str) -> Option<Duration> {
+    for address in Names::shared().resolve(address, Patience::up_to(CONNECT_TIMEOUT)).await.ok()? {
+        if let Some(time) = time_to_connect_to(clock, address).await {
+            return Some(time);
+        }
+    }
+    None
+}
+
 /// Returns the time of the fastest connection, less the time for which this task had to wait for its runtime. A busy
 /// client would otherwise take its own delay for distance.
-async fn time_to_connect(clock: &HolderClock, address: &str) -> Option<Duration> {
-    let address = *Names::shared().resolve(address, Patience::up_to(CONNECT_TIMEOUT)).await.ok()?.first()?;
+async fn time_to_connect_to(clock: &HolderClock, address: SocketAddr) -> Option<Duration> {
     let mut fastest = (Duration::MAX, Duration::ZERO);
     for _ in 0..SAMPLES {
         tokio::time::sleep(PAUSE).await;

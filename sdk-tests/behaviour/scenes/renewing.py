@@ -4,7 +4,7 @@
   - By 3 s, with one URL or three, no renewal is sent twice. With one, no connection is made.
   - By 4.5 s and by 6 s, with one URL or three, a renewal is sent at most twice. The losing connections are closed.
 - `frozen-replica`: No lease is lost if one or two of three replicas freeze, or if the connection to the only URL
-  becomes a black hole.
+  becomes a black hole. A hedge that the others refuse at first does not go back to the frozen one.
 - `answered-attempt`: Only one attempt is answered: the first after its hedge was sent, or else the hedge. The lease is
   held for its duration from the sending of that attempt, and no longer.
 """
@@ -75,9 +75,20 @@ def black_hole(attempt: Attempt) -> None:
         attempt.link.is_black_hole = True
 
 
+def freezing_and_refusing(attempt: Attempt) -> None:
+    """Freezes the replica of the first attempt, and breaks the connections of the next two."""
+    if attempt.number == 1:
+        attempt.relay.freeze()
+    elif attempt.number <= 3:
+        attempt.link.is_black_hole = True
+        attempt.link.end()
+
+
 @scene("frozen-replica")
 def hedge_keeps_the_lease(stage: Stage) -> None:
+    refused = "with one of three replicas frozen, and two attempts refused"
     faults = {
+        refused: (3, freezing_and_refusing),
         "with one of three replicas frozen": (3, freezing(1)),
         "with two of three replicas frozen": (3, freezing(2)),
         "with a black hole in the connection to its only URL": (1, black_hole),
@@ -90,6 +101,8 @@ def hedge_keeps_the_lease(stage: Stage) -> None:
     for when, holder in holders.items():
         expect_held(stage, driver, holder, when)
         expect(len(holder.links()) > 1, f"{when}, the fault has met no renewal")
+    frozen, *later = [attempt.relay for attempt in holders[refused].attempts]
+    expect(frozen not in later, f"{refused}, an attempt has gone back to the frozen replica")
 
 
 def answering_only(number: int, delay: float) -> Fault:

@@ -54,6 +54,32 @@ async fn waiter_leaves_a_frozen_replica_long_before_the_connection_is_given_up()
     cluster.passed()
 }
 
+#[tokio::test]
+async fn client_with_many_leases_leaves_a_replica_that_slows_down_gradually() -> anyhow::Result<()> {
+    let cluster = Cluster::one("sdk-slowing").await?;
+    let target = cluster.replicas[0].client.addr();
+    let proxies = [Proxy::start(&target).await?, Proxy::start(&target).await?];
+    let client = Client::builder().endpoints(proxies.iter().map(|proxy| &proxy.addr)).build()?;
+    let step = SECOND / 4;
+    let mut leases = Vec::new();
+    for number in 0..8 {
+        leases.push(client.lease(format!("lease-{number}")).duration(6 * SECOND).acquire().await?);
+        tokio::time::sleep(step).await;
+    }
+    // Some answer arrives in every step, but in the end each is later than half of the 3.7 s that its hold has left.
+    let slow = proxies.iter().find(|proxy| proxy.addr == client.endpoint()).context("it uses one")?;
+    for steps in 1..=10 {
+        slow.delay_answers(step * steps);
+        tokio::time::sleep(2 * step).await;
+    }
+    eventually(async || {
+        ensure!(client.endpoint() != slow.addr, "it has not hedged");
+        Ok(())
+    })
+    .await?;
+    cluster.passed()
+}
+
 /// The clocks of this machine, which a test can set forward.
 #[derive(Debug, Default)]
 struct FastClock(AtomicU64);

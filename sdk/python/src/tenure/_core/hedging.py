@@ -88,7 +88,9 @@ class HedgedRequest:
         return sorted((task for task in self._open if task.done()), key=lambda task: task.exception() is not None)
 
     def _start(self, timeout: float) -> None:
-        endpoint = min(self._transport.endpoints, key=self._tried.__getitem__)
+        # A replica that has refused may take the next attempt, but one that is silent would swallow it.
+        waited_for = [attempt.exchange.endpoint for attempt in self._open.values()]
+        endpoint = min(self._transport.endpoints, key=lambda it: (waited_for.count(it), self._tried[it]))
         self._tried[endpoint] += 1
         silent = [it.exchange.address for it in self._open.values() if it.exchange.endpoint is endpoint]
 
