@@ -7,6 +7,7 @@ use tenure_proto::v1::{self, lease_service_server::LeaseService};
 use tonic::{Request, Response, Status, Streaming};
 
 use super::{Service, acquire, jobs, read, renew, watch, write};
+use crate::ports::admission::Caller;
 
 pub(super) struct Leases(pub(super) Arc<Service>);
 
@@ -19,15 +20,20 @@ impl LeaseService for Leases {
     type WatchStream = ResponseStream<v1::WatchResponse>;
 
     async fn acquire(&self, request: Request<v1::AcquireRequest>) -> Result<Response<Self::AcquireStream>, Status> {
-        acquire::acquire(&self.0, request).await.map(Response::new)
+        let caller = request.extensions().get::<Caller>().cloned();
+        let answers = acquire::acquire(&self.0, request).await?;
+        caller.iter().for_each(Caller::note_holder);
+        Ok(Response::new(answers))
     }
 
     async fn renew(
         &self,
         request: Request<Streaming<v1::RenewRequest>>,
     ) -> Result<Response<Self::RenewStream>, Status> {
-        let caller = request.extensions().get().cloned();
-        Ok(Response::new(renew::renew(&self.0, self.0.begin(request)?, caller)))
+        let caller = request.extensions().get::<Caller>().cloned();
+        let call = self.0.begin(request)?;
+        caller.iter().for_each(Caller::note_holder);
+        Ok(Response::new(renew::renew(&self.0, call, caller)))
     }
 
     async fn release(&self, request: Request<v1::ReleaseRequest>) -> Result<Response<v1::ReleaseResponse>, Status> {

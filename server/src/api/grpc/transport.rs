@@ -84,8 +84,6 @@ pub(crate) fn rules(connections: usize, per_source: Option<usize>) -> Rules {
 const MAX_CALLS: usize = 131_072;
 /// The calls that are refused last, because they keep leases or give them up.
 const PRIORITY_CALLS: [&str; 2] = ["/tenure.v1.LeaseService/Renew", "/tenure.v1.LeaseService/Release"];
-/// The calls after which a connection is not replaced for a while.
-const HOLDER_CALLS: [&str; 2] = ["/tenure.v1.LeaseService/Acquire", "/tenure.v1.LeaseService/Renew"];
 
 /// The memory for requests that have arrived in part: 32 of the largest on one connection, and twice that from one
 /// source address, so that one source cannot fill the port. Small requests arrive whole and are not counted.
@@ -136,7 +134,6 @@ fn guarded(service: &Service, routes: Routes) -> Grpc {
     let calls = CallsLayer {
         rule: body_rule,
         is_priority: |path| PRIORITY_CALLS.contains(&path),
-        is_of_holder: |path| HOLDER_CALLS.contains(&path),
         add_reason: Some(super::status::reasoned),
     };
     let access = AccessLayer(service.parts.access.clone());

@@ -32,8 +32,6 @@ pub(crate) struct CallsLayer {
     pub(crate) rule: fn(&str) -> BodyRule,
     /// Tells whether calls of a path are refused last when too many are under way.
     pub(crate) is_priority: fn(&str) -> bool,
-    /// Tells whether calls of a path take or renew a lease.
-    pub(crate) is_of_holder: fn(&str) -> bool,
     /// Adds a reason to an error that has none. `None` for the peer port, where nobody needs one.
     pub(crate) add_reason: Option<fn(Status) -> Status>,
 }
@@ -67,16 +65,13 @@ where
     }
 
     fn call(&mut self, request: Request<Body>) -> Self::Future {
-        let CallsLayer { rule, is_priority, is_of_holder, add_reason } = self.layer;
+        let CallsLayer { rule, is_priority, add_reason } = self.layer;
         let caller = request.extensions().get::<Caller>().cloned();
         let call = caller.as_ref().and_then(|caller| caller.begin_call(is_priority(request.uri().path())));
         if caller.is_some() && call.is_none() {
             let refused = TOO_MANY_CALLS
                 .status("not applied: too many calls from this source address are under way at this replica");
             return Box::pin(std::future::ready(Ok(refused.into_http())));
-        }
-        if let Some(holder) = caller.as_ref().filter(|_| is_of_holder(request.uri().path())) {
-            holder.note_holder();
         }
         let reader = caller.as_ref().filter(|_| request.uri().path() == LIST_PATH).cloned();
         let rule = rule(request.uri().path());
