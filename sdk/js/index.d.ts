@@ -273,7 +273,7 @@ export class Client {
    *
    * The signal of the work is aborted with that of the call, with the end of the hold, and when the holder is asked to
    * yield. Work that stops early must throw. Rejects with a {@link LeaseLostError} if the hold has ended before the
-   * completion. Work that is or returns a generator is refused.
+   * completion. Work that is a generator function is refused.
    */
   runOnce(
     name: string,
@@ -411,7 +411,7 @@ export interface Election {
    * Campaigns, calls `work` once, and resigns when it has settled. It must stop when its signal is aborted, which
    * happens with the signal of the call, with the end of the hold, and when the elected leader is asked to yield.
    * Rejects with a {@link LeaseLostError} if the hold ended or yielded first. The reason for a yield is YIELDED.
-   * Work that is or returns a generator is refused, because that would run after the release.
+   * Work that is a generator function is refused, because that would run after the release.
    */
   run<T>(work: (signal: AbortSignal, lease: Lease) => T | Promise<T>, options?: Abortable): Promise<T>;
   /**

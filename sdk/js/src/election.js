@@ -5,7 +5,7 @@ import { resign } from './lease.js';
 import { ABORTABLE, checkOptions, LEASE } from './options.js';
 import { noteException } from './result.js';
 import { link, sleep } from './signals.js';
-import { checkDone, checkWork } from './work.js';
+import { checkWork } from './work.js';
 
 const CAMPAIGN_RETRY_DELAY_MS = 500;
 
@@ -51,7 +51,7 @@ export class Election {
     const { signal, unlink } = link(outer, lease.signal, lease.yieldSignal);
     try {
       signal.throwIfAborted();
-      const result = checkDone(await work(signal, lease));
+      const result = await work(signal, lease);
       checkWanted(lease);
       return result;
     } catch (error) {

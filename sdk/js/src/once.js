@@ -2,7 +2,6 @@
 import { Lease, resign } from './lease.js';
 import { noteException } from './result.js';
 import { link } from './signals.js';
-import { checkDone } from './work.js';
 
 /** @typedef {import('../index.d.ts').Run} Run */
 
@@ -33,14 +32,15 @@ export async function perform(run, work, outer) {
   try {
     // The completion of `atMostOnce` may have outlasted the hold.
     run.check();
-    checkDone(await work(signal, run));
+    await work(signal, run);
     await run.complete();
+    unlink();
   } catch (error) {
     if (run.signal.reason?.reason !== 'RELEASED') run.check();
     noteException(run, error, signal);
     throw error;
   } finally {
-    // The end of the hold aborts the signal, for parts of the work that still run.
+    // After a failure, the end of the hold aborts the signal, for parts of the work that still run.
     await resign(run);
     unlink();
   }

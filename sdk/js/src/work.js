@@ -2,7 +2,7 @@
 import { types } from 'node:util';
 import { misuse } from './errors.js';
 
-const LAZY_WORK = 'the work must not be or return a generator, which would run after the release: iterate in the work';
+const LAZY_WORK = 'the work must not be a generator, which would run after the release: iterate in the work';
 
 /**
  * Refuses work that would not run when it is called.
@@ -10,14 +10,4 @@ const LAZY_WORK = 'the work must not be or return a generator, which would run a
  */
 export function checkWork(work) {
   if (types.isGeneratorFunction(work)) throw misuse(LAZY_WORK);
-}
-
-/**
- * Returns the result of work, unless that is work which has not run yet.
- * @template T
- * @param {T} result
- */
-export function checkDone(result) {
-  if (types.isGeneratorObject(result)) throw misuse(LAZY_WORK);
-  return result;
 }

@@ -26,11 +26,17 @@ test('work that would run only after the release is refused', async (t) => {
   async function* steps() {
     yield assert.fail('The work has run.');
   }
-  for (const work of [steps, () => steps()]) {
-    await assert.rejects(client.election('lazy').run(work), { kind: 'misuse' });
-    await assert.rejects(client.runOnce('lazy-job', DUE, work), { kind: 'misuse' });
-  }
-  assert.equal((await client.get('lazy-job')).doneUntil, undefined);
+  await assert.rejects(client.election('lazy').run(steps), { kind: 'misuse' });
+  await assert.rejects(client.runOnce('lazy-job', DUE, steps), { kind: 'misuse' });
+  assert.equal((await client.get('lazy-job'))?.doneUntil, undefined);
+});
+
+test('a completed run does not abort the signal of its work', async (t) => {
+  let given;
+  await connect(t).runOnce('completed-job', DUE, (signal) => {
+    given = signal;
+  });
+  assert.equal(given.aborted, false);
 });
 
 test('the parts of a run that outlast its failure are told to stop', async (t) => {

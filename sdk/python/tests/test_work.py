@@ -34,18 +34,16 @@ def test_a_lazy_function_is_refused_before_the_campaign(client, lazy):
     assert client.get("a") is None
 
 
-@LAZY
-def test_a_hidden_lazy_function_is_refused_for_threads(client, lazy):
-    for run in lambda: client.election("a").run(lambda _: lazy()), client.singleton("a")(lambda: lazy()):
+def test_a_hidden_coroutine_is_refused_for_threads(client):
+    for run in lambda: client.election("a").run(lambda _: coroutine()), client.singleton("a")(lambda: coroutine()):
         with pytest.raises(tenure.Misuse, match="after the release"):
             run()
         assert not client.get("a").held
 
 
-@LAZY
-def test_a_lazy_result_is_refused_for_asyncio(cluster, namespace, lazy):
+def test_a_returned_coroutine_is_refused_for_asyncio(cluster, namespace):
     async def work(*_):
-        return lazy()
+        return coroutine()
 
     async def main():
         async with tenure.aio.Client(cluster.urls, namespace=namespace) as client:
@@ -56,8 +54,9 @@ def test_a_lazy_result_is_refused_for_asyncio(cluster, namespace, lazy):
     asyncio.run(main())
 
 
-def test_a_generator_expression_is_a_result(client):
-    assert list(client.election("a").run(lambda _: (number for number in (1, 2)))) == [1, 2]
+def test_a_returned_generator_is_a_result(client, tmp_path):
+    (tmp_path / "made.csv").touch()
+    assert [file.name for file in client.election("a").run(lambda _: tmp_path.glob("*.csv"))] == ["made.csv"]
 
 
 def test_an_error_after_a_loss_does_not_end_a_candidate_of_asyncio(cluster, namespace):

@@ -11,7 +11,7 @@ T = TypeVar("T")
 
 _ADVICE = "a coroutine or generator would run after the release; use tenure.aio or a with block"
 _ADVICE_FOR_RESULTS = (
-    "the work has returned a coroutine or generator, which would run after the release; "
+    "the work has returned a coroutine, which would run after the release; "
     "finish it inside the work, or use a with block"
 )
 
@@ -24,13 +24,11 @@ def refuse_lazy_function(function: object) -> None:
 
 
 def finished(result: T) -> T:
-    """Returns the result of work. Raises Misuse for the body of a function that a lambda or a decorator has hidden.
+    """Returns the result of work. Raises Misuse for a coroutine that a lambda or a decorator has hidden.
 
-    A generator expression counts as a value, like any other iterator.
+    A generator counts as a value, like any other iterator: finished work may return one, such as that of `Path.glob`.
     """
-    if inspect.iscoroutine(result) or (inspect.isgenerator(result) and result.gi_code.co_name != "<genexpr>"):
+    if inspect.iscoroutine(result):
         result.close()
-        raise Misuse(_ADVICE_FOR_RESULTS)
-    if inspect.isasyncgen(result):
         raise Misuse(_ADVICE_FOR_RESULTS)
     return result
