@@ -22,8 +22,8 @@ use crate::{
     raw::{client::RawClient, discovery},
     transport::{
         endpoints::Endpoints,
-        home::SearchTimer,
         link::{Dial, Limits},
+        search_timer::SearchTimer,
         shared::{CompanionTask, Transport},
         silence::{Silence, SilenceListener},
         tls::Tls,

@@ -3,12 +3,7 @@
 //! The order is random and never changes, so clients return to an even spread after any kill or restart, and those at
 //! home have nothing to do. docs/sdks.md has the rule, which all SDKs share.
 
-use std::{
-    net::SocketAddr,
-    ops::RangeInclusive,
-    sync::{Arc, Mutex, MutexGuard, PoisonError},
-    time::Duration,
-};
+use std::{net::SocketAddr, sync::Arc, time::Duration};
 
 use tenure_names::{Names, Patience};
 use tenure_proto::v1::ListRequest;
@@ -16,10 +11,7 @@ use tokio::{net::TcpStream, time::timeout};
 use tonic::Code;
 
 use crate::{
-    base::{
-        clock::{HolderClock, Readings},
-        random::Random,
-    },
+    base::clock::HolderClock,
     transport::{
         channel::{AttemptChannel, SentFlag},
         link::Link,
@@ -27,8 +19,6 @@ use crate::{
     },
 };
 
-const FIRST_DELAY: RangeInclusive<Duration> = Duration::from_secs(1)..=Duration::from_secs(5);
-const LATER_DELAY: RangeInclusive<Duration> = Duration::from_secs(30)..=Duration::from_secs(60);
 /// The time to connect below which no replica is nearer, and by which times may differ among equals.
 const NEAR: Duration = Duration::from_millis(1);
 /// The number of connections of which the fastest counts, the pause before each, and the time for one.
@@ -38,40 +28,19 @@ const CONNECT_TIMEOUT: Duration = Duration::from_secs(1);
 /// The time in which a replica must answer a read before the client moves there.
 const READ_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// The time of the next search. `None`: one has begun, and nothing has failed since.
-#[derive(Debug)]
-pub(crate) struct SearchTimer {
-    clock: Arc<HolderClock>,
-    due: Mutex<Option<Readings>>,
-}
-
-impl SearchTimer {
-    pub(crate) fn new(clock: Arc<HolderClock>, random: &Random) -> Self {
-        Self { due: Mutex::new(Some(clock.readings().plus(random.within(FIRST_DELAY)))), clock }
-    }
-
-    fn due(&self) -> MutexGuard<'_, Option<Readings>> {
-        self.due.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
-    /// Plans a search for when the cluster is calm again.
-    pub(crate) fn postpone(&self, random: &Random) {
-        *self.due() = Some(self.clock.readings().plus(random.within(LATER_DELAY)));
-    }
-
-    /// Plans a search, unless one is planned.
-    pub(crate) fn plan(&self, random: &Random) {
-        self.due().get_or_insert_with(|| self.clock.readings().plus(random.within(LATER_DELAY)));
-    }
-
-    /// Tells whether the caller is to begin a search.
-    pub(crate) fn take_turn(&self) -> bool {
-        self.due().take_if(|due| self.clock.readings().until(*due).is_zero()).is_some()
+impl Transport {
+    /// Notes that a connection has served a call, and looks for the home of the client in the background if that is
+    /// due. Must be called on a tokio runtime.
+    pub(crate) fn answered(self: &Arc<Self>, link: &Link) {
+        self.endpoints.answered(link);
+        if self.endpoints.can_compare() && self.search_timer.take_turn() {
+            tokio::spawn(search(Arc::clone(self)));
+        }
     }
 }
 
 /// Moves to the best replica that answers, and plans another search if a better one may come back.
-pub(crate) async fn search(transport: Arc<Transport>) {
+async fn search(transport: Arc<Transport>) {
     let Transport { endpoints, search_timer, random, .. } = &*transport;
     let mut unmeasured = endpoints.in_order().into_iter();
     let mut measured: Vec<(String, Duration)> = Vec::new();

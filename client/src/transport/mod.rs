@@ -5,6 +5,7 @@ pub(crate) mod endpoints;
 pub(crate) mod home;
 pub(crate) mod link;
 pub(crate) mod retry;
+pub(crate) mod search_timer;
 pub(crate) mod shared;
 pub(crate) mod silence;
 pub(crate) mod tls;

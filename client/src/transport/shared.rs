@@ -18,11 +18,7 @@ use tonic::Request;
 use crate::{
     base::{clock::HolderClock, outage::Warnings, random::Random},
     transport::{
-        channel::AttemptChannel,
-        endpoints::Endpoints,
-        home::{self, SearchTimer},
-        link::Link,
-        silence::SilenceListener,
+        channel::AttemptChannel, endpoints::Endpoints, link::Link, search_timer::SearchTimer, silence::SilenceListener,
         token::Token,
     },
 };
@@ -77,15 +73,6 @@ impl Drop for CompanionTask {
 }
 
 impl Transport {
-    /// Notes that a connection has served a call, and looks for the home of the client in the background if that is
-    /// due. Must be called on a tokio runtime.
-    pub(crate) fn answered(self: &Arc<Self>, link: &Link) {
-        self.endpoints.answered(link);
-        if self.endpoints.can_compare() && self.search_timer.take_turn() {
-            tokio::spawn(home::search(Arc::clone(self)));
-        }
-    }
-
     /// Notes a failure as [`Endpoints::failed`] does.
     pub(crate) fn failed(&self, link: &Link, has_answered: bool) {
         self.search_timer.postpone(&self.random);
