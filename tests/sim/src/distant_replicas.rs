@@ -55,7 +55,7 @@ pub(crate) fn run(one_way: Duration, fits: bool) -> anyhow::Result<()> {
     let names: Vec<String> = machines.iter().map(|machine| machine.name.clone()).collect();
     let user = UserMachine::new("user".into(), &run, &names);
     let served = Rc::new(Cell::new(0));
-    sim.client("user", serve(user, seed, Rc::clone(&served)));
+    sim.client("user", serve(user, seed, one_way, Rc::clone(&served)));
     panics::are_violations(&run);
     reversions::are_violations(&run);
 
@@ -67,7 +67,7 @@ pub(crate) fn run(one_way: Duration, fits: bool) -> anyhow::Result<()> {
                 bail!("{broken:?}");
             }
             if sim.elapsed() > begun + STEP_TIMEOUT {
-                bail!("{what}: not within {STEP_TIMEOUT:?}");
+                bail!("{what}: not within {STEP_TIMEOUT:?}, with {} leases served", served.get());
             }
         }
         println!("{what}: after {:?}", sim.elapsed() - begun);
@@ -89,11 +89,12 @@ pub(crate) fn run(one_way: Duration, fits: bool) -> anyhow::Result<()> {
 }
 
 /// Acquires and releases leases for ever.
-async fn serve(user: UserMachine, seed: u64, served: Rc<Cell<u32>>) -> turmoil::Result {
+async fn serve(user: UserMachine, seed: u64, one_way: Duration, served: Rc<Cell<u32>>) -> turmoil::Result {
     let client = user.default_client(seed)?;
     let one_user = async |user: u32| {
         for n in 0_u32.. {
-            tokio::time::sleep(Duration::from_millis(5) * user).await;
+            // Pauses that are short beside a round trip would keep all users in the same entry.
+            tokio::time::sleep(one_way / 5 * user).await;
             if let Ok(lease) = client
                 .lease(format!("far-{user}-{n}"))
                 .namespace(NAMESPACE)

@@ -27,6 +27,8 @@ pub(crate) struct Faults {
     slots: [Slot; 5],
     /// The time at which a user is restarted while a link holds its requests back.
     restart: Option<(u64, usize)>,
+    /// The time at which a user whose answers are late stops reaching the replicas.
+    silence: Option<(u64, usize)>,
     /// The number of faults so far.
     pub(crate) count: u64,
 }
@@ -86,6 +88,7 @@ impl Faults {
             users: users.to_vec(),
             slots,
             restart: None,
+            silence: None,
             count: 0,
         }
     }
@@ -102,6 +105,9 @@ impl Faults {
             sim.crash(self.users[user].name());
             self.run.machine_died(self.users[user].name(), now);
             sim.bounce(self.users[user].name());
+        }
+        if let Some((_, user)) = self.silence.take_if(|(at, _)| *at <= now) {
+            self.machines.iter().for_each(|machine| sim.hold(self.users[user].name(), machine.name.as_str()));
         }
         for at in 0..self.slots.len() {
             match &self.slots[at].active {
@@ -185,7 +191,11 @@ impl Faults {
             Undo::Start(machines) => machines.iter().for_each(|at| sim.bounce(self.machines[*at].name.as_str())),
             Undo::Unstick(machine) => self.machines[machine].disk.stick(false),
             Undo::StartUser(user) => sim.bounce(self.users[user].name()),
-            Undo::AnswerInTime(user) => self.users[user].delay_answers(Duration::ZERO),
+            Undo::AnswerInTime(user) => {
+                self.silence = None;
+                self.users[user].delay_answers(Duration::ZERO);
+                self.machines.iter().for_each(|machine| sim.release(self.users[user].name(), machine.name.as_str()));
+            }
             Undo::Nothing => {}
         }
         self.run.record_at(now, HistoryEvent::Healed { fault: active.fault });
@@ -295,10 +305,13 @@ impl Faults {
     fn user(&mut self, sim: &mut Sim<'_>, now: u64) -> (&'static str, Vec<String>, Duration, Undo) {
         let at = self.rng.random_range(0..self.users.len());
         let name = self.users[at].name().to_owned();
-        if self.rng.random_bool(0.3) {
-            // The leases last 250 ms to 2.5 s, so the answers for some come between their hedging and their end.
-            self.users[at].delay_answers(Duration::from_millis(self.rng.random_range(100..1_500)));
-            return ("late answers", vec![name], self.length(2_000, 8_000), Undo::AnswerInTime(at));
+        if self.rng.random_bool(0.4) {
+            // The answers for leases of 0.5, 1 or 2.5 s come after their hedging, and before the end of their holds.
+            let delay = Duration::from_millis([250, 500, 1_250][self.rng.random_range(0..3)]);
+            self.users[at].delay_answers(delay);
+            // Often they are the last ones, so that no later renewal hides a deadline that was counted wrongly.
+            self.silence = self.rng.random_bool(0.7).then_some((now + nanoseconds(delay), at));
+            return ("late answers", vec![name], 4 * delay, Undo::AnswerInTime(at));
         }
         if self.rng.random_bool(0.3) {
             // Whatever the process sends to one replica arrives when the next process is at work.
