@@ -307,7 +307,7 @@ impl Faults {
         let name = self.users[at].name().to_owned();
         if self.rng.random_bool(0.4) {
             // The answers for leases of 0.5, 1 or 2.5 s come after their hedging, and before the end of their holds.
-            let delay = Duration::from_millis([250, 500, 1_250][self.rng.random_range(0..3)]);
+            let delay = Duration::from_millis([250, 500, 1_250, 1_250][self.rng.random_range(0..4)]);
             self.users[at].delay_answers(delay);
             // Often they are the last ones, so that no later renewal hides a deadline that was counted wrongly.
             self.silence = self.rng.random_bool(0.7).then_some((now + nanoseconds(delay), at));

@@ -166,7 +166,7 @@ impl UserMachine {
             User::new(self.machine.clone(), client.clone(), name, &habits, seed)
         };
         let tasks = match plan.work {
-            Work::Plain => plain_tasks(&user, plan),
+            Work::Plain => plain_tasks(&user, self.name(), plan),
             Work::Terms => tasks_with_terms(&user, self.name()),
             Work::Shards => tasks_with_shards(&user, self.name(), plan.shards()),
         };
@@ -177,10 +177,12 @@ impl UserMachine {
     }
 }
 
-fn plain_tasks(user: &impl Fn(&str) -> User, plan: &Plan) -> Vec<JoinHandle<()>> {
+fn plain_tasks(user: &impl Fn(&str) -> User, machine: &str, plan: &Plan) -> Vec<JoinHandle<()>> {
     let mut tasks = vec![
         spawn_local(user("hold").hold()),
         spawn_local(user("more").hold()),
+        // The others hold too briefly for late answers to meet many renewals.
+        spawn_local(user("keep").keep(format!("kept-{machine}"), Duration::from_millis(2_500))),
         spawn_local(user("elect").elect()),
         spawn_local(user("ask").request()),
         spawn_local(reads::read(user("read"))),
