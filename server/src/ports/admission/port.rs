@@ -424,8 +424,8 @@ impl Port {
         table.set_standing(connection.id, standing);
     }
 
-    pub(super) fn decide(self: &Arc<Self>, peer: &str) -> Admission {
-        let source = Source::of(peer);
+    pub(super) fn decide(self: &Arc<Self>, conn: &Conn) -> Admission {
+        let source = Source::of(&conn.peer);
         let mut table = self.table.lock();
         if self.closing.load(Ordering::Relaxed) {
             return Admission::Closing;
@@ -436,7 +436,9 @@ impl Port {
         let mut evicted = None;
         if is_source_full || table.len() >= self.rules.connections {
             let idlest = if is_source_full { table.idlest_of(&source) } else { table.idlest_of_all() };
-            let Some(replaced) = idlest.and_then(|id| table.remove(id)) else {
+            // Those that wait for their handshakes look idle, and the idlest of them would have been served next.
+            let spares_all = conn.meets_queue && self.clock.is_some();
+            let Some(replaced) = idlest.filter(|_| !spares_all).and_then(|id| table.remove(id)) else {
                 return Admission::Full { source, of_source, in_all: table.len() };
             };
             replaced.evict();
@@ -455,7 +457,7 @@ impl Port {
     /// Accepts a connection or closes it.
     pub(crate) async fn admit(self: &Arc<Self>, conn: Conn) -> Option<Admitted> {
         let port = self.rules.port;
-        match self.decide(&conn.peer) {
+        match self.decide(&conn) {
             Admission::Accepted { mut permit, evicted } => {
                 permit.caller.owner = Arc::clone(&conn.owner);
                 if let Some(source) = evicted {
@@ -473,7 +475,8 @@ impl Port {
             Admission::Full { source, of_source, in_all } => {
                 if let Some(times) = self.log_throttle.record() {
                     let (limit, per_source) = (self.rules.connections, self.rules.per_source);
-                    tracing::warn!(port, %source, of_source, per_source, in_all, limit, times, "refused a connection: the limit is reached, and every connection is in use");
+                    let handshakes_wait = conn.meets_queue;
+                    tracing::warn!(port, %source, of_source, per_source, in_all, limit, handshakes_wait, times, "refused a connection: the limit is reached, and every connection is in use");
                 }
                 None
             }

@@ -156,6 +156,22 @@ async fn port_for_clients_spares_newcomers_for_a_second_and_holders_for_a_minute
 }
 
 #[tokio::test]
+async fn port_for_clients_replaces_nobody_while_handshakes_wait() {
+    let clock = Arc::new(ManualClock::default());
+    let (for_clients, for_probes) = (Port::for_clients(rules(1, 1), clock.clone()), Port::new(rules(1, 1)));
+    let _idle = [connect(&for_clients, "a:1").await, connect(&for_probes, "a:1").await];
+    clock.0.store(5, Ordering::Relaxed);
+    let queued = || {
+        let mut conn = Conn::new(tokio::io::duplex(64).0, "b:1");
+        conn.meets_queue = true;
+        conn
+    };
+    assert!(for_clients.admit(queued()).await.is_none());
+    assert!(for_probes.admit(queued()).await.is_some());
+    assert!(connect(&for_clients, "b:2").await.1.is_some());
+}
+
+#[tokio::test]
 async fn one_source_has_its_limit_and_others_are_accepted() {
     let port = Port::new(rules(10, 2));
     let mut held = Vec::new();

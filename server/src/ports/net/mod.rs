@@ -37,24 +37,26 @@ pub struct Conn {
     pub(crate) owner: VerifiedOwner,
     /// The port on this side, if [`accept`] has accepted the connection.
     pub(crate) local_port: Option<u16>,
+    /// Set if other TLS handshakes of its port had to wait when it arrived.
+    pub(crate) meets_queue: bool,
 }
 
 impl Conn {
     /// Wraps a stream; `peer` is the address of the other side.
     pub fn new(io: impl Io, peer: impl Into<String>) -> Self {
-        Self { io: Box::new(io), peer: peer.into(), owner: Arc::default(), local_port: None }
+        Self { io: Box::new(io), peer: peer.into(), owner: Arc::default(), local_port: None, meets_queue: false }
     }
 
     /// Wraps a stream whose other side is known to be this user, without a certificate. It is for simulations, which
     /// have no TLS.
     pub fn authenticated(io: impl Io, peer: impl Into<String>, user: &str) -> Self {
         let owner = Arc::new(OnceLock::from(Ok(CertificateOwner::User(user.to_owned()))));
-        Self { io: Box::new(io), peer: peer.into(), owner, local_port: None }
+        Self { owner, ..Self::new(io, peer) }
     }
 
     /// Wraps an encrypted stream, which sets `owner` when it has verified the other side's certificate.
     pub(crate) fn encrypted(io: impl Io, peer: String, owner: VerifiedOwner) -> Self {
-        Self { io: Box::new(io), peer, owner, local_port: None }
+        Self { owner, ..Self::new(io, peer) }
     }
 }
 

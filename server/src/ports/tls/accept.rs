@@ -149,8 +149,15 @@ impl PortTls {
         let handshake = async move {
             let mut reading = Box::pin(LazyConfigAcceptor::new(Acceptor::default(), conn));
             let (error, conn) = match reading.as_mut().await {
-                Ok(hello) => {
+                Ok(mut hello) => {
                     let place = places.acquire_owned().await.expect("it is never closed");
+                    // The place is kept while other tasks run. Otherwise every hello would find one free, and would be
+                    // answered before the second message of any earlier client is read.
+                    tokio::task::yield_now().await;
+                    // Under overload, most hellos are of hedged attempts that have lost their race meanwhile.
+                    if hello.io.has_ended() {
+                        return Err(io::Error::other("it was closed before its handshake was answered"));
+                    }
                     let mut accepting = hello.into_stream(Arc::clone(&material.server)).into_fallible();
                     // The first poll computes the answer and sends it.
                     let answered = futures::poll!(&mut accepting);
@@ -232,10 +239,24 @@ impl AsyncWrite for AcceptedStream {
     }
 }
 
-/// A connection whose first byte was read, and is read again.
+/// A connection whose next byte may have been read, and is then read again.
 struct Peeked {
     first: Option<u8>,
     conn: Conn,
+}
+
+impl Peeked {
+    /// Tells whether the other side is known to have closed the connection, with nothing left to read.
+    fn has_ended(&mut self) -> bool {
+        match self.read_u8().now_or_never() {
+            Some(Ok(byte)) => {
+                self.first = Some(byte);
+                false
+            }
+            Some(Err(_)) => true,
+            None => false,
+        }
+    }
 }
 
 impl AsyncRead for Peeked {

@@ -271,7 +271,9 @@ impl PortTls {
     /// time, so that the limits for slow connections hold for it, too.
     pub(crate) fn accept(&self, conn: Conn) -> Conn {
         let (peer, owner) = (conn.peer.clone(), Arc::default());
-        Conn::encrypted(AcceptedStream::new(conn, self.clone(), Arc::clone(&owner)), peer, owner)
+        let mut conn = Conn::encrypted(AcceptedStream::new(conn, self.clone(), Arc::clone(&owner)), peer, owner);
+        conn.meets_queue = self.0.places.available_permits() == 0;
+        conn
     }
 
     /// Connects to the replica at an address. It must be the member `expected`, or any member if that is `None`.

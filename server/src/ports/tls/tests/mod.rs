@@ -1,5 +1,6 @@
 //! Connections between replicas with certificates of every kind, and files that change.
 
+mod crowd;
 mod issued;
 
 use std::{fs, path::PathBuf, sync::Arc};
@@ -163,28 +164,6 @@ async fn members_know_each_other_and_reach_only_whom_they_mean() {
     assert_eq!(seen(Some(&two), Some(&one), None).await, Ok("member 2".into()));
     let wrong = seen(Some(&one), Some(&two), Some(3)).await.unwrap_err();
     assert!(wrong.contains("this is member 2, not member 3"), "{wrong}");
-}
-
-#[tokio::test]
-async fn clients_that_stop_in_their_handshake_keep_nobody_out() {
-    let authority = Authority::new("prod");
-    let (client, server) = (authority.member(1, TlsMode::Require).await, authority.member(2, TlsMode::Require).await);
-    let name = "tenure.invalid".try_into().expect("is a host name");
-    let mut hello = Vec::new();
-    let mut stopping = rustls::ClientConnection::new(client.current().client(None), name).expect("a client");
-    stopping.write_tls(&mut hello).expect("the first message");
-    let mut stopped = Vec::new();
-    for sent in [&hello[..1], &hello] {
-        for _ in 0..MAX_HANDSHAKES {
-            let (mut ours, theirs) = tokio::io::duplex(64 << 10);
-            let mut served = server.accept(Conn::new(theirs, "10.0.0.9:5000"));
-            ours.write_all(sent).await.expect("there is room");
-            stopped.push((ours, tokio::spawn(async move { served.read_u8().await })));
-        }
-    }
-    let seen = tokio::time::timeout(Duration::from_secs(30), seen(Some(&client), Some(&server), Some(2))).await;
-    assert_eq!(seen.expect("it is not kept out"), Ok("member 1".into()));
-    stopped.into_iter().for_each(|(_, serving)| serving.abort());
 }
 
 #[tokio::test]

@@ -1,0 +1,92 @@
+//! Many handshakes at once.
+
+use tokio::{io::DuplexStream, task::JoinSet};
+
+use super::*;
+
+/// A server, a client that it accepts, and connections that have sent only what they were given.
+struct Crowd {
+    client: PortTls,
+    server: PortTls,
+    serving: JoinSet<io::Result<u8>>,
+}
+
+impl Crowd {
+    async fn new() -> Self {
+        let authority = Authority::new("prod");
+        let client = authority.member(1, TlsMode::Require).await;
+        let server = authority.member(2, TlsMode::Require).await;
+        Self { client, server, serving: JoinSet::new() }
+    }
+
+    fn hello(&self) -> Vec<u8> {
+        let name = "tenure.invalid".try_into().expect("is a host name");
+        let mut hello = Vec::new();
+        let mut client = rustls::ClientConnection::new(self.client.current().client(None), name).expect("a client");
+        client.write_tls(&mut hello).expect("the first message");
+        hello
+    }
+
+    /// Connects and sends, without letting the server run.
+    fn send(&mut self, bytes: &[u8]) -> DuplexStream {
+        let (mut ours, theirs) = tokio::io::duplex(64 << 10);
+        let mut served = self.server.accept(Conn::new(theirs, "10.0.0.9:5000"));
+        let writing = tokio::task::coop::unconstrained(ours.write_all(bytes));
+        writing.now_or_never().expect("there is room").expect("it is open");
+        self.serving.spawn(async move { served.read_u8().await });
+        ours
+    }
+}
+
+#[tokio::test]
+async fn clients_that_stop_in_their_handshake_keep_nobody_out() {
+    let mut crowd = Crowd::new().await;
+    let hello = crowd.hello();
+    let mut stopped = Vec::new();
+    for sent in [&hello[..1], &hello] {
+        stopped.extend((0..MAX_HANDSHAKES).map(|_| crowd.send(sent)));
+    }
+    let seeing = seen(Some(&crowd.client), Some(&crowd.server), Some(2));
+    let seen = tokio::time::timeout(Duration::from_secs(30), seeing).await;
+    assert_eq!(seen.expect("it is not kept out"), Ok("member 1".into()));
+}
+
+#[tokio::test]
+async fn client_that_has_left_is_not_answered() {
+    let mut crowd = Crowd::new().await;
+    let mut left = crowd.send(&crowd.hello());
+    left.shutdown().await.expect("it is open");
+    let mut answer = Vec::new();
+    left.read_to_end(&mut answer).await.expect("the server closes");
+    assert_eq!(answer.len(), 0);
+}
+
+#[tokio::test]
+async fn early_client_finishes_before_a_later_crowd_is_answered() {
+    let mut crowd = Crowd::new().await;
+    let hello = crowd.hello();
+    let (client, server) = (crowd.client.clone(), crowd.server.clone());
+    let mut early = Box::pin(seen(Some(&client), Some(&server), Some(2)));
+    assert!(futures::poll!(&mut early).is_pending());
+    let mut later: Vec<DuplexStream> = (0..16 * MAX_HANDSHAKES).map(|_| crowd.send(&hello)).collect();
+    // One round of the runtime, as the server has before the second message of a distant client arrives.
+    tokio::spawn(async {}).await.expect("it does nothing");
+    assert_eq!(early.await, Ok("member 1".into()));
+    let answers = later.iter_mut().filter_map(|conn| tokio::task::coop::unconstrained(conn.read_u8()).now_or_never());
+    let answered = answers.count();
+    assert!(answered < later.len() / 2, "{answered} of {} were answered first", later.len());
+}
+
+#[tokio::test]
+async fn newcomer_meets_a_queue_only_while_handshakes_wait() {
+    let mut crowd = Crowd::new().await;
+    let (hello, server) = (crowd.hello(), crowd.server.clone());
+    let meets_queue = || server.accept(Conn::new(tokio::io::duplex(1).0, "10.0.0.9:5000")).meets_queue;
+    let mut waiting: Vec<DuplexStream> = (0..8 * MAX_HANDSHAKES).map(|_| crowd.send(&hello)).collect();
+    waiting[2 * MAX_HANDSHAKES].read_u8().await.expect("it is answered");
+    assert!(meets_queue());
+    for conn in &mut waiting {
+        conn.read_u8().await.expect("it is answered");
+    }
+    assert!(!meets_queue(), "none of them has sent its second message, but that is their delay");
+}
