@@ -82,8 +82,8 @@ def test_records_are_compared_and_set(node):
 
 
 def test_a_repeated_write_knows_its_own_success(node, monkeypatch):
-    send = Keys._send
-    monkeypatch.setattr(Keys, "_send", lambda *call: send(*call) and send(*call))
+    for send in Keys._send, Keys._hedge:
+        monkeypatch.setattr(Keys, send.__name__, lambda *call, send=send: send(*call) and send(*call))
     assert node("a").initialize(sysid="1") and not node("b").initialize(sysid="1")
     assert node("a").attempt_to_acquire_leader()
 
@@ -189,13 +189,28 @@ def test_no_turn_of_the_loop_outlasts_the_leader_key(node, replicas):
     assert a.touch_member({})
 
 
-def test_a_late_answer_keeps_the_leader_key(node, replicas):
+def test_failsafe_mode_has_time_to_ask_the_members(node, replicas):
+    a = node("a", ttl=20, retry_timeout=19)
+    assert a.set_config_value('{"failsafe_mode": true}') and a.get_cluster()
+    assert a.attempt_to_acquire_leader()
+    renewed = time.monotonic()
+    replicas.suspend()
+    try:
+        with pytest.raises(DCSError):
+            a.get_cluster()
+        assert time.monotonic() - renewed + 4 < 20
+    finally:
+        replicas.resume()
+    replicas.wait_until_ready()
+
+
+def test_late_answers_keep_the_keys_of_a_busy_primary(node, replicas):
     host, port = replicas.address(1, "kube").split(":")
     with closing(Relay(host).open((host, int(port)))) as relay:
         a = node("a", {**replicas.section, "hosts": f"{host}:{PORT}", "discovery": False})
-        assert a.attempt_to_acquire_leader()
+        assert a.attempt_to_acquire_leader() and a.touch_member({})
         relay.delay_answers(4)
-        assert a.update_leader(a.get_cluster(), None)
+        assert a.update_leader(a.get_cluster(), 7) and a.touch_member({})
 
 
 def test_an_outage_is_not_taken_for_another_leader(node, replicas):

@@ -13,6 +13,8 @@ from ..._core import clock
 # The part of the ttl that is left for the demotion, and the part that a call gets at least.
 DEMOTION_SHARE = 1 / 10
 LEAST_SHARE = 1 / 40
+# The seconds for which Patroni in failsafe mode asks members that are silent, before it demotes: two attempts of 2 s.
+FAILSAFE_CHECK_SECONDS = 4
 
 
 class Budget:
@@ -31,9 +33,11 @@ class Budget:
         demote_at, least = hold
         return min(retry_timeout, max(clock.now().until(demote_at), least))
 
-    def leads(self, sent: clock.Instant, ttl: float) -> None:
+    def leads(self, sent: clock.Instant, ttl: float, *, is_failsafe: bool) -> None:
         """Notes that the leader key lasts for `ttl` seconds from then. Patroni's loop is the caller."""
-        self._hold, self._loop = (sent.plus(ttl * (1 - DEMOTION_SHARE)), ttl * LEAST_SHARE), threading.get_ident()
+        reserve = ttl * DEMOTION_SHARE + (FAILSAFE_CHECK_SECONDS if is_failsafe else 0)
+        self._hold = sent.plus(ttl - reserve), ttl * LEAST_SHARE
+        self._loop = threading.get_ident()
 
     def follows(self) -> None:
         """Notes that this node does not have the leader key."""

@@ -124,14 +124,14 @@ class Keys:
 
     def _unless(self, reasons: tuple[str, ...], method: str, path: str, fields: Json) -> Json:
         try:
-            return self._send(method, self._route(path), fields)
+            return self._hedge(method, self._route(path), fields)
         except Refused as error:
             if error.reason not in reasons:
                 raise
             return {}
 
     def _hedge(self, method: str, route: str, fields: Json) -> Json:
-        """Sends a call whose failure would demote the primary, so that a late answer counts."""
+        """Sends a call that may run twice at once, so that a late answer counts."""
         request = HedgedRequest(self._client._session, Request(method, route, fields), self._time_left)
         interval = min(self._time_left() / 3, self._client._settings.attempt_timeout)
         return self._client._call(lambda _: request.send(interval)).wait()[1]

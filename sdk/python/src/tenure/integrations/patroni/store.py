@@ -12,6 +12,7 @@ from typing import Any, TypeVar
 
 from patroni import dcs
 from patroni.exceptions import DCSError, PatroniFatalException
+from patroni.utils import parse_bool
 
 from ... import Misuse, NotApplied, OutcomeUnknown, TenureError
 from ..._core import clock
@@ -182,8 +183,12 @@ class Tenure(dcs.AbstractDCS):
             token = keys.acquire(self.leader_path, self._name, self._ttl, reclaim=reclaim, retention=_LEADER_RETENTION)
             self._leader_token = token or self._leader_token
         if token:
-            self._budget.leads(sent, self._ttl)
+            self._budget.leads(sent, self._ttl, is_failsafe=self._is_failsafe())
         return bool(token)
+
+    def _is_failsafe(self) -> bool:
+        cluster = self.cluster
+        return bool(cluster and cluster.config and parse_bool(cluster.config.data.get("failsafe_mode")))
 
     def _own_token(self, leader: Any) -> int:
         """A restarted Patroni goes on with the hold that the list shows. A hold since that list has a larger token."""
