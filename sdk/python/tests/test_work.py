@@ -121,3 +121,55 @@ def test_a_member_releases_the_shard_that_it_has_lost(cluster, connect, client):
             outage.on.clear()
             assert until(shards.owned)[0].token > lost.token
     assert client.history(lost.name)[-1].end_reason == "RELEASED"
+
+
+def test_an_async_callback_runs_on_the_loop_that_passed_it(cluster, namespace):
+    async def main():
+        loops = asyncio.Queue()
+
+        async def tell():
+            await loops.put(asyncio.get_running_loop())
+
+        async with tenure.aio.Client(cluster.urls, namespace=namespace) as client:
+            lease = await client.lease("a", renew_every=0.1).acquire()
+            lease.on_yield(tell)
+            lease.on_lost(lambda: tell())
+            for cause in client.request_yield, client.revoke:
+                await cause("a", token=lease.token)
+                assert await asyncio.wait_for(loops.get(), TIMEOUT) is asyncio.get_running_loop()
+
+    asyncio.run(main())
+
+
+def test_an_async_callback_of_a_thread_runs_too(client):
+    told = threading.Event()
+
+    async def tell():
+        told.set()
+
+    lease = client.lease("a", renew_every=0.1).acquire()
+    lease.on_lost(tell)
+    client.revoke("a")
+    assert told.wait(TIMEOUT)
+
+
+def test_an_async_callback_that_does_not_finish_is_logged(client, caplog):
+    async def fail():
+        raise ValueError("on purpose")
+
+    async def main():
+        begun = asyncio.Event()
+
+        async def hang():
+            begun.set()
+            await asyncio.sleep(TIMEOUT)
+
+        lease.on_lost(fail)
+        lease.on_lost(hang)
+        client.revoke("a")
+        await asyncio.wait_for(begun.wait(), TIMEOUT)
+        await asyncio.to_thread(until, lambda: "on purpose" in caplog.text)
+
+    lease = client.lease("a", renew_every=0.1).acquire()
+    asyncio.run(main())
+    until(lambda: "was cancelled before it had finished" in caplog.text)

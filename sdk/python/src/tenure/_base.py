@@ -25,6 +25,7 @@ from ._core.watch import Feed, Source, Views
 from ._durations import Timespan, optional_seconds
 from ._errors import LeaseLost, Misuse, NotAcquired, TenureError
 from ._info import HoldResult, Leader, LeaseInfo, leader_of
+from ._lazy import awaiting
 from ._names import as_bytes
 from ._owners import L, Owned, holds
 
@@ -144,18 +145,24 @@ class BaseLease:
         self._hold.result = result
 
     def on_lost(self, callback: Callable[[], object]) -> None:
-        """Calls a function on a thread of its own once the lease is lost. Your own release is no loss."""
+        """Calls a function on a thread of its own once the lease is lost. Your own release is no loss.
+
+        An `async def` becomes a task of the event loop from which you pass it, so the end of that loop cancels it. If
+        that loop does not run, it gets a new one.
+        """
         # The callback of a patched program needs the hub to be known.
         Hub.current()
-        self._at_loss(lambda: self._session.runtime.standby.call(callback, "tenure-lost"))
+        call = awaiting(callback)
+        self._at_loss(lambda: self._session.runtime.standby.call(call, "tenure-lost"))
 
     def on_yield(self, callback: Callable[[], object]) -> None:
-        """Calls a function on a thread of its own once the holder is asked to finish its work and release."""
+        """Calls a function as `on_lost` does, once the holder is asked to finish its work and release."""
         Hub.current()
+        call = awaiting(callback)
 
         def start() -> None:
             if self._hold.yields:
-                self._session.runtime.standby.call(callback, "tenure-yield")
+                self._session.runtime.standby.call(call, "tenure-yield")
 
         self._hold.listen(start, or_yield=True)
 

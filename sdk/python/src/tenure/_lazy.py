@@ -1,10 +1,15 @@
-"""Refuses work whose body would run only after the release of its lease."""
+"""Functions whose body does not run when they are called. Such work is refused, and such callbacks are run."""
 
 from __future__ import annotations
 
+import asyncio
 import inspect
+from collections.abc import Callable
+from concurrent.futures import Future
+from contextlib import suppress
 from typing import TypeVar
 
+from ._core.runtime import log
 from ._errors import Misuse
 
 T = TypeVar("T")
@@ -32,3 +37,31 @@ def finished(result: T) -> T:
         result.close()
         raise Misuse(_ADVICE_FOR_RESULTS)
     return result
+
+
+def awaiting(callback: Callable[[], object]) -> Callable[[], None]:
+    """Returns a function that calls `callback`, and runs a coroutine that it returns on the present event loop."""
+    loop: asyncio.AbstractEventLoop | None = None
+    with suppress(RuntimeError):
+        loop = asyncio.get_running_loop()
+
+    def call() -> None:
+        result = callback()
+        if not inspect.iscoroutine(result):
+            return
+        if loop is not None and loop.is_running():
+            asyncio.run_coroutine_threadsafe(result, loop).add_done_callback(_log_unless_finished)
+        else:
+            asyncio.run(result)
+
+    return call
+
+
+def _log_unless_finished(callback: Future[object]) -> None:
+    if callback.cancelled():
+        log.warning("A callback was cancelled before it had finished, probably because its event loop has ended.")
+        return
+    try:
+        callback.result()
+    except Exception:
+        log.exception("A callback has failed.")
