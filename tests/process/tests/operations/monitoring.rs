@@ -8,11 +8,11 @@ use tempfile::TempDir;
 use tenure_tests::{
     Api, Cluster, Settings, Tool, api, binaries,
     ports::{self, Port},
-    wait::eventually,
+    wait::{HANG_TIMEOUT, eventually},
 };
 use tokio::process::Command;
 
-use crate::operator::{configure, run, tenure};
+use crate::operator::{configure, tenure};
 
 fn files() -> PathBuf {
     binaries::repository().join("packaging/monitoring")
@@ -77,7 +77,10 @@ async fn every_alert_has_a_test_that_promtool_passes() -> anyhow::Result<()> {
     for name in rules.lines().filter_map(|line| line.trim().strip_prefix("- alert: ")) {
         ensure!(tests.contains(&format!("{name:?}")), "{name} has no test");
     }
-    run("promtool", &files(), "test rules alerts-test.yaml").await?.exited(0)?;
+    let mut command = Command::new("promtool");
+    command.current_dir(files()).args(["test", "rules", "alerts-test.yaml"]);
+    // It computes for half of the usual limit even on an idle machine.
+    Tool::spawn(command)?.ended_within(10 * HANG_TIMEOUT).await?.exited(0)?;
     Ok(())
 }
 
