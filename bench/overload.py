@@ -11,6 +11,7 @@ whether the quota carries the steady load.
 from __future__ import annotations
 
 import argparse
+import math
 import os
 import resource
 import subprocess
@@ -23,9 +24,12 @@ from pathlib import Path
 sys.path.insert(0, str(Path(__file__).resolve().parents[1] / "sdk-tests"))
 from cluster import BIN_DIR, CALM, Cluster
 from secure import SecureCluster
+from waiting import until
 
 DURATION_S = 15
 PAUSE_S = 4
+# The share of the holders that a port takes when a replica is killed: two survivors have just room for all.
+ROOM = 0.53
 PERIOD_US = 100_000
 
 
@@ -51,9 +55,15 @@ def limited(pid: int, percent: float) -> Iterator[None]:
         group.rmdir()
 
 
+def raft_leader(cluster: Cluster) -> int | None:
+    """Reads the metrics, because they need no credentials."""
+    leaders = (node for node in cluster.nodes if "\ntenure_is_raft_leader 1" in cluster.page(node, "/metrics"))
+    return next(leaders, None)
+
+
 def cause(event: str, cluster: Cluster) -> None:
     if event == "kill":
-        cluster.kill(cluster.raft_leader())
+        cluster.kill(until(lambda: raft_leader(cluster), "there is a raft leader"))
     elif event == "pause":
         cluster.suspend()
         time.sleep(PAUSE_S)
@@ -64,6 +74,8 @@ def count_lost(event: str, holders: int, quota: float, has_tls: bool) -> int:
     with ExitStack() as stack:
         cluster = SecureCluster(CALM) if has_tls else Cluster(CALM)
         cluster.settings["limits.connections_per_source"] = 1_000_000
+        if event == "kill":
+            cluster.settings["limits.connections"] = math.ceil(holders * ROOM)
         stack.enter_context(cluster)
         environment = os.environ | cluster.env
         if isinstance(cluster, SecureCluster):
