@@ -103,7 +103,7 @@ bugs! {
     "bug_yields_without_consent" "G12" "a waiter preempts a holder that has named no drain time" Seeds(Terms, 20);
     "bug_acquire_all_unsorted" "G13" "the SDK acquires several leases in the order of its caller" Seeds(Terms, 20);
     "bug_acquire_all_keeps_part" "G13" "the SDK keeps a part of several leases when its call fails" Seeds(Terms, 20);
-    "bug_uneven_shards" "G14" "a worker that has one shard more than its part never yields" Seeds(Shards, 20);
+    "bug_uneven_shards" "G14" "a worker that has one shard more than its part never yields" Seeds(Shards, 60);
     "bug_join_moves_all" "G14" "a join makes workers yield shards that they get back" Seeds(Shards, 20);
     "bug_shard_not_yielded_but_taken" "G14" "a shard that must move is revoked" Seeds(Shards, 20);
     "bug_reclaim_shortens" "G3" "a reclaim does not inherit the deadline" Seeds(Shards, 20);
