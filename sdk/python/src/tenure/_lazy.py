@@ -1,4 +1,4 @@
-"""Functions whose body does not run when they are called. Such work is refused, and such callbacks are run."""
+"""Refuses work whose body would run only after the release of its lease, and runs callbacks that are coroutines."""
 
 from __future__ import annotations
 
