@@ -9,6 +9,7 @@ use anyhow::{Context as _, bail, ensure};
 
 use crate::{
     durability::{CANDIDACY, COMMIT, ELECTION, INSTALL, PURGE},
+    mode::Mode,
     plan::Work,
     reversions::REVERSION,
     run_state::RunState,
@@ -189,9 +190,9 @@ pub(crate) fn passed_on(mut command: Command) -> Command {
 }
 
 /// Returns the shell command that starts this build.
-pub(crate) fn command() -> String {
+pub(crate) fn command(mode: Mode) -> String {
     let chosen = CHOSEN.get().map(|bug| format!(" --bug {}", bug.name)).unwrap_or_default();
-    format!("cargo run -p tenure-sim --{chosen}")
+    format!("cargo run -p tenure-sim -- --mode {}{chosen}", mode.name())
 }
 
 /// Reads the seeds that found a mistake before. Each line has the name of a mistake and a seed; a `#` begins a comment.

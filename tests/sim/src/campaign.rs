@@ -15,7 +15,7 @@ use std::{
 
 use anyhow::Context as _;
 
-use crate::{bugs, run_state::COVERED, verdict::MARK};
+use crate::{bugs, mode::Mode, run_state::COVERED, verdict::MARK};
 
 /// The number of seeds from which on a campaign must have seen everything in [`COVERED`].
 const ENOUGH_SEEDS: usize = 50;
@@ -48,7 +48,13 @@ struct Total {
 ///
 /// # Errors
 /// A process cannot be started.
-pub(crate) fn run(seeds: Vec<u64>, jobs: usize, within: Option<u64>, all_seen: bool) -> anyhow::Result<bool> {
+pub(crate) fn run(
+    mode: Mode,
+    seeds: Vec<u64>,
+    jobs: usize,
+    within: Option<u64>,
+    all_seen: bool,
+) -> anyhow::Result<bool> {
     let (next, total) = (AtomicUsize::new(0), Mutex::new(Total::default()));
     let me = std::env::current_exe().context("the path of this program is unknown")?;
     let over = std::sync::atomic::AtomicBool::new(false);
@@ -73,7 +79,9 @@ pub(crate) fn run(seeds: Vec<u64>, jobs: usize, within: Option<u64>, all_seen: b
                     while !over.load(Ordering::Relaxed)
                         && let Some(seed) = seeds.get(next.fetch_add(1, Ordering::Relaxed))
                     {
-                        let output = bugs::passed_on(Command::new(&me)).args(["--seed", &seed.to_string()]).output();
+                        let output = bugs::passed_on(Command::new(&me))
+                            .args(["--mode", mode.name(), "--seed", &seed.to_string()])
+                            .output();
                         let mut total = total.lock().unwrap_or_else(PoisonError::into_inner);
                         total.take(*seed, output, seeds.len());
                     }
@@ -87,7 +95,7 @@ pub(crate) fn run(seeds: Vec<u64>, jobs: usize, within: Option<u64>, all_seen: b
         finished.store(true, Ordering::Relaxed);
     });
     let total = total.into_inner().unwrap_or_else(PoisonError::into_inner);
-    Ok(total.tell(all_seen))
+    Ok(total.tell(mode, all_seen))
 }
 
 impl Total {
@@ -121,9 +129,9 @@ impl Total {
         self.sums.get(what).copied().unwrap_or(0)
     }
 
-    fn tell(&self, all_seen: bool) -> bool {
+    fn tell(&self, mode: Mode, all_seen: bool) -> bool {
         let missed: Vec<&str> = COVERED.into_iter().filter(|what| self.sum(what) == 0).collect();
-        for what in COVERED {
+        for what in COVERED.into_iter().filter(|_| mode == Mode::Safety) {
             println!("{:>9}  {what}", self.sum(what));
         }
         let vacuous = all_seen && self.done >= ENOUGH_SEEDS && !missed.is_empty();
@@ -131,7 +139,7 @@ impl Total {
             println!("NEVER SEEN: {}. A campaign that misses what it is for has failed", missed.join(", "));
         }
         for seed in &self.failed {
-            println!("REPRODUCE WITH: {} --seed {seed} --verbose", bugs::command());
+            println!("REPRODUCE WITH: {} --seed {seed} --verbose", bugs::command(mode));
         }
         println!(
             "{} seeds, {} operations, {} changes, {} faults, {} checks, {} simulated s, {} violations, {} seeds failed",

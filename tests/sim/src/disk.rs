@@ -44,6 +44,8 @@ struct State {
     boot: u64,
     /// The longest time that a sync takes while the disk is not stuck.
     slowest_sync: Duration,
+    /// The time that is added to each sync of the log.
+    sync_delay: Duration,
     stuck: bool,
     /// The next operation that fails, once.
     fails: Option<Failure>,
@@ -119,6 +121,7 @@ impl SimDisk {
             log: log::Written::default(),
             boot: 0,
             slowest_sync,
+            sync_delay: Duration::ZERO,
             stuck: false,
             fails: None,
             working: false,
@@ -130,6 +133,11 @@ impl SimDisk {
     /// Makes the disk stuck, so that no sync ends, or frees it.
     pub(crate) fn stick(&self, stuck: bool) {
         self.state.lock().stuck = stuck;
+    }
+
+    /// Makes each sync of the log longer by this time.
+    pub(crate) fn delay_syncs(&self, delay: Duration) {
+        self.state.lock().sync_delay = delay;
     }
 
     /// Makes the next operation of this kind fail.

@@ -8,6 +8,7 @@
 use std::{
     collections::{BTreeMap, BTreeSet},
     sync::Arc,
+    time::Duration,
 };
 
 use parking_lot::Mutex;
@@ -47,6 +48,8 @@ pub(crate) struct Durability {
     voters: Mutex<BTreeMap<LogPosition, VoterSets>>,
     /// What the log of each node has synced.
     synced: Mutex<BTreeMap<u64, Synced>>,
+    /// The times at which the first and the newest entry were applied, if all since then had a joint membership.
+    joint: Mutex<Option<(u64, u64)>>,
 }
 
 #[derive(Default)]
@@ -60,7 +63,7 @@ struct Synced {
 impl Durability {
     pub(crate) fn new(run: Arc<RunState>) -> Arc<Self> {
         let founders = Arc::new(vec![(1..=run.plan.replicas).collect()]);
-        Arc::new(Self { run, founders, voters: Mutex::default(), synced: Mutex::default() })
+        Arc::new(Self { run, founders, voters: Mutex::default(), synced: Mutex::default(), joint: Mutex::default() })
     }
 
     /// Takes note of a change that has become durable.
@@ -109,6 +112,19 @@ impl Durability {
             let text = format!("entry {} is applied, but only {stored:?} of {voters:?} have it on disk", at.index);
             self.run.violation(now(), COMMIT, text);
         }
+        let mut joint = self.joint.lock();
+        let first = joint.map_or_else(now, |(first, _)| first);
+        *joint = (self.voters_at(Some(at)).len() > 1).then(|| (first, now()));
+    }
+
+    /// Tells whether the newest entry of any log has a joint membership.
+    pub(crate) fn has_appended_joint_membership(&self) -> bool {
+        self.voters.lock().last_key_value().is_some_and(|(_, sets)| sets.len() > 1)
+    }
+
+    /// Returns the time for which the newest entries have been applied under a joint membership.
+    pub(crate) fn joint_membership_for(&self) -> Duration {
+        Duration::from_nanos(self.joint.lock().map_or(0, |(first, newest)| newest - first))
     }
 
     /// Checks that a replica's newest `durable` snapshot reaches up to `index`. `rule` is [`PURGE`] or [`INSTALL`].

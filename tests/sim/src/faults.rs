@@ -138,7 +138,10 @@ impl Faults {
             .flat_map(|active| if let Undo::Start(down) = &active.undo { down.clone() } else { Vec::new() })
             .collect();
         for at in 0..self.machines.len() {
-            if !down.contains(&at) && !sim.is_host_running(self.machines[at].name.as_str()) {
+            if !down.contains(&at)
+                && !self.machines[at].is_kept_down()
+                && !sim.is_host_running(self.machines[at].name.as_str())
+            {
                 self.crash_disk(at, now);
                 sim.bounce(self.machines[at].name.as_str());
             }
@@ -330,7 +333,7 @@ impl Faults {
         let machines = self.machines.iter().map(|machine| (machine.name.as_str(), &machine.clock));
         let all: Vec<_> = machines.chain(self.users.iter().map(|user| (user.name(), user.clock()))).collect();
         let (name, clock) = all[self.rng.random_range(0..all.len())];
-        let wall = self.rng.random_range(-3_600_000..3_600_000);
+        let wall = if self.run.plan.wall_clocks_agree { 0 } else { self.rng.random_range(-3_600_000..3_600_000) };
         let what = if self.run.plan.clocks == Clocks::Promised {
             // Nothing may depend on the wall clock.
             clock.jump(now, [Duration::ZERO; 2], wall);

@@ -17,6 +17,9 @@ mod from_table;
 mod front_end;
 mod intruder;
 mod late_answers;
+mod links;
+mod liveness;
+mod mode;
 mod net;
 mod observer;
 mod operator;
@@ -34,11 +37,14 @@ mod users;
 mod verdict;
 mod vote_loss_trap;
 mod work;
+mod world;
 
 use std::{ops::Range, path::PathBuf, process::ExitCode};
 
 use clap::Parser;
 use tracing_subscriber::{EnvFilter, Layer as _, layer::SubscriberExt as _, util::SubscriberInitExt as _};
+
+use crate::mode::Mode;
 
 // `tenured` has the same allocator. Allocations take a tenth of the time of a run.
 #[global_allocator]
@@ -66,6 +72,9 @@ struct Args {
     /// cuts off its raft leader.
     #[arg(long, group = "what", value_name = "MS")]
     far: Option<u64>,
+    /// Chooses the kind of run. Goes with `--seed`, `--seeds` and `--regressions`.
+    #[arg(long, value_enum, default_value_t = Mode::Safety)]
+    mode: Mode,
     /// Keeps the default timing, which follows the measured round trip. Goes with `--far`.
     #[arg(long)]
     untimed: bool,
@@ -122,19 +131,27 @@ fn run(args: Args) -> anyhow::Result<bool> {
         return distant_replicas::run(std::time::Duration::from_millis(ms), !args.untimed).map(|()| true);
     }
     match (args.seed, args.seeds, args.regressions) {
-        (Some(seed), _, _) => one(seed, args.verbose, args.trace.as_deref(), args.history),
-        (_, Some(seeds), _) => campaign::run(seeds.collect(), args.jobs, args.within, true),
+        (Some(seed), _, _) => one(args.mode, seed, args.verbose, args.trace.as_deref(), args.history),
+        (_, Some(seeds), _) => {
+            campaign::run(args.mode, seeds.collect(), args.jobs, args.within, args.mode == Mode::Safety)
+        }
         (_, _, Some(file)) => {
-            campaign::listed(&file).and_then(|seeds| campaign::run(seeds, args.jobs, args.within, false))
+            campaign::listed(&file).and_then(|seeds| campaign::run(args.mode, seeds, args.jobs, args.within, false))
         }
         _ => find_bugs::run(args.jobs, args.within_seeds, args.known.as_deref(), &args.only, args.quick),
     }
 }
 
-fn one(seed: u64, verbose: bool, trace: Option<&std::path::Path>, history: Option<PathBuf>) -> anyhow::Result<bool> {
+fn one(
+    mode: Mode,
+    seed: u64,
+    verbose: bool,
+    trace: Option<&std::path::Path>,
+    history: Option<PathBuf>,
+) -> anyhow::Result<bool> {
     log_lines(verbose)?;
-    let run = run::run(seed, trace)?;
-    verdict::print(&run, history)
+    let run = mode.run(seed, trace)?;
+    verdict::print(mode, &run, history)
 }
 
 /// Listens to the log lines of the run, and prints them if `verbose` is set.

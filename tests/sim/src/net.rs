@@ -5,7 +5,7 @@ use std::{
     io,
     pin::Pin,
     sync::Arc,
-    task::{Context, Poll},
+    task::{Context, Poll, ready},
     time::Duration,
 };
 
@@ -19,12 +19,14 @@ use turmoil::net::{TcpListener, TcpStream};
 use crate::{
     clock::now,
     late_answers::{HeldBack, Lateness},
+    links::{Link, Links},
+    run_state::RunState,
     trace::Trace,
 };
 
 pub(crate) const CLIENT_PORT: u16 = 7400;
 pub(crate) const PEER_PORT: u16 = 7401;
-const HTTP_PORT: u16 = 7402;
+pub(crate) const HTTP_PORT: u16 = 7402;
 
 /// A stream whose writes are traced.
 struct Traced {
@@ -33,16 +35,18 @@ struct Traced {
     trace: Arc<Trace>,
     lateness: Lateness,
     held_back: HeldBack,
+    link: Link,
 }
 
 impl Traced {
-    fn new(stream: TcpStream, label: String, trace: Arc<Trace>, lateness: Lateness) -> Self {
-        Self { stream, label, trace, lateness, held_back: HeldBack::default() }
+    fn new(stream: TcpStream, label: String, trace: Arc<Trace>, lateness: Lateness, link: Link) -> Self {
+        Self { stream, label, trace, lateness, held_back: HeldBack::default(), link }
     }
 }
 
 impl AsyncRead for Traced {
     fn poll_read(mut self: Pin<&mut Self>, cx: &mut Context<'_>, buf: &mut ReadBuf<'_>) -> Poll<io::Result<()>> {
+        ready!(self.link.poll_carries(cx));
         let Self { stream, lateness, held_back, .. } = &mut *self;
         held_back.poll_read(Pin::new(stream), lateness.get(), cx, buf)
     }
@@ -50,6 +54,7 @@ impl AsyncRead for Traced {
 
 impl AsyncWrite for Traced {
     fn poll_write(mut self: Pin<&mut Self>, cx: &mut Context<'_>, buf: &[u8]) -> Poll<io::Result<usize>> {
+        ready!(self.link.poll_carries(cx));
         let written = Pin::new(&mut self.stream).poll_write(cx, buf);
         if let Poll::Ready(Ok(length)) = &written {
             let sum = crc32c::crc32c(&buf[..*length]);
@@ -73,7 +78,7 @@ async fn incoming(node: &str, port: u16, authenticates: bool, trace: &Arc<Trace>
         let conn = match listener.accept().await {
             Ok((stream, peer)) => {
                 let label = format!("{node}:{port}>{peer}");
-                let io = Traced::new(stream, label, Arc::clone(&trace), Lateness::default());
+                let io = Traced::new(stream, label, Arc::clone(&trace), Lateness::default(), Link::default());
                 Ok(match turmoil::reverse_lookup(peer.ip()).filter(|_| authenticates) {
                     Some(machine) => Conn::authenticated(io, peer.to_string(), &machine),
                     None => Conn::new(io, peer.to_string()),
@@ -89,10 +94,15 @@ async fn incoming(node: &str, port: u16, authenticates: bool, trace: &Arc<Trace>
 }
 
 /// Opens the ports of a simulated replica. Must run on its host.
-pub(crate) async fn listeners(node: &str, authenticates: bool, trace: &Arc<Trace>) -> io::Result<Listeners> {
+pub(crate) async fn listeners(
+    node: &str,
+    peer_port: u16,
+    authenticates: bool,
+    trace: &Arc<Trace>,
+) -> io::Result<Listeners> {
     Ok(Listeners {
         client: incoming(node, CLIENT_PORT, authenticates, trace).await?,
-        peer: incoming(node, PEER_PORT, false, trace).await?,
+        peer: incoming(node, peer_port, false, trace).await?,
         http: incoming(node, HTTP_PORT, false, trace).await?,
         kube: None,
     })
@@ -104,11 +114,11 @@ pub(crate) fn address(node: &str, port: u16) -> String {
 }
 
 /// Returns the addresses that a replica advertises.
-pub(crate) fn addresses(node: &str) -> tenure_server::config::Addresses {
+pub(crate) fn addresses(node: &str, peer_port: u16) -> tenure_server::config::Addresses {
     let at = |port| address(node, port);
     tenure_server::config::Addresses {
         client: at(CLIENT_PORT),
-        peer: at(PEER_PORT),
+        peer: at(peer_port),
         http: at(HTTP_PORT),
         kube: String::new(),
     }
@@ -117,20 +127,27 @@ pub(crate) fn addresses(node: &str) -> tenure_server::config::Addresses {
 /// The way from one simulated host to others.
 #[derive(Clone, Debug)]
 pub(crate) struct Dialer {
-    pub(crate) node: String,
+    node: String,
     pub(crate) trace: Arc<Trace>,
-    pub(crate) lateness: Lateness,
+    lateness: Lateness,
+    links: Links,
 }
 
 impl Dialer {
+    pub(crate) fn new(node: &str, run: &RunState, lateness: Lateness) -> Self {
+        Self { node: node.to_owned(), trace: Arc::clone(&run.trace), lateness, links: run.links.clone() }
+    }
+
     async fn open(self, to: String) -> io::Result<Traced> {
+        let mut link = self.links.between(&self.node, to.split(':').next().unwrap_or_default());
+        link.admits().await;
         let stream = TcpStream::connect(to.as_str()).await?;
         // The answer that opens a connection is late as well.
         if !self.lateness.get().is_zero() {
             tokio::time::sleep(self.lateness.get()).await;
         }
         let label = format!("{}>{to}", self.node);
-        Ok(Traced::new(stream, label, self.trace, self.lateness))
+        Ok(Traced::new(stream, label, self.trace, self.lateness, link))
     }
 
     /// Returns a channel for the SDK.

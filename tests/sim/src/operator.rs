@@ -12,7 +12,6 @@ use crate::{
     clock::{nanoseconds, now},
     net::{PEER_PORT, address},
     replica::Machine,
-    run_state::RunState,
     users::{NAMESPACE, UserMachine},
 };
 
@@ -27,6 +26,10 @@ impl Spare {
         Self { machine, wipe: Cell::new(false) }
     }
 
+    pub(crate) fn machine(&self) -> &Machine {
+        &self.machine
+    }
+
     /// Wipes and restarts the machine after its removal, and restarts it after its process has ended.
     pub(crate) fn step(&self, sim: &mut Sim<'_>) {
         let name = self.machine.name.as_str();
@@ -35,7 +38,7 @@ impl Spare {
             self.machine.disk.wipe();
             self.machine.run_state().trace.line(nanoseconds(sim.elapsed()), format_args!("wiped {name}"));
             sim.bounce(name);
-        } else if !sim.is_host_running(name) {
+        } else if !self.machine.is_kept_down() && !sim.is_host_running(name) {
             sim.bounce(name);
         }
     }
@@ -84,8 +87,7 @@ pub(crate) async fn operate(user: UserMachine, spare: Rc<Spare>) -> turmoil::Res
             _ => {}
         }
     }
-    prove(&run, &client).await;
-    Ok(())
+    prove(user).await
 }
 
 /// Tells whether a node is a member. `None`: no replica answers.
@@ -95,11 +97,13 @@ async fn is_member(client: &Client, id: u64) -> Option<bool> {
 }
 
 /// Acquires and releases ten leases, one after the other. Repeats failed attempts; the run limits the time.
-async fn prove(run: &RunState, client: &Client) {
+pub(crate) async fn prove(user: UserMachine) -> turmoil::Result {
+    let run = user.run_state();
+    let client = user.default_client(run.plan.derived("proof"))?;
     for n in 0..10 {
         loop {
             let asked =
-                client.lease(format!("proof-{n}")).namespace(NAMESPACE).duration(Duration::from_secs(1)).acquire();
+                client.lease(format!("proof-{n}")).namespace(NAMESPACE).duration(Duration::from_secs(5)).acquire();
             if let Ok(Ok(lease)) = timeout(Duration::from_secs(10), asked).await
                 && lease.release().await.is_ok()
             {
@@ -109,4 +113,5 @@ async fn prove(run: &RunState, client: &Client) {
             sleep(Duration::from_millis(100)).await;
         }
     }
+    Ok(())
 }

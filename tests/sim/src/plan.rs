@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use rand::{Rng as _, SeedableRng as _, rngs::StdRng};
-use tenure_server::config::RaftTiming;
+use tenure_server::config::{AutopilotSettings, RaftTiming};
 
 use crate::clock::Slew;
 
@@ -50,6 +50,8 @@ pub(crate) struct Plan {
     pub(crate) replicas: u64,
     /// The behaviour of the clocks.
     pub(crate) clocks: Clocks,
+    /// Tells whether all wall clocks are right and stay so, without which no cluster is healthy.
+    pub(crate) wall_clocks_agree: bool,
     /// Tells whether there are any faults.
     pub(crate) faults: bool,
     /// The time for which clients work and faults happen.
@@ -62,6 +64,8 @@ pub(crate) struct Plan {
     pub(crate) latency: (Duration, Duration),
     /// The timing of the replicas.
     pub(crate) raft: RaftTiming,
+    /// The rules of the autopilot, if it is on.
+    pub(crate) autopilot: Option<AutopilotSettings>,
     /// The longest time that one sync of a log takes.
     pub(crate) slowest_sync: Duration,
     /// The size of the log after which a replica takes a snapshot.
@@ -85,12 +89,14 @@ impl Plan {
             seed,
             replicas: if rng.random_bool(0.2) { 5 } else { 3 },
             clocks: if rng.random_bool(0.2) { Clocks::Wild } else { Clocks::Promised },
+            wall_clocks_agree: false,
             faults: !rng.random_bool(0.05),
             busy: Duration::from_secs(rng.random_range(12..30)),
             clients: rng.random_range(3..6),
             leases: rng.random_range(2..6),
             latency: (Duration::from_millis(1), slow),
             raft: RaftTiming::default(),
+            autopilot: None,
             slowest_sync: Duration::from_millis([0, 1, 4, 10][rng.random_range(0..4)]),
             snapshot_log_bytes: [8 << 10, 32 << 10, 128 << 10, 64 << 20][rng.random_range(0..4)],
             quiet: [(50, 600), (300, 2_500)][rng.random_range(0..2)],

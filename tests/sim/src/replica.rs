@@ -11,7 +11,7 @@ use rand::Rng as _;
 use tenure_checker::history::HistoryEvent;
 use tenure_server::{
     Environment,
-    config::{ClientSecurity, Config, DEFAULT_MAX_CONNECTION_AGE, Security, ServiceLimits},
+    config::{ClientSecurity, Config, DEFAULT_MAX_CONNECTION_AGE, Operations, Security, ServiceLimits},
 };
 use tokio::sync::watch;
 
@@ -47,6 +47,8 @@ pub(crate) struct Machine {
     /// Tells whether the replica founds the cluster. Otherwise it is added later.
     initial: bool,
     boots: Rc<Cell<u64>>,
+    peer_port: Rc<Cell<u16>>,
+    is_kept_down: Rc<Cell<bool>>,
     stop: Rc<watch::Sender<bool>>,
     run: Arc<RunState>,
     committed: Arc<CommittedLog>,
@@ -65,7 +67,7 @@ impl Machine {
         let clock = MachineClock::new(
             drifts(&run.plan, &mut rng),
             rng.random_range(0..1 << 40),
-            rng.random_range(-100_000..100_000),
+            if run.plan.wall_clocks_agree { 0 } else { rng.random_range(-100_000..100_000) },
             run.plan.slew(&name),
         );
         let disk = SimDisk::new(id, rng.random(), run.plan.slowest_sync, Arc::clone(&committed.durability));
@@ -76,6 +78,8 @@ impl Machine {
             clock,
             initial,
             boots: Rc::default(),
+            peer_port: Rc::new(Cell::new(PEER_PORT)),
+            is_kept_down: Rc::default(),
             stop: Rc::new(watch::Sender::new(false)),
             run: Arc::clone(run),
             committed: Arc::clone(committed),
@@ -87,7 +91,7 @@ impl Machine {
         Config {
             node_id: self.id,
             data_dir: format!("/{}/data", self.name).into(),
-            advertise: net::addresses(&self.name),
+            advertise: net::addresses(&self.name, self.peer_port.get()),
             initial_members: if self.initial {
                 (1..=plan.replicas).map(|id| (id, net::address(&format!("n{id}"), PEER_PORT))).collect()
             } else {
@@ -105,13 +109,27 @@ impl Machine {
             server_identity: None,
             host_name: self.name.clone(),
             expired_holder: Default::default(),
-            operations: Default::default(),
+            operations: Operations { autopilot: plan.autopilot, ..Operations::default() },
             security: Security { client: plan.authenticated.then(client_security), ..Security::default() },
         }
     }
 
     pub(crate) fn run_state(&self) -> &Arc<RunState> {
         &self.run
+    }
+
+    /// Gives the next process another address for its peers.
+    pub(crate) fn move_peer_port(&self) {
+        self.peer_port.set(self.peer_port.get() + 10);
+    }
+
+    /// Keeps the service manager from starting the process again, or lets it.
+    pub(crate) fn keep_down(&self, is_kept_down: bool) {
+        self.is_kept_down.set(is_kept_down);
+    }
+
+    pub(crate) fn is_kept_down(&self) -> bool {
+        self.is_kept_down.get()
     }
 
     /// Asks the process to shut down in an orderly way.
@@ -124,7 +142,8 @@ impl Machine {
         let boot = self.boots.get() + 1;
         self.boots.set(boot);
         self.stop.send_replace(false);
-        let listeners = net::listeners(&self.name, self.run.plan.authenticated, &self.run.trace).await?;
+        let listeners =
+            net::listeners(&self.name, self.peer_port.get(), self.run.plan.authenticated, &self.run.trace).await?;
         let observer = ReplicaObserver {
             id: self.id,
             node: self.name.clone(),
@@ -135,11 +154,7 @@ impl Machine {
         let environment = Environment {
             listeners,
             clients: None,
-            connector: Arc::new(Dialer {
-                node: self.name.clone(),
-                trace: Arc::clone(&self.run.trace),
-                lateness: Lateness::default(),
-            }),
+            connector: Arc::new(Dialer::new(&self.name, &self.run, Lateness::default())),
             clock: Arc::new(self.clock.clone()),
             disk: Arc::new(self.disk.clone()),
             descriptors: tenure_server::descriptors::Descriptors::boundless(),

@@ -13,7 +13,7 @@ use tenure_checker::{Recorder, history::HistoryEvent};
 
 use tenure_users::from_wire;
 
-use crate::{clock::now, plan::Plan, trace::Trace};
+use crate::{clock::now, links::Links, plan::Plan, trace::Trace};
 
 /// The shared state of a run.
 #[derive(Debug)]
@@ -21,6 +21,7 @@ pub(crate) struct RunState {
     pub(crate) plan: Plan,
     pub(crate) trace: Arc<Trace>,
     pub(crate) recorder: Recorder,
+    pub(crate) links: Links,
     /// Tells clients to finish what they do, and to stop.
     pub(crate) winding_down: AtomicBool,
     /// The violations that the simulation itself found.
@@ -96,6 +97,7 @@ impl RunState {
             plan,
             trace,
             recorder: Recorder::default(),
+            links: Links::default(),
             winding_down: AtomicBool::new(false),
             violations: Mutex::default(),
             coverage: Mutex::default(),

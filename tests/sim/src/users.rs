@@ -40,7 +40,7 @@ pub(crate) struct SimulatedMachine {
 
 impl SimulatedMachine {
     pub(crate) fn dialer(&self) -> Dialer {
-        Dialer { node: self.name.clone(), trace: Arc::clone(&self.run.trace), lateness: self.lateness.clone() }
+        Dialer::new(&self.name, &self.run, self.lateness.clone())
     }
 }
 
@@ -116,6 +116,10 @@ impl UserMachine {
 
     pub(crate) fn clock(&self) -> &MachineClock {
         &self.machine.clock
+    }
+
+    pub(crate) fn dialer(&self) -> Dialer {
+        self.machine.dialer()
     }
 
     /// Delays everything that this machine receives from now on.

@@ -9,7 +9,7 @@ use std::{
 
 use anyhow::Context as _;
 
-use crate::{bugs, run::Report, run_state::Broken};
+use crate::{bugs, mode::Mode, run_state::Broken, world::Report};
 
 /// The beginning of the line that a campaign reads.
 pub(crate) const MARK: &str = "tenure-sim: ";
@@ -20,7 +20,7 @@ pub(crate) const BROKEN: &str = "broken=";
 ///
 /// # Errors
 /// The history cannot be written.
-pub(crate) fn print(report: &Report, history: Option<PathBuf>) -> anyhow::Result<bool> {
+pub(crate) fn print(mode: Mode, report: &Report, history: Option<PathBuf>) -> anyhow::Result<bool> {
     let run = &report.run;
     let (recorded, seed) = (run.recorder.history(), run.plan.seed);
     let judged = tenure_checker::judge(&recorded);
@@ -48,7 +48,7 @@ pub(crate) fn print(report: &Report, history: Option<PathBuf>) -> anyhow::Result
         println!("history: {}", path.display());
     }
     if bad {
-        println!("REPRODUCE WITH: {} --seed {seed} --verbose", bugs::command());
+        println!("REPRODUCE WITH: {} --seed {seed} --verbose", bugs::command(mode));
     }
     let coverage: Vec<String> = run.coverage().iter().map(|(what, times)| format!("{what}={times}")).collect();
     println!(

@@ -248,7 +248,7 @@ async fn sync(disk: SimDisk, boot: u64, mut asked: mpsc::UnboundedReceiver<(usiz
         let length = {
             let mut state = disk.state.lock();
             let slowest = u64::try_from(state.slowest_sync.as_micros()).unwrap_or(0);
-            Duration::from_micros(state.rng.random_range(0..=slowest))
+            state.sync_delay + Duration::from_micros(state.rng.random_range(0..=slowest))
         };
         sleep(length).await;
         while disk.state.lock().stuck {

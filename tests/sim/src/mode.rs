@@ -1,0 +1,41 @@
+//! The kinds of runs.
+
+use std::path::Path;
+
+use crate::{liveness, run, world::Report};
+
+/// The way in which a seed becomes a run.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, clap::ValueEnum)]
+pub(crate) enum Mode {
+    /// Faults come and go, and all are healed before progress is demanded.
+    Safety,
+    /// Faults last, and a majority that can talk must go on.
+    Liveness,
+    /// As liveness, but the seeds 0..768 are all patterns of links, raft leader and hung disk among three voters.
+    Patterns,
+}
+
+impl Mode {
+    /// Returns the value of `--mode`.
+    pub(crate) fn name(self) -> &'static str {
+        match self {
+            Self::Safety => "safety",
+            Self::Liveness => "liveness",
+            Self::Patterns => "patterns",
+        }
+    }
+
+    /// Runs a seed, once in a process, because randomness belongs to the process.
+    ///
+    /// # Errors
+    /// The trace cannot be written, or a simulated program ended that must not end.
+    pub(crate) fn run(self, seed: u64, trace: Option<&Path>) -> anyhow::Result<Report> {
+        mad_turmoil::rand::set_rng(rand_010::SeedableRng::seed_from_u64(seed));
+        let _clocks = mad_turmoil::time::SimClocksGuard::init();
+        match self {
+            Self::Safety => run::run(seed, trace),
+            Self::Liveness => liveness::run(liveness::Scenario::of(seed), trace),
+            Self::Patterns => liveness::run(liveness::Scenario::pattern(seed), trace),
+        }
+    }
+}
