@@ -171,6 +171,7 @@ fn hints(error: &Error, flags: &Flags) -> Vec<String> {
         }
         (Error::Relist(_), Some("REVISION_UNKNOWN" | "REVISION_COMPACTED")) if flags.has("--after") => "change --after",
         (Error::Misuse(_), _) if failure.call == "endpoints" => "change --endpoints or TENURE_ENDPOINTS",
+        (_, Some("UNKNOWN_CALL")) => "that replica runs an older tenured, which lacks this call: upgrade all replicas",
         // The ports for peers and for HTTP answer a client like this.
         (Error::Misuse(_) | Error::NotApplied(_), _)
             if failure.code == Code::Unimplemented || failure.cause == Some(Cause::BrokenConnection) =>
@@ -439,6 +440,14 @@ mod tests {
         failure.earlier_causes.insert(Cause::NoRaftLeader, "a:1".into());
         let first = no_majority(&Error::NotApplied(Box::new(failure))).unwrap();
         assert!(first.starts_with("no majority: the replica at a:1 answers"), "{first}");
+    }
+
+    #[test]
+    fn replica_that_lacks_a_call_is_not_taken_for_another_port() {
+        let mut failure = errors("UNKNOWN_CALL", "")[0].failure().clone();
+        (failure.code, failure.cause) = (Code::Unimplemented, None);
+        let hints = hints(&Error::Misuse(Box::new(failure)), &commands()[0].1).join("\n");
+        assert!(hints.contains("upgrade all replicas") && !hints.contains("port"), "{hints}");
     }
 
     #[test]

@@ -24,6 +24,8 @@ pub struct Report {
 enum State {
     Sound,
     Damaged,
+    /// The part is whole, and only a newer program reads it.
+    Newer,
     /// A running replica uses the directory.
     Busy,
     /// There is nothing to verify.
@@ -35,6 +37,7 @@ impl State {
         match self {
             Self::Sound => "sound",
             Self::Damaged => "DAMAGED",
+            Self::Newer => "NEWER",
             Self::Busy => "BUSY",
             Self::Nothing => "NONE",
         }
@@ -69,8 +72,8 @@ impl Report {
     pub fn verdict(&self) -> Verdict {
         let worst = self.findings.iter().map(|finding| match finding.state {
             State::Busy | State::Nothing => Verdict::Unknown,
-            State::Damaged if finding.needed => Verdict::Refused,
-            State::Damaged => Verdict::Degraded,
+            State::Damaged | State::Newer if finding.needed => Verdict::Refused,
+            State::Damaged | State::Newer => Verdict::Degraded,
             State::Sound => Verdict::Sound,
         });
         worst.max().unwrap_or(Verdict::Unknown)
@@ -83,7 +86,11 @@ impl Report {
     }
 
     fn add(&mut self, part: &'static str, result: anyhow::Result<String>) {
-        let state = if result.is_ok() { State::Sound } else { State::Damaged };
+        let state = match result.as_ref().map_err(anyhow::Error::downcast_ref) {
+            Ok(_) => State::Sound,
+            Err(Some(consensus::SnapshotError::NewerTable { .. })) => State::Newer,
+            Err(_) => State::Damaged,
+        };
         self.say(part, state, result.unwrap_or_else(|error| format!("{error:#}")));
     }
 

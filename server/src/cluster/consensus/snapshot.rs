@@ -16,6 +16,7 @@ use std::{
 
 use parking_lot::Mutex;
 use prost::Message as _;
+use tenure_lease::RestoreError;
 use tenure_proto::peer::v1 as pb;
 
 use super::{
@@ -65,6 +66,11 @@ pub(crate) enum SnapshotError {
          remove this member from the cluster, move the data directory away, and add the replica anew with an empty one"
     )]
     Format { path: PathBuf, format: u32 },
+    #[error(
+        "the snapshot {path} has a lease table of format {format}, and this build reads only formats up to {newest}. Keep the data \
+         directory, and start this replica with the newer tenured that the other members run"
+    )]
+    NewerTable { path: PathBuf, format: u32, newest: u32 },
 }
 
 /// The directory of snapshots.
@@ -403,8 +409,15 @@ impl SnapshotFile {
         &self.disk
     }
 
-    /// Makes the error for a snapshot whose content is damaged.
-    pub(crate) fn damaged(&self, why: impl std::fmt::Display) -> SnapshotError {
-        SnapshotError::Damaged { path: self.path.clone(), why: why.to_string() }
+    /// Makes the error for a snapshot whose lease table cannot be read.
+    pub(crate) fn unreadable(&self, error: RestoreError) -> SnapshotError {
+        let path = self.path.clone();
+        match error {
+            // The checksums of the file cover this format, so it is no damage.
+            RestoreError::Version(format, newest) if format > newest => {
+                SnapshotError::NewerTable { path, format, newest }
+            }
+            error => SnapshotError::Damaged { path, why: error.to_string() },
+        }
     }
 }

@@ -176,7 +176,7 @@ impl AppliedState {
     }
 
     /// Returns the version in use, or `None` before the founding, from which there is no way back to lose.
-    fn founded_version(&self) -> Option<u32> {
+    pub(crate) fn founded_version(&self) -> Option<u32> {
         let is_founded = self.table.read().is_bootstrapped();
         is_founded.then(|| self.version_in_use())
     }
@@ -259,5 +259,5 @@ pub(crate) fn restore(recovered: &Recovered) -> Result<(LeaseTable, Progress), S
 
 /// Reads the lease table in a snapshot. Blocks the thread.
 pub(crate) fn read_table(file: &SnapshotFile) -> Result<LeaseTable, SnapshotError> {
-    LeaseTable::restore(&mut file.body()?).map_err(|error| file.damaged(error))
+    LeaseTable::restore(&mut file.body()?).map_err(|error| file.unreadable(error))
 }

@@ -138,16 +138,15 @@ pub(super) async fn upgrade(client: &Client, printer: Printer) -> Result<(), Fai
     let needed = report.members.iter().map(|(_, health)| health.needed_version).max().unwrap_or(0);
     let versions = match report.status.cluster_version {
         0 => "The cluster version is not known: a member is silent.".to_owned(),
-        version => {
-            let finish = if needed < version && version >= FINISHED_VERSION {
-                let finish = command::tenure(&["cluster", "upgrade", "--finish"], &[]);
-                format!("\nTo use all of that version, and give up the way back, run: {finish}")
-            } else {
-                String::new()
-            };
+        version if needed < version && version >= FINISHED_VERSION => {
+            let finish = command::tenure(&["cluster", "upgrade", "--finish"], &[]);
             format!(
-                "The cluster version is {version}. Every program that supports {needed} can take a member's place.{finish}"
+                "The cluster version is {needed}, and all members support {version}. Every program that supports {needed} can take a member's place.\n\
+                 To use all of version {version}, and give up the way back, run: {finish}"
             )
+        }
+        version => {
+            format!("The cluster version is {version}. Every program that supports {needed} can take a member's place.")
         }
     };
     let stops =

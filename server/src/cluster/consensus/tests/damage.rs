@@ -5,7 +5,9 @@ use std::{
     path::{Path, PathBuf},
 };
 
-use super::cluster::Cluster;
+use tenure_lease::RestoreError;
+
+use super::{super::Recovered, cluster::Cluster};
 
 /// Returns a cluster of one replica that wrote some entries and was stopped.
 async fn stopped(snapshot_log_bytes: u64, entries: usize) -> Cluster {
@@ -201,6 +203,16 @@ async fn damaged_snapshot_refuses_to_start() {
     fs::write(dir.join("9999999-9.snap"), &whole).expect("written");
     let why = refusal(&mut cluster).await;
     assert!(why.contains("another state") && why.contains("9999999-9.snap"), "{why}");
+}
+
+#[tokio::test]
+async fn snapshot_with_a_newer_table_is_not_called_damaged() {
+    let mut cluster = stopped(64 << 10, 400).await;
+    let recovered = Recovered::inspect(cluster.replica(1).path()).expect("it is whole");
+    let why = |error| recovered.newest().expect("a snapshot").unreadable(error).to_string();
+    let newer = why(RestoreError::Version(7, 6));
+    assert!(newer.contains("the newer tenured") && !newer.contains("damaged") && !newer.contains("Remove"), "{newer}");
+    assert!(why(RestoreError::Version(0, 6)).contains("is damaged"));
 }
 
 #[tokio::test]
