@@ -21,6 +21,21 @@ tests:
       - expr: count by (alertname, job) (ALERTS{alertstate="firing"})
         eval_time: 30m
         exp_samples: [{ labels: '{alertname="TenureNoMajority",job="tenure-faulty"}', value: 1 }]
+  # A learner that is ready makes no majority.
+  - interval: 1m
+    input_series:
+      - { series: 'tenure_ready{job="tenure-faulty",instance="1"}', values: 0x40 }
+      - { series: 'tenure_is_voter{job="tenure-faulty",instance="1"}', values: 1x40 }
+      - { series: 'tenure_ready{job="tenure-faulty",instance="2"}', values: 1x40 }
+      - { series: 'tenure_is_voter{job="tenure-faulty",instance="2"}', values: 0x40 }
+      - { series: 'tenure_voters{job="tenure-faulty",instance="1"}', values: 1x40 }
+      - { series: 'tenure_ready{job="tenure-sound",instance="1"}', values: 1x40 }
+      - { series: 'tenure_is_voter{job="tenure-sound",instance="1"}', values: 1x40 }
+      - { series: 'tenure_voters{job="tenure-sound",instance="1"}', values: 1x40 }
+    promql_expr_test:
+      - expr: count by (alertname, job) (ALERTS{alertstate="firing"})
+        eval_time: 30m
+        exp_samples: [{ labels: '{alertname="TenureNoMajority",job="tenure-faulty"}', value: 1 }]
   - interval: 1m
     input_series:
       - { series: 'tenure_has_raft_leader{job="tenure-faulty"}', values: 0x40 }

@@ -84,7 +84,7 @@ impl Replica for ConsoleReplica {
 
     async fn is_current(&self) -> bool {
         let parts = &self.service.parts;
-        parts.reads.barrier(parts.config.raft.peer_timeout(CONFIRM_TIMEOUT)).await.is_ok()
+        parts.reads.barrier(parts.peers.patience(CONFIRM_TIMEOUT)).await.is_ok()
     }
 
     fn leases(&self) -> Leases {

@@ -1,17 +1,31 @@
 //! Readiness: whether clients may be sent to this replica. gRPC health and `/readyz` give the same answer.
 //!
-//! A replica is ready when it has recovered its state from disk and knows a raft leader. It is never ready again once
-//! it shuts down, or the cluster has removed it.
+//! A replica is ready when it has recovered its state from disk, knows a raft leader, and has passed its last probe of
+//! what a call needs. It is never ready again once it shuts down, or the cluster has removed it.
 
-use tokio::sync::watch;
+use std::{sync::Arc, time::Duration};
 
-use crate::cluster::consensus::RaftLeadership;
+use parking_lot::Mutex;
+use tokio::{sync::watch, time::sleep};
+
+use crate::{
+    base::clock::{Clock, Readings},
+    cluster::consensus::{RaftLeadership, Stall},
+};
+
+/// The time between two probes.
+const PROBE_INTERVAL: Duration = Duration::from_secs(1);
+/// The same after a probe that has failed, which has taken long itself.
+const RETRY_DELAY: Duration = Duration::from_millis(50);
 
 /// Tells whether this replica is ready, and announces changes. Cheap to clone.
 #[derive(Clone, Debug)]
 pub(crate) struct Readiness {
     /// The obstacle to being ready. `None`: the replica is ready.
     obstacle: watch::Sender<Option<&'static str>>,
+    /// The end of the last probe that has passed, or the start.
+    last_served: Arc<Mutex<Readings>>,
+    clock: Arc<dyn Clock>,
 }
 
 const SHUTTING_DOWN: &str = "shutting down";
@@ -19,12 +33,22 @@ const REMOVED: &str = "removed from the cluster";
 
 impl Readiness {
     /// Makes the readiness of a replica that is still recovering.
-    pub(crate) fn new() -> Self {
-        Self { obstacle: watch::Sender::new(Some("recovering")) }
+    pub(crate) fn new(clock: Arc<dyn Clock>) -> Self {
+        Self {
+            obstacle: watch::Sender::new(Some("recovering")),
+            last_served: Arc::new(Mutex::new(clock.readings())),
+            clock,
+        }
     }
 
     pub(crate) fn is_ready(&self) -> bool {
         self.obstacle.borrow().is_none()
+    }
+
+    /// Returns the time since this replica last found that it can serve.
+    pub(crate) fn unserved_for(&self) -> Duration {
+        let last_served = *self.last_served.lock();
+        Duration::from_nanos(self.clock.readings().elapsed_min(last_served))
     }
 
     pub(crate) fn is_shutting_down(&self) -> bool {
@@ -67,15 +91,45 @@ impl Readiness {
         });
     }
 
-    /// Makes the replica ready whenever it knows a raft leader, and not ready whenever it knows none. Call this only
-    /// after recovery; it ends when `leadership` is closed.
-    pub(crate) async fn follow(&self, mut leadership: watch::Receiver<RaftLeadership>) {
+    /// Makes the replica ready whenever it knows a raft leader and `probe` passes. Call this only after recovery; it
+    /// ends when `leadership` is closed.
+    pub(crate) async fn follow<F>(&self, mut leadership: watch::Receiver<RaftLeadership>, probe: impl Fn() -> F)
+    where
+        F: Future<Output = Result<(), &'static str>>,
+    {
         loop {
-            let knows_leader = leadership.borrow_and_update().raft_leader.is_some();
-            self.set((!knows_leader).then_some("no raft leader is known"));
-            if leadership.changed().await.is_err() {
-                return;
+            let RaftLeadership { raft_leader, stall, .. } = *leadership.borrow();
+            if raft_leader.is_none() {
+                self.set(Some(match stall {
+                    None => "no raft leader is known",
+                    Some(Stall::NoQuorum) => {
+                        "no raft leader is known: this replica was elected, and reaches no majority"
+                    }
+                    Some(Stall::HungDisk) => "no raft leader is known: the disk of this replica hangs",
+                }));
             }
+            tokio::select! {
+                biased;
+                changed = leadership.wait_for(|now| (now.raft_leader, now.stall) != (raft_leader, stall)) => {
+                    if changed.is_err() {
+                        return;
+                    }
+                }
+                () = self.keep_probing(&probe), if raft_leader.is_some() => {}
+            }
+        }
+    }
+
+    async fn keep_probing<F: Future<Output = Result<(), &'static str>>>(&self, probe: &impl Fn() -> F) {
+        loop {
+            let obstacle = probe().await.err();
+            match obstacle {
+                None => *self.last_served.lock() = self.clock.readings(),
+                Some(why) if self.is_ready() => tracing::warn!(why, "this replica is not ready"),
+                Some(_) => {}
+            }
+            self.set(obstacle);
+            sleep(if obstacle.is_none() { PROBE_INTERVAL } else { RETRY_DELAY }).await;
         }
     }
 }
@@ -83,15 +137,16 @@ impl Readiness {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::base::clock::SystemClock;
 
     #[tokio::test]
     async fn ready_means_recovered_and_led_and_neither_removed_nor_shutting_down() {
-        let readiness = Readiness::new();
+        let readiness = Readiness::new(SystemClock::shared());
         assert_eq!(readiness.obstacle(), Some("recovering"));
         let leadership = watch::Sender::new(RaftLeadership::default());
         let following = tokio::spawn({
             let (readiness, leadership) = (readiness.clone(), leadership.subscribe());
-            async move { readiness.follow(leadership).await }
+            async move { readiness.follow(leadership, || std::future::ready(Ok(()))).await }
         });
         let mut obstacle = readiness.subscribe();
         obstacle.wait_for(|obstacle| *obstacle == Some("no raft leader is known")).await.expect("followed");
@@ -108,5 +163,23 @@ mod tests {
         drop(leadership);
         following.await.expect("ends with its source");
         assert_eq!(readiness.obstacle(), Some(SHUTTING_DOWN));
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn replica_with_a_raft_leader_is_ready_only_while_its_probes_pass() {
+        let readiness = Readiness::new(SystemClock::shared());
+        let leadership = watch::Sender::new(RaftLeadership { raft_leader: Some(2), ..RaftLeadership::default() });
+        let result = Mutex::new(Ok(()));
+        let checks = async {
+            for next in [Ok(()), Err("cut off"), Ok(())] {
+                *result.lock() = next;
+                sleep(2 * PROBE_INTERVAL).await;
+                assert_eq!(readiness.obstacle(), next.err());
+            }
+        };
+        tokio::select! {
+            () = readiness.follow(leadership.subscribe(), || std::future::ready(*result.lock())) => unreachable!(),
+            () = checks => {}
+        }
     }
 }

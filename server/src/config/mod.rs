@@ -150,7 +150,7 @@ pub struct Addresses {
 }
 
 /// The longest round trip between replicas for which there is a timing.
-const MAX_ROUND_TRIP: Duration = Duration::from_millis(500);
+pub(crate) const MAX_ROUND_TRIP: Duration = Duration::from_millis(500);
 
 /// The timing of heartbeats and elections. Set it alike on all replicas. With the default, elections wait longer where
 /// the measured round trip needs that. Any other timing is kept as it is.
@@ -177,21 +177,6 @@ impl RaftTiming {
     /// Returns the longest round trip for which this timing is made.
     pub(crate) fn max_round_trip(&self) -> Duration {
         if *self == Self::default() { MAX_ROUND_TRIP } else { self.election_min / 3 }
-    }
-
-    /// Returns the timing that is in force at a measured round trip.
-    pub(crate) fn at(self, round_trip: Duration) -> Self {
-        if self != Self::default() {
-            return self;
-        }
-        Self { heartbeat: self.heartbeat, ..Self::for_round_trip(round_trip.min(MAX_ROUND_TRIP)) }
-    }
-
-    /// Returns the timeout for a request to another replica, where `usual` is right for replicas that are near each
-    /// other. Clusters with longer elections have slow networks, so no request is given up before an election would
-    /// start.
-    pub(crate) fn peer_timeout(&self, usual: Duration) -> Duration {
-        usual.max(self.election_max)
     }
 }
 

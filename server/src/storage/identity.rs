@@ -3,14 +3,18 @@
 //! `<data_dir>/identity.json` holds the format version, the node id, the replica id (a UUID made with the directory),
 //! and the cluster id once the replica belongs to a cluster. It is written as a temporary file, fsynced and renamed,
 //! and then the directory is fsynced. A directory of another node id is refused with a message that says what to do.
-//! `<data_dir>/LOCK` keeps a second process out for as long as this one lives.
+//! `<data_dir>/LOCK` keeps a second process out for as long as this one lives. The empty file
+//! `becomes-voter-<replica id>` says that the replica was added to become a voter.
 
 use std::{
     any::Any,
     fs::{self, File, TryLockError},
     io,
     path::{Path, PathBuf},
-    sync::Arc,
+    sync::{
+        Arc,
+        atomic::{AtomicBool, Ordering},
+    },
 };
 
 use anyhow::{Context as _, bail};
@@ -40,6 +44,7 @@ struct Inner {
     cluster_id: RwLock<Option<Arc<str>>>,
     /// The lock that is held while the cluster id is written. Its readers must not wait for the disk.
     joining: Mutex<()>,
+    becomes_voter: AtomicBool,
     lock: Mutex<Option<Box<dyn Any + Send>>>,
 }
 
@@ -98,6 +103,7 @@ impl Identity {
             Err(error) => return Err(error).with_context(|| format!("cannot read {}", path.display())),
         };
         refuse_diverged(&*disk, data_dir, &known.replica_id)?;
+        let becomes_voter = disk.size(&voter_mark(data_dir, &known.replica_id)).is_ok().into();
         let inner = Inner {
             disk,
             data_dir: data_dir.into(),
@@ -105,6 +111,7 @@ impl Identity {
             replica_id: known.replica_id,
             cluster_id: RwLock::new(known.cluster_id.map(Into::into)),
             joining: Mutex::default(),
+            becomes_voter,
             lock: Mutex::new(Some(lock)),
         };
         Ok(Self { inner: Arc::new(inner) })
@@ -163,6 +170,31 @@ impl Identity {
         run_blocking(&*self.inner.disk, write).await?
     }
 
+    /// Tells whether this replica was added to become a voter.
+    pub(crate) fn becomes_voter(&self) -> bool {
+        self.inner.becomes_voter.load(Ordering::Relaxed)
+    }
+
+    /// Stores whether this replica is added to become a voter.
+    pub(crate) async fn set_becomes_voter(&self, becomes_voter: bool) -> io::Result<()> {
+        if self.becomes_voter() == becomes_voter {
+            return Ok(());
+        }
+        let inner = Arc::clone(&self.inner);
+        let write = move || {
+            let mark = voter_mark(&inner.data_dir, &inner.replica_id);
+            if becomes_voter {
+                inner.disk.create(&mark)?.sync_all()?
+            } else {
+                inner.disk.remove(&mark)?
+            }
+            inner.disk.sync_dir(&inner.data_dir)?;
+            inner.becomes_voter.store(becomes_voter, Ordering::Relaxed);
+            Ok(())
+        };
+        run_blocking(&*self.inner.disk, write).await?
+    }
+
     /// Releases the directory for another process. A replica does this last.
     pub(crate) fn unlock(&self) {
         drop(self.inner.lock.lock().take());
@@ -210,6 +242,10 @@ pub(crate) fn readable(bytes: &[u8]) -> anyhow::Result<()> {
 }
 
 /// Returns the path of the mark. A recovery makes another replica of the directory, for which the mark does not hold.
+fn voter_mark(data_dir: &Path, replica_id: &str) -> PathBuf {
+    data_dir.join(format!("becomes-voter-{replica_id}"))
+}
+
 fn diverged_mark(data_dir: &Path, replica_id: &str) -> PathBuf {
     data_dir.join(format!("diverged-{replica_id}"))
 }

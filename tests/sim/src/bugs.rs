@@ -9,6 +9,7 @@ use anyhow::{Context as _, bail, ensure};
 
 use crate::{
     durability::{CANDIDACY, COMMIT, ELECTION, INSTALL, PURGE},
+    liveness::judge::{HEALTH, L3, L4, READINESS},
     mode::Mode,
     plan::Work,
     reversions::REVERSION,
@@ -36,6 +37,8 @@ pub(crate) enum FoundBy {
     /// These rules of the simulation, all in one run, and in at `least` so many `of` so many seeds. No other violation
     /// counts, so that each of the rules is seen to work.
     Rules { rules: &'static [&'static str], least: u64, of: u64 },
+    /// This rule of the liveness mode, within this number of seeds.
+    Liveness(&'static str, u64),
     /// A test of the lease table, which must fail. Some mistakes show rarely or never in a whole cluster.
     LeaseTest(&'static str),
 }
@@ -47,7 +50,7 @@ macro_rules! bugs {
     };
 }
 
-use FoundBy::{LeaseTest, Rules, Seeds};
+use FoundBy::{LeaseTest, Liveness, Rules, Seeds};
 use Work::{Plain, Shards, Terms};
 
 bugs! {
@@ -119,6 +122,12 @@ bugs! {
     "bug_hung_run_is_healthy" "G16" "a job is never overdue while a run holds it" Seeds(Shards, 20);
     "bug_failing_shard_stays" "G17" "a shard that has failed goes to its worker again at once" Seeds(Shards, 20);
     "bug_dead_group_forgotten" "G17" "a group is not missed when its last worker has died" LeaseTest("healing::group_is_missed_unless_its_last_worker_has_left");
+    "bug_heartbeats_without_quorum" "L3" "a raft leader without a majority keeps its last followers" Liveness(L3, 100);
+    "bug_hung_leader_stays" "L3" "a raft leader whose disk hangs keeps its place" Liveness(L3, 100);
+    "bug_follows_unreachable_leader" "L3" "a majority follows a raft leader that it cannot call" Liveness(L3, 200);
+    "bug_joint_membership_stays" "L4" "a change of the voters that was interrupted is never finished" Liveness(L4, 100);
+    "bug_ready_by_heartbeats" "L5" "a replica is ready whenever it hears from a raft leader" Liveness(READINESS, 100);
+    "bug_health_over_old_connections" "L5" "health tries only connections that are open already" Liveness(HEALTH, 100);
     "bug_results_before_version" "-" "a table of version 7 takes up the rules of version 8" LeaseTest("healing::table_of_version_7_grants_a_failed_shard_again_at_once_and_keeps_nothing_of_it");
 }
 
@@ -165,6 +174,7 @@ pub(crate) fn choose(name: &str) -> anyhow::Result<()> {
 pub(crate) fn is_found(run: &RunState) -> bool {
     CHOSEN.get().is_some_and(|bug| match bug.found_by {
         Rules { rules, .. } => rules.iter().all(|rule| run.has_broken(rule)),
+        Liveness(rule, _) => run.has_broken(rule),
         Seeds(..) | LeaseTest(_) => run.is_violated(),
     })
 }

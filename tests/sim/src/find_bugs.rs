@@ -15,6 +15,7 @@ use anyhow::{Context as _, ensure};
 
 use crate::{
     bugs::{self, BUGS, Bug, FoundBy},
+    mode::Mode,
     plan::Work,
     verdict::{BROKEN, MARK},
 };
@@ -81,10 +82,11 @@ pub(crate) fn run(
 }
 
 fn search(bug: &'static Bug, first: Vec<u64>, within: Option<u64>) -> anyhow::Result<Search> {
-    let (work, rules, least, most) = match bug.found_by {
+    let (work, rules, least, most) = match &bug.found_by {
         FoundBy::LeaseTest(test) => return lease_test(bug, test),
-        FoundBy::Seeds(work, most) => (Some(work), &[][..], 1, most),
-        FoundBy::Rules { rules, least, of } => (None, rules, least, of),
+        FoundBy::Seeds(work, most) => (Some(*work), &[][..], 1, *most),
+        FoundBy::Liveness(rule, most) => (None, std::slice::from_ref(rule), 1, *most),
+        FoundBy::Rules { rules, least, of } => (None, *rules, *least, *of),
     };
     let most = within.unwrap_or(most);
     // The users of each kind of run do what the others leave out.
@@ -109,7 +111,8 @@ fn seed_with(bug: Option<&Bug>, seed: u64) -> anyhow::Result<Output> {
     let mut command = Command::new(std::env::current_exe().context("the path of this program is unknown")?);
     command.args(["--seed", &seed.to_string()]);
     if let Some(bug) = bug {
-        command.args(["--bug", bug.name]);
+        let mode = if matches!(bug.found_by, FoundBy::Liveness(..)) { Mode::Liveness } else { Mode::Safety };
+        command.args(["--bug", bug.name, "--mode", mode.name()]);
     }
     command.output().context("cannot start a run")
 }

@@ -19,7 +19,11 @@ use tenure_client::{
 
 use self::args::Cluster;
 use crate::{
-    base::{fail::Failed, note::note, text::short},
+    base::{
+        fail::Failed,
+        note::note,
+        text::{short, shown},
+    },
     output::{
         first_release::MemberAddresses,
         print::{Output, Printer},
@@ -61,6 +65,8 @@ struct StatusView {
     policy_digest: String,
     /// True if the raft leader has said which members are reachable and how far they are.
     progress_known: bool,
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    under_way: Vec<String>,
     members: Vec<MemberView>,
 }
 
@@ -189,13 +195,15 @@ fn status(printer: Printer, status: &StatusResponse) -> Result<(), Failed> {
             version: status.version.clone(),
             policy_digest: status.policy_digest.clone(),
             progress_known: status.progress_known,
+            under_way: status.under_way.clone(),
             members: status.members.iter().map(MemberView::from).collect(),
         }),
         Some(Output::Name) => {
             printer.text(&status.members.iter().map(|member| format!("node/{}\n", member.node_id)).collect::<String>())
         }
         None | Some(Output::Table | Output::Wide) => {
-            printer.text(&(summary(status) + "\n" + &members(printer, &status.members, status.progress_known)))
+            let table = members(printer, &status.members, status.progress_known);
+            printer.text(&format!("{}\n{table}{}", summary(status), under_way(status)))
         }
     }
 }
@@ -214,6 +222,12 @@ fn summary(status: &StatusResponse) -> String {
         header.revision,
         header.served_by,
     )
+}
+
+/// Returns a paragraph on the operations that have begun and not ended, or nothing.
+fn under_way(status: &StatusResponse) -> String {
+    let lines: String = status.under_way.iter().map(|it| format!("Under way: {}.\n", shown(it))).collect();
+    if lines.is_empty() { lines } else { format!("\n{lines}") }
 }
 
 /// Formats the table of members. `sure` is true if the raft leader has reported which members it reaches. Without that
@@ -373,6 +387,13 @@ mod tests {
              1      VOTER   yes           yes         90        127.0.0.1:7400   127.0.0.1:7401\n\
              2      VOTER   -             no          80        127.0.0.1:7410   127.0.0.1:7411\n"
         );
+    }
+
+    #[test]
+    fn status_ends_with_the_operations_that_are_under_way() {
+        assert_eq!(under_way(&example()), "");
+        let status = StatusResponse { under_way: vec!["node 4 is becoming a voter".into()], ..example() };
+        assert_eq!(under_way(&status), "\nUnder way: node 4 is becoming a voter.\n");
     }
 
     #[test]

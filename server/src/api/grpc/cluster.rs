@@ -14,7 +14,10 @@ use crate::{
     api::access::{Access, Need, Verb},
     cluster::members::Survey,
     replica::applied::{AppliedState, Progress},
-    storage::disk::{BlockingWorkLost, run_blocking},
+    storage::{
+        disk::{BlockingWorkLost, run_blocking},
+        wire::format::VERSION,
+    },
 };
 
 /// The progress of the members, if a raft leader has told it.
@@ -49,6 +52,16 @@ impl Cluster {
             }
         });
         (members.collect(), progress.is_some())
+    }
+
+    fn under_way(&self) -> Vec<String> {
+        let mut operations = self.0.parts.members.under_way();
+        if let Some(in_use) = self.0.parts.applied_state.founded_version().filter(|in_use| *in_use < VERSION) {
+            operations.push(format!(
+                "the upgrade from cluster version {in_use} to {VERSION}, which `tenure cluster upgrade --finish` ends"
+            ));
+        }
+        operations
     }
 }
 
@@ -150,6 +163,7 @@ impl ClusterService for Cluster {
             limits: Some(v1::ClusterLimits { leases_per_namespace, waiters_per_lease }),
             max_round_trip: self.0.parts.config.raft.max_round_trip().try_into().ok(),
             warnings: if request.get_ref().include_health { self.0.parts.members.warnings() } else { Vec::new() },
+            under_way: self.under_way(),
         }))
     }
 

@@ -12,7 +12,7 @@ use tokio_util::sync::CancellationToken;
 
 use crate::{
     base::log_throttle::LogThrottle,
-    config::RaftTiming,
+    cluster::peer::Peers,
     ports::net::{self, Incoming},
     replica::read::LinearizableReader,
 };
@@ -27,11 +27,11 @@ const ELECTIONS_TO_WAIT: u32 = 5;
 pub(crate) fn failover_port(
     address: SocketAddr,
     reads: LinearizableReader,
-    timing: RaftTiming,
+    peers: Peers,
 ) -> (Incoming, impl Future<Output = ()>) {
     let (accepted, mut receiver) = mpsc::channel(1);
     let task = async move {
-        let has_majority = || async { reads.barrier(ELECTIONS_TO_WAIT * timing.election_max).await.is_ok() };
+        let has_majority = || async { reads.barrier(ELECTIONS_TO_WAIT * peers.timing().election()).await.is_ok() };
         let failures = LogThrottle::default();
         loop {
             if has_majority().await {

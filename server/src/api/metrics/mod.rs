@@ -84,6 +84,8 @@ impl Sources {
         page.gauge("raft_term", "The present Raft term", known.term);
         let voters = known.nodes.values().filter(|member| member.voter).count();
         page.gauge("voters", "Number of members that vote", voters as u64);
+        let is_voter = known.nodes.get(&self.consensus.node_id()).is_some_and(|member| member.voter);
+        page.gauge("is_voter", "1 if this replica is a member that votes", is_voter);
         page.gauge("log_last_index", "Index of the last entry in this replica's log", raft.last_log_index);
         page.gauge("snapshot_index", "Index of the last entry in this replica's newest snapshot", raft.snapshot_index);
         let syncs = self.consensus.log_syncs();

@@ -147,12 +147,10 @@ mod tests {
     fn known(leading: bool, replica_of_three: &str) -> RaftLeadership {
         let node = Node { replica_id: replica_of_three.into(), ..Node::default() };
         RaftLeadership {
-            changes: 0,
             term: 5,
-            raft_leader: None,
             leading: leading.then_some(RaftLeaderId { term: 5, node: 1 }),
             nodes: Arc::new(BTreeMap::from([(3, Member { node, voter: true })])),
-            removed: false,
+            ..RaftLeadership::default()
         }
     }
 

@@ -20,7 +20,8 @@ use tenure_proto::peer::v1::{
     AppendRequest, AppendResponse, BackupHead, ChangeMembersRequest, ChangeMembersResponse, CommittedMembers,
     ForwardRequest, ForwardResponse, HelloRequest, HelloResponse, InstallSnapshotRequest, InstallSnapshotResponse,
     ProgressRequest, ProgressResponse, ReadIndexRequest, ReadIndexResponse, SetLogLevelRequest, SetLogLevelResponse,
-    TransferLeaderRequest, TransferLeaderResponse, Vitals, VitalsRequest, VoteRequest, VoteResponse,
+    SetRoleRequest, SetRoleResponse, TransferLeaderRequest, TransferLeaderResponse, Vitals, VitalsRequest, VoteRequest,
+    VoteResponse,
     page_service_server::PageServiceServer,
     peer_service_server::{self, PeerServiceServer},
 };
@@ -176,8 +177,7 @@ impl PeerService {
         extensions: &Extensions,
         kind: CallKind,
     ) -> Result<CertifiedSender, Status> {
-        let owner = extensions.get::<Caller>().and_then(Caller::certificate_owner);
-        let sender = CertifiedSender::of(owner.and_then(Result::ok));
+        let sender = sender_of(extensions);
         sender.check_metadata(metadata)?;
         let verdict = check::check(metadata, &self.identity, &self.consensus.leadership().borrow(), kind);
         match &verdict {
@@ -240,6 +240,11 @@ impl Drop for CloseOnDrop {
     fn drop(&mut self) {
         self.0.end_all();
     }
+}
+
+fn sender_of(extensions: &Extensions) -> CertifiedSender {
+    let owner = extensions.get::<Caller>().and_then(Caller::certificate_owner);
+    CertifiedSender::of(owner.and_then(Result::ok))
 }
 
 fn refused(error: ProposeError) -> Status {
@@ -352,6 +357,17 @@ impl peer_service_server::PeerService for PeerService {
         Ok(Response::new(self.consensus.committed_members()))
     }
 
+    async fn set_role(&self, request: Request<SetRoleRequest>) -> Result<Response<SetRoleResponse>, Status> {
+        // An empty replica must not join yet: if it were not added after all, it would pass for a removed member.
+        let sender = sender_of(request.extensions());
+        sender.check_metadata(request.metadata())?;
+        let known = self.consensus.leadership().borrow().clone();
+        Result::from(check::check(request.metadata(), &self.identity, &known, CallKind::Follow))?;
+        let stored = self.identity.set_becomes_voter(request.get_ref().becomes_voter).await;
+        stored.map_err(|error| Status::internal(error.to_string()))?;
+        Ok(Response::new(SetRoleResponse {}))
+    }
+
     async fn set_log_level(
         &self,
         request: Request<SetLogLevelRequest>,
@@ -378,6 +394,8 @@ impl peer_service_server::PeerService for PeerService {
             supported_version: VERSION,
             needed_version: self.own.applied.as_ref().map_or(0, |state| state.version_needed_after(snapshot_index)),
             restored: self.own.restored.clone(),
+            is_unconfirmed: self.consensus.is_unconfirmed(),
+            process_id: self.members.as_ref().map_or(0, Members::process_id),
         }))
     }
 }

@@ -1,5 +1,4 @@
-//! Measures the round trips to the other members. The timing of elections follows them, and so does the number of entries
-//! and reads that overlap.
+//! Measures the round trips to the other members, from which [`Timing`] makes every wait.
 
 use std::{
     collections::{BTreeMap, VecDeque},
@@ -8,112 +7,111 @@ use std::{
 
 use futures::future::join_all;
 use openraft::{async_runtime::Instant as _, type_config::TypeConfigExt as _};
-use tokio::sync::watch;
-use tonic::transport::Channel;
+use parking_lot::Mutex;
+use tokio::{sync::watch, time::sleep};
 
-use super::{leadership::RaftLeadership, types::TypeConfig};
-use crate::{
-    cluster::peer::{Distance, Peers},
-    config::RaftTiming,
+use super::{
+    leadership::{Member, RaftLeadership},
+    types::TypeConfig,
 };
+use crate::cluster::peer::{Measured, Peers, Timing};
 
 /// The time between two measurements.
 const INTERVAL: Duration = Duration::from_secs(1);
-/// The number of measurements of which the shortest counts. The others have also waited for a busy machine.
+/// The number of recent measurements.
 const KEPT_SAMPLES: usize = 16;
 /// The cluster version from which a replica becomes ready while entries overlap.
 const READY_WITHOUT_PAUSES: u32 = 8;
 
-/// The measurements of one member since it last failed to answer.
+/// The measurements of one member.
 #[derive(Default)]
 struct Samples {
-    connection: Option<(String, Channel)>,
+    /// The round trips since it last failed to answer, newest first.
     round_trips: VecDeque<Duration>,
-    needs_pauses: bool,
+    measured: Measured,
+    has_warned: bool,
 }
 
-impl Samples {
-    async fn measure(&mut self, peers: &Peers, id: u64, addr: String) {
-        let kept = self.connection.take().filter(|(at, _)| *at == addr);
-        // The first call also connects.
-        let calls = if kept.is_some() { 1 } else { 2 };
-        let channel = kept.map_or_else(|| peers.dial_for_hello(id, &addr), |(_, channel)| channel);
-        for _ in 0..calls {
-            let begun = TypeConfig::now();
-            let Ok(hello) = Peers::hello_on(channel.clone(), &addr).await else { return self.round_trips.clear() };
-            self.round_trips.push_front(begun.elapsed());
-            self.needs_pauses = hello.supported_version < READY_WITHOUT_PAUSES;
+struct Surveyor {
+    peers: Peers,
+    members: Mutex<BTreeMap<u64, Samples>>,
+}
+
+/// Keeps [`Peers::timing`] up to date. Never returns.
+pub(super) async fn follow(me: u64, peers: Peers, mut leadership: watch::Receiver<RaftLeadership>) {
+    let surveyor = Surveyor { peers, members: Mutex::default() };
+    loop {
+        let nodes = leadership.borrow().nodes.clone();
+        surveyor.members.lock().retain(|id, _| nodes.contains_key(id));
+        for (id, member) in nodes.iter() {
+            surveyor.update(*id, |samples| samples.measured.is_voter = member.voter);
         }
-        self.round_trips.truncate(KEPT_SAMPLES);
-        self.connection = Some((addr, channel));
+        surveyor.update(me, |samples| samples.measured.shortest = Some(Duration::ZERO));
+        let others = nodes.iter().filter(|(id, _)| **id != me);
+        let measuring = async {
+            join_all(others.map(|(id, member)| surveyor.measure(*id, member))).await;
+            std::future::pending::<()>().await;
+        };
+        tokio::select! {
+            biased;
+            Ok(_) = leadership.wait_for(|now| now.nodes != nodes) => {}
+            () = measuring => {}
+        }
     }
 }
 
-/// Keeps [`Peers::distance`] up to date, and warns of a distance that the timing is not made for. Never returns.
-pub(super) async fn follow(me: u64, peers: Peers, timing: RaftTiming, mut leadership: watch::Receiver<RaftLeadership>) {
-    let (mut members, mut has_warned) = (BTreeMap::<u64, Samples>::new(), false);
-    loop {
-        let nodes = leadership.borrow().nodes.clone();
-        let others = nodes.keys().filter(|id| **id != me);
-        members = others.map(|id| (*id, members.remove(id).unwrap_or_default())).collect();
-        let mut measurements = Vec::new();
-        for (id, samples) in &mut members {
-            measurements.push(samples.measure(&peers, *id, peers.address_of(*id, &nodes[id].node)));
+impl Surveyor {
+    /// Measures one member, so that one that is silent delays no other. Never returns.
+    async fn measure(&self, id: u64, member: &Member) {
+        loop {
+            let address = self.peers.address_of(id, &member.node);
+            let channel = self.peers.dial_for_hello(id, &address);
+            // The first call also connects, and is not measured.
+            if Peers::hello_on(channel.clone(), &address).await.is_ok() {
+                while self.peers.address_of(id, &member.node) == address {
+                    let begun = TypeConfig::now();
+                    let Ok(hello) = Peers::hello_on(channel.clone(), &address).await else { break };
+                    self.update(id, |samples| {
+                        samples.add(begun.elapsed());
+                        samples.measured.needs_pauses = hello.supported_version < READY_WITHOUT_PAUSES;
+                        samples.warn_if_too_far(&self.peers.timing());
+                    });
+                    sleep(INTERVAL).await;
+                }
+            }
+            self.update(id, |samples| {
+                samples.round_trips.clear();
+                samples.measured.shortest = None;
+            });
+            sleep(INTERVAL).await;
         }
-        join_all(measurements).await;
+    }
 
-        let round_trip = |id| members.get(id).map_or(Some(Duration::ZERO), |it| it.round_trips.iter().min().copied());
-        let voters = nodes.iter().filter(|(_, member)| member.voter).map(|(id, _)| round_trip(id)).collect();
-        let distance = Distance { needs_pauses: members.values().any(|it| it.needs_pauses), ..distance_of(voters) };
-        peers.set_distance(distance);
-        let is_settled = members.values().all(|it| [0, KEPT_SAMPLES].contains(&it.round_trips.len()));
-        if is_settled && distance.farthest > timing.max_round_trip() * 5 / 4 && !has_warned {
-            has_warned = true;
+    fn update(&self, id: u64, change: impl FnOnce(&mut Samples)) {
+        let mut members = self.members.lock();
+        change(members.entry(id).or_default());
+        self.peers.set_measured(members.iter().map(|(id, samples)| (*id, samples.measured)).collect());
+    }
+}
+
+impl Samples {
+    fn add(&mut self, round_trip: Duration) {
+        self.round_trips.push_front(round_trip);
+        self.round_trips.truncate(KEPT_SAMPLES);
+        self.measured.latest = round_trip;
+        self.measured.shortest = self.round_trips.iter().min().copied();
+    }
+
+    fn warn_if_too_far(&mut self, timing: &Timing) {
+        let is_too_far = self.measured.shortest > Some(timing.configured().max_round_trip() * 5 / 4);
+        if self.measured.is_voter && is_too_far && self.round_trips.len() == KEPT_SAMPLES && !self.has_warned {
+            self.has_warned = true;
             tracing::warn!(
-                round_trip = ?distance.farthest,
+                round_trip = ?self.measured.shortest.unwrap_or_default(),
                 "a replica is too far away for the timing, so votes may come too late. Up to a round trip of 500ms, \
                  remove the section [raft] on every replica. Beyond that, set raft.election_min to three round trips, \
                  and raft.election_max to six"
             );
         }
-        tokio::select! {
-            biased;
-            () = tokio::time::sleep(INTERVAL) => {}
-            Ok(_) = leadership.wait_for(|now| now.nodes != nodes) => {}
-        }
-    }
-}
-
-/// Sums up the round trips to all voters. `None` is a voter that does not answer.
-fn distance_of(voters: Vec<Option<Duration>>) -> Distance {
-    let half = voters.len() / 2;
-    let mut known: Vec<Duration> = voters.into_iter().flatten().collect();
-    known.sort_unstable();
-    let [majority, farthest] = [known.get(half), known.last()].map(|it| it.copied().unwrap_or_default());
-    Distance { majority, farthest, needs_pauses: false }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn majority_is_the_nearer_half_of_the_voters_that_answer() {
-        let of = |voters: &[Option<u64>]| {
-            let distance = distance_of(voters.iter().map(|ms| ms.map(Duration::from_millis)).collect());
-            (distance.majority.as_millis(), distance.farthest.as_millis())
-        };
-        assert_eq!(of(&[Some(80), Some(0), Some(1)]), (1, 80));
-        assert_eq!(of(&[Some(80), Some(0), None]), (80, 80));
-        assert_eq!(of(&[None, Some(0), None]), (0, 0));
-    }
-
-    #[test]
-    fn only_the_default_timing_follows_the_distance() {
-        let ms = Duration::from_millis;
-        let shortest = [1, 50, 200, 2_000].map(|round_trip| RaftTiming::default().at(ms(round_trip)).election_min);
-        assert_eq!(shortest, [150, 150, 600, 1_500].map(ms));
-        let configured = RaftTiming::for_round_trip(ms(80));
-        assert_eq!(configured.at(ms(200)), configured);
     }
 }

@@ -4,17 +4,20 @@
 //! sending. A raft leader whose followers are far away would thus always seem to have lost them. Here heartbeats overlap,
 //! and each returns the answers that have come in since the last one. Safety does not rest on that contact, because reads
 //! ask for their own (`read_index.rs`).
+//!
+//! A follower that gets heartbeats votes for nobody else. So a raft leader without a quorum sends probes instead, which
+//! find out whether a follower would still follow it, and leave that follower free to elect another one.
 
 use std::time::Duration;
 
-use openraft::raft::{AppendEntriesRequest, StreamAppendError, StreamAppendResult};
+use openraft::raft::{AppendEntriesRequest, StreamAppendError, StreamAppendResult, VoteRequest};
 use tokio::{task::JoinSet, time::timeout};
 
-use super::{types::TypeConfig, wire};
-use crate::{
-    cluster::peer::{HEARTBEAT, PeerClient},
-    config::RaftTiming,
+use super::{
+    types::{LogId, TypeConfig, Vote},
+    wire,
 };
+use crate::cluster::peer::{HEARTBEAT, PeerClient};
 
 /// The largest number of unanswered heartbeats to one follower.
 const MAX_UNANSWERED: usize = 64;
@@ -38,6 +41,16 @@ pub(super) async fn exchange(mut client: PeerClient, heartbeat: Heartbeat, patie
     wire::appended_from(answer).map_err(|error| error.to_string())
 }
 
+/// Asks a follower for its vote by a pre-vote, which changes nothing there and which every release answers. Returns what
+/// a heartbeat would.
+pub(super) async fn probe(mut client: PeerClient, own: Vote, patience: Duration) -> Answer {
+    let request = VoteRequest::new(Vote::new(own.leader_id().term, own.leader_id().node_id), None);
+    let call = client.pre_vote(wire::vote_request_to(&request));
+    let answer = timeout(patience, call).await.map_err(|_| "no answer in time")?.map_err(|status| describe(&status))?;
+    let theirs = wire::vote_response_from(answer.into_inner()).map_err(|error| error.to_string())?.vote;
+    Ok(if theirs.leader_id() > own.leader_id() { Err(StreamAppendError::HigherVote(theirs)) } else { Ok(None) })
+}
+
 pub(super) fn describe(status: &tonic::Status) -> String {
     format!("{:?}: {}", status.code(), status.message())
 }
@@ -47,16 +60,16 @@ pub(super) fn describe(status: &tonic::Status) -> String {
 pub(super) struct Heartbeats(JoinSet<Answer>);
 
 impl Heartbeats {
-    /// Sends a heartbeat, and returns the newest answer to it or to an earlier one. `None`: none has come yet.
+    /// Begins a heartbeat or a probe, and returns the newest answer to it or to an earlier one that comes within `wait`.
+    /// `acknowledged` is the entry that the heartbeat names.
     pub(super) async fn send(
         &mut self,
-        client: PeerClient,
-        heartbeat: Heartbeat,
-        timing: RaftTiming,
+        call: impl Future<Output = Answer> + Send + 'static,
+        acknowledged: Option<LogId>,
+        wait: Duration,
     ) -> Option<Answer> {
-        let acknowledged = heartbeat.prev_log_id;
         if self.0.len() < MAX_UNANSWERED {
-            self.0.spawn(exchange(client, heartbeat, timing.election_max));
+            self.0.spawn(call);
         }
         let mut newest = None;
         let collect = async {
@@ -64,8 +77,7 @@ impl Heartbeats {
                 newest = Some(answer);
             }
         };
-        // The answers that come later go with the next heartbeat.
-        let _ = timeout(timing.heartbeat / 2, collect).await;
+        let _ = timeout(wait, collect).await;
         match newest? {
             // openraft would take it for a conflict with this heartbeat.
             Ok(Err(StreamAppendError::Conflict(lacking))) if Some(lacking) != acknowledged => Some(Ok(Ok(None))),

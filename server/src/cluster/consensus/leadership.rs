@@ -19,8 +19,9 @@ use super::{
     removal::OwnMembership,
     state_machine::Raft,
     types::{LogId, StoredMembership, TypeConfig},
+    voters::Voters,
 };
-use crate::cluster::peer::Node;
+use crate::cluster::peer::{Node, Peers};
 
 /// The raft leadership as this replica knows it.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -31,13 +32,23 @@ pub(crate) struct RaftLeadership {
     /// The leader id under which this replica may stamp and propose entries. It is set while this replica is the raft
     /// leader AND has applied the blank entry of its term.
     pub(crate) leading: Option<RaftLeaderId>,
+    /// The reason for which this replica does not lead although it was elected, or follows nobody.
+    pub(crate) stall: Option<Stall>,
     /// The voters and learners, by node id.
     pub(crate) nodes: Arc<BTreeMap<u64, Member>>,
+    pub(crate) voters: Voters,
     /// True if this replica was a member and is none any more, for good. It then has nothing to say about the
     /// cluster.
     pub(crate) removed: bool,
     /// The number of times that this replica has found a raft leader, after another one or after none.
     pub(crate) changes: u64,
+}
+
+/// A cause, at this replica, of the lack of a raft leader.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Stall {
+    NoQuorum,
+    HungDisk,
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -71,8 +82,9 @@ pub(super) struct LeadershipMonitor {
     pub(super) applied_leader: watch::Receiver<RaftLeaderId>,
     pub(super) contact: Arc<LeaderContact>,
     pub(super) log: LogAccess,
-    /// The time without acknowledgement after which a raft leader has lost its quorum.
-    pub(super) quorum_timeout: Duration,
+    pub(super) peers: Peers,
+    /// The last term in which this replica was elected, and the time of that.
+    pub(super) elected: Option<(u64, InstantOf<TypeConfig>)>,
     pub(super) own_membership: OwnMembership,
     /// The newest membership that this replica has applied.
     pub(super) committed_members: watch::Receiver<StoredMembership>,
@@ -89,14 +101,17 @@ impl LeadershipMonitor {
         let mut absent_at = self.absent_at.clone();
         loop {
             self.publish();
-            // Silence is not an event, so a timer is needed to notice it.
+            // Neither silence nor its end is an event, so a timer is needed to notice them.
+            let timing = self.peers.timing();
+            let is_stalled = self.leadership_tx.borrow().stall.is_some();
+            let interval = if is_stalled { timing.heartbeat_answers() } else { timing.quorum_silence() / 2 };
             let alive = tokio::select! {
                 biased;
                 () = stopping.cancelled() => false,
                 changed = server.changed() => changed.is_ok(),
                 changed = applied_leader.changed() => changed.is_ok(),
                 Ok(()) = absent_at.changed() => true,
-                () = tokio::time::sleep(self.quorum_timeout / 2) => true,
+                () = tokio::time::sleep(interval) => true,
             };
             if !alive {
                 self.leadership_tx.send_modify(|known| {
@@ -117,8 +132,17 @@ impl LeadershipMonitor {
                 // A removed replica cannot win an election, and would only disturb the members.
                 self.raft.runtime_config().elect(false);
             }
+            if known.stall != new.stall {
+                // A raft leader that cannot write must let the others elect, even if they still answer it.
+                self.raft.runtime_config().heartbeat(new.stall != Some(Stall::HungDisk));
+            }
             if known.raft_leader != new.raft_leader {
-                tracing::info!(term = new.term, raft_leader = new.raft_leader, "raft leader changed");
+                tracing::info!(
+                    term = new.term,
+                    raft_leader = new.raft_leader,
+                    stall = new.stall.map(tracing::field::debug),
+                    "raft leader changed"
+                );
             }
             if changed {
                 *known = new;
@@ -136,22 +160,22 @@ impl LeadershipMonitor {
             if *known.nodes == now { Arc::clone(&known.nodes) } else { Arc::new(now) }
         };
         let removed = self.leadership_tx.borrow().removed || self.is_removed(&server.membership_config);
-        let mut leadership =
-            RaftLeadership { term: leader_id.term, raft_leader: None, leading: None, nodes, removed, changes: 0 };
+        let voters = Voters::new(server.membership_config.membership().get_joint_config());
+        let mut leadership = RaftLeadership { term: leader_id.term, nodes, voters, removed, ..Default::default() };
         if removed {
             return leadership;
         }
+        // bug_hung_leader_stays: a raft leader counts itself for the quorum although it cannot write.
+        if self.log.state().is_hung() && !tenure_lease::bug!("bug_hung_leader_stays") {
+            return RaftLeadership { stall: Some(Stall::HungDisk), ..leadership };
+        }
         if server.state != ServerState::Leader {
-            leadership.raft_leader =
-                server.current_leader.filter(|id| *id != self.node_id && self.contact.within(self.quorum_timeout * 2));
+            let is_heard = self.contact.within(self.peers.timing().raft_leader_silence());
+            leadership.raft_leader = server.current_leader.filter(|id| *id != self.node_id && is_heard);
             return leadership;
         }
-        let alone = server.membership_config.voter_ids().all(|id| id == self.node_id);
-        let acked = self.raft.data_metrics().borrow_watched().last_quorum_acked;
-        let has_no_quorum =
-            if alone { self.log.state().is_hung() } else { acked.is_some_and(|at| at.elapsed() > self.quorum_timeout) };
-        if has_no_quorum {
-            return leadership;
+        if !leadership.voters.is_quorum(|id| id == self.node_id) && !self.hears_quorum(leader_id.term) {
+            return RaftLeadership { stall: Some(Stall::NoQuorum), ..leadership };
         }
         leadership.raft_leader = Some(self.node_id);
         let me = RaftLeaderId { term: leader_id.term, node: leader_id.node_id };
@@ -159,6 +183,17 @@ impl LeadershipMonitor {
             leadership.leading = Some(me);
         }
         leadership
+    }
+
+    /// Tells whether a quorum answers this replica, which was elected in this term, or may be about to.
+    fn hears_quorum(&mut self, term: u64) -> bool {
+        let elected = self.elected.filter(|(then, _)| *then == term).unwrap_or_else(|| (term, TypeConfig::now()));
+        self.elected = Some(elected);
+        let timing = self.peers.timing();
+        match self.raft.data_metrics().borrow_watched().last_quorum_acked {
+            Some(acknowledged) => acknowledged.elapsed() <= timing.quorum_silence(),
+            None => elected.1.elapsed() <= timing.first_quorum(),
+        }
     }
 
     fn is_removed(&mut self, logged: &StoredMembership) -> bool {

@@ -3,6 +3,7 @@
 
 use std::{
     collections::{BTreeMap, BTreeSet},
+    sync::Arc,
     time::Duration,
 };
 
@@ -13,16 +14,15 @@ use openraft::{
 use tenure_proto::peer::v1 as pb;
 
 use super::{
-    ChangeMembersError, Consensus, RaftProgress, SnapshotWriter,
+    ChangeMembersError, Consensus, RaftProgress, SnapshotWriter, Voters, leadership,
     snapshot::Snapshot,
     types::{Membership, SnapshotMeta, StoredMembership, TypeConfig, Vote, log_id},
     wire::{self, WireError},
 };
 use crate::{base::failpoint, cluster::peer::Node, storage::disk::run_blocking};
 
-/// The number of entries that a learner may lack and still count as caught up. Under load it always lacks some, and it
-/// will have them before its promotion is committed.
-const MAX_LEARNER_LAG: u64 = 200;
+/// The number of entries that a member may lack, however old they are. Under load it always lacks some.
+const MAX_LAG: u64 = 200;
 
 impl RaftProgress {
     /// Returns how many entries a member lacks. `None`: this replica does not lead, or has no such follower.
@@ -30,9 +30,10 @@ impl RaftProgress {
         self.peers.get(&id).map(|peer| self.last_log_index.saturating_sub(peer.matched_index))
     }
 
-    /// Tells whether a member has so much of the log that it can be a voter.
-    pub(crate) fn is_caught_up(&self, id: u64) -> bool {
-        self.lag(id).is_some_and(|lag| lag <= MAX_LEARNER_LAG)
+    /// Tells whether a member lacks only a few entries, or only those after the index that is `due` by now.
+    pub(crate) fn is_caught_up(&self, id: u64, due: u64) -> bool {
+        let matched = self.peers.get(&id).map_or(0, |peer| peer.matched_index);
+        matched > 0 && matched >= due.min(self.last_log_index.saturating_sub(MAX_LAG))
     }
 }
 
@@ -99,17 +100,13 @@ impl Consensus {
         self.inner.leadership.borrow().nodes.get(&id).map(|member| member.node.clone())
     }
 
-    /// Makes a learner a voter. Refused until the learner has caught up.
+    /// Makes a learner a voter.
     pub(crate) async fn promote(&self, id: u64) -> Result<(), ChangeMembersError> {
         let member = self.inner.leadership.borrow().nodes.get(&id).map(|member| member.voter);
         match member {
             None => return Err(ChangeMembersError::Refused(format!("node {id} is not a member: add it first"))),
             Some(true) => return Ok(()),
             Some(false) => {}
-        }
-        let lag = self.progress().lag(id).ok_or(ChangeMembersError::NotLeader)?;
-        if lag > MAX_LEARNER_LAG {
-            return Err(ChangeMembersError::Refused(format!("node {id} is {lag} entries behind")));
         }
         self.change(ChangeMembers::AddVoterIds(BTreeSet::from([id]))).await
     }
@@ -122,6 +119,41 @@ impl Consensus {
             Some(true) => self.change(ChangeMembers::RemoveVoters(BTreeSet::from([id]))).await,
             Some(false) => self.change(ChangeMembers::RemoveNodes(BTreeSet::from([id]))).await,
         }
+    }
+
+    /// Waits until the last change of the members is complete, and makes its second step if nobody has. openraft leaves
+    /// that step to the future of the first one, which may have been dropped, or have ended with its raft leader.
+    pub(crate) async fn finish_change(&self) -> Result<(), ChangeMembersError> {
+        let (mut leadership, mut applied) = (self.leadership(), self.inner.committed_members.clone());
+        loop {
+            let known = leadership.borrow_and_update().clone();
+            known.leading.ok_or(ChangeMembersError::NotLeader)?;
+            let newest = self.inner.raft.with_raft_state(|state| Arc::clone(state.membership_state.effective())).await;
+            let newest = newest.map_err(|fatal| refused(RaftError::Fatal(fatal)))?;
+            let is_applied = applied.borrow_and_update().log_id() == newest.log_id();
+            let voters = Voters::new(newest.membership().get_joint_config());
+            // bug_joint_membership_stays: a change of the voters is taken for one step.
+            if is_applied && voters.are_changing() && !tenure_lease::bug!("bug_joint_membership_stays") {
+                tracing::warn!("finishing a change of the voters that was interrupted");
+                // A change without a difference leaves only the new voters.
+                self.change(ChangeMembers::AddVoterIds(BTreeSet::new())).await?;
+            } else if is_applied && known.voters == voters && *known.nodes == leadership::nodes(&newest) {
+                return Ok(());
+            } else {
+                let changed = tokio::select! {
+                    biased;
+                    changed = leadership.changed() => changed,
+                    changed = applied.changed() => changed,
+                };
+                changed.map_err(|_| ChangeMembersError::NotLeader)?;
+            }
+        }
+    }
+
+    /// Returns the voter to which the raft leader of the present term hands over.
+    pub(crate) fn transfer_under_way(&self) -> Option<u64> {
+        let (term, to) = (*self.inner.transfer.lock())?;
+        (term == self.inner.leadership.borrow().term).then_some(to)
     }
 
     async fn change(&self, change: ChangeMembers<u64, Node>) -> Result<(), ChangeMembersError> {
@@ -160,6 +192,7 @@ impl Consensus {
                     .ok_or_else(|| ChangeMembersError::Refused("there is no other voter".to_owned()))?
             }
         };
+        *self.inner.transfer.lock() = Some((leadership.borrow().term, to));
         self.inner
             .raft
             .trigger()
@@ -179,6 +212,12 @@ impl Consensus {
         let membership = self.inner.committed_members.borrow();
         let replica_ids = membership.nodes().map(|(_, node)| node.replica_id.clone()).collect();
         pb::CommittedMembers { log_id: membership.log_id().as_ref().map(wire::log_id_to), replica_ids }
+    }
+
+    /// Tells whether this replica has heard neither that it is a member, by a committed entry, nor that it was removed.
+    pub(crate) fn is_unconfirmed(&self) -> bool {
+        let is_member = self.committed_members().replica_ids.iter().any(|id| id == self.inner.identity.replica_id());
+        !is_member && !self.inner.leadership.borrow().removed
     }
 
     /// Takes note of the committed membership that another replica has applied. [`super::RaftLeadership::removed`]

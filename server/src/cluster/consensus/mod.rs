@@ -17,6 +17,7 @@ mod log_store;
 mod membership;
 mod network;
 mod outgoing;
+mod reachability;
 mod read_index;
 mod receive;
 mod removal;
@@ -31,9 +32,13 @@ mod terms;
 mod tests;
 pub(crate) mod types;
 mod voted;
+mod voters;
 mod wire;
 
-use std::{collections::BTreeMap, sync::Arc};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    sync::Arc,
+};
 
 use bytes::Bytes;
 use openraft::{
@@ -42,17 +47,19 @@ use openraft::{
     impls::ProgressResponder,
     metrics::{RaftMetrics, WaitError},
 };
+use parking_lot::Mutex;
 use tenure_lease::{RaftLeaderId, engine::Outcome};
 use tokio::sync::{SetOnce, watch};
 use tokio_util::{sync::CancellationToken, task::TaskTracker};
 
-pub(crate) use leadership::{Member, RaftLeadership};
+pub(crate) use leadership::{Member, RaftLeadership, Stall};
 pub(crate) use log_store::LogStore as DiskLog;
 pub(crate) use replay::replay;
 pub(crate) use snapshot::{SnapshotError, SnapshotFile};
 pub(crate) use start::{Recovered, inspect_snapshots, open_log};
 pub(crate) use state_machine::{Effects, Replicated, SnapshotWriter};
 pub(crate) use types::TypeConfig;
+pub(crate) use voters::Voters;
 
 use self::{
     leadership::LeaderContact,
@@ -109,6 +116,10 @@ struct Inner {
     /// The lock that is held while a snapshot comes in.
     receiving: tokio::sync::Mutex<()>,
     terms: TermGuard,
+    /// The voters that this replica neither follows nor elects.
+    refused_leaders: Mutex<BTreeSet<u64>>,
+    /// The term of the last raft leader that has handed over, and the voter that it has chosen.
+    transfer: Mutex<Option<(u64, u64)>>,
     reads: Arc<PendingReads>,
     peers: Peers,
     log: DiskLog,
@@ -234,9 +245,9 @@ impl Consensus {
         self.inner.raft.is_initialized().await.map_err(|fatal| stopped(&fatal))
     }
 
-    /// Resolves when everything that this replica may have applied before it was restarted is applied again. That needs
-    /// a raft leader.
-    pub(crate) async fn recovered(&self) -> Result<(), ProposeError> {
+    /// Resolves when the entries that the log has now are applied, or replaced. That needs a raft leader. After a start,
+    /// they include everything that this replica may have applied before.
+    pub(crate) async fn log_committed(&self) -> Result<(), ProposeError> {
         let raft = &self.inner.raft;
         let ended = |error: WaitError| ProposeError::Stopped(error.to_string());
         // openraft's own wait is for a moment without an uncommitted entry, which never comes while entries overlap.

@@ -1,12 +1,10 @@
 //! The client side of openraft's network: append streams, votes, snapshots, and leadership transfers.
 //!
 //! Replication, heartbeats, snapshots and votes have connections of their own, so that a long message delays no other.
-//! A peer that cannot be reached is reported as `Unreachable`, which makes openraft back off. Only a change of that
-//! state is logged, not each attempt.
+//! A peer that cannot be reached is reported as `Unreachable`, which makes openraft back off.
 
 use std::{
     collections::HashMap,
-    fmt,
     future::Future,
     io::Read,
     pin::Pin,
@@ -34,9 +32,10 @@ use tokio::sync::watch;
 use super::{
     candidacy::Candidacy,
     divergence::{Acknowledged, Reversions},
-    heartbeats::{Heartbeats, describe},
+    heartbeats::{self, Heartbeats, describe},
     leadership::RaftLeadership,
     outgoing::{self, FlushSignal, UnansweredAppends},
+    reachability::{Purpose, Reachability},
     runtime::EXTRA_TIME,
     snapshot::{Snapshot, SnapshotFile},
     types::{TypeConfig, Vote},
@@ -81,11 +80,12 @@ impl Network {
         candidacy: Candidacy,
         reversions: Reversions,
     ) -> Self {
+        let reachable = Reachability::new(peers.clone(), leadership.clone());
         Self {
             peers,
             votes: HashMap::new(),
             leadership,
-            reachable: Reachability::default(),
+            reachable,
             flush,
             voted: VotedLogEnds::default(),
             candidacy,
@@ -127,48 +127,6 @@ impl RaftNetworkFactory<TypeConfig> for Network {
     }
 }
 
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
-enum Purpose {
-    Replication,
-    Heartbeat,
-    Snapshot,
-    Vote,
-}
-
-impl fmt::Display for Purpose {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(match self {
-            Self::Replication => "replication",
-            Self::Heartbeat => "heartbeats",
-            Self::Snapshot => "snapshots",
-            Self::Vote => "votes",
-        })
-    }
-}
-
-/// The state of each peer, shared by all links.
-#[derive(Clone, Default)]
-struct Reachability(Arc<Mutex<LastFailures>>);
-
-/// The error of the last attempt, or `None` if it succeeded.
-type LastFailures = HashMap<(u64, Purpose), Option<String>>;
-
-impl Reachability {
-    fn up(&self, target: u64, purpose: Purpose) {
-        let before = self.0.lock().insert((target, purpose), None);
-        if let Some(Some(_)) = before {
-            tracing::info!(peer = target, %purpose, "peer is back");
-        }
-    }
-
-    fn down(&self, target: u64, purpose: Purpose, why: &str) {
-        let before = self.0.lock().insert((target, purpose), Some(why.to_owned()));
-        if before.is_none_or(|before| before.as_deref() != Some(why)) {
-            tracing::warn!(peer = target, %purpose, why, "peer cannot be reached");
-        }
-    }
-}
-
 /// A connection to one peer for one purpose. It is dialed at first use.
 pub(crate) struct Link {
     target: u64,
@@ -199,7 +157,16 @@ impl Link {
         heartbeat: AppendEntriesRequest<TypeConfig>,
     ) -> Result<Option<StreamAppendResult<TypeConfig>>, String> {
         let client = self.own();
-        let answer = self.heartbeats.send(client, heartbeat, self.peers.timing()).await;
+        let timing = self.peers.timing();
+        let patience = timing.raft_call(self.target);
+        let acknowledged = heartbeat.prev_log_id;
+        // bug_heartbeats_without_quorum: a raft leader without a majority keeps its last followers from electing.
+        let call = if self.leadership.borrow().stall.is_some() && !tenure_lease::bug!("bug_heartbeats_without_quorum") {
+            heartbeats::probe(client, heartbeat.vote, patience).left_future()
+        } else {
+            heartbeats::exchange(client, heartbeat, patience).right_future()
+        };
+        let answer = self.heartbeats.send(call, acknowledged, timing.heartbeat_answers()).await;
         let Some(result) = answer.transpose()? else { return Ok(None) };
         self.reachable.up(self.target, Purpose::Heartbeat);
         // A heartbeat names the last entry that the follower has acknowledged.
@@ -219,7 +186,7 @@ impl Link {
         ttl: Duration,
         response: impl Future<Output = Result<tonic::Response<T>, tonic::Status>>,
     ) -> Result<T, RpcError> {
-        let why = match tokio::time::timeout(ttl.max(self.peers.timing().election_min), response).await {
+        let why = match tokio::time::timeout(ttl.max(self.peers.timing().raft_call(self.target)), response).await {
             Ok(Ok(response)) => {
                 self.reachable.up(self.target, Purpose::Vote);
                 return Ok(response.into_inner());
@@ -265,6 +232,11 @@ impl NetStreamAppend<TypeConfig> for Link {
                 let answer: AppendResults<'s> = Box::pin(futures::stream::iter([Ok(Ok(Some(known)))]));
                 return Ok(answer);
             }
+            // openraft would go on with the log of the next raft leader, and fail a debug assertion if that is shorter.
+            let (log, vote) = (self.candidacy.log.clone(), first.vote);
+            let input = futures::stream::poll_fn(move |cx| {
+                if log.has_voted_after(&vote) { Poll::Ready(None) } else { input.poll_next_unpin(cx) }
+            });
             let unanswered = Arc::new(UnansweredAppends::default());
             let requests = outgoing::appends(first, input, &self.flush, Arc::clone(&unanswered)).map(wire::append_to);
             let fail = move |why: &str| RpcError::from(unreachable(&reachable, target, purpose, why));

@@ -119,7 +119,7 @@ impl Confirmations {
             let link = links.entry(id).or_insert_with(new);
             (link.connection.to(&self.peers, id, node), Arc::clone(&link.places))
         };
-        let (place, patience) = (places.acquire_owned().await.ok()?, self.peers.timing().election_max);
+        let (place, patience) = (places.acquire_owned().await.ok()?, self.peers.timing().raft_call(id));
         let heartbeat = AppendEntriesRequest { vote, prev_log_id: None, leader_commit: None, entries: Vec::new() };
         // The call goes on when the quorum is complete without it, because a peer ends a connection with many resets.
         let call = tokio::spawn(async move {

@@ -2,6 +2,7 @@
 //! answered with a `Status` and never causes a panic.
 
 use std::{
+    collections::BTreeSet,
     io::{self, Write as _},
     path::Path,
     sync::Arc,
@@ -82,11 +83,27 @@ impl Consensus {
         self.inner.check_term(&request.vote)?;
         let entries = request.entries.iter().map(|entry| entry.log_id());
         self.check_history(&request.vote, entries.chain(request.prev_log_id).chain(request.leader_commit))?;
-        // Every append would wait in memory until the disk is back.
+        self.check_support(&request.vote)?;
+        Ok(request)
+    }
+
+    /// Refuses a raft leader or a candidate that must not count on this replica.
+    fn check_support(&self, vote: &Vote) -> Result<(), Status> {
+        // Every append would wait in memory until the disk is back, and no vote would be stored.
         if self.inner.log.access.state().is_hung() {
             return Err(Status::unavailable("the disk of that replica hangs"));
         }
-        Ok(request)
+        if self.inner.refused_leaders.lock().contains(&vote.leader_id().node_id) {
+            return Err(Status::unavailable(
+                "that replica elects another raft leader, because this one cannot serve it",
+            ));
+        }
+        Ok(())
+    }
+
+    /// Refuses the appends of these voters from now on, and gives them no vote. Returns those that were refused before.
+    pub(crate) fn refuse_as_leaders(&self, voters: BTreeSet<u64>) -> BTreeSet<u64> {
+        std::mem::replace(&mut self.inner.refused_leaders.lock(), voters)
     }
 
     fn respond(&self, result: &StreamAppendResult<TypeConfig>) -> pb::AppendResponse {
@@ -99,12 +116,14 @@ impl Consensus {
     pub(crate) async fn vote(&self, request: pb::VoteRequest) -> Result<pb::VoteResponse, Status> {
         let request = wire::vote_request_from(request).map_err(invalid)?;
         self.inner.check_term(&request.vote)?;
+        self.check_support(&request.vote)?;
         self.inner.raft.vote(request).await.map(|response| wire::vote_response_to(&response)).map_err(stopped)
     }
 
     pub(crate) async fn pre_vote(&self, request: pb::VoteRequest) -> Result<pb::VoteResponse, Status> {
         let request = wire::vote_request_from(request).map_err(invalid)?;
         self.inner.check_term(&request.vote)?;
+        self.check_support(&request.vote)?;
         self.inner.raft.pre_vote(request).await.map(|response| wire::vote_response_to(&response)).map_err(stopped)
     }
 
@@ -115,6 +134,7 @@ impl Consensus {
     ) -> Result<pb::TransferLeaderResponse, Status> {
         let request = wire::transfer_from(request).map_err(invalid)?;
         self.inner.check_term(request.from_leader())?;
+        *self.inner.transfer.lock() = Some((request.from_leader().leader_id().term, *request.to_node_id()));
         let taken = self.inner.raft.handle_transfer_leader(request).await.map_err(stopped)?;
         taken.map_err(|error| Status::aborted(error.to_string()))?;
         Ok(pb::TransferLeaderResponse {})

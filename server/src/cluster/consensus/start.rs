@@ -142,12 +142,7 @@ impl Consensus {
         let node_id = config.node_id;
         let (leadership_tx, leadership) = watch::channel(RaftLeadership::default());
         let (contact, reversions) = (Arc::new(LeaderContact::default()), Reversions::default());
-        let candidacy = Candidacy {
-            log: log.clone(),
-            contact: Arc::clone(&contact),
-            peers: peers.clone(),
-            configured: config.raft,
-        };
+        let candidacy = Candidacy { log: log.clone(), contact: Arc::clone(&contact), peers: peers.clone() };
         let network =
             Network::new(peers.clone(), leadership.clone(), flush.clone(), candidacy.clone(), reversions.clone());
         let raft = Raft::new(node_id, raft_config, network, log.clone(), state_machine).await;
@@ -161,7 +156,8 @@ impl Consensus {
             applied_leader,
             contact: Arc::clone(&contact),
             log: log.access.clone(),
-            quorum_timeout: config.raft.election_max,
+            peers: peers.clone(),
+            elected: None,
             own_membership: OwnMembership::new(identity.replica_id()),
             committed_members: committed_members.clone(),
             absent_at: absent_at.subscribe(),
@@ -178,6 +174,8 @@ impl Consensus {
             snapshots,
             receiving: tokio::sync::Mutex::default(),
             terms: TermGuard::default(),
+            refused_leaders: Mutex::default(),
+            transfer: Mutex::default(),
             reads: Arc::new(PendingReads::default()),
             peers,
             log,
@@ -196,7 +194,7 @@ impl Inner {
     fn spawn_tasks(&self, candidacy: Candidacy, flush: FlushSignal) {
         let (raft, peers, leadership) = (self.raft.clone(), self.peers.clone(), self.leadership.clone());
         self.spawn(take_snapshots(raft.clone(), Arc::clone(&self.log.meter), self.snapshots.clone()));
-        self.spawn(distance::follow(self.node_id, peers.clone(), candidacy.configured, leadership.clone()));
+        self.spawn(distance::follow(self.node_id, peers.clone(), leadership.clone()));
         self.spawn(candidacy.stand_early(raft.clone()));
         let confirmations = Confirmations { raft, peers, leadership, flush, links: Mutex::default() };
         self.spawn(confirmations.run(Arc::clone(&self.reads)));
@@ -224,8 +222,6 @@ fn raft_config(config: &Config) -> anyhow::Result<openraft::Config> {
         // A restarted raft leader stands for election like any other replica, because its applied state has to be
         // rebuilt first.
         enable_leader_restore: Some(false),
-        // Without it, a raft leader without a quorum would keep one follower loyal for ever.
-        quorum_loss_probe_interval: Some(2 * ms(timing.election_max)),
         // A follower whose machine was set back gets the entries again; see `divergence`.
         allow_log_reversion: Some(true),
         broadcast_submitted_on_append: Some(true),

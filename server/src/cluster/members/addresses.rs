@@ -6,13 +6,14 @@
 
 use futures::{
     StreamExt as _,
-    future::{join, join_all},
+    future::{join_all, join3},
+    stream::FuturesUnordered,
 };
-use tenure_proto::peer::v1::{HelloResponse, MemberNode, change_members_request::Change};
+use tenure_proto::peer::v1::{ChangeMembersRequest, HelloResponse, MemberNode, change_members_request::Change};
 use tokio::time::{sleep, timeout};
 use tokio_stream::wrappers::WatchStream;
 
-use super::{Members, MembershipError, POLL_INTERVAL, POLLS_PER_LOG_LINE, RAFT_LEADER_TIMEOUT};
+use super::{Members, MembershipError, POLL_INTERVAL, POLLS_PER_LOG_LINE, RAFT_LEADER_TIMEOUT, request};
 use crate::cluster::{consensus::RaftLeadership, peer::Node};
 
 impl Members {
@@ -22,7 +23,42 @@ impl Members {
             .map(|now| now.nodes.values().map(|member| member.node.peer_address.clone()).collect());
         let others = self.configured.iter().filter(|(id, _)| *id != self.consensus.node_id());
         let searches: Vec<_> = others.map(|(id, address)| self.find(*id, address)).collect();
-        join(join_all(searches), self.peers.follow_members(members.boxed())).await;
+        join3(join_all(searches), self.follow_returns(), self.peers.follow_members(members.boxed())).await;
+    }
+
+    /// Calls a member at the address that it has announced, because the majority that could record that may need it.
+    ///
+    /// The member must be gone from its old address. Silence does not prove that: if it were only cut off, it and a
+    /// clone could each complete a majority.
+    pub(super) async fn follow_move(&self, id: u64, announced: &str) {
+        let known = self.consensus.leadership().borrow().nodes.get(&id).cloned();
+        let Some(node) = known.map(|member| member.node) else { return };
+        let old = self.peers.address_of(id, &node);
+        if old == announced {
+            return;
+        }
+        let is_gone = self.peers.is_refused_by(id, &node).await
+            || self.peers.hello(&old).await.is_ok_and(|hello| hello.replica_id != node.replica_id);
+        if is_gone && self.answer_of(&node.replica_id, announced).await.is_some_and(|it| it.peer_address == announced) {
+            tracing::info!(peer = id, address = announced, "a member has left its address, and answers at another one");
+            self.peers.redirect(id, &node, announced.to_owned());
+        }
+    }
+
+    /// Calls each member at the address on record again when it answers there. Never returns.
+    async fn follow_returns(&self) {
+        loop {
+            sleep(POLL_INTERVAL).await;
+            let nodes = self.consensus.leadership().borrow().nodes.clone();
+            for (id, node) in nodes.iter().map(|(id, member)| (*id, &member.node)) {
+                let is_redirected = self.peers.address_of(id, node) != node.peer_address;
+                // A process that listens at both addresses names the new one.
+                let is_back = |hello: HelloResponse| hello.peer_address == node.peer_address;
+                if is_redirected && self.answer_of(&node.replica_id, &node.peer_address).await.is_some_and(is_back) {
+                    self.peers.redirect(id, node, node.peer_address.clone());
+                }
+            }
+        }
     }
 
     /// Calls a member at the address in the configuration, if it answers only there. The search ends for good once the
@@ -80,6 +116,13 @@ impl Members {
         let mut failures = 0_u32;
         loop {
             let known = leadership.borrow().clone();
+            if known.raft_leader.is_none() && self.is_answered_for(&own).await {
+                return MembershipError::Refused(format!(
+                    "another process answers as node {own_id} at {}, so this replica is a clone of it. To add a member, \
+                     give that another node_id, its own addresses and an empty data directory",
+                    own.peer_address
+                ));
+            }
             if let Some(on_record) = self.outdated_address(&known, &own) {
                 if let Err(refusal) = self.refuse_clone(own_id, &on_record, &own).await {
                     return refusal;
@@ -94,13 +137,19 @@ impl Members {
                 {
                     tracing::warn!(
                         %error,
-                        "the addresses of this replica are not updated yet. If several replicas have moved, name the \
-                         new peer addresses in [[members]] of every replica, and restart them"
+                        "the addresses of this replica are not updated yet. If several replicas have moved, or nothing \
+                         refuses connections at the old address, name the new peer addresses in [[members]] of every \
+                         replica, and restart them"
                     );
                 }
             }
             sleep(POLL_INTERVAL).await;
         }
+    }
+
+    /// Tells whether the calls for this replica go to another process with a copy of its data directory.
+    async fn is_answered_for(&self, own: &Node) -> bool {
+        self.answer_of(&own.replica_id, &own.peer_address).await.is_some_and(|it| it.process_id != self.process_id)
     }
 
     /// Returns the peer address on record, unless the record is right.
@@ -118,12 +167,18 @@ impl Members {
     /// each to pass the request on.
     async fn announce(&self, known: &RaftLeadership) -> Result<(), MembershipError> {
         let (own_id, peer_address) = (self.consensus.node_id(), self.advertise.peer.clone());
-        let change = Change::Add(MemberNode { id: own_id, peer_address, ..MemberNode::default() });
+        let change = request(Change::Add(MemberNode { id: own_id, peer_address, ..MemberNode::default() }));
         if known.leading.is_some() {
             return self.change(change).await;
         }
-        for (id, member) in known.nodes.iter().filter(|(id, _)| **id != own_id) {
-            match timeout(RAFT_LEADER_TIMEOUT, self.change_at(*id, &member.node, change.clone(), true)).await {
+        let change = &ChangeMembersRequest { pass_on: true, ..change };
+        // All are asked at once, because each may have to follow the move before a raft leader can be elected.
+        let others = known.nodes.iter().filter(|(id, _)| **id != own_id);
+        let mut answers = FuturesUnordered::from_iter(others.map(|(id, member)| async move {
+            (*id, timeout(RAFT_LEADER_TIMEOUT, self.change_at(*id, &member.node, change.clone())).await)
+        }));
+        while let Some((id, answer)) = answers.next().await {
+            match answer {
                 Ok(Ok(())) => return Ok(()),
                 Ok(Err(error)) => tracing::debug!(peer = id, %error, "the addresses were not updated"),
                 Err(_) => {}

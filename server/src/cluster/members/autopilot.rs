@@ -11,9 +11,9 @@ use std::{
 use tenure_proto::peer::v1::{MemberProgress, change_members_request::Change};
 use tokio::sync::watch;
 
-use super::{Members, POLL_INTERVAL};
+use super::{Members, POLL_INTERVAL, request};
 use crate::{
-    cluster::consensus::Member,
+    cluster::consensus::{Member, RaftLeadership},
     config::{AutopilotSettings, Operations},
 };
 
@@ -25,8 +25,13 @@ const HAND_OVER_AFTER: Duration = Duration::from_secs(2);
 const LOG_AFTER_MS: u64 = 2_000;
 
 impl Members {
+    /// Does the work of a raft leader for which nobody asks. Never returns.
+    pub(crate) async fn look_after_members(self, operations: watch::Receiver<Operations>) {
+        futures::future::join(self.follow_health(operations), self.finish_changes()).await;
+    }
+
     /// Follows the health of the members while this replica leads, and acts on it if the autopilot is on. Never returns.
-    pub(crate) async fn follow_health(self, operations: watch::Receiver<Operations>) {
+    async fn follow_health(&self, operations: watch::Receiver<Operations>) {
         let mut logged = BTreeSet::new();
         loop {
             tokio::time::sleep(POLL_INTERVAL).await;
@@ -34,12 +39,15 @@ impl Members {
             log_changes(&mut logged, &health);
             self.hand_over_if_disk_hangs().await;
             let Some(rules) = operations.borrow().autopilot else { continue };
-            let members = self.consensus.leadership().borrow().nodes.clone();
+            let RaftLeadership { nodes: members, voters, .. } = self.consensus.leadership().borrow().clone();
+            if voters.are_changing() {
+                continue;
+            }
             let is_voter = |id| members.get(&id).is_some_and(|member| member.voter);
             health.retain(|member| is_voter(member.node_id) || self.stays_learner(member.node_id) != Some(true));
             let Some(change) = next_change(&rules, &members, &health) else { continue };
             tracing::warn!(?change, "the autopilot changes the members");
-            if let Err(error) = self.change(change).await {
+            if let Err(error) = self.change(request(change)).await {
                 tracing::warn!(%error, "the autopilot could not change the members, and will try again");
                 tokio::time::sleep(RETRY_DELAY).await;
             }
@@ -51,7 +59,7 @@ impl Members {
         let hangs = || self.consensus.disk().0.oldest >= HAND_OVER_AFTER;
         if hangs() && self.examine_here().await.is_some_and(|health| self.failure_tolerance(&health) >= 0) && hangs() {
             tracing::error!("the disk of this replica hangs: handing over raft leadership");
-            if let Err(error) = self.change(Change::TransferTo(0)).await {
+            if let Err(error) = self.change(request(Change::TransferTo(0))).await {
                 tracing::debug!(%error, "this replica has not seen another one take over");
             }
         }

@@ -2,7 +2,8 @@
 
 use std::{collections::BTreeMap, time::Duration};
 
-use tenure_proto::peer::v1::change_members_request::Change;
+use tenure_proto::peer::v1::{ChangeMembersRequest, change_members_request::Change};
+use tokio::{sync::MutexGuard, time::timeout};
 
 use super::{Members, MembershipError, TRANSFER_TIMEOUT, node_of, survey::supported_by};
 use crate::{
@@ -18,18 +19,37 @@ const COMMIT_TIMEOUT: Duration = Duration::from_secs(20);
 const MAX_SILENCE: Duration = Duration::from_secs(2);
 /// The time between two looks at how far the other members are.
 const PROGRESS_POLL_INTERVAL: Duration = Duration::from_millis(50);
-/// The number of such looks between two log lines about a learner.
-const POLLS_PER_LOG_LINE: u32 = 10;
+/// The time in which a learner that has caught up gets the entries that the log has.
+const CATCH_UP_ROUND: Duration = Duration::from_secs(1);
 
 impl Members {
     /// Makes a change, which only the raft leader can.
-    pub(super) async fn change(&self, change: Change) -> Result<(), MembershipError> {
-        match change {
-            Change::Add(node) => self.add_learner(node.id, &node.peer_address).await,
-            Change::Promote(id) => self.promote(id).await,
-            Change::Remove(id) => self.remove_member(id).await,
-            Change::TransferTo(to) => self.hand_over((to != 0).then_some(to)).await,
+    pub(super) async fn change(&self, request: ChangeMembersRequest) -> Result<(), MembershipError> {
+        match request.change {
+            Some(Change::Add(node)) => self.add_learner(node.id, &node.peer_address, request.becomes_voter).await,
+            Some(Change::Promote(id)) => self.promote(id).await,
+            Some(Change::Remove(id)) => self.remove_member(id).await,
+            Some(Change::TransferTo(to)) => self.hand_over((to != 0).then_some(to)).await,
+            None => Err(MembershipError::Refused(
+                "the raft leader does not know this kind of change: upgrade that replica, then repeat the call"
+                    .to_owned(),
+            )),
         }
+    }
+
+    /// Waits until all earlier changes are complete, and finishes one that was interrupted. No other change begins
+    /// until the guard is dropped.
+    pub(super) async fn turn_to_change(&self) -> Result<MutexGuard<'_, ()>, MembershipError> {
+        let waiting = async {
+            let turn = self.changing.lock().await;
+            self.consensus.finish_change().await.map(|()| turn)
+        };
+        let turn = timeout(COMMIT_TIMEOUT, waiting).await.map_err(|_| {
+            MembershipError::OutcomeUnknown(format!(
+                "an earlier change of the members was not committed within {COMMIT_TIMEOUT:?}: `tenure cluster health` shows which voter it lacks"
+            ))
+        })?;
+        Ok(turn?)
     }
 
     /// Returns the members as the raft leader knows them.
@@ -44,8 +64,8 @@ impl Members {
 
     /// Adds the replica at `address` and waits until it has caught up. A member that has new addresses only has them
     /// put on record.
-    async fn add_learner(&self, id: u64, address: &str) -> Result<(), MembershipError> {
-        let members = self.current()?;
+    async fn add_learner(&self, id: u64, address: &str, becomes_voter: Option<bool>) -> Result<(), MembershipError> {
+        self.current()?;
         let hello = self.peers.hello(address).await.map_err(|error| {
             MembershipError::NewReplicaUnreachable(format!(
                 "cannot reach a replica at {address} ({error}): start tenured there, with node_id = {id} and an empty data directory"
@@ -58,8 +78,16 @@ impl Members {
             )));
         }
         let node = node_of(&hello, address);
-        match members.get(&id) {
-            Some(member) if member.node == node => return self.catch_up(id).await,
+        let is_ours = self.identity.cluster_id().as_deref() == Some(hello.cluster_id.as_str());
+        let turn = self.turn_to_change().await?;
+        match self.current()?.get(&id) {
+            Some(member) if member.node == node => {
+                if let Some(becomes_voter) = becomes_voter.filter(|_| !member.voter) {
+                    self.set_role(id, &node, becomes_voter).await?;
+                }
+                drop(turn);
+                return self.catch_up(id).await;
+            }
             Some(member) if member.node.replica_id == node.replica_id => {
                 let checked = self.refuse_clone(id, &member.node.peer_address, &node).await;
                 checked.inspect_err(|refusal| tracing::error!("{refusal}"))?;
@@ -73,12 +101,10 @@ impl Members {
                 )));
             }
             None if hello.cluster_id.is_empty() => {}
+            // An earlier raft leader has called it, and was deposed before the entry that added it was committed.
+            None if is_ours && hello.is_unconfirmed => {}
             None => {
-                let owner = if self.identity.cluster_id().as_deref() == Some(hello.cluster_id.as_str()) {
-                    "a removed member"
-                } else {
-                    "another cluster"
-                };
+                let owner = if is_ours { "a removed member" } else { "another cluster" };
                 return Err(MembershipError::Refused(format!(
                     "the data directory of the replica at {address} is that of {owner}: stop it, move the directory away, start it empty, and try again"
                 )));
@@ -91,31 +117,35 @@ impl Members {
             )));
         }
         tracing::info!(node = id, address, replica = node.replica_id, "adding a member");
+        // The role is stored first, so that no interruption leaves a learner that was meant to vote.
+        self.set_role(id, &node, becomes_voter.unwrap_or(false)).await?;
         committed(self.consensus.add_learner(id, node)).await?;
+        drop(turn);
         self.catch_up(id).await
     }
 
-    /// Waits until a member has nearly the whole log.
+    /// Waits until a member has nearly the whole log, or gets its end within one round.
     async fn catch_up(&self, id: u64) -> Result<(), MembershipError> {
         if id == self.consensus.node_id() {
             return Ok(());
         }
-        let caught_up = async {
-            for polls in 1_u32.. {
-                self.current()?;
-                let progress = self.consensus.progress();
-                let matched = progress.peers.get(&id).map_or(0, |peer| peer.matched_index);
-                if matched > 0 && progress.is_caught_up(id) {
-                    break;
-                }
-                if polls.is_multiple_of(POLLS_PER_LOG_LINE) {
-                    tracing::info!(node = id, matched, of = progress.last_log_index, "a learner is catching up");
-                }
+        let reaches = |due: u64| async move {
+            while self.current().is_ok() && !self.consensus.progress().is_caught_up(id, due) {
                 tokio::time::sleep(PROGRESS_POLL_INTERVAL).await;
             }
-            Ok(())
         };
-        tokio::time::timeout(CATCH_UP_TIMEOUT, caught_up).await.unwrap_or_else(|_| {
+        let caught_up = async {
+            loop {
+                let round = self.peers.timing().patience_with(id, CATCH_UP_ROUND);
+                if timeout(round, reaches(self.consensus.progress().last_log_index)).await.is_ok() {
+                    return self.current().map(drop);
+                }
+                let progress = self.consensus.progress();
+                let matched = progress.peers.get(&id).map_or(0, |peer| peer.matched_index);
+                tracing::info!(node = id, matched, of = progress.last_log_index, "a learner is catching up");
+            }
+        };
+        timeout(CATCH_UP_TIMEOUT, caught_up).await.unwrap_or_else(|_| {
             Err(MembershipError::OutcomeUnknown(format!(
                 "node {id} is a learner and still catching up after {CATCH_UP_TIMEOUT:?}: repeat the call to go on"
             )))
@@ -123,15 +153,19 @@ impl Members {
     }
 
     /// Makes a learner a voter.
-    async fn promote(&self, id: u64) -> Result<(), MembershipError> {
+    pub(super) async fn promote(&self, id: u64) -> Result<(), MembershipError> {
         let member = self.current()?.remove(&id).ok_or(MembershipError::NotAMember(id))?;
         if member.voter {
-            return Ok(());
+            // It is one from the first step of the change on.
+            return self.turn_to_change().await.map(drop);
         }
         self.catch_up(id).await?;
         self.ask(id, &member.node, false).await;
         match self.stays_learner(id) {
-            Some(false) => committed(self.consensus.promote(id)).await,
+            Some(false) => {
+                let _turn = self.turn_to_change().await?;
+                committed(self.consensus.promote(id)).await
+            }
             Some(true) => Err(MembershipError::Refused(format!(
                 "node {id} stays a learner, because its configuration has learner = true: to make it a voter, restart it without that, and repeat the call"
             ))),
@@ -144,8 +178,11 @@ impl Members {
     /// Removes a member, unless the voters that are left could not elect a raft leader. A raft leader that shall be
     /// removed hands over first, and its successor removes it.
     async fn remove_member(&self, id: u64) -> Result<(), MembershipError> {
+        self.current()?.get(&id).ok_or(MembershipError::NotAMember(id))?;
+        let _turn = self.turn_to_change().await?;
         let members = self.current()?;
-        let member = members.get(&id).ok_or(MembershipError::NotAMember(id))?;
+        // The change that has just ended may have been this one.
+        let Some(member) = members.get(&id) else { return Ok(()) };
         if member.voter {
             let voters: Vec<u64> = members
                 .iter()
@@ -221,7 +258,7 @@ impl Members {
 
 /// Waits until a change is committed.
 async fn committed(change: impl Future<Output = Result<(), ChangeMembersError>>) -> Result<(), MembershipError> {
-    match tokio::time::timeout(COMMIT_TIMEOUT, change).await {
+    match timeout(COMMIT_TIMEOUT, change).await {
         Ok(result) => Ok(result?),
         Err(_) => Err(MembershipError::OutcomeUnknown(format!(
             "the change was not committed within {COMMIT_TIMEOUT:?}, and may still be: ask for the cluster's status"

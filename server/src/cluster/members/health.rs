@@ -7,6 +7,8 @@ use std::{collections::BTreeMap, time::Duration};
 
 use tenure_proto::peer::v1::{PortUse, TableHash, Vitals};
 
+use crate::cluster::consensus::Voters;
+
 /// The age of a sync from which its member is not healthy.
 pub(super) const SLOW_SYNC: Duration = Duration::from_secs(1);
 /// The greatest amount of free space that is demanded for the log, beside that for one more snapshot.
@@ -19,6 +21,7 @@ const MAX_CLOCK_OFFSET_MS: u64 = 10_000;
 pub(super) struct Report {
     pub(super) vitals: Vitals,
     pub(super) is_voter: bool,
+    pub(super) peer_address: String,
     /// The milliseconds by which its wall clock is ahead of the majority's.
     pub(super) clock_offset_ms: i64,
     /// The index that it should have reached.
@@ -29,8 +32,8 @@ pub(super) struct Report {
 #[derive(Debug)]
 pub(super) struct Reports {
     pub(super) members: BTreeMap<u64, Report>,
-    /// The number of all voters.
-    pub(super) voters: usize,
+    pub(super) voters: Voters,
+    pub(super) raft_leader: Option<u64>,
 }
 
 impl Reports {
@@ -52,13 +55,41 @@ impl Reports {
         } else if reached < *due_index {
             format!("is at least {} entries behind", due_index - reached)
         } else if let Some(other) = self.cut_off_from(id) {
-            format!("cannot reach node {other}, which it needs if the raft leader fails")
+            self.broken_link(id, other)?
+        } else if let Some(change) = self.voters.change_of(id) {
+            // The voters that are in both sets then count alone, and a majority of all is one of each set.
+            format!("{change}, and that change is not committed yet")
         } else if clock_offset_ms.unsigned_abs() > MAX_CLOCK_OFFSET_MS {
             let side = if *clock_offset_ms < 0 { "behind" } else { "ahead of" };
             format!("has a wall clock that is {} s {side} the others", (clock_offset_ms.unsigned_abs() + 500) / 1_000)
         } else {
             return None;
         })
+    }
+
+    /// Describes the link on which a member cannot call another one, as the rest of a sentence about the first.
+    fn broken_link(&self, id: u64, other: u64) -> Option<String> {
+        let [own, theirs] = [self.members.get(&id)?, self.members.get(&other)?];
+        let need = if self.raft_leader == Some(other) { "to serve clients" } else { "if the raft leader fails" };
+        let mut text = format!(
+            "cannot reach node {other}, which it needs {need}: let it open new connections to {}",
+            theirs.peer_address
+        );
+        if theirs.vitals.unreachable.contains(&id) {
+            text += &format!(", and node {other} to {}", own.peer_address);
+        }
+        Some(text)
+    }
+
+    /// Returns a member other than `besides` that reaches this one.
+    pub(super) fn witness_of(&self, id: u64, besides: u64) -> Option<u64> {
+        let mut others = self.members.iter().filter(|(other, _)| ![id, besides].contains(other));
+        others.find(|(_, report)| !report.vitals.unreachable.contains(&id)).map(|(other, _)| *other)
+    }
+
+    /// Tells whether a member is a learner that was added to become a voter.
+    pub(super) fn awaits_promotion(&self, id: u64) -> bool {
+        self.members.get(&id).is_some_and(|it| !it.is_voter && it.vitals.becomes_voter && !it.vitals.stays_learner)
     }
 
     /// Returns a warning for each kind of port at which the survivors of one failure have no room for all connections.
@@ -104,7 +135,7 @@ impl Reports {
     }
 
     fn has_majority(&self, hash: &TableHash) -> bool {
-        2 * self.members.values().filter(|it| it.is_voter && it.vitals.hashes.contains(hash)).count() > self.voters
+        self.voters.is_quorum(|id| self.members.get(&id).is_some_and(|it| it.vitals.hashes.contains(hash)))
     }
 
     /// Returns a voter that runs, and that this member cannot reach. A link between two voters that is broken both ways
@@ -119,13 +150,13 @@ impl Reports {
 }
 
 #[cfg(test)]
-mod tests {
+pub(super) mod tests {
     use super::*;
 
     /// Returns the reports of the first ones of three voters.
-    fn of<const N: usize>(vitals: [Vitals; N]) -> Reports {
+    pub(in super::super) fn of<const N: usize>(vitals: [Vitals; N]) -> Reports {
         let reports = vitals.map(|vitals| Report { vitals, is_voter: true, ..Report::default() });
-        Reports { members: (1..).zip(reports).collect(), voters: 3 }
+        Reports { members: (1..).zip(reports).collect(), voters: Voters::new(&[[1, 2, 3].into()]), raft_leader: None }
     }
 
     fn unhealthy(reports: &Reports) -> Vec<u64> {
@@ -165,6 +196,29 @@ mod tests {
         assert_eq!(unhealthy(&of([misses(&[]), misses(&[3]), misses(&[2])])), [3]);
         assert_eq!(unhealthy(&of([misses(&[]), misses(&[3]), misses(&[])])), [2]);
         assert_eq!(unhealthy(&of([misses(&[3]), misses(&[3])])), [0; 0]);
+    }
+
+    #[test]
+    fn broken_link_is_named_with_its_direction() {
+        let misses = |ids: &[u64]| Vitals { unreachable: ids.to_vec(), ..Vitals::default() };
+        let problem = |second: &[u64], raft_leader| {
+            let mut reports = Reports { raft_leader, ..of([misses(&[]), misses(second), misses(&[2])]) };
+            reports.members.iter_mut().for_each(|(id, report)| report.peer_address = format!("host-{id}:1"));
+            reports.problem_of(3).unwrap()
+        };
+        assert!(problem(&[], Some(1)).ends_with("if the raft leader fails: let it open new connections to host-2:1"));
+        assert!(
+            problem(&[3], Some(2))
+                .ends_with("clients: let it open new connections to host-2:1, and node 2 to host-3:1")
+        );
+    }
+
+    #[test]
+    fn voter_that_is_in_one_set_of_a_joint_membership_is_not_healthy() {
+        for sets in [[vec![1, 2], vec![1, 2, 3]], [vec![1, 2, 3], vec![1, 2]]] {
+            let voters = Voters::new(&sets.map(FromIterator::from_iter));
+            assert_eq!(unhealthy(&Reports { voters, ..of::<3>(Default::default()) }), [3]);
+        }
     }
 
     #[test]

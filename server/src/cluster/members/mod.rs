@@ -3,11 +3,13 @@
 //! Every replica takes such a change and brings it to the raft leader, which alone can make it (`changes.rs`).
 //! `founding.rs` begins a cluster. `own_membership.rs` and `addresses.rs` keep what the cluster and this replica know of
 //! each other true. `vitals.rs` gathers facts about the members, `health.rs` and `progress.rs` judge them, and
-//! `autopilot.rs` acts on that. `survey.rs` tells their versions.
+//! `autopilot.rs` and `desertion.rs` act on that. `under_way.rs` finishes what was interrupted, and `survey.rs` tells
+//! their versions.
 
 mod addresses;
 mod autopilot;
 mod changes;
+mod desertion;
 mod error;
 mod first_release;
 mod founding;
@@ -15,6 +17,7 @@ mod health;
 mod own_membership;
 mod progress;
 mod survey;
+mod under_way;
 mod vitals;
 
 use std::{sync::Arc, time::Duration};
@@ -34,6 +37,7 @@ use crate::{
     cluster::{
         consensus::{Consensus, RaftLeadership},
         peer::{Kept, Node, PeerError, Peers},
+        readiness::Readiness,
     },
     config::{Addresses, Config},
     ports::admission::Port,
@@ -71,18 +75,22 @@ pub(crate) struct Members {
     snapshot_log_bytes: u64,
     stays_learner: bool,
     client_ports: Arc<[Arc<Port>]>,
+    readiness: Readiness,
+    /// The lock of a raft leader that checks a change of the members and makes it.
+    changing: Arc<tokio::sync::Mutex<()>>,
+    /// The reading of the machine's clock at the start, which tells this process from a clone.
+    process_id: u64,
 }
 
 /// Makes a change for another replica: the answer to `PeerService.ChangeMembers`.
 pub(crate) async fn serve(members: &Members, request: ChangeMembersRequest) -> ChangeMembersResponse {
-    let result = match request.change {
-        Some(change) if request.pass_on && members.consensus.leadership().borrow().raft_leader.is_some() => {
-            members.change_at_raft_leader(change).await
-        }
-        Some(change) => members.change(change).await,
-        None => Err(MembershipError::Refused(
-            "the raft leader does not know this kind of change: upgrade that replica, then repeat the call".to_owned(),
-        )),
+    if let Some(Change::Add(moved)) = request.change.as_ref().filter(|_| request.pass_on) {
+        members.follow_move(moved.id, &moved.peer_address).await;
+    }
+    let result = if request.pass_on && members.consensus.leadership().borrow().raft_leader.is_some() {
+        members.change_at_raft_leader(ChangeMembersRequest { pass_on: false, ..request }).await
+    } else {
+        members.change(request).await
     };
     ChangeMembersResponse { error: result.err().map(Into::into) }
 }
@@ -101,6 +109,8 @@ impl Members {
             peers,
             advertise: config.advertise.clone(),
             raft_leader: Arc::default(),
+            process_id: clock.readings().boottime_ns,
+            readiness: Readiness::new(Arc::clone(&clock)),
             clock,
             health: Arc::default(),
             vitals: Arc::default(),
@@ -108,6 +118,7 @@ impl Members {
             snapshot_log_bytes: config.snapshot_log_bytes,
             stays_learner: false,
             client_ports: Arc::default(),
+            changing: Arc::default(),
         }
     }
 
@@ -116,9 +127,13 @@ impl Members {
         Self { stays_learner, ..self }
     }
 
-    /// Names the ports for clients, whose use this replica tells the others.
-    pub(crate) fn serving_at(self, client_ports: Vec<Arc<Port>>) -> Self {
-        Self { client_ports: client_ports.into(), ..self }
+    /// Names the ports for clients and their readiness, of which this replica tells the others.
+    pub(crate) fn serving_at(self, client_ports: Vec<Arc<Port>>, readiness: Readiness) -> Self {
+        Self { client_ports: client_ports.into(), readiness, ..self }
+    }
+
+    pub(crate) fn process_id(&self) -> u64 {
+        self.process_id
     }
 
     /// Returns what makes no member unhealthy, but would cost leases after the next failure.
@@ -157,17 +172,17 @@ impl Members {
         peer_address: String,
         learner_only: bool,
     ) -> Result<(), MembershipError> {
-        self.change_at_raft_leader(Change::Add(MemberNode { id: node_id, peer_address, ..MemberNode::default() }))
-            .await?;
+        let add = Change::Add(MemberNode { id: node_id, peer_address, ..MemberNode::default() });
+        self.change_at_raft_leader(ChangeMembersRequest { becomes_voter: Some(!learner_only), ..request(add) }).await?;
         if learner_only {
             return Ok(());
         }
-        self.change_at_raft_leader(Change::Promote(node_id)).await
+        self.change_at_raft_leader(request(Change::Promote(node_id))).await
     }
 
     /// Removes a voter or a learner.
     pub(crate) async fn remove(&self, node_id: u64) -> Result<(), MembershipError> {
-        self.change_at_raft_leader(Change::Remove(node_id)).await
+        self.change_at_raft_leader(request(Change::Remove(node_id))).await
     }
 
     /// Hands raft leadership to a voter, and returns the node id of the new raft leader. 0 leaves the choice to the
@@ -175,7 +190,7 @@ impl Members {
     pub(crate) async fn transfer_leader(&self, to: u64) -> Result<u64, MembershipError> {
         let mut leadership = self.consensus.leadership();
         let before = leadership.borrow().raft_leader;
-        self.change_at_raft_leader(Change::TransferTo(to)).await?;
+        self.change_at_raft_leader(request(Change::TransferTo(to))).await?;
         let has_changed = |now: &RaftLeadership| {
             now.raft_leader.is_some_and(|id| if to == 0 { Some(id) != before } else { id == to })
         };
@@ -188,7 +203,7 @@ impl Members {
     }
 
     /// Finds the raft leader and has it make a change.
-    async fn change_at_raft_leader(&self, change: Change) -> Result<(), MembershipError> {
+    async fn change_at_raft_leader(&self, change: ChangeMembersRequest) -> Result<(), MembershipError> {
         let mut leadership = self.consensus.leadership();
         let mut backoff = Backoff::new(RETRY_DELAY, POLL_INTERVAL);
         let mut waited = Duration::ZERO;
@@ -202,7 +217,7 @@ impl Members {
             };
             let result = match known.raft_leader.and_then(|id| Some((id, known.nodes.get(&id)?))) {
                 Some((id, member)) if id != self.consensus.node_id() => {
-                    self.change_at(id, &member.node, change.clone(), false).await
+                    self.change_at(id, &member.node, change.clone()).await
                 }
                 _ => self.change(change.clone()).await,
             };
@@ -221,16 +236,21 @@ impl Members {
     }
 
     /// Has another replica make a change, or with `pass_on` bring it to the raft leader.
-    async fn change_at(&self, id: u64, node: &Node, change: Change, pass_on: bool) -> Result<(), MembershipError> {
-        let (Change::Add(MemberNode { id: concerned, .. })
-        | Change::Promote(concerned)
-        | Change::Remove(concerned)
-        | Change::TransferTo(concerned)) = change;
-        let answer =
-            self.peers.dial(id, node).change_members(ChangeMembersRequest { change: Some(change), pass_on }).await;
+    async fn change_at(&self, id: u64, node: &Node, request: ChangeMembersRequest) -> Result<(), MembershipError> {
+        let concerned = match request.change {
+            Some(
+                Change::Add(MemberNode { id, .. }) | Change::Promote(id) | Change::Remove(id) | Change::TransferTo(id),
+            ) => id,
+            None => 0,
+        };
+        let answer = self.peers.dial(id, node).change_members(request).await;
         let answer = answer.map_err(|status| first_release::error_of(status, concerned))?;
         answer.into_inner().error.map_or(Ok(()), |error| Err(error.into()))
     }
+}
+
+fn request(change: Change) -> ChangeMembersRequest {
+    ChangeMembersRequest { change: Some(change), ..ChangeMembersRequest::default() }
 }
 
 /// Returns the record of a replica that answered at `address`.

@@ -39,23 +39,33 @@ impl Members {
             return None;
         }
         let (progress, now) = (self.consensus.progress(), self.clock.readings());
-        let max_silence = self.peers.patience(MAX_SILENCE).as_millis();
+        let timing = self.peers.timing();
+        let due_index = self.due_index();
         let (reports, unreachable) = (self.reports(), self.own_vitals().unreachable);
         let mut record = self.health.lock();
         // What this replica saw in an earlier term says nothing about the time since.
         record.retain(|id, seen| seen.term == known.term && known.nodes.contains_key(id));
-        let members = known.nodes.keys().map(|&id| {
+        let members = known.nodes.iter().map(|(&id, member)| {
+            let max_silence = timing.patience_with(id, MAX_SILENCE).as_millis();
+            let silence = || {
+                let witness = reports.witness_of(id, own_id).filter(|_| unreachable.contains(&id));
+                let advice = witness.map(|other| {
+                    let address = &member.node.peer_address;
+                    format!(", although node {other} reaches it: let node {own_id} open new connections to {address}")
+                });
+                format!("does not answer the raft leader{}", advice.unwrap_or_default())
+            };
             let peer = progress.peers.get(&id).copied().unwrap_or_default();
             let is_silent = id != own_id && peer.last_contact_ms.is_none_or(|ms| u128::from(ms) > max_silence);
             let (health, problem) = if is_silent {
                 // A member whose disk hangs refuses the log, and still tells why.
                 let why = reports.problem_of(id).map(|why| format!(", and {why}")).unwrap_or_default();
-                (Health::Silent, format!("does not answer the raft leader{why}"))
+                (Health::Silent, silence() + &why)
             } else if let Some(problem) = reports.problem_of(id) {
                 (Health::Ill, problem)
             } else if unreachable.contains(&id) {
-                (Health::Ill, "does not answer the raft leader".to_owned())
-            } else if id != own_id && (peer.matched_index == 0 || !progress.is_caught_up(id)) {
+                (Health::Ill, silence())
+            } else if id != own_id && !progress.is_caught_up(id, due_index) {
                 (Health::Ill, format!("is {} entries behind", progress.lag(id).unwrap_or_default()))
             } else {
                 (Health::Healthy, String::new())
@@ -80,6 +90,7 @@ impl Members {
     pub(crate) async fn examine_here(&self) -> Option<Vec<MemberProgress>> {
         let before = self.progress_here()?;
         let examine = |id| before.iter().any(|member| member.node_id == id && member.reachable);
+        self.forget_connections();
         join(self.try_disk(), self.ask_others(examine)).await;
         self.progress_here()
     }

@@ -2,6 +2,8 @@
 //!
 //! Every replica asks every other one, because each needs the time of the majority, and has to stop by itself if its
 //! table differs. `health.rs` judges the answers.
+//!
+//! The questions often take new connections, because an election and a restart need such ones.
 
 use std::{
     collections::{BTreeMap, VecDeque},
@@ -16,16 +18,22 @@ use tonic::Code;
 
 use super::{
     Members,
+    desertion::STRANDED_AFTER,
     health::{self, Report, Reports, SLOW_SYNC},
 };
 use crate::{
     base::clock::Readings,
-    cluster::peer::{Kept, Node},
+    cluster::{
+        consensus::RaftLeadership,
+        peer::{Node, PeerClient},
+    },
     ports::admission::Port,
 };
 
 /// The time between two rounds of questions.
 const ASK_INTERVAL: Duration = Duration::from_secs(1);
+/// The number of rounds for which a connection is kept, while this replica serves.
+const ROUNDS_PER_CONNECTION: u64 = 5;
 /// The time that a member has to answer, where replicas are near each other.
 pub(super) const ANSWER_TIMEOUT: Duration = Duration::from_secs(1);
 /// The time after which a member must have stored and applied what this replica has applied.
@@ -47,7 +55,11 @@ pub(super) struct VitalsRecord {
 #[derive(Default)]
 struct Heard {
     replica_id: String,
-    connection: Kept,
+    connection: Option<PeerClient>,
+    /// The number of questions so far.
+    questions: u64,
+    /// The number of the newest question that has got an answer.
+    answered: u64,
     /// The last answer. `None`: there was none yet, or the member is of a release without vitals.
     vitals: Option<Vitals>,
     answered_at: Option<Readings>,
@@ -58,6 +70,14 @@ struct Heard {
 }
 
 impl Heard {
+    fn note(&mut self, question: u64, vitals: Option<Vitals>, due_index: u64, now: Readings) {
+        self.answered = self.answered.max(question);
+        self.vitals = vitals;
+        self.answered_at = Some(now);
+        self.due_index = due_index;
+        self.is_silent = false;
+    }
+
     /// Returns what the member's wall clock shows by now.
     fn wall_unix_ms(&self, now: Readings) -> Option<u64> {
         Some(self.vitals.as_ref()?.wall_unix_ms.saturating_add(now.elapsed_min(self.answered_at?) / 1_000_000))
@@ -87,12 +107,15 @@ impl Members {
             address_of_caller: String::new(),
             stays_learner: self.stays_learner,
             client_ports: self.client_ports.iter().map(use_of).collect(),
+            unserved_ms: u64::try_from(self.readiness.unserved_for().as_millis()).unwrap_or(u64::MAX),
+            becomes_voter: self.identity.becomes_voter(),
         }
     }
 
     /// Answers `PeerService.GetVitals`.
     pub(crate) async fn tell_vitals(&self, request: VitalsRequest) -> Vitals {
         if request.examine {
+            self.forget_connections();
             join(self.try_disk(), self.ask_others(|_| false)).await;
         }
         let known = self.consensus.leadership().borrow().clone();
@@ -116,13 +139,18 @@ impl Members {
         hashes.truncate(KEPT_HASHES);
     }
 
-    /// Returns the time that the wall clocks of at least half of the members have reached, as far as they are known.
+    /// Returns the time that the wall clocks of at least half of the voters that answer have reached.
     pub(crate) fn majority_unix_ms(&self) -> u64 {
         let now = self.clock.readings();
-        let mut clocks: Vec<u64> = self.vitals.lock().others.values().filter_map(|it| it.wall_unix_ms(now)).collect();
-        clocks.push(self.clock.wall_unix_ms());
+        let nodes = self.consensus.leadership().borrow().nodes.clone();
+        let record = self.vitals.lock();
+        let clock_of = |id: &u64| match record.others.get(id) {
+            Some(heard) => heard.wall_unix_ms(now).filter(|_| !heard.is_silent),
+            None => (*id == self.consensus.node_id()).then(|| self.clock.wall_unix_ms()),
+        };
+        let mut clocks: Vec<u64> = nodes.iter().filter(|(_, it)| it.voter).filter_map(|(id, _)| clock_of(id)).collect();
         clocks.sort_unstable();
-        clocks[clocks.len() / 2]
+        clocks.get(clocks.len() / 2).copied().unwrap_or_else(|| self.clock.wall_unix_ms())
     }
 
     /// Returns the milliseconds by which this replica's wall clock is ahead of the majority's.
@@ -144,9 +172,22 @@ impl Members {
         Some(heard.vitals.as_ref().is_some_and(|vitals| vitals.stays_learner))
     }
 
+    /// Returns the index that every member must have by now.
+    pub(super) fn due_index(&self) -> u64 {
+        self.vitals.lock().due_index
+    }
+
+    /// Makes the next question to each member open a new connection.
+    pub(super) fn forget_connections(&self) {
+        // bug_health_over_old_connections: nobody notices a fault that breaks only new connections.
+        if !tenure_lease::bug!("bug_health_over_old_connections") {
+            self.vitals.lock().others.values_mut().for_each(|heard| heard.connection = None);
+        }
+    }
+
     /// Returns the reports of all members that answer, this one included.
     pub(super) fn reports(&self) -> Reports {
-        let nodes = self.consensus.leadership().borrow().nodes.clone();
+        let RaftLeadership { nodes, voters, raft_leader, .. } = self.consensus.leadership().borrow().clone();
         let (own, majority_ms, now) = (self.own_vitals(), self.majority_unix_ms(), self.clock.readings());
         let record = self.vitals.lock();
         let reports = nodes.iter().filter_map(|(&id, member)| {
@@ -157,16 +198,23 @@ impl Members {
                 (heard.vitals.as_ref()?, heard.wall_unix_ms(now)?, heard.due_index)
             };
             let clock_offset_ms = wall_ms.wrapping_sub(majority_ms).cast_signed();
-            Some((id, Report { vitals: vitals.clone(), is_voter: member.voter, clock_offset_ms, due_index }))
+            let peer_address = member.node.peer_address.clone();
+            Some((
+                id,
+                Report { vitals: vitals.clone(), is_voter: member.voter, peer_address, clock_offset_ms, due_index },
+            ))
         });
-        Reports { voters: nodes.values().filter(|member| member.voter).count(), members: reports.collect() }
+        Reports { members: reports.collect(), voters, raft_leader }
     }
 
     /// Asks the other members every second, and stops this replica if a majority has another table. Never returns.
     pub(crate) async fn follow_vitals(self) {
         let mut leadership = self.consensus.leadership();
-        loop {
+        for round in 1_u64.. {
             let changes = leadership.borrow().changes;
+            if round.is_multiple_of(ROUNDS_PER_CONNECTION) || self.readiness.unserved_for() >= STRANDED_AFTER {
+                self.forget_connections();
+            }
             self.ask_others(|_| false).await;
             if let Some(index) = self.reports().outvoted_at(self.consensus.node_id()) {
                 self.consensus.stop_as_diverged(&format!(
@@ -202,30 +250,33 @@ impl Members {
         let _ = join(timeout(SLOW_SYNC, self.consensus.measure_room()), join_all(questions)).await;
     }
 
+    /// Asks one member, and acts on the result at once, because another member may take long.
     pub(super) async fn ask(&self, id: u64, node: &Node, examine: bool) {
-        let (mut peer, due_index, answered_before) = {
+        let (mut peer, due_index, question) = {
             let record = &mut *self.vitals.lock();
             let unheard = || Heard { replica_id: node.replica_id.clone(), ..Heard::default() };
             let heard = record.others.entry(id).or_insert_with(unheard);
-            (heard.connection.to(&self.peers, id, node), record.due_index, heard.answered_at)
+            heard.questions += 1;
+            let peer = heard.connection.get_or_insert_with(|| self.peers.dial_patiently(id, node));
+            (peer.clone(), record.due_index, heard.questions)
         };
-        let patience = self.peers.patience(ANSWER_TIMEOUT) * if examine { 2 } else { 1 };
+        let mut patience = self.peers.timing().patience_with(id, ANSWER_TIMEOUT);
+        if examine {
+            patience += self.peers.patience(ANSWER_TIMEOUT);
+        }
         let answer =
             timeout(patience, peer.get_vitals(VitalsRequest { caller: self.consensus.node_id(), examine })).await;
-        let mut record = self.vitals.lock();
-        let Some(heard) = record.others.get_mut(&id).filter(|heard| heard.replica_id == node.replica_id) else {
-            return;
-        };
-        heard.vitals = match answer {
-            Ok(Ok(vitals)) => Some(vitals.into_inner()),
-            Ok(Err(status)) if status.code() == Code::Unimplemented => None,
-            // Another question was answered in the meantime.
-            _ if heard.answered_at != answered_before => return,
-            _ => {
-                (heard.is_silent, heard.connection) = (true, Kept::default());
-                return;
+        if let Some(heard) = self.vitals.lock().others.get_mut(&id).filter(|it| it.replica_id == node.replica_id) {
+            match answer {
+                Ok(Ok(vitals)) => heard.note(question, Some(vitals.into_inner()), due_index, self.clock.readings()),
+                Ok(Err(status)) if status.code() == Code::Unimplemented => {
+                    heard.note(question, None, due_index, self.clock.readings());
+                }
+                // A later question was answered in the meantime.
+                _ if heard.answered > question => {}
+                _ => (heard.is_silent, heard.connection) = (true, None),
             }
-        };
-        (heard.is_silent, heard.answered_at, heard.due_index) = (false, Some(self.clock.readings()), due_index);
+        }
+        self.desert_unfit_leaders();
     }
 }

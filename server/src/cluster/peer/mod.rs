@@ -2,6 +2,7 @@
 //! come in are answered by `peer_port`.
 
 mod error;
+mod timing;
 
 use std::{collections::BTreeMap, io, str::FromStr as _, sync::Arc, time::Duration};
 
@@ -19,6 +20,7 @@ use tonic::{
 };
 
 pub(crate) use error::PeerError;
+pub(crate) use timing::{Distance, Measured, Timing};
 
 use crate::{
     base::clock::Moment,
@@ -64,24 +66,12 @@ pub(crate) type PeerClient = PeerServiceClient<InterceptedService<Channel, CallM
 /// The same for the frozen tables of a replica.
 pub(crate) type PageClient = PageServiceClient<InterceptedService<Channel, CallMetadata>>;
 
-/// The round trips from this replica to the members that answer it.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(crate) struct Distance {
-    /// The time in which a majority of the voters answers.
-    pub(crate) majority: Duration,
-    /// The time in which all voters answer.
-    pub(crate) farthest: Duration,
-    /// True if a member is of a release that becomes ready only at a moment at which no entry is under way.
-    pub(crate) needs_pauses: bool,
-}
-
 /// Dials other replicas.
 #[derive(Clone, Debug)]
 pub(crate) struct Peers {
     connector: SharedConnector,
     identity: Identity,
-    timing: RaftTiming,
-    distance: Arc<Mutex<Distance>>,
+    timing: Arc<Mutex<Arc<Timing>>>,
     /// The certificates for connections. `None`: they are not encrypted.
     tls: Option<PortTls>,
     /// The records of members that were found elsewhere, each with the address at which the member answers.
@@ -135,7 +125,8 @@ impl Interceptor for CallMetadata {
 
 impl Peers {
     pub(crate) fn new(connector: SharedConnector, identity: Identity, timing: RaftTiming) -> Self {
-        Self { connector, identity, timing, distance: Arc::default(), tls: None, moved: Arc::default() }
+        let timing = Arc::new(Mutex::new(Arc::new(Timing::new(timing, BTreeMap::new()))));
+        Self { connector, identity, timing, tls: None, moved: Arc::default() }
     }
 
     /// Encrypts the connections that are opened from now on, and verifies whom they reach.
@@ -143,28 +134,29 @@ impl Peers {
         Self { tls, ..self }
     }
 
-    /// Returns the time to wait for another replica. `usual` is the time for the default timing.
-    pub(crate) fn patience(&self, usual: Duration) -> Duration {
-        self.timing().peer_timeout(usual)
+    /// Returns the waits that are in force.
+    pub(crate) fn timing(&self) -> Arc<Timing> {
+        Arc::clone(&self.timing.lock())
     }
 
-    /// Returns the timing that is in force.
-    pub(crate) fn timing(&self) -> RaftTiming {
-        self.timing.at(self.distance().farthest)
+    /// See [`Timing::patience`].
+    pub(crate) fn patience(&self, usual: Duration) -> Duration {
+        self.timing.lock().patience(usual)
     }
 
     pub(crate) fn distance(&self) -> Distance {
-        *self.distance.lock()
+        self.timing.lock().distance()
     }
 
-    pub(crate) fn set_distance(&self, distance: Distance) {
-        *self.distance.lock() = distance;
+    pub(crate) fn set_measured(&self, members: BTreeMap<u64, Measured>) {
+        let mut timing = self.timing.lock();
+        *timing = Arc::new(Timing::new(timing.configured(), members));
     }
 
     /// Tells whether the machine of a member says that nothing listens on its port.
     pub(crate) async fn is_refused_by(&self, id: u64, node: &Node) -> bool {
         let connecting = self.connector.connect(self.address_of(id, node));
-        let result = tokio::time::timeout(self.patience(CONNECT_TIMEOUT), connecting).await;
+        let result = tokio::time::timeout(self.timing().patience_with(id, CONNECT_TIMEOUT), connecting).await;
         matches!(result, Ok(Err(error)) if error.kind() == io::ErrorKind::ConnectionRefused)
     }
 
@@ -181,23 +173,32 @@ impl Peers {
 
     /// Creates a client with a connection of its own, which is opened at the first call.
     pub(crate) fn dial(&self, id: u64, node: &Node) -> PeerClient {
-        PeerServiceClient::new(self.connection(id, node))
+        self.dial_within(id, node, CONNECT_TIMEOUT)
+    }
+
+    /// Does the same with a connection that opens at any distance, and at a busy replica.
+    pub(crate) fn dial_patiently(&self, id: u64, node: &Node) -> PeerClient {
+        self.dial_within(id, node, HELLO_TIMEOUT)
+    }
+
+    fn dial_within(&self, id: u64, node: &Node, connect_timeout: Duration) -> PeerClient {
+        PeerServiceClient::new(self.connection(id, node, connect_timeout))
             .max_decoding_message_size(MAX_MESSAGE)
             .max_encoding_message_size(MAX_MESSAGE)
     }
 
-    /// Does the same for the frozen tables of a replica.
+    /// Creates a client for the frozen tables of a replica.
     pub(crate) fn dial_pages(&self, id: u64, node: &Node) -> PageClient {
-        PageServiceClient::new(self.connection(id, node))
+        PageServiceClient::new(self.connection(id, node, CONNECT_TIMEOUT))
     }
 
-    fn connection(&self, id: u64, node: &Node) -> InterceptedService<Channel, CallMetadata> {
+    fn connection(&self, id: u64, node: &Node, connect_timeout: Duration) -> InterceptedService<Channel, CallMetadata> {
         let from = format!("{}/{}", self.identity.node_id(), self.identity.replica_id());
         let metadata = CallMetadata {
             identity: self.identity.clone(),
             metadata: caller_and_callee(&from, &format!("{id}/{}", node.replica_id)),
         };
-        InterceptedService::new(self.channel(&self.address_of(id, node), Some(id), CONNECT_TIMEOUT), metadata)
+        InterceptedService::new(self.channel(&self.address_of(id, node), Some(id), connect_timeout), metadata)
     }
 
     /// Keeps the addresses of the members' names at hand. The stream has their peer addresses after each change.
@@ -242,7 +243,7 @@ impl Peers {
     /// Returns a connection to the member `expected`, or to any replica if that is `None`.
     fn channel(&self, addr: &str, expected: Option<u64>, connect_timeout: Duration) -> Channel {
         let (connector, tls, addr) = (self.connector.clone(), self.tls.clone(), addr.to_owned());
-        let (timing, distance) = (self.timing, Arc::clone(&self.distance));
+        let timing = Arc::clone(&self.timing);
         // The URI is only a name: the connector gets the address as it is configured.
         Endpoint::from_static("http://peer")
             .http2_keep_alive_interval(KEEP_ALIVE)
@@ -255,7 +256,7 @@ impl Peers {
                     Some(tls) => tls.connect(connector.clone(), addr.clone(), expected).boxed(),
                     None => connector.connect(addr.clone()),
                 };
-                let patience = timing.at(distance.lock().farthest).peer_timeout(connect_timeout);
+                let patience = timing.lock().patience_with(expected.unwrap_or_default(), connect_timeout);
                 async move { tokio::time::timeout(patience, connecting).await?.map(TokioIo::new) }
             }))
     }

@@ -58,6 +58,8 @@ const MAX_RETRY_DELAY: Duration = Duration::from_millis(320);
 /// The stream of this replica to the raft leader, whichever replica that is.
 pub(super) struct Forwarder {
     pub(super) queue: CommandQueue,
+    /// True while a stream to the raft leader is open.
+    pub(super) is_connected: watch::Sender<bool>,
     peers: Peers,
     max_unanswered: usize,
     /// The runtime that serves the calls of this replica, if that is on another thread.
@@ -68,7 +70,8 @@ impl Forwarder {
     /// Creates a closed forwarder. `limit` bounds the commands that wait in each class, and also those that are
     /// unanswered.
     pub(super) fn new(peers: Peers, limit: usize, clients: Option<Handle>) -> Self {
-        Self { queue: CommandQueue::for_calls(limit, clients.as_ref()), peers, max_unanswered: limit, clients }
+        let queue = CommandQueue::for_calls(limit, clients.as_ref());
+        Self { queue, is_connected: watch::Sender::new(false), peers, max_unanswered: limit, clients }
     }
 
     /// Forwards commands until `stopping` is cancelled.
@@ -96,6 +99,7 @@ impl Forwarder {
                     result = self.run_stream(id, &node) => result,
                     _ = another_leads => Ok(()),
                 };
+                self.is_connected.send_replace(false);
                 // Commands that were not sent yet are for the next raft leader, and their senders will find it.
                 self.queue.close(SubmitFailure::NotLeader);
                 match result {
@@ -123,9 +127,10 @@ impl Forwarder {
     async fn run_stream(&self, id: u64, node: &Node) -> Result<(), Status> {
         let mut client = self.peers.dial(id, node);
         let (out, messages) = mpsc::channel(MAX_QUEUED_MESSAGES);
-        let opening =
-            tokio::time::timeout(self.peers.patience(OPEN_TIMEOUT), client.forward(ReceiverStream::new(messages)));
+        let patience = self.peers.timing().patience_with(id, OPEN_TIMEOUT);
+        let opening = tokio::time::timeout(patience, client.forward(ReceiverStream::new(messages)));
         let mut results = opening.await.map_err(|_| Status::deadline_exceeded("not opened in time"))??.into_inner();
+        self.is_connected.send_replace(true);
         let mut unanswered = Unanswered::default();
         loop {
             tokio::select! {

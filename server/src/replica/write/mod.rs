@@ -178,6 +178,15 @@ impl Router {
         stopped.cancel();
     }
 
+    /// Waits until commands have a way to the raft leader that is known now.
+    pub(crate) async fn until_connected(&self) {
+        let Shared { consensus, forwarder, .. } = &*self.shared;
+        if consensus.leadership().borrow().raft_leader != Some(consensus.node_id()) {
+            // The sender lives in `self`.
+            let _ = forwarder.is_connected.subscribe().wait_for(|is_connected| *is_connected).await;
+        }
+    }
+
     /// Submits one command and returns its outcome. Until `patience` has passed, it follows the raft leader and sends
     /// the command again if that was surely not applied, or if applying it twice is harmless: renewals, releases,
     /// acquires with a request id, and sessions.

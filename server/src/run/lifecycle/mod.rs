@@ -5,6 +5,7 @@
 
 mod data_dir;
 mod ports;
+mod probe;
 mod supervision;
 
 use std::{future::Future, sync::Arc, time::Duration};
@@ -258,9 +259,10 @@ impl Replica {
         let router =
             Router::new(consensus.clone(), proposer.clone(), to_raft_leader, &config.limits, clients.clone(), seed);
         let reads = LinearizableReader::new(consensus.clone(), Arc::clone(&applied), peers.clone());
+        let readiness = Readiness::new(Arc::clone(&clock));
         let members = Members::new(&config, identity.clone(), consensus.clone(), peers.clone(), Arc::clone(&clock))
             .staying_learner(extras.stays_learner)
-            .serving_at(ports.for_clients());
+            .serving_at(ports.for_clients(), readiness.clone());
         let stopping = CancellationToken::new();
         let replica = Self {
             config,
@@ -283,7 +285,7 @@ impl Replica {
             watches,
             waiting,
             history,
-            readiness: Readiness::new(),
+            readiness,
             clock,
             disk,
             clients: clients.unwrap_or_else(Handle::current),
@@ -469,18 +471,18 @@ impl Replica {
         }
     }
 
-    /// Founds or joins the cluster, catches up, and is then ready whenever there is a raft leader. Returns only errors.
+    /// Founds or joins the cluster, catches up, and is then ready whenever it can serve. Returns only errors.
     async fn take_part(&self, fresh_cluster_id: uuid::Uuid) -> anyhow::Result<()> {
         let Self { config, identity, consensus, peers, stopping, .. } = self;
         members::found_or_join(config, identity, consensus, peers, self.restored.as_ref(), fresh_cluster_id, stopping)
             .await?;
-        consensus.recovered().await.context("recovering")?;
+        consensus.log_committed().await.context("recovering")?;
         tracing::info!(node = config.node_id, "recovered");
         if let Some(restored) = &self.restored {
             restored.discard().await;
         }
         warn_of_limits_without_effect(config, self.applied.table.read().limits());
-        self.readiness.follow(consensus.leadership()).await;
+        self.readiness.follow(consensus.leadership(), || self.probe()).await;
         std::future::pending().await
     }
 
@@ -489,7 +491,7 @@ impl Replica {
     async fn shut_down(self, hand_over_leadership: bool) -> anyhow::Result<()> {
         self.readiness.set_shutting_down();
         if hand_over_leadership {
-            hand_over(&self.consensus, self.config.raft.peer_timeout(HAND_OVER_TIMEOUT)).await;
+            hand_over(&self.consensus, self.peers.patience(HAND_OVER_TIMEOUT)).await;
         }
         self.stopping.cancel();
         self.outer_tasks.close();

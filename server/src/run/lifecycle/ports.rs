@@ -132,7 +132,7 @@ impl Replica {
         let browsers = kube::BrowserGuard::new(&self.config, self.extras.failover.map(|address| address.port()));
         let mut incoming = browsers.watching(incoming);
         if let Some(address) = self.extras.failover {
-            let (more, task) = kube::failover_port(address, self.reads.clone(), self.config.raft);
+            let (more, task) = kube::failover_port(address, self.reads.clone(), self.peers.clone());
             self.outer_tasks.spawn_on(self.stopping.clone().run_until_cancelled_owned(task), &self.clients);
             incoming = futures::stream::select(incoming, more).boxed();
         }

@@ -46,7 +46,7 @@ impl Replica {
         let hashes = hash_tables(Arc::clone(&self.applied), self.members.clone(), disk, clock);
         tasks.spawn(self.serving.clone().run_until_cancelled_owned(hashes));
         tasks.spawn(self.serving.clone().run_until_cancelled_owned(self.members.clone().follow_vitals()));
-        let autopilot = self.members.clone().follow_health(operations.subscribe());
+        let autopilot = self.members.clone().look_after_members(operations.subscribe());
         tasks.spawn(self.serving.clone().run_until_cancelled_owned(autopilot));
         if let Some(ready) = ready.clone() {
             let signs = give_signs_of_life(self.consensus.clone(), self.readiness.clone(), ready);

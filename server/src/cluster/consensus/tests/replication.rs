@@ -67,7 +67,7 @@ async fn restarted_replicas_have_everything_that_was_acknowledged() {
     write_all(&cluster, &entries(40, 45)).await;
     cluster.agree_on(&entries(0, 45)).await;
     for replica in &cluster.replicas {
-        tokio::time::timeout(TEST_TIMEOUT, replica.run().consensus.recovered())
+        tokio::time::timeout(TEST_TIMEOUT, replica.run().consensus.log_committed())
             .await
             .expect("in time")
             .expect("recovered");

@@ -226,7 +226,10 @@ fn message(rng: &mut Rng, known: &Known) -> (String, Bytes) {
                 2 => Some(Change::Remove(99)),
                 _ => Some(Change::TransferTo(99)),
             };
-            ("ChangeMembers", framed(&peer::ChangeMembersRequest { change, pass_on: rng.below(2) == 0 }))
+            (
+                "ChangeMembers",
+                framed(&peer::ChangeMembersRequest { change, pass_on: rng.below(2) == 0, becomes_voter: None }),
+            )
         }
     };
     (format!("/tenure.peer.v1.PeerService/{name}"), message)

@@ -1,0 +1,85 @@
+//! The operations of several steps that have begun and not ended. Each raft leader finishes them, wherever their caller
+//! or the raft leader before it has stopped.
+//!
+//! The log tells of a change of the voters, by its joint membership. That a learner is to become a voter is kept by the
+//! learner itself, so that the log needs no other format.
+
+use std::time::Duration;
+
+use tenure_proto::peer::v1::SetRoleRequest;
+use tokio::time::{sleep, timeout};
+use tonic::Code;
+
+use super::{Members, MembershipError, POLL_INTERVAL};
+use crate::cluster::peer::{Node, PeerError};
+
+/// The time that a new member has to connect, and to store its role.
+const SET_ROLE_TIMEOUT: Duration = Duration::from_secs(5);
+
+impl Members {
+    /// Describes the operations that are under way, as far as this replica knows.
+    pub(crate) fn under_way(&self) -> Vec<String> {
+        let known = self.consensus.leadership().borrow().clone();
+        let reports = self.reports();
+        let mut operations = Vec::new();
+        for (&id, member) in known.nodes.iter() {
+            if let Some(change) = known.voters.change_of(id) {
+                operations.push(format!("node {id} {change}"));
+            } else if reports.awaits_promotion(id) {
+                operations.push(format!("node {id} is a learner, and becomes a voter when it is healthy"));
+            }
+            let is_own = id == self.consensus.node_id();
+            let address = if is_own { self.advertise.peer.clone() } else { self.peers.address_of(id, &member.node) };
+            if address != member.node.peer_address {
+                operations.push(format!("node {id} is moving to {address}"));
+            }
+        }
+        let transfer = self.consensus.transfer_under_way();
+        operations.extend(transfer.map(|to| format!("raft leadership is being handed to node {to}")));
+        operations
+    }
+
+    /// Tells a replica that is being added whether it shall become a voter.
+    pub(super) async fn set_role(&self, id: u64, node: &Node, becomes_voter: bool) -> Result<(), MembershipError> {
+        let mut peer = self.peers.dial_patiently(id, node);
+        let answer = peer.set_role(SetRoleRequest { becomes_voter });
+        let why = match timeout(self.peers.patience(SET_ROLE_TIMEOUT), answer).await {
+            Ok(Ok(_)) => return Ok(()),
+            // A replica of an earlier release becomes a voter only while the call lasts.
+            Ok(Err(status)) if status.code() == Code::Unimplemented => return Ok(()),
+            Ok(Err(status)) => PeerError::from(status).to_string(),
+            Err(_) => "no answer in time".to_owned(),
+        };
+        Err(MembershipError::NewReplicaUnreachable(format!(
+            "node {id} at {} has not stored its role ({why}): look at its address and its disk, and repeat the call",
+            node.peer_address
+        )))
+    }
+
+    /// Finishes the changes that nobody else finishes, whenever this replica leads. Never returns.
+    pub(super) async fn finish_changes(&self) {
+        loop {
+            sleep(POLL_INTERVAL).await;
+            let known = self.consensus.leadership().borrow().clone();
+            if known.leading.is_none() {
+                continue;
+            }
+            let result = if known.voters.are_changing() {
+                self.turn_to_change().await.map(drop)
+            } else if let Some(id) = self.learner_to_promote() {
+                self.promote(id).await
+            } else {
+                continue;
+            };
+            if let Err(error) = result {
+                tracing::warn!(%error, "a change of the members is not finished yet");
+            }
+        }
+    }
+
+    fn learner_to_promote(&self) -> Option<u64> {
+        let reports = self.reports();
+        let healthy = self.progress_here()?.into_iter().filter(|member| member.problem.is_empty());
+        healthy.map(|member| member.node_id).find(|id| reports.awaits_promotion(*id))
+    }
+}
