@@ -49,7 +49,7 @@ upgrades    | wait    | git                              | the upgrades from the
 tools       | wait    | venv faketime ip mkfs.ext4 ps    | the ignored tests that take long or need a tool or a privilege
 runbook     | wait    | strip                            | the commands of the runbook, in Docker
 install     | wait    | strip                            | the unit, the Debian package and the chart, in Docker
-simulation  | compute |                                  | whole clusters in simulated time: 20 seeds from the commit
+simulation  | compute |                                  | whole clusters in simulated time: 20 seeds of each mode, from the commit
 safety-bugs | compute |                                  | the mistakes on purpose that break G1 to G6 are found
 campaign    | compute |                                  | 50 fixed seeds of the simulation reach every situation
 bugs        | compute |                                  | every mistake on purpose is found
@@ -286,7 +286,9 @@ step_kubernetes() {
 step_simulation() {
     local first=$((TENURE_TEST_SEED * 20))
     built smoke
-    timeout 3000 "$target/debug/tenure-sim" --seeds "$first..$((first + 20))" --jobs "$(nproc)"
+    for mode in safety liveness patterns; do
+        timeout 3000 "$target/debug/tenure-sim" --mode "$mode" --seeds "$first..$((first + 20))" --jobs "$(nproc)"
+    done
 }
 
 step_campaign() { timeout 3000 "$target/debug/tenure-sim" --seeds 2000..2050 --jobs "$(nproc)"; }

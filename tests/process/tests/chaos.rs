@@ -34,7 +34,7 @@ fn run_scenarios(test: &str, scenarios: &str) -> anyhow::Result<()> {
 
 #[test]
 fn chaos_on_hosts_of_its_own_violates_nothing() -> anyhow::Result<()> {
-    let scenarios = "kill-leader,leader-isolated-from-peers,healthy-soak,health,sdk-elections,sharing,shards";
+    let scenarios = "kill-leader,leader-isolated-from-peers,healthy-soak,health,lasting-partition,interrupted-change,sdk-elections,sharing,shards";
     run_scenarios("chaos_on_hosts_of_its_own_violates_nothing", scenarios)
 }
 

@@ -6,6 +6,7 @@ mod cron;
 mod disks;
 mod health;
 mod kube;
+mod lasting;
 mod links;
 mod network;
 mod operations;
@@ -27,6 +28,7 @@ pub const ALL: &[&[Scenario]] = &[
     clocks::ALL,
     operations::ALL,
     health::ALL,
+    lasting::ALL,
     work::ALL,
     kube::ALL,
     sdks::ALL,

@@ -135,3 +135,15 @@ async fn clone_stops_while_the_member_answers_and_the_member_takes_its_place_bac
     healthy(&cluster).await?;
     cluster.passed()
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn clone_that_advertises_the_address_of_the_member_stops() -> anyhow::Result<()> {
+    let cluster = calm("same-address").await?;
+    let dir = tempfile::tempdir_in(cluster.dir())?;
+    let mut clone = Replica::new(3, dir.path(), cluster.replicas[2].copy_data()?)?;
+    clone.advertised_peer = Some(cluster.replicas[2].peer_addr());
+    cluster.configure(&clone, &[], false)?;
+    stops(&mut clone, "is a clone of it").await?;
+    healthy(&cluster).await?;
+    cluster.passed()
+}

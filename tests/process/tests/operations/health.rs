@@ -8,9 +8,10 @@ use tenure_tests::{
     disk::Mount,
     faketime::{Faketime, Jumps},
     skip, v1,
+    wait::eventually,
 };
 
-use crate::operator::{granted, healthy, logged, metric, unhealthy};
+use crate::operator::{granted, healthy, logged, metric, tenure, unhealthy};
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn replica_with_a_late_wall_clock_is_reported_and_takes_the_runs_that_the_majority_takes() -> anyhow::Result<()> {
@@ -62,5 +63,22 @@ async fn snapshot_that_does_not_fit_leaves_room_for_the_log_is_reported_and_is_t
     fs::remove_file(ballast)?;
     logged(replica, "snapshot written").await?;
     healthy(&cluster).await?;
+    cluster.passed()
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn wall_clocks_of_learners_make_no_majority() -> anyhow::Result<()> {
+    let mut cluster = Cluster::start("early-learner", Settings::one()).await?;
+    let time = Faketime::new(cluster.dir(), "early")?;
+    let learner = cluster.add_replica(2)?;
+    learner.env = time.env(Jumps::Wall);
+    learner.spawn()?;
+    let add = format!("cluster add-member 2 {} --learner-only", learner.peer_addr());
+    let add = format!("{add} --endpoints {}", cluster.replicas[0].client.addr());
+    eventually(async || tenure(&cluster, &add, 0).await).await?;
+    time.jump(600)?;
+    unhealthy(&cluster, 2, "wall clock that is 600 s ahead").await?;
+    ensure!(metric(&cluster.replicas[0], "tenure_is_voter").await? == 1.0);
+    ensure!(metric(&cluster.replicas[1], "tenure_is_voter").await? == 0.0);
     cluster.passed()
 }

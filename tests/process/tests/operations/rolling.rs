@@ -248,6 +248,8 @@ async fn roll_from(release: Release) -> anyhow::Result<()> {
     let check = async || tenure(&roll.cluster, "cluster upgrade --check", 0).await;
     if roll.release.version < NEWEST {
         eventually(async || says(&check().await?, "upgrade --finish")).await?;
+        eventually(async || says(&check().await?, &format!(", and all members support {NEWEST}"))).await?;
+        says(&tenure(&roll.cluster, "cluster status", 0).await?, "Under way: the upgrade from cluster version")?;
     }
     eventually(async || tenure(&roll.cluster, "cluster upgrade --finish", 0).await).await?;
     eventually(async || says(&check().await?, &format!("that supports {NEWEST}"))).await?;
