@@ -242,12 +242,12 @@ pub(crate) fn readable(bytes: &[u8]) -> anyhow::Result<()> {
 }
 
 /// Returns the path of the mark. A recovery makes another replica of the directory, for which the mark does not hold.
-fn voter_mark(data_dir: &Path, replica_id: &str) -> PathBuf {
-    data_dir.join(format!("becomes-voter-{replica_id}"))
-}
-
 fn diverged_mark(data_dir: &Path, replica_id: &str) -> PathBuf {
     data_dir.join(format!("diverged-{replica_id}"))
+}
+
+fn voter_mark(data_dir: &Path, replica_id: &str) -> PathBuf {
+    data_dir.join(format!("becomes-voter-{replica_id}"))
 }
 
 fn refuse_diverged(disk: &dyn Disk, data_dir: &Path, replica_id: &str) -> anyhow::Result<()> {

@@ -124,7 +124,7 @@ bugs! {
     "bug_dead_group_forgotten" "G17" "a group is not missed when its last worker has died" LeaseTest("healing::group_is_missed_unless_its_last_worker_has_left");
     "bug_heartbeats_without_quorum" "L3" "a raft leader without a majority keeps its last followers" Liveness(L3, 100);
     "bug_hung_leader_stays" "L3" "a raft leader whose disk hangs keeps its place" Liveness(L3, 100);
-    "bug_follows_unreachable_leader" "L3" "a majority follows a raft leader that it cannot call" Liveness(L3, 200);
+    "bug_follows_unreachable_leader" "L3" "a majority follows a raft leader that it cannot call" Liveness(L3, 100);
     "bug_joint_membership_stays" "L4" "a change of the voters that was interrupted is never finished" Liveness(L4, 100);
     "bug_ready_by_heartbeats" "L5" "a replica is ready whenever it hears from a raft leader" Liveness(READINESS, 100);
     "bug_health_over_old_connections" "L5" "health tries only connections that are open already" Liveness(HEALTH, 100);

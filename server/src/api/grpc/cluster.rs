@@ -48,7 +48,7 @@ impl Cluster {
                 is_raft_leader: known.raft_leader == Some(*id),
                 matched_index: reported.map_or(0, |member| member.matched_index),
                 reachable: *id == own_id || reported.is_some_and(|member| member.reachable),
-                health: examined.map(|(survey, _)| health(*id, reported, survey)),
+                health: examined.map(|(survey, _)| health(*id, reported, survey, known.voters.change_of(*id))),
             }
         });
         (members.collect(), progress.is_some())
@@ -65,9 +65,15 @@ impl Cluster {
     }
 }
 
-/// Combines what the raft leader has reported of a member with what the member itself has answered.
-fn health(id: u64, reported: Option<&MemberProgress>, survey: &Survey) -> v1::MemberHealth {
+/// Combines what the raft leader has reported of a member with what the member itself has answered. `change` is
+/// what a joint membership does to it.
+fn health(id: u64, reported: Option<&MemberProgress>, survey: &Survey, change: Option<&str>) -> v1::MemberHealth {
     let answer = survey.0.get(&id).cloned().unwrap_or(Err("was added just now"));
+    let unfinished = change.map(|change| {
+        format!(
+            "{change}, and that change is not finished. A raft leader before 0.1.4 never finishes it: transfer raft leadership to an upgraded voter"
+        )
+    });
     let (problem, unchanged_ms) = match (reported, &answer) {
         (Some(reported), _) if !reported.problem.is_empty() => (reported.problem.as_str(), reported.unchanged_ms),
         (_, Err(why)) => (*why, 0),
@@ -77,7 +83,7 @@ fn health(id: u64, reported: Option<&MemberProgress>, survey: &Survey) -> v1::Me
         (None, _) => ("runs, but there is no raft leader", 0),
         // A raft leader of the previous release reports no problems.
         (Some(reported), _) if !reported.reachable => ("does not answer the raft leader", 0),
-        (Some(reported), _) => ("", reported.unchanged_ms),
+        (Some(reported), _) => unfinished.as_deref().map_or(("", reported.unchanged_ms), |problem| (problem, 0)),
     };
     let unchanged_for = Duration::from_millis(unchanged_ms).try_into().ok().filter(|_| unchanged_ms != 0);
     let health = v1::MemberHealth { problem: problem.to_owned(), unchanged_for, ..Default::default() };

@@ -338,7 +338,8 @@ impl peer_service_server::PeerService for PeerService {
             return Err(Status::failed_precondition("this replica belongs to no cluster yet"));
         }
         self.check(request.metadata(), request.extensions(), CallKind::Compare).await?;
-        Ok(Response::new(self.members()?.tell_vitals(request.into_inner()).await))
+        let vitals = self.members()?.tell_vitals(request.into_inner()).await;
+        vitals.map(Response::new).ok_or_else(|| Status::unavailable("this replica is shutting down, or was removed"))
     }
 
     async fn change_members(

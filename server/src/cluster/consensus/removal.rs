@@ -4,7 +4,8 @@
 //! Any of them may be behind: a replica that has not heard of a new member yet does not count it among the members.
 //! Therefore the answers of others are compared with the replica's own log. The replica was removed if a **committed**
 //! membership without it is **later** than one that contains it. All replicas see committed memberships in the same
-//! order, and a directory that was removed is never added again (members/), so no later change can make this untrue.
+//! order, and a directory that knows that it was a member is never added again (members/). One that did not know may
+//! come across its earlier removal in the log. It is then not healthy, and says what to do.
 
 use super::types::{LogId, StoredMembership};
 

@@ -1,5 +1,5 @@
 //! The autopilot: the raft leader promotes learners that are stable, and removes dead voters that were replaced.
-//! With or without it, a raft leader logs the health of the members, and hands over if its own disk hangs.
+//! With or without it, a raft leader logs the health of the members, and hands over if a slow disk holds it up.
 //!
 //! Each decision follows from the members and their health alone, so the next raft leader goes on where this one stops.
 
@@ -37,7 +37,7 @@ impl Members {
             tokio::time::sleep(POLL_INTERVAL).await;
             let Some(mut health) = self.progress_here() else { continue };
             log_changes(&mut logged, &health);
-            self.hand_over_if_disk_hangs().await;
+            self.hand_over_if_held_up().await;
             let Some(rules) = operations.borrow().autopilot else { continue };
             let RaftLeadership { nodes: members, voters, .. } = self.consensus.leadership().borrow().clone();
             if voters.are_changing() {
@@ -54,12 +54,22 @@ impl Members {
         }
     }
 
-    /// Hands raft leadership over if this replica's disk hangs, and a majority is healthy without it.
-    async fn hand_over_if_disk_hangs(&self) {
-        let hangs = || self.consensus.disk().0.oldest >= HAND_OVER_AFTER;
-        if hangs() && self.examine_here().await.is_some_and(|health| self.failure_tolerance(&health) >= 0) && hangs() {
-            tracing::error!("the disk of this replica hangs: handing over raft leadership");
-            if let Err(error) = self.change(request(Change::TransferTo(0))).await {
+    /// Hands raft leadership over if a slow disk holds this replica up, and would not hold up another voter.
+    async fn hand_over_if_held_up(&self) {
+        let own_id = self.consensus.node_id();
+        let is_held_up = || {
+            let syncs = self.consensus.disk().0;
+            syncs.oldest.max(syncs.last) >= HAND_OVER_AFTER || self.reports().needs_slow_disk(own_id)
+        };
+        // bug_hung_leader_stays: a raft leader does not hand over either.
+        if !is_held_up() || tenure_lease::bug!("bug_hung_leader_stays") {
+            return;
+        }
+        // A disk shows that it is slow only while it syncs.
+        self.examine_here().await;
+        if let Some(to) = self.reports().successor_of(own_id).filter(|_| is_held_up()) {
+            tracing::error!(to, "a disk that this replica needs for a commit hangs: handing over raft leadership");
+            if let Err(error) = self.change(request(Change::TransferTo(to))).await {
                 tracing::debug!(%error, "this replica has not seen another one take over");
             }
         }

@@ -27,7 +27,7 @@ impl Members {
     pub(super) async fn change(&self, request: ChangeMembersRequest) -> Result<(), MembershipError> {
         match request.change {
             Some(Change::Add(node)) => self.add_learner(node.id, &node.peer_address, request.becomes_voter).await,
-            Some(Change::Promote(id)) => self.promote(id).await,
+            Some(Change::Promote(id)) => self.promote(id, || true).await,
             Some(Change::Remove(id)) => self.remove_member(id).await,
             Some(Change::TransferTo(to)) => self.hand_over((to != 0).then_some(to)).await,
             None => Err(MembershipError::Refused(
@@ -65,11 +65,12 @@ impl Members {
     /// Adds the replica at `address` and waits until it has caught up. A member that has new addresses only has them
     /// put on record.
     async fn add_learner(&self, id: u64, address: &str, becomes_voter: Option<bool>) -> Result<(), MembershipError> {
-        self.current()?;
+        let advice = match self.current()?.contains_key(&id) {
+            true => format!("node {id} is a member, so start it there with its data directory, or remove it"),
+            false => format!("start tenured there, with node_id = {id} and an empty data directory"),
+        };
         let hello = self.peers.hello(address).await.map_err(|error| {
-            MembershipError::NewReplicaUnreachable(format!(
-                "cannot reach a replica at {address} ({error}): start tenured there, with node_id = {id} and an empty data directory"
-            ))
+            MembershipError::NewReplicaUnreachable(format!("cannot reach a replica at {address} ({error}): {advice}"))
         })?;
         if hello.node_id != id {
             return Err(MembershipError::Refused(format!(
@@ -152,20 +153,19 @@ impl Members {
         })
     }
 
-    /// Makes a learner a voter.
-    pub(super) async fn promote(&self, id: u64) -> Result<(), MembershipError> {
+    /// Makes a learner a voter, if that `is_wanted` still when the learner has been asked.
+    pub(super) async fn promote(&self, id: u64, is_wanted: impl Fn() -> bool) -> Result<(), MembershipError> {
         let member = self.current()?.remove(&id).ok_or(MembershipError::NotAMember(id))?;
         if member.voter {
             // It is one from the first step of the change on.
             return self.turn_to_change().await.map(drop);
         }
         self.catch_up(id).await?;
+        let _turn = self.turn_to_change().await?;
         self.ask(id, &member.node, false).await;
         match self.stays_learner(id) {
-            Some(false) => {
-                let _turn = self.turn_to_change().await?;
-                committed(self.consensus.promote(id)).await
-            }
+            _ if !is_wanted() => Ok(()),
+            Some(false) => committed(self.consensus.promote(id)).await,
             Some(true) => Err(MembershipError::Refused(format!(
                 "node {id} stays a learner, because its configuration has learner = true: to make it a voter, restart it without that, and repeat the call"
             ))),

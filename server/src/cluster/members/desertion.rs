@@ -10,10 +10,7 @@
 
 use std::{collections::BTreeSet, time::Duration};
 
-use super::{
-    Members,
-    health::{Reports, SLOW_SYNC},
-};
+use super::{Members, health::Reports};
 
 /// The time without serving after which a replica counts as stranded. An ordinary failover is over by then.
 pub(super) const STRANDED_AFTER: Duration = Duration::from_secs(3);
@@ -29,6 +26,7 @@ impl Members {
         if let Some(id) = known.raft_leader.filter(|id| unfit.contains(id) && !before.contains(id)) {
             tracing::warn!(
                 raft_leader = id,
+                address = known.nodes.get(&id).map(|member| &member.node.peer_address),
                 "a majority serves no clients, because new connections to or from the raft leader fail: electing \
                  another one. `tenure cluster health` shows the link to repair"
             );
@@ -40,11 +38,10 @@ impl Reports {
     /// Returns those of the `voters` that the member `id` must neither follow nor elect.
     fn unfit_to_lead(&self, id: u64, voters: impl Iterator<Item = u64>) -> BTreeSet<u64> {
         let is_stranded = |other: u64| {
-            self.members.get(&other).is_some_and(|report| {
-                report.is_voter
-                    && Duration::from_millis(report.vitals.unserved_ms) >= STRANDED_AFTER
-                    && Duration::from_millis(report.vitals.oldest_sync_ms) < SLOW_SYNC
-            })
+            !self.has_slow_disk(other)
+                && self.members.get(&other).is_some_and(|report| {
+                    report.is_voter && Duration::from_millis(report.vitals.unserved_ms) >= STRANDED_AFTER
+                })
         };
         let is_linked = |other: u64| self.calls(id, other) && self.calls(other, id);
         let has_successor = is_stranded(id) && self.voters.is_quorum(|other| is_linked(other) && is_stranded(other));
@@ -57,11 +54,6 @@ impl Reports {
                 || tenure_lease::bug!("bug_heartbeats_without_quorum")
         };
         voters.filter(|other| !(is_linked(*other) && calls_quorum(*other))).collect()
-    }
-
-    /// Tells whether a member is known to open connections to another one.
-    fn calls(&self, from: u64, to: u64) -> bool {
-        self.members.get(&from).is_some_and(|report| !report.vitals.unreachable.contains(&to))
     }
 }
 

@@ -45,7 +45,7 @@ impl Reports {
             format!(
                 "has another lease table than node {other} after entry {index}: start all members, so that a majority decides"
             )
-        } else if Duration::from_millis(vitals.oldest_sync_ms) >= SLOW_SYNC {
+        } else if self.has_slow_disk(id) {
             format!("has waited {} s for its disk to sync the log", vitals.oldest_sync_ms / 1_000)
         } else if let Some(free) = vitals.free_bytes.filter(|free| *free < vitals.needed_bytes) {
             let (free, needed) = (free >> 20, vitals.needed_bytes.div_ceil(1 << 20));
@@ -58,7 +58,7 @@ impl Reports {
             self.broken_link(id, other)?
         } else if let Some(change) = self.voters.change_of(id) {
             // The voters that are in both sets then count alone, and a majority of all is one of each set.
-            format!("{change}, and that change is not committed yet")
+            format!("{change}, and that change is not finished")
         } else if clock_offset_ms.unsigned_abs() > MAX_CLOCK_OFFSET_MS {
             let side = if *clock_offset_ms < 0 { "behind" } else { "ahead of" };
             format!("has a wall clock that is {} s {side} the others", (clock_offset_ms.unsigned_abs() + 500) / 1_000)
@@ -87,9 +87,30 @@ impl Reports {
         others.find(|(_, report)| !report.vitals.unreachable.contains(&id)).map(|(other, _)| *other)
     }
 
-    /// Tells whether a member is a learner that was added to become a voter.
-    pub(super) fn awaits_promotion(&self, id: u64) -> bool {
-        self.members.get(&id).is_some_and(|it| !it.is_voter && it.vitals.becomes_voter && !it.vitals.stays_learner)
+    /// Tells whether a member is known to open connections to another one.
+    pub(super) fn calls(&self, from: u64, to: u64) -> bool {
+        self.members.get(&from).is_some_and(|report| !report.vitals.unreachable.contains(&to))
+    }
+
+    /// Tells whether a member is known to wait for its disk.
+    pub(super) fn has_slow_disk(&self, id: u64) -> bool {
+        self.members.get(&id).is_some_and(|report| Duration::from_millis(report.vitals.oldest_sync_ms) >= SLOW_SYNC)
+    }
+
+    /// Tells whether a member calls a quorum, but only with a slow disk in it.
+    pub(super) fn needs_slow_disk(&self, id: u64) -> bool {
+        self.voters.is_quorum(|other| self.calls(id, other)) && !self.calls_fast_quorum(id)
+    }
+
+    /// Returns the voter with most of the log, besides this one, that could lead without a slow disk.
+    pub(super) fn successor_of(&self, id: u64) -> Option<u64> {
+        let others = self.members.iter().filter(|(other, report)| **other != id && report.is_voter);
+        let fit = others.filter(|(other, _)| !self.has_slow_disk(**other) && self.calls_fast_quorum(**other));
+        fit.max_by_key(|(_, report)| report.vitals.durable_index).map(|(other, _)| *other)
+    }
+
+    fn calls_fast_quorum(&self, id: u64) -> bool {
+        self.voters.is_quorum(|other| self.calls(id, other) && !self.has_slow_disk(other))
     }
 
     /// Returns a warning for each kind of port at which the survivors of one failure have no room for all connections.
@@ -211,6 +232,17 @@ pub(super) mod tests {
             problem(&[3], Some(2))
                 .ends_with("clients: let it open new connections to host-2:1, and node 2 to host-3:1")
         );
+    }
+
+    #[test]
+    fn successor_of_a_slow_raft_leader_need_not_be_in_a_majority_that_this_one_reaches() {
+        let slow = |misses: &[u64]| Vitals { oldest_sync_ms: 1_000, unreachable: misses.to_vec(), ..Vitals::default() };
+        let without_third = |second: Vitals| of([slow(&[3]), second]);
+        assert!(without_third(Vitals::default()).needs_slow_disk(1));
+        assert_eq!(without_third(Vitals::default()).successor_of(1), Some(2));
+        assert_eq!(without_third(Vitals { oldest_sync_ms: 0, ..slow(&[3]) }).successor_of(1), None);
+        assert_eq!(without_third(slow(&[])).successor_of(1), None);
+        assert!(!of([Vitals::default(), slow(&[]), Vitals::default()]).needs_slow_disk(1));
     }
 
     #[test]

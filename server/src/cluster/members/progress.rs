@@ -6,7 +6,7 @@ use std::{collections::BTreeMap, sync::Arc, time::Duration};
 use futures::future::join;
 use tenure_proto::peer::v1::{MemberProgress, ProgressRequest};
 
-use super::{Members, vitals};
+use super::{Members, health::Reports, vitals};
 use crate::base::clock::Readings;
 
 /// A member that was silent for longer counts as unreachable, where replicas are near each other.
@@ -47,14 +47,7 @@ impl Members {
         record.retain(|id, seen| seen.term == known.term && known.nodes.contains_key(id));
         let members = known.nodes.iter().map(|(&id, member)| {
             let max_silence = timing.patience_with(id, MAX_SILENCE).as_millis();
-            let silence = || {
-                let witness = reports.witness_of(id, own_id).filter(|_| unreachable.contains(&id));
-                let advice = witness.map(|other| {
-                    let address = &member.node.peer_address;
-                    format!(", although node {other} reaches it: let node {own_id} open new connections to {address}")
-                });
-                format!("does not answer the raft leader{}", advice.unwrap_or_default())
-            };
+            let silence = || self.describe_silence(id, &member.node.peer_address, &reports);
             let peer = progress.peers.get(&id).copied().unwrap_or_default();
             let is_silent = id != own_id && peer.last_contact_ms.is_none_or(|ms| u128::from(ms) > max_silence);
             let (health, problem) = if is_silent {
@@ -86,7 +79,20 @@ impl Members {
         Some(members.collect())
     }
 
-    /// Does the same after every member has tried its disk and its links, so that no fault from before the call is missed.
+    /// Says that a member does not answer, and names the link if the member is known to run.
+    fn describe_silence(&self, id: u64, address: &str, reports: &Reports) -> String {
+        let own_id = self.consensus.node_id();
+        let sign_of_life = match reports.witness_of(id, own_id) {
+            Some(other) if !reports.calls(own_id, id) => format!("node {other} reaches it"),
+            _ if self.calls_one_way(id) => "its own calls arrive".to_owned(),
+            _ => return "does not answer the raft leader".to_owned(),
+        };
+        format!(
+            "does not answer the raft leader, although {sign_of_life}: let node {own_id} open new connections to {address}"
+        )
+    }
+
+    /// Returns the progress after every member has tried its disk and its links, so that no fault from before the call is missed.
     pub(crate) async fn examine_here(&self) -> Option<Vec<MemberProgress>> {
         let before = self.progress_here()?;
         let examine = |id| before.iter().any(|member| member.node_id == id && member.reachable);

@@ -20,12 +20,11 @@ impl Members {
     /// Describes the operations that are under way, as far as this replica knows.
     pub(crate) fn under_way(&self) -> Vec<String> {
         let known = self.consensus.leadership().borrow().clone();
-        let reports = self.reports();
         let mut operations = Vec::new();
         for (&id, member) in known.nodes.iter() {
             if let Some(change) = known.voters.change_of(id) {
                 operations.push(format!("node {id} {change}"));
-            } else if reports.awaits_promotion(id) {
+            } else if !member.voter && self.was_added_to_vote(id) {
                 operations.push(format!("node {id} is a learner, and becomes a voter when it is healthy"));
             }
             let is_own = id == self.consensus.node_id();
@@ -67,7 +66,7 @@ impl Members {
             let result = if known.voters.are_changing() {
                 self.turn_to_change().await.map(drop)
             } else if let Some(id) = self.learner_to_promote() {
-                self.promote(id).await
+                self.promote(id, || self.was_added_to_vote(id)).await
             } else {
                 continue;
             };
@@ -78,8 +77,9 @@ impl Members {
     }
 
     fn learner_to_promote(&self) -> Option<u64> {
-        let reports = self.reports();
+        let nodes = self.consensus.leadership().borrow().nodes.clone();
+        let is_learner = |id: &u64| nodes.get(id).is_some_and(|member| !member.voter);
         let healthy = self.progress_here()?.into_iter().filter(|member| member.problem.is_empty());
-        healthy.map(|member| member.node_id).find(|id| reports.awaits_promotion(*id))
+        healthy.map(|member| member.node_id).find(|id| is_learner(id) && self.was_added_to_vote(*id))
     }
 }

@@ -67,6 +67,8 @@ struct Heard {
     due_index: u64,
     /// True if the last question got no answer.
     is_silent: bool,
+    /// The time of its last question to this replica, if that came while it was silent.
+    called_at: Option<Readings>,
 }
 
 impl Heard {
@@ -76,6 +78,7 @@ impl Heard {
         self.answered_at = Some(now);
         self.due_index = due_index;
         self.is_silent = false;
+        self.called_at = None;
     }
 
     /// Returns what the member's wall clock shows by now.
@@ -112,8 +115,11 @@ impl Members {
         }
     }
 
-    /// Answers `PeerService.GetVitals`.
-    pub(crate) async fn tell_vitals(&self, request: VitalsRequest) -> Vitals {
+    /// Answers `PeerService.GetVitals`. `None`: this replica is shutting down or removed, and nobody must count on it.
+    pub(crate) async fn tell_vitals(&self, request: VitalsRequest) -> Option<Vitals> {
+        if let Some(heard) = self.vitals.lock().others.get_mut(&request.caller).filter(|heard| heard.is_silent) {
+            heard.called_at = Some(self.clock.readings());
+        }
         if request.examine {
             self.forget_connections();
             join(self.try_disk(), self.ask_others(|_| false)).await;
@@ -121,7 +127,7 @@ impl Members {
         let known = self.consensus.leadership().borrow().clone();
         let caller = known.nodes.get(&request.caller).filter(|_| known.leading.is_some());
         let address_of_caller = caller.map(|member| member.node.peer_address.clone()).unwrap_or_default();
-        Vitals { address_of_caller, ..self.own_vitals() }
+        (!self.readiness.has_ended()).then(|| Vitals { address_of_caller, ..self.own_vitals() })
     }
 
     /// Syncs the log, and waits until that has ended or counts as slow.
@@ -170,6 +176,23 @@ impl Members {
         let record = self.vitals.lock();
         let heard = record.others.get(&id).filter(|heard| heard.answered_at.is_some())?;
         Some(heard.vitals.as_ref().is_some_and(|vitals| vitals.stays_learner))
+    }
+
+    /// Tells whether a member has last said that it was added to become a voter, and may become one.
+    pub(super) fn was_added_to_vote(&self, id: u64) -> bool {
+        if id == self.consensus.node_id() {
+            return self.identity.becomes_voter() && !self.stays_learner;
+        }
+        let record = self.vitals.lock();
+        let vitals = record.others.get(&id).and_then(|heard| heard.vitals.as_ref());
+        vitals.is_some_and(|vitals| vitals.becomes_voter && !vitals.stays_learner)
+    }
+
+    /// Tells whether a member that does not answer this replica still calls it.
+    pub(super) fn calls_one_way(&self, id: u64) -> bool {
+        let called_at = self.vitals.lock().others.get(&id).and_then(|heard| heard.called_at);
+        let longest_round = ASK_INTERVAL + 2 * self.peers.patience(ANSWER_TIMEOUT);
+        called_at.is_some_and(|at| Duration::from_nanos(self.clock.readings().elapsed_min(at)) <= longest_round)
     }
 
     /// Returns the index that every member must have by now.

@@ -9,7 +9,6 @@ use crate::{clock::nanoseconds, links::LinkState, replica::Machine, world::World
 
 /// The name of the machine whose program must keep its lease.
 pub(super) const HOLDER: &str = "holder";
-const SLOW_SYNC: Duration = Duration::from_millis(300);
 /// The time for which a changing round trip stays the same.
 const CHANGE_INTERVAL: Duration = Duration::from_secs(3);
 
@@ -51,7 +50,7 @@ impl LastingFaults {
                 machine(world, id).move_peer_port();
                 crash(world, id);
             }
-            Fault::SlowDisk(id) => machine(world, id).disk.delay_syncs(SLOW_SYNC),
+            Fault::SlowDisk(id, sync) => machine(world, id).disk.delay_syncs(sync),
             Fault::Mute(id) => world.run.links.set(HOLDER, &name_of(id), LinkState::Cut),
             Fault::Calls(from, to, state) => world.run.links.set(&name_of(from), &name_of(to), state),
             Fault::RoundTrip(a, b, round_trip) => set_round_trip(world, a, b, round_trip),

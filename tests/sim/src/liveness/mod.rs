@@ -22,7 +22,7 @@ use self::{
     calls::{Operator, PROBE_INTERVAL, Probes, name_of},
     judge::{HEALTH, L1, L3, L4, READINESS},
     lasting::{HOLDER, LastingFaults},
-    scenario::{Change, Fault, RISEN_ROUND_TRIP, Shape, pairs},
+    scenario::{Change, Fault, RISEN_ROUND_TRIP, SLOW_SYNC, Shape, pairs},
 };
 use crate::{
     clock::nanoseconds,
@@ -110,7 +110,7 @@ impl Run {
     fn interrupt(&mut self, change: Change) -> Result<(), Stop> {
         // Slow disks make each step long enough to be hit.
         for id in self.scenario.all() {
-            self.lasting.begin(&mut self.world, Fault::SlowDisk(id));
+            self.lasting.begin(&mut self.world, Fault::SlowDisk(id, SLOW_SYNC));
         }
         let spare = self.scenario.spare();
         let through = self.rng.random_range(1..spare);
@@ -181,7 +181,15 @@ impl Run {
         if changing_for > LONGEST_CHANGE {
             self.violation(L4, format!("writes have been committed under a joint membership for {changing_for:?}"));
         }
-        for wrong in all.iter().filter_map(|node| judge::wrong_readiness(&probes, *node, &observed)) {
+        // Behind a disk that crawls, some calls pass in time and others do not.
+        let crawls = |node: u64| {
+            strike.faults.iter().any(|it| matches!(it, Fault::SlowDisk(id, sync) if *id == node && *sync > SLOW_SYNC))
+        };
+        for wrong in all
+            .iter()
+            .filter(|node| !crawls(**node))
+            .filter_map(|node| judge::wrong_readiness(&probes, *node, &observed))
+        {
             self.violation(READINESS, wrong);
         }
         self.stop_if_violated()?;

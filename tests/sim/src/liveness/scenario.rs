@@ -19,8 +19,10 @@ use crate::{
 pub(super) enum Shape {
     /// Of five distant voters one is dead, and the raft leader keeps only one follower.
     PartialPartition,
-    /// The disk of the raft leader hangs, and some of its links fail.
+    /// The disk of the raft leader hangs or crawls, and some of its links fail.
     HungRaftLeader,
+    /// No follower can call the raft leader, whose own calls arrive.
+    UncallableRaftLeader,
     /// Some links keep only their old connections.
     OldConnections,
     /// The raft leader and a learner are left, and the majority is dead.
@@ -37,6 +39,8 @@ pub(super) enum Shape {
     Pattern { cut_links: u64, hung: u64 },
 }
 
+/// The slowest sync that a disk of the core may have.
+pub(super) const SLOW_SYNC: Duration = Duration::from_millis(300);
 pub(super) const RISEN_ROUND_TRIP: Duration = Duration::from_millis(400);
 
 /// The call of the operator that is interrupted.
@@ -71,7 +75,8 @@ pub(crate) struct Scenario {
 pub(super) enum Fault {
     Dead(u64),
     HungDisk(u64),
-    SlowDisk(u64),
+    /// Each sync takes this time.
+    SlowDisk(u64, Duration),
     /// The replica never answers the holder.
     Mute(u64),
     /// The replica restarts with another address for its peers.
@@ -104,6 +109,11 @@ fn both_ways(a: u64, b: u64, state: LinkState) -> [Fault; 2] {
     [Fault::Calls(a, b, state), Fault::Calls(b, a, state)]
 }
 
+/// Returns a disk that hangs, or is too slow for a client and just too fast to count as hung.
+fn broken_disk(id: u64, rng: &mut StdRng) -> Fault {
+    if rng.random_bool(0.6) { Fault::HungDisk(id) } else { Fault::SlowDisk(id, milliseconds(rng, &[2_500, 4_500])) }
+}
+
 /// Returns a plan without users and passing faults.
 fn quiet_plan(seed: u64) -> Plan {
     Plan {
@@ -125,10 +135,18 @@ impl Scenario {
     pub(crate) fn of(seed: u64) -> Self {
         use Shape::{
             Anything, HungRaftLeader, InterruptedChange, Move, NoMajority, OldConnections, PartialPartition,
-            RisingRoundTrip,
+            RisingRoundTrip, UncallableRaftLeader,
         };
-        let named =
-            [PartialPartition, HungRaftLeader, OldConnections, NoMajority, InterruptedChange, Move, RisingRoundTrip];
+        let named = [
+            PartialPartition,
+            HungRaftLeader,
+            OldConnections,
+            NoMajority,
+            InterruptedChange,
+            Move,
+            RisingRoundTrip,
+            UncallableRaftLeader,
+        ];
         let shape = named.get((seed % 10) as usize).copied().unwrap_or(Anything);
         let mut plan = quiet_plan(seed);
         let rng = &mut plan.rng("scenario");
@@ -190,9 +208,10 @@ impl Scenario {
         let mut followers: Vec<u64> = (1..=self.plan.replicas).filter(|id| *id != leader).collect();
         followers.shuffle(rng);
         let majority = self.plan.replicas as usize / 2 + 1;
-        let spares_leader = !matches!(self.shape, Shape::PartialPartition | Shape::HungRaftLeader)
-            && leader != self.spare()
-            && rng.random_bool(0.4);
+        let spares_leader =
+            !matches!(self.shape, Shape::PartialPartition | Shape::HungRaftLeader | Shape::UncallableRaftLeader)
+                && leader != self.spare()
+                && rng.random_bool(0.4);
         let mut core: Vec<u64> = followers[..majority].to_vec();
         if spares_leader {
             core[0] = leader;
@@ -211,7 +230,10 @@ impl Scenario {
             }
             Shape::HungRaftLeader if outside.contains(&leader) => {
                 let cuts = both_ways(leader, core[0], *[Cut, Cut, OldOnly, Open].choose(rng).unwrap_or(&Cut));
-                dead_followers.chain(cuts).chain([Fault::HungDisk(leader)]).collect()
+                dead_followers.chain(cuts).chain([broken_disk(leader, rng)]).collect()
+            }
+            Shape::UncallableRaftLeader if outside.contains(&leader) => {
+                self.all().into_iter().filter(|id| *id != leader).map(|id| Fault::Calls(id, leader, Cut)).collect()
             }
             Shape::OldConnections => {
                 // The failure of the raft leader leaves no majority whose links are sound.
@@ -236,7 +258,9 @@ impl Scenario {
                 pairs(&self.all()).into_iter().map(|(a, b)| Fault::RoundTrip(a, b, RISEN_ROUND_TRIP)).collect()
             }
             Shape::Pattern { cut_links, hung } => return pattern(cut_links, hung),
-            Shape::HungRaftLeader | Shape::InterruptedChange | Shape::Anything => self.anything(&core, rng),
+            Shape::HungRaftLeader | Shape::UncallableRaftLeader | Shape::InterruptedChange | Shape::Anything => {
+                self.anything(&core, rng)
+            }
         };
         Strike { core, faults }
     }
@@ -246,11 +270,11 @@ impl Scenario {
         for id in self.all() {
             let is_founder = id != self.spare();
             match rng.random_range(0..10) {
-                0 => faults.push(Fault::SlowDisk(id)),
+                0 => faults.push(Fault::SlowDisk(id, SLOW_SYNC)),
                 1 if id == core[0] && self.begins_healthy => faults.push(Fault::Moved(id)),
                 _ if core.contains(&id) => {}
                 1 | 2 if is_founder => faults.push(Fault::Dead(id)),
-                3 | 4 => faults.push(Fault::HungDisk(id)),
+                3 | 4 => faults.push(broken_disk(id, rng)),
                 5 => faults.push(Fault::Mute(id)),
                 _ => {}
             }
