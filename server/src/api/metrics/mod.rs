@@ -111,7 +111,7 @@ impl Sources {
     fn health(&self, page: &mut Page<'_>) {
         let own = self.members.own_vitals();
         page.gauge("log_durable_index", "Index of the last entry that is on this replica's disk", own.durable_index);
-        let age = ConstGauge::new(seconds(own.oldest_sync_ms));
+        let age = ConstGauge::new(self.consensus.disk().0.oldest.as_secs_f64());
         page.0.register("log_sync_age_seconds", "Age of the oldest sync of the log that has not ended, or 0", age);
         if let Some(free) = own.free_bytes {
             page.gauge("disk_free_bytes", "Free space on the disk of the data directory", free);

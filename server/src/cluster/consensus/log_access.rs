@@ -32,6 +32,9 @@ pub(crate) struct SyncState {
     pub(crate) oldest: Duration,
     /// The time that the last sync took.
     pub(crate) last: Duration,
+    /// The longer one of `oldest` and `last`, but `last` counts only for as long again as it took. So a disk that is slow
+    /// shows that between two syncs too, and one that was slow once does not show it until the next write.
+    pub(crate) recent: Duration,
 }
 
 impl SyncState {
@@ -68,6 +71,7 @@ struct SyncQueue {
     is_merging: bool,
     durable_index: u64,
     last: Duration,
+    last_begun: Option<InstantOf<TypeConfig>>,
 }
 
 fn last_index(log: &dyn Log) -> u64 {
@@ -145,7 +149,9 @@ impl LogAccess {
     pub(super) fn state(&self) -> SyncState {
         let queue = self.syncs.queue.lock();
         let oldest = queue.waiting.front().map(|(since, _)| since.elapsed()).unwrap_or_default();
-        SyncState { durable_index: queue.durable_index, oldest, last: queue.last }
+        let is_last_recent = queue.last_begun.is_some_and(|begun| begun.elapsed() < 2 * queue.last);
+        let recent = if is_last_recent { oldest.max(queue.last) } else { oldest };
+        SyncState { durable_index: queue.durable_index, oldest, last: queue.last, recent }
     }
 
     /// Returns the durations of the syncs since the log was opened.
@@ -198,6 +204,7 @@ impl Syncs {
         queue.answered += count;
         if let (Ok(index), Some((since, _))) = (result, answered.last()) {
             (queue.durable_index, queue.last) = (*index, since.elapsed());
+            queue.last_begun = Some(*since);
         }
         drop(queue);
         self.ended.notify_one();

@@ -57,10 +57,7 @@ impl Members {
     /// Hands raft leadership over if a slow disk holds this replica up, and would not hold up another voter.
     async fn hand_over_if_held_up(&self) {
         let own_id = self.consensus.node_id();
-        let is_held_up = || {
-            let syncs = self.consensus.disk().0;
-            syncs.oldest.max(syncs.last) >= HAND_OVER_AFTER || self.reports().needs_slow_disk(own_id)
-        };
+        let is_held_up = || self.consensus.disk().0.recent >= HAND_OVER_AFTER || self.reports().needs_slow_disk(own_id);
         // bug_hung_leader_stays: a raft leader does not hand over either.
         if !is_held_up() || tenure_lease::bug!("bug_hung_leader_stays") {
             return;

@@ -100,7 +100,7 @@ impl Members {
         Vitals {
             durable_index: syncs.durable_index,
             applied_index,
-            oldest_sync_ms: u64::try_from(syncs.oldest.as_millis()).unwrap_or(u64::MAX),
+            oldest_sync_ms: u64::try_from(syncs.recent.as_millis()).unwrap_or(u64::MAX),
             free_bytes: room.free_bytes,
             needed_bytes: room.snapshot_bytes.saturating_add(self.snapshot_log_bytes.min(health::LOG_ROOM_BYTES)),
             snapshot_fails: room.snapshot_fails,
