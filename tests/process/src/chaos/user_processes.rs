@@ -197,6 +197,12 @@ impl UserProcesses {
                     HistoryEvent::Return(answer) => match &answer.outcome {
                         // The cluster did answer. Only an earlier attempt may still arrive.
                         Outcome::Unknown { error } if error == MAY_STILL_ARRIVE => self.served.push(at),
+                        // Another user has deleted the lease that this one has just read.
+                        Outcome::Unknown { error }
+                            if error.starts_with("revoke ") && error.contains("there is no lease") =>
+                        {
+                            self.served.push(at)
+                        }
                         Outcome::Unknown { error } => self.failures.push((at, error.clone())),
                         Outcome::Refused { reason } if !ANSWERS.contains(&reason.as_str()) => {
                             self.failures.push((at, reason.clone()))
