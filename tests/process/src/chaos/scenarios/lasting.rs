@@ -114,6 +114,8 @@ async fn interrupted_change(context: &mut ScenarioContext) -> anyhow::Result<()>
     let mut kills_raft_leader = context.rng.below(2) == 0;
     loop {
         context.cluster.replica(spare)?.spawn()?;
+        let newcomer = context.cluster.replica(spare)?.api.clone();
+        context.until(async |_| Ok(newcomer.status().await?)).await?;
         interrupt(context, spare, true, kills_raft_leader).await.context("adding a voter")?;
         interrupt(context, spare, false, !kills_raft_leader).await.context("removing a voter")?;
         context.cluster.replica(spare)?.kill()?;
