@@ -13,8 +13,8 @@ use std::{
 
 use serde_json::{Value, json};
 use tenure_client::{
-    Acquired, Client, ElectionBuilder, HoldResult, Leadership, Lease, LeaseBuilder, LeaseState, RequestYield,
-    RunOutcome, ShardGroup, Tls,
+    Acquired, Cancellation, Client, ElectionBuilder, HoldResult, Leadership, Lease, LeaseBuilder, LeaseState,
+    RequestYield, RunError, RunOutcome, ShardGroup, Tls,
 };
 use tokio::{runtime::Builder, time::timeout};
 
@@ -62,6 +62,7 @@ impl Driver {
             "acquire_all" => return self.acquire_all(command).await,
             "campaign" => Kept::Leadership(campaign(self.client()?, name, command).await?),
             "lead" => return lead(self.client()?, name, command).await,
+            "lead_once" => return lead_once(self.client()?, name, command).await,
             "held" => return Ok(json!({"held": self.lease(name)?.is_held()})),
             "yielding" => return Ok(yielding(self.lease(name)?, command).await),
             "lost" => return Ok(lost(self.lease(name)?, command).await),
@@ -275,6 +276,23 @@ async fn lead(client: &Client, name: &str, command: &Value) -> Answer {
         election.run(pending::<()>(), |_, _| async {}, || {}, |_| {}).await?;
     }
     Ok(json!({}))
+}
+
+async fn lead_once(client: &Client, name: &str, command: &Value) -> Answer {
+    let election = set(client.election(name), duration(&command["duration_ms"]), ElectionBuilder::duration).build()?;
+    let (fails, waits) = (command["fail"] == true, command["until_stopped"] == true);
+    let work = move |stop: Cancellation, _token: u64| async move {
+        if waits {
+            stop.cancelled().await;
+        }
+        if fails {
+            std::panic::resume_unwind(Box::new("the work fails, as the command asks"));
+        }
+    };
+    match election.run(pending::<()>(), work, || {}, |_| {}).await {
+        Ok(_) | Err(RunError::Panicked(_)) => Ok(json!({})),
+        Err(error) => Err(error.into()),
+    }
 }
 
 async fn yielding(lease: &Lease, command: &Value) -> Value {

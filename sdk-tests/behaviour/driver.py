@@ -32,6 +32,9 @@ The field `do` names one of these commands:
 - `lead` (`name`, `fail`, lease options): Lets the SDK run the work of an election for two terms. The first work waits
   until it is told to stop, and then ends, or with `fail` fails with the type `WorkFailed`. The second ends at once.
   Where a run ends at a loss, the driver begins the second only if the SDK has reported a loss. Rust's work cannot fail.
+- `lead_once` (`name`, `fail`, `until_stopped`, `duration_ms`): Lets the SDK run the work of an election for one term.
+  With `until_stopped` it waits until it is told to stop. Then it returns, or with `fail` fails as in `run_once`. The
+  driver swallows the failure and the loss.
 - `join` (`name`, `count`, lease options): Joins a group, and keeps it under its name. It takes no shard by itself.
 - `next_shard` (`name`, `wait_ms`): Waits at most so long for the next shard of that group, and keeps it under
   `NAME:NUMBER`. A group that has failed is a failure. Answer: `number` and `token`, which are null if none came;
@@ -41,8 +44,8 @@ The field `do` names one of these commands:
 - `once` (`name`, `due_ms` (since 1970), `at_most_once`, lease options): Asks for a run, and keeps it under its name.
   Without `wait_ms` it waits as the SDK does by default. Answer: `token`, which is null if the run is done already.
 - `complete` (`name`): Completes that run.
-- `run_once` (those of `once`, and one of `fail`, `cancel` and `next_due_ms`): Uses the block form with work that ends
-  normally, fails with the type `WorkFailed`, is cancelled, or sets the next due time. It swallows the failure and the
+- `run_once` (those of `once`, `next_due_ms`, and `fail` or `cancel`): Uses the block form with work that sets the next
+  due time, and then ends normally, fails with the type `WorkFailed`, or is cancelled. It swallows the failure and the
   cancellation. The Rust driver completes and releases by hand. Answer: `ran`, true or false.
 - `cancelled` (`name`, `duration_ms`, `steps`): Acquires, ends the caller's context, and then takes the steps
   `"release"` and `"close"` that are listed. It ignores their errors. After a `close` it answers and exits at once. It

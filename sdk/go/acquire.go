@@ -212,6 +212,7 @@ func (c *Client) accept(
 	h.askToYield(attemptSent, grant.Lease.YieldIn)
 	lease := c.newLease(name, o.Holder, granted.Token, granted.Number, h)
 	lease.dueTime = o.dueTime
+	lease.followsFailure = granted.Results != nil && granted.Results.Failures > 0
 	c.keeper.keep(lease)
 	return lease, nil
 }

@@ -65,7 +65,9 @@ func (e *Election) Run(ctx context.Context, work func(context.Context, *Lease) e
 	if lost := lease.Err(); lost != nil {
 		return lost
 	}
-	err = lease.perform(ctx, work)
+	if err = lease.perform(ctx, work); err == nil {
+		lease.noteSuccess()
+	}
 	return withLoss(lease.stepDown(), err)
 }
 

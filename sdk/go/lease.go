@@ -33,6 +33,8 @@ type Lease struct {
 	completed atomic.Bool
 	nextDue   atomic.Pointer[time.Time]
 	result    atomic.Pointer[HoldResult]
+	// followsFailure is set if the grant has shown failures in a row.
+	followsFailure bool
 	// isAbandoned is set once the release is repeated in the background.
 	isAbandoned atomic.Bool
 }

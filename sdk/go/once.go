@@ -61,9 +61,17 @@ func (c *Client) RunOnce(
 	if lost := run.Err(); lost != nil {
 		return false, lost
 	}
+	hasFailed := true
+	defer func() {
+		// A run that nobody repeats must still name the next one.
+		if hasFailed && options.AtMostOnce && run.Err() == nil {
+			_ = run.complete(context.WithoutCancel(ctx), run.result.Load())
+		}
+	}()
 	if err := run.perform(ctx, work); err != nil {
 		return true, withLoss(run.loss(), err)
 	}
+	hasFailed = false
 	return true, run.Complete(context.WithoutCancel(ctx))
 }
 
@@ -114,6 +122,8 @@ func (l *Lease) complete(ctx context.Context, result *HoldResult) error {
 	switch failure := details(err); {
 	case err == nil:
 		l.completed.Store(true)
+		// The cluster ignores the result of a second completion, so the release must bring it.
+		l.result.CompareAndSwap(nil, result)
 	case failure.Reason == "HOLD_ENDED":
 		l.hold.end(failure.endReason)
 		return l.Err()

@@ -57,6 +57,14 @@ func (l *Lease) perform(ctx context.Context, work func(context.Context, *Lease) 
 	return err
 }
 
+// noteSuccess makes a success the result of work that has returned under the lease. Without failures to end, it would
+// only cost the cluster memory.
+func (l *Lease) noteSuccess() {
+	if l.followsFailure && l.Err() == nil {
+		l.result.CompareAndSwap(nil, &HoldResult{})
+	}
+}
+
 // typeName returns the type of an error, below the wrappers of fmt.Errorf.
 func typeName(err error) string {
 	name := fmt.Sprintf("%T", err)
@@ -68,9 +76,11 @@ func typeName(err error) string {
 
 // report sends a release or a completion with a result, and again without one to a replica that is too old for it.
 func report(body object, result *HoldResult, nextDue *time.Time, send func(object) error) error {
-	if result != nil {
+	if result != nil || nextDue != nil {
 		whole := maps.Clone(body)
-		whole["result"] = result
+		if result != nil {
+			whole["result"] = result
+		}
 		if nextDue != nil {
 			whole["next"] = object{"dueTime": nextDue}
 		}

@@ -68,6 +68,8 @@ pub struct LeaseAttempt {
     begun: Readings,
     /// The number of the sublease that was granted last.
     number: Option<u32>,
+    /// Set if the last grant has shown failures in a row.
+    follows_failure: bool,
     state: State,
 }
 
@@ -90,7 +92,18 @@ impl LeaseAttempt {
         wait: Wait,
     ) -> Self {
         let begun = raw.transport().clock.readings();
-        Self { raw, keepalive, request, duration, terms, wait, begun, number: None, state: State::Begin }
+        Self {
+            raw,
+            keepalive,
+            request,
+            duration,
+            terms,
+            wait,
+            begun,
+            number: None,
+            follows_failure: false,
+            state: State::Begin,
+        }
     }
 
     /// Returns the holder name of this attempt.
@@ -148,6 +161,7 @@ impl LeaseAttempt {
             })),
             Some(Answer::Granted(Granted { lease: Some(lease), must_renew, valid_for })) => {
                 self.number = lease.number;
+                self.follows_failure = lease.results.as_ref().is_some_and(|results| results.failures > 0);
                 let yield_in = convert::duration(lease.yield_in);
                 if bug!("bug_believes_unclaimed") && must_renew {
                     // A grant from the queue, however old, counts from its arrival (etcd's lock recipe, #11456).
@@ -285,6 +299,7 @@ impl LeaseAttempt {
         hold.note_yield(sent, yield_in);
         Lease::keep(self.raw.clone(), Arc::clone(&self.keepalive), hold, self.number, first)
             .with_due_time(convert::time(self.request.due_time))
+            .following_failure(self.follows_failure)
     }
 
     /// Releases whatever may have been granted, and makes the next step begin a new attempt.

@@ -55,6 +55,8 @@ pub struct Lease {
     data_sequence: Mutex<u64>,
     /// Set if a hold that was given up is released when the guard is dropped.
     releases_after_loss: bool,
+    /// Set if the grant has shown failures in a row, which only a success ends.
+    follows_failure: bool,
 }
 
 impl Lease {
@@ -76,6 +78,7 @@ impl Lease {
             next_due: AtomicI64::new(0),
             data_sequence: Mutex::new(0),
             releases_after_loss: false,
+            follows_failure: false,
         }
     }
 
@@ -87,6 +90,19 @@ impl Lease {
     pub(crate) fn releasing_after_loss(mut self, releases: bool) -> Self {
         self.releases_after_loss = releases;
         self
+    }
+
+    pub(crate) fn following_failure(mut self, follows: bool) -> Self {
+        self.follows_failure = follows;
+        self
+    }
+
+    /// Makes a success the result of work that has returned under the lease. Without failures to end, it would only
+    /// cost the cluster memory.
+    pub(crate) fn note_success(&self) {
+        if self.follows_failure && self.is_held() {
+            self.set_result(HoldResult::success());
+        }
     }
 
     pub(crate) fn hold(&self) -> &Arc<Hold> {

@@ -6,7 +6,7 @@
 use std::{future::Future, panic::AssertUnwindSafe, pin::Pin, time::Duration};
 
 use crate::{
-    base::{cause::Cause, clock::Readings, error::Error, setters::setters},
+    base::{cause::Cause, clock::Readings, error::Error, info::HoldResult, setters::setters},
     calls::{
         client::Client,
         lease_builder::{DEFAULT_NAMESPACE, LeaseBuilder},
@@ -218,6 +218,8 @@ impl LeaderElection {
     /// After a request to yield, the work has the whole drain time to end, and the outcome is [`RunOutcome::Lost`] with
     /// [`LostReason::Yielded`]. So a program that runs again after a loss also queues again after a yield.
     ///
+    /// A panic is the failure of the hold. Work that returns while it leads ends such failures with a success.
+    ///
     /// Dropping the future tells the work to stop, and aborts it.
     ///
     /// # Errors
@@ -252,6 +254,9 @@ impl LeaderElection {
             }
             Err(panicked) => Err(panicked),
         };
+        if matches!(outcome, Err(RunError::Panicked(_))) && leadership.is_leader() {
+            leadership.lease.set_result(HoldResult::failure(0, "panic"));
+        }
         if matches!(outcome, Err(RunError::StillRunning)) {
             drop(leadership.lease.releasing_after_loss(false));
         } else if leadership.lease.hold().is_given_up() {
@@ -302,7 +307,11 @@ impl LeaderElection {
                         let reason = leadership.lease.lost_reason().unwrap_or(LostReason::NotRenewed(None));
                         outcome.map(|_| RunOutcome::Lost(reason))
                     }
-                    _ => outcome,
+                    Ok(()) => {
+                        leadership.lease.note_success();
+                        outcome
+                    }
+                    Err(_) => outcome,
                 },
                 () = &mut cancel, if stopped.is_none() => {
                     stopped = Some(clock.readings());

@@ -6,7 +6,7 @@ import tenure
 
 
 def consume(shard: tenure.Lease) -> None:
-    with shard:  # The end of the block releases the shard.
+    with shard:  # The end of the block releases the shard, with a success or a failure.
         print(f"working on shard {shard.number} with token {shard.token}")
         while not shard.yield_requested.wait(0.1):
             shard.check()

@@ -6,7 +6,11 @@
 - `exception`: The block form reports a success, or a failure with the type of the exception and without its text, also
   with `at_most_once`. Cancelled work has no result. In Rust the exception is a panic, and a release after
   `at_most_once` is a success.
-- `next-due`: The completion writes the next due time, and the job becomes overdue.
+- `success`: Work that returns under its lease ends the failures in a row, also after a request to yield, and also as a
+  run with `at_most_once` that names its next due time. After a loss it has no result, and a lease without failures
+  stores none.
+- `next-due`: The completion writes the next due time, and the job becomes overdue. A run with `at_most_once` writes it
+  although its work fails, except in Rust, where the program makes that call.
 - `failing-shard`: A shard that is released with a failure comes back after growing pauses, and the other one stays.
 """
 
@@ -14,10 +18,12 @@ from __future__ import annotations
 
 import time
 
+from waiting import until
+
 from ..checks import expect, expect_equal, expect_named
 from ..driver import Json
 from ..rival import SOON, expect_free
-from ..stage import LONG_MS, Stage, scene
+from ..stage import HOLD, LONG_MS, Stage, scene
 from ..world import Replica
 from .runs import due, expect_done, text
 from .shards import LASTING, expect_undisturbed, take
@@ -37,12 +43,12 @@ def last_result(replica: Replica, name: str) -> Json | None:
 def release_and_completion_send_what_the_program_has_set(stage: Stage) -> None:
     replica, name, job = stage.world.plain, stage.lease_name(), stage.lease_name()
     driver = stage.connected(stage.direct(replica))
-    for result, failures in (FAILURE, 1), ({**FAILURE, "code": -1, "message": "€" * 100_000}, 2), (SUCCESS, 0):
+    for result, count in (FAILURE, 1), ({**FAILURE, "code": -1, "message": "€" * 100_000}, 2), (SUCCESS, 0):
         driver.must("acquire", name=name, duration_ms=LONG_MS)
         driver.must("set_result", name=name, **result)
         driver.must("release", name=name)
         wanted = {"failed": result["fail"], "code": result["code"], "message": result["message"][: 256 // 3]}
-        expect_equal(driver.must("results", name=name), {"ok": True, "failures": failures, **wanted}, "the results")
+        expect_equal(driver.must("results", name=name), {"ok": True, "failures": count, **wanted}, "the results")
     driver.must("acquire", name=name, duration_ms=LONG_MS)
     driver.must("release", name=name)
     expect_equal(last_result(replica, name), None, "the result of a plain release")
@@ -88,6 +94,68 @@ def block_tells_the_type_of_its_exception_and_never_the_text(stage: Stage) -> No
         expect("command" not in result["message"], f"the result has the text of the exception: {result}")
         driver.must("run_once", name=name, at_most_once=at_most_once, **due(3))
         expect_equal(last_result(replica, name), {}, "the result of work that ends normally")
+
+
+def failures(replica: Replica, name: str) -> int:
+    """Waits for the end of the newest hold, and returns the failures in a row."""
+    expect_free(replica, name)
+    return int(replica.lease(name).get("results", {}).get("failures", 0))
+
+
+@scene("success")
+def work_of_an_election_ends_the_failures_and_stores_no_other_success(stage: Stage) -> None:
+    replica, name = stage.world.plain, stage.lease_name()
+    driver = stage.connected(stage.direct(replica))
+    driver.must("lead_once", name=name)
+    expect_equal(last_result(replica, name), None, "the result under a lease without failures")
+    driver.must("lead_once", name=name, fail=True)
+    expect_equal(failures(replica, name), 1, "the failures after work that fails")
+    driver.must("lead_once", name=name)
+    expect_equal((last_result(replica, name), failures(replica, name)), ({}, 0), "the result and the failures")
+    driver.must("lead_once", name=name)
+    expect_equal(last_result(replica, name), None, "the result after a success")
+
+
+@scene("success")
+def work_that_returns_has_succeeded_after_a_yield_but_not_after_a_loss(stage: Stage) -> None:
+    replica, name = stage.world.plain, stage.lease_name()
+    driver, operator = (stage.connected(stage.direct(replica)) for _ in range(2))
+    driver.must("lead_once", name=name, fail=True)
+    # Without a drain time the holder is preempted, and the cluster still takes the result of its release.
+    for drain_ms, left in (0, 1), (LONG_MS, 0):
+        expect_free(replica, name)
+        driver.send("lead_once", name=name, until_stopped=True, duration_ms=HOLD * 1000)
+        until(lambda: replica.lease(name).get("state") == "HELD", "the candidate leads", SOON)
+        operator.must("yield", name=name, drain_ms=drain_ms)
+        driver.success("lead_once")
+        expect_equal(failures(replica, name), left, f"the failures after a drain time of {drain_ms} ms")
+
+
+@scene("success")
+def run_that_names_the_next_one_ends_the_failures(stage: Stage) -> None:
+    replica = stage.world.plain
+    driver = stage.connected(stage.direct(replica))
+    for at_most_once in False, True:
+        name = stage.lease_name()
+        driver.must("run_once", name=name, at_most_once=at_most_once, fail=True, **due(1))
+        expect_equal(failures(replica, name), 1, f"the failures with {at_most_once=}")
+        driver.must("run_once", name=name, at_most_once=at_most_once, next_due_ms=due(3)["due_ms"], **due(2))
+        seen = last_result(replica, name), failures(replica, name)
+        expect_equal(seen, ({}, 0), f"the result and the failures with {at_most_once=}")
+
+
+@scene("next-due")
+def run_that_is_not_repeated_names_the_next_one_although_it_fails(stage: Stage) -> None:
+    replica = stage.world.plain
+    driver = stage.connected(stage.direct(replica))
+    for at_most_once in False, True:
+        name = stage.lease_name()
+        driver.must("run_once", name=name, at_most_once=at_most_once, fail=True, next_due_ms=due(2)["due_ms"], **due(1))
+        expect_equal(failures(replica, name), 1, f"the failures with {at_most_once=}")
+        expect_done(replica, name, 1 if at_most_once else None)
+        wanted = text(2) if at_most_once and stage.sdk != "rust" else None
+        seen = replica.lease(name)["job"].get("next", {}).get("dueTime")
+        expect_equal(seen, wanted, f"the next due time with {at_most_once=}")
 
 
 @scene("next-due")

@@ -80,6 +80,7 @@ async function request(target, body, terms, onQueued) {
       hold ??= await claim(target, answer.granted, terms, sent);
       hold?.askToYield(attemptSent, lease.yieldIn);
       if (hold) hold.number = granted.number;
+      if (hold) hold.followsFailure = granted.results?.failures > 0;
     }
     return hold;
   } finally {

@@ -85,7 +85,7 @@ export class Client {
     if (typeof work !== 'function') throw misuse('the work of runOnce must be a function, and come before the options');
     checkWork(work);
     const run = await this.once(name, due, options);
-    if (run) await perform(run, work, options.signal);
+    if (run) await perform(run, work, options);
     return run !== null;
   }
 

@@ -1,7 +1,7 @@
 import { isDeepStrictEqual } from 'node:util';
 import { uniqueHolder } from './acquire.js';
 import { isTemporary, misuse } from './errors.js';
-import { resign } from './lease.js';
+import { Lease, resign } from './lease.js';
 import { ABORTABLE, checkOptions, LEASE } from './options.js';
 import { noteException } from './result.js';
 import { link, sleep } from './signals.js';
@@ -52,6 +52,7 @@ export class Election {
     try {
       signal.throwIfAborted();
       const result = await work(signal, lease);
+      Lease.noteSuccess(lease);
       checkWanted(lease);
       return result;
     } catch (error) {

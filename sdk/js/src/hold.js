@@ -43,6 +43,8 @@ export class Hold {
   yieldAt;
   /** The number of a sublease. */
   number;
+  /** True if the grant has shown failures in a row. */
+  followsFailure = false;
 
   constructor(token, terms, sent, duration) {
     this.token = token;

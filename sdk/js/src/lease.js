@@ -119,6 +119,20 @@ export class Lease {
     this.#isCompleted = false;
   }
 
+  /**
+   * Makes a success the result of work that has returned under the lease. Without failures to end, it would only cost
+   * the cluster memory.
+   */
+  static noteSuccess(lease) {
+    if (lease.#hold.followsFailure && lease.remainingMs() > 0 && !results.has(lease)) results.set(lease, SUCCESS);
+  }
+
+  /** Sends the next due time of a run that was completed before its work, as far as the cluster answers. */
+  static async sendNextDue(run) {
+    if (run.#isCompleted || run.remainingMs() === 0) return;
+    await run.#sendCompletion(undefined, undefined).catch(() => {});
+  }
+
   static completeWithoutResult(run, signal) {
     return run.#sendCompletion(undefined, signal);
   }
@@ -127,8 +141,9 @@ export class Lease {
     const { signal } = checkOptions('complete', options, ABORTABLE, this.#options);
     if (!this.dueTime) throw misuse(`the lease ${this.name} has no due time to complete: acquire it with once`);
     const result = results.get(this) ?? SUCCESS;
-    if (this.#isCompleted) results.set(this, result);
-    else await this.#sendCompletion(result, signal);
+    if (!this.#isCompleted) await this.#sendCompletion(result, signal);
+    // The cluster ignores the result of a second completion, so the release must bring it.
+    if (!results.has(this)) results.set(this, result);
   }
 
   async #sendCompletion(result, signal) {

@@ -24,20 +24,24 @@ export async function completeFirst(run, signal) {
  * Calls the work of a run, completes the run unless the work fails, and releases it.
  * @param {Run} run
  * @param {(signal: AbortSignal, run: Run) => unknown} work
- * @param {AbortSignal | undefined} outer
+ * @param {{ signal?: AbortSignal, atMostOnce?: boolean }} options
  * @returns {Promise<void>}
  */
-export async function perform(run, work, outer) {
+export async function perform(run, work, { signal: outer, atMostOnce }) {
   const { signal, unlink } = link(outer, run.signal, run.yieldSignal);
+  let hasReturned = false;
   try {
     // The completion of `atMostOnce` may have outlasted the hold.
     run.check();
     await work(signal, run);
+    hasReturned = true;
     await run.complete();
     unlink();
   } catch (error) {
     if (run.signal.reason?.reason !== 'RELEASED') run.check();
     noteException(run, error, signal);
+    // A run that nobody repeats must still name the next one.
+    if (atMostOnce && !hasReturned) await Lease.sendNextDue(run);
     throw error;
   } finally {
     // After a failure, the end of the hold aborts the signal, for parts of the work that still run.

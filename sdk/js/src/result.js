@@ -52,7 +52,7 @@ export async function report(fields, send) {
   try {
     await send(fields);
   } catch (error) {
-    if (!(fields.result && error instanceof Error && error.message.includes(TOO_OLD))) throw error;
+    if (!((fields.result || fields.next) && error instanceof Error && error.message.includes(TOO_OLD))) throw error;
     await send({});
   }
 }

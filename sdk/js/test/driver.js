@@ -86,6 +86,16 @@ const COMMANDS = {
       await election.run(() => {});
     }
   },
+  async lead_once(command) {
+    try {
+      await client.election(command.name, optionsOf(command, LEASE_OPTIONS)).run(async (signal) => {
+        if (command.until_stopped) await once(signal, 'abort');
+        if (command.fail) throw new WorkFailed('the work fails, as the command asks');
+      });
+    } catch (error) {
+      if (!(error instanceof LeaseLostError || error instanceof WorkFailed)) throw error;
+    }
+  },
   held: ({ name }) => ({ held: leases.get(name).remainingMs() > 0 }),
   async yielding({ name, wait_ms }) {
     const lease = leases.get(name);

@@ -23,7 +23,7 @@ DURATIONS = {
     "drain_ms": "drain",
 }
 NO_OPTIONS = ("do", "name", "as", "wait_ms", "steps", "typed", "extra", "count", "due_ms", "fail")
-NO_OPTIONS += ("cancel", "next_due_ms")
+NO_OPTIONS += ("cancel", "next_due_ms", "until_stopped")
 
 
 def wait_of(command: Json) -> float:
@@ -81,6 +81,16 @@ class Driver:
                 raise WorkFailed("the work fails, as the command asks")
 
         self.client.election(command["name"], **options_of(command)).run(work)
+        return {}
+
+    def lead_once(self, command: Json) -> Json:
+        # `run` would campaign again after a loss, so this is the block that it has for one term.
+        lease = self.client.election(command["name"], **options_of(command)).campaign()
+        with suppress(WorkFailed, tenure.LeaseLost), lease:
+            if command.get("until_stopped"):
+                lease.yield_requested.wait()
+            if command.get("fail"):
+                raise WorkFailed("the work fails, as the command asks")
         return {}
 
     def held(self, command: Json) -> Json:

@@ -18,13 +18,27 @@ type workFailed struct{}
 func (workFailed) Error() string { return "the work fails, as the command asks" }
 
 func (c command) work(_ context.Context, run *tenure.Lease) (err error) {
-	switch {
-	case c.NextDue != 0:
+	if c.NextDue != 0 {
 		err, _ = call(run, "SetNextDue", time.UnixMilli(c.NextDue))[0].(error)
+	}
+	switch {
 	case c.Cancel:
 		err = context.Canceled
 	case c.Fail:
 		err = fmt.Errorf("in the driver: %w", workFailed{})
+	}
+	return err
+}
+
+func (d *driver) leadOnce(ctx context.Context, c command) error {
+	err := d.client.Election(c.Name, c.options()).Run(ctx, func(ctx context.Context, lease *tenure.Lease) error {
+		if c.UntilStopped {
+			<-ctx.Done()
+		}
+		return c.work(ctx, lease)
+	})
+	if errors.Is(err, workFailed{}) || errors.As(err, new(*tenure.LostError)) {
+		return nil
 	}
 	return err
 }

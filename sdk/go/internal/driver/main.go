@@ -40,6 +40,7 @@ type command struct {
 	NextDue              int64 `json:"next_due_ms"`
 	Due                  int64 `json:"due_ms"`
 	AtMostOnce           bool  `json:"at_most_once"`
+	UntilStopped         bool  `json:"until_stopped"`
 }
 
 func (c command) options() tenure.LeaseOptions {
@@ -102,6 +103,8 @@ func (d *driver) run(c command, result answer) (err error) {
 		lease, err = d.client.Election(c.Name, c.options()).Campaign(ctx)
 	case c.Do == "lead":
 		return d.lead(ctx, c)
+	case c.Do == "lead_once":
+		return d.leadOnce(ctx, c)
 	case c.Do == "acquire_all" && c.Wait > 0:
 		return d.acquireAll(waiting, "AcquireAll", c.Leases, result)
 	case c.Do == "acquire_all":

@@ -15,7 +15,7 @@ from ._core.bid import successor_field
 from ._core.green import Hub
 from ._core.hold import Hold
 from ._core.keepalive import lost_error
-from ._core.results import note_exception
+from ._core.results import note_end
 from ._core.runtime import Coro, T, log, process
 from ._core.session import Job, Session
 from ._core.settings import ClientArguments, ClientOptions, Settings
@@ -210,8 +210,8 @@ class BaseLease:
         """Releases at the end of a block. The caller waits for the job in its own way."""
         self._block_owner = None
         # An outer block of a reentrant lock may still handle the exception.
-        if kind and self._hold.entries <= {self._entry}:
-            note_exception(self._hold, kind, sys.exc_info()[1])
+        if self._hold.entries <= {self._entry}:
+            note_end(self._hold, kind, sys.exc_info()[1])
         job = self._release()
         try:
             yield job

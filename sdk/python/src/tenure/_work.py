@@ -10,7 +10,7 @@ from ._base import BaseClient, BaseLease, wait_of
 from ._core import clock, runs
 from ._core.acquire import LeaseOptions, Spec
 from ._core.group import Group, worker_spec
-from ._core.hold import Hold
+from ._core.hold import Hold, NextRun
 from ._core.session import Job
 from ._durations import Timespan, optional_seconds
 from ._errors import Misuse
@@ -73,7 +73,7 @@ class BaseRun(BaseLease):
         if next_due <= self.due_time:
             raise Misuse(f"the next due time {next_due} must be after that of this run, which is {self.due_time}")
         # A run that is completed already needs another completion to send it.
-        self._hold.next_due_time, self._hold.is_done = next_due, False
+        self._hold.next_run, self._hold.is_done = NextRun(next_due), False
 
     def _complete(self) -> Job[None]:
         result = self._hold.result or HoldResult.success()

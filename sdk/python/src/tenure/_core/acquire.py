@@ -233,6 +233,7 @@ class _Acquire:
         spec = self._spec
         hold = Hold(spec.namespace, spec.name, self._fields["holder"], int(lease["token"]), spec.terms, sent, valid_for)
         hold.number, hold.share = lease.get("number"), spec.bid.share
+        hold.needs_success = not spec.bid.due_time and bool(lease.get("results", {}).get("failures"))
         if spec.bid.due_time:
             hold.due_time, hold.previous_due_time = spec.bid.due_time, time_of(lease.get("doneUntil"))
         hold.asked_to_yield(sent, seconds_of(lease.get("yieldIn")))

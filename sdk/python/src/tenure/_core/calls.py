@@ -43,7 +43,7 @@ class PutArguments(_PutFields, total=False):
 
 async def get(transport: Transport, path: str, queue: bool, stale: bool) -> LeaseInfo | None:
     """Returns a lease, or None if there is none."""
-    answer = await _if_found(Call(transport), Request("GET", path, {"includeQueue": queue, "stale": stale}))
+    answer = await if_found(Call(transport), Request("GET", path, {"includeQueue": queue, "stale": stale}))
     return lease_of(answer["lease"], answer.get("queue")) if answer else None
 
 
@@ -88,7 +88,7 @@ async def delete(transport: Transport, path: str, if_revision: int, force: bool)
     """Deletes a lease, and tells whether there was one."""
     call = Call(transport, repeatable=bool(if_revision))
     try:
-        answer = await _if_found(call, Request("DELETE", path, {"ifRevision": if_revision, "force": force}))
+        answer = await if_found(call, Request("DELETE", path, {"ifRevision": if_revision, "force": force}))
     except Refused as error:
         if call.in_doubt:
             raise OutcomeUnknown(f"an earlier attempt may have deleted the lease; the last one got: {error}") from error
@@ -99,7 +99,7 @@ async def delete(transport: Transport, path: str, if_revision: int, force: bool)
 async def revoke(transport: Transport, path: str, token: int) -> int | None:
     """Ends a hold, and returns its token. A repeat without a token could end the next hold, too."""
     call = Call(transport, repeatable=bool(token))
-    answer = await _if_found(call, Request("POST", path + "/revoke", {"token": token}))
+    answer = await if_found(call, Request("POST", path + "/revoke", {"token": token}))
     return int(answer.get("revokedToken", 0)) or None
 
 
@@ -111,7 +111,7 @@ async def request_yield(
     if (seconds := optional_seconds("drain", drain)) is not None:
         fields["drain"] = delay_of("drain", seconds)
     try:
-        answer = await _if_found(Call(transport, repeatable=bool(token)), Request("POST", path + "/yield", fields))
+        answer = await if_found(Call(transport, repeatable=bool(token)), Request("POST", path + "/yield", fields))
     except Misuse as error:
         if error.reason == "UNKNOWN_CALL":
             raise Misuse(f"{error}; {TOO_OLD}", error.reason) from None
@@ -121,11 +121,12 @@ async def request_yield(
 
 async def history(transport: Transport, path: str, limit: int) -> list[HoldInfo]:
     """Returns the last holds of a lease."""
-    answer = await _if_found(Call(transport), Request("GET", path + "/history", {"limit": limit}))
+    answer = await if_found(Call(transport), Request("GET", path + "/history", {"limit": limit}))
     return [hold_of(hold) for hold in answer.get("holds", [])]
 
 
-async def _if_found(call: Call, request: Request) -> Json:
+async def if_found(call: Call, request: Request) -> Json:
+    """Returns the answer to a request, which is empty if there is no such lease."""
     try:
         return await call.unary(request)
     except Refused as error:

@@ -167,7 +167,8 @@ class Group:
 
     def _hold_of(self, number: int, token: int, sent: Instant) -> Hold:
         hold = Hold(self.spec.namespace, self.spec.name, self.holder, token, self.spec.terms, sent)
-        hold.number = number
+        # The cluster may take an early release without a result for a failure.
+        hold.number, hold.needs_success = number, True
         return hold
 
     def _keep(self, hold: Hold, sent: Instant, renewed: Json) -> None:

@@ -57,6 +57,14 @@ class Terms(NamedTuple):
         return whole / 2 + self.stop_before <= left <= whole
 
 
+class NextRun(NamedTuple):
+    """A due time, and the times by which its run should have begun and ended. None leaves those to the cluster."""
+
+    due_time: datetime
+    start_by: datetime | None = None
+    finish_by: datetime | None = None
+
+
 class _End(NamedTuple):
     reason: str
     resigned: bool
@@ -75,12 +83,18 @@ class Hold:
         # Only the hold of a sublease has these two.
         self.number: int | None = None
         self.share: Share | None = None
-        # Only the hold of a run has these four.
+        # Only the hold of a run has these five.
         self.due_time: datetime | None = None
         self.previous_due_time: datetime | None = None
-        self.next_due_time: datetime | None = None
+        self.next_run: NextRun | None = None
         self.is_done = False
+        # The flag is set if nobody may repeat the run, so that its release completes it unless it `is_done`.
+        self.is_final = False
         self.result: HoldResult | None = None
+        # The result that the release sends if the work has none.
+        self.default_result: HoldResult | None = None
+        # The flag is set if work that ends well has a result: for a shard, for a final run, and after failures.
+        self.needs_success = False
         # The flag tells whether the holder was asked to yield while the hold lasted.
         self.yields = False
         # The flag is set once a release is sent, or must not be sent any more.

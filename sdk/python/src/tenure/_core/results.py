@@ -7,34 +7,53 @@ from datetime import datetime
 
 from .._errors import TOO_OLD, Misuse
 from .._info import HoldResult, Json
-from .hold import Hold
+from .hold import Hold, NextRun
 from .http import Request
 from .transport import Call
 
 MAX_MESSAGE_BYTES = 256
-# A program exits with one of these after its work, or at SIGINT or SIGTERM.
-_ORDERLY_EXITS = (None, 0, 130, 143)
+# A program exits with one of these after its work, and with one of those at SIGINT or SIGTERM.
+_GOOD_EXITS, _SIGNAL_EXITS = (None, 0), (130, 143)
 
 
-def note_exception(hold: Hold, kind: type[BaseException], error: BaseException | None) -> None:
-    """Makes an exception the failure of a hold, unless the work was asked to stop. Its text may have secrets."""
+def note_end(hold: Hold, kind: type[BaseException] | None, error: BaseException | None) -> None:
+    """Gives a hold the result of its work, which has returned or has raised an exception.
+
+    Work that was asked to stop has not failed. The text of an exception is left out, because it may have secrets.
+    """
+    if kind is None or (isinstance(error, SystemExit) and error.code in _GOOD_EXITS):
+        if hold.needs_success and not hold.is_over():
+            hold.result = hold.result or HoldResult.success()
+        return
+    # A framework catches the exception, so the block around it ends normally.
+    hold.needs_success = False
     if isinstance(error, SystemExit):
-        has_failed = error.code not in _ORDERLY_EXITS
+        has_failed = error.code not in _SIGNAL_EXITS
     else:
         has_failed = issubclass(kind, Exception) and not issubclass(kind, CancelledError)
     if has_failed and not hold.is_over(or_yield=True) and not (hold.result and hold.result.failed):
         hold.result = HoldResult.failure(0, kind.__name__)
 
 
-async def report(call: Call, request: Request, result: HoldResult | None, next_due: datetime | None = None) -> Json:
+def timestamp(time: datetime) -> str:
+    """Writes a time of UTC in whole seconds."""
+    return time.strftime("%Y-%m-%dT%H:%M:%SZ")
+
+
+def next_field(run: NextRun) -> Json:
+    """Returns a next run in the form of the API."""
+    return {name: timestamp(time) for name, time in zip(("dueTime", "startBy", "finishBy"), run) if time}
+
+
+async def report(call: Call, request: Request, result: HoldResult | None, next_run: NextRun | None = None) -> Json:
     """Sends a release or a completion with a result, and again without one to a replica that is too old for it."""
+    fields: Json = {"next": next_field(next_run)} if next_run else {}
     if result:
         message = result.message.encode(errors="replace")[:MAX_MESSAGE_BYTES].decode(errors="ignore")
-        fields = {**request.fields, "result": {"failed": result.failed, "code": result.code, "message": message}}
-        if next_due:
-            fields["next"] = {"dueTime": next_due.strftime("%Y-%m-%dT%H:%M:%SZ")}
+        fields["result"] = {"failed": result.failed, "code": result.code, "message": message}
+    if fields:
         try:
-            return await call.unary(request._replace(fields=fields))
+            return await call.unary(request._replace(fields={**request.fields, **fields}))
         except Misuse as error:
             if TOO_OLD not in str(error):
                 raise

@@ -48,6 +48,7 @@ async def once(session: Session, spec: Spec, wait: float, at_most_once: bool) ->
         except (Exception, asyncio.CancelledError):
             session.release(hold)
             raise
+        hold.is_final = hold.needs_success = True
     return hold
 
 
@@ -55,7 +56,7 @@ async def complete(session: Session, hold: Hold, result: HoldResult | None) -> N
     """Marks the due time of a hold as done. The cluster decides whether the hold still counts."""
     request = Request("POST", lease_path(hold.namespace, hold.name) + "/complete", {"token": hold.token})
     try:
-        await report(Call(session), request, result, hold.next_due_time)
+        await report(Call(session), request, result, hold.next_run)
     except Refused as error:
         if error.reason not in ("HOLD_ENDED", "LEASE_NOT_FOUND"):
             raise
@@ -65,4 +66,5 @@ async def complete(session: Session, hold: Hold, result: HoldResult | None) -> N
         if error.reason == "UNKNOWN_CALL":
             raise Misuse(f"{error}; {TOO_OLD}", error.reason) from None
         raise
-    hold.is_done = True
+    # The cluster ignores the result of a second completion, so the release must bring it.
+    hold.is_done, hold.result = True, hold.result or result

@@ -6,6 +6,7 @@ import asyncio
 import itertools
 import os
 from collections.abc import Callable
+from contextlib import suppress
 from typing import Any, Generic
 
 from .._errors import Misuse, Refused, TenureError
@@ -99,14 +100,19 @@ class Session(Transport):
 
     async def _send_release(self, hold: Hold, successor: str) -> bool:
         call, path = Call(self), lease_path(hold.namespace, hold.name)
-        plain = Request("POST", path + "/release", {"token": hold.token})
+        result, plain = hold.result or hold.default_result, Request("POST", path + "/release", {"token": hold.token})
+        if hold.is_final and not hold.is_done and hold.resigned:
+            # The release tells of a hold that has ended.
+            with suppress(Misuse, Refused):
+                await report(Call(self), Request("POST", path + "/complete", plain.fields), result, hold.next_run)
+            hold.is_done = True
         wanted = plain._replace(fields={**plain.fields, **successor_field(successor)})
         try:
-            answer = await report(call, wanted, hold.result)
+            answer = await report(call, wanted, result)
         except (Misuse, Refused):
             if successor:
                 # A cluster that is too old for a successor must not keep the lease until it runs out.
-                await report(call, plain, hold.result)
+                await report(call, plain, result)
             raise
         if answer.get("outcome") == "RELEASED":
             return True

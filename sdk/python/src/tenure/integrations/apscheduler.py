@@ -23,22 +23,25 @@ from apscheduler.events import (
 )
 from apscheduler.executors.base import run_coroutine_job, run_job
 from apscheduler.executors.pool import ThreadPoolExecutor
+from apscheduler.triggers.date import DateTrigger
 from apscheduler.util import iscoroutinefunction_partial
 
-from .. import Client, Lease, Misuse, NotAcquired, Run, TenureError, Timespan, aio, safe_name
-from .._core.results import note_exception
+from .. import Client, HoldResult, Lease, Misuse, NotAcquired, Run, TenureError, Timespan, aio, safe_name
+from .._core.results import note_end
 from .._current import running_under
 from .._durations import seconds
 from ..aio._lease import _Guard
 from ._records import LastRun
-from ._runs import claim_run
-from ._triggers import is_due, is_planned
+from ._runs import DueRun
+from ._triggers import is_due, is_planned, schedule_of
 
 # The seconds that the process with the lease of a job has to record the run, and the pause between looks at that.
 _RECORD_TIMEOUT = 1.0
 _POLL_INTERVAL = 0.1
 # The seconds after which a standby looks whether its scheduler was shut down.
 _STANDBY_ROUND = 2.0
+# The most periods for which a job whose runs may overlap is given time to report one.
+_MAX_OVERLAP = 10
 
 
 class _Run(NamedTuple):
@@ -50,10 +53,14 @@ class _Run(NamedTuple):
 
 
 class _Claim(NamedTuple):
-    """A run of this process, with the lease of a job that has one. A run that must be completed has no record."""
+    """A run of this process, with the lease of a job that has one. A run that must be completed has no record.
+
+    `due` reports the run. A job for a single date has none, because no later run would end its failure.
+    """
 
     record: LastRun | None
     lease: Lease | None
+    due: DueRun | None
 
     def give_up(self) -> None:
         """Undoes the claim of a run that has not begun, as far as the cluster answers."""
@@ -63,15 +70,25 @@ class _Claim(NamedTuple):
                     self.record.take_back()
             finally:
                 if self.lease:
+                    if self.due:
+                        self.due.take_back(self.lease)
                     self.lease.release()
 
     def ended_with(self, events: list[Any]) -> list[Any]:
         """Returns the events of the job. The release of a failed run keeps its block from completing it."""
-        error = next((event.exception for event in events if event.code == EVENT_JOB_ERROR), None)
-        if isinstance(self.lease, Run) and error is not None:
-            note_exception(self.lease._hold, type(error), error)
-            self.lease._release()
+        if self.lease and self.due:
+            self.due.pass_overlapped(self.lease)
+        if self.lease and (error := _error_of(events)) is not None:
+            note_end(self.lease._hold, type(error), error)
+            if isinstance(self.lease, Run):
+                self.lease._release()
         return events
+
+    def report_without_lease(self, events: list[Any]) -> None:
+        """Reports the run of a job whose runs may overlap, once it has ended."""
+        if self.due and not self.lease:
+            error = _error_of(events)
+            self.due.report(HoldResult.success() if error is None else HoldResult.failure(0, type(error).__name__))
 
 
 class TenureExecutor(ThreadPoolExecutor):  # type: ignore[misc]
@@ -80,6 +97,8 @@ class TenureExecutor(ThreadPoolExecutor):  # type: ignore[misc]
     Processes with the same `name` share their jobs by id. A job with `max_instances=1`, the default, also holds a lease
     of `duration` seconds while it runs, which `tenure.current_lease` returns. A coroutine runs on the event loop of the
     scheduler, or else on one of its own, and is cancelled at a loss. An error of the cluster is one of the job.
+
+    Each run reports its result and the next due time, so `tenure jobs` shows the job. A pause there skips its runs.
 
     With `at_least_once`, each job holds a lease, and its run counts only once it has returned. The others stand by
     meanwhile, and the next one makes the run if the job raises or its process dies.
@@ -164,6 +183,7 @@ class TenureExecutor(ThreadPoolExecutor):  # type: ignore[misc]
                         stack.enter_context(running_under(claim.lease))
                     job = _Recorded(run.job, _to_its_end(run.job.func, claim.lease))
                     events += claim.ended_with(run_job(job, run.job._jobstore_alias, [run.time], self._logger.name))
+                claim.report_without_lease(events)
         except TenureError as error:
             events.append(self._failure(run, error))
         return events
@@ -192,10 +212,14 @@ class TenureExecutor(ThreadPoolExecutor):  # type: ignore[misc]
         if claim:
             work = run_coroutine_job(_Recorded(run.job), run.job._jobstore_alias, [run.time], self._logger.name)
 
+            earlier = len(events)
+
             async def collect() -> None:
                 events.extend(claim.ended_with(await work))
 
             await _under(claim.lease, collect())
+            if not claim.lease:
+                await asyncio.to_thread(claim.report_without_lease, events[earlier:])
 
     def _claim(self, run: _Run, events: list[Any]) -> _Claim | None:
         """Returns the claim if this process is to make the run. Otherwise it tells why not."""
@@ -216,7 +240,10 @@ class TenureExecutor(ThreadPoolExecutor):  # type: ignore[misc]
                 is_wanted = not run.is_planned
             if not self._is_due(run, last, is_wanted):
                 return None
-            if claim := self._record(run, last, name):
+            due = None if isinstance(job.trigger, DateTrigger) else self._due_run(run, name)
+            if self._is_paused(run, due):
+                return None
+            if claim := self._record(run, last, name, due):
                 return claim
             if is_last_look:
                 self._logger.warning('The run of job "%s" is skipped, because another process still has the job.', job)
@@ -230,16 +257,27 @@ class TenureExecutor(ThreadPoolExecutor):  # type: ignore[misc]
         is_due_after = None if is_wanted else lambda last: is_due(run.job.trigger, last, run.time)
         while True:
             try:
-                lease = claim_run(
-                    self._client, name, run.time, is_due_after, timeout=_STANDBY_ROUND, duration=self._duration
-                )
+                if self._is_paused(run, due := self._due_run(run, name)):
+                    return None
+                lease = due.claim(is_due_after, timeout=_STANDBY_ROUND, duration=self._duration)
             except NotAcquired:
                 if not self._is_shut_down:
                     continue
                 return None
             if not lease:
                 self._logger.info('The run of job "%s" is skipped, because another process has completed it.', run.job)
-            return _Claim(None, lease) if lease else None
+            return _Claim(None, lease, due) if lease else None
+
+    def _due_run(self, run: _Run, name: str) -> DueRun:
+        # Without a lease, the cluster hears of a run only at its end.
+        has_lease = self._at_least_once or run.job.max_instances == 1
+        periods_late = 0 if has_lease else min(run.job.max_instances, _MAX_OVERLAP)
+        return DueRun(self._client, safe_name(name), schedule_of(run.job.trigger, run.time, periods_late), run.time)
+
+    def _is_paused(self, run: _Run, due: DueRun | None) -> bool:
+        if is_paused := bool(due and due.record.is_paused):
+            self._logger.info('The run of job "%s" is skipped, because the job is paused in Tenure.', run.job)
+        return is_paused
 
     def _is_due(self, run: _Run, last: LastRun, is_wanted: bool) -> bool:
         if last.time is None:
@@ -255,17 +293,22 @@ class TenureExecutor(ThreadPoolExecutor):  # type: ignore[misc]
             self._logger.warning(message, run.job, last.time, "To run a job now, modify its next_run_time.")
         return False
 
-    def _record(self, run: _Run, last: LastRun, name: str) -> _Claim | None:
+    def _record(self, run: _Run, last: LastRun, name: str, due: DueRun | None) -> _Claim | None:
         lease = None
         if run.job.max_instances == 1:
-            if not (lease := self._client.lease(safe_name(name), duration=self._duration).acquire(False)):
+            lock = self._client.lease(safe_name(name), duration=self._duration)
+            if not (lease := due.lock(self._duration) if due else lock.acquire(False)):
                 return None
-        claim = _Claim(last, lease)
+        claim = _Claim(last, lease, due)
         try:
             if last.advance(run.time):
+                if lease and due:
+                    due.begin(lease)
                 if lease:
                     lease.check()
                 return claim
+            if lease and due:
+                due.withdraw(lease)
         except TenureError:
             claim.give_up()
             raise
@@ -278,6 +321,10 @@ class TenureExecutor(ThreadPoolExecutor):  # type: ignore[misc]
         where = "".join(traceback.format_tb(error.__traceback__))
         job = run.job
         return JobExecutionEvent(EVENT_JOB_ERROR, job.id, job._jobstore_alias, run.time, None, error, where)
+
+
+def _error_of(events: list[Any]) -> BaseException | None:
+    return next((event.exception for event in events if event.code == EVENT_JOB_ERROR), None)
 
 
 def _running_loop() -> asyncio.AbstractEventLoop | None:

@@ -9,21 +9,23 @@ import time
 from collections import defaultdict
 from collections.abc import Iterator
 from contextlib import contextmanager, suppress
-from datetime import datetime
+from datetime import datetime, timezone
 from functools import partial
 from typing import Any
 
 from celery.beat import Scheduler
 from celery.signals import after_task_publish
 
-from .. import Client, NotAcquired, NotApplied, OutcomeUnknown, safe_name
+from .. import Client, HoldResult, NotAcquired, NotApplied, OutcomeUnknown, safe_name
 from .._core.runtime import log
 from ._records import LastRun
-from ._runs import claim_run
+from ._runs import DueRun, Schedule
 
 # The seconds until an entry is tried again after an error of the cluster.
 RETRY_DELAY = 1.0
 _UNSENT = "the task was not sent, so its run is left to any process that can send it"
+# Beat does not hear how a task ends, so its run is the sending.
+_SENT, _NOT_SENT = HoldResult(False, message="sent"), HoldResult.failure(0, "not sent")
 
 
 class _Progress:
@@ -51,6 +53,9 @@ class TenureScheduler(Scheduler):  # type: ignore[misc]
 
     The process that records a run sends its task, or takes the record back. The setting `tenure_client` has the
     arguments of `tenure.Client`, and `tenure_beat_name` names the schedule (default: the name of the app).
+
+    Each run reports whether its task was sent, and the next due time, so `tenure jobs` shows the entry. A pause there
+    skips its runs.
 
     With the setting `tenure_at_least_once`, a run counts only once the broker has its task. Until then any process
     sends it, also after the death of the one that had begun.
@@ -141,35 +146,46 @@ class TenureScheduler(Scheduler):  # type: ignore[misc]
     def _tick_until_completed(self, entry: Any, progress: _Progress) -> float:
         due, wait = self.is_due(entry)
         if due or not progress.until_next_look():
-            job = f"{self._name}.{entry.name}"
-            entry.last_run_at = self._last_completed(entry, job).astimezone(entry.default_now().tzinfo)
+            run = self._due_run(entry)
+            entry.last_run_at = self._last_completed(entry, run).astimezone(entry.default_now().tzinfo)
             due, wait = self.is_due(entry)
-            if due:
-                wait = 0 if self._send_and_complete(entry, job) else RETRY_DELAY
+            if due and run.record.is_paused:
+                entry.last_run_at = entry.default_now()
+                wait = self.is_due(entry)[1]
+            elif due:
+                wait = 0 if self._send_and_complete(entry) else RETRY_DELAY
             progress.look_later(self.max_interval, soon=False)
         return float(self.max_interval if wait is None else wait)
 
-    def _last_completed(self, entry: Any, job: str) -> datetime:
-        if (lease := self._client.get(safe_name(job))) and lease.done_until:
-            return lease.done_until
+    def _due_run(self, entry: Any) -> DueRun:
+        schedule = Schedule(partial(_following, entry))
+        return DueRun(self._client, safe_name(f"{self._name}.{entry.name}"), schedule, entry.default_now())
+
+    def _last_completed(self, entry: Any, run: DueRun) -> datetime:
+        if (lease := run.record.lease) and lease.done_until:
+            # The runs that were due in a pause are not made up.
+            resumed, due = run.record.resume_time, Schedule(partial(_following, entry)).after(lease.done_until)
+            return resumed if resumed and due and due <= resumed else lease.done_until
         # The first interval begins at the last recorded run, or else when the first process sees the entry.
-        last, now = LastRun(self._client, job), entry.default_now()
+        last, now = LastRun(self._client, f"{self._name}.{entry.name}"), entry.default_now()
         if last.time and not last.is_ahead_of(now):
             return last.time
         begun: datetime = min(entry.last_run_at, now)
         last.advance(begun)
         return begun
 
-    def _send_and_complete(self, entry: Any, job: str) -> bool:
+    def _send_and_complete(self, entry: Any) -> bool:
         """Tells whether this process has sent the task. Otherwise another one has, or is doing so."""
         producer = self.producer
         try:
-            run = claim_run(self._client, job, entry.default_now(), partial(self._is_due_after, entry), timeout=0)
+            run = self._due_run(entry).claim(partial(self._is_due_after, entry), timeout=0)
         except NotAcquired:
             return False
         if run:
             with _signals_deferred(), run:
-                if not self._publish(entry, producer):
+                is_sent = self._publish(entry, producer)
+                run.set_result(_SENT if is_sent else _NOT_SENT)
+                if not is_sent:
                     raise ConnectionError(_UNSENT)
         return run is not None
 
@@ -180,13 +196,21 @@ class TenureScheduler(Scheduler):  # type: ignore[misc]
 
     def _send(self, entry: Any, last: LastRun, progress: _Progress) -> None:
         # This connects to the broker, so that a process that does not reach it leaves the run to others.
-        producer = self.producer
+        producer, run = self.producer, self._due_run(entry)
+        if run.record.is_paused:
+            # The record keeps the run from being made up after the pause.
+            last.advance(entry.default_now())
+            return
         with _signals_deferred():
             progress.unsent = last
-            if last.advance(entry.default_now()) and not self._publish(entry, producer):
+            is_ours = last.advance(entry.default_now())
+            if is_ours and not self._publish(entry, producer):
                 self._take_back(progress)
+                run.report(_NOT_SENT, completes=False)
                 raise ConnectionError(_UNSENT)
             progress.unsent = None
+            if is_ours:
+                run.report(_SENT)
 
     def _publish(self, entry: Any, producer: Any) -> bool:
         """Tells whether the broker has got the task. Otherwise the entry stays due."""
@@ -208,6 +232,14 @@ class TenureScheduler(Scheduler):  # type: ignore[misc]
         if connection := self.__dict__.pop("connection", None):
             with suppress(Exception):
                 connection.release()
+
+
+def _following(entry: Any, last: datetime) -> datetime:
+    """Returns the time of the run after one at `last`."""
+    remaining = entry.schedule.remaining_estimate(last.astimezone(entry.default_now().tzinfo))
+    # The clock is read after the schedule has read it, or else a whole minute would become the second before it.
+    following: datetime = entry.default_now().astimezone(timezone.utc) + remaining
+    return following
 
 
 @contextmanager

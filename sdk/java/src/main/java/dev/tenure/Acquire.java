@@ -145,6 +145,7 @@ record Acquire(
         }
         hold.askToYield(granted.get("lease"), call.attemptSent);
         var lease = new Lease(this, info.number(), hold, null);
+        lease.followsFailure = info.results().map(results -> results.failures() > 0).orElse(false);
         client.keeper.keep(hold, lease);
         return Optional.of(lease);
     }

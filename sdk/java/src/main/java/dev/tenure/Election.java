@@ -65,6 +65,7 @@ public final class Election {
         try (Lease lease = campaign()) {
             lease.checkWanted();
             Interrupter.run(lease, work);
+            lease.noteSuccess();
             lease.checkWanted();
         }
     }

@@ -20,6 +20,8 @@ public final class Lease implements AutoCloseable {
     /** The thread that has acquired the lease. */
     final Thread acquirer = Thread.currentThread();
     final Hold hold;
+    /** True if the grant has shown failures in a row. */
+    volatile boolean followsFailure;
     private final Client client;
     private final String name;
     private final String holder;
@@ -156,6 +158,34 @@ public final class Lease implements AutoCloseable {
         this.result = result;
     }
 
+    /**
+     * Makes a success the result of work that has returned under the lease. Without failures to end, it would only cost
+     * the cluster memory.
+     */
+    void noteSuccess() {
+        if (followsFailure && result == null && !remaining().isZero()) {
+            result = HoldResult.success();
+        }
+    }
+
+    /** Sends the next due time of a run that was completed before its work, as far as the cluster answers. */
+    void sendNextDue() {
+        boolean interrupted = Thread.interrupted();
+        try {
+            if (!completed && !remaining().isZero()) {
+                complete(null);
+            }
+        } catch (TenureException | LeaseLostException unsent) {
+            // The failure of the work is what the program must hear of.
+        } catch (InterruptedException stop) {
+            interrupted = true;
+        } finally {
+            if (interrupted) {
+                Thread.currentThread().interrupt();
+            }
+        }
+    }
+
     /** Makes an exception the failure of the hold, unless the work was asked to stop. Its text may have secrets. */
     void noteException(Throwable thrown) {
         boolean isCancelled = thrown instanceof CancellationException
@@ -203,6 +233,10 @@ public final class Lease implements AutoCloseable {
             // A hold that counts as lost here may still last at the cluster, and then saves a second run.
             report("/complete", body, outcome).only();
             completed = true;
+            if (result == null) {
+                // The cluster ignores the result of a second completion, so the release must bring it.
+                result = outcome;
+            }
         } catch (TenureException failure) {
             if (!failure.reason().equals("HOLD_ENDED")) {
                 throw failure.ofNewCall();

@@ -231,7 +231,7 @@ public final class LeaseBuilder {
         Objects.requireNonNull(work, "work");
         Optional<Lease> run = once(due);
         if (run.isPresent()) {
-            Once.perform(run.get(), work);
+            Once.perform(run.get(), work, atMostOnce);
         }
         return run.isPresent();
     }

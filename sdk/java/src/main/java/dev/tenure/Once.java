@@ -46,9 +46,18 @@ record Once(Acquire request, boolean atMostOnce) {
     }
 
     /** Does the work of a run, completes the run unless the work fails, and releases it. */
-    static <E extends Exception> void perform(Lease run, Election.Work<E> work) throws E, InterruptedException {
+    static <E extends Exception> void perform(Lease run, Election.Work<E> work, boolean atMostOnce)
+            throws E, InterruptedException {
         try (run) {
-            Interrupter.run(run, work);
+            try {
+                Interrupter.run(run, work);
+            } catch (Exception | Error failure) {
+                // A run that nobody repeats must still name the next one.
+                if (atMostOnce) {
+                    run.sendNextDue();
+                }
+                throw failure;
+            }
             // The work is done, so an interrupt that it has left must not cause a second run.
             boolean interrupted = Thread.interrupted();
             try {

@@ -109,6 +109,7 @@ final class Driver {
             }
             case "yield" -> requestYield(command);
             case "lead" -> lead(command);
+            case "lead_once" -> leadOnce(command);
             case "cancelled" -> cancelled(command);
             default -> {
                 return runJob(command, name);
@@ -131,6 +132,23 @@ final class Driver {
             });
         } catch (LeaseLostException lost) {
             election.run(lease -> { });
+        }
+    }
+
+    private void leadOnce(Json command) throws Exception {
+        try {
+            options(client, command).election().run(lease -> {
+                try {
+                    Thread.sleep(isSet(command, "until_stopped") ? Long.MAX_VALUE : 0);
+                } catch (InterruptedException stop) {
+                    // The work is told to stop, and ends well.
+                }
+                if (isSet(command, "fail")) {
+                    throw new WorkFailed();
+                }
+            });
+        } catch (LeaseLostException | WorkFailed ended) {
+            // The scene reads the result from the cluster.
         }
     }
 
@@ -191,7 +209,8 @@ final class Driver {
         Election.Work<Exception> work = run -> {
             if (command.has("next_due_ms")) {
                 call(run, "setNextDue", Instant.ofEpochMilli(command.number("next_due_ms")));
-            } else if (isSet(command, "cancel")) {
+            }
+            if (isSet(command, "cancel")) {
                 throw new CancellationException();
             } else if (isSet(command, "fail")) {
                 throw new WorkFailed();
