@@ -3,7 +3,7 @@
 
 use std::time::{Duration, UNIX_EPOCH};
 
-use tenure_client::Client;
+use tenure_client::{Client, HoldResult};
 
 const DAY: u64 = 24 * 3600;
 
@@ -16,12 +16,26 @@ async fn main() -> Result<(), Box<dyn std::error::Error>> {
         println!("the report is done already");
         return Ok(());
     };
-    println!("reporting with token {}", run.token());
+    // The job is overdue if nobody makes that run.
+    run.set_next_due(due + Duration::from_secs(DAY));
     tokio::select! {
-        () = tokio::time::sleep(Duration::from_millis(100)) => run.complete().await?,
+        rows = report(run.token()) => {
+            let mut result = HoldResult::success();
+            result.failed = rows == 0;
+            result.message = format!("{rows} rows");
+            run.set_result(result);
+            run.complete().await?;
+        }
         // A standby makes the run again.
         reason = run.lost() => println!("stop: {reason}"),
     }
     run.release().await?;
     Ok(())
+}
+
+/// Does the work, and returns the number of rows in the report.
+async fn report(token: u64) -> u32 {
+    println!("reporting with token {token}");
+    tokio::time::sleep(Duration::from_millis(100)).await;
+    42
 }
