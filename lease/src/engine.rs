@@ -7,6 +7,7 @@
 
 use std::{ops::Deref, sync::Arc};
 
+pub use crate::account::{Account, LeftOut, LeftOutOutcome, LeftOutReason};
 pub use crate::work::{
     Attempts, Group, HoldNote, HoldResult, Job, JobState, Kind, NextRun, Period, Results, Runner, Work,
 };
@@ -87,6 +88,19 @@ pub enum JobAction {
     Resume,
     Run,
     Cancel,
+    /// Skips the due times up to now that have not begun. The caller may know which those are.
+    Skip(Option<LeftOut>),
+    Acknowledge,
+    /// Requests a run that has this due time as its date.
+    Repeat(UnixMillis),
+    CancelRun(RunId),
+}
+
+/// One run of a job.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum RunId {
+    Due(UnixMillis),
+    Request(u64),
 }
 
 #[derive(Clone, Debug, Default)]
@@ -98,6 +112,11 @@ pub struct Attend {
     pub if_period_revision: u64,
     pub if_due_time: Option<UnixMillis>,
     pub gives_up: bool,
+    pub left_out: Option<LeftOut>,
+    pub schedule_digest: u32,
+    pub paused: bool,
+    /// The request that the runner gives up, or 0.
+    pub request: u64,
 }
 
 #[derive(Clone, Debug, PartialEq)]

@@ -6,6 +6,7 @@
 //!
 //! Start at [`LeaseTable::apply`]. [`Command`] lists what a client can request, and [`Outcome`] lists the answers.
 
+mod account;
 #[doc(hidden)]
 pub mod bugs;
 mod command;
@@ -15,6 +16,7 @@ mod event;
 mod key;
 mod leases;
 mod outcome;
+mod published;
 mod record;
 mod released;
 mod selector;

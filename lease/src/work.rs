@@ -4,7 +4,11 @@
 
 use std::sync::Arc;
 
-use crate::{UnixMillis, engine::LeaseView};
+use crate::{
+    UnixMillis,
+    engine::{Account, LeaseView},
+    published,
+};
 
 /// The time by which a run may be late before its job is overdue.
 const GRACE_MS: u64 = 60_000;
@@ -65,6 +69,8 @@ pub struct Job {
     /// The time at which the last attempt at the next run has ended.
     pub(crate) tried_time: UnixMillis,
     pub(crate) resume_time: UnixMillis,
+    /// `None` until the record is first written under cluster version 9.
+    pub account: Option<Account>,
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -94,6 +100,7 @@ pub struct Attempts {
 pub struct Runner {
     pub name: Arc<str>,
     pub heard_time: UnixMillis,
+    pub schedule_digest: u32,
 }
 
 /// The numbers are those of `tenure.v1.Job.State`.
@@ -132,9 +139,20 @@ impl Work {
         self.notes.iter().rfind(|note| note.token == token)
     }
 
+    #[must_use]
+    pub fn account(&self) -> Option<&Account> {
+        self.job.as_ref()?.account.as_ref()
+    }
+
+    /// Tells whether the last run has failed, and nobody has acknowledged that.
+    pub(crate) fn is_failing(&self) -> bool {
+        self.results.as_ref().is_some_and(|results| results.failures > 0)
+            && !self.account().is_some_and(|account| account.is_acknowledged)
+    }
+
     /// Tells whether the lease must stay until it is deleted, because nobody would miss its work otherwise.
     pub(crate) fn keeps_lease(&self) -> bool {
-        self.missed != 0 || self.job.as_ref().is_some_and(|job| !job.periods.is_empty())
+        self.missed != 0 || self.job.as_ref().is_some_and(|job| !job.periods.is_empty() || job.account.is_some())
     }
 
     /// Returns the bytes that count for quotas.
@@ -146,7 +164,8 @@ impl Work {
     pub(crate) fn bytes(&self) -> usize {
         let results = self.notes.iter().map(|note| note.result.as_ref().map_or(0, |result| result.message.len()));
         let runners = self.job.iter().flat_map(|job| &job.runners).map(|runner| runner.name.len());
-        results.chain(runners).map(|text| text + 32).sum::<usize>() + self.counted_bytes() as usize
+        let records = self.account().map_or(0, |account| account.left_out.len());
+        results.chain(runners).map(|text| text + 32).sum::<usize>() + self.counted_bytes() as usize + records * 40
     }
 }
 
@@ -182,17 +201,20 @@ impl Job {
         self.runners.iter().filter(move |runner| wall.0.saturating_sub(runner.heard_time.0) <= RUNNER_MS)
     }
 
-    /// Returns the time from which the job is late. `running` is the due time that holds the lease.
-    fn late_from(&self, running: Option<UnixMillis>) -> Option<UnixMillis> {
-        let next = self.next.filter(|_| !self.is_paused())?;
+    /// Returns the time from which the next run is late. `running` is the due time that holds the lease.
+    fn late_from(&self, next: NextRun, running: Option<UnixMillis>) -> Option<UnixMillis> {
         let late_from = match self.attempts.holds {
+            // A program tells nothing until its first run after a pause, which is at most one interval away.
+            0 if !self.has_schedules() && self.is_in_pause(next.due_time) => {
+                UnixMillis(self.resume_time.0.saturating_add(next.finish_by.0.saturating_sub(next.due_time.0)))
+            }
             0 => next.start_by,
             // bug_hung_run_is_healthy: a job is never overdue while its lease is held.
             _ if running.is_some() && crate::bug!("bug_hung_run_is_healthy") => return None,
             _ if running == Some(next.due_time) => next.finish_by,
             _ => next.start_by.max(self.tried_time).min(next.finish_by),
         };
-        Some(late_from.max(self.resume_time))
+        Some(late_from)
     }
 }
 
@@ -208,6 +230,34 @@ impl JobState {
 }
 
 impl LeaseView {
+    /// Tells whether the job waits for a run that should have begun or ended, or for a runner to name the next one.
+    #[must_use]
+    pub fn is_job_late(&self, wall: UnixMillis) -> bool {
+        let Some(job) = self.work().job.as_ref().filter(|job| !job.is_paused()) else { return false };
+        let late_from = match job.next {
+            Some(next) => job.late_from(next, self.standing().due_time),
+            None if !job.has_schedules() => self.published_due_time().filter(|_| self.holder.is_none()),
+            None => job.account.as_ref().and(job.runners(wall).next()).and_then(|_| self.last_change_of(job)),
+        };
+        late_from.is_some_and(|time| wall.0.saturating_sub(time.max(job.resume_time).0) > GRACE_MS)
+    }
+
+    /// Returns the time of the last change that can have left a job without a next run.
+    fn last_change_of(&self, job: &Job) -> Option<UnixMillis> {
+        let period = job.periods.first().map(|period| period.since);
+        let result = self.work().results.as_ref().map(|results| results.last_time);
+        let left_out = self.work().account().and_then(|account| account.left_out.last()).map(|it| it.time);
+        [period, result, left_out, self.acquire_time, Some(job.tried_time)].into_iter().max().flatten()
+    }
+
+    /// Returns the next due time that a runner of 0.1.2 has published as holder data, unless that time is over.
+    #[must_use]
+    pub fn published_due_time(&self) -> Option<UnixMillis> {
+        let due_time = published::next_due(&self.holder_data)?;
+        let over_until = self.standing().done_until.max(self.work().job.as_ref().map(|job| job.settled_until));
+        Some(due_time).filter(|due_time| Some(*due_time) > over_until)
+    }
+
     /// Returns all states that apply to a job, of which the first is its state. A lease without a record has none.
     #[must_use]
     pub fn job_states(&self, wall: UnixMillis) -> Vec<JobState> {
@@ -215,8 +265,8 @@ impl LeaseView {
         let Some(job) = &work.job else { return Vec::new() };
         let is_requested = self.holder.is_some() && work.note(self.token).is_some_and(|note| note.request != 0);
         let applies = |state: &JobState| match state {
-            JobState::Failing => work.results.as_ref().is_some_and(|results| results.failures > 0),
-            JobState::Overdue => job.late_from(running).is_some_and(|late| wall.0.saturating_sub(late.0) > GRACE_MS),
+            JobState::Failing => work.is_failing(),
+            JobState::Overdue => work.account().is_some_and(|account| account.has_missed) || self.is_job_late(wall),
             JobState::WithoutRunner => job.has_schedules() && wall.0.saturating_sub(job.heard_time.0) > RUNNER_MS,
             JobState::Paused => job.is_paused(),
             JobState::Running => running.is_some() || is_requested,

@@ -39,8 +39,10 @@ const FORMAT_WITHOUT_NUMBERS: u32 = 4;
 const FORMAT_WITH_TERMS: u32 = 5;
 /// The format of tables that have results, job records and the troubles of groups.
 const FORMAT_WITH_WORK: u32 = 6;
+/// The format of tables whose jobs have accounts.
+const FORMAT_WITH_ACCOUNTS: u32 = 7;
 /// The newest format.
-const FORMAT: u32 = FORMAT_WITH_WORK;
+const FORMAT: u32 = FORMAT_WITH_ACCOUNTS;
 /// The mark that follows the table, and again the additions. Without it, a file that lost its end could be read as a
 /// smaller table.
 const END: u32 = 0x454e_4454;
@@ -53,7 +55,8 @@ const fn format_of(version: u32) -> u32 {
     match version {
         ..7 => FORMAT_WITHOUT_NUMBERS,
         7 => FORMAT_WITH_TERMS,
-        8.. => FORMAT,
+        8 => FORMAT_WITH_WORK,
+        9.. => FORMAT,
     }
 }
 

@@ -159,7 +159,7 @@ fn slot_of_lease(w: &mut impl Write, format: u32, hot: &Hot, cold: &Cold) -> Res
 }
 
 fn of_work(w: &mut impl Write, format: u32, value: &impl Stored) -> Result<()> {
-    if format >= FORMAT_WITH_WORK { value.write(w) } else { Ok(()) }
+    if format >= FORMAT_WITH_WORK { value.write(w, format) } else { Ok(()) }
 }
 
 fn past_hold(w: &mut impl Write, format: u32, past: &PastHold) -> Result<()> {

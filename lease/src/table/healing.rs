@@ -19,14 +19,24 @@ use crate::{EndReason, LeaseKey, LeaseTime, WaiterId};
 const SHARD_PAUSE_MS: (u64, u64) = (100, 30_000);
 /// The first and the longest time for which a worker is left out.
 const WORKER_PAUSE_MS: (u64, u64) = (30_000, 600_000);
-/// The time for which a shard is on trial, and within which a release is early.
+/// The time for which a shard is on trial. Before cluster version 9, a release within it is early.
 const TRIAL_MS: u64 = 10_000;
+/// The time within which a release without a result is early, because no work can have been done.
+const EARLY_MS: u64 = 150;
 /// The time after which a hold shows that its shard and its worker are well.
 const LASTING_MS: u64 = 60_000;
+/// The longest time for which a worker must keep a shard to show that it is well.
+const MAX_LASTING_MS: u64 = 300_000;
 const MAX_STRIKES: u32 = 3;
 
 fn pause_ms((first, longest): (u64, u64), earlier_pauses: u32) -> u64 {
     (first << earlier_pauses.min(16)).min(longest)
+}
+
+/// Returns the time for which a hold must last to show that a worker is well, after a hold of it has failed at this age.
+/// A command that fails at a timeout has only waited until then, and so have its neighbours.
+fn lasting_ms_after_failure(age_ms: u64) -> u64 {
+    if age_ms < MAX_LASTING_MS { (2 * age_ms).clamp(LASTING_MS, MAX_LASTING_MS) } else { LASTING_MS }
 }
 
 impl LeaseTable {
@@ -104,7 +114,18 @@ impl LeaseTable {
         let worker = self.owner_of(shard).and_then(|owner| self.place_of(group, &owner));
         let is_released = reason == EndReason::Released;
         let is_unasked = is_released && worker.is_some() && cold.rare().yield_at.is_none();
-        let is_bad = failed.unwrap_or(is_unasked && self.clock.since(cold.idle_since) < TRIAL_MS);
+        let age_ms = self.clock.since(cold.idle_since);
+        let is_early = age_ms < if self.has_accounts() { EARLY_MS } else { TRIAL_MS };
+        // Workers of 0.1.2 report no success. They release a shard when they have finished a batch.
+        let has_worked = self.has_accounts() && failed.is_none() && is_unasked && !is_early;
+        let failed = failed.or(has_worked.then_some(false));
+        if has_worked && cold.work().results.is_some() {
+            self.end_failures(shard);
+        }
+        if self.has_accounts() && reason == EndReason::Expired && self.queue_len(group) == 0 {
+            self.set_missed(group, self.slots.cold(group).rare().bid.terms.shards);
+        }
+        let is_bad = failed.unwrap_or(is_unasked && is_early);
         // bug_failing_shard_stays: a broken worker is granted its shard again at once, for ever.
         let is_bad = is_bad && !crate::bug!("bug_failing_shard_stays");
         if !is_bad && !self.troubles.contains_key(&group) {
@@ -135,25 +156,23 @@ impl LeaseTable {
         } else {
             before.worker == id && before.strikes >= MAX_STRIKES
         };
-        if !failed || self.has_lasting_hold(group, id) {
+        let lasting_ms = if self.has_accounts() { lasting_ms_after_failure(age_ms) } else { LASTING_MS };
+        if !failed || self.lasts_at(group, id, lasting_ms).is_some_and(|at| at <= self.clock) {
             self.set_worker_trouble(group, id, None);
         } else if is_its_fault {
-            self.strike_worker(group, id);
+            self.strike_worker(group, id, lasting_ms);
         }
     }
 
     /// Returns the time at which the oldest hold of a worker has lasted.
-    fn lasts_at(&self, group: Slot, id: WaiterId) -> Option<LeaseTime> {
+    fn lasts_at(&self, group: Slot, id: WaiterId, lasting_ms: u64) -> Option<LeaseTime> {
         let (_, oldest) = self.subleases.workers.get(&group)?.of(&self.waiter(group, id)?.owner())?.oldest()?;
-        Some(self.slots.cold(oldest).idle_since.after(LASTING_MS))
+        Some(self.slots.cold(oldest).idle_since.after(lasting_ms))
     }
 
-    fn has_lasting_hold(&self, group: Slot, id: WaiterId) -> bool {
-        self.lasts_at(group, id).is_some_and(|at| at <= self.clock)
-    }
-
-    fn strike_worker(&mut self, group: Slot, id: WaiterId) {
+    fn strike_worker(&mut self, group: Slot, id: WaiterId, lasting_ms: u64) {
         let mut trouble = self.worker_trouble(group, id);
+        trouble.longer_proof_ms = lasting_ms - LASTING_MS;
         trouble.strikes = trouble.strikes.saturating_add(1);
         if trouble.strikes >= MAX_STRIKES && trouble.part != Part::Nothing {
             trouble.until = self.clock.after(pause_ms(WORKER_PAUSE_MS, trouble.times_left_out));
@@ -173,7 +192,8 @@ impl LeaseTable {
     /// Gives a worker that was left out its share if a hold of it has lasted, or else one shard after its pause.
     pub(super) fn review_worker(&mut self, group: Slot, id: WaiterId) {
         let mut trouble = self.worker_trouble(group, id);
-        trouble.review_at = self.lasts_at(group, id).unwrap_or(self.clock.after(LASTING_MS));
+        let lasting_ms = LASTING_MS.saturating_add(trouble.longer_proof_ms);
+        trouble.review_at = self.lasts_at(group, id, lasting_ms).unwrap_or(self.clock.after(LASTING_MS));
         if trouble.until <= self.clock {
             trouble.part = Part::One;
         } else {
@@ -191,7 +211,7 @@ impl LeaseTable {
         let Some(shard) = self.held_shard(group, number) else { return };
         self.reindex_shard(shard);
         if trouble.is_none() {
-            self.change_work(shard, |work| work.results.iter_mut().for_each(|results| results.failures = 0));
+            self.end_failures(shard);
         }
     }
 

@@ -235,7 +235,7 @@ impl LeaseTable {
             self.tokens.insert(slot, &self.slots);
             self.expiries.insert(deadline, slot);
         }
-        self.begin_work(slot);
+        self.begin_work(slot, context);
         let lease = self.view(slot);
         self.record(context, EventKind::Acquired, lease.clone(), ended);
         lease

@@ -7,7 +7,7 @@ use std::sync::Arc;
 
 use super::{ApplyContext, LeaseTable, index::slots::Slot};
 use crate::{
-    UnixMillis,
+    EndReason, UnixMillis,
     engine::{Attempts, Job, NextRun},
 };
 
@@ -32,12 +32,20 @@ impl Job {
 
     pub(super) fn end_request(&mut self, request: u64) {
         if self.request == request {
-            (self.request, self.request_attempts) = (0, Attempts::default());
+            self.set_request(0, None);
+        }
+    }
+
+    /// Replaces the request. One that repeats a run has the due time of that run.
+    pub(super) fn set_request(&mut self, request: u64, repeated: Option<UnixMillis>) {
+        (self.request, self.request_attempts) = (request, Attempts::default());
+        if let Some(account) = &mut self.account {
+            (account.request_due_time, account.is_repeat) = (repeated, repeated.is_some());
         }
     }
 
     /// Tells whether a pause has taken this due time. One that has begun only waits for the end of the pause.
-    pub(super) fn is_in_pause(&self, due_time: UnixMillis) -> bool {
+    pub(crate) fn is_in_pause(&self, due_time: UnixMillis) -> bool {
         let has_begun = self.next_due() == Some(due_time) && self.attempts.holds > 0;
         // bug_pause_made_up: the runs of a pause all begin at its end.
         !has_begun
@@ -62,11 +70,16 @@ impl LeaseTable {
     /// Changes the record of a job, and creates it if there is none. The results of earlier holds were not those of runs.
     pub(super) fn change_job<T>(&mut self, slot: Slot, change: impl FnOnce(&mut Job) -> T) -> T {
         let settled_until = self.slots.cold(slot).rare().done_until().unwrap_or_default();
+        let has_accounts = self.has_accounts();
         self.change_work(slot, |work| {
-            change(Arc::make_mut(work.job.get_or_insert_with(|| {
+            let job = Arc::make_mut(work.job.get_or_insert_with(|| {
                 work.results = None;
                 Arc::new(Job { settled_until, ..Job::default() })
-            })))
+            }));
+            if has_accounts {
+                job.account.get_or_insert_default();
+            }
+            change(job)
         })
     }
 
@@ -81,7 +94,7 @@ impl LeaseTable {
         let Some(due) = due_time else { return follows_job && self.job(slot).is_none_or(|job| job.request == 0) };
         let job = self.job(slot);
         self.slots.cold(slot).rare().is_done(due_time)
-            || job.is_some_and(|job| job.is_paused() || job.is_in_pause(due))
+            || job.is_some_and(|job| job.is_paused() || job.is_in_pause(due) || job.is_skipped(due))
             || (follows_job && job.and_then(Job::next_due) != due_time)
     }
 
@@ -91,8 +104,11 @@ impl LeaseTable {
     }
 
     /// Counts a new hold, if it is that of a run which the record has.
-    pub(super) fn begin_attempt(&mut self, slot: Slot) {
+    pub(super) fn begin_attempt(&mut self, slot: Slot, context: &ApplyContext) {
         let bid = self.slots.cold(slot).rare().bid;
+        if let Some(due_time) = bid.terms.due_time.filter(|_| self.has_accounts()) {
+            self.adopt_run(slot, due_time, context);
+        }
         let Some(job) = bid.is_run().then(|| self.job(slot)).flatten() else { return };
         let request = if bid.terms.due_time.is_none() { job.request } else { 0 };
         let attempt = self.change_job(slot, |job| {
@@ -100,6 +116,11 @@ impl LeaseTable {
             attempts.holds = attempts.holds.saturating_add(1);
             Some(attempts.holds)
         });
+        if request != 0 {
+            // All attempts at a requested run have the date of the first.
+            let start = UnixMillis(context.wall.0 / 1000 * 1000);
+            self.change_account(slot, |account| account.request_due_time = account.request_due_time.or(Some(start)));
+        }
         if let Some(attempt) = attempt {
             self.change_note(slot, |note| (note.attempt, note.request) = (attempt, request));
         }
@@ -117,7 +138,8 @@ impl LeaseTable {
         });
     }
 
-    pub(super) fn end_attempt(&mut self, slot: Slot, context: &ApplyContext) {
+    pub(super) fn end_attempt(&mut self, slot: Slot, reason: EndReason, context: &ApplyContext) {
+        self.account_for_hold(slot, reason, context);
         if self.slots.cold(slot).rare().bid.terms.due_time.is_some() {
             self.change_existing_job(slot, |job| job.tried_time = context.wall);
         }

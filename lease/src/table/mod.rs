@@ -3,6 +3,7 @@
 //! **Invariant**: outcomes depend on replicated state only. Slot numbers, the order of hash maps and the lazily updated
 //! expiry index are local to a replica and must never influence an outcome.
 
+mod accounts;
 pub(crate) mod attachments;
 #[cfg(tenure_bugs)]
 mod bugs;
@@ -68,6 +69,8 @@ pub(crate) const WITH_TERMS: u32 = 7;
 const WITH_SAFEGUARDS: u32 = 8;
 /// The cluster version that has results and job records, and in which shards heal (docs/decisions/results.md).
 const WITH_RESULTS: u32 = 8;
+/// The cluster version in which every due time gets an outcome (docs/decisions/due-times.md).
+const WITH_ACCOUNTS: u32 = 9;
 
 /// The lease table of a cluster: all leases, queues, sessions and remembered requests.
 #[derive(Debug, Default)]
@@ -208,6 +211,12 @@ pub struct Counts {
     pub run_failures: u64,
     /// The number of holds of shards that have failed.
     pub shard_failures: u64,
+    /// The number of due times that were missed.
+    pub missed: u64,
+    /// The number of due times that had begun and were given up.
+    pub given_up: u64,
+    /// The number of due times that were skipped.
+    pub skipped: u64,
 }
 
 impl LeaseTable {
@@ -468,6 +477,10 @@ impl LeaseTable {
     fn has_results(&self) -> bool {
         // bug_results_before_version: a table of version 7 takes up new rules, while older replicas keep theirs.
         self.version >= WITH_RESULTS || crate::bug!("bug_results_before_version")
+    }
+
+    const fn has_accounts(&self) -> bool {
+        self.version >= WITH_ACCOUNTS
     }
 
     const fn has_safeguards(&self) -> bool {

@@ -221,7 +221,7 @@ impl LeaseTable {
     pub(crate) fn insert_waiter(&mut self, slot: Slot, id: WaiterId, waiter: Waiter) {
         let session = self.sessions.get_mut(&waiter.session).expect("a waiter has a session");
         session.waiters.insert(id, slot);
-        self.usage.add_waiter(waiter.principal.as_ref(), &self.slots.cold(slot).namespace);
+        self.usage.set_waiter(&waiter, self.slots.cold(slot), true);
         self.timers.extend(waiter.timers(id).map(|timer| (timer, slot)));
         let before = self.requests.insert(waiter.request, (id, slot));
         assert!(before.is_none(), "a request waits once");
@@ -244,7 +244,7 @@ impl LeaseTable {
             self.timers.remove(&timer);
         }
         self.requests.remove(&waiter.request);
-        self.usage.remove_waiter(waiter.principal.as_ref(), &self.slots.cold(slot).namespace);
+        self.usage.set_waiter(&waiter, self.slots.cold(slot), false);
         self.leave_session(waiter.session, id);
         if let Some(owner) = waiter.as_worker() {
             self.index_worker(slot, id, owner);

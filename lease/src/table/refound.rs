@@ -73,7 +73,9 @@ impl LeaseTable {
             }
             if skips_runs {
                 self.disarm_retention(slot);
-                self.complete_due_time(slot, UnixMillis(wall.0 / 1000 * 1000));
+                let until = UnixMillis(wall.0 / 1000 * 1000);
+                self.pass_restored(slot, until, &context);
+                self.complete_due_time(slot, until);
                 self.change_existing_job(slot, |job| job.end_request(job.request));
                 self.arm_retention(slot);
             }

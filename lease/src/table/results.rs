@@ -98,6 +98,10 @@ impl LeaseTable {
 
     pub(super) fn count_result(&mut self, slot: Slot, result: Arc<HoldResult>, request: u64, context: &ApplyContext) {
         self.counts.run_failures += u64::from(result.failed && self.job(slot).is_some());
+        self.change_account(slot, |account| {
+            account.is_acknowledged = false;
+            account.has_missed &= result.failed;
+        });
         self.change_work(slot, |work| {
             let results = work.results.get_or_insert_default();
             // bug_failure_not_counted: a run that has ended counts as a good one, whatever its exit code.
@@ -110,10 +114,15 @@ impl LeaseTable {
         });
     }
 
+    /// Ends the failures in a row, although nobody has reported a success.
+    pub(super) fn end_failures(&mut self, slot: Slot) {
+        self.change_work(slot, |work| work.results.iter_mut().for_each(|results| results.failures = 0));
+    }
+
     /// Draws the consequences for the work, just after a hold has begun.
-    pub(super) fn begin_work(&mut self, slot: Slot) {
+    pub(super) fn begin_work(&mut self, slot: Slot, context: &ApplyContext) {
         self.set_missed(slot, 0);
-        self.begin_attempt(slot);
+        self.begin_attempt(slot, context);
     }
 
     /// Draws the consequences for the work, just before a hold ends.
@@ -131,6 +140,6 @@ impl LeaseTable {
         if reason == EndReason::Expired && reports {
             self.note_result(slot, HoldResult::failure("the hold has expired"), context);
         }
-        if is_run { self.end_attempt(slot, context) } else { self.judge_shard(slot, reason) }
+        if is_run { self.end_attempt(slot, reason, context) } else { self.judge_shard(slot, reason) }
     }
 }

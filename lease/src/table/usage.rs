@@ -6,14 +6,15 @@
 use std::{collections::BTreeMap, sync::Arc};
 
 use super::{
-    ApplyContext, LeaseTable,
+    ApplyContext, LeaseTable, Waiter,
     hold::Grant,
     index::{
         census::Census,
+        promises::{Payer, Promises},
         slots::{Cold, Hot, Slot},
     },
 };
-use crate::{Attachment, Labels, LeaseKey, Put, Quota, QuotaKind, QuotaScope, Refusal, Replace};
+use crate::{Attachment, Labels, LeaseKey, Put, Quota, QuotaKind, QuotaScope, Refusal, Replace, split_sublease};
 
 /// The things that a [`Quota`] limits, as one principal or one namespace has them.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -31,15 +32,34 @@ pub struct Usage {
 pub(super) struct UsageTable {
     principals: BTreeMap<Arc<str>, Usage>,
     namespaces: BTreeMap<Arc<str>, Usage>,
+    promises: Promises,
 }
 
 impl UsageTable {
-    pub(super) fn add_waiter(&mut self, principal: Option<&Arc<str>>, namespace: &Arc<str>) {
-        self.change(principal, namespace, |usage| usage.waiters += 1);
+    /// Begins or ends to count a waiter of a lease.
+    pub(super) fn set_waiter(&mut self, waiter: &Waiter, cold: &Cold, counts: bool) {
+        let principal = waiter.principal.as_ref();
+        self.change(principal, &cold.namespace, |usage| if counts { usage.waiters += 1 } else { usage.waiters -= 1 });
+        let bytes = u64::from(waiter.bid.terms.shards) * waiter.holder_data.len() as u64;
+        if bytes > 0 {
+            let group = LeaseKey { namespace: cold.namespace.clone(), name: cold.name.clone() };
+            self.promises.set_worker(principal, &group, bytes, counts);
+        }
     }
 
-    pub(super) fn remove_waiter(&mut self, principal: Option<&Arc<str>>, namespace: &Arc<str>) {
-        self.change(principal, namespace, |usage| usage.waiters -= 1);
+    /// Begins or ends to count a lease for its owner and its namespace.
+    fn set_lease(&mut self, hot: &Hot, cold: &Cold, counts: bool) {
+        let (leases, bytes) = (cold.counted_leases(hot), cold.counted_bytes());
+        self.change(cold.owner.as_ref(), &cold.namespace, |usage| {
+            usage.leases = if counts { usage.leases + leases } else { usage.leases - leases };
+            usage.bytes = if counts { usage.bytes + bytes } else { usage.bytes - bytes };
+        });
+        if !cold.holder_data.is_empty()
+            && let Some((name, _)) = split_sublease(&cold.name)
+        {
+            let group = LeaseKey { namespace: cold.namespace.clone(), name: name.into() };
+            self.promises.set_sublease(cold.owner.as_ref(), &group, cold.holder_data.len() as u64, counts);
+        }
     }
 
     fn change(&mut self, principal: Option<&Arc<str>>, namespace: &Arc<str>, change: impl Fn(&mut Usage)) {
@@ -98,22 +118,14 @@ impl LeaseTable {
     pub(super) fn charge(&mut self, slot: Slot) {
         let cold = self.slots.cold(slot);
         self.census.set(self.slots.hot(slot), cold, true);
-        let (leases, bytes) = (cold.counted_leases(self.slots.hot(slot)), cold.counted_bytes());
-        self.usage.change(cold.owner.as_ref(), &cold.namespace, |usage| {
-            usage.leases += leases;
-            usage.bytes += bytes;
-        });
+        self.usage.set_lease(self.slots.hot(slot), cold, true);
     }
 
     /// Stops counting a lease. Call this before changing anything that counts, and [`Self::charge`] after it.
     pub(super) fn discharge(&mut self, slot: Slot) {
         let cold = self.slots.cold(slot);
         self.census.set(self.slots.hot(slot), cold, false);
-        let (leases, bytes) = (cold.counted_leases(self.slots.hot(slot)), cold.counted_bytes());
-        self.usage.change(cold.owner.as_ref(), &cold.namespace, |usage| {
-            usage.leases -= leases;
-            usage.bytes -= bytes;
-        });
+        self.usage.set_lease(self.slots.hot(slot), cold, false);
     }
 
     /// Tells whether the lease is held in this name by the sender of the command, who may therefore reclaim it. The same
@@ -136,15 +148,38 @@ impl LeaseTable {
         context: &ApplyContext,
     ) -> Option<Refusal> {
         let quotas = context.sender.quotas.as_deref()?;
-        let used = |usages: &BTreeMap<Arc<str>, Usage>, name: &str| usages.get(name).copied().unwrap_or_default();
-        let principal = context.sender.principal.as_deref().and_then(|principal| {
-            exceeded(quotas.principal, used(&self.usage.principals, principal), for_principal, QuotaScope::Principal)
+        let principal = context.sender.principal.clone().and_then(|principal| {
+            exceeded(quotas.principal, self.used_by(&Payer::Principal(principal)), for_principal, QuotaScope::Principal)
         });
         let namespace = || {
-            let used = used(&self.usage.namespaces, &key.namespace);
+            let used = self.used_by(&Payer::Namespace(key.namespace.clone()));
             exceeded(quotas.namespace, used, for_namespace, QuotaScope::Namespace)
         };
         principal.or_else(namespace)
+    }
+
+    /// Returns what counts against the quota of a payer.
+    fn used_by(&self, payer: &Payer) -> Usage {
+        let usage = match payer {
+            Payer::Principal(name) => self.usage.principals.get(name),
+            Payer::Namespace(name) => self.usage.namespaces.get(name),
+        };
+        let mut usage = usage.copied().unwrap_or_default();
+        if self.has_accounts() {
+            usage.bytes += self.usage.promises.total(payer);
+        }
+        usage
+    }
+
+    /// Returns the part of the holder data of a worker's shards that does not count yet for its principal, and that for its
+    /// namespace.
+    pub(super) fn new_shard_data(&self, group: &LeaseKey, grant: &Grant) -> (u64, u64) {
+        let bytes = u64::from(grant.bid.terms.shards) * grant.holder_data.len() as u64;
+        let new = |payer: Option<Payer>| {
+            let counted = payer.filter(|_| self.has_accounts()).map(|payer| self.usage.promises.counted(payer, group));
+            bytes.saturating_sub(counted.unwrap_or(0))
+        };
+        (new(grant.principal.clone().map(Payer::Principal)), new(Some(Payer::Namespace(group.namespace.clone()))))
     }
 
     /// Returns the refusal if a grant of an existing lease would exceed a quota. The lease counts for its new owner
@@ -210,13 +245,9 @@ impl LeaseTable {
         let (mut expected, mut census) = (UsageTable::default(), Census::default());
         for (slot, hot, cold) in self.slots.iter() {
             census.set(hot, cold, true);
-            let (leases, bytes) = (cold.counted_leases(hot), cold.counted_bytes());
-            expected.change(cold.owner.as_ref(), &cold.namespace, |usage| {
-                usage.leases += leases;
-                usage.bytes += bytes;
-            });
+            expected.set_lease(hot, cold, true);
             for (_, waiter) in self.queues.get(&slot).into_iter().flat_map(|queue| queue.iter()) {
-                expected.add_waiter(waiter.principal.as_ref(), &cold.namespace);
+                expected.set_waiter(waiter, cold, true);
             }
         }
         assert_eq!(self.census, census, "the census follows from the leases");

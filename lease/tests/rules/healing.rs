@@ -1,13 +1,13 @@
 //! Groups whose shards and workers fail.
 
 use tenure_lease::{
-    Acquire, Command, Options, Scope, Selector, WaiterId,
+    Acquire, Command, Options, Quota, Quotas, Scope, Selector, Sender, WaiterId,
     engine::{self, Group, LeaseView},
 };
 
 use super::{
     crew::{holder_of, place, worker},
-    fixture::{Fixture, delete, detach, keep, key, release_request, release_with, renew, result},
+    fixture::{Fixture, LEADER, delete, detach, keep, key, release_request, release_with, renew, result},
 };
 
 const STEP_MS: u64 = 100;
@@ -23,7 +23,11 @@ struct Fleet {
 
 impl Fleet {
     fn new(count: u32, workers: &[&str]) -> Self {
-        let mut fleet = Self { fixture: Fixture::of_version(8), count, failures: Vec::new(), dead: Vec::new() };
+        Self::of_version(9, count, workers)
+    }
+
+    fn of_version(version: u32, count: u32, workers: &[&str]) -> Self {
+        let mut fleet = Self { fixture: Fixture::of_version(version), count, failures: Vec::new(), dead: Vec::new() };
         for name in workers {
             fleet.join(name);
         }
@@ -141,7 +145,9 @@ fn group_is_missed_unless_its_last_worker_has_left() {
         let place = fleet.join(name);
         fleet.run(3000, |_, _| false);
         if leaves {
+            let shards = fleet.held().into_iter().map(|shard| release_with(shard.token, None)).collect();
             fleet.fixture.at(fleet.now(), [release_request("a", name, name)]);
+            fleet.fixture.execute(fleet.now(), shards);
         }
         fleet.kill(name, place);
         fleet.run(30_000, |_, _| false);
@@ -154,8 +160,73 @@ fn group_is_missed_unless_its_last_worker_has_left() {
 
 #[test]
 fn table_of_version_7_grants_a_failed_shard_again_at_once_and_keeps_nothing_of_it() {
-    let mut fleet = Fleet { fixture: Fixture::of_version(7), ..Fleet::new(1, &[]) };
+    let mut fleet = Fleet::of_version(7, 1, &[]);
     fleet.join("x");
     fleet.run(3000, |_, _| true);
     assert_eq!((fleet.failures.len(), fleet.held()[0].work()), (10, &engine::Work::default()));
+}
+
+#[test]
+fn release_without_a_result_is_paused_only_if_no_work_can_have_been_done() {
+    let batches = |version, batch_ms| {
+        let mut fleet = Fleet::of_version(version, 1, &["x"]);
+        fleet.run(2000, |_, _| false);
+        let batch = |_: &u64| {
+            fleet.run(batch_ms, |_, _| false);
+            let shard = fleet.held().pop();
+            shard.map(|shard| fleet.fixture.execute(fleet.now(), vec![release_with(shard.token, None)])).is_some()
+        };
+        (0..30).filter(batch).count()
+    };
+    assert_eq!(batches(9, 1000), 30);
+    assert!(batches(9, 100) < 10 && batches(8, 1000) < 10);
+}
+
+#[test]
+fn shards_that_expire_after_their_last_worker_has_left_are_missed() {
+    for (version, missed) in [(8, 0), (9, 3)] {
+        let mut fleet = Fleet::of_version(version, 3, &["x"]);
+        fleet.run(3000, |_, _| false);
+        fleet.fixture.at(fleet.now(), [release_request("a", "x", "x")]);
+        fleet.dead.push("x".into());
+        fleet.run(30_000, |_, _| false);
+        assert_eq!(fleet.fixture.table.shards_without_holder(), missed);
+    }
+}
+
+#[test]
+fn worker_whose_shards_all_fail_after_a_minute_is_left_out_until_one_lasts_longer() {
+    let failed_after_a_minute = |version| {
+        let mut fleet = Fleet::of_version(version, 8, &["bad", "good"]);
+        fleet.run(64_000, |_, _| false);
+        fleet.run(STEP_MS, |name, _| name == "bad");
+        fleet.run(25_000, |_, _| false);
+        fleet
+    };
+    assert_eq!(failed_after_a_minute(8).load("bad"), 4);
+    let mut fleet = failed_after_a_minute(9);
+    for (ms, load) in [(0, 0), (100_000, 1), (60_000, 4)] {
+        fleet.run(ms, |_, _| false);
+        assert_eq!(fleet.load("bad"), load);
+    }
+}
+
+#[test]
+fn groups_that_start_together_share_one_quota_and_workers_of_one_group_one_room() {
+    for (version, admitted) in [(8, [true; 3]), (9, [true, true, false])] {
+        let mut fixture = Fixture::of_version(version);
+        let mut join = |(group, name)| {
+            let acquire = Acquire { key: key(group), holder_data: vec![0; 4_000].into(), ..place(name) };
+            let quotas = Quotas { principal: Quota { bytes: Some(100_000), ..Quota::default() }, ..Quotas::default() };
+            let entry = engine::Entry {
+                proposer: LEADER,
+                commands: vec![engine::Command::Acquire(Box::new((acquire, worker(20))))],
+                senders: vec![Sender { principal: Some("alice".into()), quotas: Some(quotas.into()) }],
+                ..engine::Entry::default()
+            };
+            matches!(fixture.table.execute(LEADER, entry, false).outcomes[0], engine::Outcome::Queued { .. })
+        };
+        assert_eq!([("a", "x"), ("a", "y"), ("b", "x")].map(&mut join), admitted);
+        fixture.table.check_invariants();
+    }
 }

@@ -1,5 +1,7 @@
 //! Results, and the records of jobs. Times are seconds since the start of a test.
 
+mod accounts;
+
 use tenure_lease::{
     Acquire, Quota, Quotas, Refusal, Sender, Terms, UnixMillis,
     engine::{
@@ -28,7 +30,11 @@ struct Cron(Fixture);
 impl Cron {
     /// Returns a job whose first run is due at 10.
     fn new() -> Self {
-        let mut cron = Self(Fixture::of_version(8));
+        Self::of_version(8)
+    }
+
+    fn of_version(version: u32) -> Self {
+        let mut cron = Self(Fixture::of_version(version));
         assert!(cron.attend(0, &["first"], Some(10)));
         cron
     }

@@ -127,7 +127,7 @@ fn found(explored: Result<usize, &str>) {
 fn each_deliberate_mistake_of_the_table_breaks_its_rule() {
     use tenure_model::Rule;
 
-    const MISTAKES: [(&str, fn()); 22] = [
+    const MISTAKES: [(&str, fn()); 23] = [
         ("bug_writer_beside_readers", || notice(SHARES, Rule::Exclusion.claim())),
         ("bug_own_limit_only", || notice(SHARES, Rule::Limits.claim())),
         ("bug_sublease_granted_twice", || notice(SHARES, Rule::GrantedOnce.claim())),
@@ -146,6 +146,7 @@ fn each_deliberate_mistake_of_the_table_breaks_its_rule() {
         ("bug_next_of_old_schedule", || found(work::explore_job(9))),
         ("bug_pause_made_up", || found(work::explore_job(9))),
         ("bug_begun_run_dropped", || found(work::explore_job(9))),
+        ("bug_passed_in_silence", || found(work::explore_job(9))),
         ("bug_failure_not_counted", || found(work::explore_job(9))),
         ("bug_hung_run_is_healthy", || found(work::explore_job(9))),
         ("bug_failing_shard_stays", || found(work::explore_group(8))),

@@ -118,6 +118,7 @@ bugs! {
     "bug_next_of_old_schedule" "G16" "a runner that has missed a change of the schedule writes the next run" LeaseTest("jobs::runner_that_has_missed_a_change_of_the_schedule_writes_nothing");
     "bug_pause_made_up" "G16" "the due times of a pause are granted after it" LeaseTest("jobs::pause_grants_no_due_time_to_any_runner_and_makes_none_up");
     "bug_begun_run_dropped" "G16" "a runner moves past a run that has begun" Seeds(Shards, 20);
+    "bug_passed_in_silence" "G16" "the next run passes a due time, and nothing tells of it" Seeds(Shards, 20);
     "bug_failure_not_counted" "G16" "a failure counts as a success" Seeds(Shards, 20);
     "bug_hung_run_is_healthy" "G16" "a job is never overdue while a run holds it" Seeds(Shards, 20);
     "bug_failing_shard_stays" "G17" "a shard that has failed goes to its worker again at once" Seeds(Shards, 20);

@@ -30,6 +30,11 @@ fn next_run(job: &v1::Job, after: Option<Timestamp>) -> Option<v1::NextRun> {
     Some(v1::NextRun { due_time, start_by: None, finish_by })
 }
 
+/// Returns the time of the cluster when it last heard of a runner.
+fn now(job: &v1::Job) -> u64 {
+    ms(job.runners.last().and_then(|runner| runner.heard_time))
+}
+
 fn period_revision(job: &v1::Job) -> u64 {
     job.periods.first().map_or(0, |period| period.revision)
 }
@@ -42,8 +47,7 @@ pub(crate) async fn run_job(mut user: User) {
         let request = next_call(&mut user, &job);
         let Ok(answer) = user.client.raw().update_job(request).await else { continue };
         job = *answer.lease.and_then(|lease| lease.job).unwrap_or_default();
-        let now = ms(job.runners.last().and_then(|runner| runner.heard_time));
-        let due = job.next.and_then(|next| next.due_time).filter(|due| ms(Some(*due)) <= now);
+        let due = job.next.and_then(|next| next.due_time).filter(|due| ms(Some(*due)) <= now(&job));
         if job.request != 0 || due.is_some() {
             let _ = timeout(Duration::from_secs(3), make_run(&mut user, &job, due.filter(|_| job.request == 0))).await;
         }
@@ -55,8 +59,9 @@ fn next_call(user: &mut User, job: &v1::Job) -> v1::UpdateJobRequest {
     let (if_period_revision, if_due_time) = (period_revision(job), job.next.and_then(|next| next.due_time));
     let mut request =
         v1::UpdateJobRequest { namespace, name, runner, if_period_revision, if_due_time, ..Default::default() };
+    request.schedule_digest = 1;
     let may_change = job.periods.len() < MAX_PERIODS;
-    let action = match user.rng.random_range(0..20) {
+    let action = match user.rng.random_range(0..25) {
         choice if job.periods.is_empty() || (choice == 0 && may_change) => {
             request.schedules = vec![(user.rng.random_range(1..4) * 1_000).to_string()];
             Action::Attend
@@ -65,6 +70,20 @@ fn next_call(user: &mut User, job: &v1::Job) -> v1::UpdateJobRequest {
         2..6 if job.periods[0].paused => Action::Resume,
         6 => Action::Run,
         7 => Action::Cancel,
+        8 => Action::Skip,
+        9 => Action::Acknowledge,
+        10 if if_due_time.is_some() => {
+            request.due_time = if_due_time;
+            if user.rng.random() { Action::Repeat } else { Action::CancelRun }
+        }
+        // The runner leaves a run out, and says why unless it is one of an earlier release.
+        11..13 if if_due_time.is_some_and(|due| ms(Some(due)) <= now(job)) => {
+            let reason = v1::left_out::Reason::NoRunner.into();
+            let record = v1::LeftOut { first: if_due_time, last: if_due_time, count: 1, reason, ..Default::default() };
+            request.left_out = user.rng.random::<bool>().then_some(record);
+            request.next = next_run(job, if_due_time);
+            Action::Attend
+        }
         _ => {
             // A runner that starts would move past a run that has begun.
             let begun = if_due_time.filter(|_| job.attempts.is_some_and(|attempts| attempts.holds > 0));

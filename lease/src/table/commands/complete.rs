@@ -34,6 +34,7 @@ impl LeaseTable {
         if !self.slots.cold(slot).rare().bid.is_run() {
             return Outcome::NotARun { lease: self.view(slot) };
         }
+        self.pass_to_held_run(slot, context);
         self.take_result(slot, hold.result.as_ref(), context);
         self.complete_hold(slot);
         self.take_next(slot, hold);
@@ -57,6 +58,14 @@ impl LeaseTable {
             }
             is_taken || is_new
         })
+    }
+
+    /// Accounts for a next run that is earlier than the one about to be completed. It comes before the result, because a
+    /// success ends the attention that it asks for.
+    pub(super) fn pass_to_held_run(&mut self, slot: Slot, context: &ApplyContext) {
+        if let Some(due_time) = self.slots.cold(slot).rare().bid.terms.due_time {
+            self.pass_next(slot, due_time, None, context);
+        }
     }
 
     /// Completes the run that holds a lease.

@@ -64,22 +64,24 @@ impl LeaseTable {
         context: &ApplyContext,
     ) -> Option<Refusal> {
         let (key, count) = (&acquire.key, u64::from(grant.bid.terms.shards));
-        let data = Usage { bytes: count * grant.holder_data.len() as u64, ..Usage::default() };
+        let (own_data, namespace_data) = self.new_shard_data(key, grant);
         if slot.is_some_and(|slot| self.shards_in_use(slot).is_some()) {
-            return self.over_quota(key, data, data, context);
+            let data = |bytes| Usage { bytes, ..Usage::default() };
+            return self.over_quota(key, data(own_data), data(namespace_data), context);
         }
         let of_lease = bytes_of(&key.name, [&acquire.labels, &acquire.annotations]) + holder_bytes(SHARED_HOLDER, &[]);
         let of_shard = key.name.len() as u64 + NUMBER_BYTES + holder_bytes(&grant.holder, &[]);
-        let more = |existing: u64| {
+        let more = |existing: u64, data: u64| {
             let leases = (1 + count).saturating_sub(existing);
-            let bytes = data.bytes + leases.min(count) * of_shard + if slot.is_none() { of_lease } else { 0 };
+            let bytes = data + leases.min(count) * of_shard + if slot.is_none() { of_lease } else { 0 };
             Usage { leases, bytes, waiters: 0 }
         };
         let existing = |owner: Option<&Arc<str>>| {
             let lease = slot.filter(|slot| owner.is_none() || self.slots.cold(*slot).owner.as_ref() == owner);
             u64::from(lease.is_some()) + self.census.below(key, owner, grant.bid.terms.shards)
         };
-        let (for_principal, for_namespace) = (more(existing(grant.principal.as_ref())), more(existing(None)));
+        let for_principal = more(existing(grant.principal.as_ref()), own_data);
+        let for_namespace = more(existing(None), namespace_data);
         let full = self.namespace_full(key, for_namespace.leases);
         full.or_else(|| self.over_quota(key, for_principal, for_namespace, context))
     }

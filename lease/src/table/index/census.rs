@@ -61,7 +61,11 @@ impl Census {
 }
 
 /// Changes a value of a map that stores no zeros.
-fn change<K: Clone + Ord, V: Copy + Default + Eq>(map: &mut BTreeMap<K, V>, key: &K, change: impl FnOnce(V) -> V) {
+pub(super) fn change<K: Clone + Ord, V: Copy + Default + Eq>(
+    map: &mut BTreeMap<K, V>,
+    key: &K,
+    change: impl FnOnce(V) -> V,
+) {
     let value = map.entry(key.clone()).or_default();
     *value = change(*value);
     if *value == V::default() {

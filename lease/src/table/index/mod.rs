@@ -8,6 +8,7 @@ pub(super) mod expiries;
 pub(super) mod groups;
 pub(crate) mod numbered;
 pub(crate) mod past;
+pub(super) mod promises;
 pub(crate) mod slots;
 pub(crate) mod tail;
 pub(super) mod tokens;

@@ -40,6 +40,8 @@ pub(crate) struct WorkerTrouble {
     pub(crate) until: LeaseTime,
     /// The time at which a part that is not full is looked at again.
     pub(crate) review_at: LeaseTime,
+    /// The time by which a hold must last longer than usual to show that the worker is well.
+    pub(crate) longer_proof_ms: u64,
 }
 
 /// The part of the shards that a worker is granted.

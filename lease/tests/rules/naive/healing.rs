@@ -38,10 +38,12 @@ impl NaiveTable {
             return;
         };
         let place = self.leases[group].waiters.iter().find(|it| it.request.is_worker_of(&hold.request)).map(|it| it.id);
-        let is_young = now < self.leases[name].idle_since + 10_000;
-        let is_early = reason == EndReason::Released && is_young && place.is_some() && hold.yield_at.is_none();
+        let is_young = now < self.leases[name].idle_since + if self.version >= 9 { 150 } else { 10_000 };
+        let is_unasked = reason == EndReason::Released && place.is_some() && hold.yield_at.is_none();
+        let (is_early, has_accounts) = (is_unasked && is_young, self.version >= 9);
         let Trouble { strikes, worker, .. } = self.trouble(name);
         let group = self.lease(group);
+        group.is_missed |= has_accounts && reason == EndReason::Expired && group.waiters.is_empty();
         if is_early || reason == EndReason::Expired {
             let waits_until = is_early.then_some(now + (100 << strikes.min(9)).min(30_000));
             group.troubles.insert(
@@ -55,6 +57,8 @@ impl NaiveTable {
                 },
             );
             group.turn.get_or_insert(0);
+        } else if is_unasked && has_accounts {
+            group.troubles.remove(&number);
         } else if strikes > 0 {
             group.troubles.insert(number, Trouble { strikes, worker, ..Trouble::default() });
         }

@@ -18,6 +18,7 @@ impl NaiveTable {
         ended: Option<(u64, EndReason)>,
     ) {
         let now = self.clock;
+        let is_job = self.version >= 9 && request.terms.due_time.is_some();
         self.owners.extend(request.principal.clone().map(|owner| (revision, owner)));
         let lease = self.lease(name);
         let initial = if claim.is_some() { request.duration.min(2000) } else { request.duration };
@@ -32,6 +33,7 @@ impl NaiveTable {
         lease.renew_revision = revision;
         lease.expired = false;
         lease.is_missed = false;
+        lease.is_job |= is_job;
         lease.data.clear();
         lease.data_sequences.clear();
         let deadline = now + u64::from(initial);

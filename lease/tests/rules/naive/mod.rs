@@ -182,6 +182,8 @@ impl Hold {
 struct Lease {
     /// True if the last worker of its group is gone without leaving.
     is_missed: bool,
+    /// True if a run has held it under cluster version 9.
+    is_job: bool,
     /// The shards of its group that have expired or were released early, by number.
     troubles: BTreeMap<usize, healing::Trouble>,
     /// The place that was granted a shard last, from the first trouble on.
@@ -212,7 +214,7 @@ struct Lease {
 impl Lease {
     /// Returns the time for which the lease is kept while it is idle. One that has completed a run is kept for ever.
     fn kept_for(&self) -> Option<u64> {
-        self.retention.filter(|_| self.done_until.is_none() && !self.is_missed)
+        self.retention.filter(|_| self.done_until.is_none() && !self.is_missed && !self.is_job)
     }
 
     fn is_shared(&self) -> bool {

@@ -187,7 +187,8 @@ pub(super) fn refusal_status(refusal: Refusal, lease: &str) -> Status {
         Refusal::Changed { current } => REVISION_MISMATCH
             .with(format!("lease {lease} is at renew_revision {current}, which is not the one that was sent"), [("current", current.to_string())]),
         Refusal::InUse { until } => {
-            LEASE_IN_USE.status(format!("lease {lease} is {}: release it first, or set force", if until.is_some() { "held by somebody" } else { "waited for" }))
+            let state = if until.is_some() { "held by somebody: release it" } else { "waited for, or a paused job with runners: stop those" };
+            LEASE_IN_USE.status(format!("lease {lease} is {state} first, or set force"))
         }
         Refusal::RequestMismatch => {
             REQUEST_ID_REUSED.status(format!("this request_id was sent before for lease {lease} and this holder, with other parameters"))

@@ -188,6 +188,16 @@ pub(super) fn update_job(request: v1::UpdateJobRequest, limits: &ServiceLimits) 
         if_period_revision: request.if_period_revision,
         if_due_ms: unix_ms(request.if_due_time),
         gives_up: request.gives_up,
+        left_out: request.left_out.map(|it| peer::LeftOut {
+            first_ms: unix_ms(it.first),
+            last_ms: unix_ms(it.last),
+            count: it.count,
+            reason: it.reason,
+        }),
+        schedule_digest: request.schedule_digest,
+        paused: request.paused,
+        request: request.request,
+        due_ms: unix_ms(request.due_time),
     };
     rules::update_job(&mut violations, &command);
     violations.into_result(command)

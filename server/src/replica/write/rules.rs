@@ -9,7 +9,7 @@ use std::{collections::HashMap, fmt::Display, sync::Arc, time::Duration};
 use tenure_lease::{Labels, LeaseKey, MAX_SHARDS, check_annotations, check_labels, split_sublease};
 use tenure_proto::{
     peer::v1::{self as peer, Command, command::Kind},
-    v1::{HoldResult, Share, update_job_request::Action},
+    v1::{HoldResult, Share, left_out::Reason, update_job_request::Action},
 };
 
 use crate::{
@@ -157,6 +157,26 @@ impl Violations {
         }
         if next.due_ms.max(next.start_by_ms).max(next.finish_by_ms) > MAX_RUN_TIME_MS {
             self.add("next", "next must have no time after the year 4999");
+        }
+    }
+
+    fn due_time(&mut self, field: &str, ms: u64) {
+        if ms == 0 || ms > MAX_RUN_TIME_MS || !ms.is_multiple_of(1_000) {
+            self.add(field, format!("{field} must be a whole second between the years 1970 and 4999"));
+        }
+    }
+
+    fn left_out(&mut self, left_out: Option<peer::LeftOut>) {
+        let Some(it) = left_out else { return };
+        self.due_time("left_out.first", it.first_ms);
+        self.due_time("left_out.last", it.last_ms);
+        if it.last_ms < it.first_ms {
+            self.add("left_out.last", "left_out.last must not be before left_out.first");
+        } else if it.count > (it.last_ms - it.first_ms) / 1_000 + 1 {
+            self.add("left_out.count", "left_out.count must be at most one for each second from first to last");
+        }
+        if matches!(it.reason(), Reason::Unspecified | Reason::Unfinished) {
+            self.add("left_out.reason", "left_out.reason must say why these runs have not begun, such as NO_RUNNER");
         }
     }
 
@@ -325,7 +345,10 @@ pub(crate) fn complete(violations: &mut Violations, it: &peer::Complete) {
 pub(crate) fn update_job(violations: &mut Violations, it: &peer::UpdateJob) {
     violations.key("", it.key.as_ref());
     if it.action() == Action::Unspecified {
-        violations.add("action", "action must be ATTEND, LEAVE, PAUSE, RESUME, RUN or CANCEL");
+        violations.add(
+            "action",
+            "action must be ATTEND, LEAVE, PAUSE, RESUME, RUN, CANCEL, SKIP, ACKNOWLEDGE, REPEAT or CANCEL_RUN",
+        );
     } else if it.action() != Action::Attend && (!it.schedules.is_empty() || it.next.is_some()) {
         violations.add("action", "action must be ATTEND to write schedules or next");
     }
@@ -339,6 +362,18 @@ pub(crate) fn update_job(violations: &mut Violations, it: &peer::UpdateJob) {
     violations.at_most("schedules", it.schedules.iter().map(String::len).sum(), MAX_SCHEDULE_BYTES);
     violations.at_most("time_zone", it.time_zone.len(), MAX_TIME_ZONE);
     violations.next_run(it.next);
+    violations.left_out(it.left_out);
+    match (it.action(), it.due_ms != 0, it.request != 0) {
+        (Action::Repeat, false, _) => violations.add("due_time", "due_time must be given: that of the run to repeat"),
+        (Action::CancelRun, has_due_time, has_request) if has_due_time == has_request => {
+            violations.add("due_time", "either due_time or request must be given, to name the run to cancel");
+        }
+        (Action::Repeat | Action::CancelRun, true, _) => violations.due_time("due_time", it.due_ms),
+        // A CANCEL that ignored these would stop another run than the one that its caller has named.
+        (_, true, _) => violations.add("due_time", "due_time must go with the action REPEAT or CANCEL_RUN"),
+        (Action::Attend | Action::CancelRun, ..) | (_, _, false) => {}
+        (_, _, true) => violations.add("request", "request must go with the action ATTEND or CANCEL_RUN"),
+    }
 }
 
 pub(crate) fn ask_to_yield(violations: &mut Violations, it: &peer::Yield) {

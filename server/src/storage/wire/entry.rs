@@ -256,7 +256,10 @@ pub(crate) fn can_be_logged(command: &peer::Command) -> bool {
         Some(Kind::Revoke(revoke)) => revoke.key.is_some(),
         Some(Kind::Yield(it)) => it.key.is_some(),
         Some(Kind::Complete(it)) => it.key.is_some(),
-        Some(Kind::UpdateJob(it)) => it.key.is_some() && it.action() != Default::default(),
+        Some(Kind::UpdateJob(it)) => {
+            let has_reason = it.left_out.is_none_or(|left_out| left_out.reason() != Default::default());
+            it.key.is_some() && it.action() != Default::default() && has_reason
+        }
         Some(Kind::SetData(set)) => set.key.is_some(),
         Some(Kind::Bootstrap(bootstrap)) => bootstrap.counter_start < COUNTER_END,
     }

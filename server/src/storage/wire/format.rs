@@ -21,12 +21,14 @@ pub(crate) const WITH_VALID_FOR: u32 = 7;
 pub(super) const WITH_TERMS: u32 = 7;
 /// A reclaim keeps the deadline, a group reserves its room, and more (docs/decisions/safeguards.md). These rules hold for
 /// entries of any format once one had this.
-const WITH_SAFEGUARDS: u32 = 8;
-/// A hold may have a result, and a lease a job record. Such commands wait until the cluster uses this version.
+///
+/// A hold may also have a result, and a lease a job record. Such commands wait until the cluster uses this version.
 pub(crate) const WITH_RESULTS: u32 = 8;
+/// Every due time gets an outcome, and more (docs/decisions/due-times.md). These rules and commands begin like those of 8.
+pub(crate) const WITH_ACCOUNTS: u32 = 9;
 
 /// The newest format that this build reads and writes.
-pub(crate) const VERSION: u32 = WITH_SAFEGUARDS;
+pub(crate) const VERSION: u32 = WITH_ACCOUNTS;
 /// The first format whose use the lease table remembers.
 pub(crate) const FIRST_REMEMBERED_VERSION: u32 = WITH_REVOKE;
 /// The format that every member reads once the cluster has left [`FIRST_VERSION`]: no release knows 2 and not this. A

@@ -2,13 +2,13 @@
 #![deny(clippy::wildcard_enum_match_arm)]
 
 use tenure_proto::{
-    peer::v1::{Command, Complete, Key, command::Kind, replace::Hold},
+    peer::v1::{Command, Complete, Key, UpdateJob, command::Kind, replace::Hold},
     v1::update_job_request::Action,
 };
 
 use super::format::{
-    FIRST_VERSION, VERSION, WITH_PUT_HOLD, WITH_REPLACE, WITH_RESULTS, WITH_REVOKE, WITH_SENDER, WITH_SET_LIMITS,
-    WITH_TERMS, WITH_VALID_FOR,
+    FIRST_VERSION, VERSION, WITH_ACCOUNTS, WITH_PUT_HOLD, WITH_REPLACE, WITH_RESULTS, WITH_REVOKE, WITH_SENDER,
+    WITH_SET_LIMITS, WITH_TERMS, WITH_VALID_FOR,
 };
 
 /// The facts about a command that do not depend on the lease table.
@@ -97,7 +97,7 @@ impl<'a> Nature<'a> {
             Some(Kind::Yield(it)) => (WITH_TERMS, it.key.as_ref(), Ordinary, 1, Exempt, Safe),
             Some(Kind::Complete(it)) => (format_of_completion(it), it.key.as_ref(), Priority, 1, Exempt, Safe),
             Some(Kind::UpdateJob(it)) => (
-                WITH_RESULTS,
+                format_of_job(it),
                 it.key.as_ref(),
                 Ordinary,
                 1,
@@ -117,6 +117,17 @@ impl<'a> Nature<'a> {
 
 const fn format_of_completion(it: &Complete) -> u32 {
     if it.result.is_some() || it.next.is_some() { WITH_RESULTS } else { WITH_TERMS }
+}
+
+fn format_of_job(it: &UpdateJob) -> u32 {
+    let has_new_field =
+        it.left_out.is_some() || it.schedule_digest != 0 || it.paused || it.request != 0 || it.due_ms != 0;
+    if has_new_field || needs_accounts(it.action()) { WITH_ACCOUNTS } else { WITH_RESULTS }
+}
+
+/// Tells whether an action came with cluster version 9.
+pub(crate) const fn needs_accounts(action: Action) -> bool {
+    matches!(action, Action::Skip | Action::Acknowledge | Action::Repeat | Action::CancelRun)
 }
 
 /// Tells whether runners send this action, and not operators.
@@ -153,6 +164,8 @@ mod tests {
         let job = |action: Action| {
             Kind::UpdateJob(peer::UpdateJob { key: key(), action: action.into(), ..Default::default() })
         };
+        let with_digest =
+            peer::UpdateJob { key: key(), action: Action::Attend.into(), schedule_digest: 1, ..Default::default() };
         let renew = Kind::Renew(peer::Renew { tokens: vec![1; 250], ..Default::default() });
         for (kind, format, has_key, class, weight, quota, repeat) in [
             (renew, 1, false, Priority, 3, Exempt, Safe),
@@ -176,6 +189,8 @@ mod tests {
             (complete(None), 7, true, Priority, 1, Exempt, Safe),
             (complete(Some(Default::default())), 8, true, Priority, 1, Exempt, Safe),
             (job(Action::Attend), 8, true, Ordinary, 1, Counts, Safe),
+            (job(Action::Skip), 9, true, Ordinary, 1, Counts, Never),
+            (Kind::UpdateJob(with_digest), 9, true, Ordinary, 1, Counts, Safe),
             (job(Action::Run), 8, true, Ordinary, 1, Counts, Never),
             (Kind::Acquire(with_terms), 7, true, Ordinary, 1, Counts, Never),
             (Kind::Release(with_successor), 7, true, Priority, 1, Exempt, Safe),

@@ -5,7 +5,7 @@ use std::collections::HashMap;
 use bytes::Bytes;
 use tenure_lease::{
     EndReason, Labels, LeaseState, LeaseTime, Lost, Share, UnixMillis,
-    engine::{Attempts, Group, Job, LeaseView, Results},
+    engine::{Account, Attempts, Group, Job, LeaseView, Results},
 };
 use tenure_proto::v1;
 
@@ -130,8 +130,34 @@ fn job_to_wire(lease: &LeaseView, job: &Job, wall: Option<UnixMillis>) -> v1::Jo
         request: job.request,
         request_attempts: attempts(job.request_attempts),
         runners: runners
-            .map(|it| v1::job::Runner { name: it.name.to_string(), heard_time: time(it.heard_time) })
+            .map(|it| v1::job::Runner {
+                name: it.name.to_string(),
+                heard_time: time(it.heard_time),
+                schedule_digest: it.schedule_digest,
+            })
             .collect(),
+        account: job.account.as_ref().map(account_to_wire),
+    }
+}
+
+fn account_to_wire(account: &Account) -> v1::job::Account {
+    let left_out = account.left_out.iter().rev().map(|it| v1::LeftOut {
+        first: Some(timestamp_to_wire(it.first)),
+        last: Some(timestamp_to_wire(it.last)),
+        count: it.count,
+        reason: it.reason as i32,
+        outcome: it.outcome as i32,
+        time: Some(timestamp_to_wire(it.time)),
+    });
+    v1::job::Account {
+        left_out: left_out.collect(),
+        missed: account.missed,
+        given_up: account.given_up,
+        skipped: account.skipped,
+        has_missed: account.has_missed,
+        acknowledged: account.is_acknowledged,
+        request_due_time: account.request_due_time.map(timestamp_to_wire),
+        is_repeat: account.is_repeat,
     }
 }
 

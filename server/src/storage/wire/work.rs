@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use tenure_lease::{
     UnixMillis,
-    engine::{Attend, HoldResult, JobAction, Kind, NextRun},
+    engine::{Attend, HoldResult, JobAction, Kind, LeftOut, LeftOutReason, NextRun, RunId},
 };
 use tenure_proto::{
     peer::v1 as peer,
@@ -23,8 +23,18 @@ pub(super) const fn next_from_wire(next: peer::NextRun) -> NextRun {
     }
 }
 
-/// Returns `None` for an action that this build does not know.
+/// Returns `None` for a reason that this build does not know.
+fn left_out_from_wire(it: peer::LeftOut) -> Option<LeftOut> {
+    let reason = LeftOutReason::ALL.into_iter().find(|reason| *reason as i32 == it.reason)?;
+    Some(LeftOut::new(UnixMillis(it.first_ms), UnixMillis(it.last_ms), it.count, reason))
+}
+
+/// Returns `None` for an action or a reason that this build does not know.
 pub(super) fn action_from_wire(it: peer::UpdateJob) -> Option<JobAction> {
+    let left_out = match it.left_out {
+        Some(left_out) => Some(left_out_from_wire(left_out)?),
+        None => None,
+    };
     Some(match it.action() {
         Action::Unspecified => return None,
         Action::Attend => JobAction::Attend(Attend {
@@ -35,12 +45,21 @@ pub(super) fn action_from_wire(it: peer::UpdateJob) -> Option<JobAction> {
             if_period_revision: it.if_period_revision,
             if_due_time: (it.if_due_ms != 0).then_some(UnixMillis(it.if_due_ms)),
             gives_up: it.gives_up,
+            left_out,
+            schedule_digest: it.schedule_digest,
+            paused: it.paused,
+            request: it.request,
         }),
         Action::Leave => JobAction::Leave(it.runner.into()),
         Action::Pause => JobAction::Pause,
         Action::Resume => JobAction::Resume,
         Action::Run => JobAction::Run,
         Action::Cancel => JobAction::Cancel,
+        Action::Skip => JobAction::Skip(left_out),
+        Action::Acknowledge => JobAction::Acknowledge,
+        Action::Repeat => JobAction::Repeat(UnixMillis(it.due_ms)),
+        Action::CancelRun if it.request != 0 => JobAction::CancelRun(RunId::Request(it.request)),
+        Action::CancelRun => JobAction::CancelRun(RunId::Due(UnixMillis(it.due_ms))),
     })
 }
 

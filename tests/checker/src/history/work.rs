@@ -1,6 +1,6 @@
 //! Records of jobs and groups, which a recorder writes that sees every entry. Times are milliseconds.
 //!
-//! Their runners make up every due time, and their workers never leave. The work of a holder fails exactly if its name
+//! Their runners give no run up that has begun, and their workers never leave. The work of a holder fails exactly if its name
 //! begins with [`BROKEN`].
 
 use serde::{Deserialize, Serialize};
@@ -17,9 +17,13 @@ pub struct JobSeen {
     pub running: Option<u64>,
     /// The newest due time that is completed, or 0.
     pub done_until: u64,
-    /// True if a runner has written the next run.
-    pub has_next: bool,
-    /// True if the newest result is a failure.
+    /// The last due time that the job shows as left out, or 0.
+    pub left_out_until: u64,
+    /// The due time of the next run, if a runner has written one that is in no pause.
+    pub next: Option<u64>,
+    /// True if a missed due time needs attention.
+    pub has_missed: bool,
+    /// True if the newest result is a failure that nobody has acknowledged.
     pub has_failed: bool,
     /// True if the job is shown as failing.
     pub is_failing: bool,

@@ -1,8 +1,8 @@
 //! **P21. A job makes each due time of its schedule in force, drops no run that has begun, and shows when it fails.**
 //!
-//! The due time that is open is the one that has begun, or else the first after the last completed one. No other may
-//! begin or be completed. The job is overdue a minute after the following due time at the latest, and never within a
-//! minute of the open one.
+//! The due time that is open is the one that has begun, or else the first after the last one that is completed or shown
+//! as left out. No other may begin or be completed, and the next run never passes it. The job is overdue a minute after the
+//! following due time at the latest. Unless it has missed one, it never is within a minute of the open one.
 
 use crate::{findings::Property, history::JobSeen};
 
@@ -24,6 +24,7 @@ const GRACE_MS: u64 = 60_000;
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
 pub struct JobJudge {
     done_until: u64,
+    left_out_until: u64,
     begun: Option<u64>,
 }
 
@@ -35,7 +36,8 @@ impl JobJudge {
         {
             return Some("The job has completed a due time that had not begun.");
         }
-        let open = self.begun.or_else(|| first_due(&seen.periods, self.done_until));
+        self.left_out_until = self.left_out_until.max(seen.left_out_until);
+        let open = self.begun.or_else(|| first_due(&seen.periods, self.done_until.max(self.left_out_until)));
         if let Some(running) = seen.running.filter(|running| *running > self.done_until) {
             match self.begun.replace(running) {
                 _ if open == Some(running) => {}
@@ -43,14 +45,19 @@ impl JobJudge {
                 None => return Some("The job has begun another run than the next one of its schedule."),
             }
         }
+        if open.zip(seen.next).is_some_and(|(open, next)| next > open) {
+            return Some("The job has passed a due time without an outcome.");
+        }
         if seen.is_failing != seen.has_failed {
             return Some("The state of the job contradicts its last result.");
         }
         let &(since, interval) = seen.periods.first()?;
         let (open, longest) = (interval.and(open), seen.periods.iter().filter_map(|period| period.1).max()?);
         seen.overdue.iter().find_map(|&(at, is_overdue)| match is_overdue {
+            true if seen.has_missed || (interval.is_some() && seen.next.is_none()) => None,
+            false if seen.has_missed => Some("The job has missed a due time, and is not overdue."),
             true => open.is_none_or(|open| at <= open + GRACE_MS).then_some("The job is overdue without cause."),
-            false => (seen.has_next && at > (open? + longest).max(since) + GRACE_MS)
+            false => (seen.next.is_some() && at > (open? + longest).max(since) + GRACE_MS)
                 .then_some("The job is late, and not overdue."),
         })
     }
@@ -71,7 +78,7 @@ mod tests {
     /// Returns a state of a job that is due at 10, is paused from 15 to 35, and is then due at the multiples of 7.
     fn seen(running: u64, done_until: u64) -> JobSeen {
         let periods = vec![(35, Some(7)), (15, None), (0, Some(10))];
-        JobSeen { periods, running: Some(running), done_until, has_next: true, ..JobSeen::default() }
+        JobSeen { periods, running: Some(running), done_until, next: Some(10), ..JobSeen::default() }
     }
 
     fn problem(states: &[JobSeen]) -> &'static str {
@@ -86,6 +93,13 @@ mod tests {
             assert!(problem(&[seen(10, 0), seen(10, 10), seen(wrong, 10)]).contains("another run"));
         }
         assert!(problem(&[seen(10, 0), seen(42, 0)]).contains("dropped"));
+    }
+
+    #[test]
+    fn due_time_that_is_passed_without_an_outcome_is_found() {
+        let passed = |left_out_until| JobSeen { running: None, next: Some(42), left_out_until, ..seen(0, 0) };
+        assert!(problem(&[passed(0)]).contains("without an outcome"));
+        assert_eq!(problem(&[passed(10), seen(42, 0)]), "");
     }
 
     #[test]

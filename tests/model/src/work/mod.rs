@@ -89,15 +89,23 @@ fn job_steps(table: &LeaseTable) -> Vec<Step> {
         steps.push(act(JobAction::Attend(Attend { schedules: vec![other.into()], ..attend.clone() })));
         steps.push(act(if job.is_paused() { JobAction::Resume } else { JobAction::Pause }));
     }
-    // A runner that starts would move past a run that has begun.
-    let next = next_run(&job, job.next_due().filter(|_| job.attempts.holds > 0).unwrap_or(job.settled_until), 0);
+    // A runner that starts would move past a run that has begun or is due, without a word.
+    let is_due = job.next_due().is_some_and(|due| due.0 <= table.clock().0);
+    let passed = job.next_due().filter(|_| job.attempts.holds > 0 || is_due);
+    let next = next_run(&job, passed.unwrap_or_default().max(job.settled_until), 0);
     steps.push(act(JobAction::Attend(Attend { next: next.map(|next| next.0), ..attend })));
     steps.push(act(JobAction::Cancel));
+    steps.push(act(JobAction::Acknowledge));
+    steps.extend(is_due.then(|| act(JobAction::Skip(None))));
     if let Some((token, due)) = lease.and_then(|lease| Some((lease.token, lease.standing().due_time?))) {
         steps.push((0, vec![release(JOB, token, None)]));
         for (failed, missed) in [(true, 0), (false, 1)] {
-            let complete =
-                Complete { key: key(JOB), token, result: Some(result(failed)), next: next_run(&job, due, missed) };
+            let complete = Complete {
+                key: key(JOB),
+                token,
+                result: Some(result(failed)),
+                next: next_run(&job, due.max(job.settled_until), missed),
+            };
             steps.push((0, vec![Command::Complete(Box::new(complete)), release(JOB, token, None)]));
         }
     } else if let Some(due) = job.next_due() {

@@ -39,12 +39,19 @@ pub fn job_seen(event: &EventView) -> Option<JobSeen> {
     let (lease, standing) = (event.lease(), event.standing());
     let job = lease.work().job.as_ref().filter(|_| &*lease.namespace == NAMESPACE)?;
     let is = |state, at| lease.job_states(UnixMillis(at)).contains(&state);
+    let account = job.account.clone().unwrap_or_default();
+    let is_in_pause = |due: &u64| {
+        job.attempts.holds == 0 && job.periods.iter().find(|period| period.since.0 < *due).is_some_and(|it| it.paused)
+    };
     Some(JobSeen {
         periods: periods(job).collect(),
         running: standing.due_time.map(|due| due.0),
         done_until: standing.done_until.unwrap_or_default().0,
-        has_next: job.next.is_some(),
-        has_failed: lease.work().results.as_ref().is_some_and(|results| results.last.failed),
+        left_out_until: account.left_out.iter().map(|record| record.last.0).max().unwrap_or(0),
+        next: job.next_due().map(|due| due.0).filter(|due| !is_in_pause(due)),
+        has_missed: account.has_missed,
+        has_failed: lease.work().results.as_ref().is_some_and(|results| results.last.failed)
+            && !account.is_acknowledged,
         is_failing: is(JobState::Failing, 0),
         overdue: [60_000, 65_000, 3_600_000]
             .map(|ms| job.settled_until.0 + ms)
