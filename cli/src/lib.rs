@@ -164,7 +164,7 @@ async fn dispatch(
         Command::Yield(args) => yielding::run(client, printer, namespace, args).await,
         Command::Watch(args) => read::watch(client, printer, namespace, args).await,
         Command::Apply(args) => apply::apply(client, printer, namespace, args).await,
-        Command::Delete(args) => hold::delete(client, printer, namespace, args).await,
+        Command::Delete(args) => commands::delete::delete(client, printer, namespace, args).await,
         Command::History(args) => history::history(client, printer, namespace, args).await,
         Command::Exec(args) => exec::exec(client, namespace, args, inherited).await,
         Command::Shards(args) => shards::shards(client, namespace, args, inherited).await,

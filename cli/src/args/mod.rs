@@ -177,7 +177,7 @@ pub(crate) enum Command {
     Apply(apply::ApplyArgs),
     /// Delete leases
     #[command(after_help = "Example:\n  tenure delete report-job")]
-    Delete(hold::DeleteArgs),
+    Delete(crate::commands::delete::DeleteArgs),
     /// Show who held a lease, when, and why each hold ended
     #[command(after_help = "Example:\n  tenure history report-job --limit 10")]
     History(history::HistoryArgs),

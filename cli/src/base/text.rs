@@ -81,6 +81,11 @@ pub(crate) fn timestamp(wire: Option<&prost_types::Timestamp>) -> Option<Timesta
     wire.and_then(|t| Timestamp::new(t.seconds, t.nanos).ok())
 }
 
+/// Converts a time for a request.
+pub(crate) fn wire_time(time: Timestamp) -> prost_types::Timestamp {
+    std::time::SystemTime::from(time).into()
+}
+
 /// Formats a time as RFC 3339 with whole seconds.
 pub(crate) fn to_the_second(time: Timestamp) -> String {
     time.round(Unit::Second).unwrap_or(time).to_string()

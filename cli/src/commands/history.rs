@@ -1,4 +1,4 @@
-//! The `history` command: the holds of a lease and of its subleases, and the changes of a job's schedule.
+//! The `history` command: the holds of a lease and of its subleases, the changes of a job's schedule, and what it left out.
 
 use std::cmp::Reverse;
 
@@ -10,7 +10,7 @@ use tenure_client::{
 use super::read::{PAGE_SIZE, with_whereabouts};
 use crate::{
     base::{clock, fail::Failed, note::note},
-    output::{jobs, print::Printer, results, rows, runs, sharing::SHARED_HOLDER, view},
+    output::{jobs, left_out, print::Printer, results, rows, runs, sharing::SHARED_HOLDER, view},
 };
 
 #[derive(clap::Args, Debug)]
@@ -36,13 +36,14 @@ pub(crate) async fn history(
         Ok(answer) => answer,
         Err(error) => return Err(with_whereabouts(client, &args.name, error).await),
     };
-    let (mut periods, mut shared) = (Vec::new(), Vec::new());
+    let (mut job, mut shared) = (None, Vec::new());
     if answer.holds.is_empty() || answer.holds.iter().any(is_run) {
         // The holds are shown all the same if the lease is deleted, or may not be read.
         let get = GetRequest { namespace: namespace.into(), name: args.name.clone(), ..Default::default() };
-        periods =
-            client.raw().get(get).await.ok().and_then(|answer| Some(answer.lease?.job?.periods)).unwrap_or_default();
+        job = client.raw().get(get).await.ok().and_then(|answer| answer.lease?.job);
     }
+    let v1::Job { periods, account, .. } = *job.unwrap_or_default();
+    let left_out = account.unwrap_or_default().left_out;
     if answer.holds.iter().any(|hold| hold.holder == SHARED_HOLDER) {
         shared = sublease_holds(client, request).await.unwrap_or_else(|error| {
             note(&format!("the holds of the subleases cannot be read: {error}"));
@@ -55,6 +56,7 @@ pub(crate) async fn history(
             holds: holds.iter().map(document).collect(),
             complete_since: answer.complete_since,
             periods: periods.iter().map(jobs::Period::from).collect(),
+            left_out: left_out.iter().map(left_out::LeftOut::from).collect(),
             sublease_holds: shared.iter().map(document).collect(),
         });
     }
@@ -63,7 +65,7 @@ pub(crate) async fn history(
     } else {
         printer.text(&table(printer, &holds))?;
     }
-    jobs::changes(&periods).for_each(|change| note(&change));
+    left_out::history(&left_out).chain(jobs::changes(&periods)).for_each(|sentence| note(&sentence));
     if !shared.is_empty() {
         let text = format!("\n{}", table(printer, &shared));
         if printer.watched {

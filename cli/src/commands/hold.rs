@@ -1,4 +1,4 @@
-//! The commands `acquire`, `renew`, `release` and `delete`. Each makes one change; none of them keeps a lease alive.
+//! The commands `acquire`, `renew` and `release`. Each makes one change; none of them keeps a lease alive.
 //!
 //! **Invariant**: a command that fails leaves no lease behind that its caller does not know about.
 
@@ -7,21 +7,16 @@ use std::time::Duration;
 use crate::{
     base::{
         clock, command,
-        fail::{Failed, Tally},
+        fail::Failed,
         hint,
         note::note,
         text::{duration, json_duration, parse_duration, parse_pair, parse_retention, parse_token, short, wire},
     },
-    commands::{
-        read::names,
-        revoke::revoke_subleases,
-        terms::{RankArgs, ShareArgs},
-    },
+    commands::terms::{RankArgs, ShareArgs},
     output::{
-        groups::is_group,
         print::{Output, Printer, goes_nowhere},
         rows,
-        sharing::{held_now, holders, sharers},
+        sharing::{held_now, holders},
         view,
     },
     process::{
@@ -34,7 +29,7 @@ use serde::Serialize;
 use tenure_client::{
     AcquireStream, Client, Error,
     v1::{
-        self, AcquireRequest, AcquireResponse, DeleteRequest, GetRequest, ReleaseRequest, RenewItem,
+        self, AcquireRequest, AcquireResponse, GetRequest, ReleaseRequest, RenewItem,
         acquire_response::Result as Answer, hold::EndReason, lease::State, release_response::Outcome,
         renew_result::Result as Renewal,
     },
@@ -44,8 +39,6 @@ use tenure_client::{
 const MIN_REST_OF_WAIT: Duration = Duration::from_millis(10);
 /// The number of grants that the cluster may give back before `acquire` stops asking anew.
 const MAX_GRANTS_GIVEN_BACK: u32 = 3;
-/// The number of times that `delete --force` revokes the holders of a shared lease, whose places waiters take.
-const MAX_REVOKE_ROUNDS: u32 = 100;
 
 #[derive(clap::Args, Debug)]
 pub(crate) struct AcquireArgs {
@@ -117,16 +110,6 @@ pub(crate) struct ReleaseArgs {
     #[arg(long, value_name = "SUCCESSOR", value_parser = NonEmptyStringValueParser::new())]
     #[arg(conflicts_with = "request_id")]
     pub(crate) to: Option<String>,
-}
-
-#[derive(clap::Args, Debug)]
-pub(crate) struct DeleteArgs {
-    /// Lease names. The word `lease` before them is allowed, as kubectl has it
-    #[arg(required = true, value_name = "NAME")]
-    pub(crate) names: Vec<String>,
-    /// Delete the lease even if it is held or waited for; the tokens of all its holders become invalid
-    #[arg(long)]
-    pub(crate) force: bool,
 }
 
 #[derive(Serialize)]
@@ -521,78 +504,4 @@ async fn ended(client: &Client, lease: Option<&v1::Lease>, token: Option<u64>) -
     let request = GetRequest { namespace: lease?.namespace.clone(), name: lease?.name.clone(), ..Default::default() };
     let lease = client.raw().get(request).await.ok()?.lease?;
     lease.recent_holds.iter().find(|hold| Some(hold.token) == token).map(v1::Hold::end_reason)
-}
-
-fn has_workers(lease: &v1::Lease) -> bool {
-    is_group(lease) && lease.waiters > 0
-}
-
-/// Returns an error that names the holder of a lease that cannot be deleted.
-async fn in_use(client: &Client, namespace: &str, name: &str, error: Error) -> Failed {
-    let request = GetRequest { namespace: namespace.into(), name: name.into(), ..Default::default() };
-    match client.raw().get(request).await.map(|answer| answer.lease) {
-        Ok(Some(lease)) if has_workers(&lease) => {
-            Failed::Refused(format!("{namespace}/{name} is held by {}", sharers(&lease)))
-                .hint("stop the workers first, because they would get their shards again")
-        }
-        Ok(Some(lease)) if lease.subleases > 0 => {
-            Failed::Refused(format!("{namespace}/{name} is held by {}", sharers(&lease)))
-                .hint("--force deletes it all the same; the tokens of its holders become invalid")
-        }
-        Ok(Some(lease)) if lease.state() == State::Held => {
-            let left = duration(lease.expires_in.as_ref())
-                .map_or_else(String::new, |left| format!(" for another {} unless renewed", short(left)));
-            let place = format!("{namespace}/{name}");
-            Failed::Refused(format!("{place} is held by {}{left}", lease.holder))
-                .hint("--force deletes it all the same; the holder's token becomes invalid")
-        }
-        _ => error.into(),
-    }
-}
-
-/// Deletes a lease, and returns it as it was. With `force`, the subleases of a shared one are revoked first.
-async fn delete_one(client: &Client, namespace: &str, name: &str, force: bool) -> Result<v1::Lease, Failed> {
-    let request = DeleteRequest { namespace: namespace.into(), name: name.into(), force, ..Default::default() };
-    let mut revoked = Vec::new();
-    let mut why = "it gets new holders again and again".to_owned();
-    for _ in 0..MAX_REVOKE_ROUNDS {
-        match client.raw().delete(request.clone()).await {
-            Ok(answer) => return Ok(answer.lease.unwrap_or_default()),
-            Err(error) if force && error.reason() == Some("LEASE_IS_SHARED") => {
-                let get = GetRequest { namespace: namespace.into(), name: name.into(), ..Default::default() };
-                if revoked.is_empty() && client.raw().get(get).await.is_ok_and(|now| now.lease.iter().any(has_workers))
-                {
-                    return Err(in_use(client, namespace, name, error).await);
-                }
-                revoke_subleases(client, namespace, name, &mut revoked).await?;
-            }
-            Err(error) if !revoked.is_empty() => {
-                why = error.failure().to_string();
-                break;
-            }
-            Err(error) if matches!(error.reason(), Some("LEASE_IN_USE" | "LEASE_IS_SHARED")) => {
-                return Err(in_use(client, namespace, name, error).await);
-            }
-            Err(error) => return Err(error.into()),
-        }
-    }
-    let count = revoked.len();
-    Err(Failed::Unknown(format!("{count} holds of {namespace}/{name} are revoked, but it may still exist: {why}")))
-}
-
-pub(crate) async fn delete(client: &Client, printer: Printer, namespace: &str, args: DeleteArgs) -> Result<(), Failed> {
-    let names = names(&args.names);
-    if names.is_empty() {
-        return Err(Failed::Usage("delete needs the name of a lease".into()).hint("give NAME"));
-    }
-    let mut tally = Tally::default();
-    for name in names {
-        let deleted = delete_one(client, namespace, &name, args.force).await;
-        tally.add(deleted.and_then(|lease| match printer.output {
-            Some(Output::Json | Output::Yaml) => printer.one_of_many(&view::Lease::from(&lease)),
-            Some(Output::Name) => printer.line(&format!("lease/{name}")),
-            _ => printer.line(&format!("lease/{name} deleted")),
-        }))?;
-    }
-    tally.end()
 }

@@ -1,9 +1,10 @@
-//! The commands `jobs` and `groups`: list those leases, and run, pause, resume or cancel a job.
+//! The commands `jobs` and `groups`: list those leases, and act on a job.
 
 use std::time::Duration;
 
+use jiff::Timestamp;
 use tenure_client::{
-    Client, Error,
+    Client, Code, Error,
     v1::{
         self, GetRequest, HistoryRequest, ListRequest, UpdateJobRequest, UpdateJobResponse, list_request::Kind,
         update_job_request::Action,
@@ -11,18 +12,21 @@ use tenure_client::{
 };
 use tokio::time::{sleep, timeout};
 
-use super::read::{PAGE_SIZE, Scope};
+use super::{
+    cron,
+    read::{PAGE_SIZE, Scope},
+};
 use crate::{
     base::{
         clock, command,
         fail::{Failed, may_pass},
         note::note,
-        text::{parse_duration, short},
+        text::{parse_duration, short, timestamp, wire_time},
     },
     output::{
-        groups, jobs,
+        groups, jobs, left_out,
         print::{Output, Printer},
-        results::{self, NOT_STARTED},
+        results::{self, has_not_started},
         view,
     },
 };
@@ -55,7 +59,30 @@ enum JobsCommand {
     Resume(Named),
     /// Stop the run that is under way, and count it as failed
     #[command(after_help = "Example:\n  tenure jobs cancel backup")]
-    Cancel(Named),
+    Cancel(CancelArgs),
+    /// Leave out all due times up to now that have not begun
+    #[command(after_help = "Example:\n  tenure jobs skip backup")]
+    Skip(Named),
+    /// End the alert for a failed or missed run, without a run
+    #[command(visible_alias = "acknowledge", after_help = "Example:\n  tenure jobs ack backup")]
+    Ack(Named),
+}
+
+#[derive(clap::Args, Debug)]
+struct CancelArgs {
+    /// Name of the job
+    name: String,
+    /// Cancel only the run of this due time, such as 2027-01-31T02:30:00Z
+    #[arg(long, value_parser = parse_due_time, value_name = "TIME", conflicts_with = "request")]
+    due: Option<Timestamp>,
+    /// Cancel only the requested run with this number, which `tenure get` shows
+    #[arg(long, value_parser = clap::value_parser!(u64).range(1..), value_name = "NUMBER")]
+    request: Option<u64>,
+}
+
+fn parse_due_time(text: &str) -> Result<Timestamp, String> {
+    let time = text.parse().ok().filter(|time: &Timestamp| time.subsec_nanosecond() == 0 && time.as_second() > 0);
+    time.ok_or_else(|| "write a due time as `tenure history` shows it, such as 2027-01-31T02:30:00Z".to_owned())
 }
 
 #[derive(clap::Args, Debug)]
@@ -74,21 +101,31 @@ struct RunArgs {
     /// Exit once the run is requested, even if the job has no runner now
     #[arg(long, conflicts_with = "wait")]
     no_wait: bool,
+    /// Repeat the run of this due time, such as 2027-01-31T02:30:00Z: the command finds it in TENURE_DUE_TIME
+    #[arg(long, value_parser = parse_due_time, value_name = "TIME")]
+    #[expect(clippy::doc_markdown, reason = "this is the text of the help")]
+    due: Option<Timestamp>,
 }
 
 pub(crate) async fn jobs(client: &Client, printer: Printer, namespace: &str, args: JobsArgs) -> Result<(), Failed> {
     if args.command.is_some() && (args.scope.all_namespaces || args.scope.selector.is_some()) {
         return Err(Failed::Usage("-A and -l go with `tenure jobs` alone, or after `tenure jobs list`".into()));
     }
-    let (Named { name }, action, done, unchanged) = match args.command.unwrap_or(JobsCommand::List(args.scope)) {
-        JobsCommand::List(scope) => return list(client, printer, namespace, scope, Kind::Job).await,
-        JobsCommand::Run(args) => return Job { client, printer, namespace, name: &args.name }.run(&args).await,
-        JobsCommand::Pause(job) => (job, Action::Pause, "is paused", "is paused already"),
-        JobsCommand::Resume(job) => (job, Action::Resume, "is resumed", "is not paused"),
-        JobsCommand::Cancel(job) => (job, Action::Cancel, "has its run cancelled", "has no run to cancel"),
+    let job = |name| Job { client, printer, namespace, name };
+    let command = args.command.unwrap_or(JobsCommand::List(args.scope));
+    let (name, action, done, unchanged) = match &command {
+        JobsCommand::List(scope) => return list(client, printer, namespace, scope.clone(), Kind::Job).await,
+        JobsCommand::Run(args) => return job(&args.name).run(args).await,
+        JobsCommand::Skip(Named { name }) => return job(name).skip().await,
+        JobsCommand::Cancel(args) => return job(&args.name).cancel(args).await,
+        JobsCommand::Pause(Named { name }) => (name, Action::Pause, "is paused", "is paused already"),
+        JobsCommand::Resume(Named { name }) => (name, Action::Resume, "is resumed", "is not paused"),
+        JobsCommand::Ack(Named { name }) => {
+            (name, Action::Acknowledge, "is acknowledged", "has no failure and no missed run to acknowledge")
+        }
     };
-    let job = Job { client, printer, namespace, name: &name };
-    let answer = job.update(action).await?;
+    let job = job(name);
+    let answer = job.update(job.request(action)).await?;
     job.print(&answer.lease.unwrap_or_default(), if answer.changed { done } else { unchanged })
 }
 
@@ -109,7 +146,8 @@ pub(crate) async fn list(
         page_size: PAGE_SIZE,
         ..Default::default()
     };
-    let (mut all, now, mut rows) = (client.raw().list_all(request).await?, clock::now(), Vec::new());
+    let (mut all, now) = (client.raw().list_all(request).await?, clock::now());
+    let mut rows: Vec<Vec<_>> = Vec::new();
     // Earlier replicas list leases of all kinds.
     all.leases.retain(|lease| {
         let Some(row) = (if kind == Kind::Job { jobs::row(lease, now) } else { groups::row(lease) }) else {
@@ -119,6 +157,13 @@ pub(crate) async fn list(
         true
     });
     let (what, headers) = if kind == Kind::Job { ("jobs", jobs::JOB) } else { ("groups", groups::GROUP) };
+    let mut headers = [all_namespaces.then_some("NAMESPACE").as_slice(), headers].concat();
+    if kind == Kind::Job && all.leases.iter().any(|lease| left_out::cell(lease).is_some()) {
+        headers.push("LEFT-OUT");
+        for (row, lease) in rows.iter_mut().zip(&all.leases) {
+            row.push(left_out::cell(lease).unwrap_or_else(|| "-".into()));
+        }
+    }
     match printer.output {
         Some(Output::Json | Output::Yaml) => {
             printer.document(&view::Leases::new(&all.leases, all.header.unwrap_or_default().revision))
@@ -129,8 +174,7 @@ pub(crate) async fn list(
             note(&format!("No {what} found in {place}."));
             Ok(())
         }
-        _ => printer
-            .text(&printer.table(&[all_namespaces.then_some("NAMESPACE").as_slice(), headers].concat()).print(&rows)),
+        _ => printer.text(&printer.table(&headers).print(&rows)),
     }
 }
 
@@ -154,12 +198,56 @@ impl Job<'_> {
         }
     }
 
-    async fn update(&self, action: Action) -> Result<UpdateJobResponse, Error> {
+    fn request(&self, action: Action) -> UpdateJobRequest {
         let (namespace, name) = (self.namespace.into(), self.name.into());
-        self.client
-            .raw()
-            .update_job(UpdateJobRequest { namespace, name, action: action.into(), ..Default::default() })
-            .await
+        UpdateJobRequest { namespace, name, action: action.into(), ..Default::default() }
+    }
+
+    async fn update(&self, request: UpdateJobRequest) -> Result<UpdateJobResponse, Failed> {
+        self.client.raw().update_job(request).await.map_err(|error| {
+            let is_unknown_action = error.failure().violations.iter().any(|(field, _)| field == "action");
+            if is_unknown_action || error.failure().code == Code::Unimplemented {
+                return Failed::Refused(
+                    "the replica that has answered is of an earlier release, which cannot do this".into(),
+                )
+                .hint("upgrade all replicas, and then run `tenure cluster upgrade --finish`");
+            }
+            error.into()
+        })
+    }
+
+    async fn cancel(&self, args: &CancelArgs) -> Result<(), Failed> {
+        let is_named = args.due.is_some() || args.request.is_some();
+        let request = UpdateJobRequest {
+            due_time: args.due.map(wire_time),
+            request: args.request.unwrap_or(0),
+            ..self.request(if is_named { Action::CancelRun } else { Action::Cancel })
+        };
+        let answer = self.update(request).await?;
+        let what = match (answer.changed, is_named) {
+            (true, _) if args.request.is_some() => "has its request cancelled",
+            (true, _) => "has its run cancelled",
+            (false, true) => "has no such run to cancel",
+            (false, false) => "has no run to cancel",
+        };
+        self.print(&answer.lease.unwrap_or_default(), what)
+    }
+
+    async fn skip(&self) -> Result<(), Failed> {
+        const NOTHING: &str = "has no due time that waits";
+        let lease = self.get().await?;
+        let left_out = match lease.job.as_ref().map(|job| cron::backlog(job, clock::now())) {
+            Some(Ok(None)) => return self.print(&lease, NOTHING),
+            Some(Ok(backlog)) => backlog,
+            // The cluster then skips the due times without counting them.
+            None | Some(Err(_)) => None,
+        };
+        let answer = self.update(UpdateJobRequest { left_out, ..self.request(Action::Skip) }).await?;
+        let lease = answer.lease.unwrap_or_default();
+        let newest = left_out::account(&lease).and_then(|account| account.left_out.first()).filter(|_| answer.changed);
+        let skipped =
+            newest.map(|record| format!("has no backlog now: {}", left_out::sentence(record, record.outcome())));
+        self.print(&lease, skipped.as_deref().unwrap_or(NOTHING))
     }
 
     async fn get(&self) -> Result<v1::Lease, Error> {
@@ -172,21 +260,64 @@ impl Job<'_> {
             let hint = "start `tenure cron` for it on a cluster of version 8, or leave a request with --no-wait";
             return Err(Failed::Refused(self.sentence("has no runner that takes requests")).hint(hint));
         }
-        let lease = self.update(Action::Run).await?.lease.unwrap_or_default();
+        let lease = self.request_run(args.due).await?;
         if args.no_wait {
             return self.print(&lease, "has a run requested");
         }
         note(&self.sentence("has a run requested; its output stays with its runner"));
-        let (request, wait) = (lease.job.map_or(0, |job| job.request), args.wait.unwrap_or(Duration::MAX));
-        let late = |_| self.still_requested(&format!("has not made the run within {}", short(wait)));
-        let (lease, result) = timeout(wait, self.result(request)).await.map_err(late)??;
+        let (job, wait) = (*lease.job.unwrap_or_default(), args.wait.unwrap_or(Duration::MAX));
+        let late = |_| self.still_requested(&job, &format!("has not made the run within {}", short(wait)));
+        let (lease, result) = timeout(wait, self.result(job.request)).await.map_err(late)??;
         self.print(&lease, &format!("has the result {}", results::words(&result)))?;
         if result.failed { Err(Failed::Reported(u8::try_from(result.code).unwrap_or(1).max(1))) } else { Ok(()) }
     }
 
-    fn still_requested(&self, why: &str) -> Failed {
-        let cancel = command::tenure(&["jobs", "cancel", self.name], &[("-n", self.namespace)]);
-        Failed::Unknown(self.sentence(why)).hint(format!("the request stays until it is made, or until `{cancel}`"))
+    /// Requests a run, or joins the same request of somebody else. With a due time, the run repeats that one.
+    async fn request_run(&self, due: Option<Timestamp>) -> Result<v1::Lease, Failed> {
+        if let Some(due) = due {
+            self.check_repeat(due).await?;
+        }
+        let action = if due.is_some() { Action::Repeat } else { Action::Run };
+        let answer = self.update(UpdateJobRequest { due_time: due.map(wire_time), ..self.request(action) }).await?;
+        let lease = answer.lease.unwrap_or_default();
+        let repeated = left_out::account(&lease).filter(|account| account.is_repeat).and_then(|it| it.request_due_time);
+        match lease.job.as_ref() {
+            _ if repeated == due.map(wire_time) => Ok(lease),
+            Some(job) if job.request != 0 => Err(Failed::Refused(self.sentence("has another run requested"))
+                .hint(format!("wait for its end, or end it with `{}`", self.cancellation(job.request)))),
+            _ => {
+                Err(Failed::Refused(self.sentence("has a runner of an earlier release, which would use today's date"))
+                    .hint("upgrade or stop that runner"))
+            }
+        }
+    }
+
+    async fn check_repeat(&self, due: Timestamp) -> Result<(), Failed> {
+        let Some(job) = self.get().await?.job else { return Ok(()) };
+        let next = job.next.and_then(|next| timestamp(next.due_time.as_ref()));
+        if due > clock::now() {
+            return Err(Failed::Usage(format!("--due {due} is in the future")).hint("name the due time of a past run"));
+        }
+        let settled = timestamp(job.settled_until.as_ref());
+        if next == Some(due) || (Some(due) > settled && cron::may_be_due_time(&job, due)) {
+            return Err(Failed::Refused(self.sentence(&format!("has yet to make or leave out the run of {due}")))
+                .hint("wait for that, or the run would be made twice"));
+        }
+        if !cron::may_be_due_time(&job, due) {
+            note(&format!("warning: {due} is no due time of this job; due times are given in UTC"));
+        }
+        Ok(())
+    }
+
+    fn cancellation(&self, request: u64) -> String {
+        command::tenure(&["jobs", "cancel", self.name], &[("--request", &request.to_string()), ("-n", self.namespace)])
+    }
+
+    fn still_requested(&self, job: &v1::Job, why: &str) -> Failed {
+        // Before cluster version 9 a cancellation cannot name its run, and might stop a scheduled one.
+        let or_cancelled = job.account.as_ref().map(|_| format!(", or until `{}`", self.cancellation(job.request)));
+        let hint = format!("the request stays until it is made{}", or_cancelled.unwrap_or_default());
+        Failed::Unknown(self.sentence(why)).hint(hint)
     }
 
     /// Waits for the result of a request, through its retries.
@@ -212,13 +343,13 @@ impl Job<'_> {
             }
             let unstarted = |runner: &v1::job::Runner| {
                 let result = holds.iter().find(|hold| hold.holder == runner.name)?.result.as_ref();
-                result.filter(|result| result.message.starts_with(NOT_STARTED))
+                result.filter(|result| has_not_started(result))
             };
             match job.runners.iter().map(unstarted).collect::<Option<Vec<_>>>().as_deref() {
-                Some([]) => return Err(self.still_requested("has no runner any more")),
+                Some([]) => return Err(self.still_requested(&job, "has no runner any more")),
                 Some([result, ..]) => {
                     return Err(self
-                        .still_requested(&result.message)
+                        .still_requested(&job, &result.message)
                         .with_code(u8::try_from(result.code).unwrap_or(1)));
                 }
                 None => {}

@@ -5,6 +5,7 @@ pub(crate) mod apply;
 pub(crate) mod cluster;
 pub(crate) mod context;
 pub(crate) mod cron;
+pub(crate) mod delete;
 pub(crate) mod elect;
 #[cfg_attr(not(target_os = "linux"), path = "exec/without_linux.rs")]
 pub(crate) mod exec;

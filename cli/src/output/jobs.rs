@@ -7,7 +7,7 @@ use tenure_client::v1::{self, job::State};
 use crate::{
     base::text::{age, timestamp},
     output::{
-        results,
+        left_out, results,
         rows::{dash, time_or_dash},
         runs::{Published, Schedule},
         table::{Cell, Paint},
@@ -67,8 +67,13 @@ pub(crate) fn remarks(lease: &v1::Lease) -> Vec<String> {
     let runners =
         if names.is_empty() { "It has no runner.".to_owned() } else { format!("Its runners: {}.", names.join(", ")) };
     let paused = job.periods.first().filter(|period| period.paused).map(|_| "It is paused.".to_owned());
-    let requested = (job.request > 0).then(|| "A run is requested.".to_owned());
-    [paused, requested, period(lease).map(|_| runners)].into_iter().flatten().collect()
+    let repeated =
+        left_out::account(lease).filter(|account| account.is_repeat).map(|it| time_or_dash(it.request_due_time));
+    let requested = (job.request > 0).then(|| match repeated {
+        Some(due) => format!("A run is requested that repeats the one of {due} (request {}).", job.request),
+        None => format!("A run is requested (request {}).", job.request),
+    });
+    [paused, requested, period(lease).map(|_| runners), left_out::remark(lease)].into_iter().flatten().collect()
 }
 
 /// Returns a sentence for each change of schedule and each pause, the newest first.
@@ -92,7 +97,11 @@ pub(crate) struct Job {
     next_due: Option<String>,
     attempts: u32,
     requested: bool,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    request: Option<u64>,
     runners: Vec<Runner>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    account: Option<left_out::Account>,
 }
 
 #[derive(Debug, Serialize)]
@@ -131,7 +140,9 @@ impl From<&v1::Job> for Job {
             next_due: job.next.and_then(|next| time(next.due_time.as_ref())),
             attempts: job.attempts.unwrap_or_default().holds,
             requested: job.request > 0,
+            request: Some(job.request).filter(|request| *request > 0),
             runners: job.runners.iter().map(runner).collect(),
+            account: job.account.as_ref().map(left_out::Account::from),
         }
     }
 }

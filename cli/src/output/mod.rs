@@ -3,6 +3,7 @@
 pub(crate) mod first_release;
 pub(crate) mod groups;
 pub(crate) mod jobs;
+pub(crate) mod left_out;
 pub(crate) mod print;
 pub(crate) mod results;
 pub(crate) mod rows;

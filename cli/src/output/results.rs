@@ -15,6 +15,11 @@ use crate::{
 /// The beginning of the message about a command that did not start.
 pub(crate) const NOT_STARTED: &str = "could not start";
 
+/// Tells whether a stored result is that of a command that did not start. Runners of all releases read it so.
+pub(crate) fn has_not_started(result: &v1::HoldResult) -> bool {
+    result.message.starts_with(NOT_STARTED)
+}
+
 /// Formats a result, such as `exit 42: disk full`.
 pub(crate) fn words(result: &v1::HoldResult) -> String {
     let word = match (result.failed, result.code) {
@@ -42,8 +47,11 @@ pub(crate) fn remark(lease: &v1::Lease) -> Option<String> {
         |time| format!("The last success was at {}", time_or_dash(Some(time))),
     );
     let failures = counted(results.failures, "failure");
-    (results.failures > 0)
-        .then(|| format!("It has had {failures} in a row, the last at {when} ({}). {success}.", words(last)))
+    let is_acknowledged = lease.job.iter().flat_map(|job| &job.account).any(|account| account.acknowledged);
+    let acknowledged = if is_acknowledged { " That is acknowledged." } else { "" };
+    (results.failures > 0).then(|| {
+        format!("It has had {failures} in a row, the last at {when} ({}).{acknowledged} {success}.", words(last))
+    })
 }
 
 #[derive(Debug, Serialize)]

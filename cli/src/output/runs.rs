@@ -5,9 +5,9 @@ use serde::{Deserialize, Serialize};
 use tenure_client::v1::{self, job, lease::State};
 
 use crate::{
-    base::text::timestamp,
+    base::{command, text::timestamp},
     output::{
-        jobs,
+        jobs, left_out,
         rows::time_or_dash,
         table::{Cell, Paint},
     },
@@ -30,8 +30,13 @@ pub(crate) struct Published {
 impl Published {
     /// Returns what the record of a job says, or else its holder data.
     pub(crate) fn of(lease: &v1::Lease) -> Option<Self> {
-        let Some(period) = jobs::period(lease) else { return serde_json::from_slice(&lease.holder_data).ok() };
-        let next_due = Schedule::of(lease)?.next_due.map(|due| due.to_string()).unwrap_or_default();
+        let of_holder: Option<Self> = serde_json::from_slice(&lease.holder_data).ok();
+        let Some(period) = jobs::period(lease) else { return of_holder };
+        // The record has a run as its next one until that is over. Its holder has published the one after it.
+        let has_begun = lease.job.as_ref()?.attempts.is_some_and(|attempts| attempts.holds > 0);
+        let following: Option<Timestamp> = of_holder.filter(|_| has_begun).and_then(|it| it.next_due.parse().ok());
+        let next_due = Schedule::of(lease)?.next_due.map(|due| following.unwrap_or(due).max(due).to_string());
+        let next_due = next_due.unwrap_or_default();
         Some(Self { schedule: period.schedules.join("; "), time_zone: period.time_zone.clone(), next_due })
     }
 }
@@ -64,6 +69,10 @@ impl Schedule {
         let published: serde_json::Value = serde_json::from_slice(&lease.holder_data).unwrap_or_default();
         let next_due = published["nextDue"].as_str().and_then(|time| time.parse().ok());
         let next_due = next_due.filter(|due| Some(*due) > timestamp(lease.done_until.as_ref()));
+        // From cluster version 9 on, the cluster knows all that could make a job overdue.
+        if left_out::account(lease).is_some() {
+            return Some(Self { next_due, states, unheld_since: None });
+        }
         let abandoned = newest.filter(|hold| !hold.done).and_then(|hold| timestamp(hold.end_time.as_ref()));
         let unheld_since = next_due.into_iter().chain(abandoned).min().filter(|_| lease.state() != State::Held);
         Some(Self { next_due, states, unheld_since })
@@ -73,7 +82,7 @@ impl Schedule {
     pub(crate) fn states(&self, now: Timestamp) -> Vec<job::State> {
         let mut states = self.states.clone();
         if self.unheld_since.is_some_and(|time| now.duration_since(time) > GRACE) {
-            states.retain(|state| *state != job::State::Idle);
+            states.retain(|state| ![job::State::Idle, job::State::Overdue].contains(state));
             states.push(job::State::Overdue);
         }
         states
@@ -111,8 +120,21 @@ impl Runs {
                 if next_due.is_empty() { String::new() } else { format!(", and the next due time is {next_due}") };
             remarks.push(format!("Its schedule is '{schedule}' in {time_zone}{next}."));
         }
+        let named = Schedule::of(lease).and_then(|schedule| schedule.next_due).filter(|_| self.published.is_none());
+        if let Some(due) = named.filter(|due| Some(*due) > timestamp(lease.due_time.as_ref())) {
+            let has_begun = lease.job.iter().flat_map(|job| job.attempts).any(|attempts| attempts.holds > 0);
+            remarks.push(if has_begun {
+                format!("The run of {due} is not completed.")
+            } else {
+                format!("Its next due time is {due}.")
+            });
+        }
         remarks.extend(jobs::remarks(lease));
-        if self.overdue {
+        if left_out::account(lease).is_some_and(|account| account.has_missed) {
+            let acknowledge = command::tenure(&["jobs", "ack", &lease.name], &[("-n", &lease.namespace)]);
+            remarks
+                .push(format!("{place} is overdue for a missed run, until a run succeeds or until `{acknowledge}`."));
+        } else if self.overdue {
             let why = if lease.state() == State::Held {
                 "the present hold has kept a run waiting"
             } else {

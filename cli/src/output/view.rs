@@ -17,6 +17,7 @@ use crate::{
         first_release::{FlatLease, FlatLeases},
         groups::{self, Group},
         jobs::{Job, Period},
+        left_out::LeftOut,
         results::{HoldResult, Results},
         runs::Runs,
         sharing::Total,
@@ -361,6 +362,8 @@ pub(crate) struct Holds {
     pub(crate) complete_since: u64,
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub(crate) periods: Vec<Period>,
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub(crate) left_out: Vec<LeftOut>,
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub(crate) sublease_holds: Vec<Hold>,
 }

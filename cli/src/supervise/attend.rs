@@ -78,7 +78,10 @@ pub(crate) struct Attendant<'a> {
     started: Readings,
     /// The time of a TERM that is kept from the command.
     finishing: Option<Readings>,
+    /// The time after that TERM at which the command is killed.
+    kill_after_finishing: Option<Duration>,
     has_timed_out: bool,
+    has_started: bool,
 }
 
 impl<'a> Attendant<'a> {
@@ -107,7 +110,9 @@ impl<'a> Attendant<'a> {
             is_interrupted: false,
             started: clock::readings(),
             finishing: None,
+            kill_after_finishing: rules.kill_after,
             has_timed_out: false,
+            has_started: true,
         }
     }
 
@@ -124,10 +129,21 @@ impl<'a> Attendant<'a> {
         self.has_timed_out
     }
 
+    /// Tells whether the command has got a signal to end, for whatever reason.
+    pub(crate) fn was_asked_to_end(&self) -> bool {
+        self.asked.is_some()
+    }
+
+    /// Returns false if [`Self::result`] has found that the command could not start.
+    pub(crate) fn has_started(&self) -> bool {
+        self.has_started
+    }
+
     /// Returns how the command went; `None` if a loss or a yield has cut it short.
     pub(crate) fn result(&mut self) -> Option<HoldResult> {
         let (status, _) = self.ended?;
         if let Some(error) = self.child.start_error() {
+            self.has_started = false;
             return Some(results::not_started(exit_code(status), error));
         }
         if let Some((limit, _)) = self.rules.timeout.filter(|_| self.has_timed_out) {
@@ -211,7 +227,7 @@ impl<'a> Attendant<'a> {
             }
         }
         let too_late = self.is_overdue || (self.lost.is_some() && self.leases.remaining() <= self.rules.kill_before());
-        let too_long = self.asked.zip(self.rules.kill_after).is_some_and(|((_, at), limit)| since(at) >= limit);
+        let too_long = self.until_kill_after() == Some(Duration::ZERO);
         let cleans_up = self.ended.zip(self.stopping).map(|((_, ended), stopping)| since(ended).min(since(stopping)));
         let never_ends = self.lost.is_none() && cleans_up.is_some_and(|time| time >= CLEANUP_TIMEOUT);
         if too_late || too_long || never_ends {
@@ -224,6 +240,13 @@ impl<'a> Attendant<'a> {
         if too_late {
             self.entry.set_killed();
         }
+    }
+
+    /// Returns what is left of `--kill-after`. It counts from the signal to this process, even if that was kept back.
+    fn until_kill_after(&self) -> Option<Duration> {
+        let asked = self.asked.map(|(_, at)| at).zip(self.rules.kill_after);
+        let limits = asked.into_iter().chain(self.finishing.zip(self.kill_after_finishing));
+        limits.map(|(from, limit)| limit.saturating_sub(since(from))).min()
     }
 
     /// Sends TERM when a lease is asked to yield. The command keeps its leases until it has ended, or until the loss
@@ -359,10 +382,9 @@ impl<'a> Attendant<'a> {
             return Some(poll_interval(since(killed)));
         }
         let until_kill = self.lost.as_ref().map(|_| self.leases.remaining().saturating_sub(self.rules.kill_before()));
-        let until_late = self.asked.zip(self.rules.kill_after).map(|((_, at), limit)| limit.saturating_sub(since(at)));
         let deadlines = until_kill
             .into_iter()
-            .chain(until_late)
+            .chain(self.until_kill_after())
             .chain(self.time_left().into_iter().flatten())
             .map(|until| until.min(MAX_SLEEP));
         let look = self.ended.map(|(_, at)| at).or(self.stopping).map(|at| poll_interval(since(at)));

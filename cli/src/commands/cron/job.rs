@@ -2,7 +2,6 @@
 
 use std::{
     cell::{Cell, Ref, RefCell},
-    fmt,
     time::Duration,
 };
 
@@ -10,11 +9,16 @@ use jiff::{SignedDuration, Timestamp};
 use tenure_client::{
     Cause, Client, Code, Error, LeaseBuilder,
     clock::Readings,
-    v1::{GetRequest, GetResponse, lease::State},
+    v1::{self, GetRequest, GetResponse, lease::State},
 };
 use tokio::time::sleep;
 
-use super::{CatchUp, CronArgs, Overlap, timetable::Timetable};
+use super::{
+    CatchUp, CronArgs, Overlap,
+    plan::{Flags, Times, hash, minus, plus},
+    seen::Run,
+    timetable::Timetable,
+};
 use crate::{
     base::{
         clock::{self, since},
@@ -35,32 +39,6 @@ pub(super) const MAX_SKEW: SignedDuration = SignedDuration::from_secs(60);
 
 pub(super) const CLOCK_AHEAD: &str = "warning: the clock of this machine is more than 60s ahead of that of the cluster";
 
-/// One run of a job.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Run {
-    Due(Timestamp),
-    /// The run that `tenure jobs run` has asked for.
-    Requested,
-}
-
-impl Run {
-    pub(super) fn due(self) -> Option<Timestamp> {
-        match self {
-            Self::Due(due) => Some(due),
-            Self::Requested => None,
-        }
-    }
-}
-
-impl fmt::Display for Run {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::Due(due) => write!(f, "the run of {due}"),
-            Self::Requested => f.write_str("the requested run"),
-        }
-    }
-}
-
 pub(super) struct Job {
     pub(super) client: Client,
     pub(super) namespace: String,
@@ -69,8 +47,9 @@ pub(super) struct Job {
     pub(super) args: CronArgs,
     /// The due times of the record, or those of the command line while there is none.
     pub(super) timetable: RefCell<Timetable>,
-    /// The time by which `--jitter` delays each run.
-    pub(super) delay: Duration,
+    pub(super) flags: Flags,
+    /// True once the runner has found its job. From then on it outlasts what other users do to the lease.
+    pub(super) has_started: Cell<bool>,
     /// The wall clock of the cluster at some moment.
     pub(super) cluster_time: Cell<Option<(Timestamp, Readings)>>,
     pub(super) request: LeaseBuilder,
@@ -81,20 +60,10 @@ pub(super) struct Job {
     last_warning: RefCell<String>,
 }
 
-pub(super) fn plus(time: Timestamp, duration: Duration) -> Timestamp {
-    time.checked_add(duration).unwrap_or(Timestamp::MAX)
-}
-
-pub(super) fn minus(time: Timestamp, duration: Duration) -> Timestamp {
-    time.checked_sub(duration).unwrap_or(Timestamp::MIN)
-}
-
-/// Returns a part of `jitter` by the FNV-1a hash of a name, which is the same on all machines and in all releases.
+/// Returns a part of `jitter` by the hash of a name.
 fn delay_of(place: &str, jitter: Duration) -> Duration {
-    let hash = place
-        .bytes()
-        .fold(0xcbf2_9ce4_8422_2325, |hash: u64, byte| (hash ^ u64::from(byte)).wrapping_mul(0x100_0000_01b3));
-    Duration::from_millis(u64::try_from(jitter.as_millis()).ok().and_then(|ms| hash.checked_rem(ms)).unwrap_or(0))
+    let part = u64::try_from(jitter.as_millis()).ok().and_then(|ms| hash(place).checked_rem(ms));
+    Duration::from_millis(part.unwrap_or(0))
 }
 
 impl Job {
@@ -102,6 +71,17 @@ impl Job {
         let drain = args.drain.or((args.overlap == Overlap::Replace).then_some(DEFAULT_DRAIN));
         let (place, holder) = (format!("{namespace}/{}", args.name), args.hold.holder(client));
         let delay = delay_of(&place, args.jitter.unwrap_or_default());
+        let time_to_stop = args.kill_after.or(args.drain).unwrap_or(DEFAULT_DRAIN);
+        let flags = Flags {
+            catch_up: args.catch_up,
+            overlap: args.overlap,
+            at_most_once: args.at_most_once,
+            start_within: args.start_within,
+            attempt_time: args.run_timeout.map(|limit| limit.saturating_add(time_to_stop)),
+            retries: args.retries,
+            max_attempts: args.max_attempts,
+            delay,
+        };
         Self {
             client: client.clone(),
             namespace: namespace.to_owned(),
@@ -110,7 +90,8 @@ impl Job {
             holder,
             args,
             timetable: RefCell::new(timetable),
-            delay,
+            flags,
+            has_started: Cell::new(false),
             cluster_time: Cell::new(None),
             begun: clock::readings(),
             planned: Cell::new(minus(clock::now(), delay)),
@@ -153,7 +134,11 @@ impl Job {
 
     /// Returns the time up to which runs are to begin. A clock that is far ahead must not leave runs out.
     pub(super) fn now(&self) -> Timestamp {
-        minus(if self.is_ahead() { self.cluster_now() } else { clock::now() }, self.delay)
+        minus(if self.is_ahead() { self.cluster_now() } else { clock::now() }, self.flags.delay)
+    }
+
+    pub(super) fn times(&self) -> Times {
+        Times { now: self.now(), cluster_now: self.cluster_now(), uptime: since(self.begun) }
     }
 
     /// Returns the start of this process by the clock of [`Job::now`].
@@ -207,10 +192,17 @@ impl Job {
             CatchUp::All => self.timetable().after(settled).filter(|due| *due <= started),
         });
         // A new job has no run from before its start, whatever the delay is.
-        let first = self.after(if settled.is_some() { started } else { plus(started, self.delay) });
+        let first = self.after(if settled.is_some() { started } else { plus(started, self.flags.delay) });
         let asked = held.into_iter().chain(queue.iter().filter_map(|waiter| waiter.due_time));
         let under_way = asked.filter_map(|due| timestamp(Some(&due))).filter(|_| self.args.overlap == Overlap::Wait);
         Ok(under_way.chain(missed).fold(first, Timestamp::min))
+    }
+
+    /// Returns the due time after the last run of a runner that wrote no record, if that had the same schedule.
+    pub(super) fn published_due(&self, lease: &v1::Lease) -> Option<Timestamp> {
+        let Published { schedule, time_zone, next_due } = serde_json::from_slice(&lease.holder_data).ok()?;
+        let is_same = schedule == self.timetable().text() && time_zone == self.timetable().zone_name();
+        next_due.parse().ok().filter(|due| is_same && Some(*due) > timestamp(lease.done_until.as_ref()))
     }
 
     /// Warns if another runner has had another schedule.
@@ -274,7 +266,8 @@ impl Job {
         let failure = error.failure();
         let is_lasting = matches!(error, Error::Misuse(_))
             || matches!(failure.code, Code::PermissionDenied | Code::Unauthenticated)
-            || matches!(error.reason(), Some("SHARDS_MISMATCH" | "CLUSTER_VERSION_TOO_OLD"))
+            || error.reason() == Some("CLUSTER_VERSION_TOO_OLD")
+            || (error.reason() == Some("SHARDS_MISMATCH") && !self.has_started.get())
             || failure.cause == Some(Cause::ReplicaTooOld);
         if failure.violations.iter().any(|(field, _)| field == "due_time") {
             self.warn(&format!("{CLOCK_AHEAD}, which refuses the run for now; trying again"));

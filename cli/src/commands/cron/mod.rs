@@ -1,5 +1,6 @@
 //! The `cron` command: runs a command once for each due time of a schedule, on one of the machines that run it.
 
+mod count;
 #[cfg(target_os = "linux")]
 mod job;
 #[cfg(target_os = "linux")]
@@ -7,8 +8,12 @@ mod plan;
 #[cfg(target_os = "linux")]
 mod record;
 #[cfg(target_os = "linux")]
+mod recorded;
+#[cfg(target_os = "linux")]
 mod runner;
 mod schedule;
+#[cfg(target_os = "linux")]
+mod seen;
 mod spelling;
 mod timetable;
 #[cfg(target_os = "linux")]
@@ -19,12 +24,18 @@ use std::{ffi::OsString, time::Duration};
 use clap::value_parser;
 use jiff::Timestamp;
 use serde_json::json;
+use tenure_client::v1::{self, left_out::Reason};
 
 #[cfg(target_os = "linux")]
 pub(crate) use self::runner::cron;
 use self::timetable::Timetable;
 use crate::{
-    base::{clock, fail::Failed, note::note, text::parse_duration},
+    base::{
+        clock,
+        fail::Failed,
+        note::note,
+        text::{parse_duration, short, timestamp},
+    },
     commands::terms::parse_time,
     output::print::Printer,
     supervise::rules::HoldArgs,
@@ -56,14 +67,19 @@ pub(crate) struct CronArgs {
     /// Leave a run out that cannot begin this soon after its due time [default: no limit]
     #[arg(long, value_parser = parse_limit, value_name = "DURATION")]
     pub(crate) start_within: Option<Duration>,
-    /// Stop a command that runs for longer, and count that as a failure. A --timeout of 5m or more after `cron` means
-    /// the same [default: no limit]
+    /// Stop a command that runs for longer, and count that as a failure [default: no limit]
     #[arg(long, value_parser = parse_limit, value_name = "DURATION")]
     pub(crate) run_timeout: Option<Duration>,
     /// Repeat a run that fails up to so many times over all machines, after pauses from 2s to 45s
     #[arg(long, default_value_t = 0, value_parser = value_parser!(u32).range(..=1000), value_name = "N")]
     #[arg(allow_negative_numbers = true, conflicts_with = "at_most_once")]
     pub(crate) retries: u32,
+    /// Give a run up after so many attempts, with those that could not start or whose runner died [default: no limit]
+    #[arg(long, value_parser = value_parser!(u32).range(1..), allow_negative_numbers = true, value_name = "N")]
+    pub(crate) max_attempts: Option<u32>,
+    /// Take a run for unfinished if its command got a signal to end, even if it then exits with 0
+    #[arg(long)]
+    pub(crate) repeat_interrupted: bool,
     /// Delay each run by up to this time; the amount follows from the name of the job
     #[arg(long, value_parser = parse_time, value_name = "DURATION")]
     pub(crate) jitter: Option<Duration>,
@@ -82,7 +98,7 @@ pub(crate) struct CronArgs {
     #[arg(long, value_parser = value_parser!(u16).range(1..=1000), allow_negative_numbers = true, value_name = "N")]
     pub(crate) next: Option<u16>,
     #[arg(skip)]
-    has_short_timeout: bool,
+    timeout_warning: Option<String>,
     #[command(flatten)]
     pub(crate) hold: HoldArgs,
     /// Command to run, with its arguments
@@ -96,8 +112,20 @@ impl CronArgs {
         let mut own = words.iter().skip_while(|word| *word != "cron").take_while(|word| *word != "--");
         if self.run_timeout.is_none() && own.any(|word| word.as_encoded_bytes().starts_with(b"--timeout")) {
             self.run_timeout = timeout.take_if(|time| *time >= MIN_RUN_TIMEOUT);
-            self.has_short_timeout = timeout.is_some();
+            self.timeout_warning = Some(match self.run_timeout {
+                Some(limit) => format!(
+                    "this --timeout stops each run after {}; write --run-timeout if you mean that, or put --timeout \
+                     before the word cron to limit only the wait for the cluster",
+                    short(limit)
+                ),
+                None => "a --timeout below 5m limits only the wait for the cluster; --run-timeout limits a run".into(),
+            });
         }
+    }
+
+    /// Returns the time for which TERM is kept from a command. It must get TERM before `--kill-after` is over.
+    fn time_to_finish(&self) -> Option<Duration> {
+        self.drain.filter(|drain| self.kill_after.is_none_or(|limit| *drain < limit))
     }
 }
 
@@ -132,10 +160,34 @@ fn read_schedule(args: &CronArgs) -> Result<Timetable, Failed> {
     for warning in timetable.schedules().iter().flat_map(schedule::Schedule::warnings) {
         note(&format!("warning: {warning}"));
     }
-    if args.has_short_timeout && !args.hold.quiet {
-        note("warning: a --timeout below 5m limits only the wait for the cluster; --run-timeout limits a run");
+    if let Some(warning) = &args.timeout_warning {
+        note(&format!("warning: {warning}"));
+    }
+    if args.drain.is_some() && args.time_to_finish().is_none() && !args.hold.quiet {
+        note(
+            "warning: --kill-after counts from the signal and is not longer than --drain, so TERM is passed on at once",
+        );
     }
     Ok(timetable)
+}
+
+/// Returns the due times up to now that have not begun; `None` if there is none. It fails if it cannot tell.
+pub(crate) fn backlog(job: &v1::Job, now: Timestamp) -> Result<Option<v1::LeftOut>, String> {
+    let timetable = Timetable::of(&job.periods)?;
+    let next = job.next.and_then(|next| timestamp(next.due_time.as_ref()));
+    let after = next.max(timestamp(job.settled_until.as_ref())).unwrap_or(now);
+    if timetable.schedules().is_empty() || after < timetable.forgotten_until() {
+        return Err("the record does not have the schedule".into());
+    }
+    let has_begun = job.attempts.is_some_and(|attempts| attempts.holds > 0);
+    let first = next.filter(|_| !has_begun).or_else(|| timetable.after(after));
+    Ok(first.filter(|first| *first <= now).map(|first| timetable.left_out(first, now, Reason::Operator).0))
+}
+
+/// Tells whether the schedules that a job has had name this time, as far as its record knows them.
+pub(crate) fn may_be_due_time(job: &v1::Job, time: Timestamp) -> bool {
+    let before = time.checked_sub(Duration::from_secs(1)).unwrap_or(time);
+    Timetable::of(&job.periods).ok().is_none_or(|it| time <= it.forgotten_until() || it.after(before) == Some(time))
 }
 
 /// Prints the next due times.

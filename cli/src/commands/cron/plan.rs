@@ -1,257 +1,373 @@
-//! Decides from the record of a job what its runner does next, and asks for the run.
+//! Decides what a runner does next, from the record of its job, its flags and the time. It reads no clock and makes no call.
 //!
-//! **Invariant**: a runner asks only for the next run of the record, or for the requested one. It moves the next run
-//! only if a pause or a flag leaves that out, and one that has begun only if that is replaced or too late.
+//! **Invariant**: a runner asks only for the next run of the record, or for the requested one. When it moves the next run,
+//! it names every due time that it passes and that has not begun. The cluster gives an outcome to one that has.
 
-use std::{cell::Cell, rc::Rc, time::Duration};
+#[cfg(test)]
+mod proof;
+
+use std::time::Duration;
 
 use jiff::Timestamp;
-use tenure_client::{
-    Error, Lease, RunStep,
-    clock::Readings,
-    v1::{self, lease::State},
-};
-use tokio::time::timeout;
+use tenure_client::v1::{self, NextRun, left_out::Reason};
 
 use super::{
     CatchUp, Overlap,
-    job::{Job, MAX_SLEEP, Run, minus, plus},
-    record::{Record, Seen, retry_pause},
+    seen::{Run, Seen},
+    timetable::Timetable,
 };
 use crate::{
-    base::{
-        clock::{self, since},
-        fail::Failed,
-        text::timestamp,
-    },
-    output::results::NOT_STARTED,
+    base::text::{timestamp, wire_time},
+    output::results::has_not_started,
 };
 
 /// The time that other runners have to ask for a run which this one would leave out as missed.
 const OTHERS_FIRST: Duration = Duration::from_secs(3);
+/// The time for which a schedule stays after its last runner has gone, so that a restart of that runner changes nothing.
+const ORPHAN_GRACE: Duration = Duration::from_secs(30);
+/// The longest pause before a retry. A run that has had no holder for a minute is overdue.
+const MAX_RETRY_PAUSE: Duration = Duration::from_secs(45);
+/// With `--overlap skip` and no timeout, a run may take this long, or until the third due time after it.
+const SKIPPING_TIME: Duration = Duration::from_secs(3600);
+const SECOND: Duration = Duration::from_secs(1);
 
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Step {
+pub(super) fn plus(time: Timestamp, duration: Duration) -> Timestamp {
+    time.checked_add(duration).unwrap_or(Timestamp::MAX)
+}
+
+pub(super) fn minus(time: Timestamp, duration: Duration) -> Timestamp {
+    time.checked_sub(duration).unwrap_or(Timestamp::MIN)
+}
+
+/// Returns the pause after so many failures of one run.
+pub(super) fn retry_pause(failures: u32) -> Duration {
+    Duration::from_secs(2_u64.saturating_pow(failures)).min(MAX_RETRY_PAUSE)
+}
+
+/// Returns the FNV-1a hash of a text, which is the same on all machines and in all releases.
+pub(super) fn hash(text: &str) -> u64 {
+    text.bytes().fold(0xcbf2_9ce4_8422_2325, |hash: u64, byte| (hash ^ u64::from(byte)).wrapping_mul(0x100_0000_01b3))
+}
+
+/// Returns the number by which a runner tells the others which schedules it was started with.
+pub(super) fn digest(schedules: &[String], time_zone: &str) -> u32 {
+    let hash = hash(&format!("{}\n{time_zone}", schedules.join("\n")));
+    u32::try_from(hash >> 32).unwrap_or_default().max(1)
+}
+
+/// The flags of a runner that bear on its plan.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Flags {
+    pub(super) catch_up: CatchUp,
+    pub(super) overlap: Overlap,
+    pub(super) at_most_once: bool,
+    pub(super) start_within: Option<Duration>,
+    /// The longest time of one attempt: `--run-timeout`, and the time to stop.
+    pub(super) attempt_time: Option<Duration>,
+    pub(super) retries: u32,
+    pub(super) max_attempts: Option<u32>,
+    /// The time by which `--jitter` delays each run.
+    pub(super) delay: Duration,
+}
+
+impl Flags {
+    /// Tells whether a standby waits in the queue. There it would get a run without its pause, or beyond its attempts.
+    pub(super) fn queues(&self) -> bool {
+        self.retries == 0 && self.max_attempts.is_none()
+    }
+
+    fn has_no_attempt_left(&self, seen: &Seen, run: Run) -> bool {
+        self.max_attempts.is_some_and(|max| seen.attempts(run).holds >= max)
+    }
+
+    /// Tells whether a run is tried again if the attempt that holds it fails.
+    pub(super) fn is_retried(&self, seen: &Seen, run: Run) -> bool {
+        let is_in_record = run == Run::Requested || seen.next_due() == run.due();
+        is_in_record && seen.failures(run) < self.retries && !self.has_no_attempt_left(seen, run)
+    }
+
+    /// Returns the times by which a run is overdue.
+    pub(super) fn expected(&self, timetable: &Timetable, due: Timestamp) -> NextRun {
+        let skips = self.overlap == Overlap::Skip;
+        let end = match self.attempt_time {
+            Some(attempt) => plus(due, attempt.saturating_mul(self.retries + 1)),
+            None if skips => timetable.all_after(due).take(3).fold(plus(due, SKIPPING_TIME), Timestamp::max),
+            None => due,
+        };
+        let pauses: Duration = (1..=self.retries).map(retry_pause).sum();
+        let finish_by = plus(end.max(timetable.after(due).unwrap_or(due)), self.delay + pauses);
+        // With these flags the run before is completed while it still works, and this one may be skipped for it.
+        let start_by = if skips && self.at_most_once { finish_by } else { plus(due, self.delay) };
+        let [due_time, start_by, finish_by] = [due, start_by, finish_by].map(|time| Some(wire_time(time)));
+        NextRun { due_time, start_by, finish_by }
+    }
+
+    /// Returns the next run that the completion of this one names. Without one, a later step moves the next run.
+    pub(super) fn after_completion(&self, seen: &Seen, timetable: &Timetable, run: Run) -> Option<NextRun> {
+        let step = move_past_run(seen, timetable, run.due()?)?;
+        (seen.unreadable.is_none() && step.left_out.is_none()).then(|| self.expected(timetable, step.next))
+    }
+}
+
+/// The clocks of a runner at one moment.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Times {
+    /// The time up to which runs are to begin: the wall clock, less the delay.
+    pub(super) now: Timestamp,
+    pub(super) cluster_now: Timestamp,
+    /// The time since the runner has started.
+    pub(super) uptime: Duration,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq)]
+pub(super) enum Step {
     /// Wait for so long, or until the record changes.
     Wait(Duration),
     Ask(Run),
-    /// Write this due time as the next run, unless the present one has begun.
-    Move(Timestamp),
-    /// Write it also then.
-    GiveUp(Timestamp),
+    Move(Move),
+    /// Give up the request with this number.
+    GiveUpRequest(u64),
+    /// Write the schedules of this runner, because no runner is left that has asked for the present ones.
+    Restore,
 }
 
-const IDLE: Step = Step::Wait(MAX_SLEEP);
+/// A change of the next run.
+#[derive(Clone, Copy, Debug, PartialEq)]
+pub(super) struct Move {
+    pub(super) next: Timestamp,
+    pub(super) left_out: Option<v1::LeftOut>,
+    /// True if the present next run has begun, and will not be finished.
+    pub(super) gives_up: bool,
+}
 
+const IDLE: Step = Step::Wait(Duration::MAX);
+
+/// Returns the move to the first due time after `time`.
+fn move_past(timetable: &Timetable, time: Timestamp) -> Option<Move> {
+    let [first, last] = [plus(time, SECOND), timetable.forgotten_until()].map(whole_second);
+    if first > last {
+        return Some(Move { next: timetable.after(time)?, left_out: None, gives_up: false });
+    }
+    // Nobody can tell any more which due times there were.
+    let (first, reason) = (Some(wire_time(first)), Reason::Unknown.into());
+    let left_out = v1::LeftOut { first, last: Some(wire_time(last)), reason, ..Default::default() };
+    Some(Move { next: timetable.after(last)?, left_out: Some(left_out), gives_up: false })
+}
+
+/// Returns the move from a run that has begun to the following one, which is never the same run by other tzdata.
+fn move_past_run(seen: &Seen, timetable: &Timetable, due: Timestamp) -> Option<Move> {
+    move_past(timetable, due.max(timetable.shifted(due).unwrap_or(due)).max(seen.settled_until()?))
+}
+
+fn whole_second(time: Timestamp) -> Timestamp {
+    Timestamp::from_second(time.as_second()).unwrap_or(time)
+}
+
+/// Returns the move that leaves out the due times from `first` up to `until`. It stops where a pause begins or ends,
+/// because the later ones have another reason.
+fn leave_out(timetable: &Timetable, first: Timestamp, until: Timestamp, reason: Reason) -> Option<Move> {
+    let (record, last) = timetable.left_out(first, until.min(timetable.next_switch(first)), reason);
+    Some(Move { next: timetable.following(last)?, left_out: Some(record), gives_up: false })
+}
+
+/// Everything from which one step follows.
+struct Situation<'a> {
+    seen: &'a Seen,
+    record: &'a v1::Job,
+    timetable: &'a Timetable,
+    times: Times,
+}
+
+/// A runner, with the little that it remembers between its steps.
+#[derive(Debug)]
 pub(super) struct Plan {
-    job: Rc<Job>,
-    record: Rc<Record>,
-    /// The run that this runner is making.
-    pub(super) holding: Cell<Option<Run>>,
-    /// The due time that this runner has last found to be due, and when it did.
-    found: Cell<Option<(Timestamp, Timestamp)>>,
-    /// The time at which it has first found a missed run.
-    missed: Cell<Option<Readings>>,
+    flags: Flags,
+    holder: String,
+    /// The [`digest`] of its own schedules.
+    digest: u32,
+    /// The run that it is making.
+    pub(super) holding: Option<Run>,
     /// True once it has seen others at work. What they are behind with is not missed.
-    helps: Cell<bool>,
-}
-
-fn run_of(hold: &v1::Hold) -> Option<Run> {
-    if hold.request > 0 { Some(Run::Requested) } else { timestamp(hold.due_time.as_ref()).map(Run::Due) }
-}
-
-fn is_under_way(seen: &Seen, run: Run) -> bool {
-    seen.lease.recent_holds.first().is_some_and(|hold| hold.end_time.is_none() && run_of(hold) == Some(run))
-}
-
-/// Returns how often the command of a run has failed. An attempt that did not start uses no retry up.
-pub(super) fn failures(seen: &Seen, run: Run) -> u32 {
-    let attempts = seen.job().and_then(|job| if run == Run::Requested { job.request_attempts } else { job.attempts });
-    let attempts = attempts.unwrap_or_default();
-    let holds = seen.lease.recent_holds.iter().filter(|hold| run_of(hold) == Some(run)).take(attempts.holds as usize);
-    let unstarted = holds.flat_map(|hold| &hold.result).filter(|result| result.message.starts_with(NOT_STARTED));
-    unstarted.fold(attempts.failures, |failures, _| failures.saturating_sub(1))
+    pub(super) helps: bool,
+    /// The due time that it has last found to be due, and when it did.
+    found: Option<(Timestamp, Timestamp)>,
+    /// Its uptime when it has first found a missed run.
+    missed_since: Option<Duration>,
+    /// The revision of a period whose runners are gone, and its uptime when it has found that.
+    orphaned_since: Option<(u64, Duration)>,
 }
 
 impl Plan {
-    pub(super) fn new(job: &Rc<Job>, record: &Rc<Record>) -> Self {
-        let (job, record) = (Rc::clone(job), Rc::clone(record));
+    pub(super) fn new(flags: Flags, holder: String, digest: u32) -> Self {
         Self {
-            job,
-            record,
-            holding: Cell::new(None),
-            found: Cell::new(None),
-            missed: Cell::new(None),
-            helps: Cell::new(false),
+            flags,
+            holder,
+            digest,
+            holding: None,
+            helps: false,
+            found: None,
+            missed_since: None,
+            orphaned_since: None,
         }
     }
 
-    /// Waits until this runner has a run.
-    pub(super) async fn next_run(&self) -> Result<(Run, Lease), Failed> {
-        let (job, record) = (&self.job, &self.record);
-        loop {
-            let seen = record.seen();
-            if let Some(why) = &seen.unreadable {
-                let text = format!("{} has got a schedule that this runner cannot read: {why}", job.place);
-                return Err(Failed::Refused(text).hint("update tenure and the tzdata of this machine"));
-            }
-            if seen.job().is_none() {
-                job.warn("warning: the job was deleted, and is registered anew; to end a job, stop its runners first");
-                if !record.register(job.after(plus(job.now(), job.delay))).await? {
-                    return Err(Failed::Refused("the cluster has gone back before version 8".into())
-                        .hint("start this runner again"));
-                }
-                continue;
-            }
-            match self.step(&seen) {
-                Step::Wait(time) => self.changed_within(time).await,
-                Step::Move(due) => record.move_next(&seen, due, false).await?,
-                Step::GiveUp(due) => record.move_next(&seen, due, true).await?,
-                Step::Ask(run) => match self.ask(&seen, run).await {
-                    Ok(Some(lease)) => return Ok((run, lease)),
-                    Ok(None) => {}
-                    Err(error) => job.endure(error).await?,
-                },
-            }
+    pub(super) fn step(&mut self, seen: &Seen, timetable: &Timetable, times: Times) -> Step {
+        let Some(record) = seen.job() else { return IDLE };
+        let at = Situation { seen, record, timetable, times };
+        if self.must_restore(&at) {
+            return Step::Restore;
         }
-    }
-
-    async fn changed_within(&self, time: Duration) {
-        let _ = timeout(time, self.record.seen.subscribe().changed()).await;
-    }
-
-    /// Asks for a run, and waits as a standby for as long as there is nothing else to do.
-    async fn ask(&self, seen: &Seen, run: Run) -> Result<Option<Lease>, Error> {
-        let mut request = self.job.request(run);
-        // A standby in the queue would get a run that has failed without its pause.
-        if self.job.args.retries > 0 && seen.lease.state() != State::Held {
-            request = request.wait_for(Duration::ZERO);
-        }
-        let mut attempt = request.begin_following_job(run.due().map(Into::into))?;
-        let outdated = async {
-            loop {
-                self.changed_within(MAX_SLEEP).await;
-                let seen = self.record.seen();
-                let is_granted = seen.lease.holder == self.job.holder && is_under_way(&seen, run);
-                if !is_granted && self.step(&seen) != Step::Ask(run) {
-                    break;
-                }
-            }
-        };
-        let decided = async {
-            loop {
-                match attempt.next().await {
-                    Ok(RunStep::Queued { .. }) => {}
-                    step => break step,
-                }
-            }
-        };
-        tokio::select! {
-            biased;
-            step = decided => match step? {
-                RunStep::Held(lease) => Ok(Some(lease)),
-                _ => self.record.refresh_after(seen).await.map(|()| None),
-            },
-            () = outdated => Ok(None),
-        }
-    }
-
-    fn step(&self, seen: &Seen) -> Step {
-        let Some(record) = seen.job().filter(|_| seen.unreadable.is_none()) else { return IDLE };
-        let (job, holding) = (&self.job, self.holding.get());
-        if record.request > 0 && holding.is_none() && self.attempt(seen, Run::Requested) == Step::Ask(Run::Requested) {
-            return Step::Ask(Run::Requested);
-        }
-        if record.periods[0].paused || holding == Some(Run::Requested) {
+        if seen.unreadable.is_some() {
             return IDLE;
         }
+        let scheduled = if record.periods[0].paused { IDLE } else { self.scheduled(&at) };
+        // The record is brought up to date first, because a requested run may take long.
+        if matches!(scheduled, Step::Move(_)) { scheduled } else { self.requested(&at).unwrap_or(scheduled) }
+    }
+
+    fn must_restore(&mut self, at: &Situation<'_>) -> bool {
+        let digest_of = |period: &v1::job::Period| digest(&period.schedules, &period.time_zone);
+        let present = &at.record.periods[0];
+        let in_force = digest_of(present);
+        // A runner of an earlier release does not tell its schedules, so it may have asked for these.
+        let asks_for_it =
+            |runner: &v1::job::Runner| runner.name != self.holder && [in_force, 0].contains(&runner.schedule_digest);
+        if in_force == self.digest || at.record.runners.iter().any(asks_for_it) {
+            self.orphaned_since = None;
+            return false;
+        }
+        let known = self.orphaned_since.filter(|(revision, _)| *revision == present.revision);
+        let (_, since) = *self.orphaned_since.insert(known.unwrap_or((present.revision, at.times.uptime)));
+        // Of several schedules that have runners, the one that was in force last comes back.
+        let newer = at.record.periods.iter().take_while(|period| digest_of(period) != self.digest);
+        at.times.uptime.saturating_sub(since) >= ORPHAN_GRACE + newer.map(|_| SECOND).sum::<Duration>()
+    }
+
+    fn requested(&self, at: &Situation<'_>) -> Option<Step> {
+        if at.record.request == 0 || self.holding.is_some() {
+            return None;
+        }
+        if self.flags.has_no_attempt_left(at.seen, Run::Requested) {
+            let can_give_up = at.seen.account().is_some() && !at.seen.is_under_way(Run::Requested);
+            return can_give_up.then_some(Step::GiveUpRequest(at.record.request));
+        }
+        Some(self.attempt(at, Run::Requested)).filter(|step| matches!(step, Step::Ask(_)))
+    }
+
+    fn scheduled(&mut self, at: &Situation<'_>) -> Step {
+        let Situation { seen, timetable, times, .. } = *at;
+        let moving = |step: Option<Move>| step.map_or(IDLE, Step::Move);
         let Some(due) = seen.next_due() else {
-            let [settled, done] = [record.settled_until, seen.lease.done_until].map(|time| timestamp(time.as_ref()));
-            return job.timetable().after(settled.max(done).unwrap_or_else(|| job.now())).map_or(IDLE, Step::Move);
+            return moving(move_past(timetable, seen.settled_until().unwrap_or(times.now)));
         };
-        if job.has_jumped_over(due) {
-            self.helps.set(false);
+        let has_begun = seen.attempts(Run::Due(due)).holds > 0;
+        if !has_begun && due <= timetable.forgotten_until() {
+            return moving(move_past(timetable, minus(due, SECOND)));
         }
-        let has_begun = record.attempts.is_some_and(|attempts| attempts.holds > 0);
-        if !has_begun && job.timetable().is_paused_at(due) {
-            return job.timetable().after(due).map_or(IDLE, Step::Move);
+        if !has_begun && timetable.is_paused_at(due) {
+            return moving(leave_out(timetable, due, Timestamp::MAX, Reason::Pause));
         }
-        if job.now() < due {
-            return Step::Wait(job.until(due));
+        if times.now < due || self.holding == Some(Run::Requested) {
+            return Duration::try_from(due.duration_since(times.now)).map_or(IDLE, Step::Wait);
         }
-        let others = seen.queue.iter().map(|waiter| (&waiter.holder, waiter.due_time));
-        if others
-            .chain([(&seen.lease.holder, seen.lease.due_time)])
-            .any(|(name, due)| due.is_some() && *name != job.holder)
-        {
-            self.helps.set(job.args.overlap == Overlap::Wait);
+        let waiting = seen.queue.iter().map(|waiter| (&waiter.holder, waiter.due_time));
+        let mut others = waiting.chain([(&seen.lease.holder, seen.lease.due_time)]);
+        if others.any(|(name, due)| due.is_some() && *name != self.holder) {
+            self.helps = self.flags.overlap == Overlap::Wait;
         }
-        let left_out = if has_begun { None } else { self.skipped(seen, due).or_else(|| self.missed(record, due)) };
-        left_out.or_else(|| self.given_up(seen, due)).unwrap_or_else(|| self.attempt(seen, Run::Due(due)))
+        let instead = if has_begun {
+            self.given_up(at, due)
+        } else {
+            self.skipped(at, due).or_else(|| self.missed(at, due)).or_else(|| self.overtaken(at, due))
+        };
+        instead.unwrap_or_else(|| self.attempt(at, Run::Due(due)))
     }
 
     /// Follows `--overlap skip` for a run that came due during another one.
-    fn skipped(&self, seen: &Seen, due: Timestamp) -> Option<Step> {
-        let (job, start) = (&self.job, plus(due, self.job.delay));
-        let mut runs =
-            seen.lease.recent_holds.iter().filter(|hold| {
-                job.args.overlap == Overlap::Skip && run_of(hold).is_some_and(|run| run != Run::Due(due))
-            });
+    fn skipped(&self, at: &Situation<'_>, due: Timestamp) -> Option<Step> {
+        let start = plus(due, self.flags.delay);
+        let mut runs = at.seen.lease.recent_holds.iter().filter(|hold| {
+            self.flags.overlap == Overlap::Skip && Run::of(hold).is_some_and(|run| run != Run::Due(due))
+        });
         let earlier = runs.find(|hold| timestamp(hold.acquire_time.as_ref()) < Some(start))?;
         let Some(end) = timestamp(earlier.end_time.as_ref()) else { return Some(IDLE) };
-        let later = job.timetable().after(minus(end, job.delay)).filter(|_| end > start)?;
-        job.say(&format!("the runs from {due} until before {later} are skipped, as an earlier one went on"));
-        Some(Step::Move(later))
+        (end > start)
+            .then(|| leave_out(at.timetable, due, minus(end, self.flags.delay), Reason::Overlap))?
+            .map(Step::Move)
     }
 
     /// Follows `--catch-up` for a run that was due before this process started.
-    fn missed(&self, record: &v1::Job, due: Timestamp) -> Option<Step> {
-        let (job, started) = (&self.job, self.job.started());
-        let next = match job.args.catch_up {
-            _ if due > started || self.helps.get() => None,
-            CatchUp::None => job.timetable().after(started),
-            CatchUp::Last => job.timetable().last_between(due, started),
+    fn missed(&mut self, at: &Situation<'_>, due: Timestamp) -> Option<Step> {
+        let started = minus(at.times.now, at.times.uptime);
+        let until = match self.flags.catch_up {
+            _ if due > started || self.helps => None,
+            CatchUp::None => Some(started),
+            CatchUp::Last => at.timetable.last_unpaused(due, started).map(|last| minus(last, SECOND)),
             CatchUp::All => None,
         }?;
-        let found = self.missed.get().unwrap_or_else(clock::readings);
-        self.missed.set(Some(found));
-        if since(found) < OTHERS_FIRST && record.runners.iter().any(|runner| runner.name != job.holder) {
+        let waited = at.times.uptime.saturating_sub(*self.missed_since.get_or_insert(at.times.uptime));
+        if waited < OTHERS_FIRST && at.record.runners.iter().any(|runner| runner.name != self.holder) {
             return Some(IDLE);
         }
-        job.say(&format!("the runs from {due} until before {next} were missed, and --catch-up leaves them out"));
-        Some(Step::Move(next))
+        leave_out(at.timetable, due, until, Reason::NoRunner).map(Step::Move)
     }
 
-    /// Follows `--overlap replace` and `--start-within`.
-    fn given_up(&self, seen: &Seen, due: Timestamp) -> Option<Step> {
-        let job = &self.job;
-        let found = self.found.get().filter(|(known, _)| *known == due).map_or_else(|| job.now(), |(_, time)| time);
-        self.found.set(Some((due, found)));
-        if job.args.overlap == Overlap::Replace
-            && let Some(later) =
-                job.timetable().last_between(found.max(job.timetable().shifted(due).unwrap_or(due)), job.now())
+    /// Follows `--overlap replace` and `--start-within` for a run that has not begun.
+    fn overtaken(&mut self, at: &Situation<'_>, due: Timestamp) -> Option<Step> {
+        let (until, reason) = match self.replacing(at, due) {
+            Some(later) => (minus(later, SECOND), Reason::Replaced),
+            None => (self.late_until(at, due)?, Reason::TooLate),
+        };
+        leave_out(at.timetable, due, until, reason).map(Step::Move)
+    }
+
+    /// Follows `--overlap replace`, `--start-within` and `--max-attempts` for a run that has begun.
+    fn given_up(&mut self, at: &Situation<'_>, due: Timestamp) -> Option<Step> {
+        let replacing = self.replacing(at, due);
+        if replacing.is_none() {
+            if self.late_until(at, due).is_none() && !self.flags.has_no_attempt_left(at.seen, Run::Due(due)) {
+                return None;
+            }
+            if at.seen.is_under_way(Run::Due(due)) {
+                return Some(IDLE);
+            }
+        }
+        let mut step = move_past_run(at.seen, at.timetable, due)?;
+        if let Some(later) = replacing
+            && step.next < later
+            && step.left_out.is_none()
+            && !at.timetable.is_paused_at(step.next)
         {
-            return Some(Step::GiveUp(later));
+            step = leave_out(at.timetable, step.next, minus(later, SECOND), Reason::Replaced)?;
         }
-        if is_under_way(seen, Run::Due(due)) {
-            return job.is_late(due).then_some(IDLE);
-        }
-        job.instead_of_late(due).map(Step::GiveUp)
+        Some(Step::Move(Move { gives_up: true, ..step }))
     }
 
-    /// Asks for a run, unless this runner has it, or it may be retried only later.
-    fn attempt(&self, seen: &Seen, run: Run) -> Step {
-        let (job, failures) = (&self.job, failures(seen, run));
-        if self.holding.get() == Some(run) || (job.args.retries > 0 && is_under_way(seen, run)) {
+    /// Returns the due time that replaces this one: the last that has come since this runner found this one due.
+    fn replacing(&mut self, at: &Situation<'_>, due: Timestamp) -> Option<Timestamp> {
+        let known = self.found.filter(|(known, _)| *known == due);
+        let (_, found) = *self.found.insert(known.unwrap_or((due, at.times.now)));
+        (self.flags.overlap == Overlap::Replace).then_some(())?;
+        let after = found.max(at.timetable.shifted(due).unwrap_or(due)).max(at.seen.settled_until()?);
+        at.timetable.last_unpaused(after, at.times.now)
+    }
+
+    /// Returns the time up to which due times are too late to begin, if this one is.
+    fn late_until(&self, at: &Situation<'_>, due: Timestamp) -> Option<Timestamp> {
+        Some(minus(at.times.now, self.flags.start_within?)).filter(|until| due <= *until)
+    }
+
+    /// Asks for a run, unless this runner is busy, or the run may be retried only later.
+    fn attempt(&self, at: &Situation<'_>, run: Run) -> Step {
+        let is_busy = self.holding.is_some_and(|held| held == run || self.flags.overlap != Overlap::Replace);
+        if is_busy || (!self.flags.queues() && at.seen.is_under_way(run)) {
             return IDLE;
         }
-        let last = seen.lease.recent_holds.iter().find(|hold| run_of(hold) == Some(run));
-        let failed = last.filter(|hold| {
-            failures > 0 && hold.result.as_ref().is_some_and(|result| !result.message.starts_with(NOT_STARTED))
-        });
-        let retry =
-            failed.and_then(|hold| timestamp(hold.end_time.as_ref())).map(|end| plus(end, retry_pause(failures)));
-        let left = retry.and_then(|time| Duration::try_from(time.duration_since(job.cluster_now())).ok());
-        left.map_or(Step::Ask(run), |left| Step::Wait(left.min(MAX_SLEEP)))
+        let failures = at.seen.failures(run);
+        let has_failed = |hold: &&v1::Hold| failures > 0 && hold.result.as_ref().is_some_and(|it| !has_not_started(it));
+        let failed_at = at.seen.holds(run).next().filter(has_failed).and_then(|hold| timestamp(hold.end_time.as_ref()));
+        let retry = failed_at.map(|end| plus(end, retry_pause(failures)));
+        let left = retry.and_then(|time| Duration::try_from(time.duration_since(at.times.cluster_now)).ok());
+        left.map_or(Step::Ask(run), Step::Wait)
     }
 }

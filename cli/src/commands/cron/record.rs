@@ -2,17 +2,13 @@
 //!
 //! **Invariant**: every write names the period and the next run from which it was computed, so an old copy does no harm.
 
-use std::{
-    convert::Infallible,
-    rc::Rc,
-    time::{Duration, SystemTime},
-};
+use std::{cell::Cell, convert::Infallible, rc::Rc, time::Duration};
 
 use jiff::Timestamp;
 use tenure_client::{
     Acquired, Error,
     v1::{
-        self, GetResponse, NextRun, UpdateJobRequest, UpdateJobResponse, WatchRequest, job::Period,
+        GetResponse, NextRun, UpdateJobRequest, UpdateJobResponse, WatchRequest, job::Period,
         update_job_request::Action,
     },
 };
@@ -22,15 +18,16 @@ use tokio::{
 };
 
 use super::{
-    Overlap,
-    job::{CLOCK_AHEAD, DEFAULT_DRAIN, Job, MAX_SKEW, plus},
+    job::{CLOCK_AHEAD, Job, MAX_SKEW},
+    plan::{Move, digest, plus},
+    seen::Seen,
     timetable::Timetable,
 };
 use crate::{
     base::{
         clock,
         fail::{Failed, RETRY_DELAY, may_pass},
-        text::{timestamp, wire},
+        text::{timestamp, wire, wire_time},
     },
     output::{
         jobs::{period, schedule_of},
@@ -43,51 +40,17 @@ const ATTEND_INTERVAL: Duration = Duration::from_secs(60);
 /// The time between two reads of a runner that cannot watch, and their number before it tries to watch again.
 const POLL_INTERVAL: Duration = Duration::from_secs(5);
 const POLLS: u32 = 120;
-/// The longest pause before a retry. A run that has had no holder for a minute is overdue.
-const MAX_RETRY_PAUSE: Duration = Duration::from_secs(45);
-/// With `--overlap skip` and no timeout, a run may take this long, or until the third due time after it.
-const SKIPPING_TIME: Duration = Duration::from_secs(3600);
-
-/// Returns the pause after so many failures of one run.
-pub(super) fn retry_pause(failures: u32) -> Duration {
-    Duration::from_secs(2_u64.saturating_pow(failures)).min(MAX_RETRY_PAUSE)
-}
-
-/// The lease of a job at one moment.
-#[derive(Default)]
-pub(super) struct Seen {
-    pub(super) lease: v1::Lease,
-    pub(super) queue: Vec<v1::Waiter>,
-    /// The reason why this machine cannot read the schedules.
-    pub(super) unreadable: Option<String>,
-}
-
-impl Seen {
-    /// Returns the record, if a runner has written one.
-    pub(super) fn job(&self) -> Option<&v1::Job> {
-        period(&self.lease).and(self.lease.job.as_deref())
-    }
-
-    pub(super) fn period_revision(&self) -> u64 {
-        self.lease.job.as_ref().and_then(|job| job.periods.first()).map_or(0, |period| period.revision)
-    }
-
-    pub(super) fn next_due(&self) -> Option<Timestamp> {
-        timestamp(self.lease.job.as_ref()?.next?.due_time.as_ref())
-    }
-}
 
 pub(super) struct Record {
     job: Rc<Job>,
     /// The schedules of the command line.
     own: Timetable,
+    pub(super) digest: u32,
+    /// True if the job was paused when this runner last saw it. It stays so if it is deleted and registered anew.
+    was_paused: Cell<bool>,
     pub(super) seen: watch::Sender<Rc<Seen>>,
     /// Makes reads take turns, so that no answer replaces a newer one.
     reading: Mutex<()>,
-}
-
-fn wire_time(time: Timestamp) -> prost_types::Timestamp {
-    SystemTime::from(time).into()
 }
 
 impl Record {
@@ -95,6 +58,8 @@ impl Record {
         Self {
             job: Rc::clone(job),
             own: job.timetable().clone(),
+            digest: digest(&job.timetable().texts(), job.timetable().zone_name()),
+            was_paused: Cell::new(false),
             seen: watch::Sender::default(),
             reading: Mutex::new(()),
         }
@@ -115,6 +80,7 @@ impl Record {
         }
         if let Some(now) = period(&seen.lease) {
             self.tell_change(period(&self.seen().lease), now);
+            self.was_paused.set(now.paused);
         }
         self.seen.send_replace(Rc::new(seen));
         Ok(self.seen())
@@ -133,7 +99,14 @@ impl Record {
     fn request(&self, action: Action) -> UpdateJobRequest {
         let Job { namespace, args, holder, .. } = &*self.job;
         let (namespace, name, runner) = (namespace.clone(), args.name.clone(), holder.clone());
-        UpdateJobRequest { namespace, name, runner, action: action.into(), ..Default::default() }
+        UpdateJobRequest {
+            namespace,
+            name,
+            runner,
+            action: action.into(),
+            schedule_digest: self.digest,
+            ..Default::default()
+        }
     }
 
     /// Attends, and learns the time of the cluster from that.
@@ -167,7 +140,7 @@ impl Record {
     }
 
     /// Returns false if another runner has written other schedules meanwhile.
-    async fn try_register(&self, first: Timestamp) -> Result<bool, Error> {
+    pub(super) async fn try_register(&self, first: Timestamp) -> Result<bool, Error> {
         let (job, schedules, zone) = (&self.job, self.own.texts(), self.own.zone_name());
         let is_own = |now: &Period| now.schedules == schedules && now.time_zone == zone;
         let seen = self.refresh().await?;
@@ -181,10 +154,10 @@ impl Record {
         let next = match period(&seen.lease) {
             // With the same schedules, the next run gets the limits that the flags of this runner give it.
             Some(now) => seen.next_due().filter(|_| is_own(now)),
-            // Runs that are to be made up go with the schedules, so that no other runner passes them.
+            // Runs that were missed go with the schedules, so that they are made up or get an outcome.
             None if Schedule::of(&seen.lease).is_some() => match self.send(self.request(Action::Attend)).await {
                 Err(error) if error.reason() != Some("LEASE_NOT_FOUND") => return Err(error),
-                _ => Some(self.plausible(first)),
+                _ => Some(job.published_due(&seen.lease).into_iter().fold(self.plausible(first), Timestamp::min)),
             },
             None => None,
         };
@@ -195,12 +168,17 @@ impl Record {
             next: next.map(|due| self.expected(due)),
             if_due_time: seen.next_due().map(wire_time),
             if_period_revision: seen.period_revision(),
+            paused: self.was_paused.get() && seen.job().is_none(),
             ..self.request(Action::Attend)
         };
         let is_written = self.send(request).await?.lease.as_ref().and_then(period).is_some_and(is_own);
         let written = self.refresh().await?;
-        if is_written && seen.job().is_none() && written.next_due().is_none() {
-            self.move_next(&written, self.plausible(first), false).await?;
+        if is_written && seen.job().is_none() {
+            // A run that had begun before there were schedules stays the next one, and now gets its limits.
+            let next = written.next_due().unwrap_or_else(|| self.plausible(first));
+            if written.job().and_then(|job| job.next) != Some(self.expected(next)) {
+                self.move_next(&written, Move { next, left_out: None, gives_up: false }).await?;
+            }
         }
         Ok(is_written)
     }
@@ -212,38 +190,33 @@ impl Record {
         if first > self.job.after(plus(now, MAX_SKEW.unsigned_abs())) { self.job.after(now) } else { first }
     }
 
-    /// Returns the times by which a run is overdue.
-    pub(super) fn expected(&self, due: Timestamp) -> NextRun {
-        let (job, args) = (&self.job, &self.job.args);
-        let (following, skips) = (job.timetable().after(due).unwrap_or(due), args.overlap == Overlap::Skip);
-        let end = match args.run_timeout {
-            Some(limit) => {
-                let attempt = limit.saturating_add(args.kill_after.or(args.drain).unwrap_or(DEFAULT_DRAIN));
-                plus(due, attempt.saturating_mul(args.retries + 1))
-            }
-            None if skips => job.timetable().all_after(due).take(3).fold(plus(due, SKIPPING_TIME), Timestamp::max),
-            None => due,
-        };
-        let finish_by = plus(end.max(following), job.delay + (1..=args.retries).map(retry_pause).sum::<Duration>());
-        // With these flags the run before is completed while it still works, and this one may be skipped for it.
-        let start_by = if skips && args.at_most_once { finish_by } else { plus(due, job.delay) };
-        let [due_time, start_by, finish_by] = [due, start_by, finish_by].map(|time| Some(wire_time(time)));
-        NextRun { due_time, start_by, finish_by }
-    }
-
-    /// Writes the next run, unless the record has changed since it was `seen`.
-    pub(super) async fn move_next(&self, seen: &Seen, due: Timestamp, gives_up: bool) -> Result<(), Error> {
+    /// Writes the next run, unless the record has changed since it was `seen`. Tells whether it has written it.
+    pub(super) async fn move_next(&self, seen: &Seen, step: Move) -> Result<bool, Error> {
         let request = UpdateJobRequest {
-            next: Some(self.expected(due)),
+            next: Some(self.expected(step.next)),
             if_period_revision: seen.period_revision(),
             if_due_time: seen.next_due().map(wire_time),
-            gives_up,
+            gives_up: step.gives_up,
+            left_out: step.left_out,
             ..self.request(Action::Attend)
         };
-        if let Err(error) = self.send(request).await {
-            self.job.endure(error).await?;
-        }
-        self.refresh_after(seen).await
+        self.change(seen, request).await
+    }
+
+    pub(super) async fn give_up_request(&self, seen: &Seen, request: u64) -> Result<(), Error> {
+        self.change(seen, UpdateJobRequest { request, ..self.request(Action::Attend) }).await.map(drop)
+    }
+
+    async fn change(&self, seen: &Seen, request: UpdateJobRequest) -> Result<bool, Error> {
+        let changed = match self.send(request).await {
+            Ok(answer) => answer.changed,
+            Err(error) => self.job.endure(error).await.map(|()| false)?,
+        };
+        self.refresh_after(seen).await.map(|()| changed)
+    }
+
+    fn expected(&self, due: Timestamp) -> NextRun {
+        self.job.flags.expected(&self.job.timetable(), due)
     }
 
     /// Reads a record that should have changed. If it has not, a pause keeps the caller from spinning.
@@ -276,6 +249,10 @@ impl Record {
             while let Err(error) = self.send(self.request(Action::Attend)).await {
                 self.job.warn(&format!("the cluster has not heard of this runner: {error}"));
                 sleep(if may_pass(&error) { POLL_INTERVAL } else { ATTEND_INTERVAL }).await;
+            }
+            // No event tells that the runners of another schedule have died.
+            if period(&self.seen().lease).is_some_and(|now| digest(&now.schedules, &now.time_zone) != self.digest) {
+                let _ = self.refresh().await;
             }
         }
     }

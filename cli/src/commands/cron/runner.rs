@@ -5,6 +5,7 @@
 
 use std::{cell::Cell, pin::pin, rc::Rc, time::Duration};
 
+use jiff::Timestamp;
 use tenure_client::{
     Client, HoldResult, Lease,
     v1::{self, CompleteRequest},
@@ -16,10 +17,12 @@ use tokio::{
 
 use super::{
     CronArgs, Overlap,
-    job::{DEFAULT_DRAIN, Job, Run},
-    plan::{Plan, failures},
+    job::{DEFAULT_DRAIN, Job},
+    plan::retry_pause,
     read_schedule,
-    record::{Record, retry_pause},
+    record::Record,
+    recorded::Recorded,
+    seen::Run,
     unrecorded::Unrecorded,
 };
 use crate::{
@@ -29,7 +32,6 @@ use crate::{
         note::note_with,
         text::{short, timestamp, to_the_second},
     },
-    output::results::NOT_STARTED,
     process::{
         child::Child,
         program::{find, obstacle},
@@ -58,7 +60,7 @@ pub(crate) async fn cron(client: &Client, namespace: &str, args: CronArgs, inher
     let rules = Rules {
         kill_after: args.kill_after,
         timeout: args.run_timeout.map(|limit| (limit, args.drain.unwrap_or(DEFAULT_DRAIN))),
-        finish_within: args.drain,
+        finish_within: args.time_to_finish(),
         wait_for_all: args.wait_for_all,
         ..args.hold.rules()
     };
@@ -74,7 +76,8 @@ pub(crate) async fn cron(client: &Client, namespace: &str, args: CronArgs, inher
     if !rules.quiet {
         let times = job.timetable();
         let next: Vec<_> = times.all_after(clock::now()).take(SHOWN_RUNS).map(|due| times.local(due)).collect();
-        let delay = if job.delay.is_zero() { String::new() } else { format!(", delayed by {}", short(job.delay)) };
+        let delay = job.flags.delay;
+        let delay = if delay.is_zero() { String::new() } else { format!(", delayed by {}", short(delay)) };
         note_with(&format!("{place}: '{}' in {}{delay}. The next runs are:", times.text(), times.zone_name()), &next);
     }
     let record = Rc::new(Record::new(&job));
@@ -98,7 +101,7 @@ pub(crate) async fn cron(client: &Client, namespace: &str, args: CronArgs, inher
 /// The source of runs: the record of the job, or the flags alone until the cluster keeps one.
 struct Source {
     record: Rc<Record>,
-    plan: Plan,
+    recorded: Recorded,
     unrecorded: Unrecorded,
     has_record: Cell<bool>,
 }
@@ -115,13 +118,17 @@ impl Source {
         if !has_record && job.args.retries > 0 {
             job.warn("warning: --retries has no effect until the cluster is upgraded to version 8");
         }
-        let (plan, unrecorded) = (Plan::new(job, record), Unrecorded::new(job, first));
-        Ok(Self { record: Rc::clone(record), plan, unrecorded, has_record: Cell::new(has_record) })
+        if !has_record && job.args.max_attempts.is_some() {
+            job.warn("warning: --max-attempts has no effect until the cluster is upgraded to version 8");
+        }
+        job.has_started.set(true);
+        let (recorded, unrecorded) = (Recorded::new(job, record), Unrecorded::new(job, first));
+        Ok(Self { record: Rc::clone(record), recorded, unrecorded, has_record: Cell::new(has_record) })
     }
 
     /// Waits until this runner has a run. If it has one already, that is the run which replaces it.
     async fn next_run(self: Rc<Self>) -> Result<(Run, Lease), Failed> {
-        if !self.has_record.get() && self.plan.holding.get().is_some() {
+        if !self.has_record.get() && self.recorded.plan.borrow().holding.is_some() {
             self.unrecorded.replace().await;
         }
         while !self.has_record.get() {
@@ -130,7 +137,7 @@ impl Source {
                 None => self.has_record.set(self.record.register(self.unrecorded.due.get()).await?),
             }
         }
-        self.plan.next_run().await
+        self.recorded.next_run().await
     }
 
     /// Tells whether a later run has taken the place of this one.
@@ -146,7 +153,7 @@ struct Runner {
     rules: Rules,
     inherited: Inherited,
     signals: Signals,
-    /// The request for the next run. With `--overlap replace` it goes on beside a command.
+    /// The search for the next run. Beside a command it keeps the record up to date, and with `--overlap replace` asks.
     asking: Option<JoinHandle<Result<(Run, Lease), Failed>>>,
     /// The number of times in a row that the command did not start.
     failed_starts: u32,
@@ -164,11 +171,12 @@ impl Runner {
             };
             self.asking = None;
             let (run, lease) = granted.map_err(std::io::Error::other)??;
-            source.plan.holding.set(Some(run));
-            self.asking = (self.job.args.overlap == Overlap::Replace).then(ask);
+            source.recorded.plan.borrow_mut().holding = Some(run);
+            let replaces = self.job.args.overlap == Overlap::Replace;
+            self.asking = (replaces || source.has_record.get()).then(ask);
             let leases = Leases::new(vec![lease]);
             let is_completed = self.work(run, &leases).await?;
-            if self.is_ending || self.failed_starts > 0 || !source.has_passed(run) {
+            if self.is_ending || self.failed_starts > 0 || !(replaces && source.has_passed(run)) {
                 self.give_up().await;
             }
             // A release that takes long goes on in the background, and one that fails leaves the hold to run out.
@@ -182,7 +190,7 @@ impl Runner {
             } else if let Some(due) = run.due().filter(|_| is_completed) {
                 source.unrecorded.completed(due);
             }
-            source.plan.holding.set(None);
+            source.recorded.plan.borrow_mut().holding = None;
         }
         Ok(())
     }
@@ -209,6 +217,7 @@ impl Runner {
             self.did_not_start(run, leases, &not_started(obstacle.code, obstacle.why));
             return Ok(false);
         }
+        let Some(date) = self.date_of(run, leases).await? else { return Ok(false) };
         if run.due().is_some_and(|due| job.is_late(due)) || (at_most_once && !self.complete(run, leases, None).await) {
             return Ok(false);
         }
@@ -216,11 +225,7 @@ impl Runner {
             self.cut_short(run, leases, "it ended before its command was started");
             return Ok(at_most_once);
         }
-        let Some(result) = self.execute(run, leases).await? else { return Ok(at_most_once) };
-        if result.message.starts_with(NOT_STARTED) {
-            self.did_not_start(run, leases, &result);
-            return Ok(at_most_once);
-        }
+        let Some(result) = self.execute(run, date, leases).await? else { return Ok(at_most_once) };
         self.failed_starts = 0;
         leases.set_result(&result);
         let is_retried = result.failed && self.has_retries(run).await;
@@ -235,25 +240,49 @@ impl Runner {
         Ok(is_completed)
     }
 
-    /// Runs the command, and returns how it went; `None` if it was cut short.
-    async fn execute(&mut self, run: Run, leases: &Leases) -> Result<Option<HoldResult>, Failed> {
+    /// Returns the time that the command of a run finds in `TENURE_DUE_TIME`; `None` if this process is to end.
+    async fn date_of(&mut self, run: Run, leases: &Leases) -> Result<Option<Timestamp>, Failed> {
+        if let Run::Due(due) = run {
+            return Ok(Some(due));
+        }
+        let record = Rc::clone(&self.source.record);
+        let Some(seen) = self.unless_ended(record.refresh()).await.transpose()? else { return Ok(None) };
+        let own = seen.lease.recent_holds.iter().find(|hold| leases.tokens().contains(&hold.token));
+        // A run that was cancelled meanwhile is done, and the record no longer has its date.
+        let Some(own) = own.filter(|hold| !hold.done) else { return Ok(None) };
+        let account = seen.account().filter(|_| seen.job().is_some_and(|job| job.request == own.request));
+        Ok(Some(account.and_then(|account| timestamp(account.request_due_time.as_ref())).unwrap_or_else(clock::now)))
+    }
+
+    /// Runs the command, and returns how it went; `None` if it did not start, or was cut short.
+    async fn execute(&mut self, run: Run, date: Timestamp, leases: &Leases) -> Result<Option<HoldResult>, Failed> {
         let job = Rc::clone(&self.job);
         if let Some(own) = run.due().and_then(|due| job.timetable().shifted(due)) {
             job.warn(&format!("warning: the tzdata of this machine has {run} at {own}; the record of the job decides"));
         }
         let mut environment = leases.environment();
-        environment.push(("TENURE_DUE_TIME", Some(to_the_second(run.due().unwrap_or_else(clock::now)))));
+        environment.push(("TENURE_DUE_TIME", Some(to_the_second(date))));
         job.say(&format!("{run} begins"));
         let child = match Child::spawn(&job.args.command, &environment, self.inherited) {
             Ok(child) => child,
-            Err(error) => return Ok(Some(not_started(exec_code::NOT_RUN, error))),
+            Err(error) => {
+                self.did_not_start(run, leases, &not_started(exec_code::NOT_RUN, error));
+                return Ok(None);
+            }
         };
         let mut attendant = Attendant::new(leases, &job.place, self.rules, child);
         let ended = attendant.run(&job.client, &mut self.signals).await;
         self.is_ending |= attendant.is_interrupted();
-        let why = match (ended, attendant.result()) {
+        let result = attendant.result();
+        let is_repeated = job.args.repeat_interrupted && attendant.was_asked_to_end();
+        let why = match (ended, result) {
             (Ended::Stopped { why, is_gone: false }, _) => return Err(Failed::Refused(why)),
+            (_, Some(result)) if !attendant.has_started() => {
+                self.did_not_start(run, leases, &result);
+                return Ok(None);
+            }
             (Ended::Stopped { why, .. }, None) => why,
+            (_, Some(result)) if !result.failed && is_repeated => "it was interrupted".to_owned(),
             (_, Some(result)) if !result.failed || attendant.has_timed_out() => return Ok(Some(result)),
             (_, result) => {
                 if attendant.was_left_to_finish() || self.unless_ended(sleep(SIGNAL_DELAY)).await.is_some() {
@@ -298,14 +327,13 @@ impl Runner {
         }
         // If the record cannot be read now, the last copy decides.
         self.unless_ended(record.refresh()).await;
-        failures(&record.seen(), run) < retries
+        self.job.flags.is_retried(&record.seen(), run)
     }
 
     /// Completes a run, through outages. Returns false if the cluster refuses, because the hold has ended. A signal to
     /// end leaves a little time, so that finished work is not repeated.
     async fn complete(&mut self, run: Run, leases: &Leases, result: Option<&HoldResult>) -> bool {
-        let (job, record) = (Rc::clone(&self.job), &self.source.record);
-        let next = run.due().filter(|_| self.source.has_record.get() && record.seen().unreadable.is_none());
+        let (job, seen) = (Rc::clone(&self.job), self.source.record.seen());
         let request = CompleteRequest {
             namespace: job.namespace.clone(),
             name: job.args.name.clone(),
@@ -315,8 +343,8 @@ impl Runner {
                 code,
                 message,
             }),
-            next: next.and_then(|due| job.timetable().following(due)).map(|due| record.expected(due)),
-            period_revision: record.seen().period_revision(),
+            next: seen.job().and_then(|_| job.flags.after_completion(&seen, &job.timetable(), run)),
+            period_revision: seen.period_revision(),
         };
         let mut completing = pin!(async {
             while let Err(error) = job.client.raw().complete(request.clone()).await {

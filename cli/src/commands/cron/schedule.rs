@@ -40,7 +40,7 @@ enum Rule {
     Every(i64),
     Fields {
         cron: Box<Cron>,
-        /// True if the hour field is `*` or `*/1`, so that a local time which occurs twice is due twice.
+        /// True if the hour field has all hours, so that a local time which occurs twice is due twice.
         is_hourly: bool,
     },
 }
@@ -163,8 +163,7 @@ fn rule(words: &[&str]) -> Result<Rule, String> {
             ));
         }
     };
-    // The pattern has the fields of a nickname, too.
-    let is_hourly = matches!(cron.pattern.as_str().split_whitespace().nth_back(3), Some("*" | "*/1" | "0/1"));
+    let is_hourly = (0..24).all(|hour| cron.pattern.hour_match(hour).is_ok_and(|matches| matches));
     Ok(Rule::Fields { cron: Box::new(cron), is_hourly })
 }
 
@@ -337,6 +336,8 @@ mod tests {
             ("Europe/Berlin", "30 2 * * *", "10-25T01:10 10-26T01:30"),
             ("Europe/Berlin", "*/30 2,3 * * *", "10-24T12:00 10-25T00:00 10-25T00:30 10-25T02:00"),
             ("Europe/Berlin", "*/30 * * * *", "10-25T00:00 10-25T00:30 10-25T01:00 10-25T01:30 10-25T02:00"),
+            ("Europe/Berlin", "5 0-23 * * *", "10-25T00:00 10-25T00:05 10-25T01:05"),
+            ("Europe/Berlin", "0 5 12-11 * * *", "10-25T00:00 10-25T00:05 10-25T01:05"),
             ("Europe/Berlin", "5 */1 * * *", "10-25T00:00 10-25T00:05 10-25T01:05"),
             ("Europe/Berlin", "@hourly", "10-24T23:00 10-25T00:00 10-25T01:00 10-25T02:00"),
             ("America/New_York", "30 2 * * *", "03-07T12:00 03-08T07:00 03-09T06:30"),

@@ -1,12 +1,12 @@
 //! The due times of a job, through its changes of schedule and its pauses.
 //!
-//! **Invariant**: a schedule has due times only within its period, and a pause has none.
+//! **Invariant**: a schedule has due times only within its period. Those of a pause are listed too, to be skipped.
 
 use jiff::{SignedDuration, Timestamp};
-use tenure_client::v1;
+use tenure_client::v1::{self, left_out::Reason};
 
-use super::schedule::Schedule;
-use crate::base::text::timestamp;
+use super::{count::count, schedule::Schedule};
+use crate::base::text::{timestamp, wire_time};
 
 /// The number of periods that the record of a job keeps.
 const MAX_PERIODS: usize = 8;
@@ -78,14 +78,50 @@ impl Timetable {
         due.to_zoned(zone).strftime("%a %F %T %:z").to_string()
     }
 
+    fn with_ends(&self) -> impl Iterator<Item = (&Period, Timestamp)> {
+        self.0.iter().zip(self.0.iter().skip(1).map(|period| period.since).chain([Timestamp::MAX]))
+    }
+
+    /// Returns the time up to which the record has forgotten the schedules.
+    pub(super) fn forgotten_until(&self) -> Timestamp {
+        self.0.first().map_or(Timestamp::MIN, |period| period.since)
+    }
+
+    /// Returns the time after this one at which the job is next paused or resumed.
+    pub(super) fn next_switch(&self, time: Timestamp) -> Timestamp {
+        let is_paused = self.is_paused_at(time);
+        let other = self.0.iter().find(|period| period.since >= time && period.paused != is_paused);
+        other.map_or(Timestamp::MAX, |period| period.since)
+    }
+
+    /// Returns the record of the due times from `first` up to `until`, and the last of them.
+    pub(super) fn left_out(&self, first: Timestamp, until: Timestamp, reason: Reason) -> (v1::LeftOut, Timestamp) {
+        let last = self.last_between(first, until).unwrap_or(first);
+        let later =
+            self.with_ends().map(|(period, end)| count(&period.schedules, first.max(period.since), last.min(end)));
+        let record = v1::LeftOut {
+            first: Some(wire_time(first)),
+            last: Some(wire_time(last)),
+            count: 1 + later.sum::<u64>(),
+            reason: reason.into(),
+            ..Default::default()
+        };
+        (record, last)
+    }
+
+    /// Returns the last due time after `from` and up to `until` that is in no pause.
+    pub(super) fn last_unpaused(&self, from: Timestamp, until: Timestamp) -> Option<Timestamp> {
+        let unpaused = self.with_ends().filter(|(period, _)| !period.paused);
+        unpaused.filter_map(|(period, end)| self.last_between(from.max(period.since), until.min(end))).last()
+    }
+
     pub(super) fn is_paused_at(&self, time: Timestamp) -> bool {
         self.0.iter().rfind(|period| period.since < time).is_some_and(|period| period.paused)
     }
 
-    /// Returns the first due time after a moment; `None` if a pause or the end of the calendar comes first.
+    /// Returns the first due time after a moment; `None` at the end of the calendar.
     pub(super) fn after(&self, time: Timestamp) -> Option<Timestamp> {
-        let ends = self.0.iter().skip(1).map(|period| period.since).chain([Timestamp::MAX]);
-        self.0.iter().zip(ends).filter(|(period, end)| !period.paused && time < *end).find_map(|(period, end)| {
+        self.with_ends().filter(|(_, end)| time < *end).find_map(|(period, end)| {
             let times = period.schedules.iter().filter_map(|schedule| schedule.after(time.max(period.since)));
             times.min().filter(|due| *due <= end)
         })
@@ -98,6 +134,9 @@ impl Timetable {
 
     /// Returns the last due time after `from` and up to `until`. It halves the interval, however many there are.
     pub(super) fn last_between(&self, from: Timestamp, until: Timestamp) -> Option<Timestamp> {
+        if from >= until {
+            return None;
+        }
         let next = |second| self.after(Timestamp::from_second(second).ok()?).filter(|due| *due <= until);
         let (mut low, mut high) = (from.as_second(), until.as_second());
         while high - low > 1 {
@@ -155,7 +194,7 @@ mod tests {
     }
 
     #[test]
-    fn each_period_has_its_own_due_times_and_a_pause_has_none() {
+    fn each_period_has_its_own_due_times() {
         let (old, new) = ("@every 10s", "@every 4s;@every 6s");
         let periods = [(50, new, true), (40, new, false), (30, new, true), (20, new, false), (15, old, false)];
         let periods = periods.map(|(seconds, texts, paused)| v1::job::Period {
@@ -164,9 +203,11 @@ mod tests {
             paused,
             ..Default::default()
         });
-        let times: Vec<_> =
-            Timetable::of(&periods).unwrap().all_after(Timestamp::UNIX_EPOCH).map(Timestamp::as_second).collect();
-        assert_eq!(times, [10, 20, 24, 28, 30, 42, 44, 48]);
+        let timetable = Timetable::of(&periods).unwrap();
+        let all = timetable.all_after(Timestamp::UNIX_EPOCH).take(12);
+        let (paused, unpaused): (Vec<_>, Vec<_>) = all.partition(|due| timetable.is_paused_at(*due));
+        let seconds = |times: Vec<Timestamp>| times.into_iter().map(Timestamp::as_second).collect::<Vec<_>>();
+        assert_eq!((seconds(unpaused), seconds(paused)), (vec![10, 20, 24, 28, 30, 42, 44, 48], vec![32, 36, 40, 52]));
     }
 
     #[test]

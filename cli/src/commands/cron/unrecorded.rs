@@ -9,10 +9,7 @@ use jiff::Timestamp;
 use tenure_client::{Error, Lease, LeaseInfo, RunStep, clock::Readings};
 use tokio::time::sleep;
 
-use super::{
-    Overlap,
-    job::{Job, Run},
-};
+use super::{Overlap, job::Job, seen::Run};
 use crate::{
     base::{
         clock::{self, since},

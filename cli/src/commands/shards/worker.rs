@@ -72,7 +72,9 @@ pub(crate) async fn shards(
     let Some(group) = unless_ended(&mut signals, join(client, namespace, &args)).await.transpose()? else {
         return Ok(());
     };
-    let Some(upgrade) = unless_ended(&mut signals, upgrade(client, namespace, &args)).await else { return Ok(()) };
+    let Some(upgrade) = unless_ended(&mut signals, upgrade(client, namespace, &args, group.holder())).await else {
+        return Ok(());
+    };
     let mut notes = Notes::default();
     let roster = Roster::new(&mut notes);
     if !rules.quiet {
@@ -108,9 +110,9 @@ pub(crate) async fn shards(
 }
 
 /// Returns a task that ends when the cluster has version 8, unless it has that already.
-async fn upgrade(client: &Client, namespace: &str, args: &ShardsArgs) -> Option<JoinHandle<()>> {
-    // No runner has this name, so the call changes nothing. It needs only the right to acquire, which a worker has.
-    let (namespace, name, runner) = (namespace.to_owned(), args.name.clone(), client.unique_holder());
+async fn upgrade(client: &Client, namespace: &str, args: &ShardsArgs, holder: &str) -> Option<JoinHandle<()>> {
+    // A worker is no runner, so the call changes nothing. It needs the right to acquire under this name, as a worker does.
+    let (namespace, name, runner) = (namespace.to_owned(), args.name.clone(), holder.to_owned());
     let request = UpdateJobRequest { namespace, name, runner, action: Action::Leave.into(), ..Default::default() };
     let client = client.clone();
     is_before_upgrade(&client, &request).await.then(|| {
@@ -126,7 +128,8 @@ async fn is_before_upgrade(client: &Client, request: &UpdateJobRequest) -> bool 
     loop {
         match client.raw().update_job(request.clone()).await {
             Err(error) if may_pass(&error) && !is_too_old(&error) => sleep(RETRY_DELAY).await,
-            answer => return answer.is_err_and(|error| is_too_old(&error)),
+            // Any other refusal tells nothing of the version, and the worker's own pauses are safe with both.
+            answer => return answer.is_err_and(|error| error.reason() != Some("LEASE_NOT_FOUND")),
         }
     }
 }

@@ -5,7 +5,7 @@ use std::{cell::RefCell, convert::Infallible, pin::pin, time::Duration};
 
 use tenure_client::{
     Client, Error,
-    v1::{GetRequest, Lease, ListRequest, StatusRequest, WatchRequest},
+    v1::{GetRequest, Lease, ListRequest, StatusRequest, WatchRequest, list_request::Kind},
 };
 use tokio::{
     sync::Notify,
@@ -20,6 +20,8 @@ const POLL_INTERVAL: Duration = Duration::from_secs(1);
 const IDLE_INTERVAL: Duration = Duration::from_millis(250);
 /// The time after which a status without an answer is shown as such. A replica waits 1 s for a silent member.
 const MAX_SILENCE: Duration = Duration::from_secs(2);
+/// The time between two lists of all jobs and groups.
+const TROUBLE_INTERVAL: Duration = Duration::from_secs(15);
 const RETRY_DELAY: Duration = Duration::from_secs(5);
 /// The pause after a refusal, which lasts until somebody changes the policy, and which the audit log records.
 const REFUSED_DELAY: Duration = Duration::from_secs(30);
@@ -67,6 +69,37 @@ pub(super) async fn poll_rows(client: &Client, model: &RefCell<Model>) -> Infall
         }
         sleep(pause.unwrap_or(IDLE_INTERVAL)).await;
     }
+}
+
+/// Looks for jobs and groups in trouble that have no row, because a scope can have more leases than are kept.
+pub(super) async fn poll_trouble(client: &Client, model: &RefCell<Model>) -> Infallible {
+    loop {
+        if !model.borrow().leases.data.as_ref().is_some_and(|leases| leases.partial) {
+            sleep(POLL_INTERVAL).await;
+            continue;
+        }
+        for kind in [Kind::Job, Kind::Group] {
+            // The list of all leases shows the error, if there is one.
+            let _ = list_trouble(client, model, kind).await;
+        }
+        sleep(TROUBLE_INTERVAL).await;
+    }
+}
+
+async fn list_trouble(client: &Client, model: &RefCell<Model>, kind: Kind) -> Result<(), Error> {
+    let scope = model.borrow().scope.clone();
+    let mut request = ListRequest { kind: kind.into(), stale: true, page_size: PAGE_SIZE, ..scope };
+    for _ in 0..MAX_PAGES {
+        let page = client.raw().list(request.clone()).await?;
+        if let Some(leases) = &mut model.borrow_mut().leases.data {
+            leases.add_trouble(page.leases, clock::now());
+        }
+        request.page_token = page.next_page_token;
+        if request.page_token.is_empty() {
+            break;
+        }
+    }
+    Ok(())
 }
 
 /// Keeps the detail current while it is open. `opened` tells that the user has opened one.

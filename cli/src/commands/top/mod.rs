@@ -65,6 +65,7 @@ pub(crate) async fn top(client: &Client, namespace: &str, args: TopArgs) -> Resu
         _ = signals.next() => Ok(()),
         never = feed::poll_status(client, &model) => match never {},
         never = feed::poll_rows(client, &model) => match never {},
+        never = feed::poll_trouble(client, &model) => match never {},
         never = feed::poll_detail(client, &model, &opened) => match never {},
         error = feed::follow_leases(client, &model, scopes.1) => Err(error.into()),
         error = feed::follow_nodes(client, &model) => Err(error.into()),

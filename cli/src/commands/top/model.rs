@@ -325,6 +325,16 @@ impl Leases {
         }
     }
 
+    /// Gives a row to those of these leases that are in trouble and have none.
+    pub(super) fn add_trouble(&mut self, leases: Vec<v1::Lease>, now: Timestamp) {
+        for lease in leases.into_iter().map(|lease| Lease::new(lease, now)).filter(|lease| lease.is_in_trouble(now)) {
+            if !self.recent.iter().any(|known| known.name == lease.name && known.namespace == lease.namespace) {
+                self.recent.push_back(lease);
+            }
+        }
+        self.sort_and_trim(now);
+    }
+
     fn sort_and_trim(&mut self, now: Timestamp) {
         self.recent.make_contiguous().sort_by_key(|lease| (!lease.is_in_trouble(now), Reverse(lease.revision)));
         self.partial |= self.recent.len() > MAX_ROWS;

@@ -348,5 +348,10 @@ fn leases_in_trouble_stay_above_any_number_of_newer_ones() {
     for number in 0..MAX_ROWS {
         leases.apply(handed_over(&format!("lock-{number}"), "a"), NOW);
     }
-    assert_shows(&model, &["backup (job) OVERDUE", "mail - FAILING"]);
+    // This one has had no event, and so no row.
+    let job = Some(Box::new(v1::Job { states: vec![v1::job::State::WithoutRunner.into()], ..Default::default() }));
+    let silent = v1::Lease { job, ..lease("silent", "", State::Free) };
+    leases.add_trouble(vec![silent.clone(), silent], NOW);
+    assert_eq!(leases.recent.iter().filter(|lease| lease.name == "silent").count(), 1);
+    assert_shows(&model, &["backup (job) OVERDUE", "mail - FAILING", "silent (job) NO RUNNER"]);
 }

@@ -76,7 +76,7 @@ async fn worker_of_the_guide_runs_1024_commands_with_few_descriptors_threads_and
 #[tokio::test]
 async fn runner_of_the_guide_makes_up_the_last_report() -> anyhow::Result<()> {
     let cluster = Cluster::one("cli-guide-cron").await?;
-    let [cron, jobs, history, get, pause, now, resume, cancel, delete, next] = commands("cron.md")?;
+    let [cron, jobs, history, get, pause, now, resume, cancel, skip, ack, delete, next] = commands("cron.md")?;
     install(&cluster, "report", "echo report $TENURE_DUE_TIME")?;
     cluster.api().run("report", "earlier", clock::wall_seconds() - 3 * 24 * 3600).await?;
     let runner = start(&cluster, &cron)?;
@@ -93,6 +93,8 @@ async fn runner_of_the_guide_makes_up_the_last_report() -> anyhow::Result<()> {
         (now, "the result ok"),
         (resume, "is resumed"),
         (cancel, "no run to cancel"),
+        (skip, "no due time that waits"),
+        (ack, "no missed run to acknowledge"),
     ] {
         ensure!(run(&cluster, &line).await?.out.contains(said), "{line}");
     }

@@ -16,7 +16,7 @@ use crate::{
 };
 
 /// A schedule that is not due during a test.
-const SELDOM: &str = "0 0 29 2 *";
+pub(crate) const SELDOM: &str = "0 0 29 2 *";
 
 pub(crate) async fn has_runners(cluster: &Cluster, name: &str, count: usize) -> anyhow::Result<v1::Lease> {
     becomes(cluster, name, "attended", |lease| lease.job.as_ref().is_some_and(|job| job.runners.len() == count)).await
@@ -115,7 +115,7 @@ async fn restart_makes_the_run_that_has_begun_and_a_drain_lets_it_finish() -> an
 }
 
 #[tokio::test]
-async fn runner_follows_a_deletion_a_new_schedule_and_a_pause_but_not_what_it_cannot_read() -> anyhow::Result<()> {
+async fn runner_follows_a_deletion_a_new_schedule_and_a_pause_and_outlasts_what_it_cannot_read() -> anyhow::Result<()> {
     let cluster = Cluster::one("cli-jobs-follow").await?;
     let old = runner(&cluster, SELDOM, "job --catch-up all", "", None)?;
     has_runners(&cluster, "job", 1).await?;
@@ -141,6 +141,7 @@ async fn runner_follows_a_deletion_a_new_schedule_and_a_pause_but_not_what_it_ca
         ..Default::default()
     };
     cluster.api().lease.clone().update_job(request).await?;
-    ensure!(old.ended().await?.exited(1)?.err.contains("cannot read"));
+    old.says("cannot read").await?;
+    stop(old).await?;
     cluster.passed()
 }

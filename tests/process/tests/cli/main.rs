@@ -3,6 +3,7 @@
 mod check;
 mod commands;
 mod cron;
+mod due_times;
 mod elections_and_nodes;
 mod exec;
 mod exec_environment;

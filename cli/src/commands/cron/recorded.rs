@@ -1,0 +1,138 @@
+//! Takes the steps of a runner's plan, while its cluster keeps a record of the job.
+
+use std::{cell::RefCell, rc::Rc, time::Duration};
+
+use tenure_client::{
+    Error, Lease, RunStep,
+    v1::{lease::State, left_out::Outcome},
+};
+use tokio::time::timeout;
+
+use super::{
+    job::{Job, MAX_SLEEP},
+    plan::{Move, Plan, Step, plus},
+    record::Record,
+    seen::{Run, Seen},
+};
+use crate::{base::fail::Failed, output::left_out};
+
+pub(super) struct Recorded {
+    job: Rc<Job>,
+    record: Rc<Record>,
+    pub(super) plan: RefCell<Plan>,
+}
+
+impl Recorded {
+    pub(super) fn new(job: &Rc<Job>, record: &Rc<Record>) -> Self {
+        let plan = RefCell::new(Plan::new(job.flags, job.holder.clone(), record.digest));
+        Self { job: Rc::clone(job), record: Rc::clone(record), plan }
+    }
+
+    /// Waits until this runner has a run.
+    pub(super) async fn next_run(&self) -> Result<(Run, Lease), Failed> {
+        let (job, record) = (&self.job, &self.record);
+        loop {
+            let seen = record.seen();
+            if seen.job().is_none() {
+                job.warn("warning: the job was deleted, and is registered anew; to end a job, stop its runners first");
+                self.register().await?;
+                continue;
+            }
+            if let Some(why) = &seen.unreadable {
+                job.warn(&format!(
+                    "warning: the job has got a schedule that this runner cannot read, so it makes no run: {why}; update \
+                     tenure and the tzdata of this machine"
+                ));
+            }
+            match self.step(&seen) {
+                Step::Wait(time) => self.changed_within(time).await,
+                Step::Move(step) => {
+                    if record.move_next(&seen, step).await? {
+                        self.tell(&seen, step);
+                    }
+                }
+                Step::GiveUpRequest(request) => {
+                    job.warn(&format!("{} is given up, as it has no attempt left", Run::Requested));
+                    record.give_up_request(&seen, request).await?;
+                }
+                // Runners come without an event, so only a new read shows that none has.
+                Step::Restore if self.step(&*record.refresh().await?) == Step::Restore => {
+                    job.warn("no runner is left that has asked for the present schedule, so this one writes its own");
+                    self.register().await?;
+                }
+                Step::Restore => {}
+                Step::Ask(run) => match self.ask(&seen, run).await {
+                    Ok(Some(lease)) => return Ok((run, lease)),
+                    Ok(None) => {}
+                    Err(error) => job.endure(error).await?,
+                },
+            }
+        }
+    }
+
+    /// Tries once to write the schedules of this runner. What keeps it from that may be the mistake of another user.
+    async fn register(&self) -> Result<(), Error> {
+        let job = &self.job;
+        match self.record.try_register(job.after(plus(job.now(), job.flags.delay))).await {
+            Ok(_) => Ok(()),
+            Err(error) => job.endure(error).await,
+        }
+    }
+
+    fn step(&self, seen: &Seen) -> Step {
+        let mut plan = self.plan.borrow_mut();
+        if seen.next_due().is_some_and(|due| self.job.has_jumped_over(due)) {
+            plan.helps = false;
+        }
+        plan.step(seen, &self.job.timetable(), self.job.times())
+    }
+
+    fn tell(&self, seen: &Seen, step: Move) {
+        if let Some(due) = seen.next_due().filter(|due| step.gives_up && !seen.is_under_way(Run::Due(*due))) {
+            self.job.warn(&format!("{} is given up", Run::Due(due)));
+        }
+        let Some(record) = step.left_out else { return };
+        let outcome = left_out::outcome_of(record.reason());
+        let sentence = left_out::sentence(&record, outcome);
+        if outcome == Outcome::Skipped { self.job.say(&sentence) } else { self.job.warn(&sentence) }
+    }
+
+    async fn changed_within(&self, time: Duration) {
+        let _ = timeout(time.min(MAX_SLEEP), self.record.seen.subscribe().changed()).await;
+    }
+
+    /// Asks for a run, and waits as a standby for as long as there is nothing else to do.
+    async fn ask(&self, seen: &Seen, run: Run) -> Result<Option<Lease>, Error> {
+        let mut request = self.job.request(run);
+        if !self.job.flags.queues() && seen.lease.state() != State::Held {
+            request = request.wait_for(Duration::ZERO);
+        }
+        let mut attempt = request.begin_following_job(run.due().map(Into::into))?;
+        let outdated = async {
+            loop {
+                self.changed_within(MAX_SLEEP).await;
+                let seen = self.record.seen();
+                let is_granted = seen.lease.holder == self.job.holder && seen.is_under_way(run);
+                if !is_granted && self.step(&seen) != Step::Ask(run) {
+                    break;
+                }
+            }
+        };
+        let decided = async {
+            loop {
+                match attempt.next().await {
+                    Ok(RunStep::Queued { .. }) => {}
+                    step => break step,
+                }
+            }
+        };
+        tokio::select! {
+            biased;
+            step = decided => match step? {
+                RunStep::Held(lease) => Ok(Some(lease)),
+                _ => self.record.refresh_after(seen).await.map(|()| None),
+            },
+            () = outdated => Ok(None),
+        }
+    }
+}

@@ -1,0 +1,126 @@
+//! The `delete` command.
+
+use tenure_client::{
+    Client, Error,
+    v1::{self, DeleteRequest, GetRequest, lease::State},
+};
+
+use crate::{
+    base::{
+        fail::{Failed, Tally},
+        note::note,
+        text::{duration, short},
+    },
+    commands::{read::names, revoke::revoke_subleases},
+    output::{
+        groups::is_group,
+        jobs::period,
+        print::{Output, Printer},
+        sharing::sharers,
+        view,
+    },
+};
+
+/// The number of times that `delete --force` revokes the holders of a shared lease, whose places waiters take.
+const MAX_REVOKE_ROUNDS: u32 = 100;
+
+#[derive(clap::Args, Debug)]
+pub(crate) struct DeleteArgs {
+    /// Lease names. The word `lease` before them is allowed, as kubectl has it
+    #[arg(required = true, value_name = "NAME")]
+    pub(crate) names: Vec<String>,
+    /// Delete the lease even if it is held or waited for; the tokens of all its holders become invalid
+    #[arg(long)]
+    pub(crate) force: bool,
+}
+
+/// Returns the names of the runners of a job, if it has any.
+fn runners(lease: &v1::Lease) -> Option<String> {
+    let names: Vec<_> = lease.job.as_ref()?.runners.iter().map(|runner| runner.name.as_str()).collect();
+    (!names.is_empty()).then(|| names.join(", "))
+}
+
+fn has_workers(lease: &v1::Lease) -> bool {
+    is_group(lease) && lease.waiters > 0
+}
+
+/// Returns an error that names the holder of a lease that cannot be deleted.
+async fn in_use(client: &Client, namespace: &str, name: &str, error: Error) -> Failed {
+    let request = GetRequest { namespace: namespace.into(), name: name.into(), ..Default::default() };
+    match client.raw().get(request).await.map(|answer| answer.lease) {
+        Ok(Some(lease)) if has_workers(&lease) => {
+            Failed::Refused(format!("{namespace}/{name} is held by {}", sharers(&lease)))
+                .hint("stop the workers first, because they would get their shards again")
+        }
+        Ok(Some(lease)) if period(&lease).is_some_and(|period| period.paused) && runners(&lease).is_some() => {
+            let runners = runners(&lease).unwrap_or_default();
+            Failed::Refused(format!("{namespace}/{name} is a paused job that has runners: {runners}"))
+                .hint("stop them first, because they would register the job anew")
+                .hint("one that was killed counts for three minutes; --force does not wait for that")
+        }
+        Ok(Some(lease)) if lease.subleases > 0 => {
+            Failed::Refused(format!("{namespace}/{name} is held by {}", sharers(&lease)))
+                .hint("--force deletes it all the same; the tokens of its holders become invalid")
+        }
+        Ok(Some(lease)) if lease.state() == State::Held => {
+            let left = duration(lease.expires_in.as_ref())
+                .map_or_else(String::new, |left| format!(" for another {} unless renewed", short(left)));
+            let place = format!("{namespace}/{name}");
+            Failed::Refused(format!("{place} is held by {}{left}", lease.holder))
+                .hint("--force deletes it all the same; the holder's token becomes invalid")
+        }
+        _ => error.into(),
+    }
+}
+
+/// Deletes a lease, and returns it as it was. With `force`, the subleases of a shared one are revoked first.
+async fn delete_one(client: &Client, namespace: &str, name: &str, force: bool) -> Result<v1::Lease, Failed> {
+    let request = DeleteRequest { namespace: namespace.into(), name: name.into(), force, ..Default::default() };
+    let mut revoked = Vec::new();
+    let mut why = "it gets new holders again and again".to_owned();
+    for _ in 0..MAX_REVOKE_ROUNDS {
+        match client.raw().delete(request.clone()).await {
+            Ok(answer) => return Ok(answer.lease.unwrap_or_default()),
+            Err(error) if force && error.reason() == Some("LEASE_IS_SHARED") => {
+                let get = GetRequest { namespace: namespace.into(), name: name.into(), ..Default::default() };
+                if revoked.is_empty() && client.raw().get(get).await.is_ok_and(|now| now.lease.iter().any(has_workers))
+                {
+                    return Err(in_use(client, namespace, name, error).await);
+                }
+                revoke_subleases(client, namespace, name, &mut revoked).await?;
+            }
+            Err(error) if !revoked.is_empty() => {
+                why = error.failure().to_string();
+                break;
+            }
+            Err(error) if matches!(error.reason(), Some("LEASE_IN_USE" | "LEASE_IS_SHARED")) => {
+                return Err(in_use(client, namespace, name, error).await);
+            }
+            Err(error) => return Err(error.into()),
+        }
+    }
+    let count = revoked.len();
+    Err(Failed::Unknown(format!("{count} holds of {namespace}/{name} are revoked, but it may still exist: {why}")))
+}
+
+pub(crate) async fn delete(client: &Client, printer: Printer, namespace: &str, args: DeleteArgs) -> Result<(), Failed> {
+    let names = names(&args.names);
+    if names.is_empty() {
+        return Err(Failed::Usage("delete needs the name of a lease".into()).hint("give NAME"));
+    }
+    let mut tally = Tally::default();
+    for name in names {
+        let deleted = delete_one(client, namespace, &name, args.force).await;
+        if let Some(runners) = deleted.as_ref().ok().and_then(runners) {
+            note(&format!(
+                "warning: the runners of {namespace}/{name} register it anew if they are still up: {runners}"
+            ));
+        }
+        tally.add(deleted.and_then(|lease| match printer.output {
+            Some(Output::Json | Output::Yaml) => printer.one_of_many(&view::Lease::from(&lease)),
+            Some(Output::Name) => printer.line(&format!("lease/{name}")),
+            _ => printer.line(&format!("lease/{name} deleted")),
+        }))?;
+    }
+    tally.end()
+}
