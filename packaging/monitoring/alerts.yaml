@@ -207,7 +207,7 @@ groups:
         for: 2m
         labels: { severity: warning }
         annotations:
-          summary: A run has not begun, or does not end. Look at `tenure jobs -A`, and cancel a run that hangs.
+          summary: A run was missed, has not begun, or does not end. `tenure get` says which. Repeat, acknowledge or cancel it.
       - alert: TenureJobWithoutRunner
         expr: |
           max by (job, namespace, exported_namespace, name) (tenure_job_trouble{state="without_runner"} and on (job, instance) tenure_ready == 1)

@@ -10,6 +10,7 @@ from api import TIMEOUT, encoded, events, path
 from guarded import OPERATOR_POLICY, POLICY
 from playwright.sync_api import expect
 from waiting import until
+from workers import attend
 
 STREAM = {"Accept": "text/event-stream"}
 
@@ -37,6 +38,25 @@ def test_data_beyond_the_quota_is_refused_while_the_renewal_succeeds(guarded):
     until(lambda: "dataError" not in ci.renew(token, holderData=encoded("fits"))["renewed"])
     assert ci.renew(token, holderData=encoded("x" * 1000))["renewed"]["dataError"]["reason"] == "QUOTA_EXCEEDED"
     assert ci.lease("small/data")["holderData"] == encoded("fits")
+
+
+def test_metrics_name_the_jobs_that_their_reader_may_list(guarded):
+    for key in "builds/late", "secrets/late":
+        attend(guarded.client("alice"), key, "runner", "@hourly", 1000)
+    scraper = '[[role]]\nname = "scraper"\nallow = [{ cluster = ["metrics"] }]\n'
+    guarded.set_policy(f'{POLICY}\n{scraper}[[grant]]\nrole = "scraper"\nto = ["user:ci"]\n')
+
+    def named(user):
+        text = guarded.client(user, "http").send("GET", "/metrics").text
+        return set(re.findall(r'tenure_job_trouble.namespace="(\w*)",name="(?:late)?",state="overdue"', text))
+
+    try:
+        until(lambda: named("alice") == {"builds", "secrets"} and named("ci") == {"builds", ""})
+    finally:
+        guarded.set_policy(POLICY)
+    until(lambda: guarded.client("ci", "http").send("GET", "/metrics").status == 403)
+    for key in "builds/late", "secrets/late":
+        guarded.client("alice").call("DELETE", path(key))
 
 
 @pytest.mark.parametrize(("user", "status"), [(None, 401), ("ci", 403)])

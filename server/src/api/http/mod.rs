@@ -24,7 +24,7 @@ use tokio_util::{sync::CancellationToken, task::TaskTracker};
 use tonic::transport::server::Connected as _;
 
 use crate::{
-    api::access::Access,
+    api::access::{Access, Permissions},
     cluster::readiness::Readiness,
     ports::{
         admission::{Admitted, Budget, Busy, Caller, Port, Rules},
@@ -64,13 +64,15 @@ pub(crate) fn rules(connections: usize) -> Rules {
     }
 }
 
+type MetricsPage = dyn Fn(bool, Option<&Permissions>) -> String + Send + Sync;
+
 /// The sources of the pages.
 pub(crate) struct Pages {
     pub(crate) readiness: Readiness,
     /// The access control of the metrics page. `None`: everybody may read it.
     pub(crate) access: Option<Access>,
-    /// Returns the metrics page, given whether this replica is ready.
-    pub(crate) metrics: Box<dyn Fn(bool) -> String + Send + Sync>,
+    /// Returns the metrics page, given whether this replica is ready, and who reads it if that is known.
+    pub(crate) metrics: Box<MetricsPage>,
     /// The routes of the console, if it is on.
     pub(crate) console: Router,
 }
@@ -154,9 +156,9 @@ async fn metrics(
     Extension(caller): Extension<Caller>,
     headers: HeaderMap,
 ) -> Response {
-    if let Some(access) = &state.pages.access
-        && let Err(refusal) = access.admit("/metrics", &headers, Some(&caller))
-    {
+    let reader =
+        state.pages.access.as_ref().map(|access| access.admit("/metrics", &headers, Some(&caller))).transpose();
+    if let Err(refusal) = &reader {
         let code = match refusal.code() {
             tonic::Code::Unauthenticated => StatusCode::UNAUTHORIZED,
             tonic::Code::Unavailable => StatusCode::SERVICE_UNAVAILABLE,
@@ -166,7 +168,7 @@ async fn metrics(
     }
     let _locked = state.metrics_lock.lock().await;
     let pages = &state.pages;
-    let text = (pages.metrics)(pages.readiness.is_ready());
+    let text = (pages.metrics)(pages.readiness.is_ready(), reader.ok().flatten().as_ref());
     tokio::task::yield_now().await;
     ([(header::CONTENT_TYPE, "text/plain; version=0.0.4")], text).into_response()
 }

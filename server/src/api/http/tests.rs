@@ -15,7 +15,7 @@ impl Port {
     fn open() -> Self {
         let (connections, incoming) = mpsc::channel(8);
         let closing = CancellationToken::new();
-        let metrics = Box::new(|ready| format!("ready={ready}\n"));
+        let metrics = Box::new(|ready, _: Option<&crate::api::access::Permissions>| format!("ready={ready}\n"));
         let pages = Pages {
             readiness: Readiness::new(crate::base::clock::SystemClock::shared()),
             access: None,

@@ -1,5 +1,5 @@
 //! The metrics page, in the text format of Prometheus. Most numbers are read from the parts of the replica when the page
-//! is requested, so they cost nothing in between. No label has a name that a client chose.
+//! is requested, so they cost nothing in between. Only those of `work.rs` have names that clients chose.
 
 mod process;
 mod work;
@@ -17,7 +17,7 @@ use prometheus_client::{
 };
 
 use crate::{
-    api::access::Access,
+    api::access::{Access, Permissions},
     base::{
         log_queue,
         telemetry::{CallMetrics, Durations},
@@ -47,8 +47,8 @@ pub(crate) struct Sources {
 }
 
 impl Sources {
-    /// Returns the metrics page.
-    pub(crate) fn text(&self, ready: bool) -> String {
+    /// Returns the metrics page. `reader` is `None` if the port asks nobody for credentials.
+    pub(crate) fn text(&self, ready: bool, reader: Option<&Permissions>) -> String {
         let mut registry = Registry::default();
         let open_files = (self.open_files)();
         self.calls.register(&mut registry);
@@ -65,7 +65,7 @@ impl Sources {
         self.health(&mut page);
         self.writes(&mut page);
         self.leases(&mut page);
-        self.work(&mut page);
+        self.work(&mut page, reader);
         self.ports(&mut page);
         self.security(&mut page);
         self.backups.register(page.0);

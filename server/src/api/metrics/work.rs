@@ -9,6 +9,7 @@ use tenure_lease::{
 };
 
 use super::{Page, Sources};
+use crate::api::access::{Need, Permissions, Verb};
 
 /// The largest number of leases that one metric names.
 const MAX_NAMED: usize = 100;
@@ -28,7 +29,7 @@ const fn label(state: JobState) -> &'static str {
 }
 
 impl Sources {
-    pub(super) fn work(&self, page: &mut Page<'_>) {
+    pub(super) fn work(&self, page: &mut Page<'_>, reader: Option<&Permissions>) {
         let (leases, counts) = {
             let table = self.applied_state.table.read();
             (table.jobs_and_groups(), table.counts())
@@ -56,24 +57,42 @@ impl Sources {
         page.by("jobs", "Number of jobs to which a state applies", "state", totals);
         page.gauge("shards_failing", "Number of shards that have failed, and have not lasted since", failing);
         page.counter("run_failures", "Number of runs that have failed", counts.run_failures);
+        page.counter(
+            "due_times_missed",
+            "Number of due times that did not begin, although nobody meant that",
+            counts.missed,
+        );
+        page.counter("due_times_given_up", "Number of due times that had begun, and were given up", counts.given_up);
+        page.counter("due_times_skipped", "Number of due times that were left out on purpose", counts.skipped);
         page.counter("shard_failures", "Number of holds of shards that have failed", counts.shard_failures);
-        page.0.register("job_trouble", "Jobs that are failing, overdue or without a runner", self.named(jobs));
+        page.0.register("job_trouble", "Jobs that are failing, overdue or without a runner", self.named(jobs, reader));
         page.0.register(
             "group_trouble",
             "Shards that fail or have no holder, and workers that are left out",
-            self.named(groups),
+            self.named(groups, reader),
         );
     }
 
-    /// Names the first leases, and sums up the others under an empty name. Metrics need no right, so a replica that
-    /// authenticates its clients names none.
-    fn named(&self, mut troubles: Vec<Trouble>) -> Family<[(&'static str, String); 3], Gauge> {
+    /// Tells whether the reader of the page may list the leases of a namespace.
+    fn may_list(&self, reader: Option<&Permissions>, namespace: &str) -> bool {
+        let need = Need { verb: Verb::List, namespace: Some(namespace), name: None, holder: None };
+        reader.map_or(self.access.is_none(), |reader| reader.allow(&need))
+    }
+
+    /// Names the first leases that the reader may list, and sums up the others under an empty name.
+    fn named(
+        &self,
+        mut troubles: Vec<Trouble>,
+        reader: Option<&Permissions>,
+    ) -> Family<[(&'static str, String); 3], Gauge> {
         troubles
             .sort_unstable_by(|(one, _), (other, _)| (&one.namespace, &one.name).cmp(&(&other.namespace, &other.name)));
         let family = Family::<_, Gauge>::default();
-        for (at, (lease, numbers)) in troubles.into_iter().enumerate() {
-            let (namespace, name) =
-                if at < MAX_NAMED && self.access.is_none() { (&*lease.namespace, &*lease.name) } else { ("", "") };
+        let mut named = 0;
+        for (lease, numbers) in troubles {
+            let is_named = named < MAX_NAMED && self.may_list(reader, &lease.namespace);
+            named += usize::from(is_named);
+            let (namespace, name) = if is_named { (&*lease.namespace, &*lease.name) } else { ("", "") };
             for (state, number) in numbers.into_iter().filter(|(_, number)| *number > 0) {
                 family
                     .get_or_create(&[("namespace", namespace.into()), ("name", name.into()), ("state", state.into())])

@@ -34,7 +34,7 @@ pub use self::{
 };
 use crate::{
     api::{
-        access::Access,
+        access::{Access, Permissions},
         console,
         grpc::{self, ReplicaParts, Service},
         http, metrics,
@@ -439,10 +439,10 @@ impl Replica {
             backups: self.backups.clone(),
         });
         let (for_console, readiness) = (Arc::clone(&sources), self.readiness.clone());
-        let console = console::console(service, Box::new(move || for_console.text(readiness.is_ready())));
+        let console = console::console(service, Box::new(move || for_console.text(readiness.is_ready(), None)));
         // Probes and scrapers without certificates keep working until the port has some.
         let access = self.access.clone().filter(|_| self.certificates.http.is_some());
-        let metrics = Box::new(move |ready| sources.text(ready));
+        let metrics = Box::new(move |ready, reader: Option<&Permissions>| sources.text(ready, reader));
         let pages = http::Pages { readiness: self.readiness.clone(), access, metrics, console };
         let incoming = secured(incoming, &self.certificates.http);
         self.inner_tasks.spawn(http::serve(incoming, Arc::clone(&ports.http), pages, self.closing.clone()));
