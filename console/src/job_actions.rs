@@ -1,4 +1,4 @@
-//! Runs, pauses, resumes and cancels jobs, and deletes jobs and groups.
+//! Acts on jobs, and deletes jobs and groups.
 
 use axum::response::{IntoResponse as _, Redirect, Response};
 use bytes::Bytes;

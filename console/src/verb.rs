@@ -76,6 +76,18 @@ impl JobVerb {
         effect: "The run is completed as failed, so nobody repeats it. Its holder is asked to stop the work.",
         action: Some(Action::Cancel),
     };
+    pub(crate) const SKIP: Self = Self {
+        segment: "skip",
+        label: "Skip the backlog",
+        effect: "No due time up to now is run, unless it has begun. A run that is under way goes on.",
+        action: Some(Action::Skip),
+    };
+    pub(crate) const ACKNOWLEDGE: Self = Self {
+        segment: "acknowledge",
+        label: "Acknowledge",
+        effect: "The alert for the failed or missed runs ends. The next one raises it again.",
+        action: Some(Action::Acknowledge),
+    };
     pub(crate) const DELETE: Self = Self {
         segment: "delete",
         label: "Delete",
@@ -83,7 +95,8 @@ impl JobVerb {
                  workers first.",
         action: None,
     };
-    pub(crate) const ALL: [Self; 5] = [Self::RUN, Self::PAUSE, Self::RESUME, Self::CANCEL, Self::DELETE];
+    pub(crate) const ALL: [Self; 7] =
+        [Self::RUN, Self::PAUSE, Self::RESUME, Self::CANCEL, Self::SKIP, Self::ACKNOWLEDGE, Self::DELETE];
 
     /// Tells whether it cannot be undone. The viewer must then type the name, and have seen the newest hold.
     pub(crate) const fn is_final(&self) -> bool {

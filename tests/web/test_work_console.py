@@ -89,6 +89,23 @@ def test_a_job_is_listed_before_its_first_run_and_can_be_steered(api: Api, page:
     expect(page.locator(".empty")).to_contain_text("does not exist")
 
 
+def test_a_missed_run_is_shown_until_it_is_acknowledged_and_a_backlog_can_be_skipped(api: Api, page: Page) -> None:
+    key, states, due = "missed/report", page.locator(".schedule .badge"), int(time.time()) - 3 * HOUR
+    attend(api, key, "runner", "@hourly", due)
+    missed = {"first": stamp(due), "last": stamp(due + HOUR), "count": 2, "reason": "NO_RUNNER"}
+    conditions = {"ifDueTime": stamp(due), "ifPeriodRevision": api.lease(key)["job"]["periods"][0]["revision"]}
+    move = {"action": "ATTEND", "runner": "runner", "next": {"dueTime": stamp(due + 2 * HOUR)}, "leftOut": missed}
+    api.call("POST", f"{path(key)}/job", move | conditions)
+    page.goto(f"/ui/leases/{key}")
+    records = page.get_by_role("region", name="Due times that were left out")
+    expect(records).to_contain_text("2no runner asked in time")
+    act(page, "Skip the backlog")
+    expect(records).to_contain_text("skipped by an operator")
+    expect(page.locator(".schedule")).to_contain_text("ago, missed")
+    act(page, "Acknowledge")
+    expect(states).to_have_text(["idle"])
+
+
 def test_failing_shards_and_dead_groups_are_shown_until_they_are_deleted(api: Api, page: Page) -> None:
     kill_group(api, "ailing/dead", 1)
     Group(api, "ailing/mail", 2, ["worker"]).fail(1, MARKUP)

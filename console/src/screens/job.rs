@@ -3,10 +3,10 @@
 use maud::{Markup, html};
 use tenure_lease::{
     LeaseState, UnixMillis,
-    engine::{Job, JobState, LeaseView},
+    engine::{Account, Job, JobState, LeaseView, LeftOutOutcome, LeftOutReason},
 };
 
-use super::{holder, result, runs::Runs};
+use super::{holder, result, runs::Runs, table};
 use crate::{Right, part::Part, text, verb::JobVerb};
 
 /// Returns the parts, which are empty for a lease without runs.
@@ -14,11 +14,14 @@ pub(super) fn parts(runs: Option<&Runs>, now: UnixMillis) -> Vec<Part> {
     let view = runs.and_then(|runs| runs.view.as_ref());
     let has = |test: fn(&Job) -> bool| runs.and_then(Runs::job).is_some_and(test);
     let is_running = runs.is_some_and(|runs| runs.states(now).contains(&JobState::Running));
+    let is_failing = runs.is_some_and(|runs| runs.states(now).contains(&JobState::Failing));
     let verbs = [
         // Only the runners of a schedule hear of a request.
         (JobVerb::RUN, has(Job::has_schedules)),
         (if has(Job::is_paused) { JobVerb::RESUME } else { JobVerb::PAUSE }, true),
         (JobVerb::CANCEL, is_running || has(|job| job.request != 0 || job.attempts.holds > 0)),
+        (JobVerb::SKIP, view.is_some_and(|view| view.is_job_late(now)) && has(|job| job.account.is_some())),
+        (JobVerb::ACKNOWLEDGE, is_failing || has(|job| job.account.as_ref().is_some_and(|account| account.has_missed))),
     ];
     let mut parts = vec![Part::new("", runs.map(|runs| section(runs, now)).unwrap_or_default())];
     parts.extend(verbs.map(|(verb, is_possible)| {
@@ -61,6 +64,49 @@ fn section(runs: &Runs, now: UnixMillis) -> Markup {
                 @else { span.muted { "not known" } }
             } }
         }
+        @if let Some(account) = runs.job().and_then(|job| job.account.as_ref()).filter(|it| !it.left_out.is_empty()) {
+            (left_out(account, now))
+        }
+    }
+}
+
+fn left_out(account: &Account, now: UnixMillis) -> Markup {
+    let rows = html! {
+        @for record in account.left_out.iter().rev() {
+            @let (class, word) = match record.outcome {
+                LeftOutOutcome::Missed => ("overdue", "missed"),
+                LeftOutOutcome::GivenUp => ("failed", "given up"),
+                LeftOutOutcome::Skipped => ("idle", "skipped"),
+            };
+            tr {
+                td { span class={ "badge " (class) } { (word) } }
+                td { (text::moment(record.first, now)) @if record.last != record.first { " to " (text::moment(record.last, now)) } }
+                td { @if record.count == 0 { span.muted { "not known" } } @else { (text::count(record.count)) } }
+                td { (reason(record.reason)) }
+            }
+        }
+    };
+    html! {
+        h2 { "Due times that were left out" }
+        p.muted {
+            (text::count(account.missed)) " missed, " (text::count(account.given_up)) " given up and "
+            (text::count(account.skipped)) " skipped in all."
+        }
+        (table("Due times that were left out", &[("Outcome", ""), ("Due, in UTC", ""), ("Runs", ""), ("Reason", "")], &rows))
+    }
+}
+
+const fn reason(reason: LeftOutReason) -> &'static str {
+    match reason {
+        LeftOutReason::Unknown => "not known",
+        LeftOutReason::NoRunner => "no runner asked in time",
+        LeftOutReason::TooLate => "too late to begin",
+        LeftOutReason::Replaced => "replaced by a later run",
+        LeftOutReason::Unfinished => "no time or no attempt was left",
+        LeftOutReason::Overlap => "an earlier run went on",
+        LeftOutReason::Pause => "the job was paused",
+        LeftOutReason::Operator => "skipped by an operator",
+        LeftOutReason::Restore => "the cluster was restored from a backup",
     }
 }
 

@@ -1,7 +1,7 @@
 //! The schedule of one lease: the row of its runs, its next due time, and its states.
 //!
-//! The states are those of the job's record. Runners of earlier releases write none, so their holds and their holder
-//! data tell whether a run is overdue.
+//! The states are those of the job's record. Before cluster version 9, runners of 0.1.2 have none, so their holds and
+//! their holder data tell whether a run is overdue.
 
 use std::{collections::BTreeSet, sync::Arc};
 
@@ -9,7 +9,7 @@ use maud::{Markup, html};
 use serde_json::Value;
 use tenure_lease::{
     Event, LeaseKey, LeaseRef, LeaseState, UnixMillis,
-    engine::{Job, JobState, Kind, LeaseView},
+    engine::{Job, JobState, Kind, LeaseView, LeftOutOutcome},
 };
 
 use super::{badge, holder, holds::Holds};
@@ -30,9 +30,9 @@ pub(super) fn finder<'a>(changes: &'a [Arc<Event>]) -> impl Fn(&LeaseRef<'a>) ->
     move |lease| lease.is_of_kind(Kind::Job) || (lease.state() != LeaseState::Held && begun.contains(&lease.key()))
 }
 
-/// Tells whether the record of a job knows when its runs are due.
+/// Tells whether the record of a job knows all that can make it overdue.
 fn knows_due_times(job: &Job) -> bool {
-    job.has_schedules() || job.next.is_some() || job.is_paused()
+    job.account.is_some() || job.has_schedules() || job.next.is_some() || job.is_paused()
 }
 
 /// Returns the states of a lease that has runs. `examined` counts those that need a look into the table.
@@ -95,7 +95,7 @@ impl Runs {
     pub(super) fn states(&self, now: UnixMillis) -> Vec<JobState> {
         let mut states = self.view.as_ref().map(|view| view.job_states(now)).unwrap_or_default();
         if self.record().is_none() && self.overdue(now).is_some() {
-            states.retain(|state| *state != JobState::Idle);
+            states.retain(|state| ![JobState::Idle, JobState::Overdue].contains(state));
             states.push(JobState::Overdue);
         } else if states.is_empty() {
             states.push(if self.is_held { JobState::Running } else { JobState::Idle });
@@ -106,7 +106,9 @@ impl Runs {
     /// Returns the next due time, unless that is done.
     fn next_due(&self) -> Option<UnixMillis> {
         if let Some(job) = self.record() {
-            return job.next_due();
+            return job
+                .next_due()
+                .or_else(|| self.view.as_ref()?.published_due_time().filter(|_| !job.has_schedules()));
         }
         let time: jiff::Timestamp = self.published["nextDue"].as_str()?.parse().ok()?;
         Some(UnixMillis(time.as_millisecond().try_into().ok()?)).filter(|time| Some(*time) > self.done_until)
@@ -121,7 +123,11 @@ impl Runs {
                 (false, 0) => "not begun",
                 (false, _) => "not completed",
             };
-            return job.next_due().filter(|_| states.contains(&JobState::Overdue)).map(|due| (due, why));
+            let late = self.next_due().filter(|_| self.view.as_ref().is_some_and(|view| view.is_job_late(now)));
+            let missed = job.account.iter().filter(|account| account.has_missed).flat_map(|account| &account.left_out);
+            let missed =
+                missed.filter(|record| record.outcome == LeftOutOutcome::Missed).map(|record| record.last).max();
+            return late.map(|due| (due, why)).or(missed.map(|due| (due, "missed")));
         }
         let is_long_past = |time: &UnixMillis| now.0.saturating_sub(time.0) > PATIENCE_MS;
         let (newest, end) = (self.holds.facts(0), self.holds.list.first().and_then(|hold| hold.end_time));
