@@ -18,7 +18,7 @@ use super::{
 };
 use crate::{
     api::access::{Permissions, Verb},
-    ports::admission::Source,
+    ports::admission::{Caller, Source},
     replica::watch::{Delivery, Filter, Start, Subscription},
     storage::wire::public::judged_to_wire,
 };
@@ -29,8 +29,11 @@ const MAX_BYTES: usize = 256 << 10;
 /// The same size limit for the leases that a watch begins with. It is smaller, because a client that reads nothing
 /// makes the replica keep one such response for each of its watches.
 const MAX_INITIAL_BYTES: usize = 32 << 10;
-/// The time after which a stream without events sends a bookmark.
-const BOOKMARK_INTERVAL: Duration = Duration::from_secs(5);
+/// The longest time for which a stream is silent before it sends a bookmark. Released SDKs give up after 8 s.
+const BOOKMARK_INTERVAL_MS: u64 = 5_000;
+/// The number of moments within that time at which bookmarks are sent. All streams of a connection have the same one, so
+/// that their bookmarks share a packet.
+const BOOKMARK_PHASES: u64 = 20;
 
 /// The time that opening a watch may take. The call has no deadline, and clients wait 3 s for an endpoint, so less than
 /// that lets them receive the error.
@@ -42,6 +45,7 @@ pub(super) async fn watch(
     service: &Arc<Service>,
     request: Request<v1::WatchRequest>,
 ) -> Result<ResponseStream, Status> {
+    let connection = request.extensions().get::<Caller>().map_or(0, Caller::connection_id);
     let Call { request, timeout, source, permissions, .. } = service.begin(request)?;
     let timeout = timeout.min(OPEN_TIMEOUT);
     let scope = (request.all_namespaces, request.namespace.clone(), watched_name(&request).to_owned());
@@ -69,6 +73,7 @@ pub(super) async fn watch(
         initial,
         pending: VecDeque::new(),
         bookmark: 0,
+        phase_ms: connection % BOOKMARK_PHASES * (BOOKMARK_INTERVAL_MS / BOOKMARK_PHASES),
         begun: false,
     };
     let responses = stream::unfold(Some(watch), |watch| async move {
@@ -155,6 +160,8 @@ struct OpenWatch {
     pending: VecDeque<Delivery>,
     /// The bookmark to send once `pending` is empty.
     bookmark: u64,
+    /// The time within each interval at which a bookmark is due.
+    phase_ms: u64,
     begun: bool,
 }
 
@@ -164,6 +171,13 @@ async fn ended(service: &Service, permissions: &Permissions, scope: &(bool, Stri
     service.stream_ended(permissions, Some(of_scope(Verb::Watch, *all_namespaces, namespace, name))).await
 }
 
+/// Returns the time until the interval is over. A timer that has just fired may have been a little ahead of the clock, and
+/// the next bookmark is then that of the following interval.
+fn until_bookmark(into_interval_ms: u64) -> Duration {
+    let left_ms = BOOKMARK_INTERVAL_MS - into_interval_ms;
+    Duration::from_millis(if left_ms < 50 { left_ms + BOOKMARK_INTERVAL_MS } else { left_ms })
+}
+
 impl OpenWatch {
     async fn next(&mut self) -> Result<v1::WatchResponse, Status> {
         if !self.begun {
@@ -171,11 +185,14 @@ impl OpenWatch {
         }
         if self.pending.is_empty() {
             let parts = &self.service.parts;
+            let into_interval =
+                (parts.clock.readings().monotonic_raw_ns / 1_000_000 + self.phase_ms) % BOOKMARK_INTERVAL_MS;
+            let until_bookmark = until_bookmark(into_interval);
             let batch = tokio::select! {
                 biased;
                 why = ended(&self.service, &self.permissions, &self.scope) => return Err(why),
                 batch = self.subscription.next(&parts.applied_state, MAX_EVENTS) => Some(batch.map_err(status::compacted)?),
-                () = tokio::time::sleep(BOOKMARK_INTERVAL) => None,
+                () = tokio::time::sleep(until_bookmark) => None,
             };
             let Some(batch) = batch else {
                 let bookmark = self.subscription.bookmark();

@@ -185,6 +185,11 @@ impl Drop for CountedMemory {
 }
 
 impl Caller {
+    /// Returns a number that no other connection of its port has.
+    pub(crate) fn connection_id(&self) -> u64 {
+        self.connection.id
+    }
+
     /// Returns the owner of the certificate that the other side has shown, or the reason why the certificate names none.
     /// `None`: it has shown no certificate.
     pub(crate) fn certificate_owner(&self) -> Option<Result<&CertificateOwner, &str>> {
