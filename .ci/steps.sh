@@ -46,6 +46,8 @@ kubernetes  | wait    | venv haproxy ip nft              | a real control plane 
 chaos       | wait    | venv ip nft javac node           | a few scenarios of faults, on hosts of their own
 operations  | wait    | faketime git openssl promtool    | backups, recoveries, monitoring, and the upgrade from the latest release
 upgrades    | wait    | git                              | the upgrades from the older releases
+old-cli     | wait    | python3 git faketime ps          | the tests of cron, shards and exec of each release pass with this build
+old-runners | wait    | python3 git                      | real runners and workers of the releases work beside those of this build
 tools       | wait    | venv faketime ip mkfs.ext4 ps    | the ignored tests that take long or need a tool or a privilege
 runbook     | wait    | strip                            | the commands of the runbook, in Docker
 install     | wait    | strip                            | the unit, the Debian package and the chart, in Docker
@@ -62,7 +64,8 @@ image       | last    |                                  | the Dockerfile compil
 
 # The steps that run only when they are named, or with `all`. docs/decisions/test-steps.md says why.
 # shellcheck disable=SC2034 # .ci/run reads it.
-LONG_STEPS="oldest-rust macos bench kube-rs patroni kubernetes upgrades runbook install campaign bugs model readme image"
+LONG_STEPS="oldest-rust macos bench kube-rs patroni kubernetes upgrades old-cli old-runners runbook install campaign bugs \
+model readme image"
 # The steps that need more of the internet than registries of packages. They run only when they are named.
 # shellcheck disable=SC2034 # .ci/run reads it.
 ONLINE_STEPS="advisories"
@@ -208,6 +211,8 @@ step_macos() {
 
 step_released() { timeout 900 tests/released/programs.sh; }
 step_old_tests() { timeout 900 tests/released/tests.sh; }
+step_old_cli() { timeout 3000 tests/released/commands.sh; }
+step_old_runners() { timeout 3000 tests/released/runners.sh; }
 
 step_tools() {
     local name outcome=0

@@ -35,6 +35,7 @@ jobs:
           - steps: test readme
           - steps: format protos packages licences lint lint-test workflows oldest-rust macos clippy
           - steps: released old-tests operations upgrades timed
+          - steps: old-cli old-runners
           - steps: sdk-python sdk-go sdk-js sdk-java sdks web site fuzz
           - steps: tools storage abuse bench simulation safety-bugs campaign bugs model
           - steps: kube kube-rs kubernetes chaos

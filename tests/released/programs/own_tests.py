@@ -16,11 +16,10 @@ from concurrent.futures import ThreadPoolExecutor
 from functools import cache
 from pathlib import Path
 
-from common import BIN_DIR, ROOT, output
+from common import BIN_DIR, ROOT, TARGET, output
 from rustdoc import Workspace
 
 EXCEPTIONS = tomllib.loads((ROOT / "tests/released/exceptions.toml").read_text())
-TARGET = (ROOT / (os.environ.get("CARGO_TARGET_DIR") or "target")).resolve()
 # The number of SDKs that are tested at a time.
 MAX_SDKS = 3
 BESIDE_REPLICAS: list[str | Path] = [sys.executable, ROOT / "sdk-tests/replicas.py"]
