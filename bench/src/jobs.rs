@@ -26,16 +26,7 @@ const CONNECTIONS: usize = 300;
 /// The largest number of jobs, because one address may have only so many watches at a replica.
 const MAX_JOBS: usize = 16_000;
 const ATTEND_INTERVAL: Duration = Duration::from_secs(60);
-const MISSED: Option<prost_types::Timestamp> = day(0);
-const DUE: Option<prost_types::Timestamp> = day(365);
-
-const fn day(number: i64) -> Option<prost_types::Timestamp> {
-    Some(prost_types::Timestamp { seconds: 1_000_000 + number * 86_400, nanos: 0 })
-}
-
-fn next_run(due_time: Option<prost_types::Timestamp>) -> Option<v1::NextRun> {
-    Some(v1::NextRun { due_time, ..Default::default() })
-}
+const DUE: Option<prost_types::Timestamp> = Some(prost_types::Timestamp { seconds: 1_000_000, nanos: 0 });
 
 /// The command `jobs`.
 #[derive(Debug, clap::Args)]
@@ -113,21 +104,10 @@ impl Fleet {
 
     async fn register(&self) -> anyhow::Result<()> {
         let calls = stream::iter(self.runners()).map(|(mut client, call)| async move {
-            let (schedules, time_zone) = (vec!["30 2 * * *".into()], "Europe/Berlin".into());
-            let first = v1::UpdateJobRequest { schedules, time_zone, next: next_run(MISSED), ..call.clone() };
-            let answer = client.update_job(first).await?.into_inner();
-            let job = answer.lease.and_then(|lease| lease.job).unwrap_or_default();
-            if !answer.changed {
-                return Ok(());
-            }
-            // The first runner finds that a year of runs was missed.
-            let reason = v1::left_out::Reason::NoRunner.into();
-            let left_out =
-                Some(v1::LeftOut { first: MISSED, last: day(364), count: 365, reason, ..Default::default() });
-            let if_period_revision = job.periods.first().map_or(0, |period| period.revision);
-            let next = next_run(DUE);
+            let (schedules, next) =
+                (vec!["30 2 * * *".into()], Some(v1::NextRun { due_time: DUE, ..Default::default() }));
             client
-                .update_job(v1::UpdateJobRequest { next, left_out, if_period_revision, if_due_time: MISSED, ..call })
+                .update_job(v1::UpdateJobRequest { schedules, time_zone: "Europe/Berlin".into(), next, ..call })
                 .await
                 .map(drop)
         });

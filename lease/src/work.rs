@@ -201,8 +201,17 @@ impl Job {
         self.runners.iter().filter(move |runner| wall.0.saturating_sub(runner.heard_time.0) <= RUNNER_MS)
     }
 
+    /// Tells whether a program has left its run unfinished. No runner waits for that run, though the program may retry it.
+    pub(crate) fn is_abandoned(&self, is_held: bool) -> bool {
+        !self.has_schedules() && self.attempts.holds > 0 && !is_held
+    }
+
     /// Returns the time from which the next run is late. `running` is the due time that holds the lease.
     fn late_from(&self, next: NextRun, running: Option<UnixMillis>) -> Option<UnixMillis> {
+        if self.is_abandoned(running.is_some()) && self.account.as_ref().is_some_and(|account| account.is_acknowledged)
+        {
+            return None;
+        }
         let late_from = match self.attempts.holds {
             // A program tells nothing until its first run after a pause, which is at most one interval away.
             0 if !self.has_schedules() && self.is_in_pause(next.due_time) => {

@@ -113,7 +113,7 @@ pub(crate) async fn delete(client: &Client, printer: Printer, namespace: &str, a
         let deleted = delete_one(client, namespace, &name, args.force).await;
         if let Some(runners) = deleted.as_ref().ok().and_then(runners) {
             note(&format!(
-                "warning: the runners of {namespace}/{name} register it anew if they are still up: {runners}"
+                "warning: the runners of {namespace}/{name} register it anew and may start it, if they are still up: {runners}"
             ));
         }
         tally.add(deleted.and_then(|lease| match printer.output {

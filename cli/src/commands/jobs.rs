@@ -285,10 +285,10 @@ impl Job<'_> {
             _ if repeated == due.map(wire_time) => Ok(lease),
             Some(job) if job.request != 0 => Err(Failed::Refused(self.sentence("has another run requested"))
                 .hint(format!("wait for its end, or end it with `{}`", self.cancellation(job.request)))),
-            _ => {
-                Err(Failed::Refused(self.sentence("has a runner of an earlier release, which would use today's date"))
-                    .hint("upgrade or stop that runner"))
-            }
+            _ => Err(Failed::Refused(
+                self.sentence("has a runner of an earlier release, which would use today's date"),
+            )
+            .hint("upgrade or stop that runner; if the upgrade of the cluster has just been finished, wait a minute")),
         }
     }
 
@@ -299,7 +299,10 @@ impl Job<'_> {
             return Err(Failed::Usage(format!("--due {due} is in the future")).hint("name the due time of a past run"));
         }
         let settled = timestamp(job.settled_until.as_ref());
-        if next == Some(due) || (Some(due) > settled && cron::may_be_due_time(&job, due)) {
+        let is_open = next == Some(due) || (Some(due) > settled && cron::may_be_due_time(&job, due));
+        let is_in_pause =
+            job.periods.first().is_some_and(|now| now.paused && timestamp(now.since.as_ref()) < Some(due));
+        if is_open && !is_in_pause {
             return Err(Failed::Refused(self.sentence(&format!("has yet to make or leave out the run of {due}")))
                 .hint("wait for that, or the run would be made twice"));
         }

@@ -20,7 +20,10 @@ pub(super) fn parts(runs: Option<&Runs>, now: UnixMillis) -> Vec<Part> {
         (JobVerb::RUN, has(Job::has_schedules)),
         (if has(Job::is_paused) { JobVerb::RESUME } else { JobVerb::PAUSE }, true),
         (JobVerb::CANCEL, is_running || has(|job| job.request != 0 || job.attempts.holds > 0)),
-        (JobVerb::SKIP, view.is_some_and(|view| view.is_job_late(now)) && has(|job| job.account.is_some())),
+        (
+            JobVerb::SKIP,
+            view.is_some_and(|view| view.is_job_late(now)) && has(|job| job.has_schedules() && job.account.is_some()),
+        ),
         (JobVerb::ACKNOWLEDGE, is_failing || has(|job| job.account.as_ref().is_some_and(|account| account.has_missed))),
     ];
     let mut parts = vec![Part::new("", runs.map(|runs| section(runs, now)).unwrap_or_default())];

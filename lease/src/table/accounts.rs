@@ -87,7 +87,9 @@ impl LeaseTable {
         // During another run this is most likely `--overlap skip`, which must raise no alarm.
         let was_busy = self.slots.cold(slot).past_holds().iter().any(|past| {
             let hold = past.hold();
-            hold.acquire_time < next.start_by && hold.end_time > Some(next.start_by)
+            [next.due_time, next.start_by]
+                .into_iter()
+                .any(|time| hold.acquire_time < time && hold.end_time > Some(time))
         });
         if was_busy {
             return LeftOut { reason: LeftOutReason::Unknown, outcome: LeftOutOutcome::Skipped, ..record };
@@ -136,9 +138,10 @@ impl LeaseTable {
         }
     }
 
-    /// Skips the due times up to now that have not begun. Tells whether there can be any.
+    /// Skips the due times up to now that have not begun. Tells whether there can be any. The job of a program has no
+    /// backlog, and would never be overdue again without its next run.
     pub(super) fn skip(&mut self, slot: Slot, told: Option<LeftOut>, context: &ApplyContext) -> bool {
-        let Some(job) = self.job(slot).filter(|job| job.has_schedules() || job.next.is_some()) else { return false };
+        let Some(job) = self.job(slot).filter(|job| job.has_schedules()) else { return false };
         let (has_begun, after) = (job.attempts.holds > 0, job.accounted_until());
         let (first, now) = (UnixMillis((after.0 / 1000).saturating_add(1).saturating_mul(1000)), context.wall);
         // The caller's record is out of date if the next run has moved or begun since the caller read it.
@@ -156,15 +159,11 @@ impl LeaseTable {
     }
 
     /// Ends the attention that failures and missed due times have asked for. Tells whether there was any.
-    pub(super) fn acknowledge(&mut self, slot: Slot, context: &ApplyContext) -> bool {
-        // No runner waits for the run that a program has abandoned, so it would stay overdue until the next one.
-        let job = self.job(slot).filter(|job| !job.has_schedules() && job.attempts.holds > 0);
-        if let Some(abandoned) = job.and_then(Job::next_due).filter(|_| !self.slots.hot(slot).held) {
-            self.give_up(slot, abandoned, LeftOutReason::Unfinished, context);
-            self.change_job(slot, |job| job.settle(abandoned));
-        }
+    pub(super) fn acknowledge(&mut self, slot: Slot) -> bool {
         let work = self.slots.cold(slot).work();
-        let needs_attention = work.is_failing() || work.account().is_some_and(|account| account.has_missed);
+        let is_abandoned = work.job.as_ref().is_some_and(|job| job.is_abandoned(self.slots.hot(slot).held));
+        let needs_attention = work.is_failing()
+            || work.account().is_some_and(|account| account.has_missed || (is_abandoned && !account.is_acknowledged));
         if needs_attention {
             self.change_account(slot, |account| (account.has_missed, account.is_acknowledged) = (false, true));
         }

@@ -11,10 +11,13 @@ use super::schedule::Schedule;
 
 /// The seconds of a day, an hour and a minute.
 const UNITS: [i64; 3] = [86_400, 3_600, 60];
+/// The number of searches for a due time after which a count is given up. One schedule needs about two for each day.
+const MAX_SEARCHES: usize = 50_000;
 
-/// Returns the number of seconds after `from` and up to `until` in which any of these schedules is due.
-pub(super) fn count(schedules: &[Schedule], from: Timestamp, until: Timestamp) -> u64 {
-    let mut counter = Counter { schedules, known: HashMap::new() };
+/// Returns the number of seconds after `from` and up to `until` in which any of these schedules is due; `None` if that
+/// takes too long, as it can with several intervals that seldom meet.
+pub(super) fn count(schedules: &[Schedule], from: Timestamp, until: Timestamp) -> Option<u64> {
+    let mut counter = Counter { schedules, known: HashMap::new(), searches_left: MAX_SEARCHES };
     counter.count(from.as_second() + 1, until.as_second() + 1, &UNITS)
 }
 
@@ -23,6 +26,7 @@ struct Counter<'a> {
     schedules: &'a [Schedule],
     /// The number of due times in a unit, by its length and the first second of it in which each schedule is due.
     known: HashMap<(i64, Vec<Option<i64>>), u64>,
+    searches_left: usize,
 }
 
 impl Counter<'_> {
@@ -34,9 +38,10 @@ impl Counter<'_> {
         })
     }
 
-    fn count(&mut self, mut start: i64, end: i64, units: &[i64]) -> u64 {
+    fn count(&mut self, mut start: i64, end: i64, units: &[i64]) -> Option<u64> {
         let mut total = 0;
         while let Some(due) = self.firsts(start, end).flatten().min() {
+            self.searches_left = self.searches_left.checked_sub(2 * self.schedules.len())?;
             let Some((&unit, smaller)) = units.split_first() else {
                 total += 1;
                 start = due + 1;
@@ -49,23 +54,23 @@ impl Counter<'_> {
             let keeps_offset =
                 zone.following(time(begin - 1)).next().is_none_or(|change| change.timestamp() >= time(stop));
             total += if begin >= start && stop <= end && keeps_offset {
-                self.count_whole(begin, unit, smaller)
+                self.count_whole(begin, unit, smaller)?
             } else {
-                self.count(start.max(begin), stop.min(end), smaller)
+                self.count(start.max(begin), stop.min(end), smaller)?
             };
             start = stop;
         }
-        total
+        Some(total)
     }
 
-    fn count_whole(&mut self, begin: i64, unit: i64, smaller: &[i64]) -> u64 {
+    fn count_whole(&mut self, begin: i64, unit: i64, smaller: &[i64]) -> Option<u64> {
         let kind = (unit, self.firsts(begin, begin + unit).map(|first| Some(first? - begin)).collect());
         if let Some(count) = self.known.get(&kind) {
-            return *count;
+            return Some(*count);
         }
-        let count = self.count(begin, begin + unit, smaller);
+        let count = self.count(begin, begin + unit, smaller)?;
         self.known.insert(kind, count);
-        count
+        Some(count)
     }
 }
 
@@ -91,7 +96,7 @@ mod tests {
                     let (schedules, from, until) = (schedules(texts, zone), at(from), at(until));
                     let after = |time: &Timestamp| schedules.iter().filter_map(|schedule| schedule.after(*time)).min();
                     let listed = std::iter::successors(after(&from), after).take_while(|due| *due <= until).count();
-                    assert_eq!(count(&schedules, from, until), listed as u64, "{texts} in {zone} from {from}");
+                    assert_eq!(count(&schedules, from, until), Some(listed as u64), "{texts} in {zone} from {from}");
                 }
             }
         }
@@ -101,7 +106,9 @@ mod tests {
     fn every_second_of_a_year_is_counted() {
         for texts in ["@every 1s", "* * * * * *", "@every 2s;1/2 * * * * *"] {
             let count = count(&schedules(texts, "Europe/Berlin"), at("2027-01-01T00:00"), at("2028-01-01T00:00"));
-            assert_eq!(count, 365 * 86_400, "{texts}");
+            assert_eq!(count, Some(365 * 86_400), "{texts}");
         }
+        let seldom_meet = schedules("@every 1s;@every 61s;@every 67s;@every 71s", "UTC");
+        assert_eq!(count(&seldom_meet, at("2027-01-01T00:00"), at("2028-01-01T00:00")), None);
     }
 }

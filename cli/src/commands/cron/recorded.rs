@@ -31,10 +31,16 @@ impl Recorded {
     /// Waits until this runner has a run.
     pub(super) async fn next_run(&self) -> Result<(Run, Lease), Failed> {
         let (job, record) = (&self.job, &self.record);
+        let mut was_missing = false;
         loop {
             let seen = record.seen();
+            let has_told = std::mem::replace(&mut was_missing, seen.job().is_none());
             if seen.job().is_none() {
-                job.warn("warning: the job was deleted, and is registered anew; to end a job, stop its runners first");
+                if !has_told {
+                    job.warn(
+                        "warning: the job was deleted, and is registered anew; to end a job, stop its runners first",
+                    );
+                }
                 self.register().await?;
                 continue;
             }

@@ -102,7 +102,7 @@ impl Timetable {
         let record = v1::LeftOut {
             first: Some(wire_time(first)),
             last: Some(wire_time(last)),
-            count: 1 + later.sum::<u64>(),
+            count: later.sum::<Option<u64>>().map_or(0, |later| 1 + later),
             reason: reason.into(),
             ..Default::default()
         };

@@ -33,7 +33,7 @@ impl LeaseTable {
         });
         let stops_holder = match action {
             JobAction::Cancel => self.slots.cold(slot).rare().bid.is_run(),
-            JobAction::CancelRun(run) => self.held_run(slot) == Some(*run),
+            JobAction::CancelRun(run) => self.held_run(slot) == Some(self.named_run(slot, *run)),
             _ => false,
         };
         self.disarm_retention(slot);
@@ -97,9 +97,9 @@ impl LeaseTable {
                 self.change_job(slot, |job| job.request_run(Some(*due_time), wall, revision))
             }
             JobAction::Cancel => self.cancel(slot, context),
-            JobAction::CancelRun(run) => self.cancel_run(slot, *run, context),
+            JobAction::CancelRun(run) => self.cancel_run(slot, self.named_run(slot, *run), context),
             JobAction::Skip(told) => self.skip(slot, *told, context),
-            JobAction::Acknowledge => self.acknowledge(slot, context),
+            JobAction::Acknowledge => self.acknowledge(slot),
         }
     }
 
@@ -177,6 +177,14 @@ impl LeaseTable {
         let bid = Some(cold.rare().bid).filter(|bid| bid.is_run())?;
         let request = || RunId::Request(cold.work().note(self.slots.hot(slot).token).map_or(0, |note| note.request));
         Some(bid.terms.due_time.map_or_else(request, RunId::Due))
+    }
+
+    /// Returns the run that an operator means. A due time names its repeat, if that is requested.
+    fn named_run(&self, slot: Slot, run: RunId) -> RunId {
+        let repeat = self.job(slot).filter(|job| {
+            job.account.as_ref().is_some_and(|it| it.is_repeat && it.request_due_time.map(RunId::Due) == Some(run))
+        });
+        repeat.map_or(run, |job| RunId::Request(job.request))
     }
 
     /// Cancels the run that holds the lease, or else the requested one, or else one that has begun.

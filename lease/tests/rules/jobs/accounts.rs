@@ -50,7 +50,9 @@ fn due_time_that_an_earlier_runner_passes_is_missed_until_a_success_or_an_acknow
 fn due_time_that_an_earlier_runner_passes_during_a_run_raises_no_alarm() {
     let mut cron = Cron::of_version(9);
     let token = cron.begin(10, Some(10));
-    cron.finish(12, token, false, Some((run_at(11), cron.job().period_revision())));
+    // These are the limits of `--overlap skip --at-most-once`.
+    let next = NextRun { start_by: wall(3_611), finish_by: wall(3_611), ..run_at(11) };
+    cron.finish(12, token, false, Some((next, cron.job().period_revision())));
     cron.attend(12, &[], Some(13));
     assert_eq!((cron.records(), cron.states(12)), (vec![(wall(11), Skipped, Unknown)], vec![Idle]));
 }
@@ -72,7 +74,8 @@ fn program_that_dies_in_every_run_has_a_job_that_fails_and_stays() {
     cron.0.execute(200_000, Vec::new());
     assert_eq!((cron.failures(), cron.states(300), cron.view().retention_ms), (2, vec![Failing, Overdue], None));
     assert!(cron.act(300, JobAction::Acknowledge));
-    assert_eq!((cron.account().given_up, cron.states(300)), (2, vec![Idle]));
+    assert!(!cron.act(300, JobAction::Acknowledge) && !cron.act(300, JobAction::Skip(None)));
+    assert_eq!((cron.account().given_up, cron.states(300)), (1, vec![Idle]), "the program may still retry it");
 }
 
 #[test]
@@ -139,6 +142,7 @@ fn repeat_keeps_its_date_and_goes_to_no_runner_that_would_ignore_it() {
     assert_eq!(cron.account().request_due_time, Some(wall(0)));
     cron.finish(2, token, false, None);
     assert_eq!((cron.view().standing().done_until, cron.job().next_due()), (None, Some(wall(10))));
+    assert!(cron.act(3, JobAction::Repeat(wall(1))) && cron.act(3, JobAction::CancelRun(RunId::Due(wall(1)))));
     cron.act(3, JobAction::Run);
     cron.begin(4, None);
     cron.begin(50, None);

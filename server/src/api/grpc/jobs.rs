@@ -56,6 +56,10 @@ impl Service {
     }
 }
 
+fn has_repeat(answer: &v1::UpdateJobResponse) -> bool {
+    answer.lease.iter().flat_map(|lease| &lease.job).flat_map(|job| &job.account).any(|account| account.is_repeat)
+}
+
 pub(in crate::api) async fn update(
     service: &Service,
     request: Request<v1::UpdateJobRequest>,
@@ -75,8 +79,12 @@ pub(in crate::api) async fn update(
         tokio::time::sleep(wait.min(timeout / 4)).await;
     }
     let lease = lease_name(command.key.as_ref());
+    let action = command.action();
     let outcome = service.change(&by, CommandKind::UpdateJob(command).into(), timeout).await;
     match outcome.map_err(|none| none.into_status(&lease))?.kind {
+        // Its caller would take the number of the repeat for that of its own request.
+        Some(OutcomeKind::Job(answer)) if action == Action::Run && has_repeat(&answer) => Err(status::LEASE_IN_USE
+            .status(format!("job {lease} has the repeat of a run requested: wait for its end, or cancel it"))),
         Some(OutcomeKind::Job(answer)) => {
             Ok(v1::UpdateJobResponse { header: service.header_showing(answer.lease.as_ref()), ..answer })
         }
