@@ -21,7 +21,6 @@ async fn main() -> Result<(), Box<dyn std::error::Error>> {
     tokio::select! {
         rows = report(run.token()) => {
             let mut result = HoldResult::success();
-            result.failed = rows == 0;
             result.message = format!("{rows} rows");
             run.set_result(result);
             run.complete().await?;

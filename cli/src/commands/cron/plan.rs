@@ -3,9 +3,6 @@
 //! **Invariant**: a runner asks only for the next run of the record, or for the requested one. When it moves the next run,
 //! it names every due time that it passes and that has not begun. The cluster gives an outcome to one that has.
 
-#[cfg(test)]
-mod proof;
-
 use std::time::Duration;
 
 use jiff::Timestamp;

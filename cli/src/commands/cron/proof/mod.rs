@@ -20,8 +20,7 @@ use self::{
     judge::{Fault, Judge},
     runner::Runner,
 };
-use super::Flags;
-use crate::commands::cron::{CatchUp, Overlap, backlog};
+use super::{CatchUp, Overlap, backlog, plan::Flags};
 
 /// The seconds with faults and commands, and those after them in which one healthy runner is left alone.
 const ROUGH_SECONDS: u64 = 300;
