@@ -117,9 +117,10 @@ def test_shards_are_a_map_by_worker_and_missing_ones_are_named(api: Api, page: P
 def test_a_schedule_is_a_row_of_runs_and_is_overdue_until_somebody_runs_it(api: Api, page: Page) -> None:
     key, due, schedule = "timed/report", int(time.time()) - 3 * HOUR + 600, f"0 * * * *{MARKUP}"
     api.release(key, begin_run(api, key, f"failed{MARKUP}", due, HOUR, schedule))
-    page.goto("/ui/overview?namespace=timed")
-    expect(panel(page, "Overdue runs")).to_contain_text(f"1 of 1 jobs{key}not ")
     finish_run(api, key, begin_run(api, key, "standby", due, HOUR, schedule))
+    page.goto("/ui/overview?namespace=timed")
+    expect(panel(page, "Overdue runs")).to_contain_text(f"1 of 1 jobs{key}not begun")
+    assert api.lease(key)["job"]["state"] == "OVERDUE"
     page.get_by_role("link", name="Overdue runs").click()
     expect(page.locator(".runs li")).to_contain_text([f"failed{MARKUP}not completed", "standbycompleted"])
     expect(page.locator("tbody")).to_contain_text(f"{schedule} Europe/Berlinoverdue")
@@ -127,7 +128,7 @@ def test_a_schedule_is_a_row_of_runs_and_is_overdue_until_somebody_runs_it(api: 
 
     page.get_by_role("link", name=key).click()
     token = begin_run(api, key, "late", due + 2 * HOUR, HOUR, schedule)
-    expect(page.locator(".schedule p")).to_contain_text(re.compile(r"running Next due .*, in \d+ min"))
+    expect(page.locator(".schedule p")).to_contain_text(re.compile(r"running The run of .* has begun"))
     finish_run(api, key, token)
     expect(page.locator(".schedule .badge")).to_have_text("idle")
     expect(page.locator("tbody tr")).to_contain_text(["completed released", "completed", "not completed released"])

@@ -153,7 +153,9 @@ def run_that_is_not_repeated_names_the_next_one_although_it_fails(stage: Stage) 
         driver.must("run_once", name=name, at_most_once=at_most_once, fail=True, next_due_ms=due(2)["due_ms"], **due(1))
         expect_equal(failures(replica, name), 1, f"the failures with {at_most_once=}")
         expect_done(replica, name, 1 if at_most_once else None)
-        wanted = text(2) if at_most_once and stage.sdk != "rust" else None
+        named = None if stage.sdk == "rust" else text(2)
+        # A run that is to be repeated stays the next one.
+        wanted = named if at_most_once else text(1)
         seen = replica.lease(name)["job"].get("next", {}).get("dueTime")
         expect_equal(seen, wanted, f"the next due time with {at_most_once=}")
 
