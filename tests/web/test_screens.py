@@ -10,7 +10,7 @@ from axe_playwright_python.sync_playwright import Axe
 from playwright.sync_api import expect
 from waiting import until
 from waiters import enqueue
-from workers import Group, attend, begin_run, finish_run, kill_group, make_run, stamp
+from workers import Group, attend, begin_run, finish_run, kill_group, make_run, miss_runs, stamp
 
 SCREENSHOTS = ROOT / os.environ.get("CARGO_TARGET_DIR", "target") / "web/screenshots"
 WINDOWS = {"wide": {"width": 1280, "height": 820}, "narrow": {"width": 375, "height": 720}}
@@ -28,7 +28,7 @@ SCREENS = {
     "group": (f"leases/{INBOXES}", ["128 of 128", "mailer-8", "yielding", "Latest moves"]),
     "schedules": ("jobs", ["overdue", "running", "not completed", "Next due", "exit 42", "paused"]),
     "schedule": (f"leases/{INVOICES}", ["*/15 * * * * Europe/Berlin", "not completed", "Completed until"]),
-    "job": (f"leases/{BACKUP}", ["failing", "2 failures in a row", "Run now"]),
+    "job": (f"leases/{BACKUP}", ["failing", "2 failures in a row", "no runner asked in time", "Run now"]),
     "nodes": ("heartbeats", ["zone=eu-west-1a", "nodes/node-037"]),
     "leases": ("leases", ["scheduler-4", "was backup-1", "shared by 5", "to yield"]),
     "shared": (f"leases/{GPUS}", ["shared by 5", "15 of 16 used", "to yield", "priority 10", "weight 8 of 16"]),
@@ -78,7 +78,8 @@ def add_schedules(api):
 
 def add_jobs(api):
     hour = int(time.time()) // 3600 * 3600
-    attend(api, BACKUP, "db-1", "@hourly", hour - 4 * 3600)
+    attend(api, BACKUP, "db-1", "@hourly", hour - 6 * 3600)
+    miss_runs(api, BACKUP, "db-1", 2, 3600)
     for ago in range(4, -1, -1):
         result = {"failed": True, "code": 42, "message": "disk full"} if ago < 2 else {}
         make_run(api, BACKUP, "db-1", hour - ago * 3600, 3600, **result)

@@ -8,7 +8,7 @@ from playwright.sync_api import Page, expect
 from test_fleet_console import HOUR, MARKUP, panel
 from waiters import enqueue
 from waiting import until
-from workers import Group, attend, kill_group, make_run, stamp
+from workers import Group, attend, kill_group, make_run, miss_runs, stamp
 
 
 def act(page: Page, label: str, name: str = "") -> None:
@@ -92,10 +92,7 @@ def test_a_job_is_listed_before_its_first_run_and_can_be_steered(api: Api, page:
 def test_a_missed_run_is_shown_until_it_is_acknowledged_and_a_backlog_can_be_skipped(api: Api, page: Page) -> None:
     key, states, due = "missed/report", page.locator(".schedule .badge"), int(time.time()) - 3 * HOUR
     attend(api, key, "runner", "@hourly", due)
-    missed = {"first": stamp(due), "last": stamp(due + HOUR), "count": 2, "reason": "NO_RUNNER"}
-    conditions = {"ifDueTime": stamp(due), "ifPeriodRevision": api.lease(key)["job"]["periods"][0]["revision"]}
-    move = {"action": "ATTEND", "runner": "runner", "next": {"dueTime": stamp(due + 2 * HOUR)}, "leftOut": missed}
-    api.call("POST", f"{path(key)}/job", move | conditions)
+    miss_runs(api, key, "runner", 2, HOUR)
     page.goto(f"/ui/leases/{key}")
     records = page.get_by_role("region", name="Due times that were left out")
     expect(records).to_contain_text("2no runner asked in time")

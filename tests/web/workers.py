@@ -1,5 +1,6 @@
 """Workers that claim their shards, and runs of schedules, for scenes that a test looks at."""
 
+import calendar
 import json
 import threading
 import time
@@ -89,3 +90,13 @@ def kill_group(api: Api, key: str, count: int) -> None:
 def finish_run(api: Api, key: str, token: str, **fields: object) -> None:
     api.call("POST", f"{path(key)}/complete", {"token": token, **fields})
     api.release(key, token)
+
+
+def miss_runs(api: Api, key: str, runner: str, count: int, period: int) -> None:
+    """Leaves out the next runs of a job, as a runner does that has started too late for them."""
+    job = api.lease(key)["job"]
+    due = calendar.timegm(time.strptime(job["next"]["dueTime"], "%Y-%m-%dT%H:%M:%SZ"))
+    missed = {"first": stamp(due), "last": stamp(due + (count - 1) * period), "count": count, "reason": "NO_RUNNER"}
+    conditions = {"ifDueTime": stamp(due), "ifPeriodRevision": job["periods"][0]["revision"]}
+    move = {"action": "ATTEND", "runner": runner, "next": {"dueTime": stamp(due + count * period)}, "leftOut": missed}
+    api.call("POST", f"{path(key)}/job", move | conditions)
