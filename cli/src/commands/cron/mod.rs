@@ -5,7 +5,8 @@ mod count;
 mod job;
 #[cfg(target_os = "linux")]
 mod plan;
-#[cfg(all(test, target_os = "linux"))]
+#[cfg(test)]
+#[cfg(target_os = "linux")]
 mod proof;
 #[cfg(target_os = "linux")]
 mod record;
