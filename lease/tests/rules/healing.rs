@@ -140,7 +140,13 @@ fn worker_in_a_crash_loop_takes_nothing_beyond_its_first_share() {
 
 #[test]
 fn group_is_missed_unless_its_last_worker_has_left() {
-    let mut fleet = Fleet::new(3, &[]);
+    // In version 9 the expiry of the shards alone would have the group missed.
+    for version in [8, 9] {
+        miss_group(Fleet::of_version(version, 3, &[]));
+    }
+}
+
+fn miss_group(mut fleet: Fleet) {
     for (name, leaves) in [("first", false), ("second", true), ("third", false)] {
         let place = fleet.join(name);
         fleet.run(3000, |_, _| false);
