@@ -1,4 +1,4 @@
-//! What a runner has read of its job.
+//! Holds the lease of a job as a runner has last read it, and answers questions about its runs.
 
 use std::fmt;
 
