@@ -47,6 +47,12 @@ pub fn main() -> ExitCode {
     if std::env::args_os().nth(1).is_some_and(|word| word == process::child::SHIM) {
         return process::child::shim(std::env::args_os().skip(2));
     }
+    // So does `tenure elect`, for each run of its check.
+    if let [_, word, command] = &std::env::args_os().collect::<Vec<_>>()[..]
+        && word == elect::supervisor::WORD
+    {
+        return elect::supervisor::main(command);
+    }
     match start(Cli::read()) {
         Ok(()) => ExitCode::SUCCESS,
         Err(failed) => failed.report(),

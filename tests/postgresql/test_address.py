@@ -4,7 +4,6 @@ import json
 import signal
 import socket
 
-import psutil
 import pytest
 from candidates import ADDRESSES, FAULTS, FLAGS, Candidates, owner
 from hosts import HAS_IPV6, Replicas, three_hosts
@@ -96,14 +95,6 @@ def test_the_address_and_haproxy_follow_a_check_a_yield_and_a_link(hosts):
 
 def waiters(name):
     return json.loads(page(f"http://10.0.0.1:17413/v1/namespaces/default/leases/{name}"))["lease"].get("waiters", 0)
-
-
-def test_a_check_that_hangs_fails_and_leaves_no_process(hosts):
-    process = start("hang", "tenure", "elect", "hang", "--duration", "3s", "--check", "sleep 987 & sleep 987")
-    until(lambda: "has not ended within 1" in log_of("hang"), "the check has failed")
-    process.terminate()
-    assert process.wait(60) == 0 and "ELECTED" not in log_of("hang")
-    until(lambda: all(it.info["cmdline"] != ["sleep", "987"] for it in psutil.process_iter(["cmdline"])), "it is gone")
 
 
 @pytest.mark.parametrize(

@@ -2,10 +2,10 @@
 //!
 //! **Invariant**: an address always has a lifetime, with which the kernel removes it before the lease can end.
 
-use std::{io, net::IpAddr, time::Duration};
+use std::{io, net::IpAddr, sync::Arc, time::Duration};
 
 use ipnet::IpNet;
-use tenure_client::Lease;
+use tenure_client::{Lease, clock::Readings};
 use tokio::time::sleep;
 
 use super::device::Device;
@@ -15,6 +15,10 @@ use crate::base::{clock, fail::Failed, note::note, text::short};
 const MIN_DURATION: Duration = Duration::from_secs(6);
 const MIN_MARGIN: Duration = Duration::from_secs(2);
 pub(super) const POLL_INTERVAL: Duration = Duration::from_millis(100);
+/// The time between two looks for deleted addresses. A look lists all devices and addresses of the host.
+const INSPECTION_INTERVAL: Duration = Duration::from_millis(300);
+/// Linux rounds its timers, and may end a lifetime up to 20 ms early.
+const KERNEL_EARLINESS: Duration = Duration::from_millis(50);
 
 pub(super) fn parse(text: &str) -> Result<IpNet, String> {
     let address = text.parse::<IpNet>().or_else(|_| text.parse::<IpAddr>().map(IpNet::from));
@@ -36,7 +40,13 @@ fn lifetime(remaining: Duration) -> u32 {
 pub(super) struct Addresses {
     all: Vec<IpNet>,
     name: String,
-    device: Device,
+    pub(super) device: Arc<Device>,
+    /// The deadline of the lease when the addresses were last set.
+    set_for: Option<Readings>,
+    /// The time until which the kernel keeps them at least.
+    valid_until: Option<Readings>,
+    /// The time at which they were last looked for.
+    inspected: Readings,
 }
 
 impl Addresses {
@@ -59,32 +69,85 @@ impl Addresses {
                 sleep(POLL_INTERVAL).await;
             }
         }
-        let addresses = Self { all: all.to_vec(), name: name.to_owned(), device };
+        if all.iter().any(|address| address.addr().is_ipv4()) && device.has_routes_but_no_address().map_err(failed)? {
+            note(&format!(
+                "warning: Linux deletes the routes of {name} with its last IPv4 address; give it an address of its own"
+            ));
+        }
+        let mut addresses = Self {
+            all: all.to_vec(),
+            name: name.to_owned(),
+            device: Arc::new(device),
+            set_for: None,
+            valid_until: None,
+            inspected: begun,
+        };
         // There is nothing to remove, but the kernel checks the rights first.
         addresses.remove()?;
         Ok(addresses)
     }
 
-    /// Returns the reason why neighbours could not reach the addresses, if there is one.
-    pub(super) fn failure(&self) -> Option<String> {
-        match self.device.has_link() {
-            Ok(has_link) => (!has_link).then(|| format!("{} has no link", self.name)),
-            Err(error) => Some(format!("{} cannot be examined: {error}", self.name)),
+    /// Sets the addresses after a grant or a renewal, and when somebody has deleted one. Must be called often.
+    pub(super) fn keep(&mut self, lease: &Lease) -> Result<(), Failed> {
+        let deadline = lease.deadline();
+        let is_renewed = self.set_for.replace(deadline) != Some(deadline);
+        if !is_renewed && clock::since(self.inspected) < INSPECTION_INTERVAL {
+            return Ok(());
         }
+        self.inspected = clock::readings();
+        let deleted = self.deleted().map_err(|error| failed(&self.name, &error))?;
+        if is_renewed || !deleted.is_empty() {
+            self.set(lease)?;
+        }
+        if !self.is_valid() {
+            return Ok(());
+        }
+        for address in &self.all {
+            if deleted.contains(address) {
+                note(&format!("warning: something has deleted {} from {}; it is set again", address.addr(), self.name));
+            }
+            if let Err(error) = self.device.route(*address)
+                && is_renewed
+            {
+                note(&format!("warning: {} has no route to {}: {error}", self.name, address.trunc()));
+            }
+        }
+        Ok(())
+    }
+
+    /// Tells whether the addresses are set, and their lifetime is not over.
+    fn is_valid(&self) -> bool {
+        self.valid_until.is_some_and(|end| !clock::readings().until(end).is_zero())
+    }
+
+    /// Returns the addresses that are gone before the end of their lifetime.
+    fn deleted(&self) -> io::Result<Vec<IpNet>> {
+        let mut missing = Vec::new();
+        for &address in &self.all {
+            if !self.device.host_has(address.addr())? && self.is_valid() {
+                missing.push(address);
+            }
+        }
+        Ok(missing)
     }
 
     /// Sets and announces the addresses for the time that the lease has left.
-    pub(super) fn set(&self, lease: &Lease) -> Result<(), Failed> {
+    fn set(&mut self, lease: &Lease) -> Result<(), Failed> {
+        let seconds = lifetime(lease.remaining());
+        if seconds == 0 {
+            return self.remove();
+        }
+        let lifetime = Duration::from_secs(seconds.into());
+        self.valid_until = Some(clock::readings().plus(lifetime.saturating_sub(KERNEL_EARLINESS)));
         for &address in &self.all {
-            let seconds = lifetime(lease.remaining());
-            if seconds == 0 {
-                return self.remove();
-            }
             self.device.set(address, seconds).map_err(|error| failed(&self.name, &error))?;
-            if lease.remaining() < Duration::from_secs(seconds.into()) + MIN_MARGIN / 2 {
-                // This process was paused after it had computed the lifetime.
+            if lease.remaining() < lifetime + MIN_MARGIN / 2 {
+                // This process was paused after it had computed the lifetime, so the next call computes another.
+                self.set_for = None;
                 return self.remove();
             }
+        }
+        for address in &self.all {
             if let Err(error) = self.device.announce(address.addr()) {
                 note(&format!("warning: {address} is not announced until the next renewal: {error}"));
             }
@@ -92,7 +155,8 @@ impl Addresses {
         Ok(())
     }
 
-    pub(super) fn remove(&self) -> Result<(), Failed> {
+    pub(super) fn remove(&mut self) -> Result<(), Failed> {
+        self.valid_until = None;
         self.all.iter().try_for_each(|address| self.device.remove(*address)).map_err(|error| failed(&self.name, &error))
     }
 }

@@ -1,19 +1,18 @@
-//! What follows the elected leader: its addresses and its answer to health checks. Also tells whether it may lead.
+//! What follows the elected leader: its addresses and its answer to health checks.
 
 use std::{future::pending, net::SocketAddr, sync::Arc, time::Duration};
 
 use ipnet::IpNet;
-use tenure_client::{LeaderElection, Leadership, clock::Readings};
+use tenure_client::{LeaderElection, Leadership};
 use tokio::{net::TcpListener, sync::watch, task::JoinSet, time::sleep};
 
 use super::{
     address::{self, Addresses},
-    check,
+    check::{Check, CheckArgs},
+    fitness::Fitness,
     listen::{self, Known},
 };
-use crate::base::{fail::Failed, note::note};
-
-const CHECK_INTERVAL: Duration = Duration::from_secs(1);
+use crate::base::fail::Failed;
 
 #[derive(clap::Args, Debug)]
 pub(crate) struct DutyArgs {
@@ -26,53 +25,20 @@ pub(crate) struct DutyArgs {
     /// Serve HTTP on an address such as 0.0.0.0:4040, where /leader is 200 while this process leads, and otherwise 503
     #[arg(long, value_name = "IP:PORT")]
     listen: Option<SocketAddr>,
-    /// Campaign and lead only while this shell command succeeds, such as 'pg_isready -q'; it runs every second
-    #[arg(long, value_name = "COMMAND", value_parser = parse_check, conflicts_with = "observe")]
-    check: Option<String>,
+    /// Answer / as /leader, as Patroni does; otherwise / is 200 on every candidate
+    #[arg(long, requires = "listen")]
+    listen_strict: bool,
+    #[command(flatten)]
+    check: CheckArgs,
 }
 
-fn parse_check(text: &str) -> Result<String, &'static str> {
-    if text.trim().is_empty() { Err("an empty command would always succeed") } else { Ok(text.to_owned()) }
-}
-
-/// Tells whether this candidate may lead: its check succeeds, and its device has a link.
-#[derive(Clone)]
-pub(super) struct Fitness(watch::Sender<bool>);
-
-impl Fitness {
-    /// Waits until the candidate is fit, or until it is not.
-    pub(super) async fn is(&self, wanted: bool) {
-        // The channel cannot close, because this is a sender.
-        let _ = self.0.subscribe().wait_for(|fit| *fit == wanted).await;
-    }
-
-    async fn examine(self, addresses: Option<Arc<Addresses>>, command: Option<String>, limit: Duration) {
-        let mut has_failed = false;
-        loop {
-            let failure = match (addresses.as_ref().and_then(|addresses| addresses.failure()), &command) {
-                (None, Some(command)) => check::failure(command, limit).await,
-                (failure, _) => failure,
-            };
-            match &failure {
-                Some(failure) if !has_failed => note(&format!("this process may not lead for now: {failure}")),
-                None if has_failed => note("this process may lead again"),
-                _ => {}
-            }
-            has_failed = failure.is_some();
-            self.0.send_replace(!has_failed);
-            sleep(CHECK_INTERVAL).await;
-        }
-    }
-}
-
-/// The duties of a candidate. Dropping them ends the checks and the server.
+/// The duties of a candidate, and the tasks that examine it.
 pub(super) struct Duties {
     pub(super) fitness: Fitness,
-    addresses: Option<Arc<Addresses>>,
-    /// The deadline of the lease when the addresses were last set.
-    set_for: Option<Readings>,
+    addresses: Option<Addresses>,
+    check: Option<Check>,
     known: watch::Sender<Known>,
-    _tasks: JoinSet<()>,
+    tasks: JoinSet<()>,
 }
 
 impl Duties {
@@ -85,20 +51,23 @@ impl Duties {
         let (mut tasks, known) = (JoinSet::new(), watch::Sender::new(Known::default()));
         if let Some(address) = args.listen {
             let failed = |error| Failed::Usage(format!("cannot listen on {address}: {error}; change --listen"));
-            tasks.spawn(listen::serve(TcpListener::bind(address).await.map_err(failed)?, known.subscribe()));
+            let listener = TcpListener::bind(address).await.map_err(failed)?;
+            tasks.spawn(listen::serve(listener, known.subscribe(), args.listen_strict));
             tasks.spawn(listen::follow(election.clone(), known.clone()));
         }
         let addresses = match &args.dev {
-            Some(device) => Some(Arc::new(Addresses::prepare(&args.address, device, duration).await?)),
+            Some(device) => Some(Addresses::prepare(&args.address, device, duration).await?),
             None => None,
         };
-        let is_examined = addresses.is_some() || args.check.is_some();
-        let fitness = Fitness(watch::Sender::new(!is_examined));
-        if is_examined {
-            let limit = CHECK_INTERVAL.max(duration / 3);
-            tasks.spawn(fitness.clone().examine(addresses.clone(), args.check.clone(), limit));
+        let check = Check::of(&args.check, duration);
+        let fitness = Fitness::new(addresses.is_some(), check.is_some());
+        if let Some(addresses) = &addresses {
+            tasks.spawn(fitness.clone().examine_link(Arc::clone(&addresses.device)));
         }
-        Ok(Self { fitness, addresses, set_for: None, known, _tasks: tasks })
+        if let Some(check) = &check {
+            tasks.spawn(fitness.clone().examine_service(check.clone()));
+        }
+        Ok(Self { fitness, addresses, check, known, tasks })
     }
 
     pub(super) fn begin(&self, leadership: Leadership) -> Arc<Leadership> {
@@ -107,15 +76,13 @@ impl Duties {
         leadership
     }
 
-    /// Sets the addresses at the grant and after each renewal, and returns only if that fails. Cancel-safe.
+    /// Keeps the addresses on this host, and returns only if that fails. Cancel-safe.
     pub(super) async fn keep(&mut self, leadership: Option<&Leadership>) -> Failed {
-        let (Some(addresses), Some(leadership)) = (&self.addresses, leadership) else { return pending().await };
+        let (Some(addresses), Some(leadership)) = (&mut self.addresses, leadership) else { return pending().await };
         loop {
-            let deadline = leadership.lease().deadline();
             // The loss of the device is no error: the next examination makes this process step down.
-            if self.set_for.replace(deadline) != Some(deadline)
-                && let Err(failed) = addresses.set(leadership.lease())
-                && addresses.failure().is_none()
+            if let Err(failed) = addresses.keep(leadership.lease())
+                && addresses.device.failure().is_none()
             {
                 return failed;
             }
@@ -124,8 +91,16 @@ impl Duties {
     }
 
     /// Ends the duties. After an error the lease must not be released, because an address may still be there.
-    pub(super) fn end(&self) -> Result<(), Failed> {
+    pub(super) fn end(&mut self) -> Result<(), Failed> {
         self.known.send_modify(|known| known.own = None);
-        self.addresses.as_ref().map_or(Ok(()), |addresses| addresses.remove())
+        self.addresses.as_mut().map_or(Ok(()), Addresses::remove)
+    }
+
+    /// Ends the server and the checks, and waits for the processes of those.
+    pub(super) async fn close(mut self) {
+        self.tasks.shutdown().await;
+        if let Some(check) = &self.check {
+            check.wait_for_processes().await;
+        }
     }
 }

@@ -2,10 +2,16 @@
 //!
 //! **Invariant**: `/leader` asks no replica, and reads the clock for each answer.
 
-use std::{collections::VecDeque, convert::Infallible, future::ready, sync::Arc, time::Duration};
+use std::{
+    collections::VecDeque,
+    convert::Infallible,
+    future::ready,
+    sync::{Arc, Once},
+    time::Duration,
+};
 
 use hyper::{
-    Request, Response, StatusCode,
+    Method, Request, Response, StatusCode,
     body::Incoming,
     header::{CACHE_CONTROL, CONTENT_TYPE, HeaderValue},
     server::conn::http1,
@@ -35,7 +41,7 @@ pub(super) struct Known {
 }
 
 /// Serves one request on each connection. The oldest connection makes room, so idle ones keep no health check out.
-pub(super) async fn serve(listener: TcpListener, known: watch::Receiver<Known>) {
+pub(super) async fn serve(listener: TcpListener, known: watch::Receiver<Known>, is_strict: bool) {
     let mut open = VecDeque::<AbortHandle>::new();
     loop {
         let stream = match listener.accept().await {
@@ -54,13 +60,26 @@ pub(super) async fn serve(listener: TcpListener, known: watch::Receiver<Known>) 
         }
         let known = known.clone();
         let service = service_fn(move |request: Request<Incoming>| {
-            ready(Ok::<_, Infallible>(answer(request.uri().path(), &known.borrow())))
+            let path = request.uri().path();
+            if path == "/" && request.method() == Method::OPTIONS && !is_strict {
+                warn_of_health_check();
+            }
+            let path = if path == "/" && is_strict { "/leader" } else { path };
+            ready(Ok::<_, Infallible>(answer(path, &known.borrow())))
         });
         let mut http = http1::Builder::new();
         http.keep_alive(false).half_close(true).max_buf_size(MAX_REQUEST_BYTES);
         let connection = http.serve_connection(TokioIo::new(stream), service);
         open.push_back(tokio::spawn(timeout(CONNECTION_TIMEOUT, connection)).abort_handle());
     }
+}
+
+/// HAProxy asks `OPTIONS /` unless it is told otherwise, and would then send traffic to every candidate.
+fn warn_of_health_check() {
+    static WARNING: Once = Once::new();
+    WARNING.call_once(|| {
+        note("warning: a health check asks /, which is 200 on every candidate; ask /leader, or add --listen-strict");
+    });
 }
 
 fn answer(path: &str, known: &Known) -> Response<String> {

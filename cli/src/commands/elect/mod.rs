@@ -5,11 +5,11 @@
 //! **Invariant**: the duties of a leadership have ended before its lease is released.
 
 mod address;
-mod announcement;
 mod check;
 #[cfg_attr(not(target_os = "linux"), path = "without_linux.rs")]
 mod device;
 mod duties;
+mod fitness;
 mod listen;
 
 use std::{pin::Pin, sync::Arc};
@@ -19,7 +19,11 @@ use serde::Serialize;
 use tenure_client::{Client, ElectionBuilder, EndReason, Error, LeaderElection, LeaderWatch, Leadership, LostReason};
 use tokio::time::{Duration, Sleep, sleep};
 
-use self::duties::{Duties, DutyArgs, Fitness};
+pub(crate) use self::check::supervisor;
+use self::{
+    duties::{Duties, DutyArgs},
+    fitness::Fitness,
+};
 use crate::{
     base::{
         clock,
@@ -157,12 +161,18 @@ pub(crate) async fn elect(client: &Client, printer: Printer, namespace: &str, ar
             }
         }
     };
-    if let Some(leadership) = leadership {
-        duties.end()?;
-        // This hands the lease to the next candidate.
-        leadership.resign().await?;
-        note(&format!("{place} is resigned"));
+    let resigned = async {
+        if let Some(leadership) = leadership {
+            duties.end()?;
+            // This hands the lease to the next candidate.
+            leadership.resign().await?;
+            note(&format!("{place} is resigned"));
+        }
+        Ok::<_, Failed>(())
     }
+    .await;
+    duties.close().await;
+    resigned?;
     shown.lines.end().await;
     result
 }
@@ -174,7 +184,7 @@ async fn end_of(leadership: Option<&Leadership>, fitness: &Fitness) -> (String, 
         biased;
         reason = leadership.lost() => reason,
         () = leadership.yield_requested() => LostReason::Yielded,
-        () = fitness.is(false) => return ("it steps down until it may lead again".to_owned(), true),
+        () = fitness.must_step_down() => return ("it steps down until it may lead again".to_owned(), true),
     };
     let lasts = matches!(reason, LostReason::Yielded | LostReason::Ended { reason: EndReason::Preempted });
     (format!("{reason}; it campaigns again"), lasts)
@@ -196,10 +206,10 @@ async fn campaign(
         return std::future::pending().await;
     }
     loop {
-        fitness.is(true).await;
+        fitness.may_campaign(true).await;
         tokio::select! {
             biased;
-            () = fitness.is(false) => {}
+            () = fitness.may_campaign(false) => {}
             elected = election.campaign() => return elected,
         }
     }

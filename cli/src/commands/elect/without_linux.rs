@@ -12,7 +12,15 @@ impl Device {
         Err(io::Error::other("--address needs Linux; use --listen with a load balancer"))
     }
 
-    pub(super) fn has_link(&self) -> io::Result<bool> {
+    pub(super) fn failure(&self) -> Option<String> {
+        match *self {}
+    }
+
+    pub(super) fn has_routes_but_no_address(&self) -> io::Result<bool> {
+        match *self {}
+    }
+
+    pub(super) fn route(&self, _: IpNet) -> io::Result<()> {
         match *self {}
     }
 

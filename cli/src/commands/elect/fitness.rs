@@ -1,0 +1,97 @@
+//! Tells whether this candidate may lead: its device has a link, and its check succeeds.
+//!
+//! Only a leader tolerates failed checks. A candidate leaves the queue at the first, so it never begins to lead unwell.
+
+use std::{sync::Arc, time::Duration};
+
+use tokio::{sync::watch, time::sleep};
+
+use super::{check::Check, device::Device};
+use crate::base::note::note;
+
+const LINK_INTERVAL: Duration = Duration::from_secs(1);
+
+/// The result of examining one thing, from the best to the worst.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+enum Verdict {
+    Fit,
+    /// A check has failed, but not often enough for a leader to step down.
+    Tolerated,
+    /// Nothing was examined yet.
+    Unknown,
+    Unfit,
+}
+
+#[derive(Clone, Copy)]
+struct Verdicts {
+    link: Verdict,
+    check: Verdict,
+}
+
+impl Verdicts {
+    fn worst(self) -> Verdict {
+        self.link.max(self.check)
+    }
+}
+
+/// The newest verdicts, which the campaign waits on.
+#[derive(Clone)]
+pub(super) struct Fitness(watch::Sender<Verdicts>);
+
+impl Fitness {
+    pub(super) fn new(has_device: bool, has_check: bool) -> Self {
+        let first = |is_examined| if is_examined { Verdict::Unknown } else { Verdict::Fit };
+        Self(watch::Sender::new(Verdicts { link: first(has_device), check: first(has_check) }))
+    }
+
+    /// Waits until the candidate may campaign, or until it may not.
+    pub(super) async fn may_campaign(&self, wanted: bool) {
+        self.until(|verdict| (verdict == Verdict::Fit) == wanted).await;
+    }
+
+    pub(super) async fn must_step_down(&self) {
+        self.until(|verdict| verdict == Verdict::Unfit).await;
+    }
+
+    async fn until(&self, condition: impl Fn(Verdict) -> bool) {
+        // The channel cannot close, because this is a sender.
+        let _ = self.0.subscribe().wait_for(|verdicts| condition(verdicts.worst())).await;
+    }
+
+    pub(super) async fn examine_link(self, device: Arc<Device>) {
+        loop {
+            let failure = device.failure().map(|failure| (Verdict::Unfit, failure));
+            self.record(|verdicts| &mut verdicts.link, failure);
+            sleep(LINK_INTERVAL).await;
+        }
+    }
+
+    pub(super) async fn examine_service(self, check: Check) {
+        // Only the failures after a success are tolerated.
+        let mut failures = check.failures;
+        loop {
+            let failure = check.run().await;
+            failures = if failure.is_some() { failures.saturating_add(1) } else { 0 };
+            let verdict = if failures < check.failures { Verdict::Tolerated } else { Verdict::Unfit };
+            self.record(|verdicts| &mut verdicts.check, failure.map(|failure| (verdict, failure)));
+            sleep(check.interval).await;
+        }
+    }
+
+    /// Stores one of the verdicts, and says what has changed.
+    fn record(&self, which: fn(&mut Verdicts) -> &mut Verdict, failure: Option<(Verdict, String)>) {
+        let (verdict, reason) = failure.unwrap_or((Verdict::Fit, String::new()));
+        let mut verdicts = *self.0.borrow();
+        let before = std::mem::replace(which(&mut verdicts), verdict);
+        if before == verdict {
+            return;
+        }
+        self.0.send_replace(verdicts);
+        match verdict {
+            Verdict::Unfit => note(&format!("this process may not lead for now: {reason}")),
+            Verdict::Tolerated => note(&format!("a leader goes on for now, as --check-failures allows: {reason}")),
+            _ if before != Verdict::Unknown && verdicts.worst() == Verdict::Fit => note("this process may lead again"),
+            _ => {}
+        }
+    }
+}
