@@ -9,6 +9,7 @@ from typing import Any, cast
 
 from ... import Misuse
 from ._section import client_of
+from ._warnings import warnings_of
 
 _MODULE = "from tenure.integrations.patroni.store import Tenure  # noqa: F401\n"
 
@@ -28,11 +29,10 @@ def register() -> None:
 
 
 def validate(file: str) -> None:
-    """Runs Patroni's validator, whose schema has only the stores that come with Patroni."""
+    """Runs Patroni's validator, whose schema has only the stores that come with Patroni, and adds warnings."""
     from patroni import config, exceptions, validator
 
-    if "tenure" not in validator.available_dcs:
-        sys.exit("error: Patroni does not know Tenure; run tenure-patroni register")
+    _require_registration()
     for key, case in cast("dict[Any, Any]", validator.schema.validator).items():
         if isinstance(key, validator.Or) and "tenure" in key.args:
             case._schema["tenure"] = dict
@@ -46,6 +46,33 @@ def validate(file: str) -> None:
         sys.exit(f"error: {file}: {error.value}")
     except Misuse as error:
         sys.exit(f"error: {file}: the section tenure is wrong: {error}")
+    for warning in warnings_of(read.local_configuration, read.dynamic_configuration):
+        print(f"warning: {file}: {warning}", file=sys.stderr)
+
+
+def _require_registration() -> None:
+    from patroni import dcs
+
+    if "patroni.dcs.tenure" not in dcs.dcs_modules():
+        sys.exit("error: Patroni does not know Tenure; run tenure-patroni register")
+
+
+def _require_patroni() -> None:
+    try:
+        from patroni.version import __version__ as version
+    except ImportError:
+        sys.exit(f"error: {sys.executable} has no Patroni; install this package with its extra [patroni]")
+    if int(version.split(".")[0]) < 4:
+        sys.exit(
+            f"error: Patroni {version} is too old for Tenure, which needs version 4. Debian 12 has only version 3; "
+            "install a newer one from apt.postgresql.org, or with this package's extra [patroni]"
+        )
+
+
+def _seconds(text: str) -> int:
+    if not text.isdecimal() or int(text) == 0:
+        raise argparse.ArgumentTypeError("give a whole number of seconds, such as 30")
+    return int(text)
 
 
 def main() -> None:
@@ -54,14 +81,20 @@ def main() -> None:
     commands = parser.add_subparsers(dest="command", required=True)
     commands.add_parser("register", help="make Tenure known to the Patroni of this Python")
     commands.add_parser("validate", help="check a file, in the place of patroni --validate-config").add_argument("file")
+    copying = commands.add_parser("copy", help="copy the records of a paused cluster from its old store to Tenure")
+    copying.add_argument("old_file", help="a configuration of Patroni with the old store")
+    copying.add_argument("new_file", help="the same configuration with the section tenure")
+    copying.add_argument("--overwrite", action="store_true", help="replace records that differ, unless a node leads")
+    copying.add_argument("--timeout", type=_seconds, default=30, help="the seconds for each store (default: 30)")
     args = parser.parse_args()
-    try:
-        from patroni.version import __version__ as version
-    except ImportError:
-        sys.exit(f"error: {sys.executable} has no Patroni; install this package with its extra [patroni]")
-    if int(version.split(".")[0]) < 4:
-        sys.exit(f"error: Patroni {version} is too old for Tenure; upgrade it to version 4")
+    _require_patroni()
     if args.command == "register":
         register()
-    else:
+    elif args.command == "validate":
         validate(args.file)
+    else:
+        _require_registration()
+        # It imports Patroni, which may be missing.
+        from ._copy import copy
+
+        copy(args.old_file, args.new_file, overwrite=args.overwrite, seconds=args.timeout)

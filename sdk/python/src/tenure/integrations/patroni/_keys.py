@@ -1,7 +1,7 @@
 """The keys of one cluster of Patroni. Each is a lease: a hold, or a record in the annotations of one that nobody holds.
 
-Invariant: nothing is renewed in the background, and nothing waits in a queue. A Patroni that hangs must lose its
-holds, and Patroni chooses the successor itself.
+Invariant: nothing is renewed in the background, and only a node that leads already waits in a queue. A Patroni that
+hangs must lose its holds, and Patroni chooses the successor itself.
 """
 
 from __future__ import annotations
@@ -10,25 +10,35 @@ import base64
 import uuid
 from typing import NamedTuple
 
-from ... import Client, Misuse, OutcomeUnknown, Refused
+from ... import Client, Misuse, NotApplied, OutcomeUnknown, Refused
 from ..._core import clock
 from ..._core.hedging import HedgedRequest
 from ..._core.http import Request
+from ..._core.session import Session
 from ..._core.transport import Call, lease_path, namespace_path
-from ..._info import Json, lease_of
+from ..._info import Json, duration_of, lease_of
 from ._values import KEY, MAX_RECORD_BYTES, SCOPE, VALUE, WRITE_ID, name_of, pack, unpack
 
 _PAGE_SIZE = 10_000
 _CONFLICTS = ("REVISION_MISMATCH", "LEASE_EXISTS", "LEASE_NOT_FOUND")
+# The holder of each lease that was held when its cluster was restored or recovered.
+_QUARANTINE = "tenure.dev/quarantine"
+# A grant from the queue lasts 2 s until its first renewal. That must be confirmed within these seconds.
+_CLAIM_SECONDS = 1.5
 
 
 class Entry(NamedTuple):
-    """A key that exists. A record has no holder, and the token 0."""
+    """A key that exists. A record has no holder, and the token 0. A hold lasts at least until `ends`."""
 
     revision: int
     value: str
     holder: str = ""
     token: int = 0
+    ends: clock.Instant = clock.Instant(0, 0)
+
+    @property
+    def is_quarantined(self) -> bool:
+        return self.holder == _QUARANTINE
 
 
 def selector_of(scope: str) -> str:
@@ -41,17 +51,28 @@ class Keys:
 
     def __init__(self, client: Client, scope: str, seconds: float) -> None:
         self._client, self._scope, self._deadline = client, scope, clock.now().plus(seconds)
+        # The cluster of Tenure that has answered the last list.
+        self.cluster_id = ""
+
+    def try_out(self, leader_path: str, holder: str) -> str:
+        """Returns the id of the cluster. Raises the error of a client with which a node could not lead."""
+        self._leases(self._scope)
+        lease = {"namespace": self._client.namespace, "name": name_of(leader_path)}
+        for question in ({"verb": "ACQUIRE", "holder": holder}, {"verb": "PUT"}):
+            if not (answer := self._hedge("GET", "/v1/access/check", lease | question)).get("allowed"):
+                raise Refused(answer.get("explanation", ""), "RIGHT_MISSING")
+        return self.cluster_id
 
     def read(self, prefix: str) -> dict[str, Entry]:
         """Returns the keys below a prefix, from one linearizable list."""
-        entries = {}
+        entries, sent = {}, clock.now()
         for path, found in self._leases(prefix).items():
             lease, key = lease_of(found), path[len(prefix) :]
             if VALUE in lease.annotations:
                 entries[key] = Entry(lease.revision, unpack(path, lease.annotations[VALUE]))
             elif lease.held:
                 value = unpack(path, lease.data.decode(errors="replace"))
-                entries[key] = Entry(lease.revision, value, lease.holder, lease.token)
+                entries[key] = Entry(lease.revision, value, lease.holder, lease.token, sent.plus(lease.expires_in or 0))
         return entries
 
     def acquire(self, path: str, holder: str, ttl: int, data: str = "", **fields: object) -> int:
@@ -65,6 +86,37 @@ class Keys:
             # Somebody else has created the lease, and lists would miss it.
             self._send("PUT", self._route(path), self._marks(path))
         return lease.token if not granted.get("mustRenew") or self.renew(path, lease.token, ttl) else 0
+
+    def acquire_next(self, path: str, holder: str, ttl: int, ends: clock.Instant) -> int:
+        """Waits for a hold that `ends` soon, so that the key is never free. Returns the new token, or 0.
+
+        The place in the queue must be confirmed in the time of the operation. It then keeps others from the key until
+        shortly after `ends`, and so the operation lasts until then.
+        """
+        latest = ends.plus(_CLAIM_SECONDS)
+        fields = {"holder": holder, "duration": f"{ttl}s", "requestId": uuid.uuid4().hex, **self._marks(path)}
+
+        async def decision(session: Session) -> Json:
+            while (left := self._time_left()) > 0:
+                fields["waitFor"] = duration_of(max(clock.now().until(latest), 0) + _CLAIM_SECONDS)
+                call, request = Call(session, useful_for=left), Request("POST", self._route(path) + "/acquire", fields)
+                if not (opened := await call.attempt(request, is_stream=True)):
+                    continue
+                exchange, message = opened
+                try:
+                    while "queued" in message:
+                        message = await exchange.receive(clock.now().until(latest))
+                    return message
+                except (NotApplied, OutcomeUnknown):
+                    session.failed(exchange)
+                finally:
+                    exchange.close()
+            raise OutcomeUnknown("no replica has granted the key in time")
+
+        if not (granted := self._client._call(decision).wait().get("granted")):
+            return 0
+        self._deadline, token = latest, int(granted["lease"]["token"])
+        return token if self.renew(path, token, ttl) else 0
 
     def renew(self, path: str, token: int, ttl: int, data: str | None = None) -> bool:
         """Tells whether the hold goes on."""
@@ -103,6 +155,9 @@ class Keys:
     def delete_all(self, prefix: str) -> bool:
         """Deletes the keys below a prefix. It releases their holds, so it needs no right to revoke."""
         for path, lease in self._leases(prefix).items():
+            if lease.get("holder") == _QUARANTINE:
+                # It has no value, and ends by itself.
+                continue
             if lease["state"] == "HELD":
                 self.release(path, int(lease["token"]))
             self.delete(path)
@@ -111,6 +166,7 @@ class Keys:
     def _leases(self, prefix: str) -> dict[str, Json]:
         fields = {"labelSelector": selector_of(self._scope), "pageSize": _PAGE_SIZE}
         page = self._hedge("GET", namespace_path(self._client.namespace) + "/leases", fields)
+        self.cluster_id = page["header"]["clusterId"]
         if page.get("nextPageToken"):
             raise Misuse(f"too many leases have the label {fields['labelSelector']}; delete those of former members")
         leases = ((lease.get("annotations", {}).get(KEY, ""), lease) for lease in page.get("leases", []))

@@ -14,11 +14,13 @@ from patroni import dcs
 from patroni.exceptions import DCSError, PatroniFatalException
 from patroni.utils import parse_bool
 
-from ... import Misuse, NotApplied, OutcomeUnknown, TenureError
+from ... import Misuse, Refused, TenureError
 from ..._core import clock
 from ._budget import Budget
+from ._connection import Connection, is_outage
 from ._keys import Entry, Keys, selector_of
-from ._section import client_of, own_keys
+from ._quarantine import Quarantine
+from ._section import ignored_variables
 from ._values import KEY, MAX_MEMBER_BYTES, TooLarge, newest_that_fit, pack
 
 __all__ = ["Tenure"]
@@ -27,6 +29,7 @@ _T = TypeVar("_T")
 _log = logging.getLogger("patroni.dcs.tenure")
 # The history of primaries outlasts a cluster that is switched off for so long.
 _LEADER_RETENTION = f"{30 * 24 * 3600}s"
+_IN_QUARANTINE = "is in the quarantine that follows a restore or a recovery of Tenure"
 
 
 class Tenure(dcs.AbstractDCS):
@@ -34,14 +37,17 @@ class Tenure(dcs.AbstractDCS):
 
     def __init__(self, config: dict[str, Any], mpp: Any) -> None:
         super().__init__(config, mpp)
+        try_out = partial(Keys.try_out, leader_path=self.leader_path, holder=self._name)
         try:
-            self._client = client_of(config)
+            self._connection = Connection(config, self._base_path, try_out, is_patient=not self._ctl)
         except Misuse as error:
             raise PatroniFatalException(f"The section tenure of the configuration is wrong: {error}") from None
-        self._section = own_keys(config)
+        for warning in ignored_variables():
+            _log.warning("%s", warning)
         self._ttl, self._retry_timeout = int(config.get("ttl") or 30), float(config.get("retry_timeout") or 10)
         self._leader_token = self._member_token = 0
-        self._budget = Budget()
+        self._budget, self._quarantine = Budget(), Quarantine()
+        self._is_failsafe = False
         self._member_value = ""
         self._member_lock = threading.Lock()
         if not self._ctl:
@@ -62,27 +68,28 @@ class Tenure(dcs.AbstractDCS):
 
     def reload_config(self, config: Any) -> None:
         super().reload_config(config)
-        if own_keys(config.get("tenure") or {}) != self._section:
-            _log.warning("The section tenure has changed. Restart Patroni to use it.")
+        self._connection.reload(config.get("tenure"))
 
     def watch(self, leader_version: Any, timeout: float) -> bool:
+        # A standby waits a little longer, so that the status of the primary sets the pace of its loop.
+        pause = self._budget.pause(timeout + (0.5 if leader_version else 0))
         try:
-            # A standby waits a little longer, so that the status of the primary sets the pace of its loop.
-            return bool(super().watch(None, timeout + (0.5 if leader_version else 0)))
+            return bool(super().watch(None, pause)) or pause < timeout
         finally:
             self.event.clear()
 
     def _wake_at_changes(self) -> None:
         last_error = ""
         while True:
+            client = self._connection.client
             try:
-                with self._client.watch(selector=selector_of(self._base_path)) as events:
+                with client.watch(selector=selector_of(self._base_path)) as events:
                     for event in events:
                         last_error = ""
                         if self._wakes(event.lease.annotations.get(KEY), event.type):
                             self.event.set()
             except TenureError as error:
-                if str(error) != last_error:
+                if str(error) != last_error and client is self._connection.client:
                     _log.warning("The watch has failed, so changes are seen up to loop_wait late: %s", error)
                 last_error = str(error)
             time.sleep(1)
@@ -113,12 +120,12 @@ class Tenure(dcs.AbstractDCS):
 
     def _operate(self, what: str, operation: Callable[[Keys], _T]) -> _T:
         try:
-            result = operation(Keys(self._client, self._base_path, self._budget.seconds(self._retry_timeout)))
+            result = self._connection.call(operation, self._budget.seconds(self._retry_timeout))
         except TenureError as error:
             if self._ctl:
                 # patronictl would ignore a failure, or take it for a concurrent change.
                 raise SystemExit(f"Error: cannot {what}: {error}") from None
-            self._budget.is_cut_off = isinstance(error, (NotApplied, OutcomeUnknown))
+            self._budget.is_cut_off = is_outage(error)
             _log.error("Cannot %s: %s", what, error)
             raise DCSError(f"cannot {what}: {error}") from None
         self._budget.is_cut_off = False
@@ -128,21 +135,50 @@ class Tenure(dcs.AbstractDCS):
         return loader(path)
 
     def _postgresql_cluster_loader(self, path: str) -> Any:
-        leader_token = self._leader_token
-        cluster = self._cluster_of(self._ask(f"read {path}", lambda keys: keys.read(path)))
-        # Another thread may have begun its read before this node got the key.
-        is_news = path == self.client_path("") and leader_token == self._leader_token
-        if is_news and cluster.leader and cluster.leader.name != self._name:
-            self._budget.follows()
-        return cluster
+        return self._cluster_of(self._ask(f"read {path}", lambda keys: self._read(keys, path)))
 
     def _mpp_cluster_loader(self, path: str) -> dict[int, Any]:
         groups: dict[int, dict[str, Entry]] = {}
-        for key, entry in self._ask(f"read {path}", lambda keys: keys.read(path)).items():
+        for key, entry in self._ask(f"read {path}", lambda keys: self._read(keys, path)).items():
             group, _, rest = key.partition("/")
             if self._mpp.group_re.match(group):
                 groups.setdefault(int(group), {})[rest] = entry
         return {group: self._cluster_of(entries) for group, entries in groups.items()}
+
+    def _read(self, keys: Keys, prefix: str) -> dict[str, Entry]:
+        """Returns the keys below a prefix as Patroni is to see them, which is without the holds of a quarantine."""
+        leader_token = self._leader_token
+        stored = {prefix + key: entry for key, entry in keys.read(prefix).items()}
+        shown = {path: entry for path, entry in stored.items() if not entry.is_quarantined}
+        if self._ctl and len(shown) < len(stored):
+            _log.warning("Tenure was restored or recovered. Nodes are not listed until its quarantine ends.")
+        elif self.leader_path.startswith(prefix):
+            shown |= self._quarantine.members(stored, self.members_path, self._ttl)
+            # Another thread may have begun its read before this node got the key.
+            is_news = leader_token == self._leader_token
+            if (hold := stored.get(self.leader_path)) and hold.is_quarantined:
+                if is_news:
+                    self._wait_out(hold, _IN_QUARANTINE)
+                shown[self.leader_path] = hold._replace(holder=self._name, token=self._leader_token)
+            else:
+                self._note_mode(stored.get(self.config_path))
+                if is_news and hold and hold.holder != self._name:
+                    self._budget.follows()
+        return {path[len(prefix) :]: entry for path, entry in shown.items()}
+
+    def _note_mode(self, config: Entry | None) -> None:
+        # Without a configuration in the store, Patroni keeps its own.
+        if config and (settings := dcs.ClusterConfig.from_node(config.revision, config.value).data):
+            self._is_failsafe = bool(parse_bool(settings.get("failsafe_mode")))
+
+    def _wait_out(self, hold: Entry, state: str) -> None:
+        """Lets the node that has led until now go on under a hold that nobody renews, as it keeps all others out.
+
+        For any other node this is an outage. So it is in failsafe mode, in which the primary asks the members.
+        """
+        if self._is_failsafe or not self._budget.is_leading:
+            raise Refused(f"for {max(clock.now().until(hold.ends), 0):.0f} s more, the leader key {state}")
+        self._budget.leads_until(hold.ends, self._ttl)
 
     def _cluster_of(self, entries: dict[str, Entry]) -> Any:
         def text(key: str) -> str | None:
@@ -181,14 +217,31 @@ class Tenure(dcs.AbstractDCS):
         sent = clock.now()
         if not (token and keys.renew(self.leader_path, token, self._ttl)):
             token = keys.acquire(self.leader_path, self._name, self._ttl, reclaim=reclaim, retention=_LEADER_RETENTION)
-            self._leader_token = token or self._leader_token
+        return self._has_got(token, sent)
+
+    def _has_got(self, token: int, sent: clock.Instant) -> bool:
         if token:
-            self._budget.leads(sent, self._ttl, is_failsafe=self._is_failsafe())
+            self._leader_token = token
+            self._budget.leads(sent, self._ttl, is_failsafe=self._is_failsafe)
         return bool(token)
 
-    def _is_failsafe(self) -> bool:
-        cluster = self.cluster
-        return bool(cluster and cluster.config and parse_bool(cluster.config.data.get("failsafe_mode")))
+    def _go_on_leading(self, keys: Keys, token: int) -> bool:
+        if self._lead(keys, token):
+            return True
+        if not (hold := keys.read(self.client_path("")).get(self._LEADER)):
+            return self._lead(keys)
+        if hold.is_quarantined:
+            state = _IN_QUARANTINE
+        elif hold.token == self._leader_token:
+            state = "belongs to the user with whose credentials this node has acquired it"
+        else:
+            return False
+        self._wait_out(hold, state)
+        if not self._budget.must_queue:
+            _log.warning("This node goes on leading, and acquires the leader key anew in the end: it %s", state)
+            return True
+        sent = clock.now()
+        return self._has_got(keys.acquire_next(self.leader_path, self._name, self._ttl, hold.ends), sent)
 
     def _own_token(self, leader: Any) -> int:
         """A restarted Patroni goes on with the hold that the list shows. A hold since that list has a larger token."""
@@ -198,7 +251,7 @@ class Tenure(dcs.AbstractDCS):
         return self._ask("acquire the leader key", self._lead)
 
     def _update_leader(self, leader: Any) -> bool:
-        return self._ask("renew the leader key", lambda keys: self._lead(keys, self._own_token(leader)))
+        return self._ask("renew the leader key", lambda keys: self._go_on_leading(keys, self._own_token(leader)))
 
     def take_leader(self) -> bool:
         return bool(self._try("acquire the leader key", lambda keys: self._lead(keys, reclaim=True), in_outage=True))
@@ -226,8 +279,10 @@ class Tenure(dcs.AbstractDCS):
         is_stored = listed and listed.data == data and value == self._member_value
         if not (token and keys.renew(path, token, self._ttl, None if is_stored else value)):
             self._member_token = keys.acquire(path, self._name, self._ttl, value, reclaim=True)
+        if not self._member_token and self._quarantine.is_recent:
+            raise Refused(f"it {_IN_QUARANTINE}")
         if not self._member_token:
-            raise Misuse("another user holds it; give each node a name of its own")
+            raise Misuse("another user holds it; unless this node has a new user, give it a name of its own")
         self._member_value = value
         return self._member_token
 
