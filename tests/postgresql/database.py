@@ -3,16 +3,18 @@
 import os
 import signal
 import subprocess
+from functools import cache
 
 import psutil
 from lab import AS_POSTGRES, FILES, blocks, family, run, send, start
 from waiting import until
 
 
+@cache
 def start_database() -> None:
     os.environ.update(PGHOST="/run/postgresql", PGUSER="postgres", PGSSLMODE="disable")
     run(*AS_POSTGRES, "initdb", "--no-sync", "data", cwd=FILES)
-    pg_ctl("start", "-o", "-c max_prepared_transactions=1")
+    pg_ctl("start", "-o", "-k /run/postgresql -c max_prepared_transactions=1")
 
 
 def pg_ctl(*words: str) -> None:
@@ -37,7 +39,7 @@ def late_rows(take_overs: int, fenced: bool) -> tuple[int, int]:
     sql("DROP TABLE IF EXISTS log; CREATE TABLE log (id serial, token int8)")
     protect("import", "--table", "log")
     if not fenced:
-        sql("DROP TRIGGER tenure_fence ON log")
+        sql("CALL tenure.unprotect('log')")
     insert = "INSERT INTO log (token) VALUES (current_setting('tenure.token')::int8);\n"
     (FILES / "log.sql").write_text(f"BEGIN;\n{insert}\\sleep 5 ms\n{insert}COMMIT;\n\\sleep 5 ms\n")
     count = "SELECT count(*) FROM (SELECT token < max(token) OVER (ORDER BY id) late FROM log) rows WHERE late"

@@ -9,11 +9,18 @@ use crate::{
     output::print::Printer,
 };
 
-const ROUTINES: &str = include_str!("postgresql.sql");
+const ROUTINES: &str = concat!(
+    include_str!("postgresql/prepare.sql"),
+    include_str!("postgresql/holds.sql"),
+    include_str!("postgresql/record.sql"),
+    include_str!("postgresql/triggers.sql"),
+    include_str!("postgresql/protect.sql"),
+);
 const EXAMPLES: &str = "\
 Examples:
   tenure fence postgresql import --table orders | psql -v ON_ERROR_STOP=1
-Each holder then runs CALL tenure.begin_hold('default/import', TOKEN), and sets tenure.token in its sessions.";
+Each holder then runs CALL tenure.begin_hold('default/import', TOKEN), and sets tenure.token in its sessions.
+TABLE tenure.protected shows what is protected.";
 
 #[derive(clap::Subcommand, Debug)]
 #[command(after_help = EXAMPLES)]
@@ -46,7 +53,7 @@ pub(crate) fn print(printer: Printer, namespace: &str, command: &Fence) -> Resul
     let list = |names: &[String]| names.iter().map(|name| constant(name)).collect::<Vec<_>>().join(", ");
     let (lease, tables, writers) = (constant(&format!("{namespace}/{name}")), list(tables), list(writers));
     printer.text(&format!(
-        "{ROUTINES}\nCALL tenure.protect({lease}, ARRAY[{tables}]::regclass[], ARRAY[{writers}]::regrole[]);\nCOMMIT;\n"
+        "{ROUTINES}\nCALL tenure.install({lease}, ARRAY[{tables}]::regclass[], ARRAY[{writers}]::regrole[]);\nCOMMIT;\n"
     ))
 }
 
