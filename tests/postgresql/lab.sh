@@ -5,7 +5,7 @@ namespaces=(unshare --net --mount --ipc --pid --fork --kill-child --mount-proc)
 if [ "$(id -u)" != 0 ] || ! "${namespaces[@]}" true; then
     exec .ci/skip postgresql "it needs root, and the right to make namespaces"
 fi
-sdk-tests/need-packages.sh postgresql python3-venv haproxy iproute2 curl openssl golang-github-lib-pq-dev
+sdk-tests/need-packages.sh postgresql pgbouncer python3-venv haproxy iproute2 curl openssl golang-github-lib-pq-dev
 
 target=$(realpath -m "${CARGO_TARGET_DIR:-target}")
 out=$target/postgresql

@@ -1,21 +1,17 @@
-"""The recipes of docs/fencing.md, each with a holder that is frozen in the middle of its write."""
+"""What a fence admits and whom it ends, in PostgreSQL, in one row and in a file (docs/fencing.md)."""
 
 import os
-import shutil
 import signal
-import subprocess
-import textwrap
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
 import psycopg2
 import pytest
 from cluster import ONE, Cluster
-from database import late_rows, pg_ctl, protect, sql, start_database, start_import
-from lab import FILES, ROOT, attempt, blocks, family, run, send, start
+from database import late_rows, pg_ctl, protect, sql, start_database
+from lab import FILES, attempt, blocks, run, start
 from waiting import until
 
-EXAMPLES = ROOT / "tests/postgresql/examples"
 WRITE = "UPDATE orders SET writer = writer || '{}';\n"
 
 
@@ -29,7 +25,7 @@ def servers():
 
 @pytest.fixture(autouse=True)
 def orders(servers):
-    sql("SELECT pg_terminate_backend(pid) FROM pg_stat_activity WHERE state LIKE 'idle%'")
+    sql("SELECT pg_terminate_backend(pid) FROM pg_stat_activity WHERE state LIKE 'idle%' AND datname = 'postgres'")
     sql("DROP SCHEMA IF EXISTS tenure CASCADE; DROP TABLE IF EXISTS orders; CREATE TABLE orders AS SELECT '' writer")
     run("sh", "-ec", blocks("fencing.md", "sh")[0])
 
@@ -51,46 +47,6 @@ def assert_refused(cursor, statement):
 
 def wait_for_session(condition):
     until(lambda: sql(f"SELECT pid FROM pg_stat_activity WHERE query LIKE 'UPDATE%' AND {condition}"), condition)
-
-
-def build_go():
-    folder, go = shutil.copytree(EXAMPLES, FILES / "go"), os.environ["GO"]
-    (folder / "driver.go").write_text('package main\nimport _ "github.com/lib/pq"\n')
-    driver = ["-require=github.com/lib/pq@v1.0.0", "-replace=github.com/lib/pq=/usr/share/gocode/src/github.com/lib/pq"]
-    run(go, "mod", "edit", *driver, f"-replace=tenure.dev/sdk/go={ROOT}/sdk/go", cwd=folder)
-    run("env", "CGO_ENABLED=0", "GOPROXY=off", go, "build", "-buildvcs=false", cwd=folder)
-    return folder / "fenced"
-
-
-def test_the_page_shows_lines_of_the_examples():
-    assert blocks("fencing.md", "python")[0] in (EXAMPLES / "fenced.py").read_text()
-    assert textwrap.indent(blocks("fencing.md", "go")[0], "\t") in (EXAMPLES / "fenced.go").read_text()
-
-
-@pytest.mark.parametrize("language", ["sh", "python", "go"])
-def test_a_frozen_holder_neither_blocks_its_successor_nor_commits(language):
-    command = [build_go()] if language == "go" else ["python", EXAMPLES / "fenced.py"]
-
-    def holder(name):
-        if language == "sh":
-            process = start_import("psql -v ON_ERROR_STOP=1 -1 -f -", stdin=subprocess.PIPE)
-        else:
-            process = start(language, *command, stdin=subprocess.PIPE)
-        process.stdin.write(WRITE.format(name))
-        process.stdin.flush()
-        return process
-
-    old = holder("old")
-    wait_for_session("state = 'idle in transaction'")
-    send(family(old), signal.SIGSTOP)
-    run("tenure", "revoke", "import")
-    new = holder("new")
-    new.stdin.close()
-    assert new.wait(120) == 0
-    old.stdin.close()
-    send(family(old), signal.SIGCONT)
-    assert old.wait(120) != 0
-    assert sql("TABLE orders") == "new"
 
 
 def test_pgbench_writes_late_only_without_the_fence():

@@ -1,6 +1,8 @@
 """Runs the statements of its input in one fenced transaction (docs/fencing.md)."""
 
+import logging
 import sys
+from types import SimpleNamespace
 
 import psycopg2
 import tenure
@@ -12,7 +14,12 @@ def work(cursor: psycopg2.extensions.cursor) -> None:
 
 
 client, database = tenure.Client(), psycopg2.connect("")
-with client.lease("import") as lease, database, database.cursor() as cursor:
-    cursor.execute("CALL tenure.begin_hold('default/import', %s)", [lease.token])
-    cursor.execute("SELECT set_config('tenure.token', %s, true)", [str(lease.token)])
-    work(cursor)
+database.notices = SimpleNamespace(append=logging.warning)
+with client.lease("import") as lease, database.cursor() as cursor:
+    with database:
+        cursor.execute("SET TRANSACTION ISOLATION LEVEL READ COMMITTED")
+        cursor.execute("CALL tenure.begin_hold('default/import', %s)", [lease.token])
+    with database:
+        cursor.execute("CALL tenure.begin_hold('default/import', %s)", [lease.token])
+        cursor.execute("SELECT set_config('tenure.token', %s, true)", [str(lease.token)])
+        work(cursor)
