@@ -252,7 +252,10 @@ step_sdks() { timeout 900 sdk-tests/behave.py; }
 step_web() { timeout 900 tests/web/test.sh; }
 step_kube() { built kube; }
 step_postgresql() { timeout 1200 tests/postgresql/test.sh; }
-step_patroni() { timeout 900 tests/postgresql/test.sh move && timeout 3600 tests/postgresql/patroni.sh; }
+step_patroni() {
+    timeout 900 tests/postgresql/test.sh move && timeout 1200 tests/postgresql/test.sh nodes &&
+        timeout 3600 tests/postgresql/patroni.sh
+}
 step_chaos() { built chaos; }
 step_operations() { built operations; }
 step_runbook() { timeout 1500 bash tests/docker/runbook-test.sh; }

@@ -1,16 +1,16 @@
-"""Three replicas with TLS, and with the policy that is shipped for Patroni."""
+"""Replicas with TLS, and with the policy that is shipped for Patroni."""
 
 from pathlib import Path
 
-from cluster import FAILOVERS
+from cluster import FAILOVERS, Kind
 from secure import SecureCluster
 
 
 class StoreCluster(SecureCluster):
     """The user patroni has a certificate, which `section` names, and a token."""
 
-    def __init__(self, policy: Path) -> None:
-        super().__init__(FAILOVERS, user="patroni", bearer="patroni")
+    def __init__(self, policy: Path, kind: Kind = FAILOVERS) -> None:
+        super().__init__(kind, user="patroni", bearer="patroni")
         self.settings["security.client.policy"] = policy
         self.section = {
             "hosts": ",".join(url.removeprefix("https://") for url in self.urls),

@@ -10,7 +10,7 @@ from contextlib import closing
 import pytest
 import tenure
 from behaviour.relay import PORT, Relay
-from lab import ROOT, attempt, run
+from lab import ROOT, attempt
 from patroni.dcs import get_dcs
 from patroni.exceptions import DCSError
 from store_cluster import StoreCluster
@@ -141,32 +141,10 @@ def test_the_policy_allows_all_that_patroni_does_and_no_revocation(node, replica
         client_of(replicas.section).revoke(name_of(a.leader_path))
     for wrong in (section, {**section, "token": "wrong"}, {**replicas.section, "lease_namespace": "other"}):
         with pytest.raises(DCSError):
-            node("b", wrong, retry_timeout=5).attempt_to_acquire_leader()
+            node("b", wrong, retry_timeout=2).attempt_to_acquire_leader()
     assert node("ctl").delete_cluster()
     cluster = a.get_cluster()
     assert (cluster.leader, cluster.members, cluster.initialize) == (None, [], None)
-
-
-@pytest.mark.parametrize(
-    ("change", "error"),
-    [
-        ({}, ""),
-        ({"tenure": {"host": "127.0.0.1:7403"}}, "the key 'host' is unknown"),
-        ({"tenure": {"hosts": 7403}}, "hosts must list"),
-        ({"etcd3": {"url": "http://127.0.0.1:2379"}}, "only one store"),
-        ({"restapi": {}}, "restapi"),
-    ],
-)
-def test_a_file_is_validated(config, tmp_path, change, error):
-    ports = {"listen": "127.0.0.1:5432", "connect_address": "10.0.0.11:5432"}
-    users = {"superuser": {"username": "postgres"}, "replication": {"username": "replicator"}}
-    config |= {"restapi": ports, "postgresql": {**ports, "data_dir": f"{tmp_path}/data", "authentication": users}}
-    done = attempt("tenure-patroni", "validate", saved(tmp_path, config | change))
-    assert done.returncode == bool(error) and error in done.stderr and "Traceback" not in done.stderr, done.stderr
-
-
-def test_registering_again_does_no_harm():
-    assert "patroni/dcs/tenure.py" in run("tenure-patroni", "register")
 
 
 def test_no_turn_of_the_loop_outlasts_the_leader_key(node, replicas):

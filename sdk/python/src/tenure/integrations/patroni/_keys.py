@@ -24,7 +24,7 @@ _CONFLICTS = ("REVISION_MISMATCH", "LEASE_EXISTS", "LEASE_NOT_FOUND")
 # The holder of each lease that was held when its cluster was restored or recovered.
 _QUARANTINE = "tenure.dev/quarantine"
 # A grant from the queue lasts 2 s until its first renewal. That must be confirmed within these seconds.
-_CLAIM_SECONDS = 1.5
+_CLAIM_SECONDS = 1.25
 
 
 class Entry(NamedTuple):
