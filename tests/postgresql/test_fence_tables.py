@@ -198,6 +198,18 @@ def test_the_sessions_of_one_holder_write_side_by_side() -> None:
     assert len(rows("TABLE orders")) == 6
 
 
+@pytest.mark.parametrize("conforming", ["on", "off"])
+def test_a_fixed_snapshot_is_warned_of_only_if_work_can_follow(conforming: str) -> None:
+    session = connect()
+    session.connection.autocommit = True
+    session.execute(f"SET default_transaction_isolation = serializable; SET standard_conforming_strings = {conforming}")
+    session.execute(hold(34))
+    session.execute(hold(34) + "TABLE orders")
+    assert session.connection.notices == []
+    session.execute(hold(35) + "TABLE orders")
+    assert "may miss the last commits" in session.connection.notices[0]
+
+
 def test_names_stay_text_in_records_and_hints() -> None:
     name = '"' + """a'); DROP TABLE orders; --\n\\q $$ :x %s ""ü.\\""" + '"'
     table = f"{name}.{name}"

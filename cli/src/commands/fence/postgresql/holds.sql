@@ -133,7 +133,7 @@ BEGIN
         -- The snapshot is older than the fence. That does no harm if this call is the whole transaction.
         IF current_setting('transaction_isolation') IN ('repeatable read', 'serializable') AND NOT (
             statement_timestamp() = transaction_timestamp()
-            AND current_query() ~* '^\s*CALL\s+tenure\.(begin_hold|reset)\s*\([^;]*;?\s*$'
+            AND current_query() ~* E'^\\s*CALL\\s+tenure[.](begin_hold|reset)\\s*[(][^;]*;?\\s*$'
         ) THEN
             CALL tenure.warn(
                 format('the snapshot of this transaction may miss the last commits of an earlier holder of %s', lease),
