@@ -160,9 +160,11 @@ def test_a_new_holder_sees_the_last_commit_of_the_earlier_one(setup: Setup) -> N
         freeze_and_revoke(earlier, "wait_event = 'SyncRep'")
         logged = len(log_of("postgresql"))
         status = run_holder(setup, NEXT_BATCH)
-        assert ("may miss the last commits" in log_of("postgresql")[logged:]) == setup.has_old_snapshot
+        is_warned = setup.recipe.startswith("released") and setup.level != "read_committed"
+        assert ("may miss the last commits" in log_of("postgresql")[logged:]) == is_warned
+        assert is_warned or "WARNING" not in log_of("holder"), log_of("holder")
         if not setup.has_old_snapshot:
-            assert status == 0 and "WARNING" not in log_of("holder"), log_of("holder")
+            assert status == 0, log_of("holder")
             assert rows("TABLE orders ORDER BY 1") == [(1,), (2,)]
 
 
@@ -207,6 +209,16 @@ def test_a_recipe_works_and_warns_after_the_table_was_replaced(setup: Setup, way
         if WAYS[way].is_repaired:
             assert PROTECTED.items() <= states().items()
             assert_refused(NEXT_BATCH, 33)
+
+
+@pytest.mark.parametrize("recipe", ["sh", "sh for pools", "python", "go"])
+def test_a_recipe_repairs_a_new_partition(recipe: str) -> None:
+    with empty_shop("serializable"):
+        execute("DROP TABLE orders; CREATE TABLE orders (batch int) PARTITION BY LIST (batch)")
+        install()
+        execute("CREATE TABLE added PARTITION OF orders DEFAULT")
+        assert run_holder(Setup(recipe, "serializable", "direct"), NEXT_BATCH) == 0, log_of("holder")
+        assert states() == {**PROTECTED, "shop.added": "protected"}
 
 
 def test_the_shell_recipe_keeps_the_options_of_its_user() -> None:

@@ -184,9 +184,44 @@ def test_a_repair_does_not_hang_behind_a_writer_that_no_trigger_has_seen() -> No
 def test_a_holder_that_is_frozen_in_a_repair_is_ended() -> None:
     WAYS["made anew"].act()
     frozen = connect(33)
-    frozen.execute(hold(33))
-    assert "only from now on" in execute(hold(34))
-    assert_admits_only(34)
+    frozen.execute(hold(34))
+    assert "only from now on" in "".join(frozen.connection.notices)
+    assert "only from now on" in execute(hold(35))
+    assert_admits_only(35)
+
+
+@pytest.mark.parametrize("token", [33, 34])
+def test_a_new_partition_is_not_locked_by_a_call_that_work_may_follow(token: int) -> None:
+    execute(PARTITIONED + hold(33))
+    execute("CREATE TABLE added PARTITION OF orders DEFAULT")
+    first, second = connect(token), connect(token)
+    for session in (first, second):
+        session.execute("SET lock_timeout = '10s';" + hold(token) + INSERT)
+        assert "does not protect shop.added" in "".join(session.connection.notices)
+    for session in (first, second):
+        session.connection.commit()
+    first.execute("SET LOCAL tenure.repair = 'all';" + hold(token))
+    first.connection.commit()
+    assert_admits_only(token, "added")
+
+
+def test_many_locked_partitions_neither_fail_a_hold_nor_flood_it_with_warnings() -> None:
+    execute(PARTITIONED + hold(33))
+    execute("".join(f"CREATE TABLE part{n} PARTITION OF orders FOR VALUES IN ({n});" for n in range(100)))
+    writer = connect(33)
+    writer.execute("INSERT INTO orders SELECT generate_series(0, 99)")
+    said = execute(hold(33))
+    assert said.count("WARNING") == 11 and "90 more tables" in said
+    assert rows("SELECT count(*) FROM tenure.try_to_arm('default/import', '{no trigger}', 'all', false)") == [(10,)]
+
+
+def test_a_pending_constraint_does_not_undo_a_repair() -> None:
+    execute("CREATE TABLE batches AS SELECT 1 id; ALTER TABLE batches ADD PRIMARY KEY (id)")
+    fresh = "CREATE TABLE orders (batch int REFERENCES batches DEFERRABLE INITIALLY DEFERRED);"
+    assert "does not protect shop.orders in full" in execute("DROP TABLE orders;" + fresh + INSERT + hold(33))
+    assert_admits_only(33)
+    execute(hold(33))
+    assert states() == PROTECTED
 
 
 def test_the_sessions_of_one_holder_write_side_by_side() -> None:
@@ -199,7 +234,7 @@ def test_the_sessions_of_one_holder_write_side_by_side() -> None:
 
 
 @pytest.mark.parametrize("conforming", ["on", "off"])
-def test_a_fixed_snapshot_is_warned_of_only_if_work_can_follow(conforming: str) -> None:
+def test_a_fixed_snapshot_is_warned_of_only_if_it_can_hide_something(conforming: str) -> None:
     session = connect()
     session.connection.autocommit = True
     session.execute(f"SET default_transaction_isolation = serializable; SET standard_conforming_strings = {conforming}")
@@ -207,7 +242,11 @@ def test_a_fixed_snapshot_is_warned_of_only_if_work_can_follow(conforming: str) 
     session.execute(hold(34) + "TABLE orders")
     assert session.connection.notices == []
     session.execute(hold(35) + "TABLE orders")
-    assert "may miss the last commits" in session.connection.notices[0]
+    assert "may miss the last commits" in session.connection.notices.pop()
+    earlier = connect(35)
+    earlier.execute(INSERT)
+    session.execute(hold(36))
+    assert "may miss the last commits" in session.connection.notices.pop()
 
 
 def test_names_stay_text_in_records_and_hints() -> None:
@@ -242,6 +281,14 @@ def test_a_loader_that_skips_triggers_is_refused_with_an_old_token_and_warned_wi
     assert_refused(REPLICA + INSERT, 33, user="postgres")
     assert execute(REPLICA + INSERT, 34, user="postgres") == ""
     assert "orders goes around the fence of default/import" in admin(REPLICA + INSERT)
+
+
+def test_a_new_holder_leaves_a_loader_without_a_token_alone() -> None:
+    loader = connect(user="postgres")
+    loader.execute(REPLICA + INSERT)
+    assert execute(hold(34)) == "" and admin(hold(35)) == ""
+    loader.connection.commit()
+    assert rows("TABLE orders") == [(1,)]
 
 
 def test_a_subscription_copies_and_truncates() -> None:

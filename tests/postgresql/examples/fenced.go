@@ -23,6 +23,7 @@ func main() {
 	database := must(sql.Open("postgres", ""))
 
 	first := must(database.BeginTx(ctx, &sql.TxOptions{Isolation: sql.LevelReadCommitted}))
+	must(first.Exec("SET LOCAL tenure.repair = 'all'"))
 	must(first.Exec("CALL tenure.begin_hold('default/import', $1)", lease.Token()))
 	check(first.Commit())
 

@@ -17,7 +17,7 @@ client, database = tenure.Client(), psycopg2.connect("")
 database.notices = SimpleNamespace(append=logging.warning)
 with client.lease("import") as lease, database.cursor() as cursor:
     with database:
-        cursor.execute("SET TRANSACTION ISOLATION LEVEL READ COMMITTED")
+        cursor.execute("SET TRANSACTION ISOLATION LEVEL READ COMMITTED; SET LOCAL tenure.repair = 'all'")
         cursor.execute("CALL tenure.begin_hold('default/import', %s)", [lease.token])
     with database:
         cursor.execute("CALL tenure.begin_hold('default/import', %s)", [lease.token])

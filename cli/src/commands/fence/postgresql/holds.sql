@@ -72,9 +72,9 @@ EXCEPTION WHEN SQLSTATE 'TN002' THEN
 END $$ $routine$);
 
 -- Closes the fence, ends the sessions whose open transactions have passed it, and opens it for the new token.
--- PostgreSQL would warn of each session that has ended by itself meanwhile.
+-- Tells whether there were any. PostgreSQL would warn of each session that has ended by itself meanwhile.
 CALL tenure.define('tenure.take_over(text, bigint)', $routine$
-CREATE OR REPLACE PROCEDURE tenure.take_over(lease text, token bigint)
+CREATE OR REPLACE FUNCTION tenure.take_over(lease text, token bigint) RETURNS boolean
 LANGUAGE plpgsql SET search_path = pg_catalog, pg_temp SET client_min_messages = error AS $$
 DECLARE
     fence regclass := tenure.fence_name(lease);
@@ -84,6 +84,7 @@ DECLARE
     readers int[];
     spared int[] := '{}';
     process int;
+    has_found_any boolean := false;
 BEGIN
     PERFORM tenure.advance(lease, token, false);
     LOOP
@@ -96,6 +97,7 @@ BEGIN
             AND pid IS DISTINCT FROM pg_backend_pid();
         -- If the fence is still closed after those lists, nobody in them has this token or a later one.
         EXIT WHEN tenure.advance(lease, token, writers IS NULL AND readers IS NULL);
+        has_found_any := true;
         IF writers IS NOT NULL AND clock_timestamp() > deadline THEN
             RAISE 'transactions of an earlier holder of % do not end; their processes are %', lease, writers
                 USING HINT = 'NULL stands for one in pg_prepared_xacts. End them, and call this again.';
@@ -118,6 +120,7 @@ BEGIN
         END LOOP;
         PERFORM pg_sleep(0.01);
     END LOOP;
+    RETURN has_found_any;
 END $$ $routine$);
 
 -- Makes the token the only one that can write, and looks after the tables. A holder may call it in each transaction.
@@ -127,14 +130,17 @@ LANGUAGE plpgsql SET search_path = pg_catalog, pg_temp AS $$
 DECLARE
     fence regclass := tenure.fence_to_set(lease, token);
     is_new boolean := pg_sequence_last_value(fence) IS DISTINCT FROM token;
+    -- This call is the whole transaction.
+    stands_alone boolean := statement_timestamp() = transaction_timestamp() AND current_query()
+        ~* '^[[:space:]]*(SET [^;]*;[[:space:]]*)?CALL[[:space:]]+tenure[.](begin_hold|reset)[^;]*;?[[:space:]]*$';
+    has_waited boolean;
 BEGIN
     IF is_new THEN
-        CALL tenure.take_over(lease, token);
-        -- The snapshot is older than the fence. That does no harm if this call is the whole transaction.
-        IF current_setting('transaction_isolation') IN ('repeatable read', 'serializable') AND NOT (
-            statement_timestamp() = transaction_timestamp()
-            AND current_query() ~* E'^\\s*CALL\\s+tenure[.](begin_hold|reset)\\s*[(][^;]*;?\\s*$'
-        ) THEN
+        has_waited := tenure.take_over(lease, token);
+        -- The snapshot is older than the fence. It can hide rows from the work, and a swapped table from the repair.
+        IF current_setting('transaction_isolation') IN ('repeatable read', 'serializable')
+            AND (has_waited OR NOT stands_alone)
+        THEN
             CALL tenure.warn(
                 format('the snapshot of this transaction may miss the last commits of an earlier holder of %s', lease),
                 'Commit the first tenure.begin_hold of a hold in a transaction of its own, under READ COMMITTED.');
@@ -146,7 +152,8 @@ BEGIN
     IF pg_sequence_last_value(fence) IS DISTINCT FROM token THEN
         CALL tenure.refuse(lease, token::text);
     END IF;
-    CALL tenure.repair(lease, is_new);
+    CALL tenure.repair(lease, is_new,
+        stands_alone OR current_setting('tenure.repair', true) IS NOT DISTINCT FROM 'all');
 END $$ $routine$);
 
 -- Begins a hold even if the fence is above its token. Earlier tokens stay shut out, unlike with a fence of 0.

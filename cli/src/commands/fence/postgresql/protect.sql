@@ -108,8 +108,8 @@ BEGIN
         END;
     END LOOP;
     -- This brings the tables of 0.1.3 up to date, so that no begin_hold has to lock them in a working transaction.
-    PERFORM FROM tenure.leases() known, tenure.try_to_arm(known.lease, ARRAY['not always'], false);
-    CALL tenure.repair(lease, true);
+    PERFORM FROM tenure.leases() known, tenure.try_to_arm(known.lease, ARRAY['not always'], 'all', false);
+    CALL tenure.repair(lease, true, true);
     CALL tenure.warn_of_cascades(lease);
 END $$ $routine$);
 

@@ -7,10 +7,12 @@ LANGUAGE plpgsql SET search_path = pg_catalog, pg_temp AS $$
 DECLARE
     fence text := tenure.fence_name(lease);
     -- This runs for each statement, so a holder passes with one expression and no query. The lock only marks the
-    -- transaction. Programs that replicate have no token, and must go on as they would without ENABLE ALWAYS.
+    -- transaction. Programs that replicate have no token, and must go on as they would without ENABLE ALWAYS. They are
+    -- not marked, or the next holder would end them.
     body text := format($body$
         BEGIN
-            IF (CASE WHEN pg_catalog.pg_try_advisory_xact_lock_shared(1952804465, %1$L::regclass::oid::int)
+            IF (CASE WHEN coalesce(pg_catalog.current_setting('tenure.token', true), '') = '' THEN false
+                WHEN pg_catalog.pg_try_advisory_xact_lock_shared(1952804465, %1$L::regclass::oid::int)
                 THEN pg_catalog.pg_sequence_last_value(%1$L)::text = pg_catalog.current_setting('tenure.token', true)
             END) THEN
                 RETURN NEW;
@@ -73,24 +75,46 @@ BEGIN
         END IF;
     END IF;
     IF present.tgenabled <> 'A' AND may_fire_always AND pg_has_role(relation.relowner, 'USAGE') THEN
-        EXECUTE format('ALTER TABLE ONLY %s ENABLE ALWAYS TRIGGER tenure_fence', target);
+        BEGIN
+            EXECUTE format('ALTER TABLE ONLY %s ENABLE ALWAYS TRIGGER tenure_fence', target);
+        EXCEPTION WHEN object_in_use THEN
+            -- A deferred constraint of the table is pending. The trigger stays, and a later call completes it.
+        END;
     END IF;
 END $$ $routine$);
 
+-- A repair locks its table until the commit, so work that follows in the same transaction could deadlock with another
+-- session of the holder. This tells whether a repair is worth that, or adds no lock. The scope is one of:
+--   all     the caller commits at once
+--   tables  whole tables are repaired, but no partitions, whose parent still has the fence
+--   locked  only what this transaction has made or locked is repaired
+CALL tenure.define('tenure.may_lock(regclass, text)', $routine$
+CREATE OR REPLACE FUNCTION tenure.may_lock(target regclass, scope text) RETURNS boolean
+LANGUAGE sql SET search_path = pg_catalog, pg_temp AS $$
+    SELECT scope = 'all' OR (scope = 'tables' AND NOT EXISTS (SELECT FROM pg_inherits WHERE inhrelid = target))
+        OR EXISTS (SELECT FROM pg_locks WHERE pid = pg_backend_pid() AND relation = target
+            AND mode IN ('ShareRowExclusiveLock', 'ExclusiveLock', 'AccessExclusiveLock'))
+$$ $routine$);
+
 -- Records and arms those tables of a lease that are in one of these states, as far as it can. It never fails, and waits
--- at most once for long. Returns each table with its former state, and with the error if there was one.
-CALL tenure.define('tenure.try_to_arm(text, text[], boolean)', $routine$
-CREATE OR REPLACE FUNCTION tenure.try_to_arm(lease text, states text[], patient boolean)
+-- at most once for long. Returns each table that it has tried with its former state, and the error if there was one.
+CALL tenure.define('tenure.try_to_arm(text, text[], text, boolean)', $routine$
+CREATE OR REPLACE FUNCTION tenure.try_to_arm(lease text, states text[], scope text, patient boolean)
 RETURNS TABLE (id regclass, former_state text, failure text)
 LANGUAGE plpgsql SET search_path = pg_catalog, pg_temp SET lock_timeout = '10ms' AS $$
 DECLARE
-    statement_limit int := extract(epoch FROM current_setting('statement_timeout')::interval) * 1000;
+    -- A statement_timeout must not run out, because it cannot be caught. This is NULL without one.
+    statement_limit interval := nullif(current_setting('statement_timeout')::interval, '0');
+    lock_timeouts int := 0;
 BEGIN
     IF patient THEN
-        -- An autovacuum gives way after a second. A statement_timeout must not run out, because it cannot be caught.
-        PERFORM set_config('lock_timeout', least(2000, nullif(statement_limit, 0) / 4 + 1)::text, true);
+        -- An autovacuum gives way after a second.
+        PERFORM set_config('lock_timeout',
+            least(2000, ceil(extract(epoch FROM statement_limit / 4) * 1000))::text, true);
     END IF;
     FOR id, former_state IN SELECT found.id, state FROM tenure.survey(lease) found WHERE state = ANY (states) LOOP
+        EXIT WHEN lock_timeouts = 10 OR clock_timestamp() > statement_timestamp() + statement_limit / 2;
+        CONTINUE WHEN NOT tenure.may_lock(id, scope);
         failure := NULL;
         BEGIN
             -- A table that 0.1.3 has protected has no record yet.
@@ -109,6 +133,7 @@ BEGIN
             END IF;
         EXCEPTION WHEN OTHERS THEN
             failure := SQLERRM;
+            lock_timeouts := lock_timeouts + (SQLSTATE = '55P03')::int;
         END;
         IF failure IS NOT NULL THEN
             PERFORM set_config('lock_timeout', '10ms', true);
@@ -120,13 +145,15 @@ END $$ $routine$);
 -- Protects again what has lost its protection, and warns of that and of all that stays open. A holder may repeat
 -- this at the start of each transaction. Such a call looks only at the first tables, which are the recorded ones, so
 -- that it is cheap with any number of partitions. It also waits only briefly, because other writers queue behind it.
-CALL tenure.define('tenure.repair(text, boolean)', $routine$
-CREATE OR REPLACE PROCEDURE tenure.repair(lease text, is_first boolean)
+CALL tenure.define('tenure.repair(text, boolean, boolean)', $routine$
+CREATE OR REPLACE PROCEDURE tenure.repair(lease text, is_first boolean, commits_at_once boolean)
 LANGUAGE plpgsql SET search_path = pg_catalog, pg_temp AS $$
 DECLARE
     sound text[] := ARRAY['protected', 'except truncate'];
-    at_most int := CASE WHEN NOT is_first AND pg_current_xact_id_if_assigned() IS NULL THEN 20 END;
+    at_most int := CASE WHEN NOT (is_first OR commits_at_once) AND pg_current_xact_id_if_assigned() IS NULL THEN 20 END;
     all_sound boolean := (SELECT bool_and(state = ANY (sound)) FROM tenure.survey(lease, at_most));
+    scope text := CASE WHEN commits_at_once THEN 'all' WHEN is_first THEN 'tables' ELSE 'locked' END;
+    attempts jsonb;
     item record;
 BEGIN
     IF all_sound THEN
@@ -136,27 +163,31 @@ BEGIN
             'Run tenure fence postgresql for its tables.');
         RETURN;
     END IF;
-    -- The survey is a statement of its own, so that it sees the new triggers.
-    DECLARE
-        attempts jsonb := (SELECT jsonb_object_agg(id::oid, attempt)
-            FROM tenure.try_to_arm(lease, ARRAY['no trigger', 'disabled', 'not always'], is_first) attempt);
-    BEGIN
-        FOR item IN SELECT *, attempts -> id::oid::text AS attempt FROM tenure.survey(lease) ORDER BY table_name LOOP
-            IF item.state <> ALL (sound) THEN
-                CALL tenure.warn(
-                    format('the lease %s does not protect %s: %s', lease, item.table_name,
-                        tenure.explain(item.id, item.state)),
-                    concat('The repair has failed: ' || (item.attempt ->> 'failure') || '. ', format(
-                        'Run tenure fence postgresql as the owner, for each table that needs protection. To end'
-                        ' that of this one, CALL tenure.unprotect(%L, %L);', item.table_name, lease)));
-            ELSIF item.attempt IS NOT NULL THEN
-                CALL tenure.warn(
-                    format('the lease %s protects %s only from now on: %s', lease, item.table_name,
-                        tenure.explain(item.id, item.attempt ->> 'former_state')),
-                    'An earlier holder may have written to it. The repair lasts once this transaction commits.');
-            END IF;
-        END LOOP;
-    END;
+    attempts := (SELECT jsonb_object_agg(id::oid, attempt)
+        FROM tenure.try_to_arm(lease, ARRAY['no trigger', 'disabled', 'not always'], scope, is_first) attempt);
+    -- This survey is a statement of its own, so that it sees the new triggers. Tables that stay open come first.
+    FOR item IN SELECT *, row_number() OVER (ORDER BY state = ANY (sound), table_name) AS place, count(*) OVER ()
+        FROM tenure.survey(lease), LATERAL (SELECT attempts -> id::oid::text AS attempt) tried
+        WHERE state <> ALL (sound) OR attempt IS NOT NULL ORDER BY place
+    LOOP
+        IF item.place > 10 THEN
+            CALL tenure.warn(format('%s more tables of the lease %s were found without protection', item.count - 10,
+                lease), 'TABLE tenure.protected; shows which of them still are.');
+            EXIT;
+        ELSIF item.state <> ALL (sound) THEN
+            CALL tenure.warn(
+                format('the lease %s does not protect %s%s: %s', lease, item.table_name,
+                    CASE WHEN item.state = 'not always' THEN ' in full' END, tenure.explain(item.id, item.state)),
+                concat('The repair has failed: ' || (item.attempt ->> 'failure') || '. ', format(
+                    'Run tenure fence postgresql as the owner, for each table that needs protection. To end'
+                    ' that of this one, CALL tenure.unprotect(%L, %L);', item.table_name, lease)));
+        ELSE
+            CALL tenure.warn(
+                format('the lease %s protects %s only from now on: %s', lease, item.table_name,
+                    tenure.explain(item.id, item.attempt ->> 'former_state')),
+                'An earlier holder may have written to it. The repair lasts once this transaction commits.');
+        END IF;
+    END LOOP;
 END $$ $routine$);
 
 -- Says what a state of tenure.survey means.
