@@ -158,6 +158,16 @@ def test_the_same_address_that_somebody_else_has_added_stays(scenes):
     scene.process.terminate()
     assert scene.process.wait(60) == 0
     assert [it for it in scene.state()[0] if it[0] == FLOATING] == [(FLOATING, 24)]
+    assert "something else keeps 10.1.0.100" in log_of(scene.log)
+
+
+def test_a_revoked_leader_gives_the_address_up_when_it_sees_its_successor(scenes):
+    scene = scenes[0]
+    scene.set_up()
+    scene.elect("revoked", ["10.1.0.100/24"], duration="1h")
+    run("tenure", "revoke", scene.log)
+    run("tenure", "acquire", scene.log, "--holder", "other", "--duration", "1h")
+    until(lambda: FLOATING not in scene.host.addresses(), "the address is gone")
 
 
 def test_routes_that_linux_would_delete_with_the_address_get_a_warning(scenes):

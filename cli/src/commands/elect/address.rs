@@ -155,7 +155,18 @@ impl Addresses {
         Ok(())
     }
 
-    pub(super) fn remove(&mut self) -> Result<(), Failed> {
+    /// Removes the addresses, and warns of those that the host has in another way, too.
+    pub(super) fn give_up(&mut self) -> Result<(), Failed> {
+        self.remove()?;
+        for address in self.all.iter().map(IpNet::addr) {
+            if self.device.host_has(address).unwrap_or_default() {
+                note(&format!("warning: something else keeps {address} on this host; remove it, or two hosts have it"));
+            }
+        }
+        Ok(())
+    }
+
+    fn remove(&mut self) -> Result<(), Failed> {
         self.valid_until = None;
         self.all.iter().try_for_each(|address| self.device.remove(*address)).map_err(|error| failed(&self.name, &error))
     }

@@ -76,8 +76,9 @@ impl Duties {
         leadership
     }
 
-    /// Keeps the addresses on this host, and returns only if that fails. Cancel-safe.
-    pub(super) async fn keep(&mut self, leadership: Option<&Leadership>) -> Failed {
+    /// Keeps the addresses on this host until the duties end, and returns only if that fails. Cancel-safe.
+    pub(super) async fn keep(&mut self) -> Failed {
+        let leadership = self.known.borrow().own.clone();
         let (Some(addresses), Some(leadership)) = (&mut self.addresses, leadership) else { return pending().await };
         loop {
             // The loss of the device is no error: the next examination makes this process step down.
@@ -93,7 +94,7 @@ impl Duties {
     /// Ends the duties. After an error the lease must not be released, because an address may still be there.
     pub(super) fn end(&mut self) -> Result<(), Failed> {
         self.known.send_modify(|known| known.own = None);
-        self.addresses.as_mut().map_or(Ok(()), Addresses::remove)
+        self.addresses.as_mut().map_or(Ok(()), Addresses::give_up)
     }
 
     /// Ends the server and the checks, and waits for the processes of those.

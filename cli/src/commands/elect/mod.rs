@@ -136,7 +136,7 @@ pub(crate) async fn elect(client: &Client, printer: Printer, namespace: &str, ar
                     shown.lost();
                     campaign.set(self::campaign(&election, &fitness, false, leadership.take().filter(|_| lasts)));
                 }
-                failed = duties.keep(leadership.as_deref()) => break Err(failed),
+                failed = duties.keep() => break Err(failed),
                 elected = &mut campaign, if leadership.is_none() => match elected {
                     Ok(elected) => {
                         shown.elected(elected.token());
@@ -146,6 +146,13 @@ pub(crate) async fn elect(client: &Client, printer: Printer, namespace: &str, ar
                 },
                 change = watching.next() => match change {
                     Ok(leader) => {
+                        // After a revocation, the watch shows the successor before a renewal fails.
+                        if let (Some(own), Some(leader)) = (&leadership, &leader)
+                            && leader.token > own.token()
+                            && let Err(failed) = duties.end()
+                        {
+                            break Err(failed);
+                        }
                         let is_same_hold = leader.as_ref().map(|it| it.token) == shown.last.as_ref().map(|it| it.token);
                         // Nobody else can have a random name, so a row that is withheld then is never due.
                         let is_due = !shown.change(leader) && args.holder.is_some();
