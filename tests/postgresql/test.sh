@@ -23,7 +23,7 @@ part() {
         more=("ETCD=$ETCD")
     elif [ "$1" = nodes ]; then
         git archive --output "$out/0.1.3.tar" 013f01d:sdk/python/src
-        more=("RELEASED_SDK=$out/0.1.3.tar")
+        more=("RELEASED_SDK=$out/0.1.3.tar" "RELEASED_TENURED=$("$programs/previous-release")")
     elif [ "$1" = fence ]; then
         here=$PWD/sdk/go
         # shellcheck source=/dev/null

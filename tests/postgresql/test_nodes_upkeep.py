@@ -1,4 +1,7 @@
-"""Real nodes of Patroni, while an administrator works on Tenure. RELEASED_SDK is an archive of the SDK of 0.1.3."""
+"""Real nodes of Patroni, while an administrator works on Tenure.
+
+RELEASED_SDK is an archive of the SDK of 0.1.3, and RELEASED_TENURED is the server of the latest release.
+"""
 
 import json
 import os
@@ -8,7 +11,7 @@ from contextlib import closing, contextmanager
 
 import psycopg2
 import pytest
-from cluster import FAILOVERS, ONE, Cluster
+from cluster import BIN_DIR, FAILOVERS, ONE, Cluster
 from foundings import back_up, recover, restore, start_empty, tenure
 from lab import FILES, attempt, log_of, run
 from nodes import Loopback, Node, settled
@@ -169,8 +172,13 @@ def released_sdk():
     return folder
 
 
-def test_a_node_of_the_release_and_a_new_one_lead_in_turn_through_a_rolling_restart(released_sdk):
-    with Cluster(FAILOVERS) as replicas, running(replicas, "mixed", [None, released_sdk]) as nodes:
+def test_a_node_of_the_release_and_a_new_one_lead_in_turn_through_a_rolling_upgrade_and_restart(released_sdk):
+    # A replica runs the program to which this link leads at its start.
+    program = FILES / "tenured"
+    program.symlink_to(os.environ["RELEASED_TENURED"])
+    with Cluster(FAILOVERS, program=program) as replicas, running(replicas, "mixed", [None, released_sdk]) as nodes:
+        program.unlink()
+        program.symlink_to(BIN_DIR / "tenured")
         for _ in nodes:
             with unharmed(replicas, nodes):
                 for replica in replicas.nodes:
@@ -179,6 +187,7 @@ def test_a_node_of_the_release_and_a_new_one_lead_in_turn_through_a_rolling_rest
                     replicas.start(replica)
                     replicas.wait_until_ready()
                     time.sleep(TIMES["loop_wait"])
+                tenure(replicas, "cluster", "upgrade", "--finish")
             switch_over(nodes)
 
 
