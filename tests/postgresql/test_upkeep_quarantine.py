@@ -1,4 +1,4 @@
-"""What the store shows to Patroni after a restore or a recovery. test_nodes.py has the end of the quarantine."""
+"""What the store shows to Patroni after a restore or a recovery. test_nodes_*.py have the end of a quarantine."""
 
 import json
 import logging
