@@ -81,6 +81,13 @@ def test_a_wrong_file_is_refused(config, tmp_path, change, error):
     assert done.returncode == 1 and error in done.stderr
 
 
+@pytest.mark.parametrize(("content", "error"), [(b"tenure:\n\thosts: a\n", "line 2"), (b"scope: \xfc\n", "0xfc")])
+def test_a_file_that_is_no_yaml_is_refused(tmp_path, content, error):
+    (file := tmp_path / "patroni.yml").write_bytes(content)
+    for done in (command("validate", file), command("copy", file, file)):
+        assert done.returncode == 1 and "cannot be read" in done.stderr and error in done.stderr
+
+
 @pytest.mark.parametrize(
     ("change", "warnings"),
     [

@@ -30,6 +30,7 @@ def register() -> None:
 
 def validate(file: str) -> None:
     """Runs Patroni's validator, whose schema has only the stores that come with Patroni, and adds warnings."""
+    import yaml
     from patroni import config, exceptions, validator
 
     _require_registration()
@@ -44,6 +45,8 @@ def validate(file: str) -> None:
         client_of(read["tenure"])
     except exceptions.ConfigParseError as error:
         sys.exit(f"error: {file}: {error.value}")
+    except (OSError, UnicodeError, yaml.YAMLError) as error:
+        sys.exit(f"error: {file} cannot be read: {error}")
     except Misuse as error:
         sys.exit(f"error: {file}: the section tenure is wrong: {error}")
     for warning in warnings_of(read.local_configuration, read.dynamic_configuration):

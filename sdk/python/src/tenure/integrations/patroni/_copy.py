@@ -49,7 +49,7 @@ def _settings(file: str, *, is_new: bool, seconds: float) -> dict[str, Any]:
     environment = dict(os.environ)
     try:
         settings: dict[str, Any] = config.Config(file, validator=None).copy()
-    except (OSError, yaml.YAMLError, exceptions.ConfigParseError) as error:
+    except (OSError, UnicodeError, yaml.YAMLError, exceptions.ConfigParseError) as error:
         sys.exit(f"error: {file} cannot be read: {getattr(error, 'value', error)}")
     finally:
         # Patroni removes the variables that it has read.
