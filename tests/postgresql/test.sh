@@ -4,7 +4,7 @@
 #     [TENURE_BIN_DIR=target/debug] test.sh [guide] [store] [address] [fence] [released] [upkeep] [commands]
 #         [move] [nodes]
 #
-# The part NAME is test_NAME.py and test_NAME_*.py. Each has namespaces of its own, and all run at once. `move` needs
+# A part has the test files that begin with its name. Each has namespaces of its own, and all run at once. `move` needs
 # etcd and `nodes` takes minutes, so they run only when they are named.
 set -euo pipefail
 cd "$(dirname "$0")/../.."
