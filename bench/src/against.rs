@@ -11,6 +11,7 @@ use crate::{
     load::Plan,
     report::{Figure, Quantity},
     scenario::Case,
+    tenure::contend::Claim,
     turns::{self, Side},
 };
 
@@ -36,7 +37,8 @@ pub(crate) struct Against {
     /// Give this tenured mutual TLS and a policy, and the other one none [default for the other: this one].
     #[arg(long)]
     plain: bool,
-    /// The loads, separated by commas: renew:STREAMS, pair:CLIENTS or contend:WAITERS.
+    /// The loads, separated by commas: renew:STREAMS, pair:CLIENTS, contend:WAITERS, or claim:WAITERS for
+    /// `contend --claim-first`.
     #[arg(long, value_delimiter = ',', value_parser = load, default_value = "renew:256,pair:1,pair:64,contend:64")]
     loads: Vec<Case>,
     /// Number of times to measure each load on both.
@@ -50,9 +52,12 @@ fn load(text: &str) -> Result<Case, String> {
         ("renew", Ok(streams @ 1..=MAX_COUNT)) => Ok(Case::Renew { streams, connections: CONNECTIONS, leases: 1 }),
         ("pair", Ok(clients @ 1..=MAX_COUNT)) => Ok(Case::Pair { clients, connections: CONNECTIONS }),
         ("contend", Ok(waiters @ 1..=MAX_COUNT)) => {
-            Ok(Case::Contend { waiters, connections: CONNECTIONS, claim: true })
+            Ok(Case::Contend { waiters, connections: CONNECTIONS, claim: Claim::IfLate })
         }
-        _ => Err(format!("a load is renew:N, pair:N or contend:N, with N from 1 to {MAX_COUNT}")),
+        ("claim", Ok(waiters @ 1..=MAX_COUNT)) => {
+            Ok(Case::Contend { waiters, connections: CONNECTIONS, claim: Claim::First })
+        }
+        _ => Err(format!("a load is renew:N, pair:N, contend:N or claim:N, with N from 1 to {MAX_COUNT}")),
     }
 }
 

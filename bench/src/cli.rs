@@ -102,11 +102,15 @@ pub(crate) enum Command {
         lease_ms: u64,
     },
     /// Kill the raft leader with kill -9 under very many clients of the SDK without TLS, each with a connection and a
-    /// lease of 15 s. This implies --start.
+    /// lease of 15 s. In etcd they send LeaseKeepAlive. This implies --start.
     Holders {
         /// Number of clients. Each replica needs descriptors for half of them.
         #[arg(long, default_value_t = 50_000)]
         clients: usize,
+        /// Search for the largest number of clients of which none loses its lease, up to --clients or to what the
+        /// descriptors allow. This takes up to five runs.
+        #[arg(long)]
+        most: bool,
     },
     /// Be some of the clients of `holders`.
     #[command(hide = true)]
@@ -169,6 +173,10 @@ pub(crate) enum Command {
         /// shows the cost of the queue alone.
         #[arg(long)]
         unclaimed: bool,
+        /// Claim every grant before it is released, as the SDKs do by default. Without this flag only a late grant is
+        /// claimed, as by a program that acts before its claim.
+        #[arg(long, conflicts_with = "unclaimed")]
+        claim_first: bool,
     },
     /// Kill the raft leader with kill -9, and measure the time without a write.
     Failover {

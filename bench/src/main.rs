@@ -48,7 +48,7 @@ use crate::{
         Case, Fanout, Size,
         kube::{self, Kube},
     },
-    tenure::kube::Format,
+    tenure::{contend::Claim, kube::Format},
     turns::Side,
 };
 
@@ -99,7 +99,7 @@ async fn run(Args { setup, command }: Args) -> anyhow::Result<()> {
     let plan = Plan { warm_up: WARM_UP, time, rate, count_system_calls: true };
     match command {
         Command::Compare(compare) => compare.run(&factory, setup.seconds, setup.rounds, setup.round_trip).await,
-        Command::Hold { first, end } => scenario::holders::hold(&setup.endpoints, first..end).await,
+        Command::Hold { first, end } => scenario::holders::hold(setup.target[0], &setup.endpoints, first..end).await,
         Command::Against(against) => against.run(&factory.binaries, plan, setup.json).await,
         Command::KubeApiserver(apiserver) => apiserver.run(&factory.binaries, plan, setup.json).await,
         Command::Sharing(sharing) => sharing.run(&cluster_for_sdk(&factory, &setup).await?, plan, setup.json).await,
@@ -193,10 +193,15 @@ fn cases(command: Command) -> anyhow::Result<Vec<Case>> {
             within("--connections", connections, MAX_COUNT)?;
             Ok(clients.into_iter().map(|clients| Case::Pair { clients, connections }).collect())
         }
-        Command::Contend { waiters, connections, unclaimed } => {
+        Command::Contend { waiters, connections, unclaimed, claim_first } => {
             all_within("--waiters", &waiters, MAX_COUNT)?;
             within("--connections", connections, MAX_COUNT)?;
-            Ok(waiters.into_iter().map(|waiters| Case::Contend { waiters, connections, claim: !unclaimed }).collect())
+            let claim = match (claim_first, unclaimed) {
+                (true, _) => Claim::First,
+                (_, true) => Claim::Never,
+                _ => Claim::IfLate,
+            };
+            Ok(waiters.into_iter().map(|waiters| Case::Contend { waiters, connections, claim }).collect())
         }
         Command::Reconnect { clients, lease_ms } => {
             within("--clients", clients, 20_000)?;
@@ -208,7 +213,10 @@ fn cases(command: Command) -> anyhow::Result<Vec<Case>> {
             within("--connections", connections, MAX_COUNT)?;
             Ok(vec![Case::Endurance { clients, connections, time: Duration::from_secs_f64(minutes * 60.0) }])
         }
-        Command::Holders { clients } => within("--clients", clients, 100_000).map(|()| vec![Case::Holders(clients)]),
+        Command::Holders { clients, most } => {
+            within("--clients", clients, 100_000)?;
+            Ok(vec![if most { Case::MostHolders(clients) } else { Case::Holders(clients) }])
+        }
         Command::Idle => Ok(vec![Case::Idle]),
         Command::Failover { times } => Ok(vec![Case::Failover { times }]),
         Command::Transfer { times } => Ok(vec![Case::Transfer { times }]),

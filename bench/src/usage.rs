@@ -28,12 +28,17 @@ pub(crate) fn open_files() -> u64 {
     fs::metadata("/proc/self/fd").map_or(0, |folder| folder.len())
 }
 
+/// Returns the number of files that a process may open once it has raised its limit.
+pub(crate) fn max_files() -> u64 {
+    getrlimit(Resource::Nofile).maximum.unwrap_or(u64::MAX)
+}
+
 /// Raises the limit of open files, which the replicas inherit, and checks that each client can have a connection.
 pub(crate) fn allow_connections(clients: usize) -> anyhow::Result<()> {
     let maximum = getrlimit(Resource::Nofile).maximum;
     setrlimit(Resource::Nofile, Rlimit { current: maximum, maximum })
         .context("cannot raise the limit of open files")?;
-    let (allowed, needed) = (maximum.unwrap_or(u64::MAX), clients as u64 + SPARE_FILES);
+    let (allowed, needed) = (max_files(), clients as u64 + SPARE_FILES);
     ensure!(allowed >= needed, "{clients} clients need {needed} open files, but `ulimit -Hn` is {allowed}: raise it");
     Ok(())
 }

@@ -119,6 +119,8 @@ pub(crate) struct Cluster {
     /// The certificates that the replicas of a new cluster were given.
     pub(crate) certificates: Option<Rc<Certificates>>,
     pub(crate) round_trip: Duration,
+    /// The programs and settings of a new cluster.
+    binaries: Option<Binaries>,
 }
 
 #[derive(Debug)]
@@ -170,6 +172,7 @@ impl Cluster {
             dir: None,
             certificates: None,
             round_trip: Duration::ZERO,
+            binaries: None,
         }
     }
 
@@ -186,6 +189,7 @@ impl Cluster {
             dir: Some(dir),
             certificates: binaries.certificates.clone(),
             round_trip: binaries.round_trip,
+            binaries: Some(binaries.clone()),
         };
         for at in 0..cluster.members.len() {
             cluster.restart(at)?;
@@ -196,6 +200,15 @@ impl Cluster {
         let leader = cluster.raft_leader().await?;
         cluster.members.rotate_left(leader);
         Ok(cluster)
+    }
+
+    /// Replaces this cluster by an empty one with the same settings.
+    pub(crate) async fn start_anew(&mut self) -> anyhow::Result<()> {
+        let binaries = self.binaries.take().context("this program did not start the cluster")?;
+        // The old members must be gone before the new ones need the CPU.
+        *self = Self::running(self.target, &[]);
+        *self = Self::start(self.target, &binaries).await?;
+        Ok(())
     }
 
     /// Returns the client addresses. In a new cluster, the first one is that of the raft leader at the start.

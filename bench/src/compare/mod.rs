@@ -44,7 +44,7 @@ pub(crate) struct Compare {
     /// Number of times to measure the groups renew, pair and contend. The others are measured twice, or --rounds times.
     #[arg(long, default_value_t = 7, value_parser = clap::value_parser!(u32).range(1..=100))]
     pairs: u32,
-    /// An earlier tenured, with which the rate of renewals is compared.
+    /// An earlier tenured, with which the rate of renewals and the CPU for holders are compared.
     #[arg(long, value_name = "FILE")]
     earlier_tenured_bin: Option<PathBuf>,
     /// Acquire and release for this many minutes; the goal needs 10 [default: 10 if --rows names endurance, or none].
@@ -138,7 +138,7 @@ impl Compare {
     fn rounds(&self, group: &str, rounds: u32) -> u32 {
         match group {
             _ if self.quick => 1,
-            "endurance" => 1,
+            "endurance" | "most" => 1,
             _ if rows::PAIRED.contains(&group) => rounds.max(self.pairs),
             _ => rounds.max(2),
         }
@@ -266,7 +266,8 @@ async fn one(Side { system, case }: &Side, plan: Plan, binaries: &Binaries) -> a
 /// Checks that a result has as many measurements as it must have at any speed.
 fn check(case: &Case, figure: &Figure) -> anyhow::Result<()> {
     let n = figure.latency.as_ref().map_or(0, hdrhistogram::Histogram::len);
-    ensure!(n > 0, "{}: nothing was measured", figure.what);
+    let has_no_latency = matches!(case, Case::Holders(_) | Case::MostHolders(_));
+    ensure!(n > 0 || has_no_latency, "{}: nothing was measured", figure.what);
     if let Case::Failover { times } | Case::Transfer { times } | Case::Expiry { times } = case {
         ensure!(n == *times as u64, "{}: {n}", figure.what);
     }

@@ -7,14 +7,17 @@ use crate::{
     cluster::Target,
     report::Goal,
     scenario::{Case, Fanout, Size, distance},
+    tenure::contend::Claim,
 };
 
 /// The names of the groups of rows that are measured together. The last group has plots instead of rows.
-pub(super) const GROUPS: [&str; 16] = [
+pub(super) const GROUPS: [&str; 18] = [
     "renew",
     "batch",
     "pair",
     "contend",
+    "holders",
+    "most",
     "distance",
     "failover",
     "transfer",
@@ -38,8 +41,10 @@ pub(super) struct Sizes {
     batchers: usize,
     clients: usize,
     waiters: usize,
+    /// The number of connected holders whose cost is measured, and the largest number that is tried.
+    holders: (usize, usize),
     /// The round trips between the members, in milliseconds.
-    round_trips: &'static [u64],
+    round_trips: &'static [f64],
     kills: usize,
     transfers: usize,
     expiries: usize,
@@ -61,7 +66,8 @@ impl Sizes {
         batchers: 16,
         clients: 64,
         waiters: 64,
-        round_trips: &[0, 2, 30, 80],
+        holders: (20_000, 50_000),
+        round_trips: &[0.0, 0.5, 1.0, 2.0, 30.0, 80.0],
         kills: 20,
         transfers: 20,
         expiries: 500,
@@ -84,7 +90,8 @@ impl Sizes {
         batchers: 4,
         clients: 8,
         waiters: 8,
-        round_trips: &[10],
+        holders: (200, 20),
+        round_trips: &[10.0],
         kills: 1,
         transfers: 1,
         expiries: 20,
@@ -171,9 +178,10 @@ pub(super) const CONNECTIONS: usize = 16;
 pub(super) fn all(sizes: &Sizes, round_trip: Option<Duration>) -> Vec<Row> {
     let mut rows = renewals(sizes);
     rows.extend(holds(sizes));
+    rows.extend(holders(sizes));
     match round_trip {
         Some(round_trip) => rows.extend(distances(round_trip)),
-        None => rows.extend(sizes.round_trips.iter().flat_map(|ms| distances(Duration::from_millis(*ms)))),
+        None => rows.extend(sizes.round_trips.iter().flat_map(|ms| distances(Duration::from_secs_f64(ms / 1e3)))),
     }
     rows.extend(failovers(sizes));
     rows.extend(ends(sizes));
@@ -275,7 +283,7 @@ fn holds(sizes: &Sizes) -> Vec<Row> {
     let contend = |claim| Case::Contend { waiters, connections: CONNECTIONS, claim };
     let both = |case: Case| (case.clone(), Some(case));
     let ((one, one_etcd), (many, many_etcd), (hand, hand_etcd)) =
-        (both(pair(1)), both(pair(clients)), both(contend(true)));
+        (both(pair(1)), both(pair(clients)), both(contend(Claim::IfLate)));
     let unclaimed = format!("without renewing it first, which no holder should do, {waiters} waiters");
     vec![
         row(
@@ -289,21 +297,52 @@ fn holds(sizes: &Sizes) -> Vec<Row> {
         row("pair", format!("acquire + release, {clients} clients"), RATE, many, many_etcd, Goal::RatioAtLeast(3.0)),
         row(
             "contend",
+            format!("hand-over with its claim, as the SDKs make it by default, {waiters} waiters"),
+            RATE,
+            contend(Claim::First),
+            hand_etcd.clone(),
+            Goal::RatioAtLeast(2.0),
+        ),
+        row(
+            "contend",
             format!("contended hand-over, {waiters} waiters"),
             RATE,
             hand,
             hand_etcd.clone(),
             Goal::RatioAtLeast(3.5),
         ),
-        row("contend", unclaimed, RATE, contend(false), hand_etcd, Goal::None),
+        row("contend", unclaimed, RATE, contend(Claim::Never), hand_etcd, Goal::None),
+    ]
+}
+
+fn holders(sizes: &Sizes) -> Vec<Row> {
+    let (count, most) = sizes.holders;
+    let of = |title: &str, value, goal| {
+        let title = format!("{count} holders with their own connections: {title}");
+        row("holders", title, value, Case::Holders(count), Some(Case::Holders(count)), goal)
+    };
+    let cpu = ("% of a core", "servers_cpu_percent");
+    let earlier = Some(Side { system: System::Earlier, case: Case::Holders(count) });
+    let survivors = format!("holders that all survive kill -9 of the raft leader, up to {most} or the descriptors");
+    let search = Case::MostHolders(most);
+    vec![
+        of("server CPU, beside LeaseKeepAlive (not durable)", cpu, Goal::RatioAtMost(1.0)),
+        Row { beside: earlier, ..of("server CPU, beside an earlier tenured", cpu, Goal::None) },
+        of("server memory for each", ("KiB", "servers_kib_per_holder"), Goal::None),
+        Row { summary: Summary::Max, ..of("lost at kill -9 of the raft leader", ("", "lost"), Goal::AtMost(0.0)) },
+        row("most", survivors, ("", "most_holders"), search.clone(), Some(search), Goal::RatioAtLeast(1.0)),
     ]
 }
 
 fn distances(round_trip: Duration) -> impl Iterator<Item = Row> {
     let (case, ms) = (Case::Distance(round_trip), round_trip.as_secs_f64() * 1e3);
     distance::LOADS.into_iter().map(move |load| {
-        // Below that, disks and CPU take a large part of the time.
-        let goal = if ms >= 30.0 { Goal::AtMost(load.goal * ms) } else { Goal::None };
+        let goal = match ms {
+            30.0.. => Goal::AtMost(load.goal * ms),
+            // Below that, disks and CPU take a large part of the time.
+            _ if load.reads => Goal::None,
+            _ => Goal::RatioAtMost(1.0),
+        };
         let title = format!("round trip of {ms} ms: {}, p50", load.title);
         row("distance", title, ("ms", load.value), case.clone(), Some(case.clone()), goal)
     })

@@ -1,5 +1,6 @@
 //! The load for etcd, sent as plain gRPC calls without a client library.
 
+pub(crate) mod holder;
 pub(crate) mod lock;
 pub(crate) mod renew;
 pub(crate) mod storm;

@@ -103,6 +103,11 @@ pub(crate) struct KeepAlive {
 impl KeepAlive {
     pub(crate) async fn open(channel: Channel, ttl: Duration) -> anyhow::Result<Self> {
         let id = grant(&channel, ttl).await?;
+        Self::of_lease(channel, id).await
+    }
+
+    /// Opens a stream for a lease that exists, and keeps that alive once.
+    pub(super) async fn of_lease(channel: Channel, id: i64) -> anyhow::Result<Self> {
         let (send, messages) = mpsc::channel(1);
         send.send(LeaseKeepAliveRequest { id }).await?;
         let answers = LeaseClient::new(channel).lease_keep_alive(ReceiverStream::new(messages)).await?.into_inner();

@@ -19,7 +19,7 @@ pub(crate) struct Load {
     /// The goal, in round trips.
     pub(crate) goal: f64,
     clients: usize,
-    reads: bool,
+    pub(crate) reads: bool,
     /// True if the clients are at a follower. They then pause between their requests.
     at_follower: bool,
 }

@@ -1,7 +1,7 @@
-//! Kills the raft leader under more connected holders than one process may have connections. They use the SDK without
-//! TLS, each with a connection and a lease of its own, in copies of this program.
+//! Kills the raft leader under more connected holders than one process may have connections. Each has a connection
+//! without TLS and a lease of its own, in a copy of this program. Those of Tenure use the SDK.
 
-use std::{process::Stdio, time::Duration};
+use std::{ops::Range, process::Stdio, rc::Rc, time::Duration};
 
 use anyhow::{Context as _, ensure};
 use tenure_client::{Client, ClientBuilder};
@@ -12,7 +12,9 @@ use tokio::{
 };
 
 use crate::{
-    cluster::{Binaries, Cluster},
+    cluster::{Binaries, Cluster, Target},
+    connect::Address,
+    etcd,
     report::Figure,
     storm::in_flight,
     tenure::NAMESPACE,
@@ -23,6 +25,10 @@ pub(crate) const DURATION: Duration = Duration::from_secs(15);
 const HOLDERS_PER_PROCESS: usize = 10_000;
 /// The number of holders that connect at the same time.
 const MAX_IN_FLIGHT: usize = 16;
+/// The descriptors of a replica that are not for its client port, and a margin for an uneven spread of the clients.
+const OTHER_DESCRIPTORS: u64 = 1_750;
+/// The number of times that the search for the most holders halves its range.
+const SEARCH_STEPS: usize = 4;
 
 /// Returns what the cluster needs: all descriptors for the client port, and no limit for the one source address.
 pub(super) fn prepare(binaries: &Binaries, holders: usize) -> anyhow::Result<Binaries> {
@@ -32,6 +38,40 @@ pub(super) fn prepare(binaries: &Binaries, holders: usize) -> anyhow::Result<Bin
     Ok(Binaries { settings, listen: "kube = \"off\"\n", ..binaries.clone() })
 }
 
+/// Returns the number of holders, up to `wanted`, for which two members have descriptors.
+pub(super) fn within_descriptors(wanted: usize) -> usize {
+    let of_one = usize::try_from(usage::max_files().saturating_sub(OTHER_DESCRIPTORS)).unwrap_or(usize::MAX);
+    wanted.min(of_one.saturating_mul(2))
+}
+
+/// Searches for the largest number of holders of which none loses its lease, each time on a new cluster.
+pub(super) async fn most(what: String, cluster: &mut Cluster, wanted: usize) -> anyhow::Result<Figure> {
+    let limit = within_descriptors(wanted);
+    let mut survived = 0;
+    let mut failed = limit;
+    let mut holders = limit;
+    for step in 0..=SEARCH_STEPS {
+        if step > 0 {
+            cluster.start_anew().await?;
+        }
+        // A cluster that cannot even grant so many leases has failed too.
+        let result = run(format!("{holders} holders"), cluster, holders).await;
+        errln!("  {}", result.as_ref().map_or_else(|error| format!("{holders} holders: {error:#}"), Figure::line));
+        if result.is_ok_and(|figure| figure.value("lost") == Some(0.0)) {
+            survived = holders;
+        } else {
+            failed = holders;
+        }
+        holders = survived.midpoint(failed);
+        if holders == survived {
+            break;
+        }
+    }
+    let mut figure = Figure::new(what, cluster.target);
+    figure.values.extend([("most_holders", survived as f64), ("limit", limit as f64)]);
+    Ok(figure)
+}
+
 pub(super) async fn run(what: String, cluster: &mut Cluster, holders: usize) -> anyhow::Result<Figure> {
     let (replicas, endpoints) = (cluster.pids(), Vec::from_iter(cluster.endpoints().into_iter().map(|it| it.at)));
     let memory = || replicas.iter().map(|pid| usage::rss(*pid)).sum::<anyhow::Result<u64>>();
@@ -39,7 +79,8 @@ pub(super) async fn run(what: String, cluster: &mut Cluster, holders: usize) -> 
     for first in (0..holders).step_by(HOLDERS_PER_PROCESS) {
         let end = holders.min(first + HOLDERS_PER_PROCESS);
         let mut command = Command::new(std::env::current_exe()?);
-        command.args(["--endpoints", &endpoints.join(","), "hold", &first.to_string(), &end.to_string()]);
+        command.args(["--target", &cluster.target.to_string(), "--endpoints", &endpoints.join(",")]);
+        command.args(["hold", &first.to_string(), &end.to_string()]);
         command
             .env_remove("TENURE_CA")
             .env_remove("TENURE_CERT")
@@ -52,6 +93,8 @@ pub(super) async fn run(what: String, cluster: &mut Cluster, holders: usize) -> 
         copies.push((copy, lines));
     }
     let clients = Vec::from_iter(copies.iter().filter_map(|(copy, _)| copy.id()));
+    // The last holders open their streams at their first renewal.
+    tokio::time::sleep(DURATION / 3).await;
     let before = (usage::cpu_of_all(&replicas)?, usage::cpu_of_all(&clients)?);
     tokio::time::sleep(DURATION).await;
     let percent =
@@ -78,16 +121,24 @@ pub(super) async fn run(what: String, cluster: &mut Cluster, holders: usize) -> 
 }
 
 /// Holds the leases with these numbers until standard input ends, and prints how many are lost by then.
-pub(crate) async fn hold(endpoints: &[String], numbers: std::ops::Range<usize>) -> anyhow::Result<()> {
+pub(crate) async fn hold(target: Target, endpoints: &[String], numbers: Range<usize>) -> anyhow::Result<()> {
     usage::allow_connections(numbers.len())?;
+    if target == Target::Etcd {
+        let members: Rc<[Address]> = endpoints.iter().map(|at| Address { at: at.clone(), tls: None }).collect();
+        let acquire = |number| etcd::holder::Holder::acquire(Rc::clone(&members), number, DURATION);
+        return report(&in_flight(MAX_IN_FLIGHT, numbers.map(acquire)).await?, etcd::holder::Holder::is_held).await;
+    }
     let acquire = |number: usize| {
         let client =
             Client::builder().endpoints(endpoints.to_vec()).credentials_from_env().and_then(ClientBuilder::build);
         async move { Ok(client?.lease(format!("node-{number}")).namespace(NAMESPACE).duration(DURATION).acquire().await?) }
     };
-    let leases = in_flight(MAX_IN_FLIGHT, numbers.map(acquire)).await?;
+    report(&in_flight(MAX_IN_FLIGHT, numbers.map(acquire)).await?, |lease| lease.is_held()).await
+}
+
+async fn report<L>(leases: &[L], is_held: impl Fn(&L) -> bool) -> anyhow::Result<()> {
     outln!("held");
     tokio::task::spawn_blocking(|| std::io::read_to_string(std::io::stdin())).await??;
-    outln!("{}", leases.iter().filter(|lease| !lease.is_held()).count());
+    outln!("{}", leases.iter().filter(|lease| !is_held(lease)).count());
     Ok(())
 }

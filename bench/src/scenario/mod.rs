@@ -27,6 +27,7 @@ use crate::{
     load::Plan,
     report::Figure,
     storm::MAX_IN_FLIGHT,
+    tenure::contend::Claim,
 };
 
 /// A measurement with its size.
@@ -41,7 +42,7 @@ pub(crate) enum Case {
     /// Acquire and release without other clients. In etcd this is lock and unlock.
     Pair { clients: usize, connections: usize },
     /// One lease that many clients wait for.
-    Contend { waiters: usize, connections: usize, claim: bool },
+    Contend { waiters: usize, connections: usize, claim: Claim },
     /// The time without a write after `kill -9` of the raft leader.
     Failover { times: usize },
     /// The time without a write during a planned transfer of raft leadership.
@@ -70,6 +71,8 @@ pub(crate) enum Case {
     Distance(Duration),
     /// `kill -9` of the raft leader under this many holders without TLS, each with a connection.
     Holders(usize),
+    /// The largest number of such holders, up to this one, of which none loses its lease then.
+    MostHolders(usize),
     /// No load at all.
     Idle,
 }
@@ -85,10 +88,9 @@ impl Case {
             | Self::Million(_)
             | Self::Restart { .. }
             | Self::Kube(_)
-            | Self::Holders(_)
             | Self::Reconnect { .. }
             | Self::Endurance { .. } => target == Target::Tenure,
-            Self::Contend { claim, .. } => target == Target::Tenure || *claim,
+            Self::Contend { claim, .. } => target == Target::Tenure || *claim != Claim::Never,
             _ => true,
         }
     }
@@ -98,6 +100,7 @@ impl Case {
         match self {
             Self::Reconnect { clients, .. } => reconnect::prepare(binaries, *clients),
             Self::Holders(count) => holders::prepare(binaries, *count),
+            Self::MostHolders(most) => holders::prepare(binaries, holders::within_descriptors(*most)),
             Self::Distance(round_trip) => Ok(Binaries { round_trip: *round_trip, ..binaries.clone() }),
             _ => Ok(binaries.clone()),
         }
@@ -136,8 +139,9 @@ impl Case {
             }
             Self::Contend { waiters, connections, claim } => {
                 let how = match (tenure, claim) {
-                    (true, true) => "release until the next one may act",
-                    (true, false) => "release to the next one's grant",
+                    (true, Claim::First) => "release until the next one has claimed its grant",
+                    (true, Claim::IfLate) => "release until the next one may act",
+                    (true, Claim::Never) => "release to the next one's grant",
                     (false, _) => "unlock to the next one's lock",
                 };
                 format!("{how}, waiting: {waiters}, on {}", on(waiters + 1, *connections))
@@ -182,6 +186,9 @@ impl Case {
                 "kill -9 of the raft leader under {count} connected holders with leases of {:?}",
                 holders::DURATION
             ),
+            Self::MostHolders(most) => {
+                format!("the most connected holders, up to {most}, that all survive kill -9 of the raft leader")
+            }
             Self::Idle => "an idle cluster, all members together".to_owned(),
             Self::Reads { leases } => format!(
                 "get, 64 clients on 16 connections, among {leases} leases; select and list are whole lists in pages of 1,000"
@@ -212,6 +219,7 @@ impl Case {
                 | Self::Transfer { .. }
                 | Self::Million(_)
                 | Self::Holders(_)
+                | Self::MostHolders(_)
                 | Self::Restart { .. }
                 | Self::Reconnect { .. }
         )
@@ -244,6 +252,7 @@ impl Case {
             }
             Self::Distance(_) => distance::run(what, cluster, plan).await,
             Self::Holders(count) => holders::run(what, cluster, count).await,
+            Self::MostHolders(most) => holders::most(what, cluster, most).await,
             Self::Idle => idle::run(what, cluster, plan).await,
             Self::Reads { leases } => reads::run(what, cluster, leases, plan).await,
         }

@@ -112,7 +112,7 @@ async fn on_etcd(case: &Case, cluster: &Cluster, plan: Plan) -> anyhow::Result<L
             load::run(ops, plan, cluster).await
         }
         Case::Contend { waiters, connections, claim } => {
-            ensure!(claim, "the locks of etcd have no claim");
+            ensure!(claim != tenure::contend::Claim::Never, "the locks of etcd have no claim");
             let channels = connect::channels(&endpoints, connections.min(waiters + 1)).await?;
             let (lock, mut ops) = (Exclusive::default(), Vec::new());
             for n in 0..=waiters {

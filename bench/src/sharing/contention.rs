@@ -14,7 +14,7 @@ use crate::{
     load::{Op, Running, histogram, nanos},
     report::Goal,
     tenure::{
-        contend::{Grant, Waiter},
+        contend::{Claim, Grant, Waiter},
         pair::release,
     },
 };
@@ -91,7 +91,7 @@ async fn holders(
     let channels = connect::channels(&cluster.endpoints(), CONNECTIONS.min(count)).await?;
     let (grants, mut holders) = (Rc::default(), Vec::new());
     for (who, channel) in channels.into_iter().cycle().take(count).enumerate() {
-        let waiter = Waiter::new(channel, who, true).await?;
+        let waiter = Waiter::new(channel, who, Claim::IfLate).await?;
         holders.push(Holder { waiter, name, share, work, grants: Rc::clone(&grants) });
     }
     Ok(holders)

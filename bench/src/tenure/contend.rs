@@ -21,6 +21,16 @@ const CLAIM_TIME: Duration = Duration::from_secs(2);
 /// The SDKs' default for [`LEASE`].
 const STOP_BEFORE: Duration = Duration::from_millis(250);
 
+/// The rule by which a waiter claims a grant from the queue with a renewal, before it acts.
+#[derive(Clone, Copy, Debug, PartialEq)]
+pub(crate) enum Claim {
+    /// Every grant, as the SDKs do by default.
+    First,
+    /// Only a grant with little time left, as an SDK does that may act before its claim.
+    IfLate,
+    Never,
+}
+
 /// Tells whether an SDK without `claim_first` would act on a grant before it claims it (`sdk-tests/claims.json`).
 fn may_act_before_claim(valid_for: Option<prost_types::Duration>, elapsed: Duration) -> bool {
     let valid_for = valid_for.and_then(|valid_for| Duration::try_from(valid_for).ok()).unwrap_or_default();
@@ -58,26 +68,26 @@ pub(crate) struct Grant {
 pub(crate) struct Waiter {
     pub(crate) client: Client,
     who: usize,
-    /// A stream for the first renewal that claims a grant from the queue, where the SDK would send one before it acts.
-    /// `None` without claims.
+    claim: Claim,
+    /// The stream for claims. `None` without them.
     claims: Option<Renewals>,
 }
 
 impl Waiter {
-    pub(crate) async fn new(channel: Channel, who: usize, claim: bool) -> anyhow::Result<Self> {
+    pub(crate) async fn new(channel: Channel, who: usize, claim: Claim) -> anyhow::Result<Self> {
         let mut client = Client::new(channel.clone());
         let claims = match claim {
             // A stream needs a lease to open, so this client acquires another one that nobody else wants.
-            true => Some(
+            Claim::First | Claim::IfLate => Some(
                 Renewals::open(
                     channel,
                     &[acquire(&mut client, &format!("own-{who}"), Duration::from_secs(3600)).await?],
                 )
                 .await?,
             ),
-            false => None,
+            Claim::Never => None,
         };
-        Ok(Self { client, who, claims })
+        Ok(Self { client, who, claim, claims })
     }
 
     /// Waits until this client may act as a holder.
@@ -89,7 +99,8 @@ impl Waiter {
             match answers.message().await?.context("the queue has ended")?.result {
                 Some(Answer::Queued(_)) => queued = queued.or_else(|| Some(clock::now())),
                 Some(Answer::Granted(v1::Granted { lease: Some(lease), must_renew, valid_for })) => {
-                    let must_claim = must_renew && !may_act_before_claim(valid_for, sent.passed());
+                    let may_act = self.claim == Claim::IfLate && may_act_before_claim(valid_for, sent.passed());
+                    let must_claim = must_renew && !may_act;
                     if let (true, Some(claims)) = (must_claim, &mut self.claims) {
                         claims.renew(&[lease.token]).await?;
                     }
@@ -111,7 +122,7 @@ pub(crate) struct Contender {
 }
 
 impl Contender {
-    pub(crate) async fn new(channel: Channel, lease: &Exclusive, who: usize, claim: bool) -> anyhow::Result<Self> {
+    pub(crate) async fn new(channel: Channel, lease: &Exclusive, who: usize, claim: Claim) -> anyhow::Result<Self> {
         Ok(Self { waiter: Waiter::new(channel, who, claim).await?, lease: lease.clone() })
     }
 }

@@ -96,6 +96,14 @@ fn holders_keep_their_leases_when_the_raft_leader_is_killed() -> anyhow::Result<
 }
 
 #[test]
+fn hand_over_with_its_claim_takes_two_entries() -> anyhow::Result<()> {
+    let lines = measured(&["contend", "--waiters", "2", "--claim-first"])?;
+    // An entry at either end of the measurement may belong to no hand-over that is counted.
+    ensure!(lines[0]["log_entries"].as_f64() > Some(1.8), "{lines:?}");
+    Ok(())
+}
+
+#[test]
 fn reconnect_accounts_for_every_client() -> anyhow::Result<()> {
     // CPU time has steps of 10 ms, and so many handshakes take several of them.
     let lines = measured(&["reconnect", "--clients", "100", "--lease-ms", "3000"])?;
