@@ -17,6 +17,8 @@ use crate::{
 const PROBE_INTERVAL: Duration = Duration::from_secs(1);
 /// The same after a probe that has failed, which has taken long itself.
 const RETRY_DELAY: Duration = Duration::from_millis(50);
+/// The time after a change of raft leader in which checks leave the CPU to the writes that have waited for it.
+pub(super) const WRITES_FIRST: Duration = Duration::from_millis(20);
 
 /// Tells whether this replica is ready, and announces changes. Cheap to clone.
 #[derive(Clone, Debug)]
@@ -121,6 +123,7 @@ impl Readiness {
     }
 
     async fn keep_probing<F: Future<Output = Result<(), &'static str>>>(&self, probe: &impl Fn() -> F) {
+        sleep(WRITES_FIRST).await;
         loop {
             let obstacle = probe().await.err();
             match obstacle {

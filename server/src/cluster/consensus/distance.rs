@@ -1,4 +1,5 @@
-//! Measures the round trips to the other members, from which [`Timing`] makes every wait.
+//! Measures the round trips to the other members, from which [`Timing`] makes every wait, and keeps spare
+//! connections to the voters that answer.
 
 use std::{
     collections::{BTreeMap, VecDeque},
@@ -76,6 +77,9 @@ impl Surveyor {
                         samples.measured.needs_pauses = hello.supported_version < READY_WITHOUT_PAUSES;
                         samples.warn_if_too_far(&self.peers.timing());
                     });
+                    if member.voter {
+                        self.peers.open_spares(id, &member.node).await;
+                    }
                     sleep(INTERVAL).await;
                 }
             }

@@ -26,6 +26,7 @@ use crate::{
     cluster::{
         consensus::RaftLeadership,
         peer::{Node, PeerClient},
+        readiness::WRITES_FIRST,
     },
     ports::admission::Port,
 };
@@ -245,11 +246,14 @@ impl Members {
                      memory is damaged, or a member was set back to an older copy"
                 ));
             }
-            // A replica that has just found a raft leader begins to serve, and needs the time of the others at once.
+            // A replica that has just found a raft leader begins to serve, and needs the time of the others soon.
             tokio::select! {
                 biased;
                 () = tokio::time::sleep(ASK_INTERVAL) => {}
                 Ok(_) = leadership.wait_for(|now| now.changes != changes) => {}
+            }
+            if leadership.borrow().changes != changes {
+                tokio::time::sleep(WRITES_FIRST).await;
             }
         }
     }

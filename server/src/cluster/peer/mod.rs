@@ -2,11 +2,12 @@
 //! come in are answered by `peer_port`.
 
 mod error;
+mod spares;
 mod timing;
 
 use std::{collections::BTreeMap, io, str::FromStr as _, sync::Arc, time::Duration};
 
-use futures::{FutureExt as _, stream::BoxStream};
+use futures::{FutureExt as _, future::try_join_all, stream::BoxStream};
 use hyper_util::rt::TokioIo;
 use parking_lot::Mutex;
 use tenure_proto::peer::v1::{
@@ -22,6 +23,7 @@ use tonic::{
 pub(crate) use error::PeerError;
 pub(crate) use timing::{Distance, Measured, Timing};
 
+use self::spares::Spares;
 use crate::{
     base::clock::Moment,
     config::RaftTiming,
@@ -76,6 +78,7 @@ pub(crate) struct Peers {
     tls: Option<PortTls>,
     /// The records of members that were found elsewhere, each with the address at which the member answers.
     moved: Arc<Mutex<BTreeMap<u64, (Node, String)>>>,
+    spares: Arc<Spares<PeerClient>>,
 }
 
 /// A connection to one replica, which is kept as long as that replica and its address stay the same.
@@ -85,7 +88,7 @@ pub(crate) struct Kept(Option<(u64, Node, PeerClient)>);
 impl Kept {
     /// Returns the connection, dialed anew if the replica or its address differs.
     pub(crate) fn to(&mut self, peers: &Peers, id: u64, node: &Node) -> PeerClient {
-        let node = Node { peer_address: peers.address_of(id, node), ..node.clone() };
+        let node = peers.as_dialed(id, node);
         match &self.0 {
             Some((cached, at, client)) if *cached == id && *at == node => client.clone(),
             _ => {
@@ -126,7 +129,7 @@ impl Interceptor for CallMetadata {
 impl Peers {
     pub(crate) fn new(connector: SharedConnector, identity: Identity, timing: RaftTiming) -> Self {
         let timing = Arc::new(Mutex::new(Arc::new(Timing::new(timing, BTreeMap::new()))));
-        Self { connector, identity, timing, tls: None, moved: Arc::default() }
+        Self { connector, identity, timing, tls: None, moved: Arc::default(), spares: Arc::new(Spares::new()) }
     }
 
     /// Encrypts the connections that are opened from now on, and verifies whom they reach.
@@ -148,7 +151,9 @@ impl Peers {
         self.timing.lock().distance()
     }
 
+    /// Takes new measurements, and closes the spare connections to all but the voters that answer.
     pub(crate) fn set_measured(&self, members: BTreeMap<u64, Measured>) {
+        self.spares.retain(|id| members.get(&id).is_some_and(|member| member.is_voter && member.shortest.is_some()));
         let mut timing = self.timing.lock();
         *timing = Arc::new(Timing::new(timing.configured(), members));
     }
@@ -171,12 +176,27 @@ impl Peers {
         moved.get(&id).filter(|(record, _)| record == node).map_or(&node.peer_address, |(_, address)| address).clone()
     }
 
-    /// Creates a client with a connection of its own, which is opened at the first call.
-    pub(crate) fn dial(&self, id: u64, node: &Node) -> PeerClient {
-        self.dial_within(id, node, CONNECT_TIMEOUT)
+    /// Returns the record of a member with that address.
+    fn as_dialed(&self, id: u64, node: &Node) -> Node {
+        Node { peer_address: self.address_of(id, node), ..node.clone() }
     }
 
-    /// Does the same with a connection that opens at any distance, and at a busy replica.
+    /// Creates a client with a connection of its own, which is a spare one, or is opened at the first call.
+    pub(crate) fn dial(&self, id: u64, node: &Node) -> PeerClient {
+        let spare = self.spares.take(id, &self.as_dialed(id, node));
+        spare.unwrap_or_else(|| self.dial_within(id, node, CONNECT_TIMEOUT))
+    }
+
+    /// Opens the spare connections to a voter that are missing. If one of them does not work, none is kept.
+    pub(crate) async fn open_spares(&self, id: u64, node: &Node) {
+        let due = self.spares.refill(id, &self.as_dialed(id, node), || self.dial_within(id, node, CONNECT_TIMEOUT));
+        let calls = due.into_iter().map(async |mut client| client.hello(HelloRequest {}).await);
+        if !matches!(tokio::time::timeout(HELLO_TIMEOUT, try_join_all(calls)).await, Ok(Ok(_))) {
+            self.spares.retain(|other| other != id);
+        }
+    }
+
+    /// Creates a client with a new connection that opens at any distance, and at a busy replica.
     pub(crate) fn dial_patiently(&self, id: u64, node: &Node) -> PeerClient {
         self.dial_within(id, node, HELLO_TIMEOUT)
     }

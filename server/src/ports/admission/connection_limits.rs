@@ -14,7 +14,7 @@ const USUAL_CLIENTS: u64 = 10_000;
 /// The bytes of memory for which each of the two ports takes a connection. One with TLS, a renewal stream and a watch
 /// needs a quarter of that, so half of the memory is left for leases.
 const BYTES_PER_CLIENT: u64 = 256 << 10;
-/// The greatest number of peer connections. One peer opens fewer than ten.
+/// The greatest number of peer connections. One peer opens about ten.
 const MAX_PEERS: u64 = 256;
 /// The greatest number of connections of probes, scrapers and consoles. An open console has one or two.
 const MAX_HTTP: u64 = 1_024;
