@@ -5,7 +5,7 @@
 
 use std::time::Duration;
 
-/// The shortest time between two requests that overlap.
+/// The shortest time between two requests that are spread over a round trip.
 const MIN_GAP: Duration = Duration::from_millis(2);
 /// The largest number of requests under way.
 pub(crate) const MAX_UNDER_WAY: usize = 32;

@@ -24,9 +24,17 @@ const MAX_BYTES: usize = 3 * MAX_ENTRY_BYTES;
 const SLOW_ENTRY: Duration = Duration::from_millis(40);
 const MIN_WRITES: usize = 256;
 
-/// The ordinary commands of entries, and the bytes of all their commands.
+/// Under a light load, an entry begins at once beside others, because a timer would take as long as the round trip
+/// between zones. The load is light with fewer entries and commands under way than these.
+const LIGHT_ENTRIES: usize = 4;
+const LIGHT_COMMANDS: usize = 8;
+/// The round trip below which that makes writes slower, because CPU and not the network is their wait.
+const MIN_ROUND_TRIP: Duration = Duration::from_micros(500);
+
+/// The commands of entries, the ordinary ones among them, and the bytes of all.
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) struct Load {
+    commands: usize,
     writes: usize,
     bytes: usize,
 }
@@ -34,7 +42,7 @@ pub(super) struct Load {
 impl Load {
     pub(super) fn of(jobs: &[Job]) -> Self {
         let writes = jobs.iter().filter(|job| matches!(job.class, Class::Ordinary)).count();
-        Self { writes, bytes: jobs.iter().map(|job| job.size).sum() }
+        Self { commands: jobs.len(), writes, bytes: jobs.iter().map(|job| job.size).sum() }
     }
 }
 
@@ -58,10 +66,13 @@ impl Window {
     }
 
     /// Returns the time until the next entry may begin. `None`: another one must end first.
-    pub(super) fn opens_in(&self, overlap: Overlap, now: Readings) -> Option<Duration> {
-        if self.is_empty() {
+    pub(super) fn opens_in(&self, round_trip: Duration, now: Readings) -> Option<Duration> {
+        let is_light =
+            self.entries < LIGHT_ENTRIES && self.load.commands < LIGHT_COMMANDS && self.load.bytes < MAX_BYTES;
+        if self.is_empty() || (is_light && round_trip >= MIN_ROUND_TRIP) {
             return Some(Duration::ZERO);
         }
+        let overlap = Overlap::for_round_trip(round_trip);
         let rest = overlap.gap.saturating_sub(Duration::from_nanos(now.elapsed_min(self.newest_at)));
         (self.entries < overlap.most && self.load.bytes < MAX_BYTES).then_some(rest)
     }
@@ -77,14 +88,18 @@ impl Window {
 
     pub(super) const fn begin(&mut self, load: Load, now: Readings) {
         self.entries += 1;
-        self.load = Load { writes: self.load.writes + load.writes, bytes: self.load.bytes + load.bytes };
+        self.load.commands += load.commands;
+        self.load.writes += load.writes;
+        self.load.bytes += load.bytes;
         self.newest_at = now;
     }
 
     /// Takes out an entry that has taken this time beyond the round trip.
     pub(super) fn end(&mut self, load: Load, took: Duration) {
         self.entries -= 1;
-        self.load = Load { writes: self.load.writes - load.writes, bytes: self.load.bytes - load.bytes };
+        self.load.commands -= load.commands;
+        self.load.writes -= load.writes;
+        self.load.bytes -= load.bytes;
         if took > SLOW_ENTRY {
             self.max_writes = (self.max_writes / 2).max(MIN_WRITES);
         } else if took < SLOW_ENTRY / 2 {
@@ -109,14 +124,30 @@ mod tests {
     }
 
     #[test]
+    fn few_small_entries_begin_without_a_timer_where_the_network_is_the_wait() {
+        let at_once = |round_trip_us, load| {
+            let mut window = Window::new();
+            let round_trip = Duration::from_micros(round_trip_us);
+            while window.opens_in(round_trip, Readings::default()) == Some(Duration::ZERO) {
+                window.begin(load, Readings::default());
+            }
+            window.entries
+        };
+        let one = Load { commands: 1, writes: 1, bytes: 100 };
+        assert_eq!([0, 400, 500, 2_000, 80_000].map(|round_trip_us| at_once(round_trip_us, one)), [1, 1, 4, 4, 4]);
+        assert_eq!(at_once(2_000, Load { commands: 4, ..one }), 2);
+        assert_eq!(at_once(2_000, Load { bytes: MAX_BYTES, ..one }), 1);
+    }
+
+    #[test]
     fn entries_under_way_leave_room_for_renewals_last() {
         let (mut window, now) = (Window::new(), Readings::default());
-        let [near, far] = [0, 30].map(|ms| Overlap::for_round_trip(Duration::from_millis(ms)));
-        window.begin(Load { writes: 4_000, bytes: 1 }, now);
+        let [near, far] = [0, 30].map(Duration::from_millis);
+        window.begin(Load { commands: 4_000, writes: 4_000, bytes: 1 }, now);
         assert_eq!((window.opens_in(near, now), window.free_writes()), (None, 96));
-        window.begin(Load { writes: 1, bytes: MAX_ENTRY_BYTES }, now);
-        assert_eq!((window.opens_in(far, now), window.free_writes()), (Some(far.gap), 0));
-        window.begin(Load { writes: 0, bytes: MAX_BYTES }, now);
+        window.begin(Load { commands: 1, writes: 1, bytes: MAX_ENTRY_BYTES }, now);
+        assert_eq!((window.opens_in(far, now), window.free_writes()), (Some(Overlap::for_round_trip(far).gap), 0));
+        window.begin(Load { commands: 1, writes: 0, bytes: MAX_BYTES }, now);
         assert_eq!(window.opens_in(far, now), None);
     }
 }
