@@ -1,8 +1,8 @@
 //! The timers of the table, which run in the order of their times.
 //!
-//! A renewal changes only the deadline of the lease. The expiry index keeps the hold under the old deadline; when that
-//! time comes, the hold is filed again under its present deadline. Hence, if the first hold of the index is filed under
-//! its present deadline, no other deadline is earlier.
+//! A renewal changes only the deadline of the lease. The expiry index keeps the hold under the old deadline; shortly
+//! before that time, the hold is filed again under its present deadline. Hence, if the first hold of the index is filed
+//! under its present deadline, no other deadline is earlier.
 
 use super::{
     ApplyContext, LeaseTable,
@@ -18,6 +18,9 @@ use crate::{EndReason, EventKind, LeaseTime, SessionId, WaiterId};
 pub(super) const MAX_STEPS_PER_ENTRY: usize = 2000;
 /// The largest number of ended requests that one entry forgets. Forgetting is cheap.
 const MAX_FORGOTTEN_PER_ENTRY: usize = 20_000;
+/// The milliseconds before its old deadline at which a renewed hold is filed again. Otherwise each old deadline would
+/// ask for a tick that changes nothing.
+const REFILE_AHEAD_MS: u64 = 100;
 
 /// A timer, which runs once the lease clock is past `at`. The order of timers depends on replicated values only.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -86,11 +89,11 @@ impl LeaseTable {
     /// Returns the expiry with the first deadline, if the clock is past it.
     fn first_expiry(&mut self) -> Option<(Timer, Slot)> {
         loop {
-            self.expiries.first().filter(|at| self.has_passed(*at))?;
+            self.expiries.first().filter(|at| *at <= self.clock.after(REFILE_AHEAD_MS))?;
             let (at, slot) = self.expiries.next(|slot| self.slots.hot(slot).token)?;
             let Hot { deadline, token, .. } = *self.slots.hot(slot);
             if deadline == at {
-                return Some((Timer { at, kind: Kind::Expiry, id: token }, slot));
+                return self.has_passed(at).then_some((Timer { at, kind: Kind::Expiry, id: token }, slot));
             }
             assert!(deadline > at, "no hold is filed after its deadline");
             self.expiries.remove(at, slot);

@@ -259,6 +259,20 @@ fn event_has_the_time_of_its_change_if_that_is_stored() {
 }
 
 #[test]
+fn deadline_that_was_renewed_asks_for_no_tick_when_it_is_near() {
+    let mut fixture = Fixture::new();
+    let tokens = [0, 10, 20].map(|now| fixture.grant(now, &format!("lease-{now}"), "x"));
+    fixture.one(1000, renew(tokens[0]));
+    fixture.one(1000, renew(tokens[1]));
+    fixture.tick(2950);
+    assert_eq!(fixture.table.next_timer(), Some(LeaseTime(3020)), "the first deadline that still counts");
+    assert_eq!(tokens.map(|token| fixture.table.time_left_ms(token)), [Some(1050), Some(1050), Some(70)]);
+    fixture.tick(3021);
+    assert_eq!(fixture.table.time_left_ms(tokens[2]), None);
+    assert_eq!(fixture.table.next_timer(), Some(LeaseTime(4000)));
+}
+
+#[test]
 fn next_timer_is_none_once_nothing_depends_on_the_clock() {
     let mut fixture = Fixture::new();
     assert_eq!(fixture.table.next_timer(), None);

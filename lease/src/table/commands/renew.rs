@@ -86,6 +86,14 @@ impl LeaseTable {
         Some(LeaseKey { namespace: cold.namespace.clone(), name: cold.name.clone() })
     }
 
+    /// Returns the milliseconds of lease clock until the deadline of a hold, or `None` if the token holds nothing.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn time_left_ms(&self, token: u64) -> Option<u64> {
+        let deadline = self.slots.hot(self.tokens.get(token, &self.slots)?).deadline;
+        Some(deadline.0.saturating_sub(self.clock.0))
+    }
+
     /// Returns the slot that a renewal changes, or the reason for which the hold is lost. `slot` is the one that the
     /// token holds, if any.
     fn renewable(

@@ -1,8 +1,8 @@
 //! The expiry index: all holds, ordered by time and then by token. Inserting or removing a hold visits no other one.
 //!
 //! The holds that are filed under the same time form a linked list through their slots. A list is sorted by token when
-//! its time comes; the clock passes each time once, and no hold is filed under a time that has passed. The index itself
-//! is local to a replica, like slot numbers, but the order in which holds come out is the same on every replica.
+//! its first hold is asked for, and again if holds were added since. The index itself is local to a replica, like slot
+//! numbers, but the order in which holds come out is the same on every replica.
 
 use std::collections::{BTreeMap, btree_map::Entry};
 

@@ -25,6 +25,7 @@ mod random_ids;
 pub(super) mod read;
 mod remote_pages;
 mod renew;
+mod routine;
 mod single_flight;
 pub(crate) mod status;
 #[cfg(test)]

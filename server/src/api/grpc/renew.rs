@@ -24,7 +24,8 @@ use tenure_proto::{
 use tonic::{Status, Streaming};
 
 use super::{
-    Author, DEFAULT_TIMEOUT, Service, call::Call, holder_data, in_order::InOrder, lost, status, submit, validate,
+    Author, DEFAULT_TIMEOUT, Service, call::Call, holder_data, in_order::InOrder, lost, routine::is_routine, status,
+    submit, validate,
 };
 use crate::{
     api::access::Permissions,
@@ -57,7 +58,8 @@ pub(super) fn renew(
     };
     let answer = {
         let (service, timeout) = (service.clone(), timeout.min(DEFAULT_TIMEOUT));
-        move |message| answer(&service, &router, &permissions, message, timeout)
+        let caller = caller.clone();
+        move |message| answer(&service, &router, &permissions, caller.as_ref(), message, timeout)
     };
     let ahead = ReadAhead { caller, ..ReadAhead::default() };
     Pipeline { messages: Some(messages), answers: InOrder::new(), answer, ended, ahead }.boxed()
@@ -67,6 +69,7 @@ fn answer(
     service: &Arc<Service>,
     router: &Router,
     permissions: &Permissions,
+    caller: Option<&Caller>,
     mut message: v1::RenewRequest,
     timeout: Duration,
 ) -> BoxFuture<'static, Response> {
@@ -75,7 +78,9 @@ fn answer(
             (Ok(data), Ok(renew)) => (data, renew),
             (_, Err(error)) | (Err(error), _) => return future::ready(Err(error)).boxed(),
         };
-    let (service, router, permissions) = (service.clone(), router.clone(), permissions.clone());
+    // Somebody may wait for the data that a renewal publishes.
+    let is_routine = caller.is_some_and(|caller| is_routine(&service.parts, caller, &renew.tokens)) && data.is_empty();
+    let (service, router, permissions) = (service.clone(), router.clone().routine(is_routine), permissions.clone());
     async move {
         if renew.tokens.is_empty() {
             return Ok(v1::RenewResponse { header: service.header(), results: Vec::new(), renew_within: None });

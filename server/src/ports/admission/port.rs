@@ -93,6 +93,8 @@ pub(super) struct ConnectionState {
     calls: AtomicUsize,
     /// The event by which the connection was last busy.
     pub(super) last_busy: AtomicU64,
+    /// The time of its last renewal in milliseconds, or 0.
+    renewed_at: AtomicU64,
     evicted: AtomicBool,
     waker: AtomicWaker,
     unfinished: AtomicUsize,
@@ -109,6 +111,7 @@ impl ConnectionState {
             spared_until: AtomicU64::new(0),
             calls: AtomicUsize::new(0),
             last_busy: AtomicU64::new(0),
+            renewed_at: AtomicU64::new(0),
             evicted: AtomicBool::new(false),
             waker: AtomicWaker::new(),
             unfinished: AtomicUsize::new(0),
@@ -188,6 +191,12 @@ impl Caller {
     /// Returns a number that no other connection of its port has.
     pub(crate) fn connection_id(&self) -> u64 {
         self.connection.id
+    }
+
+    /// Notes a renewal, and returns the milliseconds since the previous one on this connection, if there was one.
+    pub(crate) fn note_renewal(&self, now_ms: u64) -> Option<u64> {
+        let previous = self.connection.renewed_at.swap(now_ms, Ordering::Relaxed);
+        (previous != 0).then(|| now_ms.saturating_sub(previous))
     }
 
     /// Returns the owner of the certificate that the other side has shown, or the reason why the certificate names none.

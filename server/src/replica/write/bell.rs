@@ -1,10 +1,14 @@
 //! Wakes the task that drains a queue, once for all commands of a round of the clients' connections.
 //!
 //! To wake Raft's thread takes a system call, and a follower would then forward each command in a message of its own.
+//! Routine commands do not wake it at all during a pause, which begins when some of them were drained.
 
-use std::sync::{
-    Arc,
-    atomic::{AtomicBool, Ordering},
+use std::{
+    sync::{
+        Arc,
+        atomic::{AtomicBool, Ordering},
+    },
+    time::Duration,
 };
 
 use tokio::sync::Notify;
@@ -15,6 +19,7 @@ pub(super) struct Bell {
     rung: Notify,
     /// Set while a task is about to ring.
     is_due: AtomicBool,
+    is_paused: AtomicBool,
 }
 
 impl Bell {
@@ -28,6 +33,22 @@ impl Bell {
             let due = Due(Arc::clone(self));
             tokio::spawn(async move { drop(due) });
         }
+    }
+
+    /// Begins a pause, unless there is one, and rings at its end.
+    pub(super) fn pause(self: &Arc<Self>, time: Duration) {
+        if !self.is_paused.swap(true, Ordering::SeqCst) {
+            let bell = Arc::clone(self);
+            tokio::spawn(async move {
+                tokio::time::sleep(time).await;
+                bell.is_paused.store(false, Ordering::SeqCst);
+                bell.ring();
+            });
+        }
+    }
+
+    pub(super) fn is_paused(&self) -> bool {
+        self.is_paused.load(Ordering::SeqCst)
     }
 
     pub(super) async fn wait(&self) {

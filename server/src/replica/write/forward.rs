@@ -1,9 +1,9 @@
 //! The long-lived stream on which a replica sends commands to the raft leader: [`Forwarder`] sends them, and [`serve`]
 //! answers.
 //!
-//! Neither side waits for more commands to come: a message carries whatever is there. This module never puts a command
-//! on a second stream. When a stream breaks, the outcomes of its commands are unknown, and the `Router` decides what to
-//! do.
+//! A message carries whatever is there, and only routine commands wait for more to come. This module never puts a
+//! command on a second stream. When a stream breaks, the outcomes of its commands are unknown, and the `Router` decides
+//! what to do.
 
 use std::{
     collections::{BTreeMap, VecDeque},
@@ -25,7 +25,8 @@ use tonic::Status;
 
 use super::{
     proposer::Proposer,
-    queue::{CommandQueue, Job, Reply, ReplyBatch, SubmitFailure, SubmitResult},
+    queue::{CommandQueue, Job},
+    reply::{Reply, ReplyBatch, SubmitFailure, SubmitResult},
     rules::{self, Violation},
 };
 use crate::{
@@ -153,6 +154,7 @@ impl Forwarder {
                             command: Some((*job.command).clone()),
                             source: job.source.0,
                             traceparent: job.reply.span.as_ref().map(Span::traceparent).unwrap_or_default(),
+                            routine: job.reply.is_routine,
                             id: unanswered.add(job),
                         });
                         permit.send(ForwardRequest { jobs: jobs.collect() });
@@ -337,6 +339,7 @@ impl<S: Stream<Item = Result<ForwardRequest, Status>> + Send + Unpin> ForwardRes
             self.unanswered += 1;
             let mut reply = Reply::to_stream(job.id, self.tx.clone());
             reply.span = self.proposer.tracer().remote(&job.traceparent);
+            reply.is_routine = job.routine;
             let command = job.command.unwrap_or_default();
             // A command that no client may send, or that no replica can apply, must never reach the log.
             match rules::check(&command, self.proposer.limits()) {

@@ -1,7 +1,8 @@
 //! Says when commands wait a moment for others, to share their entry. A commit costs as much as dozens of commands.
 //!
-//! They wait in two cases:
+//! They wait in three cases:
 //!
+//! - All of them are routine renewals, and others of their kind have just left the queue (`api/grpc/routine.rs`).
 //! - The last entry was busy. Its senders are about to send more, and would just miss the next one.
 //! - All of them are acquires behind other waiters. After a hand-over, the old holder asks for the lease again while the
 //!   new one releases it. If the acquire took an entry of its own, each hand-over would cost two commits.
@@ -11,7 +12,11 @@ use std::time::Duration;
 use tenure_lease::{LeaseKey, LeaseTable};
 use tenure_proto::peer::v1::{Command, command::Kind};
 
-/// The longest time for which commands wait for others.
+/// The time between two drains of a queue that has only routine commands. One that is sent to a follower can wait so
+/// long there, and again at the raft leader.
+pub(super) const ROUTINE_PAUSE: Duration = Duration::from_millis(50);
+
+/// The longest time for which other commands wait.
 pub(super) const MAX_DELAY: Duration = Duration::from_millis(2);
 
 /// The largest number of acquires that wait. More are worth an entry of their own.

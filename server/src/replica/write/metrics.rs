@@ -26,8 +26,8 @@ pub(crate) struct EntryMetrics {
 }
 
 impl EntryMetrics {
-    /// Records an entry that was applied just now. Only one entry is under way at a time, so the last apply and the
-    /// last sync are those of this entry.
+    /// Records an entry that was applied just now. The last apply and the last sync are those of this entry, unless
+    /// entries overlap.
     pub(super) fn applied(
         &self,
         proposed: Moment,

@@ -2,6 +2,7 @@
 //! commands into one entry.
 //!
 //! - `queue.rs`: the bounded queue in front of both
+//! - `reply.rs`: brings each result back to its sender
 //! - `bell.rs`: wakes the task that drains a queue, once for many commands
 //! - `proposer.rs`: drains the queue into one entry at a time, and proposes ticks
 //! - `gather.rs`: says when commands wait a moment for others, to share their entry
@@ -18,6 +19,7 @@ mod lease_clock;
 mod metrics;
 mod proposer;
 mod queue;
+mod reply;
 pub(crate) mod rules;
 #[cfg(test)]
 mod tests;
@@ -40,7 +42,7 @@ pub(crate) use proposer::Proposer;
 
 use self::{
     forward::Forwarder,
-    queue::{Reply, SubmitFailure},
+    reply::{Reply, SubmitFailure},
     version::VersionGate,
 };
 use crate::{
@@ -67,6 +69,8 @@ pub(crate) struct Router {
     sender: Sender,
     /// The span of the call from which the commands come, if that call is traced.
     span: Option<Span>,
+    /// True if the commands may wait a moment for others, to share their entry.
+    is_routine: bool,
 }
 
 /// The sender of commands: its authenticated name, and its quotas. The default is a sender that nobody authenticated.
@@ -144,13 +148,19 @@ impl Router {
         let rng = Mutex::new(SmallRng::seed_from_u64(seed));
         let versions = VersionGate::new(consensus.clone(), proposer.clone(), peers);
         let shared = Shared { consensus, proposer, forwarder, versions, rng, stopped: CancellationToken::new() };
-        Self { shared: Arc::new(shared), source: SourceKey::default(), sender: Sender::default(), span: None }
+        Self {
+            shared: Arc::new(shared),
+            source: SourceKey::default(),
+            sender: Sender::default(),
+            span: None,
+            is_routine: false,
+        }
     }
 
     /// Returns the same router for the commands of one sender. They use the share of `source` in the queues, and no
     /// other.
     pub(crate) fn for_sender(&self, source: SourceKey, sender: Sender) -> Self {
-        Self { shared: Arc::clone(&self.shared), source, sender, span: None }
+        Self { shared: Arc::clone(&self.shared), source, sender, span: None, is_routine: false }
     }
 
     /// Returns the same router, whose commands name another sender.
@@ -163,6 +173,11 @@ impl Router {
     /// Returns the same router for a call that may be traced.
     pub(crate) fn within(self, span: Option<Span>) -> Self {
         Self { span, ..self }
+    }
+
+    /// Returns the same router for renewals that may be routine.
+    pub(crate) fn routine(self, is_routine: bool) -> Self {
+        Self { is_routine, ..self }
     }
 
     /// Tells whether this replica has applied an entry of this cluster version, so that all later ones follow its rules.
@@ -208,8 +223,7 @@ impl Router {
         }
         // An earlier attempt may have been applied, or may yet be.
         let mut in_doubt = false;
-        let outcome =
-            tokio::time::timeout(patience, self.shared.follow(command, self.source, &self.span, &mut in_doubt)).await;
+        let outcome = tokio::time::timeout(patience, self.shared.follow(command, self, &mut in_doubt)).await;
         match outcome {
             Ok(outcome) => outcome,
             Err(_) if in_doubt => Err(SubmitError::Unknown),
@@ -222,10 +236,12 @@ impl Shared {
     async fn follow(
         &self,
         command: Arc<Command>,
-        source: SourceKey,
-        span: &Option<Span>,
+        router: &Router,
         in_doubt: &mut bool,
     ) -> Result<Outcome, SubmitError> {
+        let source = router.source;
+        // A command that is sent again has waited enough.
+        let mut is_routine = router.is_routine;
         let mut leadership = self.consensus.leadership();
         let mut backoff = Backoff::new(FIRST_RETRY_DELAY, MAX_RETRY_DELAY);
         let mut doubt = false;
@@ -238,7 +254,8 @@ impl Shared {
                 now.raft_leader
             };
             let (mut reply, result) = Reply::to_call();
-            reply.span.clone_from(span);
+            reply.span.clone_from(&router.span);
+            reply.is_routine = std::mem::take(&mut is_routine);
             match raft_leader {
                 Some(id) if id == self.consensus.node_id() => {
                     self.proposer.enqueue(Arc::clone(&command), source, reply)

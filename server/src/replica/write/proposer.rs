@@ -22,7 +22,8 @@ use super::{
     gather,
     lease_clock::LeaseClock,
     metrics::EntryMetrics,
-    queue::{CommandQueue, Job, Reply, ReplyBatch, SubmitFailure},
+    queue::{CommandQueue, Job},
+    reply::{Reply, ReplyBatch, SubmitFailure},
     window::{Load, MAX_ENTRY_BYTES, MAX_ENTRY_COMMANDS, Window},
 };
 use crate::{
@@ -30,7 +31,6 @@ use crate::{
         backoff::RETRY_DELAY,
         clock::{Clock, Moment, Readings},
         failpoint,
-        overlap::Overlap,
         telemetry::Tracer,
     },
     cluster::consensus::{Consensus, ProposeError},
@@ -252,7 +252,7 @@ struct Proposal {
 struct Report {
     leader_term: u64,
     committed: bool,
-    /// The number of commands that were applied.
+    /// The number of applied commands whose senders may send more at once.
     commands: usize,
     load: Load,
     took: Duration,
@@ -301,7 +301,7 @@ impl Shared {
     }
 
     fn next(&self, term: &mut LeaderTerm) -> Next {
-        let opens_in = term.window.opens_in(self.overlap(term), self.clock.readings());
+        let opens_in = term.window.opens_in(self.round_trip(term), self.clock.readings());
         let delay = if term.pausing { Some(RETRY_DELAY) } else { opens_in };
         if delay != Some(Duration::ZERO) {
             return Next::Wait(delay, Wanted::None);
@@ -318,27 +318,29 @@ impl Shared {
         }
         (term.gathering, term.expected) = (None, 0);
         let writes = term.window.free_writes();
-        let jobs = self.queue.drain_limited(MAX_ENTRY_COMMANDS, MAX_ENTRY_BYTES, writes);
-        if !jobs.is_empty() {
-            let commands = jobs.iter().map(|job| &*job.command);
-            let size = jobs.iter().map(|job| job.size + 8).sum();
-            let (stamp, entry) = self.stamped(term, commands, size);
-            return Next::Propose(Proposal { leader_term: term.number, id: term.id, stamp, entry, jobs });
+        let until_tick = self.until_tick(term);
+        let is_tick_due = until_tick == Some(Duration::ZERO);
+        // A tick takes the routine renewals along, so that it overtakes none.
+        let jobs = if is_tick_due || self.queue.is_ready() {
+            self.queue.drain_limited(MAX_ENTRY_COMMANDS, MAX_ENTRY_BYTES, writes)
+        } else {
+            Vec::new()
+        };
+        if jobs.is_empty() && !is_tick_due {
+            return Next::Wait(until_tick, if writes == 0 { Wanted::Priority } else { Wanted::Any });
         }
-        match self.until_tick(term) {
-            Some(Duration::ZERO) => {
-                let (stamp, entry) = self.stamped(term, iter::empty(), 0);
-                Next::Propose(Proposal { leader_term: term.number, id: term.id, stamp, entry, jobs: Vec::new() })
-            }
-            until_tick => Next::Wait(until_tick, if writes == 0 { Wanted::Priority } else { Wanted::Any }),
-        }
+        let commands = jobs.iter().map(|job| &*job.command);
+        let size = jobs.iter().map(|job| job.size + 8).sum();
+        let (stamp, entry) = self.stamped(term, commands, size);
+        Next::Propose(Proposal { leader_term: term.number, id: term.id, stamp, entry, jobs })
     }
 
-    /// Returns the pace of entries. The Bootstrap and the first format depend on the applied table, so these wait for it.
-    fn overlap(&self, term: &LeaderTerm) -> Overlap {
+    /// Returns the round trip that sets the pace of entries, or zero if they must not overlap. The Bootstrap and the
+    /// first format depend on the applied table, so these wait for it.
+    fn round_trip(&self, term: &LeaderTerm) -> Duration {
         let distance = self.consensus.distance();
         let one_by_one = !term.open || distance.needs_pauses || self.follows_first_rules();
-        Overlap::for_round_trip(if one_by_one { Duration::ZERO } else { distance.majority })
+        if one_by_one { Duration::ZERO } else { distance.majority }
     }
 
     /// Returns the time for which the commands in the queue may still wait for another one. No tick waits for them.
@@ -433,7 +435,8 @@ impl Shared {
                 Ok(outcomes) => {
                     failpoint::pass("propose_before_answers");
                     self.metrics.applied(proposed_at, stamp, &jobs, &self.applied, &self.consensus);
-                    let (mut outcomes, commands) = (outcomes.into_iter(), jobs.len());
+                    let commands = jobs.iter().filter(|job| !job.reply.is_routine).count();
+                    let mut outcomes = outcomes.into_iter();
                     for job in jobs {
                         let result = match outcomes.next() {
                             // The entry was committed under another raft leader, so it had no effect.

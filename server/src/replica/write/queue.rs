@@ -2,7 +2,8 @@
 //!
 //! Priority commands are drained before ordinary ones: renewals, releases by token, and sessions. They keep something
 //! held, or make room. Both classes have limits of their own, so that no renewal is refused because other writes wait.
-//! In each class, one source of clients leaves room for the others. A drain takes whatever there is.
+//! In each class, one source of clients leaves room for the others. A drain takes whatever there is, but routine
+//! commands alone ask for one only after a pause.
 
 use std::{
     collections::{HashMap, VecDeque},
@@ -12,130 +13,19 @@ use std::{
 
 use parking_lot::Mutex;
 use prost::Message;
-use tenure_proto::peer::v1::{Command, Outcome};
-use tokio::{
-    runtime::Handle,
-    sync::{mpsc, oneshot},
-};
+use tenure_proto::peer::v1::Command;
+use tokio::runtime::Handle;
 
-use super::{bell::Bell, rules::Violation};
+use super::{
+    bell::Bell,
+    gather::ROUTINE_PAUSE,
+    reply::{Reply, SubmitFailure},
+};
 use crate::{
-    base::{clock::Moment, telemetry::Span},
+    base::clock::Moment,
     ports::admission::{SourceKey, may_have},
     storage::wire::nature::{Class, Nature},
 };
-
-/// The reason for a missing outcome.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) enum SubmitFailure {
-    /// The command was not applied and never will be. It has to go to the present raft leader.
-    NotLeader,
-    /// The command was not applied, because the queue is full.
-    Overloaded,
-    /// The command may or may not have been applied.
-    Unknown,
-    /// The command was not applied, because this replica is shutting down.
-    Stopped,
-    /// The command was not applied and never will be, because it breaks rules.
-    Invalid(Vec<Violation>),
-}
-
-pub(super) type SubmitResult = Result<Outcome, SubmitFailure>;
-
-/// The obligation to answer one command. A reply that is dropped without a result says that the outcome is unknown.
-#[derive(Debug)]
-pub(super) struct Reply {
-    sender: Option<ReplySender>,
-    /// The span of the call that waits for the reply, if that call is traced.
-    pub(super) span: Option<Span>,
-}
-
-#[derive(Debug)]
-enum ReplySender {
-    /// The sender to a call at this replica.
-    Call(oneshot::Sender<SubmitResult>),
-    /// The sender to a stream of another replica, where ids tell the commands apart.
-    Stream { id: u64, tx: mpsc::UnboundedSender<(u64, SubmitResult)> },
-}
-
-impl Reply {
-    /// Creates a reply for a call at this replica.
-    pub(super) fn to_call() -> (Self, oneshot::Receiver<SubmitResult>) {
-        let (tx, rx) = oneshot::channel();
-        (Self { sender: Some(ReplySender::Call(tx)), span: None }, rx)
-    }
-
-    /// Creates a reply for one command of a stream. The channel needs no bound of its own, because it holds no more
-    /// than the queue admits.
-    pub(super) fn to_stream(id: u64, tx: mpsc::UnboundedSender<(u64, SubmitResult)>) -> Self {
-        Self { sender: Some(ReplySender::Stream { id, tx }), span: None }
-    }
-
-    pub(super) fn send(mut self, result: SubmitResult) {
-        self.deliver(result);
-    }
-
-    /// Tells whether the receiver is gone.
-    fn is_unwanted(&self) -> bool {
-        match &self.sender {
-            Some(ReplySender::Call(tx)) => tx.is_closed(),
-            Some(ReplySender::Stream { tx, .. }) => tx.is_closed(),
-            None => true,
-        }
-    }
-
-    fn deliver(&mut self, result: SubmitResult) {
-        // The receiver may be gone, and then nobody needs the result.
-        match self.sender.take() {
-            Some(ReplySender::Call(tx)) => drop(tx.send(result)),
-            Some(ReplySender::Stream { id, tx }) => drop(tx.send((id, result))),
-            None => {}
-        }
-    }
-}
-
-impl Drop for Reply {
-    fn drop(&mut self) {
-        self.deliver(Err(SubmitFailure::Unknown));
-    }
-}
-
-/// The replies to the commands of one entry, or of one message.
-///
-/// Each reply wakes a task, and waking a task on another thread takes a system call. So the replies to calls that are
-/// served on another thread go there together, and wake their tasks from there.
-#[derive(Debug)]
-pub(super) struct ReplyBatch<'a> {
-    /// The runtime that serves calls. `None`: it is on this thread.
-    clients: Option<&'a Handle>,
-    for_clients: Vec<(Reply, SubmitResult)>,
-}
-
-impl<'a> ReplyBatch<'a> {
-    pub(super) const fn new(clients: Option<&'a Handle>) -> Self {
-        Self { clients, for_clients: Vec::new() }
-    }
-
-    pub(super) fn send(&mut self, reply: Reply, result: SubmitResult) {
-        if self.clients.is_some() && matches!(reply.sender, Some(ReplySender::Call(_))) {
-            self.for_clients.push((reply, result));
-        } else {
-            reply.send(result);
-        }
-    }
-}
-
-impl Drop for ReplyBatch<'_> {
-    fn drop(&mut self) {
-        let send =
-            |replies: Vec<(Reply, SubmitResult)>| replies.into_iter().for_each(|(reply, result)| reply.send(result));
-        let replies = std::mem::take(&mut self.for_clients);
-        match self.clients {
-            Some(clients) if replies.len() > 1 => drop(clients.spawn(async move { send(replies) })),
-            _ => send(replies),
-        }
-    }
-}
 
 /// A command in the queue.
 #[derive(Debug)]
@@ -182,6 +72,8 @@ struct Queues {
 #[derive(Debug, Default)]
 struct Queue {
     jobs: VecDeque<Job>,
+    /// The number of routine ones among them.
+    routine: usize,
     load: Load,
     /// The load of each source. The map keeps its capacity, so that counting allocates nothing.
     by_source: HashMap<SourceKey, Load>,
@@ -218,6 +110,7 @@ impl Queue {
     }
 
     fn push(&mut self, job: Job) {
+        self.routine += usize::from(job.reply.is_routine);
         self.load += job.load();
         *self.by_source.entry(job.source).or_default() += job.load();
         self.jobs.push_back(job);
@@ -225,6 +118,7 @@ impl Queue {
 
     fn pop_if(&mut self, wanted: impl Fn(&Job) -> bool) -> Option<Job> {
         let job = self.jobs.pop_front_if(|job| wanted(job))?;
+        self.routine -= usize::from(job.reply.is_routine);
         self.load -= job.load();
         if let Some(own) = self.by_source.get_mut(&job.source) {
             *own -= job.load();
@@ -255,6 +149,13 @@ impl CommandQueue {
         queues.priority.jobs.len() + queues.ordinary.jobs.len()
     }
 
+    /// Tells whether commands wait for which a drain is due. During a pause, routine ones only go along with others.
+    pub(super) fn is_ready(&self) -> bool {
+        let queues = self.queues.lock();
+        let resting = if self.work.is_paused() { queues.priority.routine } else { 0 };
+        queues.priority.jobs.len() + queues.ordinary.jobs.len() > resting
+    }
+
     /// Returns the weight that waits in a class.
     pub(super) fn waiting(&self, class: Class) -> usize {
         let queues = self.queues.lock();
@@ -267,7 +168,8 @@ impl CommandQueue {
     /// Queues a command, or replies at once that it is refused.
     pub(super) fn push(&self, command: Arc<Command>, source: SourceKey, reply: Reply) {
         let (Nature { class, weight, .. }, size) = (Nature::of(&command), command.encoded_len());
-        let is_remote = self.has_remote_calls && matches!(reply.sender, Some(ReplySender::Call(_)));
+        let is_remote = self.has_remote_calls && reply.is_for_call();
+        let is_routine = reply.is_routine;
         let job = Job { command, size, source, reply, queued_at: Moment::now(), class, weight };
         let mut queues = self.queues.lock();
         let closed = queues.closed.clone();
@@ -282,6 +184,10 @@ impl CommandQueue {
         }
         queue.push(job);
         drop(queues);
+        // The pause is looked at after the push, so the ring at its end cannot come before the command is there.
+        if is_routine && self.work.is_paused() {
+            return;
+        }
         if is_remote { self.work.ring_after_this_round() } else { self.work.ring() }
     }
 
@@ -306,6 +212,9 @@ impl CommandQueue {
         let with_ordinary = commands.min(batch.jobs.len() + ordinary);
         batch.take(&mut queues.ordinary, with_ordinary, bytes);
         batch.take(&mut queues.priority, commands, bytes);
+        if batch.jobs.iter().any(|job| job.reply.is_routine) {
+            self.work.pause(ROUTINE_PAUSE);
+        }
         batch.jobs
     }
 
@@ -316,9 +225,9 @@ impl CommandQueue {
         batch.jobs
     }
 
-    /// Resolves when there is something to drain. Only one task may wait at a time.
+    /// Resolves when the queue [is ready](Self::is_ready). Only one task may wait at a time.
     pub(super) async fn wait(&self) {
-        while self.waiting(Class::Priority) + self.waiting(Class::Ordinary) == 0 {
+        while !self.is_ready() {
             self.work.wait().await;
         }
     }
@@ -336,9 +245,9 @@ impl CommandQueue {
             .then(|| jobs.iter().map(|job| Arc::clone(&job.command)).collect())
     }
 
-    /// Resolves when there are priority commands. Only one task may wait at a time.
+    /// Resolves when the queue is ready and has priority commands. Only one task may wait at a time.
     pub(super) async fn wait_priority(&self) {
-        while self.waiting(Class::Priority) == 0 {
+        while self.waiting(Class::Priority) == 0 || !self.is_ready() {
             self.work.wait().await;
         }
     }
@@ -383,8 +292,12 @@ mod tests {
     use std::sync::atomic::{AtomicU32, Ordering};
 
     use tenure_proto::peer::v1::{Acquire, Delete, KeepSession, Renew, command::Kind};
+    use tokio::{
+        sync::{mpsc, oneshot},
+        time::timeout,
+    };
 
-    use super::*;
+    use super::{super::reply::SubmitResult, *};
 
     fn renew(items: usize) -> Arc<Command> {
         Arc::new(Command::from(Kind::Renew(Renew { tokens: vec![1; items], ..Renew::default() })))
@@ -528,6 +441,44 @@ mod tests {
         queue.open();
         let _later = push(&queue, &delete());
         assert_eq!(queue.drain(100, 100).len(), 1);
+    }
+
+    fn push_routine(queue: &CommandQueue) -> oneshot::Receiver<SubmitResult> {
+        let (mut reply, rx) = Reply::to_call();
+        reply.is_routine = true;
+        queue.push(renew(1), SourceKey(1), reply);
+        rx
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn routine_commands_wait_only_after_others_of_their_kind_and_only_for_the_pause() {
+        let queue = open(100);
+        for _ in 0..2 {
+            let _first = push_routine(&queue);
+            assert!(queue.is_ready(), "a lone one does not wait");
+            assert_eq!(queue.drain(100, 10_000).len(), 1);
+            let _next = [push_routine(&queue), push_routine(&queue)];
+            assert!(futures::poll!(std::pin::pin!(queue.wait_priority())).is_pending());
+            assert!(timeout(ROUTINE_PAUSE * 9 / 10, queue.wait()).await.is_err());
+            assert!(timeout(ROUTINE_PAUSE / 5, queue.wait()).await.is_ok());
+            assert_eq!(queue.drain(100, 10_000).len(), 2);
+            tokio::time::sleep(2 * ROUTINE_PAUSE).await;
+        }
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn any_other_command_leaves_at_once_and_takes_the_routine_ones_along() {
+        let queue = open(100);
+        let _first = push_routine(&queue);
+        queue.drain(100, 10_000);
+        for other in [renew(1), delete()] {
+            let _routine = push_routine(&queue);
+            let mut ready = std::pin::pin!(queue.wait());
+            assert!(futures::poll!(&mut ready).is_pending());
+            let _other = push(&queue, &other);
+            assert!(futures::poll!(&mut ready).is_ready());
+            assert_eq!(queue.drain(100, 10_000).len(), 2);
+        }
     }
 
     #[test]

@@ -23,6 +23,7 @@ mod bad_input;
 mod bounds;
 mod health;
 mod reads;
+mod routine;
 mod validate;
 
 pub(crate) struct Replica {

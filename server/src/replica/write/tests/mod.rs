@@ -14,7 +14,7 @@ use tenure_proto::{
 use self::cluster::{Cluster, Replica, TEST_TIMEOUT, acquire_command};
 use super::{
     SubmitError, forward,
-    queue::{Reply, SubmitFailure},
+    reply::{Reply, SubmitFailure},
 };
 use crate::{
     base::clock::{Clock, SystemClock},

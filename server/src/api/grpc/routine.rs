@@ -1,0 +1,43 @@
+//! Finds the renewals that nobody waits for. These are routine, and may wait a moment to share an entry with others
+//! (docs/decisions/routine-renewals.md).
+
+use super::ReplicaParts;
+use crate::ports::admission::Caller;
+
+/// The milliseconds since the previous renewal on its connection from which a renewal can be routine. A client that
+/// renews one lease after the other would otherwise wait for each.
+const MIN_SILENCE_MS: u64 = 1_000;
+/// The milliseconds that each of its holds must have left. A grant that waits for its claim has less.
+const MIN_LEFT_MS: u64 = 3_000;
+/// The largest number of its holds. More are worth an entry of their own.
+const MAX_HOLDS: usize = 16;
+
+/// Notes a renewal on a connection, and tells whether it is routine.
+pub(super) fn is_routine(parts: &ReplicaParts, caller: &Caller, tokens: &[u64]) -> bool {
+    let silence_ms = caller.note_renewal(parts.clock.readings().monotonic_raw_ns / 1_000_000);
+    // A renewal must not wait for the table while an entry is being applied.
+    may_wait(silence_ms, tokens, |token| parts.applied_state.table.try_read()?.time_left_ms(token))
+}
+
+fn may_wait(silence_ms: Option<u64>, tokens: &[u64], time_left_ms: impl Fn(u64) -> Option<u64>) -> bool {
+    silence_ms.is_some_and(|ms| ms >= MIN_SILENCE_MS)
+        && tokens.len() <= MAX_HOLDS
+        && tokens.iter().all(|token| time_left_ms(*token).is_some_and(|ms| ms >= MIN_LEFT_MS))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_a_renewal_in_no_hurry_may_wait() {
+        // Each token here is the time that its hold has left.
+        let known = |token| (token > 0).then_some(token);
+        assert!(may_wait(Some(1_000), &[3_000; MAX_HOLDS], known));
+        assert!(!may_wait(None, &[10_000], known), "the first one on its connection");
+        assert!(!may_wait(Some(999), &[10_000], known), "one of a series");
+        assert!(!may_wait(Some(5_000), &[10_000, 2_000], known), "a claim");
+        assert!(!may_wait(Some(5_000), &[10_000, 0], known), "a hold that this replica does not know yet");
+        assert!(!may_wait(Some(5_000), &[10_000; MAX_HOLDS + 1], known), "a batch");
+    }
+}
