@@ -1,7 +1,7 @@
 //! Kills the raft leader under more connected holders than one process may have connections. Each has a connection
 //! without TLS and a lease of its own, in a copy of this program. Those of Tenure use the SDK.
 
-use std::{ops::Range, process::Stdio, rc::Rc, time::Duration};
+use std::{fmt, ops::Range, process::Stdio, rc::Rc, time::Duration};
 
 use anyhow::{Context as _, ensure};
 use tenure_client::{Client, ClientBuilder};
@@ -30,6 +30,16 @@ const OTHER_DESCRIPTORS: u64 = 1_750;
 /// The number of times that the search for the most holders halves its range.
 const SEARCH_STEPS: usize = 4;
 
+/// The error of a cluster that could not even grant so many leases.
+#[derive(Debug)]
+struct NotGranted;
+
+impl fmt::Display for NotGranted {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("the holders have not got their leases")
+    }
+}
+
 /// Returns what the cluster needs: all descriptors for the client port, and no limit for the one source address.
 pub(super) fn prepare(binaries: &Binaries, holders: usize) -> anyhow::Result<Binaries> {
     ensure!(binaries.certificates.is_none(), "this command measures without TLS; `reconnect` measures with it");
@@ -47,6 +57,7 @@ pub(super) fn within_descriptors(wanted: usize) -> usize {
 /// Searches for the largest number of holders of which none loses its lease, each time on a new cluster.
 pub(super) async fn most(what: String, cluster: &mut Cluster, wanted: usize) -> anyhow::Result<Figure> {
     let limit = within_descriptors(wanted);
+    ensure!(limit > 0, "`ulimit -Hn` leaves no descriptors for holders: raise it above {OTHER_DESCRIPTORS}");
     let mut survived = 0;
     let mut failed = limit;
     let mut holders = limit;
@@ -54,13 +65,12 @@ pub(super) async fn most(what: String, cluster: &mut Cluster, wanted: usize) -> 
         if step > 0 {
             cluster.start_anew().await?;
         }
-        // A cluster that cannot even grant so many leases has failed too.
         let result = run(format!("{holders} holders"), cluster, holders).await;
         errln!("  {}", result.as_ref().map_or_else(|error| format!("{holders} holders: {error:#}"), Figure::line));
-        if result.is_ok_and(|figure| figure.value("lost") == Some(0.0)) {
-            survived = holders;
-        } else {
-            failed = holders;
+        match result {
+            Ok(figure) if figure.value("lost") == Some(0.0) => survived = holders,
+            Err(error) if !error.is::<NotGranted>() => return Err(error),
+            _ => failed = holders,
         }
         holders = survived.midpoint(failed);
         if holders == survived {
@@ -88,7 +98,7 @@ pub(super) async fn run(what: String, cluster: &mut Cluster, holders: usize) -> 
             .env_remove("TENURE_TOKEN_FILE");
         let mut copy = command.stdin(Stdio::piped()).stdout(Stdio::piped()).kill_on_drop(true).spawn()?;
         let mut lines = BufReader::new(copy.stdout.take().context("it is piped")?).lines();
-        lines.next_line().await?.context("the holders have not got their leases")?;
+        lines.next_line().await?.context(NotGranted)?;
         errln!("  {end} clients hold their leases");
         copies.push((copy, lines));
     }

@@ -79,6 +79,7 @@ pub(crate) struct Peers {
     /// The records of members that were found elsewhere, each with the address at which the member answers.
     moved: Arc<Mutex<BTreeMap<u64, (Node, String)>>>,
     spares: Arc<Spares<PeerClient>>,
+    keeps_spares: bool,
 }
 
 /// A connection to one replica, which is kept as long as that replica and its address stay the same.
@@ -129,12 +130,25 @@ impl Interceptor for CallMetadata {
 impl Peers {
     pub(crate) fn new(connector: SharedConnector, identity: Identity, timing: RaftTiming) -> Self {
         let timing = Arc::new(Mutex::new(Arc::new(Timing::new(timing, BTreeMap::new()))));
-        Self { connector, identity, timing, tls: None, moved: Arc::default(), spares: Arc::new(Spares::new()) }
+        Self {
+            connector,
+            identity,
+            timing,
+            tls: None,
+            moved: Arc::default(),
+            spares: Arc::new(Spares::new()),
+            keeps_spares: false,
+        }
     }
 
     /// Encrypts the connections that are opened from now on, and verifies whom they reach.
     pub(crate) fn secured_by(self, tls: Option<PortTls>) -> Self {
         Self { tls, ..self }
+    }
+
+    /// Keeps spare connections, if peer ports with room for this many connections can afford them.
+    pub(crate) fn with_spares_for(self, port_size: usize) -> Self {
+        Self { keeps_spares: port_size >= spares::MIN_PORT_SIZE, ..self }
     }
 
     /// Returns the waits that are in force.
@@ -189,6 +203,9 @@ impl Peers {
 
     /// Opens the spare connections to a voter that are missing. If one of them does not work, none is kept.
     pub(crate) async fn open_spares(&self, id: u64, node: &Node) {
+        if !self.keeps_spares {
+            return;
+        }
         let due = self.spares.refill(id, &self.as_dialed(id, node), || self.dial_within(id, node, CONNECT_TIMEOUT));
         let calls = due.into_iter().map(async |mut client| client.hello(HelloRequest {}).await);
         if !matches!(tokio::time::timeout(HELLO_TIMEOUT, try_join_all(calls)).await, Ok(Ok(_))) {

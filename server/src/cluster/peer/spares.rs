@@ -11,6 +11,8 @@ use super::Node;
 
 /// The number of spares to each voter. A new raft leader needs them for votes, heartbeats and replication.
 const PER_VOTER: usize = 3;
+/// The size of the peer port below which spares could crowd out connections that are in use.
+pub(super) const MIN_PORT_SIZE: usize = 128;
 
 /// The spare connections by node id, with the record for which they were dialed.
 #[derive(Debug)]

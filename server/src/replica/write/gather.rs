@@ -16,6 +16,9 @@ use tenure_proto::peer::v1::{Command, command::Kind};
 /// long there, and again at the raft leader.
 pub(super) const ROUTINE_PAUSE: Duration = Duration::from_millis(50);
 
+/// The largest number of routine commands that wait in a queue. More are worth an entry of their own.
+pub(super) const MAX_ROUTINE: usize = 1_024;
+
 /// The longest time for which other commands wait.
 pub(super) const MAX_DELAY: Duration = Duration::from_millis(2);
 

@@ -18,7 +18,7 @@ use tokio::runtime::Handle;
 
 use super::{
     bell::Bell,
-    gather::ROUTINE_PAUSE,
+    gather::{MAX_ROUTINE, ROUTINE_PAUSE},
     reply::{Reply, SubmitFailure},
 };
 use crate::{
@@ -166,12 +166,15 @@ impl CommandQueue {
     }
 
     /// Queues a command, or replies at once that it is refused.
-    pub(super) fn push(&self, command: Arc<Command>, source: SourceKey, reply: Reply) {
+    pub(super) fn push(&self, command: Arc<Command>, source: SourceKey, mut reply: Reply) {
         let (Nature { class, weight, .. }, size) = (Nature::of(&command), command.encoded_len());
         let is_remote = self.has_remote_calls && reply.is_for_call();
-        let is_routine = reply.is_routine;
-        let job = Job { command, size, source, reply, queued_at: Moment::now(), class, weight };
+        let queued_at = Moment::now();
         let mut queues = self.queues.lock();
+        // A pause must not fill the queue, so one routine command too many ends the wait of all.
+        reply.is_routine &= queues.priority.routine < (self.limit / 16).min(MAX_ROUTINE);
+        let is_routine = reply.is_routine;
+        let job = Job { command, size, source, reply, queued_at, class, weight };
         let closed = queues.closed.clone();
         let queue = match class {
             Class::Priority => &mut queues.priority,
@@ -478,6 +481,19 @@ mod tests {
             let _other = push(&queue, &other);
             assert!(futures::poll!(&mut ready).is_ready());
             assert_eq!(queue.drain(100, 10_000).len(), 2);
+        }
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn routine_commands_stop_waiting_long_before_they_fill_the_queue() {
+        for (limit, most) in [(16, 1), (65_536, MAX_ROUTINE)] {
+            let queue = open(limit);
+            let _first = push_routine(&queue);
+            queue.drain(100, 10_000);
+            let _waiting = Vec::from_iter((0..most).map(|_| push_routine(&queue)));
+            assert!(!queue.is_ready());
+            let _one_more = push_routine(&queue);
+            assert!(queue.is_ready());
         }
     }
 

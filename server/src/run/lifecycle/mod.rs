@@ -245,6 +245,7 @@ impl Replica {
         let tracer =
             Tracer::start(config.operations.traces_url.as_deref(), config.node_id).context("tracing.endpoint")?;
         let peers = Peers::new(connector, identity.clone(), config.raft).secured_by(certificates.peer.clone());
+        let peers = peers.with_spares_for(ports.peer.rules.connections);
         let state = Arc::clone(&applied) as _;
         let consensus = Consensus::start(&config, identity.clone(), peers.clone(), state, recovered, log).await?;
         let proposer = Proposer::new(
