@@ -55,7 +55,7 @@ async fn scattered_renewals_share_entries() {
     });
     join_all(renewals).await;
     let entries = last.0.load(Ordering::Relaxed) - before;
-    let took_ms = SystemClock.readings().elapsed_max(begun) / 1_000_000;
+    let took_ms = SystemClock.readings().elapsed_min(begun) / 1_000_000;
     // One entry for each pause, and the ticks.
     assert!(entries <= took_ms / 50 + took_ms / 500 + 3, "{entries} entries in {took_ms} ms");
     drop(holders);
