@@ -46,12 +46,24 @@ impl Members {
             let is_voter = |id| members.get(&id).is_some_and(|member| member.voter);
             health.retain(|member| is_voter(member.node_id) || self.stays_learner(member.node_id) != Some(true));
             let Some(change) = next_change(&rules, &members, &health) else { continue };
+            if let Change::Promote(id) = change
+                && !self.passes_examination(id).await
+            {
+                continue;
+            }
             tracing::warn!(?change, "the autopilot changes the members");
             if let Err(error) = self.change(request(change)).await {
                 tracing::warn!(%error, "the autopilot could not change the members, and will try again");
                 tokio::time::sleep(RETRY_DELAY).await;
             }
         }
+    }
+
+    /// Tells whether a member is healthy over new connections too. Its usual health may rest on one that is seconds old,
+    /// and a voter that only old connections reach can stop a cluster that works.
+    async fn passes_examination(&self, id: u64) -> bool {
+        let health = self.examine_here().await.unwrap_or_default();
+        health.iter().any(|member| member.node_id == id && member.problem.is_empty())
     }
 
     /// Hands raft leadership over if a slow disk holds this replica up, and would not hold up another voter.
