@@ -114,7 +114,13 @@ pub(crate) enum Command {
     },
     /// Be some of the clients of `holders`.
     #[command(hide = true)]
-    Hold { first: usize, end: usize },
+    Hold {
+        first: usize,
+        end: usize,
+        /// Connect each client from a loopback address of its own.
+        #[arg(long)]
+        own_addresses: bool,
+    },
     /// Acquire and release at the full rate for minutes, and measure refusals and the growth of memory. This implies
     /// --start.
     Endurance {

@@ -1,6 +1,6 @@
 //! Opens connections, with the same settings for Tenure and etcd.
 
-use std::{fmt, path::PathBuf, sync::Arc, time::Duration};
+use std::{fmt, net::IpAddr, path::PathBuf, sync::Arc, time::Duration};
 
 use anyhow::Context as _;
 use hyper_util::rt::TokioIo;
@@ -95,6 +95,11 @@ pub(crate) async fn http2(address: &Address) -> anyhow::Result<h2::client::SendR
 
 /// Connects for gRPC.
 pub(crate) async fn channel(address: &Address) -> anyhow::Result<Channel> {
+    channel_from(None, address).await
+}
+
+/// Connects for gRPC. A connection without TLS comes from the address `source`, if there is one.
+pub(crate) async fn channel_from(source: Option<IpAddr>, address: &Address) -> anyhow::Result<Channel> {
     let endpoint = Endpoint::from_shared(format!("http://{address}"))
         .with_context(|| format!("--endpoints: {:?} is not host:port", address.at))?;
     let endpoint = endpoint
@@ -102,7 +107,7 @@ pub(crate) async fn channel(address: &Address) -> anyhow::Result<Channel> {
         .initial_stream_window_size(STREAM_WINDOW)
         .initial_connection_window_size(CONNECTION_WINDOW);
     let connected = if address.tls.is_none() {
-        endpoint.connect().await
+        endpoint.local_address(source).connect().await
     } else {
         let tls = address.tls.clone();
         let connect = move |uri: Uri| {

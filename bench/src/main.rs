@@ -99,7 +99,9 @@ async fn run(Args { setup, command }: Args) -> anyhow::Result<()> {
     let plan = Plan { warm_up: WARM_UP, time, rate, count_system_calls: true };
     match command {
         Command::Compare(compare) => compare.run(&factory, setup.seconds, setup.rounds, setup.round_trip).await,
-        Command::Hold { first, end } => scenario::holders::hold(setup.target[0], &setup.endpoints, first..end).await,
+        Command::Hold { first, end, own_addresses } => {
+            scenario::holders::hold(setup.target[0], &setup.endpoints, first..end, own_addresses).await
+        }
         Command::Against(against) => against.run(&factory.binaries, plan, setup.json).await,
         Command::KubeApiserver(apiserver) => apiserver.run(&factory.binaries, plan, setup.json).await,
         Command::Sharing(sharing) => sharing.run(&cluster_for_sdk(&factory, &setup).await?, plan, setup.json).await,

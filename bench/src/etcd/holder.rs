@@ -4,7 +4,7 @@
 //! without one. That is more lenient than Tenure's SDKs, which count from the sending. Unlike the client for Go it
 //! connects to one member and not to all, and so costs etcd less.
 
-use std::{rc::Rc, time::Duration};
+use std::{net::IpAddr, rc::Rc, time::Duration};
 
 use tokio::time::{sleep, timeout};
 use tokio_util::task::AbortOnDropHandle;
@@ -24,10 +24,15 @@ pub(crate) struct Holder(AbortOnDropHandle<()>);
 
 impl Holder {
     /// Gets the lease with this number. The numbers spread the clients evenly, also over the survivors of a failure.
-    pub(crate) async fn acquire(members: Rc<[Address]>, number: usize, duration: Duration) -> anyhow::Result<Self> {
+    pub(crate) async fn acquire(
+        members: Rc<[Address]>,
+        number: usize,
+        source: Option<IpAddr>,
+        duration: Duration,
+    ) -> anyhow::Result<Self> {
         let mut member = number % members.len();
         let step = 1 + number / members.len() % (members.len() - 1).max(1);
-        let channel = connect::channel(&members[member]).await?;
+        let channel = connect::channel_from(source, &members[member]).await?;
         let id = grant(&channel, duration).await?;
         put(&channel, format!("tenure-bench/node-{number}"), id).await?;
         let mut stream = KeepAlive::of_lease(channel, id).await?;
@@ -41,7 +46,7 @@ impl Holder {
                     loop {
                         sleep(RETRY_DELAY).await;
                         member = (member + step) % members.len();
-                        if let Ok(channel) = connect::channel(&members[member]).await
+                        if let Ok(channel) = connect::channel_from(source, &members[member]).await
                             && let Ok(opened) = KeepAlive::of_lease(channel, id).await
                         {
                             stream = opened;

@@ -1,7 +1,14 @@
-//! Kills the raft leader under more connected holders than one process may have connections. Each has a connection
-//! without TLS and a lease of its own, in a copy of this program. Those of Tenure use the SDK.
+//! Kills the raft leader under more connected holders than one process may have connections. Each has an address, a
+//! connection without TLS and a lease of its own, in a copy of this program. Those of Tenure use the SDK.
 
-use std::{fmt, ops::Range, process::Stdio, rc::Rc, time::Duration};
+use std::{
+    fmt,
+    net::{IpAddr, Ipv4Addr},
+    ops::Range,
+    process::Stdio,
+    rc::Rc,
+    time::Duration,
+};
 
 use anyhow::{Context as _, ensure};
 use tenure_client::{Client, ClientBuilder};
@@ -40,12 +47,11 @@ impl fmt::Display for NotGranted {
     }
 }
 
-/// Returns what the cluster needs: all descriptors for the client port, and no limit for the one source address.
+/// Returns what the cluster needs: all descriptors for the client port.
 pub(super) fn prepare(binaries: &Binaries, holders: usize) -> anyhow::Result<Binaries> {
     ensure!(binaries.certificates.is_none(), "this command measures without TLS; `reconnect` measures with it");
     usage::allow_connections(holders / 2)?;
-    let settings = "[limits]\nconnections_per_source = 1000000\n".to_owned();
-    Ok(Binaries { settings, listen: "kube = \"off\"\n", ..binaries.clone() })
+    Ok(Binaries { listen: "kube = \"off\"\n", ..binaries.clone() })
 }
 
 /// Returns the number of holders, up to `wanted`, for which two members have descriptors.
@@ -90,7 +96,7 @@ pub(super) async fn run(what: String, cluster: &mut Cluster, holders: usize) -> 
         let end = holders.min(first + HOLDERS_PER_PROCESS);
         let mut command = Command::new(std::env::current_exe()?);
         command.args(["--target", &cluster.target.to_string(), "--endpoints", &endpoints.join(",")]);
-        command.args(["hold", &first.to_string(), &end.to_string()]);
+        command.args(["hold", "--own-addresses", &first.to_string(), &end.to_string()]);
         command
             .env_remove("TENURE_CA")
             .env_remove("TENURE_CERT")
@@ -130,17 +136,36 @@ pub(super) async fn run(what: String, cluster: &mut Cluster, holders: usize) -> 
     Ok(figure)
 }
 
+/// Returns the loopback address of a holder.
+///
+/// From one address, Linux finds ports quickly for only 14,116 connections to one replica, which is the even half of
+/// its default range. Each further connection searches all of those first, and the holders would spend a failover on it.
+fn address_of(number: usize) -> IpAddr {
+    const FIRST: u32 = Ipv4Addr::new(127, 128, 0, 0).to_bits();
+    const COUNT: usize = 1 << 22;
+    Ipv4Addr::from_bits(FIRST + (number % COUNT) as u32).into()
+}
+
 /// Holds the leases with these numbers until standard input ends, and prints how many are lost by then.
-pub(crate) async fn hold(target: Target, endpoints: &[String], numbers: Range<usize>) -> anyhow::Result<()> {
+pub(crate) async fn hold(
+    target: Target,
+    endpoints: &[String],
+    numbers: Range<usize>,
+    own_addresses: bool,
+) -> anyhow::Result<()> {
     usage::allow_connections(numbers.len())?;
+    let source_of = |number| own_addresses.then(|| address_of(number));
     if target == Target::Etcd {
         let members: Rc<[Address]> = endpoints.iter().map(|at| Address { at: at.clone(), tls: None }).collect();
-        let acquire = |number| etcd::holder::Holder::acquire(Rc::clone(&members), number, DURATION);
+        let acquire = |number| etcd::holder::Holder::acquire(Rc::clone(&members), number, source_of(number), DURATION);
         return report(&in_flight(MAX_IN_FLIGHT, numbers.map(acquire)).await?, etcd::holder::Holder::is_held).await;
     }
     let acquire = |number: usize| {
-        let client =
-            Client::builder().endpoints(endpoints.to_vec()).credentials_from_env().and_then(ClientBuilder::build);
+        let mut builder = Client::builder().endpoints(endpoints.to_vec());
+        if let Some(source) = source_of(number) {
+            builder = builder.dial(move |endpoint| endpoint.clone().local_address(Some(source)).connect_lazy());
+        }
+        let client = builder.credentials_from_env().and_then(ClientBuilder::build);
         async move { Ok(client?.lease(format!("node-{number}")).namespace(NAMESPACE).duration(DURATION).acquire().await?) }
     };
     report(&in_flight(MAX_IN_FLIGHT, numbers.map(acquire)).await?, |lease| lease.is_held()).await
