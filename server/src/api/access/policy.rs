@@ -462,7 +462,7 @@ mod tests {
         assert!(!may(&principal("eve", &[]), &need(Verb::Get, "payments", Some("app-1"))));
     }
 
-    /// With `--nocapture` this also prints the times that docs/performance.md quotes.
+    /// With `--nocapture` this also prints the times.
     #[test]
     fn each_of_ten_thousand_rules_allows_its_own_leases() {
         use crate::base::clock::{Clock as _, SystemClock};
