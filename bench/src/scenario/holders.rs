@@ -139,7 +139,7 @@ pub(super) async fn run(what: String, cluster: &mut Cluster, holders: usize) -> 
 /// Returns the loopback address of a holder.
 ///
 /// From one address, Linux finds ports quickly for only 14,116 connections to one replica, which is the even half of
-/// its default range. Each further connection searches all of those first, and the holders would spend a failover on it.
+/// its default range. Each further connection searches all of those first, which takes longer than a failover may.
 fn address_of(number: usize) -> IpAddr {
     const FIRST: u32 = Ipv4Addr::new(127, 128, 0, 0).to_bits();
     const COUNT: usize = 1 << 22;
