@@ -73,8 +73,9 @@ fn contenders(cluster: &Cluster, history: &Arc<History>, rng: &mut Rng) -> JoinS
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn killing_the_raft_leader_ten_times_loses_no_lease_and_no_event() -> anyhow::Result<()> {
-    let mut rng = Rng::seeded("killing_the_raft_leader_ten_times_loses_no_lease_and_no_event");
+#[ignore = "measures time: .ci/run timed"]
+async fn timed_killing_the_raft_leader_ten_times_loses_no_lease_and_no_event() -> anyhow::Result<()> {
+    let mut rng = Rng::seeded("timed_killing_the_raft_leader_ten_times_loses_no_lease_and_no_event");
     let mut cluster = Cluster::failovers("kill-leader").await?;
     let history = Arc::new(History::of("killing-the-raft-leader"));
     let start = cluster.api().grant(api::acquire("load", "first", "me", 1000)).await?.revision;
@@ -143,7 +144,8 @@ async fn killing_the_raft_leader_ten_times_loses_no_lease_and_no_event() -> anyh
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn sigterm_of_the_raft_leader_fails_no_call_for_good() -> anyhow::Result<()> {
+#[ignore = "measures time: .ci/run timed"]
+async fn timed_sigterm_of_the_raft_leader_fails_no_call_for_good() -> anyhow::Result<()> {
     let mut cluster = Cluster::failovers("sigterm-leader").await?;
     let history = Arc::new(History::of("sigterm-of-the-raft-leader"));
     let probe = Probe::spawn(&cluster.apis(), &history).await?;
@@ -171,7 +173,8 @@ async fn sigterm_of_the_raft_leader_fails_no_call_for_good() -> anyhow::Result<(
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn rolling_restart_keeps_fifty_leases_of_three_seconds() -> anyhow::Result<()> {
+#[ignore = "measures time: .ci/run timed"]
+async fn timed_rolling_restart_keeps_fifty_leases_of_three_seconds() -> anyhow::Result<()> {
     let mut cluster = Cluster::failovers("rolling-restart").await?;
     let history = Arc::new(History::of("rolling-restart"));
     let keepers = keepers(&cluster, &history, 50, 3000).await?;

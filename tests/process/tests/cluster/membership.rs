@@ -17,7 +17,8 @@ use tonic::{Status, Streaming};
 use tonic_types::StatusExt as _;
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn dead_replica_is_replaced_under_load() -> anyhow::Result<()> {
+#[ignore = "measures time: .ci/run timed"]
+async fn timed_dead_replica_is_replaced_under_load() -> anyhow::Result<()> {
     // The log is small, so that the new replica needs a snapshot.
     let settings = Settings { snapshot_log_bytes: "64KiB", ..Settings::failovers() };
     let mut cluster = Cluster::start("replace", settings).await?;

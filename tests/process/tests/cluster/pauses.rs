@@ -56,7 +56,8 @@ async fn stopping_all_replicas_ends_no_lease_with_time_left() -> anyhow::Result<
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn raft_leader_that_slept_through_its_replacement_does_no_harm() -> anyhow::Result<()> {
+#[ignore = "measures time: .ci/run timed"]
+async fn timed_raft_leader_that_slept_through_its_replacement_does_no_harm() -> anyhow::Result<()> {
     let cluster = Cluster::failovers("sigstop-leader").await?;
     let history = Arc::new(History::of("raft-leader-that-slept"));
     let start = cluster.api().grant(api::acquire("load", "first", "me", 1000)).await?.revision;
