@@ -38,7 +38,7 @@ async fn a_renewal_stream_answers_every_message_in_order_while_its_replica_is_ki
     let client = client(&cluster, raft_leader)?;
     let mut tokens = Vec::new();
     for i in 0..20 {
-        tokens.push(granted(&client, api::acquire("ns", &format!("l{i}"), "me", 6_000)).await?.token);
+        tokens.push(granted(&client, api::acquire("ns", &format!("l{i}"), "me", 600_000)).await?.token);
     }
     let stream = client.raw().renew_stream();
     let mut pending = Vec::new();

@@ -34,7 +34,8 @@ async fn leads(candidates: &[ProxiedCandidate], besides: Option<usize>, since: u
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn elected_leader_that_is_cut_off_stops_before_the_next_one_starts() -> anyhow::Result<()> {
+#[ignore = "measures time: .ci/run timed"]
+async fn timed_elected_leader_that_is_cut_off_stops_before_the_next_one_starts() -> anyhow::Result<()> {
     let mut rng = Rng::seeded("sdk-partition");
     let cluster = Cluster::start("sdk-partition", Settings { min_duration: "500ms", ..Settings::failovers() }).await?;
     let mut candidates = Vec::new();
