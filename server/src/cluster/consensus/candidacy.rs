@@ -9,7 +9,7 @@ use std::sync::Arc;
 use openraft::async_runtime::WatchReceiver as _;
 use tokio::time::sleep;
 
-use super::{leadership::LeaderContact, log_store::LogStore, state_machine::Raft};
+use super::{contact::LeaderContact, log_store::LogStore, state_machine::Raft};
 use crate::cluster::peer::{Peers, Timing};
 
 /// Decides whether this replica may ask for votes. Cheap to clone.
@@ -28,6 +28,7 @@ impl Candidacy {
         syncs.is_hung()
             || self.log.since_vote() < timing.wait_after_vote(sync)
             || self.contact.within(timing.wait_after_contact(sync))
+            || self.contact.has_just_resumed(&timing)
     }
 
     /// Stands for election whenever a silent raft leader refuses connections. Never returns.

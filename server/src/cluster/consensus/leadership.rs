@@ -3,18 +3,18 @@
 //!
 //! Safety does not rest on it: an entry takes effect only under the leader id that it carries.
 
-use std::{collections::BTreeMap, sync::Arc, time::Duration};
+use std::{collections::BTreeMap, sync::Arc};
 
 use openraft::{
     ServerState, alias::InstantOf, async_runtime::Instant as _, async_runtime::WatchReceiver as _,
     type_config::TypeConfigExt as _,
 };
-use parking_lot::Mutex;
 use tenure_lease::RaftLeaderId;
 use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 
 use super::{
+    contact::LeaderContact,
     log_access::LogAccess,
     removal::OwnMembership,
     state_machine::Raft,
@@ -57,24 +57,6 @@ pub(crate) struct Member {
     pub(crate) voter: bool,
 }
 
-/// The time of the last contact with the raft leader.
-#[derive(Default)]
-pub(super) struct LeaderContact(Mutex<Option<InstantOf<TypeConfig>>>);
-
-impl LeaderContact {
-    pub(super) fn note(&self) {
-        *self.0.lock() = Some(TypeConfig::now());
-    }
-
-    pub(super) fn age(&self) -> Option<Duration> {
-        self.0.lock().map(|at| at.elapsed())
-    }
-
-    pub(super) fn within(&self, limit: Duration) -> bool {
-        self.age().is_some_and(|age| age <= limit)
-    }
-}
-
 /// Watches everything on which [`RaftLeadership`] depends.
 pub(super) struct LeadershipMonitor {
     pub(super) raft: Raft,
@@ -103,8 +85,9 @@ impl LeadershipMonitor {
             self.publish();
             // Neither silence nor its end is an event, so a timer is needed to notice them.
             let timing = self.peers.timing();
-            let is_stalled = self.leadership_tx.borrow().stall.is_some();
-            let interval = if is_stalled { timing.heartbeat_answers() } else { timing.quorum_silence() / 2 };
+            let has_leader = self.leadership_tx.borrow().raft_leader.is_some();
+            let interval = if has_leader { timing.quorum_silence() / 2 } else { timing.heartbeat_answers() };
+            self.contact.note_running(&timing);
             let alive = tokio::select! {
                 biased;
                 () = stopping.cancelled() => false,

@@ -6,6 +6,7 @@
 //! ([`Replicated`]).
 
 mod candidacy;
+mod contact;
 mod distance;
 mod divergence;
 #[cfg(feature = "fuzzing")]
@@ -62,7 +63,7 @@ pub(crate) use types::TypeConfig;
 pub(crate) use voters::Voters;
 
 use self::{
-    leadership::LeaderContact,
+    contact::LeaderContact,
     read_index::PendingReads,
     snapshot::Snapshots,
     state_machine::Raft,

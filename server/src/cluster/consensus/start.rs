@@ -12,9 +12,10 @@ use tokio_util::{sync::CancellationToken, task::TaskTracker};
 use super::{
     Consensus, Inner,
     candidacy::Candidacy,
+    contact::LeaderContact,
     distance,
     divergence::Reversions,
-    leadership::{LeaderContact, LeadershipMonitor, RaftLeadership},
+    leadership::{LeadershipMonitor, RaftLeadership},
     log_store::{LogMeter, LogStore},
     network::Network,
     outgoing::FlushSignal,

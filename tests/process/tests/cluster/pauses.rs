@@ -57,6 +57,34 @@ async fn stopping_all_replicas_ends_no_lease_with_time_left() -> anyhow::Result<
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 #[ignore = "measures time: .ci/run timed"]
+async fn timed_replicas_that_were_all_stopped_go_on_at_once_and_without_an_election() -> anyhow::Result<()> {
+    let cluster = Cluster::calm("sigstop-no-election").await?;
+    let follower = cluster.followers_first().await?.remove(0);
+    let term = follower.status().await?.term;
+    let mut waits = Vec::new();
+    for round in 0..3 {
+        // The pause outlasts every election timeout of this timing. The followers resume first.
+        let raft_leader = cluster.raft_leader().await?;
+        let mut replicas = Vec::from_iter(&cluster.replicas);
+        replicas.sort_by_key(|replica| replica.id == raft_leader);
+        replicas.iter().rev().try_for_each(|replica| replica.signal(Signal::STOP))?;
+        tokio::time::sleep(Duration::from_secs(3)).await;
+        for replica in replicas {
+            tokio::time::sleep(Duration::from_millis(50)).await;
+            replica.signal(Signal::CONT)?;
+        }
+        let continued = clock::now();
+        follower.grant(api::acquire("default", &format!("lease-{round}"), "me", 60_000)).await?;
+        waits.push(clock::since(continued));
+        ensure!(follower.status().await?.term == term, "pause {round} has caused an election");
+    }
+    // Two rounds of heartbeats are enough: one finds the quorum, and the next one tells the followers.
+    ensure!(waits.iter().any(|wait| *wait < Duration::from_millis(400)), "{waits:?}");
+    cluster.passed()
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "measures time: .ci/run timed"]
 async fn timed_raft_leader_that_slept_through_its_replacement_does_no_harm() -> anyhow::Result<()> {
     let cluster = Cluster::failovers("sigstop-leader").await?;
     let history = Arc::new(History::of("raft-leader-that-slept"));
