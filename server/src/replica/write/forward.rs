@@ -75,6 +75,12 @@ impl Forwarder {
         Self { queue, is_connected: watch::Sender::new(false), peers, max_unanswered: limit, clients }
     }
 
+    /// Waits until a stream to the raft leader is open.
+    pub(super) async fn until_connected(&self) {
+        // The sender lives in `self`.
+        let _ = self.is_connected.subscribe().wait_for(|is_connected| *is_connected).await;
+    }
+
     /// Forwards commands until `stopping` is cancelled.
     pub(super) async fn run(
         &self,

@@ -197,8 +197,7 @@ impl Router {
     pub(crate) async fn until_connected(&self) {
         let Shared { consensus, forwarder, .. } = &*self.shared;
         if consensus.leadership().borrow().raft_leader != Some(consensus.node_id()) {
-            // The sender lives in `self`.
-            let _ = forwarder.is_connected.subscribe().wait_for(|is_connected| *is_connected).await;
+            forwarder.until_connected().await;
         }
     }
 
@@ -292,8 +291,20 @@ impl Shared {
                     }
                     backoff.reset();
                 }
-                () = tokio::time::sleep(delay) => {}
+                // The box keeps the future of every command small.
+                () = Box::pin(self.until_retry(raft_leader, delay)) => {}
             }
+        }
+    }
+
+    /// Waits until a command that has failed is worth sending to the same raft leader again. While there is no way to
+    /// one, no timer runs: the retries of thousands of renewals would take the CPU that a failover needs.
+    async fn until_retry(&self, raft_leader: Option<u64>, backoff: Duration) {
+        let Some(id) = raft_leader else { return self.stopped.cancelled().await };
+        if id == self.consensus.node_id() || *self.forwarder.is_connected.borrow() {
+            tokio::time::sleep(backoff).await;
+        } else {
+            self.stopped.run_until_cancelled(self.forwarder.until_connected()).await;
         }
     }
 }

@@ -193,6 +193,28 @@ async fn without_a_quorum_nothing_is_promised() {
 }
 
 #[tokio::test]
+async fn command_rests_while_there_is_no_way_to_a_raft_leader() {
+    let mut cluster = Cluster::founded(3).await;
+    let left = cluster.follower().await;
+    for id in (1..=3).filter(|id| *id != left) {
+        cluster.replica(id).stop().await;
+    }
+    let mut polls = 0;
+    {
+        let command = acquire_command("db", "holder", 60_000);
+        let mut submitted = std::pin::pin!(cluster.of(left).router.submit(command, Duration::from_secs(4)));
+        let counted = std::future::poll_fn(|context| {
+            polls += 1;
+            submitted.as_mut().poll(context)
+        });
+        assert!(counted.await.is_err());
+    }
+    // Retries on a timer would take about 30.
+    assert!(polls < 15, "{polls} polls");
+    cluster.stop().await;
+}
+
+#[tokio::test]
 async fn expiry_follows_the_deadline_closely() {
     let mut cluster = Cluster::founded(3).await;
     let leader = cluster.raft_leader().await;
