@@ -84,6 +84,13 @@ impl Proxy {
     pub fn cut_answers(&self, cut: bool) {
         self.cut_answers.send_replace(cut);
     }
+
+    /// Refuses new connections from now on. Those that are open go on.
+    pub async fn stop_listening(&mut self) {
+        self.accepting.abort();
+        // The task ends only by being aborted.
+        let _ = (&mut self.accepting).await;
+    }
 }
 
 impl Drop for Proxy {

@@ -61,7 +61,7 @@ impl Members {
 
     /// Tells whether a member is healthy over new connections too. Its usual health may rest on one that is seconds old,
     /// and a voter that only old connections reach can stop a cluster that works.
-    async fn passes_examination(&self, id: u64) -> bool {
+    pub(super) async fn passes_examination(&self, id: u64) -> bool {
         let health = self.examine_here().await.unwrap_or_default();
         health.iter().any(|member| member.node_id == id && member.problem.is_empty())
     }

@@ -65,7 +65,9 @@ impl Members {
             }
             let result = if known.voters.are_changing() {
                 self.turn_to_change().await.map(drop)
-            } else if let Some(id) = self.learner_to_promote() {
+            } else if let Some(id) = self.learner_to_promote()
+                && self.passes_examination(id).await
+            {
                 self.promote(id, || self.was_added_to_vote(id)).await
             } else {
                 continue;

@@ -3,7 +3,7 @@
 use anyhow::{Context as _, ensure};
 use rustix::process::Signal;
 use serde_json::Value;
-use tenure_tests::{Cluster, Settings, wait::eventually};
+use tenure_tests::{Cluster, Settings, proxy::Proxy, wait::eventually};
 
 use crate::operator::{configure, granted, says, tenure, times_logged};
 
@@ -53,6 +53,29 @@ async fn learner_is_promoted_only_once_the_autopilot_is_turned_on() -> anyhow::R
         (!tenure(&cluster, "cluster status", 0).await?.out.contains("LEARNER")).then_some(()).context("a learner")
     };
     eventually(promoted).await?;
+    cluster.passed()
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn learner_that_only_old_connections_reach_is_not_promoted() -> anyhow::Result<()> {
+    let mut cluster = Cluster::calm("autopilot-old-connections").await?;
+    let learner = cluster.add_replica(4)?;
+    let mut proxy = Proxy::start(&learner.peer.addr()).await?;
+    learner.advertised_peer = Some(proxy.addr.clone());
+    cluster.configure(&cluster.replicas[3], &[], false)?;
+    cluster.replica(4)?.spawn()?;
+    let add = format!("cluster add-member 4 {} --learner-only", proxy.addr);
+    eventually(async || tenure(&cluster, &add, 0).await).await?;
+    health_settles(&cluster, 3, true, 0).await?;
+
+    let complaints = || times_logged(&cluster, "node 4 is not healthy");
+    let before = complaints()?;
+    proxy.stop_listening().await;
+    configure(&cluster, "[autopilot]\nenabled = true\nstable_for = '1s'\n")?;
+    cluster.replicas.iter().try_for_each(|replica| replica.signal(Signal::HUP))?;
+    // `tenure cluster health` would examine the learner itself, so this waits for the log.
+    eventually(async || (complaints()? > before).then_some(()).context("node 4 counts as healthy")).await?;
+    ensure!(times_logged(&cluster, "the autopilot changes")? == 0);
     cluster.passed()
 }
 
