@@ -57,7 +57,8 @@ campaign    | compute |                                  | 50 fixed seeds of the
 bugs        | compute |                                  | every mistake on purpose is found
 model       | compute |                                  | every state of the protocol, within bounds
 fuzz        | compute |                                  | every corpus of the fuzzer, and mutations of it
-clippy      | compute |                                  | the linter of Rust, and the documentation of the crates
+clippy      | compute |                                  | the linter of Rust
+rustdoc     | compute |                                  | the documentation of the crates has no warning
 timed       | alone   |                                  | the process tests whose subject is time
 readme      | last    | python3                          | the first command of the README, built as users build it
 image       | last    |                                  | the Dockerfile compiles, and its programs work"
@@ -65,13 +66,13 @@ image       | last    |                                  | the Dockerfile compil
 # The steps that run only when they are named, or with `all`. docs/decisions/test-steps.md says why.
 # shellcheck disable=SC2034 # .ci/run reads it.
 LONG_STEPS="oldest-rust macos bench kube-rs patroni kubernetes upgrades old-cli old-runners runbook install campaign bugs \
-model readme image"
+model rustdoc readme image"
 # The steps that need more of the internet than registries of packages. They run only when they are named.
 # shellcheck disable=SC2034 # .ci/run reads it.
 ONLINE_STEPS="advisories"
 # The steps of `quick`. None of them needs an optimised build.
 # shellcheck disable=SC2034 # .ci/run reads it.
-QUICK_STEPS="test format protos licences workflows clippy"
+QUICK_STEPS="test format protos licences workflows clippy rustdoc"
 
 # Installs the packages of Debian for those of these programs that are missing.
 install_programs() {
@@ -312,6 +313,9 @@ step_clippy() {
     cargo clippy --quiet --locked --workspace --all-targets -- -D warnings
     # "All targets" leaves out the tests that `cargo test` leaves out.
     cargo clippy --quiet --locked --workspace --test '*' -- -D warnings
+}
+
+step_rustdoc() {
     # The examples select the features with which clippy has checked the dependencies.
     RUSTDOCFLAGS="-D warnings" cargo doc --quiet --locked --workspace --lib --examples \
         --bin tenured --bin tenure-bench --bin tenure-sim --no-deps --document-private-items

@@ -33,7 +33,7 @@ jobs:
       matrix:
         include:
           - steps: test readme
-          - steps: format protos packages licences lint lint-test workflows oldest-rust macos clippy
+          - steps: format protos packages licences lint lint-test workflows oldest-rust macos clippy rustdoc
           - steps: released old-tests operations upgrades timed
           - steps: old-cli old-runners
           - steps: sdk-python sdk-go sdk-js sdk-java sdks web site fuzz
