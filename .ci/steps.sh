@@ -44,8 +44,8 @@ postgresql  | wait    | venv haproxy ip curl             | a failover of Postgre
 patroni     | wait    | venv haproxy ip curl             | the suite of Patroni passes on Tenure, and a cluster moves from etcd
 kubernetes  | wait    | venv haproxy ip nft              | a real control plane and real kubelets keep their Leases in Tenure
 chaos       | wait    | venv ip nft javac node           | a few scenarios of faults, on hosts of their own
-operations  | wait    | faketime git openssl promtool    | backups, recoveries, monitoring, and the upgrade from the latest release
-upgrades    | wait    | git                              | the upgrades from the older releases
+operations  | wait    | faketime openssl promtool        | backups, recoveries, monitoring, and the stored data of each release
+upgrades    | wait    | git                              | upgrades under load, from the real server of each release
 old-cli     | wait    | python3 git faketime ps          | the tests of cron, shards and exec of each release pass with this build
 old-runners | wait    | python3 git                      | real runners and workers of the releases work beside those of this build
 tools       | wait    | venv faketime ip mkfs.ext4 ps    | the ignored tests that take long or need a tool or a privilege
@@ -99,7 +99,6 @@ preparations() {
         if is_chosen compose || is_chosen tutorial || is_chosen runbook || is_chosen install; then echo base-image; fi
         if is_chosen kube-rs || is_chosen install; then echo kube-clients; fi
     else
-        if is_chosen operations; then echo latest-release; fi
         if is_chosen runbook || is_chosen install; then echo debs; fi
     fi
 }
@@ -107,7 +106,6 @@ preparations() {
 step_base_image() { timeout 1200 bash -euo pipefail -c '. tests/docker/common.sh; need_docker; need_base_image'; }
 step_debs() { timeout 2400 bash -euo pipefail -c '. tests/docker/common.sh; need_docker; need_debs'; }
 step_kube_clients() { cd tests/kube-clients && RUSTFLAGS="" cargo build --quiet --locked --target-dir "$target/kube-clients"; }
-step_latest_release() { "$target/debug/previous-release"; }
 
 # Builds the programs and the long tests with the optimised profile, and with the features of the whole workspace.
 step_programs() {

@@ -269,16 +269,9 @@ async fn roll_from(release: Release) -> anyhow::Result<()> {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn cluster_rolls_from_the_latest_release_under_every_raft_leader_and_loses_no_lease() -> anyhow::Result<()> {
-    roll_from(releases::latest()?).await
-}
-
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 #[ignore = "builds an older release: .ci/run upgrades"]
 async fn older_releases_roll_under_every_raft_leader_and_lose_no_lease() -> anyhow::Result<()> {
-    let mut older = releases::all()?;
-    older.pop();
     let roll =
         async |release: Release| roll_from(release.clone()).await.with_context(|| format!("from {}", release.name()));
-    stream::iter(older).map(roll).buffer_unordered(ROLLS_AT_A_TIME).try_collect().await
+    stream::iter(releases::all()?).map(roll).buffer_unordered(ROLLS_AT_A_TIME).try_collect().await
 }
