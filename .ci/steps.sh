@@ -25,7 +25,7 @@ lint-test   | source  | venv git                         | each linter and type 
 oldest-rust | source  |                                  | the libraries compile with the oldest Rust that they promise
 macos       | source  | venv                             | the server, the command line and the Rust SDK compile for macOS
 released    | side    | venv javac node                  | everything that a release offers to programs is still there
-site        | side    | venv chromium git javac jq       | the manual as a site: links, references, examples, and search in a browser
+site        | side    | venv chromium git javac jq ip    | the manual as a site: links, references, examples, and search in a browser
 compose     | side    | venv strip git curl javac node   | the composed cluster, in Docker, with every kind of client
 tutorial    | side    | python3 strip git ip jq          | the commands of the tutorial and the README, on both kinds of cluster
 old-tests   | build   | venv git javac                   | the SDK tests and examples of each release pass with this build
@@ -34,7 +34,7 @@ sdk-go      | wait    | venv                             | the SDK for Go
 sdk-js      | wait    | python3                          | the SDK for JavaScript
 sdk-java    | wait    | python3 javac                    | the SDK for Java
 sdks        | wait    | venv ip javac node openssl       | all five SDKs behave alike in the same scenes
-web         | wait    | venv chromium nginx curl jq      | the HTTP API, the console in a browser, and a proxy
+web         | wait    | venv chromium nginx curl jq ip   | the HTTP API, the console in a browser, and a proxy
 storage     | wait    | python3 mkfs.ext4 strace         | a few rounds of each layer of the storage campaign
 abuse       | wait    |                                  | a few attacks of careless clients
 bench       | wait    |                                  | tenure-bench reports what it promises

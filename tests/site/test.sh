@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
 # Builds the site, and tests it and the programs of its guides. Arguments go to pytest.
-# It needs chromium, grpcurl, jq, a JDK, and built programs. It shares the packages of tests/web.
+# It needs chromium, grpcurl, jq, ip, a JDK, and built programs. It shares the packages of tests/web.
 set -euo pipefail
 cd "$(dirname "$0")/../.."
 

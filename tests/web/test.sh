@@ -1,6 +1,7 @@
 #!/usr/bin/env bash
 # Tests the HTTP API and the web console against real replicas. Arguments go to pytest.
-# It needs chromium, nginx, curl, jq and a built tenured. RENEW_SCREENSHOTS=1 also writes the pictures in docs/console.
+# It needs chromium, nginx, curl, jq, ip and a built tenured.
+# RENEW_SCREENSHOTS=1 also writes the pictures in docs/console.
 set -euo pipefail
 cd "$(dirname "$0")/../.."
 
@@ -22,4 +23,11 @@ export TENURE_BIN_DIR CARGO_TARGET_DIR=$target HYPOTHESIS_STORAGE_DIRECTORY=$tar
 export TENURE_TEST_SEED=${TENURE_TEST_SEED:-0}
 echo "TENURE_TEST_SEED=$TENURE_TEST_SEED"
 cd tests/web
-exec "$venv/bin/python" -m pytest "$@"
+pytest=("$venv/bin/python" -m pytest "$@")
+# Chromium fails its requests, even over loopback, with ERR_NETWORK_CHANGED whenever its machine gains or loses an address,
+# as when Docker starts a container. So the tests get a network namespace of their own.
+if unshare --net true 2>/dev/null; then
+    exec unshare --net sh -c 'ip link set lo up && exec "$@"' apart "${pytest[@]}"
+fi
+echo "no network namespace can be made here, so a change of this machine's network can fail a test in the browser" >&2
+exec "${pytest[@]}"
