@@ -62,6 +62,8 @@ pub(crate) struct Plan {
     pub(crate) leases: u64,
     /// The shortest and the longest latency of a message.
     pub(crate) latency: (Duration, Duration),
+    /// The time that the SDK of a user gives one replica for an answer.
+    pub(crate) attempt_timeout: Duration,
     /// The timing of the replicas.
     pub(crate) raft: RaftTiming,
     /// The rules of the autopilot, if it is on.
@@ -95,6 +97,7 @@ impl Plan {
             clients: rng.random_range(3..6),
             leases: rng.random_range(2..6),
             latency: (Duration::from_millis(1), slow),
+            attempt_timeout: Duration::from_secs(1),
             raft: RaftTiming::default(),
             autopilot: None,
             slowest_sync: Duration::from_millis([0, 1, 4, 10][rng.random_range(0..4)]),

@@ -138,7 +138,7 @@ impl UserMachine {
             .endpoints(&self.endpoints)
             .seed(seed)
             .clock(Arc::new(self.machine.clock.clone()))
-            .attempt_timeout(Duration::from_secs(1))
+            .attempt_timeout(self.machine.run.plan.attempt_timeout)
             .request_timeout(Duration::from_secs(4))
             .dial(move |endpoint| dialer.channel(endpoint))
             .build()?)

@@ -163,6 +163,9 @@ impl Scenario {
             RisingRoundTrip => Duration::ZERO,
             _ => milliseconds(rng, &[0, 0, 0, 0, 30, 150, 500]),
         };
+        // A write through a follower takes two round trips. With less time, a user who knows only followers would never
+        // hear an answer, and one who waits for a lease would never finish.
+        plan.attempt_timeout = plan.attempt_timeout.max(3 * round_trip);
         let changes = [Change::AddSpare, Change::AddSpare, Change::RemoveSpare, Change::RemoveSpare];
         let changes = [&changes[..], &[Change::Transfer, Change::FinishUpgrade]].concat();
         let is_changed = shape == InterruptedChange || (shape == Anything && rng.random_bool(0.3));
