@@ -1,5 +1,4 @@
-//! `tenure-sim` runs whole clusters in one process and in simulated time. The same seed gives the same run, to the
-//! byte.
+//! `tenure-sim` runs whole clusters in one process and in simulated time. The same seed gives the same run.
 //!
 //! The servers, openraft, tonic and the SDK are the real ones. Network, disk, clocks and randomness are simulated.
 

@@ -1,5 +1,5 @@
 //! The trace of a run: every message on the network, every applied entry, and every record. Two runs of one seed must
-//! have the same trace, to the byte.
+//! have the same trace, to the byte, except for the round trips in an answer about health.
 
 use std::{
     fmt::Arguments,

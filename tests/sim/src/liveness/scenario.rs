@@ -163,8 +163,8 @@ impl Scenario {
             RisingRoundTrip => Duration::ZERO,
             _ => milliseconds(rng, &[0, 0, 0, 0, 30, 150, 500]),
         };
-        // A write through a follower takes two round trips. With less time, a user who knows only followers would never
-        // hear an answer, and one who waits for a lease would never finish.
+        // A write through a follower takes two round trips, and the third is a margin. With less time, a user who knows
+        // only followers would never hear an answer, and one who waits for a lease would never finish.
         plan.attempt_timeout = plan.attempt_timeout.max(3 * round_trip);
         let changes = [Change::AddSpare, Change::AddSpare, Change::RemoveSpare, Change::RemoveSpare];
         let changes = [&changes[..], &[Change::Transfer, Change::FinishUpgrade]].concat();
