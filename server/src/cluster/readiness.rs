@@ -8,10 +8,7 @@ use std::{sync::Arc, time::Duration};
 use parking_lot::Mutex;
 use tokio::{sync::watch, time::sleep};
 
-use crate::{
-    base::clock::{Clock, Readings},
-    cluster::consensus::{RaftLeadership, Stall},
-};
+use crate::cluster::consensus::{RaftLeadership, Stall};
 
 /// The time between two probes.
 const PROBE_INTERVAL: Duration = Duration::from_secs(1);
@@ -19,15 +16,15 @@ const PROBE_INTERVAL: Duration = Duration::from_secs(1);
 const RETRY_DELAY: Duration = Duration::from_millis(50);
 /// The time after a change of raft leader in which checks leave the CPU to the writes that have waited for it.
 pub(super) const WRITES_FIRST: Duration = Duration::from_millis(20);
+/// The step in which the time without serving is counted.
+const UNSERVED_STEP: Duration = Duration::from_millis(250);
 
 /// Tells whether this replica is ready, and announces changes. Cheap to clone.
 #[derive(Clone, Debug)]
 pub(crate) struct Readiness {
     /// The obstacle to being ready. `None`: the replica is ready.
     obstacle: watch::Sender<Option<&'static str>>,
-    /// The end of the last probe that has passed, or the start.
-    last_served: Arc<Mutex<Readings>>,
-    clock: Arc<dyn Clock>,
+    unserved: Arc<Mutex<Duration>>,
 }
 
 const SHUTTING_DOWN: &str = "shutting down";
@@ -35,22 +32,17 @@ const REMOVED: &str = "removed from the cluster";
 
 impl Readiness {
     /// Makes the readiness of a replica that is still recovering.
-    pub(crate) fn new(clock: Arc<dyn Clock>) -> Self {
-        Self {
-            obstacle: watch::Sender::new(Some("recovering")),
-            last_served: Arc::new(Mutex::new(clock.readings())),
-            clock,
-        }
+    pub(crate) fn new() -> Self {
+        Self { obstacle: watch::Sender::new(Some("recovering")), unserved: Arc::default() }
     }
 
     pub(crate) fn is_ready(&self) -> bool {
         self.obstacle.borrow().is_none()
     }
 
-    /// Returns the time since this replica last found that it can serve.
+    /// Returns the time for which this replica has run since it recovered, or last found that it can serve.
     pub(crate) fn unserved_for(&self) -> Duration {
-        let last_served = *self.last_served.lock();
-        Duration::from_nanos(self.clock.readings().elapsed_min(last_served))
+        *self.unserved.lock()
     }
 
     pub(crate) fn is_shutting_down(&self) -> bool {
@@ -95,7 +87,27 @@ impl Readiness {
 
     /// Makes the replica ready whenever it knows a raft leader and `probe` passes. Call this only after recovery; it
     /// ends when `leadership` is closed.
-    pub(crate) async fn follow<F>(&self, mut leadership: watch::Receiver<RaftLeadership>, probe: impl Fn() -> F)
+    pub(crate) async fn follow<F>(&self, leadership: watch::Receiver<RaftLeadership>, probe: impl Fn() -> F)
+    where
+        F: Future<Output = Result<(), &'static str>>,
+    {
+        tokio::select! {
+            biased;
+            () = self.count_unserved() => {}
+            () = self.probe_each_raft_leader(leadership, probe) => {}
+        }
+    }
+
+    /// Counts timer ticks instead of reading a clock, so that a pause of the process counts as one step. Replicas that
+    /// were paused together would otherwise take themselves for stranded, and refuse a raft leader that works.
+    async fn count_unserved(&self) {
+        loop {
+            sleep(UNSERVED_STEP).await;
+            *self.unserved.lock() += UNSERVED_STEP;
+        }
+    }
+
+    async fn probe_each_raft_leader<F>(&self, mut leadership: watch::Receiver<RaftLeadership>, probe: impl Fn() -> F)
     where
         F: Future<Output = Result<(), &'static str>>,
     {
@@ -127,7 +139,7 @@ impl Readiness {
         loop {
             let obstacle = probe().await.err();
             match obstacle {
-                None => *self.last_served.lock() = self.clock.readings(),
+                None => *self.unserved.lock() = Duration::ZERO,
                 Some(why) if self.is_ready() => tracing::warn!(why, "this replica is not ready"),
                 Some(_) => {}
             }
@@ -140,11 +152,10 @@ impl Readiness {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::base::clock::SystemClock;
 
     #[tokio::test]
     async fn ready_means_recovered_and_led_and_neither_removed_nor_shutting_down() {
-        let readiness = Readiness::new(SystemClock::shared());
+        let readiness = Readiness::new();
         assert_eq!(readiness.obstacle(), Some("recovering"));
         let leadership = watch::Sender::new(RaftLeadership::default());
         let following = tokio::spawn({
@@ -170,7 +181,7 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn replica_with_a_raft_leader_is_ready_only_while_its_probes_pass() {
-        let readiness = Readiness::new(SystemClock::shared());
+        let readiness = Readiness::new();
         let leadership = watch::Sender::new(RaftLeadership { raft_leader: Some(2), ..RaftLeadership::default() });
         let result = Mutex::new(Ok(()));
         let checks = async {
@@ -182,6 +193,27 @@ mod tests {
         };
         tokio::select! {
             () = readiness.follow(leadership.subscribe(), || std::future::ready(*result.lock())) => unreachable!(),
+            () = checks => {}
+        }
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn time_without_serving_leaves_out_a_pause_and_ends_with_a_probe() {
+        let readiness = Readiness::new();
+        let leadership = watch::Sender::new(RaftLeadership::default());
+        let checks = async {
+            sleep(Duration::from_millis(1_100)).await;
+            assert_eq!(readiness.unserved_for(), Duration::from_secs(1));
+            // No timer fires during this jump, as in a process that is stopped.
+            tokio::time::advance(Duration::from_secs(60)).await;
+            sleep(Duration::from_millis(100)).await;
+            assert_eq!(readiness.unserved_for(), Duration::from_secs(1) + UNSERVED_STEP);
+            leadership.send_modify(|known| known.raft_leader = Some(2));
+            sleep(2 * WRITES_FIRST).await;
+            assert_eq!(readiness.unserved_for(), Duration::ZERO);
+        };
+        tokio::select! {
+            () = readiness.follow(leadership.subscribe(), || std::future::ready(Ok(()))) => unreachable!(),
             () = checks => {}
         }
     }

@@ -16,12 +16,7 @@ impl Port {
         let (connections, incoming) = mpsc::channel(8);
         let closing = CancellationToken::new();
         let metrics = Box::new(|ready, _: Option<&crate::api::access::Permissions>| format!("ready={ready}\n"));
-        let pages = Pages {
-            readiness: Readiness::new(crate::base::clock::SystemClock::shared()),
-            access: None,
-            metrics,
-            console: Router::new(),
-        };
+        let pages = Pages { readiness: Readiness::new(), access: None, metrics, console: Router::new() };
         let served = tokio::spawn(serve(Box::pin(incoming), super::Port::new(rules(8)), pages, closing.clone()));
         Self { connections, closing, served }
     }

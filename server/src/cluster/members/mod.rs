@@ -110,7 +110,7 @@ impl Members {
             advertise: config.advertise.clone(),
             raft_leader: Arc::default(),
             process_id: clock.readings().boottime_ns,
-            readiness: Readiness::new(Arc::clone(&clock)),
+            readiness: Readiness::new(),
             clock,
             health: Arc::default(),
             vitals: Arc::default(),

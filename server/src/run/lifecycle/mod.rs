@@ -260,7 +260,7 @@ impl Replica {
         let router =
             Router::new(consensus.clone(), proposer.clone(), to_raft_leader, &config.limits, clients.clone(), seed);
         let reads = LinearizableReader::new(consensus.clone(), Arc::clone(&applied), peers.clone());
-        let readiness = Readiness::new(Arc::clone(&clock));
+        let readiness = Readiness::new();
         let members = Members::new(&config, identity.clone(), consensus.clone(), peers.clone(), Arc::clone(&clock))
             .staying_learner(extras.stays_learner)
             .serving_at(ports.for_clients(), readiness.clone());

@@ -8,10 +8,12 @@ use rustix::process::Signal;
 use tenure_tests::{
     Cluster, History, api, clock,
     v1::lease,
-    wait::answered,
+    wait::{answered, eventually},
     watcher::Watcher,
     workload::{Ending, Holder, Outcome, Plan},
 };
+
+use crate::peer_port::Impostor;
 
 /// Returns the length of a pause: 6 s, or 30 s with `TENURE_TEST_LONG=1`.
 fn pause() -> Duration {
@@ -52,6 +54,22 @@ async fn stopping_all_replicas_ends_no_lease_with_time_left() -> anyhow::Result<
     for result in &answer.results {
         ensure!(matches!(result.result, Some(tenure_tests::v1::renew_result::Result::Renewed(_))), "{result:?}");
     }
+    cluster.passed()
+}
+
+/// Followers that report 3 s without serving may refuse their raft leader.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn pause_does_not_count_as_time_without_serving() -> anyhow::Result<()> {
+    let mut cluster = Cluster::calm("sigstop-unserved").await?;
+    let member = Impostor::of(&mut cluster, 2, 1).await?;
+    let before = member.vitals().await?.unserved_ms;
+    cluster.replicas.iter().try_for_each(|replica| replica.signal(Signal::STOP))?;
+    tokio::time::sleep(pause()).await;
+    // A replica that resumes alone cannot serve, so nothing resets its count.
+    cluster.replica(1)?.signal(Signal::CONT)?;
+    let after = eventually(async || member.vitals().await).await?.unserved_ms;
+    ensure!(after < before + 4_000, "{before} ms without serving before the pause, and {after} ms after it");
+    cluster.replicas.iter().try_for_each(|replica| replica.signal(Signal::CONT))?;
     cluster.passed()
 }
 

@@ -10,14 +10,14 @@ use tenure_tests::{Cluster, api};
 use tonic::{Request, transport::Channel};
 
 /// A process that calls one replica in the name of another member.
-struct Impostor {
+pub(crate) struct Impostor {
     client: PeerServiceClient<Channel>,
     metadata: Vec<(&'static str, String)>,
 }
 
 impl Impostor {
     /// Learns everything that it needs from answers that anybody can get.
-    async fn of(cluster: &mut Cluster, from: u64, to: u64) -> anyhow::Result<Self> {
+    pub(crate) async fn of(cluster: &mut Cluster, from: u64, to: u64) -> anyhow::Result<Self> {
         let addr =
             |cluster: &mut Cluster, id| cluster.replica(id).map(|replica| format!("http://{}", replica.peer.addr()));
         let other =
@@ -39,6 +39,10 @@ impl Impostor {
             request.metadata_mut().insert(*key, value.parse()?);
         }
         Ok(request)
+    }
+
+    pub(crate) async fn vitals(&self) -> anyhow::Result<peer::Vitals> {
+        Ok(self.client.clone().get_vitals(self.request(peer::VitalsRequest::default())?).await?.into_inner())
     }
 
     /// Forwards commands in one message. Returns their answers in order.
