@@ -32,11 +32,15 @@ pub fn runtime() -> anyhow::Result<tokio::runtime::Runtime> {
     builder.enable_all().build().context("cannot start the async runtime")
 }
 
-/// Creates a pool with a thread for each core but one, and with at most [`MAX_HANDSHAKE_THREADS`].
-fn runtime_for_handshakes() -> anyhow::Result<tokio::runtime::Runtime> {
-    let threads = thread::available_parallelism().map_or(1, |cores| cores.get() - 1).clamp(1, MAX_HANDSHAKE_THREADS);
+/// Creates a pool with a thread for each core but one, and with at most `max_threads`.
+pub(crate) fn runtime_for_handshakes(max_threads: usize) -> anyhow::Result<tokio::runtime::Runtime> {
+    let threads = thread::available_parallelism().map_or(1, |cores| cores.get() - 1).clamp(1, max_threads);
     let mut builder = tokio::runtime::Builder::new_multi_thread();
-    builder.worker_threads(threads).thread_name("handshakes").global_queue_interval(REMOTE_WAKEUP_INTERVAL);
+    builder.worker_threads(threads).thread_name("handshakes");
+    // Tasks that another thread wakes always come first. They are the handshakes that a client has just continued, and
+    // new ones that take their place in the port's queue. Otherwise the crowd would wait in tokio's queue instead, and
+    // each client would wait there a second time to finish.
+    builder.global_queue_interval(1);
     builder.enable_time().build().context("cannot start the threads for TLS handshakes")
 }
 
@@ -207,7 +211,8 @@ impl Sockets {
             config.advertise.kube.clear();
         }
         let clients = ClientThread::start("clients", tracing::Span::current(), runtime()?)?;
-        let handshakes = ClientThread::start("handshakes", tracing::Span::current(), runtime_for_handshakes()?)?;
+        let pool = runtime_for_handshakes(MAX_HANDSHAKE_THREADS)?;
+        let handshakes = ClientThread::start("handshakes", tracing::Span::current(), pool)?;
         let (client, kube) = {
             let _entered = clients.handle.enter();
             (accept(TcpListener::from_std(self.client)?), self.kube.map(TcpListener::from_std).transpose()?.map(accept))

@@ -13,9 +13,16 @@ struct Crowd {
 
 impl Crowd {
     async fn new() -> Self {
+        Self::with_pool(None).await
+    }
+
+    async fn with_pool(pool: Option<Handle>) -> Self {
         let authority = Authority::new("prod");
         let client = authority.member(1, TlsMode::Require).await;
-        let server = authority.member(2, TlsMode::Require).await;
+        let settings = authority.settings("tenure://prod/member/2", TlsMode::Require);
+        let disk = SystemDisk::shared();
+        let loading = PortTls::load(settings, None, TlsRole::Peer(2), SystemClock::shared(), &disk, pool);
+        let server = loading.await.expect("the files are in order");
         Self { client, server, serving: JoinSet::new() }
     }
 
@@ -75,6 +82,30 @@ async fn early_client_finishes_before_a_later_crowd_is_answered() {
     let answers = later.iter_mut().filter_map(|conn| tokio::task::coop::unconstrained(conn.read_u8()).now_or_never());
     let answered = answers.count();
     assert!(answered < later.len() / 2, "{answered} of {} were answered first", later.len());
+}
+
+#[tokio::test]
+async fn pool_continues_a_handshake_before_it_answers_a_crowd() {
+    const CROWD: usize = 8 * MAX_HANDSHAKES;
+    let pool = crate::run::machine::runtime_for_handshakes(1).expect("a pool");
+    let mut crowd = Crowd::with_pool(Some(pool.handle().clone())).await;
+    let hello = crowd.hello();
+    // The only thread of the pool is busy until the whole crowd has come.
+    let (resume, resumed) = std::sync::mpsc::channel();
+    pool.spawn(async move { resumed.recv() });
+    let mut waiting: Vec<DuplexStream> = (0..CROWD).map(|_| crowd.send(&hello)).collect();
+    while pool.metrics().num_alive_tasks() <= CROWD {
+        tokio::task::yield_now().await;
+    }
+    // This task gets into the pool in the same way as a handshake whose client has sent its second message.
+    let continued = pool.spawn(async move {
+        let answer_of = |conn: &mut DuplexStream| tokio::task::coop::unconstrained(conn.read_u8()).now_or_never();
+        waiting.iter_mut().filter_map(answer_of).count()
+    });
+    resume.send(()).expect("it waits");
+    let answered = continued.await.expect("it counts");
+    pool.shutdown_background();
+    assert_eq!(answered, 0);
 }
 
 #[tokio::test]
