@@ -3,7 +3,7 @@
 //! A replica is ready when it has recovered its state from disk, knows a raft leader, and has passed its last probe of
 //! what a call needs. It is never ready again once it shuts down, or the cluster has removed it.
 
-use std::{sync::Arc, time::Duration};
+use std::{convert::Infallible, sync::Arc, time::Duration};
 
 use parking_lot::Mutex;
 use tokio::{sync::watch, time::sleep};
@@ -40,7 +40,7 @@ impl Readiness {
         self.obstacle.borrow().is_none()
     }
 
-    /// Returns the time for which this replica has run since it recovered, or last found that it can serve.
+    /// Returns the time for which this replica has run since it started, or last found that it can serve.
     pub(crate) fn unserved_for(&self) -> Duration {
         *self.unserved.lock()
     }
@@ -85,29 +85,21 @@ impl Readiness {
         });
     }
 
-    /// Makes the replica ready whenever it knows a raft leader and `probe` passes. Call this only after recovery; it
-    /// ends when `leadership` is closed.
-    pub(crate) async fn follow<F>(&self, leadership: watch::Receiver<RaftLeadership>, probe: impl Fn() -> F)
-    where
-        F: Future<Output = Result<(), &'static str>>,
-    {
-        tokio::select! {
-            biased;
-            () = self.count_unserved() => {}
-            () = self.probe_each_raft_leader(leadership, probe) => {}
-        }
-    }
-
-    /// Counts timer ticks instead of reading a clock, so that a pause of the process counts as one step. Replicas that
-    /// were paused together would otherwise take themselves for stranded, and refuse a raft leader that works.
-    async fn count_unserved(&self) {
+    /// Counts the time without serving, and never returns. It must also run during recovery, which may wait for a raft
+    /// leader that this replica has to refuse.
+    ///
+    /// It counts timer ticks instead of reading a clock, so that a pause of the process counts as one step. Replicas
+    /// that were paused together would otherwise take themselves for stranded, and refuse a raft leader that works.
+    pub(crate) async fn count_unserved(&self) -> Infallible {
         loop {
             sleep(UNSERVED_STEP).await;
             *self.unserved.lock() += UNSERVED_STEP;
         }
     }
 
-    async fn probe_each_raft_leader<F>(&self, mut leadership: watch::Receiver<RaftLeadership>, probe: impl Fn() -> F)
+    /// Makes the replica ready whenever it knows a raft leader and `probe` passes. Call this only after recovery; it
+    /// ends when `leadership` is closed.
+    pub(crate) async fn follow<F>(&self, mut leadership: watch::Receiver<RaftLeadership>, probe: impl Fn() -> F)
     where
         F: Future<Output = Result<(), &'static str>>,
     {
@@ -213,6 +205,7 @@ mod tests {
             assert_eq!(readiness.unserved_for(), Duration::ZERO);
         };
         tokio::select! {
+            never = readiness.count_unserved() => match never {},
             () = readiness.follow(leadership.subscribe(), || std::future::ready(Ok(()))) => unreachable!(),
             () = checks => {}
         }

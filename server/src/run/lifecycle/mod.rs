@@ -460,6 +460,7 @@ impl Replica {
             () = shutdown => Ok(()),
             why = self.consensus.failed() => Err(anyhow::anyhow!("{why}")),
             clone = self.members.keep_own_addresses() => Err(clone.into()),
+            never = self.readiness.count_unserved() => match never {},
             failed = self.take_part(fresh_cluster_id) => match failed {
                 // The reason for which Raft has stopped is also the reason for this error.
                 Err(error) if matches!(error.downcast_ref::<ProposeError>(), Some(ProposeError::Stopped(_))) => {

@@ -73,6 +73,23 @@ async fn pause_does_not_count_as_time_without_serving() -> anyhow::Result<()> {
     cluster.passed()
 }
 
+/// Otherwise a restarted replica could never help to replace a raft leader that does not reach it.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn recovery_counts_as_time_without_serving() -> anyhow::Result<()> {
+    let mut cluster = Cluster::calm("restart-unserved").await?;
+    let member = Impostor::of(&mut cluster, 2, 1).await?;
+    cluster.kill_all()?;
+    // Without a raft leader, the recovery does not end.
+    cluster.replica(1)?.spawn()?;
+    eventually(async || {
+        let unserved_ms = member.vitals().await?.unserved_ms;
+        ensure!(unserved_ms >= 1_000, "{unserved_ms} ms without serving");
+        Ok(())
+    })
+    .await?;
+    cluster.passed()
+}
+
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 #[ignore = "measures time: .ci/run timed"]
 async fn timed_replicas_that_were_all_stopped_go_on_at_once_and_without_an_election() -> anyhow::Result<()> {
