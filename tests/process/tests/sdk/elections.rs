@@ -5,7 +5,7 @@ use std::{
     path::PathBuf,
     sync::{
         Arc,
-        atomic::{AtomicBool, AtomicU64, Ordering},
+        atomic::{AtomicU64, Ordering},
     },
     time::Duration,
 };
@@ -18,7 +18,7 @@ use tenure_tests::{
     candidate::{Candidate, judge},
     clock,
     clock::Rng,
-    wait::soon,
+    wait::{eventually, soon},
 };
 use tokio_util::sync::CancellationToken;
 
@@ -157,23 +157,6 @@ async fn callback_that_panics_or_never_ends_keeps_nobody_waiting() -> anyhow::Re
     let error =
         election.run(std::future::pending(), |_, _| async { panic!("of the work") }, count, |_| ()).await.unwrap_err();
     ensure!(matches!(&error, RunError::Panicked(words) if words == "of the work"), "{error}");
-    // It is open whether a candidate hears of itself through the watch or through its own call first. The work ends
-    // when it no longer leads.
-    let (mut times, led) = (1, Arc::new(AtomicBool::new(false)));
-    for attempt in 0.. {
-        let begins = |stop: Cancellation, _| {
-            led.store(true, Ordering::Relaxed);
-            async move { stop.cancelled().await }
-        };
-        let error = election.run(std::future::pending(), begins, count, |_| panic!("of the news")).await.unwrap_err();
-        ensure!(matches!(&error, RunError::Panicked(words) if words == "of the news"), "{error}");
-        times += u64::from(led.load(Ordering::Relaxed));
-        ensure!(stopped.load(Ordering::Relaxed) == times, "told {stopped:?} times, not {times}");
-        if led.load(Ordering::Relaxed) {
-            break;
-        }
-        ensure!(attempt < 50, "it always heard of itself before it led");
-    }
     // The work never ends and ignores the cancellation, so it is aborted.
     let cancel = CancellationToken::new();
     let (begun, cancelled) = (clock::now(), cancel.clone());
@@ -189,8 +172,40 @@ async fn callback_that_panics_or_never_ends_keeps_nobody_waiting() -> anyhow::Re
         )
         .await?;
     ensure!(matches!(finished, RunOutcome::Cancelled) && clock::since(begun) < 2 * PATIENT_LEASE);
-    ensure!(stopped.load(Ordering::Relaxed) == times + 1);
+    ensure!(stopped.load(Ordering::Relaxed) == 2);
     is_released(&cluster, "panic").await?;
+    cluster.passed()
+}
+
+#[tokio::test]
+async fn panic_of_on_new_leader_stops_the_work_only_if_it_has_started() -> anyhow::Result<()> {
+    let cluster = Cluster::one("sdk-news").await?;
+    let client = client(&cluster);
+    let election = |name: &str| client.election(name).duration(Duration::from_secs(600));
+    let stopped = AtomicU64::new(0);
+    let count = || {
+        stopped.fetch_add(1, Ordering::Relaxed);
+    };
+    let run = async |name: &str| {
+        let work = |stop: Cancellation, _| async move { stop.cancelled().await };
+        let outcome = election(name).build()?.run(std::future::pending(), work, count, |_| panic!("of the news")).await;
+        ensure!(matches!(&outcome, Err(RunError::Panicked(words)) if words == "of the news"), "{outcome:?}");
+        Ok(())
+    };
+
+    let other = election("taken").campaign().await?;
+    soon(run("taken")).await??;
+    ensure!(stopped.load(Ordering::Relaxed) == 0, "on_stopped was called for a candidate that never led");
+
+    // The grant and its event race to the candidate, which takes the grant first if it finds both. So it is polled once
+    // to send its request, and again only when a later write on the same connection has been answered.
+    let mut running = std::pin::pin!(run("free"));
+    ensure!(futures::poll!(&mut running).is_pending());
+    eventually(async || Ok(client.get("free").await?)).await?;
+    other.resign().await?;
+    soon(running).await??;
+    ensure!(stopped.load(Ordering::Relaxed) == 1, "on_stopped was called {stopped:?} times");
+    is_released(&cluster, "free").await?;
     cluster.passed()
 }
 
