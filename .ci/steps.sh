@@ -93,10 +93,11 @@ install_programs() {
     sdk-tests/need-packages.sh "${missing[@]}"
 }
 
-# Prints what chosen steps would otherwise make for themselves, and what can be made from the source or the programs.
+# Prints what chosen steps would otherwise make for themselves from the packages of Debian, the source or the programs.
 preparations() {
-    if [ "$1" = source ]; then
+    if [ "$1" = packages ]; then
         if is_chosen compose || is_chosen tutorial || is_chosen runbook || is_chosen install; then echo base-image; fi
+    elif [ "$1" = source ]; then
         if is_chosen kube-rs || is_chosen install; then echo kube-clients; fi
     else
         if is_chosen runbook || is_chosen install; then echo debs; fi
