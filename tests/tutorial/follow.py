@@ -69,7 +69,7 @@ class Shell:
             sys.exit(f"this does not end within {timeout} s:\n$ {command}\n{self.output.read_text()}")
         code = int(self.process.stdout.readline())
         # The shell reports a killed job at some later command.
-        return code, re.sub(r"(?m)^bash: line \d+: +\d+ (Killed|Terminated).*\n", "", self.output.read_text())
+        return code, re.sub(r"(?m)^bash:( line \d+:)? +\d+ (Killed|Terminated).*\n", "", self.output.read_text())
 
     def close(self):
         with suppress(ProcessLookupError):
