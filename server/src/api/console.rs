@@ -72,7 +72,7 @@ impl Replica for ConsoleReplica {
             Some(access) => access.admit("/ui", headers, connection.get().filter(is_trusted))?,
             None => Permissions::default(),
         };
-        if self.service.headers.leadership.borrow().removed {
+        if self.service.headers.leadership.current().removed {
             return Err(status::removed());
         }
         Ok(Arc::new(ConsoleViewer {
@@ -161,7 +161,7 @@ impl Replica for ConsoleReplica {
         if !config.operations.console.urls.is_empty() {
             return config.operations.console.urls.clone();
         }
-        let known = self.service.headers.leadership.borrow();
+        let known = self.service.headers.leadership.current();
         known.nodes.values().map(|member| url(has_tls(&config.security), &member.node.http_address)).collect()
     }
 

@@ -8,7 +8,7 @@ use std::{convert::Infallible, sync::Arc, time::Duration};
 use parking_lot::Mutex;
 use tokio::{sync::watch, time::sleep};
 
-use crate::cluster::consensus::{RaftLeadership, Stall};
+use crate::cluster::consensus::{LeadershipWatch, RaftLeadership, Stall};
 
 /// The time between two probes.
 const PROBE_INTERVAL: Duration = Duration::from_secs(1);
@@ -99,12 +99,12 @@ impl Readiness {
 
     /// Makes the replica ready whenever it knows a raft leader and `probe` passes. Call this only after recovery; it
     /// ends when `leadership` is closed.
-    pub(crate) async fn follow<F>(&self, mut leadership: watch::Receiver<RaftLeadership>, probe: impl Fn() -> F)
+    pub(crate) async fn follow<F>(&self, mut leadership: LeadershipWatch, probe: impl Fn() -> F)
     where
         F: Future<Output = Result<(), &'static str>>,
     {
         loop {
-            let RaftLeadership { raft_leader, stall, .. } = *leadership.borrow();
+            let RaftLeadership { raft_leader, stall, .. } = *leadership.current();
             if raft_leader.is_none() {
                 self.set(Some(match stall {
                     None => "no raft leader is known",
@@ -145,27 +145,31 @@ impl Readiness {
 mod tests {
     use super::*;
 
+    fn led_by(raft_leader: Option<u64>) -> Arc<RaftLeadership> {
+        Arc::new(RaftLeadership { raft_leader, ..RaftLeadership::default() })
+    }
+
     #[tokio::test]
     async fn ready_means_recovered_and_led_and_neither_removed_nor_shutting_down() {
         let readiness = Readiness::new();
         assert_eq!(readiness.obstacle(), Some("recovering"));
-        let leadership = watch::Sender::new(RaftLeadership::default());
+        let (leadership, known) = LeadershipWatch::channel();
         let following = tokio::spawn({
-            let (readiness, leadership) = (readiness.clone(), leadership.subscribe());
-            async move { readiness.follow(leadership, || std::future::ready(Ok(()))).await }
+            let readiness = readiness.clone();
+            async move { readiness.follow(known, || std::future::ready(Ok(()))).await }
         });
         let mut obstacle = readiness.subscribe();
         obstacle.wait_for(|obstacle| *obstacle == Some("no raft leader is known")).await.expect("followed");
-        leadership.send_modify(|known| known.raft_leader = Some(2));
+        leadership.send_replace(led_by(Some(2)));
         obstacle.wait_for(Option::is_none).await.expect("followed");
-        leadership.send_modify(|known| known.raft_leader = None);
+        leadership.send_replace(led_by(None));
         obstacle.wait_for(Option::is_some).await.expect("followed");
         readiness.set_removed();
-        leadership.send_modify(|known| known.raft_leader = Some(3));
+        leadership.send_replace(led_by(Some(3)));
         assert_eq!(readiness.obstacle(), Some(REMOVED));
         readiness.set_shutting_down();
         readiness.set_removed();
-        leadership.send_modify(|known| known.raft_leader = Some(1));
+        leadership.send_replace(led_by(Some(1)));
         drop(leadership);
         following.await.expect("ends with its source");
         assert_eq!(readiness.obstacle(), Some(SHUTTING_DOWN));
@@ -174,7 +178,8 @@ mod tests {
     #[tokio::test(start_paused = true)]
     async fn replica_with_a_raft_leader_is_ready_only_while_its_probes_pass() {
         let readiness = Readiness::new();
-        let leadership = watch::Sender::new(RaftLeadership { raft_leader: Some(2), ..RaftLeadership::default() });
+        let (leadership, known) = LeadershipWatch::channel();
+        leadership.send_replace(led_by(Some(2)));
         let result = Mutex::new(Ok(()));
         let checks = async {
             for next in [Ok(()), Err("cut off"), Ok(())] {
@@ -184,7 +189,7 @@ mod tests {
             }
         };
         tokio::select! {
-            () = readiness.follow(leadership.subscribe(), || std::future::ready(*result.lock())) => unreachable!(),
+            () = readiness.follow(known, || std::future::ready(*result.lock())) => unreachable!(),
             () = checks => {}
         }
     }
@@ -192,7 +197,7 @@ mod tests {
     #[tokio::test(start_paused = true)]
     async fn time_without_serving_leaves_out_a_pause_and_ends_with_a_probe() {
         let readiness = Readiness::new();
-        let leadership = watch::Sender::new(RaftLeadership::default());
+        let (leadership, known) = LeadershipWatch::channel();
         let checks = async {
             sleep(Duration::from_millis(1_100)).await;
             assert_eq!(readiness.unserved_for(), Duration::from_secs(1));
@@ -200,13 +205,13 @@ mod tests {
             tokio::time::advance(Duration::from_secs(60)).await;
             sleep(Duration::from_millis(100)).await;
             assert_eq!(readiness.unserved_for(), Duration::from_secs(1) + UNSERVED_STEP);
-            leadership.send_modify(|known| known.raft_leader = Some(2));
+            leadership.send_replace(led_by(Some(2)));
             sleep(2 * WRITES_FIRST).await;
             assert_eq!(readiness.unserved_for(), Duration::ZERO);
         };
         tokio::select! {
             never = readiness.count_unserved() => match never {},
-            () = readiness.follow(leadership.subscribe(), || std::future::ready(Ok(()))) => unreachable!(),
+            () = readiness.follow(known, || std::future::ready(Ok(()))) => unreachable!(),
             () = checks => {}
         }
     }

@@ -9,7 +9,6 @@ use futures::{
 };
 use parking_lot::Mutex;
 use tenure_proto::peer::v1::ReadIndexRequest;
-use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 
 use crate::{
@@ -19,7 +18,7 @@ use crate::{
         overlap::Overlap,
     },
     cluster::{
-        consensus::{Consensus, ProposeError, RaftLeadership},
+        consensus::{Consensus, LeadershipWatch, ProposeError, RaftLeadership},
         peer::{Kept, PeerError, Peers},
     },
     replica::applied::{AppliedState, Progress},
@@ -157,7 +156,7 @@ async fn applied(applied_state: &AppliedState, enough: impl Fn(&Progress) -> boo
 impl Shared {
     async fn answer(&self, batch: Batch<'_, Result<CaughtUp, ReadError>>) {
         let mut leadership = self.consensus.leadership();
-        let known = leadership.borrow_and_update().clone();
+        let known = leadership.mark_seen();
         if known.removed {
             return batch.answer(&Err(ReadError::Removed));
         }
@@ -182,7 +181,7 @@ impl Shared {
     async fn read_index(
         &self,
         known: &RaftLeadership,
-        leadership: &mut watch::Receiver<RaftLeadership>,
+        leadership: &mut LeadershipWatch,
     ) -> Result<u64, ReadIndexError> {
         let id = known.raft_leader.ok_or(ReadIndexError::NoLeader)?;
         let index = async {

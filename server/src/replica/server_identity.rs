@@ -20,11 +20,10 @@ use sha2::{Digest as _, Sha256};
 use tenure_proto::peer::v1::{
     Acquire, Command, Key, Outcome, Release, Renew, command::Kind as CommandKind, outcome::Kind as OutcomeKind,
 };
-use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 
 use crate::{
-    cluster::consensus::RaftLeadership,
+    cluster::consensus::LeadershipWatch,
     config::Config,
     replica::write::{Router, SubmitError},
     storage::identity::Identity,
@@ -87,7 +86,7 @@ impl ServerIdentity {
     pub(crate) async fn publish(
         self,
         router: Router,
-        mut leadership: watch::Receiver<RaftLeadership>,
+        mut leadership: LeadershipWatch,
         mut rng: StdRng,
         stopping: CancellationToken,
     ) {

@@ -37,7 +37,7 @@ pub(crate) async fn revoke_expired_leases(
         && tenure_lease::bug!("bug_expiry_without_term")
     {
         // A replica that has heard of no other raft leader goes on as one.
-        leads = leadership.borrow().raft_leader.map_or(leads, |id| id == consensus.node_id());
+        leads = leadership.current().raft_leader.map_or(leads, |id| id == consensus.node_id());
         let progress = applied_state.progress();
         if progress.clock != applied.0 {
             applied = (progress.clock, clock.readings());

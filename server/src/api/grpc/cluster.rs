@@ -34,7 +34,7 @@ impl Cluster {
             Some((_, progress)) => progress.clone(),
             None => self.0.progress.get(async move { members.progress(false).await }).await.flatten(),
         };
-        let known = self.0.headers.leadership.borrow().clone();
+        let known = self.0.headers.leadership.current();
         let own_id = self.0.parts.consensus.node_id();
         let members = known.nodes.iter().map(|(id, member)| {
             let reported = progress.iter().flat_map(|members| members.iter()).find(|member| member.node_id == *id);
@@ -151,7 +151,7 @@ impl ClusterService for Cluster {
         Ok(Response::new(v1::StatusResponse {
             header: self.0.headers.at(progress.revision),
             members,
-            term: self.0.headers.leadership.borrow().term,
+            term: self.0.headers.leadership.current().term,
             last_log_index: raft.last_log_index,
             applied_index: progress.index,
             snapshot_index: raft.snapshot_index,

@@ -2,10 +2,9 @@
 
 use tenure_lease::{Hold, HoldFacts, UnixMillis, engine::HoldNote};
 use tenure_proto::v1;
-use tokio::sync::watch;
 
 use crate::{
-    cluster::consensus::RaftLeadership,
+    cluster::consensus::LeadershipWatch,
     replica::watch::Delivery,
     storage::{
         identity::Identity,
@@ -20,20 +19,18 @@ use crate::{
 #[derive(Clone)]
 pub(in crate::api) struct Headers {
     pub(super) identity: Identity,
-    pub(in crate::api) leadership: watch::Receiver<RaftLeadership>,
+    pub(in crate::api) leadership: LeadershipWatch,
 }
 
 impl Headers {
     pub(super) fn at(&self, revision: u64) -> Option<v1::ResponseHeader> {
-        let raft_leader = {
-            let known = self.leadership.borrow();
-            known.raft_leader.and_then(|id| known.nodes.get(&id)).map(|member| member.node.client_address.clone())
-        };
+        let known = self.leadership.current();
+        let raft_leader = known.raft_leader.and_then(|id| known.nodes.get(&id));
         Some(v1::ResponseHeader {
             cluster_id: self.identity.cluster_id().as_deref().unwrap_or_default().to_owned(),
             revision,
             served_by: self.identity.node_id(),
-            raft_leader_address: raft_leader.unwrap_or_default(),
+            raft_leader_address: raft_leader.map(|member| member.node.client_address.clone()).unwrap_or_default(),
         })
     }
 }

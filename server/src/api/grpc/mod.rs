@@ -153,7 +153,7 @@ impl Service {
     /// Waits until this replica serves no streams any more. Returns the status that ends them.
     async fn serving_ended(&self) -> Status {
         self.parts.serving.cancelled().await;
-        if self.headers.leadership.borrow().removed { status::removed() } else { status::shutting_down() }
+        if self.headers.leadership.current().removed { status::removed() } else { status::shutting_down() }
     }
 
     /// Returns a random number that clients cannot predict.

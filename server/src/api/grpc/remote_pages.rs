@@ -111,7 +111,7 @@ impl Service {
     }
 
     fn page_client(&self, id: u64) -> Option<PageClient> {
-        let known = self.headers.leadership.borrow();
+        let known = self.headers.leadership.current();
         let mut clients = self.remote_pages.clients.lock();
         clients.retain(|id, (node, _)| known.nodes.get(id).is_some_and(|member| member.node == *node));
         let node = &known.nodes.get(&id)?.node;

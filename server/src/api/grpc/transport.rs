@@ -119,7 +119,7 @@ fn own_routes(service: &Arc<Service>) -> Routes {
     // more, not even as a stale answer.
     let leadership = service.parts.consensus.leadership();
     let refuse_if_removed = move |request: Request<()>| -> Result<Request<()>, Status> {
-        if leadership.borrow().removed { Err(super::status::removed()) } else { Ok(request) }
+        if leadership.current().removed { Err(super::status::removed()) } else { Ok(request) }
     };
     let (leases, cluster, access) = (
         InterceptedService::new(leases, refuse_if_removed.clone()),

@@ -66,7 +66,7 @@ impl Store for Replica {
 
     fn authenticate(&self, request: &Parts, kind: RequestKind) -> Result<Caller, StoreError> {
         let parts = &self.0.parts;
-        if parts.consensus.leadership().borrow().removed {
+        if parts.consensus.leadership().current().removed {
             return Err(errors::refusal(&status::removed()));
         }
         let connection = request.extensions.get::<admission::Caller>();

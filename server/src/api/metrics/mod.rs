@@ -76,7 +76,7 @@ impl Sources {
     }
 
     fn raft(&self, page: &mut Page<'_>) {
-        let (raft, known) = (self.consensus.progress(), self.consensus.leadership().borrow().clone());
+        let (raft, known) = (self.consensus.progress(), self.consensus.leadership().current());
         let leads = known.raft_leader == Some(self.consensus.node_id());
         page.gauge("is_raft_leader", "1 if this replica is the raft leader", leads);
         page.gauge("has_raft_leader", "1 while this replica knows of a raft leader", known.raft_leader.is_some());

@@ -179,7 +179,7 @@ impl PeerService {
     ) -> Result<CertifiedSender, Status> {
         let sender = sender_of(extensions);
         sender.check_metadata(metadata)?;
-        let verdict = check::check(metadata, &self.identity, &self.consensus.leadership().borrow(), kind);
+        let verdict = check::check(metadata, &self.identity, &self.consensus.leadership().current(), kind);
         match &verdict {
             check::Verdict::Join(cluster) => {
                 self.identity.join(cluster).await.map_err(|error| Status::failed_precondition(format!("{error:#}")))?;
@@ -362,7 +362,7 @@ impl peer_service_server::PeerService for PeerService {
         // An empty replica must not join yet: if it were not added after all, it would pass for a removed member.
         let sender = sender_of(request.extensions());
         sender.check_metadata(request.metadata())?;
-        let known = self.consensus.leadership().borrow().clone();
+        let known = self.consensus.leadership().current();
         Result::from(check::check(request.metadata(), &self.identity, &known, CallKind::Follow))?;
         let stored = self.identity.set_becomes_voter(request.get_ref().becomes_voter).await;
         stored.map_err(|error| Status::internal(error.to_string()))?;

@@ -9,12 +9,9 @@ use std::{
 use futures::future::join_all;
 use openraft::{async_runtime::Instant as _, type_config::TypeConfigExt as _};
 use parking_lot::Mutex;
-use tokio::{sync::watch, time::sleep};
+use tokio::time::sleep;
 
-use super::{
-    leadership::{Member, RaftLeadership},
-    types::TypeConfig,
-};
+use super::{LeadershipWatch, leadership::Member, types::TypeConfig};
 use crate::cluster::peer::{Measured, Peers, Timing};
 
 /// The time between two measurements.
@@ -39,10 +36,10 @@ struct Surveyor {
 }
 
 /// Keeps [`Peers::timing`] up to date. Never returns.
-pub(super) async fn follow(me: u64, peers: Peers, mut leadership: watch::Receiver<RaftLeadership>) {
+pub(super) async fn follow(me: u64, peers: Peers, mut leadership: LeadershipWatch) {
     let surveyor = Surveyor { peers, members: Mutex::default() };
     loop {
-        let nodes = leadership.borrow().nodes.clone();
+        let nodes = leadership.current().nodes.clone();
         surveyor.members.lock().retain(|id, _| nodes.contains_key(id));
         for (id, member) in nodes.iter() {
             surveyor.update(*id, |samples| samples.measured.is_voter = member.voter);

@@ -72,7 +72,7 @@ pub(super) struct LeadershipMonitor {
     pub(super) committed_members: watch::Receiver<StoredMembership>,
     /// The position of the newest committed membership without this replica, according to other replicas.
     pub(super) absent_at: watch::Receiver<Option<LogId>>,
-    pub(super) leadership_tx: watch::Sender<RaftLeadership>,
+    pub(super) leadership_tx: watch::Sender<Arc<RaftLeadership>>,
 }
 
 impl LeadershipMonitor {
@@ -98,6 +98,7 @@ impl LeadershipMonitor {
             };
             if !alive {
                 self.leadership_tx.send_modify(|known| {
+                    let known = Arc::make_mut(known);
                     known.raft_leader = None;
                     known.leading = None;
                 });
@@ -110,7 +111,7 @@ impl LeadershipMonitor {
         let mut new = self.observe();
         self.leadership_tx.send_if_modified(|known| {
             new.changes = known.changes + u64::from(new.raft_leader.is_some() && new.raft_leader != known.raft_leader);
-            let changed = *known != new;
+            let changed = **known != new;
             if new.removed && !known.removed {
                 // A removed replica cannot win an election, and would only disturb the members.
                 self.raft.runtime_config().elect(false);
@@ -128,7 +129,7 @@ impl LeadershipMonitor {
                 );
             }
             if changed {
-                *known = new;
+                *known = Arc::new(new);
             }
             changed
         });

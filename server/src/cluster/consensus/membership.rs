@@ -97,12 +97,12 @@ impl Consensus {
     }
 
     fn on_record(&self, id: u64) -> Option<Node> {
-        self.inner.leadership.borrow().nodes.get(&id).map(|member| member.node.clone())
+        self.inner.leadership.current().nodes.get(&id).map(|member| member.node.clone())
     }
 
     /// Makes a learner a voter.
     pub(crate) async fn promote(&self, id: u64) -> Result<(), ChangeMembersError> {
-        let member = self.inner.leadership.borrow().nodes.get(&id).map(|member| member.voter);
+        let member = self.inner.leadership.current().nodes.get(&id).map(|member| member.voter);
         match member {
             None => return Err(ChangeMembersError::Refused(format!("node {id} is not a member: add it first"))),
             Some(true) => return Ok(()),
@@ -113,7 +113,7 @@ impl Consensus {
 
     /// Removes a voter or a learner.
     pub(crate) async fn remove(&self, id: u64) -> Result<(), ChangeMembersError> {
-        let member = self.inner.leadership.borrow().nodes.get(&id).map(|member| member.voter);
+        let member = self.inner.leadership.current().nodes.get(&id).map(|member| member.voter);
         match member {
             None => Ok(()),
             Some(true) => self.change(ChangeMembers::RemoveVoters(BTreeSet::from([id]))).await,
@@ -126,7 +126,7 @@ impl Consensus {
     pub(crate) async fn finish_change(&self) -> Result<(), ChangeMembersError> {
         let (mut leadership, mut applied) = (self.leadership(), self.inner.committed_members.clone());
         loop {
-            let known = leadership.borrow_and_update().clone();
+            let known = leadership.mark_seen();
             known.leading.ok_or(ChangeMembersError::NotLeader)?;
             let newest = self.inner.raft.with_raft_state(|state| Arc::clone(state.membership_state.effective())).await;
             let newest = newest.map_err(|fatal| refused(RaftError::Fatal(fatal)))?;
@@ -153,7 +153,7 @@ impl Consensus {
     /// Returns the voter to which the raft leader of the present term hands over.
     pub(crate) fn transfer_under_way(&self) -> Option<u64> {
         let (term, to) = (*self.inner.transfer.lock())?;
-        (term == self.inner.leadership.borrow().term).then_some(to)
+        (term == self.inner.leadership.current().term).then_some(to)
     }
 
     async fn change(&self, change: ChangeMembers<u64, Node>) -> Result<(), ChangeMembersError> {
@@ -168,13 +168,10 @@ impl Consensus {
     pub(crate) async fn transfer_leader(&self, to: Option<u64>, within: Duration) -> Result<u64, ChangeMembersError> {
         let me = self.inner.node_id;
         let mut leadership = self.leadership();
-        let (leads, voters) = {
-            let known = leadership.borrow();
-            let voters: Vec<u64> =
-                known.nodes.iter().filter(|(id, member)| member.voter && **id != me).map(|(id, _)| *id).collect();
-            (known.raft_leader == Some(me), voters)
-        };
-        if !leads {
+        let known = leadership.current();
+        let voters: Vec<u64> =
+            known.nodes.iter().filter(|(id, member)| member.voter && **id != me).map(|(id, _)| *id).collect();
+        if known.raft_leader != Some(me) {
             return Err(ChangeMembersError::NotLeader);
         }
         let to = match to {
@@ -192,7 +189,7 @@ impl Consensus {
                     .ok_or_else(|| ChangeMembersError::Refused("there is no other voter".to_owned()))?
             }
         };
-        *self.inner.transfer.lock() = Some((leadership.borrow().term, to));
+        *self.inner.transfer.lock() = Some((leadership.current().term, to));
         self.inner
             .raft
             .trigger()
@@ -217,7 +214,7 @@ impl Consensus {
     /// Tells whether this replica has heard neither that it is a member, by a committed entry, nor that it was removed.
     pub(crate) fn is_unconfirmed(&self) -> bool {
         let is_member = self.committed_members().replica_ids.iter().any(|id| id == self.inner.identity.replica_id());
-        !is_member && !self.inner.leadership.borrow().removed
+        !is_member && !self.inner.leadership.current().removed
     }
 
     /// Takes note of the committed membership that another replica has applied. [`super::RaftLeadership::removed`]

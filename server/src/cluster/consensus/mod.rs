@@ -13,6 +13,7 @@ mod divergence;
 pub(crate) mod fuzzing;
 mod heartbeats;
 mod leadership;
+mod leadership_watch;
 mod log_access;
 mod log_store;
 mod membership;
@@ -54,6 +55,7 @@ use tokio::sync::{SetOnce, watch};
 use tokio_util::{sync::CancellationToken, task::TaskTracker};
 
 pub(crate) use leadership::{Member, RaftLeadership, Stall};
+pub(crate) use leadership_watch::LeadershipWatch;
 pub(crate) use log_store::LogStore as DiskLog;
 pub(crate) use replay::replay;
 pub(crate) use snapshot::{SnapshotError, SnapshotFile};
@@ -108,7 +110,7 @@ pub(crate) struct Consensus {
 struct Inner {
     node_id: u64,
     raft: Raft,
-    leadership: watch::Receiver<RaftLeadership>,
+    leadership: LeadershipWatch,
     committed_members: watch::Receiver<StoredMembership>,
     /// The position of the newest committed membership without this replica, according to other replicas.
     absent_at: watch::Sender<Option<LogId>>,
@@ -135,7 +137,7 @@ struct Inner {
 impl Inner {
     /// Refuses a message whose vote is of a term that is implausibly far ahead.
     fn check_term(&self, vote: &Vote) -> Result<(), tonic::Status> {
-        self.terms.check(self.leadership.borrow().term, vote.leader_id().term)
+        self.terms.check(self.leadership.current().term, vote.leader_id().term)
     }
 
     fn committed_here(&self) -> Option<LogId> {
@@ -157,7 +159,7 @@ impl Consensus {
         self.inner.node_id
     }
 
-    pub(crate) fn leadership(&self) -> watch::Receiver<RaftLeadership> {
+    pub(crate) fn leadership(&self) -> LeadershipWatch {
         self.inner.leadership.clone()
     }
 

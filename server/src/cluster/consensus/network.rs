@@ -27,13 +27,12 @@ use openraft::{
 };
 use parking_lot::Mutex;
 use tenure_proto::peer::v1 as pb;
-use tokio::sync::watch;
 
 use super::{
+    LeadershipWatch,
     candidacy::Candidacy,
     divergence::{Acknowledged, Reversions},
     heartbeats::{self, Heartbeats, describe},
-    leadership::RaftLeadership,
     outgoing::{self, FlushSignal, UnansweredAppends},
     reachability::{Purpose, Reachability},
     runtime::EXTRA_TIME,
@@ -64,7 +63,7 @@ pub(crate) struct Network {
     /// new client for every election.
     votes: HashMap<u64, Kept>,
     /// The source of the members' present addresses: openraft keeps a link if only an address changes.
-    leadership: watch::Receiver<RaftLeadership>,
+    leadership: LeadershipWatch,
     reachable: Reachability,
     flush: FlushSignal,
     voted: VotedLogEnds,
@@ -75,7 +74,7 @@ pub(crate) struct Network {
 impl Network {
     pub(super) fn new(
         peers: Peers,
-        leadership: watch::Receiver<RaftLeadership>,
+        leadership: LeadershipWatch,
         flush: FlushSignal,
         candidacy: Candidacy,
         reversions: Reversions,
@@ -135,7 +134,7 @@ pub(crate) struct Link {
     purpose: Purpose,
     own: Kept,
     votes: PeerClient,
-    leadership: watch::Receiver<RaftLeadership>,
+    leadership: LeadershipWatch,
     reachable: Reachability,
     flush: FlushSignal,
     voted: VotedLogEnds,
@@ -146,7 +145,7 @@ pub(crate) struct Link {
 
 impl Link {
     fn own(&mut self) -> PeerClient {
-        if let Some(member) = self.leadership.borrow().nodes.get(&self.target).filter(|it| it.node != self.node) {
+        if let Some(member) = self.leadership.current().nodes.get(&self.target).filter(|it| it.node != self.node) {
             self.node = member.node.clone();
         }
         self.own.to(&self.peers, self.target, &self.node)
@@ -161,7 +160,8 @@ impl Link {
         let patience = timing.raft_call(self.target);
         let acknowledged = heartbeat.prev_log_id;
         // bug_heartbeats_without_quorum: a raft leader without a majority keeps its last followers from electing.
-        let call = if self.leadership.borrow().stall.is_some() && !tenure_lease::bug!("bug_heartbeats_without_quorum") {
+        let call = if self.leadership.current().stall.is_some() && !tenure_lease::bug!("bug_heartbeats_without_quorum")
+        {
             heartbeats::probe(client, heartbeat.vote, patience).left_future()
         } else {
             heartbeats::exchange(client, heartbeat, patience).right_future()

@@ -3,9 +3,8 @@
 use std::{collections::HashMap, fmt, sync::Arc};
 
 use parking_lot::Mutex;
-use tokio::sync::watch;
 
-use super::leadership::RaftLeadership;
+use super::LeadershipWatch;
 use crate::cluster::peer::Peers;
 
 /// The number of different errors that are logged for one outage.
@@ -38,11 +37,11 @@ type Outages = HashMap<(u64, Purpose), Vec<String>>;
 pub(super) struct Reachability {
     outages: Arc<Mutex<Outages>>,
     peers: Peers,
-    leadership: watch::Receiver<RaftLeadership>,
+    leadership: LeadershipWatch,
 }
 
 impl Reachability {
-    pub(super) fn new(peers: Peers, leadership: watch::Receiver<RaftLeadership>) -> Self {
+    pub(super) fn new(peers: Peers, leadership: LeadershipWatch) -> Self {
         Self { outages: Arc::default(), peers, leadership }
     }
 
@@ -57,7 +56,8 @@ impl Reachability {
         let errors = outages.entry((target, purpose)).or_default();
         if errors.len() < MAX_ERRORS && !errors.iter().any(|error| error == why) {
             errors.push(why.to_owned());
-            let address = self.leadership.borrow().nodes.get(&target).map(|it| self.peers.address_of(target, &it.node));
+            let address =
+                self.leadership.current().nodes.get(&target).map(|it| self.peers.address_of(target, &it.node));
             tracing::warn!(peer = target, %purpose, why, address, "peer cannot be reached");
         }
     }

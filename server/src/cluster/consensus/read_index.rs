@@ -13,10 +13,10 @@ use futures::{StreamExt as _, stream::FuturesUnordered};
 use openraft::raft::AppendEntriesRequest;
 use parking_lot::Mutex;
 use tenure_proto::peer::v1 as pb;
-use tokio::sync::{Semaphore, watch};
+use tokio::sync::Semaphore;
 
 use super::{
-    Consensus, ProposeError, RaftLeadership, heartbeats,
+    Consensus, LeadershipWatch, ProposeError, heartbeats,
     outgoing::FlushSignal,
     state_machine::Raft,
     types::{StoredMembership, Vote, core_leader},
@@ -54,7 +54,7 @@ impl Consensus {
 pub(super) struct Confirmations {
     pub(super) raft: Raft,
     pub(super) peers: Peers,
-    pub(super) leadership: watch::Receiver<RaftLeadership>,
+    pub(super) leadership: LeadershipWatch,
     pub(super) flush: FlushSignal,
     pub(super) links: Mutex<BTreeMap<u64, VoterLink>>,
 }
@@ -86,7 +86,7 @@ impl Confirmations {
         }
         // Only with an entry of its own does a raft leader know all that earlier ones have committed.
         let leads = committed.committed_leader_id() == vote.leader_id()
-            && self.leadership.borrow().leading == Some(core_leader(&committed));
+            && self.leadership.current().leading == Some(core_leader(&committed));
         if !leads || !self.has_quorum(vote, &members).await {
             return Err(ProposeError::NotLeader);
         }

@@ -10,12 +10,12 @@ use tokio::sync::{SetOnce, watch};
 use tokio_util::{sync::CancellationToken, task::TaskTracker};
 
 use super::{
-    Consensus, Inner,
+    Consensus, Inner, LeadershipWatch,
     candidacy::Candidacy,
     contact::LeaderContact,
     distance,
     divergence::Reversions,
-    leadership::{LeadershipMonitor, RaftLeadership},
+    leadership::LeadershipMonitor,
     log_store::{LogMeter, LogStore},
     network::Network,
     outgoing::FlushSignal,
@@ -141,7 +141,7 @@ impl Consensus {
         let (applied_leader, committed_members) = (state_machine.applied_leader(), state_machine.membership());
         let raft_config = Arc::new(raft_config(config)?);
         let node_id = config.node_id;
-        let (leadership_tx, leadership) = watch::channel(RaftLeadership::default());
+        let (leadership_tx, leadership) = LeadershipWatch::channel();
         let (contact, reversions) = (Arc::new(LeaderContact::default()), Reversions::default());
         let candidacy = Candidacy { log: log.clone(), contact: Arc::clone(&contact), peers: peers.clone() };
         let network =

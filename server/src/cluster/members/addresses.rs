@@ -11,7 +11,6 @@ use futures::{
 };
 use tenure_proto::peer::v1::{ChangeMembersRequest, HelloResponse, MemberNode, change_members_request::Change};
 use tokio::time::{sleep, timeout};
-use tokio_stream::wrappers::WatchStream;
 
 use super::{Members, MembershipError, POLL_INTERVAL, POLLS_PER_LOG_LINE, RAFT_LEADER_TIMEOUT, request};
 use crate::cluster::{consensus::RaftLeadership, peer::Node};
@@ -19,7 +18,10 @@ use crate::cluster::{consensus::RaftLeadership, peer::Node};
 impl Members {
     /// Keeps the addresses of the other members at hand. Spawn it once.
     pub(crate) async fn follow_addresses(self) {
-        let members = WatchStream::new(self.consensus.leadership())
+        let members = self
+            .consensus
+            .leadership()
+            .into_stream()
             .map(|now| now.nodes.values().map(|member| member.node.peer_address.clone()).collect());
         let others = self.configured.iter().filter(|(id, _)| *id != self.consensus.node_id());
         let searches: Vec<_> = others.map(|(id, address)| self.find(*id, address)).collect();
@@ -31,7 +33,7 @@ impl Members {
     /// The member must be gone from its old address. Silence does not prove that: if it were only cut off, it and a
     /// clone could each complete a majority.
     pub(super) async fn follow_move(&self, id: u64, announced: &str) {
-        let known = self.consensus.leadership().borrow().nodes.get(&id).cloned();
+        let known = self.consensus.leadership().current().nodes.get(&id).cloned();
         let Some(node) = known.map(|member| member.node) else { return };
         let old = self.peers.address_of(id, &node);
         if old == announced {
@@ -49,7 +51,7 @@ impl Members {
     async fn follow_returns(&self) {
         loop {
             sleep(POLL_INTERVAL).await;
-            let nodes = self.consensus.leadership().borrow().nodes.clone();
+            let nodes = self.consensus.leadership().current().nodes.clone();
             for (id, node) in nodes.iter().map(|(id, member)| (*id, &member.node)) {
                 let is_redirected = self.peers.address_of(id, node) != node.peer_address;
                 // A process that listens at both addresses names the new one.
@@ -115,7 +117,7 @@ impl Members {
         let _ = leadership.wait_for(|now| now.nodes.contains_key(&own_id)).await;
         let mut failures = 0_u32;
         loop {
-            let known = leadership.borrow().clone();
+            let known = leadership.current();
             if known.raft_leader.is_none() && self.is_answered_for(&own).await {
                 return MembershipError::Refused(format!(
                     "another process answers as node {own_id} at {}, so this replica is a clone of it. To add a member, \

@@ -39,13 +39,13 @@ impl Members {
             log_changes(&mut logged, &health);
             self.hand_over_if_held_up().await;
             let Some(rules) = operations.borrow().autopilot else { continue };
-            let RaftLeadership { nodes: members, voters, .. } = self.consensus.leadership().borrow().clone();
+            let RaftLeadership { nodes: members, voters, .. } = &*self.consensus.leadership().current();
             if voters.are_changing() {
                 continue;
             }
             let is_voter = |id| members.get(&id).is_some_and(|member| member.voter);
             health.retain(|member| is_voter(member.node_id) || self.stays_learner(member.node_id) != Some(true));
-            let Some(change) = next_change(&rules, &members, &health) else { continue };
+            let Some(change) = next_change(&rules, members, &health) else { continue };
             if let Change::Promote(id) = change
                 && !self.passes_examination(id).await
             {

@@ -54,8 +54,7 @@ impl Members {
 
     /// Returns the members as the raft leader knows them.
     fn current(&self) -> Result<BTreeMap<u64, Member>, MembershipError> {
-        let leadership = self.consensus.leadership();
-        let now = leadership.borrow();
+        let now = self.consensus.leadership().current();
         match now.leading {
             Some(_) => Ok(BTreeMap::clone(&now.nodes)),
             None => Err(MembershipError::NotLeader),

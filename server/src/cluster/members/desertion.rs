@@ -19,7 +19,7 @@ impl Members {
     /// Makes Raft refuse the voters that are unfit to lead this replica, according to the vitals.
     pub(super) fn desert_unfit_leaders(&self) {
         let own_id = self.consensus.node_id();
-        let known = self.consensus.leadership().borrow().clone();
+        let known = self.consensus.leadership().current();
         let voters = known.nodes.iter().filter(|(_, member)| member.voter).map(|(id, _)| *id);
         let unfit = self.reports().unfit_to_lead(own_id, voters);
         let before = self.consensus.refuse_as_leaders(unfit.clone());

@@ -87,7 +87,7 @@ pub(crate) async fn serve(members: &Members, request: ChangeMembersRequest) -> C
     if let Some(Change::Add(moved)) = request.change.as_ref().filter(|_| request.pass_on) {
         members.follow_move(moved.id, &moved.peer_address).await;
     }
-    let result = if request.pass_on && members.consensus.leadership().borrow().raft_leader.is_some() {
+    let result = if request.pass_on && members.consensus.leadership().current().raft_leader.is_some() {
         members.change_at_raft_leader(ChangeMembersRequest { pass_on: false, ..request }).await
     } else {
         members.change(request).await
@@ -149,7 +149,7 @@ impl Members {
     /// Changes the log level of all members, this one included. Returns the result of each, with its node id.
     pub(crate) async fn set_log_level(&self, request: &SetLogLevelRequest) -> Vec<(u64, Result<(), String>)> {
         tokio::time::sleep(PAUSE_BEFORE_CALLING_ALL).await;
-        let nodes = self.consensus.leadership().borrow().nodes.clone();
+        let nodes = self.consensus.leadership().current().nodes.clone();
         let results = nodes.iter().map(|(id, member)| async move {
             let mut peer = self.peers.dial(*id, &member.node);
             let answer = peer.set_log_level(request.clone());
@@ -189,7 +189,7 @@ impl Members {
     /// present one.
     pub(crate) async fn transfer_leader(&self, to: u64) -> Result<u64, MembershipError> {
         let mut leadership = self.consensus.leadership();
-        let before = leadership.borrow().raft_leader;
+        let before = leadership.current().raft_leader;
         self.change_at_raft_leader(request(Change::TransferTo(to))).await?;
         let has_changed = |now: &RaftLeadership| {
             now.raft_leader.is_some_and(|id| if to == 0 { Some(id) != before } else { id == to })
@@ -208,12 +208,9 @@ impl Members {
         let mut backoff = Backoff::new(RETRY_DELAY, POLL_INTERVAL);
         let mut waited = Duration::ZERO;
         loop {
-            let known = {
-                let known = leadership.wait_for(|now| now.raft_leader.is_some());
-                let Ok(Ok(known)) = tokio::time::timeout(RAFT_LEADER_TIMEOUT, known).await else {
-                    return Err(MembershipError::NoRaftLeader(RAFT_LEADER_TIMEOUT));
-                };
-                known.clone()
+            let found = leadership.wait_for(|now| now.raft_leader.is_some());
+            let Ok(Ok(known)) = tokio::time::timeout(RAFT_LEADER_TIMEOUT, found).await else {
+                return Err(MembershipError::NoRaftLeader(RAFT_LEADER_TIMEOUT));
             };
             let result = match known.raft_leader.and_then(|id| Some((id, known.nodes.get(&id)?))) {
                 Some((id, member)) if id != self.consensus.node_id() => {
@@ -226,7 +223,7 @@ impl Members {
                 // applied the first entry of its term.
                 Err(MembershipError::NotLeader) if waited < RAFT_LEADER_TIMEOUT => {
                     let delay = backoff.next_delay();
-                    let _ = tokio::time::timeout(delay, leadership.wait_for(|now| *now != known)).await;
+                    let _ = tokio::time::timeout(delay, leadership.wait_for(|now| *now != *known)).await;
                     waited += delay;
                 }
                 Err(MembershipError::NotLeader) => return Err(MembershipError::NoRaftLeader(RAFT_LEADER_TIMEOUT)),

@@ -38,11 +38,10 @@ impl Members {
             loop {
                 let misses_leader = leadership
                     .wait_for(|now| now.removed || (now.raft_leader.is_none() && !now.nodes.is_empty()))
-                    .await
-                    .map(|now| now.clone());
+                    .await;
                 let Ok(known) = misses_leader else { return };
                 // A channel that Raft has closed would answer at once, again and again.
-                if known.removed || leadership.has_changed().is_err() {
+                if known.removed || leadership.is_closed() {
                     return;
                 }
                 let found = leadership.wait_for(|now| now.removed || now.raft_leader.is_some());

@@ -34,7 +34,7 @@ enum Health {
 impl Members {
     /// Returns the progress that this replica knows as raft leader. `None`: another replica leads, or none.
     pub(crate) fn progress_here(&self) -> Option<Vec<MemberProgress>> {
-        let (known, own_id) = (self.consensus.leadership().borrow().clone(), self.consensus.node_id());
+        let (known, own_id) = (self.consensus.leadership().current(), self.consensus.node_id());
         if known.raft_leader != Some(own_id) {
             return None;
         }
@@ -105,7 +105,7 @@ impl Members {
     /// leader, or it does not answer in time.
     pub(crate) async fn progress(&self, examine: bool) -> Option<Arc<[MemberProgress]>> {
         let mut leadership = self.consensus.leadership();
-        let known = leadership.borrow().clone();
+        let known = leadership.current();
         let id = known.raft_leader?;
         if id == self.consensus.node_id() {
             return if examine { self.examine_here().await } else { self.progress_here() }.map(Into::into);
@@ -123,7 +123,7 @@ impl Members {
 
     /// Returns the number of healthy voters beyond a majority, which is negative if they are none.
     pub(crate) fn failure_tolerance(&self, health: &[MemberProgress]) -> i64 {
-        let nodes = self.consensus.leadership().borrow().nodes.clone();
+        let nodes = self.consensus.leadership().current().nodes.clone();
         let voters = || health.iter().filter(|member| nodes.get(&member.node_id).is_some_and(|member| member.voter));
         voters().filter(|voter| voter.problem.is_empty()).count() as i64 - (voters().count() / 2 + 1) as i64
     }

@@ -63,7 +63,7 @@ impl Survey {
 
     async fn without(left_out: Option<u64>, consensus: &Consensus, peers: &Peers) -> Self {
         tokio::time::sleep(super::PAUSE_BEFORE_CALLING_ALL).await;
-        let nodes = consensus.leadership().borrow().nodes.clone();
+        let nodes = consensus.leadership().current().nodes.clone();
         let asked = nodes.iter().filter(|(id, _)| Some(**id) != left_out);
         let answers = asked.map(|(id, member)| async move { (*id, ask(peers, *id, &member.node).await) });
         Self(join_all(answers).await.into_iter().collect())

@@ -19,7 +19,7 @@ const SET_ROLE_TIMEOUT: Duration = Duration::from_secs(5);
 impl Members {
     /// Describes the operations that are under way, as far as this replica knows.
     pub(crate) fn under_way(&self) -> Vec<String> {
-        let known = self.consensus.leadership().borrow().clone();
+        let known = self.consensus.leadership().current();
         let mut operations = Vec::new();
         for (&id, member) in known.nodes.iter() {
             if let Some(change) = known.voters.change_of(id) {
@@ -59,7 +59,7 @@ impl Members {
     pub(super) async fn finish_changes(&self) {
         loop {
             sleep(POLL_INTERVAL).await;
-            let known = self.consensus.leadership().borrow().clone();
+            let known = self.consensus.leadership().current();
             if known.leading.is_none() {
                 continue;
             }
@@ -79,7 +79,7 @@ impl Members {
     }
 
     fn learner_to_promote(&self) -> Option<u64> {
-        let nodes = self.consensus.leadership().borrow().nodes.clone();
+        let nodes = self.consensus.leadership().current().nodes.clone();
         let is_learner = |id: &u64| nodes.get(id).is_some_and(|member| !member.voter);
         let healthy = self.progress_here()?.into_iter().filter(|member| member.problem.is_empty());
         healthy.map(|member| member.node_id).find(|id| is_learner(id) && self.was_added_to_vote(*id))

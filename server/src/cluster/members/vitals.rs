@@ -125,7 +125,7 @@ impl Members {
             self.forget_connections();
             join(self.try_disk(), self.ask_others(|_| false)).await;
         }
-        let known = self.consensus.leadership().borrow().clone();
+        let known = self.consensus.leadership().current();
         let caller = known.nodes.get(&request.caller).filter(|_| known.leading.is_some());
         let address_of_caller = caller.map(|member| member.node.peer_address.clone()).unwrap_or_default();
         (!self.readiness.has_ended()).then(|| Vitals { address_of_caller, ..self.own_vitals() })
@@ -149,7 +149,7 @@ impl Members {
     /// Returns the time that the wall clocks of at least half of the voters that answer have reached.
     pub(crate) fn majority_unix_ms(&self) -> u64 {
         let now = self.clock.readings();
-        let nodes = self.consensus.leadership().borrow().nodes.clone();
+        let nodes = self.consensus.leadership().current().nodes.clone();
         let record = self.vitals.lock();
         let clock_of = |id: &u64| match record.others.get(id) {
             Some(heard) => heard.wall_unix_ms(now).filter(|_| !heard.is_silent),
@@ -211,7 +211,7 @@ impl Members {
 
     /// Returns the reports of all members that answer, this one included.
     pub(super) fn reports(&self) -> Reports {
-        let RaftLeadership { nodes, voters, raft_leader, .. } = self.consensus.leadership().borrow().clone();
+        let RaftLeadership { nodes, voters, raft_leader, .. } = &*self.consensus.leadership().current();
         let (own, majority_ms, now) = (self.own_vitals(), self.majority_unix_ms(), self.clock.readings());
         let record = self.vitals.lock();
         let reports = nodes.iter().filter_map(|(&id, member)| {
@@ -228,14 +228,14 @@ impl Members {
                 Report { vitals: vitals.clone(), is_voter: member.voter, peer_address, clock_offset_ms, due_index },
             ))
         });
-        Reports { members: reports.collect(), voters, raft_leader }
+        Reports { members: reports.collect(), voters: voters.clone(), raft_leader: *raft_leader }
     }
 
     /// Asks the other members every second, and stops this replica if a majority has another table. Never returns.
     pub(crate) async fn follow_vitals(self) {
         let mut leadership = self.consensus.leadership();
         for round in 1_u64.. {
-            let changes = leadership.borrow().changes;
+            let changes = leadership.current().changes;
             if round.is_multiple_of(ROUNDS_PER_CONNECTION) || self.readiness.unserved_for() >= STRANDED_AFTER {
                 self.forget_connections();
             }
@@ -252,7 +252,7 @@ impl Members {
                 () = tokio::time::sleep(ASK_INTERVAL) => {}
                 Ok(_) = leadership.wait_for(|now| now.changes != changes) => {}
             }
-            if leadership.borrow().changes != changes {
+            if leadership.current().changes != changes {
                 tokio::time::sleep(WRITES_FIRST).await;
             }
         }
@@ -261,7 +261,7 @@ impl Members {
     /// Looks at the free space, and asks the other members. `examine` says for each whether it shall try its disk and its
     /// links first.
     pub(super) async fn ask_others(&self, examine: impl Fn(u64) -> bool) {
-        let (nodes, now) = (self.consensus.leadership().borrow().nodes.clone(), self.clock.readings());
+        let (nodes, now) = (self.consensus.leadership().current().nodes.clone(), self.clock.readings());
         {
             let mut record = self.vitals.lock();
             record.others.retain(|id, heard| nodes.get(id).is_some_and(|it| it.node.replica_id == heard.replica_id));

@@ -86,7 +86,7 @@ impl Schedule {
                 (known, unfinished) = (target, Arc::default());
             }
             self.metrics.interval.set(settings.as_ref().map_or(0, |settings| settings.every.as_secs()));
-            let leads = self.consensus.leadership().borrow().leading.is_some();
+            let leads = self.consensus.leadership().current().leading.is_some();
             let wait = match settings {
                 Some(settings) if leads && self.state.progress().revision != 0 => {
                     self.attempt(settings, Arc::clone(&unfinished)).await

@@ -35,7 +35,7 @@ use crate::{
         telemetry::Span,
     },
     cluster::{
-        consensus::RaftLeadership,
+        consensus::{LeadershipWatch, RaftLeadership},
         peer::{Node, Peers},
     },
     ports::admission::SourceKey,
@@ -82,16 +82,11 @@ impl Forwarder {
     }
 
     /// Forwards commands until `stopping` is cancelled.
-    pub(super) async fn run(
-        &self,
-        me: u64,
-        mut leadership: watch::Receiver<RaftLeadership>,
-        stopping: &CancellationToken,
-    ) {
+    pub(super) async fn run(&self, me: u64, mut leadership: LeadershipWatch, stopping: &CancellationToken) {
         let carry = async {
             let mut backoff = Backoff::new(RETRY_DELAY, MAX_RETRY_DELAY);
             loop {
-                let Some((id, node)) = remote_leader(&leadership.borrow_and_update(), me) else {
+                let Some((id, node)) = remote_leader(&leadership.mark_seen(), me) else {
                     if leadership.changed().await.is_err() {
                         return;
                     }

@@ -196,7 +196,7 @@ impl Router {
     /// Waits until commands have a way to the raft leader that is known now.
     pub(crate) async fn until_connected(&self) {
         let Shared { consensus, forwarder, .. } = &*self.shared;
-        if consensus.leadership().borrow().raft_leader != Some(consensus.node_id()) {
+        if consensus.leadership().current().raft_leader != Some(consensus.node_id()) {
             forwarder.until_connected().await;
         }
     }
@@ -246,7 +246,7 @@ impl Shared {
         let mut doubt = false;
         loop {
             let raft_leader = {
-                let now = leadership.borrow_and_update();
+                let now = leadership.mark_seen();
                 if now.removed {
                     return Err(if doubt { SubmitError::Unknown } else { SubmitError::Removed });
                 }

@@ -161,7 +161,7 @@ impl Proposer {
         let mut in_flight = FuturesUnordered::new();
         'terms: loop {
             let (leading, elected) = {
-                let now = leadership.borrow_and_update();
+                let now = leadership.mark_seen();
                 (now.leading, now.raft_leader == Some(shared.consensus.node_id()))
             };
             let Some(id) = leading else {
@@ -196,7 +196,7 @@ impl Proposer {
                         if changed.is_err() {
                             break 'terms;
                         }
-                        if leadership.borrow_and_update().leading != Some(id) {
+                        if leadership.mark_seen().leading != Some(id) {
                             break;
                         }
                     }

@@ -70,7 +70,7 @@ impl VersionGate {
         let applied = self.proposer.applied();
         let (mut leadership, mut progress) = (self.consensus.leadership(), applied.watch_progress());
         loop {
-            let known = leadership.borrow_and_update().clone();
+            let known = leadership.mark_seen();
             let applied_term = progress.borrow_and_update().leader.term;
             if known.removed {
                 return Err(SubmitError::Removed);
@@ -122,11 +122,11 @@ impl VersionGate {
                 }
                 continue;
             }
-            let before = leadership.borrow().clone();
+            let before = leadership.current();
             let obstacle = Survey::of_others(&self.consensus, &self.peers).await.obstacle_to(COMMON_VERSION);
             match (obstacle, before.leading) {
                 // A member that was added during the survey was not asked.
-                (None, Some(id)) if *leadership.borrow() == before => {
+                (None, Some(id)) if leadership.current() == before => {
                     tracing::info!(version = COMMON_VERSION, "all members are upgraded: raising the cluster version");
                     self.proposer.leave_first_format(id);
                 }

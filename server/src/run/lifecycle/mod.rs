@@ -15,12 +15,7 @@ use bytes::Bytes;
 use futures::future::BoxFuture;
 use rand::{Rng as _, SeedableRng as _, rngs::StdRng};
 use tenure_lease::SessionId;
-use tokio::{
-    runtime::Handle,
-    sync::{Notify, watch},
-    task::JoinHandle,
-    time::timeout,
-};
+use tokio::{runtime::Handle, sync::Notify, task::JoinHandle, time::timeout};
 use tokio_util::{sync::CancellationToken, task::TaskTracker};
 
 pub(crate) use self::ports::Extras;
@@ -47,7 +42,7 @@ use crate::{
         telemetry::{CallMetrics, MeasureLayer, Tracer},
     },
     cluster::{
-        consensus::{Consensus, ProposeError, RaftLeadership},
+        consensus::{Consensus, LeadershipWatch, ProposeError},
         members::{self, Members},
         peer::Peers,
         readiness::Readiness,
@@ -541,7 +536,7 @@ fn warn_of_limits_without_effect(config: &Config, limits: tenure_lease::Limits) 
 /// Ends streams and has calls refused once the cluster has removed this replica, so that clients find another one. A
 /// removed replica knows nothing of the cluster any more.
 async fn end_when_removed(
-    mut leadership: watch::Receiver<RaftLeadership>,
+    mut leadership: LeadershipWatch,
     node: u64,
     readiness: Readiness,
     serving: CancellationToken,
@@ -562,7 +557,7 @@ async fn end_when_removed(
 }
 
 async fn hand_over(consensus: &Consensus, within: Duration) {
-    if consensus.leadership().borrow().raft_leader != Some(consensus.node_id()) {
+    if consensus.leadership().current().raft_leader != Some(consensus.node_id()) {
         return;
     }
     match timeout(within, consensus.transfer_leader(None, within)).await {

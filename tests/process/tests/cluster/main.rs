@@ -16,4 +16,5 @@ mod refused_starts;
 mod security;
 mod server_identity;
 mod sharing;
+mod status;
 mod watches;

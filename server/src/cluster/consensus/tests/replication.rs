@@ -318,9 +318,9 @@ async fn member_is_added_promoted_and_removed() {
     tokio::time::timeout(TEST_TIMEOUT, promoted).await.expect("it catches up");
     cluster.replicas.push(fourth);
     cluster.agree_on(&entries(0, 20)).await;
-    assert!(consensus.leadership().borrow().nodes[&4].voter);
+    assert!(consensus.leadership().current().nodes[&4].voter);
     consensus.remove(4).await.expect("removed");
-    assert_eq!(consensus.leadership().borrow().nodes.len(), 3);
+    assert_eq!(consensus.leadership().current().nodes.len(), 3);
     cluster.stop().await;
 }
 

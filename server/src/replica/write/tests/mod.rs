@@ -265,7 +265,7 @@ async fn entry_of_another_raft_leader_is_not_applied_and_its_jobs_go_on() {
     let mut cluster = Cluster::founded(3).await;
     let leader = cluster.raft_leader().await;
     let running = cluster.of(leader);
-    let id = running.consensus.leadership().borrow().leading.expect("it leads");
+    let id = running.consensus.leadership().current().leading.expect("it leads");
     let previous = RaftLeaderId { term: id.term - 1, node: id.node };
     let (reply, result) = Reply::to_call();
     running.proposer.propose_as(id, previous, Arc::new(acquire_command("db", "a", 1_000)), reply).await;
@@ -373,7 +373,8 @@ async fn dead_member_is_replaced_while_the_cluster_serves() {
     assert_eq!(cluster.of(asked).members.remove(dead).await.unwrap_err(), MembershipError::NotAMember(dead));
     cluster.of(asked).members.add(dead, addr, false).await.unwrap();
     assert_eq!(cluster.of(dead).read("db").await.expect("it has caught up").token, token);
-    let voters = cluster.of(asked).consensus.leadership().borrow().nodes.values().filter(|member| member.voter).count();
+    let voters =
+        cluster.of(asked).consensus.leadership().current().nodes.values().filter(|member| member.voter).count();
     assert_eq!(voters, 3);
     cluster.stop().await;
 }
