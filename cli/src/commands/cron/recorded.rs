@@ -87,10 +87,12 @@ impl Recorded {
 
     fn step(&self, seen: &Seen) -> Step {
         let mut plan = self.plan.borrow_mut();
+        // The times are read first, so that the plan never acts on a jump of the clock that the check has not seen.
+        let times = self.job.times();
         if seen.next_due().is_some_and(|due| self.job.has_jumped_over(due)) {
             plan.helps = false;
         }
-        plan.step(seen, &self.job.timetable(), self.job.times())
+        plan.step(seen, &self.job.timetable(), times)
     }
 
     fn tell(&self, seen: &Seen, step: Move) {
