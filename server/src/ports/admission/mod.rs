@@ -24,6 +24,7 @@ mod table;
 #[cfg(test)]
 mod tests;
 mod time_share;
+mod wakeup;
 
 use std::time::Duration;
 

@@ -32,7 +32,7 @@ use tokio_util::{sync::CancellationToken, task::TaskTracker};
 use tonic::{body::Body, transport::server::Connected as _};
 use tower::{Service, ServiceExt as _};
 
-use super::{Admitted, Caller, time_share::TimeShare};
+use super::{Admitted, Caller, time_share::TimeShare, wakeup::Wakeup};
 use crate::base::clock::Clock;
 
 /// The greatest amount of work of one connection in its turn.
@@ -40,8 +40,8 @@ const MAX_OF_CONNECTION: Work = Work { calls: 64, bytes: 16 << 10 };
 /// The greatest amount of work of all connections of one source address in a round.
 const MAX_OF_SOURCE: Work = Work { calls: 512, bytes: 128 << 10 };
 /// The least amount of work of a connection in its turn, so that each makes progress however many its source address
-/// has.
-const MIN_OF_CONNECTION: Work = Work { calls: 1, bytes: 256 };
+/// has. With one call, a turn would end before it could see that no other is ready, and would ask for another turn.
+const MIN_OF_CONNECTION: Work = Work { calls: 2, bytes: 256 };
 
 #[derive(Clone, Copy)]
 struct Work {
@@ -133,16 +133,23 @@ impl Future for BudgetedCall {
 
 /// Lets all calls proceed that can, as far as the budget lasts. A `FuturesUnordered` gives up after two calls that wake
 /// themselves, and the answers of the others would then need writes of their own.
-fn poll_ready_calls(calls: &mut FuturesUnordered<BudgetedCall>, budget: &TurnBudget, cx: &mut Context<'_>) {
-    while let before @ 1.. = budget.calls_left() {
-        let has_ended = matches!(calls.poll_next_unpin(cx), Poll::Ready(Some(())));
-        if !has_ended && budget.calls_left() == before {
+fn poll_ready_calls(calls: &mut FuturesUnordered<BudgetedCall>, budget: &TurnBudget, wakeup: &Wakeup) {
+    while let before @ 1.. = budget.calls_left()
+        && let Some(mut cx) = wakeup.take()
+    {
+        if calls.poll_next_unpin(&mut cx) == Poll::Ready(Some(())) {
+            // It returns at the first call that ends, although more may be ready.
+            wakeup.wake();
+        } else if budget.calls_left() == before {
             return;
         }
     }
 }
 
 /// Serves one connection and the calls on it as one future.
+///
+/// A message reaches its call in the turn in which it is read. If that took another turn, the oldest renewal of a backlog
+/// would wait until all others are read, and its client would add a hedged request to the load.
 async fn serve_connection<C>(
     connection: C,
     calls: NewCalls,
@@ -157,33 +164,42 @@ where
     let mut shutting_down = pin!(shutting_down.cancelled_owned().fuse());
     let mut under_way = FuturesUnordered::new();
     let mut waiting = None;
+    let connection_wakeup = Wakeup::new();
+    let calls_wakeup = Wakeup::new();
     poll_fn(|cx| {
         if let Some(time) = budget.time.as_ref().filter(|time| waiting.is_some() || time.is_used_up()) {
             ready!(waiting.get_or_insert_with(|| time.regained().boxed()).poll_unpin(cx));
             waiting = None;
         }
         budget.refill(allowance());
+        connection_wakeup.unregister();
+        calls_wakeup.unregister();
         if shutting_down.as_mut().poll(cx).is_ready() {
             connection.as_mut().graceful_shutdown();
+            connection_wakeup.wake();
         }
-        loop {
+        // Each pass but the first polls a call, unless another thread is in the middle of waking one. The bound keeps
+        // this thread from spinning until that one is done.
+        for _ in 0..=budget.calls_left() {
             // Calls come first, so that their answers are written in the same turn.
-            poll_ready_calls(&mut under_way, &budget, cx);
-            if let Poll::Ready(ended) = budget.spend(|| connection.as_mut().poll(cx)) {
+            poll_ready_calls(&mut under_way, &budget, &calls_wakeup);
+            if let Some(mut cx) = connection_wakeup.take()
+                && let Poll::Ready(ended) = budget.spend(|| connection.as_mut().poll(&mut cx))
+            {
                 return Poll::Ready(ended);
             }
             let new = std::mem::take(&mut *calls.0.lock());
-            let more = !new.is_empty();
-            under_way.extend(new.into_iter().map(|call| BudgetedCall { call, budget: Arc::clone(&budget) }));
-            if budget.calls_left() == 0 {
-                // Some calls may be ready and were not polled.
-                cx.waker().wake_by_ref();
-                return Poll::Pending;
+            if !new.is_empty() {
+                under_way.extend(new.into_iter().map(|call| BudgetedCall { call, budget: Arc::clone(&budget) }));
+                calls_wakeup.wake();
             }
-            if !more {
-                return Poll::Pending;
+            if budget.calls_left() == 0 || !calls_wakeup.is_woken() {
+                break;
             }
         }
+        connection_wakeup.register(cx.waker());
+        calls_wakeup.register(cx.waker());
+        Poll::Pending
     })
     .await
 }
@@ -334,6 +350,8 @@ async fn serve_connections<C, E>(
 
 #[cfg(test)]
 mod tests {
+    use tokio::sync::mpsc::{UnboundedReceiver, UnboundedSender, unbounded_channel};
+
     use super::*;
 
     /// A connection on which all calls come at once, and that ends when it is told to shut down.
@@ -413,8 +431,53 @@ mod tests {
             BudgetedCall { call: call.boxed(), budget: Arc::clone(&budget) }
         };
         let mut calls = (0..16).map(call).collect();
-        poll_ready_calls(&mut calls, &budget, &mut Context::from_waker(std::task::Waker::noop()));
+        poll_ready_calls(&mut calls, &budget, &Wakeup::new());
         assert_eq!(polls.load(Ordering::Relaxed), 32);
+    }
+
+    /// A connection that passes the messages of its socket on to its one call.
+    struct OneStream {
+        socket: UnboundedReceiver<()>,
+        call: UnboundedSender<()>,
+    }
+
+    impl Future for OneStream {
+        type Output = ();
+
+        fn poll(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<()> {
+            while ready!(self.socket.poll_recv(cx)).is_some() {
+                self.call.send(()).expect("the call lasts");
+            }
+            Poll::Ready(())
+        }
+    }
+
+    impl GracefulShutdown for OneStream {
+        fn graceful_shutdown(self: Pin<&mut Self>) {}
+    }
+
+    #[test]
+    fn message_reaches_its_call_in_one_turn_that_asks_for_no_other() {
+        let (client, socket) = unbounded_channel();
+        let (call, mut messages) = unbounded_channel();
+        let (answer, mut answers) = unbounded_channel();
+        let calls = NewCalls::default();
+        calls.0.lock().push(Box::pin(async move {
+            while messages.recv().await.is_some() {
+                answer.send(()).expect("the test reads");
+            }
+        }));
+        let connection = OneStream { socket, call };
+        let mut served =
+            pin!(serve_connection(connection, calls, Arc::default(), || MIN_OF_CONNECTION, CancellationToken::new()));
+        let task = Wakeup::new();
+        for _ in 0..3 {
+            client.send(()).expect("the connection reads");
+            let mut cx = task.take().expect("the message wakes the task");
+            assert!(served.as_mut().poll(&mut cx).is_pending());
+            assert_eq!(answers.try_recv(), Ok(()));
+            assert!(!task.is_woken());
+        }
     }
 
     /// A clock on which every step takes 10 ms.
@@ -466,6 +529,6 @@ mod tests {
     fn connections_of_one_source_share_a_round_and_each_makes_progress() {
         let shares = [1, 8, 64, 100_000]
             .map(|connections| (Work::per_connection(connections).calls, Work::per_connection(connections).bytes));
-        assert_eq!(shares, [(64, 16 << 10), (64, 16 << 10), (8, 2 << 10), (1, 256)]);
+        assert_eq!(shares, [(64, 16 << 10), (64, 16 << 10), (8, 2 << 10), (2, 256)]);
     }
 }
