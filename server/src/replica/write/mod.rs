@@ -23,10 +23,11 @@ mod reply;
 pub(crate) mod rules;
 #[cfg(test)]
 mod tests;
+mod timeout;
 mod version;
 mod window;
 
-use std::{collections::HashMap, sync::Arc, time::Duration};
+use std::{collections::HashMap, pin::pin, sync::Arc, time::Duration};
 
 use bytes::Bytes;
 use parking_lot::Mutex;
@@ -43,6 +44,7 @@ pub(crate) use proposer::Proposer;
 use self::{
     forward::Forwarder,
     reply::{Reply, SubmitFailure},
+    timeout::CommandTimeout,
     version::VersionGate,
 };
 use crate::{
@@ -222,7 +224,8 @@ impl Router {
         }
         // An earlier attempt may have been applied, or may yet be.
         let mut in_doubt = false;
-        let outcome = tokio::time::timeout(patience, self.shared.follow(command, self, &mut in_doubt)).await;
+        let timeout = CommandTimeout::new(&command, patience);
+        let outcome = timeout.limit(pin!(self.shared.follow(command, self, &mut in_doubt))).await;
         match outcome {
             Ok(outcome) => outcome,
             Err(_) if in_doubt => Err(SubmitError::Unknown),
