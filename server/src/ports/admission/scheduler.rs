@@ -40,7 +40,7 @@ const MAX_OF_CONNECTION: Work = Work { calls: 64, bytes: 16 << 10 };
 /// The greatest amount of work of all connections of one source address in a round.
 const MAX_OF_SOURCE: Work = Work { calls: 512, bytes: 128 << 10 };
 /// The least amount of work of a connection in its turn, so that each makes progress however many its source address
-/// has. With one call, a turn would end before it could see that no other is ready, and would ask for another turn.
+/// has. With a budget of one call, a turn could not see that no other is ready, and would ask for another turn.
 const MIN_OF_CONNECTION: Work = Work { calls: 2, bytes: 256 };
 
 #[derive(Clone, Copy)]
@@ -148,8 +148,8 @@ fn poll_ready_calls(calls: &mut FuturesUnordered<BudgetedCall>, budget: &TurnBud
 
 /// Serves one connection and the calls on it as one future.
 ///
-/// A message reaches its call in the turn in which it is read. If that took another turn, the oldest renewal of a backlog
-/// would wait until all others are read, and its client would add a hedged request to the load.
+/// While the budget lasts, a message reaches its call in the turn in which it is read. If that took another turn, the
+/// oldest renewal of a backlog would wait until all others are read, and its client would add a hedged request.
 async fn serve_connection<C>(
     connection: C,
     calls: NewCalls,

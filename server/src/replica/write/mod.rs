@@ -205,7 +205,7 @@ impl Router {
 
     /// Submits one command and returns its outcome. Until `patience` has passed, it follows the raft leader and sends
     /// the command again if that was surely not applied, or if applying it twice is harmless: renewals, releases,
-    /// acquires with a request id, and sessions.
+    /// acquires with a request id, and sessions. After a pause, a renewal may wait longer ([`CommandTimeout`]).
     pub(crate) fn submit(
         &self,
         mut command: Command,

@@ -63,7 +63,7 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn pause_takes_at_most_a_second_from_a_renewal() {
+    async fn pause_that_begins_in_the_first_wait_leaves_a_renewal_the_rest() {
         for (pause_s, left_s) in [(0, 5), (4, 4), (60, 4)] {
             assert_eq!(seconds_left(Kind::Renew(Renew::default()), pause_s).await, left_s, "after {pause_s} s");
         }

@@ -193,6 +193,20 @@ async fn without_a_quorum_nothing_is_promised() {
 }
 
 #[tokio::test]
+async fn renewal_under_way_outlasts_a_pause_of_the_replica() {
+    let mut cluster = Cluster::founded(1).await;
+    let token = cluster.of(1).acquire("db", "holder", 600_000).await;
+    let renewal = Kind::Renew(peer::Renew { tokens: vec![token], ..peer::Renew::default() });
+    let patience = Duration::from_secs(5);
+    let mut submitted = Box::pin(cluster.of(1).router.submit(renewal.into(), patience));
+    assert!(futures::poll!(&mut submitted).is_pending());
+    // The replica runs on this thread.
+    std::thread::sleep(patience + Duration::from_millis(100));
+    submitted.await.expect("it is committed after the pause");
+    cluster.stop().await;
+}
+
+#[tokio::test]
 async fn command_rests_while_there_is_no_way_to_a_raft_leader() {
     let mut cluster = Cluster::founded(3).await;
     let left = cluster.follower().await;
