@@ -42,6 +42,11 @@ const MAX_OF_SOURCE: Work = Work { calls: 512, bytes: 128 << 10 };
 /// The least amount of work of a connection in its turn, so that each makes progress however many its source address
 /// has. With a budget of one call, a turn could not see that no other is ready, and would ask for another turn.
 const MIN_OF_CONNECTION: Work = Work { calls: 2, bytes: 256 };
+/// The greatest number of connections that a port accepts in a round. The others wait in the listen backlog.
+///
+/// A new connection costs as much CPU as several renewals. If too many share a round, the renewals on open connections
+/// are late, and their hedged requests open yet more connections.
+const MAX_NEW_CONNECTIONS: u32 = 32;
 
 #[derive(Clone, Copy)]
 struct Work {
@@ -342,6 +347,9 @@ async fn serve_connections<C, E>(
                 tracing::debug!(%error, "a connection ended with an error");
             }
         });
+        if accepted_so_far.is_multiple_of(MAX_NEW_CONNECTIONS) {
+            tokio::task::yield_now().await;
+        }
     }
     drop(incoming);
     connections.close();

@@ -230,3 +230,21 @@ async fn source_with_too_many_calls_is_refused_and_renewals_are_refused_last() {
     drop(writes);
     assert!(one.begin_call(false).is_some(), "calls that have ended no longer count");
 }
+
+#[tokio::test]
+async fn other_tasks_have_a_turn_after_every_32_new_connections() {
+    const CROWD: usize = 200;
+    let port = Port::new(rules(CROWD, CROWD));
+    let (_clients, backlog): (Vec<_>, Vec<_>) = (0..CROWD).map(|_| tokio::io::duplex(64)).unzip();
+    let incoming: Incoming = Box::pin(futures::stream::iter(backlog).map(|end| Ok(Conn::new(end, "a:1"))));
+    let service = tower::service_fn(|_| std::future::pending());
+    let http2 = hyper::server::conn::http2::Builder::new;
+    let shutting_down = tokio_util::sync::CancellationToken::new();
+    let mut serving = std::pin::pin!(serve(port.guard(incoming), http2, service, None, shutting_down));
+
+    // Each poll is one turn of the task that accepts.
+    for accepted in [32, 64, 96, 128, 160, 192, CROWD] {
+        assert!(futures::poll!(&mut serving).is_pending());
+        assert_eq!(port.open(), accepted);
+    }
+}
