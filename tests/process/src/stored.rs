@@ -3,6 +3,7 @@
 //! `write.rs` has a release store one of everything, and `ask.rs` asks a replica about all of it. A folder in
 //! `tests/data` is written once. If this build answers differently, this build is wrong.
 
+mod accounts;
 mod ask;
 mod sharing;
 mod work;

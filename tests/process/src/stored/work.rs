@@ -23,15 +23,15 @@ fn worker(namespace: &str) -> v1::AcquireRequest {
     v1::AcquireRequest { shards: 1, wait_for: seconds(HOLD_SECONDS), ..request(namespace, "ailing", "worker") }
 }
 
-fn due_time(day: i64) -> Option<prost_types::Timestamp> {
+pub(super) fn due_time(day: i64) -> Option<prost_types::Timestamp> {
     Some(prost_types::Timestamp { seconds: 1_000_000_000 + day * 86_400, nanos: 0 })
 }
 
-fn next_run(day: i64) -> Option<v1::NextRun> {
+pub(super) fn next_run(day: i64) -> Option<v1::NextRun> {
     Some(v1::NextRun { due_time: due_time(day), start_by: due_time(day + 1), finish_by: due_time(day + 2) })
 }
 
-fn result(failed: bool) -> Option<v1::HoldResult> {
+pub(super) fn result(failed: bool) -> Option<v1::HoldResult> {
     Some(v1::HoldResult { failed, code: if failed { -42 } else { 0 }, message: "Grüße,\n\"world\"".into() })
 }
 
@@ -91,7 +91,7 @@ async fn job(api: &Api, namespace: &str) -> anyhow::Result<()> {
     run("requested", None).await.map(drop)
 }
 
-async fn release(api: &Api, lease: &v1::Lease, result: Option<v1::HoldResult>) -> anyhow::Result<()> {
+pub(super) async fn release(api: &Api, lease: &v1::Lease, result: Option<v1::HoldResult>) -> anyhow::Result<()> {
     let release = v1::ReleaseRequest {
         namespace: lease.namespace.clone(),
         name: lease.name.clone(),

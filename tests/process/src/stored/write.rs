@@ -7,7 +7,9 @@ use serde_json::json;
 use tenure_client::{Client, Tls};
 use tonic::Streaming;
 
-use super::{HOLD_SECONDS, Kind, PARTS, Recorded, Revisions, folder, lone_replica, open_and_ask, sharing, tar, work};
+use super::{
+    HOLD_SECONDS, Kind, PARTS, Recorded, Revisions, accounts, folder, lone_replica, open_and_ask, sharing, tar, work,
+};
 use crate::{
     Api, api,
     faketime::{Faketime, Jumps},
@@ -77,6 +79,9 @@ async fn store(release: &Release, kind: Kind, data: &Path) -> anyhow::Result<Rev
         leases(&api, namespace).await?;
         if release.version >= work::VERSION {
             work::results(&api, namespace).await?;
+        }
+        if release.version >= accounts::VERSION {
+            accounts::jobs(&api, namespace).await?;
         }
         later_features(replica, release, namespace).await?;
         for namespace in &PARTS[..=n] {
