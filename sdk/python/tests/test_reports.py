@@ -221,7 +221,10 @@ def test_runs_go_on_where_the_cluster_refuses_their_reports(scheduler, beat, cli
     it, sender = scheduler(), beat(b={"schedule": 1})
     it.add_job(lambda: tenure.current_lease().name, "interval", seconds=1, id="a")
     run_until(sender, lambda: len(sender.sent) >= 2)
-    assert [it.events.get(timeout=TIMEOUT).retval for _ in range(2)] == ["shop.a"] * 2
+    # On a busy machine a run can take over a second, and APScheduler then reports that it skipped the next one.
+    events = (it.events.get(timeout=TIMEOUT) for _ in range(30))
+    results = (event.retval for event in events if getattr(event, "retval", None) or getattr(event, "exception", None))
+    assert [next(results), next(results)] == ["shop.a"] * 2
     assert caplog.text.count("does not show them") == (2 if refused == "acquire" else 0)
 
 
