@@ -7,5 +7,5 @@ if grep -rnE '\.(skip|todo)\(|\b(skip|todo):' "$here/test"; then
     echo "No test may be skipped: one that cannot run must fail." >&2
     exit 1
 fi
-exec python3 "$here/../../sdk-tests/replicas.py" \
+exec "$here/../../sdk-tests/own-network.sh" python3 "$here/../../sdk-tests/replicas.py" \
     node --test --test-reporter=spec --test-timeout=300000 "$@" "$here"/test/*.test.js

@@ -30,8 +30,9 @@ rm -rf "$out/dist"
 "$bin/pip" wheel --quiet --no-deps --no-build-isolation --wheel-dir "$out/dist" .
 "$bin/pip" install --quiet --no-index --force-reinstall "$out"/dist/*.whl
 
+own_network=../../sdk-tests/own-network.sh
 # The tests mostly wait, so there are more workers than cores.
-pytest=("$bin/pytest" -q -p no:cacheprovider -p report_skips -n 3 --dist worksteal --timeout 180)
+pytest=("$own_network" "$bin/pytest" -q -p no:cacheprovider -p report_skips -n 3 --dist worksteal --timeout 180)
 if [[ ${1:-} == --core ]]; then
     exec "${pytest[@]}" -m "not frameworks"
 fi
@@ -40,7 +41,7 @@ fi
 "$bin/ruff" format --quiet --no-cache --diff src tests examples
 "$bin/mypy" --cache-dir "$out/mypy"
 
-cluster=("$bin/python" ../../sdk-tests/cluster.py)
+cluster=("$own_network" "$bin/python" ../../sdk-tests/cluster.py)
 tooz=(-- "$bin/python" tests/tooz_suite.py)
 status=0
 "${cluster[@]}" "${tooz[@]}" >"$out/tooz.log" 2>&1 &

@@ -16,4 +16,5 @@ here=$root/sdk/go
 . "$here/toolchain.sh"
 export PATH=$venv/bin:$PATH PYTHONPATH=$root/sdk-tests PYTHONDONTWRITEBYTECODE=1
 "$venv/bin/python" -m unittest discover --quiet --start-directory "$root/tests/released/programs"
-exec "$venv/bin/python" "$root/tests/released/programs/main.py" "$@"
+cargo fetch --locked --quiet --manifest-path "$root/Cargo.toml"
+exec "$root/sdk-tests/own-network.sh" "$venv/bin/python" "$root/tests/released/programs/main.py" "$@"

@@ -23,11 +23,6 @@ export TENURE_BIN_DIR CARGO_TARGET_DIR=$target HYPOTHESIS_STORAGE_DIRECTORY=$tar
 export TENURE_TEST_SEED=${TENURE_TEST_SEED:-0}
 echo "TENURE_TEST_SEED=$TENURE_TEST_SEED"
 cd tests/web
-pytest=("$venv/bin/python" -m pytest "$@")
 # Chromium fails its requests, even over loopback, with ERR_NETWORK_CHANGED whenever its machine gains or loses an
 # address, as when Docker starts a container. So the tests get a network namespace of their own.
-if unshare --net true 2>/dev/null; then
-    exec unshare --net sh -c 'ip link set lo up && exec "$@"' apart "${pytest[@]}"
-fi
-echo "a change of this machine's network can fail a test in the browser: run as root to get a network namespace" >&2
-exec "${pytest[@]}"
+exec ../../sdk-tests/own-network.sh "$venv/bin/python" -m pytest "$@"

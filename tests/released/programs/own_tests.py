@@ -22,7 +22,8 @@ from rustdoc import Workspace
 EXCEPTIONS = tomllib.loads((ROOT / "tests/released/exceptions.toml").read_text())
 # The number of SDKs that are tested at a time.
 MAX_SDKS = 3
-BESIDE_REPLICAS: list[str | Path] = [sys.executable, ROOT / "sdk-tests/replicas.py"]
+OWN_NETWORK = ROOT / "sdk-tests/own-network.sh"
+BESIDE_REPLICAS: list[str | Path] = [OWN_NETWORK, sys.executable, ROOT / "sdk-tests/replicas.py"]
 
 
 class Release:
@@ -95,8 +96,9 @@ class Release:
 
 
 def content(file: Path) -> list[str]:
-    """Returns what counts of a file, which for a page is only its code."""
-    return file.read_text().split("```")[1::2] if file.suffix == ".md" else [file.read_text()]
+    """Returns what counts of a file: the code of a page, or a source without its module comment."""
+    text = file.read_text()
+    return text.split("```")[1::2] if file.suffix == ".md" else [re.sub(r"(?m)^//!.*\n", "", text)]
 
 
 def definitions(file: Path, text: str | None = None) -> list[str]:
@@ -158,7 +160,7 @@ def python(release: Release) -> int:
     release.take_present("sdk-tests/*.py", ".ci/*skip*")
     tests = [f"{file}::{name}" for file, name in changed]
     options = ["-q", "-rpfE", "-p", "report_skips", "--timeout", "180"]
-    return passed(output(pytest(), *options, *tests, cwd=release.root / "sdk/python"), "^PASSED ")
+    return passed(output(OWN_NETWORK, pytest(), *options, *tests, cwd=release.root / "sdk/python"), "^PASSED ")
 
 
 def go(release: Release) -> int:
@@ -226,7 +228,8 @@ def rust(release: Release) -> int:
     main.write_text("".join(f"mod {file.stem};\n" for file in tests))
     rustc("tenure-tests", main, programs / "tests", "--test")
     options = ["--include-ignored", "--test-threads=3", "--exact", *(f"{file.stem}::{name}" for file, name in changed)]
-    return passed(output(programs / "tests", *options, env={"TENURE_BIN_DIR": str(programs)}), r" \.\.\. ok$")
+    printed = output(OWN_NETWORK, programs / "tests", *options, env={"TENURE_BIN_DIR": str(programs)})
+    return passed(printed, r" \.\.\. ok$")
 
 
 SDKS: dict[str, Callable[[Release], int]] = {"rust": rust, "python": python, "go": go, "js": javascript, "java": java}
@@ -251,7 +254,7 @@ def main() -> int:
     if unknown := set(sdks) - SDKS.keys():
         sys.exit(f"{min(unknown)} is no SDK: use {', '.join(SDKS)}")
     if not (BIN_DIR / "tenured").exists():
-        sys.exit(f"{BIN_DIR} has no tenured: run `cargo test --workspace`, or set TENURE_BIN_DIR")
+        sys.exit(f"{BIN_DIR} has no tenured: run `cargo test`, or set TENURE_BIN_DIR")
     os.environ["TENURE_BIN_DIR"] = str(BIN_DIR)
     commits = re.findall(r"(?m)^\w{40}", (ROOT / "tests/releases").read_text())
     with tempfile.TemporaryDirectory(prefix="tenure-releases-") as folder, ThreadPoolExecutor(MAX_SDKS) as pool:
