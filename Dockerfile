@@ -12,7 +12,7 @@ ARG TENURE_COMMIT
 ARG PROFILE=dist
 # Without debug information the programs are a quarter of the size, and backtraces still name functions.
 RUN case "$PROFILE" in release | dist) ;; *) echo "the profile must be release or dist, not $PROFILE" >&2; exit 2 ;; esac \
-    && CARGO_PROFILE_RELEASE_DEBUG=false cargo build --profile "$PROFILE" --locked --bin tenured --bin tenure \
+    && CARGO_PROFILE_DIST_DEBUG=false cargo build --profile "$PROFILE" --locked --bin tenured --bin tenure \
     && mkdir /programs && cp "target/$PROFILE/tenured" "target/$PROFILE/tenure" /programs
 
 FROM ${RUNTIME_IMAGE}

@@ -1,6 +1,6 @@
 # Shorthands for people; CI does not need them (.ci/run).
 
-# All of CI, or the steps that are named: `just check format clippy`.
+# The CI gate, or the steps that are named: `just check format clippy`.
 check *STEPS:
     .ci/run {{STEPS}}
 
@@ -13,7 +13,7 @@ fix:
 test *ARGS:
     cargo test {{ARGS}}
 
-# Three replicas in one process.
+# Three replicas in one process, built for real load.
 dev *ARGS:
     cargo run --release --bin tenured -- dev {{ARGS}}
 
@@ -36,12 +36,12 @@ fuzz *ARGS:
 
 # Whole clusters in simulated time: `just sim --seed 7`, `just sim --seeds 1..200`.
 sim *ARGS:
-    cargo run -p tenure-sim -- {{ARGS}}
+    tests/run tenure-sim {{ARGS}}
 
 # The same, built for thousands of seeds: five minutes longer, then about 1.7 times as fast. `just campaign --seeds 1..5001`.
 campaign *ARGS:
-    cargo run --profile campaign -p tenure-sim -- {{ARGS}}
+    tests/cargo run --profile campaign -p tenure-sim -- {{ARGS}}
 
 # Mistakes on purpose, each of which must be found: `just bugs`, `just bugs --within-seeds 10`.
 bugs *ARGS:
-    RUSTFLAGS="--cfg tenure_bugs" cargo run -p tenure-sim -- --bugs {{ARGS}}
+    tests/run tenure-sim --bugs {{ARGS}}

@@ -5,7 +5,7 @@ here=$(cd "$(dirname "$0")" && pwd)
 folder=${1:?usage: build-driver.sh DIR}
 example=${TENURE_BIN_DIR:-$here/../target/debug}/examples/sdk-driver
 if [ ! -x "$example" ]; then
-    echo "$example is missing: run \`cargo build --workspace --bins --examples\`, or set TENURE_BIN_DIR." >&2
+    echo "$example is missing: run \`cargo build --bins --examples\`, or set TENURE_BIN_DIR." >&2
     exit 1
 fi
 mkdir -p "$folder"

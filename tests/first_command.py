@@ -2,6 +2,7 @@
 """Runs the first command of the README, acquires a lease, and presses Ctrl-C.
 
 The command only gets ports and a data directory of its own, because another cluster may run here.
+Arguments, such as --release, go to cargo.
 """
 
 import json
@@ -58,6 +59,7 @@ def wait_for(server: subprocess.Popen[bytes], port: int, path: str, seconds: int
 def main() -> None:
     """Fails unless all three replicas show the lease, and the command ends well."""
     command, base = re.findall(r"```console\n(.*)", (ROOT / "README.md").read_text())[0], free_base_port()
+    command = command.replace("cargo run", shlex.join(["cargo", "run", *sys.argv[1:]]))
     print(command, flush=True)
     with tempfile.TemporaryDirectory() as data:
         server = subprocess.Popen([*shlex.split(command), f"--base-port={base}", f"--data-dir={data}"], cwd=ROOT)
@@ -65,6 +67,10 @@ def main() -> None:
             wait_for(server, base + HEALTH, "/metrics", BUILD_TIMEOUT)
             for replica in REPLICAS:
                 wait_for(server, base + replica + HEALTH, "/readyz", TIMEOUT)
+            # Cargo has replaced itself with the server.
+            program = Path(f"/proc/{server.pid}/exe").read_bytes()
+            assert b"tenure.v1.LeaseService" in program
+            assert not re.search(rb"TENURE_FAILPOINT|bug_hung_leader_stays", program), "it has failpoints or bugs"
             path = "/v1/namespaces/default/leases/job"
             granted = json.loads(call(base + API, f"{path}/acquire", b'{"holder": "me", "duration": "600s"}'))
             for replica in REPLICAS:

@@ -1,5 +1,5 @@
 //! A holder that was paused writes too late. The file refuses the write, because it has seen a larger token.
-//! `cargo run -p tenure-client --example fencing`
+//! `cargo run --example fencing`
 
 use std::time::Duration;
 

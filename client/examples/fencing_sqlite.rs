@@ -1,5 +1,5 @@
 //! A database refuses the late write of an earlier holder, because the token is a condition of each UPDATE. This works
-//! wherever a write can have a condition. `cargo run -p tenure-client --example fencing_sqlite -- FILE`
+//! wherever a write can have a condition. `cargo run --example fencing_sqlite -- FILE`
 
 use std::time::Duration;
 

@@ -1,5 +1,5 @@
 //! Sends the heartbeats of a node until Ctrl-C, and then says that the node leaves. The example `nodes` shows it.
-//! `cargo run -p tenure-client --example heartbeat -- NODE`
+//! `cargo run --example heartbeat -- NODE`
 
 use tenure_client::{Client, HeartbeatStatus};
 

@@ -1,6 +1,6 @@
 //! Several processes campaign, and one of them leads. Start three, then end the elected leader with `kill -9`, SIGTERM
 //! or Ctrl-C: the next one leads.
-//! `cargo run -p tenure-client --example leader_election -- LEASE_SECONDS`
+//! `cargo run --example leader_election -- LEASE_SECONDS`
 
 use std::time::Duration;
 

@@ -1,5 +1,5 @@
 //! Waits for a lease, works while it holds the lease, and hands it over. Start it twice to see the queue.
-//! `cargo run -p tenure-client --example lock`
+//! `cargo run --example lock`
 
 use std::time::Duration;
 

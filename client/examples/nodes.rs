@@ -1,5 +1,5 @@
 //! Shows which nodes are alive, and each change, until Ctrl-C. The example `heartbeat` adds nodes.
-//! `cargo run -p tenure-client --example nodes -- zone=a`
+//! `cargo run --example nodes -- zone=a`
 
 use tenure_client::{Client, NodeCondition};
 

@@ -1,5 +1,5 @@
 //! Makes the report of today, unless another machine has made it. Run it twice.
-//! `cargo run -p tenure-client --example once`
+//! `cargo run --example once`
 
 use std::time::{Duration, UNIX_EPOCH};
 

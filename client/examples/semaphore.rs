@@ -1,6 +1,6 @@
 //! Works in one of two places, and leaves early when it is asked to. Start it three times to see the queue, and run
 //! `tenure yield gpus:0` to make room.
-//! `cargo run -p tenure-client --example semaphore`
+//! `cargo run --example semaphore`
 
 use std::time::Duration;
 

@@ -1,5 +1,5 @@
 //! Works on its part of eight shards until Ctrl-C. Start it several times to see the shards move.
-//! `cargo run -p tenure-client --example shards`
+//! `cargo run --example shards`
 
 use std::time::Duration;
 

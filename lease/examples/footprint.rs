@@ -1,7 +1,7 @@
 //! Measures the cost of leases: the resident memory of each, renewals a second, and the time for which a snapshot
 //! blocks the table.
 //!
-//! `cargo run --release -p tenure-lease --example footprint -- 1000000`
+//! `cargo run --release --example footprint -- 1000000`
 #![expect(clippy::disallowed_methods, reason = "a benchmark reads the clock")]
 
 use std::{fs, io, sync::Arc, time::Instant};

@@ -1,7 +1,7 @@
 //! Measures the memory of a job in the lease table: with three runners, after a year without them, and with as many
 //! records of left-out due times as a job keeps.
 //!
-//! `cargo run --release -p tenure-lease --example job_footprint`
+//! `cargo run --release --example job_footprint`
 
 use std::fs;
 

@@ -1,7 +1,7 @@
 //! Measures the cost of shards in the lease table: the memory of each, and the time to grant them all to one worker for
 //! each hundred.
 //!
-//! `cargo run --release -p tenure-lease --example shard_footprint -- 100000`
+//! `cargo run --release --example shard_footprint -- 100000`
 #![expect(clippy::disallowed_methods, reason = "a benchmark reads the clock")]
 
 use std::{

@@ -19,7 +19,7 @@ TEXTS = {name: (ROOT / name).read_text() for name in NAMES}
 
 def test_the_readme_begins_with_its_two_commands() -> None:
     start = "\n".join(TEXTS["README.md"].splitlines()[:35])
-    assert "\ncargo run --release --bin tenured -- dev" in start and "\ncargo test" in start
+    assert "\ncargo run --bin tenured -- dev" in start and "\ncargo test" in start
 
 
 def test_only_one_page_names_the_commits_of_releases() -> None:

@@ -16,8 +16,8 @@ if [ "${1:-}" != --build ]; then
     cat >"$scratch/bin/cargo" <<'CARGO'
 #!/bin/sh
 case "$*" in
-"build --quiet --release --bin tenured") mkdir -p target/release && ln -sf "$TENURE_BIN_DIR/tenured" target/release ;;
-"build --quiet -p tenure-client --example leader_election")
+"build --quiet --bin tenured") mkdir -p target/debug && ln -sf "$TENURE_BIN_DIR/tenured" target/debug ;;
+"build --quiet --example leader_election")
     mkdir -p target/debug/examples && ln -sf "$TENURE_BIN_DIR/examples/leader_election" target/debug/examples ;;
 *) echo "tests/tutorial/test.sh does not know: cargo $*" && exit 1 ;;
 esac

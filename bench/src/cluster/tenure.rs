@@ -20,7 +20,7 @@ pub(super) fn binary(named: Option<&Path>) -> anyhow::Result<PathBuf> {
     };
     ensure!(
         binary.exists(),
-        "{} does not exist: build it (cargo build --profile dist -p tenure-server), or set --tenured-bin",
+        "{} does not exist: build it (cargo build --profile dist --bin tenured), or set --tenured-bin",
         binary.display()
     );
     Ok(binary)

@@ -1,7 +1,7 @@
 //! Deliberate mistakes, which prove that the tests would notice a real one. The simulation lists them, and
 //! `tenure-sim --bugs` looks for each.
 //!
-//! They are compiled in with `RUSTFLAGS="--cfg tenure_bugs"` only; in every other build `bug!` is `false`. The mistakes
+//! They are compiled in with `--cfg tenure_bugs` only; in every other build `bug!` is `false`. The mistakes
 //! of the server and of the lease table are in `tenure-lease`, on which this crate does not depend.
 
 #[cfg(tenure_bugs)]

@@ -4,7 +4,7 @@
 //! A [`Target`] is one function that takes bytes. It must not panic, whatever the bytes are, and it asserts what must
 //! hold for every input that it accepts. Each target has a corpus under `corpus/`: valid inputs in real encodings,
 //! inputs that once reached new code, and every input that ever broke something. `.ci/run fuzz` runs the corpora and some
-//! mutations of them. `cargo run -p tenure-fuzz` (main.rs) runs campaigns. The crate reads a clock only to end a
+//! mutations of them. `just fuzz` (main.rs) runs campaigns. The crate reads a clock only to end a
 //! campaign and to measure an input.
 
 pub mod campaign;

@@ -16,7 +16,12 @@ pub fn profile_dir() -> PathBuf {
     let exe = std::env::current_exe().expect("a running program has a path");
     let dir = exe.parent().expect("a file is in a folder");
     // Tests are in the folder deps, and binaries beside it.
-    if dir.ends_with("deps") { dir.parent().expect("deps is in a folder").to_owned() } else { dir.to_owned() }
+    let dir = if dir.ends_with("deps") { dir.parent().expect("deps is in a folder") } else { dir };
+    // tests/cargo puts its binaries one folder deeper. They must find the same files as the tests.
+    match (dir.parent().filter(|above| above.ends_with("optimised")), dir.file_name()) {
+        (Some(optimised), Some(profile)) => optimised.with_file_name(profile),
+        _ => dir.to_owned(),
+    }
 }
 
 /// Returns a folder below the target folder for the files of tests.
@@ -63,16 +68,14 @@ fn build(targets: &[&str]) -> anyhow::Result<PathBuf> {
     }
     let dir = profile_dir();
     let profile = match dir.file_name().and_then(|name| name.to_str()) {
-        // Two profiles share this folder. Campaigns get the optimised one.
-        Some("debug") | None if std::env::current_exe()?.parent() == Some(&dir) => "dev",
-        Some("debug") | None => "test",
+        Some("debug") | None => "dev",
         Some(name) => name,
     };
     let cargo = std::env::var_os("CARGO").unwrap_or_else(|| "cargo".into());
     let target = dir.parent().context("a profile's folder is in the target folder")?;
     // Examples add the features of development dependencies, with which `cargo test` has compiled everything. Programs
     // for measurements and releases are built without those.
-    let like_tests = matches!(profile, "dev" | "test") && !targets.contains(&"--examples");
+    let like_tests = profile == "dev" && !targets.contains(&"--examples");
     let output = Command::new(cargo)
         .current_dir(repository())
         .args(["build", "--quiet", "--offline", "--profile", profile])

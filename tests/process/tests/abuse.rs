@@ -1,7 +1,7 @@
 //! A few short attacks of `abuse`, on clusters with and without certificates: no lease may be lost, no process may end,
 //! memory stays bounded, and service comes back. The slowest renewal is not judged here, because it depends more on the
 //! load of the machine than on the cluster. All attacks with the whole yardstick:
-//! `cargo run --release -p tenure-tests --bin abuse -- all`.
+//! `cargo run --release --bin abuse -- all`.
 //!
 //! This is a test binary of its own, because other tests would disturb its measurements.
 

@@ -1,5 +1,4 @@
-//! A few short scenarios of `chaos`, which must serve and violate nothing. All of them: `cargo run -p tenure-tests
-//! --bin chaos -- all`.
+//! A few short scenarios of `chaos`, which must serve and violate nothing. All of them: `tests/run chaos all`.
 //!
 //! This is a test binary of its own, because a busy machine would serve too few operations.
 

@@ -1,6 +1,6 @@
 //! Mistakes that the code under test makes on purpose, one at a time. The simulation must find each of them.
 //!
-//! The crates that contain them do so only in builds with `RUSTFLAGS="--cfg tenure_bugs"` (`tenure_lease::bugs`,
+//! The crates that contain them do so only in builds with `--cfg tenure_bugs` (`tenure_lease::bugs`,
 //! `tenure_client::bugs`). A run makes the mistake that `--bug` names, or none.
 
 use std::{path::Path, process::Command, sync::OnceLock};
@@ -16,8 +16,8 @@ use crate::{
     run_state::RunState,
 };
 
-/// The environment of a build that contains the mistakes.
-pub(crate) const BUILD_WITH: &str = "RUSTFLAGS=\"--cfg tenure_bugs\"";
+/// The command that makes a build with the mistakes.
+pub(crate) const BUILD_WITH: &str = "`tests/run tenure-sim`";
 
 /// A mistake, and the test that must find it.
 pub(crate) struct Bug {
@@ -203,7 +203,7 @@ pub(crate) fn passed_on(mut command: Command) -> Command {
 /// Returns the shell command that starts this build.
 pub(crate) fn command(mode: Mode) -> String {
     let chosen = CHOSEN.get().map(|bug| format!(" --bug {}", bug.name)).unwrap_or_default();
-    format!("cargo run -p tenure-sim -- --mode {}{chosen}", mode.name())
+    format!("tests/run tenure-sim --mode {}{chosen}", mode.name())
 }
 
 /// Reads the seeds that found a mistake before. Each line has the name of a mistake and a seed; a `#` begins a comment.

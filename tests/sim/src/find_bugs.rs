@@ -133,11 +133,10 @@ fn broken(run: &Output) -> Option<String> {
 
 /// Runs a test of the lease table that must fail. The variable `TENURE_BUG` names the mistake to it.
 fn lease_test(bug: &'static Bug, test: &str) -> anyhow::Result<Search> {
-    let cargo = std::env::var("CARGO").unwrap_or_else(|_| "cargo".into());
-    let mut command = Command::new(cargo);
-    // With the default members of the workspace, this uses what `cargo test` has built.
-    command.current_dir(concat!(env!("CARGO_MANIFEST_DIR"), "/../.."));
-    command.args(["test", "--locked", "--test", "rules", "--", "--exact", test]);
+    let root = Path::new(env!("CARGO_MANIFEST_DIR")).join("../..");
+    let mut command = Command::new(root.join("tests/cargo"));
+    command.current_dir(root);
+    command.args(["test", "--locked", "--workspace", "--test", "rules", "--", "--exact", test]);
     command.env("TENURE_BUG", bug.name);
     let output = command.output().context("cannot start cargo")?;
     let text = String::from_utf8_lossy(&output.stdout);

@@ -1,6 +1,6 @@
 //! The simulation in CI: one seed gives one run, distant replicas serve, and the rules of entries judge rightly.
 //!
-//! Each run is a process of its own. Longer campaigns: `cargo run -p tenure-sim -- --seeds A..B`.
+//! Each run is a process of its own. Longer campaigns: `tests/run tenure-sim --seeds A..B`.
 
 #[path = "../src/entry_rules.rs"]
 mod entry_rules;

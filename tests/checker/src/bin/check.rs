@@ -1,4 +1,4 @@
-//! Judges saved histories again: `cargo run -p tenure-checker --bin check -- --report DIR`.
+//! Judges saved histories again: `tests/run check --report DIR`.
 //!
 //! The program reads every `*.jsonl` file under DIR, or the files that it is given. It prints a verdict for each, and
 //! writes the page and the report beside it. The exit code is 1 if a property is violated, and 2 if a file cannot be

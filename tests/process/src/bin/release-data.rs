@@ -1,4 +1,4 @@
-//! Has a release write its folder in `tests/data`: `cargo run -p tenure-tests --bin release-data -- COMMIT`.
+//! Has a release write its folder in `tests/data`: `cargo run --bin release-data -- COMMIT`.
 
 use anyhow::Context as _;
 use tenure_tests::{releases, stored};

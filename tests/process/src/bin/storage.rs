@@ -1,4 +1,4 @@
-//! Makes the storage of real `tenured` processes fail: `cargo run -p tenure-tests --bin storage -- --layer all`.
+//! Makes the storage of real `tenured` processes fail: `tests/run storage --layer all`.
 //!
 //! Ends with a line that has the counts, and with exit code 1 if anything was violated. A violation prints the command
 //! that repeats its round.

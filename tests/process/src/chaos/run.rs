@@ -55,7 +55,7 @@ impl Plan {
     pub fn command(&self) -> String {
         let Self { scenario, seed, seconds, replicas, round_trip_ms, .. } = self;
         format!(
-            "cargo run -p tenure-tests --bin chaos -- run {} --seed {seed} --seconds {seconds} --replicas {replicas} --round-trip-ms {round_trip_ms}",
+            "tests/run chaos run {} --seed {seed} --seconds {seconds} --replicas {replicas} --round-trip-ms {round_trip_ms}",
             scenario.name
         )
     }

@@ -1,4 +1,4 @@
-//! Makes the storage of replicas fail and looks for lost data: `cargo run -p tenure-tests --bin storage`. A few bounded
+//! Makes the storage of replicas fail and looks for lost data: `tests/run storage`. A few bounded
 //! rounds run as process tests.
 //!
 //! Each layer is a kind of fault and has rounds. The choices of a round follow from its seed. A round finds a violation
@@ -227,7 +227,7 @@ pub async fn one(layer: Layer, seed: u64) -> Counts {
                 |result| format!("{:#}", result.expect_err("is an error")),
             );
             println!("{layer} {seed}: {what}: VIOLATION: {why}");
-            println!("again: cargo run -p tenure-tests --bin storage -- --layer {layer} --seed {seed} --rounds 1");
+            println!("again: tests/run storage --layer {layer} --seed {seed} --rounds 1");
         }
     }
     round.counts

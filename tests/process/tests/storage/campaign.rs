@@ -1,4 +1,4 @@
-//! A few bounded rounds of each layer of the storage campaign. All of it: `cargo run -p tenure-tests --bin storage`.
+//! A few bounded rounds of each layer of the storage campaign. All of it: `tests/run storage`.
 
 use std::{collections::BTreeSet, fs, path::Path, time::Duration};
 
