@@ -1,40 +1,44 @@
 # The steps of .ci/run, which sources this file. The function step_NAME is the step NAME.
-# shellcheck shell=bash disable=SC2154 # .ci/run sets all, target and logs.
+# shellcheck shell=bash disable=SC2154 # .ci/run sets all, chosen, target, optimised and logs.
 
 # Each line has the name of a step, its lane, the programs that it needs, and what it checks. The lanes are:
 #   early    needs no build, and ends the run if it fails
 #   source   needs no build, and runs beside the others
-#   first    is the command of the README
-#   side     needs the programs and bears a busy machine, so it runs beside the lanes below
-#   build    needs the programs, and the lock of the target folder
-#   wait     mostly waits for real clusters, so these steps run one at a time, and before all others get a core
-#   compute  only computes, and runs beside those that wait. It may hold the lock, so those never call cargo.
+#   first    uses the build of the README's `cargo test`
+#   side     mostly waits and tolerates a busy machine, so several run at once, each in its own network namespace or
+#            containers. The longest come first.
+#   wait     needs real clusters to respond in time, so these steps run one at a time, and before all others get a core
+#   compute  only computes, and runs beside those that wait. It may hold cargo's lock, so those never call cargo.
 #   alone    measures times of the programs, so nothing runs beside it
-#   last     makes an optimised build of its own, when all other steps are done
+#   last     makes a build of its own, when all other steps are done
 # shellcheck disable=SC2034 # .ci/run reads it.
 STEPS="\
 format      | early   | python3                          | the formatting of Rust, and the size and the circles of the source
-lint        | early   | venv git                         | linters and type checkers on new files of the other languages
+ci-test     | early   | python3 git                      | the selection of steps, the cache, and what builds contain and share
 test        | first   |                                  | cargo test: the crates of the product, the checker, and real clusters
+docs        | first   |                                  | the part of cargo test that checks the links and the Rust code of pages
 protos      | source  | venv                             | the linter of the protos
-packages    | source  |                                  | the crates can be packaged
 licences    | source  |                                  | the licences, bans and sources of dependencies
+lint        | source  | venv git                         | linters and type checkers on new files of the other languages
 advisories  | source  | git                              | no dependency has a known vulnerability
 workflows   | source  |                                  | the hosted workflows are valid, and run every step
 lint-test   | source  | venv git                         | each linter and type checker finds a mistake on purpose
+packages    | source  |                                  | the crates can be packaged
 oldest-rust | source  |                                  | the libraries compile with the oldest Rust that they promise
 macos       | source  | venv                             | the server, the command line and the Rust SDK compile for macOS
-released    | side    | venv javac node                  | everything that a release offers to programs is still there
-site        | side    | venv chromium git javac jq ip    | the manual as a site: links, references, examples, and search in a browser
-compose     | side    | venv strip git curl javac node   | the composed cluster, in Docker, with every kind of client
+sdk-python  | side    | venv ip                          | the SDK for Python
+web         | side    | venv chromium nginx curl jq ip   | the HTTP API, the console in a browser, and a proxy
+site        | side    | venv chromium git javac ip       | the manual as a site: links, references, and search in a browser
+guides      | side    | venv git jq ip                   | the programs of the manual, and the commands of the gRPC guide
+old-tests   | side    | venv git javac ip                | the SDK tests and examples of each release pass with this build
+released    | side    | venv javac node ip               | everything that a release offers to programs is still there
 tutorial    | side    | python3 strip git ip jq          | the commands of the tutorial and the README, on both kinds of cluster
-old-tests   | build   | venv git javac                   | the SDK tests and examples of each release pass with this build
-sdk-python  | wait    | venv                             | the SDK for Python
-sdk-go      | wait    | venv                             | the SDK for Go
-sdk-js      | wait    | python3                          | the SDK for JavaScript
-sdk-java    | wait    | python3 javac                    | the SDK for Java
+compose     | side    | venv strip git curl javac node   | the composed cluster, in Docker, with every kind of client
+sdk-java    | side    | python3 javac ip                 | the SDK for Java
+sdk-go      | side    | venv ip                          | the SDK for Go
+sdk-js      | side    | python3 ip                       | the SDK for JavaScript
+stored-data | wait    |                                  | the data directories and backups of each release open whole
 sdks        | wait    | venv ip javac node openssl       | all five SDKs behave alike in the same scenes
-web         | wait    | venv chromium nginx curl jq ip   | the HTTP API, the console in a browser, and a proxy
 storage     | wait    | python3 mkfs.ext4 strace         | a few rounds of each layer of the storage campaign
 abuse       | wait    |                                  | a few attacks of careless clients
 bench       | wait    |                                  | tenure-bench reports what it promises
@@ -44,16 +48,16 @@ postgresql  | wait    | venv haproxy ip curl             | a failover of Postgre
 patroni     | wait    | venv haproxy ip curl             | the suite of Patroni passes on Tenure, and a cluster moves from etcd
 kubernetes  | wait    | venv haproxy ip nft              | a real control plane and real kubelets keep their Leases in Tenure
 chaos       | wait    | venv ip nft javac node           | a few scenarios of faults, on hosts of their own
-operations  | wait    | faketime openssl promtool        | backups, recoveries, monitoring, and the stored data of each release
+operations  | wait    | faketime openssl promtool        | backups, recoveries and monitoring
 upgrades    | wait    | git                              | upgrades under load, from the real server of each release
 old-cli     | wait    | python3 git faketime ps          | the tests of cron, shards and exec of each release pass with this build
 old-runners | wait    | python3 git                      | real runners and workers of the releases work beside those of this build
 tools       | wait    | venv faketime ip mkfs.ext4 ps    | the ignored tests that take long or need a tool or a privilege
 runbook     | wait    | strip                            | the commands of the runbook, in Docker
 install     | wait    | strip                            | the unit, the Debian package and the chart, in Docker
-simulation  | compute |                                  | whole clusters in simulated time: 20 seeds of each mode, from the commit
+simulation  | compute |                                  | whole clusters in simulated time: 10 seeds of each mode, from the commit
 safety-bugs | compute |                                  | the mistakes on purpose that break G1 to G6 are found
-campaign    | compute |                                  | 50 fixed seeds of the simulation reach every situation
+campaign    | compute |                                  | 10 more seeds of each mode, and 50 fixed ones that reach every situation
 bugs        | compute |                                  | every mistake on purpose is found
 model       | compute |                                  | every state of the protocol, within bounds
 fuzz        | compute |                                  | every corpus of the fuzzer, and mutations of it
@@ -61,12 +65,17 @@ clippy      | compute |                                  | the linter of Rust
 rustdoc     | compute |                                  | the documentation of the crates has no warning
 timed       | alone   |                                  | the process tests whose subject is time
 readme      | last    | python3                          | the first command of the README, built as users build it
+release     | last    | python3                          | the same command with --release
+crates      | last    | ip                               | the packaged crates install without our lock file, and grant a lease
 image       | last    |                                  | the Dockerfile compiles, and its programs work"
 
-# The steps that run only when they are named, or with `all`. docs/decisions/test-steps.md says why.
+# The steps of a run without arguments. The others are the long steps. docs/decisions/test-steps.md says why.
 # shellcheck disable=SC2034 # .ci/run reads it.
-LONG_STEPS="oldest-rust macos bench kube-rs patroni kubernetes upgrades old-cli old-runners runbook install campaign bugs \
-model rustdoc readme image"
+GATE_STEPS="format test lint protos packages licences workflows ci-test sdk-python released tutorial sdk-java sdk-go \
+sdk-js stored-data simulation safety-bugs clippy"
+# The number of steps of the lane `side` that run at once.
+# shellcheck disable=SC2034 # .ci/run reads it.
+SIDE_BY_SIDE=2
 # The steps that need more of the internet than registries of packages. They run only when they are named.
 # shellcheck disable=SC2034 # .ci/run reads it.
 ONLINE_STEPS="advisories"
@@ -106,22 +115,40 @@ preparations() {
 
 step_base_image() { timeout 1200 bash -euo pipefail -c '. tests/docker/common.sh; need_docker; need_base_image'; }
 step_debs() { timeout 2400 bash -euo pipefail -c '. tests/docker/common.sh; need_docker; need_debs'; }
-step_kube_clients() { cd tests/kube-clients && RUSTFLAGS="" cargo build --quiet --locked --target-dir "$target/kube-clients"; }
+step_kube_clients() { cd tests/kube-clients && cargo build --quiet --locked --target-dir "$target/kube-clients"; }
 
-# Builds the programs and the long tests with the optimised profile, and with the features of the whole workspace.
+# Prints the targets of cargo whose tests a step runs with `built`.
+tests_of() {
+    case $1 in
+    abuse | chaos | kube | operations | storage) echo "--test=$1" ;;
+    stored-data) echo --test=operations ;;
+    bench) echo --test=benchmark --bin=tenure-bench ;;
+    kube-rs) echo --test={kube,chaos} ;;
+    upgrades) echo --test={cli,operations} ;;
+    tools | timed) echo --test={cli,cluster,sdk,operations} ;;
+    safety-bugs | bugs) echo --test=rules ;;
+    model) echo --test=exhaustive ;;
+    fuzz) echo --test={wire,corpora} ;;
+    esac
+}
+
+# Builds the optimised programs, and the tests of the chosen steps. A test brings the programs of its package along.
 step_programs() {
-    local tests=(abuse benchmark chaos cli cluster corpora exhaustive kube operations sdk smoke storage wire)
-    local programs=(tenure tenure-bench tenured tenured-failpoints)
-    cargo build --quiet --locked --workspace --lib --examples "${programs[@]/#/--bin=}"
-    cargo test --locked --profile dev --workspace --no-run --bin tenure-bench "${tests[@]/#/--test=}" 2>&1 |
-        tee "$logs/built"
+    local name tests programs=(tenure tenured tenured-failpoints candidate previous-release)
+    tests=$(for name in $chosen; do tests_of "$name"; done)
+    # One command keeps both cores busy while the server compiles.
+    # shellcheck disable=SC2086 # The list is split into its names.
+    tests/cargo build --quiet --locked --workspace --examples "${programs[@]/#/--bin=}" $tests \
+        --message-format json-render-diagnostics >"$logs/libraries.json"
+    # shellcheck disable=SC2086 # The list is split into its names.
+    [ -z "$tests" ] || tests/cargo test --locked --workspace --no-run $tests 2>&1 | tee "$logs/built"
 }
 
 # built NAME ARGUMENT... runs a test program that step_programs has built.
 built() {
     local program
     program=$(sed -n "s|^ *Executable .*(\(.*/$1-[0-9a-f]*\))$|\1|p" "$logs/built")
-    timeout 3000 "$program" "${@:2}"
+    timeout 3000 "${program:?$1 is not built: add it to tests_of}" "${@:2}"
 }
 
 # from_conda_forge PACKAGE=VERSION... installs packages, and puts their programs first on the PATH.
@@ -137,6 +164,11 @@ from_conda_forge() {
 
 step_test_build() { timeout 3000 cargo test --locked --no-run; }
 step_test() { timeout 3000 cargo test --locked --no-fail-fast; }
+
+step_docs() {
+    timeout 3000 cargo test --locked --test docs --test architecture
+    timeout 3000 cargo test --locked --doc
+}
 
 step_format() {
     cargo fmt --all -- --check
@@ -178,6 +210,7 @@ step_workflows() {
     fi
 }
 
+step_ci_test() { timeout 900 python3 -B -m unittest discover --start-directory tests/ci; }
 step_lint() { .ci/lint; }
 step_lint_test() { .ci/lint-test; }
 
@@ -191,7 +224,7 @@ step_oldest_rust() {
         from_conda_forge "rust=$oldest"
     fi
     rustc --version | grep -F "rustc $oldest"
-    RUSTFLAGS="" CARGO_PROFILE_DEV_OPT_LEVEL=0 cargo check --quiet --locked --target-dir "$target/oldest" \
+    CARGO_PROFILE_DEV_OPT_LEVEL=0 cargo check --quiet --locked --target-dir "$target/oldest" \
         -p tenure-lease -p tenure-client --features tenure-client/raw
 }
 
@@ -224,7 +257,7 @@ step_tools() {
 
 step_upgrades() {
     local name outcome=0
-    "$target/debug/previous-release" --all
+    "$optimised/previous-release" --all
     for name in cli operations; do built "$name" --ignored ::older_release || outcome=1; done
     return "$outcome"
 }
@@ -257,7 +290,8 @@ step_patroni() {
         timeout 3600 tests/postgresql/patroni.sh
 }
 step_chaos() { built chaos; }
-step_operations() { built operations; }
+step_operations() { built operations --skip stored_data::; }
+step_stored_data() { built operations stored_data::; }
 step_runbook() { timeout 1500 bash tests/docker/runbook-test.sh; }
 step_install() { timeout 1500 bash tests/docker/packages-test.sh; }
 
@@ -266,9 +300,12 @@ need_grpcurl() { from_conda_forge grpcurl=1.9.3; }
 # Debian has only the first Compose, which lacks `up --wait` and `cp`.
 need_compose() { docker compose version >/dev/null 2>&1 || from_conda_forge docker-compose=2.40.1; }
 
-step_site() {
+GUIDE_TESTS="test_examples.py or test_grpc_"
+step_site() { timeout 900 tests/site/test.sh -k "not ($GUIDE_TESTS)"; }
+
+step_guides() {
     need_grpcurl
-    timeout 900 tests/site/test.sh
+    timeout 900 tests/site/test.sh --no-build -k "$GUIDE_TESTS"
 }
 
 step_compose() {
@@ -284,34 +321,55 @@ step_tutorial() {
 }
 
 step_image() { timeout 5000 bash tests/docker/image-test.sh; }
-step_readme() { env -u RUSTFLAGS tests/first_command.py; }
+step_readme() { tests/first_command.py; }
+step_release() { tests/first_command.py --release; }
+
+step_crates() {
+    rm -rf "$target/package"
+    step_packages
+    timeout 3000 tests/install-crates.sh "$target"/package/*.crate
+}
 
 step_kubernetes() {
     from_conda_forge kubernetes-server=1.34.3 kubernetes-node=1.34.3 kubernetes-client=1.34.3 etcd=3.4.16
     timeout --kill-after 10 900 tests/kubernetes/test.sh
 }
 
-step_simulation() {
-    local first=$((TENURE_TEST_SEED * 20))
-    built smoke
-    for mode in safety liveness patterns; do
-        timeout 3000 "$target/debug/tenure-sim" --mode "$mode" --seeds "$first..$((first + 20))" --jobs "$(nproc)"
-    done
+# The simulator compiles last and on one core, so it is built here, while the steps that wait are running.
+simulate() { timeout 3000 tests/run tenure-sim --jobs "$(nproc)" "$@"; }
+
+# simulate_each_mode OFFSET runs 10 of the 20 seeds that belong to this commit.
+simulate_each_mode() {
+    local mode first=$((TENURE_TEST_SEED * 20 + $1))
+    for mode in safety liveness patterns; do simulate --mode "$mode" --seeds "$first..$((first + 10))"; done
 }
 
-step_campaign() { timeout 3000 "$target/debug/tenure-sim" --seeds 2000..2050 --jobs "$(nproc)"; }
+step_simulation() {
+    timeout 3000 tests/cargo test --locked --workspace --test smoke
+    simulate_each_mode 0
+}
 
-find_bugs() { timeout 3000 "$target/debug/tenure-sim" --bugs --known tests/sim/bugs.txt --jobs "$(nproc)" "$@"; }
+step_campaign() {
+    simulate_each_mode 10
+    simulate --seeds 2000..2050
+}
 
-step_safety_bugs() { find_bugs --only G1,G2,G3,G4,G5,G6 --quick; }
+find_bugs() { simulate --bugs --known tests/sim/bugs.txt "$@"; }
+
+step_safety_bugs() {
+    # Only a build with the deliberate bugs has this test.
+    built rules each_deliberate_mistake
+    find_bugs --only G1,G2,G3,G4,G5,G6 --quick
+}
+
 step_bugs() { find_bugs; }
 step_model() { built exhaustive; }
 step_fuzz() { built wire && built corpora; }
 
 step_clippy() {
-    cargo clippy --quiet --locked --workspace --all-targets -- -D warnings
+    cargo clippy --quiet --locked --workspace --all-targets -- -D warnings --cfg tenure_bugs
     # "All targets" leaves out the tests that `cargo test` leaves out.
-    cargo clippy --quiet --locked --workspace --test '*' -- -D warnings
+    cargo clippy --quiet --locked --workspace --test '*' -- -D warnings --cfg tenure_bugs
 }
 
 step_rustdoc() {

@@ -105,9 +105,7 @@ def main() -> int:
         parser.error("--record takes the name of a new release, and no kinds: a released listing never changes")
     for program in ("cargo", "javac", "node", BIN_DIR / "tenure", BIN_DIR / "tenured"):
         if not shutil.which(program):
-            parser.error(
-                f"{program} is missing: install it, or run `cargo test --workspace`, which builds the programs"
-            )
+            parser.error(f"{program} is missing: install it, or run `cargo test`, which builds the programs")
     is_first = args.record and not any(LISTINGS.glob("*/*.txt"))
     failed = False
     for kind in [] if is_first else args.kinds or ["protos", *KINDS]:

@@ -5,6 +5,7 @@ compiled, and reads only the sources of the crate itself.
 """
 
 import json
+import os
 import re
 import tempfile
 from collections.abc import Iterator
@@ -22,19 +23,25 @@ LIBRARY_KINDS = {"lib", "rlib", "proc-macro"}
 UNSTABLE = {"RUSTC_BOOTSTRAP": "1"}
 
 
+def build_messages() -> str:
+    """Returns cargo's report on the libraries. .ci/run provides it, because another step may hold cargo's lock."""
+    if file := os.environ.get("TENURE_BUILD_MESSAGES"):
+        return Path(file).read_text()
+    # The examples select the features with which `cargo test` has compiled everything.
+    return output("cargo", "build", "--locked", "--lib", "--examples", "--message-format=json")
+
+
 class Workspace:
     """The packages of the workspace, and the libraries that cargo has compiled for its tests."""
 
     def __init__(self) -> None:
         host = output("rustc", "--print", "host-tuple").strip()
         metadata = json.loads(output("cargo", "metadata", "--locked", "--format-version=1", "--filter-platform", host))
-        # The examples select the features with which `cargo test --workspace` has compiled everything.
-        build = output("cargo", "build", "--locked", "--workspace", "--lib", "--examples", "--message-format=json")
         self.packages = {it["name"]: it for it in metadata["packages"] if it["id"] in metadata["workspace_members"]}
         self.out_dirs: dict[str, str] = {}
         self._libraries: dict[str, list[Path]] = {}
         self._dependencies = {node["id"]: node["deps"] for node in metadata["resolve"]["nodes"]}
-        for message in map(json.loads, build.splitlines()):
+        for message in map(json.loads, build_messages().splitlines()):
             if message["reason"] == "build-script-executed":
                 self.out_dirs[message["package_id"]] = message["out_dir"]
             elif message["reason"] == "compiler-artifact" and LIBRARY_KINDS & {*message["target"]["kind"]}:

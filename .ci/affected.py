@@ -1,0 +1,185 @@
+"""Prints the steps that the changes since a commit can affect, for `.ci/run changed`.
+
+    affected.py BASE STEP...
+
+The steps are those to choose from. Uncommitted and untracked files count too. The reasons go to stderr.
+"""
+
+import re
+import subprocess
+import sys
+from fnmatch import fnmatchcase
+from pathlib import Path
+
+ALL = "all"
+OWN_SDK_TESTS = "sdk-python sdk-go sdk-js sdk-java"
+# These steps use every SDK.
+SDK_USERS = "sdks released old-tests site guides compose chaos"
+SIMULATION = "simulation safety-bugs campaign bugs"
+# These steps use the harness in tests/process.
+PROCESS_TESTS = "test old-tests stored-data storage abuse bench kube kube-rs chaos operations upgrades tools timed"
+# These steps use the fixtures in sdk-tests.
+FIXTURE_USERS = f"{OWN_SDK_TESTS} {SDK_USERS} web postgresql patroni kubernetes old-runners"
+# These steps compile or run `tenure` and `tenured`.
+PROGRAMS = (
+    f"{PROCESS_TESTS} {FIXTURE_USERS} packages macos tutorial old-cli runbook install fuzz readme release crates image"
+)
+
+# The first rule that matches a path names its steps. A `*` also matches slashes. A path without a rule selects all.
+RULES = {
+    # Tests read the prose or the tables of these pages. For other pages, see EXAMPLES.
+    "docs/errors.md": "site test released",
+    "docs/grpc.md": "site guides",
+    "docs/cli.md": "site test",
+    "docs/contributing/abuse.md": "site abuse",
+    "docs/contributing/chaos.md": "site chaos",
+    "*.md": "site",
+    "docs/openapi.json": "site test web",
+    "docs/*.yaml": "site test kube",
+    "docs/site/* docs/examples/* tests/site/*": "site guides",
+    "docs/*.svg docs/*.png": "site",
+    "tests/kube-clients/*": "kube kube-rs install",
+    # Cargo unifies features, so one manifest can change the build of any crate.
+    "*Cargo.toml Cargo.lock": ALL,
+    "lease/tests/*": "test safety-bugs bugs fuzz",
+    "kube/tests/* lease/examples/*": "test",
+    "client/examples/*": "test old-tests tools timed tutorial compose site guides",
+    "client/driver/* client/build-driver.sh": "sdks compose",
+    "proto/*": f"{PROGRAMS} {SIMULATION} oldest-rust protos",
+    "lease/*": f"{PROGRAMS} {SIMULATION} oldest-rust model",
+    "client/* names/* text/*": f"{PROGRAMS} {SIMULATION} oldest-rust",
+    "server/* kube/* gateway/* console/*": f"{PROGRAMS} {SIMULATION}",
+    "cli/*": PROGRAMS,
+    "bench/install-etcd.sh": "bench patroni",
+    "bench/*": "bench",
+    "sdk/*/toolchain.sh sdk-tests/need-packages.sh sdk-tests/own-network.sh": ALL,
+    "sdk/python/*": f"sdk-python {SDK_USERS} postgresql patroni",
+    "sdk/go/*": f"sdk-go {SDK_USERS} postgresql",
+    "sdk/js/*": f"sdk-js {SDK_USERS}",
+    "sdk/java/*": f"sdk-java {SDK_USERS}",
+    "sdk-tests/behave.py sdk-tests/behaviour/scenes/*": "sdks",
+    "sdk-tests/*.json": f"test {OWN_SDK_TESTS} old-tests",
+    "sdk-tests/*": FIXTURE_USERS,
+    "packaging/monitoring/*": "operations runbook",
+    "packaging/patroni/*": "postgresql patroni",
+    "packaging/helm/*": "install site released",
+    "packaging/deb/* packaging/systemd/*": "install runbook",
+    "cluster-configs/*": "test compose tutorial site released",
+    "Dockerfile .dockerignore docker-compose.yml": "compose tutorial install image",
+    "tests/checker/* tests/users/*": f"{PROCESS_TESTS} {SIMULATION} fuzz",
+    "tests/process/tests/cli/*": "test tools timed upgrades",
+    "tests/process/tests/cluster/* tests/grpc_by_reflection.py": "test tools timed",
+    "tests/process/tests/sdk/*": "test tools timed old-tests",
+    "tests/process/tests/operations/*": "operations stored-data tools timed upgrades",
+    "tests/process/* tests/launch/*": f"{PROCESS_TESTS} patroni",
+    "tests/sim/rustc-with-bugs": ALL,
+    "tests/sim/*": SIMULATION,
+    "tests/model/*": f"model {SIMULATION}",
+    "tests/fuzz/*": "fuzz",
+    "tests/data/*": "stored-data postgresql",
+    "tests/released/*": "released old-tests old-cli old-runners",
+    "tests/docker/*": "compose tutorial runbook install image",
+    "tests/tutorial/*": "tutorial guides",
+    "tests/web/*": "web site guides",
+    "tests/postgresql/*": "postgresql patroni",
+    "tests/kubernetes/*": "kubernetes",
+    "tests/first_command.py": "readme release",
+    "tests/install-crates.sh": "crates",
+    "tests/measure_code.py rustfmt.toml": "format",
+    "tests/ci/* .ci/affected.py .ci/cache.py": "ci-test",
+    ".ci/lint* .ci/biome-rules.json .ci/checkstyle.xml .ci/mypy.ini .ci/node.d.ts": "lint-test",
+    ".github/*": "workflows",
+    "clippy.toml": "clippy",
+    "deny.toml": "licences",
+}
+
+# These steps run the examples of a page. They are selected only if `examples` finds a change.
+EXAMPLES = {
+    "README.md": "tutorial readme release ci-test",
+    "docs/tutorial.md": "tutorial ci-test",
+    "docs/start.md": "ci-test",
+    "docs/cron.md docs/shards.md": "test tools",
+    "docs/http.md docs/sharing.md docs/operations/proxies.md": "web",
+    "docs/fencing.md docs/address.md tests/postgresql/*": "postgresql",
+    "docs/postgresql.md": "postgresql patroni",
+    "docs/kubernetes-cluster.md": "test kubernetes",
+    "docs/operations/*": "runbook",
+    "sdk/python/*": "sdk-python old-tests",
+    "sdk/go/*": "sdk-go old-tests",
+    "sdk/js/*": "sdk-js old-tests",
+    "sdk/java/*": "sdk-java old-tests",
+}
+
+
+def first_match(rules: dict[str, str], path: str, default: str) -> set[str]:
+    """Returns the steps of the first rule that matches a path."""
+    for patterns, steps in rules.items():
+        if any(fnmatchcase(path, pattern) for pattern in patterns.split()):
+            return set(steps.split())
+    return set(default.split())
+
+
+def examples(page: str) -> list[str]:
+    """Returns the code blocks of a page, and the headings and bold labels by which tests choose among them."""
+    return re.findall(r"(?m)^ *```(?s:.*?)^ *```|^#.*|^\*\*With .*?\*\*", page)
+
+
+def steps_for(path: str, examples_changed: bool) -> set[str]:
+    """Returns the steps that a change of one file can affect, which may include ALL."""
+    # A page or a comment may refer to any file.
+    steps = {"docs"} | first_match(RULES, path, ALL)
+    if path.endswith(".rs"):
+        steps |= {"format", "clippy", "rustdoc"}
+    elif not path.endswith(".md"):
+        steps.add("lint")
+    elif examples_changed:
+        steps |= first_match(EXAMPLES, path, "")
+    return steps
+
+
+def git(*arguments: str, check: bool = True) -> str:
+    """Returns the output of git."""
+    return subprocess.run(["git", *arguments], capture_output=True, check=check).stdout.decode(errors="replace")
+
+
+def changed_paths(base: str) -> list[str]:
+    """Returns the files that differ from a commit. A renamed file counts under both names."""
+    tracked = git("diff", "--name-only", "--no-renames", "-z", base, "--")
+    untracked = git("ls-files", "--others", "--exclude-standard", "-z")
+    return sorted(set((tracked + untracked).split("\0")) - {""})
+
+
+def have_examples_changed(base: str, path: str) -> bool:
+    """Compares the examples of a page with those at a commit. A missing page has none."""
+    before = git("show", f"{base}:{path}", check=False)
+    after = Path(path).read_text(encoding="utf-8", errors="replace") if Path(path).is_file() else ""
+    return examples(before) != examples(after)
+
+
+def select(base: str) -> set[str]:
+    """Returns the steps for all changes, and reports the first file that selects each."""
+    commit = git("rev-parse", "--verify", "--quiet", "--end-of-options", f"{base}^{{commit}}", check=False).strip()
+    if not commit:
+        print(f"{base!r} is no commit of this clone, so all steps are selected: correct or fetch it", file=sys.stderr)
+        return {ALL}
+    selected: set[str] = set()
+    for path in changed_paths(commit):
+        steps = steps_for(path, path.endswith(".md") and have_examples_changed(commit, path))
+        if ALL in steps:
+            print(f"{path!r} selects all steps, because .ci/affected.py has no narrower rule", file=sys.stderr)
+            return {ALL}
+        if steps - selected:
+            print(f"{path!r} selects:", *sorted(steps - selected), file=sys.stderr)
+        selected |= steps
+    return selected
+
+
+def main() -> None:
+    if len(sys.argv) < 3:
+        sys.exit(__doc__)
+    selected = select(sys.argv[1])
+    print(*(step for step in sys.argv[2:] if step in selected or ALL in selected))
+
+
+if __name__ == "__main__":
+    main()
