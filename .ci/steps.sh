@@ -64,8 +64,8 @@ fuzz        | compute |                                  | every corpus of the f
 clippy      | compute |                                  | the linter of Rust
 rustdoc     | compute |                                  | the documentation of the crates has no warning
 timed       | alone   |                                  | the process tests whose subject is time
-readme      | last    | python3                          | the first command of the README, built as users build it
-release     | last    | python3                          | the same command with --release
+readme      | last    | python3 ip                       | the first command of the README, built as users build it
+release     | last    | python3 ip                       | the same command with --release
 crates      | last    | ip                               | the packaged crates install without our lock file, and grant a lease
 image       | last    |                                  | the Dockerfile compiles, and its programs work"
 
@@ -321,8 +321,8 @@ step_tutorial() {
 }
 
 step_image() { timeout 5000 bash tests/docker/image-test.sh; }
-step_readme() { tests/first_command.py; }
-step_release() { tests/first_command.py --release; }
+step_readme() { sdk-tests/own-network.sh tests/first_command.py; }
+step_release() { sdk-tests/own-network.sh tests/first_command.py --release; }
 
 step_crates() {
     rm -rf "$target/package"
