@@ -149,6 +149,16 @@ impl Sockets {
         Ok(sockets)
     }
 
+    /// Returns the bound addresses, with the ports that the kernel has chosen for port 0.
+    ///
+    /// # Errors
+    /// The kernel does not report an address.
+    pub fn local_addresses(&self) -> std::io::Result<Addresses> {
+        let of = |listener: &std::net::TcpListener| listener.local_addr().map(|address| address.to_string());
+        let kube = self.kube.as_ref().map(of).transpose()?.unwrap_or_default();
+        Ok(Addresses { client: of(&self.client)?, peer: of(&self.peer)?, http: of(&self.http)?, kube })
+    }
+
     /// Binds all sockets but the one for Kubernetes clients.
     fn bind_without_kube(
         mut network: Network,

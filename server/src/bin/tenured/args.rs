@@ -32,7 +32,7 @@ pub(crate) struct Args {
 #[derive(Debug, Subcommand)]
 pub(crate) enum Command {
     /// Run a cluster of three replicas in this process, on loopback, for development.
-    #[command(after_help = "Example:\n  tenured dev --secure")]
+    #[command(after_help = "Examples:\n  tenured dev --secure\n  tenured dev --base-port 0 --temporary --json")]
     Dev(Dev),
     /// Run one replica with the settings of a configuration file.
     #[command(after_help = "Example:\n  tenured serve --config /etc/tenure/tenured.toml")]
@@ -239,12 +239,27 @@ pub(crate) struct Dev {
     #[arg(long, value_name = "DIR", default_value = "./tenure-data")]
     pub(crate) data_dir: PathBuf,
     /// Serve the clients of replica 1 on this port, its peers on the next one, health checks and metrics on the one
-    /// after that, and Kubernetes clients on the fourth. The ports of replicas 2 and 3 are 10 and 20 higher.
-    #[arg(long, value_name = "PORT", default_value_t = 7400, value_parser = clap::value_parser!(u16).range(1..=65_512))]
+    /// after that, and Kubernetes clients on the fourth. The ports of replicas 2 and 3 are 10 and 20 higher. With 0,
+    /// every port is a free one.
+    #[arg(long, value_name = "PORT", default_value_t = 7400, value_parser = clap::value_parser!(u16).range(0..=65_512))]
     pub(crate) base_port: u16,
     /// Authenticate clients: make certificates in the data directory, and print the flags that use them.
     #[arg(long)]
     pub(crate) secure: bool,
+    /// Keep the data in a new temporary directory, and remove it on exit.
+    #[arg(long, conflicts_with = "data_dir")]
+    pub(crate) temporary: bool,
+    /// Run this many replicas, from 1 to 3. One starts fastest. Needs --temporary, because a data directory keeps its
+    /// members.
+    #[arg(long, value_name = "COUNT", default_value_t = 3, value_parser = clap::value_parser!(u16).range(1..=3))]
+    #[arg(requires = "temporary", conflicts_with = "data_dir")]
+    pub(crate) replicas: u16,
+    /// When the cluster is ready, print its endpoints as one line of JSON instead of the banner.
+    #[arg(long)]
+    pub(crate) json: bool,
+    /// Stop when the parent process exits, or at SIGHUP.
+    #[arg(long)]
+    pub(crate) exit_with_parent: bool,
     #[command(flatten)]
     pub(crate) logging: Logging,
 }
