@@ -268,6 +268,14 @@ pub(crate) fn data_status(error: DataError) -> Status {
     Status::with_error_details(tonic::Code::from_i32(error.code), error.message, details)
 }
 
+/// Tells whether a server that works has rejected a call.
+pub(crate) fn is_rejection(status: &Status) -> bool {
+    use tonic::Code::{Cancelled, DeadlineExceeded, Internal, Unavailable, Unknown};
+
+    let is_failure = matches!(status.code(), Cancelled | DeadlineExceeded | Internal | Unavailable | Unknown);
+    status.source().is_none() && !is_failure
+}
+
 fn innermost(error: &(dyn std::error::Error + 'static)) -> String {
     let mut last = error;
     while let Some(source) = last.source() {

@@ -94,8 +94,7 @@ impl Client {
     /// ```
     ///
     /// # Errors
-    /// [`Error::Misuse`] if nothing is set. A request with [`if_revision`](PutLease::if_revision) or
-    /// [`must_not_exist`](PutLease::must_not_exist) is not sent twice, so that a lost answer is
+    /// [`Error::Misuse`] if nothing is set. The request is not sent twice, so a lost response is
     /// [`Error::OutcomeUnknown`].
     pub fn put(&self, name: impl Into<String>) -> PutLease {
         PutLease {

@@ -66,6 +66,8 @@ pub struct LeaseAttempt {
     terms: Terms,
     wait: Wait,
     begun: Readings,
+    /// The time after which nothing is retried: the end of the wait, plus one request timeout. An error resets it.
+    deadline: Option<Readings>,
     /// The number of the sublease that was granted last.
     number: Option<u32>,
     /// Set if the last grant has shown failures in a row.
@@ -77,8 +79,8 @@ pub struct LeaseAttempt {
 enum State {
     Begin,
     Acquiring(Box<AcquireStream>),
-    /// The lease was granted under this token, and must be renewed once before this process may rely on it.
-    Claiming(u64),
+    /// The lease was granted under this token at this time, and must be renewed once before this process may rely on it.
+    Claiming(u64, Readings),
     Decided,
 }
 
@@ -100,6 +102,7 @@ impl LeaseAttempt {
             terms,
             wait,
             begun,
+            deadline: None,
             number: None,
             follows_failure: false,
             state: State::Begin,
@@ -116,12 +119,15 @@ impl LeaseAttempt {
     ///
     /// # Errors
     /// [`Error::NotApplied`] if no replica answered in time. [`Error::OutcomeUnknown`] if the lease may have been
-    /// granted; then it is released in the background. [`Error::Refused`] and [`Error::Misuse`] as for every call. The
-    /// next call after an error begins a new attempt.
+    /// granted, or if responses were too slow to use the grant; then it is released in the background.
+    /// [`Error::Refused`] and [`Error::Misuse`] as for every call. The next call after an error begins a new attempt.
     pub async fn next(&mut self) -> Result<Step, Error> {
         loop {
             match &mut self.state {
-                State::Begin => self.state = State::Acquiring(Box::new(self.acquire())),
+                State::Begin => {
+                    self.deadline = self.deadline.or_else(|| self.new_deadline());
+                    self.state = State::Acquiring(Box::new(self.acquire()));
+                }
                 State::Acquiring(stream) => {
                     let answer = match stream.next().await {
                         Ok(answer) => answer,
@@ -132,14 +138,10 @@ impl LeaseAttempt {
                         return Ok(step);
                     }
                 }
-                State::Claiming(token) => {
-                    let token = *token;
-                    if let Some(lease) = self.claim(token).await? {
+                &mut State::Claiming(token, granted) => {
+                    if let Some(lease) = self.claim(token, granted).await? {
                         return Ok(Step::Held(lease));
                     }
-                    // The claim came too late, and the lease went to the next waiter. Try again with a new request.
-                    self.request.request_id.clear();
-                    self.state = State::Begin;
                 }
                 State::Decided => return Err(Error::misuse(self.text(), "it was decided before")),
             }
@@ -185,7 +187,7 @@ impl LeaseAttempt {
                 if !must_renew && !late {
                     return Ok(Some(Step::Held(self.held(lease.token, sent, self.duration, yield_in))));
                 }
-                self.state = State::Claiming(lease.token);
+                self.state = State::Claiming(lease.token, now());
                 Ok(None)
             }
             Some(Answer::Denied(denied)) => {
@@ -219,17 +221,16 @@ impl LeaseAttempt {
     pub async fn give_up(mut self) -> Result<(), Error> {
         match std::mem::replace(&mut self.state, State::Decided) {
             State::Acquiring(stream) if stream.is_undecided() => (*stream).give_up().await,
-            State::Claiming(token) => self.raw.release(self.release_of(token)).await.map(drop),
+            State::Claiming(token, _) => self.raw.release(self.release_of(token)).await.map(drop),
             State::Begin | State::Acquiring(_) | State::Decided => Ok(()),
         }
     }
 
     /// Returns the rest of the wait; `None` if there is none.
     fn rest_of_wait(&self) -> Option<Duration> {
-        let waited = || self.raw.transport().clock.readings().elapsed_max(self.begun);
         let rest = match self.wait {
             Wait::No => Duration::ZERO,
-            Wait::For(wait) => wait.saturating_sub(waited()).min(MAX_WAIT),
+            Wait::For(wait) => wait.saturating_sub(self.since(self.begun)).min(MAX_WAIT),
             Wait::Forever => MAX_WAIT,
         };
         (!rest.is_zero()).then_some(rest)
@@ -241,42 +242,78 @@ impl LeaseAttempt {
         self.raw.acquire(request)
     }
 
-    /// Renews a grant once before this process relies on it; `None` if it is lost.
-    async fn claim(&mut self, token: u64) -> Result<Option<Lease>, Error> {
-        let transport = self.raw.transport();
-        let begun = transport.clock.readings();
-        let urgency = claim_urgency(self.duration, transport.request_timeout);
-        let answer = loop {
-            let items = vec![RenewItem { token, ..RenewItem::default() }];
-            let answer = self.keepalive.stream().renew(items, urgency).await;
-            // The grant may be claimed until the cluster says otherwise, because the lease clock stands still while
-            // nothing can be committed.
-            let is_unanswered = matches!(&answer, Err(Error::NotApplied(failure) | Error::OutcomeUnknown(failure))
-                if failure.code != Code::Cancelled);
-            if !is_unanswered || transport.clock.readings().elapsed_max(begun) >= transport.request_timeout {
-                break answer;
-            }
+    fn since(&self, time: Readings) -> Duration {
+        self.raw.transport().clock.readings().elapsed_max(time)
+    }
+
+    fn new_deadline(&self) -> Option<Readings> {
+        let wait = match self.wait {
+            Wait::No => Duration::ZERO,
+            Wait::For(wait) => wait.saturating_sub(self.since(self.begun)),
+            Wait::Forever => return None,
         };
+        let transport = self.raw.transport();
+        Some(transport.clock.readings().plus(wait).plus(transport.request_timeout))
+    }
+
+    fn is_past_deadline(&self) -> bool {
+        self.deadline.is_some_and(|deadline| self.raw.transport().clock.readings().until(deadline).is_zero())
+    }
+
+    /// Renews a grant once before this process relies on it. The state stays `Claiming` if that must be repeated, which
+    /// ends one request timeout after the grant at the latest.
+    async fn claim(&mut self, token: u64, granted: Readings) -> Result<Option<Lease>, Error> {
+        let timeout = self.raw.transport().request_timeout;
+        let urgency = claim_urgency(self.duration, timeout.saturating_sub(self.since(granted)));
+        let answer = self.keepalive.stream().renew(vec![RenewItem { token, ..RenewItem::default() }], urgency).await;
+        let may_retry = self.since(granted) < timeout && !self.is_past_deadline();
         match answer.map(|Answered { response, sent }| Some((response.results.into_iter().next()?.result?, sent))) {
             Ok(Some((renew_result::Result::Renewed(renewed), sent))) => {
                 let duration = convert::duration(renewed.duration).unwrap_or_default();
-                // An answer that took long leaves little time: renew once more.
-                let late = transport.clock.readings().elapsed_max(sent) > duration / 2;
-                if late {
-                    return Box::pin(self.claim(token)).await;
+                let latency = self.since(sent);
+                // After a slower response, too little of the duration is left for the next renewal.
+                if latency <= duration / 2 {
+                    return Ok(Some(self.held(token, sent, duration, convert::duration(renewed.yield_in))));
                 }
-                Ok(Some(self.held(token, sent, duration, convert::duration(renewed.yield_in))))
+                if !may_retry || self.since(granted) + latency >= timeout {
+                    return Err(self.too_slow(latency));
+                }
             }
-            Ok(Some((renew_result::Result::Lost(lost), _))) => {
+            Ok(Some((renew_result::Result::Lost(lost), sent))) => {
+                if self.is_past_deadline() {
+                    return Err(self.too_slow(self.since(sent)));
+                }
                 // A preempted grant would keep the others waiting until it runs out.
                 if convert::end_reason(lost.reason) == Some(EndReason::Preempted) {
                     self.release_in_background();
                 }
-                Ok(None)
+                // The claim came too late, and the lease went to the next waiter. Try again with a new request.
+                self.request.request_id.clear();
+                self.state = State::Begin;
             }
-            Ok(None) => Err(self.failed(Error::refused(self.text(), "the answer to the claim is empty".into()))),
-            Err(error) => Err(self.failed(error)),
+            Ok(None) => return Err(self.failed(Error::refused(self.text(), "the answer to the claim is empty".into()))),
+            // The grant may be claimed until the cluster says otherwise, because the lease clock stands still while
+            // nothing can be committed. It was made, so the call cannot end as not applied.
+            Err(Error::NotApplied(failure) | Error::OutcomeUnknown(failure)) => {
+                if !may_retry || failure.code == Code::Cancelled {
+                    return Err(self.failed(Error::OutcomeUnknown(failure)));
+                }
+            }
+            Err(error) => return Err(self.failed(error)),
         }
+        Ok(None)
+    }
+
+    /// Releases a grant that cannot be used because responses take so long, and returns the error.
+    fn too_slow(&mut self, latency: Duration) -> Error {
+        let message = format!(
+            "responses take {latency:.1?}, which is too slow to claim a lease of {:?}, so the grant is being released: \
+             use a longer duration or a closer replica",
+            self.duration
+        );
+        let endpoint = self.raw.transport().endpoints.current_address();
+        let failure = Failure::new(self.text(), endpoint, Code::DeadlineExceeded, message);
+        self.failed(Error::OutcomeUnknown(Box::new(failure)))
     }
 
     /// Makes the guard of a lease. `sent` is the time before the request was sent that was answered with `duration`.
@@ -306,6 +343,7 @@ impl LeaseAttempt {
     fn failed(&mut self, error: Error) -> Error {
         self.release_in_background();
         self.request.request_id.clear();
+        self.deadline = None;
         self.state = State::Begin;
         error
     }
@@ -318,7 +356,7 @@ impl LeaseAttempt {
             State::Acquiring(stream) if stream.is_undecided() => {
                 cleanups.spawn_on((*stream).give_up(), &runtime);
             }
-            State::Claiming(token) => {
+            State::Claiming(token, _) => {
                 let (raw, request) = (self.raw.clone(), self.release_of(token));
                 cleanups.spawn_on(async move { raw.release(request).await }, &runtime);
             }

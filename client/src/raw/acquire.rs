@@ -7,12 +7,18 @@ use std::time::Duration;
 
 use tenure_proto::v1::{
     AcquireRequest, AcquireResponse, ReleaseRequest, acquire_response::Result as Answer, hold::EndReason,
+    release_response::Outcome,
 };
 use tokio::task::JoinHandle;
 use tonic::{Request, Status, Streaming};
 
 use crate::{
-    base::{bugs::bug, clock::Readings, convert::duration, error::Error},
+    base::{
+        bugs::bug,
+        clock::Readings,
+        convert::duration,
+        error::{Conclusion, Error, Failure},
+    },
     raw::{
         bid::{ignored_field, too_old},
         client::RawClient,
@@ -53,6 +59,8 @@ pub struct AcquireStream {
     decided: bool,
     /// The field that a grant has ignored, and the release of that grant.
     unwanted: Option<(&'static str, JoinHandle<bool>)>,
+    /// A rejection that followed an attempt in doubt, and the release which tells whether that attempt was barred.
+    rejected: Option<(Box<Failure>, JoinHandle<bool>)>,
 }
 
 impl RawClient {
@@ -83,6 +91,7 @@ impl RawClient {
             fresh: true,
             decided: false,
             unwanted: None,
+            rejected: None,
         }
     }
 }
@@ -126,6 +135,24 @@ impl AcquireStream {
     /// the request, and any grant to a worker, comes from a replica that is too old: it is released, and the error is
     /// [`Error::Refused`].
     pub async fn next(&mut self) -> Result<Option<AcquireResponse>, Error> {
+        loop {
+            if let Some((failure, barring)) = &mut self.rejected {
+                let is_barred = matches!(tokio::time::timeout(self.retry.remaining(), barring).await, Ok(Ok(true)));
+                let failure = failure.clone();
+                self.rejected = None;
+                return Err(if is_barred { Error::Refused(failure) } else { Error::OutcomeUnknown(failure) });
+            }
+            match self.next_response().await {
+                // The cluster does not remember a rejection, so it could still grant an earlier attempt.
+                Err(Error::OutcomeUnknown(failure)) if self.own_id && failure.conclusion() == Conclusion::Refused => {
+                    self.rejected = Some((failure, self.release_request()));
+                }
+                result => return result,
+            }
+        }
+    }
+
+    async fn next_response(&mut self) -> Result<Option<AcquireResponse>, Error> {
         while !self.decided {
             let Some(stream) = &mut self.stream else {
                 self.open().await?;
@@ -283,10 +310,16 @@ impl AcquireStream {
     /// grant, and it would keep others waiting until it ends unclaimed.
     fn bar_late_attempts(&self, answer: &AcquireResponse) {
         if self.own_id && self.repeated && matches!(answer.result, Some(Answer::Denied(_))) {
-            let (raw, request) = (self.raw.clone(), release_of(self.request.clone()));
-            let cleanups = self.raw.transport().cleanups.clone();
-            cleanups.spawn(async move { raw.release(request).await.is_ok() });
+            self.release_request();
         }
+    }
+
+    /// Releases this request in the background. The task tells whether the request never took effect, and never will.
+    fn release_request(&self) -> JoinHandle<bool> {
+        let raw = self.raw.clone();
+        let request = release_of(self.request.clone());
+        let release = async move { raw.release(request).await.is_ok_and(|it| it.outcome() == Outcome::Barred) };
+        self.raw.transport().cleanups.spawn(release)
     }
 
     /// Begins to release a grant that has ignored a field of the request, and returns that field with the release.

@@ -6,7 +6,10 @@ use tenure_proto::v1::{self, RenewItem, RenewRequest, RenewResponse, renew_resul
 use tonic::{Request, Response, Status, Streaming};
 
 use crate::{
-    base::error::{Error, data_status},
+    base::{
+        bugs::bug,
+        error::{Error, data_status, is_rejection},
+    },
     raw::bid::check_subleases,
     transport::{
         channel::AttemptChannel,
@@ -47,9 +50,25 @@ impl RawClient {
         Q: Clone,
         F: Future<Output = Result<Response<A>, Status>>,
     {
-        let retry = Retry::new(&self.transport, call, self.transport.request_timeout);
+        let retry = self.begin(call).await?;
         let answer = retry.send(|channel, timeout| send(channel, with_timeout(request.clone(), timeout)));
         Ok(answer.await?.into_inner())
+    }
+
+    /// Prepares the attempts of a call. A call that [overwrites](Effect::Overwrite) cannot leave a silent replica, so a
+    /// read finds one that responds first. Both share the request timeout.
+    async fn begin(&self, call: Call) -> Result<Retry, Error> {
+        let retry = |effect| Retry::new(&self.transport, call.with_effect(effect), self.transport.request_timeout);
+        let Some((namespace, name)) = call.overwritten.clone() else {
+            return Ok(Retry::new(&self.transport, call, self.transport.request_timeout));
+        };
+        if bug!("bug_retries_overwrite") {
+            return Ok(retry(Effect::Idempotent));
+        }
+        let write = retry(Effect::Overwrite);
+        let read = v1::GetRequest { namespace, name, ..v1::GetRequest::default() };
+        retry(Effect::Read).send(|channel, timeout| probe(channel, read.clone(), timeout)).await?;
+        Ok(write)
     }
 
     /// Returns one lease as it was at some time between the call and its answer, every change included that was
@@ -125,10 +144,16 @@ impl RawClient {
     /// Creates a lease, or edits its labels, annotations and retention.
     ///
     /// # Errors
-    /// A request with `if_revision` or `must_not_exist` is not sent twice, so that a lost answer is
-    /// [`Error::OutcomeUnknown`].
+    /// The request is not sent twice, so a lost response is [`Error::OutcomeUnknown`]. The exception is a request without
+    /// a condition that declares a hold with a request id, or that only validates.
     pub async fn put(&self, request: v1::PutRequest) -> Result<v1::PutResponse, Error> {
-        let effect = if request.if_revision != 0 || request.must_not_exist { Effect::Once } else { Effect::Idempotent };
+        let effect = if request.if_revision != 0 || request.must_not_exist {
+            Effect::Once
+        } else if request.validate_only || request.hold.as_ref().is_some_and(|hold| !hold.request_id.is_empty()) {
+            Effect::Idempotent
+        } else {
+            Effect::Overwrite
+        };
         let call = Call::new("put", &request.namespace, &request.name, effect);
         self.unary(call, request, async |channel, request| lease_service(channel).put(request).await).await
     }
@@ -156,11 +181,15 @@ impl RawClient {
     ///
     /// # Errors
     /// The call is repeated until the request timeout, and then fails with [`Error::NotApplied`] or
-    /// [`Error::OutcomeUnknown`]. A lost lease is no error but a result.
+    /// [`Error::OutcomeUnknown`]. A lost lease is no error but a result. Data without a `data_sequence` is not sent
+    /// twice.
     pub async fn renew(&self, items: Vec<RenewItem>) -> Result<RenewResponse, Error> {
+        let call = match items.iter().find(|item| item.holder_data.is_some() && item.data_sequence == 0) {
+            Some(item) => Call::new("renew", &item.namespace, &item.name, Effect::Overwrite),
+            None => Call::new("renew", "", "", Effect::Idempotent),
+        };
         let request = RenewRequest { items };
-        let call = Call::new("renew", "", "", Effect::Idempotent);
-        let retry = Retry::new(&self.transport, call, self.transport.request_timeout);
+        let retry = self.begin(call).await?;
         let answer = retry.send(|channel, timeout| {
             let request = with_timeout(tokio_stream::once(request.clone()), timeout);
             async move { next_message(&mut lease_service(channel).renew(request).await?.into_inner()).await }
@@ -246,10 +275,9 @@ impl RawClient {
     /// Changes the log level of all replicas for a while. The answer names those that were not reached.
     ///
     /// # Errors
-    /// The call is repeated until the request timeout, and then fails with [`Error::NotApplied`] or
-    /// [`Error::OutcomeUnknown`].
+    /// The request is not sent twice, so a lost response is [`Error::OutcomeUnknown`].
     pub async fn set_log_level(&self, request: v1::SetLogLevelRequest) -> Result<v1::SetLogLevelResponse, Error> {
-        let call = Call::new("cluster log-level", "", "", Effect::Idempotent);
+        let call = Call::new("cluster log-level", "", "", Effect::Overwrite);
         self.unary(call, request, async |channel, request| cluster_service(channel).set_log_level(request).await).await
     }
 
@@ -284,6 +312,16 @@ impl RawClient {
         self.unary(call, request, async |channel, request| cluster_service(channel).transfer_leader(request).await)
             .await
     }
+}
+
+/// Succeeds if a replica responds, even with a rejection. The read of a lease also shows that it reaches a Raft leader.
+async fn probe(channel: AttemptChannel, read: v1::GetRequest, timeout: Duration) -> Result<(), Status> {
+    let failure = if read.name.is_empty() {
+        access_service(channel).who_am_i(with_timeout(v1::WhoAmIRequest::default(), timeout)).await.err()
+    } else {
+        lease_service(channel).get(with_timeout(read, timeout)).await.err()
+    };
+    failure.filter(|status| !is_rejection(status)).map_or(Ok(()), Err)
 }
 
 /// The pieces of a backup; made by [`RawClient::backup`].

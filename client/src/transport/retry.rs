@@ -1,7 +1,8 @@
 //! The loop that every call and every stream goes through: it chooses the endpoint, waits for an answer, and decides
 //! whether and when to send the call again.
 //!
-//! **Invariant**: a call that may have taken effect is sent again only if a second one is harmless.
+//! **Invariant**: a call that may have taken effect is sent again only if a second one is harmless at any later
+//! time. An error says that nothing changed only if no attempt is in doubt.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -42,10 +43,13 @@ const WRONG_SETTING_TIMEOUT: Duration = Duration::from_millis(1500);
 pub(crate) enum Effect {
     /// The call changes nothing.
     Read,
-    /// The second call changes nothing more, because a request id, a token or a declared state makes it the same.
+    /// The second call changes nothing more, however late it arrives, because of a request id, a token or a sequence
+    /// number.
     Idempotent,
     /// The second call might have another effect than the first.
     Once,
+    /// The second call is harmless now, but one that arrives late could undo a later write. So it is sent once too.
+    Overwrite,
 }
 
 /// A call as error messages name it, and its effect.
@@ -53,6 +57,8 @@ pub(crate) enum Effect {
 pub(crate) struct Call {
     text: String,
     effect: Effect,
+    /// The namespace and the name of the lease, if the effect is [`Effect::Overwrite`].
+    pub(crate) overwritten: Option<(String, String)>,
 }
 
 impl Call {
@@ -63,7 +69,12 @@ impl Call {
             (true, false) => format!("{verb} {name}"),
             (false, false) => format!("{verb} {namespace}/{name}"),
         };
-        Self { text, effect }
+        let overwritten = (effect == Effect::Overwrite).then(|| (namespace.to_owned(), name.to_owned()));
+        Self { text, effect, overwritten }
+    }
+
+    pub(crate) fn with_effect(&self, effect: Effect) -> Self {
+        Self { effect, ..self.clone() }
     }
 }
 
@@ -88,6 +99,8 @@ pub(crate) struct Retry {
     was_served: bool,
     /// Set once the call may have taken effect without an answer.
     in_doubt: bool,
+    /// Set once an attempt has failed in such a way that it may still arrive.
+    has_stray_attempt: bool,
     failed: FailedAttempts,
     causes: BTreeMap<Cause, String>,
     /// Runs until somebody answers.
@@ -111,6 +124,7 @@ impl Retry {
             unfit: BTreeSet::new(),
             was_served: false,
             in_doubt: false,
+            has_stray_attempt: false,
             failed: FailedAttempts::default(),
             causes: BTreeMap::new(),
             silence: None,
@@ -240,12 +254,20 @@ impl Retry {
         self.watchdog = None;
         let conclusion = failure.conclusion();
         match conclusion {
-            Conclusion::Refused => return Err(Error::Refused(self.sum_up(failure))),
-            Conclusion::Misuse => return Err(Error::Misuse(self.sum_up(failure))),
-            Conclusion::Unknown if self.call.effect == Effect::Once => {
+            Conclusion::Refused if self.is_in_doubt_after(&failure) => {
+                // A stream of renewals goes on, and its later messages are not in doubt.
+                self.has_stray_attempt = false;
                 return Err(Error::OutcomeUnknown(self.sum_up(failure)));
             }
-            Conclusion::Unknown => self.in_doubt = true,
+            Conclusion::Refused => return Err(Error::Refused(self.sum_up(failure))),
+            Conclusion::Misuse => return Err(Error::Misuse(self.sum_up(failure))),
+            Conclusion::Unknown if matches!(self.call.effect, Effect::Once | Effect::Overwrite) => {
+                return Err(Error::OutcomeUnknown(self.sum_up(failure)));
+            }
+            Conclusion::Unknown => {
+                self.in_doubt = true;
+                self.has_stray_attempt = true;
+            }
             Conclusion::NotApplied => {}
         }
         // A replica that is overloaded, or asks for a pause or another token, works: its neighbours depend on the same
@@ -272,6 +294,13 @@ impl Retry {
         }
         tracing::debug!(target: "tenure_client::retry", error = %failure, ?backoff, "trying again");
         Ok((backoff, failure))
+    }
+
+    /// Tells whether an earlier attempt may have taken effect, or still may, although this one was rejected. Two
+    /// reasons tell the fate of the request itself, and so apply to all of its attempts.
+    fn is_in_doubt_after(&self, rejection: &Failure) -> bool {
+        let is_final = matches!(rejection.reason.as_deref(), Some("HOLD_ENDED" | "WAIT_MOVED"));
+        self.has_stray_attempt && self.call.effect != Effect::Read && !is_final
     }
 
     /// Keeps the failure of an attempt for the error of the call, and for the listener for silent calls.
@@ -326,7 +355,7 @@ impl Retry {
     /// only lose its answer.
     pub(crate) fn attempt_timeout(&self) -> Duration {
         match self.call.effect {
-            Effect::Once => self.remaining(),
+            Effect::Once | Effect::Overwrite => self.remaining(),
             Effect::Read | Effect::Idempotent => self.remaining().min(self.transport.attempt_timeout),
         }
     }
@@ -340,6 +369,7 @@ impl Retry {
     pub(crate) fn succeeded(&mut self) {
         self.reset_failures();
         self.in_doubt = false;
+        self.has_stray_attempt = false;
         self.started = self.transport.clock.readings();
     }
 
@@ -461,6 +491,22 @@ mod tests {
     async fn one_unknown_attempt_makes_the_outcome_unknown_except_for_reads() {
         assert!(retry(Effect::Idempotent, Duration::ZERO).after(unknown()).await.unwrap_err().outcome_unknown());
         assert!(retry(Effect::Read, Duration::ZERO).after(unknown()).await.unwrap_err().is_retryable());
+    }
+
+    #[tokio::test]
+    async fn rejection_after_an_attempt_in_doubt_is_an_unknown_outcome() {
+        for (effect, first, reason, is_unknown) in [
+            (Effect::Idempotent, unknown(), "RIGHT_MISSING", true),
+            (Effect::Idempotent, unknown(), "HOLD_ENDED", false),
+            (Effect::Idempotent, refused_connection("a:1"), "RIGHT_MISSING", false),
+            (Effect::Read, unknown(), "RIGHT_MISSING", false),
+        ] {
+            let mut retry = retry(effect, Duration::from_secs(60));
+            retry.after(first).await.unwrap();
+            let rejection = Failure { code: Code::FailedPrecondition, reason: Some(reason.into()), ..unknown() };
+            let error = retry.after(rejection).await.unwrap_err();
+            assert_eq!((error.outcome_unknown(), error.reason()), (is_unknown, Some(reason)), "{effect:?}");
+        }
     }
 
     #[tokio::test]

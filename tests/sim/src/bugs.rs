@@ -97,6 +97,7 @@ bugs! {
     "bug_holds_past_deadline" "G3" "the SDK ignores its deadline and holds until the cluster refuses a renewal" Seeds(Plain, 60);
     "bug_believes_unclaimed" "G3" "the SDK relies on a grant from the queue before it has renewed it" Seeds(Plain, 60);
     "bug_retry_is_another_request" "G9" "the SDK gives each attempt a request id of its own" Seeds(Plain, 60);
+    "bug_retries_overwrite" "G9" "the SDK sends a put again while an attempt is in doubt" Seeds(Plain, 60);
     "bug_writer_beside_readers" "G11" "the placeholder ends with the first sublease that ends" Seeds(Terms, 20);
     "bug_own_limit_only" "G11" "the limits of the present holders are ignored" Seeds(Terms, 20);
     "bug_sublease_granted_twice" "G9" "a repeated request gets a second sublease" Seeds(Terms, 20);

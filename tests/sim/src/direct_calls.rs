@@ -64,7 +64,7 @@ fn failed(status: &Status) -> Outcome {
 }
 
 /// Edits one lease, and deletes it now and then, one call after the other, until the run winds down. Each edit is
-/// unlike all others.
+/// unlike all others. Every second one goes through the SDK, whose retries must keep the same rules.
 pub(crate) async fn edit(mut user: User) {
     let replicas = replicas(&user);
     let mut count = 0;
@@ -76,6 +76,8 @@ pub(crate) async fn edit(mut user: User) {
         count += 1;
         let outcome = if user.rng.random_bool(0.15) {
             delete(&user, &node, client).await
+        } else if count % 2 == 0 {
+            user.put_unique(EDITED.into(), EDIT, format!("{}-{count}", user.name)).await
         } else {
             put(&user, &node, client, count).await
         };

@@ -192,9 +192,18 @@ impl<E: Environment> User<E> {
 
     /// Creates a lease or changes its label `weather`.
     pub async fn put(&self, name: String, must_not_exist: bool, weather: String) -> Outcome {
-        let op = self.begin(None, Call::Put { lease: self.full_name(&name), must_not_exist, edit: String::new() });
+        self.send_put(name, must_not_exist, ("weather".to_owned(), weather), String::new()).await
+    }
+
+    /// Sets a label to a text that no other put writes, by which the checker recognises each change that this one makes.
+    pub async fn put_unique(&self, name: String, label: &str, edit: String) -> Outcome {
+        self.send_put(name, false, (label.to_owned(), edit.clone()), edit).await
+    }
+
+    async fn send_put(&self, name: String, must_not_exist: bool, label: (String, String), edit: String) -> Outcome {
+        let op = self.begin(None, Call::Put { lease: self.full_name(&name), must_not_exist, edit });
         let namespace = self.habits.namespace.clone();
-        let labels = [("weather".to_owned(), weather)].into();
+        let labels = [label].into();
         let request = v1::PutRequest { namespace, name, labels, must_not_exist, ..v1::PutRequest::default() };
         let outcome = match self.client.raw().put(request).await {
             Ok(answer) => from_wire::put(&answer),

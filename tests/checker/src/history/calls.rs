@@ -122,8 +122,7 @@ pub enum Call {
         /// True if the call must create the lease.
         #[serde(default)]
         must_not_exist: bool,
-        /// A text that only this put writes into the lease, if it is sent exactly once. Empty if the number of sends is
-        /// not known.
+        /// A text that only this put writes into the lease, or empty.
         #[serde(default, skip_serializing_if = "String::is_empty")]
         edit: String,
     },

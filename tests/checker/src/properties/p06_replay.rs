@@ -76,18 +76,12 @@ fn check_revocations(history: &JoinedHistory<'_>, findings: &mut Findings, ends:
 }
 
 /// Checks that no lease was edited or deleted more often than clients requested, refused calls aside.
-///
-/// The SDK sends a put without a condition again until it is answered, so such a put makes one change or more. P12
-/// checks the puts that are sent exactly once.
 fn check_requested(history: &JoinedHistory<'_>, findings: &mut Findings) {
     let mut left: HashMap<(&str, bool), usize> = HashMap::new();
     let mut sent_again: HashSet<&str> = HashSet::new();
     for op in &history.ops {
         let may_take_effect = !matches!(op.outcome, Some(Outcome::Refused { .. }));
         match &op.invoke.call {
-            Call::Put { lease, must_not_exist: false, edit } if may_take_effect && edit.is_empty() => {
-                sent_again.insert(lease);
-            }
             Call::SetData { lease } => {
                 sent_again.insert(lease);
             }

@@ -168,14 +168,14 @@ fn none_after_its_wait(history: &JoinedHistory<'_>, findings: &mut Findings) {
     for op in &history.ops {
         let Call::Acquire { lease, holder, request_id, .. } = &op.invoke.call else { continue };
         let (ids, without_id, denied) = requests.entry((parent(lease), holder)).or_default();
-        let was_denied = match op.outcome {
-            // The cluster does not remember a refusal. So an earlier attempt that a fault has held up can still be
-            // granted, and the SDK then releases it.
-            Some(Outcome::Refused { .. }) => history.faults_in(op.sent, op.answered).next().is_none(),
-            Some(Outcome::Denied { .. }) => true,
-            Some(Outcome::Ended { token: 0, reason: EndReason::Barred | EndReason::Detached, .. }) => true,
-            _ => false,
-        };
+        let was_denied = matches!(
+            op.outcome,
+            Some(
+                Outcome::Denied { .. }
+                    | Outcome::Refused { .. }
+                    | Outcome::Ended { token: 0, reason: EndReason::Barred | EndReason::Detached, .. }
+            )
+        );
         match (was_denied, request_id.is_empty()) {
             (true, _) => *denied += 1,
             (false, true) => *without_id += 1,
@@ -285,18 +285,6 @@ mod tests {
         // Nine seconds have passed on the lease clock.
         queue(6, 9499).fails("P10");
         queue(6, 9500).passes("P10");
-    }
-
-    #[test]
-    fn grant_after_a_refusal_is_found_unless_a_fault_may_have_delayed_an_attempt() {
-        let refused = || {
-            let mut history = HistoryBuilder::default();
-            wait(&mut history, 11, 0, 10, 100, "a", Outcome::Refused { reason: "SHARDS_MISMATCH".into() });
-            history.committed(200, change(ChangeKind::Acquired, 5, "a", 5));
-            history
-        };
-        refused().fails("P10");
-        refused().at(15, HistoryEvent::Fault { fault: 1, kind: "pause".into(), nodes: vec![] }).passes("P10");
     }
 
     #[test]

@@ -1,7 +1,10 @@
-//! **P12. A put or a delete that was sent once makes at most one change, and none if it was refused.**
+//! **P12. A put or a delete makes at most one change, none after its response, and none if it was refused.**
 //!
 //! Puts and deletes have no request id. So a client may conclude something from their outcome only if the service never
 //! repeats them by itself, and never carries one out after it was answered.
+//!
+//! The same holds for a call of the SDK with all its attempts, so an abandoned attempt never undoes a write that
+//! follows the call's response.
 //!
 //! A replica that forwards a write a second time after a failover would break it, because the first attempt may have
 //! been committed. A put is recognized by a text that only it writes, and a delete by the time at which it was under
@@ -18,7 +21,7 @@ use crate::{
 
 pub(super) const PROPERTY: Property = Property {
     id: "P12",
-    claim: "A put or a delete that was sent once makes at most one change, and none if it was refused.",
+    claim: "A put or a delete makes at most one change, none after its response, and none if it was refused.",
     check,
 };
 
