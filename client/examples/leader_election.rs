@@ -9,11 +9,15 @@ use tokio::signal::unix::{SignalKind, signal};
 
 #[tokio::main]
 async fn main() -> Result<(), Box<dyn std::error::Error>> {
+    // A candidate retries for ever, and logs why: wrong credentials, for example.
+    tracing_subscriber::fmt().with_writer(std::io::stderr).init();
     let client = Client::from_env_with_credentials()?;
     let seconds = std::env::args().nth(1).map_or(Ok(15), |seconds| seconds.parse())?;
     // Real programs publish the address at which others find the elected leader.
     let data = format!("pid {}", std::process::id());
-    let election = client.election("example").duration(Duration::from_secs(seconds)).data(data).build()?;
+    let election = client.election("example").duration(Duration::from_secs(seconds)).data(data);
+    // After a panic the lease expires, which gives the threads of the work time to stop.
+    let election = election.release_on_panic(false).build()?;
     println!("{} campaigns", election.holder());
 
     let mut terminate = signal(SignalKind::terminate())?;

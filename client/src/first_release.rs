@@ -183,29 +183,29 @@ impl Cancellation {
 
     #[deprecated(note = "use `tokio_util::sync::CancellationToken`")]
     pub fn child_token(&self) -> Self {
-        Self::child_of(&self.0)
+        Self { token: self.token.child_token(), hold: self.hold.clone() }
     }
 
     #[deprecated(note = "use `tokio_util::sync::CancellationToken`")]
     pub fn drop_guard(self) -> DropGuard {
-        self.0.drop_guard()
+        self.token.drop_guard()
     }
 
     #[deprecated(note = "use `cancelled`")]
     pub fn cancelled_owned(self) -> WaitForCancellationFutureOwned {
-        self.0.cancelled_owned()
+        self.into_future()
     }
 
     #[deprecated(note = "use `cancelled`")]
     pub async fn run_until_cancelled<F: Future>(&self, work: F) -> Option<F::Output> {
-        self.0.run_until_cancelled(work).await
+        if self.is_cancelled() { None } else { self.token.run_until_cancelled(work).await }
     }
 }
 
 #[doc(hidden)]
 impl Default for Cancellation {
     fn default() -> Self {
-        Self(tokio_util::sync::CancellationToken::new())
+        Self { token: tokio_util::sync::CancellationToken::new(), hold: std::sync::Weak::new() }
     }
 }
 
@@ -216,7 +216,10 @@ impl IntoFuture for Cancellation {
     type IntoFuture = WaitForCancellationFutureOwned;
 
     fn into_future(self) -> Self::IntoFuture {
-        self.0.cancelled_owned()
+        if self.is_cancelled() {
+            self.fire();
+        }
+        self.token.cancelled_owned()
     }
 }
 

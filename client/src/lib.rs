@@ -72,7 +72,8 @@
 //! # }
 //! ```
 //!
-//! [`LeaderElection::run`] does the same with callbacks, and [`LeaderElection::observe`] watches who leads.
+//! [`LeaderElection::run_until`] runs your work in each term until a shutdown, and [`LeaderElection::observe`] watches
+//! who leads. [`testing::TestServer`] starts a real server for your tests.
 //!
 //! # A heartbeat
 //! [`Client::heartbeat`] shows others that a node is alive, and [`Client::nodes`] is their view of all nodes:
@@ -135,6 +136,7 @@ pub mod fuzzing;
 mod held;
 mod raw;
 mod recipes;
+pub mod testing;
 mod transport;
 #[cfg(test)]
 mod vectors;
@@ -168,10 +170,13 @@ pub use held::{
     lease::Lease,
 };
 pub use recipes::{
-    election::{ElectionBuilder, LeaderElection, Leadership, RunError, RunOutcome},
+    election::{ElectionBuilder, LeaderElection},
+    election_run::{RunError, RunOutcome, WorkResult},
+    election_status::{ElectionState, ElectionStatus, StuckLeader},
     fencing::{FencedError, FencedWriter},
     heartbeat::{Heartbeat, HeartbeatBuilder, HeartbeatStatus},
-    leader_watch::{Leader, LeaderWatch},
+    leader_watch::{Leader, LeaderState, LeaderWatch},
+    leadership::{Leadership, Term},
     lease_set::{LeaseSetAttempt, SetStep},
     nodes::{NODES_NAMESPACE, Node, NodeChange, NodeChanges, NodeCondition, Nodes, NodesBuilder, NodesView},
     once::{RunAttempt, RunStep},
@@ -210,5 +215,7 @@ mod guides {
         struct LeaderElection;
         #[doc = include_str!("../../docs/locks-and-cron.md")]
         struct Locks;
+        #[doc = include_str!("../../docs/testing.md")]
+        struct Testing;
     }
 }

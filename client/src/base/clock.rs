@@ -20,6 +20,12 @@ use std::{
 pub trait Clock: Send + Sync + fmt::Debug + 'static {
     /// Reads two clocks that err in different ways: suspend may stop one of them, and slewing may bend the other.
     fn readings(&self) -> Readings;
+
+    /// Tells whether this clock follows real time. Only then does the SDK also read it from its timer thread, which
+    /// protects leases from a blocked runtime, and which would make a simulation nondeterministic. Default: no.
+    fn follows_real_time(&self) -> bool {
+        false
+    }
 }
 
 /// The readings of two clocks at one time, in nanoseconds since arbitrary origins.
@@ -65,6 +71,10 @@ impl Clock for SystemClock {
     fn readings(&self) -> Readings {
         let [boottime_ns, monotonic_raw_ns] = system_readings();
         Readings { boottime_ns, monotonic_raw_ns }
+    }
+
+    fn follows_real_time(&self) -> bool {
+        true
     }
 }
 
@@ -116,6 +126,10 @@ struct Drift {
 impl HolderClock {
     pub(crate) fn shared(source: Arc<dyn Clock>) -> Arc<Self> {
         Arc::new(Self { source, drift: Mutex::default() })
+    }
+
+    pub(crate) fn follows_real_time(&self) -> bool {
+        self.source.follows_real_time()
     }
 
     fn drift(&self) -> MutexGuard<'_, Drift> {

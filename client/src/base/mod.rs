@@ -13,3 +13,4 @@ pub(crate) mod per_runtime;
 pub(crate) mod random;
 pub(crate) mod secrets;
 pub(crate) mod setters;
+pub(crate) mod timer_thread;

@@ -45,6 +45,11 @@ impl<T: Clone> PerRuntime<T> {
         })
     }
 
+    /// Returns the values of all runtimes. May be called on any thread.
+    pub(crate) fn all(&self) -> Vec<T> {
+        self.entries().iter().map(|entry| entry.value.clone()).collect()
+    }
+
     fn entries(&self) -> MutexGuard<'_, Vec<Entry<T>>> {
         let mut entries = self.0.lock().unwrap_or_else(PoisonError::into_inner);
         entries.retain(|entry| !entry.alive.is_closed());

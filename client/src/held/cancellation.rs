@@ -1,31 +1,79 @@
 //! The signal that tells work to stop.
 
+use std::{
+    future::poll_fn,
+    panic::{RefUnwindSafe, UnwindSafe},
+    pin::pin,
+    sync::{Arc, Weak},
+    task::Poll,
+};
+
 use tokio_util::sync::CancellationToken;
+
+use crate::held::hold::Hold;
 
 /// A signal that tells work under a lease to stop.
 ///
 /// It fires once, and stays so. Clones fire together; give one to everything that works under the lease.
 #[derive(Clone, Debug)]
-pub struct Cancellation(pub(crate) CancellationToken);
+pub struct Cancellation {
+    pub(crate) token: CancellationToken,
+    pub(crate) hold: Weak<Hold>,
+}
+
+// A panic cannot leave the signal half changed.
+impl UnwindSafe for Cancellation {}
+impl RefUnwindSafe for Cancellation {}
 
 impl Cancellation {
-    /// Makes a signal that fires with `token`, and that can fire before it.
-    pub(crate) fn child_of(token: &CancellationToken) -> Self {
-        Self(token.child_token())
+    /// Makes a signal that fires when the hold ends, and that can fire before that.
+    pub(crate) fn of(hold: &Arc<Hold>) -> Self {
+        Self { token: hold.ended().child_token(), hold: Arc::downgrade(hold) }
     }
 
     pub(crate) fn fire(&self) {
-        self.0.cancel();
+        self.token.cancel();
     }
 
     /// Waits until the signal fires; returns at once if it has fired before. The future may be dropped at any time.
     pub async fn cancelled(&self) {
-        self.0.cancelled().await;
+        let mut fired = pin!(self.token.cancelled());
+        // After a pause of the process, this future may be polled before any timer fires.
+        poll_fn(|context| if self.is_cancelled() { Poll::Ready(()) } else { fired.as_mut().poll(context) }).await;
     }
 
-    /// Tells whether the signal has fired.
+    /// Tells whether the work must stop. It reads the clock, so it is correct on any thread, even while the runtime is
+    /// blocked.
     #[must_use]
     pub fn is_cancelled(&self) -> bool {
-        self.0.is_cancelled()
+        self.hold.upgrade().is_some_and(|hold| hold.lost().is_some()) || self.token.is_cancelled()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::{
+        task::{Context, Waker},
+        time::Duration,
+    };
+
+    use super::*;
+    use crate::{Client, vectors::ManualClock};
+
+    #[test]
+    fn clock_alone_fires_the_signal() {
+        let queries: [fn(&Cancellation) -> bool; 2] = [Cancellation::is_cancelled, |stop| {
+            pin!(stop.cancelled()).poll(&mut Context::from_waker(Waker::noop())).is_ready()
+        }];
+        for must_stop in queries {
+            let terms = Client::builder().endpoints(["a:1"]).build().unwrap().lease("a").terms().unwrap();
+            let clock = Arc::new(ManualClock::default());
+            let hold = Arc::new(clock.hold(7, terms, Duration::from_secs(15)));
+            let stop = Cancellation::of(&hold);
+            clock.advance(Duration::from_secs(14));
+            assert!(!must_stop(&stop));
+            clock.advance(Duration::from_millis(900));
+            assert!(must_stop(&stop) && hold.ended().is_cancelled());
+        }
     }
 }

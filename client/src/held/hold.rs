@@ -18,7 +18,7 @@ use crate::{
         error::Error,
         info::{EndReason, HoldResult},
     },
-    raw::hedging::Urgency,
+    raw::{hedging::Urgency, renew::RenewStream},
 };
 
 /// The reason why a lease is not held any more.
@@ -144,6 +144,8 @@ struct State {
     yield_at: Option<Readings>,
     /// The last failure of a renewal, if none succeeded since.
     error: Option<Box<Error>>,
+    /// The stream on which a renewal awaits its response. It knows why that is late.
+    renewing_on: Option<RenewStream>,
     result: Option<Box<HoldResult>>,
 }
 
@@ -163,8 +165,16 @@ impl Hold {
         let sent = if bug!("bug_counts_from_answer") { clock.readings() } else { sent };
         let deadline = sent.plus(safe_duration(duration));
         let shown_deadline = clock.source_readings_at(deadline);
-        let state =
-            State { deadline, shown_deadline, lost: None, released: false, yield_at: None, error: None, result: None };
+        let state = State {
+            deadline,
+            shown_deadline,
+            lost: None,
+            released: false,
+            yield_at: None,
+            error: None,
+            renewing_on: None,
+            result: None,
+        };
         let (state, ended, yield_requested) = (Mutex::new(state), CancellationToken::new(), CancellationToken::new());
         Self { namespace, name, holder, token, terms, clock, state, ended, yield_requested }
     }
@@ -252,8 +262,26 @@ impl Hold {
         self.state().result = Some(Box::new(result));
     }
 
+    /// Returns why the hold has ended. It reads the clock, and ends a hold whose time is up, so that no caller depends
+    /// on a timer.
     pub(crate) fn lost(&self) -> Option<LostReason> {
+        if !self.until_give_up().is_zero() {
+            return None;
+        }
+        self.not_renewed();
         self.state().lost.clone()
+    }
+
+    /// Returns the time since the deadline, or `None` if the application has released the hold.
+    pub(crate) fn since_deadline(&self) -> Option<Duration> {
+        let state = self.state();
+        (!state.released).then(|| self.clock.readings().elapsed_max(state.deadline))
+    }
+
+    /// Notes that a renewal was sent on this stream.
+    pub(crate) fn renewing_on(&self, stream: &RenewStream) {
+        let mut state = self.state();
+        state.renewing_on = state.lost.is_none().then(|| stream.clone());
     }
 
     /// Extends the hold after a successful renewal. A hold that has ended by now stays ended.
@@ -267,6 +295,7 @@ impl Hold {
             return self.not_renewed();
         }
         state.error = None;
+        state.renewing_on = None;
         let now = self.clock.readings();
         // With bug_counts_from_answer the duration counts from the arrival of the answer, and so lasts too long by the
         // time that the answer took (Kleppmann on Redlock; etcd's clientv3 keep-alives).
@@ -280,12 +309,15 @@ impl Hold {
 
     /// Remembers why a renewal failed, for [`LostReason::NotRenewed`].
     pub(crate) fn failed(&self, error: &Error) {
-        self.state().error = Some(Box::new(error.clone()));
+        let mut state = self.state();
+        state.error = Some(Box::new(error.clone()));
+        state.renewing_on = None;
     }
 
     /// Ends the hold because no renewal succeeded in time.
     pub(crate) fn not_renewed(&self) {
-        let error = self.state().error.take();
+        let stream = self.state().renewing_on.clone();
+        let error = stream.map(|stream| Box::new(stream.trouble())).or_else(|| self.state().error.clone());
         self.lose(LostReason::NotRenewed(error));
     }
 
@@ -294,6 +326,7 @@ impl Hold {
         let mut state = self.state();
         state.released |= matches!(reason, LostReason::Released);
         state.lost.get_or_insert(reason);
+        state.renewing_on = None;
         drop(state);
         self.ended.cancel();
     }

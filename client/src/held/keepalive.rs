@@ -13,6 +13,7 @@ use std::{
 
 use tenure_proto::v1::{Lost, RenewItem, Renewed, renew_result::Result as Answer};
 use tokio::{
+    runtime::{Handle, RuntimeFlavor},
     sync::{Mutex as AsyncMutex, mpsc, oneshot},
     task::{JoinError, JoinSet},
 };
@@ -50,7 +51,7 @@ pub(crate) struct Keepalive {
     raw: RawClient,
     /// The state of the task. The runtime that has its lock runs it, and the others wait for that.
     task: Weak<AsyncMutex<Task>>,
-    streams: PerRuntime<RenewStream>,
+    streams: PerRuntime<(RenewStream, Handle)>,
 }
 
 /// The task of a client and its clones, while there are leases to renew.
@@ -94,19 +95,27 @@ impl SharedKeepalive {
 impl Keepalive {
     /// Returns the stream of the present runtime, which stands by for the task from then on.
     pub(crate) fn stream(&self) -> RenewStream {
-        self.streams.get_or_make(|| {
+        let open = || {
             let stream = self.raw.renew_stream();
             if let Some(task) = self.task.upgrade() {
                 let stream = stream.clone();
                 tokio::spawn(async move { task.lock().await.run(&stream).await });
             }
-            stream
-        })
+            (stream, Handle::current())
+        };
+        self.streams.get_or_make(open).0
+    }
+
+    /// Wakes an idle worker of each runtime, which then takes over the timers and sockets if no other worker has them.
+    pub(crate) fn wake_runtimes(&self) {
+        for (_, runtime) in self.streams.all() {
+            runtime.spawn(async {});
+        }
     }
 
     /// Renews a hold from now on, and gives it up when that fails for too long.
     pub(crate) fn keep(&self, hold: &Arc<Hold>, first: FirstRenewal) {
-        if self.commands.send(Command::Keep(Arc::clone(hold), first)).is_err() {
+        if !self.send(Command::Keep(Arc::clone(hold), first)) {
             hold.not_renewed();
         }
     }
@@ -115,13 +124,26 @@ impl Keepalive {
     pub(crate) async fn holds(&self) -> Vec<Arc<Hold>> {
         let (reply, holds) = oneshot::channel();
         // A task that has ended has no holds.
-        let _ = self.commands.send(Command::List(reply));
+        self.send(Command::List(reply));
         holds.await.unwrap_or_default()
     }
 
     /// Stops renewing a hold. Does not block.
     pub(crate) fn forget(&self, token: u64) {
-        let _ = self.commands.send(Command::Forget(token));
+        self.send(Command::Forget(token));
+    }
+
+    /// Sends a command, and tells whether the task is still there.
+    fn send(&self, command: Command) -> bool {
+        let is_sent = self.commands.send(command).is_ok();
+        // tokio reserves the task that was woken last for this worker, and no other worker can steal it. If the caller
+        // now blocks, renewals would stop. An empty task takes that place, and moves ours to the shared queue.
+        if let Ok(runtime) = Handle::try_current()
+            && runtime.runtime_flavor() == RuntimeFlavor::MultiThread
+        {
+            runtime.spawn(async {});
+        }
+        is_sent
     }
 }
 
@@ -242,10 +264,6 @@ impl Task {
             let Some(kept) = self.kept.get_mut(&token).filter(|kept| kept.next == at) else { continue };
             let left = kept.hold.until_give_up();
             if left.is_zero() {
-                // A renewal that is still unanswered is the reason for the loss.
-                if kept.due.is_none() {
-                    kept.hold.failed(&stream.trouble());
-                }
                 kept.hold.not_renewed();
                 self.kept.remove(&token);
                 continue;
@@ -254,6 +272,7 @@ impl Task {
             let early = BATCH_WINDOW.min(kept.hold.terms.renew_every / 10);
             if kept.due.is_some_and(|due| due <= now + early) {
                 kept.due = None;
+                kept.hold.renewing_on(stream);
                 limit = limit.min(left);
                 interval = interval.min(kept.hold.terms.renew_every);
                 due.push(token);

@@ -20,12 +20,14 @@ use crate::{
         convert,
         error::Error,
         info::{EndReason, HoldResult},
+        timer_thread::Timer,
     },
     held::{
         cancellation::Cancellation,
         given_up::{is_unanswered, release_until_answered},
         hold::{Hold, LostReason},
         keepalive::{FirstRenewal, Keepalive},
+        stall,
     },
     raw::{bid::check_successor, client::RawClient},
 };
@@ -47,6 +49,8 @@ pub struct Lease {
     raw: RawClient,
     keepalive: Arc<Keepalive>,
     hold: Arc<Hold>,
+    /// `None` with a simulated clock.
+    _stall_monitor: Option<Timer>,
     number: Option<u32>,
     due_time: Option<SystemTime>,
     /// The due time of the next run, in seconds since 1970; 0 unless the program has set it.
@@ -69,7 +73,9 @@ impl Lease {
     ) -> Self {
         let hold = Arc::new(hold);
         keepalive.keep(&hold, first);
+        let is_real_time = raw.transport().clock.follows_real_time();
         Self {
+            _stall_monitor: is_real_time.then(|| stall::monitor(Arc::clone(&hold), Arc::clone(&keepalive))),
             raw,
             keepalive,
             hold,
@@ -160,12 +166,12 @@ impl Lease {
     /// Waits until this process does not hold the lease any more, and returns the reason. Later calls return the same
     /// reason at once. The future may be dropped at any time.
     pub async fn lost(&self) -> LostReason {
-        self.hold.ended().cancelled().await;
+        self.cancellation().cancelled().await;
         // The reason is set before the token is cancelled.
         self.hold.lost().unwrap_or(LostReason::NotRenewed(None))
     }
 
-    /// Returns the reason why this process does not hold the lease any more, if the loss was noticed.
+    /// Returns the reason why this process does not hold the lease any more, by the clock as it is now.
     #[must_use]
     pub fn lost_reason(&self) -> Option<LostReason> {
         self.hold.lost()
@@ -190,11 +196,10 @@ impl Lease {
     /// Returns a signal that fires when the lease is lost, released or dropped.
     ///
     /// If renewals fail, it fires [`stop_before`](crate::LeaseBuilder::stop_before) the deadline, and so before anybody
-    /// else can be granted the lease, provided that this process gets to run. [`Lease::is_held`] does not depend on
-    /// that.
+    /// else can be granted the lease, even while the runtime is blocked.
     #[must_use]
     pub fn cancellation(&self) -> Cancellation {
-        Cancellation::child_of(self.hold.ended())
+        Cancellation::of(&self.hold)
     }
 
     /// Returns the reading of the client's clock before which nobody else is granted the lease. Renewals move it
@@ -332,7 +337,7 @@ impl Lease {
     }
 
     /// Ends the hold here at once, and releases it in the background. Without a runtime it is left to run out.
-    pub(crate) fn release_in_background(self) -> Option<JoinHandle<Result<(), Error>>> {
+    pub(crate) fn release_in_background(&self) -> Option<JoinHandle<Result<(), Error>>> {
         self.begin_release(release_of(&self.hold)).spawn()
     }
 
@@ -350,6 +355,15 @@ impl Lease {
         Release { raw: self.raw.clone(), request, is_given_up }
     }
 
+    /// Stops the renewals, and leaves the lease to expire.
+    pub(crate) fn abandon(&self, releases_after_loss: bool) {
+        if releases_after_loss && self.hold.is_given_up() {
+            // Work may outlive the guard, and has until the deadline to stop.
+            release_until_answered(&self.raw, release_of(&self.hold), self.remaining());
+        }
+        self.end(LostReason::Dropped);
+    }
+
     fn end(&self, reason: LostReason) {
         self.hold.lose(reason);
         self.keepalive.forget(self.hold.token);
@@ -362,11 +376,8 @@ impl Drop for Lease {
             self.end(LostReason::Dropped);
             self.set_result(HoldResult::failure(0, "panic"));
             self.begin_release(release_of(&self.hold)).spawn();
-        } else if self.releases_after_loss && self.hold.is_given_up() {
-            // Work may outlive the guard, and has until the deadline to stop.
-            release_until_answered(&self.raw, release_of(&self.hold), self.remaining());
         }
-        self.end(LostReason::Dropped);
+        self.abandon(self.releases_after_loss);
     }
 }
 

@@ -8,3 +8,4 @@ pub(crate) mod keepalive;
 pub(crate) mod lease;
 pub(crate) mod shard_place;
 pub(crate) mod shard_worker;
+pub(crate) mod stall;

@@ -4,7 +4,7 @@
 //! **Invariant**: two processes of the same name do not fight for the lease. The one that was taken over waits until
 //! the other one is gone.
 
-use std::time::Duration;
+use std::{sync::Arc, time::Duration};
 
 use tokio::{sync::watch, task::JoinHandle};
 use tokio_util::sync::CancellationToken;
@@ -15,7 +15,11 @@ use crate::{
         client::{Client, host_name},
         lease_builder::LeaseBuilder,
     },
-    held::{attempt::Step, hold::LostReason, lease::Lease},
+    held::{
+        attempt::Step,
+        hold::{Hold, LostReason},
+        lease::Lease,
+    },
     recipes::nodes::NODES_NAMESPACE,
 };
 
@@ -110,8 +114,16 @@ impl HeartbeatBuilder {
         lease.clone().begin()?;
         let stop = CancellationToken::new();
         let (status_tx, status) = watch::channel(HeartbeatStatus::Waiting { holder: String::new(), error: None });
-        let task = Task { lease, duration: self.duration, stop: stop.clone(), status: status_tx, fenced: false };
-        Ok(Heartbeat { stop, status, task: Some(tokio::spawn(task.run())) })
+        let hold = watch::Sender::new(None);
+        let task = Task {
+            hold: hold.clone(),
+            lease,
+            duration: self.duration,
+            stop: stop.clone(),
+            status: status_tx,
+            fenced: false,
+        };
+        Ok(Heartbeat { stop, status, hold: hold.subscribe(), task: Some(tokio::spawn(task.run())) })
     }
 }
 
@@ -143,14 +155,18 @@ pub enum HeartbeatStatus {
 pub struct Heartbeat {
     stop: CancellationToken,
     status: watch::Receiver<HeartbeatStatus>,
+    hold: watch::Receiver<Option<Arc<Hold>>>,
     task: Option<JoinHandle<Result<(), Error>>>,
 }
 
 impl Heartbeat {
-    /// Returns the present status.
+    /// Returns the present status. It reads the clock, so an expired lease is never shown as beating.
     #[must_use]
     pub fn status(&self) -> HeartbeatStatus {
-        self.status.borrow().clone()
+        let hold = self.hold.borrow().clone();
+        let status = self.status.borrow().clone();
+        let beating = hold.filter(|hold| matches!(status, HeartbeatStatus::Beating { token } if token == hold.token));
+        beating.and_then(|hold| hold.lost()).map_or(status, HeartbeatStatus::Lost)
     }
 
     /// Waits for the next change of the status, and returns the new one. After [`HeartbeatStatus::Stopped`] it returns
@@ -188,6 +204,8 @@ struct Task {
     duration: Duration,
     stop: CancellationToken,
     status: watch::Sender<HeartbeatStatus>,
+    /// The newest hold, so that a query of the status can read the clock.
+    hold: watch::Sender<Option<Arc<Hold>>>,
     /// Set if another process has taken the name over. Then this one does not take it back.
     fenced: bool,
 }
@@ -206,6 +224,7 @@ impl Task {
                     }
                 },
             };
+            self.hold.send_replace(Some(Arc::clone(lease.hold())));
             self.status.send_replace(HeartbeatStatus::Beating { token: lease.token() });
             tokio::select! {
                 () = stop.cancelled() => {

@@ -11,6 +11,9 @@ use crate::{
     raw::{client::RawClient, watch::WatchStream},
 };
 
+/// The pause before each new watch during an outage.
+const RETRY_DELAY: Duration = Duration::from_millis(250);
+
 /// An elected leader.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Leader {
@@ -22,6 +25,17 @@ pub struct Leader {
     pub token: u64,
 }
 
+/// What an observer knows about an election; returned by [`LeaderWatch::next_state`].
+#[derive(Clone, Debug)]
+pub enum LeaderState {
+    /// This candidate leads.
+    Led(Leader),
+    /// No candidate leads.
+    Vacant,
+    /// The observer has lost contact with the cluster for this reason, and is reconnecting.
+    Unknown(Error),
+}
+
 /// A watch of who leads; made by [`LeaderElection::observe`](crate::LeaderElection::observe). It resumes on another
 /// replica when one fails.
 #[derive(Debug)]
@@ -31,13 +45,25 @@ pub struct LeaderWatch {
     stream: WatchStream,
     last: LastSeen,
     ready: VecDeque<Option<Leader>>,
+    /// Set until the stream has delivered its initial state.
+    awaits_initial: bool,
+    /// Set while the last state that was returned is [`LeaderState::Unknown`].
+    is_unknown: bool,
 }
 
 impl LeaderWatch {
     pub(crate) async fn open(raw: RawClient, namespace: String, name: String) -> Result<Self, Error> {
         let request = WatchRequest { namespace, name, send_initial: true, ..WatchRequest::default() };
         let stream = raw.watch(request.clone()).await?;
-        Ok(Self { raw, request, stream, last: LastSeen::default(), ready: VecDeque::new() })
+        Ok(Self {
+            raw,
+            request,
+            stream,
+            last: LastSeen::default(),
+            ready: VecDeque::new(),
+            awaits_initial: true,
+            is_unknown: false,
+        })
     }
 
     /// Returns the present elected leader at first, and then each change; `None` while nobody leads. Tokens never go
@@ -46,16 +72,17 @@ impl LeaderWatch {
     ///
     /// # Errors
     /// [`Error::NotApplied`] if no replica answered within the request timeout. Who leads is then not known, and the
-    /// next call goes on trying.
+    /// next call goes on trying. [`LeaderWatch::next_state`] does that by itself.
     pub async fn next(&mut self) -> Result<Option<Leader>, Error> {
         loop {
             if let Some(leader) = self.ready.pop_front() {
+                self.is_unknown = false;
                 return Ok(leader);
             }
             let answer = match self.stream.next().await {
                 Ok(answer) => answer,
                 Err(Error::Relist(_)) => {
-                    self.stream = self.raw.watch(self.request.clone()).await?;
+                    self.reopen().await?;
                     continue;
                 }
                 Err(error) => return Err(error),
@@ -65,12 +92,43 @@ impl LeaderWatch {
                 let change = event.lease.as_ref().and_then(|lease| self.last.update(lease, deleted));
                 self.ready.extend(change);
             }
-            if answer.events.is_empty() && !self.last.known {
+            let is_initial = std::mem::take(&mut self.awaits_initial);
+            if is_initial && answer.events.is_empty() && (self.last.led || !self.last.known) {
                 // The initial state is complete, and there is no such lease.
                 self.last.known = true;
+                self.last.led = false;
                 self.ready.push_back(None);
             }
         }
+    }
+
+    /// Returns the current state, and then each change, as [`next`](Self::next) does, but outlasts any outage. After
+    /// the request timeout without a response, it returns [`LeaderState::Unknown`] once. When the cluster is back, it
+    /// returns the current state, even if that has not changed. If the future is dropped, nothing is lost.
+    ///
+    /// # Errors
+    /// [`Error::Refused`] or [`Error::Misuse`] if the cluster rejects the watch, for example without permission.
+    pub async fn next_state(&mut self) -> Result<LeaderState, Error> {
+        loop {
+            let error = match self.next().await {
+                Ok(leader) => return Ok(leader.map_or(LeaderState::Vacant, LeaderState::Led)),
+                Err(error) if error.is_retryable() || error.failure().wrong_setting => error,
+                Err(error) => return Err(error),
+            };
+            // A resumed watch would be silent if nothing has changed. A new one starts with a linearizable read.
+            self.reopen().await?;
+            self.last = LastSeen { duration: self.last.duration, ..LastSeen::default() };
+            if !std::mem::replace(&mut self.is_unknown, true) {
+                return Ok(LeaderState::Unknown(error));
+            }
+            tokio::time::sleep(RETRY_DELAY).await;
+        }
+    }
+
+    async fn reopen(&mut self) -> Result<(), Error> {
+        self.stream = self.raw.watch(self.request.clone()).await?;
+        self.awaits_initial = true;
+        Ok(())
     }
 
     /// Returns the duration of the last lease that was seen, which is how long an elected leader that has died may

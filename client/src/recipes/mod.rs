@@ -1,9 +1,12 @@
 //! What is built on leases: elections, heartbeats, runs, sets and groups.
 
 pub(crate) mod election;
+pub(crate) mod election_run;
+pub(crate) mod election_status;
 pub(crate) mod fencing;
 pub(crate) mod heartbeat;
 pub(crate) mod leader_watch;
+pub(crate) mod leadership;
 pub(crate) mod lease_set;
 pub(crate) mod nodes;
 pub(crate) mod once;

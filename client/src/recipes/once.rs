@@ -40,10 +40,15 @@ impl RawClient {
     ///
     /// # Errors
     /// [`Error::Refused`] with the reason `LEASE_NOT_FOUND` if there is no such job, and with `CLUSTER_VERSION_TOO_OLD`
-    /// before cluster version 8. `RUN` and `CANCEL` are not sent twice, so a lost answer is [`Error::OutcomeUnknown`].
+    /// before cluster version 8. Only `ATTEND` and `LEAVE` are sent twice; for any other action a lost response is
+    /// [`Error::OutcomeUnknown`].
     pub async fn update_job(&self, request: UpdateJobRequest) -> Result<UpdateJobResponse, Error> {
-        let effect =
-            if matches!(request.action(), Action::Run | Action::Cancel) { Effect::Once } else { Effect::Idempotent };
+        let effect = match request.action() {
+            Action::Run | Action::Cancel => Effect::Once,
+            // What these write depends on a revision, except for the presence of a runner, which expires by itself.
+            Action::Attend | Action::Leave => Effect::Idempotent,
+            _ => Effect::Overwrite,
+        };
         let call = Call::new("update the job", &request.namespace, &request.name, effect);
         self.unary(call, request, async |channel, request| lease_service(channel).update_job(request).await).await
     }
@@ -167,7 +172,7 @@ struct Uncompleted(Option<Lease>);
 
 impl Drop for Uncompleted {
     fn drop(&mut self) {
-        self.0.take().map(Lease::release_in_background);
+        self.0.as_ref().map(Lease::release_in_background);
     }
 }
 

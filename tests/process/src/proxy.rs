@@ -3,7 +3,7 @@
 use std::{
     net::{IpAddr, Ipv4Addr, SocketAddr},
     sync::{
-        Arc,
+        Arc, OnceLock,
         atomic::{AtomicU64, Ordering},
     },
     time::Duration,
@@ -26,7 +26,23 @@ pub struct Proxy {
     requests_late_ns: Arc<AtomicU64>,
     cut: watch::Sender<bool>,
     cut_answers: watch::Sender<bool>,
+    trap: Arc<Trap>,
     accepting: tokio::task::JoinHandle<()>,
+}
+
+/// Catches the bytes that contain a text.
+#[derive(Debug, Default)]
+struct Trap {
+    text: OnceLock<&'static str>,
+    caught: AtomicU64,
+}
+
+impl Trap {
+    fn catches(&self, bytes: &[u8]) -> bool {
+        let is_caught = self.text.get().is_some_and(|text| String::from_utf8_lossy(bytes).contains(text));
+        self.caught.fetch_add(is_caught.into(), Ordering::Relaxed);
+        is_caught
+    }
 }
 
 impl Proxy {
@@ -43,25 +59,28 @@ impl Proxy {
         let (cut, cuts) = watch::channel(false);
         let (cut_answers, answer_cuts) = watch::channel(false);
         let (target, late, requests_late) = (target.to_owned(), Arc::clone(&late_ns), Arc::clone(&requests_late_ns));
+        let trap = Arc::<Trap>::default();
+        let shared_trap = Arc::clone(&trap);
         let accepting = tokio::spawn(async move {
             while let Ok((client, _)) = listener.accept().await {
                 let (target, late, requests_late, cuts) =
                     (target.clone(), Arc::clone(&late), Arc::clone(&requests_late), cuts.clone());
                 let answer_cuts = answer_cuts.clone();
+                let trap = Arc::clone(&shared_trap);
                 tokio::spawn(async move {
                     let Ok(server) = TcpStream::connect(target).await else { return };
                     let _ = (client.set_nodelay(true), server.set_nodelay(true));
                     let (from_client, to_client) = client.into_split();
                     let (from_server, to_server) = server.into_split();
                     tokio::select! {
-                        () = carry(from_client, to_server, requests_late, [cuts.clone(), cuts.clone()]) => {}
-                        () = carry(from_server, to_client, late, [cuts.clone(), answer_cuts]) => {}
+                        () = carry(from_client, to_server, requests_late, [cuts.clone(), cuts.clone()], trap) => {}
+                        () = carry(from_server, to_client, late, [cuts.clone(), answer_cuts], Arc::default()) => {}
                         () = gone(cuts) => {}
                     }
                 });
             }
         });
-        Ok(Self { addr, late_ns, requests_late_ns, cut, cut_answers, accepting })
+        Ok(Self { addr, late_ns, requests_late_ns, cut, cut_answers, trap, accepting })
     }
 
     /// Delays all answers by this time from now on.
@@ -83,6 +102,17 @@ impl Proxy {
     /// Holds back the answers only. Requests arrive and are carried out.
     pub fn cut_answers(&self, cut: bool) {
         self.cut_answers.send_replace(cut);
+    }
+
+    /// From now on, holds back for ever each request with this text, and all that follows on its connection.
+    pub fn swallow_requests_with(&self, text: &'static str) {
+        self.trap.text.get_or_init(|| text);
+    }
+
+    /// Returns the number of requests with that text.
+    #[must_use]
+    pub fn swallowed(&self) -> u64 {
+        self.trap.caught.load(Ordering::Relaxed)
     }
 
     /// Refuses new connections from now on. Those that are open go on.
@@ -108,11 +138,15 @@ async fn carry(
     mut to: impl AsyncWrite + Unpin,
     late: Arc<AtomicU64>,
     mut cuts: [watch::Receiver<bool>; 2],
+    trap: Arc<Trap>,
 ) {
     let (sender, mut passing) = mpsc::unbounded_channel::<(u64, Vec<u8>)>();
     let read = async move {
         let mut buffer = vec![0; 1 << 16];
         while let Ok(length @ 1..) = from.read(&mut buffer).await {
+            if trap.catches(&buffer[..length]) {
+                return std::future::pending().await;
+            }
             let due = clock::now() + late.load(Ordering::Relaxed);
             let _ = sender.send((due, buffer[..length].to_vec()));
         }

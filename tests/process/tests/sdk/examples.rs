@@ -4,7 +4,9 @@ use std::{collections::BTreeSet, path::Path, time::Duration};
 
 use anyhow::{Context as _, ensure};
 use rustix::process::Signal;
-use tenure_tests::{Cluster, binaries, clock, program::Program, wait::HANG_TIMEOUT};
+use tenure_tests::{Cluster, Tool, binaries, clock, program::Program, wait::HANG_TIMEOUT};
+
+use crate::test_server::{dev, text};
 
 /// The examples. Each has a test below.
 const EXAMPLES: [&str; 9] =
@@ -171,4 +173,22 @@ async fn once_example_makes_one_report_a_day() -> anyhow::Result<()> {
     let later = [output(start(&cluster, "once", &[])?).await?, output(start(&cluster, "once", &[])?).await?];
     ensure!(later.concat().contains("done already"), "{later:?}");
     cluster.passed()
+}
+
+#[tokio::test]
+async fn no_example_is_silent_without_credentials() -> anyhow::Result<()> {
+    let (_server, ready) = dev("--secure --replicas 1").await?;
+    let mut running = Vec::new();
+    for example in EXAMPLES {
+        for (ca, complaint) in [("", "TLS"), (text(&ready["ca"]), "certificate")] {
+            let mut command = tokio::process::Command::new("sh");
+            command.args(["-c", r#"exec "$0" 2>&1"#]).arg(binaries::examples()?.join(example));
+            command.env("TENURE_ENDPOINTS", text(&ready["endpoints"][0])).env("TENURE_CA", ca);
+            running.push((example, complaint, Tool::spawn(command)?));
+        }
+    }
+    for (example, complaint, process) in running {
+        process.line(example, |line| line.contains(complaint).then_some(())).await?;
+    }
+    Ok(())
 }

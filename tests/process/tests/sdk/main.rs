@@ -1,11 +1,14 @@
 //! The Rust SDK against clusters of real `tenured` processes.
 
+mod blocking;
 mod calls;
+mod campaign_loop;
 mod clock_jumps;
 mod edge_cases;
 mod elections;
 mod examples;
 mod first_release;
+mod in_doubt;
 mod leases;
 mod liveness;
 mod names;
@@ -16,4 +19,5 @@ mod rolling_restart;
 mod runtimes;
 mod shards;
 mod sharing;
+mod test_server;
 mod yielding;

@@ -1,0 +1,132 @@
+//! The local state of a candidate, for metrics and health checks.
+//!
+//! **Invariant**: the state is computed from the clock at each query, so it is correct while the runtime is blocked.
+
+use std::{
+    sync::{Arc, Mutex, MutexGuard, PoisonError, Weak},
+    time::Duration,
+};
+
+use crate::{base::error::Error, held::hold::Hold};
+
+/// What a candidate is doing.
+#[non_exhaustive]
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum ElectionState {
+    /// It neither campaigns nor leads.
+    Idle,
+    /// It waits in the queue, or is trying to reach the cluster.
+    Campaigning,
+    /// It holds the lease.
+    Leading,
+    /// It has lost the lease, and its work has not ended yet.
+    Stopping,
+}
+
+/// A snapshot of a candidate; returned by [`LeaderElection::status`](crate::LeaderElection::status).
+#[non_exhaustive]
+#[derive(Clone, Debug)]
+pub struct ElectionStatus {
+    /// What the candidate is doing.
+    pub state: ElectionState,
+    /// The fencing token, while it leads.
+    pub token: Option<u64>,
+    /// How much longer it leads if no renewal succeeds; zero unless it leads.
+    pub remaining: Duration,
+    /// How often it was elected.
+    pub terms: u64,
+    /// Why its last attempt to campaign failed. It is cleared when the candidate is queued or elected.
+    pub last_error: Option<Error>,
+}
+
+/// The failure of [`LeaderElection::check_health`](crate::LeaderElection::check_health).
+#[non_exhaustive]
+#[derive(Clone, Debug, thiserror::Error)]
+#[error("the lease with token {token} expired {overdue:.1?} ago, but its work is still running; restart this process")]
+pub struct StuckLeader {
+    /// The token of the lease.
+    pub token: u64,
+    /// The time since its deadline.
+    pub overdue: Duration,
+}
+
+/// Exists for as long as the work of one term runs.
+#[derive(Debug)]
+pub(super) struct RunningWork(Arc<Hold>);
+
+/// The state that the clones of a candidate share.
+#[derive(Debug, Default)]
+pub(super) struct Tracker(Mutex<Tracked>);
+
+#[derive(Debug, Default)]
+struct Tracked {
+    campaigns: usize,
+    terms: u64,
+    last_error: Option<Error>,
+    /// There are several only if stuck work has outlived its term.
+    work: Vec<Weak<RunningWork>>,
+}
+
+impl Tracker {
+    fn lock(&self) -> MutexGuard<'_, Tracked> {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    pub(super) fn begin_campaign(&self) -> Campaign<'_> {
+        self.lock().campaigns += 1;
+        Campaign(self)
+    }
+
+    pub(super) fn status(&self) -> ElectionStatus {
+        let tracked = self.lock();
+        let newest = tracked.unreleased().last();
+        let remaining = newest.as_ref().map(|hold| hold.until_give_up()).unwrap_or_default();
+        let state = match &newest {
+            Some(_) if !remaining.is_zero() => ElectionState::Leading,
+            Some(_) => ElectionState::Stopping,
+            None if tracked.campaigns > 0 => ElectionState::Campaigning,
+            None => ElectionState::Idle,
+        };
+        let token = newest.filter(|_| state == ElectionState::Leading).map(|hold| hold.token);
+        ElectionStatus { state, token, remaining, terms: tracked.terms, last_error: tracked.last_error.clone() }
+    }
+
+    pub(super) fn check_health(&self, tolerance: Duration) -> Result<(), StuckLeader> {
+        self.lock().unreleased().try_for_each(|hold| match hold.since_deadline() {
+            Some(overdue) if overdue > tolerance => Err(StuckLeader { token: hold.token, overdue }),
+            _ => Ok(()),
+        })
+    }
+}
+
+impl Tracked {
+    /// Returns the holds whose work is running and has not resigned, the oldest first.
+    fn unreleased(&self) -> impl Iterator<Item = Arc<Hold>> {
+        let holds = self.work.iter().filter_map(Weak::upgrade).map(|work| Arc::clone(&work.0));
+        holds.filter(|hold| hold.since_deadline().is_some())
+    }
+}
+
+/// A campaign in progress. Dropping it ends it.
+pub(super) struct Campaign<'a>(&'a Tracker);
+
+impl Campaign<'_> {
+    pub(super) fn set_error(&self, error: Option<&Error>) {
+        self.0.lock().last_error = error.cloned();
+    }
+
+    pub(super) fn elected(&self, hold: &Arc<Hold>) -> Arc<RunningWork> {
+        let work = Arc::new(RunningWork(Arc::clone(hold)));
+        let mut tracked = self.0.lock();
+        tracked.terms += 1;
+        tracked.work.retain(|earlier| earlier.strong_count() > 0);
+        tracked.work.push(Arc::downgrade(&work));
+        work
+    }
+}
+
+impl Drop for Campaign<'_> {
+    fn drop(&mut self) {
+        self.0.lock().campaigns -= 1;
+    }
+}

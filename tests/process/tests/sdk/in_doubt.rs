@@ -1,0 +1,112 @@
+//! Calls whose attempts are slow or arrive late.
+
+use std::time::Duration;
+
+use anyhow::{Context as _, ensure};
+use tenure_client::{
+    Client, EndReason, Error, LeaseState,
+    v1::{self, acquire_response::Result as Response, update_job_request::Action},
+};
+use tenure_tests::{
+    api,
+    proxy::Proxy,
+    wait::{eventually, soon},
+};
+
+use crate::test_server::server;
+
+const SECOND: Duration = Duration::from_secs(1);
+
+/// Returns a client with two routes to one server, and those routes, the one that it uses first.
+async fn with_two_routes(endpoint: &str) -> anyhow::Result<(Client, [Proxy; 2])> {
+    let mut routes = [Proxy::start(endpoint).await?, Proxy::start(endpoint).await?];
+    let builder = Client::builder().endpoints(routes.iter().map(|route| &route.addr));
+    let client = builder.attempt_timeout(2 * SECOND).request_timeout(6 * SECOND).build()?;
+    routes.sort_by_key(|route| route.addr != client.endpoint());
+    Ok((client, routes))
+}
+
+#[tokio::test]
+async fn claim_with_slow_responses_ends_and_frees_the_lease() -> anyhow::Result<()> {
+    let server = server()?;
+    let proxy = Proxy::start(server.endpoint()).await?;
+    proxy.delay_answers(Duration::from_millis(1_700));
+    let client = Client::builder().endpoints([&proxy.addr]).request_timeout(5 * SECOND).build()?;
+    // The claim of the longer lease succeeds too late to be of use, and the shorter one expires before its claim.
+    let acquire = async |name: &str, duration| {
+        let error = soon(client.lease(name).duration(duration).wait_for(SECOND).acquire()).await?.unwrap_err();
+        ensure!(error.outcome_unknown(), "{error}");
+        soon(client.settled()).await?;
+        ensure!(server.client().get(name).await?.state != LeaseState::Held);
+        Ok(())
+    };
+    tokio::try_join!(acquire("long", 3 * SECOND), acquire("short", SECOND)).map(drop)
+}
+
+#[tokio::test]
+async fn acquire_is_reported_as_rejected_only_when_its_late_attempt_is_barred() -> anyhow::Result<()> {
+    let server = server()?;
+    // A lease that workers use rejects a request for the whole of it.
+    let group = server.client().lease("job").shard_group(1).await?;
+    let acquire = async |request_id: &str| {
+        let (client, routes) = with_two_routes(server.endpoint()).await?;
+        routes[0].cut(true);
+        let request = v1::AcquireRequest { request_id: request_id.into(), ..api::whole("job", "me") };
+        let mut call = client.raw().acquire(request.clone());
+        let error = soon(call.decision()).await?.unwrap_err();
+        ensure!(error.reason() == Some("SHARDS_MISMATCH"), "{error}");
+        Ok((error, v1::AcquireRequest { request_id: call.request_id().into(), ..request }))
+    };
+    let (error, _) = acquire("chosen-by-the-caller").await?;
+    ensure!(error.outcome_unknown(), "{error}");
+    let (error, late) = acquire("").await?;
+    ensure!(matches!(error, Error::Refused(_)), "{error}");
+    drop(group);
+    let response = eventually(async || Ok(server.client().raw().acquire(late.clone()).decision().await?)).await?;
+    let is_barred = |ended: &v1::Ended| ended.reason().as_str_name() == EndReason::Barred.to_string();
+    ensure!(matches!(&response.result, Some(Response::Ended(ended)) if is_barred(ended)), "{response:?}");
+    Ok(())
+}
+
+/// The writes of which a late copy could undo a later one.
+const OVERWRITES: [&str; 10] =
+    ["put", "data", "yield", "log-level", "PAUSE", "RESUME", "SKIP", "ACKNOWLEDGE", "REPEAT", "CANCEL_RUN"];
+/// A text that each of those writes contains, and no read.
+const MARK: &str = "delayed";
+
+async fn overwrite(client: &Client, kind: &str) -> anyhow::Result<Option<Error>> {
+    let raw = client.raw();
+    Ok(match kind {
+        "put" => client.put("job").labels([("state", MARK)]).await.err(),
+        "data" => raw.renew(vec![v1::RenewItem { holder_data: Some(MARK.into()), ..api::renewal(1) }]).await.err(),
+        "yield" => client.request_yield("job").token(1).successor(MARK).await.err(),
+        "log-level" => {
+            raw.set_log_level(v1::SetLogLevelRequest { level: MARK.into(), ..Default::default() }).await.err()
+        }
+        action => {
+            let action = Action::from_str_name(action).context("no such action")?.into();
+            let request =
+                v1::UpdateJobRequest { name: "job".into(), runner: MARK.into(), action, ..Default::default() };
+            raw.update_job(request).await.err()
+        }
+    })
+}
+
+#[tokio::test]
+async fn overwrite_avoids_a_silent_replica_but_is_never_sent_twice() -> anyhow::Result<()> {
+    let server = server()?;
+    let check = async |kind: &str| {
+        let (client, routes) = with_two_routes(server.endpoint()).await?;
+        routes[0].cut(true);
+        let error = overwrite(&client, kind).await?;
+        ensure!(matches!(error, None | Some(Error::Refused(_) | Error::Misuse(_))), "{kind}: {error:?}");
+
+        routes[0].cut(false);
+        routes.iter().for_each(|route| route.swallow_requests_with(MARK));
+        ensure!(overwrite(&client, kind).await?.is_some_and(|error| error.outcome_unknown()), "{kind}");
+        let attempts: u64 = routes.iter().map(Proxy::swallowed).sum();
+        ensure!(attempts == 1, "{kind} was sent {attempts} times");
+        Ok(())
+    };
+    soon(futures::future::try_join_all(OVERWRITES.map(|kind| check(kind)))).await?.map(drop)
+}
