@@ -98,9 +98,56 @@ services:
       - certificates:/certificates:ro
       - ./cluster-configs/compose/node-3.toml:/etc/tenure/node.toml:ro
 
+  # An application beside the cluster (docs/example-service.md): docker compose --profile example up --wait
+  example-credentials:
+    <<: *image
+    profiles: [example]
+    depends_on:
+      certificates:
+        condition: service_completed_successfully
+    entrypoint: ["/bin/sh", "/etc/tenure/credentials.sh"]
+    restart: "no"
+    volumes:
+      - authority:/authority
+      - example-credentials:/certificates
+      - ./examples/service/credentials.sh:/etc/tenure/credentials.sh:ro
+  example:
+    <<: *image
+    profiles: [example]
+    image: tenure-example:${TENURE_TAG:-local}
+    build:
+      context: .
+      dockerfile: examples/service/Dockerfile
+      args:
+        RUST_IMAGE: ${RUST_IMAGE:-rust:1.95-bookworm}
+        RUNTIME_IMAGE: ${RUNTIME_IMAGE:-debian:bookworm-slim}
+    deploy:
+      replicas: 2
+    restart: unless-stopped
+    depends_on:
+      example-credentials: {condition: service_completed_successfully}
+      # Compose then stops the service before the replicas, so that the leader can resign.
+      tenure-1: {condition: service_started}
+      tenure-2: {condition: service_started}
+      tenure-3: {condition: service_started}
+    # The group that may read the credentials.
+    group_add: ["7400"]
+    environment:
+      TENURE_ENDPOINTS: tenure-1:7400,tenure-2:7400,tenure-3:7400
+      TENURE_CA: /credentials/ca.pem
+      TENURE_CERT: /credentials/user-example.pem
+      TENURE_KEY: /credentials/user-example.key
+    ports:
+      - "127.0.0.1::8080"
+    volumes:
+      - example-credentials:/credentials:ro
+      - example-reports:/reports
+
 volumes:
   authority:
   certificates:
+  example-credentials:
+  example-reports:
   tenure-1:
   tenure-2:
   tenure-3:

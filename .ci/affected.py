@@ -14,7 +14,7 @@ from pathlib import Path
 ALL = "all"
 OWN_SDK_TESTS = "sdk-python sdk-go sdk-js sdk-java"
 # These steps use every SDK.
-SDK_USERS = "sdks released old-tests site guides compose chaos"
+SDK_USERS = "sdks elections released old-tests site guides compose chaos"
 SIMULATION = "simulation safety-bugs campaign bugs"
 # These steps use the harness in tests/process.
 PROCESS_TESTS = "test old-tests stored-data storage abuse bench kube kube-rs chaos operations upgrades tools timed"
@@ -23,6 +23,7 @@ FIXTURE_USERS = f"{OWN_SDK_TESTS} {SDK_USERS} web postgresql patroni kubernetes 
 # These steps compile or run `tenure` and `tenured`.
 PROGRAMS = (
     f"{PROCESS_TESTS} {FIXTURE_USERS} packages macos tutorial old-cli runbook install fuzz readme release crates image"
+    " example"
 )
 
 # The first rule that matches a path names its steps. A `*` also matches slashes. A path without a rule selects all.
@@ -36,6 +37,7 @@ RULES = {
     "*.md": "site",
     "docs/openapi.json": "site test web",
     "docs/*.yaml": "site test kube",
+    "docs/examples/python/*": "site guides sdk-python",
     "docs/site/* docs/examples/* tests/site/*": "site guides",
     "docs/*.svg docs/*.png": "site",
     "tests/kube-clients/*": "kube kube-rs install",
@@ -44,7 +46,8 @@ RULES = {
     "lease/tests/*": "test safety-bugs bugs fuzz",
     "kube/tests/* lease/examples/*": "test",
     "client/examples/*": "test old-tests tools timed tutorial compose site guides",
-    "client/driver/* client/build-driver.sh": "sdks compose",
+    "client/driver/* client/build-driver.sh": "sdks elections compose",
+    "examples/service/*": "example compose",
     "proto/*": f"{PROGRAMS} {SIMULATION} oldest-rust protos",
     "lease/*": f"{PROGRAMS} {SIMULATION} oldest-rust model",
     "client/* names/* text/*": f"{PROGRAMS} {SIMULATION} oldest-rust",

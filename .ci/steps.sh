@@ -37,6 +37,8 @@ compose     | side    | venv strip git curl javac node   | the composed cluster,
 sdk-java    | side    | python3 javac ip                 | the SDK for Java
 sdk-go      | side    | venv ip                          | the SDK for Go
 sdk-js      | side    | python3 ip                       | the SDK for JavaScript
+example     | wait    |                                  | the tests of the example service
+elections   | wait    | venv ip javac node               | no two leaders work at once in any SDK, whatever the application does
 stored-data | wait    |                                  | the data directories and backups of each release open whole
 sdks        | wait    | venv ip javac node openssl       | all five SDKs behave alike in the same scenes
 storage     | wait    | python3 mkfs.ext4 strace         | a few rounds of each layer of the storage campaign
@@ -72,7 +74,7 @@ image       | last    |                                  | the Dockerfile compil
 # The steps of a run without arguments. The others are the long steps. docs/decisions/test-steps.md says why.
 # shellcheck disable=SC2034 # .ci/run reads it.
 GATE_STEPS="format test lint protos packages licences workflows ci-test sdk-python released tutorial sdk-java sdk-go \
-sdk-js stored-data simulation safety-bugs clippy"
+sdk-js example elections stored-data simulation safety-bugs clippy"
 # The number of steps of the lane `side` that run at once.
 # shellcheck disable=SC2034 # .ci/run reads it.
 SIDE_BY_SIDE=2
@@ -121,6 +123,7 @@ step_kube_clients() { cd tests/kube-clients && cargo build --quiet --locked --ta
 tests_of() {
     case $1 in
     abuse | chaos | kube | operations | storage) echo "--test=$1" ;;
+    example) echo --test=service ;;
     stored-data) echo --test=operations ;;
     bench) echo --test=benchmark --bin=tenure-bench ;;
     kube-rs) echo --test={kube,chaos} ;;
@@ -134,7 +137,7 @@ tests_of() {
 
 # Builds the optimised programs, and the tests of the chosen steps. A test brings the programs of its package along.
 step_programs() {
-    local name tests programs=(tenure tenured tenured-failpoints candidate previous-release)
+    local name tests programs=(tenure tenured tenured-failpoints candidate previous-release example-service)
     tests=$(for name in $chosen; do tests_of "$name"; done)
     # One command keeps both cores busy while the server compiles.
     # shellcheck disable=SC2086 # The list is split into its names.
@@ -282,6 +285,8 @@ step_sdk_go() { timeout 900 sdk/go/test.sh; }
 step_sdk_js() { timeout 900 sdk/js/test.sh; }
 step_sdk_java() { timeout 900 sdk/java/test.sh; }
 step_sdks() { timeout 900 sdk-tests/behave.py; }
+step_elections() { timeout 900 sdk-tests/elections.py; }
+step_example() { TENURED=$optimised/tenured built service; }
 step_web() { timeout 900 tests/web/test.sh; }
 step_kube() { built kube; }
 step_postgresql() { timeout 1200 tests/postgresql/test.sh; }

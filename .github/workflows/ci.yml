@@ -37,7 +37,7 @@ jobs:
           - steps: format protos packages licences lint lint-test ci-test workflows oldest-rust macos clippy rustdoc
           - steps: released old-tests stored-data operations upgrades timed
           - steps: old-cli old-runners
-          - steps: sdk-python sdk-go sdk-js sdk-java sdks web site guides fuzz
+          - steps: sdk-python sdk-go sdk-js sdk-java sdks elections example web site guides fuzz
           - steps: tools storage abuse bench simulation safety-bugs campaign bugs model
           - steps: kube kube-rs kubernetes chaos
           - steps: postgresql patroni

@@ -80,7 +80,7 @@ need_docker() {
 
 need_programs() {
     [ -z "${TENURE_BIN_DIR:-}" ] || return 0
-    cargo build --locked --bin tenured --bin tenure
+    cargo build --locked --bin tenured --bin tenure --bin example-service
     TENURE_BIN_DIR=$target/debug
 }
 

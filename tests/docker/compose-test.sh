@@ -107,4 +107,21 @@ must "the second compose up" timeout 300 "${compose[@]}" up --wait
 python3 -B tests/docker/compose_clients.py "$scratch/with space/tenure-credentials" tenure console ||
     fail "the credentials do not outlast a new start"
 say "the same credentials work after a new start"
+
+compose+=(--profile example)
+[ -z "$("${compose[@]}" ps -aq example)" ] || fail "the example service starts without its profile"
+must "the example service does not start" timeout 1200 "${compose[@]}" up --wait
+mapfile -t apps < <("${compose[@]}" ps -q example)
+[ "${#apps[@]}" = 2 ] || fail "the example service has ${#apps[@]} containers"
+[ "$(docker exec "${apps[0]}" id -u)" = 10001 ] || fail "the example service runs as another user"
+files=$(docker exec "${apps[0]}" find /credentials -type f -printf '%f\n' | sort | xargs)
+[ "$files" = "ca.pem user-example.key user-example.pem" ] || fail "the example service has these credentials: $files"
+# The host name of a container is the start of its id.
+has_written() { docker exec "$1" grep -q "by ${1:0:12}" /reports/report.txt; }
+within 60 "the example service writes no report" docker exec "${apps[0]}" test -s /reports/report.txt
+has_written "${apps[0]}" || apps=("${apps[1]}" "${apps[0]}")
+docker stop "${apps[0]}" >/dev/null
+[ "$(docker inspect -f '{{.State.ExitCode}}' "${apps[0]}")" = 0 ] || fail "the leader has not shut down gracefully"
+within 30 "the standby does not take over" has_written "${apps[1]}"
+say "two containers of the example service have only client credentials, and fail over"
 echo "1 passed, 0 failed"

@@ -15,10 +15,10 @@ rust_stand_in=tenure-test-rust:$$
 clean_up_test() {
     if [ "$1" -ne 0 ]; then
         echo "--- the last lines that the containers have logged" >&2
-        timeout 30 docker compose logs --no-color --tail=40 >&2 || true
+        timeout 30 docker compose --profile example logs --no-color --tail=40 >&2 || true
     fi
-    timeout 90 docker compose down --volumes --remove-orphans >/dev/null 2>&1 || true
-    docker image rm --force "tenure:$TENURE_TAG" "$rust_stand_in" >/dev/null 2>&1 || true
+    timeout 90 docker compose --profile example down --volumes --remove-orphans >/dev/null 2>&1 || true
+    docker image rm --force {tenure,tenure-example}:"$TENURE_TAG" "$rust_stand_in" >/dev/null 2>&1 || true
     # The stage that builds has no name. It inherits this label.
     docker image prune --force --filter "label=tenure-test=$scratch" >/dev/null 2>&1 || true
 }
@@ -40,6 +40,7 @@ make_rust_stand_in() {
     # Without debug information they are a tenth of the size.
     strip -o "$folder/tenured" "$TENURE_BIN_DIR/tenured"
     strip -o "$folder/tenure" "$TENURE_BIN_DIR/tenure"
+    strip -o "$folder/example-service" "$TENURE_BIN_DIR/example-service"
     cat >"$folder/cargo" <<'CARGO'
 #!/bin/sh
 case "$*" in
@@ -51,7 +52,7 @@ CARGO
     cat >"$folder/Dockerfile" <<DOCKERFILE
 FROM $base_image
 LABEL tenure-test=$scratch
-COPY tenured tenure /prebuilt/
+COPY tenured tenure example-service /prebuilt/
 COPY cargo /usr/local/bin/cargo
 DOCKERFILE
     export RUST_IMAGE=$rust_stand_in RUNTIME_IMAGE=$base_image DOCKER_BUILDKIT=0 COMPOSE_BAKE=false
