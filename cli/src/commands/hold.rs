@@ -293,8 +293,9 @@ async fn decide(
             Some(Answer::Granted(granted)) => {
                 let lease = granted.lease.unwrap_or_default();
                 if granted.must_renew {
-                    let claim =
-                        client.raw().renew(vec![RenewItem { token: lease.token, ..Default::default() }]).await?;
+                    let claim = client.raw().renew(vec![RenewItem { token: lease.token, ..Default::default() }]).await;
+                    // The grant was made, so an error must not say that nothing has changed.
+                    let claim = claim.map_err(|error| Error::OutcomeUnknown(Box::new(error.failure().clone())))?;
                     if is_given_back(&claim) && request.request_id.is_empty() && repeats.next().is_some() {
                         let wait_for = request.wait_for.map(|_| wire(rest_of_wait()));
                         *acquiring = client.raw().acquire(AcquireRequest { wait_for, ..request.clone() });

@@ -130,6 +130,14 @@ impl Error {
         self
     }
 
+    /// Returns the same failure for a call of which an earlier step or attempt may have taken effect.
+    pub(crate) fn in_doubt(self) -> Self {
+        match self {
+            Self::Refused(failure) | Self::NotApplied(failure) => Self::OutcomeUnknown(failure),
+            other => other,
+        }
+    }
+
     pub(crate) fn refused(call: String, message: String) -> Self {
         Self::Refused(Box::new(Failure::new(call, String::new(), Code::FailedPrecondition, message)))
     }

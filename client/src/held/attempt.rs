@@ -291,15 +291,17 @@ impl LeaseAttempt {
                 self.request.request_id.clear();
                 self.state = State::Begin;
             }
-            Ok(None) => return Err(self.failed(Error::refused(self.text(), "the answer to the claim is empty".into()))),
-            // The grant may be claimed until the cluster says otherwise, because the lease clock stands still while
-            // nothing can be committed. It was made, so the call cannot end as not applied.
-            Err(Error::NotApplied(failure) | Error::OutcomeUnknown(failure)) => {
-                if !may_retry || failure.code == Code::Cancelled {
-                    return Err(self.failed(Error::OutcomeUnknown(failure)));
-                }
+            Ok(None) => {
+                return Err(
+                    self.failed(Error::refused(self.text(), "the answer to the claim is empty".into()).in_doubt())
+                );
             }
-            Err(error) => return Err(self.failed(error)),
+            // The grant may be claimed until the cluster says otherwise, because the lease clock stands still while
+            // nothing can be committed.
+            Err(Error::NotApplied(failure) | Error::OutcomeUnknown(failure))
+                if may_retry && failure.code != Code::Cancelled => {}
+            // The grant was made, so the error must not say that nothing has changed.
+            Err(error) => return Err(self.failed(error.in_doubt())),
         }
         Ok(None)
     }

@@ -230,7 +230,7 @@ impl Lease {
     /// # Errors
     /// [`Error::Refused`] if the lease is not held any more, or if a quota or the cluster version forbids the data.
     /// [`Error::Misuse`] if it is too large. [`Error::NotApplied`] or [`Error::OutcomeUnknown`] if no replica confirmed
-    /// it within the request timeout.
+    /// it within the request timeout, or before the lease was lost.
     pub async fn set_data(&self, data: impl Into<Vec<u8>>) -> Result<(), Error> {
         let (namespace, name) = (self.hold.namespace.clone(), self.hold.name.clone());
         let call = format!("set the data of {namespace}/{name}");
@@ -238,24 +238,27 @@ impl Lease {
         let mut sequence = self.data_sequence.lock().await;
         *sequence += 1;
         let item = RenewItem { token, duration: None, namespace, name, holder_data, data_sequence: *sequence };
+        let mut is_in_doubt = false;
         if self.is_held() {
             let sent = self.raw.transport().clock.readings();
             // Each attempt is a renewal, and a lease that was given up must not be renewed.
             match self.hold.ended().run_until_cancelled(self.raw.publish(item)).await.transpose()? {
-                Some(Answer::Renewed(renewed)) => {
+                Some((Answer::Renewed(renewed), _)) => {
                     self.hold.note_yield(sent, convert::duration(renewed.yield_in));
                     return Ok(());
                 }
-                Some(Answer::Lost(lost)) => {
+                Some((Answer::Lost(lost), attempts)) => {
+                    is_in_doubt = attempts > 1;
                     self.end(LostReason::Ended {
                         reason: convert::end_reason(lost.reason).unwrap_or(EndReason::Other),
                     });
                 }
-                None => {}
+                None => is_in_doubt = true,
             }
         }
         let reason = self.lost_reason().unwrap_or(LostReason::NotRenewed(None));
-        Err(Error::refused(call, format!("the lease is not held any more: {reason}")))
+        let error = Error::refused(call, format!("the lease is not held any more: {reason}"));
+        Err(if is_in_doubt { error.in_doubt() } else { error })
     }
 
     /// Says how the work went. The result is sent with the completion or the release, and the history, watches and

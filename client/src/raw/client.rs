@@ -198,19 +198,22 @@ impl RawClient {
     }
 
     /// Renews one hold with new data. An error of the data is judged as that of a call, and so may be tried again.
-    pub(crate) async fn publish(&self, item: RenewItem) -> Result<renew_result::Result, Error> {
+    /// Returns the result with the number of attempts.
+    pub(crate) async fn publish(&self, item: RenewItem) -> Result<(renew_result::Result, u32), Error> {
+        let mut attempts = 0;
         let call = Call::new("set the data of", &item.namespace, &item.name, Effect::Idempotent);
         let request = RenewRequest { items: vec![item] };
         let retry = Retry::new(&self.transport, call, self.transport.request_timeout);
         let answer = retry.send(|channel, timeout| {
             let request = with_timeout(tokio_stream::once(request.clone()), timeout);
+            attempts += 1;
             async move {
                 let mut answers = lease_service(channel).renew(request).await?.into_inner();
                 match next_message(&mut answers).await?.results.pop().and_then(|result| result.result) {
                     Some(renew_result::Result::Renewed(v1::Renewed { data_error: Some(error), .. })) => {
                         Err(data_status(*error))
                     }
-                    Some(result) => Ok(result),
+                    Some(result) => Ok((result, attempts)),
                     None => Err(Status::unknown("the answer has no result")),
                 }
             }

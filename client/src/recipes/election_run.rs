@@ -6,7 +6,7 @@ use std::{
     future::{Future, poll_fn},
     panic::{AssertUnwindSafe, RefUnwindSafe, UnwindSafe},
     pin::{Pin, pin},
-    sync::Arc,
+    sync::{Arc, Weak},
     task::Poll,
     time::Duration,
 };
@@ -16,6 +16,7 @@ use crate::{
     held::{cancellation::Cancellation, hold::LostReason, lease::Lease},
     recipes::{
         election::LeaderElection,
+        election_status::RunningWork,
         leader_watch::{Leader, LeaderWatch},
         leadership::{Leadership, Term},
     },
@@ -23,6 +24,8 @@ use crate::{
 
 /// The time for an aborted task to end. An aborted task ends at its next await: at once, unless it blocks.
 const ABORT_TIMEOUT: Duration = Duration::from_secs(1);
+/// The interval of the check for blocking steps that have outlived their work.
+const STEP_CHECK_INTERVAL: Duration = Duration::from_millis(20);
 
 /// The result of the work of [`LeaderElection::run_until`]. The operator `?` converts most errors into it.
 pub type WorkResult = Result<(), Box<dyn std::error::Error + Send + Sync>>;
@@ -30,7 +33,7 @@ pub type WorkResult = Result<(), Box<dyn std::error::Error + Send + Sync>>;
 impl LeaderElection {
     /// Campaigns and leads until `shutdown` completes. It spawns `work` for each [`Term`], and campaigns again after a
     /// loss or a yield. The work must return when its term is [cancelled](Term::cancelled), and is otherwise aborted as
-    /// in [`run`](Self::run).
+    /// in [`run`](Self::run). The next campaign also waits for its [blocking steps](Term::spawn_blocking).
     ///
     /// It returns `Ok` after a shutdown, and if the work returns `Ok` without being cancelled. Either way the lease is
     /// released once the work has returned. After a panic or an abort it is left to expire instead, unless
@@ -38,7 +41,7 @@ impl LeaderElection {
     ///
     /// # Errors
     /// [`RunError::Work`] if the work fails while this process leads; the lease is then released as failed. A failure
-    /// after a loss is usually caused by that loss, so it is only logged. Otherwise the errors of [`run`](Self::run).
+    /// after a loss or a request to yield is only logged. Otherwise the errors of [`run`](Self::run).
     pub async fn run_until<Work>(
         &self,
         shutdown: impl IntoFuture<Output = ()>,
@@ -49,16 +52,23 @@ impl LeaderElection {
     {
         let mut shutdown = Shutdown(Some(Box::pin(shutdown.into_future())));
         let release_on_panic = self.release_on_panic.unwrap_or(false);
+        let mut last_work = Weak::new();
         loop {
+            let campaign = async {
+                end_of(&last_work).await;
+                self.campaign().await
+            };
             let leadership = tokio::select! {
                 biased;
-                () = shutdown.requested() => return Ok(()),
-                elected = self.campaign() => elected.map_err(RunError::Campaign)?,
+                () = shutdown.requested() => break,
+                elected = campaign => elected.map_err(RunError::Campaign)?,
             };
+            last_work = Arc::downgrade(&leadership.running);
             let outcome = self.run_term(leadership, &mut work, &mut shutdown, std::future::pending(), release_on_panic);
-            let RunOutcome::Lost(reason) = outcome.await? else { return Ok(()) };
+            let RunOutcome::Lost(reason) = outcome.await? else { break };
             tracing::warn!(target: "tenure_client::election", election = self.name, %reason, "no longer the leader");
         }
+        tokio::time::timeout(ABORT_TIMEOUT, end_of(&last_work)).await.map_err(|_| RunError::StillRunning)
     }
 
     /// Campaigns, and leads once, with callbacks as in client-go's `LeaderElector.Run`:
@@ -265,22 +275,26 @@ impl LeaderElection {
         ended: Result<WorkResult, tokio::task::JoinError>,
         outcome: Result<RunOutcome, RunError>,
     ) -> Result<RunOutcome, RunError> {
-        match (ended, lease.lost_reason()) {
-            (Err(error), _) if error.is_panic() => Err(panicked(error.into_panic().as_ref())),
-            // Work that obeys `stop` may end before its supervisor has heard of the loss.
-            (ended, Some(reason)) => {
-                if let Ok(Err(error)) = ended {
-                    tracing::warn!(target: "tenure_client::election", election = self.name, %error, "the work failed after the lease was lost");
-                }
-                outcome.map(|_| RunOutcome::Lost(reason))
+        // Work that obeys `stop` may end before its supervisor has heard of the loss.
+        let outcome = outcome.map(|outcome| lease.lost_reason().map_or(outcome, RunOutcome::Lost));
+        match ended {
+            Ok(Ok(())) => lease.note_success(),
+            // The end of the term has probably caused this error, and must not end the candidacy.
+            Ok(Err(error)) if matches!(outcome, Ok(RunOutcome::Lost(_))) => {
+                tracing::warn!(target: "tenure_client::election", election = self.name, %error, "the cancelled work failed");
             }
-            (Ok(result), None) => {
-                result.map_err(RunError::Work)?;
-                lease.note_success();
-                outcome
-            }
-            (Err(_), None) => outcome,
+            Ok(Err(error)) => return Err(RunError::Work(error)),
+            Err(error) if error.is_panic() => return Err(panicked(error.into_panic().as_ref())),
+            Err(_aborted) => {}
         }
+        outcome
+    }
+}
+
+/// Waits until the work of a term and all its blocking steps have ended.
+async fn end_of(work: &Weak<RunningWork>) {
+    while work.strong_count() > 0 {
+        tokio::time::sleep(STEP_CHECK_INTERVAL).await;
     }
 }
 

@@ -56,7 +56,7 @@ impl Leadership {
     }
 
     /// Publishes other data, at most 4 KiB, which observers see under the same token. The leadership goes on, also
-    /// after a failure. A later campaign begins with the data of [`ElectionBuilder::data`] again.
+    /// after a failure. A later campaign begins with the [initial data](crate::ElectionBuilder::data) again.
     ///
     /// # Errors
     /// The errors of [`Lease::set_data`].

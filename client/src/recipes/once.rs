@@ -33,7 +33,13 @@ impl RawClient {
     /// The errors of [`Lease::complete`].
     pub async fn complete(&self, request: CompleteRequest) -> Result<CompleteResponse, Error> {
         let call = Call::new("complete", &request.namespace, &request.name, Effect::Idempotent);
-        self.unary(call, request, async |channel, request| lease_service(channel).complete(request).await).await
+        match self.unary(call, request, async |channel, request| lease_service(channel).complete(request).await).await {
+            // The retry of a completion that took effect succeeds, so this rejection settles every attempt.
+            Err(Error::OutcomeUnknown(failure)) if failure.reason.as_deref() == Some("HOLD_ENDED") => {
+                Err(Error::Refused(failure))
+            }
+            result => result,
+        }
     }
 
     /// Writes the record of a job.

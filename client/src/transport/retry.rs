@@ -296,11 +296,11 @@ impl Retry {
         Ok((backoff, failure))
     }
 
-    /// Tells whether an earlier attempt may have taken effect, or still may, although this one was rejected. Two
-    /// reasons tell the fate of the request itself, and so apply to all of its attempts.
+    /// Tells whether an earlier attempt may have taken effect, or still may, although this one was rejected.
     fn is_in_doubt_after(&self, rejection: &Failure) -> bool {
-        let is_final = matches!(rejection.reason.as_deref(), Some("HOLD_ENDED" | "WAIT_MOVED"));
-        self.has_stray_attempt && self.call.effect != Effect::Read && !is_final
+        // The request itself is not rejected then: it waits on another stream.
+        let has_moved = rejection.reason.as_deref() == Some("WAIT_MOVED");
+        self.has_stray_attempt && self.call.effect != Effect::Read && !has_moved
     }
 
     /// Keeps the failure of an attempt for the error of the call, and for the listener for silent calls.
@@ -497,7 +497,7 @@ mod tests {
     async fn rejection_after_an_attempt_in_doubt_is_an_unknown_outcome() {
         for (effect, first, reason, is_unknown) in [
             (Effect::Idempotent, unknown(), "RIGHT_MISSING", true),
-            (Effect::Idempotent, unknown(), "HOLD_ENDED", false),
+            (Effect::Idempotent, unknown(), "WAIT_MOVED", false),
             (Effect::Idempotent, refused_connection("a:1"), "RIGHT_MISSING", false),
             (Effect::Read, unknown(), "RIGHT_MISSING", false),
         ] {

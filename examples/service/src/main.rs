@@ -3,7 +3,7 @@
 mod http;
 mod report;
 
-use std::time::Duration;
+use std::{num::NonZeroU16, time::Duration};
 
 use anyhow::Context as _;
 use tenure_client::{Client, RunError};
@@ -18,9 +18,10 @@ async fn main() -> anyhow::Result<()> {
     tracing_subscriber::fmt().with_writer(std::io::stderr).with_ansi(false).init();
     let shutdown = shutdown_signal()?;
     let file = setting("REPORT_FILE", "report.txt");
-    let seconds: u16 = setting("LEASE_SECONDS", "15").parse().context("LEASE_SECONDS must be a number such as 15")?;
+    let seconds: NonZeroU16 =
+        setting("LEASE_SECONDS", "15").parse().context("LEASE_SECONDS must be from 1 to 65535")?;
     let client = Client::from_env_with_credentials()?;
-    let election = client.election("reporter").duration(Duration::from_secs(seconds.into())).build()?;
+    let election = client.election("reporter").duration(Duration::from_secs(seconds.get().into())).build()?;
 
     let address = setting("LISTEN", "127.0.0.1:8080");
     let listener = TcpListener::bind(&address).await;

@@ -78,18 +78,44 @@ async fn lease_expires_if_the_work_may_still_be_running() -> anyhow::Result<()> 
                 match fault {
                     "panic" => panic!("of the work"),
                     "abort" => pending().await,
-                    _ => drop(term.spawn_blocking(|| std::thread::sleep(3 * SECOND))),
+                    _ => drop(term.spawn_blocking(|| std::thread::sleep(5 * SECOND))),
                 }
                 Ok(())
             }
         };
         let ended = soon(election.run_until(shutdown.cancelled(), work)).await?;
-        ensure!(ended.is_err() == (fault == "panic") && leaked.as_ref().is_some_and(|term| !term.is_leader()));
+        ensure!(ended.is_err() == (fault != "abort") && leaked.as_ref().is_some_and(|term| !term.is_leader()));
         let end = eventually(async || client.history(fault).await?.holds[0].end_reason.context("still held")).await?;
         ensure!(end == EndReason::Expired, "after {fault}: {end}");
         Ok(())
     };
     tokio::try_join!(end_with("panic"), end_with("abort"), end_with("detached-step")).map(drop)
+}
+
+#[tokio::test]
+async fn next_term_waits_for_a_blocking_step_and_follows_a_failed_yield() -> anyhow::Result<()> {
+    let server = server()?;
+    let election = server.client().election("main").retry_period(SECOND / 10).build()?;
+    let (started, mut steps) = mpsc::unbounded_channel();
+    let running = election.run_until(pending(), |term: Term| {
+        let (finish, finished) = std::sync::mpsc::channel::<()>();
+        started.send(finish).unwrap();
+        async move {
+            term.spawn_blocking(move || finished.recv().ok()).await?;
+            term.cancelled().await;
+            Err("interrupted".into())
+        }
+    });
+    let disturb = async {
+        let first = steps.recv().await;
+        server.revoke("main").await?;
+        ensure!(tokio::time::timeout(2 * SECOND, steps.recv()).await.is_err(), "two steps run at once");
+        drop(first);
+        drop(steps.recv().await);
+        server.client().request_yield("main").await?;
+        steps.recv().await.map(drop).context("no third term")
+    };
+    tokio::select! { ended = running => anyhow::bail!("the loop has ended: {ended:?}"), done = soon(disturb) => done? }
 }
 
 #[tokio::test]

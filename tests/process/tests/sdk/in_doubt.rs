@@ -68,6 +68,17 @@ async fn acquire_is_reported_as_rejected_only_when_its_late_attempt_is_barred() 
     Ok(())
 }
 
+#[tokio::test]
+async fn data_that_is_in_flight_at_a_loss_has_an_unknown_outcome() -> anyhow::Result<()> {
+    let server = server()?;
+    let proxy = Proxy::start(server.endpoint()).await?;
+    let lease = Client::builder().endpoints([&proxy.addr]).build()?.lease("job").duration(3 * SECOND).acquire().await?;
+    proxy.cut_answers(true);
+    ensure!(soon(lease.set_data("sent")).await?.unwrap_err().outcome_unknown());
+    ensure!(matches!(lease.set_data("never sent").await, Err(Error::Refused(_))));
+    Ok(())
+}
+
 /// The writes of which a late copy could undo a later one.
 const OVERWRITES: [&str; 10] =
     ["put", "data", "yield", "log-level", "PAUSE", "RESUME", "SKIP", "ACKNOWLEDGE", "REPEAT", "CANCEL_RUN"];
