@@ -56,6 +56,9 @@ type LeaseOptions struct {
 	// ActBeforeClaim returns a grant from the queue before its first renewal, which makes a hand-over one commit
 	// faster. The lease then runs out after 2 s if the program ends in its first 50 ms.
 	ActBeforeClaim bool
+	// ExpireOnPanic leaves the lease to expire if the work of [Election.Run] or [Client.RunOnce] panics. By default it
+	// is released at once, so a successor can start while goroutines of that work are in the middle of a step.
+	ExpireOnPanic bool
 }
 
 // wish is what a request asks for.
@@ -130,10 +133,13 @@ func (c *Client) acquire(ctx context.Context, name string, options wish, wait bo
 func (c *Client) obtain(
 	ctx context.Context, name string, options wish, wait bool, releases *sync.WaitGroup,
 ) (*Lease, error) {
+	deadline := now() + c.transport.timeout
 	// Further ids are free-form, so that later requests of this process cannot overtake them.
 	for id := numberedID(); ; id = rand.Text() {
 		if lease, err := c.request(ctx, name, id, options, wait, releases); lease != nil || err != nil {
 			return lease, err
+		} else if !wait && now() >= deadline {
+			return nil, errorf(NotApplied, "each grant of %s had ended before it arrived: use a longer Duration", name)
 		}
 	}
 }
@@ -174,7 +180,8 @@ func (c *Client) request(
 		}
 		// Even after a denial, an attempt that was cut off may still arrive and be granted.
 		if lease == nil && (stream.inDoubt || answer.Granted != nil || answer.Queued != nil) {
-			c.giveUp(name, object{"holder": o.Holder, "requestId": id}, releases)
+			barred := c.giveUp(name, object{"holder": o.Holder, "requestId": id}, releases)
+			err = settleRejection(ctx, err, barred)
 		}
 	}()
 	if err := c.transport.run(ctx, stream); err != nil {
@@ -188,6 +195,21 @@ func (c *Client) request(
 		return nil, nil
 	}
 	return c.accept(ctx, name, o, answer.Granted, sent, attemptSent)
+}
+
+// settleRejection waits for the release of a request that was rejected after an attempt in doubt. The rejection is the
+// whole truth only if that release has barred the request.
+func settleRejection(ctx context.Context, err error, barred <-chan bool) error {
+	if rejection := details(err).rejection; rejection != nil {
+		select {
+		case isBarred := <-barred:
+			if isBarred {
+				return rejection
+			}
+		case <-ctx.Done():
+		}
+	}
+	return err
 }
 
 // accept returns the lease of a grant, which is then being renewed, or nil if the grant is over.
@@ -211,7 +233,7 @@ func (c *Client) accept(
 	}
 	h.askToYield(attemptSent, grant.Lease.YieldIn)
 	lease := c.newLease(name, o.Holder, granted.Token, granted.Number, h)
-	lease.dueTime = o.dueTime
+	lease.dueTime, lease.expireOnPanic = o.dueTime, o.ExpireOnPanic
 	lease.followsFailure = granted.Results != nil && granted.Results.Failures > 0
 	c.keeper.keep(lease)
 	return lease, nil
@@ -221,10 +243,16 @@ func (c *Client) accept(
 func (c *Client) claim(ctx context.Context, token uint64, o LeaseOptions, sent time.Duration, due bool) (*hold, error) {
 	terms, duration := newTerms(o.Duration, o.StopBefore), o.Duration
 	var yieldIn *seconds
-	for ; due || now()-sent > duration/2; due = false {
+	for deadline := now() + c.transport.timeout; due || now()-sent > duration/2; due = false {
 		var results []renewResult
 		renewal := renewCall([]object{{"token": token}}, &results)
-		renewal.attemptTimeout, sent = terms.claimTimeout(), now()
+		request := renewal.request
+		renewal.request = func() (string, object) { sent = now(); return request() }
+		// The grant has taken effect, so no failure of its claim means that nothing was changed.
+		renewal.attemptTimeout, renewal.timeout, renewal.inDoubt = terms.claimTimeout(), deadline-now(), true
+		if renewal.timeout <= 0 {
+			return nil, errorf(OutcomeUnknown, "no replica has confirmed the grant in time: use a longer Duration")
+		}
 		if err := c.transport.run(ctx, renewal); err != nil || results[0].Lost != nil {
 			return nil, err
 		}
@@ -236,12 +264,16 @@ func (c *Client) claim(ctx context.Context, token uint64, o LeaseOptions, sent t
 }
 
 // giveUp releases a request id or a token in the background. If that fails, the place or the grant runs out.
-func (c *Client) giveUp(name string, body object, releases *sync.WaitGroup) {
+// The channel tells whether the release has barred the request.
+func (c *Client) giveUp(name string, body object, releases *sync.WaitGroup) <-chan bool {
+	barred := make(chan bool, 1)
 	c.tasks.Add(1)
 	releases.Add(1)
 	go func() {
 		defer c.tasks.Done()
 		defer releases.Done()
-		_, _ = c.transport.unary(context.Background(), c.path(name)+"/release", body)
+		answer, err := c.transport.unary(context.Background(), c.path(name)+"/release", body)
+		barred <- err == nil && answer.Outcome == "BARRED"
 	}()
+	return barred
 }

@@ -55,7 +55,7 @@ func (e *Election) Campaign(ctx context.Context) (*Lease, error) {
 // and when the elected leader is asked to yield. Work must then return, and the lease is renewed until it has done so.
 //
 // Run returns the error of the campaign or of work, joined with a [*LostError] if the hold ended or yielded first. The
-// reason for a yield is YIELDED.
+// reason for a yield is YIELDED. A panic releases the lease at once, unless ExpireOnPanic is set.
 func (e *Election) Run(ctx context.Context, work func(context.Context, *Lease) error) error {
 	lease, err := e.Campaign(ctx)
 	if err != nil {

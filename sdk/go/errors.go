@@ -41,6 +41,8 @@ type Error struct {
 	cause      error
 	// endReason says why the hold is over, if Reason is HOLD_ENDED.
 	endReason string
+	// rejection is the error of the last attempt, if only an earlier attempt makes the outcome unknown.
+	rejection *Error
 }
 
 func (e *Error) Error() string { return fmt.Sprintf("tenure: %s (%s)", e.Message, e.Kind) }
@@ -49,6 +51,17 @@ func (e *Error) Error() string { return fmt.Sprintf("tenure: %s (%s)", e.Message
 func (e *Error) Unwrap() error { return e.cause }
 
 func (e *Error) temporary() bool { return e.Kind == NotApplied || e.Kind == OutcomeUnknown }
+
+// afterDoubt returns what the final error of a write means after an attempt whose outcome is unknown.
+func (e *Error) afterDoubt() *Error {
+	if e.Kind != Refused || e.Reason == "HOLD_ENDED" {
+		return e
+	}
+	unknown := *e
+	unknown.Kind, unknown.rejection = OutcomeUnknown, e
+	unknown.Message = "an earlier attempt may take effect, although the last one was rejected: " + e.Message
+	return &unknown
+}
 
 // HeldError says that somebody else holds the lease.
 type HeldError struct{ Lease LeaseInfo }
@@ -61,7 +74,7 @@ func (e *HeldError) Error() string {
 type LostError struct {
 	// Reason is "NOT_RENEWED" if the time ran out here, or else a reason of the cluster, such as "REVOKED" or
 	// "PREEMPTED". It is "YIELDED" if [Election.Run] or [Client.TryAcquireAll] has stepped down at a yield, and
-	// "KEPT" after [ShardGroup.CloseKeepingShards].
+	// "KEPT" after [ShardGroup.CloseKeepingShards]. It is "WORK_FAILED" after a panic with ExpireOnPanic.
 	Reason string
 	// Cause is the failure of the last renewal, or nil.
 	Cause error

@@ -37,11 +37,16 @@ type Lease struct {
 	followsFailure bool
 	// isAbandoned is set once the release is repeated in the background.
 	isAbandoned atomic.Bool
+	// mustExpire is set with expireOnPanic until the work has returned. Only the goroutine of the work uses them.
+	expireOnPanic, mustExpire bool
+	ctx                       *checkedContext
 }
 
 func (c *Client) newLease(name, holder string, token uint64, number *int, h *hold) *Lease {
 	publishing := make(chan struct{}, 1)
-	return &Lease{client: c, name: name, holder: holder, token: token, number: number, hold: h, publishing: publishing}
+	l := &Lease{client: c, name: name, holder: holder, token: token, number: number, hold: h, publishing: publishing}
+	l.ctx = &checkedContext{h.ctx, func() { l.Remaining() }}
+	return l
 }
 
 // Name returns the name that was asked for, which for a sublease is that of its lease.
@@ -71,11 +76,11 @@ func (l *Lease) Err() error {
 	return context.Cause(l.hold.ctx)
 }
 
-// Context returns a context that ends with the hold. Its cause is a [*LostError]. A timer ends it, which may be late
-// after a pause of the process, so ask [Lease.Err] before each step that needs the lease.
+// Context returns a context that ends with the hold. Its cause is a [*LostError]. Its methods read the clock.
+// A derived context or a saved Done channel relies on a timer, which may be late after a pause of the process.
 func (l *Lease) Context() context.Context {
 	l.Remaining()
-	return l.hold.ctx
+	return l.ctx
 }
 
 // Lost returns the Done channel of [Lease.Context].
@@ -169,7 +174,9 @@ func (l *Lease) release(ctx context.Context, perReplica time.Duration, successor
 		})
 	})
 	// The hold has ended here, so others must not wait for its deadline.
-	if refusal := details(err); successor != "" && (refusal.Kind == Misuse || refusal.Kind == Refused) {
+	if refusal := details(err); successor != "" && refusal.rejection != nil {
+		return cmp.Or(l.release(ctx, perReplica, ""), err)
+	} else if successor != "" && (refusal.Kind == Misuse || refusal.Kind == Refused) {
 		refusal.Message = "the lease is released, but without a successor: " + refusal.Message
 		return cmp.Or(l.release(ctx, perReplica, ""), err)
 	}
@@ -194,6 +201,11 @@ func isUnconfirmed(ctx context.Context, err error) bool {
 
 // resign releases the lease after its work. If no replica confirms that, it is repeated in the background.
 func (l *Lease) resign() {
+	if l.mustExpire {
+		l.Remaining()
+		l.hold.end("WORK_FAILED")
+		return
+	}
 	timeout := l.client.transport.timeout
 	if l.Err() != nil {
 		timeout = lostReleaseTimeout

@@ -41,7 +41,7 @@ func (l *Lease) SetResult(result HoldResult) {
 // perform calls work, and makes its error or panic the failure of the hold, unless the work was asked to stop. The
 // failure names only the type of the error, whose text may have secrets.
 func (l *Lease) perform(ctx context.Context, work func(context.Context, *Lease) error) error {
-	wanted, cancel := endingWith(ctx, l.hold.wanted)
+	wanted, cancel := l.workContext(ctx)
 	defer cancel()
 	failure := "panic"
 	defer func() {
@@ -49,8 +49,9 @@ func (l *Lease) perform(ctx context.Context, work func(context.Context, *Lease) 
 			l.SetResult(HoldResult{Failed: true, Message: failure})
 		}
 	}()
+	l.mustExpire = l.expireOnPanic
 	err := work(wanted, l)
-	failure = ""
+	failure, l.mustExpire = "", false
 	if err != nil && l.stepDown() == nil && ctx.Err() != context.Canceled && !errors.Is(err, context.Canceled) {
 		failure = typeName(err)
 	}

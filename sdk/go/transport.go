@@ -50,7 +50,7 @@ type transport struct {
 	searchDue time.Duration
 }
 
-// call is a request that is harmless to repeat.
+// call is a request with the rules for its retries.
 type call struct {
 	// request returns the path and the body of the next attempt. A nil body means GET.
 	request func() (string, object)
@@ -64,6 +64,10 @@ type call struct {
 	retryUntil time.Duration
 	// mayTakeReserved allows the connection that is reserved for renewals.
 	mayTakeReserved bool
+	// timeout replaces that of the client.
+	timeout time.Duration
+	// atMostOnce forbids a retry after an attempt in doubt, whose late arrival could undo a later write.
+	atMostOnce bool
 	// inDoubt is set once a failed attempt may have taken effect.
 	inDoubt bool
 }
@@ -77,7 +81,7 @@ func (t *transport) unary(ctx context.Context, path string, body object) (answer
 // run repeats a call until it ends, is refused, or has had no answer for the timeout of the client. It gives up
 // at once if the settings have never worked, and every address has shown that they are wrong.
 func (t *transport) run(ctx context.Context, c *call) error {
-	deadline, trouble := now()+t.timeout, outage{}
+	deadline, trouble := now()+cmp.Or(c.timeout, t.timeout), outage{}
 	for failures := 0; ctx.Err() == nil; failures++ {
 		endpoints := t.list()
 		// Each round through the replicas allows more time, so that a slow cluster is still of use.
@@ -87,6 +91,7 @@ func (t *transport) run(ctx context.Context, c *call) error {
 		if failure == nil {
 			return nil
 		}
+		wasInDoubt := c.inDoubt
 		c.inDoubt = c.inDoubt || heard || failure.Kind == OutcomeUnknown
 		if ctx.Err() != nil {
 			if heard {
@@ -98,6 +103,11 @@ func (t *transport) run(ctx context.Context, c *call) error {
 		}
 		// WAIT_MOVED means that a late attempt of this very call has taken the place in the queue.
 		if !failure.temporary() && failure.Reason != "WAIT_MOVED" {
+			if _, body := c.request(); body != nil && wasInDoubt {
+				return failure.afterDoubt()
+			}
+			return failure
+		} else if c.atMostOnce && c.inDoubt {
 			return failure
 		}
 		if heard {

@@ -94,6 +94,7 @@ type message struct {
 	Lease         wireLease
 	Leases        []wireLease
 	NextPageToken string
+	Outcome       string
 	RevokedToken  uint64 `json:",string"`
 	YieldingToken uint64 `json:",string"`
 	Bookmark      uint64 `json:",string"`

@@ -14,7 +14,7 @@ type YieldOptions struct {
 	// is the Drain of the holder, or else its Duration.
 	Drain time.Duration
 	// Successor is the holder name of the waiter that shall be next. If none of that name waits, the call fails with
-	// the reason NO_SUCH_WAITER.
+	// the reason NO_SUCH_WAITER. With a successor, the call is not retried after an attempt whose outcome is unknown.
 	Successor string
 }
 
@@ -31,10 +31,20 @@ func (c *Client) Yield(ctx context.Context, name string, options YieldOptions) (
 			return false, err
 		}
 		options.Token = present.Token
+	} else if options.Successor != "" {
+		// The write is not retried, so a read finds a live replica first. A rejected read has found one, too.
+		if _, err := c.Get(ctx, name); isUnconfirmed(ctx, err) {
+			return false, err
+		}
 	}
 	body := object{"token": options.Token, "successor": options.Successor}
 	setDelay(body, "drain", options.Drain)
-	answer, err := c.transport.unary(ctx, c.path(name)+"/yield", body)
+	var answer *message
+	err := c.transport.run(ctx, &call{
+		request:    func() (string, object) { return c.path(name) + "/yield", body },
+		read:       func(m *message) (bool, *Error) { answer = m; return true, nil },
+		atMostOnce: options.Successor != "",
+	})
 	if failure := details(err); failure.Status == "UNIMPLEMENTED" {
 		failure.Message += "; " + tooOld
 	}
