@@ -92,8 +92,17 @@ export type WorkerOptions = Pick<
   'holder' | 'durationMs' | 'stopBeforeMs' | 'reclaim' | 'data' | 'labels' | 'drainMs'
 >;
 
+/** The settings of work that the SDK runs under a lease. */
+export interface WorkOptions {
+  /**
+   * With false, the lease is left to expire if the work throws or rejects, and its reason is WORK_FAILED. By default it
+   * is released at once, so a successor can start while other parts of that work are in the middle of a step.
+   */
+  releaseOnError?: boolean;
+}
+
 /** The settings of a run. */
-export interface OnceOptions extends Omit<LeaseOptions, 'limit' | 'weight' | 'shared'> {
+export interface OnceOptions extends WorkOptions, Omit<LeaseOptions, 'limit' | 'weight' | 'shared'> {
   /** Completes the run before the work, so that nobody repeats it after a crash. */
   atMostOnce?: boolean;
 }
@@ -251,7 +260,7 @@ export class Client {
    * Prepares a candidate, and sends nothing. No two candidates may have the same holder name. A `signal` among the
    * options counts for those calls of the candidate that have none.
    */
-  election(name: string, options?: LeaseOptions): Election;
+  election(name: string, options?: LeaseOptions | (LeaseOptions & WorkOptions)): Election;
   /**
    * Joins the workers that divide the shards 0 to `count` - 1 of a lease, and returns once the cluster has confirmed
    * the place. `count` is at most 131,072. The reason SHARDS_MISMATCH means that the lease is in use with another
@@ -322,7 +331,7 @@ export interface Lease {
   readonly token: number;
   /** The number of a sublease or a shard, which no other present holder has. It is below `limit` or the count. */
   readonly number?: number;
-  /** A signal that is aborted with a {@link LeaseLostError} when the hold ends. A blocked event loop delays it. */
+  /** A signal that is aborted with a {@link LeaseLostError} when the hold ends. Each query reads the clock. */
   readonly signal: AbortSignal;
   /** A promise that is fulfilled when the hold ends, also by a release. It never rejects. */
   readonly lost: Promise<LeaseLostError>;

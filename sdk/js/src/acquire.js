@@ -1,10 +1,11 @@
 import { randomUUID } from 'node:crypto';
 import { hostname } from 'node:os';
 import { now } from './clock.js';
-import { LeaseHeldError, misuse } from './errors.js';
+import { LeaseHeldError, misuse, rejectionOf, TenureError } from './errors.js';
 import { Hold, termsOf, unclaimedHold } from './hold.js';
 import { renewCall } from './keeper.js';
 import { Lease } from './lease.js';
+import { unlessAborted } from './signals.js';
 import { checkGrant, standingOf } from './standing.js';
 import { first } from './transport.js';
 import { base64, leaseInfo, millis, seconds } from './wire.js';
@@ -43,9 +44,15 @@ export function planOf(options) {
 export async function acquire(target, { terms, body, onQueued, claimFirst }) {
   target.claimFirst = claimFirst;
   if (target.wait) body = { ...body, waitFor: seconds(MAX_WAIT_MS) };
+  const deadline = target.wait ? Infinity : target.transport.deadline();
   let hold = await request(target, { ...body, requestId: numberedId() }, terms, onQueued);
   // Further ids are free-form, so that later requests of this process cannot overtake them.
-  while (hold === undefined) hold = await request(target, { ...body, requestId: randomUUID() }, terms, onQueued);
+  while (hold === undefined) {
+    if (now() >= deadline) {
+      throw new TenureError('not_applied', 'each grant had ended before it arrived: use a longer durationMs');
+    }
+    hold = await request(target, { ...body, requestId: randomUUID() }, terms, onQueued);
+  }
   if (hold === null) return null;
   const lease = new Lease({ ...target, holder: body.holder, dueTime: body.dueTime }, hold);
   target.keeper.keep(hold, lease);
@@ -63,7 +70,12 @@ async function request(target, body, terms, onQueued) {
   };
   const call = { path: beginAttempt, body, signal, check, maxSilenceMs: MAX_QUEUE_SILENCE_MS };
   if (wait) call.retryUntil = sent + MAX_WAIT_MS;
-  let answer, position, hold;
+  let answer, position, hold, release;
+  const giveUp = () => {
+    release = track(transport.unary(`${path}/release`, { holder: body.holder, requestId: body.requestId }));
+    onRelease?.(release);
+    return release;
+  };
   try {
     for await (answer of transport.run(call)) {
       if (!answer.queued) break;
@@ -83,12 +95,14 @@ async function request(target, body, terms, onQueued) {
       if (hold) hold.followsFailure = granted.results?.failures > 0;
     }
     return hold;
+  } catch (error) {
+    if (!rejectionOf(error) || signal.aborted) throw error;
+    // A rejection after an attempt in doubt is the whole truth only if the release bars the request.
+    const released = await unlessAborted(giveUp(), signal).catch(() => undefined);
+    throw released?.outcome === 'BARRED' ? rejectionOf(error) : error;
   } finally {
     // Even after a denial, an attempt that was cut off may still arrive and be granted.
-    if (!hold && (call.inDoubt || answer?.granted || answer?.queued)) {
-      const release = track(transport.unary(`${path}/release`, { holder: body.holder, requestId: body.requestId }));
-      onRelease?.(release);
-    }
+    if (!hold && !release && (call.inDoubt || answer?.granted || answer?.queued)) giveUp();
   }
 }
 
@@ -99,12 +113,19 @@ function check({ granted, queued, denied, ended }) {
 /** Renews a grant if the cluster demands it, or if little of it is left. Returns nothing if the grant is over. */
 async function claim({ transport, signal }, granted, terms, sent) {
   const token = Number(granted.lease.token);
-  const attemptTimeoutMs = terms.claimTimeout;
+  const path = () => {
+    sent = now();
+    return '/v1/renew';
+  };
+  // The grant has taken effect, so no failure of its claim means that nothing was changed.
+  const call = { path, signal, attemptTimeoutMs: terms.claimTimeout, deadline: transport.deadline(), inDoubt: true };
   let { duration } = terms;
   let yieldIn;
   for (let due = granted.mustRenew; due || now() - sent > duration / 2; due = false) {
-    sent = now();
-    const { results } = await first(transport.run(renewCall([{ token }], { signal, attemptTimeoutMs })));
+    if (now() >= call.deadline) {
+      throw new TenureError('outcome_unknown', 'no replica has confirmed the grant in time: use a longer durationMs');
+    }
+    const { results } = await first(transport.run(renewCall([{ token }], call)));
     if (results[0].lost) return undefined;
     duration = millis(results[0].renewed.duration);
     yieldIn = results[0].renewed.yieldIn;

@@ -13,7 +13,7 @@ import {
 import { acquireAll } from './several.js';
 import { link } from './signals.js';
 import { delayOf } from './standing.js';
-import { Transport } from './transport.js';
+import { first, Transport } from './transport.js';
 import { leaseEvent, leaseInfo } from './wire.js';
 import { checkWork } from './work.js';
 
@@ -155,10 +155,16 @@ export class Client {
       const present = leaseInfo((await this.#transport.unary(path, undefined, signal)).lease);
       if (present.state !== 'HELD') return false;
       token = present.token;
+    } else if (successor) {
+      // The write is not retried, so a read finds a live replica first. A rejected read has found one, too.
+      await this.#transport.unary(path, undefined, signal).catch((error) => {
+        if (error?.kind !== 'refused') throw error;
+      });
     }
     try {
       const body = { token, drain: delayOf(drainMs), successor: successor || undefined };
-      return 'yieldingToken' in (await this.#transport.unary(`${path}/yield`, body, signal));
+      const call = { path: () => `${path}/yield`, body, signal, atMostOnce: Boolean(successor) };
+      return 'yieldingToken' in (await first(this.#transport.run(call)));
     } catch (error) {
       throw ofNewCall(error);
     }

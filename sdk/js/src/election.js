@@ -2,9 +2,9 @@ import { isDeepStrictEqual } from 'node:util';
 import { uniqueHolder } from './acquire.js';
 import { isTemporary, misuse } from './errors.js';
 import { Lease, resign } from './lease.js';
-import { ABORTABLE, checkOptions, LEASE } from './options.js';
+import { ABORTABLE, checkOptions, ELECTION } from './options.js';
 import { noteException } from './result.js';
-import { link, sleep } from './signals.js';
+import { checkedBy, link, sleep } from './signals.js';
 import { checkWork } from './work.js';
 
 const CAMPAIGN_RETRY_DELAY_MS = 500;
@@ -15,14 +15,16 @@ export class Election {
   #options;
   /** The options as the program gave them. */
   #given;
+  #releaseOnError;
 
   constructor(client, name, given) {
-    const { holder = uniqueHolder(), labels, ...options } = checkOptions('election', given, LEASE);
+    const { holder = uniqueHolder(), labels, releaseOnError, ...options } = checkOptions('election', given, ELECTION);
     if (options.reclaim) throw misuse('an election cannot reclaim, as two candidates would lead: leave reclaim out');
     if (options.limit || options.weight || options.shared) {
       throw misuse('an election has one elected leader: leave limit, weight and shared out');
     }
     this.#given = given;
+    this.#releaseOnError = releaseOnError ?? true;
     this.#client = client;
     this.#name = name;
     this.#options = { ...options, holder, labels: { 'tenure.dev/kind': 'election', ...labels } };
@@ -49,9 +51,12 @@ export class Election {
     checkWork(work);
     const lease = await this.campaign({ signal: outer });
     const { signal, unlink } = link(outer, lease.signal, lease.yieldSignal);
+    let mustExpire = false;
     try {
       signal.throwIfAborted();
-      const result = await work(signal, lease);
+      mustExpire = !this.#releaseOnError;
+      const result = await work(checkedBy(signal, () => lease.remainingMs()), lease);
+      mustExpire = false;
       Lease.noteSuccess(lease);
       checkWanted(lease);
       return result;
@@ -60,7 +65,8 @@ export class Election {
       noteException(lease, error, signal);
       throw error;
     } finally {
-      await resign(lease);
+      if (mustExpire) Lease.leaveToExpire(lease);
+      else await resign(lease);
       unlink();
     }
   }

@@ -47,6 +47,16 @@ export const isTemporary = (error) => error?.kind === 'not_applied' || error?.ki
 export const ofNewCall = (error) =>
   error?.status === 'UNIMPLEMENTED' ? new TenureError(error.kind, `${error.message}; ${TOO_OLD}`, error) : error;
 
+/** Returns what the final error of a write means after an attempt whose outcome is unknown. */
+export function afterDoubt(error) {
+  if (error.kind !== 'refused' || error.reason === 'HOLD_ENDED') return error;
+  const message = `an earlier attempt may take effect, although the last one was rejected: ${error.message}`;
+  return new TenureError('outcome_unknown', message, { ...error, cause: error });
+}
+
+/** Returns the rejection behind an error of `afterDoubt`, and nothing for any other error. */
+export const rejectionOf = (error) => (error?.cause?.kind === 'refused' ? error.cause : undefined);
+
 function kindOf(status, reason, retryAfterMs) {
   switch (status) {
     case 'INVALID_ARGUMENT': case 'UNIMPLEMENTED':

@@ -1,10 +1,10 @@
 import { once } from 'node:events';
 import { now } from './clock.js';
-import { misuse, ofNewCall, TenureError } from './errors.js';
+import { misuse, ofNewCall, rejectionOf, TenureError } from './errors.js';
 import { renewCall } from './keeper.js';
 import { ABORTABLE, checkOptions, dueTimeOf, RELEASE } from './options.js';
 import { checkResult, report, results, SUCCESS } from './result.js';
-import { delayed, link, unlessAborted } from './signals.js';
+import { checkedBy, delayed, link, unlessAborted } from './signals.js';
 import { first } from './transport.js';
 import { base64 } from './wire.js';
 
@@ -32,6 +32,8 @@ export class Lease {
   #options;
   #path;
   #hold;
+  /** The signal for the program, which is made at its first use. */
+  #signal;
   /** The end of the last publication, because newer data must wait for the answer to older data. */
   #published = Promise.resolve();
   /** The number of the newest data, by which the cluster ignores late attempts. */
@@ -67,7 +69,8 @@ export class Lease {
 
   get signal() {
     this.remainingMs();
-    return this.#hold.signal;
+    this.#signal ??= checkedBy(link(this.#hold.signal).signal, () => this.remainingMs());
+    return this.#signal;
   }
 
   remainingMs() {
@@ -176,6 +179,11 @@ export class Lease {
     return lease.#track(lease.#sendRelease(lease.#releaseCall(signal)));
   }
 
+  /** Ends the hold here and tells nobody, so that parts of failed work have until its deadline to stop. */
+  static leaveToExpire(lease) {
+    if (lease.remainingMs() > 0) lease.#hold.end('WORK_FAILED');
+  }
+
   /** Repeats a release in the background, unless this failure of it is a refusal. */
   static abandonAfter(lease, failure) {
     if (isRefusal(failure)) return;
@@ -198,9 +206,10 @@ export class Lease {
     try {
       await send(successor ? { ...call.body, successor } : call.body);
     } catch (error) {
-      if (!successor || !isRefusal(error)) throw error;
+      if (!successor || !isRefusal(rejectionOf(error) ?? error)) throw error;
       // The hold has ended here, so others must not wait for its deadline.
       await send(call.body);
+      if (rejectionOf(error)) throw error;
       throw new TenureError(error.kind, `the lease is released, but without a successor: ${error.message}`, error);
     }
   }

@@ -1,7 +1,7 @@
 // Runs a job once for each due time.
 import { Lease, resign } from './lease.js';
 import { noteException } from './result.js';
-import { link } from './signals.js';
+import { checkedBy, link } from './signals.js';
 
 /** @typedef {import('../index.d.ts').Run} Run */
 
@@ -24,16 +24,16 @@ export async function completeFirst(run, signal) {
  * Calls the work of a run, completes the run unless the work fails, and releases it.
  * @param {Run} run
  * @param {(signal: AbortSignal, run: Run) => unknown} work
- * @param {{ signal?: AbortSignal, atMostOnce?: boolean }} options
+ * @param {{ signal?: AbortSignal, atMostOnce?: boolean, releaseOnError?: boolean }} options
  * @returns {Promise<void>}
  */
-export async function perform(run, work, { signal: outer, atMostOnce }) {
+export async function perform(run, work, { signal: outer, atMostOnce, releaseOnError }) {
   const { signal, unlink } = link(outer, run.signal, run.yieldSignal);
   let hasReturned = false;
   try {
     // The completion of `atMostOnce` may have outlasted the hold.
     run.check();
-    await work(signal, run);
+    await work(checkedBy(signal, () => run.remainingMs()), run);
     hasReturned = true;
     await run.complete();
     unlink();
@@ -45,7 +45,8 @@ export async function perform(run, work, { signal: outer, atMostOnce }) {
     throw error;
   } finally {
     // After a failure, the end of the hold aborts the signal, for parts of the work that still run.
-    await resign(run);
+    if (releaseOnError === false && !hasReturned) Lease.leaveToExpire(run);
+    else await resign(run);
     unlink();
   }
 }

@@ -102,9 +102,11 @@ export const WORKER = { ...TERMS, ...ABORTABLE };
 /** @type {Checks} */
 export const CLOSE_GROUP = { keep: flag };
 /** @type {Checks} */
-export const ONCE = { ...TERMS, ...QUEUE, atMostOnce: flag, ...ABORTABLE };
+export const ONCE = { ...TERMS, ...QUEUE, atMostOnce: flag, releaseOnError: flag, ...ABORTABLE };
 /** @type {Checks} */
 export const LEASE = { ...HOLD, ...ABORTABLE };
+/** @type {Checks} */
+export const ELECTION = { ...LEASE, releaseOnError: flag };
 /** @type {Checks} One of several leases has no signal of its own. */
 export const REQUEST = { name: unchecked, ...HOLD };
 /** @type {Checks} */

@@ -33,3 +33,21 @@ export function unlessAborted(work, source) {
 export function sleep(delayMs, signal, { ref = true } = {}) {
   return setTimeout(delayMs, undefined, { signal, ref }).catch(() => signal.throwIfAborted());
 }
+
+/**
+ * Makes a signal call `check` before each query. The timer that would abort it is late in a blocked event loop.
+ * @param {AbortSignal} signal
+ * @param {() => unknown} check
+ * @returns {AbortSignal}
+ */
+export function checkedBy(signal, check) {
+  const read = (name) => {
+    check();
+    return Reflect.get(AbortSignal.prototype, name, signal);
+  };
+  return Object.defineProperties(signal, {
+    aborted: { get: () => read('aborted'), configurable: true },
+    reason: { get: () => read('reason'), configurable: true },
+    throwIfAborted: { value: () => read('throwIfAborted').call(signal), configurable: true, writable: true },
+  });
+}

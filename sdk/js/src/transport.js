@@ -2,7 +2,7 @@ import { describe, isAboutOwnCertificate, wrongSetting } from './causes.js';
 import { now } from './clock.js';
 import { Discovery } from './discovery.js';
 import { Endpoint } from './endpoint.js';
-import { isTemporary, parseMessage, TenureError } from './errors.js';
+import { afterDoubt, isTemporary, parseMessage, TenureError } from './errors.js';
 import { lookForHome } from './home.js';
 import { Order } from './order.js';
 import { Pool } from './pool.js';
@@ -30,7 +30,7 @@ const PREPARE_DELAY_MS = 1000;
 const misconfigured = new WeakMap();
 
 /**
- * @typedef {object} Call A request that is harmless to repeat.
+ * @typedef {object} Call A request with the rules for its retries.
  * @property {() => string} path Returns the path of the next attempt.
  * @property {object} [body] The body of a POST.
  * @property {AbortSignal} [signal] The signal that ends the call.
@@ -40,6 +40,8 @@ const misconfigured = new WeakMap();
  * @property {number} [retryUntil] The time before which a call that has had an answer is not given up.
  * @property {boolean} [isBackground] True if its attempts do not keep the process alive.
  * @property {boolean} [mayTakeReserved] True if it may take the connection that is reserved for renewals.
+ * @property {number} [deadline] The time at which the call is given up, in place of the timeout of the client.
+ * @property {boolean} [atMostOnce] True forbids a retry after an attempt in doubt, which could undo a later write.
  * @property {boolean} [inDoubt] The transport sets this once a failed attempt may have taken effect.
  */
 
@@ -75,6 +77,11 @@ export class Transport {
     if (config.discovery) this.#discovery = new Discovery(this.order, config.certificates, ask);
   }
 
+  /** Returns the time at which a call that begins now is given up. */
+  deadline() {
+    return now() + this.#config.timeoutMs;
+  }
+
   close() {
     clearTimeout(this.#preparation);
     this.#discovery = undefined;
@@ -89,7 +96,7 @@ export class Transport {
   async *run(call) {
     const { timeoutMs } = this.#config;
     const began = now();
-    let deadline = began + timeoutMs;
+    let deadline = call.deadline ?? began + timeoutMs;
     /** The number of failures in a row that a wrong setting has caused, for each endpoint. */
     const wrong = new Map();
     let wasServed = false;
@@ -106,10 +113,12 @@ export class Transport {
           yield message;
         }
       } catch (error) {
+        const wasInDoubt = call.body && call.inDoubt;
         call.inDoubt ||= heard || error.kind === 'outcome_unknown';
         call.signal?.throwIfAborted();
         // WAIT_MOVED means that a late attempt of this very call has taken the place in the queue.
-        if (!isTemporary(error) && error.reason !== 'WAIT_MOVED') throw error;
+        if (!isTemporary(error) && error.reason !== 'WAIT_MOVED') throw wasInDoubt ? afterDoubt(error) : error;
+        if (call.atMostOnce && call.inDoubt) throw error;
         if (heard) [deadline, failures] = [Math.max(now() + timeoutMs, call.retryUntil ?? 0), 0];
         const backoff = 10 << Math.min(failures, 5);
         const spread = backoff + (heard ? Math.min(STREAM_SPREAD_MS, timeoutMs / 10) : 0);

@@ -72,3 +72,36 @@ test('renewals go on while waiters lack descriptors', async () => {
   const { stdout } = await promisify(execFile)(process.execPath, ['--input-type=module', '--eval', source], options);
   assert.equal(stdout, 'TimeoutError true\n');
 });
+
+test('a run that throws can leave its lease to expire', async (t) => {
+  const client = connect(t);
+  let given;
+  const work = (signal) => {
+    given = signal;
+    throw new RangeError('one part has failed');
+  };
+  const options = { durationMs: 600_000, releaseOnError: false };
+  await assert.rejects(client.runOnce('expiring', DUE, work, options), RangeError);
+  assert.equal(given.reason.reason, 'WORK_FAILED');
+  assert.equal((await client.get('expiring')).state, 'HELD');
+  await client.election('returning', options).run(() => {});
+  assert.equal((await client.get('returning')).state, 'FREE');
+});
+
+test('every query of a signal reads the clock in a blocked event loop', async (t) => {
+  const client = connect(t);
+  const options = { durationMs: 4000 };
+  const signalOf = async (name) => (await client.acquire(`blocked-${name}`, options)).signal;
+  const [first, second, third] = await Promise.all([1, 2, 3].map(signalOf));
+  let isWorkAborted;
+  const run = client.runOnce('blocked-run', DUE, (signal) => {
+    Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, options.durationMs);
+    assert.equal(first.aborted, true);
+    assert.equal(second.reason.reason, 'NOT_RENEWED');
+    assert.throws(() => third.throwIfAborted(), { reason: 'NOT_RENEWED' });
+    isWorkAborted = signal.aborted;
+    signal.throwIfAborted();
+  }, options);
+  await assert.rejects(run, { name: 'LeaseLostError' });
+  assert.equal(isWorkAborted, true);
+});
