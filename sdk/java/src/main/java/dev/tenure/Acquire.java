@@ -20,7 +20,7 @@ import java.util.stream.Stream;
 record Acquire(
         Client client, String name, String holder, Duration duration, Hold.Terms terms, byte[] data,
         Map<String, String> labels, boolean reclaim, Standing standing, IntConsumer onQueued, Instant dueTime,
-        boolean claimFirst) {
+        boolean claimFirst, boolean releaseOnError) {
 
     /** The longest wait of one request. Longer waits are made of several. */
     private static final long MAX_WAIT = 24 * 3600 * Clock.SECOND;
@@ -74,7 +74,18 @@ record Acquire(
                     throw new Once.AlreadyDone();
                 } else if (answer.has("denied") && Clock.now() - begun >= wait) {
                     return Optional.empty();
+                } else if (Clock.now() - begun - client.transport.timeout >= wait) {
+                    throw new TenureException(TenureException.Kind.NOT_APPLIED,
+                            "each grant of " + name + " had ended before it arrived: use a longer duration", null);
                 }
+            } catch (TenureException failure) {
+                if (failure.rejection == null) {
+                    throw failure;
+                }
+                // A rejection after an attempt in doubt is the whole truth only if the release bars the request.
+                boolean isBarred = bar(id);
+                mustGiveUp = call.inDoubt = false;
+                throw isBarred ? failure.rejection : failure;
             } finally {
                 // Even after a denial, an attempt that was cut off may still arrive and be granted.
                 if (mustGiveUp || call.inDoubt) {
@@ -161,9 +172,17 @@ record Acquire(
             return hold;
         }
         var renewed = new Json(null);
+        long deadline = Clock.now() + client.transport.timeout;
         for (boolean due = granted.has("mustRenew"); due || Clock.now() - sent > lasts / 2; due = false) {
-            sent = Clock.now();
-            Json result = claimCall(List.of(Map.of("token", token)), call::checkOpen).only().list("results").get(0);
+            Call renewal = claimCall(List.of(Map.of("token", token)), call::checkOpen);
+            // The grant has taken effect, so no failure of its claim means that nothing was changed.
+            renewal.inDoubt = true;
+            renewal.timeout = deadline - Clock.now();
+            if (renewal.timeout <= 0) {
+                throw TenureException.unknown("no replica has confirmed the grant in time: use a longer duration");
+            }
+            Json result = renewal.only().list("results").get(0);
+            sent = renewal.attemptSent;
             if (result.has("lost")) {
                 return null;
             }
@@ -183,8 +202,17 @@ record Acquire(
     }
 
     /** Ends the place or the grant of a request. */
-    void releaseId(String id) throws InterruptedException {
-        client.transport.unary(client.path(name) + "/release", Map.of("holder", holder, "requestId", id));
+    Json releaseId(String id) throws InterruptedException {
+        return client.transport.unary(client.path(name) + "/release", Map.of("holder", holder, "requestId", id));
+    }
+
+    /** Releases a request, and tells whether it is known that it never took effect and never will. */
+    private boolean bar(String id) throws InterruptedException {
+        try {
+            return releaseId(id).text("outcome").equals("BARRED");
+        } catch (TenureException unconfirmed) {
+            return false;
+        }
     }
 
     private void giveUp(Call call, String id) {

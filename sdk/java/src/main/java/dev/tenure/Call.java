@@ -8,7 +8,7 @@ import java.util.function.BooleanSupplier;
 import java.util.function.Consumer;
 import java.util.function.Supplier;
 
-/** A request that is harmless to repeat. One thread reads its messages, and any thread may close it. */
+/** A request with the rules for its retries. One thread reads its messages, and any thread may close it. */
 final class Call implements AutoCloseable {
     /** The time within which streams are opened again. All streams of a replica break at once. */
     private static final long STREAM_SPREAD = 250 * Clock.MILLISECOND;
@@ -32,6 +32,8 @@ final class Call implements AutoCloseable {
     long retryUntil;
     /** A flag that allows the connection which is reserved for renewals. */
     boolean mayTakeReserved;
+    /** A flag that forbids a retry after an attempt in doubt, whose late arrival could undo a later write. */
+    boolean atMostOnce;
     /** A flag that is set once an attempt without a result may have taken effect. */
     boolean inDoubt;
     /** The time before the newest attempt was sent. */
@@ -95,12 +97,15 @@ final class Call implements AutoCloseable {
                 throw interrupted;
             } catch (TenureException failure) {
                 Endpoint tried = attempt == null ? null : attempt.endpoint;
+                boolean wasInDoubt = body != null && inDoubt;
                 endAttempt(heard || closed || failure.kind() == Kind.OUTCOME_UNKNOWN);
                 if (failure.isTooOld() && dropOptionalFields.getAsBoolean()) {
                     continue;
                 }
                 // WAIT_MOVED means that a late attempt of this very call has taken the place in the queue.
                 if (!failure.isTemporary() && !failure.reason().equals("WAIT_MOVED")) {
+                    throw wasInDoubt ? failure.afterDoubt() : failure;
+                } else if (atMostOnce && inDoubt) {
                     throw failure;
                 }
                 deadline = heard ? Math.max(Clock.now() + timeout, retryUntil) : deadline;

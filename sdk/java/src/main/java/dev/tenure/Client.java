@@ -150,14 +150,29 @@ public final class Client implements AutoCloseable {
                 return false;
             }
             body.put("token", present.token());
+        } else if (!options.successor.isEmpty()) {
+            findLiveReplica(name);
         }
         if (options.drain != null) {
             body.put("drain", options.drain);
         }
+        var call = new Call(transport, () -> path(name) + "/yield", body);
+        call.atMostOnce = !options.successor.isEmpty();
         try {
-            return transport.unary(path(name) + "/yield", body).has("yieldingToken");
+            return call.only().has("yieldingToken");
         } catch (TenureException failure) {
             throw failure.ofNewCall();
+        }
+    }
+
+    /** Reads a lease before a write that is not retried. A rejected read has found a live replica, too. */
+    private void findLiveReplica(String name) throws InterruptedException {
+        try {
+            get(name);
+        } catch (TenureException failure) {
+            if (failure.isTemporary()) {
+                throw failure;
+            }
         }
     }
 

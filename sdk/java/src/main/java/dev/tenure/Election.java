@@ -3,6 +3,8 @@ package dev.tenure;
 import java.util.Arrays;
 import java.util.List;
 import java.util.Optional;
+import java.util.concurrent.ExecutionException;
+import java.util.concurrent.FutureTask;
 import java.util.concurrent.TimeUnit;
 import java.util.function.Consumer;
 
@@ -56,7 +58,8 @@ public final class Election {
     }
 
     /**
-     * Campaigns, runs the work once on this thread, and resigns when it has ended.
+     * Campaigns, runs the work once on this thread, and resigns when it has ended. An interrupt from elsewhere that
+     * coincides with a loss is taken for that loss, so use {@link #runOnNewThread} if an interrupt means shutdown.
      *
      * @throws LeaseLostException if the hold ended first, or with the reason YIELDED if the elected leader was asked to
      *     yield. The work was interrupted, and the interrupt is cleared. An exception of the work is suppressed.
@@ -68,6 +71,54 @@ public final class Election {
             lease.noteSuccess();
             lease.checkWanted();
         }
+    }
+
+    /**
+     * Does what {@link #run} does on a new thread, and waits for it. A loss interrupts only that thread, so it cannot
+     * hide an interrupt of the caller.
+     *
+     * @throws InterruptedException if the caller was interrupted, whether or not the lease was lost. The work was
+     *     interrupted too, and has ended. Its exception is suppressed.
+     */
+    @SuppressWarnings("unchecked")
+    public <E extends Exception> void runOnNewThread(Work<E> work) throws E, InterruptedException {
+        if (Thread.interrupted()) {
+            throw new InterruptedException();
+        }
+        var term = new FutureTask<Void>(() -> {
+            run(work);
+            return null;
+        });
+        InterruptedException shutdown = runToEnd(new Thread(term, "tenure-leader"));
+        try {
+            term.get();
+        } catch (ExecutionException failed) {
+            if (shutdown != null) {
+                shutdown.addSuppressed(failed.getCause());
+            } else if (failed.getCause() instanceof Error error) {
+                throw error;
+            } else {
+                throw (E) failed.getCause();
+            }
+        }
+        if (shutdown != null) {
+            throw shutdown;
+        }
+    }
+
+    /** Starts a thread, passes interrupts on to it until it has ended, and returns the last of them or null. */
+    private static InterruptedException runToEnd(Thread thread) {
+        InterruptedException last = null;
+        thread.start();
+        while (thread.isAlive()) {
+            try {
+                thread.join();
+            } catch (InterruptedException interrupted) {
+                last = interrupted;
+                thread.interrupt();
+            }
+        }
+        return Thread.interrupted() ? new InterruptedException() : last;
     }
 
     /**

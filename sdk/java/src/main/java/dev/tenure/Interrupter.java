@@ -15,7 +15,7 @@ final class Interrupter implements AutoCloseable {
             lease.hold.ended.thenRun(stop);
             lease.hold.yielded.thenRun(stop);
             lease.check();
-            work.run(lease);
+            lease.perform(work);
         } catch (InterruptedException interrupted) {
             lease.checkWanted();
             throw interrupted;

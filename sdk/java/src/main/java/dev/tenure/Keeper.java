@@ -18,7 +18,7 @@ final class Keeper {
     /** The classes that a renewal or a loss may be the first to need. Loading one can take a descriptor. */
     static final List<Class<?>> PRELOADED = List.of(
             Renewal.class, Renewal.Lane.class, Home.class, LeaseLostException.class, TenureException.class, Kind.class,
-            Mismatch.class);
+            Mismatch.class, Notice.CheckedFuture.class);
 
     private final Transport transport;
     /** The leases by their holds. The thread runs while there are any. */

@@ -29,6 +29,9 @@ public final class Lease implements AutoCloseable {
     private final Instant dueTime;
     /** The shards of the group, or null if the lease is no shard. */
     private final ShardSet shards;
+    private final boolean releaseOnError;
+    /** True if failed work may have left threads running, so that closing must not release. */
+    private volatile boolean mustExpire;
     private volatile boolean completed;
     private volatile HoldResult result;
     private volatile Instant nextDue;
@@ -46,11 +49,12 @@ public final class Lease implements AutoCloseable {
         name = request.name();
         holder = request.holder();
         dueTime = request.dueTime();
+        releaseOnError = request.releaseOnError();
         this.shards = shards;
         this.number = number;
         this.hold = hold;
-        lossNotice = new Notice<>(hold.ended, this::loss);
-        yieldNotice = new Notice<>(hold.yielded, () -> null);
+        lossNotice = new Notice<>(hold.ended, this::loss, this::remaining);
+        yieldNotice = new Notice<>(hold.yielded, () -> null, () -> {});
         hold.ended.thenRun(() -> Optional.ofNullable(publication).ifPresent(Call::close));
     }
 
@@ -105,8 +109,8 @@ public final class Lease implements AutoCloseable {
 
     /**
      * Returns a new future that is complete if the hold has ended, also by a release, and else completes on a thread of
-     * its own when it does. That may be late after a pause of the process, so call {@link #check} before each step that
-     * needs the lease. The lease keeps each future until then, so a tight loop should ask {@link #remaining}.
+     * its own when it does. Its actions may be late after a pause, but {@code isDone}, {@code getNow} and a timed
+     * {@code get} read the clock. The lease keeps each future, so a tight loop should ask {@link #remaining}.
      */
     public CompletableFuture<LeaseLostException> lost() {
         hold.remaining(Clock.now());
@@ -183,6 +187,16 @@ public final class Lease implements AutoCloseable {
             if (interrupted) {
                 Thread.currentThread().interrupt();
             }
+        }
+    }
+
+    /** Runs work under this lease, and notes whether it has thrown. */
+    <E extends Exception> void perform(Election.Work<E> work) throws E, InterruptedException {
+        try {
+            work.run(this);
+        } catch (Exception | Error failure) {
+            mustExpire = !releaseOnError;
+            throw failure;
         }
     }
 
@@ -271,6 +285,9 @@ public final class Lease implements AutoCloseable {
         try {
             tellRelease(successor);
         } catch (TenureException failure) {
+            if (!successor.isEmpty() && failure.rejection != null) {
+                release();
+            }
             if (successor.isEmpty() || failure.isTemporary() || failure.status().isEmpty()) {
                 throw failure;
             }
@@ -337,6 +354,11 @@ public final class Lease implements AutoCloseable {
      */
     @Override
     public void close() {
+        if (mustExpire) {
+            hold.remaining(Clock.now());
+            hold.ended.complete("WORK_FAILED");
+            return;
+        }
         // A lost lease gets little time, because the program waits to be told of the loss.
         releaseQuietly(remaining().isZero() ? Clock.SECOND : client.transport.timeout);
     }

@@ -23,6 +23,7 @@ public final class LeaseBuilder {
     private Duration duration = Duration.ofSeconds(15);
     private Duration stopBefore;
     private boolean claimFirst = true;
+    private boolean releaseOnError = true;
     private byte[] data = {};
     private Map<String, String> labels = Map.of();
     private boolean reclaim;
@@ -67,6 +68,16 @@ public final class LeaseBuilder {
      */
     public LeaseBuilder claimFirst(boolean claimFirst) {
         this.claimFirst = claimFirst;
+        return this;
+    }
+
+    /**
+     * Sets whether the lease is released if the work of an election or of {@link #runOnce} throws, which is the
+     * default. A successor can then start while other threads of that work are in the middle of a step. With false,
+     * the lease is lost with the reason WORK_FAILED, and is left to expire.
+     */
+    public LeaseBuilder releaseOnError(boolean releaseOnError) {
+        this.releaseOnError = releaseOnError;
         return this;
     }
 
@@ -254,6 +265,6 @@ public final class LeaseBuilder {
         }
         var terms = Hold.Terms.of(nanos, stopBefore);
         return new Acquire(client, name, holder, Duration.ofNanos(nanos), terms, data, labels, reclaim, standing,
-                onQueued == null ? position -> {} : onQueued, dueTime, claimFirst);
+                onQueued == null ? position -> {} : onQueued, dueTime, claimFirst, releaseOnError);
     }
 }

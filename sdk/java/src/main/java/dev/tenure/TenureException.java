@@ -27,6 +27,8 @@ public final class TenureException extends RuntimeException {
 
     /** Why the hold is over, if the reason is HOLD_ENDED. */
     String endReason = "";
+    /** The failure of the last attempt if only an earlier attempt makes the outcome unknown, or else null. */
+    TenureException rejection;
     private Kind kind;
     private String status = "";
     private String reason = "";
@@ -86,6 +88,17 @@ public final class TenureException extends RuntimeException {
     TenureException conclude(boolean inDoubt) {
         kind = inDoubt ? Kind.OUTCOME_UNKNOWN : Kind.NOT_APPLIED;
         return this;
+    }
+
+    /** Returns what the final failure of a write means after an attempt whose outcome is unknown. */
+    TenureException afterDoubt() {
+        if (kind != Kind.REFUSED || reason.equals("HOLD_ENDED")) {
+            return this;
+        }
+        var unknown = reworded("an earlier attempt may take effect, although the last one was rejected: "
+                + getMessage());
+        unknown.rejection = this;
+        return unknown.conclude(true);
     }
 
     /** Returns the refusal of a replica with another message. */

@@ -62,7 +62,7 @@ final class Driver {
             // The frames are left out, because a scene would find its words in the names of classes.
             var text = new StringWriter();
             error.printStackTrace(new PrintWriter(text));
-            text.append(error instanceof TenureException failure ? failure.reason() : "");
+            text.append(error instanceof TenureException failure ? failure.reason() + " " + failure.kind() : "");
             return Map.of("ok", false, "error", text.toString().replaceAll("\\R\\s+(at |\\.\\.\\. ).*", ""));
         }
     }

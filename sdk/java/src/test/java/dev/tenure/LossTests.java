@@ -11,7 +11,10 @@ import java.net.InetAddress;
 import java.net.ServerSocket;
 import java.time.Instant;
 import java.util.List;
+import java.util.OptionalInt;
+import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.ExecutionException;
+import java.util.concurrent.TimeUnit;
 
 /** Checks that a holder keeps its lease and learns of its loss, also in a process that is at its limits. */
 final class LossTests {
@@ -37,6 +40,34 @@ final class LossTests {
             throw wrapper;
         }));
         equal(List.of(lost.reason(), List.of(lost.getSuppressed())), List.of("REVOKED", List.of(wrapper)));
+    }
+
+    public static void aSavedFutureReadsTheClock() throws Exception {
+        Acquire request = connect(URLS).lease("saved").prepare();
+        // No keeper has these holds, so no timer can end them.
+        var futures = List.of(1, 2, 3).stream()
+                .map(token -> new Hold(token, request.terms(), Clock.now(), Clock.SECOND))
+                .map(hold -> new Lease(request, OptionalInt.empty(), hold, null).lost()).toList();
+        var action = futures.get(0).thenApply(LeaseLostException::reason);
+        Thread.sleep(1000);
+        equal(futures.get(0).isDone(), true);
+        equal(futures.get(1).getNow(null).reason(), "NOT_RENEWED");
+        equal(futures.get(2).get(0, TimeUnit.SECONDS).reason(), "NOT_RENEWED");
+        equal(action.get(1, TimeUnit.MINUTES), "NOT_RENEWED");
+    }
+
+    public static void aRunThatThrowsCanLeaveItsLeaseToExpire() throws Exception {
+        Client client = connect(URLS);
+        var job = client.lease("expiring").duration(LONG).releaseOnError(false);
+        job.election().runOnNewThread(Lease::check);
+        equal(client.get("expiring").orElseThrow().state(), "FREE");
+        var given = new CompletableFuture<Lease>();
+        fails(IllegalStateException.class, () -> job.runOnce(Instant.ofEpochSecond(1), run -> {
+            given.complete(run);
+            throw new IllegalStateException();
+        }));
+        equal(given.getNow(null).lost().getNow(null).reason(), "WORK_FAILED");
+        equal(client.get("expiring").orElseThrow().state(), "HELD");
     }
 
     public static void aPublicationEndsWithItsHold() throws Exception {
