@@ -5,7 +5,7 @@ from __future__ import annotations
 import math
 import sys
 import weakref
-from collections.abc import Callable, Iterable, Iterator, Sequence
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from contextlib import contextmanager
 from typing import TYPE_CHECKING, Generic, overload
 
@@ -38,6 +38,9 @@ if TYPE_CHECKING:
 class BaseClient:
     """The settings of a client, and its session in each process."""
 
+    # The variables that replace those of the process.
+    _environment: Mapping[str, str] | None = None
+
     @overload
     def __init__(self, urls: str | Sequence[str] | None = None, **options: Unpack[ClientOptions]) -> None: ...
     @overload
@@ -48,7 +51,7 @@ class BaseClient:
         `urls` are the HTTP APIs of some replicas, as a list or with commas. The default is TENURE_URLS, or else the
         addresses of `tenured dev`.
         """
-        self._settings = Settings(urls, options)
+        self._settings = Settings(urls, options, self._environment)
         self._sessions: dict[tuple[int, int], Session] = {}
 
     @property
@@ -210,9 +213,13 @@ class BaseLease:
         """Releases at the end of a block. The caller waits for the job in its own way."""
         self._block_owner = None
         # An outer block of a reentrant lock may still handle the exception.
-        if self._hold.entries <= {self._entry}:
+        if is_outermost := self._hold.entries <= {self._entry}:
             note_end(self._hold, kind, sys.exc_info()[1])
-        job = self._release()
+        if kind and is_outermost and not self._hold.release_on_error:
+            self._hold.entries.clear()
+            job = self._session.leave_to_expire(self._hold)
+        else:
+            job = self._release()
         try:
             yield job
         except TenureError as error:
@@ -327,16 +334,31 @@ class BaseElection:
         return Views(self._client._session, self._spec.name, {"namespace": self._spec.namespace}, view)
 
     @contextmanager
-    def _until_lost(self, lease: BaseLease) -> Iterator[None]:
+    def _until_lost(self, lease: BaseLease, campaign_again: bool) -> Iterator[None]:
         lease._ends_at_yield = True
+        handled_outside = sys.exc_info()[1]
         try:
             yield
         except Exception as error:
             # A LeaseLost may be that of some other lease.
             if not lease._was_lost():
                 raise
+            if shutdown := _shutdown_behind(error, handled_outside):
+                raise shutdown from None
+            if not campaign_again:
+                raise
             cause = error if isinstance(error, LeaseLost) else f"{lease._lost_error()}; its work has raised {error!r}"
             log.warning("The elected leader of %s campaigns again: %s", lease.name, cause)
+
+
+def _shutdown_behind(error: BaseException, oldest: BaseException | None) -> BaseException | None:
+    """Returns the exit or the Ctrl-C whose cleanup has raised this error, if it came after `oldest`."""
+    earlier = error.__context__
+    while earlier is not None and earlier is not oldest:
+        if isinstance(earlier, (SystemExit, KeyboardInterrupt)):
+            return earlier
+        earlier = earlier.__context__
+    return None
 
 
 class BaseWatch(Generic[T]):

@@ -56,6 +56,12 @@ class LeaseLost(TenureError):
     """The lease may not be relied on any more. `reason` is that of `Lease.lost_reason`."""
 
 
+def after_doubt(rejection: Refused) -> OutcomeUnknown:
+    """Returns what the rejection of a write means after an attempt whose outcome is unknown."""
+    text = f"an earlier attempt may take effect, although the last one was rejected: {rejection}"
+    return OutcomeUnknown(text, rejection.reason, rejection.retry_after, rejection.metadata)
+
+
 def error_of(http_status: int, body: Any) -> TenureError:
     """Returns the error that a response, or the last line of a stream, stands for."""
     try:

@@ -10,11 +10,12 @@ import math
 import uuid
 from base64 import b64encode
 from collections.abc import Callable, Mapping
+from contextlib import suppress
 from datetime import datetime
 from typing import TypedDict
 
 from .._durations import Timespan
-from .._errors import NotApplied, OutcomeUnknown
+from .._errors import Misuse, NotApplied, OutcomeUnknown, Refused, TenureError, after_doubt
 from .._info import Json, LeaseInfo, duration_of, lease_of, seconds_of, time_of
 from .._names import as_bytes, unique_holder
 from . import clock
@@ -65,6 +66,8 @@ class _LeaseFields(TypedDict, total=False):
     """The rank in the queue, in which the highest is first. Default: 0."""
     claim_first: bool
     """False to return a grant from the queue before its first renewal, until which it lasts 2 s. Default: True."""
+    release_on_error: bool
+    """False leaves the lease to expire if its block raises, because other threads may still work. Default: True."""
 
 
 class LeaseOptions(_LeaseFields, total=False):
@@ -112,6 +115,9 @@ class Spec:
         self.path = lease_path(self.namespace, name)
         duration = options.get("duration", DEFAULT_DURATION)
         self.terms = Terms.of(duration, options.get("stop_before"), options.get("renew_every"))
+        if not isinstance(release_on_error := options.get("release_on_error", True), bool):
+            raise Misuse(f"release_on_error must be True or False, not {release_on_error!r}")
+        self.release_on_error = release_on_error
         self.bid = Bid(options, due_time)
 
     def but(self, options: LeaseOptions) -> Spec:
@@ -148,6 +154,9 @@ async def acquire(session: Session, spec: Spec, wait: float) -> Hold | None:
         try:
             if hold := await request.run():
                 return hold
+        except Refused as rejection:
+            await request.settle(rejection)
+            raise
         except (Exception, asyncio.CancelledError):
             request.give_up()
             raise
@@ -223,6 +232,8 @@ class _Acquire:
             claim_at = clock.now().plus(min(CLAIM_DELAY, spec.terms.renew_every / 4))
             return self._keep(lease, self._attempt_sent, claim_at, valid_for)
         if granted.get("mustRenew") or self._position or _is_late(spec.terms, sent):
+            # The grant has taken effect, so no failure of its claim means that nothing was changed.
+            self._call.in_doubt = True
             sent, [result] = await claim(self._session, spec, [int(lease["token"])])
             if "lost" in result:
                 return None
@@ -233,6 +244,7 @@ class _Acquire:
         spec = self._spec
         hold = Hold(spec.namespace, spec.name, self._fields["holder"], int(lease["token"]), spec.terms, sent, valid_for)
         hold.number, hold.share = lease.get("number"), spec.bid.share
+        hold.release_on_error = spec.release_on_error
         hold.needs_success = not spec.bid.due_time and bool(lease.get("results", {}).get("failures"))
         if spec.bid.due_time:
             hold.due_time, hold.previous_due_time = spec.bid.due_time, time_of(lease.get("doneUntil"))
@@ -240,12 +252,21 @@ class _Acquire:
         self._session.keepalive.plan(hold, due)
         return hold
 
-    def give_up(self) -> None:
+    async def settle(self, rejection: Refused) -> None:
+        """Gives up a rejected request. Raises OutcomeUnknown if an earlier attempt may have had an effect."""
+        if (release := self.give_up()) and self._call.in_doubt:
+            with suppress(TenureError):
+                if (await asyncio.shield(release)).get("outcome") == "BARRED":
+                    return
+            raise after_doubt(rejection) from rejection
+
+    def give_up(self) -> asyncio.Task[Json] | None:
         # An attempt that was cut off may still arrive and be granted, even after a denial.
         if self._call.in_doubt or (self._answered and not self.denied):
             fields = {key: self._fields[key] for key in ("holder", "requestId")}
             request = Request("POST", self._spec.path + "/release", fields)
-            self._session.clean_up(self._session.releases.send(lambda: Call(self._session).unary(request)))
+            return self._session.clean_up(self._session.releases.send(lambda: Call(self._session).unary(request)))
+        return None
 
     async def _decision(self) -> Json:
         waits = self._rest_of_wait() > 0

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Mapping
+from contextlib import suppress
 from typing import TypedDict
 
 from .._durations import Timespan, optional_seconds
@@ -89,11 +90,12 @@ async def delete(transport: Transport, path: str, if_revision: int, force: bool)
     call = Call(transport, repeatable=bool(if_revision))
     try:
         answer = await if_found(call, Request("DELETE", path, {"ifRevision": if_revision, "force": force}))
-    except Refused as error:
-        if call.in_doubt:
-            raise OutcomeUnknown(f"an earlier attempt may have deleted the lease; the last one got: {error}") from error
+    except OutcomeUnknown as error:
+        # The lease is gone, and its revision keeps a late attempt from deleting a new one.
+        if error.reason == "LEASE_NOT_FOUND":
+            return True
         raise
-    return bool(answer) or call.in_doubt
+    return bool(answer)
 
 
 async def revoke(transport: Transport, path: str, token: int) -> int | None:
@@ -110,8 +112,13 @@ async def request_yield(
     fields = {"token": token, **successor_field(successor)}
     if (seconds := optional_seconds("drain", drain)) is not None:
         fields["drain"] = delay_of("drain", seconds)
+    if successor:
+        # A late attempt could replace a newer successor, so the write is not retried. A read finds a live replica.
+        with suppress(Refused):
+            await Call(transport).unary(Request("GET", path, {}))
+    call = Call(transport, repeatable=bool(token) and not successor)
     try:
-        answer = await if_found(Call(transport, repeatable=bool(token)), Request("POST", path + "/yield", fields))
+        answer = await if_found(call, Request("POST", path + "/yield", fields))
     except Misuse as error:
         if error.reason == "UNKNOWN_CALL":
             raise Misuse(f"{error}; {TOO_OLD}", error.reason) from None

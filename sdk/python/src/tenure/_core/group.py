@@ -13,7 +13,7 @@ from collections import OrderedDict
 from collections.abc import Iterable
 from functools import partial
 
-from .._errors import TOO_OLD, Misuse, NotApplied, OutcomeUnknown, Refused, TenureError
+from .._errors import TOO_OLD, Misuse, NotApplied, OutcomeUnknown, Refused, TenureError, after_doubt
 from .._info import Json, duration_of, seconds_of
 from . import clock
 from .acquire import MAX_SILENCE, MAX_WAIT, RETRY_DELAY, LeaseOptions, Spec, claim
@@ -71,6 +71,8 @@ class Group:
         except asyncio.CancelledError:
             self._task.cancel()
             raise
+        if isinstance(self._error, Refused) and self._call.in_doubt:
+            raise after_doubt(self._error) from self._error
         if self._error:
             raise self._error
 
@@ -169,6 +171,7 @@ class Group:
         hold = Hold(self.spec.namespace, self.spec.name, self.holder, token, self.spec.terms, sent)
         # The cluster may take an early release without a result for a failure.
         hold.number, hold.needs_success = number, True
+        hold.release_on_error = self.spec.release_on_error
         return hold
 
     def _keep(self, hold: Hold, sent: Instant, renewed: Json) -> None:

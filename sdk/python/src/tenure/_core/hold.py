@@ -99,6 +99,7 @@ class Hold:
         self.yields = False
         # The flag is set once a release is sent, or must not be sent any more.
         self.given_back = False
+        self.release_on_error = True
         # The entries of a lock that have not been left. Only a reentrant lock has more than one.
         self.entries: set[object] = set()
         self.last_error: Exception | None = None

@@ -8,7 +8,7 @@ from __future__ import annotations
 import asyncio
 from base64 import b64encode
 
-from .._errors import LeaseLost, NotApplied, OutcomeUnknown, Refused
+from .._errors import LeaseLost, NotApplied, OutcomeUnknown, Refused, after_doubt
 from .._info import Json, seconds_of
 from . import clock
 from .clock import MAX_SLEEP, Instant
@@ -89,6 +89,7 @@ class Keepalive:
             begun, in_doubt = clock.now(), False
             while hold.remaining():
                 sent, call = clock.now(), Call(self._transport)
+                call.in_doubt = in_doubt
                 [result] = results_of(await call.unary(renewal([item])), [item])
                 _apply(hold, sent, result)
                 if "lost" in result:
@@ -99,7 +100,8 @@ class Keepalive:
                 unknown, delay = error.get("code") in _UNKNOWN_CODES, seconds_of(error.get("retryDelay"))
                 in_doubt |= unknown or call.in_doubt
                 if not unknown and delay is None:
-                    raise Refused(error["message"], error["reason"])
+                    rejection = Refused(error["message"], error["reason"])
+                    raise after_doubt(rejection) if in_doubt else rejection
                 if clock.since(begun) > self._transport.settings.request_timeout:
                     raise (OutcomeUnknown if in_doubt else NotApplied)(error["message"], error["reason"], delay)
                 await asyncio.sleep(delay or BATCH_WINDOW)

@@ -71,6 +71,18 @@ class Session(Transport):
         # A hold is mostly lost because no replica answers, so nobody waits for its release.
         return job if lasted else Job.done(False)
 
+    def leave_to_expire(self, hold: Hold) -> Job[bool]:
+        """Ends the belief and sends no release, so that parts of failed work have until the deadline to stop."""
+        hold.given_back = True
+        if not hold.end("WORK_FAILED", resigned=True):
+            return Job.done(False)
+
+        async def finish() -> bool:
+            await self._complete_if_final(hold)
+            return True
+
+        return Job.cleanup(self, finish())
+
     def close_at_exit(self, alone: bool) -> None:
         """Starts to close. Without another thread nobody has to be told, and no work has to stop."""
         for hold in self.keepalive.due:
@@ -98,14 +110,18 @@ class Session(Transport):
         await asyncio.sleep(delay)
         return await self.releases.send(lambda: self._send_release(hold, successor))
 
+    async def _complete_if_final(self, hold: Hold) -> None:
+        if hold.is_final and not hold.is_done and hold.resigned:
+            request = Request("POST", lease_path(hold.namespace, hold.name) + "/complete", {"token": hold.token})
+            # The release tells of a hold that has ended.
+            with suppress(Misuse, Refused):
+                await report(Call(self), request, hold.result or hold.default_result, hold.next_run)
+            hold.is_done = True
+
     async def _send_release(self, hold: Hold, successor: str) -> bool:
         call, path = Call(self), lease_path(hold.namespace, hold.name)
         result, plain = hold.result or hold.default_result, Request("POST", path + "/release", {"token": hold.token})
-        if hold.is_final and not hold.is_done and hold.resigned:
-            # The release tells of a hold that has ended.
-            with suppress(Misuse, Refused):
-                await report(Call(self), Request("POST", path + "/complete", plain.fields), result, hold.next_run)
-            hold.is_done = True
+        await self._complete_if_final(hold)
         wanted = plain._replace(fields={**plain.fields, **successor_field(successor)})
         try:
             answer = await report(call, wanted, result)

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import os
 import re
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from typing import TypedDict
 
 from .._durations import Timespan
@@ -57,21 +57,24 @@ class ClientArguments(_ClientFields, total=False):
 class Settings:
     """The checked options of a client, with their defaults."""
 
-    def __init__(self, urls: str | Sequence[str] | None, options: ClientOptions) -> None:
+    def __init__(
+        self, urls: str | Sequence[str] | None, options: ClientOptions, env: Mapping[str, str] | None = None
+    ) -> None:
+        env = os.environ if env is None else env
         options = checked(options, ClientOptions)
         self.namespace = options.get("namespace", "default")
         self.request_timeout = options.get("request_timeout", 10.0)
         self.attempt_timeout = options.get("attempt_timeout", 3.0)
         self.discovery = options.get("discovery", True)
         self.release_at_exit = options.get("release_at_exit", False)
-        ca = options.get("ca") or os.environ.get("TENURE_CA")
-        cert = options.get("cert") or os.environ.get("TENURE_CERT")
-        self.tls = Tls(ca, cert, options.get("key") or os.environ.get("TENURE_KEY"))
+        ca = options.get("ca") or env.get("TENURE_CA")
+        cert = options.get("cert") or env.get("TENURE_CERT")
+        self.tls = Tls(ca, cert, options.get("key") or env.get("TENURE_KEY"))
         self._secure = bool(ca or cert)
         self._token = options.get("token")
-        self._token_file = options.get("token_file") or os.environ.get("TENURE_TOKEN_FILE")
+        self._token_file = options.get("token_file") or env.get("TENURE_TOKEN_FILE")
         self._last_read = ""
-        self.authorizations = dict(self.checked_urls(urls or os.environ.get("TENURE_URLS") or _default_urls()))
+        self.authorizations = dict(self.checked_urls(urls or env.get("TENURE_URLS") or _default_urls()))
         self.urls = tuple(self.authorizations)
         if not (self.request_timeout > 0 and self.attempt_timeout > 0):
             raise Misuse("request_timeout and attempt_timeout must be greater than 0")

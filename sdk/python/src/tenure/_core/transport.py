@@ -12,7 +12,7 @@ from contextlib import suppress
 from typing import Any
 from urllib.parse import quote
 
-from .._errors import Misuse, NotApplied, OutcomeUnknown, TenureError
+from .._errors import Misuse, NotApplied, OutcomeUnknown, Refused, TenureError, after_doubt
 from .._info import Json, lease_of
 from . import clock, home
 from .addresses import Address
@@ -220,8 +220,13 @@ class Call:
 
     async def unary(self, request: Request) -> Json:
         """Returns the only message of a response."""
-        while (opened := await self.attempt(request)) is None:
-            pass
+        try:
+            while (opened := await self.attempt(request)) is None:
+                pass
+        except Refused as error:
+            if self.in_doubt and error.reason != "HOLD_ENDED":
+                raise after_doubt(error) from error
+            raise
         await self.finish(opened[0])
         return opened[1]
 

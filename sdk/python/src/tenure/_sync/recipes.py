@@ -54,17 +54,19 @@ class Election(BaseElection):
         """Waits until this candidate leads, through any outage. Release the lease to resign. Raises Refused."""
         return Lease(self._client._session, self._campaign().wait())
 
-    def run(self, work: Callable[[Lease], T]) -> T:
+    def run(self, work: Callable[[Lease], T], *, campaign_again: bool = True) -> T:
         """Calls `work` whenever this candidate leads. The work must end once `lease.lost` is set.
 
         Campaigns again after a loss, whatever the work has raised since. If the work ends while it leads, resigns and
         passes on its result or its error.
         The work is told of a yield as of a loss, and the lease is renewed until it has ended or the drain time is over.
+
+        With `campaign_again=False` a loss ends the call, which raises the error of the work or else LeaseLost.
         """
         refuse_lazy_function(work)
         while True:
             lease = self.campaign()
-            with self._until_lost(lease):
+            with self._until_lost(lease, campaign_again):
                 with lease:
                     return finished(work(lease))
 

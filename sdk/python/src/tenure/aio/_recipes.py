@@ -2,7 +2,11 @@
 
 from __future__ import annotations
 
-from collections.abc import Awaitable, Callable
+import asyncio
+import builtins
+import sys
+from collections.abc import Awaitable, Callable, Iterator
+from contextlib import contextmanager
 from typing import TYPE_CHECKING, overload
 
 from .._base import BaseClient, BaseElection, BaseHeartbeat, BaseWatch
@@ -47,6 +51,27 @@ class Watch(BaseWatch[T]):
         self.close()
 
 
+def _cancellations() -> int:
+    """Returns the number of pending cancellations of this task. Python counts them since 3.11."""
+    if sys.version_info >= (3, 11) and (task := asyncio.current_task()):
+        return task.cancelling()
+    return 0
+
+
+@contextmanager
+def _keeping_cancellation(lease: Lease) -> Iterator[None]:
+    """Raises CancelledError for a term that was both lost and cancelled, even if its work has caught that."""
+    earlier = _cancellations()
+    try:
+        yield
+    except Exception as error:
+        # Before Python 3.13, a TaskGroup that fails can leave a cancellation of its own in the count.
+        is_miscounted = sys.version_info < (3, 13) and isinstance(error, getattr(builtins, "ExceptionGroup", ()))
+        if lease._was_lost() and _cancellations() > earlier and not is_miscounted:
+            raise asyncio.CancelledError from error
+        raise
+
+
 class Election(BaseElection):
     """An election, in which one candidate leads and the others wait by priority and then by arrival."""
 
@@ -54,16 +79,18 @@ class Election(BaseElection):
         """Waits until this candidate leads, through any outage. Release the lease to resign. Raises Refused."""
         return Lease(self._client._session, await self._campaign().result())
 
-    async def run(self, work: Callable[[Lease], Awaitable[T]]) -> T:
+    async def run(self, work: Callable[[Lease], Awaitable[T]], *, campaign_again: bool = True) -> T:
         """Calls `work` whenever this candidate leads. The work is cancelled when the lease is lost.
 
         Campaigns again after a loss, whatever the work has raised since. If the work ends while it leads, resigns and
         passes on its result or its error.
         The work is told of a yield as of a loss, and the lease is renewed until it has ended or the drain time is over.
+
+        With `campaign_again=False` a loss ends the call, which raises the error of the work or else LeaseLost.
         """
         while True:
             lease = await self.campaign()
-            with self._until_lost(lease):
+            with self._until_lost(lease, campaign_again), _keeping_cancellation(lease):
                 async with lease:
                     return finished(await work(lease))
 
