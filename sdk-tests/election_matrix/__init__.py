@@ -1,0 +1,1 @@
+"""The parts of the election matrix, which elections.py runs."""

@@ -1,0 +1,99 @@
+"""The processes of the applications in one election."""
+
+from __future__ import annotations
+
+import os
+import signal
+import subprocess
+from contextlib import ExitStack
+from pathlib import Path
+from typing import NamedTuple
+
+from behaviour.checks import expect, expect_equal
+from behaviour.rival import Rival, expect_queue
+from behaviour.world import Replica
+from waiting import until
+
+from .checker import Term, lines_of, terms_of
+
+DURATION_MS = 6000
+# The seconds after which something that must happen has failed to.
+PATIENCE = 40
+
+
+class Client(NamedTuple):
+    """A column of the matrix: an application, and its route to the cluster."""
+
+    name: str
+    program: Path
+    endpoints: str
+
+
+class App:
+    """One process. It writes to files, so that no reader can slow it down."""
+
+    def __init__(self, holder: str, command: list[str], folder: Path) -> None:
+        self.holder, self.log, self.errors = holder, folder / f"{holder}.log", folder / f"{holder}.err"
+        env = {name: value for name, value in os.environ.items() if not name.startswith("TENURE_")}
+        with self.log.open("ab") as log, self.errors.open("ab") as errors:
+            self.process = subprocess.Popen(command, env=env, stdin=subprocess.DEVNULL, stdout=log, stderr=errors)
+
+    def terms(self) -> list[Term]:
+        return terms_of(self.holder, self.log.read_text())
+
+    def longest_term_ms(self) -> float:
+        return max((term.last - term.first for term in self.terms()), default=0) / 1000
+
+    def has_said(self, line: str) -> bool:
+        return line in lines_of(self.log.read_text())
+
+    def wait_for_line(self, line: str) -> None:
+        until(lambda: self.has_said(line), f"{self.holder} prints {line!r}", PATIENCE)
+
+    def wait_for_work(self, milliseconds: float = 500) -> None:
+        until(lambda: self.longest_term_ms() >= milliseconds, f"{self.holder} has worked {milliseconds} ms", PATIENCE)
+
+    def send(self, number: signal.Signals) -> None:
+        self.process.send_signal(number)
+
+    def expect_shutdown(self) -> None:
+        """Waits for the clean exit that must follow SIGTERM."""
+        until(lambda: self.process.poll() is not None, f"{self.holder} exits", PATIENCE)
+        expect_equal(self.process.returncode, 0, f"the exit code of {self.holder}")
+        expect(self.has_said("shut down"), f"{self.holder} has exited without printing 'shut down'")
+
+    def shut_down(self) -> None:
+        self.send(signal.SIGTERM)
+        self.expect_shutdown()
+
+    def kill(self) -> None:
+        self.process.kill()
+        self.process.wait(PATIENCE)
+
+
+class Election:
+    """One cell of the matrix. Its lease has the name of its folder, and the stack kills its applications."""
+
+    def __init__(self, client: Client, replica: Replica, folder: Path, stack: ExitStack) -> None:
+        self.apps: list[App] = []
+        self.duration_ms = DURATION_MS
+        self._client, self._replica, self._folder, self._stack = client, replica, folder, stack
+
+    def start(self, *fault: str) -> tuple[App, App]:
+        """Returns a working leader with this fault, and a healthy standby."""
+        # Both queue behind the runner, so the standby is ready however soon the fault comes.
+        gate = Rival(self._replica, self._folder.name, "runner", {})
+        leader, standby = self._enqueue("leader", *fault), self._enqueue("standby", "none")
+        gate.release()
+        leader.wait_for_work()
+        return leader, standby
+
+    def _enqueue(self, holder: str, *fault: str) -> App:
+        name, client = self._folder.name, self._client
+        command = [str(client.program), client.endpoints, name, holder, str(self.duration_ms), *fault]
+        app = App(holder, command, self._folder)
+        self._stack.callback(app.kill)
+        self.apps.append(app)
+        app.wait_for_line("campaigning")
+        expect_queue(self._replica, name, *(each.holder for each in self.apps))
+        return app

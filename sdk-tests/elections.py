@@ -1,0 +1,122 @@
+#!/usr/bin/env python3
+"""Runs a small application of each SDK through faults, and checks that at most one leader works at a time.
+
+TENURE_BIN_DIR names the folder of tenured and examples/election-app; the default is target/debug. README.md describes
+the scenarios and the applications.
+"""
+
+from __future__ import annotations
+
+import argparse
+import signal
+import subprocess
+import sys
+import tempfile
+import unittest
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import ExitStack
+from pathlib import Path
+
+sys.dont_write_bytecode = True
+from behaviour.checks import Failure  # noqa: E402
+from behaviour.world import Replica  # noqa: E402
+from cluster import BIN_DIR, CALM, Cluster  # noqa: E402
+from election_matrix import test_checker  # noqa: E402
+from election_matrix.apps import Client, Election  # noqa: E402
+from election_matrix.checker import Rule, check  # noqa: E402
+from election_matrix.scenarios import SCENARIOS  # noqa: E402
+from waiting import WaitedInVain  # noqa: E402
+
+ROOT = Path(__file__).resolve().parents[1]
+SDKS = ("rust", "python", "go", "js", "java")
+RUST_APP = BIN_DIR / "examples/election-app"
+BUILD_TIMEOUT = 600
+ERROR_LINES = 12
+
+
+def parse_arguments() -> argparse.Namespace:
+    parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
+    parser.add_argument("scenarios", nargs="*", metavar="SCENARIO", help=f"default: all of {', '.join(SCENARIOS)}")
+    parser.add_argument("--sdk", action="append", choices=SDKS, help="may be repeated; default: all")
+    parser.add_argument("--checkout", type=Path, metavar="DIR", help="take the SDKs from another checkout")
+    parser.add_argument("--jobs", type=int, default=8, help="the number of elections at a time; default: 8")
+    parser.add_argument("--verbose", action="store_true", help="also print the terms of elections that pass")
+    args = parser.parse_args()
+    for scenario in set(args.scenarios) - set(SCENARIOS):
+        parser.error(f"there is no scenario {scenario!r}; choose from {', '.join(SCENARIOS)}")
+    if args.jobs < 1:
+        parser.error("--jobs must be 1 or more")
+    if args.checkout and not (args.checkout / "sdk").is_dir():
+        parser.error(f"--checkout {args.checkout} has no folder sdk; name the root of a checkout")
+    if args.checkout and "rust" in (args.sdk or []):
+        parser.error("cargo builds the Rust application, so --checkout cannot choose its SDK; leave out --sdk rust")
+    args.sdk = list(dict.fromkeys(args.sdk or (sdk for sdk in SDKS if sdk != "rust" or not args.checkout)))
+    args.scenarios = [name for name in SCENARIOS if name in args.scenarios or not args.scenarios]
+    if not any(SCENARIOS[name].only in ("", *args.sdk) for name in args.scenarios):
+        parser.error("none of these scenarios applies to these SDKs")
+    for program in [BIN_DIR / "tenured", *([RUST_APP] if "rust" in args.sdk else [])]:
+        if not program.is_file():
+            parser.error(f"{program} is missing; run cargo build --bins --examples, or set TENURE_BIN_DIR")
+    return args
+
+
+def build(sdk: str, folder: Path, checkout: Path) -> dict[str, Path]:
+    """Returns the applications of an SDK by the names of their columns."""
+    if sdk == "rust":
+        return {sdk: RUST_APP}
+    script = ROOT / "sdk" / sdk / "build-election-app.sh"
+    if subprocess.call([script, folder, checkout.resolve()], timeout=BUILD_TIMEOUT):
+        sys.exit(f"{script} has failed")
+    return {app.name.replace("election-app", sdk): app for app in sorted(folder.glob("election-app*"))}
+
+
+def play(name: str, client: Client, cluster: Cluster, verbose: bool) -> str:
+    """Plays one cell, prints why it has failed, and returns its text for the table."""
+    scenario, folder, failures = SCENARIOS[name], cluster.dir / f"{name}-{client.name}", []
+    if scenario.only not in ("", client.name):
+        return "-"
+    folder.mkdir()
+    with ExitStack() as stack:
+        election = Election(client, Replica(cluster.host, cluster.first_port), folder, stack)
+        try:
+            scenario.play(election)
+        except (Failure, WaitedInVain, OSError) as error:
+            failures.append(str(error))
+    violations = check({app.holder: app.log.read_text() for app in election.apps})
+    expected = [it for it in violations if scenario.must_overlap and it.rule is Rule.OVERLAP]
+    failures += [str(it) for it in violations if it not in expected]
+    if scenario.must_overlap and not expected:
+        failures.append("the checker has seen no overlap with the released defaults")
+    if failures or verbose:
+        lines = [f"{'FAILED' if failures else 'ok'} {client.name}::{name}", *failures, *map(str, expected)]
+        for app in election.apps:
+            lines += map(str, app.terms())
+            lines += [f"{app.holder}: {line}" for line in app.errors.read_text().splitlines()[-ERROR_LINES:]]
+        print("\n    ".join(lines) + "\n", flush=True)
+    return "FAILED" if failures else "ok"
+
+
+def main() -> int:
+    args = parse_arguments()
+    if not unittest.TextTestRunner().run(unittest.defaultTestLoader.loadTestsFromModule(test_checker)).wasSuccessful():
+        return 1
+    signal.signal(signal.SIGTERM, lambda *_: sys.exit(1))
+    with ExitStack() as stack:
+        folder = Path(stack.enter_context(tempfile.TemporaryDirectory(prefix="tenure-elections-")))
+        apps = [app for sdk in args.sdk for app in build(sdk, folder / sdk, args.checkout or ROOT).items()]
+        cluster = stack.enter_context(Cluster(CALM))
+        grpc, http = cluster.env["TENURE_ENDPOINTS"], cluster.env["TENURE_URLS"]
+        clients = [Client(name, program, grpc if name == "rust" else http) for name, program in apps]
+        pool = ThreadPoolExecutor(args.jobs)
+        stack.callback(pool.shutdown, cancel_futures=True)
+        runs = {name: [pool.submit(play, name, it, cluster, args.verbose) for it in clients] for name in args.scenarios}
+        rows = [["scenario", *(client.name for client in clients)]]
+        rows += [[name, *(cell.result() for cell in cells)] for name, cells in runs.items()]
+    widths = [max(map(len, column)) for column in zip(*rows, strict=True)]
+    for row in rows:
+        print("  ".join(map(str.ljust, row, widths)).rstrip())
+    return int(any("FAILED" in row for row in rows))
+
+
+if __name__ == "__main__":
+    sys.exit(main())
