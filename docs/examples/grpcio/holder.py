@@ -51,6 +51,7 @@ class Replicas:
             except grpc.RpcError as error:
                 if error.code().name not in RETRYABLE:
                     raise
+                print("retrying:", error.details(), file=sys.stderr)
             self.channel.close()
             time.sleep(0.2)
             self.channel = next(self.channels)

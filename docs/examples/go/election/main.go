@@ -20,11 +20,14 @@ func main() {
 	}
 	defer client.Close()
 
-	election := client.Election("example", tenure.LeaseOptions{Data: []byte("10.0.0.1:8080")})
+	election := client.Election("example", tenure.LeaseOptions{Data: []byte("10.0.0.1:8080"), ExpireOnPanic: true})
 	err = election.Run(ctx, func(ctx context.Context, lease *tenure.Lease) error {
 		fmt.Println("leading with token", lease.Token())
 		<-ctx.Done() // This comes before anybody else can lead.
 		return nil
 	})
-	fmt.Println("stopped:", err)
+	if err != nil && ctx.Err() == nil {
+		log.Fatal(err)
+	}
+	fmt.Println("stopped")
 }

@@ -33,7 +33,8 @@ func main() {
 		run.SetResult(tenure.HoldResult{Failed: rows == 0, Message: fmt.Sprint(rows, " rows")})
 		return nil // This completes the run.
 	}
-	ran, err := client.RunOnce(ctx, "daily-report", due, tenure.OnceOptions{}, report)
+	options := tenure.OnceOptions{LeaseOptions: tenure.LeaseOptions{ExpireOnPanic: true}}
+	ran, err := client.RunOnce(ctx, "daily-report", due, options, report)
 	if err != nil {
 		log.Fatal(err)
 	}
