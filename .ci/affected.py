@@ -61,6 +61,7 @@ RULES = {
     "sdk/js/*": f"sdk-js {SDK_USERS}",
     "sdk/java/*": f"sdk-java {SDK_USERS}",
     "sdk-tests/behave.py sdk-tests/behaviour/scenes/*": "sdks",
+    "sdk-tests/elections.py sdk-tests/election_matrix/*": "elections",
     "sdk-tests/*.json": f"test {OWN_SDK_TESTS} old-tests",
     "sdk-tests/*": FIXTURE_USERS,
     "packaging/monitoring/*": "operations runbook",
