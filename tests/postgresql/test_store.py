@@ -88,6 +88,21 @@ def test_a_repeated_write_knows_its_own_success(node, monkeypatch):
     assert node("a").attempt_to_acquire_leader()
 
 
+def test_a_late_copy_of_a_write_undoes_no_later_one(node, monkeypatch):
+    a, sent, hedge = node("a"), [], Keys._hedge
+    with monkeypatch.context() as patch:
+        patch.setattr(Keys, "_hedge", lambda *call: sent.append(call) or hedge(*call))
+        assert a.set_config_value('{"ttl": 1}') and a.set_config_value('{"ttl": 2}')
+        assert a.initialize(sysid="old") and a.cancel_initialization()
+    assert a.set_config_value('{"ttl": 3}') and a.initialize(sysid="new")
+    writes = [call for call in sent if call[1] != "GET"]
+    assert len(writes) == 4
+    for call in writes:
+        with pytest.raises(tenure.Refused):
+            hedge(*call)
+    assert (a.get_cluster().config.data, a.get_cluster().initialize) == ({"ttl": 3}, "new")
+
+
 def test_a_configuration_that_does_not_fit_is_refused_in_words(node, config, caplog, tmp_path):
     a, large = node("a"), {"pg_hba": [f"hostssl shop user{n} 10.1.{n % 250}.0/24 scram-sha-256" for n in range(1000)]}
     assert a.set_config_value(json.dumps(large))

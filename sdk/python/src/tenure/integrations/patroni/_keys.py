@@ -134,18 +134,39 @@ class Keys:
 
     def put(self, path: str, value: str, revision: int | None = None, create: bool = False) -> int:
         """Writes a record, and returns its new revision, or 0 if the condition is not met."""
+        is_written, current = self._write(path, value, revision or 0, create)
+        return current if is_written else 0
+
+    def replace(self, path: str, value: str) -> int:
+        """Writes a record whatever it holds. Each attempt names a revision, so a late copy undoes no later write."""
+        is_written, revision = False, self._revision_of(path)
+        # The deadline of the operation bounds this loop.
+        while not is_written:
+            is_written, revision = self._write(path, value, revision, create=not revision)
+        return revision
+
+    def _write(self, path: str, value: str, revision: int, create: bool) -> tuple[bool, int]:
+        """Returns whether the record was written, and its current revision."""
         fields, write_id = self._marks(path), uuid.uuid4().hex
         fields["annotations"].update({VALUE: pack(path, value, MAX_RECORD_BYTES), WRITE_ID: write_id})
-        fields.update(ifRevision=revision or 0, mustNotExist=create)
+        fields.update(ifRevision=revision, mustNotExist=create)
         # A repeated attempt conflicts with the success of an earlier one, which the id shows.
         answer = self._unless(_CONFLICTS, "PUT", path, fields) or self._unless(_CONFLICTS, "GET", path, {})
         lease = answer.get("lease", {})
-        return int(lease["revision"]) if lease.get("annotations", {}).get(WRITE_ID) == write_id else 0
+        return lease.get("annotations", {}).get(WRITE_ID) == write_id, int(lease.get("revision", 0))
+
+    def _revision_of(self, path: str) -> int:
+        return int(self._leases(path).get(path, {}).get("revision", 0))
 
     def delete(self, path: str, revision: int | None = None) -> bool:
         """Tells whether the record is gone. It stays if it has another revision."""
+        if not revision:
+            # Without a condition, a late copy could delete a later record.
+            while (current := self._revision_of(path)) and not self.delete(path, current):
+                continue
+            return True
         try:
-            self._unless(("LEASE_NOT_FOUND",), "DELETE", path, {"ifRevision": revision or 0})
+            self._unless(("LEASE_NOT_FOUND",), "DELETE", path, {"ifRevision": revision})
         except Refused as error:
             if error.reason != "REVISION_MISMATCH":
                 raise

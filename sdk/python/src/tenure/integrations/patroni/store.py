@@ -287,6 +287,9 @@ class Tenure(dcs.AbstractDCS):
         return self._member_token
 
     def _put(self, path: str, value: str, version: int | None = None, create: bool = False) -> int:
+        # The primary rewrites its status all the time, so a read before each of those writes would slow its loop.
+        if not (version or create or path in (self.status_path, self.leader_optime_path)):
+            return self._try(f"write {path}", lambda keys: keys.replace(path, value))
         return self._try(f"write {path}", lambda keys: keys.put(path, value, version, create))
 
     def initialize(self, create_new: bool = True, sysid: str = "") -> bool:
