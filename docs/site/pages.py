@@ -62,7 +62,7 @@ def converted(page: Path) -> str:
     text = re.sub(rf"(?m)^{PROGRAM}(, {PROGRAM})+$", tabs, page.read_text())
     text = re.sub(r"(?s)```.*?```|\]\((?!\w+:)([^)#]+)", link, text)
     # Markdown does not know the attributes of rustdoc, and would take such a block for prose.
-    text = re.sub(r"```rust,\w+", "```rust", text)
+    text = re.sub(r"```rust,[\w,]+", "```rust", text)
     # The highlighter takes lines without a prompt for output.
     text = re.sub(r"```console\n(?!\$ )", "```bash\n", text)
     if page == DOCS / "cli.md":

@@ -119,5 +119,5 @@ async fn overwrite_avoids_a_silent_replica_but_is_never_sent_twice() -> anyhow::
         ensure!(attempts == 1, "{kind} was sent {attempts} times");
         Ok(())
     };
-    soon(futures::future::try_join_all(OVERWRITES.map(|kind| check(kind)))).await?.map(drop)
+    soon(futures::future::try_join_all(OVERWRITES.map(check))).await?.map(drop)
 }
