@@ -54,7 +54,9 @@ async fn members_show_who_is_ready_who_fell_silent_and_who_left() -> anyhow::Res
     ensure!(view.view().nodes.is_empty());
     let proxy = Proxy::start(&cluster.replicas[0].client.addr()).await?;
     let far = Client::builder().endpoints([&proxy.addr]).build()?;
-    let (mut a, mut b) = (heartbeat(&client, "a").start()?, heartbeat(&far, "b").data("10.0.0.2").start()?);
+    // This one must outlast a failover on a busy machine.
+    let mut a = heartbeat(&client, "a").duration(Duration::from_secs(600)).start()?;
+    let mut b = heartbeat(&far, "b").data("10.0.0.2").start()?;
     let _other = client.heartbeat("c").start()?;
     let beating = |pulse: &HeartbeatStatus| matches!(pulse, HeartbeatStatus::Beating { .. });
     pulse(&mut a, beating).await?;
