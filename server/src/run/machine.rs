@@ -153,6 +153,7 @@ impl Sockets {
     ///
     /// # Errors
     /// The kernel does not report an address.
+    #[doc(hidden)]
     pub fn local_addresses(&self) -> std::io::Result<Addresses> {
         let of = |listener: &std::net::TcpListener| listener.local_addr().map(|address| address.to_string());
         let kube = self.kube.as_ref().map(of).transpose()?.unwrap_or_default();
