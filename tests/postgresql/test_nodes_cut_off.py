@@ -25,10 +25,12 @@ TIMES = {"ttl": 20, "loop_wait": 2, "retry_timeout": 9}
 FULLEST_TURN = [
     "GET leases",
     "PUT initialize",
+    "GET leases",
     "PUT config",
     "GET leases",
     "POST leader",
     "PUT status",
+    "GET leases",
     "PUT sync",
     "POST member",
 ]

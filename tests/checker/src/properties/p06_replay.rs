@@ -320,7 +320,7 @@ mod tests {
     }
 
     #[test]
-    fn put_that_the_sdk_may_send_again_may_change_its_lease_again() {
+    fn put_that_changes_its_lease_twice_is_found() {
         let twice = |must_not_exist, edit: &str| {
             let mut history = HistoryBuilder::default();
             history.meta(Meta { all_edits_recorded: true, ..Meta::default() }).witness(100, 9);
@@ -336,7 +336,7 @@ mod tests {
             );
             history
         };
-        twice(false, "").passes("P6.replay");
+        twice(false, "").fails("P6.replay");
         twice(true, "").fails("P6.replay");
         twice(false, "sent once").fails("P6.replay");
     }

@@ -149,7 +149,8 @@ async fn nodes_reads_single_leases_only_for_the_times_that_it_prints() -> anyhow
     let cluster = Cluster::calm("cli-nodes-reads").await?;
     let client = Client::builder().endpoints(cluster.replicas.iter().map(|replica| replica.client.addr())).build()?;
     for n in 0..20 {
-        client.put(format!("never-{n}")).namespace("nodes").labels([("zone", "a")]).await?;
+        // Without a condition, a put would read the lease first.
+        client.put(format!("never-{n}")).namespace("nodes").labels([("zone", "a")]).must_not_exist(true).await?;
     }
     for name in ["left-1", "left-2", "left-3"] {
         client.lease(name).namespace("nodes").acquire().await?.release().await?;
