@@ -66,8 +66,8 @@ type call struct {
 	mayTakeReserved bool
 	// timeout replaces that of the client.
 	timeout time.Duration
-	// atMostOnce forbids a retry after an attempt in doubt, whose late arrival could undo a later write.
-	atMostOnce bool
+	// overwrites forbids a retry after a lost response, because a late copy could undo a later write.
+	overwrites bool
 	// inDoubt is set once a failed attempt may have taken effect.
 	inDoubt bool
 }
@@ -107,7 +107,7 @@ func (t *transport) run(ctx context.Context, c *call) error {
 				return failure.afterDoubt()
 			}
 			return failure
-		} else if c.atMostOnce && c.inDoubt {
+		} else if c.overwrites && failure.Kind == OutcomeUnknown && failure.Reason == "" {
 			return failure
 		}
 		if heard {

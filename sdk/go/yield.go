@@ -14,7 +14,7 @@ type YieldOptions struct {
 	// is the Drain of the holder, or else its Duration.
 	Drain time.Duration
 	// Successor is the holder name of the waiter that shall be next. If none of that name waits, the call fails with
-	// the reason NO_SUCH_WAITER. With a successor, the call is not retried after an attempt whose outcome is unknown.
+	// the reason NO_SUCH_WAITER. With a successor, the call is not retried after an attempt without a response.
 	Successor string
 }
 
@@ -43,7 +43,7 @@ func (c *Client) Yield(ctx context.Context, name string, options YieldOptions) (
 	err := c.transport.run(ctx, &call{
 		request:    func() (string, object) { return c.path(name) + "/yield", body },
 		read:       func(m *message) (bool, *Error) { answer = m; return true, nil },
-		atMostOnce: options.Successor != "",
+		overwrites: options.Successor != "",
 	})
 	if failure := details(err); failure.Status == "UNIMPLEMENTED" {
 		failure.Message += "; " + tooOld

@@ -128,8 +128,8 @@ def test_the_primary_stops_in_time_whichever_call_of_a_turn_is_its_last(replica)
     with scenes(replica, len(FULLEST_TURN)) as made:
         for number, scene in enumerate(made, 1):
             scene.cut_off_in_fullest_turn(number)
-            # The demotions must not all compete for the processors.
-            time.sleep(1)
+            # The demotions must not all compete for the processors, and none may end before its session is open.
+            time.sleep(6 / len(made))
         assert writable_ones(made) == []
         for number, scene in enumerate(made, 1):
             assert scene.calls_until_cut == FULLEST_TURN[:number]

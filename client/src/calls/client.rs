@@ -168,6 +168,7 @@ pub struct ClientBuilder {
     dial: Dial,
     token: Option<TokenSource>,
     discover: bool,
+    strict_writes: bool,
     silence: SilenceListener,
 }
 
@@ -183,6 +184,7 @@ impl Default for ClientBuilder {
             dial: Dial::default(),
             token: None,
             discover: false,
+            strict_writes: false,
             silence: SilenceListener::default(),
         }
     }
@@ -260,6 +262,11 @@ impl ClientBuilder {
         /// Learns in the background where the servers of the cluster are, and follows those that come, move and go:
         /// [`Client::discover`] runs with the first call and whenever something changes. Default: no.
         discover(discover: bool) => discover = discover;
+        /// Reports [`Error::OutcomeUnknown`] instead of retrying a write that could undo a later one, such as a put
+        /// without a condition. Such a write never leaves a replica that is only slow. But by default it is retried if
+        /// its connection breaks or the replica reports an unknown outcome, so that restarts do not fail it. A copy
+        /// that a proxy or a replica has forwarded can then still arrive. Default: no.
+        strict_writes(strict: bool) => strict_writes = strict;
         /// Sets a function that is called when a call has had no answer for a second and is still being tried, so that
         /// a program can say so long before the call fails. It is called once for a call, and once for each
         /// interruption of a watch. It must not block.
@@ -319,6 +326,7 @@ impl ClientBuilder {
             random,
             request_timeout: self.request_timeout,
             attempt_timeout: self.attempt_timeout,
+            strict_writes: self.strict_writes,
             silence: self.silence,
             warnings: Warnings::default(),
             companion: CompanionTask::new(self.discover.then_some(discovery::spawn)),

@@ -94,8 +94,9 @@ impl Client {
     /// ```
     ///
     /// # Errors
-    /// [`Error::Misuse`] if nothing is set. The request is not sent twice, so a lost response is
-    /// [`Error::OutcomeUnknown`].
+    /// [`Error::Misuse`] if nothing is set. A request with [`if_revision`](PutLease::if_revision) or
+    /// [`must_not_exist`](PutLease::must_not_exist) is not sent twice, so that a lost answer is
+    /// [`Error::OutcomeUnknown`]. For others, see [`strict_writes`](crate::ClientBuilder::strict_writes).
     pub fn put(&self, name: impl Into<String>) -> PutLease {
         PutLease {
             raw: self.raw_calls().clone(),

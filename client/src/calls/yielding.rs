@@ -62,7 +62,7 @@ impl Client {
     /// [`Error::Refused`] if there is no such lease, if the cluster version is below 7, with the reason
     /// `NO_SUCH_WAITER` if the successor does not wait, and with `LEASE_IS_SHARED` if subleases are held.
     /// [`Error::Misuse`] for a wrong option, and from a replica that does not know the call. The request is repeated as
-    /// that of [`Client::revoke`] is, unless it names a successor.
+    /// that of [`Client::revoke`] is. With a successor, see [`strict_writes`](crate::ClientBuilder::strict_writes).
     pub fn request_yield(&self, name: impl Into<String>) -> RequestYield {
         let request = YieldRequest { name: name.into(), ..YieldRequest::default() };
         RequestYield { raw: self.raw_calls().clone(), request, drain: None, successor: None }

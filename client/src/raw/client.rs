@@ -65,7 +65,7 @@ impl RawClient {
         if bug!("bug_retries_overwrite") {
             return Ok(retry(Effect::Idempotent));
         }
-        let write = retry(Effect::Overwrite);
+        let write = retry(if self.transport.strict_writes { Effect::Once } else { Effect::Overwrite });
         let read = v1::GetRequest { namespace, name, ..v1::GetRequest::default() };
         retry(Effect::Read).send(|channel, timeout| probe(channel, read.clone(), timeout)).await?;
         Ok(write)
@@ -144,8 +144,8 @@ impl RawClient {
     /// Creates a lease, or edits its labels, annotations and retention.
     ///
     /// # Errors
-    /// The request is not sent twice, so a lost response is [`Error::OutcomeUnknown`]. The exception is a request without
-    /// a condition that declares a hold with a request id, or that only validates.
+    /// A request with `if_revision` or `must_not_exist` is not sent twice, so a lost response is
+    /// [`Error::OutcomeUnknown`]. For others, see [`strict_writes`](crate::ClientBuilder::strict_writes).
     pub async fn put(&self, request: v1::PutRequest) -> Result<v1::PutResponse, Error> {
         let effect = if request.if_revision != 0 || request.must_not_exist {
             Effect::Once
@@ -181,8 +181,8 @@ impl RawClient {
     ///
     /// # Errors
     /// The call is repeated until the request timeout, and then fails with [`Error::NotApplied`] or
-    /// [`Error::OutcomeUnknown`]. A lost lease is no error but a result. Data without a `data_sequence` is not sent
-    /// twice.
+    /// [`Error::OutcomeUnknown`]. A lost lease is no error but a result. For data without a `data_sequence`, see
+    /// [`strict_writes`](crate::ClientBuilder::strict_writes).
     pub async fn renew(&self, items: Vec<RenewItem>) -> Result<RenewResponse, Error> {
         let call = match items.iter().find(|item| item.holder_data.is_some() && item.data_sequence == 0) {
             Some(item) => Call::new("renew", &item.namespace, &item.name, Effect::Overwrite),
@@ -278,7 +278,7 @@ impl RawClient {
     /// Changes the log level of all replicas for a while. The answer names those that were not reached.
     ///
     /// # Errors
-    /// The request is not sent twice, so a lost response is [`Error::OutcomeUnknown`].
+    /// [`Error::NotApplied`] or [`Error::OutcomeUnknown`]; see [`strict_writes`](crate::ClientBuilder::strict_writes).
     pub async fn set_log_level(&self, request: v1::SetLogLevelRequest) -> Result<v1::SetLogLevelResponse, Error> {
         let call = Call::new("cluster log-level", "", "", Effect::Overwrite);
         self.unary(call, request, async |channel, request| cluster_service(channel).set_log_level(request).await).await

@@ -97,8 +97,8 @@ impl ElectionBuilder {
         drain(time: Duration) => bid.drain = Some(time);
         /// Sets whether the lease is released when the work has panicked or had to be aborted. Threads and tasks that
         /// the work has started may still run then, beside the next leader. With `false`, the lease is left to expire,
-        /// which gives them time to stop. Default: yes for [`LeaderElection::run`], no for
-        /// [`LeaderElection::run_until`].
+        /// which gives them time to stop, and a revocation gives the work that time before its abort. Default: yes for
+        /// [`LeaderElection::run`], no for [`LeaderElection::run_until`].
         release_on_panic(release: bool) => release_on_panic = Some(release);
     }
 

@@ -12,7 +12,11 @@ use std::{
 };
 
 use crate::{
-    base::{clock::Readings, error::Error, info::HoldResult},
+    base::{
+        clock::Readings,
+        error::Error,
+        info::{EndReason, HoldResult},
+    },
     held::{cancellation::Cancellation, hold::LostReason, lease::Lease},
     recipes::{
         election::LeaderElection,
@@ -169,7 +173,7 @@ impl LeaderElection {
                     let _running = running;
                     work.await
                 });
-                let mut work = WorkTask { task, stop, has_returned: false };
+                let mut work = WorkTask { task, stop, has_returned: false, aborts_at_revocation: release_on_panic };
                 let outcome = self.supervise(lease, &mut work, shutdown, observer).await;
                 // A blocking step that the work has not awaited is still running.
                 has_returned = work.has_returned && steps.strong_count() == 0;
@@ -203,9 +207,14 @@ impl LeaderElection {
     }
 
     /// Returns the time that work which was told to stop at `since` has until it is aborted, or until it is given up.
-    fn grace(&self, lease: &Lease, since: Readings, aborted: bool, lost: bool) -> Duration {
+    fn grace(&self, lease: &Lease, work: &WorkTask, since: Readings, aborted: bool, lost: bool) -> Duration {
         let (until_deadline, clock) = (lease.remaining(), &self.client.transport().clock);
+        let is_revoked = matches!(lease.lost_reason(), Some(LostReason::Ended { reason: EndReason::Revoked }));
         match (aborted, lost) {
+            // A successor may have started already, so an abort cannot prevent an overlap, but would skip the cleanup.
+            (false, true) if is_revoked && !work.aborts_at_revocation => {
+                (self.duration - self.renew_deadline).saturating_sub(clock.readings().elapsed_max(since))
+            }
             (false, false) => self.renew_deadline.saturating_sub(clock.readings().elapsed_max(since)),
             // The last tenth of the time to stop is kept for the abort.
             (false, true) => until_deadline.saturating_sub((self.duration - self.renew_deadline) / 10),
@@ -229,7 +238,7 @@ impl LeaderElection {
         let mut stopped: Option<Readings> = None;
         let (mut lost, mut aborted, mut yields) = (false, false, false);
         loop {
-            let grace = stopped.map(|since| self.grace(lease, since, aborted, lost));
+            let grace = stopped.map(|since| self.grace(lease, work, since, aborted, lost));
             tokio::select! {
                 biased;
                 ended = &mut work.task => {
@@ -332,6 +341,8 @@ struct WorkTask {
     stop: Cancellation,
     /// Set once the work has ended without a panic or an abort.
     has_returned: bool,
+    /// Set if work whose lease was revoked is aborted without its usual time to stop.
+    aborts_at_revocation: bool,
 }
 
 impl Drop for WorkTask {

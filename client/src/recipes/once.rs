@@ -46,8 +46,8 @@ impl RawClient {
     ///
     /// # Errors
     /// [`Error::Refused`] with the reason `LEASE_NOT_FOUND` if there is no such job, and with `CLUSTER_VERSION_TOO_OLD`
-    /// before cluster version 8. Only `ATTEND` and `LEAVE` are sent twice; for any other action a lost response is
-    /// [`Error::OutcomeUnknown`].
+    /// before cluster version 8. `RUN` and `CANCEL` are not sent twice, so a lost answer is [`Error::OutcomeUnknown`].
+    /// For the other actions of an operator, see [`strict_writes`](crate::ClientBuilder::strict_writes).
     pub async fn update_job(&self, request: UpdateJobRequest) -> Result<UpdateJobResponse, Error> {
         let effect = match request.action() {
             Action::Run | Action::Cancel => Effect::Once,

@@ -1,8 +1,8 @@
 //! The loop that every call and every stream goes through: it chooses the endpoint, waits for an answer, and decides
 //! whether and when to send the call again.
 //!
-//! **Invariant**: a call that may have taken effect is sent again only if a second one is harmless at any later
-//! time. An error says that nothing changed only if no attempt is in doubt.
+//! **Invariant**: a call that may have taken effect is sent again only if a second one is harmless. An error says
+//! that nothing changed only if no attempt is in doubt.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -48,7 +48,8 @@ pub(crate) enum Effect {
     Idempotent,
     /// The second call might have another effect than the first.
     Once,
-    /// The second call is harmless now, but one that arrives late could undo a later write. So it is sent once too.
+    /// The second call is harmless now, but one that arrives late could undo a later write. So an attempt is never
+    /// abandoned for its silence, and is retried only after it has failed.
     Overwrite,
 }
 
@@ -261,7 +262,7 @@ impl Retry {
             }
             Conclusion::Refused => return Err(Error::Refused(self.sum_up(failure))),
             Conclusion::Misuse => return Err(Error::Misuse(self.sum_up(failure))),
-            Conclusion::Unknown if matches!(self.call.effect, Effect::Once | Effect::Overwrite) => {
+            Conclusion::Unknown if self.call.effect == Effect::Once => {
                 return Err(Error::OutcomeUnknown(self.sum_up(failure)));
             }
             Conclusion::Unknown => {

@@ -39,6 +39,8 @@ pub(crate) struct Transport {
     pub(crate) request_timeout: Duration,
     /// The time for one attempt at one endpoint.
     pub(crate) attempt_timeout: Duration,
+    /// Set if a write that could undo a later one is never retried after an unknown outcome.
+    pub(crate) strict_writes: bool,
     pub(crate) silence: SilenceListener,
     pub(crate) warnings: Warnings,
     pub(crate) companion: CompanionTask,

@@ -163,7 +163,7 @@ export class Client {
     }
     try {
       const body = { token, drain: delayOf(drainMs), successor: successor || undefined };
-      const call = { path: () => `${path}/yield`, body, signal, atMostOnce: Boolean(successor) };
+      const call = { path: () => `${path}/yield`, body, signal, overwrites: Boolean(successor) };
       return 'yieldingToken' in (await first(this.#transport.run(call)));
     } catch (error) {
       throw ofNewCall(error);

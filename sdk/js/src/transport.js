@@ -41,7 +41,7 @@ const misconfigured = new WeakMap();
  * @property {boolean} [isBackground] True if its attempts do not keep the process alive.
  * @property {boolean} [mayTakeReserved] True if it may take the connection that is reserved for renewals.
  * @property {number} [deadline] The time at which the call is given up, in place of the timeout of the client.
- * @property {boolean} [atMostOnce] True forbids a retry after an attempt in doubt, which could undo a later write.
+ * @property {boolean} [overwrites] True forbids a retry after a lost response, which could undo a later write.
  * @property {boolean} [inDoubt] The transport sets this once a failed attempt may have taken effect.
  */
 
@@ -118,7 +118,7 @@ export class Transport {
         call.signal?.throwIfAborted();
         // WAIT_MOVED means that a late attempt of this very call has taken the place in the queue.
         if (!isTemporary(error) && error.reason !== 'WAIT_MOVED') throw wasInDoubt ? afterDoubt(error) : error;
-        if (call.atMostOnce && call.inDoubt) throw error;
+        if (call.overwrites && error.kind === 'outcome_unknown' && !error.reason) throw error;
         if (heard) [deadline, failures] = [Math.max(now() + timeoutMs, call.retryUntil ?? 0), 0];
         const backoff = 10 << Math.min(failures, 5);
         const spread = backoff + (heard ? Math.min(STREAM_SPREAD_MS, timeoutMs / 10) : 0);

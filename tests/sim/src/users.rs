@@ -138,6 +138,7 @@ impl UserMachine {
             .endpoints(&self.endpoints)
             .seed(seed)
             .clock(Arc::new(self.machine.clock.clone()))
+            .strict_writes(true)
             .attempt_timeout(self.machine.run.plan.attempt_timeout)
             .request_timeout(Duration::from_secs(4))
             .dial(move |endpoint| dialer.channel(endpoint))
@@ -148,7 +149,7 @@ impl UserMachine {
     pub(crate) fn default_client(&self, seed: u64) -> turmoil::Result<Client> {
         let dialer = self.machine.dialer();
         let builder = Client::builder().endpoints(&self.endpoints).seed(seed);
-        let builder = builder.clock(Arc::new(self.machine.clock.clone()));
+        let builder = builder.clock(Arc::new(self.machine.clock.clone())).strict_writes(true);
         Ok(builder.dial(move |endpoint| dialer.channel(endpoint)).build()?)
     }
 

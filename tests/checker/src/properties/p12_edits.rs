@@ -3,7 +3,7 @@
 //! Puts and deletes have no request id. So a client may conclude something from their outcome only if the service never
 //! repeats them by itself, and never carries one out after it was answered.
 //!
-//! The same holds for a call of the SDK with all its attempts, so an abandoned attempt never undoes a write that
+//! The same holds for a call of the SDK with `strict_writes`, so an abandoned attempt never undoes a write that
 //! follows the call's response.
 //!
 //! A replica that forwards a write a second time after a failover would break it, because the first attempt may have

@@ -28,6 +28,8 @@ async fn loop_leads_again_after_a_loss_and_a_yield_and_resigns_at_shutdown() -> 
             term.proclaim(b"ready").await?;
             started.send(term.clone())?;
             term.cancelled().await;
+            tokio::time::sleep(SECOND / 10).await;
+            started.send(term.clone())?;
             // This fails after a loss, which must not end the loop.
             Ok(term.proclaim(b"leaving").await?)
         }
@@ -38,9 +40,11 @@ async fn loop_leads_again_after_a_loss_and_a_yield_and_resigns_at_shutdown() -> 
         let leader = election.leader().await?.context("no leader")?;
         ensure!(leader.data == b"ready" && election.status().token == Some(leader.token));
         ensure!(server.revoke("default/main").await? == first.token());
+        ensure!(terms.recv().await.context("no term")?.token() == first.token(), "the cleanup was aborted");
         let second = terms.recv().await.context("no term")?;
         ensure!(!first.is_leader() && second.is_leader() && !second.is_cancelled());
         server.client().request_yield("main").await?;
+        terms.recv().await.context("no cleanup")?;
         terms.recv().await.context("no term")
     };
     let (ended, last) = soon(async { tokio::join!(running, disturb) }).await?;
@@ -95,7 +99,7 @@ async fn lease_expires_if_the_work_may_still_be_running() -> anyhow::Result<()> 
 #[tokio::test]
 async fn next_term_waits_for_a_blocking_step_and_follows_a_failed_yield() -> anyhow::Result<()> {
     let server = server()?;
-    let election = server.client().election("main").retry_period(SECOND / 10).build()?;
+    let election = server.client().election("main").retry_period(SECOND / 10).renew_deadline(14 * SECOND).build()?;
     let (started, mut steps) = mpsc::unbounded_channel();
     let running = election.run_until(pending(), |term: Term| {
         let (finish, finished) = std::sync::mpsc::channel::<()>();

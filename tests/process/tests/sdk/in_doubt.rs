@@ -104,7 +104,7 @@ async fn overwrite(client: &Client, kind: &str) -> anyhow::Result<Option<Error>>
 }
 
 #[tokio::test]
-async fn overwrite_avoids_a_silent_replica_but_is_never_sent_twice() -> anyhow::Result<()> {
+async fn overwrite_avoids_a_silent_replica_and_abandons_no_attempt() -> anyhow::Result<()> {
     let server = server()?;
     let check = async |kind: &str| {
         let (client, routes) = with_two_routes(server.endpoint()).await?;
@@ -120,4 +120,22 @@ async fn overwrite_avoids_a_silent_replica_but_is_never_sent_twice() -> anyhow::
         Ok(())
     };
     soon(futures::future::try_join_all(OVERWRITES.map(check))).await?.map(drop)
+}
+
+#[tokio::test]
+async fn overwrite_is_retried_after_a_broken_connection_unless_writes_are_strict() -> anyhow::Result<()> {
+    let server = server()?;
+    for is_strict in [false, true] {
+        let mut routes = vec![Proxy::start(server.endpoint()).await?, Proxy::start(server.endpoint()).await?];
+        let builder = Client::builder().endpoints(routes.iter().map(|route| &route.addr));
+        let client = builder.attempt_timeout(30 * SECOND).strict_writes(is_strict).build()?;
+        let in_use = routes.remove(usize::from(routes[1].addr == client.endpoint()));
+        in_use.swallow_requests_with(MARK);
+        let put = tokio::spawn(client.put("job").labels([("state", MARK)]).into_future());
+        eventually(async || (in_use.swallowed() > 0).then_some(()).context("not sent yet")).await?;
+        drop(in_use);
+        let error = soon(put).await??.err();
+        ensure!(error.as_ref().map(Error::outcome_unknown) == is_strict.then_some(true), "{error:?}");
+    }
+    Ok(())
 }

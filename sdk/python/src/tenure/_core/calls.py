@@ -116,7 +116,8 @@ async def request_yield(
         # A late attempt could replace a newer successor, so the write is not retried. A read finds a live replica.
         with suppress(Refused):
             await Call(transport).unary(Request("GET", path, {}))
-    call = Call(transport, repeatable=bool(token) and not successor)
+    call = Call(transport, repeatable=bool(token))
+    call.overwrites = bool(successor)
     try:
         answer = await if_found(call, Request("POST", path + "/yield", fields))
     except Misuse as error:

@@ -5,7 +5,6 @@ from __future__ import annotations
 from datetime import datetime
 from typing import NamedTuple
 
-from .._errors import OutcomeUnknown
 from .._info import Json, LeaseInfo, lease_of, time_of
 from .calls import if_found
 from .hold import NextRun
@@ -44,13 +43,6 @@ async def expect(transport: Transport, path: str, runner: str, record: Record, r
     fields: Json = {"next": next_field(run), "ifPeriodRevision": record.period_revision}
     if record.next_due_time:
         fields["ifDueTime"] = timestamp(record.next_due_time)
-    attend = Request("POST", path + "/job", {"action": "ATTEND", "runner": runner, **fields})
+    await Call(transport).unary(Request("POST", path + "/job", {"action": "ATTEND", "runner": runner, **fields}))
     # The caller does not attend each minute, so it must not be listed as a runner.
-    leave = Request("POST", path + "/job", {"action": "LEAVE", "runner": runner})
-    try:
-        # A late attempt would list the runner again. The read of the record has found a live replica.
-        await Call(transport, repeatable=False).unary(attend)
-    except OutcomeUnknown:
-        await Call(transport).unary(leave)
-        raise
-    await Call(transport).unary(leave)
+    await Call(transport).unary(Request("POST", path + "/job", {"action": "LEAVE", "runner": runner}))

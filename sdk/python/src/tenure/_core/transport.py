@@ -205,6 +205,8 @@ class Call:
         self.in_doubt = False
         self._transport = transport
         self._repeatable = repeatable
+        # True forbids a retry after a lost response, because a late copy could undo a later write.
+        self.overwrites = False
         self._limit = min(transport.settings.request_timeout, useful_for)
         self._attempt_timeout = min(transport.settings.attempt_timeout, useful_for / 4, self._limit / 3)
         self._reads = False
@@ -273,7 +275,8 @@ class Call:
         if isinstance(error, WrongSetup):
             self._wrong.add((exchange.endpoint.url, exchange.address))
         self.in_doubt |= not isinstance(error, NotApplied) and not self._reads
-        if self.in_doubt and not self._repeatable:
+        is_lost = isinstance(error, OutcomeUnknown) and not error.reason
+        if (self.in_doubt and not self._repeatable) or (is_lost and self.overwrites):
             raise error
         pause = max(error.retry_after or 0, random.SystemRandom().uniform(self._backoff / 2, self._backoff + spread))
         self._backoff = min(self._backoff * 2, MAX_BACKOFF)

@@ -32,8 +32,8 @@ final class Call implements AutoCloseable {
     long retryUntil;
     /** A flag that allows the connection which is reserved for renewals. */
     boolean mayTakeReserved;
-    /** A flag that forbids a retry after an attempt in doubt, whose late arrival could undo a later write. */
-    boolean atMostOnce;
+    /** A flag that forbids a retry after a lost response, because a late copy could undo a later write. */
+    boolean overwrites;
     /** A flag that is set once an attempt without a result may have taken effect. */
     boolean inDoubt;
     /** The time before the newest attempt was sent. */
@@ -105,7 +105,7 @@ final class Call implements AutoCloseable {
                 // WAIT_MOVED means that a late attempt of this very call has taken the place in the queue.
                 if (!failure.isTemporary() && !failure.reason().equals("WAIT_MOVED")) {
                     throw wasInDoubt ? failure.afterDoubt() : failure;
-                } else if (atMostOnce && inDoubt) {
+                } else if (overwrites && failure.kind() == Kind.OUTCOME_UNKNOWN && failure.reason().isEmpty()) {
                     throw failure;
                 }
                 deadline = heard ? Math.max(Clock.now() + timeout, retryUntil) : deadline;

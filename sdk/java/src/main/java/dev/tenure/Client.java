@@ -157,7 +157,7 @@ public final class Client implements AutoCloseable {
             body.put("drain", options.drain);
         }
         var call = new Call(transport, () -> path(name) + "/yield", body);
-        call.atMostOnce = !options.successor.isEmpty();
+        call.overwrites = !options.successor.isEmpty();
         try {
             return call.only().has("yieldingToken");
         } catch (TenureException failure) {
