@@ -87,6 +87,8 @@ pub(crate) struct Retry {
     started: Readings,
     /// The time for all attempts, from `started`.
     limit: Duration,
+    /// The start of the present attempt, if the effect is [`Effect::Overwrite`].
+    overwrite_started: Option<Readings>,
     /// The connection of the present attempt.
     link: Option<Link>,
     /// Runs while the present attempt is a stream that has answered.
@@ -118,6 +120,7 @@ impl Retry {
             call,
             started: transport.clock.readings(),
             limit,
+            overwrite_started: None,
             link: None,
             watchdog: None,
             failures: 0,
@@ -155,6 +158,7 @@ impl Retry {
     /// Begins an attempt, and returns a connection to the endpoint in use with the time that it has.
     pub(crate) fn attempt(&mut self) -> (AttemptChannel, Duration) {
         self.start_background_tasks();
+        self.overwrite_started = (self.call.effect == Effect::Overwrite).then(|| self.transport.clock.readings());
         let link = self.transport.endpoints.current();
         let channel = self.transport.endpoints.channel(&link);
         self.turn_to(link, SentFlag::default());
@@ -262,7 +266,7 @@ impl Retry {
             }
             Conclusion::Refused => return Err(Error::Refused(self.sum_up(failure))),
             Conclusion::Misuse => return Err(Error::Misuse(self.sum_up(failure))),
-            Conclusion::Unknown if self.call.effect == Effect::Once => {
+            Conclusion::Unknown if self.call.effect == Effect::Once || self.would_abandon_overwrite(&failure) => {
                 return Err(Error::OutcomeUnknown(self.sum_up(failure)));
             }
             Conclusion::Unknown => {
@@ -295,6 +299,14 @@ impl Retry {
         }
         tracing::debug!(target: "tenure_client::retry", error = %failure, ?backoff, "trying again");
         Ok((backoff, failure))
+    }
+
+    /// Tells whether an overwrite has failed after a long silence. This client or a proxy has then given the connection
+    /// up, and the request may still be on its way.
+    fn would_abandon_overwrite(&self, failure: &Failure) -> bool {
+        let was_silent =
+            |started| self.transport.clock.readings().elapsed_max(started) >= self.transport.attempt_timeout;
+        failure.reason.is_none() && self.overwrite_started.is_some_and(was_silent)
     }
 
     /// Tells whether an earlier attempt may have taken effect, or still may, although this one was rejected.
