@@ -53,9 +53,9 @@ impl Timers {
 pub(crate) struct Timer(u64);
 
 impl Timer {
-    /// Calls `callback` after `delay`, and again after each delay that it returns.
+    /// Calls `callback` after `delay`, and again after each delay that it returns. A long delay may end a little early.
     pub(crate) fn start(delay: Duration, callback: impl Fn() -> Option<Duration> + Send + Sync + 'static) -> Self {
-        let due = time_after(delay);
+        let due = due_time(delay);
         let mut timers = Timers::lock();
         timers.last_id += 1;
         let id = timers.last_id;
@@ -82,6 +82,13 @@ fn time_after(delay: Duration) -> u64 {
     SystemClock.readings().plus(delay).boottime_ns
 }
 
+/// Returns when a timer fires. Distant times are rounded down to a grid, so that many leases share one wake-up.
+fn due_time(delay: Duration) -> u64 {
+    const GRID_NS: u64 = 200_000_000;
+    let exact = time_after(delay);
+    if delay < Duration::from_secs(1) { exact } else { exact - exact % GRID_NS }
+}
+
 fn start_thread() -> bool {
     let started = std::thread::Builder::new().name("tenure-timer".into()).spawn(run);
     if let Err(error) = &started {
@@ -101,7 +108,7 @@ fn run() {
         let mut timers = Timers::lock();
         // The timer may have been dropped during the call.
         if let Some((callback, delay)) = timers.remove(id).zip(delay) {
-            timers.insert(id, time_after(delay), callback);
+            timers.insert(id, due_time(delay), callback);
         }
     }
 }
