@@ -41,7 +41,7 @@ pub struct TestServer {
     ready: Ready,
 }
 
-/// What the server prints when it is ready.
+/// Holds what the server prints when it is ready.
 #[derive(Debug)]
 struct Ready {
     endpoint: String,

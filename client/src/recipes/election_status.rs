@@ -9,7 +9,7 @@ use std::{
 
 use crate::{base::error::Error, held::hold::Hold};
 
-/// What a candidate is doing.
+/// Tells what a candidate is doing.
 #[non_exhaustive]
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum ElectionState {
@@ -27,13 +27,13 @@ pub enum ElectionState {
 #[non_exhaustive]
 #[derive(Clone, Debug)]
 pub struct ElectionStatus {
-    /// What the candidate is doing.
+    /// The current state of the candidate.
     pub state: ElectionState,
     /// The fencing token, while it leads.
     pub token: Option<u64>,
     /// How much longer it leads if no renewal succeeds; zero unless it leads.
     pub remaining: Duration,
-    /// How often it was elected.
+    /// The number of times that it was elected.
     pub terms: u64,
     /// Why its last attempt to campaign failed. It is cleared when the candidate is queued or elected.
     pub last_error: Option<Error>,
