@@ -58,14 +58,26 @@ async function work(signal, lease) {
   }
 }
 
+/**
+ * @param {import('../index.d.ts').Election} election
+ * @param {AbortSignal} signal
+ */
+async function observe(election, signal) {
+  const show = ({ leader, isCurrent = true }) =>
+    console.log(isCurrent ? `sees ${Date.now() * 1000} ${leader?.token ?? 0}` : `unknown ${Date.now() * 1000}`);
+  if (released || !election.observeStates) for await (const leader of election.observe({ signal })) show({ leader });
+  else for await (const state of election.observeStates({ signal })) show(state);
+}
+
 const client = new Client({ urls: urls.split(',') });
 const election = client.election(name, { holder, durationMs, ...(released ? {} : { releaseOnError: false }) });
 const shutdown = new AbortController();
 process.on('SIGTERM', () => shutdown.abort());
-console.log('campaigning');
+console.log(fault === 'observe' ? 'observing' : 'campaigning');
 try {
   while (!shutdown.signal.aborted) {
-    await election.run(work, { signal: shutdown.signal }).catch((error) => {
+    const { signal } = shutdown;
+    await (fault === 'observe' ? observe(election, signal) : election.run(work, { signal })).catch((error) => {
       if (!(error instanceof LeaseLostError) && error !== shutdown.signal.reason) throw error;
     });
   }

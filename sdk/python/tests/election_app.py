@@ -21,6 +21,7 @@ DURATION = int(DURATION_MS) / 1000
 IS_SAFE = not RELEASED and "release_on_error" in tenure.LeaseOptions.__annotations__
 OPTIONS = {"holder": HOLDER, "duration": DURATION, **({"release_on_error": False} if IS_SAFE else {})}
 RUN_OPTIONS = {"campaign_again": False} if IS_SAFE else {}
+HAS_STATES = not RELEASED and hasattr(tenure.Watch, "next_state")
 # Calls of this library keep the GIL.
 LIBC = ctypes.PyDLL(None)
 
@@ -83,9 +84,34 @@ async def async_work(lease: tenure.aio.Lease) -> None:
                     await asyncio.sleep(STEP)
 
 
+def show(leader: tenure.Leader | None, is_current: bool = True) -> None:
+    now = time.time_ns() // 1000
+    say(f"sees {now} {leader.token if leader else 0}" if is_current else f"unknown {now}")
+
+
+def observe(watch: tenure.Watch[tenure.Leader | None]) -> None:
+    say("observing")
+    while HAS_STATES:
+        state = watch.next_state()
+        show(state.value, state.is_current)
+    for leader in watch:
+        show(leader)
+
+
+async def async_observe(watch: tenure.aio.Watch[tenure.Leader | None]) -> None:
+    say("observing")
+    while HAS_STATES:
+        state = await watch.next_state()
+        show(state.value, state.is_current)
+    async for leader in watch:
+        show(leader)
+
+
 def main() -> None:
     signal.signal(signal.SIGTERM, lambda *_: sys.exit(0))
     with tenure.Client(URLS) as client:
+        if FAULT == "observe":
+            return observe(client.election(NAME).observe())
         say("campaigning")
         while True:
             with suppress(tenure.LeaseLost):
@@ -95,6 +121,8 @@ def main() -> None:
 async def async_main() -> None:
     asyncio.get_running_loop().add_signal_handler(signal.SIGTERM, asyncio.current_task().cancel)
     async with tenure.aio.Client(URLS) as client:
+        if FAULT == "observe":
+            return await async_observe(client.election(NAME).observe())
         say("campaigning")
         while True:
             with suppress(tenure.LeaseLost):

@@ -72,6 +72,31 @@ func (a *app) work(ctx context.Context, lease *tenure.Lease) error {
 	return nil
 }
 
+// observe uses reflection for the method that the SDK of an earlier release lacks.
+func observe(ctx context.Context, election *tenure.Election, isReleased bool) error {
+	fmt.Println("observing")
+	method := reflect.ValueOf(election).MethodByName("ObserveStates")
+	if isReleased || !method.IsValid() {
+		for leader, err := range election.Observe(ctx) {
+			if err != nil {
+				return err
+			}
+			fmt.Println("sees", time.Now().UnixMicro(), leader.Token)
+		}
+		return nil
+	}
+	for state, err := range method.Call([]reflect.Value{reflect.ValueOf(ctx)})[0].Seq2() {
+		if !err.IsNil() {
+			return err.Interface().(error)
+		} else if state.FieldByName("Current").Bool() {
+			fmt.Println("sees", time.Now().UnixMicro(), state.FieldByName("Token").Uint())
+		} else {
+			fmt.Println("unknown", time.Now().UnixMicro())
+		}
+	}
+	return nil
+}
+
 func main() {
 	if len(os.Args) < 6 {
 		log.Fatal("usage: election-app URLS NAME HOLDER DURATION_MS FAULT [released]")
@@ -95,7 +120,11 @@ func main() {
 	}
 	ctx, stop := signal.NotifyContext(context.Background(), syscall.SIGTERM)
 	defer stop()
-	fmt.Println("campaigning")
+	if a.fault != "observe" {
+		fmt.Println("campaigning")
+	} else if err := observe(ctx, client.Election(os.Args[2], options), len(os.Args) > 6); ctx.Err() == nil {
+		log.Fatal(err)
+	}
 	for election := client.Election(os.Args[2], options); ctx.Err() == nil; {
 		if err := election.Run(ctx, a.work); ctx.Err() == nil && !errors.As(err, new(*tenure.LostError)) {
 			log.Fatal(err)

@@ -9,6 +9,7 @@ import java.util.Optional;
 import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.TimeUnit;
 import java.util.concurrent.locks.LockSupport;
+import java.util.function.BiConsumer;
 import java.util.stream.Stream;
 
 /** The application of the election matrix. sdk-tests/README.md describes its arguments and its log. */
@@ -27,7 +28,11 @@ record ElectionApp(String fault, Duration duration) implements Election.Work<Run
         }));
         var app = new ElectionApp(args[4], Duration.ofMillis(Long.parseLong(args[3])));
         try (Client client = Client.builder().urls(args[0].split(",")).build()) {
-            app.campaign(client.lease(args[1]).holder(args[2]).duration(app.duration), args.length == 5);
+            if (app.fault.equals("observe")) {
+                observe(client.lease(args[1]).election(), args.length > 5);
+            } else {
+                app.campaign(client.lease(args[1]).holder(args[2]).duration(app.duration), args.length == 5);
+            }
         } catch (InterruptedException shutdown) {
             System.out.println("shut down");
             exitCode.complete(0);
@@ -39,6 +44,22 @@ record ElectionApp(String fault, Duration duration) implements Election.Work<Run
     /** Finds a method that the SDK of an earlier release lacks. */
     private static Optional<Method> method(Class<?> type, String name) {
         return Stream.of(type.getMethods()).filter(method -> method.getName().equals(name)).findAny();
+    }
+
+    private static void observe(Election election, boolean isReleased) throws Exception {
+        BiConsumer<Optional<Election.Leader>, Boolean> show = (leader, isCurrent) -> System.out.println(isCurrent
+                ? "sees " + micros() + " " + leader.map(Election.Leader::token).orElse(0L) : "unknown " + micros());
+        Optional<Method> observeStates = method(Election.class, "observeStates");
+        System.out.println("observing");
+        try {
+            if (isReleased || observeStates.isEmpty()) {
+                election.observe(leader -> show.accept(leader, true));
+            } else {
+                observeStates.get().invoke(election, show);
+            }
+        } catch (InvocationTargetException ended) {
+            throw ended.getCause() instanceof Exception cause ? cause : ended;
+        }
     }
 
     private void campaign(LeaseBuilder builder, boolean isSafe) throws Exception {
