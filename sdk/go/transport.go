@@ -66,7 +66,7 @@ type call struct {
 	mayTakeReserved bool
 	// timeout replaces that of the client.
 	timeout time.Duration
-	// overwrites forbids a retry after a lost response, because a late copy could undo a later write.
+	// overwrites forbids a retry after a silence, because a late copy could undo a later write.
 	overwrites bool
 	// inDoubt is set once a failed attempt may have taken effect.
 	inDoubt bool
@@ -87,6 +87,10 @@ func (t *transport) run(ctx context.Context, c *call) error {
 		// Each round through the replicas allows more time, so that a slow cluster is still of use.
 		timeout := cmp.Or(c.attemptTimeout, min(attemptTimeout, t.timeout/3)) * time.Duration(1+failures/len(endpoints))
 		timeout = max(min(timeout, attemptTimeout, deadline-now()), time.Millisecond)
+		silentAt := now() + timeout
+		if c.overwrites {
+			timeout = max(timeout, deadline-now())
+		}
 		heard, failure := t.attempt(ctx, endpoints[0], &route{}, c, timeout)
 		if failure == nil {
 			return nil
@@ -107,7 +111,7 @@ func (t *transport) run(ctx context.Context, c *call) error {
 				return failure.afterDoubt()
 			}
 			return failure
-		} else if c.overwrites && failure.Kind == OutcomeUnknown && failure.Reason == "" {
+		} else if c.overwrites && failure.Kind == OutcomeUnknown && failure.Reason == "" && now() >= silentAt {
 			return failure
 		}
 		if heard {

@@ -14,7 +14,7 @@ type YieldOptions struct {
 	// is the Drain of the holder, or else its Duration.
 	Drain time.Duration
 	// Successor is the holder name of the waiter that shall be next. If none of that name waits, the call fails with
-	// the reason NO_SUCH_WAITER. With a successor, the call is not retried after an attempt without a response.
+	// the reason NO_SUCH_WAITER. With a successor, the call is not retried because a replica is slow.
 	Successor string
 }
 
@@ -32,7 +32,7 @@ func (c *Client) Yield(ctx context.Context, name string, options YieldOptions) (
 		}
 		options.Token = present.Token
 	} else if options.Successor != "" {
-		// The write is not retried, so a read finds a live replica first. A rejected read has found one, too.
+		// A silent write is not retried, so a read finds a live replica first. A rejected read has found one, too.
 		if _, err := c.Get(ctx, name); isUnconfirmed(ctx, err) {
 			return false, err
 		}

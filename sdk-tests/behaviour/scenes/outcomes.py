@@ -3,8 +3,8 @@
 - `late-claim`: If every response takes more than half of the duration, an acquire ends, and leaves the lease free.
 - `doubt`: A rejection after an attempt without a response is an unknown outcome that keeps the reason. An acquire first
   releases its request id, and reports the rejection itself only if that release has barred the request.
-- `late-write`: A yield that names a successor is not retried after an attempt without a response, because a late copy
-  would replace a newer successor. It still gets past a replica that was frozen before the call.
+- `late-write`: A yield that names a successor is not retried after a silence, because a late copy would replace a newer
+  successor. It waits for a late response, and gets past a broken connection and a replica that was frozen before.
 """
 
 from __future__ import annotations
@@ -114,3 +114,25 @@ def yield_to_a_successor_finds_a_live_replica(stage: Stage) -> None:
     relays[0].freeze()
     _connected(stage, relays).must("yield", name=name, successor=MARK)
     expect("yieldIn" in stage.world.plain.lease(name), "the holder was not asked to yield")
+
+
+@scene("late-write", ["breaks", "is late", "breaks late"])
+def yield_to_a_successor_is_retried_only_after_an_early_failure(stage: Stage, response: str) -> None:
+    name, relay = _lease_with_a_waiter(stage), stage.relay(stage.world.plain)
+    attempts: list[Link] = []
+
+    def disturb(_: Relay, link: Link, data: bytes) -> None:
+        if MARK.encode() in data:
+            attempts.append(link)
+            if len(attempts) == 1:
+                time.sleep(4 if "late" in response else 0)
+                if "breaks" in response:
+                    link.end()
+
+    relay.listeners.append(disturb)
+    # The other SDKs look the token up by themselves.
+    token = {"token": int(stage.world.plain.lease(name)["token"])} if stage.sdk == "python" else {}
+    answer = _connected(stage, [relay]).ask("yield", name=name, successor=MARK, **token)
+    expect_equal(answer["ok"], response != "breaks late", f"the success of {answer}")
+    _expect_outcome(answer.get("error", ""), is_unknown=not answer["ok"])
+    expect_equal(len(attempts), 2 if response == "breaks" else 1, "the number of attempts")

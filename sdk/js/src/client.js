@@ -156,7 +156,7 @@ export class Client {
       if (present.state !== 'HELD') return false;
       token = present.token;
     } else if (successor) {
-      // The write is not retried, so a read finds a live replica first. A rejected read has found one, too.
+      // A silent write is not retried, so a read finds a live replica first. A rejected read has found one, too.
       await this.#transport.unary(path, undefined, signal).catch((error) => {
         if (error?.kind !== 'refused') throw error;
       });

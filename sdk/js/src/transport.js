@@ -14,6 +14,8 @@ import { seconds } from './wire.js';
 const ATTEMPT_TIMEOUT_MS = 3000;
 /** The time to make a connection. A TLS handshake may take as long as its attempt. */
 const CONNECT_TIMEOUT_MS = 5000;
+/** A longer timer would fire at once. */
+const MAX_TIMER_MS = 2 ** 31 - 1;
 const PROBE_TIMEOUT_MS = 2000;
 /** A linearizable read that every caller may make. The lease does not have to exist. */
 const PROBE_PATH = '/v1/namespaces/tenure-system/leases/probe';
@@ -41,7 +43,7 @@ const misconfigured = new WeakMap();
  * @property {boolean} [isBackground] True if its attempts do not keep the process alive.
  * @property {boolean} [mayTakeReserved] True if it may take the connection that is reserved for renewals.
  * @property {number} [deadline] The time at which the call is given up, in place of the timeout of the client.
- * @property {boolean} [overwrites] True forbids a retry after a lost response, which could undo a later write.
+ * @property {boolean} [overwrites] True forbids a retry after a silence, because a late copy could undo a later write.
  * @property {boolean} [inDoubt] The transport sets this once a failed attempt may have taken effect.
  */
 
@@ -106,9 +108,11 @@ export class Transport {
       const replicas = this.order.endpoints.reduce((sum, endpoint) => sum + endpoint.size, 0);
       const allowed = (call.attemptTimeoutMs ?? timeoutMs / 3) * (1 + Math.floor(failures / replicas));
       const limit = Math.max(Math.min(allowed, ATTEMPT_TIMEOUT_MS, deadline - now()), 1);
+      const silentAt = now() + limit;
+      const rest = Math.min(Math.max(limit, deadline - now()), MAX_TIMER_MS);
       let heard = false;
       try {
-        for await (const message of this.attempt(call, limit)) {
+        for await (const message of this.attempt(call, call.overwrites ? rest : limit)) {
           heard = true;
           yield message;
         }
@@ -118,7 +122,7 @@ export class Transport {
         call.signal?.throwIfAborted();
         // WAIT_MOVED means that a late attempt of this very call has taken the place in the queue.
         if (!isTemporary(error) && error.reason !== 'WAIT_MOVED') throw wasInDoubt ? afterDoubt(error) : error;
-        if (call.overwrites && error.kind === 'outcome_unknown' && !error.reason) throw error;
+        if (call.overwrites && error.kind === 'outcome_unknown' && !error.reason && now() >= silentAt) throw error;
         if (heard) [deadline, failures] = [Math.max(now() + timeoutMs, call.retryUntil ?? 0), 0];
         const backoff = 10 << Math.min(failures, 5);
         const spread = backoff + (heard ? Math.min(STREAM_SPREAD_MS, timeoutMs / 10) : 0);

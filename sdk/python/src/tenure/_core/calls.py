@@ -113,7 +113,7 @@ async def request_yield(
     if (seconds := optional_seconds("drain", drain)) is not None:
         fields["drain"] = delay_of("drain", seconds)
     if successor:
-        # A late attempt could replace a newer successor, so the write is not retried. A read finds a live replica.
+        # A late attempt could replace a newer successor, so a silent one is not retried. A read finds a live replica.
         with suppress(Refused):
             await Call(transport).unary(Request("GET", path, {}))
     call = Call(transport, repeatable=bool(token))

@@ -205,7 +205,7 @@ class Call:
         self.in_doubt = False
         self._transport = transport
         self._repeatable = repeatable
-        # True forbids a retry after a lost response, because a late copy could undo a later write.
+        # True forbids a retry after a silence, because a late copy could undo a later write.
         self.overwrites = False
         self._limit = min(transport.settings.request_timeout, useful_for)
         self._attempt_timeout = min(transport.settings.attempt_timeout, useful_for / 4, self._limit / 3)
@@ -237,10 +237,14 @@ class Call:
         self._reads = request.method == "GET"
         purpose, kept = (Purpose.STREAM, int(self._transport.is_renewing)) if is_stream else (Purpose.CALL, 0)
         exchange = Exchange(self._transport.endpoints[0], purpose, kept=kept)
-        timeout = max(MIN_ATTEMPT_TIMEOUT, min(self._attempt_timeout, self._limit - clock.since(self._begun)))
+        sent, left = clock.now(), self._limit - clock.since(self._begun)
+        timeout = max(MIN_ATTEMPT_TIMEOUT, left if self.overwrites else min(self._attempt_timeout, left))
         try:
             message = await exchange.send(request, timeout)
         except TenureError as error:
+            is_lost = isinstance(error, OutcomeUnknown) and not error.reason
+            if self.overwrites and is_lost and clock.since(sent) >= self._attempt_timeout:
+                self._repeatable = False
             await self._after(exchange, error)
             return None
         except BaseException:
@@ -275,8 +279,7 @@ class Call:
         if isinstance(error, WrongSetup):
             self._wrong.add((exchange.endpoint.url, exchange.address))
         self.in_doubt |= not isinstance(error, NotApplied) and not self._reads
-        is_lost = isinstance(error, OutcomeUnknown) and not error.reason
-        if (self.in_doubt and not self._repeatable) or (is_lost and self.overwrites):
+        if self.in_doubt and not self._repeatable:
             raise error
         pause = max(error.retry_after or 0, random.SystemRandom().uniform(self._backoff / 2, self._backoff + spread))
         self._backoff = min(self._backoff * 2, MAX_BACKOFF)

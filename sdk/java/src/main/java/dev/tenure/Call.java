@@ -32,7 +32,7 @@ final class Call implements AutoCloseable {
     long retryUntil;
     /** A flag that allows the connection which is reserved for renewals. */
     boolean mayTakeReserved;
-    /** A flag that forbids a retry after a lost response, because a late copy could undo a later write. */
+    /** A flag that forbids a retry after a silence, because a late copy could undo a later write. */
     boolean overwrites;
     /** A flag that is set once an attempt without a result may have taken effect. */
     boolean inDoubt;
@@ -105,7 +105,8 @@ final class Call implements AutoCloseable {
                 // WAIT_MOVED means that a late attempt of this very call has taken the place in the queue.
                 if (!failure.isTemporary() && !failure.reason().equals("WAIT_MOVED")) {
                     throw wasInDoubt ? failure.afterDoubt() : failure;
-                } else if (overwrites && failure.kind() == Kind.OUTCOME_UNKNOWN && failure.reason().isEmpty()) {
+                } else if (overwrites && failure.kind() == Kind.OUTCOME_UNKNOWN && failure.reason().isEmpty()
+                        && Clock.now() - attemptSent >= Math.min(attemptTimeout, Transport.ATTEMPT_TIMEOUT)) {
                     throw failure;
                 }
                 deadline = heard ? Math.max(Clock.now() + timeout, retryUntil) : deadline;
@@ -139,7 +140,7 @@ final class Call implements AutoCloseable {
         attemptSent = Clock.now();
         attempt = new Attempt(this, transport.current(), Attempt.Role.CALL);
         checkOpen();
-        return attempt.next(limit);
+        return attempt.next(overwrites ? Math.max(limit, deadline - attemptSent) : limit);
     }
 
     private synchronized void endAttempt(boolean mayHaveEffect) {

@@ -165,7 +165,7 @@ public final class Client implements AutoCloseable {
         }
     }
 
-    /** Reads a lease before a write that is not retried. A rejected read has found a live replica, too. */
+    /** Reads a lease, because a silent write is not retried. A rejected read has found a live replica, too. */
     private void findLiveReplica(String name) throws InterruptedException {
         try {
             get(name);
