@@ -2,7 +2,7 @@
 import { setTimeout } from 'node:timers/promises';
 import { Client, LeaseLostError } from '../index.js';
 
-const STEP_MS = 10;
+const STEP_MS = Number(process.env.ELECTION_STEP_MS ?? 10);
 
 if (process.argv.length < 7) throw new Error('usage: election-app URLS NAME HOLDER DURATION_MS FAULT [released]');
 const [urls, name, holder, duration, fault, released] = process.argv.slice(2);

@@ -7,6 +7,7 @@ from __future__ import annotations
 
 import asyncio
 import ctypes
+import os
 import signal
 import sys
 import threading
@@ -15,7 +16,7 @@ from contextlib import suppress
 
 import tenure
 
-STEP = 0.01
+STEP = int(os.environ.get("ELECTION_STEP_MS", "10")) / 1000
 STYLE, URLS, NAME, HOLDER, DURATION_MS, FAULT, *RELEASED = sys.argv[1:]
 DURATION = int(DURATION_MS) / 1000
 IS_SAFE = not RELEASED and "release_on_error" in tenure.LeaseOptions.__annotations__
@@ -61,7 +62,7 @@ def inject_fault(lease: tenure.Lease | tenure.aio.Lease, elected: float) -> None
 
 def work(lease: tenure.Lease) -> None:
     elected = time.monotonic()
-    while step(lease):
+    while step(lease) and not lease.yield_requested.is_set():
         inject_fault(lease, elected)
         time.sleep(STEP)
     if FAULT == "slow-stop":

@@ -18,7 +18,7 @@ import (
 	tenure "tenure.dev/sdk/go"
 )
 
-const step = 10 * time.Millisecond
+var step = 10 * time.Millisecond
 
 type app struct {
 	fault      string
@@ -106,6 +106,11 @@ func main() {
 	duration, err := time.ParseDuration(os.Args[4] + "ms")
 	if err != nil {
 		log.Fatal(err)
+	}
+	if given := os.Getenv("ELECTION_STEP_MS"); given != "" {
+		if step, err = time.ParseDuration(given + "ms"); err != nil {
+			log.Fatal(err)
+		}
 	}
 	client, err := tenure.New(tenure.Config{URLs: strings.Split(os.Args[1], ",")})
 	if err != nil {

@@ -14,7 +14,8 @@ import java.util.stream.Stream;
 
 /** The application of the election matrix. sdk-tests/README.md describes its arguments and its log. */
 record ElectionApp(String fault, Duration duration) implements Election.Work<RuntimeException> {
-    private static final long STEP_MICROS = 10_000;
+    private static final long STEP_MICROS =
+            1000 * Long.parseLong(System.getenv().getOrDefault("ELECTION_STEP_MS", "10"));
 
     public static void main(String[] args) throws Exception {
         if (args.length < 5) {
