@@ -44,6 +44,8 @@ type route struct {
 	isRenewal bool
 	// leads is set if the client shall move to the replica when that answers.
 	leads bool
+	// pace is told of the first message, unless it is nil.
+	pace *pace
 	// ctx ends with the attempt. The context that net/http gives to a dial does not.
 	ctx        context.Context
 	connection *connection

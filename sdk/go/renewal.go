@@ -38,15 +38,16 @@ type lane struct {
 }
 
 func newRenewal(t *transport, holds []*hold, items []object, at time.Duration) *renewal {
-	second, third, pause := noTime, noTime, maxRetryPause
+	interval, left := noTime, noTime
 	for _, h := range holds {
-		second = min(second, h.renewEvery, h.remaining(at)/2)
-		third = min(third, h.renewEvery*3/2)
-		pause = min(pause, h.renewEvery/10)
+		interval, left = min(interval, h.renewEvery), min(left, h.remaining(at))
 	}
-	hedges := []time.Duration{at + second, at + third}
+	hedges := hedgeDelays(interval, left, len(t.list()) == 1 && !t.latency.wasRenewalSlow.Load())
+	for i := range hedges {
+		hedges[i] += at
+	}
 	return &renewal{
-		transport: t, holds: holds, items: items, hedges: hedges, pause: pause,
+		transport: t, holds: holds, items: items, hedges: hedges, pause: min(interval/10, maxRetryPause),
 		lanes: []*lane{{}}, ended: make(chan *lane, 1+len(hedges)),
 	}
 }
@@ -58,7 +59,12 @@ func (r *renewal) run() *lane {
 	for left := r.left(); left > 0; left = r.left() {
 		if now() >= r.hedgeDue() {
 			r.noteFailure(errorf(OutcomeUnknown, "%s: %w", r.lanes[0].endpoint.url, errSilent))
-			r.lanes, r.hedges = append(r.lanes, &lane{}), r.hedges[1:]
+			r.hedges = r.hedges[1:]
+			// Further lanes would only multiply the retries of attempts that fail at once.
+			isRetrying := slices.ContainsFunc(r.lanes, func(l *lane) bool { return l.due != unanswered })
+			if len(r.lanes) <= usualHedges || !isRetrying {
+				r.lanes = append(r.lanes, &lane{})
+			}
 		}
 		wakeAt := now() + maxSleep
 		for _, l := range r.lanes {
@@ -71,6 +77,7 @@ func (r *renewal) run() *lane {
 		case l := <-r.ended:
 			if l.failure == nil {
 				cancel(errOvertaken)
+				r.transport.latency.wasRenewalSlow.Store(now()-l.sent > fastRenewal)
 				return l
 			}
 			r.noteFailure(l.failure)

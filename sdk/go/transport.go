@@ -42,6 +42,7 @@ type transport struct {
 	// lookups begins the first lookups of all names together, so that their times do not add up.
 	lookups sync.Once
 	pool    pool
+	latency latency
 
 	mutex sync.Mutex
 	// endpoints begins with the one in use. The others follow by their rank, and those that have failed come last.
@@ -68,6 +69,8 @@ type call struct {
 	timeout time.Duration
 	// overwrites forbids a retry after a silence, because a late copy could undo a later write.
 	overwrites bool
+	// onFailure is told of each failed attempt, unless it is nil.
+	onFailure func()
 	// inDoubt is set once a failed attempt may have taken effect.
 	inDoubt bool
 }
@@ -82,19 +85,24 @@ func (t *transport) unary(ctx context.Context, path string, body object) (answer
 // at once if the settings have never worked, and every address has shown that they are wrong.
 func (t *transport) run(ctx context.Context, c *call) error {
 	deadline, trouble := now()+cmp.Or(c.timeout, t.timeout), outage{}
+	pace := pace{latency: &t.latency, usual: min(attemptTimeout, t.timeout/3), own: c.attemptTimeout}
 	for failures := 0; ctx.Err() == nil; failures++ {
 		endpoints := t.list()
-		// Each round through the replicas allows more time, so that a slow cluster is still of use.
-		timeout := cmp.Or(c.attemptTimeout, min(attemptTimeout, t.timeout/3)) * time.Duration(1+failures/len(endpoints))
-		timeout = max(min(timeout, attemptTimeout, deadline-now()), time.Millisecond)
-		silentAt := now() + timeout
+		timeout := pace.begin(now(), deadline, 1+failures/len(endpoints))
+		silentAt := now() + pace.usual
 		if c.overwrites {
 			timeout = max(timeout, deadline-now())
+		} else if pace.isShort {
+			t.pool.doubt(endpoints[0])
 		}
-		heard, failure := t.attempt(ctx, endpoints[0], &route{}, c, timeout)
+		heard, failure := t.attempt(ctx, endpoints[0], &route{pace: &pace}, c, timeout)
 		if failure == nil {
 			return nil
 		}
+		if c.onFailure != nil {
+			c.onFailure()
+		}
+		restarts := pace.failed(now(), failure, heard, len(endpoints) == 1)
 		wasInDoubt := c.inDoubt
 		c.inDoubt = c.inDoubt || heard || failure.Kind == OutcomeUnknown
 		if ctx.Err() != nil {
@@ -114,7 +122,7 @@ func (t *transport) run(ctx context.Context, c *call) error {
 		} else if c.overwrites && failure.Kind == OutcomeUnknown && failure.Reason == "" && now() >= silentAt {
 			return failure
 		}
-		if heard {
+		if restarts {
 			deadline, failures, trouble = max(now()+t.timeout, c.retryUntil), 0, outage{}
 		} else {
 			trouble.add(endpoints[0], failure)
@@ -227,6 +235,9 @@ func (t *transport) exchange(
 			return heard, parseError(response.StatusCode, []byte(`{"error":`+string(answer.Error)+`}`))
 		}
 		timer.Stop()
+		if !heard && used.pace != nil {
+			used.pace.answered(now())
+		}
 		t.answered(e)
 		if last, failure := c.read(&answer); last || failure != nil {
 			timer.Reset(drainTimeout)

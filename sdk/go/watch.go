@@ -6,8 +6,8 @@ import (
 	"time"
 )
 
-// maxWatchSilence is more than two of the intervals at which a replica sends bookmarks.
-const maxWatchSilence = 12 * time.Second
+// maxWatchSilence is the time after which a stream is dead. A replica sends a bookmark at least every 5 s.
+const maxWatchSilence = 8 * time.Second
 
 // WatchOptions selects leases, and the beginning of a watch.
 type WatchOptions struct {
@@ -51,11 +51,20 @@ type Update struct {
 // An error ends the sequence. [NotApplied] means that no replica served it within the timeout. The status OUT_OF_RANGE
 // means that changes are forgotten: begin again with SendInitial.
 func (c *Client) Watch(ctx context.Context, options WatchOptions) iter.Seq2[Update, error] {
+	return c.watch(ctx, options, nil)
+}
+
+// watch keeps a contact up to date and outlasts any outage, unless that contact is nil.
+func (c *Client) watch(ctx context.Context, options WatchOptions, contact *contact) iter.Seq2[Update, error] {
 	return func(yield func(Update, error) bool) {
 		ctx, cancel := c.whileOpen(ctx)
 		defer cancel()
 		seen, events := options.AfterRevision, []Event(nil)
 		stream := &call{maxSilence: maxWatchSilence}
+		if contact != nil {
+			stream.timeout, stream.retryUntil = noTime/2, noTime
+			stream.onFailure = func() { contact.failed(now()) }
+		}
 		stream.request = func() (string, object) {
 			events = nil
 			query := object{
@@ -75,6 +84,9 @@ func (c *Client) Watch(ctx context.Context, options WatchOptions) iter.Seq2[Upda
 			// The initial state has no bookmark until it is complete, and a watch cannot resume in the middle of it.
 			if answer.Bookmark == 0 {
 				return false, nil
+			}
+			if contact != nil {
+				contact.heard(now(), answer.Stale, answer.Bookmark <= seen && seen < answer.Header.Revision)
 			}
 			update := Update{events, max(seen, answer.Bookmark)}
 			events, seen = nil, update.Revision

@@ -98,6 +98,7 @@ type message struct {
 	RevokedToken  uint64 `json:",string"`
 	YieldingToken uint64 `json:",string"`
 	Bookmark      uint64 `json:",string"`
+	Stale         bool
 	Events        []struct {
 		Event
 		Lease wireLease

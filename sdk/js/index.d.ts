@@ -236,6 +236,11 @@ export interface Update {
   revision: number;
 }
 
+/** An update, and whether the watch has contact with a quorum. */
+export interface WatchState extends Update {
+  isCurrent: boolean;
+}
+
 /** A client for one namespace of a cluster. Its calls reject with a {@link TenureError}. */
 export class Client {
   /** Makes a client, and sends nothing. Throws the kind "misuse" if an option, a URL or a file is wrong. */
@@ -300,6 +305,8 @@ export class Client {
    * forgotten: begin again with `sendInitial`.
    */
   watch(options?: WatchOptions): AsyncGenerator<Update, void>;
+  /** Like `watch`, but outlasts any outage, and also yields a state without events when contact is lost. */
+  watchStates(options?: WatchOptions): AsyncGenerator<WatchState, void>;
   /**
    * Ends the hold with this fencing token, and returns false if it had ended in another way. The holder goes on until
    * its next renewal or its deadline. In that time only the fencing token protects a resource.
@@ -412,6 +419,12 @@ export interface Leader {
   data: Uint8Array;
 }
 
+/** The last known elected leader, and whether the observer has contact with a quorum. */
+export interface LeaderState {
+  leader: Leader | null;
+  isCurrent: boolean;
+}
+
 /** One candidate in an election. The holder of the lease of the same name is the elected leader. */
 export interface Election {
   /** Waits until this candidate leads, also while no replica answers. Releasing the lease resigns. */
@@ -428,6 +441,11 @@ export interface Election {
    * the kind "not_applied" if no replica served it within the timeout.
    */
   observe(options?: Abortable): AsyncGenerator<Leader | null, void>;
+  /**
+   * Like `observe`, but outlasts any outage, and also yields a state when contact is lost or restored. Quick changes
+   * may come as one.
+   */
+  observeStates(options?: Abortable): AsyncGenerator<LeaderState, void>;
 }
 
 /** The failure of a call, after all retries. */

@@ -1,7 +1,9 @@
 import { setMaxListeners } from 'node:events';
 import { Abandoned } from './abandoned.js';
 import { acquire, planOf } from './acquire.js';
+import { now } from './clock.js';
 import { configure } from './config.js';
+import { Contact, statesOf } from './contact.js';
 import { Election } from './election.js';
 import { misuse, ofNewCall } from './errors.js';
 import { ShardGroup } from './group.js';
@@ -18,8 +20,8 @@ import { leaseEvent, leaseInfo } from './wire.js';
 import { checkWork } from './work.js';
 
 const MAX_LIST_RESTARTS = 3;
-/** More than two of the intervals at which a replica sends bookmarks. */
-const MAX_WATCH_SILENCE_MS = 12_000;
+/** The time after which a stream is dead. A replica sends a bookmark at least every 5 s. */
+const MAX_WATCH_SILENCE_MS = 8000;
 
 export class Client {
   #transport;
@@ -58,7 +60,7 @@ export class Client {
   }
 
   election(name, options = {}) {
-    return new Election(this, checked(name), options);
+    return new Election(this, checked(name), options, (selection, contact) => this.#states(selection, contact));
   }
 
   async shardGroup(name, count, given = {}) {
@@ -119,20 +121,36 @@ export class Client {
   }
 
   async *watch(options) {
-    options = checkOptions('watch', options, WATCH);
+    yield* this.#watch(checkOptions('watch', options, WATCH));
+  }
+
+  async *watchStates(options) {
+    yield* this.#states(checkOptions('watchStates', options, WATCH), new Contact(now()));
+  }
+
+  #states(options, contact) {
+    return statesOf((ended) => this.#watch(options, contact, ended), contact, Number(options.afterRevision ?? 0));
+  }
+
+  /** With a contact, the watch keeps that up to date and outlasts any outage. */
+  async *#watch(options, contact, ended) {
     let { name, labelSelector, allNamespaces, subleasesOf, afterRevision = 0, sendInitial } = options;
-    const { signal, unlink } = link(options.signal, this.#closed.signal);
+    const { signal, unlink } = link(options.signal, this.#closed.signal, ended);
     let events;
     const path = () => {
       events = [];
       sendInitial &&= !afterRevision;
       return this.#queryPath('watch', { name, labelSelector, allNamespaces, subleasesOf, afterRevision, sendInitial });
     };
+    const call = { path, signal, maxSilenceMs: MAX_WATCH_SILENCE_MS, onFailure: () => contact?.failed(now()) };
+    if (contact) call.deadline = call.retryUntil = Infinity;
     try {
-      for await (const message of this.#transport.run({ path, signal, maxSilenceMs: MAX_WATCH_SILENCE_MS })) {
+      for await (const message of this.#transport.run(call)) {
         events.push(...(message.events ?? []).map(leaseEvent));
         // The initial state has no bookmark until it is complete, and a watch cannot resume in the middle of it.
         if (!message.bookmark) continue;
+        const isBehind = Number(message.bookmark) <= afterRevision && afterRevision < Number(message.header.revision);
+        contact?.heard(now(), Boolean(message.stale), isBehind);
         afterRevision = Math.max(afterRevision, Number(message.bookmark));
         yield { events: events.splice(0), revision: afterRevision };
       }

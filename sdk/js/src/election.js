@@ -1,5 +1,7 @@
 import { isDeepStrictEqual } from 'node:util';
 import { uniqueHolder } from './acquire.js';
+import { now } from './clock.js';
+import { Contact } from './contact.js';
 import { isTemporary, misuse } from './errors.js';
 import { Lease, resign } from './lease.js';
 import { ABORTABLE, checkOptions, ELECTION } from './options.js';
@@ -16,8 +18,9 @@ export class Election {
   /** The options as the program gave them. */
   #given;
   #releaseOnError;
+  #watchStates;
 
-  constructor(client, name, given) {
+  constructor(client, name, given, watchStates) {
     const { holder = uniqueHolder(), labels, releaseOnError, ...options } = checkOptions('election', given, ELECTION);
     if (options.reclaim) throw misuse('an election cannot reclaim, as two candidates would lead: leave reclaim out');
     if (options.limit || options.weight || options.shared) {
@@ -26,6 +29,7 @@ export class Election {
     this.#given = given;
     this.#releaseOnError = releaseOnError ?? true;
     this.#client = client;
+    this.#watchStates = watchStates;
     this.#name = name;
     this.#options = { ...options, holder, labels: { 'tenure.dev/kind': 'election', ...labels } };
   }
@@ -83,6 +87,27 @@ export class Election {
             last = next;
           }
           isFirst = false;
+        }
+      } catch (error) {
+        if (error?.status !== 'OUT_OF_RANGE' || signal?.aborted) throw error;
+      }
+    }
+  }
+
+  async *observeStates(options) {
+    const signal = this.#signalOf('observeStates', options);
+    const contact = new Contact(now());
+    let leader = null;
+    let last;
+    for (;;) {
+      let hasBegun = false;
+      try {
+        for await (const state of this.#watchStates({ name: this.#name, sendInitial: true, signal }, contact)) {
+          if (!hasBegun && state.revision > 0) [hasBegun, leader] = [true, null];
+          for (const event of state.events) leader = leaderAfter(event);
+          const next = { leader, isCurrent: state.isCurrent };
+          if (!isDeepStrictEqual(next, last)) yield next;
+          last = next;
         }
       } catch (error) {
         if (error?.status !== 'OUT_OF_RANGE' || signal?.aborted) throw error;

@@ -1,6 +1,8 @@
 // Renews a batch of holds with a hedged request. docs/sdks.md has the rule, which all SDKs share.
+import { setMaxListeners } from 'node:events';
 import { MAX_SLEEP_MS, now } from './clock.js';
 import { TenureError } from './errors.js';
+import { FAST_RENEWAL_MS, hedgeDelays, USUAL_HEDGES } from './pacing.js';
 
 /** The longest time between the sending of an attempt that fails at once and that of the next. */
 const MAX_RETRY_PAUSE_MS = 250;
@@ -44,7 +46,9 @@ export class Renewal {
     this.#holds = holds;
     this.#call = { ...call, signal: this.#ended.signal, isBackground: true };
     this.#onAnswer = onAnswer;
-    this.#hedges = [at + Math.min(interval, left / 2), at + 1.5 * interval];
+    const isDense = transport.order.endpoints.length === 1 && !transport.latency.wasRenewalSlow;
+    this.#hedges = hedgeDelays(interval, left, isDense).map((delay) => at + delay);
+    setMaxListeners(0, this.#ended.signal);
     this.#pause = Math.min(interval / 10, MAX_RETRY_PAUSE_MS);
   }
 
@@ -58,7 +62,9 @@ export class Renewal {
       const message = `${this.#lanes[0].route?.endpoint.label}: the replica did not answer in time`;
       this.#noteFailure(new TenureError('outcome_unknown', message));
       this.#hedges.shift();
-      this.#lanes.push({ sent: at, due: at });
+      // Further lanes would only multiply the retries of attempts that fail at once.
+      const isRetrying = this.#lanes.some((lane) => lane.due !== Infinity);
+      if (this.#lanes.length <= USUAL_HEDGES || !isRetrying) this.#lanes.push({ sent: at, due: at });
     }
     for (const lane of this.#lanes) if (at >= lane.due) this.#send(lane, Math.max(left, 1));
     const wakeAt = Math.min(at + MAX_SLEEP_MS, this.#hedgeDue(), ...this.#lanes.map((lane) => lane.due));
@@ -96,6 +102,7 @@ export class Renewal {
         if (this.#ended.signal.aborted) return;
         if (leads) order.follow(endpoint);
         for (const { route } of this.#lanes) if (route) route.isDetached = true;
+        this.#transport.latency.wasRenewalSlow = now() - lane.sent > FAST_RENEWAL_MS;
         this.#onAnswer({ sent: lane.sent, results });
         break;
       }

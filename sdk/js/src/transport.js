@@ -5,13 +5,12 @@ import { Endpoint } from './endpoint.js';
 import { afterDoubt, isTemporary, parseMessage, TenureError } from './errors.js';
 import { lookForHome } from './home.js';
 import { Order } from './order.js';
+import { ATTEMPT_TIMEOUT_MS, Latency, Pace } from './pacing.js';
 import { Pool } from './pool.js';
 import { sleep } from './signals.js';
 import { Outage, warn } from './warnings.js';
 import { seconds } from './wire.js';
 
-/** The time that one replica has for its first message. */
-const ATTEMPT_TIMEOUT_MS = 3000;
 /** The time to make a connection. A TLS handshake may take as long as its attempt. */
 const CONNECT_TIMEOUT_MS = 5000;
 /** A longer timer would fire at once. */
@@ -44,6 +43,7 @@ const misconfigured = new WeakMap();
  * @property {boolean} [mayTakeReserved] True if it may take the connection that is reserved for renewals.
  * @property {number} [deadline] The time at which the call is given up, in place of the timeout of the client.
  * @property {boolean} [overwrites] True forbids a retry after a silence, because a late copy could undo a later write.
+ * @property {() => void} [onFailure] Is told of each failed attempt.
  * @property {boolean} [inDoubt] The transport sets this once a failed attempt may have taken effect.
  */
 
@@ -63,6 +63,7 @@ export class Transport {
   pool = new Pool(() => this.order.current);
   /** @type {Order} */
   order;
+  latency = new Latency();
   #config;
   #discovery;
   #outage = new Outage();
@@ -102,28 +103,30 @@ export class Transport {
     /** The number of failures in a row that a wrong setting has caused, for each endpoint. */
     const wrong = new Map();
     let wasServed = false;
+    const pace = new Pace(this.latency, timeoutMs, call.attemptTimeoutMs);
     for (let failures = 0; ; failures++) {
       call.signal?.throwIfAborted();
-      // Each round through the replicas allows more time, so that a slow cluster is still of use.
       const replicas = this.order.endpoints.reduce((sum, endpoint) => sum + endpoint.size, 0);
-      const allowed = (call.attemptTimeoutMs ?? timeoutMs / 3) * (1 + Math.floor(failures / replicas));
-      const limit = Math.max(Math.min(allowed, ATTEMPT_TIMEOUT_MS, deadline - now()), 1);
-      const silentAt = now() + limit;
+      const limit = pace.begin(now(), deadline, 1 + Math.floor(failures / replicas));
+      const silentAt = now() + pace.usual;
       const rest = Math.min(Math.max(limit, deadline - now()), MAX_TIMER_MS);
       let heard = false;
       try {
         for await (const message of this.attempt(call, call.overwrites ? rest : limit)) {
+          if (!heard) pace.answered(now());
           heard = true;
           yield message;
         }
       } catch (error) {
+        call.onFailure?.();
+        const restarts = pace.failed(now(), error, heard, this.order.endpoints.length === 1);
         const wasInDoubt = call.body && call.inDoubt;
         call.inDoubt ||= heard || error.kind === 'outcome_unknown';
         call.signal?.throwIfAborted();
         // WAIT_MOVED means that a late attempt of this very call has taken the place in the queue.
         if (!isTemporary(error) && error.reason !== 'WAIT_MOVED') throw wasInDoubt ? afterDoubt(error) : error;
         if (call.overwrites && error.kind === 'outcome_unknown' && !error.reason && now() >= silentAt) throw error;
-        if (heard) [deadline, failures] = [Math.max(now() + timeoutMs, call.retryUntil ?? 0), 0];
+        if (restarts) [deadline, failures] = [Math.max(now() + timeoutMs, call.retryUntil ?? 0), 0];
         const backoff = 10 << Math.min(failures, 5);
         const spread = backoff + (heard ? Math.min(STREAM_SPREAD_MS, timeoutMs / 10) : 0);
         const delay = Math.max(error.retryAfterMs, backoff) + Math.random() * spread;
@@ -155,7 +158,8 @@ export class Transport {
     let connectTimer;
     let connected = false;
     let heard = false;
-    const abort = () => request.destroy(new Error('the call was aborted'));
+    // The socket of a complete response loses its listener for errors, so an error would end the process.
+    const abort = () => request.destroy(response ? undefined : new Error('the call was aborted'));
     const expire = () => {
       const silent = endpoint.awaitsName ? 'the name server' : 'the replica';
       (response ?? request).destroy(new Error(`${silent} did not answer in time`));

@@ -5,7 +5,7 @@ from ._base import BaseLease
 from ._core.acquire import LeaseArguments, LeaseOptions
 from ._core.calls import PutArguments, PutOptions
 from ._core.settings import ClientArguments, ClientOptions
-from ._core.watch import WatchOptions
+from ._core.watch import WatchOptions, WatchState
 from ._current import current_lease
 from ._durations import Timespan
 from ._errors import LeaseLost, Misuse, NotAcquired, NotApplied, OutcomeUnknown, Refused, Relist, TenureError
@@ -56,6 +56,7 @@ __all__ = [
     "Waiter",
     "Watch",
     "WatchOptions",
+    "WatchState",
     "YieldRequested",
     "aio",
     "current_lease",

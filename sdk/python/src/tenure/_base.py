@@ -21,7 +21,7 @@ from ._core.session import Job, Session
 from ._core.settings import ClientArguments, ClientOptions, Settings
 from ._core.standing import Sharding, Standing
 from ._core.transport import lease_path
-from ._core.watch import Feed, Source, Views
+from ._core.watch import Feed, Source, Views, WatchState
 from ._durations import Timespan, optional_seconds
 from ._errors import LeaseLost, Misuse, NotAcquired, TenureError
 from ._info import HoldResult, Leader, LeaseInfo, leader_of
@@ -374,6 +374,9 @@ class BaseWatch(Generic[T]):
 
     def _open(self) -> Job[None]:
         return Job.call(self._feed.session, self._feed.open())
+
+    def _next_state(self, timeout: float | Timespan | None) -> Job[tuple[WatchState[T], bool]]:
+        return Job.call(self._feed.session, self._feed.next_state(optional_seconds("timeout", timeout)))
 
     def _fill(self, timeout: float | Timespan | None) -> Job[None]:
         timeout = optional_seconds("timeout", timeout)

@@ -11,6 +11,7 @@ import uuid
 from base64 import b64encode
 from collections.abc import Callable, Mapping
 from contextlib import suppress
+from copy import copy
 from datetime import datetime
 from typing import TypedDict
 
@@ -124,6 +125,12 @@ class Spec:
         """Returns a copy in which these options are replaced."""
         return Spec(self.namespace, self.name, {**self.options, **options}, self.bid.due_time)
 
+    def named(self) -> Spec:
+        """Returns a copy whose requests have one holder name, by which a replica knows a waiter that missed a claim."""
+        named = copy(self)
+        named.options = {**self.options, "holder": self.options.get("holder") or unique_holder()}
+        return named
+
     def fields(self, request_id: str) -> Json:
         """Returns the fields of a new request."""
         fields = {
@@ -143,7 +150,7 @@ class Spec:
 
 async def acquire(session: Session, spec: Spec, wait: float) -> Hold | None:
     """Returns a hold that is being renewed, or None if somebody else had the lease for `wait` seconds."""
-    begun = clock.now()
+    begun, spec = clock.now(), spec.named()
 
     def rest_of_wait() -> float:
         return wait - clock.since(begun)
@@ -171,6 +178,7 @@ async def acquire(session: Session, spec: Spec, wait: float) -> Hold | None:
 
 async def campaign(session: Session, spec: Spec) -> Hold:
     """Waits for a lease through outages of any length."""
+    spec = spec.named()
     while True:
         try:
             if hold := await acquire(session, spec, math.inf):
@@ -283,6 +291,11 @@ class _Acquire:
             try:
                 while message and "queued" in message:
                     self._queued(message["queued"])
+                    self._call.rest_of_wait = self._rest_of_wait
+                    # Only a quorum can end a wait. The other half of the timeout is for the next heartbeat.
+                    if self._rest_of_wait() < -self._session.settings.request_timeout / 2:
+                        self._call.in_doubt = True
+                        return {"denied": {}}
                     message = await self._call.receive(exchange, MAX_SILENCE)
                 if message:
                     await self._call.finish(exchange)

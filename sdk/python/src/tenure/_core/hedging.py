@@ -1,15 +1,14 @@
 """Hedged requests, with which a late answer counts and a frozen replica costs no lease. docs/sdks.md has the rule.
 
-Invariant: no attempt is given up for its silence while an answer helps, and at most three are open.
+Invariant: no attempt is given up for its silence while an answer helps, and each hedge opens at most one more.
 """
 
 from __future__ import annotations
 
 import asyncio
-import math
 import random
 from collections import Counter
-from collections.abc import Callable
+from collections.abc import Callable, Sequence
 from typing import NamedTuple
 
 from .._errors import NotApplied, OutcomeUnknown, TenureError
@@ -19,6 +18,7 @@ from .addresses import Address
 from .clock import MAX_SLEEP, Instant
 from .descriptors import Purpose
 from .http import Endpoint, Exchange, Request
+from .pacing import USUAL_HEDGES
 from .runtime import keep
 from .transport import MIN_BACKOFF, WARNING_DELAY, Transport
 
@@ -40,8 +40,8 @@ class HedgedRequest:
         # The open attempts, with the oldest first.
         self._open: dict[asyncio.Task[Json], _Attempt] = {}
         self._tried: Counter[Endpoint] = Counter()
-        # The seconds after the beginning at which further attempts are due.
-        self._due: list[float] = []
+        # The seconds after the beginning at which the first attempt and the retries are due.
+        self._due = [0.0]
         self._backoff = MIN_BACKOFF
         self._error: TenureError | None = None
 
@@ -54,21 +54,26 @@ class HedgedRequest:
         return OutcomeUnknown(text, self._error.reason if self._error else "")
 
     async def send(
-        self, interval: float, hedge_within: float = math.inf, on_trouble: Callable[[], object] = lambda: None
+        self, interval: float, delays: Sequence[float] = (), on_trouble: Callable[[], object] = lambda: None
     ) -> tuple[Instant, Json]:
         """Returns the first answer, with the time before the sending of its attempt.
 
-        The hedges follow after `interval` or `hedge_within` seconds, and after one and a half intervals. Raises
+        The hedges follow after `delays`, or else after one interval and after one and a half. Raises
         OutcomeUnknown once no time is left, and a refusal unless another attempt is open. `on_trouble` is called
         whenever `trouble` may have news.
         """
-        self._due = [0, min(interval, hedge_within), 1.5 * interval]
+        hedges = list(delays or (interval, 1.5 * interval))
         try:
             while (left := self._time_left()) > 0:
+                while hedges and hedges[0] <= clock.since(self._begun):
+                    hedges.pop(0)
+                    # Further hedges would only multiply the retries of attempts that fail at once.
+                    if not self._due or len(self._open) + len(self._due) <= USUAL_HEDGES:
+                        self._start(left)
                 while self._due and self._due[0] <= clock.since(self._begun):
                     self._due.pop(0)
                     self._start(left)
-                pause = min(left, MAX_SLEEP, *(due - clock.since(self._begun) for due in self._due))
+                pause = min(left, MAX_SLEEP, *(due - clock.since(self._begun) for due in self._due + hedges))
                 for task in await self._ended_within(pause):
                     if not (error := task.exception()):
                         return self._won(task), task.result()

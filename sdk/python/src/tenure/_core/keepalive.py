@@ -15,6 +15,7 @@ from .clock import MAX_SLEEP, Instant
 from .hedging import HedgedRequest
 from .hold import Hold
 from .http import Request
+from .pacing import FAST_RENEWAL, hedge_delays
 from .runtime import Runtime, keep
 from .transport import Call, Transport
 
@@ -137,7 +138,9 @@ class Keepalive:
         items = [{"token": hold.token} for hold in holds]
         # One hold that lasts is enough to wait for the answer.
         lasting = sorted(holds, key=Hold.remaining)
-        hedge_within = lasting[0].remaining() / 2
+        interval, latency = min(hold.terms.renew_every for hold in holds), self._transport.latency
+        is_dense = len(self._transport.endpoints) == 1 and not latency.was_renewal_slow
+        delays = hedge_delays(interval, lasting[0].remaining(), is_dense=is_dense)
 
         def time_left() -> float:
             while lasting and not lasting[-1].remaining():
@@ -151,7 +154,8 @@ class Keepalive:
 
         request = HedgedRequest(self._transport, renewal(items), time_left)
         try:
-            sent, answer = await request.send(min(hold.terms.renew_every for hold in holds), hedge_within, note_trouble)
+            sent, answer = await request.send(interval, delays, note_trouble)
+            latency.was_renewal_slow = clock.since(sent) > FAST_RENEWAL
             results = results_of(answer, items)
         except Exception as error:
             # Nobody misses the answer about a hold that was released meanwhile.

@@ -8,6 +8,7 @@ import math
 import os
 import random
 import re
+from collections.abc import Callable
 from contextlib import suppress
 from typing import Any
 from urllib.parse import quote
@@ -19,6 +20,7 @@ from .addresses import Address
 from .causes import OwnFault, WrongSetup
 from .descriptors import Purpose
 from .http import Endpoint, Exchange, Request
+from .pacing import Latency, Pace
 from .runtime import Coro, T, keep, log
 from .settings import Settings
 
@@ -26,6 +28,8 @@ from .settings import Settings
 MIN_BACKOFF = 0.01
 MAX_BACKOFF = 0.5
 MIN_ATTEMPT_TIMEOUT = 0.05
+# The part of a timeout that counts as all of it. Timers run on another clock.
+TIMER_TOLERANCE = 0.9
 # The time within which streams are opened again. All streams of a replica break at once.
 STREAM_SPREAD = 0.25
 DISCOVERY_INTERVAL = 30.0
@@ -65,6 +69,7 @@ class Transport:
         self.endpoints = [Endpoint(url, settings) for url in (first, *sorted(others, key=self._rank))]
         self.tasks: set[asyncio.Task[Any]] = set()
         self.closed = False
+        self.latency = Latency()
         self._discovered = clock.now()
         self._discovery_interval = 0.0
         # The time of the next search for the home, if one is planned.
@@ -208,7 +213,11 @@ class Call:
         # True forbids a retry after a silence, because a late copy could undo a later write.
         self.overwrites = False
         self._limit = min(transport.settings.request_timeout, useful_for)
-        self._attempt_timeout = min(transport.settings.attempt_timeout, useful_for / 4, self._limit / 3)
+        self._longest_attempt = useful_for / 4
+        self._pace = Pace(transport.latency, min(transport.settings.attempt_timeout, self._limit / 3))
+        # A waiter that has a place sets this. The call ends at most one request timeout after its wait.
+        self.rest_of_wait: Callable[[], float] | None = None
+        self.on_failure: Callable[[], None] = lambda: None
         self._reads = False
         self.restart()
 
@@ -236,22 +245,39 @@ class Call:
         """Returns an open exchange with its first message, or None if the caller is to try again."""
         self._reads = request.method == "GET"
         purpose, kept = (Purpose.STREAM, int(self._transport.is_renewing)) if is_stream else (Purpose.CALL, 0)
-        exchange = Exchange(self._transport.endpoints[0], purpose, kept=kept)
         sent, left = clock.now(), self._limit - clock.since(self._begun)
-        timeout = max(MIN_ATTEMPT_TIMEOUT, left if self.overwrites else min(self._attempt_timeout, left))
+        allowed = left if self.overwrites else min(self._pace.begin(left), self._longest_attempt, self._until_overdue())
+        timeout = max(MIN_ATTEMPT_TIMEOUT, allowed)
+        exchange = Exchange(self._transport.endpoints[0], purpose, list if self._pace.is_short else None, kept)
         try:
             message = await exchange.send(request, timeout)
         except TenureError as error:
-            is_lost = isinstance(error, OutcomeUnknown) and not error.reason
-            if self.overwrites and is_lost and clock.since(sent) >= self._attempt_timeout:
-                self._repeatable = False
+            self._note_failure(error, sent, timeout)
             await self._after(exchange, error)
             return None
         except BaseException:
             self.in_doubt |= exchange.sent
             exchange.close()
             raise
+        self._pace.answered(clock.since(sent))
         return exchange, message
+
+    def _until_overdue(self) -> float:
+        return self.rest_of_wait() + self._limit if self.rest_of_wait else math.inf
+
+    def _note_failure(self, error: TenureError, sent: clock.Instant, timeout: float) -> None:
+        took = clock.since(sent)
+        if error.reason:
+            self._pace.answered(took)
+            # A replica without a quorum closes its waits, but keeps their places.
+            if error.reason == "NO_RAFT_LEADER" and self.rest_of_wait and self.rest_of_wait() > 0:
+                self._begun = clock.now()
+        elif self._pace.is_short:
+            if took >= timeout * TIMER_TOLERANCE:
+                self.restart()
+        elif isinstance(error, OutcomeUnknown) and took >= self._pace.usual * TIMER_TOLERANCE:
+            self._transport.latency.note_silence(sent, clock.now())
+            self._repeatable &= not self.overwrites
 
     async def finish(self, exchange: Exchange) -> None:
         """Closes an exchange after its last message, so that the next one can take its connection."""
@@ -265,11 +291,13 @@ class Call:
             return await exchange.receive(max_silence)
         except TenureError as error:
             self.restart()
+            self._pace.broke(has_one_address=len(self._transport.endpoints) == 1)
             await self._after(exchange, error, STREAM_SPREAD)
             return None
 
     async def _after(self, exchange: Exchange, error: TenureError, spread: float = 0) -> None:
         exchange.close()
+        self.on_failure()
         # WAIT_MOVED means that a late attempt of this very call took the place, although nobody reads its stream.
         if not isinstance(error, (NotApplied, OutcomeUnknown)) and error.reason != "WAIT_MOVED":
             self._transport.answered(exchange.endpoint)
@@ -285,7 +313,7 @@ class Call:
         self._backoff = min(self._backoff * 2, MAX_BACKOFF)
         await asyncio.sleep(min(pause, self._limit / 10))
         elapsed, kind = clock.since(self._begun), OutcomeUnknown if self.in_doubt else NotApplied
-        if elapsed >= self._limit:
+        if elapsed >= self._limit or self._until_overdue() <= 0:
             text = f"no replica has confirmed the call within {self._limit:.1f} s; the last error was: {error}"
             raise kind(text + self._other_causes(error), error.reason, error.retry_after, error.metadata) from error
         if elapsed >= WARNING_DELAY and self._all_are_wrong():

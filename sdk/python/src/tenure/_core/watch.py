@@ -9,18 +9,36 @@ import asyncio
 from collections import deque
 from collections.abc import Callable, Iterable
 from copy import copy
+from dataclasses import dataclass
 from typing import Generic, Protocol, TypedDict
 
-from .._errors import Relist
+from .._errors import NotApplied, Relist
 from .._info import Event, Json, LeaseInfo, event_of
+from . import clock
+from .causes import WrongSetup
 from .http import Exchange, Request
 from .options import checked
+from .pacing import CONTACT_AFTER_FAILURE, Contact
 from .runtime import T, within
 from .session import Session
 from .transport import Call, namespace_path
 
 # The seconds of silence after which a stream is dead. A replica sends a bookmark at least every 5 s.
 MAX_SILENCE = 8.0
+# The seconds for reading the responses that have arrived while the program was busy, before contact counts as lost.
+READ_GRACE = 0.1
+
+
+@dataclass(frozen=True)
+class WatchState(Generic[T]):
+    """An item of a watch, and whether the watch has contact with a quorum.
+
+    If only `is_current` has changed, `value` is the last known leader or view. It is None before the first one, and in
+    a watch of events.
+    """
+
+    value: T | None
+    is_current: bool
 
 
 class WatchOptions(TypedDict, total=False):
@@ -43,6 +61,11 @@ class WatchOptions(TypedDict, total=False):
 class Source(Protocol[T]):
     """A stream of items that goes on after an error."""
 
+    contact: Contact
+
+    def latest(self) -> T | None:
+        """Returns the last item, if each item replaces the one before."""
+
     async def next(self) -> list[T]:
         """Returns the items of the next message, which may be none."""
 
@@ -59,6 +82,12 @@ class Events:
         self._session, self._name, self._options = session, name, options
         self._exchange: Exchange | None = None
         self._call = Call(session)
+        self.contact = contact = Contact(clock.now())
+        self._call.on_failure = lambda: contact.failed(clock.now())
+
+    def latest(self) -> Event | None:
+        """Returns None, because an event is never repeated."""
+        return None
 
     async def next(self) -> list[Event]:
         """Returns the next events. The initial ones come as a whole, because a watch cannot resume among them."""
@@ -71,6 +100,8 @@ class Events:
             events += [event for event in map(event_of, message.get("events", [])) if event.revision > self.revision]
             bookmark = int(message.get("bookmark", 0))
             if bookmark or self.revision or not self._options.get("initial"):
+                is_behind = bookmark <= self.revision < int(message["header"].get("revision", 0))
+                self.contact.heard(clock.now(), is_stale=message.get("stale", False), is_behind=is_behind)
                 self.revision = max(self.revision, bookmark or (events[-1].revision if events else 0))
                 return events
 
@@ -116,6 +147,11 @@ class Views(Generic[T]):
         self._view = view
         self._leases: dict[tuple[str, str], LeaseInfo] = {}
         self._last: list[T] = []
+        self.contact = self._events.contact
+
+    def latest(self) -> T | None:
+        """Returns the last value, if there is one."""
+        return copy(self._last[0]) if self._last else None
 
     async def next(self) -> list[T]:
         """Returns the new value, if there is one."""
@@ -147,6 +183,9 @@ class Feed(Generic[T]):
         self.items: deque[T] = deque()
         self.closed = False
         self._source = source
+        self._has_begun = False
+        # Whether the watch has contact, and what the caller was last told of that.
+        self._is_current = self._told_current = True
         self._reader: asyncio.Task[None] | None = None
         self._lifetime: asyncio.Task[bool] | None = None
 
@@ -162,6 +201,28 @@ class Feed(Generic[T]):
         while not self.items and not self.closed:
             await self._advance()
 
+    async def next_state(self, timeout: float | None) -> tuple[WatchState[T], bool]:
+        """Waits through any outage for what `take_state` needs. It takes nothing, because the caller may be gone."""
+        if timeout is not None:
+            return await within(timeout, self.next_state(None))
+        while not self.items and not self.closed and self._is_current == self._told_current:
+            # A failure during this wait cannot bring the loss forward to before its end.
+            left = min(clock.now().until(self._source.contact.lost_at), CONTACT_AFTER_FAILURE)
+            try:
+                await self._advance(max(left, READ_GRACE) if self._is_current else None)
+            except NotApplied as error:
+                if isinstance(error.__cause__, WrongSetup) and not self._has_begun:
+                    raise
+            self._is_current = self._source.contact.is_current(clock.now())
+        return WatchState(self.items[0] if self.items else self._source.latest(), self._is_current), bool(self.items)
+
+    def take_state(self, state: WatchState[T], has_item: bool) -> WatchState[T] | None:
+        """Marks a result of `next_state` as seen. Returns None at the end of the watch."""
+        self._told_current = state.is_current
+        if has_item:
+            self.items.popleft()
+        return state if has_item or not self.closed else None
+
     def close(self) -> None:
         """Ends the watch."""
         self.closed = True
@@ -169,13 +230,16 @@ class Feed(Generic[T]):
             task.cancel()
         self._source.close()
 
-    async def _advance(self) -> None:
+    async def _advance(self, timeout: float | None = None) -> None:
         if self._lifetime is None:
+            self._source.contact.heard(clock.now(), is_stale=False, is_behind=False)
             # The client cancels this task when it closes, which also ends a watch that nobody is reading.
             self._lifetime = self.session.spawn(asyncio.Event().wait())
             self._lifetime.add_done_callback(lambda _: self.close())
         reader = self._reader = self._reader or self.session.spawn(self._read())
-        await asyncio.wait([reader])
+        await asyncio.wait([reader], timeout=timeout)
+        if not reader.done():
+            return
         if self._reader is reader:
             self._reader = None
         if not reader.cancelled():
@@ -183,3 +247,4 @@ class Feed(Generic[T]):
 
     async def _read(self) -> None:
         self.items.extend(await self._source.next())
+        self._has_begun, self._is_current = True, self._source.contact.is_current(clock.now())

@@ -10,7 +10,7 @@ from .._core import calls
 from .._core.acquire import LeaseArguments, LeaseOptions
 from .._core.runtime import T
 from .._core.standing import Standing, group_selector, member_spec, members_of, nodes_of
-from .._core.watch import Views, WatchOptions
+from .._core.watch import Views, WatchOptions, WatchState
 from .._durations import Timespan
 from .._info import Leader, Node, leader_of
 from .._lazy import finished, refuse_lazy_function
@@ -32,6 +32,12 @@ class Watch(BaseWatch[T]):
         if not self._feed.items:
             raise StopIteration
         return self._feed.items.popleft()
+
+    def next_state(self, timeout: float | Timespan | None = None) -> WatchState[T]:
+        """Like `next`, but outlasts any outage, and also returns when contact with a quorum is lost or restored."""
+        if state := self._feed.take_state(*self._next_state(timeout).wait()):
+            return state
+        raise StopIteration
 
     def __iter__(self) -> Self:
         return self

@@ -120,6 +120,7 @@ record Acquire(
         }, body);
         call.maxSilence = MAX_QUEUE_SILENCE;
         call.retryUntil = until;
+        call.endsBy = Math.max(until, Clock.now()) + call.timeout;
         call.check = answer -> {
             if (Stream.of("granted", "queued", "denied", "ended").noneMatch(answer::has)) {
                 throw TenureException.unknown("the answer is neither a grant nor a denial");
@@ -130,6 +131,11 @@ record Acquire(
 
     private Json decision(Call call, Json answer) throws InterruptedException {
         for (int told = 0; answer.has("queued"); answer = call.next()) {
+            // Only a quorum can end a wait. The other half of the timeout is for the next heartbeat.
+            if (Clock.now() > call.endsBy - call.timeout / 2) {
+                call.inDoubt = true;
+                return new Json(Map.of("denied", Map.of()));
+            }
             int position = (int) answer.get("queued").number("position");
             if (told == 0 && standing.limit() == null && client.keeper.isHeldByThisThread(name)) {
                 client.transport.warnings.warn("entered twice", "this thread waits for the lease " + Json.write(name)

@@ -30,6 +30,10 @@ final class Call implements AutoCloseable {
     long maxSilence;
     /** The time before which a call that has had an answer is not given up. */
     long retryUntil;
+    /** The time after which the call is not repeated, however often it has had an answer. */
+    long endsBy = Long.MAX_VALUE;
+    /** The action that follows each failed attempt. */
+    Runnable onFailure = () -> {};
     /** A flag that allows the connection which is reserved for renewals. */
     boolean mayTakeReserved;
     /** A flag that forbids a retry after a silence, because a late copy could undo a later write. */
@@ -39,6 +43,7 @@ final class Call implements AutoCloseable {
     /** The time before the newest attempt was sent. */
     long attemptSent;
 
+    private final Pace pace;
     private volatile Attempt attempt;
     private volatile boolean closed;
 
@@ -48,6 +53,7 @@ final class Call implements AutoCloseable {
         this.body = body;
         timeout = transport.timeout;
         attemptTimeout = timeout / 3;
+        pace = new Pace(transport.latency, timeout);
     }
 
     /** Prepares a renewal, whose results are one for each item. */
@@ -96,6 +102,11 @@ final class Call implements AutoCloseable {
                 endAttempt(true);
                 throw interrupted;
             } catch (TenureException failure) {
+                onFailure.run();
+                if (pace.failed(Clock.now(), failure, heard, transport.endpoints().size() == 1)) {
+                    deadline = Math.min(Math.max(Clock.now() + timeout, retryUntil), endsBy);
+                    failures = 0;
+                }
                 Endpoint tried = attempt == null ? null : attempt.endpoint;
                 boolean wasInDoubt = body != null && inDoubt;
                 endAttempt(heard || closed || failure.kind() == Kind.OUTCOME_UNKNOWN);
@@ -106,10 +117,9 @@ final class Call implements AutoCloseable {
                 if (!failure.isTemporary() && !failure.reason().equals("WAIT_MOVED")) {
                     throw wasInDoubt ? failure.afterDoubt() : failure;
                 } else if (overwrites && failure.kind() == Kind.OUTCOME_UNKNOWN && failure.reason().isEmpty()
-                        && Clock.now() - attemptSent >= Math.min(attemptTimeout, Transport.ATTEMPT_TIMEOUT)) {
+                        && Clock.now() - attemptSent >= pace.usual) {
                     throw failure;
                 }
-                deadline = heard ? Math.max(Clock.now() + timeout, retryUntil) : deadline;
                 long backoff = 10 * Clock.MILLISECOND << Math.min(failures, 5);
                 long spread = backoff + (heard ? Math.min(STREAM_SPREAD, timeout / 10) : 0);
                 long delay = Math.max(failure.retryAfter().toNanos(), backoff) + (long) (Math.random() * spread);
@@ -133,14 +143,17 @@ final class Call implements AutoCloseable {
     }
 
     private Json begin(int failures, long deadline) throws InterruptedException {
-        // Each round through the replicas allows more time, so that a slow cluster is still of use.
-        long round = 1 + failures / transport.endpoints().size();
-        long allowed = Math.min(Math.min(attemptTimeout, Transport.ATTEMPT_TIMEOUT) * round, Transport.ATTEMPT_TIMEOUT);
-        long limit = Math.max(Math.min(allowed, deadline - Clock.now()), Clock.MILLISECOND);
         attemptSent = Clock.now();
+        long allowed = pace.begin(attemptSent, deadline, attemptTimeout, 1 + failures / transport.endpoints().size());
+        long end = Math.min(overwrites ? deadline : attemptSent + allowed, endsBy);
+        if (pace.isShort) {
+            transport.pool.doubt(transport.current());
+        }
         attempt = new Attempt(this, transport.current(), Attempt.Role.CALL);
         checkOpen();
-        return attempt.next(overwrites ? Math.max(limit, deadline - attemptSent) : limit);
+        Json first = attempt.next(Math.max(end - attemptSent, Clock.MILLISECOND));
+        pace.answered(Clock.now());
+        return first;
     }
 
     private synchronized void endAttempt(boolean mayHaveEffect) {

@@ -6,6 +6,7 @@ import java.util.Optional;
 import java.util.concurrent.ExecutionException;
 import java.util.concurrent.FutureTask;
 import java.util.concurrent.TimeUnit;
+import java.util.function.BiConsumer;
 import java.util.function.Consumer;
 
 /** One candidate, made by {@link LeaseBuilder#election}. The holder of the lease is the elected leader. */
@@ -139,6 +140,38 @@ public final class Election {
                         }
                         last = next;
                     }
+                }
+            } catch (TenureException failure) {
+                if (!failure.status().equals("OUT_OF_RANGE")) {
+                    throw failure;
+                }
+            }
+        }
+    }
+
+    /**
+     * Like {@link #observe}, but outlasts any outage. The observer gets the last known elected leader, and whether
+     * there is contact with a quorum, whenever either changes. Quick changes may come as one.
+     */
+    public void observeStates(BiConsumer<Optional<Leader>, Boolean> observer) throws InterruptedException {
+        var contact = new Contact(Clock.now());
+        Optional<Leader> leader = Optional.empty();
+        Boolean wasCurrent = null;
+        while (true) {
+            try (Watch watch = acquire.client().watch(Selection.named(acquire.name()))) {
+                watch.track(contact);
+                for (boolean hasBegun = false; ; ) {
+                    Watch.State state = watch.nextState();
+                    Optional<Leader> next = !hasBegun && state.update().revision() > 0 ? Optional.empty() : leader;
+                    hasBegun = state.update().revision() > 0;
+                    for (Watch.Event event : state.update().events()) {
+                        next = leaderAfter(event);
+                    }
+                    if (wasCurrent == null || wasCurrent != state.isCurrent() || !next.equals(leader)) {
+                        observer.accept(next, state.isCurrent());
+                    }
+                    leader = next;
+                    wasCurrent = state.isCurrent();
                 }
             } catch (TenureException failure) {
                 if (!failure.status().equals("OUT_OF_RANGE")) {

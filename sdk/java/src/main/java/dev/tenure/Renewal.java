@@ -39,7 +39,8 @@ final class Renewal {
         call = Call.renew(transport, holds.stream().map(hold -> Map.of("token", hold.token)).toList(), () -> {});
         long interval = holds.stream().mapToLong(hold -> hold.terms.renewEvery()).min().orElseThrow();
         long left = holds.stream().mapToLong(hold -> hold.remaining(at)).min().orElseThrow();
-        hedges = new ArrayDeque<>(List.of(at + Math.min(interval, left / 2), at + interval * 3 / 2));
+        boolean isDense = transport.endpoints().size() == 1 && !transport.latency.wasRenewalSlow;
+        hedges = new ArrayDeque<>(Pace.hedgeDelays(interval, left, isDense).stream().map(delay -> at + delay).toList());
         pause = Math.min(interval / 10, MAX_RETRY_PAUSE);
     }
 
@@ -58,7 +59,10 @@ final class Renewal {
         if (at >= hedgeDue()) {
             noteFailure(TenureException.unknown(lanes.get(0).attempt.endpoint.url + ": " + Attempt.SILENT));
             hedges.remove();
-            lanes.add(new Lane());
+            // Further lanes would only multiply the retries of attempts that fail at once.
+            if (lanes.size() <= Pace.USUAL_HEDGES || unanswered().size() == lanes.size()) {
+                lanes.add(new Lane());
+            }
         }
         for (Lane lane : lanes) {
             if (at >= lane.due) {
@@ -130,6 +134,7 @@ final class Renewal {
         if (ended) {
             return false;
         }
+        transport.latency.wasRenewalSlow = Clock.now() - lane.sent > Pace.FAST_RENEWAL;
         if (leads) {
             transport.follow(lane.attempt.endpoint);
         }

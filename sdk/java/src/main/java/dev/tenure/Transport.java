@@ -19,6 +19,7 @@ final class Transport {
     /** The files for TLS, or null if no URL uses it. */
     final TlsFiles files;
     final Warnings warnings = new Warnings();
+    final Pace.Latency latency = new Pace.Latency();
     final Order order;
     final Pool pool;
     /** A flag that is set once a replica has answered, which proves the settings right. */

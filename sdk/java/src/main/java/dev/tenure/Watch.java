@@ -3,6 +3,10 @@ package dev.tenure;
 import java.util.ArrayList;
 import java.util.List;
 import java.util.Optional;
+import java.util.concurrent.ExecutionException;
+import java.util.concurrent.FutureTask;
+import java.util.concurrent.TimeUnit;
+import java.util.concurrent.TimeoutException;
 
 /**
  * The changes of leases in their order, without gaps or repeats. A watch resumes at another replica when one fails.
@@ -29,13 +33,24 @@ public final class Watch implements AutoCloseable {
     /** The next changes, and the revision after which another watch would go on from here. */
     public record Update(List<Event> events, long revision) {}
 
-    /** More than two of the intervals at which a replica sends bookmarks. */
-    private static final long MAX_SILENCE = 12 * Clock.SECOND;
+    /** An update, and whether the watch has contact with a quorum. */
+    public record State(Update update, boolean isCurrent) {}
+
+    /** The time for the responses that have arrived while the program was busy, before contact counts as lost. */
+    private static final long READ_GRACE = 100 * Clock.MILLISECOND;
+    private static final long FOREVER = Long.MAX_VALUE / 4;
+    /** The time after which a stream is dead. A replica sends a bookmark at least every 5 s. */
+    private static final long MAX_SILENCE = 8 * Clock.SECOND;
 
     private final Client client;
     private final Call call;
     private final List<Event> events = new ArrayList<>();
     private long seen;
+    /** The contact, or null until states are asked for. */
+    private Contact contact;
+    /** The read that another thread has begun for {@link #nextState}, or null. */
+    private FutureTask<Update> reading;
+    private State told;
 
     Watch(Client client, String path, long afterRevision, boolean sendInitial) {
         this.client = client;
@@ -55,6 +70,54 @@ public final class Watch implements AutoCloseable {
      *     goes on trying. The status OUT_OF_RANGE means that changes are forgotten: begin a new watch.
      */
     public Update next() throws InterruptedException {
+        return contact == null ? read() : nextState().update();
+    }
+
+    /**
+     * Like {@link #next}, but outlasts any outage, and also returns a state without events when contact is lost. It
+     * reads on another thread. From the first call on, {@code next} returns the updates of these states.
+     */
+    public State nextState() throws InterruptedException {
+        if (contact == null) {
+            track(new Contact(Clock.now()));
+        }
+        if (reading == null) {
+            var task = new FutureTask<>(this::read);
+            Transport.THREADS.execute(task);
+            reading = task;
+        }
+        told = awaitState();
+        return told;
+    }
+
+    /** Makes the watch keep a contact up to date, and outlast any outage. */
+    void track(Contact tracked) {
+        contact = tracked;
+        told = new State(new Update(List.of(), seen), true);
+        call.timeout = FOREVER;
+        call.onFailure = () -> tracked.failed(Clock.now());
+    }
+
+    private State awaitState() throws InterruptedException {
+        while (true) {
+            // A failure during this wait cannot bring the loss forward to before its end.
+            long wait = Math.max(Math.min(contact.left(Clock.now()), Contact.AFTER_FAILURE), READ_GRACE);
+            try {
+                Update update = told.isCurrent() ? reading.get(wait, TimeUnit.NANOSECONDS) : reading.get();
+                reading = null;
+                return new State(update, contact.left(Clock.now()) > 0);
+            } catch (TimeoutException silent) {
+                if (contact.left(Clock.now()) <= 0) {
+                    return new State(new Update(List.of(), told.update().revision()), false);
+                }
+            } catch (ExecutionException failed) {
+                reading = null;
+                throw failed.getCause() instanceof RuntimeException cause ? cause : new IllegalStateException(failed);
+            }
+        }
+    }
+
+    private Update read() throws InterruptedException {
         events.clear();
         while (true) {
             Json message = call.next();
@@ -65,6 +128,11 @@ public final class Watch implements AutoCloseable {
             }
             // The initial state has no bookmark until it is complete, and a watch cannot resume in the middle of it.
             if (message.has("bookmark")) {
+                if (contact != null) {
+                    long applied = message.get("header").number("revision");
+                    boolean isBehind = message.number("bookmark") <= seen && seen < applied;
+                    contact.heard(Clock.now(), message.text("stale").equals("true"), isBehind);
+                }
                 seen = Math.max(seen, message.number("bookmark"));
                 return new Update(List.copyOf(events), seen);
             }

@@ -28,7 +28,7 @@ final class Runner {
         var selected = Pattern.compile(args.length == 0 ? "" : args[0]).asPredicate();
         List<Method> tests = Stream
                 .of(VectorTests.class, ReplicaTests.class, SharingTests.class, ConnectionTests.class,
-                        SettingsTests.class, JobTests.class, LossTests.class)
+                        SettingsTests.class, JobTests.class, LossTests.class, RecoveryTests.class)
                 .flatMap(tested -> Stream.of(tested.getDeclaredMethods()))
                 .filter(method -> Modifier.isPublic(method.getModifiers()) && selected.test(method.getName()))
                 .sorted(Comparator.comparing(Method::getName)).toList();

@@ -129,14 +129,14 @@ final class VectorTests {
         }
     }
 
-    private static List<Json> cases(String file, String list) throws IOException {
+    static List<Json> cases(String file, String list) throws IOException {
         var path = Path.of(System.getProperty("sdk.dir"), "../../sdk-tests", file);
         List<Json> cases = Json.parse(Files.readString(path)).list(list);
         equal(cases.isEmpty(), false);
         return cases;
     }
 
-    private static long nanos(Json object, String field) {
+    static long nanos(Json object, String field) {
         return object.number(field) * (field.endsWith("_ms") ? Clock.MILLISECOND : 1000);
     }
 }

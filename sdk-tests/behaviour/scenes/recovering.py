@@ -1,0 +1,82 @@
+"""Holders and candidates that recover by themselves.
+
+- `one-address`: Five connections in a row lead to a silent replica. A holder keeps its lease, and a waiter is back
+  after five short attempts.
+- `slow-election`: All responses become 2.3 s or 4.5 s late, and the leader resigns. The candidate leads within 60 s.
+"""
+
+from __future__ import annotations
+
+import time
+
+from waiting import until
+
+from ..checks import expect
+from ..driver import Driver
+from ..link import Link
+from ..relay import Relay
+from ..renewals import Attempt, sleep_until
+from ..rival import SOON, Rival, expect_queue
+from ..stage import Stage, scene
+from .renewing import DURATION, expect_held
+
+SILENT_CONNECTIONS = 5
+STANDBY = "the-standby"
+
+
+@scene("one-address")
+def renewal_gets_more_hedges(stage: Stage) -> None:
+    def swallow(attempt: Attempt) -> None:
+        attempt.link.is_black_hole |= attempt.number <= SILENT_CONNECTIONS
+
+    driver = stage.driver()
+    holder = stage.holder(driver, stage.relays(1), DURATION)
+    holder.fault = swallow
+    sleep_until(holder.began + DURATION + 0.5)
+    expect_held(stage, driver, holder, f"after {len(holder.attempts)} attempts")
+
+
+def _election(stage: Stage, relays: list[Relay]) -> tuple[Rival, Driver]:
+    name = stage.lease_name()
+    leader = stage.rival(name, "leader")
+    driver = stage.connected(*(stage.url(relay.host) for relay in relays), timeout_ms=10_000, discovery=False)
+    # The first call of a process is slow.
+    driver.must("subleases", name=name)
+    driver.send("campaign", name=name, holder=STANDBY, duration_ms=DURATION * 1000)
+    expect_queue(stage.world.plain, name, STANDBY)
+    time.sleep(1)
+    return leader, driver
+
+
+@scene("one-address")
+def waiter_reconnects_with_short_attempts(stage: Stage) -> None:
+    relay = stage.relay(stage.world.plain)
+    leader, driver = _election(stage, [relay])
+    arrivals: dict[Link, float] = {}
+
+    def swallow(_: Relay, link: Link, __: bytes) -> None:
+        if not link.is_black_hole:
+            arrivals.setdefault(link, time.monotonic())
+            link.is_black_hole = len(arrivals) <= SILENT_CONNECTIONS
+
+    for link in list(relay.links):
+        link.is_black_hole = True
+    relay.listeners.append(swallow)
+    until(lambda: len(arrivals) > SILENT_CONNECTIONS, "the waiter reaches a live replica", 2 * SOON)
+    times = list(arrivals.values())
+    took = times[SILENT_CONNECTIONS] - times[0]
+    expect(took < 9, f"{SILENT_CONNECTIONS} silent attempts have taken {took:.1f} s")
+    leader.release()
+    driver.success("campaign")
+
+
+@scene("slow-election", [(3, 2.3), (3, 4.5), (1, 4.5)])
+def candidate_leads_although_every_response_is_late(stage: Stage, urls_and_delay: tuple[int, float]) -> None:
+    urls, delay = urls_and_delay
+    relays = stage.relays(urls)
+    leader, driver = _election(stage, relays)
+    for relay in relays:
+        relay.delay_answers(delay)
+    leader.release()
+    answer = driver.answer(60)
+    expect(answer["ok"], f"the candidacy has ended: {answer.get('error')}")

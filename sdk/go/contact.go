@@ -1,0 +1,133 @@
+package tenure
+
+import (
+	"bytes"
+	"context"
+	"iter"
+	"sync/atomic"
+	"time"
+)
+
+const (
+	contactAfterResponse = 12 * time.Second
+	contactAfterFailure  = 5 * time.Second
+	// readGrace is the time for the responses that have arrived while the program was busy, before contact is lost.
+	readGrace = 100 * time.Millisecond
+)
+
+// contact has the time until which a watch counts as current. One goroutine at a time changes it.
+type contact struct{ lostAt atomic.Int64 }
+
+func newContact(at time.Duration) *contact {
+	c := new(contact)
+	c.heard(at, false, false)
+	return c
+}
+
+func (c *contact) left(at time.Duration) time.Duration { return time.Duration(c.lostAt.Load()) - at }
+
+func (c *contact) failed(at time.Duration) {
+	c.lostAt.Store(min(c.lostAt.Load(), int64(at+contactAfterFailure)))
+}
+
+// heard notes a response. One that comes before the missed changes keeps contact, but does not restore it.
+func (c *contact) heard(at time.Duration, isStale, isBehind bool) {
+	if isStale {
+		c.failed(at)
+	} else if c.left(at) > 0 || !isBehind {
+		c.lostAt.Store(int64(at + contactAfterResponse))
+	}
+}
+
+// WatchState is an update, and whether the watch has contact with a quorum.
+type WatchState struct {
+	Update
+	Current bool
+}
+
+// LeaderState is the last known elected leader, and whether the observer has contact with a quorum.
+type LeaderState struct {
+	Leader
+	Current bool
+}
+
+// WatchStates is like [Client.Watch], but outlasts any outage, and also yields a state when contact is lost. That state
+// has no events.
+func (c *Client) WatchStates(ctx context.Context, options WatchOptions) iter.Seq2[WatchState, error] {
+	return func(yield func(WatchState, error) bool) { c.watchStates(ctx, options, newContact(now()))(yield) }
+}
+
+func (c *Client) watchStates(ctx context.Context, options WatchOptions, contact *contact) iter.Seq2[WatchState, error] {
+	type result struct {
+		state WatchState
+		err   error
+	}
+	return func(yield func(WatchState, error) bool) {
+		ctx, cancel := context.WithCancel(ctx)
+		defer cancel()
+		results, ended := make(chan result), make(chan struct{})
+		defer close(ended)
+		go func() {
+			for update, err := range c.watch(ctx, options, contact) {
+				select {
+				case results <- result{WatchState{update, err == nil && contact.left(now()) > 0}, err}:
+				case <-ended:
+					return
+				}
+			}
+		}()
+		for last := (result{state: WatchState{Update{Revision: options.AfterRevision}, true}}); last.err == nil; {
+			var check <-chan time.Time
+			if last.state.Current {
+				// A failure during this wait cannot bring the loss forward to before its end.
+				check = time.After(max(min(contact.left(now()), contactAfterFailure), readGrace))
+			}
+			select {
+			case last = <-results:
+			case <-check:
+				if contact.left(now()) > 0 {
+					continue
+				}
+				last.state.Events, last.state.Current = nil, false
+			}
+			if !yield(last.state, last.err) {
+				return
+			}
+		}
+	}
+}
+
+// ObserveStates is like [Election.Observe], but outlasts any outage, and also yields a state when contact is lost or
+// restored. Quick changes may come as one.
+func (e *Election) ObserveStates(ctx context.Context) iter.Seq2[LeaderState, error] {
+	return func(yield func(LeaderState, error) bool) {
+		if e.name == "" {
+			yield(LeaderState{}, errorf(Misuse, "the name of an election must not be empty"))
+			return
+		}
+		last, hasYielded, contact := LeaderState{}, false, newContact(now())
+		for {
+			hasBegun := false
+			for state, err := range e.client.watchStates(ctx, WatchOptions{Name: e.name, SendInitial: true}, contact) {
+				if details(err).Status == "OUT_OF_RANGE" && ctx.Err() == nil {
+					break
+				} else if err != nil {
+					yield(LeaderState{}, err)
+					return
+				}
+				next := LeaderState{last.Leader, state.Current}
+				if !hasBegun && state.Revision > 0 {
+					hasBegun, next.Leader = true, Leader{}
+				}
+				for _, event := range state.Events {
+					next.Leader = leaderAfter(event)
+				}
+				isSame := last.Current == next.Current && last.Token == next.Token && bytes.Equal(last.Data, next.Data)
+				if !(hasYielded && isSame) && !yield(next, nil) {
+					return
+				}
+				last, hasYielded = next, true
+			}
+		}
+	}
+}

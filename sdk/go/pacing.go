@@ -1,0 +1,113 @@
+package tenure
+
+import (
+	"cmp"
+	"sync"
+	"sync/atomic"
+	"time"
+)
+
+// docs/sdks.md has the rules for these numbers, which all SDKs share.
+const (
+	// The attempt timeout doubles after this many silent attempts in a row.
+	silencesUntilSlow = 3
+	// Behind one address, a stream that had opened within fastOpen reconnects with short attempts first.
+	fastOpen      = 500 * time.Millisecond
+	shortAttempts = 6
+	shortTimeout  = time.Second
+	// Behind one address, a renewal gets more hedges if the previous one was answered within fastRenewal.
+	fastRenewal     = time.Second
+	usualHedges     = 2
+	maxHedges       = 10
+	minHedgeSpacing = 100 * time.Millisecond
+)
+
+// hedgeDelays returns the times of the hedges of a renewal, counted from its first attempt.
+func hedgeDelays(interval, left time.Duration, isDense bool) (dense []time.Duration) {
+	first := min(interval, left/2)
+	for delay := first; delay < left && len(dense) < maxHedges; delay += max((left-first)/maxHedges, minHedgeSpacing) {
+		dense = append(dense, delay)
+	}
+	if isDense && len(dense) > usualHedges {
+		return dense
+	}
+	return []time.Duration{first, interval * 3 / 2}
+}
+
+// latency is what a client has recently seen of response times.
+type latency struct {
+	wasRenewalSlow atomic.Bool
+	silences       atomic.Int64
+
+	mutex       sync.Mutex
+	lastSilence time.Duration
+}
+
+// noteSilence counts a silent attempt. Those that overlap count once, because one frozen replica explains them all.
+func (l *latency) noteSilence(sent, at time.Duration) {
+	l.mutex.Lock()
+	defer l.mutex.Unlock()
+	if sent >= l.lastSilence {
+		l.silences.Add(1)
+		l.lastSilence = at
+	}
+}
+
+// pace chooses the timeouts of the attempts of one call. It reads no clock.
+type pace struct {
+	latency *latency
+	// usual is the attempt timeout of the client. A claim has its own, and goes by its own silences.
+	usual, own time.Duration
+
+	sent, timeout                  time.Duration
+	silences, shortAttempts        int
+	isShort, openedFast, hasWorked bool
+}
+
+// begin returns the timeout of the next attempt. Each round through the replicas allows more time.
+func (p *pace) begin(at, deadline time.Duration, round int) time.Duration {
+	timeout, left := min(cmp.Or(p.own, p.usual)*time.Duration(round), attemptTimeout), deadline-at
+	if p.isShort = p.shortAttempts > 0; p.isShort {
+		p.shortAttempts--
+		timeout = min(timeout, shortTimeout)
+	} else if p.own == 0 && p.latency.silences.Load() >= silencesUntilSlow ||
+		p.own != 0 && p.silences >= silencesUntilSlow {
+		timeout = max(timeout, 2*p.usual)
+	}
+	// A stream must outlast the change to slow responses, so its last attempt is not cut short.
+	if p.hasWorked {
+		left = max(left, 2*p.usual)
+	}
+	p.sent, p.timeout = at, max(min(timeout, left), time.Millisecond)
+	return p.timeout
+}
+
+// answered notes the first message of an attempt, or an error from a replica.
+func (p *pace) answered(at time.Duration) {
+	p.openedFast, p.silences = at-p.sent <= fastOpen, 0
+	if at-p.sent < p.usual {
+		p.latency.silences.Store(0)
+	}
+}
+
+// failed notes the end of an attempt, and tells whether the call gets its whole timeout again.
+func (p *pace) failed(at time.Duration, failure *Error, heard, hasOneAddress bool) bool {
+	// Timers run on another clock, so most of a timeout counts as all of it.
+	isSilent := at-p.sent >= p.timeout*9/10
+	switch {
+	case heard:
+		p.hasWorked, p.shortAttempts = true, 0
+		if hasOneAddress && p.openedFast {
+			p.shortAttempts = shortAttempts
+		}
+	case failure.Reason != "":
+		p.answered(at)
+	case p.isShort:
+		return isSilent
+	case isSilent && failure.Kind == OutcomeUnknown:
+		if p.silences++; p.timeout >= p.usual {
+			p.latency.noteSilence(p.sent, at)
+		}
+	}
+	return heard
+}

@@ -1,0 +1,65 @@
+package tenure
+
+import (
+	"encoding/json"
+	"net/http"
+	"net/http/httptest"
+	"sync/atomic"
+	"testing"
+	"time"
+)
+
+func TestHedgesAreThoseOfTheVectors(t *testing.T) {
+	for _, c := range cases(t, "recovery.json", "hedges") {
+		var want []time.Duration
+		for _, delay := range objects(c["delays"]) {
+			want = append(want, millis(delay["after_ms"]))
+		}
+		equal(t, hedgeDelays(millis(c["interval_ms"]), millis(c["left_ms"]), c["dense"] == true), want)
+	}
+}
+
+func TestContactIsThatOfTheVectors(t *testing.T) {
+	contact := newContact(0)
+	for _, step := range cases(t, "recovery.json", "contact") {
+		if at, event := millis(step["at_ms"]), step["event"]; event == "failure" {
+			contact.failed(at)
+		} else {
+			contact.heard(at, event == "stale", event == "behind")
+		}
+		equal(t, contact.left(0), millis(step["lost_at_ms"]))
+	}
+}
+
+func TestSilentAttemptsThatOverlapCountOnce(t *testing.T) {
+	var seen latency
+	for sent := range time.Duration(4) {
+		seen.noteSilence(sent, sent+3)
+	}
+	equal(t, seen.silences.Load(), 2)
+}
+
+func TestAnObserverReportsTheStatesOfTheVectors(t *testing.T) {
+	var present atomic.Value
+	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		kind := "resumed"
+		if r.FormValue("sendInitial") == "true" {
+			kind = "initial"
+		}
+		for _, message := range objects(present.Load().(object)[kind]) {
+			_ = json.NewEncoder(w).Encode(message)
+		}
+	}))
+	defer server.Close()
+	client := must(New(Config{URLs: []string{server.URL}, Timeout: 3 * time.Second}))
+	next := pull(t, client.Election("a", long).ObserveStates(t.Context()))
+	for _, step := range cases(t, "recovery.json", "observer") {
+		present.Store(step)
+		state := next()
+		equal(t, []any{float64(state.Token), state.Current}, []any{step["token"], step["current"]})
+	}
+	check(client.Close())
+	for _, err := range client.WatchStates(t.Context(), WatchOptions{}) {
+		equal(t, err, error(ErrClosed))
+	}
+}

@@ -1,0 +1,115 @@
+package dev.tenure;
+
+import java.util.List;
+import java.util.stream.LongStream;
+
+/** The timeouts of the attempts of one call. docs/sdks.md has the rules. Nothing here reads a clock. */
+final class Pace {
+    /** What a client has recently seen of response times. */
+    static final class Latency {
+        volatile boolean wasRenewalSlow;
+        private int silences;
+        private long lastSilence = Long.MIN_VALUE;
+
+        /** Counts a silent attempt. Those that overlap count once, because one frozen replica explains them all. */
+        synchronized void noteSilence(long sent, long at) {
+            if (sent >= lastSilence) {
+                silences++;
+                lastSilence = at;
+            }
+        }
+
+        synchronized void noteResponse() {
+            silences = 0;
+        }
+
+        synchronized int silences() {
+            return silences;
+        }
+    }
+
+    /** Behind one address, a renewal gets more hedges if the previous one was answered within this time. */
+    static final long FAST_RENEWAL = Clock.SECOND;
+    static final int USUAL_HEDGES = 2;
+    private static final int MAX_HEDGES = 10;
+    private static final long MIN_HEDGE_SPACING = 100 * Clock.MILLISECOND;
+    /** The attempt timeout doubles after this many silent attempts in a row. */
+    private static final int SILENCES_UNTIL_SLOW = 3;
+    /** Behind one address, a stream that had opened within this time reconnects with short attempts first. */
+    private static final long FAST_OPEN = 500 * Clock.MILLISECOND;
+    private static final int SHORT_ATTEMPTS = 6;
+    private static final long SHORT_TIMEOUT = Clock.SECOND;
+
+    /** The attempt timeout of the client. */
+    final long usual;
+    boolean isShort;
+    private final Latency latency;
+    private long sent;
+    private long timeout;
+    private int silences;
+    private int shortAttempts;
+    private boolean openedFast;
+    private boolean hasWorked;
+
+    Pace(Latency latency, long requestTimeout) {
+        this.latency = latency;
+        usual = Math.min(requestTimeout / 3, Transport.ATTEMPT_TIMEOUT);
+    }
+
+    /** Returns the times of the hedges of a renewal, counted from its first attempt. */
+    static List<Long> hedgeDelays(long interval, long left, boolean isDense) {
+        long first = Math.min(interval, left / 2);
+        long spacing = Math.max((left - first) / MAX_HEDGES, MIN_HEDGE_SPACING);
+        List<Long> dense = LongStream.iterate(first, delay -> delay < left, delay -> delay + spacing)
+                .limit(MAX_HEDGES).boxed().toList();
+        return isDense && dense.size() > USUAL_HEDGES ? dense : List.of(first, interval * 3 / 2);
+    }
+
+    /**
+     * Returns the timeout of the next attempt. Each round through the replicas allows more time than the first. A call
+     * that begins with less than the usual time, as a claim does, goes by its own silences.
+     */
+    long begin(long at, long deadline, long first, long round) {
+        long allowed = Math.min(Math.min(first, Transport.ATTEMPT_TIMEOUT) * round, Transport.ATTEMPT_TIMEOUT);
+        isShort = shortAttempts > 0;
+        if (isShort) {
+            shortAttempts--;
+            allowed = Math.min(allowed, SHORT_TIMEOUT);
+        } else if ((first < usual ? silences : latency.silences()) >= SILENCES_UNTIL_SLOW) {
+            allowed = Math.max(allowed, 2 * usual);
+        }
+        // A stream must outlast the change to slow responses, so its last attempt is not cut short.
+        timeout = Math.min(allowed, Math.max(deadline - at, hasWorked ? 2 * usual : 0));
+        sent = at;
+        return timeout;
+    }
+
+    /** Notes the first message of an attempt, or an error from a replica. */
+    void answered(long at) {
+        openedFast = at - sent <= FAST_OPEN;
+        silences = 0;
+        if (at - sent < usual) {
+            latency.noteResponse();
+        }
+    }
+
+    /** Notes the end of an attempt, and tells whether the call gets its whole timeout again. */
+    boolean failed(long at, TenureException failure, boolean heard, boolean hasOneAddress) {
+        // Timers run on another clock, so most of a timeout counts as all of it.
+        boolean isSilent = at - sent >= timeout * 9 / 10;
+        if (heard) {
+            hasWorked = true;
+            shortAttempts = hasOneAddress && openedFast ? SHORT_ATTEMPTS : 0;
+        } else if (!failure.reason().isEmpty()) {
+            answered(at);
+        } else if (isShort) {
+            return isSilent;
+        } else if (isSilent && failure.kind() == TenureException.Kind.OUTCOME_UNKNOWN) {
+            silences++;
+            if (timeout >= usual) {
+                latency.noteSilence(sent, at);
+            }
+        }
+        return heard;
+    }
+}

@@ -1,0 +1,98 @@
+package dev.tenure;
+
+import static dev.tenure.Runner.equal;
+import static dev.tenure.VectorTests.cases;
+import static dev.tenure.VectorTests.nanos;
+
+import com.sun.net.httpserver.HttpServer;
+import java.io.IOException;
+import java.net.InetSocketAddress;
+import java.nio.charset.StandardCharsets;
+import java.time.Duration;
+import java.util.Collections;
+import java.util.List;
+import java.util.Optional;
+import java.util.concurrent.LinkedBlockingQueue;
+import java.util.concurrent.atomic.AtomicReference;
+import java.util.concurrent.locks.LockSupport;
+import java.util.function.Function;
+
+/** Tests hedges, contact and waiters against the shared vectors and a mock server. */
+final class RecoveryTests {
+    private RecoveryTests() {}
+
+    public static void hedgesAreThoseOfTheVectors() throws Exception {
+        for (Json each : cases("recovery.json", "hedges")) {
+            boolean isDense = each.text("dense").equals("true");
+            equal(Pace.hedgeDelays(nanos(each, "interval_ms"), nanos(each, "left_ms"), isDense),
+                    each.list("delays").stream().map(delay -> nanos(delay, "after_ms")).toList());
+        }
+    }
+
+    public static void contactIsThatOfTheVectors() throws Exception {
+        var contact = new Contact(0);
+        for (Json step : cases("recovery.json", "contact")) {
+            String event = step.text("event");
+            if (event.equals("failure")) {
+                contact.failed(nanos(step, "at_ms"));
+            } else {
+                contact.heard(nanos(step, "at_ms"), event.equals("stale"), event.equals("behind"));
+            }
+            equal(contact.left(0), nanos(step, "lost_at_ms"));
+        }
+    }
+
+    public static void silentAttemptsThatOverlapCountOnce() {
+        var latency = new Pace.Latency();
+        for (int sent = 0; sent < 4; sent++) {
+            latency.noteSilence(sent, sent + 3);
+        }
+        equal(latency.silences(), 2);
+    }
+
+    public static void anObserverReportsTheStatesOfTheVectors() throws Exception {
+        List<Json> steps = cases("recovery.json", "observer");
+        var present = new AtomicReference<>(steps.get(0));
+        Client client = mocked(path -> present.get().list(path.contains("sendInitial=true") ? "initial" : "resumed"));
+        var states = new LinkedBlockingQueue<List<Object>>();
+        Runner.spawn(() -> {
+            client.lease("a").election().observeStates((leader, isCurrent) ->
+                    states.add(List.of(leader.map(Election.Leader::token).orElse(0L), isCurrent)));
+            return null;
+        });
+        for (Json step : steps) {
+            present.set(step);
+            equal(states.take(), List.of(step.number("token"), step.get("current").value()));
+        }
+    }
+
+    public static void aWaitThatTheReplicaDoesNotEndReturnsByTheOwnClock() throws Exception {
+        Json queued = Json.parse("{\"header\":{},\"queued\":{\"position\":1}}");
+        Client client = mocked(path -> Collections.nCopies(path.endsWith("/release") ? 1 : 100, queued));
+        long begun = Clock.now();
+        equal(client.lease("a").tryAcquire(Duration.ofSeconds(1)), Optional.empty());
+        equal(Clock.now() - begun < 10 * Clock.SECOND, true);
+    }
+
+    /** Returns a client whose server sends the messages for a path, five a second. */
+    private static Client mocked(Function<String, List<Json>> respond) throws IOException {
+        var server = HttpServer.create(new InetSocketAddress("127.0.0.1", 0), 0);
+        server.setExecutor(Transport.THREADS);
+        server.createContext("/", exchange -> {
+            exchange.sendResponseHeaders(200, 0);
+            try (var body = exchange.getResponseBody()) {
+                for (Json message : respond.apply(exchange.getRequestURI().toString())) {
+                    body.write((Json.write(message.value()) + "\n").getBytes(StandardCharsets.UTF_8));
+                    body.flush();
+                    LockSupport.parkNanos(200 * Clock.MILLISECOND);
+                }
+            }
+        });
+        server.start();
+        Runner.CLEANUPS.push(() -> server.stop(0));
+        String url = "http://127.0.0.1:" + server.getAddress().getPort();
+        Client client = Client.builder().urls(url).timeout(Duration.ofSeconds(3)).build();
+        Runner.CLEANUPS.push(client::close);
+        return client;
+    }
+}

@@ -1,0 +1,119 @@
+// Chooses the times of attempts. docs/sdks.md has the rules, which all SDKs share. Nothing here reads a clock.
+
+/** The time that one replica has for its first message. */
+export const ATTEMPT_TIMEOUT_MS = 3000;
+/** The attempt timeout doubles after this many silent attempts in a row. */
+const SILENCES_UNTIL_SLOW = 3;
+/** Behind one address, a stream that had opened within this time reconnects with short attempts first. */
+const FAST_OPEN_MS = 500;
+const SHORT_ATTEMPTS = 6;
+const SHORT_TIMEOUT_MS = 1000;
+/** Behind one address, a renewal gets more hedges if the previous one was answered within this time. */
+export const FAST_RENEWAL_MS = 1000;
+export const USUAL_HEDGES = 2;
+const MAX_HEDGES = 10;
+const MIN_HEDGE_SPACING_MS = 100;
+
+/**
+ * Returns the times of the hedges of a renewal, counted from its first attempt.
+ * @param {number} interval
+ * @param {number} left
+ * @param {boolean} isDense
+ */
+export function hedgeDelays(interval, left, isDense) {
+  const first = Math.min(interval, left / 2);
+  const spacing = Math.max((left - first) / MAX_HEDGES, MIN_HEDGE_SPACING_MS);
+  const dense = Array.from({ length: MAX_HEDGES }, (_, number) => first + number * spacing).filter((it) => it < left);
+  return isDense && dense.length > USUAL_HEDGES ? dense : [first, 1.5 * interval];
+}
+
+/** What a client has recently seen of response times. */
+export class Latency {
+  wasRenewalSlow = false;
+  silences = 0;
+  #lastSilence = -Infinity;
+
+  /**
+   * Counts a silent attempt. Those that overlap count once, because one frozen replica explains them all.
+   * @param {number} sent
+   * @param {number} at
+   */
+  noteSilence(sent, at) {
+    if (sent >= this.#lastSilence) [this.silences, this.#lastSilence] = [this.silences + 1, at];
+  }
+}
+
+/** The timeouts of the attempts of one call. */
+export class Pace {
+  #latency;
+  #own;
+  #sent = 0;
+  #timeout = 0;
+  #silences = 0;
+  #shortAttempts = 0;
+  #isShort = false;
+  #openedFast = false;
+  #hasWorked = false;
+
+  /**
+   * @param {Latency} latency
+   * @param {number} requestTimeout
+   * @param {number} [own] The attempt timeout of a claim, which goes by its own silences.
+   */
+  constructor(latency, requestTimeout, own) {
+    this.#latency = latency;
+    this.#own = own;
+    /** The attempt timeout of the client. */
+    this.usual = Math.min(requestTimeout / 3, ATTEMPT_TIMEOUT_MS);
+  }
+
+  /**
+   * Returns the timeout of the next attempt.
+   * @param {number} at
+   * @param {number} deadline
+   * @param {number} round Each round through the replicas allows more time.
+   */
+  begin(at, deadline, round) {
+    let timeout = Math.min((this.#own ?? this.usual) * round, ATTEMPT_TIMEOUT_MS);
+    this.#isShort = this.#shortAttempts > 0;
+    if (this.#isShort) {
+      this.#shortAttempts--;
+      timeout = Math.min(timeout, SHORT_TIMEOUT_MS);
+    } else if ((this.#own ? this.#silences : this.#latency.silences) >= SILENCES_UNTIL_SLOW) {
+      timeout = Math.max(timeout, 2 * this.usual);
+    }
+    // A stream must outlast the change to slow responses, so its last attempt is not cut short.
+    const left = Math.max(deadline - at, this.#hasWorked ? 2 * this.usual : 0);
+    [this.#sent, this.#timeout] = [at, Math.max(Math.min(timeout, left), 1)];
+    return this.#timeout;
+  }
+
+  /**
+   * Notes the first message of an attempt, or an error from a replica.
+   * @param {number} at
+   */
+  answered(at) {
+    [this.#openedFast, this.#silences] = [at - this.#sent <= FAST_OPEN_MS, 0];
+    if (at - this.#sent < this.usual) this.#latency.silences = 0;
+  }
+
+  /**
+   * Notes the end of an attempt, and tells whether the call gets its whole timeout again.
+   * @param {number} at
+   * @param {{ kind: string, reason?: string }} error
+   * @param {boolean} heard
+   * @param {boolean} hasOneAddress
+   */
+  failed(at, error, heard, hasOneAddress) {
+    // Timers run on another clock, so most of a timeout counts as all of it.
+    const isSilent = at - this.#sent >= this.#timeout * 0.9;
+    if (heard) [this.#hasWorked, this.#shortAttempts] = [true, hasOneAddress && this.#openedFast ? SHORT_ATTEMPTS : 0];
+    else if (error.reason) this.answered(at);
+    else if (this.#isShort) return isSilent;
+    else if (isSilent && error.kind === 'outcome_unknown') {
+      this.#silences++;
+      if (this.#timeout >= this.usual) this.#latency.noteSilence(this.#sent, at);
+    }
+    return heard;
+  }
+}

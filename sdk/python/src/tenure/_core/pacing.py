@@ -1,0 +1,94 @@
+"""The timing of attempts, and of a watch's contact. docs/sdks.md has the rules. Nothing here reads a clock."""
+
+from __future__ import annotations
+
+from .clock import Instant
+
+# All durations are seconds. The attempt timeout doubles after this many silent attempts in a row.
+SILENCES_UNTIL_SLOW = 3
+# Behind one address, a stream that had opened within FAST_OPEN reconnects with short attempts first.
+FAST_OPEN = 0.5
+SHORT_ATTEMPTS = 6
+SHORT_TIMEOUT = 1.0
+# Behind one address, a renewal gets more hedges if the previous one was answered within FAST_RENEWAL.
+FAST_RENEWAL = 1.0
+USUAL_HEDGES = 2
+MAX_HEDGES = 10
+MIN_HEDGE_SPACING = 0.1
+CONTACT_AFTER_RESPONSE = 12.0
+CONTACT_AFTER_FAILURE = 5.0
+
+
+def hedge_delays(interval: float, left: float, *, is_dense: bool) -> list[float]:
+    """Returns the times of the hedges of a renewal, counted from its first attempt."""
+    first = min(interval, left / 2)
+    spacing = max((left - first) / MAX_HEDGES, MIN_HEDGE_SPACING)
+    dense = [delay for number in range(MAX_HEDGES) if (delay := first + number * spacing) < left]
+    return dense if is_dense and len(dense) > USUAL_HEDGES else [first, 1.5 * interval]
+
+
+class Latency:
+    """What a client has recently seen of response times."""
+
+    def __init__(self) -> None:
+        self.was_renewal_slow = False
+        self.silences = 0
+        self._last_silence: Instant | None = None
+
+    def note_silence(self, sent: Instant, at: Instant) -> None:
+        """Counts a silent attempt. Those that overlap count once, because one frozen replica explains them all."""
+        if not self._last_silence or sent.until(self._last_silence) <= 0:
+            self.silences, self._last_silence = self.silences + 1, at
+
+
+class Pace:
+    """The timeouts of the attempts of one call. `usual` is the configured one."""
+
+    def __init__(self, latency: Latency, usual: float) -> None:
+        self.usual = usual
+        self.is_short = self._has_worked = self._opened_fast = False
+        self._latency = latency
+        self._short_attempts = 0
+
+    def begin(self, left: float) -> float:
+        """Returns the timeout of the next attempt of a call that has this much time left."""
+        self.is_short = self._short_attempts > 0
+        if self.is_short:
+            self._short_attempts -= 1
+            return min(self.usual, SHORT_TIMEOUT)
+        timeout = 2 * self.usual if self._latency.silences >= SILENCES_UNTIL_SLOW else self.usual
+        # A stream must outlast the change to slow responses, so its last attempt is not cut short.
+        return timeout if self._has_worked else min(timeout, left)
+
+    def answered(self, took: float) -> None:
+        """Notes the first message of an attempt, or an error from a replica."""
+        self._opened_fast = took <= FAST_OPEN
+        if took < self.usual:
+            self._latency.silences = 0
+
+    def broke(self, *, has_one_address: bool) -> None:
+        """Notes the failure of an open stream."""
+        self._has_worked = True
+        self._short_attempts = SHORT_ATTEMPTS if has_one_address and self._opened_fast else 0
+
+
+class Contact:
+    """The time until which a watch counts as current."""
+
+    def __init__(self, at: Instant) -> None:
+        self.lost_at = at.plus(CONTACT_AFTER_RESPONSE)
+
+    def is_current(self, at: Instant) -> bool:
+        """Tells whether the watch has contact."""
+        return at.until(self.lost_at) > 0
+
+    def failed(self, at: Instant) -> None:
+        """Notes a failed attempt or a broken stream."""
+        self.lost_at = min(self.lost_at, at.plus(CONTACT_AFTER_FAILURE))
+
+    def heard(self, at: Instant, *, is_stale: bool, is_behind: bool) -> None:
+        """Notes a response. One that comes before the missed changes keeps contact, but does not restore it."""
+        if is_stale:
+            self.failed(at)
+        elif self.is_current(at) or not is_behind:
+            self.lost_at = at.plus(CONTACT_AFTER_RESPONSE)

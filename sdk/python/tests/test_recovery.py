@@ -1,0 +1,126 @@
+"""Hedges, contact and waiters, against the shared vectors and a mock server."""
+
+import asyncio
+import json
+import threading
+import time
+from contextlib import contextmanager, suppress
+from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
+
+import pytest
+from support import SDK, TIMEOUT
+
+import tenure
+from tenure._core.clock import Instant
+from tenure._core.pacing import Contact, Latency, hedge_delays
+
+VECTORS = json.loads((SDK / "../../sdk-tests/recovery.json").read_text())
+ZERO = Instant(0, 0)
+QUEUED = {"header": {}, "queued": {"position": 1}}
+DENIED = {"header": {}, "denied": {}}
+
+
+@contextmanager
+def mock(respond):
+    """Yields the options of a client whose server sends the messages of `respond(path, body)`."""
+
+    class Handler(BaseHTTPRequestHandler):
+        def do_GET(self):
+            body = json.loads(self.rfile.read(int(self.headers["Content-Length"])) or "{}")
+            with suppress(OSError):
+                self.send_response(200)
+                self.end_headers()
+                for message in [{"header": {}}] if self.path.endswith("/release") else respond(self.path, body):
+                    self.wfile.write(json.dumps(message).encode() + b"\n")
+
+        do_POST = do_GET
+
+    with ThreadingHTTPServer(("127.0.0.1", 0), Handler) as server:
+        threading.Thread(target=server.serve_forever, args=(0.05,), daemon=True).start()
+        try:
+            yield {"urls": f"http://127.0.0.1:{server.server_port}", "discovery": False, "request_timeout": 3}
+        finally:
+            server.shutdown()
+
+
+@pytest.mark.parametrize("case", VECTORS["hedges"])
+def test_hedges_are_those_of_the_vectors(case):
+    delays = hedge_delays(case["interval_ms"] / 1000, case["left_ms"] / 1000, is_dense=case["dense"])
+    assert [{"after_ms": round(delay * 1000)} for delay in delays] == case["delays"]
+
+
+def test_contact_is_that_of_the_vectors():
+    contact = Contact(ZERO)
+    for step in VECTORS["contact"]:
+        at, event = ZERO.plus(step["at_ms"] / 1000), step["event"]
+        if event == "failure":
+            contact.failed(at)
+        else:
+            contact.heard(at, is_stale=event == "stale", is_behind=event == "behind")
+        assert contact.lost_at == ZERO.plus(step["lost_at_ms"] / 1000)
+
+
+def test_silent_attempts_that_overlap_count_once():
+    latency = Latency()
+    for sent in range(4):
+        latency.note_silence(ZERO.plus(sent), ZERO.plus(sent + 3))
+    assert latency.silences == 2
+
+
+@pytest.mark.parametrize("is_async", [False, True])
+def test_an_observer_reports_the_states_of_the_vectors(is_async):
+    present = {}
+
+    async def observe(client):
+        watch = client.election("a").observe()
+        for step in VECTORS["observer"]:
+            present.update(step)
+            state = await watch.next_state(TIMEOUT) if is_async else watch.next_state(TIMEOUT)
+            seen = state.value.token if state.value else 0, state.is_current
+            assert seen == (step["token"], step["current"]), step["name"]
+        watch.close()
+        with pytest.raises(StopAsyncIteration if is_async else StopIteration):
+            await watch.next_state() if is_async else watch.next_state()
+
+    with mock(lambda path, _: present["initial" if "sendInitial=true" in path else "resumed"]) as options:
+        asyncio.run(observe((tenure.aio if is_async else tenure).Client(**options)))
+
+
+def test_a_waiter_outlasts_a_lost_quorum():
+    info = {"@type": "google.rpc.ErrorInfo", "domain": "tenure.dev", "reason": "NO_RAFT_LEADER"}
+    ids, healed = [], time.monotonic() + 6
+
+    def respond(_, body):
+        ids.append(body["requestId"])
+        if len(ids) == 1:
+            yield QUEUED
+        yield DENIED if time.monotonic() > healed else {"error": {"status": "UNAVAILABLE", "details": [info]}}
+
+    with mock(respond) as options, tenure.Client(**options) as client:
+        assert client.lease("a").acquire(timeout=5) is None
+
+
+def test_a_wait_that_the_replica_does_not_end_returns_by_the_own_clock():
+    def respond(*_):
+        for _ in range(100):
+            yield QUEUED
+            time.sleep(0.2)
+        yield DENIED
+
+    with mock(respond) as options, tenure.Client(**options) as client:
+        begun = time.monotonic()
+        assert client.lease("a").acquire(timeout=1) is None
+        assert time.monotonic() - begun < 10
+
+
+def test_a_detached_waiter_asks_again_with_a_new_id_and_the_same_name():
+    bodies = []
+
+    def respond(_, body):
+        bodies.append(body)
+        return [{"header": {}, "ended": {"reason": "DETACHED"}} if len(bodies) == 1 else DENIED]
+
+    with mock(respond) as options, tenure.Client(**options) as client:
+        assert client.lease("a").acquire(timeout=0.01) is None
+    assert bodies[0]["holder"] == bodies[-1]["holder"]
+    assert bodies[0]["requestId"] != bodies[-1]["requestId"]
