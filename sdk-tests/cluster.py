@@ -96,7 +96,11 @@ class Cluster:
 
     def address(self, node: int, port: str) -> str:
         """Returns the host:port of one of the `PORTS` of a replica."""
-        return f"{self.host}:{self.first_port + 10 * (node - 1) + PORTS.index(port)}"
+        return f"{self.host}:{self.port(node, port)}"
+
+    def port(self, node: int, port: str) -> int:
+        """Returns the number of one of the `PORTS` of a replica."""
+        return self.first_port + 10 * (node - 1) + PORTS.index(port)
 
     def start(self, node: int) -> None:
         """Starts a replica, and does not wait for it."""

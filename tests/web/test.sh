@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
 # Tests the HTTP API and the web console against real replicas. Arguments go to pytest.
-# It needs chromium, nginx, curl, jq, ip and a built tenured.
+# It needs chromium, nginx, haproxy, curl, jq, ip, openssl and a built tenured.
 # RENEW_SCREENSHOTS=1 also writes the pictures in docs/console.
 set -euo pipefail
 cd "$(dirname "$0")/../.."

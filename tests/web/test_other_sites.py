@@ -5,7 +5,7 @@ import shutil
 import pytest
 from api import TIMEOUT, Api, path
 from drivers import LEASES, kube_path
-from proxy import Proxy
+from proxies import Nginx
 
 KEY = "default/job"
 # Returns the status of each request, which is 0 if the page may not see it.
@@ -62,7 +62,7 @@ def test_a_page_of_another_origin_creates_no_lease(cluster, api, visitor, called
 
 def test_addresses_proxies_and_programs_with_any_name_are_served(cluster, api, visitor):
     requests = [["/v1/leases", {}], [path("default/own"), {"method": "PUT"}], [LEASES.format("default"), {}]]
-    with Proxy(cluster) as proxy:
+    with Nginx(cluster) as proxy:
         for origin in (api.url, f"http://leases.test:{proxy.HTTP_PORT}"):
             assert page_at(visitor, origin).evaluate(SEND, requests) == [200] * len(requests), origin
         assert Api(proxy.url).send("GET", "/v1/cluster/backup", headers={"Host": "leases.test"}).status == 200

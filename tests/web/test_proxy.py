@@ -9,7 +9,7 @@ import pytest
 from api import TIMEOUT, Api, path
 from cluster import BIN_DIR, FAILOVERS, Cluster
 from drivers import LEASES
-from proxy import Proxy
+from proxies import Nginx
 
 # More leases than one page of the SDKs has.
 NAMES = [f"node-{number:04}" for number in range(1100)]
@@ -22,7 +22,7 @@ def proxy(cluster, api):
 
     with ThreadPoolExecutor(24) as pool:
         list(pool.map(put, NAMES))
-    with Proxy(cluster) as proxy:
+    with Nginx(cluster) as proxy:
         yield proxy
 
 
