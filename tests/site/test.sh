@@ -1,7 +1,8 @@
 #!/usr/bin/env bash
 # Builds the site, and tests it and the programs of its guides. Arguments go to pytest.
 # A first argument --no-build skips the build, which the tests of the guides do not need.
-# It needs chromium, grpcurl, jq, ip, a JDK, and built programs. It shares the packages of tests/web.
+# It needs chromium, grpcurl, jq, ip, nginx, a JDK, and built programs. It shares the packages of tests/web.
+# test_stubs.py needs the packages that `.ci/run stubs` installs.
 set -euo pipefail
 cd "$(dirname "$0")/../.."
 

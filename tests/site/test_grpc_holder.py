@@ -14,9 +14,11 @@ from pathlib import Path
 
 import pytest
 from cluster import FAILOVERS, NODES, Cluster
-from places import BIN_DIR, DOCS, ROOT, output
+from places import BIN_DIR, DOCS, output
 from program import TIMEOUT, Program
+from proxies import Nginx
 from secure import SecureCluster
+from stubs import generate
 
 HOLDER = DOCS / "examples/grpcio/holder.py"
 DURATION = 10
@@ -25,13 +27,7 @@ Start = Callable[..., Program]
 
 @pytest.fixture(scope="module")
 def stubs(tmp_path_factory: pytest.TempPathFactory) -> Path:
-    """Generates the stubs with the commands of the guide. The packages that it installs are here already."""
-    [block] = re.findall(r"```sh\n(pip install .*?)```", (DOCS / "grpc.md").read_text(), re.DOTALL)
-    folder = tmp_path_factory.mktemp("checkout")
-    (folder / "proto").symlink_to(ROOT / "proto")
-    path = f"{Path(sys.executable).parent}:{os.environ['PATH']}"
-    output("bash", "-ec", block.partition("\n")[2], cwd=folder, env={"PATH": path})
-    return folder / "stubs"
+    return generate("python", tmp_path_factory.mktemp("checkout"))
 
 
 @pytest.fixture
@@ -122,6 +118,20 @@ def test_a_waiter_leaves_a_replica_that_hangs_and_claims_the_next_grant(start: S
     holder.interrupt()
     assert token_of(waiter) > first_token
     assert_keeps_the_lease(waiter, cluster, token_of(waiter))
+
+
+def test_a_waiter_outlasts_the_streams_that_nginx_resets(start: Start, cluster: Cluster) -> None:
+    tenure(cluster, "acquire", "report", "--holder", "other", "--duration", "1h")
+    with Nginx(cluster) as proxy:
+        waiter = start(cluster, TENURE_ENDPOINTS=proxy.endpoint)
+        waiter.says("waiting at position 1")
+        for node in NODES:
+            cluster.kill(node)
+            cluster.start(node)
+            cluster.wait_until_ready()
+        waiter.says("waiting at position 1", times=2)
+        tenure(cluster, "revoke", "report")
+        waiter.says("working")
 
 
 def test_the_holder_stops_when_its_hold_is_revoked(
