@@ -14,7 +14,7 @@ from pathlib import Path
 ALL = "all"
 OWN_SDK_TESTS = "sdk-python sdk-go sdk-js sdk-java"
 # These steps use every SDK.
-SDK_USERS = "sdks elections released old-tests site guides compose chaos"
+SDK_USERS = "sdks elections election-faults released old-tests site guides compose chaos"
 SIMULATION = "simulation safety-bugs campaign bugs"
 # These steps use the harness in tests/process.
 PROCESS_TESTS = "test old-tests stored-data storage abuse bench kube kube-rs chaos operations upgrades tools timed"
@@ -30,7 +30,7 @@ PROGRAMS = (
 RULES = {
     # Tests read the prose or the tables of these pages. For other pages, see EXAMPLES.
     "docs/errors.md": "site test released",
-    "docs/grpc.md": "site guides",
+    "docs/grpc.md": "site guides stubs",
     "docs/cli.md": "site test",
     "docs/contributing/abuse.md": "site abuse",
     "docs/contributing/chaos.md": "site chaos",
@@ -38,6 +38,8 @@ RULES = {
     "docs/openapi.json": "site test web",
     "docs/*.yaml": "site test kube",
     "docs/examples/python/*": "site guides sdk-python",
+    "docs/examples/grpcio/*": "site guides election-faults",
+    "tests/site/test_stubs.py tests/site/stubs.py": "guides stubs",
     "docs/site/* docs/examples/* tests/site/*": "site guides",
     "docs/*.svg docs/*.png": "site",
     "tests/kube-clients/*": "kube kube-rs install",
@@ -46,9 +48,9 @@ RULES = {
     "lease/tests/*": "test safety-bugs bugs fuzz",
     "kube/tests/* lease/examples/*": "test",
     "client/examples/*": "test old-tests tools timed tutorial compose site guides",
-    "client/driver/* client/build-driver.sh": "sdks elections compose",
+    "client/driver/* client/build-driver.sh": "sdks elections election-faults compose",
     "examples/service/*": "example compose",
-    "proto/*": f"{PROGRAMS} {SIMULATION} oldest-rust protos",
+    "proto/*": f"{PROGRAMS} {SIMULATION} oldest-rust protos stubs",
     "lease/*": f"{PROGRAMS} {SIMULATION} oldest-rust model",
     "client/* names/* text/*": f"{PROGRAMS} {SIMULATION} oldest-rust",
     "server/* kube/* gateway/* console/*": f"{PROGRAMS} {SIMULATION}",
@@ -61,7 +63,8 @@ RULES = {
     "sdk/js/*": f"sdk-js {SDK_USERS}",
     "sdk/java/*": f"sdk-java {SDK_USERS}",
     "sdk-tests/behave.py sdk-tests/behaviour/scenes/*": "sdks",
-    "sdk-tests/elections.py sdk-tests/election_matrix/*": "elections",
+    "sdk-tests/election* sdk-tests/silent_node.py": "elections election-faults",
+    "sdk-tests/proxies.py": "elections election-faults web guides",
     "sdk-tests/*.json": f"test {OWN_SDK_TESTS} old-tests",
     "sdk-tests/*": FIXTURE_USERS,
     "packaging/monitoring/*": "operations runbook",
@@ -75,6 +78,7 @@ RULES = {
     "tests/process/tests/cluster/* tests/grpc_by_reflection.py": "test tools timed",
     "tests/process/tests/sdk/*": "test tools timed old-tests",
     "tests/process/tests/operations/*": "operations stored-data tools timed upgrades",
+    "tests/process/src/slow_disk.c": f"{PROCESS_TESTS} elections election-faults",
     "tests/process/* tests/launch/*": f"{PROCESS_TESTS} patroni",
     "tests/sim/rustc-with-bugs": ALL,
     "tests/sim/*": SIMULATION,
@@ -84,6 +88,7 @@ RULES = {
     "tests/released/*": "released old-tests old-cli old-runners",
     "tests/docker/*": "compose tutorial runbook install image",
     "tests/tutorial/*": "tutorial guides",
+    "tests/web/requirements.txt tests/web/test.sh": "web site guides stubs election-faults",
     "tests/web/*": "web site guides",
     "tests/postgresql/*": "postgresql patroni",
     "tests/kubernetes/*": "kubernetes",
@@ -103,7 +108,8 @@ EXAMPLES = {
     "docs/tutorial.md": "tutorial ci-test",
     "docs/start.md": "ci-test",
     "docs/cron.md docs/shards.md": "test tools",
-    "docs/http.md docs/sharing.md docs/operations/proxies.md": "web",
+    "docs/http.md docs/sharing.md": "web",
+    "docs/operations/proxies.md": "web guides election-faults",
     "docs/fencing.md docs/address.md tests/postgresql/*": "postgresql",
     "docs/postgresql.md": "postgresql patroni",
     "docs/kubernetes-cluster.md": "test kubernetes",

@@ -26,10 +26,11 @@ lint-test   | source  | venv git                         | each linter and type 
 packages    | source  |                                  | the crates can be packaged
 oldest-rust | source  |                                  | the libraries compile with the oldest Rust that they promise
 macos       | source  | venv                             | the server, the command line and the Rust SDK compile for macOS
+stubs       | source  | venv javac g++                   | stubs for Java, C++ and Python compile, as the gRPC guide generates them
 sdk-python  | side    | venv ip                          | the SDK for Python
-web         | side    | venv chromium nginx curl jq ip   | the HTTP API, the console in a browser, and a proxy
+web         | side    | venv chromium nginx haproxy curl jq ip openssl | the HTTP API, the console in a browser, and the proxies
 site        | side    | venv chromium git javac ip       | the manual as a site: links, references, and search in a browser
-guides      | side    | venv git jq ip                   | the programs of the manual, and the commands of the gRPC guide
+guides      | side    | venv git jq ip nginx             | the programs of the manual, and the commands of the gRPC guide
 old-tests   | side    | venv git javac ip                | the SDK tests and examples of each release pass with this build
 released    | side    | venv javac node ip               | everything that a release offers to programs is still there
 tutorial    | side    | python3 strip git ip jq          | the commands of the tutorial and the README, on both kinds of cluster
@@ -38,7 +39,8 @@ sdk-java    | side    | python3 javac ip                 | the SDK for Java
 sdk-go      | side    | venv ip                          | the SDK for Go
 sdk-js      | side    | python3 ip                       | the SDK for JavaScript
 example     | wait    |                                  | the tests of the example service
-elections   | wait    | venv ip javac node               | no two leaders work at once in any SDK, whatever the application does
+elections   | wait    | venv ip nft javac node           | every SDK has one leader, despite faults of the application or a partitioned follower
+election-faults | wait | venv git ip nft javac node haproxy nginx | elections of every client, over every route, through every fault of the cluster
 stored-data | wait    |                                  | the data directories and backups of each release open whole
 sdks        | wait    | venv ip javac node openssl       | all five SDKs behave alike in the same scenes
 storage     | wait    | python3 mkfs.ext4 strace         | a few rounds of each layer of the storage campaign
@@ -277,6 +279,14 @@ step_timed() {
     return "$outcome"
 }
 
+step_elections() {
+    local apps=$target/election-apps
+    rm -rf "$apps"
+    timeout 900 sdk-tests/elections.py --apps "$apps"
+    timeout 900 sdk-tests/election_faults.py --apps "$apps" --route=direct \
+        --client={rust,python,go,js,java,elect,exec} follower-partitioned
+}
+
 step_storage() { built storage; }
 step_abuse() { built abuse; }
 step_bench() { built tenure_bench && built benchmark; }
@@ -285,7 +295,7 @@ step_sdk_go() { timeout 900 sdk/go/test.sh; }
 step_sdk_js() { timeout 900 sdk/js/test.sh; }
 step_sdk_java() { timeout 900 sdk/java/test.sh; }
 step_sdks() { timeout 900 sdk-tests/behave.py; }
-step_elections() { timeout 900 sdk-tests/elections.py; }
+step_election_faults() { timeout 3000 sdk-tests/election_faults.py && timeout 900 sdk-tests/silent_node.py; }
 step_example() { TENURED=$optimised/tenured built service; }
 step_web() { timeout 900 tests/web/test.sh; }
 step_kube() { built kube; }
@@ -306,7 +316,13 @@ need_grpcurl() { from_conda_forge grpcurl=1.9.3; }
 need_compose() { docker compose version >/dev/null 2>&1 || from_conda_forge docker-compose=2.40.1; }
 
 GUIDE_TESTS="test_examples.py or test_grpc_"
-step_site() { timeout 900 tests/site/test.sh -k "not ($GUIDE_TESTS)"; }
+step_site() { timeout 900 tests/site/test.sh -k "not ($GUIDE_TESTS or test_stubs.py)"; }
+
+step_stubs() {
+    sdk-tests/need-packages.sh protobuf-compiler{,-grpc,-grpc-java-plugin} libprotobuf-{dev,java} libgrpc++-dev \
+        libgrpc-java libgoogle-common-protos-java libgeronimo-annotation-1.3-spec-java
+    timeout 1500 tests/web/test.sh ../site/test_stubs.py
+}
 
 step_guides() {
     need_grpcurl

@@ -9,10 +9,8 @@ from __future__ import annotations
 
 import argparse
 import signal
-import subprocess
 import sys
 import tempfile
-import unittest
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import ExitStack
 from pathlib import Path
@@ -24,13 +22,10 @@ from cluster import BIN_DIR, CALM, Cluster  # noqa: E402
 from election_matrix import test_checker  # noqa: E402
 from election_matrix.apps import Client, Election  # noqa: E402
 from election_matrix.checker import Rule, check  # noqa: E402
+from election_matrix.clients import ROOT, RUST_APP, SDKS, build_sdk  # noqa: E402
 from election_matrix.scenarios import SCENARIOS  # noqa: E402
 from waiting import WaitedInVain  # noqa: E402
 
-ROOT = Path(__file__).resolve().parents[1]
-SDKS = ("rust", "python", "go", "js", "java")
-RUST_APP = BIN_DIR / "examples/election-app"
-BUILD_TIMEOUT = 600
 ERROR_LINES = 12
 
 
@@ -41,6 +36,7 @@ def parse_arguments() -> argparse.Namespace:
     parser.add_argument("--checkout", type=Path, metavar="DIR", help="take the SDKs from another checkout")
     parser.add_argument("--jobs", type=int, default=8, help="the number of elections at a time; default: 8")
     parser.add_argument("--verbose", action="store_true", help="also print the terms of elections that pass")
+    parser.add_argument("--apps", type=Path, metavar="DIR", help="keep the built applications here, and reuse them")
     args = parser.parse_args()
     for scenario in set(args.scenarios) - set(SCENARIOS):
         parser.error(f"there is no scenario {scenario!r}; choose from {', '.join(SCENARIOS)}")
@@ -58,16 +54,6 @@ def parse_arguments() -> argparse.Namespace:
         if not program.is_file():
             parser.error(f"{program} is missing; run cargo build --bins --examples, or set TENURE_BIN_DIR")
     return args
-
-
-def build(sdk: str, folder: Path, checkout: Path) -> dict[str, Path]:
-    """Returns the applications of an SDK by the names of their columns."""
-    if sdk == "rust":
-        return {sdk: RUST_APP}
-    script = ROOT / "sdk" / sdk / "build-election-app.sh"
-    if subprocess.call([script, folder, checkout.resolve()], timeout=BUILD_TIMEOUT):
-        sys.exit(f"{script} has failed")
-    return {app.name.replace("election-app", sdk): app for app in sorted(folder.glob("election-app*"))}
 
 
 def play(name: str, client: Client, cluster: Cluster, verbose: bool) -> str:
@@ -98,12 +84,12 @@ def play(name: str, client: Client, cluster: Cluster, verbose: bool) -> str:
 
 def main() -> int:
     args = parse_arguments()
-    if not unittest.TextTestRunner().run(unittest.defaultTestLoader.loadTestsFromModule(test_checker)).wasSuccessful():
+    if not test_checker.passes():
         return 1
     signal.signal(signal.SIGTERM, lambda *_: sys.exit(1))
     with ExitStack() as stack:
-        folder = Path(stack.enter_context(tempfile.TemporaryDirectory(prefix="tenure-elections-")))
-        apps = [app for sdk in args.sdk for app in build(sdk, folder / sdk, args.checkout or ROOT).items()]
+        folder = args.apps or Path(stack.enter_context(tempfile.TemporaryDirectory(prefix="tenure-elections-")))
+        apps = [app for sdk in args.sdk for app in build_sdk(sdk, folder / sdk, args.checkout or ROOT).items()]
         cluster = stack.enter_context(Cluster(CALM))
         grpc, http = cluster.env["TENURE_ENDPOINTS"], cluster.env["TENURE_URLS"]
         clients = [Client(name, program, grpc if name == "rust" else http) for name, program in apps]

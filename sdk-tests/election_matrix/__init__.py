@@ -1,1 +1,1 @@
-"""The parts of the election matrix, which elections.py runs."""
+"""The parts of the election matrix, which elections.py and election_faults.py run."""

@@ -14,11 +14,12 @@ from behaviour.rival import Rival, expect_queue
 from behaviour.world import Replica
 from waiting import until
 
-from .checker import Term, lines_of, terms_of
+from .timeline import Term, lines_of, terms_of
 
 DURATION_MS = 6000
 # The seconds after which something that must happen has failed to.
 PATIENCE = 40
+MAX_LINE_BYTES = 64
 
 
 class Client(NamedTuple):
@@ -32,11 +33,19 @@ class Client(NamedTuple):
 class App:
     """One process. It writes to files, so that no reader can slow it down."""
 
-    def __init__(self, holder: str, command: list[str], folder: Path) -> None:
+    def __init__(self, holder: str, command: list[str], folder: Path, group: int | None = None) -> None:
         self.holder, self.log, self.errors = holder, folder / f"{holder}.log", folder / f"{holder}.err"
         env = {name: value for name, value in os.environ.items() if not name.startswith("TENURE_")}
         with self.log.open("ab") as log, self.errors.open("ab") as errors:
-            self.process = subprocess.Popen(command, env=env, stdin=subprocess.DEVNULL, stdout=log, stderr=errors)
+            self.process = subprocess.Popen(
+                command, env=env, stdin=subprocess.DEVNULL, stdout=log, stderr=errors, group=group
+            )
+
+    def last_line(self) -> str:
+        """Returns the last complete line with its newline, without reading the whole log."""
+        with self.log.open("rb", buffering=0) as log:
+            log.seek(max(0, log.seek(0, os.SEEK_END) - 2 * MAX_LINE_BYTES))
+            return "".join(f"{line}\n" for line in lines_of(log.read().decode())[-1:])
 
     def terms(self) -> list[Term]:
         return terms_of(self.holder, self.log.read_text())
