@@ -62,6 +62,8 @@ type pace struct {
 	sent, timeout                  time.Duration
 	silences, shortAttempts        int
 	isShort, openedFast, hasWorked bool
+	// wasShed is set if a replica without a quorum has ended the stream, which is then retried until it opens again.
+	wasShed bool
 }
 
 // begin returns the timeout of the next attempt. Each round through the replicas allows more time.
@@ -96,7 +98,7 @@ func (p *pace) failed(at time.Duration, failure *Error, heard, hasOneAddress boo
 	isSilent := at-p.sent >= p.timeout*9/10
 	switch {
 	case heard:
-		p.hasWorked, p.shortAttempts = true, 0
+		p.hasWorked, p.wasShed, p.shortAttempts = true, failure.Reason == "NO_RAFT_LEADER", 0
 		if hasOneAddress && p.openedFast {
 			p.shortAttempts = shortAttempts
 		}

@@ -4,6 +4,8 @@ import (
 	"encoding/json"
 	"net/http"
 	"net/http/httptest"
+	"os"
+	"regexp"
 	"sync/atomic"
 	"testing"
 	"time"
@@ -62,4 +64,29 @@ func TestAnObserverReportsTheStatesOfTheVectors(t *testing.T) {
 	for _, err := range client.WatchStates(t.Context(), WatchOptions{}) {
 		equal(t, err, error(ErrClosed))
 	}
+}
+
+func TestAWatchThatWasShedOutlastsTheRequestTimeout(t *testing.T) {
+	c, agent := cases(t, "recovery.json", "shed")[0], new(atomic.Value)
+	healed := now() + millis(c["outage_ms"])
+	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		agent.Store(r.UserAgent())
+		messages := objects(c["last"])
+		if r.FormValue("sendInitial") == "true" {
+			messages = objects(c["first"])
+		} else if now() < healed {
+			return
+		}
+		for _, message := range messages {
+			_ = json.NewEncoder(w).Encode(message)
+		}
+	}))
+	defer server.Close()
+	client := must(New(Config{URLs: []string{server.URL}, Timeout: 3 * time.Second}))
+	defer client.Close()
+	next := pull(t, client.Watch(t.Context(), WatchOptions{SendInitial: true}))
+	equal(t, []uint64{next().Revision, next().Revision}, []uint64{1, 2})
+	// A replica sheds only the watches of SDKs that name their version.
+	version := regexp.MustCompile(`(?m)^version = "(.*)"`).FindSubmatch(must(os.ReadFile("../../Cargo.toml")))[1]
+	equal(t, agent.Load().(string), "tenure-go/"+string(version))
 }

@@ -25,6 +25,9 @@ const (
 	streamSpread = 250 * time.Millisecond
 )
 
+// userAgent has the version, without which a replica does not shed the streams of an SDK.
+const userAgent = "tenure-go/0.1.5"
+
 const unreachable = "no replica serves a call"
 
 var errSilent = errors.New("the replica did not answer in time")
@@ -133,7 +136,7 @@ func (t *transport) run(ctx context.Context, c *call) error {
 		if heard {
 			delay += rand.N(1 + min(streamSpread, t.timeout/10))
 		}
-		if now()+delay >= deadline || !t.served.Load() && covers(trouble.mismatches, endpoints) {
+		if now()+delay >= deadline && !pace.wasShed || !t.served.Load() && covers(trouble.mismatches, endpoints) {
 			final := *failure
 			final.Kind = NotApplied
 			if _, body := c.request(); body != nil && c.inDoubt {
@@ -275,6 +278,7 @@ func (t *transport) send(
 	if err != nil {
 		return nil, errorf(Misuse, "%w", err)
 	}
+	request.Header.Set("User-Agent", userAgent)
 	request.Header.Set("Content-Type", "application/json")
 	request.Header.Set("Tenure-Timeout", seconds(timeout).String())
 	if t.token != nil {

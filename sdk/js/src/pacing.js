@@ -45,6 +45,8 @@ export class Latency {
 
 /** The timeouts of the attempts of one call. */
 export class Pace {
+  /** True if a replica without a quorum has ended the stream, which is then retried until it opens again. */
+  wasShed = false;
   #latency;
   #own;
   #sent = 0;
@@ -107,8 +109,10 @@ export class Pace {
   failed(at, error, heard, hasOneAddress) {
     // Timers run on another clock, so most of a timeout counts as all of it.
     const isSilent = at - this.#sent >= this.#timeout * 0.9;
-    if (heard) [this.#hasWorked, this.#shortAttempts] = [true, hasOneAddress && this.#openedFast ? SHORT_ATTEMPTS : 0];
-    else if (error.reason) this.answered(at);
+    if (heard) {
+      [this.#hasWorked, this.wasShed] = [true, error.reason === 'NO_RAFT_LEADER'];
+      this.#shortAttempts = hasOneAddress && this.#openedFast ? SHORT_ATTEMPTS : 0;
+    } else if (error.reason) this.answered(at);
     else if (this.#isShort) return isSilent;
     else if (isSilent && error.kind === 'outcome_unknown') {
       this.#silences++;

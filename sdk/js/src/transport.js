@@ -27,6 +27,9 @@ const WRONG_SETTING_TIMEOUT_MS = 1000;
 /** The time of use after which the names of all replicas are looked up. A lookup would delay the end of a script. */
 const PREPARE_DELAY_MS = 1000;
 
+/** A replica sheds the streams of an SDK only if it names its version. */
+const USER_AGENT = 'tenure-js/0.1.5';
+
 /** The errors that a wrong setting has caused, each with its endpoint. */
 const misconfigured = new WeakMap();
 
@@ -131,7 +134,7 @@ export class Transport {
         const spread = backoff + (heard ? Math.min(STREAM_SPREAD_MS, timeoutMs / 10) : 0);
         const delay = Math.max(error.retryAfterMs, backoff) + Math.random() * spread;
         error.kind = call.body && call.inDoubt ? 'outcome_unknown' : 'not_applied';
-        if (now() + delay >= deadline) throw error;
+        if (now() + delay >= deadline && !pace.wasShed) throw error;
         const endpoint = misconfigured.get(error);
         if (endpoint) wrong.set(endpoint, (wrong.get(endpoint) ?? 0) + 1);
         else wrong.clear();
@@ -263,6 +266,7 @@ export class Transport {
 
   #send(route, call, timeoutMs) {
     const headers = { 'Content-Type': 'application/json', 'Tenure-Timeout': seconds(timeoutMs) };
+    headers['User-Agent'] = USER_AGENT;
     const token = this.#config.token();
     if (token) headers.Authorization = `Bearer ${token}`;
     route.connection = this.pool.take(route.endpoint, call.mayTakeReserved);

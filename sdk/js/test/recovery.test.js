@@ -7,12 +7,14 @@ import { Client } from '../index.js';
 import { Contact } from '../src/contact.js';
 import { hedgeDelays, Latency } from '../src/pacing.js';
 
+const { version } = JSON.parse(readFileSync(new URL('../package.json', import.meta.url)));
 const vectors = JSON.parse(readFileSync(new URL('../../../sdk-tests/recovery.json', import.meta.url)));
 
 /** Returns a client whose server sends the messages that `respond` returns for a path. */
 async function mocked(t, respond) {
   const lines = (path) => respond(path).map((message) => `${JSON.stringify(message)}\n`);
   const server = createServer((request, response) => response.end(lines(request.url).join('')));
+  server.on('request', ({ headers }) => assert.equal(headers['user-agent'], `tenure-js/${version}`));
   await once(server.listen(0, '127.0.0.1'), 'listening');
   const client = new Client({ urls: [`http://127.0.0.1:${server.address().port}`], timeoutMs: 3000 });
   t.after(() => client.close().then(() => server.close()));
@@ -55,4 +57,13 @@ test('a watch can be left while it has no contact', async (t) => {
   const states = (await mocked(t, () => [])).watchStates({ afterRevision: 7 });
   assert.deepEqual((await states.next()).value, { events: [], revision: 7, isCurrent: false });
   assert.ok((await states.return()).done);
+});
+
+test('a watch that was shed outlasts the request timeout', async (t) => {
+  const [{ first, outage_ms, last }] = vectors.shed;
+  const healed = performance.now() + outage_ms;
+  const resumed = () => (performance.now() < healed ? [] : last);
+  const watch = (await mocked(t, (path) => (path.includes('afterRevision') ? resumed() : first))).watch();
+  for (const revision of [1, 2]) assert.equal((await watch.next()).value.revision, revision);
+  await watch.return();
 });

@@ -2,6 +2,7 @@
 
 import asyncio
 import json
+import re
 import threading
 import time
 from contextlib import contextmanager, suppress
@@ -15,6 +16,7 @@ from tenure._core.clock import Instant
 from tenure._core.pacing import Contact, Latency, hedge_delays
 
 VECTORS = json.loads((SDK / "../../sdk-tests/recovery.json").read_text())
+VERSION = re.search(r'(?m)^version = "(.*)"', (SDK / "pyproject.toml").read_text())[1]
 ZERO = Instant(0, 0)
 QUEUED = {"header": {}, "queued": {"position": 1}}
 DENIED = {"header": {}, "denied": {}}
@@ -27,6 +29,7 @@ def mock(respond):
     class Handler(BaseHTTPRequestHandler):
         def do_GET(self):
             body = json.loads(self.rfile.read(int(self.headers["Content-Length"])) or "{}")
+            assert self.headers["User-Agent"] == f"tenure-python/{VERSION}"
             with suppress(OSError):
                 self.send_response(200)
                 self.end_headers()
@@ -86,18 +89,28 @@ def test_an_observer_reports_the_states_of_the_vectors(is_async):
         asyncio.run(observe((tenure.aio if is_async else tenure).Client(**options)))
 
 
-def test_a_waiter_outlasts_a_lost_quorum():
-    info = {"@type": "google.rpc.ErrorInfo", "domain": "tenure.dev", "reason": "NO_RAFT_LEADER"}
-    ids, healed = [], time.monotonic() + 6
+def shedding(first, last):
+    """Returns a server that sheds the first stream, and is then out of reach for longer than the request timeout."""
+    [case], arrivals = VECTORS["shed"], []
 
-    def respond(_, body):
-        ids.append(body["requestId"])
-        if len(ids) == 1:
-            yield QUEUED
-        yield DENIED if time.monotonic() > healed else {"error": {"status": "UNAVAILABLE", "details": [info]}}
+    def respond(*_):
+        arrivals.append(time.monotonic())
+        if len(arrivals) == 1:
+            return [first, case["first"][-1]]
+        return [last] if arrivals[-1] - arrivals[0] > case["outage_ms"] / 1000 else []
 
-    with mock(respond) as options, tenure.Client(**options) as client:
-        assert client.lease("a").acquire(timeout=5) is None
+    return mock(respond)
+
+
+def test_a_waiter_that_was_shed_outlasts_the_request_timeout():
+    with shedding(QUEUED, DENIED) as options, tenure.Client(**options) as client:
+        assert client.lease("a").acquire(timeout=7) is None
+
+
+def test_a_watch_that_was_shed_outlasts_the_request_timeout():
+    first, last = VECTORS["shed"][0]["first"][0], VECTORS["observer"][2]["resumed"][-1]
+    with shedding(first, last) as options, tenure.Client(**options) as client:
+        assert client.watch().next(TIMEOUT).revision == 2
 
 
 def test_a_wait_that_the_replica_does_not_end_returns_by_the_own_clock():

@@ -23,6 +23,8 @@ IDLE_TIMEOUT = 20.0
 MAX_IDLE = 16
 MAX_MESSAGE_BYTES = 128 << 20
 READ_BYTES = 1 << 16
+# A replica sheds the streams of an SDK only if it names its version.
+USER_AGENT = "tenure-python/0.1.5"
 
 
 class Connection(NamedTuple):
@@ -167,6 +169,7 @@ class Exchange:
         lines = [
             f"{request.method} {target} HTTP/1.1",
             f"Host: {self.endpoint.parts.netloc}",
+            f"User-Agent: {USER_AGENT}",
             "Content-Type: application/json",
             f"Content-Length: {len(body)}",
             f"Tenure-Timeout: {duration_of(timeout)}",

@@ -218,6 +218,8 @@ class Call:
         # A waiter that has a place sets this. The call ends at most one request timeout after its wait.
         self.rest_of_wait: Callable[[], float] | None = None
         self.on_failure: Callable[[], None] = lambda: None
+        # True if a replica without a quorum has ended the stream, which is then retried until it opens again.
+        self._was_shed = False
         self._reads = False
         self.restart()
 
@@ -269,9 +271,6 @@ class Call:
         took = clock.since(sent)
         if error.reason:
             self._pace.answered(took)
-            # A replica without a quorum closes its waits, but keeps their places.
-            if error.reason == "NO_RAFT_LEADER" and self.rest_of_wait and self.rest_of_wait() > 0:
-                self._begun = clock.now()
         elif self._pace.is_short:
             if took >= timeout * TIMER_TOLERANCE:
                 self.restart()
@@ -291,6 +290,7 @@ class Call:
             return await exchange.receive(max_silence)
         except TenureError as error:
             self.restart()
+            self._was_shed = error.reason == "NO_RAFT_LEADER"
             self._pace.broke(has_one_address=len(self._transport.endpoints) == 1)
             await self._after(exchange, error, STREAM_SPREAD)
             return None
@@ -311,9 +311,9 @@ class Call:
             raise error
         pause = max(error.retry_after or 0, random.SystemRandom().uniform(self._backoff / 2, self._backoff + spread))
         self._backoff = min(self._backoff * 2, MAX_BACKOFF)
-        await asyncio.sleep(min(pause, self._limit / 10))
+        await asyncio.sleep(min(pause, self._limit / 10, self._until_overdue()))
         elapsed, kind = clock.since(self._begun), OutcomeUnknown if self.in_doubt else NotApplied
-        if elapsed >= self._limit or self._until_overdue() <= 0:
+        if (elapsed >= self._limit and not self._was_shed) or self._until_overdue() <= 0:
             text = f"no replica has confirmed the call within {self._limit:.1f} s; the last error was: {error}"
             raise kind(text + self._other_causes(error), error.reason, error.retry_after, error.metadata) from error
         if elapsed >= WARNING_DELAY and self._all_are_wrong():

@@ -124,7 +124,8 @@ final class Call implements AutoCloseable {
                 long spread = backoff + (heard ? Math.min(STREAM_SPREAD, timeout / 10) : 0);
                 long delay = Math.max(failure.retryAfter().toNanos(), backoff) + (long) (Math.random() * spread);
                 TenureException telling = heard ? failure : outage.add(tried, failure);
-                if (Clock.now() + delay >= deadline || !transport.served && outage.isHopeless(transport.endpoints())) {
+                boolean isOver = Clock.now() + delay >= (pace.wasShed ? endsBy : deadline);
+                if (isOver || !transport.served && outage.isHopeless(transport.endpoints())) {
                     throw telling.conclude(body != null && inDoubt);
                 }
                 if (outage.isTotal(transport.endpoints())) {

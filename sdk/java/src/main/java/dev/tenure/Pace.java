@@ -43,6 +43,8 @@ final class Pace {
     /** The attempt timeout of the client. */
     final long usual;
     boolean isShort;
+    /** True if a replica without a quorum has ended the stream, which is then retried until it opens again. */
+    boolean wasShed;
     private final Latency latency;
     private long sent;
     private long timeout;
@@ -99,6 +101,7 @@ final class Pace {
         boolean isSilent = at - sent >= timeout * 9 / 10;
         if (heard) {
             hasWorked = true;
+            wasShed = failure.reason().equals("NO_RAFT_LEADER");
             shortAttempts = hasOneAddress && openedFast ? SHORT_ATTEMPTS : 0;
         } else if (!failure.reason().isEmpty()) {
             answered(at);

@@ -14,6 +14,8 @@ final class Transport {
     static final long ATTEMPT_TIMEOUT = 3 * Clock.SECOND;
     /** The threads of all clients. The common pool is not used, because the work of the program could fill it. */
     static final Executor THREADS = Executors.newCachedThreadPool(Transport::daemon);
+    /** A replica sheds the streams of an SDK only if it names its version. */
+    private static final String USER_AGENT = "tenure-java/0.1.5";
 
     final long timeout;
     /** The files for TLS, or null if no URL uses it. */
@@ -110,7 +112,8 @@ final class Transport {
         String content = body == null ? "" : Json.write(body);
         var request = new StringBuilder(body == null ? "GET " : "POST ").append(url.path()).append(path)
                 .append(" HTTP/1.1\r\nHost: ").append(url.authority())
-                .append("\r\nUser-Agent: tenure-java\r\nTenure-Timeout: ").append(Json.seconds(timeout));
+                .append("\r\nUser-Agent: ").append(USER_AGENT)
+                .append("\r\nTenure-Timeout: ").append(Json.seconds(timeout));
         if (token != null) {
             request.append("\r\nAuthorization: Bearer ").append(bearerToken());
         } else if (url.basic() != null && (files == null || !files.hasCertificate())) {

@@ -8,6 +8,8 @@ import com.sun.net.httpserver.HttpServer;
 import java.io.IOException;
 import java.net.InetSocketAddress;
 import java.nio.charset.StandardCharsets;
+import java.nio.file.Files;
+import java.nio.file.Path;
 import java.time.Duration;
 import java.util.Collections;
 import java.util.List;
@@ -72,6 +74,23 @@ final class RecoveryTests {
         long begun = Clock.now();
         equal(client.lease("a").tryAcquire(Duration.ofSeconds(1)), Optional.empty());
         equal(Clock.now() - begun < 10 * Clock.SECOND, true);
+    }
+
+    public static void aWatchThatWasShedOutlastsTheRequestTimeout() throws Exception {
+        Json shed = cases("recovery.json", "shed").get(0);
+        long healed = Clock.now() + nanos(shed, "outage_ms");
+        Client client = mocked(path -> path.contains("sendInitial=true") ? shed.list("first")
+                : Clock.now() < healed ? List.of() : shed.list("last"));
+        try (Watch watch = client.watch(Selection.named("a"))) {
+            equal(List.of(watch.next().revision(), watch.next().revision()), List.of(1L, 2L));
+        }
+    }
+
+    public static void theUserAgentHasTheVersionOfThePackage() throws Exception {
+        String version = Files.readString(Path.of(System.getProperty("sdk.dir"), "pom.xml")).split("</?version>")[1];
+        Transport transport = mocked(path -> List.of()).transport;
+        var request = new String(transport.request(transport.current().url, "/", null, 1), StandardCharsets.UTF_8);
+        equal(request.contains("\r\nUser-Agent: tenure-java/" + version + "\r\n"), true);
     }
 
     /** Returns a client whose server sends the messages for a path, five a second. */
