@@ -2,7 +2,8 @@
 
 - `one-address`: Five connections in a row lead to a silent replica. A holder keeps its lease, and a waiter is back
   after five short attempts.
-- `slow-election`: All responses become 2.3 s or 4.5 s late, and the leader resigns. The candidate leads within 60 s.
+- `slow-election`: All responses become 4.5 s late, and the leader resigns. The candidate leads within 60 s. A claim
+  whose response is 2.3 s late keeps its grant.
 """
 
 from __future__ import annotations
@@ -11,7 +12,7 @@ import time
 
 from waiting import until
 
-from ..checks import expect
+from ..checks import expect, expect_equal
 from ..driver import Driver
 from ..link import Link
 from ..relay import Relay
@@ -70,13 +71,30 @@ def waiter_reconnects_with_short_attempts(stage: Stage) -> None:
     driver.success("campaign")
 
 
-@scene("slow-election", [(3, 2.3), (3, 4.5), (1, 4.5)])
-def candidate_leads_although_every_response_is_late(stage: Stage, urls_and_delay: tuple[int, float]) -> None:
-    urls, delay = urls_and_delay
+@scene("slow-election", [1, 3])
+def candidate_leads_although_every_response_is_late(stage: Stage, urls: int) -> None:
     relays = stage.relays(urls)
     leader, driver = _election(stage, relays)
     for relay in relays:
-        relay.delay_answers(delay)
+        relay.delay_answers(4.5)
     leader.release()
     answer = driver.answer(60)
     expect(answer["ok"], f"the candidacy has ended: {answer.get('error')}")
+
+
+@scene("slow-election")
+def claim_waits_for_a_late_response(stage: Stage) -> None:
+    relays = stage.relays(3)
+    leader, driver = _election(stage, relays)
+    named: list[bytes] = []
+
+    def delay(_: Relay, link: Link, data: bytes) -> None:
+        link.delay = 2.3
+        if STANDBY.encode() in data:
+            named.append(data)
+
+    for relay in relays:
+        relay.listeners.append(delay)
+    leader.release()
+    driver.success("campaign")
+    expect_equal(len(named), 0, "the number of releases and new requests")
