@@ -53,7 +53,7 @@ def test_a_plain_cluster_is_served_and_stale_reads_need_no_quorum(kind: type[Pro
         cluster.kill(2)
         cluster.kill(3)
         if kind is HAProxy:
-            until(lambda: proxy.log.read_text().count("Running on backup") >= 2, "all replicas are marked down")
+            until(lambda: proxy.log.read_text().count("0 active and 1 backup") >= 2, "only the survivor is in use")
         assert Api(proxy.url).call("GET", path("builds/json") + "?stale=true")["lease"]["holder"] == "me"
 
 
