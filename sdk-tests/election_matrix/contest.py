@@ -16,7 +16,7 @@ from .clients import Program
 from .testbed import Testbed
 from .timeline import SECOND, Term, entries_of, now, sightings_of, terms_of
 
-OBSERVER, RUNNER = "observer", "runner"
+OBSERVER, RUNNER, ANYBODY = "observer", "runner", "a new leader"
 ERROR_LINES = 6
 _requests = itertools.count()
 
@@ -76,23 +76,32 @@ class Contest:
         last = self.leader(since=1)
         self._expect(next(role for role in self.CANDIDATES if not last or role != last.holder))
 
+    def reelect(self) -> None:
+        """Begins a handover that either candidate may win."""
+        if last := self.leader(since=1):
+            self._ask_to_yield(last.token)
+        self._expect(ANYBODY)
+
+    def _ask_to_yield(self, token: int) -> None:
+        self._asked_to_yield = token
+        self.note("yield", token)
+        self._call("/yield", {"token": token, "drain": "60s"})
+
     def _expect(self, successor: str) -> None:
         self._successor, self._led_at, self._is_handing_over = successor, 0, True
 
-    def advance(self) -> bool:
+    def advance(self, awaits_observer: bool = True) -> bool:
         """Tells whether the handover is over. A former leader that wins again is asked to yield again."""
         if not self._is_handing_over:
             return True
         if not (leader := self.leader()) or leader.token == self._asked_to_yield:
             return False
-        if leader.holder != self._successor:
-            self._asked_to_yield = leader.token
-            self.note("yield", leader.token)
-            self._call("/yield", {"token": leader.token, "drain": "60s"})
+        if self._successor not in (leader.holder, ANYBODY):
+            self._ask_to_yield(leader.token)
         elif self._led_at and leader.last >= self._led_at:
             self.end_handover()
-        elif not self._led_at and self._is_seen(leader):
-            self._led_at = now()
+        elif not self._led_at and (not awaits_observer or self._is_seen(leader)):
+            self._successor, self._led_at = leader.holder, now()
         return not self._is_handing_over
 
     def end_handover(self) -> None:
@@ -175,12 +184,12 @@ class SoleHeir(Contest):
         self._enqueue_runner()
         self._expect(RUNNER)
 
-    def advance(self) -> bool:
+    def advance(self, awaits_observer: bool = True) -> bool:
         # On a busy machine, the runner can miss its own claim.
         if self._rival and self._rival_has_failed():
             self._rival = None
             self._enqueue_runner()
-        return super().advance()
+        return super().advance(awaits_observer)
 
     def _rival_has_failed(self) -> bool:
         leader = self.leader()

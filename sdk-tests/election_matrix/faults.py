@@ -28,6 +28,8 @@ class Fault(NamedTuple):
     raft_leader: int = 1
     # The bad replica accepts requests or packets, and never responds.
     is_silent: bool = False
+    # The bad replica keeps its connections and responds, but its state no longer advances.
+    is_stuck: bool = False
     # There is no quorum until `inject` has returned.
     is_outage: bool = False
     # The seconds by which responses are late.
@@ -130,16 +132,18 @@ def late(bed: Testbed, seconds: float) -> Iterator[None]:
     bed.network.relay.delay = seconds
     yield
     bed.network.relay.delay = 0
+    # Late responses are still on their way.
+    time.sleep(seconds)
 
 
 REPLICA_FAULTS = {
-    "partitioned": Fault(partial(dropped, ports=("peer",))),
+    "partitioned": Fault(partial(dropped, ports=("peer",)), is_stuck=True),
     "killed": Fault(killed),
     "frozen": Fault(frozen, is_silent=True),
     "dropped": Fault(dropped, is_silent=True),
-    "hung-disk": Fault(hung_disk),
+    "hung-disk": Fault(hung_disk, is_stuck=True),
     "frozen-client-thread": Fault(partial(frozen_thread, name="clients"), is_silent=True),
-    "frozen-raft-thread": Fault(frozen_thread),
+    "frozen-raft-thread": Fault(frozen_thread, is_stuck=True),
     "empty": Fault(empty),
 }
 FAULTS = {

@@ -7,7 +7,7 @@ from collections.abc import Callable, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from typing import NamedTuple, TypeVar
 
-from behaviour.checks import expect, expect_equal
+from behaviour.checks import expect
 from cluster import NODES
 from waiting import PATIENCE, NotYet, until
 
@@ -56,11 +56,12 @@ class Matrix:
         self.injected_at = now()
         with fault.inject(self._bed):
             self._hand_over_during(fault)
-            healed_at = now()
         self._bed.wait_until_healthy()
+        self._each(contests, Contest.start_missing)
+        healed_at = now()
         self._wait(contests, Contest.is_steady, DURATION + BOUND)
         self._each(contests, lambda it: it.hand_over())
-        self._finish_handovers(contests, BOUND)
+        self._finish_handovers(BOUND, lambda _: set())
         self._each(contests, Contest.start_missing)
         end = now()
         self._each(contests, lambda it: it.note("end", time=end))
@@ -78,11 +79,13 @@ class Matrix:
         # After this handover the standbys have new requests, while those of the heirs have been resumed.
         self._each(self._pairs, Contest.hand_over)
         self._require(self._pairs, Contest.advance, "do not hand over at the bad replica")
+        # A connection that was in its handshake has escaped the first reset.
+        bed.network.disconnect_clients(set(NODES) - {BAD})
         self._require(contests, Contest.is_steady, "do not wait at the bad replica")
         until(
             lambda: bed.cluster.metric(BAD, "watches") >= self._watches, f"it has {self._watches} watches", pause=PAUSE
         )
-        expect_equal(bed.network.nodes_with_clients(), {BAD}, "the replicas that have clients")
+        until(lambda: bed.network.nodes_with_clients() == {BAD}, "no other replica has a client", pause=PAUSE)
         bed.cluster.make_raft_leader(fault.raft_leader)
         bed.admit_clients(*NODES)
 
@@ -98,9 +101,9 @@ class Matrix:
         time.sleep(max(0, DURATION + (self.injected_at + LAST_STEP - now()) / SECOND))
         if any(fault.inject is it.inject for it in REPLICA_FAULTS.values()):
             self._expect_unready()
-        self._each(self._pairs, Contest.hand_over)
-        awaited = [it for it in self._contests if Rule.NO_SUCCESSOR not in _gaps(it, fault)]
-        self._finish_handovers(awaited, fault.takeover_bound)
+        # With late responses the standby misses its first claim, and E2 lets the former leader win again.
+        self._each(self._pairs, Contest.reelect if fault.delay else Contest.hand_over)
+        self._finish_handovers(fault.takeover_bound, lambda it: _gaps(it, fault))
 
     def _expect_unready(self) -> None:
         try:
@@ -109,15 +112,16 @@ class Matrix:
             return
         expect(False, f"the bad replica is ready despite its fault: {page}")
 
-    def _finish_handovers(self, awaited: list[Contest], bound: int) -> None:
+    def _finish_handovers(self, bound: int, gaps: Callable[[Contest], set[Rule]]) -> None:
+        """Waits for the handovers, except for what a known gap may prevent."""
+
+        def is_over(contest: Contest) -> bool:
+            contest.start_missing()
+            return contest.advance(Rule.STALE not in gaps(contest)) or Rule.NO_SUCCESSOR in gaps(contest)
+
         # The leader hears of the request at a renewal. Then its successor and the observer each have their bound.
         deadline = time.monotonic() + DURATION + bound + BOUND
-        while time.monotonic() < deadline:
-            for contest in self._contests:
-                contest.start_missing()
-            is_over = dict(zip(self._contests, self._each(self._contests, lambda it: it.advance()), strict=True))
-            if all(is_over[contest] for contest in awaited):
-                break
+        while not all(self._each(self._contests, is_over)) and time.monotonic() < deadline:
             time.sleep(PAUSE)
         self._each(self._contests, Contest.end_handover)
 

@@ -55,9 +55,9 @@ class Network:
         script = f"add table ip matrix\nflush table ip matrix\ntable ip matrix {{\n{body}}}\n"
         subprocess.run(["nft", "--file", "-"], input=script, text=True, check=True)
 
-    def disconnect_clients(self) -> None:
-        """Resets every connection to a client port."""
-        sockets = " or ".join(f"src {HOST}:{port}" for port in self._ports(NODES))
+    def disconnect_clients(self, nodes: Iterable[int] = NODES) -> None:
+        """Resets every connection to a client port of these replicas."""
+        sockets = " or ".join(f"src {HOST}:{port}" for port in self._ports(nodes))
         subprocess.run(["ss", "--kill", "-nt", "state", "established", sockets], capture_output=True, check=True)
 
     def nodes_with_clients(self) -> set[int]:

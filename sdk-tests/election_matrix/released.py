@@ -1,4 +1,4 @@
-"""What the SDKs of 0.1.4 cannot do with any server. They are held to all other rules, and to all after the healing."""
+"""The gaps that the SDKs of 0.1.4 have with their own server too. After the healing, they are held to every rule."""
 
 from __future__ import annotations
 
@@ -12,9 +12,12 @@ def known_gaps(fault: Fault, route: str) -> set[Rule]:
         # Its observers have no way to report lost contact.
         return {Rule.STALE}
     if fault.delay > 3:
-        # It abandons every attempt after 3 s, except for renewals.
-        return {Rule.NO_SUCCESSOR, Rule.VACANCY, Rule.STALE}
+        # It abandons every attempt after 3 s, except for renewals, and a watch that cannot reopen fails.
+        return {Rule.NO_SUCCESSOR, Rule.VACANCY, Rule.STALE, Rule.EXIT}
     if fault.is_silent and route in ("service", "nginx"):
         # Each of its few, slow attempts meets the silent replica again with a probability of a third.
         return {Rule.LOST, Rule.NO_SUCCESSOR, Rule.VACANCY, Rule.STALE, Rule.EXIT}
+    if fault.is_stuck and route in ("service", "nginx"):
+        # A replica does not shed its watches behind a balancer, because they could not resume without a quorum.
+        return {Rule.STALE}
     return set()
