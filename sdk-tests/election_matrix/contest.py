@@ -47,9 +47,6 @@ class Contest:
             mode = "observe" if role == OBSERVER else "none"
             self._apps[role] = app or self._bed.start(self.program, self.route, self.name, role, mode)
 
-    def has_started(self) -> bool:
-        return all(app.last_line() or app.process.poll() is not None for app in self._apps.values())
-
     def begin(self, bound: int) -> None:
         """Forgets the earlier scenarios."""
         self._journal = ""

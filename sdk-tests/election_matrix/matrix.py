@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import itertools
 import time
 from collections.abc import Callable, Sequence
 from concurrent.futures import ThreadPoolExecutor
@@ -37,15 +38,14 @@ class Matrix:
         self._contests: list[Contest] = []
         # The time of the last fault.
         self.injected_at = now()
-        # One client starts at a time, or the later ones would starve the first leaders.
-        for program in programs:
-            contests = [contest for route in routes for contest in contests_of(bed, program, route)]
+        # One cell starts at a time, because a crowd of starting JVMs would exceed their own timeouts.
+        for program, route in itertools.product(programs, routes):
+            contests = contests_of(bed, program, route)
             self._each(contests, Contest.start_missing)
-            self._require(contests, Contest.has_started, "have not started")
+            self._require(contests, Contest.is_steady, "have no leader, standby or observer")
             self._contests += contests
         self._heirs = [contest for contest in self._contests if isinstance(contest, SoleHeir)]
         self._pairs = [contest for contest in self._contests if contest not in self._heirs]
-        self._require(self._contests, Contest.is_steady, "have no leader, standby or observer")
         self._watches = sum(bed.cluster.metric(node, "watches") for node in NODES)
 
     def play(self, fault: Fault) -> list[Outcome]:

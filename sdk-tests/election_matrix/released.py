@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from .checker import Rule
-from .faults import Fault
+from .faults import Fault, empty
 
 
 def known_gaps(fault: Fault, route: str) -> set[Rule]:
@@ -20,4 +20,7 @@ def known_gaps(fault: Fault, route: str) -> set[Rule]:
     if fault.is_stuck and route in ("service", "nginx"):
         # A replica does not shed its watches behind a balancer, because they could not resume without a quorum.
         return {Rule.STALE}
+    if fault.inject is empty and route in ("service", "nginx"):
+        # A watch can spend all of its 10 s at a replica that has just started.
+        return {Rule.EXIT}
     return set()

@@ -43,7 +43,8 @@ class FaultyCluster(Cluster):
         if node == BAD:
             env = {**os.environ, "LD_PRELOAD": str(self._library), "SLOW_DISK_FILE": str(self._delay_file)}
             options |= {"group": int(Group.BAD_REPLICA), "env": env}
-        return super().spawn(node, command, **options)
+        # Hundreds of clients must not starve a replica. Linux schedules by session or by nice value.
+        return super().spawn(node, ["nice", "-n", "-10", *command], start_new_session=True, **options)
 
     def delay_syncs(self, seconds: int) -> None:
         os.truncate(self._delay_file, seconds * 1000)
