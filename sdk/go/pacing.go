@@ -15,6 +15,8 @@ const (
 	fastOpen      = 500 * time.Millisecond
 	shortAttempts = 6
 	shortTimeout  = time.Second
+	// New streams begin with short attempts too, for this long after such a break or until a slow response.
+	shortPeriod = 30 * time.Second
 	// Behind one address, a renewal gets more hedges if the previous one was answered within fastRenewal.
 	fastRenewal     = time.Second
 	usualHedges     = 2
@@ -38,6 +40,7 @@ func hedgeDelays(interval, left time.Duration, isDense bool) (dense []time.Durat
 type latency struct {
 	wasRenewalSlow atomic.Bool
 	silences       atomic.Int64
+	shortUntil     atomic.Int64
 
 	mutex       sync.Mutex
 	lastSilence time.Duration
@@ -66,6 +69,13 @@ type pace struct {
 	wasShed bool
 }
 
+// openStream prepares the first attempt of a stream.
+func (p *pace) openStream(at time.Duration) {
+	if int64(at) < p.latency.shortUntil.Load() {
+		p.shortAttempts = shortAttempts
+	}
+}
+
 // begin returns the timeout of the next attempt. Each round through the replicas allows more time.
 func (p *pace) begin(at, deadline time.Duration, round int) time.Duration {
 	timeout, left := min(cmp.Or(p.own, p.usual)*time.Duration(round), attemptTimeout), deadline-at
@@ -87,6 +97,9 @@ func (p *pace) begin(at, deadline time.Duration, round int) time.Duration {
 // answered notes the first message of an attempt, or an error from a replica.
 func (p *pace) answered(at time.Duration) {
 	p.openedFast, p.silences = at-p.sent <= fastOpen, 0
+	if at-p.sent > shortTimeout {
+		p.latency.shortUntil.Store(0)
+	}
 	if at-p.sent < p.usual {
 		p.latency.silences.Store(0)
 	}
@@ -101,11 +114,12 @@ func (p *pace) failed(at time.Duration, failure *Error, heard, hasOneAddress boo
 		p.hasWorked, p.wasShed, p.shortAttempts = true, failure.Reason == "NO_RAFT_LEADER", 0
 		if hasOneAddress && p.openedFast {
 			p.shortAttempts = shortAttempts
+			p.latency.shortUntil.Store(int64(at + shortPeriod))
 		}
 	case failure.Reason != "":
 		p.answered(at)
 	case p.isShort:
-		return isSilent
+		return isSilent && p.hasWorked
 	case isSilent && failure.Kind == OutcomeUnknown:
 		if p.silences++; p.timeout >= p.usual {
 			p.latency.noteSilence(p.sent, at)

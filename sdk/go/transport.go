@@ -89,6 +89,9 @@ func (t *transport) unary(ctx context.Context, path string, body object) (answer
 func (t *transport) run(ctx context.Context, c *call) error {
 	deadline, trouble := now()+cmp.Or(c.timeout, t.timeout), outage{}
 	pace := pace{latency: &t.latency, usual: min(attemptTimeout, t.timeout/3), own: c.attemptTimeout}
+	if c.maxSilence > 0 {
+		pace.openStream(now())
+	}
 	for failures := 0; ctx.Err() == nil; failures++ {
 		endpoints := t.list()
 		timeout := pace.begin(now(), deadline, 1+failures/len(endpoints))

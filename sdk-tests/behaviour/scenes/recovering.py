@@ -1,13 +1,14 @@
 """Holders and candidates that recover by themselves.
 
 - `one-address`: Five connections in a row lead to a silent replica. A holder keeps its lease, and a waiter is back
-  after five short attempts.
+  after five short attempts. So is the new request of a waiter that has missed its grant.
 - `slow-election`: All responses become 4.5 s late, and the leader resigns. The candidate leads within 60 s. A claim
   whose response is 2.3 s late keeps its grant.
 """
 
 from __future__ import annotations
 
+import re
 import time
 
 from waiting import until
@@ -69,6 +70,28 @@ def waiter_reconnects_with_short_attempts(stage: Stage) -> None:
     expect(took < 9, f"{SILENT_CONNECTIONS} silent attempts have taken {took:.1f} s")
     leader.release()
     driver.success("campaign")
+
+
+@scene("one-address")
+def request_after_a_missed_grant_has_short_attempts(stage: Stage) -> None:
+    relay = stage.relay(stage.world.plain)
+    leader, driver = _election(stage, [relay])
+    arrivals: list[float] = []
+
+    def swallow(_: Relay, link: Link, data: bytes) -> None:
+        # Only the first request has a numbered id.
+        if STANDBY.encode() in data and not re.search(rb"tenure\.dev/\w+/\d+/", data):
+            arrivals.append(time.monotonic())
+            link.is_black_hole |= len(arrivals) <= SILENT_CONNECTIONS
+
+    for link in list(relay.links):
+        link.is_black_hole = True
+    relay.listeners.append(swallow)
+    leader.release()
+    driver.success("campaign")
+    expect(len(arrivals) > SILENT_CONNECTIONS, "the fault has met no new request")
+    took = arrivals[-1] - arrivals[0]
+    expect(took < 9, f"{SILENT_CONNECTIONS} silent attempts have taken {took:.1f} s")
 
 
 @scene("slow-election", [1, 3])

@@ -8,6 +8,8 @@ const SILENCES_UNTIL_SLOW = 3;
 const FAST_OPEN_MS = 500;
 const SHORT_ATTEMPTS = 6;
 const SHORT_TIMEOUT_MS = 1000;
+/** New streams begin with short attempts too, for this long after such a break or until a slow response. */
+const SHORT_PERIOD_MS = 30_000;
 /** Behind one address, a renewal gets more hedges if the previous one was answered within this time. */
 export const FAST_RENEWAL_MS = 1000;
 export const USUAL_HEDGES = 2;
@@ -31,6 +33,7 @@ export function hedgeDelays(interval, left, isDense) {
 export class Latency {
   wasRenewalSlow = false;
   silences = 0;
+  shortUntil = -Infinity;
   #lastSilence = -Infinity;
 
   /**
@@ -70,6 +73,14 @@ export class Pace {
   }
 
   /**
+   * Prepares the first attempt of a stream.
+   * @param {number} at
+   */
+  openStream(at) {
+    if (at < this.#latency.shortUntil) this.#shortAttempts = SHORT_ATTEMPTS;
+  }
+
+  /**
    * Returns the timeout of the next attempt.
    * @param {number} at
    * @param {number} deadline
@@ -96,6 +107,7 @@ export class Pace {
    */
   answered(at) {
     [this.#openedFast, this.#silences] = [at - this.#sent <= FAST_OPEN_MS, 0];
+    if (at - this.#sent > SHORT_TIMEOUT_MS) this.#latency.shortUntil = -Infinity;
     if (at - this.#sent < this.usual) this.#latency.silences = 0;
   }
 
@@ -112,8 +124,9 @@ export class Pace {
     if (heard) {
       [this.#hasWorked, this.wasShed] = [true, error.reason === 'NO_RAFT_LEADER'];
       this.#shortAttempts = hasOneAddress && this.#openedFast ? SHORT_ATTEMPTS : 0;
+      if (this.#shortAttempts > 0) this.#latency.shortUntil = at + SHORT_PERIOD_MS;
     } else if (error.reason) this.answered(at);
-    else if (this.#isShort) return isSilent;
+    else if (this.#isShort) return isSilent && this.#hasWorked;
     else if (isSilent && error.kind === 'outcome_unknown') {
       this.#silences++;
       if (this.#timeout >= this.usual) this.#latency.noteSilence(this.#sent, at);

@@ -107,6 +107,7 @@ export class Transport {
     const wrong = new Map();
     let wasServed = false;
     const pace = new Pace(this.latency, timeoutMs, call.attemptTimeoutMs);
+    if (call.maxSilenceMs) pace.openStream(began);
     for (let failures = 0; ; failures++) {
       call.signal?.throwIfAborted();
       const replicas = this.order.endpoints.reduce((sum, endpoint) => sum + endpoint.size, 0);

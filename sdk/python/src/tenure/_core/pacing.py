@@ -10,6 +10,8 @@ SILENCES_UNTIL_SLOW = 3
 FAST_OPEN = 0.5
 SHORT_ATTEMPTS = 6
 SHORT_TIMEOUT = 1.0
+# New streams begin with short attempts too, for this long after such a break or until a slow response.
+SHORT_PERIOD = 30.0
 # Behind one address, a renewal gets more hedges if the previous one was answered within FAST_RENEWAL.
 FAST_RENEWAL = 1.0
 USUAL_HEDGES = 2
@@ -33,6 +35,7 @@ class Latency:
     def __init__(self) -> None:
         self.was_renewal_slow = False
         self.silences = 0
+        self.short_until: Instant | None = None
         self._last_silence: Instant | None = None
 
     def note_silence(self, sent: Instant, at: Instant) -> None:
@@ -46,30 +49,38 @@ class Pace:
 
     def __init__(self, latency: Latency, usual: float) -> None:
         self.usual = usual
-        self.is_short = self._has_worked = self._opened_fast = False
+        self.is_short = self.has_worked = self._has_begun = self._opened_fast = False
         self._latency = latency
         self._short_attempts = 0
 
-    def begin(self, left: float) -> float:
+    def begin(self, at: Instant, left: float, *, is_stream: bool) -> float:
         """Returns the timeout of the next attempt of a call that has this much time left."""
+        if is_stream and not self._has_begun and at.until(self._latency.short_until or at) > 0:
+            self._short_attempts = SHORT_ATTEMPTS
+        self._has_begun = True
         self.is_short = self._short_attempts > 0
         if self.is_short:
             self._short_attempts -= 1
-            return min(self.usual, SHORT_TIMEOUT)
-        timeout = 2 * self.usual if self._latency.silences >= SILENCES_UNTIL_SLOW else self.usual
+            timeout = min(self.usual, SHORT_TIMEOUT)
+        else:
+            timeout = 2 * self.usual if self._latency.silences >= SILENCES_UNTIL_SLOW else self.usual
         # A stream must outlast the change to slow responses, so its last attempt is not cut short.
-        return timeout if self._has_worked else min(timeout, left)
+        return timeout if self.has_worked else min(timeout, left)
 
     def answered(self, took: float) -> None:
         """Notes the first message of an attempt, or an error from a replica."""
         self._opened_fast = took <= FAST_OPEN
+        if took > SHORT_TIMEOUT:
+            self._latency.short_until = None
         if took < self.usual:
             self._latency.silences = 0
 
-    def broke(self, *, has_one_address: bool) -> None:
+    def broke(self, at: Instant, *, has_one_address: bool) -> None:
         """Notes the failure of an open stream."""
-        self._has_worked = True
+        self.has_worked = True
         self._short_attempts = SHORT_ATTEMPTS if has_one_address and self._opened_fast else 0
+        if self._short_attempts:
+            self._latency.short_until = at.plus(SHORT_PERIOD)
 
 
 class Contact:

@@ -248,8 +248,8 @@ class Call:
         self._reads = request.method == "GET"
         purpose, kept = (Purpose.STREAM, int(self._transport.is_renewing)) if is_stream else (Purpose.CALL, 0)
         sent, left = clock.now(), self._limit - clock.since(self._begun)
-        allowed = left if self.overwrites else min(self._pace.begin(left), self._longest_attempt, self._until_overdue())
-        timeout = max(MIN_ATTEMPT_TIMEOUT, allowed)
+        allowed = min(self._pace.begin(sent, left, is_stream=is_stream), self._longest_attempt, self._until_overdue())
+        timeout = max(MIN_ATTEMPT_TIMEOUT, left if self.overwrites else allowed)
         exchange = Exchange(self._transport.endpoints[0], purpose, list if self._pace.is_short else None, kept)
         try:
             message = await exchange.send(request, timeout)
@@ -272,7 +272,7 @@ class Call:
         if error.reason:
             self._pace.answered(took)
         elif self._pace.is_short:
-            if took >= timeout * TIMER_TOLERANCE:
+            if self._pace.has_worked and took >= timeout * TIMER_TOLERANCE:
                 self.restart()
         elif isinstance(error, OutcomeUnknown) and took >= self._pace.usual * TIMER_TOLERANCE:
             self._transport.latency.note_silence(sent, clock.now())
@@ -291,7 +291,7 @@ class Call:
         except TenureError as error:
             self.restart()
             self._was_shed = error.reason == "NO_RAFT_LEADER"
-            self._pace.broke(has_one_address=len(self._transport.endpoints) == 1)
+            self._pace.broke(clock.now(), has_one_address=len(self._transport.endpoints) == 1)
             await self._after(exchange, error, STREAM_SPREAD)
             return None
 

@@ -89,6 +89,9 @@ final class Call implements AutoCloseable {
     Json next() throws InterruptedException {
         long deadline = Clock.now() + timeout;
         var outage = new Outage();
+        if (maxSilence > 0) {
+            pace.openStream(Clock.now());
+        }
         for (int failures = 0; ; failures++) {
             checkOpen();
             boolean heard = attempt != null;

@@ -8,6 +8,7 @@ final class Pace {
     /** What a client has recently seen of response times. */
     static final class Latency {
         volatile boolean wasRenewalSlow;
+        private volatile long shortUntil = Long.MIN_VALUE;
         private int silences;
         private long lastSilence = Long.MIN_VALUE;
 
@@ -39,6 +40,8 @@ final class Pace {
     private static final long FAST_OPEN = 500 * Clock.MILLISECOND;
     private static final int SHORT_ATTEMPTS = 6;
     private static final long SHORT_TIMEOUT = Clock.SECOND;
+    /** New streams begin with short attempts too, for this long after such a break or until a slow response. */
+    private static final long SHORT_PERIOD = 30 * Clock.SECOND;
 
     /** The attempt timeout of the client. */
     final long usual;
@@ -86,10 +89,20 @@ final class Pace {
         return timeout;
     }
 
+    /** Prepares a read of a stream, which may be its first. */
+    void openStream(long at) {
+        if (!hasWorked && at < latency.shortUntil) {
+            shortAttempts = SHORT_ATTEMPTS;
+        }
+    }
+
     /** Notes the first message of an attempt, or an error from a replica. */
     void answered(long at) {
         openedFast = at - sent <= FAST_OPEN;
         silences = 0;
+        if (at - sent > SHORT_TIMEOUT) {
+            latency.shortUntil = Long.MIN_VALUE;
+        }
         if (at - sent < usual) {
             latency.noteResponse();
         }
@@ -103,10 +116,13 @@ final class Pace {
             hasWorked = true;
             wasShed = failure.reason().equals("NO_RAFT_LEADER");
             shortAttempts = hasOneAddress && openedFast ? SHORT_ATTEMPTS : 0;
+            if (shortAttempts > 0) {
+                latency.shortUntil = at + SHORT_PERIOD;
+            }
         } else if (!failure.reason().isEmpty()) {
             answered(at);
         } else if (isShort) {
-            return isSilent;
+            return isSilent && hasWorked;
         } else if (isSilent && failure.kind() == TenureException.Kind.OUTCOME_UNKNOWN) {
             silences++;
             if (timeout >= usual) {
