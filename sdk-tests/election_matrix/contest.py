@@ -48,8 +48,9 @@ class Contest:
             self._apps[role] = app or self._bed.start(self.program, self.route, self.name, role, mode)
 
     def begin(self, bound: int) -> None:
-        """Forgets the earlier scenarios."""
-        self._journal = ""
+        """Forgets the earlier scenarios, except for exits that have not been judged."""
+        unjudged = self._journal.rpartition("\nend ")[2].splitlines(keepends=True)
+        self._journal = "".join(line for line in unjudged if line.startswith("exit "))
         self.note("begin", bound)
         self._offsets = {role: self._apps[role].log.read_bytes().rfind(b"\n") + 1 for role in self.CANDIDATES}
 

@@ -1,8 +1,12 @@
-"""A TCP relay that delays responses. One thread carries all its connections."""
+"""A TCP relay that delays responses: `delay.py HOST TARGET PORT...`.
+
+Each line of stdin sets the delay in seconds, and is echoed. The relay is a process, so the runner cannot slow it down.
+"""
 
 from __future__ import annotations
 
 import asyncio
+import sys
 import threading
 from collections.abc import Iterable
 from contextlib import suppress
@@ -51,3 +55,9 @@ class DelayRelay:
             self._loop.call_at(due, deliver, data)
             if not data:
                 return
+
+
+relay = DelayRelay(sys.argv[1], sys.argv[2], map(int, sys.argv[3:]))
+for line in sys.stdin:
+    relay.delay = float(line)
+    print(line, end="", flush=True)

@@ -129,9 +129,9 @@ def no_quorum(bed: Testbed) -> Iterator[None]:
 
 @contextmanager
 def late(bed: Testbed, seconds: float) -> Iterator[None]:
-    bed.network.relay.delay = seconds
+    bed.network.delay_responses(seconds)
     yield
-    bed.network.relay.delay = 0
+    bed.network.delay_responses(0)
     # Late responses are still on their way.
     time.sleep(seconds)
 

@@ -41,7 +41,6 @@ class Matrix:
         # One cell starts at a time, because a crowd of starting JVMs would exceed their own timeouts.
         for program, route in itertools.product(programs, routes):
             contests = contests_of(bed, program, route)
-            self._each(contests, Contest.start_missing)
             self._require(contests, Contest.is_steady, "have no leader, standby or observer")
             self._contests += contests
         self._heirs = [contest for contest in self._contests if isinstance(contest, SoleHeir)]
@@ -62,10 +61,9 @@ class Matrix:
         self._wait(contests, Contest.is_steady, DURATION + BOUND)
         self._each(contests, lambda it: it.hand_over())
         self._finish_handovers(BOUND, lambda _: set())
-        self._each(contests, Contest.start_missing)
         end = now()
-        self._each(contests, lambda it: it.note("end", time=end))
         self._wait(contests, lambda it: it.leader(since=end), BOUND)
+        self._each(contests, lambda it: it.note("end", time=end))
         return [self._judge(contest, fault, healed_at) for contest in contests]
 
     def _gather_at_bad_replica(self, fault: Fault) -> None:
@@ -137,6 +135,7 @@ class Matrix:
         """Waits until something has been true of each election. Returns those for which the time has run out."""
         deadline = time.monotonic() + seconds
         while True:
+            self._each(contests, Contest.start_missing)
             contests = [it for it, result in zip(contests, self._each(contests, holds), strict=True) if not result]
             if not contests or time.monotonic() > deadline:
                 return contests

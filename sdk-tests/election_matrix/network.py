@@ -3,18 +3,21 @@
 from __future__ import annotations
 
 import subprocess
+import sys
 from collections.abc import Iterable
 from dataclasses import dataclass, replace
 from enum import IntEnum
+from pathlib import Path
+from subprocess import PIPE
 
 from cluster import NODES, PORTS, Cluster
-
-from .delay import DelayRelay
 
 # The replica that gets the fault. Raft leadership is moved to it or away from it.
 BAD = 3
 HOST, RELAY_HOST, SERVICE_HOST = "127.0.0.10", "127.0.0.11", "127.0.0.12"
 SERVICE_PORTS = {"client": 7400, "kube": 7403}
+# Hundreds of clients must not starve the servers, which get this prefix and a session. Linux schedules by either.
+PREFERRED = ["nice", "-n", "-10"]
 
 
 class Group(IntEnum):
@@ -40,8 +43,17 @@ class Rules:
 class Network:
     def __init__(self, cluster: Cluster) -> None:
         self._cluster, self._rules = cluster, Rules()
-        self.relay = DelayRelay(RELAY_HOST, HOST, self._ports(NODES))
+        relay = [*PREFERRED, sys.executable, "-IS", Path(__file__).with_name("delay.py"), RELAY_HOST, HOST]
+        relay += map(str, self._ports(NODES))
+        self._relay = subprocess.Popen(relay, stdin=PIPE, stdout=PIPE, text=True, start_new_session=True)
+        self.delay_responses(0)
         self.change()
+
+    def delay_responses(self, seconds: float) -> None:
+        """Applies to the connections that go through the relay."""
+        print(seconds, file=self._relay.stdin, flush=True)
+        if not self._relay.stdout.readline():
+            raise RuntimeError("the relay has ended")
 
     def change(self, **changes: object) -> None:
         """Sets fields of `Rules`, in one step."""

@@ -15,7 +15,7 @@ from waiting import until
 
 from .apps import App
 from .clients import ROOT, Program
-from .network import BAD, HOST, SERVICE_HOST, SERVICE_PORTS, Group, Network
+from .network import BAD, HOST, PREFERRED, SERVICE_HOST, SERVICE_PORTS, Group, Network
 from .timeline import DURATION
 
 ROUTES = ("direct", "service", "haproxy", "nginx")
@@ -43,8 +43,7 @@ class FaultyCluster(Cluster):
         if node == BAD:
             env = {**os.environ, "LD_PRELOAD": str(self._library), "SLOW_DISK_FILE": str(self._delay_file)}
             options |= {"group": int(Group.BAD_REPLICA), "env": env}
-        # Hundreds of clients must not starve a replica. Linux schedules by session or by nice value.
-        return super().spawn(node, ["nice", "-n", "-10", *command], start_new_session=True, **options)
+        return super().spawn(node, [*PREFERRED, *command], start_new_session=True, **options)
 
     def delay_syncs(self, seconds: int) -> None:
         os.truncate(self._delay_file, seconds * 1000)
@@ -76,13 +75,14 @@ class Testbed:
         stack.enter_context(cluster)
         # The runner's own calls go to a replica that is not the bad one.
         self.replica = Replica(HOST, cluster.first_port)
-        self._stack, self._haproxy = stack, HAProxy(cluster, group=int(Group.DIRECT))
+        options = {"group": int(Group.DIRECT), "start_new_session": True}
+        self._stack, self._haproxy = stack, HAProxy(cluster, **options)
         grpc, http = (f"{SERVICE_HOST}:{port}" for port in SERVICE_PORTS.values())
         self._routes = {
             "direct": Route(cluster.env["TENURE_ENDPOINTS"], cluster.env["TENURE_URLS"], Group.DIRECT),
             "service": Route(grpc, f"http://{http}"),
         }
-        for proxy in self._haproxy, Nginx(cluster, group=int(Group.DIRECT)):
+        for proxy in self._haproxy, Nginx(cluster, **options):
             if proxy.PROGRAM in routes:
                 stack.enter_context(proxy)
                 self._routes[proxy.PROGRAM] = Route(proxy.endpoint, proxy.url)
