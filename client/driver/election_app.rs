@@ -3,17 +3,22 @@
 //! `election-app ENDPOINTS NAME HOLDER DURATION_MS FAULT [released]`
 
 use std::{
+    sync::LazyLock,
     thread,
     time::{Duration, UNIX_EPOCH},
 };
 
-use tenure_client::{Cancellation, Client, LeaderElection, RunError, RunOutcome};
+use tenure_client::{Cancellation, Client, LeaderElection, LeaderState, RunError, RunOutcome};
 use tokio::{
     signal::unix::{SignalKind, signal},
     time::sleep,
 };
 
-const STEP: Duration = Duration::from_millis(10);
+static STEP: LazyLock<Duration> = LazyLock::new(|| {
+    Duration::from_millis(
+        std::env::var("ELECTION_STEP_MS").map_or(10, |ms| ms.parse().expect("ELECTION_STEP_MS is a number")),
+    )
+});
 
 fn main() -> Result<(), Box<dyn std::error::Error>> {
     let args: Vec<String> = std::env::args().skip(1).collect();
@@ -29,6 +34,9 @@ fn main() -> Result<(), Box<dyn std::error::Error>> {
         _ => tokio::runtime::Builder::new_multi_thread().worker_threads(2).enable_all().build()?,
     };
     runtime.block_on(async {
+        if fault == "observe" {
+            return Ok(observe(&election, !options.is_empty()).await?);
+        }
         let mut terminate = signal(SignalKind::terminate())?;
         println!("campaigning");
         loop {
@@ -45,6 +53,23 @@ fn main() -> Result<(), Box<dyn std::error::Error>> {
     })
 }
 
+async fn observe(election: &LeaderElection, is_released: bool) -> Result<(), tenure_client::Error> {
+    let mut leaders = election.observe().await?;
+    println!("observing");
+    loop {
+        let state = if is_released {
+            leaders.next().await?.map_or(LeaderState::Vacant, LeaderState::Led)
+        } else {
+            leaders.next_state().await?
+        };
+        match state {
+            LeaderState::Led(leader) => println!("sees {} {}", now().as_micros(), leader.token),
+            LeaderState::Vacant => println!("sees {} 0", now().as_micros()),
+            LeaderState::Unknown(_) => println!("unknown {}", now().as_micros()),
+        }
+    }
+}
+
 struct Work {
     election: LeaderElection,
     stop: Cancellation,
@@ -56,9 +81,9 @@ impl Work {
         let fault_time = now() + Duration::from_millis(300);
         while self.step() {
             match fault.as_str() {
-                "block" | "block-one" if now() > fault_time => thread::sleep(STEP),
+                "block" | "block-one" if now() > fault_time => thread::sleep(*STEP),
                 "panic" if now() > fault_time => self.panic_during_step(duration / 4).await,
-                _ => sleep(STEP).await,
+                _ => sleep(*STEP).await,
             }
         }
         if fault == "slow-stop" {
@@ -83,10 +108,10 @@ impl Work {
         tokio::task::spawn_blocking(move || {
             while let Some(time) = Some(now()).filter(|time| *time < end) {
                 println!("working {} {token}", time.as_micros());
-                thread::sleep(STEP);
+                thread::sleep(*STEP);
             }
         });
-        sleep(10 * STEP).await;
+        sleep(10 * *STEP).await;
         panic!("the injected fault");
     }
 }

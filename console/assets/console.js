@@ -4,11 +4,15 @@
 // The silence after which the replica counts as gone. It sends something every second.
 const MAX_SILENCE_MS = 3500;
 const PROBE_TIMEOUT_MS = 1500;
+// The time for which a replica may reach no majority before the page looks for another one.
+const MAX_DOUBT_MS = 5000;
 const TOAST_MS = 6000;
 
 const parts = document.getElementById("parts");
 let events = null;
 let silenceTimer, toastTimer;
+// The time since which the page has been out of date. A page that was opened in that state stays, for the operator.
+let currentAt = null;
 
 // Changes only what differs, so that focus, selection and scroll positions stay.
 function patch(present, wanted) {
@@ -48,7 +52,24 @@ function follow() {
       template.innerHTML = html;
       patch(parts.children[at], template.content);
     }
+    if (!parts.querySelector(".doubt .banner")) currentAt = performance.now();
+    else if (currentAt !== null && performance.now() - currentAt > MAX_DOUBT_MS) moveToReady();
   };
+}
+
+const otherOrigins = () => parts.dataset.origins.split(" ").filter((origin) => origin && origin !== location.origin);
+const moveTo = (origin) => location.replace(`${origin}${location.pathname}${location.search}#moved`);
+
+function probe(url) {
+  const options = { mode: "no-cors", credentials: "include", signal: AbortSignal.timeout(PROBE_TIMEOUT_MS) };
+  return fetch(url, options).catch(() => null);
+}
+
+// Opens the same screen at a replica that is ready. Behind one address, a new connection may lead to one.
+async function moveToReady() {
+  currentAt = performance.now();
+  for (const origin of otherOrigins()) if (await probe(`${origin}/ui/ready`)) return moveTo(origin);
+  follow();
 }
 
 // Opens the same screen at the first replica that answers. If this one has refused the stream, its page tells why.
@@ -56,13 +77,12 @@ async function moveOn() {
   const silence = document.getElementById("silence");
   silence.hidden = false;
   expectEvent();
-  const others = parts.dataset.origins.split(" ").filter((origin) => origin && origin !== location.origin);
+  const others = otherOrigins();
   for (const origin of events.readyState === EventSource.CLOSED ? [location.origin, ...others] : others) {
-    const options = { mode: "no-cors", credentials: "include", signal: AbortSignal.timeout(PROBE_TIMEOUT_MS) };
-    const answers = await fetch(`${origin}/ui/icon.svg`, options).catch(() => null);
+    const answers = await probe(`${origin}/ui/icon.svg`);
     if (silence.hidden) return;
     if (answers && origin === location.origin) return location.reload();
-    if (answers) return location.replace(`${origin}${location.pathname}${location.search}#moved`);
+    if (answers) return moveTo(origin);
   }
 }
 

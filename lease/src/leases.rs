@@ -7,6 +7,7 @@ use crate::{
     engine::{Kind, LeaseView},
     split_sublease,
     table::{
+        claims,
         index::slots::{Cold, Hot, Slot, Slots},
         view,
     },
@@ -166,6 +167,13 @@ impl<'a> LeaseRef<'a> {
     #[must_use]
     pub fn is_of_kind(&self, kind: Kind) -> bool {
         self.cold.is_of_kind(kind)
+    }
+
+    /// Tells whether the lease has waiters, of which none takes over.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn is_unelected(&self) -> bool {
+        claims::is_unelected(self.hot, self.cold, self.waiters())
     }
 }
 

@@ -21,6 +21,24 @@ tests:
       - expr: count by (alertname, job) (ALERTS{alertstate="firing"})
         eval_time: 30m
         exp_samples: [{ labels: '{alertname="TenureNoMajority",job="tenure-faulty"}', value: 1 }]
+  - interval: 1m
+    input_series:
+      - { series: 'tenure_ready{job="tenure-faulty"}', values: 0x40 }
+      - { series: 'tenure_ready{job="tenure-sound"}', values: 1x29 0 1x10 }
+    promql_expr_test:
+      - expr: count by (alertname, job) (ALERTS{alertstate="firing"})
+        eval_time: 30m
+        exp_samples: [{ labels: '{alertname="TenureReplicaNotReady",job="tenure-faulty"}', value: 1 }]
+  - interval: 1m
+    input_series:
+      - { series: 'tenure_ready{job="tenure-faulty"}', values: 1x40 }
+      - { series: 'tenure_ready{job="tenure-sound"}', values: 1x40 }
+      - { series: 'tenure_leases_unelected{job="tenure-faulty"}', values: 1x40 }
+      - { series: 'tenure_leases_unelected{job="tenure-sound"}', values: 0x29 1 0x10 }
+    promql_expr_test:
+      - expr: count by (alertname, job) (ALERTS{alertstate="firing"})
+        eval_time: 30m
+        exp_samples: [{ labels: '{alertname="TenureNobodyElected",job="tenure-faulty"}', value: 1 }]
   # A learner that is ready makes no majority.
   - interval: 1m
     input_series:

@@ -36,6 +36,19 @@ groups:
         labels: { severity: critical }
         annotations:
           summary: The replica knows no raft leader. Check its links to the others.
+      # It is silent while TenureNoMajority says more.
+      - alert: TenureReplicaNotReady
+        expr: tenure_ready == 0 unless on (job) ALERTS{alertname="TenureNoMajority"}
+        for: 2m
+        labels: { severity: warning }
+        annotations:
+          summary: The replica runs, but serves no clients. Its page /readyz says why.
+      - alert: TenureNobodyElected
+        expr: max by (job) (tenure_leases_unelected and tenure_ready == 1) > 0
+        for: 2m
+        labels: { severity: critical }
+        annotations:
+          summary: A lease has candidates, and none takes over. Find it under Elections in the console, and check their connections.
       - alert: TenureFrequentElections
         expr: increase(tenure_raft_leader_changes_total[15m]) >= 4
         for: 5m

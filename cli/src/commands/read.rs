@@ -406,6 +406,7 @@ async fn follow(
         (false, name) => format!("{}/{name}", request.namespace),
     };
     let mut watch = client.raw().watch(request).await?;
+    watch.require_quorum(true);
     if printer.watched {
         // Without this note the screen could stay empty for hours.
         note(&format!("watching {place}; Ctrl-C ends it"));

@@ -326,6 +326,8 @@ impl ClientBuilder {
             random,
             request_timeout: self.request_timeout,
             attempt_timeout: self.attempt_timeout,
+            stream_broke_at: None.into(),
+            is_slow: false.into(),
             strict_writes: self.strict_writes,
             silence: self.silence,
             warnings: Warnings::default(),

@@ -81,7 +81,7 @@ impl Client {
     /// # Errors
     /// The errors of every read.
     pub fn watch(&self) -> WatchLeases {
-        WatchLeases { raw: self.raw_calls().clone(), request: WatchRequest::default() }
+        WatchLeases { raw: self.raw_calls().clone(), request: WatchRequest::default(), requires_quorum: false }
     }
 
     /// Creates a lease, or edits its labels, annotations and retention. A holder stays as it is.
@@ -209,6 +209,7 @@ impl IntoFuture for ListLeases {
 pub struct WatchLeases {
     raw: RawClient,
     request: WatchRequest,
+    requires_quorum: bool,
 }
 
 impl WatchLeases {
@@ -231,6 +232,9 @@ impl WatchLeases {
         send_initial(send_initial: bool) => request.send_initial = send_initial;
         /// Returns renewals as well. Default: no.
         include_renewals(include: bool) => request.include_renewals = include;
+        /// Makes [`Watch::next`] fail with [`Error::NotApplied`] within 15 s after the watch has lost contact with a
+        /// quorum, and return as soon as it has contact again. Default: no, any replica that responds will do.
+        require_quorum(require: bool) => requires_quorum = require;
     }
 }
 
@@ -242,7 +246,11 @@ impl IntoFuture for WatchLeases {
         if self.request.all_namespaces {
             self.request.namespace.clear();
         }
-        Box::pin(async move { Ok(Watch { stream: self.raw.watch(self.request).await? }) })
+        Box::pin(async move {
+            let mut stream = self.raw.watch(self.request).await?;
+            stream.require_quorum(self.requires_quorum);
+            Ok(Watch { stream })
+        })
     }
 }
 

@@ -203,6 +203,12 @@ impl LeaseAttempt {
                 if reason == EndReason::AlreadyDone {
                     return Err(self.failed(ended(self.text(), reason, "the due time is completed".into())));
                 }
+                // The place has lapsed, and nothing was granted under the request id that the caller has chosen.
+                if reason == EndReason::Detached && token == 0 && !self.is_past_deadline() {
+                    self.request.request_id.clear();
+                    self.state = State::Begin;
+                    return Ok(None);
+                }
                 let message = format!("this request id was granted token {token} before, which has ended: {reason}");
                 Err(self.failed(Error::refused(self.text(), message)))
             }

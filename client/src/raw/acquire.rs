@@ -56,6 +56,10 @@ pub struct AcquireStream {
     repeated: bool,
     /// Set until the open stream brings an answer.
     fresh: bool,
+    /// The time of the last message.
+    heard: Readings,
+    /// The longest silence of a stream that works, if the replica sends heartbeats.
+    max_silence: Option<Duration>,
     decided: bool,
     /// The field that a grant has ignored, and the release of that grant.
     unwanted: Option<(&'static str, JoinHandle<bool>)>,
@@ -73,9 +77,13 @@ impl RawClient {
         if own_id {
             request.request_id = transport.random.request_id();
         }
+        request.heartbeats = request.wait_for.is_some() || request.shards > 0;
         let wait = duration(request.wait_for).unwrap_or_default();
         let call = Call::new("acquire", &request.namespace, &request.name, Effect::Idempotent);
-        let retry = Retry::new(transport, call, transport.request_timeout);
+        let mut retry = Retry::new(transport, call, transport.request_timeout);
+        if request.heartbeats {
+            retry.begin_wait();
+        }
         let begun = transport.clock.readings();
         AcquireStream {
             raw: self.clone(),
@@ -89,6 +97,8 @@ impl RawClient {
             own_id,
             repeated: false,
             fresh: true,
+            heard: begun,
+            max_silence: None,
             decided: false,
             unwanted: None,
             rejected: None,
@@ -164,6 +174,8 @@ impl AcquireStream {
             };
             let answer = if self.fresh {
                 self.retry.answer(self.retry.attempt_timeout(), answer).await
+            } else if let Some(silence) = self.max_silence {
+                self.retry.answer(self.retry.rest_of(silence, self.heard).min(self.retry.remaining()), answer).await
             } else {
                 self.retry.later_answer(self.retry.remaining(), answer).await
             };
@@ -182,6 +194,14 @@ impl AcquireStream {
                 }
             };
             self.fresh = false;
+            self.heard = self.raw.transport().clock.readings();
+            if let Some(Answer::Queued(queued)) = &answer.result {
+                // One heartbeat may be missing, and the next one late.
+                self.max_silence = duration(queued.heartbeat_interval).map(|interval| interval.saturating_mul(9) / 4);
+                if self.max_silence.is_some() && queued.lease.is_none() {
+                    continue;
+                }
+            }
             self.retry.reset_failures();
             self.retry.note_answer();
             self.retry.extend(std::mem::take(&mut self.wait));
@@ -193,6 +213,7 @@ impl AcquireStream {
                 self.request.request_id = transport.random.uuid();
                 self.sent = transport.clock.readings();
                 self.repeated = false;
+                self.retry.begin_wait();
                 self.stream = None;
                 continue;
             }
@@ -296,12 +317,14 @@ impl AcquireStream {
     }
 
     /// Tells whether an earlier attempt of this call was granted and ended without anybody hearing of it, or if the
-    /// cluster cannot rule that out. Nobody has relied on such a grant, so the call may begin anew with another request id.
+    /// cluster cannot rule that out, or if the call has lost its place while its replica was cut off. Nobody has relied on
+    /// a grant then, so the call may begin anew with another request id.
     fn ended_unheard(&self, answer: &AcquireResponse) -> bool {
         let Some(Answer::Ended(ended)) = &answer.result else { return false };
         match ended.reason() {
             EndReason::Barred | EndReason::AlreadyDone => false,
             EndReason::UnknownToken => self.own_id && self.request.request_id.starts_with("tenure.dev/"),
+            EndReason::Detached | EndReason::Unclaimed => self.own_id,
             _ => self.own_id && self.repeated,
         }
     }

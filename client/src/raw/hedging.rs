@@ -39,6 +39,12 @@ pub(super) const MAX_IN_FLIGHT: usize = 256;
 const MAX_LAG: usize = 2 * MAX_IN_FLIGHT;
 /// The shortest silence after which a message is hedged.
 const MIN_HEDGE_DELAY: Duration = Duration::from_millis(20);
+/// The number of hedged attempts behind one address. If a third of all connections lead to a dead replica, one of
+/// 177,000 renewals meets no other.
+const HEDGES_BEHIND_ONE_ADDRESS: u32 = 10;
+const MIN_HEDGE_STEP: Duration = Duration::from_millis(100);
+/// The slowest response after which a silence is taken for a dead replica, and not for a busy cluster.
+const QUICK_RESPONSE: Duration = Duration::from_secs(1);
 /// The name of the call in messages.
 pub(super) const CALL: &str = "renew";
 
@@ -70,6 +76,33 @@ impl Urgency {
         let second = (left / 2).min(self.patience).max(MIN_HEDGE_DELAY);
         let base = second.max(self.interval);
         [second, base.saturating_add(base / 2)]
+    }
+
+    /// Returns when a message is hedged. A client `must_search` if it cannot choose the replica of an attempt.
+    fn hedges(self, left: Duration, must_search: bool) -> Hedges {
+        let [first, second] = self.hedge_delays(left);
+        if must_search && !self.interval.is_zero() {
+            let step = (left.saturating_sub(first) / HEDGES_BEHIND_ONE_ADDRESS).max(MIN_HEDGE_STEP);
+            Hedges { first, step, count: HEDGES_BEHIND_ONE_ADDRESS }
+        } else {
+            Hedges { first, step: second - first, count: 2 }
+        }
+    }
+}
+
+/// The evenly spaced silences after which further attempts begin.
+#[derive(Clone, Copy)]
+struct Hedges {
+    first: Duration,
+    step: Duration,
+    count: u32,
+}
+
+impl Hedges {
+    /// Returns the silence after which an attempt begins beside `open` others.
+    fn delay(self, open: usize) -> Option<Duration> {
+        let Some(earlier) = u32::try_from(open).ok()?.checked_sub(1) else { return Some(Duration::ZERO) };
+        (earlier < self.count).then(|| self.first.saturating_add(self.step.saturating_mul(earlier)))
     }
 }
 
@@ -141,8 +174,8 @@ struct Unanswered {
     message: Message,
     /// The time at which its answer is of no use any more.
     expires: Duration,
-    /// The times from which it is to be on one, two and three attempts.
-    attempts_due: [Duration; 3],
+    taken: Duration,
+    hedges: Hedges,
     /// Set once an attempt has ended that a server may have seen.
     was_tried: bool,
 }
@@ -162,6 +195,8 @@ pub(super) struct Pipeline {
     base: Readings,
     /// The end of the back-off after a failure.
     resume_at: Duration,
+    /// Set unless the last response was slow or has never come.
+    was_quick: bool,
 }
 
 impl Pipeline {
@@ -177,6 +212,7 @@ impl Pipeline {
             trouble,
             base: transport.clock.readings(),
             resume_at: Duration::ZERO,
+            was_quick: true,
         }
     }
 
@@ -232,11 +268,12 @@ impl Pipeline {
         for attempt in &mut self.attempts {
             attempt.send(self.next_number, &message.request, now);
         }
-        let after = |delay| now.elapsed_max(self.base).saturating_add(delay);
-        let [second, third] = message.urgency.hedge_delays(left);
-        let attempts_due = [Duration::ZERO, second, third].map(after);
-        self.unanswered
-            .insert(self.next_number, Unanswered { message, expires: after(left), attempts_due, was_tried: false });
+        let taken = now.elapsed_max(self.base);
+        let hedges = message.urgency.hedges(left, self.was_quick && self.transport.endpoints.len() == 1);
+        self.unanswered.insert(
+            self.next_number,
+            Unanswered { message, expires: taken.saturating_add(left), taken, hedges, was_tried: false },
+        );
     }
 
     /// Returns the time at which one more attempt is to begin.
@@ -246,7 +283,7 @@ impl Pipeline {
 
     /// Returns the time from which some message needs more than `open` attempts.
     fn attempt_due(&self, open: usize) -> Option<Duration> {
-        self.unanswered.values().filter_map(|unanswered| unanswered.attempts_due.get(open).copied()).min()
+        self.unanswered.values().filter_map(|it| Some(it.taken.saturating_add(it.hedges.delay(open)?))).min()
     }
 
     fn begin_attempt(&mut self, now: Duration) {
@@ -284,6 +321,7 @@ impl Pipeline {
             sent = all.rev().find(|(its, _)| *its == number).map_or(sent, |(_, sent)| *sent);
         }
         let _ = message.reply.send(Ok(Answered { response, sent }));
+        self.was_quick = self.transport.clock.readings().elapsed_max(sent) <= QUICK_RESPONSE;
         self.resume_at = Duration::ZERO;
         self.retry.succeeded();
         *self.trouble.lock().unwrap_or_else(PoisonError::into_inner) = None;
@@ -345,6 +383,7 @@ impl Pipeline {
         }
         let is_late = |(number, unanswered): (&u64, &Unanswered)| (unanswered.expires <= now).then_some(*number);
         let late: Vec<u64> = self.unanswered.iter().filter_map(is_late).collect();
+        self.was_quick &= late.is_empty();
         for Unanswered { message, was_tried, .. } in late.iter().filter_map(|number| self.unanswered.remove(number)) {
             let known = self.trouble.lock().unwrap_or_else(PoisonError::into_inner).clone();
             let failure = Box::new(known.unwrap_or_else(|| too_late(self.transport.endpoints.current_address())));
@@ -376,5 +415,16 @@ mod tests {
         assert_eq!(delays(9_720, 5_000), [millis(4_860), millis(7_500)], "a lock of 15 s");
         assert_eq!(delays(8_000, 2_000), [millis(4_000), millis(6_000)], "an election of 15 s");
         assert_eq!(delays(3_000, 5_000), [millis(1_500), millis(7_500)], "after a late answer");
+    }
+
+    #[test]
+    fn hold_behind_one_address_gets_ten_hedges_before_its_end() {
+        let left = Duration::from_secs(5);
+        let delays = |must_search| {
+            let hedges = Urgency::of_holds(left, left).hedges(left, must_search);
+            Vec::from_iter((0..20).map_while(|open| Some(hedges.delay(open)?.as_millis())))
+        };
+        assert_eq!(delays(false), [0, 2_500, 7_500]);
+        assert_eq!(delays(true), [0, 2_500, 2_750, 3_000, 3_250, 3_500, 3_750, 4_000, 4_250, 4_500, 4_750]);
     }
 }

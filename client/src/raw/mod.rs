@@ -6,4 +6,5 @@ pub(crate) mod client;
 pub(crate) mod discovery;
 pub(crate) mod hedging;
 pub(crate) mod renew;
+mod status;
 pub(crate) mod watch;

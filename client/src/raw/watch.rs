@@ -1,34 +1,45 @@
 //! Changes of leases as they happen. A watch resumes on another replica when one fails, without gaps and without
 //! repeats, or fails with an error that says to list again.
 
-use std::{collections::VecDeque, time::Duration};
+use std::{collections::VecDeque, sync::Arc, time::Duration};
 
 use tenure_proto::v1::{Event, WatchRequest, WatchResponse};
-use tonic::Streaming;
+use tonic::{Status, Streaming};
 
 use crate::{
     base::{
+        clock::Readings,
         code::Code,
         error::{Error, Failure},
     },
     raw::{bid::check_subleases, client::RawClient},
     transport::{
         retry::{Call, Effect, Retry, next_message},
-        shared::lease_service,
+        shared::{Transport, lease_service},
     },
 };
 
-/// The longest silence of a stream that works. Bookmarks come every few seconds, so a stream that is silent for longer
+/// The longest silence of a stream that works. Bookmarks come every 5 s, so a stream that is silent for longer
 /// is dead, whatever its connection says.
-const MAX_SILENCE: Duration = Duration::from_secs(20);
+const MAX_SILENCE: Duration = Duration::from_secs(8);
+/// The time to find another replica before a watch that requires a quorum reports that it has lost contact.
+const REPORT_DELAY: Duration = Duration::from_secs(5);
+/// The pause after a replica has said that it is stale.
+const STALE_DELAY: Duration = Duration::from_millis(200);
 
 /// A watch with its generated messages. It reconnects by itself.
 #[derive(Debug)]
 pub struct WatchStream {
+    transport: Arc<Transport>,
     request: WatchRequest,
     stream: Option<Streaming<WatchResponse>>,
     /// Set until the open stream brings an answer.
     fresh: bool,
+    /// The time of the last message.
+    heard: Readings,
+    requires_quorum: bool,
+    /// Set from an error until the next response.
+    is_out_of_contact: bool,
     retry: Retry,
     /// The revision up to which everything was returned.
     seen: u64,
@@ -63,7 +74,27 @@ impl WatchStream {
         let call = Call::new("watch", &request.namespace, &request.name, Effect::Read);
         let retry = Retry::new(raw.transport(), call, raw.transport().request_timeout);
         let seen = request.after_revision;
-        Self { request, stream: None, fresh: true, retry, seen, initial: Vec::new(), ready: VecDeque::new() }
+        let transport = Arc::clone(raw.transport());
+        let heard = transport.clock.readings();
+        Self {
+            transport,
+            request,
+            stream: None,
+            fresh: true,
+            heard,
+            requires_quorum: false,
+            is_out_of_contact: false,
+            retry,
+            seen,
+            initial: Vec::new(),
+            ready: VecDeque::new(),
+        }
+    }
+
+    /// Makes [`next`](Self::next) fail with [`Error::NotApplied`] within 15 s after the watch has lost contact with a
+    /// quorum, and return a response as soon as it has contact again. By default any replica that responds will do.
+    pub fn require_quorum(&mut self, require: bool) {
+        self.requires_quorum = require;
     }
 
     /// Returns the revision up to which everything was returned.
@@ -90,9 +121,9 @@ impl WatchStream {
             let answer = if self.fresh {
                 self.retry.answer(self.retry.attempt_timeout(), next_message(stream)).await
             } else {
-                self.retry.later_answer(MAX_SILENCE, next_message(stream)).await
+                self.retry.later_answer(self.retry.rest_of(MAX_SILENCE, self.heard), next_message(stream)).await
             };
-            match answer {
+            match answer.and_then(|answer| self.reject_if_stale(answer)) {
                 Ok(answer) => {
                     let leases = answer.events.iter().filter_map(|event| event.lease.as_ref());
                     if let Err(error) = check_subleases("watch", &self.request.subleases_of, leases) {
@@ -100,6 +131,8 @@ impl WatchStream {
                         return Err(error);
                     }
                     self.fresh = false;
+                    self.heard = self.transport.clock.readings();
+                    self.retry.restart(self.transport.request_timeout);
                     self.retry.succeeded();
                     self.retry.note_answer();
                     // After a bare bookmark the watch is up to date, so another replica remembers all that follows.
@@ -110,13 +143,40 @@ impl WatchStream {
                 }
                 Err(failure) => {
                     self.stream = None;
+                    if !self.fresh {
+                        self.retry.restart(self.time_to_resume(&failure));
+                    }
                     self.after(failure).await?;
                 }
             }
         }
     }
 
+    /// Returns the time in which a stream that has worked must be replaced.
+    fn time_to_resume(&self, failure: &Failure) -> Duration {
+        if self.requires_quorum {
+            self.transport.request_timeout.min(REPORT_DELAY)
+        } else if failure.reason.as_deref() == Some("NO_RAFT_LEADER") {
+            // The watch must outlast a lost quorum, even behind a balancer that has no ready replica for it.
+            Duration::MAX
+        } else {
+            self.transport.request_timeout
+        }
+    }
+
+    #[expect(clippy::result_large_err, reason = "it is the result of an attempt")]
+    fn reject_if_stale(&self, answer: WatchResponse) -> Result<WatchResponse, Failure> {
+        if !(answer.stale && self.requires_quorum) {
+            return Ok(answer);
+        }
+        let failure = self.retry.failure(&Status::unavailable("the replica has no contact with a quorum"));
+        Err(Failure { reason: Some("NO_RAFT_LEADER".into()), retry_after: Some(STALE_DELAY), ..failure })
+    }
+
     fn take(&mut self, mut answer: WatchResponse) {
+        // A resumed stream has one response before it replays what was missed.
+        let has_caught_up = answer.header.as_ref().is_none_or(|header| answer.bookmark >= header.revision);
+        let ends_outage = has_caught_up && std::mem::take(&mut self.is_out_of_contact) && self.requires_quorum;
         if self.request.send_initial && self.seen == 0 {
             self.initial.append(&mut answer.events);
             if answer.bookmark != 0 {
@@ -126,7 +186,7 @@ impl WatchStream {
             return;
         }
         answer.events.retain(|event| event.revision > self.seen);
-        if !answer.events.is_empty() || answer.bookmark > self.seen {
+        if !answer.events.is_empty() || answer.bookmark > self.seen || ends_outage {
             self.ready.push_back(answer);
         }
     }
@@ -159,6 +219,8 @@ impl WatchStream {
         if judged.is_err() {
             // The caller may go on, which is a new attempt with all its time.
             self.retry.succeeded();
+            self.retry.restart(self.transport.request_timeout);
+            self.is_out_of_contact = true;
         }
         judged
     }
@@ -184,7 +246,7 @@ mod tests {
         WatchResponse {
             events: revisions.iter().map(|&revision| Event { revision, ..Default::default() }).collect(),
             bookmark,
-            header: None,
+            ..Default::default()
         }
     }
 

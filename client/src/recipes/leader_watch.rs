@@ -72,13 +72,18 @@ impl LeaderWatch {
     ///
     /// # Errors
     /// [`Error::NotApplied`] if no replica answered within the request timeout. Who leads is then not known, and the
-    /// next call goes on trying. [`LeaderWatch::next_state`] does that by itself.
+    /// next call goes on trying. [`LeaderWatch::next_state`] does that by itself, and also reports a lost quorum.
     pub async fn next(&mut self) -> Result<Option<Leader>, Error> {
+        self.next_leader(false).await
+    }
+
+    async fn next_leader(&mut self, requires_quorum: bool) -> Result<Option<Leader>, Error> {
         loop {
             if let Some(leader) = self.ready.pop_front() {
                 self.is_unknown = false;
                 return Ok(leader);
             }
+            self.stream.require_quorum(requires_quorum);
             let answer = match self.stream.next().await {
                 Ok(answer) => answer,
                 Err(Error::Relist(_)) => {
@@ -102,15 +107,15 @@ impl LeaderWatch {
         }
     }
 
-    /// Returns the current state, and then each change, as [`next`](Self::next) does, but outlasts any outage. After
-    /// the request timeout without a response, it returns [`LeaderState::Unknown`] once. When the cluster is back, it
+    /// Returns the current state, and then each change, as [`next`](Self::next) does, but outlasts any outage. Within
+    /// 15 s after losing contact with a quorum, it returns [`LeaderState::Unknown`] once. When the cluster is back, it
     /// returns the current state, even if that has not changed. If the future is dropped, nothing is lost.
     ///
     /// # Errors
     /// [`Error::Refused`] or [`Error::Misuse`] if the cluster rejects the watch, for example without permission.
     pub async fn next_state(&mut self) -> Result<LeaderState, Error> {
         loop {
-            let error = match self.next().await {
+            let error = match self.next_leader(true).await {
                 Ok(leader) => return Ok(leader.map_or(LeaderState::Vacant, LeaderState::Led)),
                 Err(error) if error.is_retryable() || error.failure().wrong_setting => error,
                 Err(error) => return Err(error),

@@ -83,7 +83,7 @@ pub struct NodesView {
     pub revision: u64,
     /// The nodes, ordered by namespace and name.
     pub nodes: Vec<Node>,
-    /// The reason why the view may be out of date: no replica answers. `None` while the view is live.
+    /// The reason why the view may be out of date: it has lost contact with a quorum. `None` while the view is live.
     pub error: Option<Error>,
 }
 
@@ -103,6 +103,7 @@ pub struct NodeChange {
 pub struct NodesBuilder {
     raw: RawClient,
     request: WatchRequest,
+    requires_quorum: bool,
 }
 
 impl Client {
@@ -112,7 +113,7 @@ impl Client {
     pub fn nodes(&self) -> NodesBuilder {
         let request =
             WatchRequest { namespace: NODES_NAMESPACE.to_owned(), send_initial: true, ..WatchRequest::default() };
-        NodesBuilder { raw: self.raw_calls().clone(), request }
+        NodesBuilder { raw: self.raw_calls().clone(), request, requires_quorum: false }
     }
 }
 
@@ -124,6 +125,9 @@ impl NodesBuilder {
         all_namespaces(all: bool) => request.all_namespaces = all;
         /// Shows only nodes whose labels match, in the syntax of Kubernetes: `zone=a,tier in (web,db)`. Default: all.
         selector(selector: impl Into<String>) => request.label_selector = selector.into();
+        /// Makes [`NodeChanges::next`] fail within 15 s after it has lost contact with a quorum. A view always shows that
+        /// in [`NodesView::error`]. Default: no, any replica that responds will do.
+        require_quorum(require: bool) => requires_quorum = require;
     }
 
     /// Lists the nodes, and goes on watching them in the background.
@@ -131,7 +135,7 @@ impl NodesBuilder {
     /// # Errors
     /// [`Error::Misuse`] for a wrong selector, [`Error::NotApplied`] if no replica answered within the request timeout.
     pub async fn watch(self) -> Result<Nodes, Error> {
-        let (feed, first) = self.open().await?;
+        let (feed, first) = self.require_quorum(true).open().await?;
         let mut known = Known::default();
         known.take(first, |_, _| ());
         let (sender, known) = watch::channel(known);
@@ -160,7 +164,13 @@ impl NodesBuilder {
         if self.request.all_namespaces {
             self.request.namespace.clear();
         }
-        let mut feed = Feed { raw: self.raw, request: self.request, stream: None, failed: false };
+        let mut feed = Feed {
+            raw: self.raw,
+            request: self.request,
+            requires_quorum: self.requires_quorum,
+            stream: None,
+            failed: false,
+        };
         let first = feed.next().await?;
         Ok((feed, first))
     }
@@ -259,6 +269,7 @@ struct News {
 struct Feed {
     raw: RawClient,
     request: WatchRequest,
+    requires_quorum: bool,
     stream: Option<WatchStream>,
     /// Set if the next attempt has to wait first.
     failed: bool,
@@ -275,6 +286,7 @@ impl Feed {
                 Some(stream) => stream,
                 none => none.insert(self.raw.watch(self.request.clone()).await?),
             };
+            stream.require_quorum(self.requires_quorum);
             let whole = stream.revision() == 0;
             match stream.next().await {
                 Ok(answer) => return Ok(News { events: answer.events, whole, revision: stream.revision() }),

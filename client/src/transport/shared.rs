@@ -3,7 +3,7 @@
 //! Calls, retries and background tasks build on this file, which knows none of them.
 
 use std::{
-    sync::{Arc, Mutex, PoisonError},
+    sync::{Arc, Mutex, PoisonError, atomic::AtomicBool},
     time::Duration,
 };
 
@@ -16,7 +16,11 @@ use tokio_util::task::TaskTracker;
 use tonic::Request;
 
 use crate::{
-    base::{clock::HolderClock, outage::Warnings, random::Random},
+    base::{
+        clock::{HolderClock, Readings},
+        outage::Warnings,
+        random::Random,
+    },
     transport::{
         channel::AttemptChannel, endpoints::Endpoints, link::Link, search_timer::SearchTimer, silence::SilenceListener,
         token::Token,
@@ -39,6 +43,10 @@ pub(crate) struct Transport {
     pub(crate) request_timeout: Duration,
     /// The time for one attempt at one endpoint.
     pub(crate) attempt_timeout: Duration,
+    /// Set while responses seem to take longer than that, so that attempts get more time.
+    pub(crate) is_slow: AtomicBool,
+    /// The time at which a quick stream last broke behind one address, unless a response was slow since.
+    pub(crate) stream_broke_at: Mutex<Option<Readings>>,
     /// Set if a write that could undo a later one is never retried after an unknown outcome.
     pub(crate) strict_writes: bool,
     pub(crate) silence: SilenceListener,

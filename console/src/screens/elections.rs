@@ -36,9 +36,13 @@ pub(crate) fn render(replica: &dyn Replica, filter: &Filter) -> Vec<Part> {
         label.matches(lease.labels()) || has_candidates(lease) || replica.is_kubernetes_election(lease)
     });
     let selection = Selection::of(elections.filter(filter.matcher()), filter, PAGE_SIZE);
-    let keys = selection.page.iter().map(|lease| LeaseKey::trusted(lease.key().0, lease.key().1));
-    let reports = keys.filter_map(|key| replica.lease(&key, MAX_WAITERS));
-    let rows = html! { @for report in reports { (row(&report, &Holds::recent(replica, &report), now)) } };
+    let rows = html! {
+        @for lease in &selection.page {
+            @if let Some(report) = replica.lease(&LeaseKey::trusted(lease.key().0, lease.key().1), MAX_WAITERS) {
+                (row(&report, &Holds::recent(replica, &report), now, lease.is_unelected()))
+            }
+        }
+    };
     let list = match selection.total {
         0 => nothing("election", "tenure elect my-service"),
         _ => table("Elections", &COLUMNS, &rows),
@@ -49,12 +53,20 @@ pub(crate) fn render(replica: &dyn Replica, filter: &Filter) -> Vec<Part> {
     vec![Part::new("", about), Part::new("pager", selection.pager(filter)), Part::new("", list)]
 }
 
-fn row(LeaseReport { lease, queue, clock, .. }: &LeaseReport, holds: &Holds, now: UnixMillis) -> Markup {
+fn row(
+    LeaseReport { lease, queue, clock, .. }: &LeaseReport,
+    holds: &Holds,
+    now: UnixMillis,
+    is_unelected: bool,
+) -> Markup {
     html! {
         tr {
             td { (link((&lease.namespace, &lease.name))) }
             td {
-                @if let Some(since) = lease.holder.as_ref().and(lease.acquire_time) {
+                @if is_unelected {
+                    (badge("nobody"))
+                    small.failure { "no candidate takes over" }
+                } @else if let Some(since) = lease.holder.as_ref().and(lease.acquire_time) {
                     strong { (present_holder(lease)) }
                     small {
                         @match status(lease, *clock) {

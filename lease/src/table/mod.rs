@@ -7,6 +7,7 @@ mod accounts;
 pub(crate) mod attachments;
 #[cfg(tenure_bugs)]
 mod bugs;
+pub(crate) mod claims;
 mod commands;
 mod first_rules;
 mod healing;

@@ -2,7 +2,7 @@
 
 use std::{sync::Arc, time::Duration};
 
-use http::{Extensions, HeaderMap};
+use http::{Extensions, HeaderMap, StatusCode};
 use parking_lot::Mutex;
 use tenure_console::{ClusterReport, Ending, LeaseReport, Replica, Right, Settings, Viewer};
 use tenure_lease::{
@@ -43,7 +43,17 @@ pub(crate) fn console(service: &Arc<Service>, metrics: Box<dyn Fn() -> String + 
         api_url: api.map(|address| url(config.security.client.is_some(), address)),
     };
     let replica = ConsoleReplica { service: Arc::clone(service), metrics, first_look: Mutex::default() };
-    tenure_console::router(Arc::new(replica), settings)
+    let readiness = service.parts.readiness.clone();
+    let ready = axum::routing::get(move || std::future::ready(readiness_for_pages(readiness.is_ready())));
+    tenure_console::router(Arc::new(replica), settings).route("/ui/ready", ready)
+}
+
+/// Tells the page of another replica whether to move here. It cannot read the status of a response from another origin,
+/// but it notices when the browser blocks one.
+fn readiness_for_pages(is_ready: bool) -> impl axum::response::IntoResponse {
+    let status = if is_ready { StatusCode::OK } else { StatusCode::SERVICE_UNAVAILABLE };
+    let policy = if is_ready { "cross-origin" } else { "same-origin" };
+    (status, [("cross-origin-resource-policy", policy), ("cache-control", "no-store")])
 }
 
 fn has_tls(security: &Security) -> bool {

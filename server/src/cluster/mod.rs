@@ -4,3 +4,4 @@ pub(crate) mod consensus;
 pub(crate) mod members;
 pub(crate) mod peer;
 pub(crate) mod readiness;
+pub(crate) mod shedding;

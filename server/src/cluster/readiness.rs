@@ -1,14 +1,18 @@
 //! Readiness: whether clients may be sent to this replica. gRPC health and `/readyz` give the same answer.
 //!
 //! A replica is ready when it has recovered its state from disk, knows a raft leader, and has passed its last probe of
-//! what a call needs. It is never ready again once it shuts down, or the cluster has removed it.
+//! what a call needs, and while all its runtimes run. It is never ready again once it shuts down, or the cluster has
+//! removed it.
 
 use std::{convert::Infallible, sync::Arc, time::Duration};
 
 use parking_lot::Mutex;
 use tokio::{sync::watch, time::sleep};
 
-use crate::cluster::consensus::{LeadershipWatch, RaftLeadership, Stall};
+use crate::{
+    base::pulse::{BEAT_INTERVAL, Pulses},
+    cluster::consensus::{LeadershipWatch, RaftLeadership, Stall},
+};
 
 /// The time between two probes.
 const PROBE_INTERVAL: Duration = Duration::from_secs(1);
@@ -18,6 +22,10 @@ const RETRY_DELAY: Duration = Duration::from_millis(50);
 pub(super) const WRITES_FIRST: Duration = Duration::from_millis(20);
 /// The step in which the time without serving is counted.
 const UNSERVED_STEP: Duration = Duration::from_millis(250);
+/// The silence of one runtime after which the replica is not ready.
+const UNREADY_SILENCE: Duration = Duration::from_secs(3);
+/// The silence of one runtime after which the replica asks to be restarted. No overload delays a timer for so long.
+const FATAL_SILENCE: Duration = Duration::from_secs(20);
 
 /// Tells whether this replica is ready, and announces changes. Cheap to clone.
 #[derive(Clone, Debug)]
@@ -25,15 +33,50 @@ pub(crate) struct Readiness {
     /// The obstacle to being ready. `None`: the replica is ready.
     obstacle: watch::Sender<Option<&'static str>>,
     unserved: Arc<Mutex<Duration>>,
+    pulses: Arc<Mutex<Pulses>>,
 }
 
 const SHUTTING_DOWN: &str = "shutting down";
+pub(crate) const FROZEN: &str = "a thread of this replica does not respond: restart the replica";
 const REMOVED: &str = "removed from the cluster";
 
 impl Readiness {
     /// Makes the readiness of a replica that is still recovering.
     pub(crate) fn new() -> Self {
-        Self { obstacle: watch::Sender::new(Some("recovering")), unserved: Arc::default() }
+        Self { obstacle: watch::Sender::new(Some("recovering")), unserved: Arc::default(), pulses: Arc::default() }
+    }
+
+    /// Makes readiness and liveness depend on so many runtimes, each of which must run [`Self::confirm`].
+    pub(crate) fn confirmed_by(self, runtimes: usize) -> Self {
+        *self.pulses.lock() = Pulses::new(runtimes);
+        self
+    }
+
+    /// Confirms that the runtime with this index runs, and ends readiness if another one does not. Never returns.
+    pub(crate) async fn confirm(self, runtime: usize) {
+        let mut was_alive = true;
+        loop {
+            self.pulses.lock().beat(runtime);
+            if self.is_alive() != was_alive {
+                was_alive = !was_alive;
+                // Watches of gRPC health report liveness too.
+                self.obstacle.send_modify(|_| ());
+            }
+            if self.has_frozen_runtime() && self.is_ready() {
+                tracing::warn!(why = FROZEN, "this replica is not ready");
+                self.set(Some(FROZEN));
+            }
+            sleep(BEAT_INTERVAL).await;
+        }
+    }
+
+    pub(crate) fn has_frozen_runtime(&self) -> bool {
+        self.pulses.lock().longest_silence() >= UNREADY_SILENCE
+    }
+
+    /// Tells whether liveness probes pass.
+    pub(crate) fn is_alive(&self) -> bool {
+        self.pulses.lock().longest_silence() < FATAL_SILENCE
     }
 
     pub(crate) fn is_ready(&self) -> bool {

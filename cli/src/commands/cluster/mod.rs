@@ -114,7 +114,7 @@ pub(crate) async fn run(client: &Client, printer: Printer, command: Cluster) -> 
             printer,
             &client
                 .raw()
-                .cluster_status(StatusRequest { include_state_hash: printer.is_document(), include_health: false })
+                .best_cluster_status(StatusRequest { include_state_hash: printer.is_document(), include_health: false })
                 .await?,
         ),
         Cluster::Health => health::health(client, printer).await,
@@ -280,7 +280,7 @@ async fn add(client: &Client, printer: Printer, request: AddMemberRequest) -> Re
     let (node, at) = (request.node_id, request.peer_address.clone());
     let before = client
         .raw()
-        .cluster_status(StatusRequest::default())
+        .best_cluster_status(StatusRequest::default())
         .await?
         .members
         .into_iter()

@@ -22,7 +22,7 @@ pub(super) const FINISHED_VERSION: u32 = 7;
 
 pub(super) async fn finish_upgrade(client: &Client, printer: Printer) -> Result<(), Failed> {
     // An older replica would drop the field, and complain of a request without limits.
-    let status = client.raw().cluster_status(StatusRequest { include_health: true, ..Default::default() }).await?;
+    let status = client.raw().best_cluster_status(StatusRequest { include_health: true, ..Default::default() }).await?;
     let supported = |member: &Member| member.health.as_ref().map_or(1, |health| health.supported_version);
     let version = status.members.iter().map(supported).fold(FINISHED_VERSION, u32::max);
     if let Some(old) = status.members.iter().find(|member| (1..version).contains(&supported(member))) {
@@ -44,7 +44,7 @@ pub(super) async fn limits(
     leases: Option<u64>,
     waiters: Option<u32>,
 ) -> Result<(), Failed> {
-    let before = client.raw().cluster_status(StatusRequest::default()).await?.limits;
+    let before = client.raw().best_cluster_status(StatusRequest::default()).await?.limits;
     let before =
         before.ok_or_else(|| Failed::Refused("the answering replica is too old for this: upgrade it".into()))?;
     if leases.is_some() || waiters.is_some() {

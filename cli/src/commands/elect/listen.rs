@@ -18,7 +18,7 @@ use hyper::{
     service::service_fn,
 };
 use hyper_util::rt::TokioIo;
-use tenure_client::{LeaderElection, Leadership};
+use tenure_client::{LeaderElection, LeaderState, Leadership};
 use tokio::{
     net::TcpListener,
     sync::watch,
@@ -101,8 +101,9 @@ fn answer(path: &str, known: &Known) -> Response<String> {
 pub(super) async fn follow(election: LeaderElection, known: watch::Sender<Known>) {
     loop {
         if let Ok(mut leaders) = election.observe().await {
-            while let Ok(leader) = leaders.next().await {
-                known.send_modify(|known| known.watched = leader.map(|leader| leader.holder));
+            while let Ok(state) = leaders.next_state().await {
+                let holder = if let LeaderState::Led(leader) = state { Some(leader.holder) } else { None };
+                known.send_modify(|known| known.watched = holder);
             }
         }
         known.send_modify(|known| known.watched = None);

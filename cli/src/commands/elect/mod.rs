@@ -16,7 +16,9 @@ use std::{pin::Pin, sync::Arc};
 
 use rustix::process::Signal;
 use serde::Serialize;
-use tenure_client::{Client, ElectionBuilder, EndReason, Error, LeaderElection, LeaderWatch, Leadership, LostReason};
+use tenure_client::{
+    Client, ElectionBuilder, EndReason, Error, LeaderElection, LeaderState, LeaderWatch, Leadership, LostReason,
+};
 use tokio::time::{Duration, Sleep, sleep};
 
 pub(crate) use self::check::supervisor;
@@ -110,7 +112,7 @@ pub(crate) async fn elect(client: &Client, printer: Printer, namespace: &str, ar
     if !args.observe {
         note(&format!("campaigning for {place} as {}", election.holder()));
     }
-    let mut watching = Watching { election: &election, observation: None };
+    let mut watching = Watching { election: &election, observation: None, returned: None, is_unknown: false };
     let mut leadership: Option<Arc<Leadership>> = None;
     let mut doubt: Option<Pin<Box<Sleep>>> = None;
     let result = {
@@ -226,6 +228,9 @@ async fn campaign(
 struct Watching<'a> {
     election: &'a LeaderElection,
     observation: Option<LeaderWatch>,
+    /// The last result, which the watch repeats after an outage.
+    returned: Option<Option<tenure_client::Leader>>,
+    is_unknown: bool,
 }
 
 impl Watching<'_> {
@@ -233,7 +238,7 @@ impl Watching<'_> {
     async fn next(&mut self) -> Result<Option<tenure_client::Leader>, Error> {
         loop {
             let told = match &mut self.observation {
-                Some(observation) => observation.next().await,
+                Some(observation) => observation.next_state().await,
                 None => match self.election.observe().await {
                     Ok(observation) => {
                         self.observation = Some(observation);
@@ -242,13 +247,29 @@ impl Watching<'_> {
                     Err(error) => Err(error),
                 },
             };
-            match told {
+            let leader = match told {
+                Ok(LeaderState::Led(leader)) => Some(leader),
+                Ok(LeaderState::Vacant) => None,
+                Ok(LeaderState::Unknown(error)) => {
+                    self.is_unknown = true;
+                    note(&format!("lost contact with the cluster, so the leader is not known; still trying: {error}"));
+                    continue;
+                }
                 Err(error) if may_pass(&error) => {
                     note(&format!("still trying: {error}"));
                     sleep(RETRY_DELAY).await;
+                    continue;
                 }
-                told => return told,
+                Err(error) => return Err(error),
+            };
+            if std::mem::take(&mut self.is_unknown) {
+                note("contact is restored");
+                if self.returned.as_ref() == Some(&leader) {
+                    continue;
+                }
             }
+            self.returned = Some(leader.clone());
+            return Ok(leader);
         }
     }
 }

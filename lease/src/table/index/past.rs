@@ -63,6 +63,11 @@ impl PastHold {
         }
     }
 
+    /// Returns the holder if it has missed its claim.
+    pub(crate) fn missed_by(&self) -> Option<&str> {
+        (self.end_reason == EndReason::Unclaimed).then_some(&self.holder)
+    }
+
     pub(crate) fn facts(&self) -> HoldFacts {
         let renew_time = UnixMillis(self.end_time.0.saturating_sub(self.silent_ms.into()));
         HoldFacts {

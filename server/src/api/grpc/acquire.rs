@@ -17,10 +17,7 @@ use futures::{
     future::BoxFuture,
     stream::{self, BoxStream},
 };
-use tenure_lease::{
-    LeaseTime, Refusal, WaiterId, bug,
-    engine::{LeaseView, NoticeKind},
-};
+use tenure_lease::{LeaseTime, Refusal, WaiterId, bug, engine::LeaseView};
 use tenure_proto::{
     peer::v1::{self as peer, Outcome, command::Kind as CommandKind, outcome::Kind as OutcomeKind},
     v1::{self, acquire_response::Result as AcquireResult},
@@ -30,26 +27,21 @@ use tonic::{Request, Status};
 use super::{
     Author, DEFAULT_TIMEOUT, NoOutcome, Service,
     call::{ChangeCall, of_lease},
-    change::record_grant,
-    lease_name,
-    offers::Offers,
+    lease_name, old_sdks,
+    queued::QueuedCall,
     status, validate,
 };
 use crate::{
     api::access::{Need, Permissions, Verb},
     base::clock::Readings,
     replica::{
-        waiting::{QueueTicket, RequestName, Turn, Turns, WaiterUpdate, WaiterUpdates},
+        waiting::{QueueTicket, RequestName, Turn, Turns, WaiterUpdates},
         write::SubmitError,
     },
-    storage::wire::{
-        format::WITH_VALID_FOR,
-        outcome::refusal_from_wire,
-        public::{ended_to_wire, lease_to_wire, never_granted},
-    },
+    storage::wire::{format::WITH_VALID_FOR, outcome::refusal_from_wire, public::lease_to_wire},
 };
 
-type ResponseStream = BoxStream<'static, Result<v1::AcquireResponse, Status>>;
+pub(super) type ResponseStream = BoxStream<'static, Result<v1::AcquireResponse, Status>>;
 
 pub(super) async fn acquire(
     service: &Arc<Service>,
@@ -58,6 +50,7 @@ pub(super) async fn acquire(
     // A replica whose wall clock is behind refuses no run that the majority would accept.
     let majority_ms = request.get_ref().due_time.map_or(0, |_| service.parts.members.majority_unix_ms());
     let wall_ms = service.parts.clock.wall_unix_ms().max(majority_ms);
+    let may_be_shed = old_sdks::may_shed_wait(&request) && !bug!("bug_keeps_waiters");
     let convert = |request| validate::acquire(request, &service.parts.config.limits, wall_ms);
     let ChangeCall { command: mut acquire, by, timeout } = service.begin_change(request, convert)?;
     if acquire.terms.is_some_and(|terms| terms.follows_job) {
@@ -98,7 +91,7 @@ pub(super) async fn acquire(
         Some(OutcomeKind::Queued(queued)) if grant_lasts => queued.stamp_ms.map(LeaseTime),
         _ => None,
     };
-    let mut call = AcquireCall { service: service.clone(), permissions, acquire, received_at, queued_at };
+    let mut call = AcquireCall { service: service.clone(), permissions, acquire, received_at, queued_at, may_be_shed };
     if bug!("bug_valid_since_first_attempt") {
         call.queued_at = call.queued_at.and(call.waiting_since());
     }
@@ -145,24 +138,25 @@ fn is_overtaken(outcome: &Outcome) -> bool {
 }
 
 /// An `Acquire` that is being answered.
-struct AcquireCall {
-    service: Arc<Service>,
-    permissions: Permissions,
-    acquire: peer::Acquire,
+pub(super) struct AcquireCall {
+    pub(super) service: Arc<Service>,
+    pub(super) permissions: Permissions,
+    pub(super) acquire: peer::Acquire,
     received_at: Readings,
     /// The stamp of the entry that answered this very call with a place in the queue, if the caller may act before its
     /// claim. The place can be older than the call, because any process may repeat a request.
     queued_at: Option<LeaseTime>,
+    pub(super) may_be_shed: bool,
 }
 
 /// The outcome of an acquire command that was not refused.
-enum AcquireOutcome {
+pub(super) enum AcquireOutcome {
     Finished(AcquireResult),
     Queued { waiter: u64, position: u32, lease: Option<v1::Lease> },
 }
 
 impl AcquireCall {
-    fn interpret(&self, outcome: Outcome) -> Result<AcquireOutcome, Status> {
+    pub(super) fn interpret(&self, outcome: Outcome) -> Result<AcquireOutcome, Status> {
         Ok(match outcome.kind {
             Some(OutcomeKind::Granted(peer::LeaseOutcome { lease, must_renew })) => {
                 AcquireOutcome::Finished(AcquireResult::Granted(v1::Granted { lease, must_renew, valid_for: None }))
@@ -193,16 +187,16 @@ impl AcquireCall {
     }
 
     /// Subscribes to the updates for the place that the call has got.
-    fn subscribe(&self, ticket: &mut QueueTicket, waiter: WaiterId, position: u32) -> WaiterUpdates {
+    pub(super) fn subscribe(&self, ticket: &mut QueueTicket, waiter: WaiterId, position: u32) -> WaiterUpdates {
         if self.shards() == 0 { ticket.subscribe(waiter, position) } else { ticket.subscribe_worker(waiter) }
     }
 
-    fn need(&self) -> Need<'_> {
+    pub(super) fn need(&self) -> Need<'_> {
         let (namespace, name) = self.acquire.key.as_ref().map_or(("", ""), |key| (&*key.namespace, &*key.name));
         Need { holder: Some(&self.acquire.holder), ..of_lease(Verb::Acquire, namespace, name) }
     }
 
-    fn response(&self, result: AcquireResult) -> v1::AcquireResponse {
+    pub(super) fn response(&self, result: AcquireResult) -> v1::AcquireResponse {
         let lease = match &result {
             AcquireResult::Granted(granted) => granted.lease.as_ref(),
             AcquireResult::Queued(queued) => queued.lease.as_ref(),
@@ -219,14 +213,14 @@ impl AcquireCall {
 
     /// Returns the part of the requested wait that has not passed yet, in milliseconds and at least 1, for submitting
     /// the request again.
-    fn remaining_wait_ms(&self) -> u64 {
+    pub(super) fn remaining_wait_ms(&self) -> u64 {
         let waited_ms = self.service.parts.clock.readings().elapsed_min(self.received_at) / 1_000_000;
         self.acquire.wait_ms.saturating_sub(waited_ms).max(1)
     }
 
     /// Returns the answer for a grant from the queue. The lease clock runs no faster than time, and the call was sent
     /// before it was queued, so the hold lasts for `valid_for` from that send.
-    fn granted_from_queue(&self, lease: &LeaseView) -> v1::Granted {
+    pub(super) fn granted_from_queue(&self, lease: &LeaseView) -> v1::Granted {
         let valid_ms = lease.deadline.zip(self.queued_at).map(|(deadline, queued_at)| deadline.since(queued_at));
         let valid_for = valid_ms.and_then(|ms| Duration::from_millis(ms).try_into().ok());
         v1::Granted { lease: Some(lease_to_wire(lease, None)), must_renew: true, valid_for }
@@ -241,7 +235,7 @@ impl AcquireCall {
     }
 
     /// Converts a lease for a response, with the time that its holder has left.
-    fn lease_with_time_left(&self, lease: &LeaseView) -> v1::Lease {
+    pub(super) fn lease_with_time_left(&self, lease: &LeaseView) -> v1::Lease {
         lease_to_wire(lease, Some(self.service.parts.applied_state.progress().clock))
     }
 }
@@ -311,11 +305,11 @@ impl Drop for CancelSafeSubmit {
 
 /// Releases a grant or a queue place whose answer never reached the client.
 #[derive(Clone)]
-struct Cleanup {
-    service: Arc<Service>,
+pub(super) struct Cleanup {
+    pub(super) service: Arc<Service>,
     /// The caller, towards whose share of the queue these commands count.
-    by: Author,
-    key: Option<peer::Key>,
+    pub(super) by: Author,
+    pub(super) key: Option<peer::Key>,
     /// The order among the calls of the request, if this one may wait.
     turns: Option<Arc<Turns>>,
 }
@@ -366,7 +360,7 @@ impl Cleanup {
     }
 }
 
-fn in_background(work: impl Future<Output = ()> + Send + 'static) {
+pub(super) fn in_background(work: impl Future<Output = ()> + Send + 'static) {
     // Without a runtime the process is ending, and whatever is not released expires.
     if let Ok(runtime) = tokio::runtime::Handle::try_current() {
         runtime.spawn(work);
@@ -374,14 +368,14 @@ fn in_background(work: impl Future<Output = ()> + Send + 'static) {
 }
 
 /// A result that its client has not taken yet. Dropping it releases what the call had obtained.
-struct UndeliveredResult {
-    cleanup: Cleanup,
+pub(super) struct UndeliveredResult {
+    pub(super) cleanup: Cleanup,
     /// `None` once the client has taken the result, or when there is nothing to release.
-    obtained: Option<Obtained>,
+    pub(super) obtained: Option<Obtained>,
 }
 
 /// Something that must be released if the client never learns of it.
-enum Obtained {
+pub(super) enum Obtained {
     Grant { token: u64 },
     QueuePlace(WaiterId),
 }
@@ -401,7 +395,7 @@ impl Drop for UndeliveredResult {
 ///
 /// tonic polls ahead while it fills a frame, so its first poll proves nothing. hyper polls for another frame only when
 /// the client has made room for the one before, so this yields once and counts the poll after that.
-async fn confirm_delivery(mut undelivered: UndeliveredResult) {
+pub(super) async fn confirm_delivery(mut undelivered: UndeliveredResult) {
     tokio::task::yield_now().await;
     undelivered.obtained = None;
 }
@@ -417,175 +411,4 @@ fn single_response(response: v1::AcquireResponse, undelivered: UndeliveredResult
         }
     })
     .boxed()
-}
-
-fn wait_moved() -> Status {
-    status::WAIT_MOVED.status("the same request now waits through another stream")
-}
-
-/// A call that waits in the queue of a lease.
-struct QueuedCall {
-    call: AcquireCall,
-    /// The position that the client is sent first.
-    first: Option<AcquireResult>,
-    /// The updates for this waiter. This field comes before `ticket`, because it must be dropped first.
-    news: WaiterUpdates,
-    ticket: QueueTicket,
-    waiter: WaiterId,
-    offers: Offers,
-    /// The place in the queue, or the grant that came of it.
-    undelivered: UndeliveredResult,
-}
-
-/// The state of a response stream between two responses.
-enum StreamState {
-    Waiting(Box<QueuedCall>),
-    /// The last response was produced, and may not have reached the client yet.
-    Finished(UndeliveredResult),
-}
-
-impl QueuedCall {
-    fn stream(
-        call: AcquireCall,
-        cleanup: Cleanup,
-        mut ticket: QueueTicket,
-        waiter: u64,
-        position: u32,
-        lease: Option<v1::Lease>,
-    ) -> ResponseStream {
-        let waiter = WaiterId(waiter);
-        let news = call.subscribe(&mut ticket, waiter, position);
-        let first = Some(AcquireResult::Queued(v1::Queued { position, lease }));
-        let undelivered = UndeliveredResult { cleanup, obtained: Some(Obtained::QueuePlace(waiter)) };
-        let state = StreamState::Waiting(Box::new(Self {
-            call,
-            first,
-            news,
-            ticket,
-            waiter,
-            offers: Offers::default(),
-            undelivered,
-        }));
-        stream::unfold(Some(state), |state| async move {
-            match state? {
-                StreamState::Waiting(queued) => match queued.next().await {
-                    Ok((response, state)) => Some((Ok(response), Some(state))),
-                    Err(error) => Some((Err(error), None)),
-                },
-                StreamState::Finished(undelivered) => {
-                    confirm_delivery(undelivered).await;
-                    None
-                }
-            }
-        })
-        .boxed()
-    }
-
-    /// Waits for the next response. Returns it with the state of the stream after it.
-    async fn next(mut self: Box<Self>) -> Result<(v1::AcquireResponse, StreamState), Status> {
-        if let Some(first) = self.first.take() {
-            return Ok((self.call.response(first), StreamState::Waiting(self)));
-        }
-        self.offers.pause().await;
-        let update = loop {
-            match self.next_update().await? {
-                Some(WaiterUpdate::Offered) => {
-                    if let Some(offer) = self.offer() {
-                        return Ok((offer, StreamState::Waiting(self)));
-                    }
-                }
-                Some(WaiterUpdate::Notice(NoticeKind::Moved)) if !self.has_moved().await => {}
-                update => break update,
-            }
-        };
-        let result = match update {
-            Some(WaiterUpdate::Position(position)) => return Ok((self.moved(position), StreamState::Waiting(self))),
-            Some(WaiterUpdate::Resubmit) => return self.submit_again().await,
-            Some(WaiterUpdate::Notice(NoticeKind::Granted(lease))) => {
-                record_grant(&self.call.permissions, &self.call.need(), lease.token, &self.call.acquire.request_id);
-                AcquireResult::Granted(self.call.granted_from_queue(&lease))
-            }
-            Some(WaiterUpdate::Notice(NoticeKind::Denied(lease))) => {
-                AcquireResult::Denied(v1::Denied { lease: Some(self.call.lease_with_time_left(&lease)) })
-            }
-            Some(WaiterUpdate::Notice(NoticeKind::Ended(reason))) => AcquireResult::Ended(ended_to_wire(0, reason)),
-            Some(WaiterUpdate::Notice(NoticeKind::AlreadyDone)) => {
-                AcquireResult::Ended(never_granted(v1::hold::EndReason::AlreadyDone))
-            }
-            Some(WaiterUpdate::Offered | WaiterUpdate::Notice(NoticeKind::Offered(_))) => {
-                unreachable!("offers are answered above")
-            }
-            Some(WaiterUpdate::Notice(NoticeKind::Moved)) | None => return Err(wait_moved()),
-        };
-        Ok(self.finish(result))
-    }
-
-    /// Tells whether the notice of a move is meant for this stream. The raft leader may have given it its place before this
-    /// replica has applied the move of an earlier stream.
-    async fn has_moved(&self) -> bool {
-        let parts = &self.call.service.parts;
-        // Without a raft leader, the table of this replica is all that is known.
-        let _ = parts.reads.barrier(DEFAULT_TIMEOUT).await;
-        self.ticket.has_moved(&parts.applied_state.table.read(), &self.news)
-    }
-
-    async fn next_update(&mut self) -> Result<Option<WaiterUpdate>, Status> {
-        tokio::select! {
-            biased;
-            update = self.news.next() => Ok(update),
-            why = self.call.service.serving_ended() => {
-                // The replica closes its session, which detaches all of its waiters at once.
-                self.undelivered.obtained = None;
-                Err(why)
-            }
-            why = self.call.permissions.ended(Some(self.call.need())) => Err(why),
-        }
-    }
-
-    /// Returns the offer of the shards that the worker has not been sent yet, if there are any.
-    fn offer(&mut self) -> Option<v1::AcquireResponse> {
-        let (call, key) = (&self.call, validate::trusted(self.call.acquire.key.clone()?));
-        let shards = self.offers.take_new(&call.service.parts.applied_state.table.read(), &key, self.waiter)?;
-        for shard in &shards {
-            record_grant(&call.permissions, &call.need(), shard.token, &call.acquire.request_id);
-        }
-        let shards = shards.iter().map(|shard| lease_to_wire(shard, None)).collect();
-        Some(call.response(AcquireResult::Offered(v1::Offered { shards })))
-    }
-
-    fn finish(mut self: Box<Self>, result: AcquireResult) -> (v1::AcquireResponse, StreamState) {
-        if !matches!(result, AcquireResult::Granted(_)) {
-            self.undelivered.obtained = None;
-        }
-        (self.call.response(result), StreamState::Finished(self.undelivered))
-    }
-
-    fn moved(&self, position: u32) -> v1::AcquireResponse {
-        let key = self.call.acquire.key.clone().unwrap_or_default();
-        let lease = self.call.service.parts.applied_state.table.read().view_of(&validate::trusted(key));
-        let lease = lease.map(|lease| self.call.lease_with_time_left(&lease));
-        self.call.response(AcquireResult::Queued(v1::Queued { position, lease }))
-    }
-
-    /// Submits the request again, because notices may have been missed. Its request id makes that harmless.
-    async fn submit_again(mut self: Box<Self>) -> Result<(v1::AcquireResponse, StreamState), Status> {
-        let _turn = self.ticket.turns.take().await;
-        if self.news.is_replaced() {
-            return Err(wait_moved());
-        }
-        let again = peer::Acquire { wait_ms: self.call.remaining_wait_ms(), ..self.call.acquire.clone() };
-        let Cleanup { service, by, key, .. } = &self.undelivered.cleanup;
-        let outcome = service.change(by, CommandKind::Acquire(again).into(), DEFAULT_TIMEOUT).await;
-        let outcome = outcome.map_err(|none| none.into_status(&lease_name(key.as_ref())))?;
-        match self.call.interpret(outcome)? {
-            AcquireOutcome::Finished(result) => Ok(self.finish(result)),
-            AcquireOutcome::Queued { waiter, position, lease } => {
-                self.waiter = WaiterId(waiter);
-                self.undelivered.obtained = Some(Obtained::QueuePlace(self.waiter));
-                self.news = self.call.subscribe(&mut self.ticket, self.waiter, position);
-                let result = AcquireResult::Queued(v1::Queued { position, lease });
-                Ok((self.call.response(result), StreamState::Waiting(self)))
-            }
-        }
-    }
 }

@@ -55,6 +55,20 @@ pub(super) trait Guarded {
     /// # Errors
     /// The status with which to refuse the call.
     fn check(&self, permissions: &Permissions) -> Result<(), Status>;
+
+    fn while_shedding(&self) -> WhileShedding {
+        WhileShedding::Reject
+    }
+}
+
+/// What a replica that sheds its clients does with a call.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum WhileShedding {
+    Serve,
+    /// It serves the call, and closes the connection afterwards.
+    ServeAndClose,
+    /// It rejects the call, and closes the connection.
+    Reject,
 }
 
 impl Service {
@@ -66,6 +80,15 @@ impl Service {
             (None, Some(_)) => return Err(status::CREDENTIALS_MISSING.status("the call was not authenticated")),
         };
         request.get_ref().check(&permissions)?;
+        let treatment = request.get_ref().while_shedding();
+        if treatment != WhileShedding::Serve
+            && let Err(rejection) = self.check_serving()
+        {
+            request.extensions().get::<Caller>().into_iter().for_each(Caller::dismiss);
+            if treatment == WhileShedding::Reject {
+                return Err(rejection);
+            }
+        }
         let (router, source) = self.router_for(&permissions, request.extensions().get::<Caller>());
         let router = router.within(request.extensions().get().cloned());
         let timeout = call_timeout(request.metadata());
@@ -195,17 +218,30 @@ impl Guarded for v1::GetRequest {
     fn check(&self, permissions: &Permissions) -> Result<(), Status> {
         permissions.check(&of_lease(Verb::Get, &self.namespace, &self.name))
     }
+
+    fn while_shedding(&self) -> WhileShedding {
+        if self.stale { WhileShedding::Serve } else { WhileShedding::Reject }
+    }
 }
 
 impl Guarded for v1::ListRequest {
     fn check(&self, permissions: &Permissions) -> Result<(), Status> {
         permissions.check(&of_scope(Verb::List, self.all_namespaces, &self.namespace, &self.subleases_of))
     }
+
+    fn while_shedding(&self) -> WhileShedding {
+        if self.stale || !self.page_token.is_empty() { WhileShedding::Serve } else { WhileShedding::Reject }
+    }
 }
 
 impl Guarded for v1::WatchRequest {
     fn check(&self, permissions: &Permissions) -> Result<(), Status> {
         permissions.check(&of_scope(Verb::Watch, self.all_namespaces, &self.namespace, watched_name(self)))
+    }
+
+    fn while_shedding(&self) -> WhileShedding {
+        // Released SDKs give a watch up if no replica accepts it for 10 s, and they must outlast a lost quorum.
+        if self.after_revision == 0 { WhileShedding::Reject } else { WhileShedding::ServeAndClose }
     }
 }
 

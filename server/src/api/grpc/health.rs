@@ -2,7 +2,8 @@
 //!
 //! The service "" is the whole server, and is serving until the replica shuts down. `tenure.v1.LeaseService` is serving
 //! while clients may be sent to this replica, as [`Readiness`] has it. The other services answer without a raft leader,
-//! so they are serving until the replica shuts down or is removed from its cluster.
+//! so they are serving until the replica shuts down or is removed from its cluster. Nothing is serving on a replica
+//! that needs a restart because one of its threads is frozen.
 
 use futures::{StreamExt as _, stream::BoxStream};
 use tenure_proto::v1::{access_service_server, cluster_service_server, lease_service_server};
@@ -29,7 +30,7 @@ impl Health {
             cluster_service_server::SERVICE_NAME | access_service_server::SERVICE_NAME => !self.readiness.has_ended(),
             _ => return ServingStatus::ServiceUnknown,
         };
-        if is_serving { ServingStatus::Serving } else { ServingStatus::NotServing }
+        if is_serving && self.readiness.is_alive() { ServingStatus::Serving } else { ServingStatus::NotServing }
     }
 
     /// Waits for another status than `told`. Returns `None` when the watch has to end.

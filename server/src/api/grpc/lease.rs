@@ -6,7 +6,7 @@ use futures::stream::BoxStream;
 use tenure_proto::v1::{self, lease_service_server::LeaseService};
 use tonic::{Request, Response, Status, Streaming};
 
-use super::{Service, acquire, jobs, read, renew, watch, write};
+use super::{Service, acquire, heartbeats, jobs, read, renew, watch, write};
 use crate::ports::admission::Caller;
 
 pub(super) struct Leases(pub(super) Arc<Service>);
@@ -21,9 +21,10 @@ impl LeaseService for Leases {
 
     async fn acquire(&self, request: Request<v1::AcquireRequest>) -> Result<Response<Self::AcquireStream>, Status> {
         let caller = request.extensions().get::<Caller>().cloned();
+        let has_heartbeats = request.get_ref().heartbeats;
         let answers = acquire::acquire(&self.0, request).await?;
         caller.iter().for_each(Caller::note_holder);
-        Ok(Response::new(answers))
+        Ok(Response::new(if has_heartbeats { heartbeats::add_to(answers) } else { answers }))
     }
 
     async fn renew(

@@ -12,6 +12,7 @@ mod fields;
 pub(crate) mod fuzzing;
 mod header;
 mod health;
+mod heartbeats;
 mod holder_data;
 mod in_order;
 pub(super) mod jobs;
@@ -20,7 +21,9 @@ mod list_slots;
 mod listing;
 mod lost;
 mod offers;
+pub(super) mod old_sdks;
 mod pages;
+mod queued;
 mod random_ids;
 pub(super) mod read;
 mod remote_pages;
@@ -56,6 +59,7 @@ use crate::{
         members::{Members, Survey},
         peer::Peers,
         readiness::Readiness,
+        shedding::Shedding,
     },
     config::Config,
     ports::admission::grpc_timeout,
@@ -80,6 +84,7 @@ pub(crate) struct ReplicaParts {
     pub(crate) waiting: WaiterRegistry,
     pub(crate) history: Option<History>,
     pub(crate) readiness: Readiness,
+    pub(crate) shedding: Shedding,
     pub(crate) clock: Arc<dyn Clock>,
     pub(crate) disk: SharedDisk,
     /// The access control of clients. `None`: everybody may do everything.
@@ -154,6 +159,21 @@ impl Service {
     async fn serving_ended(&self) -> Status {
         self.parts.serving.cancelled().await;
         if self.headers.leadership.current().removed { status::removed() } else { status::shutting_down() }
+    }
+
+    /// Waits until this replica sheds its clients. Returns the status that ends their streams.
+    async fn shed(&self) -> Status {
+        self.parts.shedding.begun().await;
+        self.cannot_serve()
+    }
+
+    /// Rejects a call that needs a quorum while this replica sheds its clients.
+    pub(crate) fn check_serving(&self) -> Result<(), Status> {
+        if self.parts.shedding.is_on() { Err(self.cannot_serve()) } else { Ok(()) }
+    }
+
+    fn cannot_serve(&self) -> Status {
+        status::cannot_serve(self.parts.readiness.obstacle().unwrap_or("it is recovering"))
     }
 
     /// Returns a random number that clients cannot predict.

@@ -54,7 +54,14 @@ pub(super) fn renew(
     let Call { request: messages, timeout, router, permissions, .. } = call;
     let ended = {
         let (service, permissions) = (service.clone(), permissions.clone());
-        FuturesUnordered::from_iter([async move { service.stream_ended(&permissions, None).await }.boxed()])
+        let ended = async move {
+            tokio::select! {
+                biased;
+                why = service.stream_ended(&permissions, None) => why,
+                why = service.shed() => why,
+            }
+        };
+        FuturesUnordered::from_iter([ended.boxed()])
     };
     let answer = {
         let (service, timeout) = (service.clone(), timeout.min(DEFAULT_TIMEOUT));

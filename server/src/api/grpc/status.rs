@@ -71,6 +71,13 @@ pub(crate) fn shutting_down() -> Status {
     SHUTTING_DOWN.status("this replica is shutting down; another one takes the call")
 }
 
+/// Rejects a call, or ends a stream, because this replica sheds its clients.
+pub(crate) fn cannot_serve(why: &str) -> Status {
+    NO_RAFT_LEADER.status(format!(
+        "not applied: no raft leader could be reached for several seconds ({why}); try another replica, or set stale to read what this one has"
+    ))
+}
+
 /// Refuses a call, or ends a stream, because this replica was removed.
 pub(crate) fn removed() -> Status {
     REMOVED_FROM_CLUSTER.status("the cluster has removed this replica: another one takes the call")

@@ -1,11 +1,12 @@
 //! `Watch`: sends the events of a subscription in batches, with bookmarks.
 
-use std::{collections::VecDeque, sync::Arc, time::Duration};
+use std::{collections::VecDeque, pin::Pin, sync::Arc, time::Duration};
 
 use futures::stream::{self, BoxStream, StreamExt};
 use prost::Message;
-use tenure_lease::{EventKind, LeaseKey, Scope};
+use tenure_lease::{EventKind, LeaseKey, Scope, bug};
 use tenure_proto::v1;
+use tokio::time::{Sleep, sleep};
 use tonic::{Request, Status};
 
 use super::{
@@ -13,11 +14,12 @@ use super::{
     call::{Call, of_scope, watched_name},
     header::event_to_wire,
     listing::{Listing, ListingError, PieceLimits},
-    status,
+    old_sdks, status,
     validate::{self, Query},
 };
 use crate::{
     api::access::{Permissions, Verb},
+    cluster::shedding::STALE_WATCH_TIME,
     ports::admission::{Caller, Source},
     replica::watch::{Delivery, Filter, Start, Subscription},
     storage::wire::public::judged_to_wire,
@@ -46,8 +48,11 @@ pub(super) async fn watch(
     request: Request<v1::WatchRequest>,
 ) -> Result<ResponseStream, Status> {
     let connection = request.extensions().get::<Caller>().map_or(0, Caller::connection_id);
+    let may_be_shed = old_sdks::may_shed_watch(service, &request) && !bug!("bug_keeps_watches");
     let Call { request, timeout, source, permissions, .. } = service.begin(request)?;
-    let timeout = timeout.min(OPEN_TIMEOUT);
+    let is_shedding = service.parts.shedding.is_on();
+    // A replica that sheds its clients will not catch up soon.
+    let timeout = if is_shedding { Duration::ZERO } else { timeout.min(OPEN_TIMEOUT) };
     let scope = (request.all_namespaces, request.namespace.clone(), watched_name(&request).to_owned());
     let (filter, start, send_initial) = validate::watch(request)?;
     let parts = &service.parts;
@@ -75,6 +80,8 @@ pub(super) async fn watch(
         bookmark: 0,
         phase_ms: connection % BOOKMARK_PHASES * (BOOKMARK_INTERVAL_MS / BOOKMARK_PHASES),
         begun: false,
+        may_be_shed,
+        grace: is_shedding.then(|| Box::pin(sleep(STALE_WATCH_TIME))),
     };
     let responses = stream::unfold(Some(watch), |watch| async move {
         let mut watch = watch?;
@@ -163,6 +170,17 @@ struct OpenWatch {
     /// The time within each interval at which a bookmark is due.
     phase_ms: u64,
     begun: bool,
+    may_be_shed: bool,
+    /// The time for which the watch lasts, if it has resumed while the replica was shedding its clients.
+    grace: Option<Pin<Box<Sleep>>>,
+}
+
+/// Waits until the replica sheds the watch. Returns the status that ends it.
+async fn shed(service: &Service, grace: Option<&mut Pin<Box<Sleep>>>) -> Status {
+    if let Some(grace) = grace {
+        grace.await;
+    }
+    service.shed().await
 }
 
 /// Waits until the watch must end. Returns the status that ends it.
@@ -191,8 +209,9 @@ impl OpenWatch {
             let batch = tokio::select! {
                 biased;
                 why = ended(&self.service, &self.permissions, &self.scope) => return Err(why),
+                why = shed(&self.service, self.grace.as_mut()), if self.may_be_shed => return Err(why),
                 batch = self.subscription.next(&parts.applied_state, MAX_EVENTS) => Some(batch.map_err(status::compacted)?),
-                () = tokio::time::sleep(until_bookmark) => None,
+                () = sleep(until_bookmark) => None,
             };
             let Some(batch) = batch else {
                 let bookmark = self.subscription.bookmark();
@@ -242,6 +261,7 @@ impl OpenWatch {
         // An event can arrive here before the replica's progress says that it was applied. A header is never older than
         // the events that come with it.
         let shown = events.last().map_or(bookmark, |event| event.revision.max(bookmark));
-        v1::WatchResponse { header: self.service.header_at_least(shown), events, bookmark }
+        let stale = self.service.parts.shedding.is_stale() && !bug!("bug_keeps_watches");
+        v1::WatchResponse { header: self.service.header_at_least(shown), events, bookmark, stale }
     }
 }

@@ -25,7 +25,7 @@ use tonic::transport::server::Connected as _;
 
 use crate::{
     api::access::{Access, Permissions},
-    cluster::readiness::Readiness,
+    cluster::readiness::{FROZEN, Readiness},
     ports::{
         admission::{Admitted, Budget, Busy, Caller, Port, Rules},
         net::Incoming,
@@ -90,7 +90,7 @@ pub(crate) async fn serve(incoming: Incoming, port: Arc<Port>, pages: Pages, clo
     let root =
         if console.has_routes() { Router::new().route("/", get(async || Redirect::to("/ui"))) } else { Router::new() };
     let router = root
-        .route("/healthz", get(async || (CLOSE, "ok\n")))
+        .route("/healthz", get(healthz))
         .route("/readyz", get(readyz))
         .route("/metrics", get(metrics))
         .fallback(async || (StatusCode::NOT_FOUND, NOT_FOUND))
@@ -143,6 +143,14 @@ async fn serve_connection(conn: Admitted, router: Router, closing: CancellationT
 
 /// Headers that close the connection. A probe is one request, so its connection is not kept.
 const CLOSE: [(header::HeaderName, &str); 1] = [(header::CONNECTION, "close")];
+
+async fn healthz(State(state): State<Arc<HttpState>>) -> impl IntoResponse {
+    if state.pages.readiness.is_alive() {
+        (StatusCode::OK, CLOSE, "ok\n".to_owned())
+    } else {
+        (StatusCode::SERVICE_UNAVAILABLE, CLOSE, format!("{FROZEN}\n"))
+    }
+}
 
 async fn readyz(State(state): State<Arc<HttpState>>) -> impl IntoResponse {
     match state.pages.readiness.obstacle() {

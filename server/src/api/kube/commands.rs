@@ -18,6 +18,7 @@ pub(super) async fn change(
     caller: &Caller,
     change: store::Change<'_>,
 ) -> Result<Decision, StoreError> {
+    service.check_serving().map_err(|status| errors::refusal(&status))?;
     let command = command_to_wire(&change.command).ok_or_else(|| StoreError::Invalid("no such command".to_owned()))?;
     let needs: Vec<_> = change.needs.iter().map(right).collect();
     let change = Change { command, needs: &needs, edits_hold: change.edits_hold, dry_run: change.dry_run };

@@ -15,6 +15,7 @@ use crate::{
         access::{self, CallKind, Permissions},
         grpc::{Author, DEFAULT_TIMEOUT, Service, status},
     },
+    cluster::shedding::STALE_WATCH_TIME,
     ports::admission::{self, CallUnderWay, CountedMemory, Source},
 };
 
@@ -81,6 +82,9 @@ impl Store for Replica {
                 access.admit_as(kind, API, &request.headers, connection).map_err(|status| errors::refusal(&status))?
             }
         };
+        if parts.shedding.is_on() {
+            connection.into_iter().for_each(admission::Caller::dismiss);
+        }
         let (router, source) = self.0.router_for(&permissions, connection);
         let connection = connection.map(|connection| permissions.on(connection));
         let under_way = match &connection {
@@ -147,6 +151,9 @@ impl Store for Replica {
 
     async fn caught_up(&self, freshness: Freshness) -> Result<(), StoreError> {
         let reads = &self.0.parts.reads;
+        if !matches!(freshness, Freshness::AtLeast(revision) if reads.check_revision(revision).is_ok()) {
+            self.0.check_serving().map_err(|status| errors::refusal(&status))?;
+        }
         match freshness {
             Freshness::Linearizable => reads.barrier(DEFAULT_TIMEOUT).await,
             Freshness::AtLeast(revision) => reads.wait_for_known_revision(revision, DEFAULT_TIMEOUT).await,
@@ -189,8 +196,17 @@ impl Store for Replica {
     }
 
     async fn stream_ended(&self, caller: &Caller, need: &Need<'_>) {
+        // Some clients open the next watch without a pause.
+        let shed = async {
+            self.0.parts.shedding.begun().await;
+            tokio::time::sleep(STALE_WATCH_TIME).await;
+        };
         // The next request of the client gets the reason.
-        let _ = self.0.stream_ended(&caller.0.by.permissions, Some(right(need))).await;
+        tokio::select! {
+            biased;
+            _ = self.0.stream_ended(&caller.0.by.permissions, Some(right(need))) => {}
+            () = shed => {}
+        }
     }
 
     fn now(&self) -> Now {

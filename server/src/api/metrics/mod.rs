@@ -180,6 +180,8 @@ impl Sources {
         page.counter("shard_moves", "Number of shards that went to another worker than their last one", counts.moves);
         page.counter("runs_completed", "Number of due times that were completed", counts.completions);
         page.gauge("waiters", "Number of waiters in all queues", totals.waiters);
+        let unelected = self.applied_state.table.read().unelected();
+        page.gauge("leases_unelected", "Number of leases that have waiters, of which none takes over", unelected);
         page.gauge("requests_remembered", "Number of ended requests that a repeat cannot bring back", totals.ended);
         page.gauge("watches", "Number of watches open on this replica", self.watches.open_watches() as u64);
     }

@@ -128,7 +128,8 @@ impl Consensus {
         loop {
             let known = leadership.mark_seen();
             known.leading.ok_or(ChangeMembersError::NotLeader)?;
-            let newest = self.inner.raft.with_raft_state(|state| Arc::clone(state.membership_state.effective())).await;
+            let newest =
+                super::read_state(&self.inner.raft, |state| Arc::clone(state.membership_state.effective())).await;
             let newest = newest.map_err(|fatal| refused(RaftError::Fatal(fatal)))?;
             let is_applied = applied.borrow_and_update().log_id() == newest.log_id();
             let voters = Voters::new(newest.membership().get_joint_config());

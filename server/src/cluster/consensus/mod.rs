@@ -73,7 +73,7 @@ use self::{
     types::{Blob, LeaderId, LogId, StoredMembership, Vote},
 };
 use crate::{
-    base::{failpoint, remedy::os_error_code, telemetry::Durations},
+    base::{failpoint, remedy::os_error_code, supervisor::Supervisor, telemetry::Durations},
     cluster::peer::{Distance, Peers},
     storage::identity::Identity,
 };
@@ -132,6 +132,7 @@ struct Inner {
     identity: Identity,
     stopping: CancellationToken,
     tasks: TaskTracker,
+    supervisor: Supervisor,
 }
 
 impl Inner {
@@ -222,7 +223,7 @@ impl Consensus {
 
     /// Resolves when the loop of Raft has answered a question, and so is not stuck. Returns false if it has stopped.
     pub(crate) async fn answers(&self) -> bool {
-        self.inner.raft.with_raft_state(|_| ()).await.is_ok()
+        read_state(&self.inner.raft, |_| ()).await.is_ok()
     }
 
     pub(crate) fn progress(&self) -> RaftProgress {
@@ -254,7 +255,7 @@ impl Consensus {
         let raft = &self.inner.raft;
         let ended = |error: WaitError| ProposeError::Stopped(error.to_string());
         // openraft's own wait is for a moment without an uncommitted entry, which never comes while entries overlap.
-        let end = raft.with_raft_state(|state| state.log_ids.last().map(LogId::index));
+        let end = read_state(raft, |state| state.log_ids.last().map(LogId::index));
         let end = end.await.map_err(|fatal| stopped(&fatal))?;
         let committed = |now: &RaftMetrics<TypeConfig>| now.cluster_committed.map(|id| id.index());
         let is_settled =
@@ -277,12 +278,14 @@ impl Consensus {
         self.inner.identity.unlock();
     }
 
-    /// Resolves with the reason when the storage has failed, or differs from the cluster's. The process must exit then.
+    /// Resolves with the reason when a task has died, or the storage has failed or differs from the cluster's. The
+    /// process must exit then.
     pub(crate) async fn failed(&self) -> String {
         tokio::select! {
             biased;
             why = self.diverged() => why,
             why = self.stopped_by_itself() => why,
+            why = self.inner.supervisor.failed() => why,
         }
     }
 
@@ -306,6 +309,16 @@ impl Consensus {
         }
         self.inner.log.access.writer_failure().await.map_or(why, |cause| format!("cannot write the Raft log: {cause}"))
     }
+}
+
+/// Reads the state of Raft. Unlike `Raft::with_raft_state`, it logs no error if its caller has gone.
+async fn read_state<T: Send + 'static>(
+    raft: &Raft,
+    read: impl FnOnce(&openraft::RaftState<TypeConfig>) -> T + Send + 'static,
+) -> Result<T, Fatal<TypeConfig>> {
+    let (sender, result) = tokio::sync::oneshot::channel();
+    raft.external_request(|state| drop(sender.send(read(state)))).await?;
+    result.await.map_err(|_| Fatal::Stopped)
 }
 
 /// The state of the log, and how far the other members are.

@@ -75,7 +75,7 @@ impl Confirmations {
     }
 
     async fn confirm(&self) -> Result<pb::LogId, ProposeError> {
-        let state = self.raft.with_raft_state(|state| {
+        let state = super::read_state(&self.raft, |state| {
             (*state.vote_ref(), state.local_committed().copied(), Arc::clone(state.membership_state.effective()))
         });
         let (vote, committed, members) = state.await.map_err(|fatal| super::stopped(&fatal))?;

@@ -1,4 +1,4 @@
-//! The runtime of openraft: tokio, with longer timeouts.
+//! The runtime of openraft: tokio, with longer timeouts and supervised tasks.
 //!
 //! openraft abandons a vote after the shortest election timeout. So it would hear nothing of a replica that is far away,
 //! or has a slow disk. A late vote is safe, because it counts for its own term. `network.rs` decides how long each call
@@ -7,6 +7,13 @@
 use std::time::Duration;
 
 use openraft::{AsyncRuntime, OptionalSend, impls::TokioRuntime as Tokio};
+
+use crate::base::supervisor::Supervisor;
+
+tokio::task_local! {
+    /// The supervisor of the tasks that openraft spawns from the present one.
+    pub(super) static SUPERVISOR: Supervisor;
+}
 
 /// The time that is added to each timeout of openraft.
 pub(super) const EXTRA_TIME: Duration = Duration::from_secs(5);
@@ -37,7 +44,9 @@ impl AsyncRuntime for Runtime {
     }
 
     fn spawn<T: Future<Output: OptionalSend> + OptionalSend + 'static>(future: T) -> Self::JoinHandle<T::Output> {
-        Tokio::spawn(future)
+        let supervisor = SUPERVISOR.try_with(Supervisor::clone).unwrap_or_default();
+        let task = Box::pin(SUPERVISOR.scope(supervisor.clone(), future));
+        Tokio::spawn(async move { supervisor.report_panic("raft", task).await })
     }
 
     fn sleep(duration: Duration) -> Self::Sleep {

@@ -21,13 +21,14 @@ use super::{
     outgoing::FlushSignal,
     read_index::{Confirmations, PendingReads},
     removal::OwnMembership,
+    runtime::SUPERVISOR,
     snapshot::{self, SnapshotError, SnapshotFile, Snapshots},
     state_machine::{Raft, Replicated, StateMachine},
     terms::TermGuard,
     types::core_leader,
 };
 use crate::{
-    base::backoff::Backoff,
+    base::{backoff::Backoff, supervisor::Supervisor},
     cluster::peer::Peers,
     config::Config,
     storage::{
@@ -146,7 +147,9 @@ impl Consensus {
         let candidacy = Candidacy { log: log.clone(), contact: Arc::clone(&contact), peers: peers.clone() };
         let network =
             Network::new(peers.clone(), leadership.clone(), flush.clone(), candidacy.clone(), reversions.clone());
-        let raft = Raft::new(node_id, raft_config, network, log.clone(), state_machine).await;
+        let supervisor = Supervisor::default();
+        let starting = Raft::new(node_id, raft_config, network, log.clone(), state_machine);
+        let raft = SUPERVISOR.scope(supervisor.clone(), starting).await;
         let raft = raft.map_err(|fatal| anyhow::anyhow!("Raft cannot start: {fatal}"))?;
 
         let (stopping, tasks) = (CancellationToken::new(), TaskTracker::new());
@@ -164,7 +167,11 @@ impl Consensus {
             absent_at: absent_at.subscribe(),
             leadership_tx,
         };
-        tasks.spawn(observer.run(stopping.clone()));
+        tasks.spawn(supervisor.clone().supervise(
+            "leadership",
+            stopping.clone(),
+            Box::pin(observer.run(stopping.clone())),
+        ));
         let inner = Inner {
             node_id,
             raft,
@@ -185,6 +192,7 @@ impl Consensus {
             identity,
             stopping,
             tasks,
+            supervisor,
         };
         inner.spawn_tasks(candidacy, flush);
         Ok(Self { inner: Arc::new(inner) })
@@ -194,14 +202,15 @@ impl Consensus {
 impl Inner {
     fn spawn_tasks(&self, candidacy: Candidacy, flush: FlushSignal) {
         let (raft, peers, leadership) = (self.raft.clone(), self.peers.clone(), self.leadership.clone());
-        self.spawn(take_snapshots(raft.clone(), Arc::clone(&self.log.meter), self.snapshots.clone()));
-        self.spawn(distance::follow(self.node_id, peers.clone(), leadership.clone()));
-        self.spawn(candidacy.stand_early(raft.clone()));
+        self.spawn("snapshots", take_snapshots(raft.clone(), Arc::clone(&self.log.meter), self.snapshots.clone()));
+        self.spawn("distances", distance::follow(self.node_id, peers.clone(), leadership.clone()));
+        self.spawn("candidacy", candidacy.stand_early(raft.clone()));
         let confirmations = Confirmations { raft, peers, leadership, flush, links: Mutex::default() };
-        self.spawn(confirmations.run(Arc::clone(&self.reads)));
+        self.spawn("read confirmations", confirmations.run(Arc::clone(&self.reads)));
     }
 
-    fn spawn(&self, task: impl Future<Output = ()> + Send + 'static) {
+    fn spawn(&self, name: &'static str, task: impl Future<Output = ()> + Send + 'static) {
+        let task = self.supervisor.clone().supervise(name, self.stopping.clone(), Box::pin(task));
         self.tasks.spawn(self.stopping.clone().run_until_cancelled_owned(task));
     }
 }

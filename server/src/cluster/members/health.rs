@@ -15,6 +15,8 @@ pub(super) const SLOW_SYNC: Duration = Duration::from_secs(1);
 pub(super) const LOG_ROOM_BYTES: u64 = 64 << 20;
 /// The milliseconds by which a wall clock may differ from the majority's.
 const MAX_CLOCK_OFFSET_MS: u64 = 10_000;
+/// The milliseconds for which a member may be unable to serve. A probe that passes can take 4 s from the one before.
+const MAX_UNSERVED_MS: u64 = 6_000;
 
 /// The vitals of one member, with what the asking replica knows about them.
 #[derive(Clone, Debug, Default)]
@@ -62,6 +64,8 @@ impl Reports {
         } else if clock_offset_ms.unsigned_abs() > MAX_CLOCK_OFFSET_MS {
             let side = if *clock_offset_ms < 0 { "behind" } else { "ahead of" };
             format!("has a wall clock that is {} s {side} the others", (clock_offset_ms.unsigned_abs() + 500) / 1_000)
+        } else if self.raft_leader.is_some() && vitals.unserved_ms >= MAX_UNSERVED_MS {
+            format!("has not been ready for clients for {} s: its /readyz says why", vitals.unserved_ms / 1_000)
         } else {
             return None;
         })
@@ -251,6 +255,13 @@ pub(super) mod tests {
             let voters = Voters::new(&sets.map(FromIterator::from_iter));
             assert_eq!(unhealthy(&Reports { voters, ..of::<3>(Default::default()) }), [3]);
         }
+    }
+
+    #[test]
+    fn member_that_serves_nobody_beside_a_raft_leader_is_not_healthy() {
+        let reports = of([0, 4_000, MAX_UNSERVED_MS].map(|unserved_ms| Vitals { unserved_ms, ..Vitals::default() }));
+        assert_eq!(unhealthy(&reports), [0; 0]);
+        assert_eq!(unhealthy(&Reports { raft_leader: Some(1), ..reports }), [3]);
     }
 
     #[test]

@@ -13,6 +13,7 @@
 //! An [`Admitted`] connection closes itself when its first bytes do not arrive in time, when the other side does not
 //! read what is written, or when it has been idle for long.
 
+mod backlog;
 mod body;
 mod calls;
 mod connection;

@@ -13,6 +13,7 @@ use parking_lot::Mutex;
 
 use super::{
     Admitted, Busy, Rules,
+    backlog::Backlog,
     source::{Source, may_have},
     table::{ConnectionTable, Standing},
     time_share::SourceTime,
@@ -33,6 +34,11 @@ const NEWCOMER_GRACE: Duration = Duration::from_secs(1);
 const HOLDER_GRACE: Duration = Duration::from_secs(60);
 /// The number of evicted connections that may still have their descriptors. They count among the reserved ones.
 const MAX_UNCLOSED: usize = 16;
+/// The nanoseconds between two dismissed connections, on average. Without a quorum every replica dismisses its clients,
+/// and their handshakes must not take the CPU that the recovery needs.
+const DISMISSAL_INTERVAL_NS: u64 = 5_000_000;
+/// The number of connections that may be dismissed at once.
+const DISMISSAL_BURST: u64 = 200;
 
 /// A port and its connections. The accepting loop, the connections and the metrics share it.
 #[derive(Debug)]
@@ -53,6 +59,8 @@ pub(crate) struct Port {
     calls: AtomicUsize,
     /// The memory that calls under way have counted.
     memory: AtomicUsize,
+    /// The time until which earlier dismissals use up the rate, in nanoseconds.
+    dismissals_until: AtomicU64,
     log_throttle: LogThrottle,
 }
 
@@ -67,6 +75,8 @@ pub(crate) struct Totals {
     /// The memory that calls under way have counted.
     memory: AtomicUsize,
     time: Arc<SourceTime>,
+    /// The number of calls that have been read and not started.
+    backlog: Arc<AtomicUsize>,
 }
 
 /// The user for whom a connection is counted. Dropping it ends the count.
@@ -96,6 +106,7 @@ pub(super) struct ConnectionState {
     /// The time of its last renewal in milliseconds, or 0.
     renewed_at: AtomicU64,
     evicted: AtomicBool,
+    dismissed: AtomicBool,
     waker: AtomicWaker,
     unfinished: AtomicUsize,
     of_source: Arc<Totals>,
@@ -113,6 +124,7 @@ impl ConnectionState {
             last_busy: AtomicU64::new(0),
             renewed_at: AtomicU64::new(0),
             evicted: AtomicBool::new(false),
+            dismissed: AtomicBool::new(false),
             waker: AtomicWaker::new(),
             unfinished: AtomicUsize::new(0),
             of_source,
@@ -249,6 +261,28 @@ impl Caller {
         Arc::clone(&self.connection.of_source.time)
     }
 
+    pub(super) fn new_backlog(&self) -> Backlog {
+        Backlog::new(Arc::clone(&self.connection.of_source.backlog))
+    }
+
+    /// Makes the response to this call ask the client for a new connection, which a balancer can send to another replica.
+    /// It does nothing if too many connections were dismissed just now; the client's next call has another chance.
+    pub(crate) fn dismiss(&self) {
+        let now = self.port.now();
+        let take_turn = |until: u64| {
+            (until < now + DISMISSAL_BURST * DISMISSAL_INTERVAL_NS).then(|| until.max(now) + DISMISSAL_INTERVAL_NS)
+        };
+        if !self.is_dismissed()
+            && self.port.dismissals_until.fetch_update(Ordering::Relaxed, Ordering::Relaxed, take_turn).is_ok()
+        {
+            self.connection.dismissed.store(true, Ordering::Relaxed);
+        }
+    }
+
+    pub(super) fn is_dismissed(&self) -> bool {
+        self.connection.dismissed.load(Ordering::Relaxed)
+    }
+
     /// Counts a call under way, until the returned value is dropped. Returns `None` if too many calls of this source
     /// address are under way. A quarter of the room is reserved for priority calls.
     pub(crate) fn begin_call(&self, is_priority: bool) -> Option<CallUnderWay> {
@@ -383,6 +417,7 @@ impl Port {
             unfinished: AtomicUsize::new(0),
             calls: AtomicUsize::new(0),
             memory: AtomicUsize::new(0),
+            dismissals_until: AtomicU64::new(0),
             log_throttle: LogThrottle::default(),
         })
     }

@@ -24,7 +24,7 @@ use futures::{
     future::BoxFuture,
     stream::{FuturesUnordered, Stream},
 };
-use http::{Request, Response};
+use http::{HeaderValue, Request, Response, header::CONNECTION};
 use hyper::server::conn::http2;
 use hyper_util::{rt::TokioIo, server::conn::auto, service::TowerToHyperService};
 use parking_lot::Mutex;
@@ -32,7 +32,7 @@ use tokio_util::{sync::CancellationToken, task::TaskTracker};
 use tonic::{body::Body, transport::server::Connected as _};
 use tower::{Service, ServiceExt as _};
 
-use super::{Admitted, Caller, time_share::TimeShare, wakeup::Wakeup};
+use super::{Admitted, Caller, backlog::Backlog, time_share::TimeShare, wakeup::Wakeup};
 use crate::base::clock::Clock;
 
 /// The greatest amount of work of one connection in its turn.
@@ -74,12 +74,13 @@ pub(super) struct TurnBudget {
     bytes: AtomicUsize,
     /// The time of the connection, on a port whose turns are timed.
     time: Option<TimeShare>,
+    backlog: Backlog,
 }
 
 impl TurnBudget {
     fn refill(&self, work: Work) {
         self.calls.store(work.calls, Ordering::Relaxed);
-        self.bytes.store(work.bytes, Ordering::Relaxed);
+        self.bytes.store(if self.backlog.may_read() { work.bytes } else { 0 }, Ordering::Relaxed);
     }
 
     /// Returns the number of bytes that may still be read.
@@ -117,6 +118,7 @@ impl<F: Future<Output = ()> + Send + 'static> hyper::rt::Executor<F> for NewCall
 struct BudgetedCall {
     call: BoxFuture<'static, ()>,
     budget: Arc<TurnBudget>,
+    is_started: bool,
 }
 
 impl Future for BudgetedCall {
@@ -129,8 +131,11 @@ impl Future for BudgetedCall {
             return Poll::Pending;
         }
         self.budget.calls.store(left - 1, Ordering::Relaxed);
+        if !std::mem::replace(&mut self.is_started, true) {
+            self.budget.backlog.remove_one();
+        }
         // A call that panics ends alone, as if it had a task of its own.
-        let Self { call, budget } = &mut *self;
+        let Self { call, budget, .. } = &mut *self;
         let polled = budget.spend(|| std::panic::catch_unwind(AssertUnwindSafe(|| call.poll_unpin(cx))));
         polled.unwrap_or(Poll::Ready(()))
     }
@@ -151,7 +156,7 @@ fn poll_ready_calls(calls: &mut FuturesUnordered<BudgetedCall>, budget: &TurnBud
     }
 }
 
-/// Serves one connection and the calls on it as one future.
+/// Serves one connection and the calls on it as one future. Returns `None` if its backlog has grown too long.
 ///
 /// While the budget lasts, a message reaches its call in the turn in which it is read. If that took another turn, the
 /// oldest renewal of a backlog would wait until all others are read, and its client would add a hedged request.
@@ -161,7 +166,7 @@ async fn serve_connection<C>(
     budget: Arc<TurnBudget>,
     allowance: impl Fn() -> Work,
     shutting_down: CancellationToken,
-) -> C::Output
+) -> Option<C::Output>
 where
     C: Future + GracefulShutdown,
 {
@@ -191,11 +196,16 @@ where
             if let Some(mut cx) = connection_wakeup.take()
                 && let Poll::Ready(ended) = budget.spend(|| connection.as_mut().poll(&mut cx))
             {
-                return Poll::Ready(ended);
+                return Poll::Ready(Some(ended));
             }
             let new = std::mem::take(&mut *calls.0.lock());
             if !new.is_empty() {
-                under_way.extend(new.into_iter().map(|call| BudgetedCall { call, budget: Arc::clone(&budget) }));
+                budget.backlog.add(new.len());
+                if budget.backlog.must_close() {
+                    return Poll::Ready(None);
+                }
+                let budgeted = |call| BudgetedCall { call, budget: Arc::clone(&budget), is_started: false };
+                under_way.extend(new.into_iter().map(budgeted));
                 calls_wakeup.wake();
             }
             if budget.calls_left() == 0 || !calls_wakeup.is_woken() {
@@ -261,8 +271,8 @@ pub(crate) async fn serve<S>(
     S: Service<Request<Body>, Response = Response<Body>, Error = Infallible> + Clone + Send + 'static,
     S::Future: Send + 'static,
 {
-    let connect = |connection: Admitted, calls| {
-        let service = TowerToHyperService::new(for_connection(&service, connection.connect_info()));
+    let connect = |connection: Admitted, calls, ending| {
+        let service = TowerToHyperService::new(for_connection(&service, connection.connect_info(), ending));
         http2(calls).serve_connection(TokioIo::new(connection), service)
     };
     serve_connections(incoming, connect, None, max_age, shutting_down).await;
@@ -281,26 +291,39 @@ pub(crate) async fn serve_both_versions<S>(
     S: Service<Request<Body>, Response = Response<Body>, Error = Infallible> + Clone + Send + 'static,
     S::Future: Send + 'static,
 {
-    let connect = |connection: Admitted, calls| {
-        let service = TowerToHyperService::new(for_connection(&service, connection.connect_info()));
+    let connect = |connection: Admitted, calls, ending| {
+        let service = TowerToHyperService::new(for_connection(&service, connection.connect_info(), ending));
         http(calls).serve_connection(TokioIo::new(connection), service).into_owned()
     };
     serve_connections(incoming, connect, Some(clock), max_age, shutting_down).await;
 }
 
-/// Returns the service for one connection, whose requests say who their caller is.
+/// Returns the service for one connection, whose requests say who their caller is. After a call that has dismissed the
+/// connection, it sends `Connection: close`, and cancels `ending` for a GOAWAY.
 fn for_connection<S>(
     service: &S,
     caller: Caller,
-) -> impl Service<Request<hyper::body::Incoming>, Response = S::Response, Error = S::Error, Future = S::Future>
+    ending: CancellationToken,
+) -> impl Service<Request<hyper::body::Incoming>, Response = S::Response, Error = S::Error, Future: Send>
 + Clone
 + Send
 + 'static
 + use<S>
 where
-    S: Service<Request<Body>> + Clone + Send + 'static,
+    S: Service<Request<Body>, Response = Response<Body>, Future: Send> + Clone + Send + 'static,
 {
-    service.clone().map_request(move |request: Request<hyper::body::Incoming>| {
+    // The service is cloned for each call, and a clone of a token takes a lock.
+    let closing = Arc::new((caller.clone(), ending));
+    let service = service.clone().map_response(move |mut response: Response<Body>| {
+        let (caller, ending) = &*closing;
+        if caller.is_dismissed() {
+            // hyper removes this header from a response of HTTP/2.
+            response.headers_mut().insert(CONNECTION, HeaderValue::from_static("close"));
+            ending.cancel();
+        }
+        response
+    });
+    service.map_request(move |request: Request<hyper::body::Incoming>| {
         let mut request = request.map(Body::new);
         request.extensions_mut().insert(caller.clone());
         request
@@ -309,7 +332,7 @@ where
 
 async fn serve_connections<C, E>(
     mut incoming: impl Stream<Item = std::io::Result<Admitted>> + Unpin,
-    connect: impl Fn(Admitted, NewCalls) -> C,
+    connect: impl Fn(Admitted, NewCalls, CancellationToken) -> C,
     clock: Option<Arc<dyn Clock>>,
     max_age: Option<Duration>,
     shutting_down: CancellationToken,
@@ -333,18 +356,20 @@ async fn serve_connections<C, E>(
         };
         let (caller, calls) = (connection.connect_info(), NewCalls::default());
         let time = clock.clone().map(|clock| TimeShare { source: caller.time_of_source(), clock });
-        let budget = Arc::new(TurnBudget { time, ..TurnBudget::default() });
+        let budget = Arc::new(TurnBudget { time, backlog: caller.new_backlog(), ..TurnBudget::default() });
         connection.read_in_turns(Arc::clone(&budget));
-        let connection = connect(connection, calls.clone());
+        let ending = shutting_down.child_token();
+        let connection = connect(connection, calls.clone(), ending.clone());
         // Connections that began together must not end together.
         accepted_so_far = accepted_so_far.wrapping_add(1);
         let max_age = max_age.map(|age| age.mul_f64(0.9 + f64::from(accepted_so_far % 64) / 320.0));
-        let ending = shutting_down.child_token();
         connections.spawn(async move {
             let allowance = || Work::per_connection(caller.connections_of_source());
             let serving = serve_connection(connection, calls, budget, allowance, ending.clone());
-            if let Err(error) = until_old(serving, max_age, &ending).await {
-                tracing::debug!(%error, "a connection ended with an error");
+            match until_old(serving, max_age, &ending).await {
+                Some(Ok(())) => {}
+                Some(Err(error)) => tracing::debug!(%error, "a connection ended with an error"),
+                None => tracing::debug!("closed a connection that had cancelled too many calls"),
             }
         });
         if accepted_so_far.is_multiple_of(MAX_NEW_CONNECTIONS) {
@@ -417,8 +442,8 @@ mod tests {
 
     #[tokio::test]
     async fn call_waits_for_only_one_turn_of_a_connection_with_thousands() {
-        let order = order(&[5_000, 1, 5_000], |_| None).await;
-        assert_eq!(order.len(), 10_001);
+        let order = order(&[3_000, 1, 3_000], |_| None).await;
+        assert_eq!(order.len(), 6_001);
         let place = order.iter().position(|connection| *connection == 1).expect("it was done");
         assert!(place <= MAX_OF_CONNECTION.calls, "{place} calls of others came first");
     }
@@ -436,7 +461,7 @@ mod tests {
                 }
                 Poll::Pending
             });
-            BudgetedCall { call: call.boxed(), budget: Arc::clone(&budget) }
+            BudgetedCall { call: call.boxed(), budget: Arc::clone(&budget), is_started: true }
         };
         let mut calls = (0..16).map(call).collect();
         poll_ready_calls(&mut calls, &budget, &Wakeup::new());

@@ -62,7 +62,7 @@ impl Turns {
         self.lock.try_lock().is_err()
     }
 
-    pub(super) const fn key(&self) -> &LeaseKey {
+    pub(crate) const fn key(&self) -> &LeaseKey {
         &self.name.key
     }
 }

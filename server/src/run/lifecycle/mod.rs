@@ -7,6 +7,7 @@ mod data_dir;
 mod ports;
 mod probe;
 mod supervision;
+mod tasks;
 
 use std::{future::Future, sync::Arc, time::Duration};
 
@@ -22,6 +23,7 @@ pub(crate) use self::ports::Extras;
 use self::{
     data_dir::OpenedDataDir,
     ports::{Certificates, Ports, secured},
+    tasks::Until,
 };
 pub use self::{
     ports::{check_files, check_security_files},
@@ -39,13 +41,15 @@ use crate::{
         clock::Clock,
         descriptors::Descriptors,
         remedy::with_remedy,
+        supervisor::Supervisor,
         telemetry::{CallMetrics, MeasureLayer, Tracer},
     },
     cluster::{
-        consensus::{Consensus, LeadershipWatch, ProposeError},
+        consensus::{Consensus, ProposeError},
         members::{self, Members},
         peer::Peers,
         readiness::Readiness,
+        shedding::Shedding,
     },
     config::Config,
     ports::{
@@ -178,10 +182,16 @@ struct Replica {
     waiting: WaiterRegistry,
     history: Option<History>,
     readiness: Readiness,
+    shedding: Shedding,
+    supervisor: Supervisor,
     clock: Arc<dyn Clock>,
     disk: SharedDisk,
     /// The runtime that serves clients.
     clients: Handle,
+    /// The runtime of Raft.
+    raft: Handle,
+    /// All distinct runtimes.
+    runtimes: Vec<Handle>,
     /// Ends streams, and the tasks that only streams need.
     stopping: CancellationToken,
     /// Ends with `stopping`, or when the cluster has removed this replica.
@@ -213,6 +223,7 @@ impl Replica {
     ) -> anyhow::Result<(Self, Listeners)> {
         let Environment { listeners: sockets, clients, connector, clock, disk, observer, handshakes, reload, .. } =
             environment;
+        let runtimes = Vec::from_iter([Handle::current()].into_iter().chain(clients.clone()).chain(handshakes.clone()));
         let data_dir = OpenedDataDir::open(&config, &disk, Arc::clone(&clock), fresh_replica_id).await?;
         let OpenedDataDir { identity, history, table, progress, recovered, log, restored } = data_dir;
         let watches = WatchHub::new(config.limits.watch_queue);
@@ -255,7 +266,7 @@ impl Replica {
         let router =
             Router::new(consensus.clone(), proposer.clone(), to_raft_leader, &config.limits, clients.clone(), seed);
         let reads = LinearizableReader::new(consensus.clone(), Arc::clone(&applied), peers.clone());
-        let readiness = Readiness::new();
+        let readiness = Readiness::new().confirmed_by(runtimes.len());
         let members = Members::new(&config, identity.clone(), consensus.clone(), peers.clone(), Arc::clone(&clock))
             .staying_learner(extras.stays_learner)
             .serving_at(ports.for_clients(), readiness.clone());
@@ -281,10 +292,14 @@ impl Replica {
             watches,
             waiting,
             history,
+            shedding: Shedding::new(readiness.clone()),
             readiness,
+            supervisor: Supervisor::default(),
             clock,
             disk,
             clients: clients.unwrap_or_else(Handle::current),
+            raft: Handle::current(),
+            runtimes,
             serving: stopping.child_token(),
             stopping,
             closing: CancellationToken::new(),
@@ -294,65 +309,6 @@ impl Replica {
         Ok((replica, sockets))
     }
 
-    /// Spawns the tasks that run beside the calls.
-    fn spawn_tasks(&self) {
-        let (inner, clients) = (&self.inner_tasks, &self.clients);
-        inner.spawn({
-            let (proposer, closing) = (self.proposer.clone(), self.closing.clone());
-            async move { proposer.run(closing).await }
-        });
-        inner.spawn({
-            let (router, closing) = (self.router.clone(), self.closing.clone());
-            async move { router.run(closing).await }
-        });
-        inner.spawn({
-            let (members, serving) = (self.members.clone(), self.serving.clone());
-            async move { members.watch_for_removal(serving).await }
-        });
-        inner.spawn(end_when_removed(
-            self.consensus.leadership(),
-            self.config.node_id,
-            self.readiness.clone(),
-            self.serving.clone(),
-        ));
-        inner.spawn_on(
-            {
-                let (reads, closing) = (self.reads.clone(), self.closing.clone());
-                async move { reads.run(closing).await }
-            },
-            clients,
-        );
-        inner.spawn(self.closing.clone().run_until_cancelled_owned(self.members.clone().follow_addresses()));
-        inner.spawn_on(
-            {
-                let (watches, closing) = (self.watches.clone(), self.closing.clone());
-                async move { watches.run(closing).await }
-            },
-            clients,
-        );
-        self.outer_tasks.spawn({
-            let (waiting, router, applied, serving) =
-                (self.waiting.clone(), self.router.clone(), Arc::clone(&self.applied), self.serving.clone());
-            async move { waiting.run(router, applied, serving).await }
-        });
-        for tls in self.certificates.all() {
-            let (disk, reload, closing) = (Arc::clone(&self.disk), Arc::clone(&self.reload), self.closing.clone());
-            inner.spawn(async move { tls.follow_files(disk, reload, closing).await });
-        }
-        if let Some(access) = self.access.clone() {
-            let (disk, reload, closing) = (Arc::clone(&self.disk), Arc::clone(&self.reload), self.closing.clone());
-            inner.spawn(async move { access.follow_files(disk, reload, closing).await });
-        }
-        #[cfg(tenure_bugs)]
-        inner.spawn(crate::run::bugs::revoke_expired_leases(
-            self.router.clone(),
-            self.consensus.clone(),
-            Arc::clone(&self.applied),
-            Arc::clone(&self.clock),
-            self.closing.clone(),
-        ));
-    }
-
     /// Opens the ports, and publishes the lease that says that this replica lives.
     fn open_ports(&self, listeners: Listeners, ports: Ports, descriptors: Descriptors, rng: &mut StdRng) -> Servers {
         if let Some(server_identity) = ServerIdentity::of(&self.config, &self.identity) {
@@ -360,8 +316,9 @@ impl Replica {
             let principal = self.access.as_ref().map(|_| Bytes::from(format!("member:{}", self.config.node_id)));
             let sender = Sender { principal, ..Sender::default() };
             let router = self.router.for_sender(SourceKey::default(), sender);
-            let (leadership, serving) = (self.consensus.leadership(), self.serving.clone());
-            self.outer_tasks.spawn(server_identity.publish(router, leadership, StdRng::from_rng(rng), serving));
+            self.spawn("server identity", &self.raft, Until::Serving, |end| {
+                server_identity.publish(router, self.consensus.leadership(), StdRng::from_rng(rng), end)
+            });
         }
         let parts = ReplicaParts {
             config: self.config.clone(),
@@ -376,6 +333,7 @@ impl Replica {
             waiting: self.waiting.clone(),
             history: self.history.clone(),
             readiness: self.readiness.clone(),
+            shedding: self.shedding.clone(),
             clock: Arc::clone(&self.clock),
             disk: Arc::clone(&self.disk),
             access: self.access.clone(),
@@ -441,7 +399,9 @@ impl Replica {
         let metrics = Box::new(move |ready, reader: Option<&Permissions>| sources.text(ready, reader));
         let pages = http::Pages { readiness: self.readiness.clone(), access, metrics, console };
         let incoming = secured(incoming, &self.certificates.http);
-        self.inner_tasks.spawn(http::serve(incoming, Arc::clone(&ports.http), pages, self.closing.clone()));
+        self.spawn("http port", &self.raft, Until::Closing, |end| {
+            http::serve(incoming, Arc::clone(&ports.http), pages, end)
+        });
     }
 
     /// Takes part in the cluster until `shutdown` resolves (`Ok`) or the replica fails.
@@ -454,6 +414,7 @@ impl Replica {
         tokio::select! {
             () = shutdown => Ok(()),
             why = self.consensus.failed() => Err(anyhow::anyhow!("{why}")),
+            why = self.supervisor.failed() => Err(anyhow::anyhow!("{why}")),
             clone = self.members.keep_own_addresses() => Err(clone.into()),
             never = self.readiness.count_unserved() => match never {},
             failed = self.take_part(fresh_cluster_id) => match failed {
@@ -479,7 +440,8 @@ impl Replica {
             restored.discard().await;
         }
         warn_of_limits_without_effect(config, self.applied.table.read().limits());
-        self.readiness.follow(consensus.leadership(), || self.probe()).await;
+        let probe = self.probe();
+        self.readiness.follow(consensus.leadership(), || probe.run()).await;
         std::future::pending().await
     }
 
@@ -530,29 +492,6 @@ fn warn_of_limits_without_effect(config: &Config, limits: tenure_lease::Limits) 
                 "the cluster has another limit, which stays in force: what is configured changes nothing (see `tenure cluster limits`)"
             );
         }
-    }
-}
-
-/// Ends streams and has calls refused once the cluster has removed this replica, so that clients find another one. A
-/// removed replica knows nothing of the cluster any more.
-async fn end_when_removed(
-    mut leadership: LeadershipWatch,
-    node: u64,
-    readiness: Readiness,
-    serving: CancellationToken,
-) {
-    let removed = tokio::select! {
-        removed = leadership.wait_for(|now| now.removed) => removed.is_ok(),
-        () = serving.cancelled() => false,
-    };
-    if removed {
-        tracing::error!(
-            node,
-            "this replica was removed from its cluster: it refuses every call with REMOVED_FROM_CLUSTER. Stop it. To have it back as a new member: move its data \
-             directory away, start it empty, and call `tenure cluster add-member`"
-        );
-        readiness.set_removed();
-        serving.cancel();
     }
 }
 

@@ -6,7 +6,7 @@ use anyhow::Context as _;
 use futures::StreamExt as _;
 use tokio::runtime::Handle;
 
-use super::Replica;
+use super::{Replica, Until};
 use crate::{
     api::{
         access::Access,
@@ -133,11 +133,13 @@ impl Replica {
         let mut incoming = browsers.watching(incoming);
         if let Some(address) = self.extras.failover {
             let (more, task) = kube::failover_port(address, self.reads.clone(), self.peers.clone());
-            self.outer_tasks.spawn_on(self.stopping.clone().run_until_cancelled_owned(task), &self.clients);
+            self.spawn_loop("failover port", &self.clients, Until::Stopping, task);
             incoming = futures::stream::select(incoming, more).boxed();
         }
         let incoming = secured(incoming, &self.certificates.kube);
-        self.outer_tasks.spawn_on(kube::serve(incoming, port, service, browsers, self.stopping.clone()), &self.clients);
+        self.spawn("kube port", &self.clients, Until::Stopping, |end| {
+            kube::serve(incoming, port, service, browsers, end)
+        });
     }
 }
 

@@ -4,7 +4,7 @@ use std::{sync::Arc, time::Duration};
 
 use tokio::sync::watch;
 
-use super::Replica;
+use super::{Replica, Until};
 use crate::{
     base::log_level::LogLevel,
     cluster::{consensus::Consensus, readiness::Readiness},
@@ -20,7 +20,8 @@ const SIGN_OF_LIFE_INTERVAL: Duration = Duration::from_millis(500);
 #[derive(Clone, Debug, Default)]
 pub struct Supervision {
     /// Receives whether the replica is ready for clients: first when its ports serve, then at every change, and at
-    /// least twice a second. Nothing is sent while the loop of Raft does not answer, so each value is a sign of life.
+    /// least twice a second. Nothing is sent while the loop of Raft does not answer or a thread is frozen, so each value
+    /// is a sign of life.
     pub ready: Option<watch::Sender<bool>>,
     /// The settings for backups and the autopilot. The replica puts its configured ones here when it starts, and follows
     /// those that the program sends later.
@@ -32,7 +33,7 @@ pub struct Supervision {
 impl Replica {
     /// Spawns the scheduled backups, the checks of health, the autopilot and the signs of life. The ports must be open.
     pub(super) fn spawn_operations(&self) {
-        let (tasks, Supervision { ready, operations, .. }) = (&self.outer_tasks, &self.supervision);
+        let Supervision { ready, operations, .. } = &self.supervision;
         let schedule = Schedule {
             state: Arc::clone(&self.applied),
             consensus: self.consensus.clone(),
@@ -41,16 +42,16 @@ impl Replica {
             disk: Arc::clone(&self.disk),
             metrics: self.backups.clone(),
         };
-        tasks.spawn(self.serving.clone().run_until_cancelled_owned(schedule.run(operations.subscribe())));
+        self.spawn_loop("backups", &self.raft, Until::Serving, schedule.run(operations.subscribe()));
         let (disk, clock) = (Arc::clone(&self.disk), Arc::clone(&self.clock));
         let hashes = hash_tables(Arc::clone(&self.applied), self.members.clone(), disk, clock);
-        tasks.spawn(self.serving.clone().run_until_cancelled_owned(hashes));
-        tasks.spawn(self.serving.clone().run_until_cancelled_owned(self.members.clone().follow_vitals()));
+        self.spawn_loop("hashes", &self.raft, Until::Serving, hashes);
+        self.spawn_loop("vitals", &self.raft, Until::Serving, self.members.clone().follow_vitals());
         let autopilot = self.members.clone().look_after_members(operations.subscribe());
-        tasks.spawn(self.serving.clone().run_until_cancelled_owned(autopilot));
+        self.spawn_loop("autopilot", &self.raft, Until::Serving, autopilot);
         if let Some(ready) = ready.clone() {
             let signs = give_signs_of_life(self.consensus.clone(), self.readiness.clone(), ready);
-            self.inner_tasks.spawn(self.closing.clone().run_until_cancelled_owned(signs));
+            self.spawn_loop("watchdog", &self.raft, Until::Closing, signs);
         }
     }
 }
@@ -58,7 +59,10 @@ impl Replica {
 async fn give_signs_of_life(consensus: Consensus, readiness: Readiness, ready: watch::Sender<bool>) {
     let mut obstacle = readiness.subscribe();
     while consensus.answers().await {
-        ready.send_replace(obstacle.borrow_and_update().is_none());
+        let is_ready = obstacle.borrow_and_update().is_none();
+        if readiness.is_alive() {
+            ready.send_replace(is_ready);
+        }
         let _ = tokio::time::timeout(SIGN_OF_LIFE_INTERVAL, obstacle.changed()).await;
     }
 }

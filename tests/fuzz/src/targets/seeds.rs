@@ -411,7 +411,7 @@ fn answers() -> NamedInputs {
             "events",
             with_kind(
                 1,
-                &v1::WatchResponse { events: vec![event(5), event(4), event(9)], bookmark: 9, header: None }
+                &v1::WatchResponse { events: vec![event(5), event(4), event(9)], bookmark: 9, ..Default::default() }
                     .encode_to_vec(),
             ),
         ),

@@ -33,7 +33,7 @@ struct Report {
 impl Report {
     async fn fetch(client: &Client) -> Result<Self, Failed> {
         let request = StatusRequest { include_health: true, include_state_hash: false };
-        let status = client.raw().cluster_status(request).await?;
+        let status = client.raw().best_cluster_status(request).await?;
         if status.members.is_empty() {
             let node = status.header.unwrap_or_default().served_by;
             return Err(Failed::Refused(format!(

@@ -189,9 +189,13 @@ impl Pages {
             }
             tokio::time::sleep(Duration::from_secs(1)).await;
             let (pages, applied_state) = (Arc::clone(self), Arc::clone(applied_state));
+            let measure = move || {
+                // The lock of the table ends with this statement, so that Raft does not wait for the measurement.
+                let leases = applied_state.table.read().leases();
+                pages.drop_unused_once(&leases, MAX_BYTES);
+            };
             // This fails only when the runtime is shutting down.
-            let _ = run_blocking(disk, move || pages.drop_unused_once(&applied_state.table.read().leases(), MAX_BYTES))
-                .await;
+            let _ = run_blocking(disk, measure).await;
         }
     }
 

@@ -4,15 +4,18 @@
 //! **Invariant**: a call that may have taken effect is sent again only if a second one is harmless. An error says
 //! that nothing changed only if no attempt is in doubt.
 
+mod patience;
+
 use std::{
     collections::{BTreeMap, BTreeSet},
     future::Future,
-    sync::Arc,
+    sync::{Arc, MutexGuard, PoisonError, atomic::Ordering},
     time::Duration,
 };
 
 use tonic::{Status, Streaming, TimeoutExpired};
 
+use self::patience::{Patience, SHORT_TIMEOUT, SUSPICION};
 use crate::{
     base::{
         cause::Cause,
@@ -87,8 +90,9 @@ pub(crate) struct Retry {
     started: Readings,
     /// The time for all attempts, from `started`.
     limit: Duration,
-    /// The start of the present attempt, if the effect is [`Effect::Overwrite`].
-    overwrite_started: Option<Readings>,
+    /// The start of the present attempt, until its first response. Hedged renewals have none.
+    waiting_since: Option<Readings>,
+    patience: Patience,
     /// The connection of the present attempt.
     link: Option<Link>,
     /// Runs while the present attempt is a stream that has answered.
@@ -120,7 +124,8 @@ impl Retry {
             call,
             started: transport.clock.readings(),
             limit,
-            overwrite_started: None,
+            waiting_since: None,
+            patience: Patience::default(),
             link: None,
             watchdog: None,
             failures: 0,
@@ -158,7 +163,7 @@ impl Retry {
     /// Begins an attempt, and returns a connection to the endpoint in use with the time that it has.
     pub(crate) fn attempt(&mut self) -> (AttemptChannel, Duration) {
         self.start_background_tasks();
-        self.overwrite_started = (self.call.effect == Effect::Overwrite).then(|| self.transport.clock.readings());
+        self.waiting_since = Some(self.transport.clock.readings());
         let link = self.transport.endpoints.current();
         let channel = self.transport.endpoints.channel(&link);
         self.turn_to(link, SentFlag::default());
@@ -190,14 +195,46 @@ impl Retry {
     }
 
     /// Notes that the replica of the present attempt serves the call.
-    pub(crate) fn note_answer(&self) {
+    pub(crate) fn note_answer(&mut self) {
+        if let Some(latency) = self.waited() {
+            self.waiting_since = None;
+            self.patience.responded(latency);
+            if latency > SHORT_TIMEOUT {
+                *self.stream_broke_at() = None;
+            }
+            if latency < self.transport.attempt_timeout {
+                self.transport.is_slow.store(false, Ordering::Relaxed);
+            }
+        }
         if let Some(link) = &self.link {
             self.transport.answered(link);
         }
     }
 
+    /// Returns the time for which the present attempt has waited for its first response; `None` if that has come.
+    fn waited(&self) -> Option<Duration> {
+        self.waiting_since.map(|since| self.transport.clock.readings().elapsed_max(since))
+    }
+
+    fn stream_broke_at(&self) -> MutexGuard<'_, Option<Readings>> {
+        self.transport.stream_broke_at.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Begins a new wait, which may meet the replica at which a stream of this client has just broken.
+    pub(crate) fn begin_wait(&mut self) {
+        let broke_at = *self.stream_broke_at();
+        if broke_at.is_some_and(|at| !self.rest_of(SUSPICION, at).is_zero()) {
+            self.patience.shorten();
+        }
+    }
+
     fn address(&self) -> String {
         self.link.as_ref().map_or_else(|| self.transport.endpoints.current_address(), |link| link.address().to_owned())
+    }
+
+    /// Returns the rest of a silence that has begun at `since`.
+    pub(crate) fn rest_of(&self, silence: Duration, since: Readings) -> Duration {
+        silence.saturating_sub(self.transport.clock.readings().elapsed_max(since))
     }
 
     /// Waits for a message after the first one of a stream, which may rightly be silent for as long as `limit`.
@@ -209,7 +246,8 @@ impl Retry {
         limit: Duration,
         answer: impl Future<Output = Result<T, Status>>,
     ) -> Result<T, Failure> {
-        if self.watchdog.is_none() {
+        // Where responses are slow, a ping would time out although the stream works.
+        if self.watchdog.is_none() && self.patience.was_quick() {
             self.watchdog = self.link.as_ref().and_then(Link::watchdog);
         }
         let answer = self.answer(limit, answer);
@@ -285,6 +323,7 @@ impl Retry {
             self.transport.failed(&link, failure.reason.is_some());
         }
         self.failures += 1;
+        self.adapt_patience(&failure);
         self.removed = if failure.reason.as_deref() == Some("REMOVED_FROM_CLUSTER") { self.removed + 1 } else { 0 };
         self.note(&mut failure);
         if self.removed >= self.transport.endpoints.len() || (failure.wrong_setting && self.is_hopeless()) {
@@ -304,9 +343,23 @@ impl Retry {
     /// Tells whether an overwrite has failed after a long silence. This client or a proxy has then given the connection
     /// up, and the request may still be on its way.
     fn would_abandon_overwrite(&self, failure: &Failure) -> bool {
-        let was_silent =
-            |started| self.transport.clock.readings().elapsed_max(started) >= self.transport.attempt_timeout;
-        failure.reason.is_none() && self.overwrite_started.is_some_and(was_silent)
+        self.call.effect == Effect::Overwrite
+            && failure.reason.is_none()
+            && self.waited().is_some_and(|waited| waited >= self.transport.attempt_timeout)
+    }
+
+    fn adapt_patience(&mut self, failure: &Failure) {
+        let Some(waited) = self.waited() else {
+            if self.patience.stream_broke(self.transport.endpoints.len()) {
+                *self.stream_broke_at() = Some(self.transport.clock.readings());
+            }
+            return;
+        };
+        // The timer of the attempt may run a little faster than the clock of this client.
+        let has_timed_out = waited >= self.transport.attempt_timeout / 10 * 9;
+        if self.patience.failed(has_timed_out && !failure.unsent && failure.reason.is_none()) {
+            self.transport.is_slow.store(true, Ordering::Relaxed);
+        }
     }
 
     /// Tells whether an earlier attempt may have taken effect, or still may, although this one was rejected.
@@ -369,7 +422,10 @@ impl Retry {
     pub(crate) fn attempt_timeout(&self) -> Duration {
         match self.call.effect {
             Effect::Once | Effect::Overwrite => self.remaining(),
-            Effect::Read | Effect::Idempotent => self.remaining().min(self.transport.attempt_timeout),
+            Effect::Read | Effect::Idempotent => {
+                let is_slow = self.transport.is_slow.load(Ordering::Relaxed);
+                self.remaining().min(self.patience.timeout(self.transport.attempt_timeout, is_slow))
+            }
         }
     }
 
@@ -394,6 +450,12 @@ impl Retry {
         self.failed.take();
         self.causes.clear();
         self.silence = None;
+    }
+
+    /// Gives the call this much time from now on.
+    pub(crate) fn restart(&mut self, limit: Duration) {
+        self.started = self.transport.clock.readings();
+        self.limit = limit;
     }
 
     /// Gives the call more time.
@@ -465,130 +527,4 @@ pub(crate) async fn next_message<T>(stream: &mut Streaming<T>) -> Result<T, Stat
 }
 
 #[cfg(test)]
-mod tests {
-    use super::*;
-    use crate::{Client, transport::shared::lease_service};
-
-    fn retry(effect: Effect, limit: Duration) -> Retry {
-        let client = Client::builder().endpoints(["a:1", "b:1", "c:1"]).seed(1).build().unwrap();
-        Retry::new(client.transport(), Call::new("put", "", "x", effect), limit)
-    }
-
-    fn unknown() -> Failure {
-        Failure::new("put default/a".into(), "a:1".into(), Code::Unknown, "connection reset".into())
-    }
-
-    fn refused_connection(endpoint: &str) -> Failure {
-        let message = "cannot connect: refused".into();
-        let mut failure = Failure::new("acquire default/a".into(), endpoint.into(), Code::Unavailable, message);
-        failure.unsent = true;
-        failure
-    }
-
-    #[test]
-    fn call_names_its_lease() {
-        assert_eq!(Call::new("get", "default", "a", Effect::Read).text, "get default/a");
-        assert_eq!(Call::new("list", "kube-system", "", Effect::Read).text, "list kube-system");
-        assert_eq!(Call::new("renew", "", "", Effect::Idempotent).text, "renew");
-    }
-
-    #[tokio::test]
-    async fn call_that_may_have_taken_effect_is_sent_again_only_if_that_is_harmless() {
-        let error = retry(Effect::Once, Duration::from_secs(10)).after(unknown()).await.unwrap_err();
-        assert!(error.outcome_unknown(), "{error}");
-        retry(Effect::Idempotent, Duration::from_secs(10)).after(unknown()).await.unwrap();
-        retry(Effect::Read, Duration::from_secs(10)).after(unknown()).await.unwrap();
-    }
-
-    #[tokio::test]
-    async fn one_unknown_attempt_makes_the_outcome_unknown_except_for_reads() {
-        assert!(retry(Effect::Idempotent, Duration::ZERO).after(unknown()).await.unwrap_err().outcome_unknown());
-        assert!(retry(Effect::Read, Duration::ZERO).after(unknown()).await.unwrap_err().is_retryable());
-    }
-
-    #[tokio::test]
-    async fn rejection_after_an_attempt_in_doubt_is_an_unknown_outcome() {
-        for (effect, first, reason, is_unknown) in [
-            (Effect::Idempotent, unknown(), "RIGHT_MISSING", true),
-            (Effect::Idempotent, unknown(), "WAIT_MOVED", false),
-            (Effect::Idempotent, refused_connection("a:1"), "RIGHT_MISSING", false),
-            (Effect::Read, unknown(), "RIGHT_MISSING", false),
-        ] {
-            let mut retry = retry(effect, Duration::from_secs(60));
-            retry.after(first).await.unwrap();
-            let rejection = Failure { code: Code::FailedPrecondition, reason: Some(reason.into()), ..unknown() };
-            let error = retry.after(rejection).await.unwrap_err();
-            assert_eq!((error.outcome_unknown(), error.reason()), (is_unknown, Some(reason)), "{effect:?}");
-        }
-    }
-
-    #[tokio::test]
-    async fn attempt_without_a_connection_was_not_sent_and_is_safe_to_repeat() {
-        let client = Client::builder().endpoints(["127.0.0.1:1", "127.0.0.1:2"]).seed(1).build().unwrap();
-        let call = Call::new("delete", "", "a", Effect::Once);
-        let mut retry = Retry::new(client.transport(), call, Duration::from_secs(10));
-        let (channel, _) = retry.attempt();
-        let mut service = lease_service(channel);
-        {
-            // Dropped before there is a connection.
-            let mut never = std::pin::pin!(service.delete(tenure_proto::v1::DeleteRequest::default()));
-            std::future::poll_fn(|context| std::task::Poll::Ready(never.as_mut().poll(context).is_ready())).await;
-        }
-        let failure = retry.no_answer(Duration::ZERO);
-        assert!(failure.unsent && !retry.may_be_sent(), "{failure}");
-        retry.after(failure).await.unwrap();
-    }
-
-    /// The clock of a machine so busy that 20 ms pass between any two readings.
-    #[derive(Debug, Default)]
-    struct BusyClock(std::sync::Mutex<Readings>);
-
-    impl crate::base::clock::Clock for BusyClock {
-        fn readings(&self) -> Readings {
-            let mut now = self.0.lock().unwrap();
-            *now = now.plus(Duration::from_millis(20));
-            *now
-        }
-    }
-
-    #[tokio::test]
-    async fn no_attempt_is_made_when_no_time_is_left() {
-        let clock = Arc::new(BusyClock::default());
-        let client = Client::builder().endpoints(["a:1", "b:1"]).clock(clock).seed(1).build().unwrap();
-        let call = Call::new("acquire", "default", "a", Effect::Idempotent);
-        let mut retry = Retry::new(client.transport(), call, Duration::from_millis(30));
-        let error = retry.after(refused_connection("a:1")).await.unwrap_err();
-        assert!(error.is_retryable() && error.to_string().contains("refused"), "{error}");
-    }
-
-    #[tokio::test]
-    async fn call_ends_when_every_replica_was_removed_from_its_cluster() {
-        let removed = |endpoint: &str| {
-            let message = "the cluster has removed this replica".into();
-            let mut failure = Failure::new("get x".into(), endpoint.into(), Code::Unavailable, message);
-            failure.reason = Some("REMOVED_FROM_CLUSTER".into());
-            failure
-        };
-        let mut one_works = retry(Effect::Read, Duration::from_secs(3_600));
-        for _ in 0..2 {
-            one_works.after(removed("a:1")).await.unwrap();
-            one_works.after(removed("b:1")).await.unwrap();
-            one_works.after(unknown()).await.unwrap();
-        }
-        let mut none_works = retry(Effect::Read, Duration::from_secs(3_600));
-        none_works.after(removed("a:1")).await.unwrap();
-        none_works.after(removed("b:1")).await.unwrap();
-        let error = none_works.after(removed("c:1")).await.unwrap_err();
-        assert!(error.is_retryable() && error.failure().earlier.len() == 2, "{error}");
-    }
-
-    #[tokio::test]
-    async fn refused_connection_moves_on_at_once_and_is_reported() {
-        let mut retry = retry(Effect::Once, Duration::from_secs(10));
-        for endpoint in [0, 1, 2] {
-            retry.after(refused_connection(&format!("{endpoint}:1"))).await.unwrap();
-        }
-        let error = retry.after(unknown()).await.unwrap_err();
-        assert_eq!(error.failure().earlier.len(), 3, "{error}");
-    }
-}
+mod tests;

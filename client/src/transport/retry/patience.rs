@@ -1,0 +1,86 @@
+//! Decides how long an attempt waits for its first response. docs/sdks.md has the rule, which all SDKs share.
+
+use std::time::Duration;
+
+/// The number of silent attempts of a call after which the cluster is slow, rather than one replica dead.
+const SILENCES_OF_SLOW_CLUSTER: u32 = 3;
+/// The longest time to the first response of a stream that counts as quick.
+const QUICK_RESPONSE: Duration = Duration::from_millis(500);
+/// The number of short attempts, and the time of each. Behind one address, each may meet the same dead replica again.
+const SHORT_ATTEMPTS: u32 = 6;
+pub(super) const SHORT_TIMEOUT: Duration = Duration::from_secs(1);
+/// The time after a broken stream in which new waits begin with short attempts too.
+pub(super) const SUSPICION: Duration = Duration::from_secs(30);
+
+/// What the earlier attempts of one call say about the next.
+#[derive(Debug, Default)]
+pub(super) struct Patience {
+    was_quick: bool,
+    short_attempts: u32,
+    silences: u32,
+}
+
+impl Patience {
+    /// Returns the time for the next attempt, given whether the client has found the cluster slow.
+    pub(super) fn timeout(&self, configured: Duration, is_slow: bool) -> Duration {
+        match (is_slow, self.short_attempts) {
+            (true, _) => configured.saturating_mul(2),
+            (false, 0) => configured,
+            (false, _) => configured.min(SHORT_TIMEOUT),
+        }
+    }
+
+    pub(super) const fn was_quick(&self) -> bool {
+        self.was_quick
+    }
+
+    /// Notes the first response of an attempt.
+    pub(super) fn responded(&mut self, latency: Duration) {
+        *self = Self { was_quick: latency <= QUICK_RESPONSE, ..Self::default() };
+    }
+
+    /// Notes the end of a stream that has worked. Tells whether short attempts follow.
+    pub(super) fn stream_broke(&mut self, endpoints: usize) -> bool {
+        if self.was_quick && endpoints == 1 {
+            self.shorten();
+        }
+        self.short_attempts > 0
+    }
+
+    pub(super) const fn shorten(&mut self) {
+        self.short_attempts = SHORT_ATTEMPTS;
+    }
+
+    /// Notes an attempt that has failed before any response. Tells whether the cluster has turned out to be slow.
+    pub(super) fn failed(&mut self, was_silent: bool) -> bool {
+        self.short_attempts = self.short_attempts.saturating_sub(1);
+        self.silences = self.silences.saturating_add(was_silent.into());
+        self.silences >= SILENCES_OF_SLOW_CLUSTER
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Returns the seconds of the attempts that follow a broken stream, if none gets a response.
+    fn timeouts(latency_ms: u64, endpoints: usize) -> [u64; 10] {
+        let configured = Duration::from_secs(3);
+        let mut patience = Patience::default();
+        let mut is_slow = false;
+        patience.responded(Duration::from_millis(latency_ms));
+        patience.stream_broke(endpoints);
+        [(); 10].map(|()| {
+            let timeout = patience.timeout(configured, is_slow);
+            is_slow = patience.failed(timeout >= configured);
+            timeout.as_secs()
+        })
+    }
+
+    #[test]
+    fn attempts_are_short_behind_one_near_address_and_long_after_three_silences() {
+        assert_eq!(timeouts(5, 1), [1, 1, 1, 1, 1, 1, 3, 3, 3, 6]);
+        assert_eq!(timeouts(5, 3), [3, 3, 3, 6, 6, 6, 6, 6, 6, 6]);
+        assert_eq!(timeouts(1_200, 1), timeouts(5, 3));
+    }
+}
