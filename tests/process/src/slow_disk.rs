@@ -1,8 +1,8 @@
 //! Disks whose syncs take long or hang, by a library that is loaded into a replica.
 
-use std::{fs::File, path::PathBuf, process::Command, time::Duration};
+use std::{fs::File, path::PathBuf, time::Duration};
 
-use crate::{binaries, installed, replica::Replica};
+use crate::{preload, replica::Replica};
 
 /// A delay that outlasts every test.
 pub const HANGS: Duration = Duration::from_secs(3_600);
@@ -13,16 +13,8 @@ fn delay_file(replica: &Replica) -> PathBuf {
 
 /// Lets [`delay_syncs`] take effect from the next start of a replica on. It needs a C compiler.
 pub fn install(replica: &mut Replica) -> anyhow::Result<()> {
-    let (source, library) = ("tests/process/src/slow_disk.c", replica.config.with_extension("so"));
-    installed::run(
-        Command::new("cc")
-            .args(["-Wall", "-Wextra", "-Werror", "-shared", "-fPIC", "-o"])
-            .arg(&library)
-            .arg(binaries::repository().join(source)),
-    )?;
-    let variables = [("LD_PRELOAD", library), ("SLOW_DISK_FILE", delay_file(replica))];
-    replica.env.extend(variables.map(|(name, path)| (name.to_owned(), path.display().to_string())));
-    Ok(())
+    let control = delay_file(replica);
+    preload::install(replica, "slow_disk.c", "SLOW_DISK_FILE", &control)
 }
 
 /// Sets the time that each sync takes, also those that are under way.

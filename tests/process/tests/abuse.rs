@@ -28,7 +28,7 @@ fn attack(scenarios: &[&str], options: &[&str]) -> anyhow::Result<Vec<serde_json
 
 #[test]
 fn careless_clients_cost_the_bystander_no_lease_and_the_cluster_no_replica() -> anyhow::Result<()> {
-    let mut rows = attack(&["forbidden-frames", "http-unread", "kube-costly-bodies"], &[])?;
+    let mut rows = attack(&["forbidden-frames", "cancelled-calls", "http-unread", "kube-costly-bodies"], &[])?;
     rows.extend(attack(&["half-handshakes", "short-deadlines"], &["--secure"])?);
     for row in rows {
         let name = &row["name"];

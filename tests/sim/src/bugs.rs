@@ -9,7 +9,7 @@ use anyhow::{Context as _, bail, ensure};
 
 use crate::{
     durability::{CANDIDACY, COMMIT, ELECTION, INSTALL, PURGE},
-    liveness::judge::{HEALTH, L3, L4, READINESS},
+    liveness::judge::{E2, E3, HEALTH, L3, L4, READINESS},
     mode::Mode,
     plan::Work,
     reversions::REVERSION,
@@ -128,6 +128,8 @@ bugs! {
     "bug_hung_leader_stays" "L3" "a raft leader whose disk hangs keeps its place" Liveness(L3, 100);
     "bug_follows_unreachable_leader" "L3" "a majority follows a raft leader that it cannot call" Liveness(L3, 100);
     "bug_joint_membership_stays" "L4" "a change of the voters that was interrupted is never finished" Liveness(L4, 100);
+    "bug_keeps_waiters" "E2" "a replica that cannot serve keeps its waiters" Liveness(E2, 100);
+    "bug_keeps_watches" "E3" "a replica that cannot serve keeps its watches, and calls them current" Liveness(E3, 100);
     "bug_ready_by_heartbeats" "L5" "a replica is ready whenever it hears from a raft leader" Liveness(READINESS, 100);
     "bug_health_over_old_connections" "L5" "health tries only connections that are open already" Liveness(HEALTH, 100);
     "bug_results_before_version" "-" "a table of version 7 takes up the rules of version 8" LeaseTest("healing::table_of_version_7_grants_a_failed_shard_again_at_once_and_keeps_nothing_of_it");

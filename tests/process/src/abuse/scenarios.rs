@@ -131,6 +131,12 @@ pub const ALL: &[Scenario] = &[
         ..USUAL
     },
     Scenario {
+        name: "cancelled-calls",
+        what: "calls that are cancelled as soon as they are opened, on four connections",
+        attack: |orders| Box::pin(frames::cancelled(orders)),
+        ..USUAL
+    },
+    Scenario {
         name: "annotated-renewals",
         what: "a hold with a priority and 4,000 annotations is renewed 10,000 times in each message, while renewals are watched",
         attack: |orders| Box::pin(sharing::annotated_renewals(orders)),

@@ -16,5 +16,6 @@ mod refused_starts;
 mod security;
 mod server_identity;
 mod sharing;
+mod shedding;
 mod status;
 mod watches;

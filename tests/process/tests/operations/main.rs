@@ -21,5 +21,6 @@ mod sharing;
 mod stalls;
 mod stored_data;
 mod stores;
+mod supervision;
 mod traces;
 mod upgrade;

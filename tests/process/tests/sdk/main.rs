@@ -19,5 +19,6 @@ mod rolling_restart;
 mod runtimes;
 mod shards;
 mod sharing;
+mod slow_waiters;
 mod test_server;
 mod yielding;

@@ -7,6 +7,10 @@ use tenure_proto::v1::{Member, StatusResponse, member::Role};
 use super::calls::Probe;
 use crate::clock::nanoseconds;
 
+/// A live candidate takes over.
+pub(crate) const E2: &str = "candidate";
+/// An observer is current.
+pub(crate) const E3: &str = "observer";
 /// A holder keeps its lease while answers come in time.
 pub(crate) const L1: &str = "holder";
 /// A majority that can talk goes on.

@@ -3,10 +3,13 @@
 //! 1. Passing faults disturb the cluster, as in the safety mode, and an operator's call is interrupted.
 //! 2. Lasting faults begin. They spare a **core**: a majority of each set of voters, and the links among them.
 //! 3. When the bound of L3 has passed, the core must serve, and the readiness of each replica must agree with a call.
+//!    Candidates that have waited at each replica must take over, and observers must see that.
 //! 4. If health says that one failure is survived, a voter dies, and the others must serve.
-//! 5. All faults end. Every member must become healthy, and the run ends as one of the safety mode does.
+//! 5. All faults end. Every member must become healthy, and more candidates must take over. The run then ends as one of
+//!    the safety mode does.
 
 mod calls;
+mod elections;
 pub(crate) mod judge;
 mod lasting;
 mod scenario;
@@ -16,10 +19,12 @@ use std::{cell::RefCell, path::Path, rc::Rc, time::Duration};
 use rand::{Rng as _, rngs::StdRng, seq::IndexedRandom as _};
 use tenure_proto::v1::{StatusResponse, member::Role};
 use tokio::sync::oneshot;
+use tokio_util::sync::CancellationToken;
 
 pub(crate) use self::scenario::Scenario;
 use self::{
     calls::{Operator, PROBE_INTERVAL, Probes, name_of},
+    elections::{Broken, Elections},
     judge::{HEALTH, L1, L3, L4, READINESS},
     lasting::{HOLDER, LastingFaults},
     scenario::{Change, Fault, RISEN_ROUND_TRIP, SLOW_SYNC, Shape, pairs},
@@ -41,8 +46,14 @@ const LONGEST_OUTAGE: Duration = Duration::from_secs(5);
 /// The time in which the probes begin that judge readiness.
 const OBSERVATION: Duration = Duration::from_secs(3);
 
+/// The time in which a candidate must take over, without the round trips between the replicas.
+const HANDOVER: Duration = Duration::from_secs(15);
+
 /// The result of a program on a machine of its own, once it has ended.
 type Answer<T> = Rc<RefCell<Option<T>>>;
+
+/// Elections that wait for their handover, and their verdict.
+type Pending = (Rc<Elections>, Answer<Result<(), Broken>>);
 
 struct Run {
     world: World,
@@ -71,13 +82,19 @@ pub(crate) fn run(scenario: Scenario, trace: Option<&Path>) -> anyhow::Result<Re
 impl Run {
     fn all_phases(&mut self) -> Result<(), Stop> {
         self.prepare()?;
+        let mut during = self.start_elections("during")?;
+        let after = self.start_elections("after")?;
         if let Some(change) = self.scenario.change {
             self.interrupt(change)?;
         }
-        self.judge_lasting_faults()?;
+        if self.judge_lasting_faults()? {
+            self.hand_over(during.take())?;
+        }
         self.take_health_at_its_word()?;
         self.lasting.heal_all(&self.world);
         let members = self.until_recovered()?.members;
+        self.hand_over(during)?;
+        self.hand_over(after)?;
         let proving = operator::prove(self.world.user("operator"));
         self.world.sim.client("operator", proving);
         self.world.wind_down(&Vec::from_iter(members.iter().map(|member| name_of(member.node_id))))
@@ -140,7 +157,35 @@ impl Run {
         Ok(())
     }
 
-    fn judge_lasting_faults(&mut self) -> Result<(), Stop> {
+    /// Connects a candidate and an observer to each founder, if the cluster is healthy.
+    fn start_elections(&mut self, machine: &str) -> Result<Option<Pending>, Stop> {
+        if !self.scenario.begins_healthy {
+            return Ok(None);
+        }
+        let replicas = Vec::from_iter(self.scenario.all().into_iter().map(name_of));
+        let elections = Rc::new(Elections {
+            user: UserMachine::new(machine.to_owned(), &self.world.run, &replicas),
+            replicas: self.scenario.plan.replicas,
+            bound: HANDOVER + 20 * self.scenario.round_trip,
+            connected: 0.into(),
+            handover: CancellationToken::new(),
+        });
+        let verdict = self.start_on(machine, Rc::clone(&elections).run());
+        self.until(|_| elections.connected.get() == elections.replicas || verdict.borrow().is_some())?;
+        Ok(Some((elections, verdict)))
+    }
+
+    fn hand_over(&mut self, pending: Option<Pending>) -> Result<(), Stop> {
+        let Some((elections, verdict)) = pending else { return Ok(()) };
+        elections.handover.cancel();
+        if let Err((rule, how)) = self.wait_for(&verdict)? {
+            self.violation(rule, how);
+        }
+        self.stop_if_violated()
+    }
+
+    /// Returns true if the faults spare a core.
+    fn judge_lasting_faults(&mut self) -> Result<bool, Stop> {
         let all = self.scenario.all();
         let probing = calls::probe_all(self.world.user("judge"), all.clone(), Rc::clone(&self.probes));
         self.world.sim.client("judge", probing);
@@ -198,7 +243,7 @@ impl Run {
         {
             self.violation(L1, format!("the holder {what}"));
         }
-        self.stop_if_violated()
+        self.stop_if_violated().map(|()| !strike.core.is_empty())
     }
 
     /// Kills a voter if health says that this is survived, and demands that the others go on.

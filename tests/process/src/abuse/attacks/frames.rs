@@ -28,6 +28,7 @@ const BLOCK: usize = 64 << 10;
 const DATA: u8 = 0;
 const HEADERS: u8 = 1;
 const PRIORITY: u8 = 2;
+const RST_STREAM: u8 = 3;
 const SETTINGS: u8 = 4;
 const PING: u8 = 6;
 const GOAWAY: u8 = 7;
@@ -176,4 +177,16 @@ pub(crate) async fn forbidden(orders: Orders) -> anyhow::Result<AttackReport> {
 pub(crate) async fn allowed(orders: Orders) -> anyhow::Result<AttackReport> {
     let all = Flood::allowed().into_iter().map(|flood| (orders.leader_client().to_owned(), "client", flood)).collect();
     Ok(floods(&orders, all).await)
+}
+
+/// Opens calls and cancels each at once, on four connections.
+pub(crate) async fn cancelled(orders: Orders) -> anyhow::Result<AttackReport> {
+    const CALLS: u32 = 500_000;
+    const CANCEL: [u8; 4] = [0, 0, 0, 8];
+    // The shortest request has `:method: POST`, `:scheme: http` and `:path: /`.
+    let call =
+        |stream| [frame(HEADERS, END_HEADERS, stream, &[0x83, 0x86, 0x84]), frame(RST_STREAM, 0, stream, &CANCEL)];
+    let calls = (0..CALLS).flat_map(|number| call(2 * number + 1)).collect::<Vec<_>>().concat();
+    let flood = Flood::new("cancelled calls", calls, frame(GOAWAY, 0, 0, &[0; 8]));
+    Ok(floods(&orders, vec![(orders.leader_client().to_owned(), "client", flood); 4]).await)
 }
