@@ -65,9 +65,14 @@ type pace struct {
 	sent, timeout                  time.Duration
 	silences, shortAttempts        int
 	isShort, openedFast, hasWorked bool
-	// wasShed is set if a replica without a quorum has ended the stream, which is then retried until it opens again.
+	// wasShed is set if a replica without a quorum has ended the stream, which is then retried beyond its timeout.
 	wasShed bool
+	// misses counts the attempts since a replica last responded.
+	misses int
 }
+
+// maxMisses is the number of failed attempts after which a shed stream has tried every replica.
+const maxMisses = 8
 
 // openStream prepares the first attempt of a stream.
 func (p *pace) openStream(at time.Duration) {
@@ -109,6 +114,11 @@ func (p *pace) answered(at time.Duration) {
 func (p *pace) failed(at time.Duration, failure *Error, heard, hasOneAddress bool) bool {
 	// Timers run on another clock, so most of a timeout counts as all of it.
 	isSilent := at-p.sent >= p.timeout*9/10
+	p.misses++
+	if failure.Reason != "" {
+		p.misses = 0
+	}
+	p.wasShed = p.wasShed && (hasOneAddress || p.misses < maxMisses)
 	switch {
 	case heard:
 		p.hasWorked, p.wasShed, p.shortAttempts = true, failure.Reason == "NO_RAFT_LEADER", 0

@@ -42,6 +42,7 @@ const MIN_HEDGE_DELAY: Duration = Duration::from_millis(20);
 /// The number of hedged attempts behind one address. If a third of all connections lead to a dead replica, one of
 /// 177,000 renewals meets no other.
 const HEDGES_BEHIND_ONE_ADDRESS: u32 = 10;
+const USUAL_ATTEMPTS: usize = 3;
 const MIN_HEDGE_STEP: Duration = Duration::from_millis(100);
 /// The slowest response after which a silence is taken for a dead replica, and not for a busy cluster.
 const QUICK_RESPONSE: Duration = Duration::from_secs(1);
@@ -278,6 +279,13 @@ impl Pipeline {
 
     /// Returns the time at which one more attempt is to begin.
     fn next_attempt(&self) -> Option<Duration> {
+        // Further hedges look for a replica that is not silent, and would only multiply attempts that fail at once.
+        if self.attempts.len() >= USUAL_ATTEMPTS
+            && self.trouble.lock().unwrap_or_else(PoisonError::into_inner).is_some()
+        {
+            let newest = self.attempts.last()?.outstanding.front()?.1.elapsed_max(self.base);
+            return Some(self.attempt_due(self.attempts.len())?.max(self.resume_at).max(newest + MAX_BACKOFF));
+        }
         Some(self.attempt_due(self.attempts.len())?.max(self.resume_at))
     }
 

@@ -107,7 +107,8 @@ impl WatchStream {
     ///
     /// # Errors
     /// [`Error::Relist`] if changes were missed and are not remembered. After [`Error::NotApplied`] (no replica
-    /// answered within the request timeout) the next call goes on from the same revision.
+    /// answered within the request timeout) the next call goes on from the same revision. A watch with one endpoint
+    /// waits without a limit after its replica has reported a lost quorum.
     pub async fn next(&mut self) -> Result<WatchResponse, Error> {
         loop {
             if let Some(answer) = self.ready.pop_front() {
@@ -123,7 +124,9 @@ impl WatchStream {
             } else {
                 self.retry.later_answer(self.retry.rest_of(MAX_SILENCE, self.heard), next_message(stream)).await
             };
-            match answer.and_then(|answer| self.reject_if_stale(answer)) {
+            let is_stale = self.requires_quorum && answer.as_ref().is_ok_and(|answer| answer.stale);
+            let answer = if is_stale { Err(self.stale_failure()) } else { answer };
+            match answer {
                 Ok(answer) => {
                     let leases = answer.events.iter().filter_map(|event| event.lease.as_ref());
                     if let Err(error) = check_subleases("watch", &self.request.subleases_of, leases) {
@@ -157,20 +160,22 @@ impl WatchStream {
         if self.requires_quorum {
             self.transport.request_timeout.min(REPORT_DELAY)
         } else if failure.reason.as_deref() == Some("NO_RAFT_LEADER") {
-            // The watch must outlast a lost quorum, even behind a balancer that has no ready replica for it.
-            Duration::MAX
+            // The watch must outlast a lost quorum. A balancer may have no ready replica for it, and all others may be silent.
+            let others = u32::try_from(self.transport.endpoints.len() - 1).unwrap_or(u32::MAX);
+            let round = if others == 0 {
+                Duration::MAX
+            } else {
+                self.transport.attempt_timeout.saturating_mul(2).saturating_mul(others)
+            };
+            self.transport.request_timeout.saturating_add(round)
         } else {
             self.transport.request_timeout
         }
     }
 
-    #[expect(clippy::result_large_err, reason = "it is the result of an attempt")]
-    fn reject_if_stale(&self, answer: WatchResponse) -> Result<WatchResponse, Failure> {
-        if !(answer.stale && self.requires_quorum) {
-            return Ok(answer);
-        }
+    fn stale_failure(&self) -> Failure {
         let failure = self.retry.failure(&Status::unavailable("the replica has no contact with a quorum"));
-        Err(Failure { reason: Some("NO_RAFT_LEADER".into()), retry_after: Some(STALE_DELAY), ..failure })
+        Failure { reason: Some("NO_RAFT_LEADER".into()), retry_after: Some(STALE_DELAY), ..failure }
     }
 
     fn take(&mut self, mut answer: WatchResponse) {

@@ -46,10 +46,14 @@ export class Latency {
   }
 }
 
+/** The number of failed attempts after which a shed stream has tried every replica. */
+const MAX_MISSES = 8;
+
 /** The timeouts of the attempts of one call. */
 export class Pace {
-  /** True if a replica without a quorum has ended the stream, which is then retried until it opens again. */
+  /** True if a replica without a quorum has ended the stream, which is then retried beyond its timeout. */
   wasShed = false;
+  #misses = 0;
   #latency;
   #own;
   #sent = 0;
@@ -121,6 +125,8 @@ export class Pace {
   failed(at, error, heard, hasOneAddress) {
     // Timers run on another clock, so most of a timeout counts as all of it.
     const isSilent = at - this.#sent >= this.#timeout * 0.9;
+    this.#misses = error.reason ? 0 : this.#misses + 1;
+    this.wasShed &&= hasOneAddress || this.#misses < MAX_MISSES;
     if (heard) {
       [this.#hasWorked, this.wasShed] = [true, error.reason === 'NO_RAFT_LEADER'];
       this.#shortAttempts = hasOneAddress && this.#openedFast ? SHORT_ATTEMPTS : 0;

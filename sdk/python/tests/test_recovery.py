@@ -113,6 +113,16 @@ def test_a_watch_that_was_shed_outlasts_the_request_timeout():
         assert client.watch().next(TIMEOUT).revision == 2
 
 
+def test_a_watch_that_was_shed_fails_when_none_of_several_replicas_responds():
+    streams = iter([VECTORS["shed"][0]["first"]])
+    with mock(lambda *_: next(streams, [])) as options, mock(lambda *_: []) as other:
+        options["urls"] += "," + other["urls"]
+        with tenure.Client(**options) as client:
+            watch = client.watch()
+            with pytest.raises(tenure.NotApplied):
+                watch.next(TIMEOUT)
+
+
 def test_a_wait_that_the_replica_does_not_end_returns_by_the_own_clock():
     def respond(*_):
         for _ in range(100):

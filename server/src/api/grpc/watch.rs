@@ -81,6 +81,7 @@ pub(super) async fn watch(
         phase_ms: connection % BOOKMARK_PHASES * (BOOKMARK_INTERVAL_MS / BOOKMARK_PHASES),
         begun: false,
         may_be_shed,
+        last_status: None,
         grace: is_shedding.then(|| Box::pin(sleep(STALE_WATCH_TIME))),
     };
     let responses = stream::unfold(Some(watch), |watch| async move {
@@ -171,6 +172,8 @@ struct OpenWatch {
     phase_ms: u64,
     begun: bool,
     may_be_shed: bool,
+    /// The status that ends the watch next.
+    last_status: Option<Status>,
     /// The time for which the watch lasts, if it has resumed while the replica was shedding its clients.
     grace: Option<Pin<Box<Sleep>>>,
 }
@@ -198,6 +201,9 @@ fn until_bookmark(into_interval_ms: u64) -> Duration {
 
 impl OpenWatch {
     async fn next(&mut self) -> Result<v1::WatchResponse, Status> {
+        if let Some(status) = self.last_status.take() {
+            return Err(status);
+        }
         if !self.begun {
             return self.begin().await;
         }
@@ -209,7 +215,11 @@ impl OpenWatch {
             let batch = tokio::select! {
                 biased;
                 why = ended(&self.service, &self.permissions, &self.scope) => return Err(why),
-                why = shed(&self.service, self.grace.as_mut()), if self.may_be_shed => return Err(why),
+                why = shed(&self.service, self.grace.as_mut()), if self.may_be_shed => {
+                    // Released SDKs count their time to resume from the last response, so a bookmark goes first.
+                    self.last_status = Some(why);
+                    None
+                }
                 batch = self.subscription.next(&parts.applied_state, MAX_EVENTS) => Some(batch.map_err(status::compacted)?),
                 () = sleep(until_bookmark) => None,
             };

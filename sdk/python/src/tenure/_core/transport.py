@@ -37,6 +37,8 @@ DISCOVERY_INTERVAL = 30.0
 MIN_DISCOVERY_INTERVAL = 1.0
 # The time after which a call that reaches no replica tells why, and the time before a warning is repeated.
 WARNING_DELAY = 1.0
+# The number of failed attempts after which a shed stream has tried every replica.
+MAX_MISSES = 8
 WARNING_INTERVAL = 30.0
 MAX_RECENT_WARNINGS = 64
 
@@ -218,8 +220,9 @@ class Call:
         # A waiter that has a place sets this. The call ends at most one request timeout after its wait.
         self.rest_of_wait: Callable[[], float] | None = None
         self.on_failure: Callable[[], None] = lambda: None
-        # True if a replica without a quorum has ended the stream, which is then retried until it opens again.
+        # True if a replica without a quorum has ended the stream, which is then retried beyond its timeout.
         self._was_shed = False
+        self._misses = 0
         self._reads = False
         self.restart()
 
@@ -309,6 +312,7 @@ class Call:
         self.in_doubt |= not isinstance(error, NotApplied) and not self._reads
         if self.in_doubt and not self._repeatable:
             raise error
+        self._count_miss(error)
         pause = max(error.retry_after or 0, random.SystemRandom().uniform(self._backoff / 2, self._backoff + spread))
         self._backoff = min(self._backoff * 2, MAX_BACKOFF)
         await asyncio.sleep(min(pause, self._limit / 10, self._until_overdue()))
@@ -320,6 +324,13 @@ class Call:
             raise kind(f"no replica can be used: {self._causes()}") from error
         if elapsed >= WARNING_DELAY and self._none_has_answered():
             self._transport.warn("No replica has answered, and the call is tried again: %s", self._causes())
+
+    def _count_miss(self, error: TenureError) -> None:
+        """Restores the timeout of a shed stream once none of several replicas responds."""
+        self._misses = 0 if error.reason else self._misses + 1
+        self._was_shed &= len(self._transport.endpoints) == 1 or self._misses < MAX_MISSES
+        if self._was_shed and error.reason:
+            self._begun = clock.now()
 
     def _all_are_wrong(self) -> bool:
         endpoints = self._transport.endpoints

@@ -5,6 +5,8 @@ import java.util.stream.LongStream;
 
 /** The timeouts of the attempts of one call. docs/sdks.md has the rules. Nothing here reads a clock. */
 final class Pace {
+    /** The number of failed attempts after which a shed stream has tried every replica. */
+    private static final int MAX_MISSES = 8;
     /** What a client has recently seen of response times. */
     static final class Latency {
         volatile boolean wasRenewalSlow;
@@ -46,9 +48,10 @@ final class Pace {
     /** The attempt timeout of the client. */
     final long usual;
     boolean isShort;
-    /** True if a replica without a quorum has ended the stream, which is then retried until it opens again. */
+    /** True if a replica without a quorum has ended the stream, which is then retried beyond its timeout. */
     boolean wasShed;
     private final Latency latency;
+    private int misses;
     private long sent;
     private long timeout;
     private int silences;
@@ -112,6 +115,8 @@ final class Pace {
     boolean failed(long at, TenureException failure, boolean heard, boolean hasOneAddress) {
         // Timers run on another clock, so most of a timeout counts as all of it.
         boolean isSilent = at - sent >= timeout * 9 / 10;
+        misses = failure.reason().isEmpty() ? misses + 1 : 0;
+        wasShed &= hasOneAddress || misses < MAX_MISSES;
         if (heard) {
             hasWorked = true;
             wasShed = failure.reason().equals("NO_RAFT_LEADER");
