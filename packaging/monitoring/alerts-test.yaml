@@ -475,10 +475,12 @@ tests:
     promql_expr_test:
       - expr: count by (alertname, job, name) (ALERTS{alertstate="firing"})
         eval_time: 30m
-        exp_samples: [{ labels: '{alertname="TenureJobOverdue",job="tenure-faulty",name="a"}', value: 1 }]
-      - expr: count_over_time(ALERTS{alertstate="firing",job="tenure-sound"}[40m])
+        exp_samples:
+          - { labels: '{alertname="TenureJobOverdue",job="tenure-faulty",name="a"}', value: 1 }
+          - { labels: '{alertname="TenureReplicaNotReady",job="tenure-sound"}', value: 1 }
+      - expr: count by (alertname) (count_over_time(ALERTS{alertstate="firing",job="tenure-sound"}[40m]))
         eval_time: 40m
-        exp_samples: []
+        exp_samples: [{ labels: '{alertname="TenureReplicaNotReady"}', value: 1 }]
   # The runner of the sound job comes back.
   - interval: 1m
     input_series:

@@ -24,12 +24,17 @@ fn prepare(name: &str) -> anyhow::Result<Cluster> {
 async fn replica_whose_task_panics_exits_with_the_cause() -> anyhow::Result<()> {
     let mut cluster = prepare("panic")?;
     start_led_by_first(&mut cluster).await?;
-    // The panic may hit a single call, which ends alone.
-    let exit = eventually(async || {
+    let mut exit = None;
+    // A panic may hit a single call, which ends alone. The next one must wait, or it would hit the shutdown.
+    for _ in 0..10 {
         thread_faults::panic_once(&cluster.replicas[0], "raft")?;
-        cluster.replica(1)?.ended()?.context("the replica runs on")
-    });
-    ensure!(!exit.await?.success());
+        let ended = async || cluster.replica(1)?.ended()?.context("no exit yet");
+        exit = eventually_within(Duration::from_secs(10), ended).await.ok();
+        if exit.is_some() {
+            break;
+        }
+    }
+    ensure!(!exit.context("the replica runs on")?.success());
     logged(&cluster.replicas[0], "has panicked").await?;
     granted(&cluster.replicas[1], "afterwards", "me").await?;
     // `passed` looks for panics.
