@@ -83,9 +83,16 @@ class Matrix:
         until(
             lambda: bed.cluster.metric(BAD, "watches") >= self._watches, f"it has {self._watches} watches", pause=PAUSE
         )
-        until(lambda: bed.network.nodes_with_clients() == {BAD}, "no other replica has a client", pause=PAUSE)
+        until(self._are_all_at_bad_replica, "no other replica has a client", pause=PAUSE)
         bed.cluster.make_raft_leader(fault.raft_leader)
         bed.admit_clients(*NODES)
+
+    def _are_all_at_bad_replica(self) -> bool:
+        """Also resets the connections that are left at other replicas, because an idle one can stay for minutes."""
+        nodes = self._bed.network.nodes_with_clients()
+        if others := nodes - {BAD}:
+            self._bed.network.disconnect_clients(others)
+        return nodes == {BAD}
 
     def _hand_over_during(self, fault: Fault) -> None:
         if fault.is_outage:
