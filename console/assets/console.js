@@ -119,7 +119,7 @@ document.addEventListener("keydown", (event) => {
 });
 
 if (location.hash === "#moved") {
-  toast("The replica before has stopped answering, so this page is from another one.");
+  toast("Switched to this replica because the previous one became unavailable.");
   history.replaceState(null, "", location.pathname + location.search);
 }
 if (parts) {

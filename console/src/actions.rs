@@ -20,7 +20,7 @@ use crate::{
 
 /// The number of waiters that are offered as successors.
 const MAX_SUCCESSORS: usize = 100;
-pub(crate) const WRONG_NAME: &str = "That is not the name of the lease, so nothing was changed.";
+pub(crate) const WRONG_NAME: &str = "The name does not match the lease, so nothing was changed.";
 
 /// A request to do something to a hold.
 pub(crate) struct Action<'a> {
@@ -44,7 +44,7 @@ impl Action<'_> {
         let (is_done, otherwise) = match verb {
             Verb::End(ending) => (
                 viewer.end_hold(*ending, key, token).await?,
-                "the hold is over already, or it belongs to another user and must be revoked",
+                "this holder no longer has the lease, or it belongs to another user and you must revoke it",
             ),
             Verb::Yield => {
                 let drain = match drain(&form) {
@@ -56,7 +56,7 @@ impl Action<'_> {
                     Err(refusal) if matches!(refusal.code(), Code::InvalidArgument | Code::FailedPrecondition) => {
                         return ask_again(&text::sentence(refusal.message()));
                     }
-                    answer => (answer?, "the hold is over already"),
+                    answer => (answer?, "this holder no longer has the lease"),
                 }
             }
         };
@@ -78,7 +78,7 @@ impl Action<'_> {
             )),
             lease => lease
                 .and_then(|lease| lease.holder.clone())
-                .ok_or_else(|| Status::aborted("this hold is over already, so nothing was changed")),
+                .ok_or_else(|| Status::aborted("this holder no longer has the lease, so nothing was changed")),
         }
     }
 
@@ -94,14 +94,14 @@ impl Action<'_> {
             @if let Some(problem) = problem { p.problem role="alert" { (problem) } }
             form.card.dialog method="post" {
                 @if self.verb == Verb::Yield {
-                    p { "This asks " (hold) " to finish its work and to release the lease. It cannot be withdrawn." }
-                    p { "After the drain time its renewals are refused. Nobody else gets the hold before it is "
-                        "released or has run out." }
+                    p { "This asks " (hold) " to finish its work and release the lease. You cannot undo this." }
+                    p { "After the drain time, its renewals are rejected. The next holder waits until the lease "
+                        "is released or expires." }
                     (self.terms_of_yield(form))
                 } @else {
-                    p { "This ends the hold of " (hold) ". The next waiter gets the lease at once." }
-                    p { "The holder learns of it only at its next renewal. Until then two processes may act as the "
-                        "holder, and only the fencing token protects what they write to." }
+                    p { "This takes the lease away from " (hold) ". The next waiter gets it immediately." }
+                    p { "The holder only finds out at its next renewal. Until then, two processes may act as the "
+                        "holder, and only the fencing token protects your data." }
                 }
                 (name_field(name))
                 button.danger { (label) } " " a.button href=(text::path(namespace, name)) { "Cancel" }
@@ -127,10 +127,10 @@ impl Action<'_> {
         html! {
             label { "Drain time, such as 20s"
                 input name="drain" value=(field(form, "drain")) autocomplete="off"
-                    placeholder="the holder's own, or else its duration"; }
+                    placeholder="holder's drain time, or the lease duration"; }
             label { "Successor"
                 select name="successor" {
-                    option value="" { "whoever is next in the queue" }
+                    option value="" { "next waiter in the queue" }
                     @for name in names { option value=(name) selected[name == chosen] { (text::shown(name)) } }
                 }
             }
@@ -141,7 +141,7 @@ impl Action<'_> {
 /// Checks that a viewer may change a lease, and returns the token that the address names.
 pub(crate) fn admit(page: &Page<'_>, viewer: &dyn Viewer, right: Right, key: &LeaseKey) -> Result<u64, Status> {
     if !page.console.settings.is_writable {
-        return Err(Status::permission_denied("this console only reads: console.mode is not \"write\""));
+        return Err(Status::permission_denied("this console is read-only: console.mode is not \"write\""));
     }
     for right in [Right::Get, right] {
         viewer.check(right, Some(&key.namespace), Some(screen::whole_name(&key.name)))?;

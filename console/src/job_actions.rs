@@ -31,7 +31,7 @@ impl JobVerb {
             page.console.replica.lease(&key, 0).ok_or_else(|| Status::not_found("this lease does not exist"))?;
         if self.is_final() && report.lease.token != token {
             return Err(Status::aborted(
-                "another hold has begun since, so nothing was changed: look at the page again",
+                "the lease was acquired again in the meantime, so nothing was changed: go back to its page",
             ));
         }
         let Some(form) = form else { return Ok(self.question(page, &key, false)) };
@@ -42,7 +42,7 @@ impl JobVerb {
             None => viewer.delete(&key).await?,
             Some(action) => {
                 if !viewer.update_job(&key, action).await? && action == Action::Cancel {
-                    return Err(Status::aborted("no run is under way, so nothing was changed"));
+                    return Err(Status::aborted("no run is in progress, so nothing was changed"));
                 }
             }
         }

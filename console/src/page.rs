@@ -44,7 +44,7 @@ impl Page<'_> {
                 }
             }
             p #silence .banner role="alert" hidden {
-                strong { "This replica does not answer." } " The page is out of date, and looks for another replica."
+                strong { "This replica is not responding." } " The page is out of date. Trying other replicas."
             }
         };
         self.frame(StatusCode::OK, &title(screen), Some(screen), &content)
@@ -55,7 +55,7 @@ impl Page<'_> {
         let content = html! {
             (problem(refusal))
             @if refusal.code() == Code::PermissionDenied && screen.filter().is_some() {
-                p { "Enter a namespace that you may read." }
+                p { "Enter a namespace that you have permission to read." }
             }
         };
         self.frame(code(refusal), &title(screen), Some(screen), &content)
@@ -109,11 +109,11 @@ impl Page<'_> {
     fn navigation(&self, screen: Option<&Screen>) -> Markup {
         html! {
             header {
-                a.skip href="#main" { "Skip to the content" }
+                a.skip href="#main" { "Skip to content" }
                 a.brand href="/ui" { img src="/ui/icon.svg" alt="" width="22" height="22"; "Tenure" }
                 nav {
                     @for (key, section) in SECTIONS {
-                        a href={ "/ui/" (section.to_lowercase()) } aria-keyshortcuts=(key) title={ "Key " (key) }
+                        a href={ "/ui/" (section.to_lowercase()) } aria-keyshortcuts=(key) title={ "Shortcut: " (key) }
                             aria-current=[screen.filter(|screen| screen.section() == section).map(|_| "page")] {
                             (section)
                         }
@@ -142,7 +142,7 @@ impl Page<'_> {
                     a href={ "/ui/overview?namespace=" (name) } aria-current=[current(name)] { (name) }
                 }
                 input name="namespace" value=(chosen) list="namespaces" aria-label="Namespace" aria-keyshortcuts="/"
-                    placeholder="another" autocomplete="off";
+                    placeholder="other" autocomplete="off";
                 datalist #namespaces { @for name in &self.namespaces { option value=(name) {} } }
             }
         }

@@ -113,7 +113,7 @@ async fn read_form(head: &Parts, body: Body) -> Result<Option<Bytes>, Status> {
     }
     let origin = session::header(head, header::ORIGIN).split_once("://");
     if origin.is_none_or(|(_, host)| host != session::header(head, header::HOST)) {
-        return Err(Status::permission_denied("the form is not of this console: its headers Origin and Host differ"));
+        return Err(Status::permission_denied("cross-origin form rejected: the Origin and Host headers differ"));
     }
     match tokio::time::timeout(FORM_TIMEOUT, axum::body::to_bytes(body, MAX_FORM_BYTES)).await {
         Ok(Ok(form)) => Ok(Some(form)),

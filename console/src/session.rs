@@ -71,7 +71,7 @@ pub(crate) fn viewer(page: &Page<'_>) -> Result<Arc<dyn Viewer>, Status> {
         && !is_known_origin(page, "http")
     {
         return Err(Status::permission_denied(
-            "this console does not know the host name in its address: use an IP address, or add it to console.urls",
+            "the host name in this URL is not allowed: use an IP address, or add the URL to console.urls",
         ));
     }
     Ok(viewer)
@@ -85,7 +85,7 @@ pub(crate) fn form(page: &Page<'_>, refusal: &Status) -> Response {
         @if was_sent || token(page.head).is_some() { p.problem role="alert" { (text::sentence(refusal.message())) } }
         @if is_confidential(page) {
             form.card.dialog method="post" action="/ui/sign-in" {
-                p { "You see here what your token allows you to read. An operator makes one with "
+                p { "Enter your access token. An operator can create one with "
                     code { "tenured token" } "." }
                 input type="hidden" name="next" value=(next);
                 label { "Token" input name="token" type="password" required autofocus autocomplete="off"; }
@@ -93,8 +93,8 @@ pub(crate) fn form(page: &Page<'_>, refusal: &Status) -> Response {
             }
         } @else {
             p.problem {
-                "Others could read a token on this connection. Give the port a certificate in the section "
-                code { "[security.http]" } ", or reach it through a tunnel to localhost."
+                "Sign-in is disabled because this connection is not encrypted. Configure TLS in "
+                code { "[security.http]" } ", or connect through a tunnel to localhost."
             }
         }
     };

@@ -92,14 +92,14 @@ pub(crate) const fn state(state: LeaseState) -> &'static str {
 /// Returns the word for the end of a hold, which is also the class of its colour, and a sentence about it.
 pub(crate) const fn ending(reason: Option<EndReason>) -> (&'static str, &'static str) {
     match reason {
-        None => ("held", "The hold lasts."),
-        Some(EndReason::Released) => ("released", "It gave the lease up."),
-        Some(EndReason::Expired) => ("expired", "It did not renew in time."),
-        Some(EndReason::Reclaimed) => ("reclaimed", "A process of the same name took over."),
-        Some(EndReason::Revoked) => ("revoked", "An operator ended the hold."),
-        Some(EndReason::Unclaimed) => ("unclaimed", "It did not answer when its turn came."),
-        Some(EndReason::PREEMPTED) => ("preempted", "It did not step down in time."),
-        Some(_) => ("ended", "The hold is over."),
+        None => ("held", "Current holder."),
+        Some(EndReason::Released) => ("released", "Released by the holder."),
+        Some(EndReason::Expired) => ("expired", "Not renewed in time."),
+        Some(EndReason::Reclaimed) => ("reclaimed", "Taken over under the same name."),
+        Some(EndReason::Revoked) => ("revoked", "Revoked by an operator."),
+        Some(EndReason::Unclaimed) => ("unclaimed", "Grant not claimed in time."),
+        Some(EndReason::PREEMPTED) => ("preempted", "Did not step down in time."),
+        Some(_) => ("ended", "No longer held."),
     }
 }
 

@@ -55,43 +55,43 @@ impl JobVerb {
     pub(crate) const RUN: Self = Self {
         segment: "run",
         label: "Run now",
-        effect: "One of the runners makes one more run as soon as the lease is free, also during a pause.",
+        effect: "A runner starts an extra run as soon as the lease is free, even if the job is paused.",
         action: Some(Action::Run),
     };
     pub(crate) const PAUSE: Self = Self {
         segment: "pause",
         label: "Pause",
-        effect: "No due time is run until the job is resumed. A run that is under way goes on.",
+        effect: "No scheduled runs start until you resume the job. A run in progress continues.",
         action: Some(Action::Pause),
     };
     pub(crate) const RESUME: Self = Self {
         segment: "resume",
         label: "Resume",
-        effect: "The job runs again at its next due time. The due times within the pause are not made up.",
+        effect: "The job runs again at its next scheduled time. Runs scheduled during the pause are skipped.",
         action: Some(Action::Resume),
     };
     pub(crate) const CANCEL: Self = Self {
         segment: "cancel",
         label: "Cancel the run",
-        effect: "The run is completed as failed, so nobody repeats it. Its holder is asked to stop the work.",
+        effect: "The run is marked as failed and is not retried. Its runner is asked to stop.",
         action: Some(Action::Cancel),
     };
     pub(crate) const SKIP: Self = Self {
         segment: "skip",
         label: "Skip the backlog",
-        effect: "No due time up to now is run, unless it has begun. A run that is under way goes on.",
+        effect: "All runs that are due but have not started are skipped. A run in progress continues.",
         action: Some(Action::Skip),
     };
     pub(crate) const ACKNOWLEDGE: Self = Self {
         segment: "acknowledge",
         label: "Acknowledge",
-        effect: "The alert for the failed or missed runs ends. The next one raises it again.",
+        effect: "This clears the alert until another run fails or is missed.",
         action: Some(Action::Acknowledge),
     };
     pub(crate) const DELETE: Self = Self {
         segment: "delete",
         label: "Delete",
-        effect: "The cluster forgets the results and what was done, and no longer misses the work. Stop all runners or \
+        effect: "This deletes the results and the record of completed runs, and clears alerts. Stop all runners or \
                  workers first.",
         action: None,
     };

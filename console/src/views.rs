@@ -156,8 +156,8 @@ fn doubt(is_current: bool) -> Markup {
     html! {
         @if !is_current {
             p.banner role="alert" {
-                strong { "This replica reaches no majority." }
-                " The page shows what it knew last. Leases may have other holders by now."
+                strong { "This replica cannot reach a quorum." }
+                " The page shows the last known state. Lease holders may have changed."
             }
         }
     }

@@ -23,7 +23,7 @@ def reference(code: str) -> str:
 
     def section(struct: str, path: str, outer: set[str]) -> Iterator[str]:
         if described.setdefault(struct, path) != path:
-            yield f"It has the keys of `{described[struct]}`."
+            yield f"This section has the same keys as `{described[struct]}`."
             return
         own, inherited, sections = {}, [], []
         for comment, key, kind in FIELD.findall(structs[struct]):
@@ -37,11 +37,11 @@ def reference(code: str) -> str:
             else:
                 sys.exit(f"server/src/config: describe {struct}.{key} in a comment, for docs/configuration.md")
         if inherited:
-            yield f"{', '.join(inherited)} override those of `{path.rpartition('.')[0]}`."
+            yield f"{', '.join(inherited)} override the same keys in `{path.rpartition('.')[0]}`."
         yield "\n".join(f"- `{key}`: {text}" for key, text in own.items())
         for inner, name, is_list, text in sections:
             yield f"## `[[{name}]]`" if is_list else f"## `[{name}]`"
             yield text
             yield from section(inner, name, set(own))
 
-    return "\n\n".join(filter(None, ["## The replica", *section("Document", "", set())])) + "\n"
+    return "\n\n".join(filter(None, ["## Top-level keys", *section("Document", "", set())])) + "\n"

@@ -50,7 +50,7 @@ def test_a_replica_without_a_majority_says_so(cluster, api, page):
     api.acquire("default/known", "web-2")
     page.goto("/ui/leases")
     expect(page.locator("tbody")).to_contain_text("web-2")
-    banner = page.get_by_text("This replica reaches no majority.")
+    banner = page.get_by_text("This replica cannot reach a quorum.")
     expect(banner).to_be_hidden()
     cluster.kill(2)
     cluster.kill(3)

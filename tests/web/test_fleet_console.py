@@ -54,7 +54,7 @@ def test_nodes_are_grouped_by_a_label_and_a_dead_one_is_gone_everywhere(api: Api
         api.acquire(f"nodes/{name}", name, labels={"zone": zone, "rack": rack, "host": name})
     api.abandon("nodes/dead", "dead", labels={"zone": "west", "rack": "3", "host": "dead"})
     page.goto("/ui")
-    expect(panel(page, "Nodes that are gone")).to_contain_text("1 of 5 nodesnodes/deadsilent for")
+    expect(panel(page, "Nodes that are gone")).to_contain_text("1 of 5 nodesnodes/deadno heartbeat for")
     expect(page.locator(".changes")).to_contain_text("gone dead")
     page.goto("/ui/leases/nodes/dead")
     expect(page.locator(".figures .badge").first).to_have_text("gone")
@@ -62,7 +62,7 @@ def test_nodes_are_grouped_by_a_label_and_a_dead_one_is_gone_everywhere(api: Api
     page.goto("/ui/heartbeats")
     expect(page.locator(".tiles p")).to_have_text(["zone=east 2 nodes", "zone=west 3 nodes, 1 gone"])
     expect(page.locator(".tiles a")).to_have_text(["b", "d", "a", "c", "dead"])
-    expect(page.locator(".choices a")).to_have_text(["zone", "rack", "nothing"])
+    expect(page.locator(".choices a")).to_have_text(["zone", "rack", "none"])
     page.get_by_role("link", name="rack").click()
     expect(page.locator(".tiles strong")).to_have_text(["rack=1", "rack=2", "rack=3"])
     page.goto(f"/ui/heartbeats?group={MARKUP}")
@@ -78,7 +78,7 @@ def test_the_time_without_a_leader_counts_from_the_last_renewal(api: Api, page: 
     page.goto("/ui/elections?namespace=killed")
     # The hold lasted 2 s without a renewal. Counted from its end, the gap would be milliseconds.
     gap = r"([2-9]\.\d s|\d\d s|\d+ min \d+ s)"
-    expect(page.locator("td").last).to_have_text(re.compile(f"^{gap}from its last renewal$"))
+    expect(page.locator("td").last).to_have_text(re.compile(f"^{gap}from last renewal$"))
     page.get_by_role("link", name=key).click()
     expect(page.locator(".figures")).to_contain_text(re.compile(f"Last renewal .*, {gap} before the next grant"))
     expect(page.locator(".figures")).to_contain_text("10.0.0.2:80")
@@ -119,7 +119,7 @@ def test_a_schedule_is_a_row_of_runs_and_is_overdue_until_somebody_runs_it(api: 
     api.release(key, begin_run(api, key, f"failed{MARKUP}", due, HOUR, schedule))
     finish_run(api, key, begin_run(api, key, "standby", due, HOUR, schedule))
     page.goto("/ui/overview?namespace=timed")
-    expect(panel(page, "Overdue runs")).to_contain_text(f"1 of 1 jobs{key}not begun")
+    expect(panel(page, "Overdue runs")).to_contain_text(f"1 of 1 jobs{key}not started")
     assert api.lease(key)["job"]["state"] == "OVERDUE"
     page.get_by_role("link", name="Overdue runs").click()
     expect(page.locator(".runs li")).to_contain_text([f"failed{MARKUP}not completed", "standbycompleted"])
@@ -128,7 +128,7 @@ def test_a_schedule_is_a_row_of_runs_and_is_overdue_until_somebody_runs_it(api: 
 
     page.get_by_role("link", name=key).click()
     token = begin_run(api, key, "late", due + 2 * HOUR, HOUR, schedule)
-    expect(page.locator(".schedule p")).to_contain_text(re.compile(r"running The run of .* has begun"))
+    expect(page.locator(".schedule p")).to_contain_text(re.compile(r"running The .* run has started"))
     finish_run(api, key, token)
     expect(page.locator(".schedule .badge")).to_have_text("idle")
     expect(page.locator("tbody tr")).to_contain_text(["completed released", "completed", "not completed released"])

@@ -130,7 +130,7 @@ def test_a_client_certificate_signs_in(guarded, new_page):
     page = new_page(origin, ignore_https_errors=True, client_certificates=[certificate])
     page.goto("/ui/cluster")
     expect(page.locator("header")).to_contain_text("user:alice")
-    expect(page.locator("main")).to_contain_text("That of the client port has")
+    expect(page.locator("main")).to_contain_text("client port: expires in")
 
 
 def test_a_stream_ends_when_its_right_is_taken_away(guarded):

@@ -25,16 +25,16 @@ SCREENS = {
     "lease": (f"leases/{SCHEDULER}", ["10.0.3.14:8080", "scheduler-6 has waited", "expired", "released", "revoked"]),
     "overview": ("", ["is healthy", "4 of 200 nodes", "exit 42", "search/reindex3 of 16", "still running"]),
     "shards": ("shards", ["128 of 128", "13 of 16", "0 of 8"]),
-    "group": (f"leases/{INBOXES}", ["128 of 128", "mailer-8", "yielding", "Latest moves"]),
-    "schedules": ("jobs", ["overdue", "running", "not completed", "Next due", "exit 42", "paused"]),
+    "group": (f"leases/{INBOXES}", ["128 of 128", "mailer-8", "yielding", "Latest shard moves"]),
+    "schedules": ("jobs", ["overdue", "running", "not completed", "Next run", "exit 42", "paused"]),
     "schedule": (f"leases/{INVOICES}", ["*/15 * * * * Europe/Berlin", "not completed", "Completed until"]),
-    "job": (f"leases/{BACKUP}", ["failing", "2 failures in a row", "no runner asked in time", "Run now"]),
+    "job": (f"leases/{BACKUP}", ["failing", "2 failures in a row", "no runner was available in time", "Run now"]),
     "nodes": ("heartbeats", ["zone=eu-west-1a", "nodes/node-037"]),
     "leases": ("leases", ["scheduler-4", "was backup-1", "shared by 5", "to yield"]),
     "shared": (f"leases/{GPUS}", ["shared by 5", "15 of 16 used", "to yield", "priority 10", "weight 8 of 16"]),
-    "elections": ("elections", ["scheduler-4", "10.0.3.14:8080", "to yield", "scheduler-5", "expired scheduler-3", "did not renew"]),
+    "elections": ("elections", ["scheduler-4", "10.0.3.14:8080", "to yield", "scheduler-5", "expired scheduler-3", "Not renewed"]),
     "heartbeats": ("heartbeats?namespace=sensors", ["of 5,000", "sensors/sensor-0137"]),
-    "cluster": ("cluster", ["3 of 3", "raft leader", re.compile(r"in the last [\d.]+ (s|min)")]),
+    "cluster": ("cluster", ["3 of 3", "Raft leader", re.compile(r"in the last [\d.]+ (s|min)")]),
 }
 # The screens that docs/console.md has pictures of.
 PICTURED = set(SCREENS) - {"shards", "schedule", "heartbeats"}

@@ -40,8 +40,8 @@ def test_tiles_follow_the_subleases_and_lead_to_their_pages(api: Api, page: Page
     place = page.locator(".halves").bounding_box()
     api.release(key, first)
     expect(page.locator(".subleases")).to_have_text("No sublease is held.")
-    expect(page.get_by_role("region", name="Holds")).to_contain_text("The last sublease has ended.")
-    expect(page.get_by_role("region", name="Latest changes of holders")).to_contain_text("revoked")
+    expect(page.get_by_role("region", name="History")).to_contain_text("The last sublease has ended.")
+    expect(page.get_by_role("region", name="Latest holder changes")).to_contain_text("revoked")
     assert page.locator(".halves").bounding_box() == place
 
 
@@ -84,7 +84,7 @@ def test_a_holder_is_asked_to_yield_only_after_the_form_is_right(api: Api, page:
     page.goto(f"/ui/leases/{key}")
     page.get_by_role("link", name="Ask to yield…").click()
     page.get_by_label("Successor").select_option(successor)
-    for drain, name, problem in (("10m", "other", "not the name"), ("20", "db", "has no unit"), ("2d", "db", "Drain")):
+    for drain, name, problem in (("10m", "other", "not match"), ("20", "db", "has no unit"), ("2d", "db", "Drain")):
         send(drain, name)
         expect(page.get_by_role("alert")).to_contain_text(problem)
         expect(page.get_by_label("Successor")).to_have_value(successor)
@@ -114,5 +114,5 @@ def test_a_holder_that_ignores_a_yield_is_shown_as_preempted(api: Api, page: Pag
 
     until(yields_in_time)
     page.goto("/ui/leases/ignored/short")
-    expect(page.locator("tbody")).to_contain_text("preempted It did not step down in time.")
+    expect(page.locator("tbody")).to_contain_text("preempted Did not step down in time.")
     expect(page.locator(".timeline .preempted")).to_have_count(1)

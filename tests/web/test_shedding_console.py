@@ -42,7 +42,7 @@ def test_an_election_whose_candidates_never_claim_says_so(api, page):
         leader = page.locator("td").nth(1)
         expect(leader).to_contain_text("first")
         api.release(key, token)
-        expect(leader).to_contain_text("no candidate takes over")
+        expect(leader).to_contain_text("no candidate is taking over")
 
 
 def test_the_page_of_a_replica_that_cannot_serve_moves_to_a_ready_one(cluster, new_page):

@@ -43,7 +43,7 @@ pub(super) fn latest(
                     small { (story(change)) }
                 }
             }
-            @if shown.is_empty() { li.muted { "No lease has changed its holder lately." } }
+            @if shown.is_empty() { li.muted { "No recent holder changes." } }
         }
     }
 }
@@ -82,11 +82,10 @@ pub(super) fn of_subleases(changes: &[EventView], key: &LeaseKey, is_group: bool
             }
         }
     };
-    let (title, part) =
-        if is_group { ("Latest moves of shards", "Shard") } else { ("Latest changes of holders", "Sublease") };
+    let (title, part) = if is_group { ("Latest shard moves", "Shard") } else { ("Latest holder changes", "Sublease") };
     html! {
         h2 { (title) }
-        @if rows.0.is_empty() { p.card.muted { "This replica remembers none. The page of each number has its holds." } }
-        @else { (table(title, &[("Time in UTC", "medium"), (part, "short"), ("Change", ""), ("Result", "")], &rows)) }
+        @if rows.0.is_empty() { p.card.muted { "No recent changes. Open a shard or sublease to see its history." } }
+        @else { (table(title, &[("Time (UTC)", "medium"), (part, "short"), ("Change", ""), ("Result", "")], &rows)) }
     }
 }

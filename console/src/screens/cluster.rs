@@ -65,8 +65,8 @@ fn health(status: &StatusResponse) -> Markup {
     html! {
         p class={ "card " (word) } {
             a href="/ui/cluster" { "The cluster is " (word) "." } " " (healthy) " of " (voters) " voters are healthy. "
-            @if let Some(member) = raft_leader { "Replica " (member.node_id) " is the raft leader. " }
-            @else { "No raft leader answers. " }
+            @if let Some(member) = raft_leader { "Replica " (member.node_id) " is the Raft leader. " }
+            @else { "No Raft leader is reachable. " }
             @if let Some((member, health)) = troubled.and_then(|member| Some((member, member.health.as_ref()?))) {
                 "Replica " (member.node_id) " " (health.problem) "."
             }
@@ -83,7 +83,7 @@ fn row(member: &Member, status: &StatusResponse) -> Markup {
         tr {
             td { (member.node_id) }
             td {
-                @if member.is_raft_leader { strong { "raft leader" } }
+                @if member.is_raft_leader { strong { "Raft leader" } }
                 @else { (member.role().as_str_name().to_lowercase()) }
             }
             td {
@@ -105,32 +105,32 @@ fn replica(ClusterReport { metrics, clock_progress: (real, counted), .. }: &Clus
     html! {
         h2 { "This replica" }
         dl.card.facts {
-            dt { "Syncs of the log" } dd { (quantiles(metrics, "tenure_log_sync_duration_seconds_bucket")) }
-            dt { "Drift of the lease clock" }
+            dt { "Log sync latency" } dd { (quantiles(metrics, "tenure_log_sync_duration_seconds_bucket")) }
+            dt { "Lease clock drift" }
             dd {
                 @let lost = real.saturating_sub(*counted);
-                @if *real <= 2 * TICK { "The measurement has just begun." }
+                @if *real <= 2 * TICK { "Not enough data yet." }
                 @else {
-                    @if lost <= 2 * TICK { "It has lost less than a second" } @else { "It has lost " (ms(lost)) }
+                    @if lost <= 2 * TICK { "Lost less than a second" } @else { "Lost " (ms(lost)) }
                     " against real time in the last " (ms(*real)) "."
                 }
             }
             dt { "Certificates" }
             dd {
-                @if certificates.is_empty() { "No port has one." }
+                @if certificates.is_empty() { "None configured." }
                 @for (port, end) in certificates {
                     @let end = UnixMillis(end.saturating_mul(1_000));
-                    div { "That of the " (port) " port has " (text::between(now, end)) " left, until " (text::date(end)) "." }
+                    div { (port) " port: expires in " (text::between(now, end)) " (" (text::date(end)) ")" }
                 }
             }
             dt { "Backups" }
             dd {
                 @match (value("tenure_backup_interval_seconds"), value("tenure_backup_last_success_timestamp_seconds")) {
-                    (0, _) => "None are scheduled.",
+                    (0, _) => "Not scheduled.",
                     (every, last) => {
-                        "The raft leader takes one every " (text::span(every * 1_000)) ". "
-                        @if last == 0 { "This replica has seen none as raft leader." }
-                        @else { "The newest that this replica has seen is of " (text::date(UnixMillis(last * 1_000))) "." }
+                        "The Raft leader takes a backup every " (text::span(every * 1_000)) ". "
+                        @if last == 0 { "This replica has not seen a backup while it was the Raft leader." }
+                        @else { "Latest backup known to this replica: " (text::date(UnixMillis(last * 1_000))) "." }
                         " Failures: " (value("tenure_backup_failures_total")) "."
                     }
                 }
@@ -154,7 +154,7 @@ fn quantiles(metrics: &str, buckets: &str) -> String {
         let bucket = series(metrics, buckets).find(|(_, count)| count * 100 >= all * percent);
         bucket.and_then(|(seconds, _)| seconds.parse::<f64>().ok()).unwrap_or_default() * 1e3
     });
-    format!("Of {} since its start, half took at most {half} ms, and 99 % at most {most} ms.", text::count(all))
+    format!("p50 ≤ {half} ms, p99 ≤ {most} ms ({} syncs since startup)", text::count(all))
 }
 
 #[cfg(test)]
@@ -162,7 +162,7 @@ mod tests {
     #[test]
     fn quantiles_are_the_bounds_of_their_buckets() {
         let metrics = "b_sum 7\nb{le=\"0.001\"} 40\nb{le=\"0.005\"} 98\nb{le=\"0.02\"} 99\nb{le=\"+Inf\"} 100\n";
-        let expected = "Of 100 since its start, half took at most 5 ms, and 99 % at most 20 ms.";
+        let expected = "p50 ≤ 5 ms, p99 ≤ 20 ms (100 syncs since startup)";
         assert_eq!(super::quantiles(metrics, "b"), expected);
     }
 }

@@ -20,7 +20,7 @@ const PAGE_SIZE: usize = 50;
 const MAX_WAITERS: usize = 32;
 const COLUMNS: [(&str, &str); 6] = [
     ("Election", ""),
-    ("Elected leader", "longer"),
+    ("Leader", "longer"),
     ("Next in line", "middling"),
     ("Previous leader", "broad"),
     ("Changes", "medium"),
@@ -48,7 +48,7 @@ pub(crate) fn render(replica: &dyn Replica, filter: &Filter) -> Vec<Part> {
         _ => table("Elections", &COLUMNS, &rows),
     };
     let about = html! {
-        p.muted { "These leases have the label " code { (SELECTOR) } ", somebody waits for them, or Kubernetes clients elect by them." }
+        p.muted { "Leases with the label " code { (SELECTOR) } ", with waiters, or used for Kubernetes elections." }
     };
     vec![Part::new("", about), Part::new("pager", selection.pager(filter)), Part::new("", list)]
 }
@@ -64,8 +64,8 @@ fn row(
             td { (link((&lease.namespace, &lease.name))) }
             td {
                 @if is_unelected {
-                    (badge("nobody"))
-                    small.failure { "no candidate takes over" }
+                    (badge("none"))
+                    small.failure { "no candidate is taking over" }
                 } @else if let Some(since) = lease.holder.as_ref().and(lease.acquire_time) {
                     strong { (present_holder(lease)) }
                     small {
@@ -78,11 +78,11 @@ fn row(
                             }
                         }
                     }
-                } @else { (badge("nobody")) }
+                } @else { (badge("none")) }
             }
             td {
                 @if let Some(next) = queue.iter().find(|place| place.is_attached) { (holder(&next.holder)) }
-                @else { span.muted { "nobody" } }
+                @else { span.muted { "none" } }
                 small { (lease.waiters) " waiting" }
             }
             td { (holds.last_end(now)) }
@@ -91,7 +91,7 @@ fn row(
                 @if let Some(at) = holds.last_ended() {
                     (text::span(holds.gap_after(at, now)))
                     small title=[holds.last_renewal(at, now)] {
-                        "from its " @if holds.facts(at).renew_time.is_some() { "last renewal" } @else { "end" }
+                        "from " @if holds.facts(at).renew_time.is_some() { "last renewal" } @else { "end of term" }
                     }
                 }
             }

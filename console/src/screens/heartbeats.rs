@@ -41,7 +41,7 @@ pub(crate) fn render(replica: &dyn Replica, filter: &Filter) -> Vec<Part> {
                 @for key in labels.iter().copied().chain([UNGROUPED]) {
                     a href=(Filter { group: key.to_owned(), ..filter.clone() }.link(&filter.after))
                         aria-current=[(key == label).then_some("true")] {
-                        @if key == UNGROUPED { "nothing" } @else { (key) }
+                        @if key == UNGROUPED { "none" } @else { (key) }
                     }
                 }
             }
@@ -55,7 +55,7 @@ pub(crate) fn render(replica: &dyn Replica, filter: &Filter) -> Vec<Part> {
     let list = match selection.total {
         0 => html! {
             (nothing("heartbeat", "tenure heartbeat"))
-            p.muted { "Kubelets send theirs to " a href="/ui/heartbeats?namespace=kube-node-lease" { "kube-node-lease" } "." }
+            p.muted { "Kubelet heartbeats are in " a href="/ui/heartbeats?namespace=kube-node-lease" { "kube-node-lease" } "." }
         },
         _ => troubled(&selection.page, replica.wall_time()),
     };
@@ -138,7 +138,7 @@ fn troubled(nodes: &[LeaseRef<'_>], now: UnixMillis) -> Markup {
     };
     html! {
         h2 { "Late or gone" @if nodes.len() > MAX_TROUBLED { ": the first " (MAX_TROUBLED) " of " (nodes.len()) } }
-        @if nodes.is_empty() { p.muted { "No node of this page is late or gone." } }
+        @if nodes.is_empty() { p.muted { "No node on this page is late or gone." } }
         @else { (table("Nodes that are late or gone", &COLUMNS, &rows)) }
     }
 }

@@ -56,7 +56,7 @@ impl Holds {
             (_, Some(EndReason::Revoked)) if next == Some(QUARANTINE_HOLDER) => {
                 ("revoked", "The cluster was restored.")
             }
-            (QUARANTINE_HOLDER, None) => ("quarantined", "Old holders may still work."),
+            (QUARANTINE_HOLDER, None) => ("quarantined", "Previous holders may be active."),
             (QUARANTINE_HOLDER, Some(EndReason::Expired)) => ("ended", "The quarantine is over."),
             (SHARED_HOLDER, None) => ("shared", "Subleases are held."),
             (SHARED_HOLDER, Some(EndReason::Released)) => ("released", "The last sublease has ended."),
@@ -85,7 +85,7 @@ impl Holds {
     /// Says whose hold has ended last, when and why.
     pub(super) fn last_end(&self, now: UnixMillis) -> Markup {
         let Some((at, end)) = self.last_ended().and_then(|at| Some((at, self.list[at].end_time?))) else {
-            return html! { span.muted { "nobody" } small { "No hold has ended." } };
+            return html! { span.muted { "none" } small { "No previous holder." } };
         };
         let (word, why) = self.ending(at);
         html! {
@@ -124,7 +124,7 @@ pub(super) mod tests {
         let holds = Holds { list, facts: Vec::new(), notes: Vec::new() };
         assert_eq!(
             [0, 1, 2].map(|at| holds.ending(at).1),
-            ["Old holders may still work.", "The cluster was restored.", "An operator ended the hold."]
+            ["Previous holders may be active.", "The cluster was restored.", "Revoked by an operator."]
         );
     }
 

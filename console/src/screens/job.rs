@@ -30,7 +30,7 @@ pub(super) fn parts(runs: Option<&Runs>, now: UnixMillis) -> Vec<Part> {
     parts.extend(verbs.map(|(verb, is_possible)| {
         Part::new("action", view.map(|view| verb.button(view, is_possible)).unwrap_or_default()).needing(Right::Revoke)
     }));
-    parts.extend([deletion(view), Part::new("", html! { @if runs.is_some() { h2 { "The lease of the job" } } })]);
+    parts.extend([deletion(view), Part::new("", html! { @if runs.is_some() { h2 { "Job lease" } } })]);
     parts
 }
 
@@ -47,7 +47,7 @@ fn section(runs: &Runs, now: UnixMillis) -> Markup {
         div.card.schedule {
             p { (words) (next) }
             (runs.row(usize::MAX, now))
-            small { (runs.schedule()) " · Due times are in UTC." }
+            small { (runs.schedule()) " · Scheduled times are in UTC." }
         }
         dl.figures.words {
             div { dt { "Last run" } dd {
@@ -64,7 +64,7 @@ fn section(runs: &Runs, now: UnixMillis) -> Markup {
             } }
             div { dt { "Runners" } dd {
                 @if let Some(job) = runs.job().filter(|job| job.has_schedules()) { (runners(job, now)) }
-                @else { span.muted { "not known" } }
+                @else { span.muted { "unknown" } }
             } }
         }
         @if let Some(account) = runs.job().and_then(|job| job.account.as_ref()).filter(|it| !it.left_out.is_empty()) {
@@ -84,29 +84,29 @@ fn left_out(account: &Account, now: UnixMillis) -> Markup {
             tr {
                 td { span class={ "badge " (class) } { (word) } }
                 td { (text::moment(record.first, now)) @if record.last != record.first { " to " (text::moment(record.last, now)) } }
-                td { @if record.count == 0 { span.muted { "not known" } } @else { (text::count(record.count)) } }
+                td { @if record.count == 0 { span.muted { "unknown" } } @else { (text::count(record.count)) } }
                 td { (reason(record.reason)) }
             }
         }
     };
     html! {
-        h2 { "Due times that were left out" }
+        h2 { "Missed and skipped runs" }
         p.muted {
             (text::count(account.missed)) " missed, " (text::count(account.given_up)) " given up and "
-            (text::count(account.skipped)) " skipped in all."
+            (text::count(account.skipped)) " skipped in total."
         }
-        (table("Due times that were left out", &[("Outcome", ""), ("Due, in UTC", ""), ("Runs", ""), ("Reason", "")], &rows))
+        (table("Missed and skipped runs", &[("Outcome", ""), ("Scheduled (UTC)", ""), ("Runs", ""), ("Reason", "")], &rows))
     }
 }
 
 const fn reason(reason: LeftOutReason) -> &'static str {
     match reason {
-        LeftOutReason::Unknown => "not known",
-        LeftOutReason::NoRunner => "no runner asked in time",
-        LeftOutReason::TooLate => "too late to begin",
+        LeftOutReason::Unknown => "unknown",
+        LeftOutReason::NoRunner => "no runner was available in time",
+        LeftOutReason::TooLate => "too late to start",
         LeftOutReason::Replaced => "replaced by a later run",
-        LeftOutReason::Unfinished => "no time or no attempt was left",
-        LeftOutReason::Overlap => "an earlier run went on",
+        LeftOutReason::Unfinished => "out of time or attempts",
+        LeftOutReason::Overlap => "an earlier run was in progress",
         LeftOutReason::Pause => "the job was paused",
         LeftOutReason::Operator => "skipped by an operator",
         LeftOutReason::Restore => "the cluster was restored from a backup",

@@ -48,7 +48,7 @@ pub(crate) fn render(replica: &dyn Replica, key: &LeaseKey, history: &Holds) -> 
         (Some((report, (line, _))), None) => {
             summary(report, line, &Holds::recent(replica, report), subleases.as_ref(), now)
         }
-        (None, None) => html! { p.card.empty { "This lease does not exist. The page shows it as soon as it does." } },
+        (None, None) => html! { p.card.empty { "This lease does not exist. It will appear here when it is created." } },
     };
     let halves = both.map(|(report, (line, terms))| html! { (details(&report.lease)) (queue(line, terms)) });
     let mut parts = vec![Part::new("", link_to_whole(key, line.is_some_and(|(line, _)| is_group(&line.lease))))];
@@ -110,17 +110,17 @@ fn summary(
                     small { (time_left(lease, *clock, " left")) ", held for " (text::between(since, now)) }
                     @if lease.standing().due_time.is_none() { small { bdi { (holder_data(lease)) } } }
                 } @else {
-                    (badge(status(lease, *clock))) " " span.muted { "nobody" }
+                    (badge(status(lease, *clock))) " " span.muted { "none" }
                     @if lease.number().is_some() { small { "The lowest free number is granted first." } }
-                    @else { small { "The next to ask gets the lease." } }
+                    @else { small { "The lease is available." } }
                 }
             } }
             @if is_group(&line.lease) {
-                div { dt { "Workers of the group" } dd { (text::count(line.lease.waiters.into())) } }
+                div { dt { "Workers in the group" } dd { (text::count(line.lease.waiters.into())) } }
             } @else {
                 div { dt { "Next in line" } dd {
                     @if let Some(next) = line.queue.iter().find(|place| place.is_attached) { (holder(&next.holder)) }
-                    @else { span.muted { "nobody" } }
+                    @else { span.muted { "none" } }
                     small { (text::count(line.lease.waiters.into())) " waiting" }
                 } }
             }
@@ -159,11 +159,11 @@ fn details(lease: &Lease) -> Markup {
                 dt { "Duration" } dd { @if !standing.is_placeholder { (text::span(lease.duration_ms.into())) } }
                 @if let Some(own) = standing.share { dt { "Share" } dd { (share(own)) } }
                 @if standing.priority != 0 { dt { "Priority" } dd { (standing.priority) } }
-                @if let Some(time) = standing.due_time { dt { "Due time" } dd { (text::date(time)) } }
+                @if let Some(time) = standing.due_time { dt { "Scheduled time" } dd { (text::date(time)) } }
                 @if let Some(time) = standing.done_until { dt { "Completed until" } dd { (text::date(time)) } }
-                dt { "Changes of holder" } dd { (text::count(lease.transitions)) }
+                dt { "Holder changes" } dd { (text::count(lease.transitions)) }
                 dt { "Created" } dd { (text::date(lease.create_time)) }
-                dt { "Kept when unused" } dd { (lease.retention_ms.map_or_else(|| "for ever".to_owned(), text::span)) }
+                dt { "Retention" } dd { (lease.retention_ms.map_or_else(|| "unlimited".to_owned(), text::span)) }
                 @if lease.number().is_none() {
                     dt { "Labels" } dd { (pairs(&lease.labels)) }
                     dt { "Annotations" } dd { (pairs(&lease.own_annotations())) }
@@ -184,7 +184,7 @@ fn queue(LeaseReport { lease, queue, .. }: &LeaseReport, terms: &[(Terms, bool)]
                 @if lease.waiters as usize > queue.len() { ": the first " (queue.len()) }
             }
             div.card.pane tabindex="0" {
-                @if queue.is_empty() { span.muted { "Nobody waits for this lease." } }
+                @if queue.is_empty() { span.muted { "No waiters." } }
                 ol {
                     @for (at, place) in queue.iter().enumerate() {
                         @let (terms, is_successor) = terms.get(at).copied().unwrap_or_default();
@@ -197,7 +197,7 @@ fn queue(LeaseReport { lease, queue, .. }: &LeaseReport, terms: &[(Terms, bool)]
                             @if !place.is_attached { " " (badge("disconnected")) }
                             @if let Some(waited) = place.waited_ms {
                                 span.muted {
-                                    @if is_group { " has been there for " } @else { " has waited " }
+                                    @if is_group { " has been a member for " } @else { " has waited " }
                                     (text::span(waited))
                                 }
                             }

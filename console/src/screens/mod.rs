@@ -165,5 +165,5 @@ fn holder_data(lease: &Lease) -> Cow<'_, str> {
 
 /// Tells how to fill a screen that has nothing to show.
 fn nothing(what: &str, command: &str) -> Markup {
-    html! { p.card.empty { "No " (what) " matches. To make one, run " code { (command) } "." } }
+    html! { p.card.empty { "No " (what) " matches. To create one, run " code { (command) } "." } }
 }

@@ -156,18 +156,18 @@ pub(crate) fn render(replica: &dyn Replica, filter: &Filter, health: Part) -> Ve
     };
     let nodes = found.gone.first.keys().next().map_or(NODES_NAMESPACE, |(_, (namespace, _))| namespace);
     let panel = |title, link, class, among, calm| Panel { title, link, class, among, calm };
-    let (chosen, unexamined) = (&*filter.namespace, format!("jobs ({} examined)", text::count(MAX_EXAMINED as u64)));
+    let (chosen, unexamined) = (&*filter.namespace, format!("jobs ({} checked)", text::count(MAX_EXAMINED as u64)));
     let jobs = if found.examined > MAX_EXAMINED { &*unexamined } else { "jobs" };
     let waits =
         if found.contended.first.keys().any(|(Reverse((is_long, _)), _)| *is_long) { "contended" } else { "idle" };
     let [failed, overdue, without_runner, gone, unheld, failing, contended] = [
         panel("Failed runs", to("jobs", chosen, "failing"), "failing", "jobs", "No job is failing."),
         panel("Overdue runs", to("jobs", chosen, "overdue"), "overdue", jobs, "No run is overdue."),
-        panel("Jobs without a runner", to("jobs", chosen, "without a runner"), "nobody", "jobs", "None is missed."),
+        panel("Jobs without a runner", to("jobs", chosen, "without a runner"), "nobody", "jobs", "None found."),
         panel("Nodes that are gone", to("heartbeats", nodes, "gone"), "gone", "nodes", "No node is gone."),
-        panel("Shards without a holder", to("shards", chosen, "incomplete"), "nobody", "shards", "None is missing."),
+        panel("Shards without a holder", to("shards", chosen, "incomplete"), "nobody", "shards", "None found."),
         panel("Failing shards", to("shards", chosen, "failing"), "failing", "shards", "No shard is failing."),
-        panel("Contended leases", to("leases", chosen, "contended"), waits, "held leases", "Nobody waits for a lock."),
+        panel("Contended leases", to("leases", chosen, "contended"), waits, "held leases", "No lock has waiters."),
     ];
     vec![
         health.needing(Right::Status),
@@ -182,7 +182,7 @@ pub(crate) fn render(replica: &dyn Replica, filter: &Filter, health: Part) -> Ve
             .without_runner
             .panel(&without_runner, |(), job| Runs::look_up(replica, job).map(|it| it.schedule()).unwrap_or_default()),
         found.gone.panel(&gone, |(), node| {
-            html! { @if let Some(time) = node.to_lease().renew_time { "silent for " (text::between(time, now)) } }
+            html! { @if let Some(time) = node.to_lease().renew_time { "no heartbeat for " (text::between(time, now)) } }
         }),
         found.unheld.panel(&unheld, |Reverse(count), group| part_of_group(*count, group)),
         found.failing.panel(&failing, |Reverse(count), group| part_of_group(*count, group)),

@@ -120,7 +120,7 @@ impl Runs {
             let states = self.states(now);
             let why = match (states.contains(&JobState::Running), job.attempts.holds) {
                 (true, _) => "still running",
-                (false, 0) => "not begun",
+                (false, 0) => "not started",
                 (false, _) => "not completed",
             };
             let late = self.next_due().filter(|_| self.view.as_ref().is_some_and(|view| view.is_job_late(now)));
@@ -132,7 +132,7 @@ impl Runs {
         let is_long_past = |time: &UnixMillis| now.0.saturating_sub(time.0) > PATIENCE_MS;
         let (newest, end) = (self.holds.facts(0), self.holds.list.first().and_then(|hold| hold.end_time));
         let abandoned = newest.due_time.filter(|_| !newest.is_done && end.as_ref().is_some_and(is_long_past));
-        let missed = || self.next_due().filter(is_long_past).map(|due| (due, "not begun"));
+        let missed = || self.next_due().filter(is_long_past).map(|due| (due, "not started"));
         abandoned.map(|due| (due, "not completed")).or_else(missed).filter(|_| !self.is_held)
     }
 
@@ -153,13 +153,13 @@ impl Runs {
         let has_begun = self.job().is_some_and(|job| job.attempts.holds > 0);
         let next = match (self.overdue(now), self.next_due()) {
             (Some((due, why)), _) => format!("Due {} ago, {why}", text::between(due, now)),
-            _ if self.job().is_some_and(Job::is_paused) => "Nothing is due until it is resumed.".to_owned(),
-            (_, Some(due)) if has_begun => format!("The run of {} has begun.", text::moment(due, now)),
+            _ if self.job().is_some_and(Job::is_paused) => "No scheduled runs until resumed.".to_owned(),
+            (_, Some(due)) if has_begun => format!("The {} run has started.", text::moment(due, now)),
             (_, Some(due)) if due > now => {
-                format!("Next due {}, in {}", text::moment(due, now), text::between(now, due))
+                format!("Next run {}, in {}", text::moment(due, now), text::between(now, due))
             }
-            (_, Some(due)) => format!("Next due {}, {} ago", text::moment(due, now), text::between(due, now)),
-            (_, None) => "The next due time is not known.".to_owned(),
+            (_, Some(due)) => format!("Next run was due {}, {} ago", text::moment(due, now), text::between(due, now)),
+            (_, None) => "Next run unknown.".to_owned(),
         };
         let words = html! {
             @for state in self.states(now) { (badge(text::job_state(state))) " " }
@@ -172,8 +172,8 @@ impl Runs {
     pub(super) fn row(&self, limit: usize, now: UnixMillis) -> Markup {
         let runs: Vec<_> = (0..self.holds.list.len()).filter(|at| self.holds.is_run(*at)).take(limit).collect();
         html! {
-            @if runs.is_empty() { span.muted { "No run is known." } }
-            ol.runs aria-label="The last runs" {
+            @if runs.is_empty() { span.muted { "No runs recorded." } }
+            ol.runs aria-label="Recent runs" {
                 @for at in runs.into_iter().rev() {
                     @let ((class, word), hold) = (outcome(&self.holds, at), &self.holds.list[at]);
                     li class=(class) {
@@ -231,7 +231,7 @@ mod tests {
         assert_eq!(overdue(runs(false), 80_000), None);
         assert_eq!(overdue(runs(false), 80_001), Some((10_000, "not completed")));
         assert_eq!(overdue(runs(true), 160_000), None);
-        assert_eq!(overdue(runs(true), 160_001), Some((100_000, "not begun")));
+        assert_eq!(overdue(runs(true), 160_001), Some((100_000, "not started")));
         assert_eq!(overdue(Runs { is_held: true, ..runs(true) }, 999_000), None);
         assert_eq!(overdue(Runs { done_until: Some(UnixMillis(100_000)), ..runs(true) }, 999_000), None);
         assert_eq!(overdue(Runs { published: json!([{ "nextDue": 1 }]), ..runs(true) }, 999_000), None);

@@ -16,7 +16,8 @@ use crate::{
 
 const PAGE_SIZE: usize = 25;
 const MAX_RUNS: usize = 6;
-const COLUMNS: [(&str, &str); 3] = [("Job", "longer"), ("State", "broad"), ("Last runs, by due time in UTC", "")];
+const COLUMNS: [(&str, &str); 3] =
+    [("Job", "longer"), ("State", "broad"), ("Recent runs, by scheduled time (UTC)", "")];
 
 pub(crate) fn render(replica: &dyn Replica, filter: &Filter) -> Vec<Part> {
     let (leases, changes, now) = (replica.leases(), replica.changes(), replica.wall_time());
@@ -48,7 +49,7 @@ pub(crate) fn render(replica: &dyn Replica, filter: &Filter) -> Vec<Part> {
     let pager = html! {
         (selection.pager(filter))
         @if examined > MAX_EXAMINED {
-            span.muted { "Only " (text::count(MAX_EXAMINED as u64)) " were examined. Narrow the filter." }
+            span.muted { "Only " (text::count(MAX_EXAMINED as u64)) " jobs were checked. Narrow the filter." }
         }
     };
     vec![Part::new("pager", pager), Part::new("", list)]

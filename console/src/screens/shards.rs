@@ -111,15 +111,15 @@ impl ShardMap {
                         (text::count(group.left_out.into())) " left out, "
                         (number(with_place(Some(false)).count())) " more disconnected"
                     }
-                    small { (number(with_place(None).count())) " left and still holding shards" }
+                    small { (number(with_place(None).count())) " departed but still holding shards" }
                 } }
-                div { dt { "Shards of each worker" } dd {
+                div { dt { "Shards per worker" } dd {
                     @match sizes().min().zip(sizes().max()) {
                         Some((least, most)) if least == most => (number(most)),
                         Some((least, most)) => { (number(least)) " to " (number(most)) }
                         None => span.muted { "no worker" }
                     }
-                    small { "In a balanced group they differ by at most 1." }
+                    small { "Balanced counts differ by at most 1." }
                 } }
             }
         }
@@ -164,9 +164,9 @@ impl ShardMap {
             }
             @if !others.is_empty() {
                 p.muted {
-                    (text::count(others.len() as u64)) " further workers"
+                    (text::count(others.len() as u64)) " more workers"
                     @if others.len() > MAX_TILES { ", of which " (text::count(MAX_TILES as u64)) " are shown" }
-                    ". A tile tells how many shards its worker has."
+                    ". Each tile shows one worker's shard count."
                 }
                 div.further aria-hidden="true" {
                     @for (name, worker) in others.iter().take(MAX_TILES) {
@@ -176,7 +176,7 @@ impl ShardMap {
                 }
             }
             small.note {
-                "A number on a card leads to the page of its shard. "
+                "Select a number to open that shard. "
                 code { "tenure list --subleases-of " (key.name) " -n " (key.namespace) } " shows all of them."
             }
         }
@@ -215,7 +215,7 @@ mod tests {
         let without_holder = (0..131_072).map(|number| (number, false)).collect();
         let map = ShardMap { workers: (0..10_000).map(worker).collect(), without_holder, failing: BTreeMap::new() };
         let html = map.section(&LeaseKey::trusted("default", "mail")).into_string();
-        assert!(html.contains("9,977 further workers, of which 1,000 are shown") && html.contains("131,072 shards"));
+        assert!(html.contains("9,977 more workers, of which 1,000 are shown") && html.contains("131,072 shards"));
         assert!(html.len() < 80_000, "{} bytes", html.len());
     }
 }

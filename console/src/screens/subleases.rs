@@ -41,7 +41,7 @@ impl Subleases {
             @if let Some(limit) = self.limit {
                 progress value=(self.used) max=(limit) aria-hidden="true" {}
                 (text::count(self.used)) " of " (text::count(limit.into())) " used"
-            } @else { "They are readers, without a limit." }
+            } @else { "Read locks, with no limit." }
         }
     }
 
@@ -56,7 +56,7 @@ impl Subleases {
                 @if self.first.is_empty() { li.muted { "No sublease is held." } }
             }
             small.note {
-                "A shared hold is ended on the page of its sublease. "
+                "Each sublease is a permit or a read lock. Open one to release or revoke it. "
                 code { "tenure list --subleases-of " (name) " -n " (namespace) } " shows all of them."
             }
         }

@@ -69,9 +69,9 @@ pub(super) fn section(holds: &Holds, now: UnixMillis) -> Markup {
     let Some(start) = holds.list.last().map(|oldest| oldest.acquire_time) else { return html! {} };
     let scale = Scale { start, now };
     html! {
-        h2 { "History" @if holds.list.len() == MAX_HOLDS { ": the last " (MAX_HOLDS) " holds" } }
+        h2 { "History" @if holds.list.len() == MAX_HOLDS { ": the last " (MAX_HOLDS) " holders" } }
         div.card.history {
-            svg.timeline role="img" aria-label="The holds of the table below on a line of time" {
+            svg.timeline role="img" aria-label="Timeline of the holders in the table below" {
                 rect.nobody y="18" width="100%" height="26" {}
                 g { @for at in (0..holds.list.len()).rev() { (bar(holds, at, scale)) } }
                 g { @for at in (0..holds.list.len()).rev() { (end_mark(holds, at, scale)) } }
@@ -86,9 +86,9 @@ pub(super) fn section(holds: &Holds, now: UnixMillis) -> Markup {
             (legend())
         }
         p.muted.span {
-            "The line covers the last " (text::between(start, now)) ", since " (text::date(start))
-            ". Counted from last renewals, nobody held the lease for "
-            (text::span(holds.time_without_holder(now))) " of it."
+            "The timeline covers the last " (text::between(start, now)) ", since " (text::date(start))
+            ". Time without a holder, measured from each release or last renewal: "
+            (text::span(holds.time_without_holder(now))) "."
         }
         (list(holds, now))
     }
@@ -186,12 +186,12 @@ fn list(holds: &Holds, now: UnixMillis) -> Markup {
             }
         }
     };
-    let end = ("End", if has_runs { "longer" } else { "wide" });
-    let mut columns = vec![("Holder", ""), ("Began", "long"), ("Lasted", "medium"), end, ("Token", "long")];
+    let end = ("Outcome", if has_runs { "longer" } else { "wide" });
+    let mut columns = vec![("Holder", ""), ("Acquired", "long"), ("Held for", "medium"), end, ("Token", "long")];
     if has_runs {
-        columns.insert(1, ("Due time", "long"));
+        columns.insert(1, ("Scheduled time", "long"));
     }
-    table("Holds", &columns, &rows)
+    table("History", &columns, &rows)
 }
 
 #[cfg(test)]

@@ -30,9 +30,9 @@ pub enum ConsoleMode {
 #[derive(Default, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub(super) struct ConsoleSection {
-    /// The use of the console: "off", "read" or "write". Default: "read".
+    /// What the web console allows: "off", "read" or "write". Default: "read".
     mode: Option<Spanned<ConsoleMode>>,
-    /// The URLs of the members' HTTP ports, as browsers reach them. Default: as advertised.
+    /// The URLs that browsers use to reach the members' HTTP ports. Default: the advertised addresses.
     #[serde(default)]
     urls: Vec<Spanned<String>>,
 }

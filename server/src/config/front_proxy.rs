@@ -26,11 +26,12 @@ pub(crate) struct FrontProxy {
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
 pub(super) struct FrontProxySection {
-    /// The file with the authority of a kube-apiserver's front proxy. Required.
+    /// The CA file that verifies the kube-apiserver's front proxy certificate. Required.
     ca: PathBuf,
-    /// The common names that its certificate may have. Default: `["front-proxy-client"]`.
+    /// The allowed common names of the front proxy certificate. Default: `["front-proxy-client"]`.
     names: Option<Spanned<Vec<String>>>,
-    /// The text before its users and groups: up to 32 bytes that end in a colon. Default: "kubernetes:".
+    /// The prefix added to proxied user and group names. It must end in a colon, and can be up to 32 bytes long.
+    /// Default: "kubernetes:".
     prefix: Option<Spanned<String>>,
 }
 

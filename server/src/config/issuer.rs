@@ -40,23 +40,23 @@ pub struct JwtIssuer {
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
 pub(super) struct IssuerSection {
-    /// The claim `iss` of its tokens. Required.
+    /// The `iss` claim of this issuer's tokens. Required.
     issuer: String,
-    /// One audience, or a list. Required.
+    /// The accepted `aud` claim, or a list of accepted values. Required.
     audience: Audiences,
-    /// The file or URL with its keys. Required.
+    /// The path or URL of the issuer's JSON Web Key Set. Required.
     jwks: KeySetSource,
-    /// The file with the authorities for that URL. Default: the system's.
+    /// The CA file that verifies the server at the `jwks` URL. Default: the system trust store.
     jwks_ca: Option<PathBuf>,
-    /// The file with a token for that URL.
+    /// A file containing the bearer token to send to the `jwks` URL.
     jwks_token_file: Option<PathBuf>,
-    /// The claim that names the user. Default: "sub".
+    /// The claim that contains the user name. Default: "sub".
     #[serde(default = "default_user_claim")]
     user: String,
-    /// The claim that names the groups. Default: "groups".
+    /// The claim that contains the user's groups. Default: "groups".
     #[serde(default = "default_groups_claim")]
     groups: String,
-    /// The text before these names.
+    /// The prefix added to user and group names from this issuer.
     #[serde(default)]
     prefix: String,
 }

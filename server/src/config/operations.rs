@@ -71,31 +71,31 @@ pub struct AutopilotSettings {
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
 pub(super) struct BackupSection {
-    /// The time between backups. Range: 1s to 31d. Default: 1h.
+    /// The interval between backups. Range: 1s to 31d. Default: 1h.
     every: Option<Spanned<DurationText>>,
-    /// The number that is kept. Range: 1 to 10000. Default: 24.
+    /// The number of backups to retain. Range: 1 to 10000. Default: 24.
     keep: Option<Spanned<u64>>,
-    /// A directory, or `s3://BUCKET/FOLDER`. Required.
+    /// The destination: a directory or `s3://BUCKET/PREFIX`. Required.
     to: Spanned<String>,
 }
 
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
 pub(super) struct AutopilotSection {
-    /// Turns the autopilot on. Required.
+    /// Enables the autopilot, which replaces dead voters with spare learners. Required.
     enabled: bool,
-    /// The time for which a learner must be healthy. Range: 1s to 7d. Default: 10s.
+    /// How long a learner must be healthy before it is promoted. Range: 1s to 7d. Default: 10s.
     stable_for: Option<Spanned<DurationText>>,
-    /// The time for which a voter must be silent. Range: 1s to 7d. Default: 5m.
+    /// How long a voter must be unresponsive before it can be removed. Range: 1s to 7d. Default: 5m.
     dead_after: Option<Spanned<DurationText>>,
-    /// The voters that must be left after a removal. Range: 3 to 10000. Default: 3.
+    /// The minimum number of voters that must remain after a removal. Range: 3 to 10000. Default: 3.
     min_voters: Option<Spanned<u64>>,
 }
 
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
 pub(super) struct TracingSection {
-    /// The URL of a collector for OTLP over HTTP. Required.
+    /// The URL of an OTLP/HTTP collector. Required.
     endpoint: Spanned<String>,
 }
 

@@ -81,12 +81,12 @@ pub const DEFAULT_MAX_CONNECTION_AGE: Duration = Duration::from_secs(24 * 3600);
 #[derive(Clone, Debug, PartialEq, Eq, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct AuditSettings {
-    /// The file to which records are appended, one JSON object a line. Required.
+    /// The audit log file. Records are appended as one JSON object per line. Required.
     pub file: PathBuf,
-    /// The calls that are recorded: "changes" with refusals, or "all". Default: "changes".
+    /// Which calls to record: "changes" (changes and rejected calls) or "all". Default: "changes".
     #[serde(default)]
     pub level: AuditLevel,
-    /// The answer to a slow disk: "drop" lines, or "refuse" changes. Default: "drop".
+    /// What to do when the disk cannot keep up: "drop" discards records, and "refuse" rejects changes. Default: "drop".
     #[serde(default)]
     pub on_full: AuditOnFull,
 }
@@ -130,26 +130,26 @@ pub enum TlsMode {
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
 pub(super) struct SecuritySection {
-    /// The name of the cluster in certificates. Required.
+    /// The cluster name used in certificates. Required.
     cluster: Spanned<String>,
-    /// The use of TLS: "require", "off", or "accept", which also takes plain connections and enforces no right.
-    /// Default: "require".
+    /// The TLS mode: "require", "accept" or "off". "accept" also allows plaintext connections, and does not enforce
+    /// permissions. Default: "require".
     mode: Option<TlsMode>,
-    /// The file with the replica's certificate.
+    /// The replica's certificate file.
     cert: Option<PathBuf>,
-    /// The file with its key.
+    /// The replica's private key file.
     key: Option<PathBuf>,
-    /// The file with the trusted authorities.
+    /// The file of trusted CA certificates.
     ca: Option<PathBuf>,
-    /// The file with their revocation lists.
+    /// The file of certificate revocation lists.
     crl: Option<PathBuf>,
     peer: Option<PortSection>,
     client: Option<ClientSection>,
-    /// The HTTP port has TLS only if this section exists.
+    /// The HTTP port uses TLS only if this section is present.
     http: Option<PortSection>,
     audit: Option<AuditSettings>,
     pub(super) front_proxy: Option<FrontProxySection>,
-    /// The members and users that SPIFFE ids stand for.
+    /// A table that maps SPIFFE IDs to members and users.
     #[serde(default)]
     spiffe: BTreeMap<String, Spanned<String>>,
 }
@@ -172,13 +172,14 @@ struct ClientSection {
     key: Option<PathBuf>,
     ca: Option<PathBuf>,
     crl: Option<PathBuf>,
-    /// The file with rights and quotas.
+    /// The policy file, which defines permissions and quotas.
     policy: Option<PathBuf>,
-    /// The file with the digests of tokens.
+    /// The file of access token digests.
     tokens: Option<PathBuf>,
     #[serde(default)]
     jwt: Vec<IssuerSection>,
-    /// The age, give or take 10 %, at which a connection takes no more calls. Range: 1m to 365d. Default: 24h.
+    /// The age at which a connection stops accepting new calls, with 10 % jitter in either direction. Range: 1m
+    /// to 365d. Default: 24h.
     max_connection_age: Option<Spanned<DurationText>>,
 }
 

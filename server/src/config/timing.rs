@@ -10,17 +10,18 @@ use super::{ConfigError, RaftTiming, file::Source, units::DurationText};
 #[derive(Default, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub(super) struct RaftSection {
-    /// A round trip by name: "lan" is 50 ms, and "wan" 200 ms. Default: "lan".
+    /// A preset round-trip time: "lan" is 50 ms, and "wan" is 200 ms. Default: "lan".
     profile: Option<Profile>,
-    /// The longest round trip, in place of a profile. It raises the next three defaults to 0.5, 3 and 6 times itself.
-    /// Range: 1ms to 500ms. Default: 50ms.
+    /// The longest round-trip time between replicas, as an alternative to `profile`. It raises the defaults of
+    /// `heartbeat`, `election_min` and `election_max` to 0.5, 3 and 6 times this value. Range: 1ms to 500ms.
+    /// Default: 50ms.
     round_trip: Option<Spanned<DurationText>>,
-    /// The time between heartbeats, below half of `election_min`. Range: 5ms to 10s. Default: 50ms.
+    /// The Raft heartbeat interval. It must be less than half of `election_min`. Range: 5ms to 10s. Default: 50ms.
     heartbeat: Option<Spanned<DurationText>>,
-    /// The shortest silence that starts an election. Range: 20ms to 60s. Default: 150ms.
+    /// The minimum election timeout. Range: 20ms to 60s. Default: 150ms.
     election_min: Option<Spanned<DurationText>>,
-    /// The longest one. A silent raft leader is replaced after one to two times this. Range: 30ms to 120s. Default:
-    /// 300ms.
+    /// The maximum election timeout. An unresponsive Raft leader is replaced after one to two times this value.
+    /// Range: 30ms to 120s. Default: 300ms.
     election_max: Option<Spanned<DurationText>>,
 }
 

@@ -60,36 +60,42 @@ impl std::error::Error for ConfigError {}
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
 struct Document {
-    /// The number of this replica, unique in the cluster for ever. Range: 1 or more. Required.
+    /// The ID of this replica. It must be unique among the members of the cluster. Range: 1 or more. Required.
     node_id: Spanned<u64>,
-    /// The data directory. Every write waits for a sync there, so a disk of its own lowers latency. Required.
+    /// The data directory. Every write waits for a disk sync, so a dedicated disk lowers latency. Required.
     data_dir: Spanned<PathBuf>,
-    /// Allows founding the cluster, which happens once, when all `members` are reachable and empty. Default: false.
+    /// Allows this replica to bootstrap a new cluster. That happens once, when all `members` are reachable and have no
+    /// data. Default: false.
     #[serde(default)]
     bootstrap: bool,
-    /// Keeps this replica from ever getting a vote. It excludes `bootstrap`. Default: false.
+    /// Prevents this replica from becoming a voter. You cannot combine it with `bootstrap`. Default: false.
     learner: Option<Spanned<bool>>,
-    /// Keeps ended holds beyond the last 8 of each lease. Default: true.
+    /// Retains the history of each lease beyond its last 8 holders. Default: true.
     history: Option<bool>,
-    /// Publishes the replica's own lease. Default: true.
+    /// Publishes an identity lease for this replica. Default: true.
     server_identity: Option<bool>,
-    /// The duration of that lease, within `[limits]`. Range: 1s to 1h. Default: 30s.
+    /// The duration (TTL) of the identity lease. It must be within the bounds set in `[limits]`. Range: 1s to 1h.
+    /// Default: 30s.
     server_identity_duration: Option<Spanned<DurationText>>,
-    /// The host name in that lease. Set it where the name changes with every start. Default: the machine's.
+    /// The host name in the identity lease. Set it if the machine's host name changes at every start. Default: the
+    /// machine's host name.
     host_name: Option<Spanned<String>>,
-    /// The format of log lines, "text" or "json". Default: "text".
+    /// The log format: "text" or "json". Default: "text".
     #[serde(default)]
     log: LogFormat,
-    /// The level from "error" to "trace", also for a module: "info,tenure_server::write=debug". Default: "info".
+    /// The log level, from "error" to "trace". You can also set it per module, as in "info,tenure_server::write=debug".
+    /// Default: "info".
     log_level: Option<Spanned<String>>,
-    /// The addresses of the ports. `[::]:PORT` takes IPv4 and IPv6.
+    /// The addresses to listen on. `[::]:PORT` accepts both IPv4 and IPv6.
     listen: Option<AddressSection>,
-    /// The addresses at which others reach the ports. They default to `listen`, unless that is `0.0.0.0` or `[::]`.
+    /// The addresses that clients and other replicas use to reach this replica. Each defaults to its `listen` address,
+    /// unless that is `0.0.0.0` or `[::]`.
     advertise: Option<AddressSection>,
-    /// The founding members, this one included. Later they help to find members that have moved.
+    /// The initial members of the cluster, including this replica. After bootstrap, the list is used to find members
+    /// whose addresses have changed.
     #[serde(default)]
     members: Vec<Spanned<MemberSection>>,
-    /// The timing of elections. The default follows the measured round trip, up to 500 ms.
+    /// Raft election timing. By default, it adapts to the measured round-trip time, up to 500 ms.
     #[serde(default)]
     raft: RaftSection,
     #[serde(default)]
@@ -104,8 +110,8 @@ struct Document {
     autopilot: Option<AutopilotSection>,
     tracing: Option<TracingSection>,
     security: Option<SecuritySection>,
-    /// Allows listening beyond loopback without certificates. Whoever reaches the ports controls the cluster. Default:
-    /// false.
+    /// Allows listening on non-loopback addresses without TLS. Anyone who can reach the ports then controls the
+    /// cluster. Default: false.
     #[serde(default)]
     insecure: bool,
 }
@@ -113,62 +119,67 @@ struct Document {
 #[derive(Default, Deserialize)]
 #[serde(deny_unknown_fields)]
 struct AddressSection {
-    /// The port for gRPC. Default: 127.0.0.1:7400.
+    /// The address for gRPC clients. Default: 127.0.0.1:7400.
     client: Option<Spanned<String>>,
-    /// The port for other replicas. Default: 127.0.0.1:7401.
+    /// The address for other replicas. Default: 127.0.0.1:7401.
     peer: Option<Spanned<String>>,
-    /// The port for health, metrics and the console. Default: 127.0.0.1:7402.
+    /// The address for health checks, metrics and the console. Default: 127.0.0.1:7402.
     http: Option<Spanned<String>>,
-    /// The port for Kubernetes and JSON clients, or "off". If the default is taken, the replica does without it.
-    /// Default: 127.0.0.1:7403.
+    /// The address for Kubernetes and JSON clients, or "off". If you omit this key and the default port is in use, the
+    /// replica starts without these APIs. Default: 127.0.0.1:7403.
     kube: Option<Spanned<String>>,
-    /// A second port for Kubernetes clients, which is closed without a majority. Only `listen` has it.
+    /// A second address for Kubernetes clients. The replica closes this port while it cannot reach a quorum. Valid only
+    /// in `listen`.
     failover: Option<Spanned<String>>,
 }
 
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
 struct MemberSection {
-    /// The member's number. Required.
+    /// The member's node ID. Required.
     node_id: Spanned<u64>,
-    /// Its advertised peer address. Required.
+    /// The member's advertised peer address. Required.
     peer: Spanned<String>,
 }
 
 #[derive(Default, Deserialize)]
 #[serde(deny_unknown_fields)]
 struct LimitsSection {
-    /// The shortest duration of a lease. Range: 100ms to 24h. Default: 1s.
+    /// The minimum lease duration. Range: 100ms to 24h. Default: 1s.
     min_duration: Option<Spanned<DurationText>>,
-    /// The longest one. Unless it is below 24h, a Kubernetes hold may last 49 days. Range: 100ms to 24h. Default: 24h.
+    /// The maximum lease duration. At 24h, the Kubernetes API also accepts longer durations, up to 49 days.
+    /// Range: 100ms to 24h. Default: 24h.
     max_duration: Option<Spanned<DurationText>>,
-    /// The writes that may wait in each of two queues. A hundred renewals count as one. Range: 16 to 1000000. Default:
-    /// 65536.
+    /// The capacity of each of the two write queues: one for renewals and releases, and one for other writes. 100
+    /// renewals count as one write. Range: 16 to 1000000. Default: 65536.
     queue: Option<Spanned<u64>>,
-    /// The most leases of a namespace. After the founding, only `tenure cluster limits` changes it. Range: 1 to 2^40.
-    /// Default: 2000000.
+    /// The maximum number of leases in a namespace. After bootstrap, only `tenure cluster limits` changes it. Range: 1
+    /// to 2^40. Default: 2000000.
     leases_per_namespace: Option<Spanned<u64>>,
-    /// The most waiters of a lease, which is changed in the same way. Range: 1 to 10000. Default: 10000.
+    /// The maximum number of waiters for a lease. After bootstrap, only `tenure cluster limits` changes it. Range: 1
+    /// to 10000. Default: 10000.
     waiters_per_lease: Option<Spanned<u64>>,
-    /// The most connections to a port for clients, if the descriptors suffice. Range: 16 to 60000. Default: by memory.
+    /// The maximum number of connections to each client-facing port, subject to the open file limit. Range: 16
+    /// to 60000. Default: one per 256 KiB of memory, from 10000 to 60000.
     connections: Option<Spanned<u64>>,
-    /// The most connections from one address. Raise it behind a NAT or proxy. Range: 1 to 1000000. Default: a quarter
-    /// of the port.
+    /// The maximum number of connections from one address. Raise it if clients connect through NAT or a proxy. Range: 1
+    /// to 1000000. Default: a quarter of the port's limit.
     connections_per_source: Option<Spanned<u64>>,
 }
 
 #[derive(Default, Deserialize)]
 #[serde(deny_unknown_fields)]
 struct KubeSection {
-    /// The holder that Kubernetes clients see after an expiry: "auto", "keep" or "clear". Default: "auto".
+    /// The holder that Kubernetes clients see on an expired lease. "keep" shows the last holder, and "clear" shows
+    /// none. "auto" clears the holder only if the lease has an `acquireTime`, as election leases do. Default: "auto".
     expired_holder: Option<Spanned<String>>,
 }
 
 #[derive(Default, Deserialize)]
 #[serde(deny_unknown_fields)]
 struct SnapshotSection {
-    /// The amount of log between two snapshots, and so about the most that a restart replays. Range: 64KiB or more.
-    /// Default: 64MiB.
+    /// The amount of Raft log written between snapshots. This is roughly the most that a restart has to replay.
+    /// Range: 64KiB or more. Default: 64MiB.
     log_bytes: Option<Spanned<ByteSizeText>>,
 }
 
