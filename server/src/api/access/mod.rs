@@ -20,7 +20,7 @@ mod tokens;
 mod usage;
 mod verb;
 
-use std::{path::PathBuf, sync::Arc, time::Duration};
+use std::{io, path::PathBuf, sync::Arc, time::Duration};
 
 use anyhow::Context as _;
 use tokio::sync::{Notify, watch};
@@ -91,6 +91,7 @@ enum NewFiles {
 #[derive(Clone, PartialEq, Eq)]
 struct Files {
     policy: Option<String>,
+    /// `None`: no tokens file is configured, or it has not existed since the replica started.
     tokens: Option<String>,
     /// The key sets of the issuers. `None`: it has not been fetched yet.
     key_sets: Vec<Option<Arc<str>>>,
@@ -104,7 +105,10 @@ impl std::fmt::Debug for Files {
 }
 
 impl Files {
-    fn read(settings: &ClientSecurity, fetched: &KeySets) -> anyhow::Result<Self> {
+    /// Reads all files. Where certificates admit clients, the tokens file may be missing until it has been read once.
+    /// That admits nobody, whereas a missing policy would allow everything.
+    fn read(settings: &ClientSecurity, fetched: &KeySets, previous: Option<&Self>) -> anyhow::Result<Self> {
+        let may_lack_tokens = settings.tls.is_some() && previous.is_none_or(|files| files.tokens.is_none());
         let read =
             |path: &PathBuf| tenure_text::file::read(path).with_context(|| format!("cannot read {}", path.display()));
         let key_set = |(place, issuer): (usize, &JwtIssuer)| match &issuer.jwks {
@@ -113,7 +117,10 @@ impl Files {
         };
         Ok(Self {
             policy: settings.policy.as_ref().map(read).transpose()?,
-            tokens: settings.tokens.as_ref().map(read).transpose()?,
+            tokens: match settings.tokens.as_ref().map(read) {
+                Some(Err(error)) if may_lack_tokens && is_not_found(&error) => None,
+                tokens => tokens.transpose()?,
+            },
             key_sets: settings.jwt.iter().enumerate().map(key_set).collect::<Result<_, _>>()?,
         })
     }
@@ -136,6 +143,10 @@ impl Files {
         let issuers = Issuers::new(settings.jwt.iter().zip(self.key_sets.iter().map(Option::as_deref)))?;
         Ok(Loaded { files: self, policy, tokens, issuers })
     }
+}
+
+fn is_not_found(error: &anyhow::Error) -> bool {
+    error.downcast_ref::<io::Error>().is_some_and(|error| error.kind() == io::ErrorKind::NotFound)
 }
 
 /// A caller, as the replica has authenticated it.
@@ -200,7 +211,7 @@ impl Access {
     ) -> anyhow::Result<Self> {
         let (of_files, key_sets) = (settings.clone(), KeySets::new(&settings.jwt));
         let nothing_fetched = KeySets::new(&[]);
-        let loading = run_blocking(&**disk, move || Files::read(&of_files, &nothing_fetched)?.load(&of_files));
+        let loading = run_blocking(&**disk, move || Files::read(&of_files, &nothing_fetched, None)?.load(&of_files));
         let loaded = loading.await??;
         let audit = match (settings.audit.clone(), Arc::clone(&clock)) {
             (Some(audit), clock) => Some(run_blocking(&**disk, move || Audit::open(&audit, node_id, clock)).await??),
@@ -215,10 +226,33 @@ impl Access {
         Ok(Self(Arc::new(Shared { settings, clock, audit, current, key_sets, network, callers, refusals })))
     }
 
+    /// Returns the path of the tokens file while the replica waits for it to appear.
+    fn missing_tokens_file(&self) -> Option<&PathBuf> {
+        self.0.settings.tokens.as_ref().filter(|_| self.loaded().files.tokens.is_none())
+    }
+
+    /// Lets a configuration check reject a misspelt path, although a replica would start with it.
+    ///
+    /// # Errors
+    /// The configured tokens file does not exist.
+    pub(crate) fn require_tokens_file(&self) -> anyhow::Result<()> {
+        if let Some(path) = self.missing_tokens_file() {
+            anyhow::bail!("cannot read {}: it does not exist; create it, or correct the key `tokens`", path.display());
+        }
+        Ok(())
+    }
+
     /// Looks at the files every few seconds until `closing`, and takes new ones when two looks have found the same. When
     /// `reload` is notified, it takes them at once. Files that cannot be used are logged once, and change nothing. The
     /// keys of issuers that have a URL are fetched meanwhile.
     pub(crate) async fn follow_files(&self, disk: SharedDisk, reload: Arc<Notify>, closing: CancellationToken) {
+        if let Some(path) = self.missing_tokens_file() {
+            tracing::warn!(
+                file = %path.display(),
+                "the tokens file does not exist, so all static tokens are rejected until it appears: create it, or \
+                 correct security.client.tokens"
+            );
+        }
         let fetching = closing.run_until_cancelled(self.0.key_sets.follow(&self.0.network));
         tokio::join!(fetching, self.take_new_files(disk, reload, closing.clone()));
     }
@@ -243,7 +277,8 @@ impl Access {
                 let files = if only_fetched {
                     present.files.with_fetched(&access.key_sets)
                 } else {
-                    Files::read(&access.settings, &access.key_sets).map_err(|error| format!("{error:#}"))?
+                    Files::read(&access.settings, &access.key_sets, Some(&present.files))
+                        .map_err(|error| format!("{error:#}"))?
                 };
                 if files == present.files {
                     return Ok(NewFiles::None);

@@ -113,7 +113,8 @@ async fn check(config: &Config, extras: &Extras) -> anyhow::Result<()> {
     if let Some(client) = config.security.client.clone() {
         // Opening the audit would create its file.
         let client = ClientSecurity { audit: None, ..client };
-        Access::load(client, config.node_id, clock, &disk, Arc::new(TcpConnector)).await.context("security.client")?;
+        let access = Access::load(client, config.node_id, clock, &disk, Arc::new(TcpConnector)).await;
+        access.and_then(|access| access.require_tokens_file()).context("security.client")?;
     }
     Ok(())
 }

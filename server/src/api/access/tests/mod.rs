@@ -1,6 +1,7 @@
 //! A replica with certificates, tokens and a policy, and the calls of its users.
 
 mod calls;
+mod missing_files;
 
 use std::{
     fs,

@@ -1,0 +1,69 @@
+//! A replica waits for a missing tokens file, and for no other file.
+
+use tokio_util::sync::CancellationToken;
+
+use super::*;
+use crate::api::access::{Access, Files, key_sets::KeySets};
+
+fn client_settings(dir: &Path) -> ClientSecurity {
+    let client = security(&Authority::new("prod"), dir).client.expect("settings for clients");
+    ClientSecurity { audit: None, ..client }
+}
+
+async fn load(settings: ClientSecurity) -> anyhow::Result<Access> {
+    Access::load(settings, 1, SystemClock::shared(), &SystemDisk::shared(), Arc::new(TcpConnector)).await
+}
+
+#[tokio::test]
+async fn tokens_are_rejected_until_their_file_appears() -> anyhow::Result<()> {
+    let dir = tempfile::tempdir()?;
+    let late = dir.path().join("late.toml");
+    let access = load(ClientSecurity { tokens: Some(late.clone()), ..client_settings(dir.path()) }).await?;
+    assert_eq!(access.owner_of_token("tnr_ci").map_err(|status| status.code()), Err(Code::Unauthenticated));
+    assert!(access.require_tokens_file().is_err());
+
+    let reload = Arc::new(Notify::new());
+    let follower = access.clone();
+    let requests = Arc::clone(&reload);
+    tokio::spawn(async move { follower.follow_files(SystemDisk::shared(), requests, CancellationToken::new()).await });
+    let mut changes = access.0.current.subscribe();
+
+    // The missing file must not delay a new policy, which may withdraw rights.
+    let old_policy = access.policy_digest();
+    fs::write(dir.path().join("policy.toml"), POLICY.replace("user:bob", "user:carol"))?;
+    reload.notify_one();
+    tokio::time::timeout(Duration::from_secs(120), changes.changed()).await??;
+    assert_ne!(access.policy_digest(), old_policy);
+
+    fs::rename(dir.path().join("tokens.toml"), late)?;
+    reload.notify_one();
+    tokio::time::timeout(Duration::from_secs(120), changes.changed()).await??;
+    assert_eq!(access.owner_of_token("tnr_ci")?.user(), "robot");
+    access.require_tokens_file()
+}
+
+#[test]
+fn tokens_file_that_disappears_is_an_error() -> anyhow::Result<()> {
+    let dir = tempfile::tempdir()?;
+    let settings = client_settings(dir.path());
+    let previous = Files::read(&settings, &KeySets::new(&[]), None)?;
+    fs::remove_file(dir.path().join("tokens.toml"))?;
+    assert!(Files::read(&settings, &KeySets::new(&[]), Some(&previous)).is_err());
+    Ok(())
+}
+
+#[tokio::test]
+async fn other_file_errors_prevent_the_start() -> anyhow::Result<()> {
+    let dir = tempfile::tempdir()?;
+    let valid = client_settings(dir.path());
+    let missing = Some(dir.path().join("missing.toml"));
+    for (fault, settings) in [
+        ("missing policy", ClientSecurity { policy: missing.clone(), ..valid.clone() }),
+        ("unreadable tokens", ClientSecurity { tokens: Some(dir.path().to_owned()), ..valid.clone() }),
+        ("invalid tokens", ClientSecurity { tokens: valid.policy.clone(), ..valid.clone() }),
+        ("no certificates", ClientSecurity { tokens: missing, tls: None, ..valid }),
+    ] {
+        assert!(load(settings).await.is_err(), "{fault}");
+    }
+    Ok(())
+}
