@@ -3,12 +3,12 @@
 # machine admin reaches them as root by ssh, and has tenure.deb and tenure-new.deb in its working directory. One bash on
 # admin runs every block of the pages that is marked `sh`, so a page can use what earlier pages have left.
 #
-# Arguments name the pages to run in place of all, for example: install backup restore
+# Arguments name the pages to run in place of all, for example: install disaster-recovery
 # TENURE_BIN_DIR names the folder of tenured and tenure. Without a Docker engine, it is reported through .ci/skip.
 set -euo pipefail
 . "$(dirname "$0")/common.sh"
 
-[ "$#" -gt 0 ] || set -- install monitoring backup restore lost-majority upgrade certificates members
+[ "$#" -gt 0 ] || set -- install monitoring disaster-recovery upgrade certificates members
 pages=()
 for name; do
     page=docs/operations/$name.md

@@ -51,7 +51,7 @@ def main() -> None:
     began = time.monotonic()
     machine.enter()
     guide, tenure = Guide(), Replicas()
-    guide.follow("1. Make the certificates of Kubernetes")
+    guide.follow("1. Create the Kubernetes certificates")
     lab = Lab(guide, tenure, ControlPlane(), args.late_releases)
     for scene in [connecting.check_names_each_missing_step, connecting.guide_connects_a_new_cluster, *chosen]:
         print(f"[{time.monotonic() - began:3.0f} s] {scene.__name__}")

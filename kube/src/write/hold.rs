@@ -1,4 +1,4 @@
-//! The meaning of a written object for the hold of its lease: the table "What a write means" in docs/kubernetes.md.
+//! The meaning of a written object for the hold of its lease: the table in docs/reference/kubernetes-writes.md.
 //!
 //! This is where Tenure does more than Kubernetes: a write that names another holder while a hold lasts is refused, so
 //! clients that elect a leader among themselves get exclusion from the server.

@@ -55,7 +55,7 @@ def guide_connects_a_new_cluster(lab: Lab) -> None:
     shutil.copy("policy.toml", "/etc/tenure/")
     lab.tenure.configure(run("tenure", "kubernetes", "connect", "--print", "config"))
     lab.tenure.restart()
-    lab.guide.follow("3. Start a balancer")
+    lab.guide.follow("3. Start HAProxy")
     Process("haproxy", *PREFERRED, "haproxy", "-db", "-f", "/etc/haproxy/haproxy.cfg")
 
     # After `kubeadm init`, all programs run before there are Leases.

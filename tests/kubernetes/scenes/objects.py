@@ -22,9 +22,9 @@ def kubectl_and_the_console_show_the_real_leases(lab: Lab) -> None:
     assert identity["metadata"]["labels"]["kubernetes.io/hostname"] == "control"
     holders = {program: lab.lease("kube-system", program)["spec"]["holderIdentity"] for program in ELECTED}
 
-    shown = lab.guide.follow("Look at the leases")
+    shown = lab.guide.follow("Inspect the leases")
     assert all(name in shown for name in (*NODES, "Held", identity["spec"]["holderIdentity"])), shown
-    shown = lab.guide.follow("Look at the leases")
+    shown = lab.guide.follow("Inspect the leases")
     assert all(name in shown for name in (*NODES, holders["kube-scheduler"])), shown
 
     console = lab.tenure.client(1, 7402)
