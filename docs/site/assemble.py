@@ -29,7 +29,7 @@ def keep_current(name: str, generated: str, may_write: bool) -> None:
 def main() -> None:
     parser = argparse.ArgumentParser(prog="docs/site/build", description=__doc__)
     parser.add_argument("--update", action="store_true", help="write the generated parts of pages in docs/")
-    parser.add_argument("--no-cargo", action="store_true", help="use built programs, and leave out the API of Rust")
+    parser.add_argument("--no-cargo", action="store_true", help="use existing binaries, and skip the Rust API docs")
     args = parser.parse_args()
     if not args.no_cargo:
         output("cargo", "build", "--locked", "--bin=tenure", "--bin=tenured")
@@ -47,6 +47,7 @@ def main() -> None:
     shutil.copy(DOCS / "site/zensical.toml", WORK)
     shutil.copy(DOCS / "site/style.css", PAGES)
     output(WORK / "venv/bin/zensical", "build", "--clean", cwd=WORK)
+    pages.write_redirects()
     sdks.add_sites(not args.no_cargo)
     print(f"The site is built. To read it: python3 -m http.server --bind 127.0.0.1 --directory {HTML}")
 

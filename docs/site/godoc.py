@@ -24,7 +24,7 @@ def heading(code: str) -> str:
 def reference() -> str:
     text = output("go", "doc", "-all", cwd=ROOT / "sdk/go")
     clause, _, introduction = ENTRY.split(text, maxsplit=1)[0].partition("\n")
-    parts = ["# The API for Go", f"```go\n{clause}\n```", prose(introduction)]
+    parts = ["# Go API reference", f"```go\n{clause}\n```", prose(introduction)]
     for entry in ENTRY.finditer(text):
         if entry["code"]:
             parts += [heading(entry["code"]), f"```go\n{entry['code'].expandtabs(4)}```", prose(entry["comment"])]

@@ -10,13 +10,13 @@ from places import HTML, PAGES, ROOT, WORK, output
 def write_pages(with_rust: bool) -> None:
     """Writes the references that are pages of the site, and the page that leads to all."""
     types = (ROOT / "sdk/js/index.d.ts").read_text()
-    rust = "[Rust](rust/tenure_client/index.html), by rustdoc" if with_rust else "Rust: `cargo doc -p tenure-client`"
+    rust = "[Rust](rust/tenure_client/index.html) (rustdoc)" if with_rust else "Rust: `cargo doc -p tenure-client`"
     pages = {
         "go": godoc.reference(),
-        "js": f"# The API for JavaScript\n\n````typescript\n{types}````\n",
-        "references": f"# API references\n\n- {rust}\n- [Python](python/tenure.html), by pdoc\n"
-        "- [Go](go.md), by go doc\n- [JavaScript](js.md), as declarations for TypeScript\n"
-        "- [Java](java/dev/tenure/package-summary.html), by javadoc\n",
+        "js": f"# JavaScript API reference\n\n````typescript\n{types}````\n",
+        "references": f"# API references\n\n- {rust}\n- [Python](python/tenure.html) (pdoc)\n"
+        "- [Go](go.md) (go doc)\n- [JavaScript](js.md) (TypeScript declarations)\n"
+        "- [Java](java/dev/tenure/package-summary.html) (Javadoc)\n",
     }
     (PAGES / "api").mkdir()
     for name, text in pages.items():

@@ -75,6 +75,47 @@ def test_search_finds_a_page(page: Page, word: str, name: str) -> None:
     expect(page).to_have_url(re.compile(name))
 
 
+@pytest.mark.parametrize(
+    ("term", "name"),
+    [
+        ("application", "testing.html"),
+        ("CLI", "cli.html"),
+        ("bootstrap", "operations.html"),
+        ("mTLS", "security.html"),
+        ("graceful", "leader-election.html"),
+        ("graceful", "operations.html"),
+        ("downgrade", "operations/upgrade.html"),
+        ("split brain", "fencing.html"),
+        ("TTL", "concepts.html"),
+        ("quorum", "concepts.html"),
+        ("load balancer", "operations/proxies.html"),
+        ("disaster recovery", "operations/disaster-recovery.html"),
+    ],
+)
+def test_search_ranks_the_page_for_a_common_term_in_the_top_three(page: Page, site: str, term: str, name: str) -> None:
+    page.locator(".md-search__button").click()
+    page.get_by_role("combobox").fill(term)
+    results = page.locator("a:has(mark)")
+    expect(results.first).to_be_visible()
+    urls = results.evaluate_all("links => links.map(link => link.origin + link.pathname)")
+    assert site + name in urls[:3], urls
+
+
+@pytest.mark.parametrize(
+    ("old", "new"),
+    [
+        ("start.html", "cli.html"),
+        ("operations/backup.html", "operations/disaster-recovery.html"),
+        ("operations/restore.html", "operations/disaster-recovery.html"),
+        ("operations/lost-majority.html", "operations/disaster-recovery.html"),
+    ],
+)
+def test_a_moved_page_redirects(page: Page, site: str, old: str, new: str) -> None:
+    page.goto(old, wait_until="commit")
+    expect(page).to_have_url(re.compile(f"^{re.escape(site + new)}(#|$)"))
+    expect(page.locator("h1")).to_be_visible()
+
+
 def test_a_guide_shows_its_program_in_each_language(page: Page) -> None:
     page.goto("leader-election.html")
     for language, code in [("Go", "func main"), ("Rust", "fn main"), ("Python", "import tenure")]:

@@ -1,6 +1,7 @@
 """The links of the manual lead somewhere, and its references follow the code."""
 
 import html
+import json
 import re
 from functools import cache
 from pathlib import Path
@@ -11,22 +12,11 @@ import commands
 import help_text
 import pytest
 import settings
+from pages import html_file, moved
 from places import DOCS, HTML, ROOT, output
 
 NAMES = output("git", "ls-files", "--cached", "--others", "--exclude-standard", "*.md").splitlines()
 TEXTS = {name: (ROOT / name).read_text() for name in NAMES}
-
-
-def test_the_readme_begins_with_its_two_commands() -> None:
-    start = "\n".join(TEXTS["README.md"].splitlines()[:35])
-    assert "\ncargo run --bin tenured -- dev" in start and "\ncargo test" in start
-
-
-def test_only_one_page_names_the_commits_of_releases() -> None:
-    commits = re.findall(r"(?m)^[0-9a-f]{7}", (ROOT / "tests/releases").read_text())
-    assert commits
-    for commit in commits:
-        assert [name for name, text in TEXTS.items() if commit in text] == ["docs/releases.md"]
 
 
 def test_all_packages_have_the_version_of_the_programs() -> None:
@@ -60,7 +50,7 @@ def test_links_lead_somewhere_and_to_every_page() -> None:
             if not target.exists() or (url.fragment and unquote(url.fragment) not in anchors(target)):
                 broken.append(f"{page.relative_to(HTML)}: {link}")
     assert not broken, "\n".join(broken)
-    assert len(pages) > 50 and not pages - reached
+    assert len(pages) > 50 and not pages - reached - {html_file(page) for page in moved()}
 
 
 def test_no_block_of_code_is_shown_as_prose() -> None:
@@ -78,9 +68,19 @@ def test_pages_that_programs_name_exist() -> None:
 
 def test_every_page_for_users_is_in_the_navigation_and_the_index() -> None:
     navigation = (DOCS / "site/zensical.toml").read_text()
-    for page in {*DOCS.glob("*.md"), *DOCS.glob("operations/*.md")} - {DOCS / "README.md"}:
+    pages = {*DOCS.glob("*.md"), *DOCS.glob("operations/*.md"), *DOCS.glob("reference/*.md")}
+    for page in pages - {DOCS / "README.md", *moved()}:
         name = page.relative_to(DOCS)
         assert f'"{name}"' in navigation and f"({name})" in TEXTS["docs/README.md"], name
+
+
+def test_moved_pages_are_not_in_the_navigation_or_the_search_index() -> None:
+    navigation = (DOCS / "site/zensical.toml").read_text()
+    items = json.loads((HTML / "search.json").read_text())["items"]
+    indexed = {HTML / urlsplit(item["location"]).path for item in items}
+    assert moved() and HTML / "cli.html" in indexed
+    for page in moved():
+        assert f'"{page.relative_to(DOCS)}"' not in navigation and html_file(page) not in indexed, page
 
 
 @pytest.mark.parametrize("program", ["tenure", "tenured"])
