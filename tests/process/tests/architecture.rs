@@ -131,9 +131,9 @@ fn upward_imports(src: &Path, folders: &[Folder]) -> BTreeSet<String> {
 #[test]
 fn folders_import_only_from_those_below_them() {
     for (heading, src) in [
-        ("## The server's folders", "server/src"),
-        ("## The command line's folders", "cli/src"),
-        ("## The Rust SDK's folders", "client/src"),
+        ("## Server layers", "server/src"),
+        ("## Layers of the `tenure` binary", "cli/src"),
+        ("## Rust SDK layers", "client/src"),
     ] {
         assert_eq!(upward_imports(&repository().join(src), &picture(heading)), BTreeSet::new(), "{src}");
     }
@@ -141,7 +141,7 @@ fn folders_import_only_from_those_below_them() {
 
 #[test]
 fn picture_in_another_order_is_found_wrong() {
-    let (src, mut folders) = (repository().join("server/src"), picture("## The server's folders"));
+    let (src, mut folders) = (repository().join("server/src"), picture("## Server layers"));
     folders.iter_mut().for_each(|folder| folder.modules.reverse());
     assert!(upward_imports(&src, &folders).iter().any(|line| line.contains("imports replica::applied")));
     folders.reverse();
