@@ -5,7 +5,7 @@ from collections.abc import Iterator
 
 import psycopg2
 import pytest
-from lab import AS_POSTGRES, FILES, run
+from lab import AS_POSTGRES, FILES, ROOT, run
 from replacements import WAYS, restore
 from shop import (
     PROTECTED,
@@ -203,6 +203,39 @@ def test_a_new_partition_is_not_locked_by_a_call_that_work_may_follow(token: int
     first.execute("SET LOCAL tenure.repair = 'all';" + hold(token))
     first.connection.commit()
     assert_admits_only(token, "added")
+
+
+@pytest.mark.parametrize("earlier_release", [None, "013f01d", "63d6ffd"])
+def test_a_trigger_that_still_fires_does_not_block_a_second_connection(earlier_release: str | None) -> None:
+    if earlier_release:
+        execute("DROP SCHEMA tenure CASCADE")
+        install((ROOT / "tests/data" / earlier_release / "fence.sql").read_text())
+        execute(hold(33))
+        assert install() == ""
+        assert_admits_only(33)
+    WAYS["triggers off and on"].act()
+    sessions = [connect(34), connect(34)]
+    for session in sessions:
+        session.execute("SET lock_timeout = '10s';" + hold(34) + INSERT)
+    for session in sessions:
+        assert "does not protect shop.orders in full" in "".join(session.connection.notices)
+        session.connection.commit()
+    assert len(rows("TABLE orders")) == 2
+    assert_admits_only(34)
+    assert "only from now on" in execute(hold(34)) and states() == PROTECTED
+
+
+def test_a_trigger_that_still_fires_is_repaired_by_the_transaction_that_has_locked_its_table() -> None:
+    execute("ALTER TABLE orders ENABLE TRIGGER tenure_fence;" + hold(34) + INSERT, 34)
+    assert states() == PROTECTED
+
+
+@pytest.mark.parametrize("way", ["trigger dropped", "trigger disabled"])
+def test_no_hold_restores_a_trigger_after_unprotect(way: str) -> None:
+    WAYS[way].act()
+    execute("CALL tenure.unprotect('orders')")
+    execute(hold(34))
+    assert execute(INSERT) == "" and states() == {None: "no table"}
 
 
 def test_many_locked_partitions_neither_fail_a_hold_nor_flood_it_with_warnings() -> None:

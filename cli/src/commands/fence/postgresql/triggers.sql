@@ -114,7 +114,9 @@ BEGIN
     END IF;
     FOR id, former_state IN SELECT found.id, state FROM tenure.survey(lease) found WHERE state = ANY (states) LOOP
         EXIT WHEN lock_timeouts = 10 OR clock_timestamp() > statement_timestamp() + statement_limit / 2;
-        CONTINUE WHEN NOT tenure.may_lock(id, scope);
+        -- A trigger that still fires is not worth a lock that would block the holder's other connections.
+        CONTINUE WHEN NOT tenure.may_lock(id,
+            CASE WHEN scope = 'tables' AND former_state = 'not always' THEN 'locked' ELSE scope END);
         failure := NULL;
         BEGIN
             -- A table that 0.1.3 has protected has no record yet.
