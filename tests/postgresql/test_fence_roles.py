@@ -1,4 +1,4 @@
-"""Several roles share the schema tenure, also with the SQL of 013f01d (docs/fencing.md, "Roles")."""
+"""Several roles share the schema tenure, also with the SQL of 013f01d (docs/reference/postgresql-fencing.md)."""
 
 import re
 from collections.abc import Iterator

@@ -1,4 +1,4 @@
-"""A table is fenced or somebody is told, whatever happens to it (docs/fencing.md, "What is protected")."""
+"""A table is fenced or somebody is told, whatever happens to it (docs/reference/postgresql-fencing.md)."""
 
 import re
 from collections.abc import Iterator
