@@ -207,3 +207,14 @@ if HAS_IPV6:
             scene.at_neighbour("neighbour replace fe80::1 dev wire lladdr 02:00:00:00:00:99 nud stale router")
             until(lambda: "00:00:99" not in scene.at_neighbour("neighbour show fe80::1"), "it is announced")
         assert ("fe80::1" in scene.at_neighbour("-6 route show default")) == forwards
+
+
+@pytest.mark.parametrize(("flags", "prefix"), [([], 32), (["--address-keep-prefix"], 24)])
+def test_an_ipv4_address_keeps_its_prefix_only_on_request(scenes, flags, prefix):
+    scene = scenes[0]
+    scene.set_up(*OWN)
+    found = scene.state()
+    scene.elect(f"prefix-{prefix}", [f"{FLOATING}/24"], *flags)
+    assert (FLOATING, prefix) in scene.state()[0]
+    scene.process.terminate()
+    assert scene.process.wait(60) == 0 and scene.state() == found

@@ -51,12 +51,17 @@ pub(super) struct Addresses {
 
 impl Addresses {
     /// Checks the device and the rights. It never takes an address over, because that may be the host's own.
-    pub(super) async fn prepare(all: &[IpNet], name: &str, duration: Duration) -> Result<Self, Failed> {
+    pub(super) async fn prepare(
+        all: &[IpNet],
+        name: &str,
+        keeps_prefix: bool,
+        duration: Duration,
+    ) -> Result<Self, Failed> {
         if duration < MIN_DURATION {
             return Err(Failed::Usage(format!("--address needs a --duration of at least {}", short(MIN_DURATION))));
         }
         let failed = |error| failed(name, &error);
-        let (device, begun) = (Device::open(name, all).map_err(failed)?, clock::readings());
+        let (device, begun) = (Device::open(name, all, keeps_prefix).map_err(failed)?, clock::readings());
         for address in all.iter().map(IpNet::addr) {
             if device.host_has(address).map_err(failed)? {
                 note(&format!("this host has {address}; waiting up to {} for it to run out", short(duration)));

@@ -22,6 +22,10 @@ pub(crate) struct DutyArgs {
     /// Network device for --address, such as eth0
     #[arg(long, value_name = "DEVICE", requires = "address", conflicts_with = "observe")]
     dev: Option<String>,
+    /// Add an IPv4 --address with its own prefix instead of /32; if it is the first address in its subnet, Linux may
+    /// remove the others with it (see the sysctl `promote_secondaries`)
+    #[arg(long, requires = "address", conflicts_with = "observe")]
+    address_keep_prefix: bool,
     /// Serve HTTP on an address such as 0.0.0.0:4040, where /leader is 200 while this process leads, and otherwise 503
     #[arg(long, value_name = "IP:PORT")]
     listen: Option<SocketAddr>,
@@ -56,7 +60,7 @@ impl Duties {
             tasks.spawn(listen::follow(election.clone(), known.clone()));
         }
         let addresses = match &args.dev {
-            Some(device) => Some(Addresses::prepare(&args.address, device, duration).await?),
+            Some(device) => Some(Addresses::prepare(&args.address, device, args.address_keep_prefix, duration).await?),
             None => None,
         };
         let check = Check::of(&args.check, duration);

@@ -8,7 +8,7 @@ use ipnet::IpNet;
 pub(super) enum Device {}
 
 impl Device {
-    pub(super) fn open(_: &str, _: &[IpNet]) -> io::Result<Self> {
+    pub(super) fn open(_: &str, _: &[IpNet], _: bool) -> io::Result<Self> {
         Err(io::Error::other("--address needs Linux; use --listen with a load balancer"))
     }
 

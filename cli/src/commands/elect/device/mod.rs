@@ -25,14 +25,15 @@ pub(super) struct Device {
     /// The index of the device that got the addresses last. It still has them if it was renamed since.
     used_index: AtomicU32,
     packets: OwnedFd,
+    keeps_prefix: bool,
 }
 
 impl Device {
-    pub(super) fn open(name: &str, addresses: &[IpNet]) -> io::Result<Self> {
+    pub(super) fn open(name: &str, addresses: &[IpNet], keeps_prefix: bool) -> io::Result<Self> {
         let index = index_of(name).map_err(|_| io::Error::other("there is no such device; `ip link` lists them"))?;
         let flags = SockFlag::SOCK_CLOEXEC | SockFlag::SOCK_NONBLOCK;
         let packets = socket(AddressFamily::Packet, SockType::Raw, flags, None)?;
-        let device = Self { name: name.to_owned(), used_index: index.into(), packets };
+        let device = Self { name: name.to_owned(), used_index: index.into(), packets, keeps_prefix };
         let has_ipv6 = device.ipv6_setting("disable_ipv6").is_ok_and(|is_off| !is_off);
         if addresses.iter().any(|address| address.addr().is_ipv6()) && !has_ipv6 {
             return Err(io::Error::other("IPv6 is switched off for it; see the sysctl disable_ipv6"));
@@ -69,7 +70,7 @@ impl Device {
     pub(super) fn set(&self, address: IpNet, seconds: u32) -> io::Result<()> {
         let index = index_of(&self.name)?;
         self.used_index.store(index, Ordering::Relaxed);
-        netlink::set_address(index, address, seconds)
+        netlink::set_address(index, self.assigned(address), seconds)
     }
 
     /// Gives an IPv4 address a route to its subnet, unless another address of the device has brought one.
@@ -84,7 +85,7 @@ impl Device {
 
     /// Removes the address with its route, unless it is gone. It needs the rights in either case.
     pub(super) fn remove(&self, address: IpNet) -> io::Result<()> {
-        netlink::remove_address(self.used_index.load(Ordering::Relaxed), address)
+        netlink::remove_address(self.used_index.load(Ordering::Relaxed), self.assigned(address))
     }
 
     /// Tells the neighbours, if the device is one of Ethernet.
@@ -98,6 +99,13 @@ impl Device {
             sendto(self.packets.as_raw_fd(), &frame, &link, MsgFlags::empty())?;
         }
         Ok(())
+    }
+
+    /// Returns the address with the prefix that it has on the device.
+    fn assigned(&self, address: IpNet) -> IpNet {
+        // Of the IPv4 addresses with one prefix, the first is the primary one, and Linux deletes all others with it.
+        // With 32 bits, an address is alone in its subnet.
+        if address.addr().is_ipv4() && !self.keeps_prefix { address.addr().into() } else { address }
     }
 
     /// Returns the name under which the kernel lists the device.

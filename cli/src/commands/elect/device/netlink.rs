@@ -44,10 +44,7 @@ fn address_message(index: u32, address: IpNet) -> Vec<u8> {
         IpAddr::V4(address) => (libc::AF_INET, address.octets().to_vec()),
         IpAddr::V6(address) => (libc::AF_INET6, address.octets().to_vec()),
     };
-    // Of the IPv4 addresses with one prefix, the first is the primary one, and Linux deletes all others with it.
-    // With 32 bits, an address is alone in its subnet.
-    let prefix = if address.addr().is_ipv4() { 32 } else { address.prefix_len() };
-    let head = [family as u8, prefix, 0, libc::RT_SCOPE_UNIVERSE];
+    let head = [family as u8, address.prefix_len(), 0, libc::RT_SCOPE_UNIVERSE];
     // Without IFA_ADDRESS, a removal would ignore the prefix.
     let attributes = [libc::IFA_LOCAL, libc::IFA_ADDRESS].map(|kind| attribute(kind, &octets)).concat();
     [&head[..], &index.to_ne_bytes(), &attributes].concat()
