@@ -126,9 +126,11 @@ impl CronArgs {
         }
     }
 
-    /// Returns the time for which TERM is kept from a command. It must get TERM before `--kill-after` is over.
+    /// Returns the time for which TERM is kept from a command. If the flags allow a run to be interrupted,
+    /// `--kill-after` limits the whole shutdown, so a drain time that does not fit into it is skipped.
     fn time_to_finish(&self) -> Option<Duration> {
-        self.drain.filter(|drain| self.kill_after.is_none_or(|limit| *drain < limit))
+        let is_interruptible = self.overlap == Overlap::Replace || self.repeat_interrupted;
+        self.drain.filter(|drain| !is_interruptible || self.kill_after.is_none_or(|limit| *drain < limit))
     }
 }
 

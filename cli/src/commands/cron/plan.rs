@@ -83,6 +83,12 @@ impl Flags {
         is_in_record && seen.failures(run) < self.retries && !self.has_no_attempt_left(seen, run)
     }
 
+    /// Tells whether `--start-within` expires during the pause that follows a failure at `now`.
+    pub(super) fn is_retry_too_late(&self, seen: &Seen, run: Run, now: Timestamp) -> bool {
+        let retry = plus(now, retry_pause(seen.failures(run).saturating_add(1)));
+        run.due().zip(self.start_within).is_some_and(|(due, limit)| plus(due, limit) <= retry)
+    }
+
     /// Returns the times by which a run is overdue.
     pub(super) fn expected(&self, timetable: &Timetable, due: Timestamp) -> NextRun {
         let skips = self.overlap == Overlap::Skip;

@@ -232,7 +232,13 @@ impl Runner {
         let is_completed = at_most_once || (!is_retried && self.complete(run, leases, Some(&result)).await);
         if result.failed {
             let why = if result.message.is_empty() { String::new() } else { format!(" ({})", result.message) };
-            let again = if is_retried { ", and is tried again" } else { "" };
+            let again = if !is_retried {
+                ""
+            } else if job.flags.is_retry_too_late(&self.source.record.seen(), run, job.now()) {
+                "; --start-within leaves no time for a retry"
+            } else {
+                ", and is tried again"
+            };
             job.warn(&format!("{run} has ended with exit code {}{why}{again}", result.code));
         } else if is_completed {
             job.say(&format!("{run} is completed"));

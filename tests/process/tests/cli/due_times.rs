@@ -83,6 +83,7 @@ async fn backlog_is_skipped_and_a_request_taken_back_while_a_run_hangs() -> anyh
     runs(&runner, 1).await?;
     let during = status(&cluster, "job").await?;
     ensure!(during["runs"]["nextDue"].as_str() > during["dueTime"].as_str(), "{during}");
+    ensure!(during["job"]["nextDue"] == during["dueTime"], "{during}");
 
     let waited = Tool::start(&cluster, &["jobs", "run", "job", "--wait", "100ms"])?.ended().await?;
     let advice = waited.err.split('`').nth(1).and_then(|advice| advice.strip_prefix("tenure ")).context("no advice")?;
@@ -122,7 +123,8 @@ async fn paused_job_stays_paused_through_a_deletion() -> anyhow::Result<()> {
     let runner = runner(&cluster, SELDOM, "job", "", None)?;
     has_runners(&cluster, "job", 1).await?;
     tenure(&cluster, "jobs pause job", 0).await?;
-    ensure!(tenure(&cluster, "delete job", 1).await?.err.contains("a paused job that has runners"));
+    tenure(&cluster, "delete job", 0).await?;
+    ensure!(has_runners(&cluster, "job", 1).await?.job.context("it has a record")?.periods[0].paused);
     runner.says("the job is paused").await?;
     ensure!(tenure(&cluster, "delete job --force", 0).await?.err.contains("register it anew"));
     ensure!(has_runners(&cluster, "job", 1).await?.job.context("it has a record")?.periods[0].paused);
@@ -160,5 +162,41 @@ async fn command_gets_term_before_kill_after_and_is_repeated_if_it_stops_halfway
     let second = runner(&cluster, &schedule, "job", script, None)?;
     second.says("is completed").await?;
     ensure!(times(&ended.out) == [due] && stop(second).await? == [due]);
+    cluster.passed()
+}
+
+#[tokio::test]
+async fn short_kill_after_starts_when_the_drain_time_is_over() -> anyhow::Result<()> {
+    let cluster = Cluster::one("cli-due-drain").await?;
+    for (line, script, expected) in [
+        ("finishes --drain 10m --kill-after 100ms", "echo ready; sleep 3; echo finished", "finished"),
+        ("hangs --drain 2s --kill-after 2s", "trap 'echo term' TERM; echo ready; while :; do sleep 1; done", "term"),
+        (
+            "replaced --overlap replace --drain 10m --kill-after 1m",
+            "trap 'echo saved; exit' TERM; echo ready; sleep 600 & wait",
+            "saved",
+        ),
+    ] {
+        let schedule = format!("{} * * * * *", (clock::wall_seconds() + 5) % 60);
+        let runner = runner(&cluster, &schedule, line, script, None)?;
+        runner.line("its start", |line| (line == "ready").then_some(())).await?;
+        runner.signal(Signal::TERM)?;
+        let ended = runner.ended().await?.exited(0)?;
+        ensure!(ended.out.contains(expected), "{line}: {ended:?}");
+    }
+    cluster.passed()
+}
+
+#[tokio::test]
+async fn retry_is_announced_only_if_start_within_allows_it() -> anyhow::Result<()> {
+    let cluster = Cluster::one("cli-due-late-retry").await?;
+    for (line, is_retried) in [("late --start-within 2s", false), ("early --start-within 1h", true)] {
+        let runner = runner(&cluster, "* * * * * *", &format!("{line} --retries 3"), "exit 7", None)?;
+        runner.says("exit code 7").await?;
+        runner.signal(Signal::TERM)?;
+        let log = runner.ended().await?.err;
+        ensure!(log.contains("is tried again") == is_retried, "{log}");
+        ensure!(log.contains("no time for a retry") != is_retried, "{log}");
+    }
     cluster.passed()
 }
