@@ -203,7 +203,13 @@ fn status(printer: Printer, status: &StatusResponse) -> Result<(), Failed> {
         }
         None | Some(Output::Table | Output::Wide) => {
             let table = members(printer, &status.members, status.progress_known);
-            printer.text(&format!("{}\n{table}{}", summary(status), under_way(status)))
+            printer.text(&format!("{}\n{table}", summary(status)))?;
+            if printer.watched {
+                return printer.text(&under_way(status));
+            }
+            // Scripts read every line below the header as a member.
+            under_way(status).trim_start().lines().for_each(note);
+            Ok(())
         }
     }
 }

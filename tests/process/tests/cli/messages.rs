@@ -3,7 +3,7 @@
 use anyhow::{Context as _, ensure};
 use rustix::process::Signal;
 use serde_json::Value;
-use tenure_tests::{Cluster, Tool, binaries, ports};
+use tenure_tests::{Cluster, Settings, Tool, binaries, ports};
 use tokio::process::Command;
 
 use crate::commands::{fed, run};
@@ -214,5 +214,23 @@ async fn closed_pipe_changes_no_exit_code_and_a_full_disk_does() -> anyhow::Resu
     }
     let full = command("tenured token ci")?.stdout(std::fs::File::options().write(true).open("/dev/full")?).output()?;
     ensure!(full.status.code() == Some(1) && String::from_utf8(full.stderr)?.contains("could not be written"));
+    cluster.passed()
+}
+
+#[tokio::test]
+async fn piped_cluster_status_ends_with_its_table() -> anyhow::Result<()> {
+    let mut cluster = Cluster::prepare("cli-status-pipe", Settings::one())?;
+    // With the data of an earlier release, an upgrade is in progress.
+    let archive = binaries::repository().join("tests/data/013f01d/stopped.tar.gz");
+    let dir = cluster.replica(1)?.data_dir.clone();
+    std::fs::create_dir(&dir)?;
+    let unpacked = Command::new("tar").args(["--no-same-owner", "-xzf"]).arg(archive).current_dir(dir).status().await?;
+    ensure!(unpacked.success());
+    cluster.start_all().await?;
+    let status = run(&cluster, &["cluster", "status"]).await?.exited(0)?;
+    ensure!(status.out.lines().last().is_some_and(|row| row.contains("VOTER")), "{status:?}");
+    ensure!(status.err.contains("Under way: the upgrade"), "{status:?}");
+    let json: Value = run(&cluster, &["cluster", "status", "-o", "json"]).await?.exited(0)?.out.parse()?;
+    ensure!(json["underWay"][0].is_string(), "{json}");
     cluster.passed()
 }
