@@ -49,9 +49,9 @@ pub fn main() -> ExitCode {
     }
     // So does `tenure elect`, for each run of its check.
     if let [_, word, command] = &std::env::args_os().collect::<Vec<_>>()[..]
-        && word == elect::supervisor::WORD
+        && let Some(code) = elect::supervisor::run_if_requested(word, command)
     {
-        return elect::supervisor::main(command);
+        return code;
     }
     match start(Cli::read()) {
         Ok(()) => ExitCode::SUCCESS,

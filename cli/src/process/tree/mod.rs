@@ -74,6 +74,12 @@ impl Process {
         matches!(test_kill_process(self.pid), Err(Errno::PERM | Errno::ACCESS))
     }
 
+    /// Returns false if this user may not inspect the descriptors of the process.
+    pub(crate) fn has_our_stderr(&self) -> bool {
+        let target = |pid: Pid| fs::read_link(format!("/proc/{}/fd/2", pid.as_raw_nonzero())).ok();
+        is_our_proc() && target(self.pid).is_some_and(|theirs| Some(theirs) == target(getpid()))
+    }
+
     pub(crate) fn is_in_our_session(&self) -> bool {
         nix::unistd::getsid(Some(named(self.pid))) == nix::unistd::getsid(None)
     }

@@ -4,6 +4,7 @@ mod check;
 mod commands;
 mod cron;
 mod due_times;
+mod elect_check;
 mod elections_and_nodes;
 mod exec;
 mod exec_environment;

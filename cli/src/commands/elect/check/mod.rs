@@ -1,4 +1,4 @@
-//! Runs the command of `--check`, each time under a [supervisor] that leaves no process of it.
+//! Runs the command of `--check`, each time under a [supervisor] that cleans up its processes.
 
 pub(crate) mod supervisor;
 
@@ -45,6 +45,9 @@ pub(super) struct CheckArgs {
     /// Time after which a check is ended, and has failed [default: a third of --duration, at least 1s]
     #[arg(long, value_name = "DURATION", value_parser = parse_time, requires = "check")]
     check_timeout: Option<Duration>,
+    /// Keep every process that leaves the check's process group, even if the check fails or times out
+    #[arg(long, requires = "check")]
+    check_keep_daemons: bool,
 }
 
 fn parse_command(text: &str) -> Result<String, &'static str> {
@@ -67,6 +70,7 @@ pub(super) struct Check {
     pub(super) failures: u32,
     pub(super) interval: Duration,
     timeout: Duration,
+    keeps_daemons: bool,
     /// Each run has a permit until its last process has ended.
     runs: Arc<Semaphore>,
 }
@@ -79,6 +83,7 @@ impl Check {
             failures: args.check_failures,
             interval: args.check_interval,
             timeout: args.check_timeout.unwrap_or_else(|| MIN_DEFAULT_TIMEOUT.max(duration / 3)),
+            keeps_daemons: args.check_keep_daemons,
             runs: Arc::new(Semaphore::new(MAX_RUNS as usize)),
         })
     }
@@ -91,7 +96,7 @@ impl Check {
                 "the check waits, because {MAX_RUNS} earlier runs have processes that cannot be ended"
             ));
         };
-        match timeout(self.timeout, run(&self.command, permit)).await {
+        match timeout(self.timeout, run(&self.command, self.keeps_daemons, permit)).await {
             Ok(Ok(failure)) => failure,
             Ok(Err(error)) => Some(format!("the check cannot be run: {error}")),
             Err(_) => Some(format!("the check has not ended within {}", short(self.timeout))),
@@ -106,9 +111,10 @@ impl Check {
     }
 }
 
-async fn run(command: &str, permit: OwnedSemaphorePermit) -> io::Result<Option<String>> {
+async fn run(command: &str, keeps_daemons: bool, permit: OwnedSemaphorePermit) -> io::Result<Option<String>> {
     let mut supervisor = Command::new(supervisor::program());
-    supervisor.args([supervisor::WORD, command]).stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped());
+    let word = if keeps_daemons { supervisor::WORD_KEEP_DAEMONS } else { supervisor::WORD };
+    supervisor.args([word, command]).stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped());
     // A signal to the process group of `tenure elect` must leave the supervisor to clean up.
     let mut child = supervisor.process_group(0).spawn()?;
     // The supervisor ends the command when this pipe closes.

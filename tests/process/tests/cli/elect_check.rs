@@ -1,0 +1,46 @@
+//! Which processes of `tenure elect --check` outlive the check.
+
+use std::{fs, path::Path};
+
+use anyhow::{Context as _, ensure};
+use rustix::process::{Pid, Signal, kill_process};
+use tenure_tests::{Cluster, Tool};
+
+#[tokio::test]
+async fn daemon_outlives_a_successful_check_or_any_check_on_request() -> anyhow::Result<()> {
+    let cluster = Cluster::one("cli-check-daemons").await?;
+    let file = cluster.dir().join("daemon.pid");
+    let keep = Some("--check-keep-daemons");
+    for (launcher, code, flag, survives) in [
+        ("setsid 2>/dev/null", 0, None, true),
+        ("setsid 2>/dev/null", 1, None, false),
+        ("setsid", 0, None, false),
+        ("env 2>/dev/null", 0, None, false),
+        ("setsid", 1, keep, true),
+        ("env", 0, keep, false),
+    ] {
+        let check = format!(
+            "{launcher} sh -c 'echo $$; exec sleep 120' > '{0}' & until [ -s '{0}' ]; do sleep 0.1; done; exit {code}",
+            file.display()
+        );
+        let mut words = vec!["elect", "db", "--check", &check, "--check-interval=1h", "--check-timeout=1h"];
+        words.extend(flag);
+        let candidate = Tool::start(&cluster, &words)?;
+        if code == 0 {
+            candidate.line("ELECTED", |line| line.contains("ELECTED").then_some(())).await?;
+        } else {
+            candidate.says("the check has failed").await?;
+        }
+        // The candidate waits for the cleanup before it exits.
+        candidate.signal(Signal::TERM)?;
+        let output = candidate.ended().await?.exited(0)?;
+        let pid: i32 = fs::read_to_string(&file)?.trim().parse()?;
+        fs::remove_file(&file)?;
+        let is_running = Path::new(&format!("/proc/{pid}/cwd")).exists();
+        if is_running {
+            kill_process(Pid::from_raw(pid).context("a process id")?, Signal::KILL)?;
+        }
+        ensure!(is_running == survives && !output.err.contains("are left"), "{words:?}: {output:?}");
+    }
+    cluster.passed()
+}
