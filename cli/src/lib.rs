@@ -22,10 +22,14 @@ use tenure_client::{Client, v1::list_request::Kind};
 
 use crate::{
     args::{
-        Cli, Command, unanswered,
+        Cli, Command, qualified, unanswered,
         without_effect::{ForNewLeases, has_no_output},
     },
-    base::{command, fail::Failed, note::note},
+    base::{
+        command,
+        fail::{Failed, exec_code},
+        note::note,
+    },
     commands::{
         access, apply, cluster, context, cron, elect, exec, fence, heartbeat, history, hold, jobs, kubeconfig,
         kubernetes, mcp, nodes, read, revoke, shards, top, yielding,
@@ -78,10 +82,15 @@ fn start(mut cli: Cli) -> Result<(), Failed> {
     let is_about_nodes = cli.is_about_nodes();
     // A printed command gets the rest from the same context.
     command::set_cluster(cli.global.cluster_flags());
+    let has_namespace_flag = cli.global.namespace.is_some();
     if let Command::Apply(args) = &mut cli.command {
-        args.is_namespace_given = cli.global.namespace.is_some();
+        args.is_namespace_given = has_namespace_flag;
     }
     context::complete(&mut cli.global, is_about_nodes)?;
+    if let Err(failed) = qualified::resolve(&mut cli, has_namespace_flag).and_then(|()| cli.check_duration()) {
+        let is_exec = matches!(cli.command, Command::Exec(_));
+        return Err(if is_exec { failed.with_code(exec_code::NOT_RUN) } else { failed });
+    }
     if let Command::Fence(command) = &cli.command {
         return fence::print(Printer::new(cli.global.output), cli.namespace(), command);
     }

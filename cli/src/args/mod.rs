@@ -3,7 +3,9 @@
 mod details;
 mod groups;
 mod other_words;
+pub(crate) mod qualified;
 pub(crate) mod unanswered;
+mod unknown_flag;
 pub(crate) mod without_effect;
 
 use std::ffi::OsString;
@@ -16,6 +18,7 @@ use clap::{
 pub(crate) use crate::commands::cluster::args::Cluster;
 use crate::{
     base::{
+        fail::Failed,
         hint::{self, Flags},
         text::shown,
     },
@@ -62,6 +65,26 @@ impl Cli {
         self.global.namespace.as_deref().unwrap_or(usual)
     }
 
+    /// Rejects a lease duration of zero. The SDK would instead report a setting that it derives from the duration.
+    pub(crate) fn check_duration(&self) -> Result<(), Failed> {
+        let duration = match &self.command {
+            Command::Acquire(args) => args.duration,
+            Command::Renew(hold::RenewArgs { duration: Some(duration), .. }) => *duration,
+            Command::Exec(args) => args.duration,
+            Command::Shards(args) => args.hold.rules().duration,
+            Command::Cron(args) => args.hold.rules().duration,
+            Command::Elect(args) => args.duration,
+            Command::Heartbeat(args) => args.duration,
+            Command::Mcp(args) => args.duration,
+            _ => return Ok(()),
+        };
+        if duration.is_zero() {
+            return Err(Failed::Usage("--duration must be greater than 0".into())
+                .hint("change --duration to the time for which the lease lasts without a renewal, such as 15s"));
+        }
+        Ok(())
+    }
+
     /// Tells whether the leases of this command are nodes.
     pub(crate) fn is_about_nodes(&self) -> bool {
         matches!(self.command, Command::Heartbeat(_) | Command::Nodes(_))
@@ -84,6 +107,9 @@ fn with_tip(mut error: clap::Error, words: &[OsString]) -> clap::Error {
     let command = words.iter().skip(1).find_map(|word| commands.find_subcommand(word));
     if other_words::suggest(&mut error, words, &commands) {
         return error;
+    }
+    if error.kind() == ErrorKind::UnknownArgument {
+        unknown_flag::correct_tip(&mut error, command);
     }
     let other = command.filter(|_| !has_dashes).and_then(|command| other_command(command.get_name(), words));
     let tip = command.and_then(|command| match command.get_name() {

@@ -164,7 +164,11 @@ fn hints(error: &Error, flags: &Flags) -> Vec<String> {
         }
         (Error::NotApplied(_), _) if of_tls.is_some() => of_tls.unwrap_or_default(),
         (Error::NotApplied(_), _) if matches!(failure.code, Code::Unavailable | Code::DeadlineExceeded) => {
-            "check that the cluster is up and that --endpoints or TENURE_ENDPOINTS names its replicas; --timeout sets how long to try"
+            // After the word `cron`, a long --timeout limits each run.
+            let timeout = if flags.has("--run-timeout") { "" } else { "; --timeout sets how long to try" };
+            &format!(
+                "check that the cluster is up and that --endpoints or TENURE_ENDPOINTS names its replicas{timeout}"
+            )
         }
         (Error::Misuse(_), Some("REQUEST_ID_REUSED")) if flags.has("--request-id") => {
             "change --request-id, or repeat the command unchanged"
@@ -198,6 +202,10 @@ fn hints(error: &Error, flags: &Flags) -> Vec<String> {
 /// Offers a valid name for the wrong one in a call such as `get default/Nightly_Report`.
 fn valid_name(call: &str) -> Option<String> {
     let wrong = call.split_once('/')?.1;
+    // Joining a namespace and a name would suggest a different lease.
+    if wrong.contains('/') {
+        return Some("write NAME or NAMESPACE/NAME; a namespace has only lower-case letters, digits and -".into());
+    }
     let parts: Vec<_> =
         wrong.split(|c: char| !c.is_alphanumeric() && !".:".contains(c)).filter(|part| !part.is_empty()).collect();
     let name = parts.join("-").to_lowercase();
@@ -222,6 +230,7 @@ fn flag(field: &str) -> Option<&'static str> {
         "token" => "--token",
         "after_revision" => "--after",
         "limit" => "--limit",
+        "share" if field == "share.limit" => "--limit",
         "share" | "weight" => "--weight",
         "reclaim" => "--reclaim",
         "preempt_after" => "--preempt-after",
@@ -419,6 +428,7 @@ mod tests {
         assert_eq!(flag("items[3].duration"), Some("--duration"));
         assert_eq!(flag("items[0].token"), Some("--token"));
         assert_eq!(flag("labels[app]"), Some("--label"));
+        assert_eq!([flag("share.limit"), flag("share.weight")], [Some("--limit"), Some("--weight")]);
         assert_eq!(flag("page_token"), None);
         let commands = commands();
         let of = |name: &str, field: &str| {

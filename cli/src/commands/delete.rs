@@ -11,7 +11,7 @@ use crate::{
         note::note,
         text::{duration, short},
     },
-    commands::{read::names, revoke::revoke_subleases},
+    commands::revoke::revoke_subleases,
     output::{
         groups::is_group,
         jobs::period,
@@ -104,12 +104,11 @@ async fn delete_one(client: &Client, namespace: &str, name: &str, force: bool) -
 }
 
 pub(crate) async fn delete(client: &Client, printer: Printer, namespace: &str, args: DeleteArgs) -> Result<(), Failed> {
-    let names = names(&args.names);
-    if names.is_empty() {
+    if args.names.is_empty() {
         return Err(Failed::Usage("delete needs the name of a lease".into()).hint("give NAME"));
     }
     let mut tally = Tally::default();
-    for name in names {
+    for name in args.names {
         let deleted = delete_one(client, namespace, &name, args.force).await;
         if let Some(runners) = deleted.as_ref().ok().and_then(runners) {
             note(&format!(

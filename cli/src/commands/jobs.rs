@@ -43,6 +43,21 @@ pub(crate) struct JobsArgs {
     command: Option<JobsCommand>,
 }
 
+impl JobsArgs {
+    /// Returns the job argument, if the subcommand has one.
+    pub(crate) fn name_mut(&mut self) -> Option<&mut String> {
+        match self.command.as_mut()? {
+            JobsCommand::List(_) => None,
+            JobsCommand::Run(RunArgs { name, .. })
+            | JobsCommand::Cancel(CancelArgs { name, .. })
+            | JobsCommand::Pause(Named { name })
+            | JobsCommand::Resume(Named { name })
+            | JobsCommand::Skip(Named { name })
+            | JobsCommand::Ack(Named { name }) => Some(name),
+        }
+    }
+}
+
 #[derive(clap::Subcommand, Debug)]
 enum JobsCommand {
     /// List jobs with their schedules and states, as `tenure jobs` alone does

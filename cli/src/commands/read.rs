@@ -87,11 +87,13 @@ pub(crate) struct WatchArgs {
     pub(crate) watch: bool,
 }
 
+/// The spellings of the resource type in kubectl's syntax.
+pub(crate) const KINDS: &[&str] =
+    &["lease", "leases", "lease.coordination.k8s.io", "leases.coordination.k8s.io", "lease.tenure.dev"];
+
 /// Returns the names among the words of a command line. As with kubectl, the word `lease` may come first, and
 /// `lease/NAME` means NAME.
 pub(crate) fn names(words: &[String]) -> Vec<String> {
-    const KINDS: &[&str] =
-        &["lease", "leases", "lease.coordination.k8s.io", "leases.coordination.k8s.io", "lease.tenure.dev"];
     let words = match words {
         [kind, rest @ ..] if KINDS.contains(&kind.as_str()) => rest,
         all => all,
@@ -104,7 +106,7 @@ pub(crate) fn names(words: &[String]) -> Vec<String> {
 }
 
 pub(crate) async fn get(client: &Client, printer: Printer, namespace: &str, args: GetArgs) -> Result<(), Failed> {
-    let (names, args) = (names(&args.what), args.list);
+    let GetArgs { what: names, list: args } = args;
     if names.is_empty() {
         return list(client, printer, namespace, args).await;
     }
@@ -152,7 +154,8 @@ pub(crate) async fn with_whereabouts(client: &Client, name: &str, error: Error) 
         GetRequest { namespace: NODES_NAMESPACE.into(), name: name.into(), stale: true, ..Default::default() };
     let is_node = error.reason() == Some("LEASE_NOT_FOUND") && client.raw().get(request).await.is_ok();
     let get = command::tenure(&["get", name], &[("-n", NODES_NAMESPACE)]);
-    Failed::from(error).hints(is_node.then(|| format!("it is in the namespace {NODES_NAMESPACE}: `{get}`")))
+    Failed::from(error)
+        .hints(is_node.then(|| format!("a node with the same name is in the namespace {NODES_NAMESPACE}: `{get}`")))
 }
 
 /// Prints the only lease that was asked for, with its subleases or workers, its runs and its queue.

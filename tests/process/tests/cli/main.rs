@@ -1,5 +1,6 @@
 //! The programs `tenure` and `tenured check`, as people and scripts use them.
 
+mod arguments;
 mod check;
 mod commands;
 mod cron;
