@@ -221,6 +221,10 @@ impl Sockets {
         if self.kube.is_none() {
             config.advertise.kube.clear();
         }
+        let Addresses { client, peer, http, kube } = self.local_addresses()?;
+        let kube = if kube.is_empty() { "off" } else { &kube };
+        let failover = self.extras.failover.map(tracing::field::display);
+        tracing::info!(node = config.node_id, %client, %peer, %http, %kube, failover, "listening");
         let clients = ClientThread::start("clients", tracing::Span::current(), runtime()?)?;
         let pool = runtime_for_handshakes(MAX_HANDSHAKE_THREADS)?;
         let handshakes = ClientThread::start("handshakes", tracing::Span::current(), pool)?;

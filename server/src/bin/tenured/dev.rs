@@ -33,6 +33,16 @@ use super::{
 /// parent's *thread* exits.
 const PARENT_CHECK_INTERVAL: Duration = Duration::from_millis(100);
 
+/// Log directives that hide reports of missing peers, which are expected while all replicas stop together.
+const SHUTDOWN_DIRECTIVES: [&str; 6] = [
+    "tenure_server::cluster::consensus::reachability=error",
+    "tenure_server::cluster::members=error",
+    "tenure_server::cluster::readiness=error",
+    "tenure_server::cluster::shedding=error",
+    "tenure_server::replica::waiting=error",
+    "openraft::core::heartbeat=off",
+];
+
 pub(crate) fn run(args: &Dev) -> anyhow::Result<()> {
     let parent = parent_id();
     // The start of three replicas would push the banner off the screen.
@@ -75,6 +85,13 @@ pub(crate) fn run(args: &Dev) -> anyhow::Result<()> {
             () = parent_exit(parent, hangup) => Ok(()),
             failed = serving => failed,
         };
+        let mut filter = args.logging.filter(None)?;
+        for directive in SHUTDOWN_DIRECTIVES {
+            filter = filter.add_directive(directive.parse()?);
+        }
+        if served.is_ok() {
+            log_level.configure(filter);
+        }
         served.and(join_all(replicas.iter().map(Embedded::stop)).await.into_iter().collect::<anyhow::Result<()>>())
     });
     running.context("the cluster has stopped")

@@ -15,6 +15,7 @@ mod guides;
 mod jobs;
 mod mcp;
 mod messages;
+mod server_log;
 mod shards;
 mod sharing;
 mod top;
