@@ -1,219 +1,227 @@
 //! The rules of single commands. `--help` and the reference on the site show them, and `-h` leaves them out.
 
 const GET: &[&str] = &[
-    "At a terminal, `tenure get NAME` also shows who waits for the lease, for how long, and with which share, \
-     priority and due time, up to the first 100. A DETACHED waiter has lost its connection, and a SUCCESSOR was named \
-     by a yield or a release. Scripts find the same in `status.queue` of `-o json`.",
-    "For a shared lease, a group or a job, `get NAME` sums up its holders, workers or runs on stderr. `get`, `watch`, \
-     `history`, `revoke` and `yield` take one sublease as `NAME:NUMBER`.",
-    "With `-o json` or `-o yaml`, these fields of `status` are there only if they apply:",
-    "`subleases`: The number of subleases that are held.",
-    "`subleaseTotal`: The sum of their weights in `weight`, and the smallest of their limits in `limit`. Only `get` \
-     with one name has it.",
-    "`number`, `share`: The number of a sublease, and the `limit` and `weight` of its holder. A reader has no \
-     `limit`.",
-    "`priority`: The priority with which the holder has asked.",
-    "`yieldIn`: The time for which a holder that is asked to yield can still renew.",
-    "`shards`: The number of shards in the group, on the group and on each shard that is held.",
-    "`group`: The number of `shards`, of those `withoutHolder` or `failing`, and of the workers `leftOut`. `get` with \
-     one name adds the `workers`, each with its `holder`, `shards` and `yielding`.",
-    "`dueTime`, `doneUntil`: The due time of the present hold, and the newest one that is completed. Holds have \
-     `dueTime` and `done`, and waiters `dueTime`.",
-    "`results`: The `failures` in a row, the `last` result with `failed`, `code` and `message`, its `lastTime`, and \
-     the `lastSuccessTime`. Holds and changes have a `result`.",
-    "`job`: Its `state`, all `states` that apply, `nextDue`, the `attempts` at that run, whether one is `requested`, \
-     its `runners`, and its `periods` with their `schedules`.",
-    "`runs`: Whether the job is `overdue`, and the `schedule`, `timeZone` and `nextDue` of `tenure cron`. Only `get` \
-     with one name has it.",
+    "In a terminal, `tenure get NAME` also shows the first 100 waiters with their waiting time, share, priority and \
+     scheduled time. A DETACHED waiter has lost its connection. A SUCCESSOR was chosen by a yield or release. Scripts \
+     can read the same data from `status.queue` with `-o json`.",
+    "For a shared lease, group or job, `get NAME` prints a summary of its holders, workers or runs to stderr. The API \
+     calls a single permit, read lock or shard a sublease. `get`, `watch`, `history`, `revoke` and `yield` accept a \
+     sublease as `NAME:NUMBER`.",
+    "With `-o json` or `-o yaml`, the following `status` fields appear only where they apply:",
+    "`subleases`: The number of held subleases.",
+    "`subleaseTotal`: The total `weight` and the smallest `limit` of the held subleases. Present only when you get a \
+     single lease.",
+    "`number`, `share`: The sublease number, and its holder's `limit` and `weight`. A reader has no `limit`.",
+    "`priority`: The priority of the holder's request.",
+    "`yieldIn`: How long the holder can still renew after a yield request.",
+    "`shards`: The group's shard count. Present on the group and on each held shard.",
+    "`group`: Counts of all `shards`, of shards `withoutHolder`, of `failing` shards, and of excluded workers \
+     (`leftOut`). When you get a single group, it also lists the `workers`, each with `holder`, `shards` and \
+     `yielding`.",
+    "`dueTime`, `doneUntil`: The scheduled times of the current run and the latest completed run. History entries \
+     have `dueTime` and `done`, and waiters have `dueTime`.",
+    "`results`: The number of consecutive `failures`, the `last` result (`failed`, `code` and `message`), `lastTime` \
+     and `lastSuccessTime`. History entries and watch events have a `result`.",
+    "`job`: The main `state`, all applicable `states`, `nextDue`, the `attempts` at that run, whether a manual run is \
+     `requested`, the `runners`, and the `periods` with their `schedules`.",
+    "`runs`: Whether the job is `overdue`, and the `schedule`, `timeZone` and `nextDue` from `tenure cron`. Present \
+     only when you get a single job.",
 ];
 const LIST: &[&str] = &[
-    "STATE is HELD, FREE (never held, or released) or EXPIRED (the last hold ran out, and nobody has taken the lease \
-     since).",
-    "EXPIRES-IN is the time that was left on the lease clock of the cluster when the replica answered. In rows that \
-     come from a watch it is an upper bound, such as `<=15s`.",
-    "TOKEN is the token of the newest grant.",
-    "At a terminal that is too narrow, a long HOLDER is shortened in the middle. Pipes and `-o wide` get all of it.",
+    "STATE is HELD, FREE (never held, or released) or EXPIRED (not renewed in time, and not acquired since).",
+    "EXPIRES-IN is the remaining time on the cluster's lease clock when the replica responded. In rows from a watch, \
+     it is an upper bound, such as `<=15s`.",
+    "TOKEN is the fencing token of the latest grant.",
+    "In a narrow terminal, a long HOLDER is shortened in the middle. Piped output and `-o wide` show it in full.",
     "`-o wide` adds LAST-HOLDER, DURATION, TRANSITIONS, WAITERS, LABELS, SUBLEASES, SHARE, PRIORITY, YIELD-IN, \
      SHARDS, DUE and DONE-UNTIL. SHARE is `WEIGHT/LIMIT`, or `shared` for a reader.",
 ];
 const WATCH: &[&str] = &[
-    "The header is printed once the watch has begun. A watch continues after failures of replicas. If the cluster no \
-     longer has the changes in between, the command says so and exits with 1.",
-    "When a hold has ended, HOLDER is the previous holder. A request to yield is an UPDATED row with the REASON \
-     YIELDING, and a completed run is one with COMPLETED. TIME is the time of the change by the clock of the raft \
-     leader. For edits, for most deletions and for the state at the start, TIME is when this command received it, by \
-     the clock of this machine.",
+    "The header is printed once the watch is established. The watch resumes after a replica fails. If the cluster no \
+     longer has the missed changes, the command reports this and exits with 1.",
+    "When ownership ends, HOLDER shows the previous holder. A yield request appears as an UPDATED row with the REASON \
+     YIELDING, and a completed run as an UPDATED row with the REASON COMPLETED.",
+    "TIME is the time of the change on the Raft leader's clock. For edits, most deletions and the initial state, it \
+     is the time at which this machine received the event.",
 ];
 const HISTORY: &[&str] = &[
-    "`tenure history NAME` shows the newest hold first, and up to 100 of them, or as many as `--limit` says (1,000 at \
-     most). If the cluster authenticates its clients, a column PRINCIPAL shows who acquired the lease. For a job, DUE \
-     has the due time of each hold, and COMPLETED is `yes`, `no` or `running`. The REASON of a hold that still lasts \
-     is HELD, and that of one which ran out after a request to yield is PREEMPTED.",
-    "ATTEMPT counts the holds of one run. RESULT is `ok`, or a failure such as `exit 42`. `exec`, `cron` and `shards` \
-     report the exit code or the signal, and never any output; a hold that `--min-hold` leaves to run out has no \
-     result. The last changes of a job's schedule follow on stderr. The holds of a group's or a semaphore's subleases \
-     follow in a second table, which goes to stderr unless stdout is a terminal. Documents have them in `periods` and \
-     `subleaseHolds`.",
+    "Each row is one period of ownership, newest first. The command shows up to 100 rows by default, and up to 1,000 \
+     with `--limit`. If the cluster authenticates clients, PRINCIPAL shows who acquired the lease. REASON is HELD for \
+     the current holder, and PREEMPTED if the lease expired after a yield request.",
+    "For a job, DUE is the scheduled time, COMPLETED is `yes`, `no` or `running`, and ATTEMPT numbers the attempts at \
+     one run. Recent schedule changes are printed to stderr.",
+    "RESULT is `ok`, or a failure such as `exit 42`. `exec`, `cron` and `shards` record the exit code or signal, but \
+     never the command's output. There is no result if `--min-hold` left the lease to expire.",
+    "For a group or semaphore, a second table shows the history of its shards or permits. This table goes to stderr \
+     unless stdout is a terminal. In JSON and YAML, it is in `subleaseHolds`, and schedule changes are in `periods`.",
 ];
 const ACQUIRE: &[&str] = &[
-    "Without `-o`, `acquire` prints only the token to stdout, and its messages to stderr. If stdout is closed or \
-     `/dev/null`, the message has the token, too. `--holder` defaults to the host name, so that a later command on \
-     this machine has the same.",
-    "`--wait 30s` waits in the queue if somebody else holds the lease. The command prints its position, and claims \
-     the lease when it is granted. If the lease is deleted meanwhile, the command asks for it anew for the rest of \
-     the wait. If you interrupt it (Ctrl-C, SIGTERM), it gives up its place, and the lease if it was granted already.",
-    "`--reclaim` takes the lease over from a holder *of the same name*, with a new token. The token of the old \
-     process becomes invalid, and its deadline stays if that is later.",
-    "`--request-id ID` names the request. If you send it again with the same id, it is granted at most once, and the \
-     answer is the present state. After exit code 4, the command prints a `tenure release NAME --holder H \
-     --request-id ID`, which ends the hold, or refuses the request if it arrives later. It is quoted for a shell, and \
-     has the options that lead to the same cluster.",
-    "`--label` and `--retention` only matter if the command creates the lease. If it exists with other values, every \
-     command that has these flags warns of that, unless it has `-q` or may not read the lease. `tenure apply` changes \
-     them.",
-    "If the token cannot be printed, the command releases the lease, and exits with 3.",
+    "Without `-o`, `acquire` prints only the token to stdout, and messages to stderr. If stdout is closed or \
+     `/dev/null`, the message includes the token. `--holder` defaults to the host name, so later commands on this \
+     machine use the same holder name.",
+    "`--wait 30s` waits in the queue if another client holds the lease. The command prints its queue position, and \
+     claims the lease once it is granted. If the lease is deleted, the command requests it again for the remaining \
+     time. On Ctrl-C or SIGTERM, it leaves the queue and releases the lease if it was already granted.",
+    "`--reclaim` takes the lease from a holder with the same name, and issues a new token. The old token becomes \
+     invalid. If the old deadline is later than the new one, the old deadline is kept.",
+    "`--request-id ID` makes retries safe: the request is granted at most once, and a retry returns the current \
+     state. With exit code 4, `acquire` prints a `tenure release NAME --holder H --request-id ID` command. Run it to \
+     release the lease, or to cancel the request if it arrives late. The printed command is shell-quoted and includes \
+     your connection options.",
+    "`--label` and `--retention` apply only if the command creates the lease. If the lease exists with different \
+     values, any command with these flags prints a warning, unless you use `-q` or lack permission to read the lease. \
+     Use `tenure apply` to change the values.",
+    "If the token cannot be printed, the command releases the lease and exits with 3.",
 ];
 const RENEW: &[&str] =
-    &["`tenure renew --data TEXT` replaces the data that others can read, and keeps the token. If the cluster renews \
-     the lease but does not take the data, for example because of a quota, the message says so. The exit code is then \
-     2, 3 or 4, and never the 1 of a lost lease."];
+    &["`--data TEXT` replaces the published data without changing the token. If the cluster renews the lease but \
+     rejects the data, for example because of a quota, the command reports this and exits with 2, 3 or 4. It does not \
+     use exit code 1, which indicates a lost lease."];
 const REVOKE: &[&str] = &[
-    "With `--token`, the command ends that hold and no later one, so it is safe to run it again. It exits with 1 if \
-     there is no such hold. For a shared lease, it revokes the subleases that are held at its start, one by one, and \
-     `-o json` has their tokens in `revokedTokens`. Waiters may take their places, and are left alone.",
+    "With `--token`, the command never affects a later holder, so it is safe to retry. It exits with 1 if that token \
+     does not hold the lease.",
+    "For a shared lease, the command revokes the current holders one by one, and `-o json` lists their tokens in \
+     `revokedTokens`. Waiters that acquire the lease in the meantime are not revoked.",
 ];
 const DELETE: &[&str] = &[
-    "`tenure delete NAME` refuses to delete a lease that somebody holds or waits for, unless you set `--force`. Then \
-     the token of the holder becomes invalid, and the holder hears of this with its next renewal. The subleases of a \
-     shared lease are revoked first, and then those of the waiters that took their places. After 100 such rounds, the \
-     command gives up with exit code 4. A group is not deleted while it has workers.",
+    "Deleting a lease that has holders or waiters requires `--force`. The holder's token then becomes invalid, which \
+     the holder discovers at its next renewal.",
+    "For a shared lease, `--force` first revokes the holders, and then any waiters that replaced them. After 100 \
+     rounds, it gives up with exit code 4. You cannot delete a group while it has workers.",
 ];
 const YIELD: &[&str] = &[
-    "The command watches until the hold has ended, and prints the new holder. It waits for the drain time, the \
-     duration and another 10 s, or for `--wait`. After that it exits with 4, and the request stands. It exits with 1 \
-     if the successor has left meanwhile and did not get the lease. With `--no-wait` it ends as soon as the holder is \
-     asked.",
-    "A holder hears of the request at its next renewal, so after a third of its duration at most:",
-    "`tenure exec`: It sends TERM, goes on renewing, releases when the command has ended, and exits with 122, \
-     whatever `--min-hold` says. A command that outlasts the drain time gets KILL shortly before the deadline of the \
-     last renewal. If the drain time is over before `exec` hears of it, TERM comes then.",
-    "`tenure shards`, `tenure cron`: They stop the command and release as `exec` does, but go on. A shard is asked as \
-     `NAME:NUMBER`, and takes no `--to`.",
-    "`tenure elect`: It has no work to stop, so it prints LOST, resigns at once, and campaigns again.",
-    "`tenure renew`: It says on stderr, and in `yieldIn` of `-o json`, how long renewals succeed. After that it exits \
-     with 1.",
-    "`tenure heartbeat`: It goes on until its renewal is refused, and then asks for the lease again.",
+    "The command waits for the handover and prints the new holder. The time limit is `--wait`, or by default the \
+     drain time plus the lease duration plus 10 s. On timeout, it exits with 4 and the request stays in effect. It \
+     exits with 1 if the successor left the queue before getting the lease. With `--no-wait`, it exits as soon as the \
+     request is recorded.",
+    "The holder learns of the request at its next renewal, within a third of the lease duration. Each command reacts \
+     differently:",
+    "`tenure exec`: Sends SIGTERM and keeps renewing until its command exits. It then releases the lease, regardless \
+     of `--min-hold`, and exits with 122. A command that exceeds the drain time receives SIGKILL shortly before the \
+     lease expires. If `exec` learns of the request only after the drain time, it sends SIGTERM at that point.",
+    "`tenure shards`, `tenure cron`: Stop the command and release the lease like `exec`, but keep running. Specify a \
+     shard as `NAME:NUMBER`. Shards do not support `--to`.",
+    "`tenure elect`: Prints LOST, resigns immediately and campaigns again.",
+    "`tenure renew`: Reports how long renewals will still succeed, on stderr and in `yieldIn` with `-o json`. After \
+     that time, it exits with 1.",
+    "`tenure heartbeat`: Continues until a renewal is rejected, and then requests the lease again.",
 ];
 const EXEC: &[&str] = &[
-    "If no renewal succeeds, the process group of the command gets TERM `--stop-before` ahead of the deadline, and \
-     KILL a fifth of that time (at most half a second) ahead of it. `--stop-before` can be up to 90 % of the \
-     duration.",
-    "INT, TERM, HUP, QUIT, USR1 and USR2 are passed on to the whole process group of the command. Signals that were \
-     ignored when `tenure exec` started stay ignored (`nohup tenure exec ...`). Signals that were blocked stay \
-     blocked for the command, except TERM and SIGCHLD. SIGPIPE and SIGCHLD always have their default actions there. A \
-     unit of systemd needs `KillMode=mixed`, or the command gets TERM twice.",
-    "INT, TERM, HUP and QUIT ask the command to end. When the command itself has ended, TERM goes to the processes \
-     that it started in other process groups (`setsid`, `timeout`, another `tenure exec`). Everything that is left \
-     may clean up for 10 s with the lease still held, and is killed after that. A command that ignores the signal \
-     continues, and keeps the lease, unless you set `--kill-after`. If a signal from somebody else ends the command, \
-     the processes that it started are stopped in the same way.",
-    "While `tenure exec` waits for the lease, any of these signals gives up the place in the queue and ends it with \
-     128 + the number of the signal. If the cluster does not answer then, `tenure exec` says so, and a second signal \
-     ends it at once.",
-    "The command has its own process group, and `tenure exec` becomes the parent of every orphan below it. So a \
-     script and everything that it started are stopped together, in any process group or session.",
-    "`tenure exec` can be nested. TERM to the outer one stops everything and releases both leases. When the outer one \
-     loses its lease, nothing below it continues.",
-    "As the first process of a container, `tenure exec` reaps orphans and ends with its command. Every other `tenure` \
-     command ends on TERM there, too.",
-    "If `tenure exec` dies, for example by `kill -9`, a second process named `tenure-guard` kills the command and \
-     what it has started. The guard names the processes that do not end, and renews the lease until they have. The \
-     lease then runs out within its duration. If both are killed at once, the kernel kills only the command itself \
-     (except set-user-id programs), and only the token protects.",
-    "If `tenure exec` is stopped by SIGSTOP or a debugger, the guard kills the command a tenth of `--stop-before` (at \
-     most 250 ms) ahead of the deadline, and says so. `tenure exec` exits with 122 when it is continued. The first \
-     process of a container has no guard.",
-    "Processes that the command leaves in the background when it ends by itself are named (except with `-q`), and go \
-     on without the lease. If they matter, give `--wait-for-all`, or end the script with `wait`. Processes that \
-     `tenure exec` may not signal are always waited for, unless they have a session of their own, as daemons do.",
-    "An ordinary user may not signal what runs below `sudo`, and a process that hangs in the kernel outlasts KILL. \
-     `tenure exec` names such processes after a second, and stays until they have ended. It renews the lease \
-     meanwhile, for as long as the cluster allows that. Once the cluster has ended the hold, INT or TERM makes \
-     `tenure exec` leave before them, with 122 and a message that the work still runs.",
-    "A process group in the background may not read from the terminal, so the command gets the terminal when it first \
-     needs it, and `tenure exec` takes it back at the end. Ctrl-C works before and after. Ctrl-Z stops both, and so \
-     also the renewals; a command whose lease runs out meanwhile is killed and not continued. If a process of the \
-     command cannot be stopped, Ctrl-Z names it and stops nothing. Without a terminal (cron, systemd), none of this \
-     happens.",
-    "With several names, `exec` acquires the leases in sorted order, so two commands cannot deadlock. `--wait` is one \
-     limit for all of them, and every other flag counts for each. If one lease is lost or asked to yield while it \
-     waits for another, it releases all and begins again. If that happens while the command runs, the command is \
-     stopped, and the others are released after its end.",
+    "Lease loss: If renewals fail, the command's process group receives SIGTERM when `--stop-before` remains until \
+     the lease deadline. SIGKILL follows when a fifth of that time remains (at most 500 ms). `--stop-before` can be \
+     up to 90% of the duration.",
+    "Signal forwarding: SIGINT, SIGTERM, SIGHUP, SIGQUIT, SIGUSR1 and SIGUSR2 are forwarded to the command's process \
+     group. Signals that were ignored at startup stay ignored (`nohup tenure exec ...`). Blocked signals stay blocked \
+     for the command, except SIGTERM and SIGCHLD. The command always starts with the default actions for SIGPIPE and \
+     SIGCHLD. In a systemd unit, set `KillMode=mixed`, or the command receives SIGTERM twice.",
+    "Shutdown: SIGINT, SIGTERM, SIGHUP and SIGQUIT ask the command to exit. Once it has exited, its descendants in \
+     other process groups (`setsid`, `timeout`, a nested `tenure exec`) receive SIGTERM. Remaining processes have 10 \
+     s to clean up while the lease is still held, and are then killed. The same cleanup happens if a signal from \
+     another process terminates the command. A command that ignores the signal keeps running under the lease, unless \
+     you set `--kill-after`.",
+    "Signals while waiting: If one of these signals arrives before the lease is acquired, `tenure exec` leaves the \
+     queue and exits with 128 plus the signal number. If the cluster does not respond, it prints a message, and a \
+     second signal makes it exit immediately.",
+    "Child processes: The command runs in its own process group, and `tenure exec` adopts its orphaned descendants. A \
+     script is therefore stopped together with everything it started, in any process group or session.",
+    "Nesting: You can nest `tenure exec`. Sending SIGTERM to the outer process stops everything and releases both \
+     leases. If the outer lease is lost, all nested processes are stopped.",
+    "Containers: As PID 1, `tenure exec` reaps orphans and exits when its command does. All other `tenure` commands \
+     also exit on SIGTERM as PID 1.",
+    "Crashes: If `tenure exec` dies, for example from `kill -9`, a second process named `tenure-guard` kills the \
+     command and its descendants. The guard reports any survivors and renews the lease until they exit. The lease \
+     then expires within its duration. If the guard is killed at the same time, the kernel kills only the command \
+     itself (unless it is setuid), and only the fencing token protects your resources.",
+    "Pauses: If SIGSTOP or a debugger suspends `tenure exec`, the guard kills the command and prints a message when a \
+     tenth of `--stop-before` (at most 250 ms) remains until the deadline. When resumed, `tenure exec` exits with \
+     122. There is no guard when `tenure exec` is PID 1.",
+    "Background processes: If the command exits on its own, its background processes are reported (except with `-q`) \
+     and continue without the lease. To keep the lease for them, use `--wait-for-all` or end your script with `wait`. \
+     `tenure exec` always waits for processes that it lacks permission to signal, unless they have their own session, \
+     as daemons do.",
+    "Unkillable processes: An unprivileged user cannot signal processes under `sudo`, and a process stuck in the \
+     kernel survives SIGKILL. `tenure exec` reports these processes after one second and waits for them, renewing the \
+     lease for as long as the cluster allows. Once the lease is lost, SIGINT or SIGTERM makes it stop waiting, report \
+     that the work is still running, and exit with 122.",
+    "Terminals: The command gets control of the terminal when it first needs it, and `tenure exec` takes it back when \
+     the command exits. Ctrl-C works throughout. Ctrl-Z suspends both the command and the renewals. If the lease \
+     expires in the meantime, the command is killed instead of resumed. If any process cannot be suspended, Ctrl-Z \
+     reports it and suspends nothing. None of this applies without a terminal (cron, systemd).",
+    "Multiple leases: The leases must be in one namespace, and are acquired in sorted order to prevent deadlocks. \
+     `--wait` limits the total wait, and all other flags apply to each lease. If one lease is lost or asked to yield \
+     while `exec` waits for another, it releases all of them and starts over. If this happens while the command is \
+     running, it stops the command and then releases the remaining leases.",
 ];
 const SHARDS: &[&str] = &[
-    "Commands are stopped as by `tenure exec`, and their stdin is /dev/null.",
-    "A command that exits with 0 is started again after 250 ms. The pause doubles up to 30 s, and begins anew after a \
-     run of 30 s. What the command has left in the background is stopped first.",
-    "INT, TERM, HUP and QUIT make the worker leave. Each command gets TERM, and KILL after `--drain` or at a second \
-     INT. USR1 and USR2 are passed on to all commands.",
-    "An orphan belongs to the shard whose process group or `TENURE_TOKEN` it has. One with neither counts for every \
-     shard, and is stopped with the next command that ends.",
+    "Commands are stopped in the same way as with `tenure exec`. Their stdin is /dev/null.",
+    "A command that exits with 0 is restarted after 250 ms, once its background processes have been stopped. The \
+     delay doubles up to 30 s, and resets after the command has run for 30 s.",
+    "On SIGINT, SIGTERM, SIGHUP or SIGQUIT, the worker leaves the group. Each command receives SIGTERM, followed by \
+     SIGKILL after `--drain` or on a second SIGINT. SIGUSR1 and SIGUSR2 are forwarded to all commands.",
+    "An orphaned process is matched to a shard by its process group or `TENURE_TOKEN`. If neither matches, it is \
+     treated as part of every shard, and is stopped the next time any command exits.",
 ];
 const CRON: &[&str] = &[
-    "A runner needs the rights `get` and `acquire`. Without `watch`, it looks for changes every 5 s.",
-    "`--run-timeout 2h`: Stop a command that runs for longer: TERM, and KILL after `--kill-after`, or else `--drain` \
-     or 30 s. The run fails with 124. `--timeout` after the word `cron` means the same from 5m on; a shorter one \
-     limits only the wait for a replica.",
-    "`--retries 3`: Repeat a run that fails or times out, up to so many times over all machines. The pauses double \
-     from 2 s to 45 s.",
-    "INT, TERM, HUP and QUIT are passed on to a command that runs, and end `tenure cron`. The run is then completed \
-     only if the command exits with 0. No outage of the cluster and no exit code of the command ends a runner, but a \
-     schedule in the record that it cannot read does. The holder data of each run has the schedule, the time zone and \
-     the next due time, as JSON.",
+    "A runner needs the `get` and `acquire` permissions. Without `watch`, it polls for changes every 5 s.",
+    "`--run-timeout 2h`: Sends SIGTERM to a command that runs longer. SIGKILL follows after `--kill-after`, which \
+     here defaults to `--drain` or 30 s. The run fails with exit code 124. A `--timeout` of 5m or more after the word \
+     `cron` has the same effect. A shorter `--timeout` limits only the wait for a replica.",
+    "`--retries 3`: Retries a failed or timed-out run up to three times across all machines. The delay doubles from 2 \
+     s up to 45 s.",
+    "SIGINT, SIGTERM, SIGHUP and SIGQUIT are forwarded to the running command, and stop the runner. The run is then \
+     completed only if the command exits with 0.",
+    "`--drain 10m`: Delays forwarding SIGTERM by up to 10 minutes, so that the run can finish. If `--kill-after` is \
+     longer than `--drain`, it is measured from when the runner receives SIGTERM. Otherwise, it is measured from the \
+     end of the drain time. With `--overlap replace` or `--repeat-interrupted`, a `--kill-after` that is not longer \
+     than `--drain` disables the delay.",
+    "A runner keeps running through cluster outages and failed commands, but exits if it cannot parse the job's \
+     stored schedule. Each run publishes the schedule, time zone and next scheduled time as JSON in its holder data.",
 ];
 const JOBS: &[&str] =
-    &["`tenure jobs run`, `pause`, `resume` and `cancel` need the right `revoke`. `run` also needs `get`, and waits \
-     through all retries. It exits with 4 if `--wait` is over or the last runner has gone; the request then stays. \
-     `--no-wait` only leaves the request."];
+    &["`tenure jobs run`, `pause`, `resume` and `cancel` need the `revoke` permission. `run` also needs `get`, and \
+     waits through all retries. It exits with 4 if `--wait` expires or the last runner leaves, and the request stays \
+     pending. With `--no-wait`, it only submits the request."];
 const TOP: &[&str] = &[
-    "`tenure top` needs a terminal, and 80 by 24 characters are enough. Tab gives the whole screen to one part after \
-     the other. `j`, `k` and the arrows choose a lease, and Enter opens it with its queue and its subleases, its \
-     shards by worker, or its last runs. Esc goes back, and `q` or Ctrl-C quits.",
-    "It shows the leases of all namespaces but that of the heartbeats, which `--nodes` names. If you may not list \
-     all, it shows `default`. `-n`, the namespace of a context, and `-l` narrow the choice. NEXT is the first waiter, \
-     or the next due time of a schedule. Tokens need 110 columns. BEHIND counts log entries. FOR and AGO compare the \
-     clock of the raft leader with that of this machine.",
-    "HEALTHY, DEGRADED: The cluster has a majority. All members are healthy, or not all.",
-    "NO MAJORITY: The answering replica has no raft leader with a majority. The screen shows what that replica knew \
-     last.",
-    "HEALTH UNKNOWN: No replica answers, or you lack the right `status`.",
-    "Not known, Not live: This part has no data, or old data. The line says why, for example that you lack the right \
-     `list` or `watch`.",
-    "shared by 3: The lease has three subleases.",
-    "13/16 shards: Three shards of the group have no holder. WAITERS counts its workers.",
-    "FAILING, OVERDUE, NO RUNNER, PAUSED: The state of a job. A group is FAILING if one of its shards is.",
-    "NO WORKER: The workers of the group are gone.",
-    "FAILED: A hold has ended with a failure. Runs that go well are left out of the changes.",
-    "QUARANTINED: The lease waits out a restore.",
-    "YIELD 12s, PREEMPTED: The holder is asked to yield, and can renew for that long, or not any more.",
-    "GAP: The watch broke, and changes may be missing here.",
-    "The command has two watches without renewals. It begins with 200 of the first leases by name, and then keeps the \
-     200 that changed last. Once a second it asks for the status, for the lease that is open, and for 40 of the \
-     others in turn. That brings their waiters, their numbers of holders and their last 8 holds, and needs the right \
-     `get`. It follows up to 10,000 nodes, and shows those that are gone first. The titles say when there are more.",
+    "`tenure top` needs a terminal; 80 by 24 characters is enough. Tab maximises each panel in turn. Select a lease \
+     with `j`, `k` or the arrow keys. Enter shows its queue and holders, its shards by worker, or its recent runs. \
+     Esc goes back, and `q` or Ctrl-C quits.",
+    "The lease panel covers all namespaces except the heartbeat namespace (`--nodes`). If you lack permission to list \
+     all namespaces, it shows `default`. Use `-n`, a context's namespace or `-l` to filter it.",
+    "NEXT is the first waiter, or a job's next scheduled time. BEHIND is the replication lag in log entries. FOR and \
+     AGO compare the Raft leader's clock with this machine's clock. Tokens appear if the terminal has at least 110 \
+     columns.",
+    "HEALTHY, DEGRADED: The cluster has a quorum. DEGRADED means that some members are unhealthy.",
+    "NO MAJORITY: The responding replica cannot reach a Raft leader with a quorum. The screen shows that replica's \
+     last known state.",
+    "HEALTH UNKNOWN: No replica responds, or you lack the `status` permission.",
+    "Not known, Not live: The panel has no data, or stale data. The line gives the reason, such as a missing `list` \
+     or `watch` permission.",
+    "shared by 3: The lease has three holders.",
+    "13/16 shards: Three shards are unassigned. For a group, WAITERS is the number of workers.",
+    "FAILING, OVERDUE, NO RUNNER, PAUSED: Job states. A group is FAILING if any of its shards is failing.",
+    "NO WORKER: The group has no workers left.",
+    "FAILED: A holder reported a failure. Successful runs are omitted from the list of changes.",
+    "QUARANTINED: The lease is temporarily unavailable after a restore.",
+    "YIELD 12s, PREEMPTED: The holder was asked to yield. It can renew for the time shown, or can no longer renew.",
+    "GAP: The watch was interrupted, so changes may be missing here.",
+    "The command opens two watches, which exclude renewals. It starts with 200 of the first leases by name, and then \
+     keeps the 200 most recently changed. Every second, it fetches the cluster status, the open lease, and 40 other \
+     leases in rotation. These reads need the `get` permission, and provide waiters, holder counts and the last 8 \
+     history entries. It tracks up to 10,000 nodes, and lists gone nodes first. Panel titles indicate when a list is \
+     truncated.",
 ];
 const APPLY: &[&str] = &[
-    "`tenure apply -f FILE` reads YAML or JSON with any number of documents. `-` is standard input, a folder means \
-     the manifests in it, and `-f` can be repeated. All documents are checked before the first one is applied. An \
-     error names the document, the line and the field, and an unknown field is an error.",
-    "Labels, annotations and retention are changed only if the manifest mentions them, each as a whole. A new lease \
-     is kept for ever unless `retention` says otherwise.",
-    "With a holder, the lease is acquired with `reclaim`, so applying the manifest again restarts the duration with a \
-     new token, but never shortens the hold. If somebody else holds the lease, that is an error, and nothing of the \
-     lease is changed.",
-    "The namespace of a manifest comes before `-n`. If the two differ, a warning names the one that is used.",
-    "For each lease, `apply` prints `created`, `configured` or `unchanged`, as kubectl does. `-o wide` adds the token \
-     and the fields that were ignored.",
+    "`-f` accepts a YAML or JSON file with any number of documents, a directory of manifests, or `-` for stdin. You \
+     can repeat it. All documents are validated before any is applied. Errors identify the document, line and field. \
+     Unknown fields are rejected.",
+    "Labels, annotations and retention are each replaced as a whole, and only if the manifest includes them. A new \
+     lease is retained indefinitely unless you set `retention`.",
+    "If the manifest specifies a holder, the lease is acquired with `reclaim`. Applying it again issues a new token \
+     and restarts the duration, but never moves the deadline earlier. If another client holds the lease, the command \
+     fails and leaves that lease unchanged.",
+    "A namespace in the manifest overrides `-n`. If they differ, a warning shows which is used.",
+    "Like kubectl, `apply` prints `created`, `configured` or `unchanged` for each lease. `-o wide` adds the token and \
+     any ignored fields.",
 ];
 
 /// Appends the details to the long help of each command that has some.

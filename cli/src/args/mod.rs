@@ -28,7 +28,7 @@ use crate::{
     },
 };
 
-/// Take, watch and manage the leases of a Tenure cluster
+/// Acquire, watch and manage leases in a Tenure cluster
 #[derive(Debug, Parser)]
 #[command(name = "tenure", version = tenure_text::version::printed())]
 #[command(after_help = help::OVERVIEW, infer_long_args = false, max_term_width = 120)]
@@ -174,100 +174,100 @@ fn minus_is_a_value(command: clap::Command) -> clap::Command {
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum Command {
-    /// Show leases by name or by label
+    /// Show leases by name or label
     #[command(after_help = help::GET)]
     Get(read::GetArgs),
-    /// List the leases of a namespace
+    /// List the leases in a namespace
     #[command(after_help = help::LIST)]
     List(read::ListArgs),
-    /// Take a lease and print its fencing token
+    /// Acquire a lease and print its fencing token
     #[command(after_help = help::ACQUIRE)]
     Acquire(hold::AcquireArgs),
-    /// Extend a lease that you hold
+    /// Renew a lease that you hold
     #[command(after_help = help::RENEW)]
     Renew(hold::RenewArgs),
-    /// Give back a lease that you hold
+    /// Release a lease that you hold
     #[command(after_help = help::RELEASE)]
     Release(hold::ReleaseArgs),
-    /// End a hold without the consent of its holder, and grant the lease to the next waiter
+    /// Take a lease from its holder by force, and grant it to the next waiter
     #[command(after_help = help::REVOKE)]
     Revoke(revoke::RevokeArgs),
-    /// Ask the holder to step down, and wait for the next one
+    /// Ask the holder to step down, and wait for the handover
     #[command(after_help = help::YIELD)]
     Yield(yielding::YieldArgs),
-    /// Print changes of leases as they happen
+    /// Print lease changes as they happen
     #[command(after_help = help::WATCH)]
     Watch(read::WatchArgs),
-    /// Create or change leases from Tenure or Kubernetes manifests
+    /// Create or update leases from Tenure or Kubernetes manifests
     #[command(after_help = help::APPLY)]
     Apply(apply::ApplyArgs),
     /// Delete leases
     #[command(after_help = "Example:\n  tenure delete report-job")]
     Delete(crate::commands::delete::DeleteArgs),
-    /// Show who held a lease, when, and why each hold ended
+    /// Show who held a lease, when, and why their ownership ended
     #[command(after_help = "Example:\n  tenure history report-job --limit 10")]
     History(history::HistoryArgs),
     /// Run a command while holding a lease, and stop it if the lease is lost
     #[command(after_help = help::EXEC)]
     Exec(exec::args::ExecArgs),
-    /// Divide shards among workers, and run a command for each shard of this one
+    /// Distribute shards among workers, and run a command for each assigned shard
     #[command(after_help = help::SHARDS)]
     Shards(shards::ShardsArgs),
-    /// Run a command on a schedule, once for each due time on one of several machines
+    /// Run a command on a schedule, with each run on one of several machines
     #[command(after_help = help::CRON)]
     Cron(cron::CronArgs),
-    /// Show how jobs are doing, and run, pause, resume or cancel one
+    /// Show job status, or run, pause, resume or cancel a job
     #[command(after_help = help::JOBS)]
     Jobs(jobs::JobsArgs),
-    /// List groups with their workers, and the shards that fail or have no holder
+    /// List shard groups with their workers and any failing or unassigned shards
     #[command(after_help = "Example:\n  tenure groups -A")]
     Groups(read::Scope),
-    /// Campaign to be the elected leader, and print who leads
+    /// Take part in a leader election, and print the current leader
     #[command(after_help = help::ELECT)]
     Elect(elect::ElectArgs),
-    /// Make a database refuse the writes of earlier holders
+    /// Set up a database to reject writes from previous lease holders
     #[command(subcommand)]
     Fence(crate::commands::fence::Fence),
-    /// Send heartbeats for this node, so that others see that it is alive
+    /// Send heartbeats to show that this node is alive
     #[command(after_help = help::HEARTBEAT)]
     Heartbeat(heartbeat::HeartbeatArgs),
     /// Show which nodes are alive
     #[command(after_help = "Example:\n  tenure nodes -l zone=a -w")]
     Nodes(nodes::NodesArgs),
-    /// Show leases changing hands, heartbeats and the health of the replicas, live
+    /// Show a live dashboard of leases, heartbeats and replica health
     #[command(after_help = help::TOP)]
     Top(top::TopArgs),
-    /// Let an AI agent claim resources, as an MCP server on stdin and stdout
+    /// Run an MCP server on stdin and stdout, so that an AI agent can claim resources
     #[command(after_help = help::MCP)]
     Mcp(mcp::args::McpArgs),
-    /// Show who you are to the cluster
+    /// Show your authenticated identity
     #[command(after_help = "Example:\n  tenure whoami --context prod")]
     Whoami,
-    /// Tell whether you may do something
+    /// Check whether you have permission for an action
     #[command(after_help = help::CAN)]
     Can(access::CanArgs),
-    /// Show or change the replicas of the cluster
+    /// Inspect and manage the cluster
     #[command(subcommand)]
     #[command(after_help = "Example:\n  tenure cluster health")]
     Cluster(Cluster),
-    /// Save global options under a name, and choose which ones to use
+    /// Manage contexts, which are named sets of global options
     #[command(subcommand)]
     #[command(after_help = "Example:\n  tenure context use prod")]
     Context(context::ContextArgs),
-    /// Print a kubeconfig, with which kubectl and other Kubernetes clients use the leases of this cluster
+    /// Print a kubeconfig that connects kubectl and other Kubernetes clients to Tenure
     #[command(after_help = help::KUBECONFIG)]
     Kubeconfig(kubeconfig::KubeconfigArgs),
-    /// Let a Kubernetes cluster keep its Leases in Tenure
+    /// Store a Kubernetes cluster's Leases in Tenure
     #[command(subcommand)]
     #[command(after_help = "Example:\n  tenure kubernetes check")]
     Kubernetes(kubernetes::args::Kubernetes),
     /// Print the version, as --version does
     #[command(hide = true)]
     Version,
-    /// Print a completion script for a shell
+    /// Print a shell completion script
     #[command(after_help = help::COMPLETIONS)]
     Completions {
-        /// Shell that will read the script
+        /// Shell to generate the script for
         shell: clap_complete::Shell,
     },
 }

@@ -25,15 +25,15 @@ const HEADERS: &[&str] = &["PRINCIPAL", "GROUPS", "CREDENTIAL", "EXPIRES", "POLI
 
 #[derive(clap::Args, Debug)]
 pub(crate) struct CanArgs {
-    /// Action to ask about
+    /// Action to check
     #[arg(value_parser = verbs())]
     pub(crate) verb: Verb,
-    /// Lease name; every lease of the namespace without one
+    /// Lease name; omit it to check all leases in the namespace
     pub(crate) name: Option<String>,
-    /// Name to hold the lease under, for `acquire` [default: any]
+    /// Holder name to check, for `acquire` [default: any]
     #[arg(long)]
     pub(crate) holder: Option<String>,
-    /// Ask about the leases of every namespace
+    /// Check all namespaces
     #[arg(short = 'A', long, conflicts_with = "name")]
     pub(crate) all_namespaces: bool,
 }

@@ -34,7 +34,7 @@ use crate::{
 
 #[derive(clap::Args, Debug)]
 pub(crate) struct ApplyArgs {
-    /// Manifest in YAML or JSON, a folder of manifests, or - for standard input; repeat it for several
+    /// YAML or JSON manifest, directory of manifests, or - for stdin (repeatable)
     #[arg(short, long = "filename", required = true, value_name = "FILE")]
     pub(crate) file: Vec<PathBuf>,
     /// True if the command line itself names the namespace.

@@ -26,10 +26,10 @@ const MAX_REVOKE_ROUNDS: u32 = 100;
 
 #[derive(clap::Args, Debug)]
 pub(crate) struct DeleteArgs {
-    /// Lease names. The word `lease` before them is allowed, as kubectl has it
+    /// Lease names, optionally preceded by the word `lease` as in kubectl
     #[arg(required = true, value_name = "NAME")]
     pub(crate) names: Vec<String>,
-    /// Delete the lease even if it is held or waited for; the tokens of all its holders become invalid
+    /// Delete the lease even if it has holders or waiters, which invalidates the holders' tokens
     #[arg(long)]
     pub(crate) force: bool,
 }

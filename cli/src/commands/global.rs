@@ -17,7 +17,7 @@ const DEFAULT_ENDPOINTS: &str = "127.0.0.1:7400,127.0.0.1:7410,127.0.0.1:7420";
 #[derive(Args, Clone, Debug)]
 #[command(next_help_heading = "Global options")]
 pub(crate) struct Global {
-    /// Addresses of replicas, separated by commas; one that works is enough
+    /// Comma-separated replica addresses; one reachable replica is enough
     /// [default: 127.0.0.1:7400,127.0.0.1:7410,127.0.0.1:7420]
     #[arg(
         long,
@@ -28,19 +28,19 @@ pub(crate) struct Global {
         value_name = "HOST:PORT,..."
     )]
     pub(crate) endpoints: Vec<String>,
-    /// Encrypt connections, and verify servers by the certificates of the authority in this file
+    /// Enable TLS, and verify servers with the CA certificates in this file
     #[arg(long, global = true, env = "TENURE_CA", hide_env_values = true, value_parser = file(), value_name = "FILE")]
     pub(crate) ca: Option<PathBuf>,
-    /// Verify servers by this SPIFFE id, which may end in *, and not by their host names
+    /// Verify servers by this SPIFFE ID instead of by host name; it may end in *
     #[arg(long, global = true, env = "TENURE_SERVER_ID", hide_env_values = true, value_name = "ID")]
     pub(crate) server_id: Option<String>,
-    /// Certificate that shows the cluster who you are
+    /// Client certificate for mTLS authentication
     #[arg(long, global = true, env = "TENURE_CERT", hide_env_values = true, value_parser = file(), value_name = "FILE")]
     pub(crate) cert: Option<PathBuf>,
-    /// Private key of the certificate
+    /// Private key for the client certificate
     #[arg(long, global = true, env = "TENURE_KEY", hide_env_values = true, value_parser = file(), value_name = "FILE")]
     pub(crate) key: Option<PathBuf>,
-    /// File with a token that shows the cluster who you are
+    /// File containing a bearer token for authentication
     #[arg(
         long,
         global = true,
@@ -50,19 +50,20 @@ pub(crate) struct Global {
         value_name = "FILE"
     )]
     pub(crate) token_file: Option<PathBuf>,
-    /// Name of the saved options that apply where none are given here (see `tenure context`)
+    /// Context that provides defaults for these options (see `tenure context`)
     #[arg(long, global = true, env = "TENURE_CONTEXT", hide_env_values = true, value_name = "NAME")]
     pub(crate) context: Option<String>,
-    /// Discover the cluster's other servers from these endpoints, and keep the list up to date
+    /// Discover the other replicas from the endpoints, and keep the list up to date
     #[arg(long, global = true)]
     pub(crate) discover: bool,
-    /// Give up if no replica has answered in this time [default: 10s; for add-member: 10m]
+    /// Maximum time to wait for a replica to respond [default: 10s; for add-member: 10m]
     #[arg(long, global = true, value_parser = parse_duration, value_name = "DURATION")]
     pub(crate) timeout: Option<Duration>,
-    /// Namespace to work in [default: default; for heartbeat and nodes: nodes]
+    /// Namespace to use; you can also specify a lease as NAMESPACE/NAME
+    /// [default: default; for heartbeat and nodes: nodes]
     #[arg(short, long, global = true)]
     pub(crate) namespace: Option<String>,
-    /// Output format: a table, a wide one with more columns, documents, or names only
+    /// Output format
     #[arg(short, long, global = true, value_enum, value_name = "FORMAT")]
     pub(crate) output: Option<Output>,
 }

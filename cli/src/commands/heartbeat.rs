@@ -30,25 +30,25 @@ const HEADERS: &[&str] = &["TIME", "STATE", "TOKEN", "MESSAGE"];
 pub(crate) struct HeartbeatArgs {
     /// Node name [default: this machine's host name]
     pub(crate) name: Option<String>,
-    /// Name to hold the node's lease under [default: NAME]
+    /// Holder name for the node's lease [default: NAME]
     #[arg(long)]
     pub(crate) holder: Option<String>,
-    /// Time without a heartbeat after which the node is gone
+    /// Lease duration (TTL): the node is considered gone after this long without a heartbeat
     #[arg(long, value_parser = parse_duration, default_value = "40s")]
     pub(crate) duration: Duration,
-    /// Time between heartbeats, give or take 4 % [default: a quarter of --duration]
+    /// Heartbeat interval, with 4% jitter [default: a quarter of --duration]
     #[arg(long, value_parser = parse_duration, value_name = "DURATION")]
     pub(crate) every: Option<Duration>,
-    /// Text that others can read while the node is alive, such as an address (up to 4 KiB)
+    /// Data to publish while the node is alive, such as an address (up to 4 KiB)
     #[arg(long, value_name = "TEXT")]
     pub(crate) data: Option<String>,
-    /// Keep the node's lease when this command stops: the node stays Ready for --duration, so that it can restart
+    /// Do not release the lease on exit; the node stays Ready for --duration, which allows a restart
     #[arg(long)]
     pub(crate) no_release: bool,
-    /// Label for a lease that this command creates; repeat it for several
+    /// Label to set if this command creates the lease (repeatable)
     #[arg(long = "label", value_parser = parse_pair, value_name = "KEY=VALUE")]
     pub(crate) labels: Vec<(String, String)>,
-    /// Time until a node that is gone is forgotten [default: 1h]
+    /// How long to keep listing a node after it is gone [default: 1h]
     #[arg(long, value_parser = parse_retention, value_name = "DURATION")]
     pub(crate) retention: Option<Duration>,
 }

@@ -15,9 +15,9 @@ use crate::{
 
 #[derive(clap::Args, Debug)]
 pub(crate) struct HistoryArgs {
-    /// Lease name, or NAME:NUMBER for a sublease
+    /// Lease name, or NAME:NUMBER for a permit, read lock or shard
     pub(crate) name: String,
-    /// Number of holds to show, beginning with the newest
+    /// Maximum number of entries to show, newest first
     #[arg(long, default_value_t = 100, value_parser = clap::value_parser!(u32).range(1..=1000))]
     pub(crate) limit: u32,
 }

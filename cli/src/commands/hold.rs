@@ -44,31 +44,31 @@ const MAX_GRANTS_GIVEN_BACK: u32 = 3;
 pub(crate) struct AcquireArgs {
     /// Lease name
     pub(crate) name: String,
-    /// Name to hold the lease under [default: this machine's host name]
+    /// Holder name [default: this machine's host name]
     #[arg(long)]
     pub(crate) holder: Option<String>,
-    /// Time until the lease expires, unless it is renewed
+    /// Lease duration (TTL): the lease expires after this time unless you renew it
     #[arg(long, value_parser = parse_duration, default_value = "15s")]
     pub(crate) duration: Duration,
-    /// Wait in the queue for up to this long if somebody else holds the lease
+    /// Maximum time to wait in the queue if another client holds the lease
     #[arg(long, value_parser = parse_duration, value_name = "DURATION")]
     pub(crate) wait: Option<Duration>,
-    /// Fail at once if somebody else holds the lease (the default)
+    /// Fail immediately if another client holds the lease (the default)
     #[arg(long, conflicts_with = "wait")]
     pub(crate) no_wait: bool,
-    /// Take the lease over from a holder of the same name; its old token becomes invalid
+    /// Take over from a holder with the same name, which invalidates its token
     #[arg(long)]
     pub(crate) reclaim: bool,
-    /// Text that others can read while the lease is held, such as an address (up to 4 KiB)
+    /// Data to publish while holding the lease, such as an address (up to 4 KiB)
     #[arg(long, value_name = "TEXT")]
     pub(crate) data: Option<String>,
-    /// Id of this request; a request that is sent again with the same id is granted at most once [default: random]
+    /// Idempotency key: requests with the same ID are granted at most once [default: random]
     #[arg(long, value_name = "ID")]
     pub(crate) request_id: Option<String>,
-    /// Label for a lease that this command creates; repeat it for several
+    /// Label to set if this command creates the lease (repeatable)
     #[arg(long = "label", value_parser = parse_pair, value_name = "KEY=VALUE")]
     pub(crate) labels: Vec<(String, String)>,
-    /// Time until an unused lease is deleted, if this command creates it [default: 1h]
+    /// How long to retain the lease while it is unused; applies only if this command creates it [default: 1h]
     #[arg(long, value_parser = parse_retention, value_name = "DURATION")]
     pub(crate) retention: Option<Duration>,
     #[command(flatten)]
@@ -79,15 +79,15 @@ pub(crate) struct AcquireArgs {
 
 #[derive(clap::Args, Debug)]
 pub(crate) struct RenewArgs {
-    /// Lease name; if you give it, the token must belong to this lease
+    /// Lease name; if specified, the token must belong to this lease
     pub(crate) name: Option<String>,
-    /// Token that `acquire` printed
+    /// Fencing token printed by `acquire`
     #[arg(long, value_parser = parse_token)]
     pub(crate) token: u64,
-    /// New time until the lease expires [default: the same as before]
+    /// New lease duration [default: the same as before]
     #[arg(long, value_parser = parse_duration)]
     pub(crate) duration: Option<Duration>,
-    /// New text that others can read, under the same token (up to 4 KiB) [default: the same as before]
+    /// New data to publish (up to 4 KiB); the token does not change [default: the same as before]
     #[arg(long, value_name = "TEXT")]
     pub(crate) data: Option<String>,
 }
@@ -97,16 +97,16 @@ pub(crate) struct RenewArgs {
 pub(crate) struct ReleaseArgs {
     /// Lease name
     pub(crate) name: String,
-    /// Token that `acquire` printed
+    /// Fencing token printed by `acquire`
     #[arg(long, value_parser = parse_token)]
     pub(crate) token: Option<u64>,
-    /// Request id of an `acquire` whose token you never received; also cancels it if it arrives late
+    /// Request ID of an `acquire` whose token you never received; also cancels that request if it arrives late
     #[arg(long, value_name = "ID")]
     pub(crate) request_id: Option<String>,
-    /// Holder name that this `acquire` used [default: this machine's host name]
+    /// Holder name used in that `acquire` [default: this machine's host name]
     #[arg(long, conflicts_with = "token")]
     pub(crate) holder: Option<String>,
-    /// Holder name of the waiter that shall be next, if it waits [default: the first waiter]
+    /// Hand the lease to the waiter with this holder name, if it is in the queue [default: the first waiter]
     #[arg(long, value_name = "SUCCESSOR", value_parser = NonEmptyStringValueParser::new())]
     #[arg(conflicts_with = "request_id")]
     pub(crate) to: Option<String>,

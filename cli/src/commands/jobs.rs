@@ -60,37 +60,37 @@ impl JobsArgs {
 
 #[derive(clap::Subcommand, Debug)]
 enum JobsCommand {
-    /// List jobs with their schedules and states, as `tenure jobs` alone does
+    /// List jobs with their schedules and states (same as `tenure jobs`)
     #[command(after_help = "Example:\n  tenure jobs list -A")]
     List(Scope),
-    /// Run a job now on one of its runners, wait, and exit as the run did
+    /// Run a job now on one of its runners, wait for it, and exit with its exit code
     #[command(after_help = "Example:\n  tenure jobs run backup --wait 1h")]
     Run(RunArgs),
-    /// Let no run of a job begin until it is resumed
+    /// Pause a job, so that no new runs start until it is resumed
     #[command(after_help = "Example:\n  tenure jobs pause backup")]
     Pause(Named),
-    /// End the pause of a job; the runs within it are not made up
+    /// Resume a paused job; runs scheduled during the pause are skipped
     #[command(after_help = "Example:\n  tenure jobs resume backup")]
     Resume(Named),
-    /// Stop the run that is under way, and count it as failed
+    /// Stop the active run and count it as failed
     #[command(after_help = "Example:\n  tenure jobs cancel backup")]
     Cancel(CancelArgs),
-    /// Leave out all due times up to now that have not begun
+    /// Skip all runs that are due but have not started
     #[command(after_help = "Example:\n  tenure jobs skip backup")]
     Skip(Named),
-    /// End the alert for a failed or missed run, without a run
+    /// Clear the alert for a failed or missed run without running the job
     #[command(visible_alias = "acknowledge", after_help = "Example:\n  tenure jobs ack backup")]
     Ack(Named),
 }
 
 #[derive(clap::Args, Debug)]
 struct CancelArgs {
-    /// Name of the job
+    /// Job name
     name: String,
-    /// Cancel only the run of this due time, such as 2027-01-31T02:30:00Z
+    /// Cancel only the run scheduled for this time, such as 2027-01-31T02:30:00Z
     #[arg(long, value_parser = parse_due_time, value_name = "TIME", conflicts_with = "request")]
     due: Option<Timestamp>,
-    /// Cancel only the requested run with this number, which `tenure get` shows
+    /// Cancel only the manual run with this request number, shown by `tenure get`
     #[arg(long, value_parser = clap::value_parser!(u64).range(1..), value_name = "NUMBER")]
     request: Option<u64>,
 }
@@ -102,21 +102,21 @@ fn parse_due_time(text: &str) -> Result<Timestamp, String> {
 
 #[derive(clap::Args, Debug)]
 struct Named {
-    /// Name of the job
+    /// Job name
     name: String,
 }
 
 #[derive(clap::Args, Debug)]
 struct RunArgs {
-    /// Name of the job
+    /// Job name
     name: String,
-    /// Wait for the end of the run for up to this long [default: while the job has a runner]
+    /// Maximum time to wait for the run to finish [default: while the job has a runner]
     #[arg(long, value_parser = parse_duration, value_name = "DURATION")]
     wait: Option<Duration>,
-    /// Exit once the run is requested, even if the job has no runner now
+    /// Exit after requesting the run, even if the job currently has no runner
     #[arg(long, conflicts_with = "wait")]
     no_wait: bool,
-    /// Repeat the run of this due time, such as 2027-01-31T02:30:00Z: the command finds it in TENURE_DUE_TIME
+    /// Rerun the job for this scheduled time, such as 2027-01-31T02:30:00Z, passed to the command in TENURE_DUE_TIME
     #[arg(long, value_parser = parse_due_time, value_name = "TIME")]
     #[expect(clippy::doc_markdown, reason = "this is the text of the help")]
     due: Option<Timestamp>,

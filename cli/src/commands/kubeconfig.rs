@@ -24,7 +24,7 @@ const PORT_OFFSET: u16 = 3;
 
 #[derive(clap::Args, Debug)]
 pub(crate) struct KubeconfigArgs {
-    /// Address of the port for Kubernetes clients [default: the first that answers of those that the servers name]
+    /// Address of Tenure's Kubernetes API port [default: the first that answers of those that the servers name]
     #[arg(long, value_name = "HOST:PORT")]
     pub(crate) server: Option<String>,
 }

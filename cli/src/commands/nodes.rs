@@ -35,13 +35,13 @@ const MAX_READ_SINGLY: usize = 1_000;
 
 #[derive(clap::Args, Debug)]
 pub(crate) struct NodesArgs {
-    /// Include every namespace; each lease in them is shown as a node
+    /// Include all namespaces, and show every lease as a node
     #[arg(short = 'A', long)]
     pub(crate) all_namespaces: bool,
     /// Select nodes by label, such as: zone=a,tier in (web,db),!old
     #[arg(short = 'l', long)]
     pub(crate) selector: Option<String>,
-    /// Keep watching: print changes after the present state
+    /// Print the current state, then watch for changes
     #[arg(short, long)]
     pub(crate) watch: bool,
 }

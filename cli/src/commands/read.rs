@@ -32,7 +32,7 @@ const MAX_SHOWN_SUBLEASES: usize = 100;
 
 #[derive(clap::Args, Clone, Debug)]
 pub(crate) struct Scope {
-    /// Include the leases of every namespace
+    /// Include all namespaces
     #[arg(short = 'A', long)]
     pub(crate) all_namespaces: bool,
     /// Select leases by label, such as: app=web,tier in (a,b),!old
@@ -42,8 +42,8 @@ pub(crate) struct Scope {
 
 #[derive(clap::Args, Debug)]
 pub(crate) struct GetArgs {
-    /// Lease names, or NAME:NUMBER for a sublease; all leases without one. The word `lease` before them is allowed, as
-    /// kubectl has it
+    /// Lease names, or NAME:NUMBER for a permit, read lock or shard; omit them to list all leases. As in kubectl, the
+    /// word `lease` may come first
     #[arg(value_name = "NAME")]
     pub(crate) what: Vec<String>,
     #[command(flatten)]
@@ -54,32 +54,32 @@ pub(crate) struct GetArgs {
 pub(crate) struct ListArgs {
     #[command(flatten)]
     pub(crate) scope: Scope,
-    /// Show the subleases of this lease, and no other leases
+    /// Show only this lease's subleases (permits, read locks or shards)
     #[arg(long, value_name = "NAME", value_parser = NonEmptyStringValueParser::new())]
     #[arg(conflicts_with_all = ["all_namespaces", "selector"])]
     pub(crate) subleases_of: Option<String>,
-    /// Keep watching: print changes after the present state
+    /// Print the current state, then watch for changes
     #[arg(short, long)]
     pub(crate) watch: bool,
-    /// Read from one replica without contacting the raft leader (the result may be old)
+    /// Read from one replica without contacting the Raft leader; the result may be out of date
     #[arg(long)]
     pub(crate) stale: bool,
 }
 
 #[derive(clap::Args, Debug)]
 pub(crate) struct WatchArgs {
-    /// Lease name, or NAME:NUMBER for a sublease; every lease of the namespace without one
+    /// Lease name, or NAME:NUMBER for a permit, read lock or shard; omit it to watch the whole namespace
     pub(crate) name: Option<String>,
     #[command(flatten)]
     pub(crate) scope: Scope,
-    /// Watch the subleases of this lease, and no other leases
+    /// Watch only this lease's subleases (permits, read locks or shards)
     #[arg(long, value_name = "NAME", value_parser = NonEmptyStringValueParser::new())]
     #[arg(conflicts_with_all = ["name", "all_namespaces", "selector"])]
     pub(crate) subleases_of: Option<String>,
     /// Start with the first change after this revision [default: the present]
     #[arg(long, value_name = "REVISION")]
     pub(crate) after: Option<u64>,
-    /// Show renewals, too
+    /// Include renewals
     #[arg(long)]
     pub(crate) renewals: bool,
     /// Accept `-w`, which `get` and `list` have; it changes nothing here

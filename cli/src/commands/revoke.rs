@@ -21,9 +21,9 @@ const WARNING: &str =
 
 #[derive(clap::Args, Debug)]
 pub(crate) struct RevokeArgs {
-    /// Lease name, or NAME:NUMBER for one sublease; a shared lease loses all holders that it has now
+    /// Lease name to revoke all current holders, or NAME:NUMBER for one permit, read lock or shard
     pub(crate) name: String,
-    /// Token of the hold to end, so that no later hold is hit [default: that of the present hold]
+    /// Revoke only the holder with this fencing token, never a later holder [default: that of the present hold]
     #[arg(long, value_parser = parse_token)]
     pub(crate) token: Option<u64>,
 }

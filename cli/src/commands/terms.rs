@@ -18,11 +18,11 @@ const MAX_TIME: Duration = Duration::from_secs(24 * 3600);
 // The flags that ask for a sublease. The command must have `--reclaim`.
 #[derive(clap::Args, Debug)]
 pub(crate) struct ShareArgs {
-    /// Hold the lease together with others, whose weights add up to this limit at most (a semaphore)
+    /// Use the lease as a semaphore with this many permits
     #[arg(long, value_parser = value_parser!(u32).range(1..), allow_negative_numbers = true)]
     #[arg(conflicts_with = "reclaim")]
     limit: Option<u32>,
-    /// Part of --limit that this holder takes [default: 1]
+    /// Number of permits to acquire [default: 1]
     #[arg(
         long,
         value_parser = value_parser!(u32).range(1..),
@@ -31,7 +31,7 @@ pub(crate) struct ShareArgs {
         conflicts_with_all = ["shared", "reclaim"]
     )]
     weight: Option<u32>,
-    /// Hold the lease together with any number of other readers, but with no writer
+    /// Acquire a read lock, which allows other readers but no writer
     #[arg(long, conflicts_with_all = ["limit", "reclaim"])]
     shared: bool,
 }
@@ -39,13 +39,13 @@ pub(crate) struct ShareArgs {
 // The flags that order the queue and allow a preemption. A doc comment would become the help of the commands.
 #[derive(clap::Args, Debug)]
 pub(crate) struct RankArgs {
-    /// Rank in the queue; the highest is served first [default: 0]
+    /// Queue priority; higher values are served first [default: 0]
     #[arg(long, allow_negative_numbers = true)]
     priority: Option<i64>,
-    /// Ask a holder of lower priority to yield after this wait, if it has named a --drain time [default: never]
+    /// After waiting this long, ask a lower-priority holder to yield, provided that it has set --drain [default: never]
     #[arg(long, value_parser = parse_time, value_name = "DURATION")]
     preempt_after: Option<Duration>,
-    /// Agree to yield to a waiter of higher priority, with this much time to step down
+    /// Allow preemption by a higher-priority waiter, with this much time to step down
     #[arg(long, value_parser = parse_time, value_name = "DURATION")]
     drain: Option<Duration>,
 }

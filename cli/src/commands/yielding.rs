@@ -32,21 +32,21 @@ const WAIT_MARGIN: Duration = Duration::from_secs(10);
 
 #[derive(clap::Args, Debug)]
 pub(crate) struct YieldArgs {
-    /// Lease name, or NAME:NUMBER for a sublease
+    /// Lease name, or NAME:NUMBER for a permit, read lock or shard
     pub(crate) name: String,
-    /// Holder name of the waiter that shall be next, whatever its place [default: the first waiter]
+    /// Hand the lease to the waiter with this holder name, regardless of its queue position [default: the first waiter]
     #[arg(long, value_name = "SUCCESSOR", value_parser = NonEmptyStringValueParser::new())]
     pub(crate) to: Option<String>,
-    /// Time for which the holder can still renew [default: the drain time that it has named, or else its duration]
+    /// How long the holder may continue to renew [default: the drain time that it has named, or else its duration]
     #[arg(long, value_parser = parse_time, value_name = "DURATION")]
     pub(crate) drain: Option<Duration>,
-    /// Token of the hold to ask, so that no later hold is hit [default: that of the present hold]
+    /// Ask only the holder with this fencing token, never a later holder [default: that of the present hold]
     #[arg(long, value_parser = parse_token)]
     pub(crate) token: Option<u64>,
-    /// Wait for the end of the hold for up to this long [default: the drain time, the duration and 10s]
+    /// Maximum time to wait for the handover [default: the drain time, the duration and 10s]
     #[arg(long, value_parser = parse_duration, value_name = "DURATION")]
     pub(crate) wait: Option<Duration>,
-    /// Exit as soon as the holder is asked
+    /// Exit after requesting the handover
     #[arg(long, conflicts_with = "wait")]
     pub(crate) no_wait: bool,
 }

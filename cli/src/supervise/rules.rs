@@ -56,16 +56,17 @@ impl Rules {
 // The flags that `shards` and `cron` share. A doc comment would become the help of the commands.
 #[derive(clap::Args, Debug)]
 pub(crate) struct HoldArgs {
-    /// Name of this process, which no other one may use [default: host name, process id and a random part]
+    /// Unique holder name for this process [default: host name, process id and a random part]
     #[arg(long)]
     holder: Option<String>,
-    /// Time until others can take over if this process dies
+    /// Lease duration (TTL): how long other clients wait if this process dies
     #[arg(long, value_parser = parse_duration, default_value = "15s")]
     duration: Duration,
-    /// Stop the command (TERM, then KILL) this long before its lease would expire [default: a third of --duration]
+    /// Stop the command (SIGTERM, then SIGKILL) this long before the lease would expire
+    /// [default: a third of --duration]
     #[arg(long, value_parser = parse_duration, value_name = "DURATION")]
     stop_before: Option<Duration>,
-    /// Label for the lease, if this command creates it; repeat it for several
+    /// Label to set if this command creates the lease (repeatable)
     #[arg(long = "label", value_parser = parse_pair, value_name = "KEY=VALUE")]
     pub(crate) labels: Vec<(String, String)>,
     /// Print failures only

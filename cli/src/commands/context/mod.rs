@@ -27,29 +27,29 @@ const WIDE: &[&str] = &["CURRENT", "NAME", "ENDPOINTS", "NAMESPACE", "CA", "CERT
 
 #[derive(Debug, clap::Subcommand)]
 pub(crate) enum ContextArgs {
-    /// Save the global options of this command line; the first context is used from then on
+    /// Save the given global options as a context; the first one you add becomes the current context
     #[command(after_help = help::CONTEXT_ADD)]
     Add {
-        /// Name of the context
+        /// Context name
         #[arg(value_parser = NonEmptyStringValueParser::new())]
         name: String,
-        /// Replace the context if there is one of this name
+        /// Replace an existing context with the same name
         #[arg(long)]
         replace: bool,
     },
-    /// Use the options of a context from now on
+    /// Set the current context
     #[command(after_help = "Example:\n  tenure context use prod")]
     Use {
-        /// Name of the context
+        /// Context name
         name: String,
     },
-    /// Show all contexts
+    /// List all contexts
     #[command(after_help = "Example:\n  tenure context list")]
     List,
     /// Remove a context
     #[command(after_help = "Example:\n  tenure context remove test")]
     Remove {
-        /// Name of the context
+        /// Context name
         name: String,
     },
 }

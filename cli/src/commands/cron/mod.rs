@@ -50,54 +50,54 @@ const MIN_RUN_TIMEOUT: Duration = Duration::from_secs(300);
 
 #[derive(clap::Args, Debug)]
 pub(crate) struct CronArgs {
-    /// Name of the job, and of its lease
+    /// Job name, which is also its lease name
     pub(crate) name: String,
-    /// Five fields as in a crontab, six with the second first, a nickname such as @daily, or '@every 5s'; up to 8
+    /// Up to 8 schedules: five crontab fields, six with seconds first, a shorthand such as @daily, or '@every 5s'
     #[arg(required = true, value_name = "SCHEDULE")]
     pub(crate) schedules: Vec<String>,
     /// Time zone of the schedule [default: that of a CRON_TZ= or TZ= before it, or UTC]
     #[arg(long, value_name = "ZONE")]
     pub(crate) time_zone: Option<String>,
-    /// Runs to make up, of those that were due before this process started
+    /// Which missed runs from before this process started to catch up on
     #[arg(long, value_enum, default_value = "none")]
     pub(crate) catch_up: CatchUp,
-    /// What a run does that is due while an earlier one still goes on
+    /// What to do if a run is due while the previous run is still active
     #[arg(long, value_enum, default_value = "wait")]
     pub(crate) overlap: Overlap,
-    /// Complete each run before its command starts, so that no machine starts it again after a crash
+    /// Mark each run as completed before starting its command, so that it is never retried after a crash
     #[arg(long)]
     pub(crate) at_most_once: bool,
-    /// Leave a run out that cannot begin this soon after its due time [default: no limit]
+    /// Skip a run or retry that cannot start within this long of its scheduled time [default: no limit]
     #[arg(long, value_parser = parse_limit, value_name = "DURATION")]
     pub(crate) start_within: Option<Duration>,
-    /// Stop a command that runs for longer, and count that as a failure [default: no limit]
+    /// Stop the command after this time, and count the run as failed [default: no limit]
     #[arg(long, value_parser = parse_limit, value_name = "DURATION")]
     pub(crate) run_timeout: Option<Duration>,
-    /// Repeat a run that fails up to so many times over all machines, after pauses from 2s to 45s
+    /// Maximum retries of a failed run across all machines, with a backoff from 2s to 45s
     #[arg(long, default_value_t = 0, value_parser = value_parser!(u32).range(..=1000), value_name = "N")]
     #[arg(allow_negative_numbers = true, conflicts_with = "at_most_once")]
     pub(crate) retries: u32,
-    /// Give a run up after so many attempts, with those that could not start or whose runner died [default: no limit]
+    /// Maximum attempts per run, including attempts that could not start or whose runner died [default: no limit]
     #[arg(long, value_parser = value_parser!(u32).range(1..), allow_negative_numbers = true, value_name = "N")]
     pub(crate) max_attempts: Option<u32>,
-    /// Take a run for unfinished if its command got a signal to end, even if it then exits with 0
+    /// Treat a run as unfinished if its command was signalled to stop, even if it exits with 0
     #[arg(long)]
     pub(crate) repeat_interrupted: bool,
-    /// Delay each run by up to this time; the amount follows from the name of the job
+    /// Delay each run by up to this time; the delay is derived from the job name
     #[arg(long, value_parser = parse_time, value_name = "DURATION")]
     pub(crate) jitter: Option<Duration>,
-    /// Hold the lease until the processes that the command leaves in the background have ended, too
+    /// Hold the lease until the command's background processes have also exited
     #[arg(long)]
     pub(crate) wait_for_all: bool,
-    /// Time that a command has to finish when this process gets TERM, and to end when it is replaced, timed out or
+    /// Time for a run to finish after the runner receives SIGTERM, or to exit when it is replaced, times out or is
     /// asked to yield [default with --overlap replace: 30s]
     #[arg(long, value_parser = parse_time, value_name = "DURATION")]
     pub(crate) drain: Option<Duration>,
-    /// Kill the command and all that it started if it still runs this long after INT, TERM, HUP, QUIT or a yield
+    /// Kill the command and its descendants this long after SIGINT, SIGTERM, SIGHUP, SIGQUIT or a yield request
     /// [default: never]
     #[arg(long, value_parser = parse_duration, value_name = "DURATION")]
     pub(crate) kill_after: Option<Duration>,
-    /// Print so many of the next due times and exit; it needs no cluster and no command
+    /// Print the next N scheduled times and exit; needs no cluster or command
     #[arg(long, value_parser = value_parser!(u16).range(1..=1000), allow_negative_numbers = true, value_name = "N")]
     pub(crate) next: Option<u16>,
     #[arg(skip)]

@@ -16,20 +16,20 @@ use crate::base::fail::Failed;
 
 #[derive(clap::Args, Debug)]
 pub(crate) struct DutyArgs {
-    /// IP address that this host has while it leads, such as 10.0.0.100/24; may be repeated (Linux only)
+    /// Virtual IP address to assign while this host is the leader, such as 10.0.0.100/24 (repeatable, Linux only)
     #[arg(long, value_name = "IP/PREFIX", value_parser = address::parse, requires = "dev", conflicts_with = "observe")]
     address: Vec<IpNet>,
-    /// Network device for --address, such as eth0
+    /// Network interface for --address, such as eth0
     #[arg(long, value_name = "DEVICE", requires = "address", conflicts_with = "observe")]
     dev: Option<String>,
     /// Add an IPv4 --address with its own prefix instead of /32; if it is the first address in its subnet, Linux may
     /// remove the others with it (see the sysctl `promote_secondaries`)
     #[arg(long, requires = "address", conflicts_with = "observe")]
     address_keep_prefix: bool,
-    /// Serve HTTP on an address such as 0.0.0.0:4040, where /leader is 200 while this process leads, and otherwise 503
+    /// Serve HTTP health checks on this address, such as 0.0.0.0:4040; /leader returns 200 on the leader, otherwise 503
     #[arg(long, value_name = "IP:PORT")]
     listen: Option<SocketAddr>,
-    /// Answer / as /leader, as Patroni does; otherwise / is 200 on every candidate
+    /// Make / respond like /leader, as in Patroni; by default, / returns 200 on every candidate
     #[arg(long, requires = "listen")]
     listen_strict: bool,
     #[command(flatten)]

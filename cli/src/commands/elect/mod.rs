@@ -50,20 +50,20 @@ const CLAIM_TIMEOUT: Duration = Duration::from_millis(2_500);
 
 #[derive(clap::Args, Debug)]
 pub(crate) struct ElectArgs {
-    /// Name of the election, which is a lease
+    /// Election name, which is also its lease name
     pub(crate) name: String,
-    /// Name of this candidate, which no other process may use [default: host name, process id and a random part]
+    /// Unique name for this candidate [default: host name, process id and a random part]
     #[arg(long, conflicts_with = "observe")]
     pub(crate) holder: Option<String>,
-    /// Time until another candidate can lead if the elected leader dies
+    /// Lease duration (TTL): how long other candidates wait if the leader dies
     #[arg(long, value_parser = parse_duration, default_value = "15s", conflicts_with = "observe")]
     pub(crate) duration: Duration,
-    /// Text that others can read while this candidate leads, such as an address (up to 4 KiB)
+    /// Data to publish while this candidate is the leader, such as an address (up to 4 KiB)
     #[arg(long, value_name = "TEXT", conflicts_with = "observe")]
     pub(crate) data: Option<String>,
     #[command(flatten)]
     pub(crate) rank: RankArgs,
-    /// Print who leads without being a candidate
+    /// Print the current leader without becoming a candidate
     #[arg(long, conflicts_with_all = ["priority", "preempt_after", "drain"])]
     pub(crate) observe: bool,
     #[command(flatten)]

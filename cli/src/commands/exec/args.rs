@@ -13,50 +13,51 @@ use crate::{
 
 #[derive(clap::Args, Debug)]
 pub(crate) struct ExecArgs {
-    /// Lease names; the command runs with all of them or not at all, and the options count for each
+    /// Lease names; the command runs only while all are held, and the options apply to each
     #[arg(required = true, value_name = "NAME")]
     pub(crate) names: Vec<String>,
-    /// Name to hold the lease under [default: host name, process id and a random part]
+    /// Holder name [default: host name, process id and a random part]
     #[arg(long)]
     pub(crate) holder: Option<String>,
-    /// Time until others can have the lease if this process dies
+    /// Lease duration (TTL): how long other clients wait if this process dies
     #[arg(long, value_parser = parse_duration, default_value = "15s")]
     pub(crate) duration: Duration,
-    /// Wait in the queue for up to this long if somebody else holds the lease [default: for ever]
+    /// Maximum time to wait in the queue if another client holds the lease [default: for ever]
     #[arg(long, value_parser = parse_duration, value_name = "DURATION")]
     pub(crate) wait: Option<Duration>,
-    /// Exit at once if somebody else holds the lease
+    /// Exit immediately if another client holds the lease
     #[arg(long, conflicts_with = "wait")]
     pub(crate) no_wait: bool,
-    /// Hold the lease for at least this long, even if the command ends sooner (for cron jobs on many machines)
+    /// Hold the lease for at least this long, even if the command exits sooner (for cron jobs on several machines)
     #[arg(long, value_parser = parse_duration, value_name = "DURATION")]
     pub(crate) min_hold: Option<Duration>,
-    /// Stop the command (TERM, then KILL) this long before the lease would expire [default: a third of --duration]
+    /// Stop the command (SIGTERM, then SIGKILL) this long before the lease would expire
+    /// [default: a third of --duration]
     #[arg(long, value_parser = parse_duration, value_name = "DURATION")]
     pub(crate) stop_before: Option<Duration>,
-    /// Kill the command and all that it started if it still runs this long after INT, TERM, HUP, QUIT or a yield
+    /// Kill the command and its descendants this long after SIGINT, SIGTERM, SIGHUP, SIGQUIT or a yield request
     /// [default: never]
     #[arg(long, value_parser = parse_duration, value_name = "DURATION")]
     pub(crate) kill_after: Option<Duration>,
-    /// Hold the lease until the processes that the command leaves in the background have ended, too
+    /// Hold the lease until the command's background processes have also exited
     #[arg(long)]
     pub(crate) wait_for_all: bool,
-    /// Take the lease over from a holder of the same name; its token becomes invalid, and its command is stopped
+    /// Take over from a holder with the same name, which invalidates its token and stops its command
     #[arg(long, requires = "holder")]
     pub(crate) reclaim: bool,
-    /// Print errors only: nothing about waiting, nor about another holder
+    /// Print only errors, and no messages about waiting or other holders
     #[arg(short, long)]
     pub(crate) quiet: bool,
-    /// Exit code if somebody else holds the lease
+    /// Exit code to use if another client holds the lease
     #[arg(long, default_value_t = exec_code::NOT_ACQUIRED, value_name = "CODE")]
     pub(crate) conflict_exit_code: u8,
-    /// Text that others can read while the lease is held, such as an address (up to 4 KiB)
+    /// Data to publish while holding the lease, such as an address (up to 4 KiB)
     #[arg(long, value_name = "TEXT")]
     pub(crate) data: Option<String>,
-    /// Label for a lease that this command creates; repeat it for several
+    /// Label to set if this command creates the lease (repeatable)
     #[arg(long = "label", value_parser = parse_pair, value_name = "KEY=VALUE")]
     pub(crate) labels: Vec<(String, String)>,
-    /// Time until an unused lease is deleted, if this command creates it [default: 1h]
+    /// How long to retain the lease while it is unused; applies only if this command creates it [default: 1h]
     #[arg(long, value_parser = parse_retention, value_name = "DURATION")]
     pub(crate) retention: Option<Duration>,
     #[command(flatten)]

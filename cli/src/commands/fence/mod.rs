@@ -20,20 +20,20 @@ const EXAMPLES: &str = "\
 Examples:
   tenure fence postgresql import --table orders | psql -v ON_ERROR_STOP=1
 Each holder then runs CALL tenure.begin_hold('default/import', TOKEN), and sets tenure.token in its sessions.
-TABLE tenure.protected shows what is protected.";
+To list the protected tables, query the tenure.protected view.";
 
 #[derive(clap::Subcommand, Debug)]
 #[command(after_help = EXAMPLES)]
 pub(crate) enum Fence {
-    /// Print SQL that lets only the newest holder of a lease write to some tables
+    /// Print SQL that allows only the latest lease holder to write to the given tables
     #[command(after_help = EXAMPLES)]
     Postgresql {
-        /// Name of the lease
+        /// Lease name
         name: String,
-        /// Table to protect, written as in SQL, such as sales.orders; may be repeated
+        /// Table to protect, in SQL syntax, such as sales.orders (repeatable)
         #[arg(long = "table", value_name = "TABLE", required = true, value_parser = NonEmptyStringValueParser::new())]
         tables: Vec<String>,
-        /// Role that may begin holds, beside the one that runs the SQL; may be repeated
+        /// Role that may call `tenure.begin_hold`, in addition to the role that runs the SQL (repeatable)
         #[arg(long = "writer", value_name = "ROLE", value_parser = NonEmptyStringValueParser::new())]
         writers: Vec<String>,
     },

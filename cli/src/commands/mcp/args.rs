@@ -6,10 +6,10 @@ use crate::base::text::parse_duration;
 
 #[derive(clap::Args, Debug)]
 pub(crate) struct McpArgs {
-    /// Name under which others see the claims of this agent [default: host name, process id and a random part]
+    /// Holder name for this agent's claims [default: host name, process id and a random part]
     #[arg(long)]
     pub(crate) holder: Option<String>,
-    /// Time until others can have the claims if this process dies
+    /// Lease duration (TTL): how long other clients wait if this process dies
     #[arg(long, value_parser = parse_duration, default_value = "30s")]
     pub(crate) duration: Duration,
 }

@@ -13,18 +13,18 @@ use crate::{commands::terms::parse_time, supervise::rules::HoldArgs};
 
 #[derive(clap::Args, Debug)]
 pub(crate) struct ShardsArgs {
-    /// Name of the group; its shards are the subleases NAME:0, NAME:1 and so on
+    /// Group name; its shards are named NAME:0, NAME:1 and so on
     pub(crate) name: String,
-    /// Number of shards, the same on all workers (up to 131072)
+    /// Number of shards, which must be the same on all workers (up to 131072)
     #[arg(long, value_parser = parse_count, allow_negative_numbers = true, value_name = "N")]
     pub(crate) count: u32,
-    /// Time that a command has to end when its shard moves, or when this worker stops
+    /// Time for a command to exit when its shard moves or this worker stops
     #[arg(long, value_parser = parse_time, default_value = "30s", value_name = "DURATION")]
     pub(crate) drain: Duration,
-    /// Take the shards of this holder name over at the start, and keep them at TERM, so that a restart moves none
+    /// Take over this holder name's shards at startup and keep them on SIGTERM, so that a restart moves no shards
     #[arg(long, requires = "holder")]
     pub(crate) reclaim: bool,
-    /// Text that others can read on each shard, such as an address (up to 4 KiB)
+    /// Data to publish on each shard, such as an address (up to 4 KiB)
     #[arg(long, value_name = "TEXT")]
     pub(crate) data: Option<String>,
     #[command(flatten)]

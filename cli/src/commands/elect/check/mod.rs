@@ -36,13 +36,13 @@ pub(super) struct CheckArgs {
     /// Campaign and lead only while this shell command succeeds, such as 'pg_isready -q'
     #[arg(long, value_name = "COMMAND", value_parser = parse_command, conflicts_with = "observe")]
     check: Option<String>,
-    /// Number of failed checks in a row at which a leader steps down
+    /// Number of consecutive failed checks after which the leader steps down
     #[arg(long, value_name = "N", default_value_t = 1, value_parser = parse_failures, requires = "check")]
     check_failures: u32,
-    /// Time from the end of a check to the next one
+    /// Delay between checks
     #[arg(long, value_name = "DURATION", default_value = "1s", value_parser = parse_time, requires = "check")]
     check_interval: Duration,
-    /// Time after which a check is ended, and has failed [default: a third of --duration, at least 1s]
+    /// Stop a check after this time, and count it as failed [default: a third of --duration, at least 1s]
     #[arg(long, value_name = "DURATION", value_parser = parse_time, requires = "check")]
     check_timeout: Option<Duration>,
     /// Keep every process that leaves the check's process group, even if the check fails or times out
