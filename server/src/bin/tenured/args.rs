@@ -18,7 +18,7 @@ use tracing_subscriber::{EnvFilter, fmt, layer::SubscriberExt as _, util::Subscr
 
 use super::log_lines::{EscapedFields, EscapedJson};
 
-/// Run replicas of Tenure, a service that grants leases and replicates them with Raft.
+/// Run the Tenure server, a lease service replicated with Raft.
 ///
 /// To try it out, run `tenured dev`. For production, run one `tenured serve` on each machine.
 #[derive(Debug, Parser)]
@@ -31,65 +31,66 @@ pub(crate) struct Args {
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum Command {
-    /// Run a cluster of three replicas in this process, on loopback, for development.
+    /// Run a three-replica development cluster in one process, on loopback.
     #[command(after_help = "Examples:\n  tenured dev --secure\n  tenured dev --base-port 0 --temporary --json")]
     Dev(Dev),
-    /// Run one replica with the settings of a configuration file.
+    /// Run one replica from a configuration file.
     #[command(after_help = "Example:\n  tenured serve --config /etc/tenure/tenured.toml")]
     Serve(Serve),
-    /// Verify a data directory that no replica is using, or a backup, and change nothing in it.
+    /// Verify a stopped replica's data directory, or a backup, without modifying it.
     ///
-    /// It verifies the identity, the log, the snapshots and the history. The exit code is 0 if all of them are sound, 1
-    /// if one is damaged, and 2 if there is nothing to verify: no replica has kept data there, or one is running on it.
+    /// Checks the identity, log, snapshots and history. Exits with 0 if all are intact, 1 if any is damaged, and 2 if
+    /// the directory contains no replica data or is in use.
     #[command(after_help = "Example:\n  tenured check --backup prod.backup")]
     Check {
-        /// Verify this directory.
+        /// Data directory to verify.
         #[arg(long, value_name = "DIR", required_unless_present = "backup")]
         data_dir: Option<PathBuf>,
-        /// Verify this backup, and say what it has.
+        /// Backup file to verify and summarise.
         #[arg(long, value_name = "FILE", conflicts_with = "data_dir")]
         backup: Option<PathBuf>,
     },
-    /// Verify a configuration, with the certificates and the policy that it names, and start nothing.
+    /// Validate a configuration file, including its certificates and policy, without starting a replica.
     #[command(after_help = "Example:\n  tenured check-config --config /etc/tenure/tenured.toml")]
     CheckConfig {
-        /// Verify this TOML file.
+        /// TOML configuration file to validate.
         #[arg(long, value_name = "FILE")]
         config: PathBuf,
     },
-    /// Prepare an empty data directory, so that its replica founds a new cluster with the leases of a backup.
+    /// Restore a backup into an empty data directory, to bootstrap a new cluster.
     ///
-    /// Stop all replicas of the old cluster first. Run this for one member, or for several, and then start all members
-    /// of `[[members]]` with `bootstrap = true`. The others need empty data directories.
+    /// First stop all replicas of the old cluster. Run this command for one or more members, and give the other members
+    /// empty data directories. Then start every member in `[[members]]` with `bootstrap = true`.
     #[command(after_help = "Example:\n  tenured restore prod.backup --config /etc/tenure/tenured.toml")]
     Restore(Restore),
-    /// Make a new cluster of the members that are left, when a majority is lost for good.
+    /// Form a new cluster from the surviving members after a permanent loss of quorum.
     ///
-    /// Stop the replicas that are left, look at the preview, run this for each of them, and start them again.
+    /// Stop the surviving replicas and review the output of --preview. Then run this command for each survivor, and
+    /// restart them.
     #[command(after_help = "Example:\n  tenured recover --data-dir /var/lib/tenure/data --preview")]
     Recover(Recover),
-    /// Make certificates for members, servers and users, with an authority of your own in a directory.
+    /// Manage a private CA, and issue member, server and user certificates.
     #[command(subcommand)]
     #[command(after_help = "Example:\n  tenured cert init")]
     Cert(Cert),
-    /// Make a token for a program that has no certificate.
+    /// Create a bearer token for a client that has no certificate.
     #[command(after_help = "Example:\n  tenured token ci --group builders > ci.token")]
     Token(Token),
-    /// Tell whether a policy allows something, and by which role. The exit code is 0 if it does, and 1 if not.
+    /// Check whether a policy allows an action, and through which role. Exits with 0 if allowed, and 1 if denied.
     #[command(after_help = "Example:\n  tenured check-policy --config tenured.toml --as user:alice get nodes/node-1")]
     CheckPolicy(CheckPolicy),
     /// Print the version, as --version does.
     #[command(hide = true)]
     Version,
-    /// Ask a running replica whether it is ready to serve clients, and exit with 1 if it is not.
+    /// Check whether a running replica is ready to serve clients. Exits with 1 if it is not.
     ///
-    /// This is for health checks of containers that have no curl.
+    /// Use this for health checks in containers without curl.
     #[command(after_help = "Example:\n  tenured health --addr tenure-1:7402")]
     Health {
-        /// Ask the replica at this HTTP address.
+        /// HTTP address of the replica.
         #[arg(long, value_name = "HOST:PORT", default_value = "127.0.0.1:7402")]
         addr: String,
-        /// Give up after this time, such as 500ms or 2s.
+        /// Maximum time to wait, such as 500ms or 2s.
         #[arg(long, value_name = "DURATION", default_value = "2s")]
         timeout: Timeout,
     },
@@ -97,60 +98,60 @@ pub(crate) enum Command {
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum Cert {
-    /// Make an authority: a key that signs certificates, and the certificate by which others recognise them.
+    /// Create a CA: a signing key and its certificate.
     #[command(after_help = "Example:\n  tenured cert init --dir tenure-ca")]
     Init {
-        /// Keep the authority in this directory.
+        /// Directory in which to store the CA.
         #[arg(long, value_name = "DIR", default_value = "./tenure-ca")]
         dir: PathBuf,
     },
-    /// Make certificates for members of a cluster. One file serves all ports of a member.
+    /// Issue certificates for cluster members. Each certificate covers all of a member's ports.
     #[command(after_help = "Example:\n  tenured cert member --cluster prod --name 'tenure-{id}' 1 2 3")]
     Member {
         #[command(flatten)]
         signing: Signing,
-        /// Make them for the cluster of this name, which is also `security.cluster` in the configuration.
+        /// Cluster name, which must match `security.cluster` in the configuration.
         #[arg(long, value_name = "NAME")]
         cluster: String,
-        /// Add a host name or IP address by which clients reach the member; {id} stands for its node id. localhost,
-        /// 127.0.0.1 and ::1 are always there. Repeat it for several.
+        /// Host name or IP address that clients use to reach the member (repeatable). {id} is replaced by the node ID.
+        /// localhost, 127.0.0.1 and ::1 are always included.
         #[arg(long = "name", value_name = "HOST")]
         names: Vec<String>,
-        /// The node ids of the members.
+        /// Node IDs of the members.
         #[arg(required = true, value_name = "NODE-ID")]
         node_ids: Vec<u64>,
     },
-    /// Make a certificate for the ports that clients use, if it is not to be that of the member.
+    /// Issue a server certificate to use on the client ports instead of the member certificate.
     #[command(after_help = "Example:\n  tenured cert server tenure.example.com")]
     Server {
         #[command(flatten)]
         signing: Signing,
-        /// The host names and IP addresses by which clients reach the server.
+        /// Host names and IP addresses that clients use to reach the server.
         #[arg(required = true, value_name = "HOST")]
         names: Vec<String>,
     },
-    /// Make certificates for users.
+    /// Issue client certificates for users.
     #[command(after_help = "Example:\n  tenured cert user --cluster prod alice")]
     User {
         #[command(flatten)]
         signing: Signing,
-        /// Make them for the cluster of this name.
+        /// Cluster name.
         #[arg(long, value_name = "NAME")]
         cluster: String,
-        /// The names of the users, as the policy has them after `user:`.
+        /// User names, as they appear after `user:` in the policy.
         #[arg(required = true, value_name = "USER")]
         users: Vec<String>,
     },
-    /// Revoke certificates: add them to the authority's revocation list, DIR/ca.crl.
+    /// Revoke certificates by adding them to the CA's revocation list, DIR/ca.crl.
     ///
-    /// Replicas whose configuration names the list (`security.crl`) then refuse these certificates, and end their
-    /// connections. Without a certificate, the command makes a list that revokes no more than before.
+    /// Replicas that set `security.crl` to this list reject the certificates and close connections that use them.
+    /// Without arguments, the command writes the list with no new entries.
     #[command(after_help = "Example:\n  tenured cert revoke tenure-ca/user-alice.pem")]
     Revoke {
-        /// Use the authority in this directory.
+        /// CA directory.
         #[arg(long, value_name = "DIR", default_value = "./tenure-ca")]
         dir: PathBuf,
-        /// The files with the certificates, for example tenure-ca/user-alice.pem.
+        /// Certificate files, such as tenure-ca/user-alice.pem.
         #[arg(value_name = "FILE")]
         certificates: Vec<PathBuf>,
     },
@@ -158,52 +159,52 @@ pub(crate) enum Cert {
 
 #[derive(Clone, Debug, clap::Args)]
 pub(crate) struct Signing {
-    /// Sign with the authority in this directory, and write the files there.
+    /// CA directory, where the new files are also written.
     #[arg(long, value_name = "DIR", default_value = "./tenure-ca")]
     pub(crate) dir: PathBuf,
-    /// Make certificates that are valid for this number of days.
+    /// Certificate validity in days.
     #[arg(long, value_name = "DAYS", default_value_t = 90, value_parser = clap::value_parser!(u32).range(1..=3650))]
     pub(crate) days: u32,
 }
 
 #[derive(Debug, clap::Args)]
 pub(crate) struct Token {
-    /// The name of the user, as the policy has it after `user:`.
+    /// User name, as it appears after `user:` in the policy.
     pub(crate) user: String,
-    /// Make the user a member of this group. Repeat it for several.
+    /// Group that the user belongs to (repeatable).
     #[arg(long = "group", value_name = "GROUP")]
     pub(crate) groups: Vec<String>,
-    /// Make a token that is valid for this number of days.
+    /// Token validity in days.
     #[arg(long, value_name = "DAYS", default_value_t = 90, value_parser = clap::value_parser!(u32).range(1..=3650))]
     pub(crate) days: u32,
 }
 
 #[derive(Debug, clap::Args)]
 pub(crate) struct CheckPolicy {
-    /// Read the policy that this configuration names.
+    /// Configuration file that specifies the policy.
     #[arg(long, value_name = "FILE")]
     pub(crate) config: PathBuf,
-    /// Decide for this user and these groups, for example user:alice,group:nodes.
+    /// User and groups to check, such as user:alice,group:nodes.
     #[arg(long = "as", required = true, value_name = "user:NAME,...", value_delimiter = ',')]
     pub(crate) who: Vec<String>,
-    /// Decide for this holder name. Without it, one that is allowed is assumed.
+    /// Holder name to check. If omitted, an allowed name is assumed.
     #[arg(long)]
     pub(crate) holder: Option<String>,
-    /// The verb: acquire, get, list, watch, history, put, delete, revoke, status, members, metrics, reflection,
+    /// Action to check: acquire, get, list, watch, history, put, delete, revoke, status, members, metrics, reflection,
     /// backup or configure.
     pub(crate) verb: String,
-    /// The lease, as NAMESPACE/NAME. NAMESPACE/* stands for every lease of a namespace, and nothing for all.
+    /// Lease to check, as NAMESPACE/NAME. Use NAMESPACE/* for a whole namespace, or omit it for all leases.
     pub(crate) lease: Option<String>,
 }
 
 #[derive(Debug, clap::Args)]
 pub(crate) struct Restore {
-    /// The backup, from `tenure cluster backup` or from the schedule.
+    /// Backup file, from `tenure cluster backup` or a scheduled backup.
     pub(crate) file: PathBuf,
-    /// Prepare this directory.
+    /// Data directory to restore into.
     #[arg(long, value_name = "DIR", required_unless_present = "config")]
     pub(crate) data_dir: Option<PathBuf>,
-    /// Prepare the data directory that this configuration names.
+    /// Restore into the data directory specified in this configuration file.
     #[arg(long, value_name = "FILE")]
     pub(crate) config: Option<PathBuf>,
     #[command(flatten)]
@@ -212,13 +213,13 @@ pub(crate) struct Restore {
 
 #[derive(Debug, clap::Args)]
 pub(crate) struct Recover {
-    /// Recover this data directory. Repeat it for those of other members, if they are on this machine.
+    /// Data directory to recover. Repeat the option for other members on this machine.
     #[arg(long = "data-dir", value_name = "DIR", required = true, num_args = 1..)]
     pub(crate) data_dirs: Vec<PathBuf>,
-    /// Show how far each directory is and what may be missing, and change nothing.
+    /// Show each directory's log position and what may be lost, without changing anything.
     #[arg(long)]
     pub(crate) preview: bool,
-    /// Make the cluster of these members, for example 1,4. The default is the members whose directories are given.
+    /// Members of the new cluster, such as 1,4. Defaults to the members whose directories you specify.
     #[arg(long, value_name = "NODE-ID,...", value_delimiter = ',')]
     pub(crate) survivors: Vec<u64>,
     #[command(flatten)]
@@ -227,37 +228,36 @@ pub(crate) struct Recover {
 
 #[derive(Debug, clap::Args)]
 pub(crate) struct Quarantine {
-    /// Free the leases that were held at once, and not after their full duration. This is safe only if no holder of the
-    /// old cluster still relies on a lease.
+    /// Free held leases immediately instead of after their full duration. This is safe only if no client of the old
+    /// cluster still relies on a lease.
     #[arg(long)]
     pub(crate) no_quarantine: bool,
 }
 
 #[derive(Debug, clap::Args)]
 pub(crate) struct Dev {
-    /// Keep the data of the three replicas in this directory; a later start continues with it.
+    /// Data directory for the three replicas. The data persists across restarts.
     #[arg(long, value_name = "DIR", default_value = "./tenure-data")]
     pub(crate) data_dir: PathBuf,
-    /// Serve the clients of replica 1 on this port, its peers on the next one, health checks and metrics on the one
-    /// after that, and Kubernetes clients on the fourth. The ports of replicas 2 and 3 are 10 and 20 higher. With 0,
-    /// every port is a free one.
+    /// Client port of replica 1. The next three ports serve peers, HTTP (health checks and metrics) and the Kubernetes
+    /// API. Replicas 2 and 3 use ports 10 and 20 higher. Use 0 to pick free ports.
     #[arg(long, value_name = "PORT", default_value_t = 7400, value_parser = clap::value_parser!(u16).range(0..=65_512))]
     pub(crate) base_port: u16,
-    /// Authenticate clients: make certificates in the data directory, and print the flags that use them.
+    /// Enable mTLS: create certificates in the data directory, and print the client flags for them.
     #[arg(long)]
     pub(crate) secure: bool,
-    /// Keep the data in a new temporary directory, and remove it on exit.
+    /// Store the data in a temporary directory that is removed on exit.
     #[arg(long, conflicts_with = "data_dir")]
     pub(crate) temporary: bool,
-    /// Run this many replicas, from 1 to 3. One starts fastest. Needs --temporary, because a data directory keeps its
-    /// members.
+    /// Number of replicas, from 1 to 3. A single replica starts fastest. Requires --temporary, because a data directory
+    /// stores the cluster membership.
     #[arg(long, value_name = "COUNT", default_value_t = 3, value_parser = clap::value_parser!(u16).range(1..=3))]
     #[arg(requires = "temporary", conflicts_with = "data_dir")]
     pub(crate) replicas: u16,
     /// When the cluster is ready, print its endpoints as one line of JSON instead of the banner.
     #[arg(long)]
     pub(crate) json: bool,
-    /// Stop when the parent process exits, or at SIGHUP.
+    /// Stop when the parent process exits, or on SIGHUP.
     #[arg(long)]
     pub(crate) exit_with_parent: bool,
     #[command(flatten)]
@@ -266,10 +266,10 @@ pub(crate) struct Dev {
 
 #[derive(Debug, clap::Args)]
 pub(crate) struct Serve {
-    /// Read the settings from this TOML file; cluster-configs/ has examples.
+    /// TOML configuration file. See cluster-configs/ for examples.
     #[arg(long, value_name = "FILE")]
     pub(crate) config: PathBuf,
-    /// Keep the data in this directory, and ignore `data_dir` of the configuration.
+    /// Data directory. Overrides `data_dir` in the configuration.
     #[arg(long, value_name = "DIR")]
     pub(crate) data_dir: Option<PathBuf>,
     #[command(flatten)]
@@ -278,12 +278,12 @@ pub(crate) struct Serve {
 
 #[derive(Debug, clap::Args)]
 pub(crate) struct Logging {
-    /// Log messages of this level and above: error, warn, info, debug or trace. Directives such as
-    /// "info,tenure_server::write=debug" work as well, and a module without a level logs everything. The default is
-    /// RUST_LOG, or else `log_level` of the configuration, or else info.
+    /// Minimum log level: error, warn, info, debug or trace. Also accepts directives such as
+    /// "info,tenure_server::write=debug"; a module without a level logs everything. Defaults to RUST_LOG, then
+    /// `log_level` in the configuration, then info.
     #[arg(long, global = true, value_name = "LEVEL")]
     pub(crate) log_level: Option<String>,
-    /// Write log lines in this format. The default is `log` of the configuration, or else text.
+    /// Log format. Defaults to `log` in the configuration, then text.
     #[arg(long, global = true, value_name = "FORMAT")]
     pub(crate) log: Option<LogFormat>,
 }
