@@ -475,6 +475,8 @@ export class LeaseLostError extends Error {
    * group was closed with `keep`, or else one of the cluster, such as "REVOKED" or "PREEMPTED".
    */
   readonly reason: string;
+  /** The error that the work of {@link Client.runOnce} or {@link Election.run} threw after the loss, if any. */
+  readonly errors?: readonly unknown[];
 }
 
 /** Returns a valid lease name for any text or bytes. Different bytes get different names, the same in all SDKs. */

@@ -7,7 +7,7 @@ import { Lease, resign } from './lease.js';
 import { ABORTABLE, checkOptions, ELECTION } from './options.js';
 import { noteException } from './result.js';
 import { checkedBy, link, sleep } from './signals.js';
-import { checkWork } from './work.js';
+import { checkWork, throwIfLost } from './work.js';
 
 const CAMPAIGN_RETRY_DELAY_MS = 500;
 
@@ -65,7 +65,8 @@ export class Election {
       checkWanted(lease);
       return result;
     } catch (error) {
-      checkWanted(lease);
+      throwIfLost(lease.signal, error);
+      throwIfLost(lease.yieldSignal, error);
       noteException(lease, error, signal);
       throw error;
     } finally {

@@ -2,6 +2,7 @@
 import { Lease, resign } from './lease.js';
 import { noteException } from './result.js';
 import { checkedBy, link } from './signals.js';
+import { throwIfLost } from './work.js';
 
 /** @typedef {import('../index.d.ts').Run} Run */
 
@@ -38,7 +39,7 @@ export async function perform(run, work, { signal: outer, atMostOnce, releaseOnE
     await run.complete();
     unlink();
   } catch (error) {
-    if (run.signal.reason?.reason !== 'RELEASED') run.check();
+    if (run.signal.reason?.reason !== 'RELEASED') throwIfLost(run.signal, error);
     noteException(run, error, signal);
     // A run that nobody repeats must still name the next one.
     if (atMostOnce && !hasReturned) await Lease.sendNextDue(run);

@@ -2,7 +2,7 @@
 import assert from 'node:assert/strict';
 import { execFile } from 'node:child_process';
 import { test } from 'node:test';
-import { promisify } from 'node:util';
+import { inspect, promisify } from 'node:util';
 import { Client } from '../index.js';
 
 const { TEST_SECRETS, TEST_SECURE_URLS } = process.env;
@@ -105,3 +105,34 @@ test('every query of a signal reads the clock in a blocked event loop', async (t
   await assert.rejects(run, { name: 'LeaseLostError' });
   assert.equal(isWorkAborted, true);
 });
+
+for (const helper of ['run-once', 'election']) {
+  /** Returns the rejection of work that loses its lease, and then throws what `failure` returns for the loss. */
+  async function lossAfter(client, name, failure) {
+    let loss;
+    const work = async (_, lease) => {
+      await client.revoke(name, lease.token);
+      await assert.rejects(lease.publish(''));
+      loss = lease.signal.reason;
+      throw failure(loss);
+    };
+    const running = helper === 'election' ? client.election(name).run(work) : client.runOnce(name, DUE, work);
+    await assert.rejects(running, (error) => error === loss);
+    return loss;
+  }
+
+  test(`${helper} attaches a later error to the loss`, async (t) => {
+    const error = new RangeError('the rollback failed');
+    error.circular = error;
+    const loss = await lossAfter(connect(t), `${helper}-attached`, () => error);
+    assert.deepEqual(loss.errors, [error]);
+    assert.match(inspect(loss), /the rollback failed/);
+    assert.deepEqual(JSON.parse(JSON.stringify(loss)), { name: 'LeaseLostError', reason: 'REVOKED' });
+  });
+
+  test(`${helper} does not attach the loss to itself`, async (t) => {
+    const aborted = (cause) => Object.assign(new Error('aborted', { cause }), { name: 'AbortError' });
+    assert.equal((await lossAfter(connect(t), `${helper}-rethrown`, (loss) => loss)).errors, undefined);
+    assert.equal((await lossAfter(connect(t), `${helper}-aborted`, aborted)).errors, undefined);
+  });
+}
