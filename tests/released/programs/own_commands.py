@@ -9,15 +9,15 @@ import subprocess
 import sys
 import tempfile
 import time
-import tomllib
 from pathlib import Path
 
-from common import BIN_DIR, ROOT, output
+import exceptions
+from common import BIN_DIR, output
 from old_builds import OldBuild, chosen, releases
 
-EXCEPTIONS = tomllib.loads((ROOT / "tests/released/commands.toml").read_text())
+EXCEPTIONS = exceptions.load("commands.toml")
 # The files of tests that start one of the three commands, as far as a release has them.
-MODULES = ("cron", "jobs", "shards", "work_under_faults", "exec*", "sharing", "yielding")
+MODULES = ("cron", "due_times", "jobs", "shards", "work_under_faults", "exec*", "sharing", "yielding")
 # More would disturb each other's timing.
 MAX_TESTS = 3
 
@@ -33,7 +33,7 @@ def edit(release: OldBuild, folder: Path) -> None:
         if not test or it["old"] not in test[0]:
             raise RuntimeError(f"{it['test']} does not have {it['old']!r}: correct commands.toml")
         file.write_text(text.replace(test[0], test[0].replace(it["old"], it["new"])))
-        print(f"{release.name} edited {it['test']}: {it['reason']}", flush=True)
+        print(f"{release.name} edited {it['test']} ({it['kind']}): {it['reason']}", flush=True)
 
 
 def compile_tests(release: OldBuild, work: Path) -> tuple[Path, list[str]]:
@@ -62,7 +62,7 @@ def choose_tests(release: OldBuild, program: Path, modules: list[str]) -> list[s
             if it["test"] not in tests:
                 raise RuntimeError(f"there is no test {it['test']}: correct commands.toml")
             tests.remove(it["test"])
-            print(f"{release.name} left out {it['test']}: {it['reason']}", flush=True)
+            print(f"{release.name} left out {it['test']} ({it['kind']}): {it['reason']}", flush=True)
     return tests
 
 
@@ -91,9 +91,6 @@ def main() -> int:
     """Returns the exit code."""
     names = [it for it in sys.argv[1:] if "::" not in it]
     words = [it for it in sys.argv[1:] if "::" in it]
-    excepted = {name for it in EXCEPTIONS["edit"] + EXCEPTIONS["left-out"] for name in it["releases"]}
-    if unknown := excepted - {it.name for it in releases()}:
-        sys.exit(f"{min(unknown)} is no release: correct commands.toml")
     outcomes = [keeps_promise(release, words) for release in chosen(names, releases())]
     if all(outcomes):
         return 0

@@ -10,16 +10,17 @@ import shutil
 import sys
 import tempfile
 import time
-import tomllib
 from collections.abc import Callable
 from concurrent.futures import ThreadPoolExecutor
 from functools import cache
 from pathlib import Path
 
+import exceptions
 from common import BIN_DIR, ROOT, TARGET, output
 from rustdoc import Workspace
 
-EXCEPTIONS = tomllib.loads((ROOT / "tests/released/exceptions.toml").read_text())
+EXCEPTIONS = exceptions.load("exceptions.toml")["exception"]
+MENDED_IN = [commit for it in EXCEPTIONS for commit in it.get("mended-in", [])]
 # The number of SDKs that are tested at a time.
 MAX_SDKS = 3
 OWN_NETWORK = ROOT / "sdk-tests/own-network.sh"
@@ -35,13 +36,13 @@ class Release:
         self._covered = covered
         output("git", "archive", f"--prefix={self.name}/", "--output", folder / "sources.tar", commit)
         output("tar", "-xf", "sources.tar", cwd=folder)
-        exceptions = EXCEPTIONS.get(self.name, {})
-        self.left_out: list[str] = EXCEPTIONS["left-out"] + exceptions.get("left-out", [])
-        for edit in EXCEPTIONS["edits"]:
-            self.edit(*edit)
-        for pattern, old, new in exceptions.get("edits", []):
-            if not self.edit(pattern, old, new):
-                raise RuntimeError(f"no file {pattern} of {self.name} has {old!r}: correct exceptions.toml")
+        entries = [it for it in EXCEPTIONS if self.name in it.get("releases", [self.name])]
+        self.left_out: list[str] = [name for it in entries for name in it.get("left-out", [])]
+        self.rust_fixtures: list[list[str]] = [edit for it in entries for edit in it.get("rust-fixtures", [])]
+        for entry in entries:
+            for pattern, old, new in entry.get("edits", []):
+                if not self.edit(pattern, old, new) and "releases" in entry:
+                    raise RuntimeError(f"no file {pattern} of {self.name} has {old!r}: correct exceptions.toml")
 
     def edit(self, pattern: str, old: str, new: str) -> bool:
         """Replaces a regular expression in the files of a pattern. Tells whether one of them has it."""
@@ -120,7 +121,7 @@ def kept_definitions(path: Path) -> set[str]:
     if not (ROOT / path).is_file():
         return set()
     kept = set(definitions(ROOT / path))
-    for commit in reversed(EXCEPTIONS["mended-in"]):
+    for commit in reversed(MENDED_IN):
         if not output("git", "diff", "--name-only", "--diff-filter=M", f"{commit}^", commit, "--", path):
             continue
         before = definitions(path, output("git", "show", f"{commit}^:{path}"))
@@ -214,7 +215,7 @@ def rust(release: Release) -> int:
     heading = r"(?s)#\[(?:tokio::)?test\b.*?fn (\w+)"
     if not (changed := release.changed(tests, heading, {"client/examples/*.rs": "binaries::examples"})):
         return 0
-    for old, new in EXCEPTIONS["rust-fixtures"]:
+    for old, new in release.rust_fixtures:
         release.edit("tests/**/*.rs", old, new)
     programs, main = Path(tempfile.mkdtemp(dir=release.root)), tests[0].with_name("main.rs")
     (programs / "examples").mkdir()
