@@ -21,6 +21,7 @@ use crate::{
         consensus::{Consensus, LeadershipWatch, ProposeError, RaftLeadership},
         peer::{Kept, PeerError, Peers},
     },
+    config::MAX_ROUND_TRIP,
     replica::applied::{AppliedState, Progress},
 };
 
@@ -193,8 +194,10 @@ impl Shared {
             let answer = raft_leader.read_index(ReadIndexRequest {}).await.map_err(PeerError::from)?;
             answer.into_inner().read_log_id.map(|id| id.index).ok_or(ReadIndexError::NoIndex)
         };
+        // The Raft leader also needs a round trip to its quorum, over links that this replica cannot measure.
+        let patience = self.peers.patience(READ_INDEX_TIMEOUT) + MAX_ROUND_TRIP;
         tokio::select! {
-            index = tokio::time::timeout(self.peers.patience(READ_INDEX_TIMEOUT), index) => {
+            index = tokio::time::timeout(patience, index) => {
                 index.unwrap_or(Err(ReadIndexError::Timeout))
             }
             Ok(_) = leadership.wait_for(|now| now.raft_leader != Some(id)) => Err(ReadIndexError::LeaderChanged),

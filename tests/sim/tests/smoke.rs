@@ -57,6 +57,14 @@ fn replicas_far_from_each_other_elect_serve_and_survive_the_loss_of_one() {
     }
 }
 
+/// In this scenario, the Raft leader's quorum includes a replica that is 500 ms from it, but close to the other follower.
+#[test]
+fn follower_serves_reads_while_only_the_raft_leader_has_a_slow_link() {
+    let mut command = sim();
+    command.args(["--mode", "liveness", "--seed", "148"]);
+    run(command);
+}
+
 #[test]
 fn only_a_renewal_that_is_lost_by_the_expiry_of_its_own_entry_breaks_the_order() {
     let leader = RaftLeaderId { term: 1, node: 1 };
