@@ -248,3 +248,19 @@ async fn other_tasks_have_a_turn_after_every_32_new_connections() {
         assert_eq!(port.open(), accepted);
     }
 }
+
+#[tokio::test]
+async fn at_most_200_connections_are_dismissed_in_a_second() {
+    let clock = Arc::new(ManualClock::default());
+    let port = Port::for_clients(rules(1_000, 1_000), clock.clone());
+    let mut callers = Vec::new();
+    for _ in 0..500 {
+        let connection = connect(&port, "a:1").await.1.expect("room");
+        callers.push(tonic::transport::server::Connected::connect_info(&connection));
+    }
+    for (second, dismissed) in [(60, 200), (60, 200), (61, 400), (62, 500)] {
+        clock.0.store(second, Ordering::Relaxed);
+        callers.iter().for_each(Caller::dismiss);
+        assert_eq!(callers.iter().filter(|caller| caller.is_dismissed()).count(), dismissed);
+    }
+}
