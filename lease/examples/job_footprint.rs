@@ -50,7 +50,7 @@ fn resident_bytes() -> usize {
 
 fn main() {
     let mut table = LeaseTable::new();
-    table.use_version(9);
+    table.use_version(10);
     let limits = Limits { leases_per_namespace: 1_000_000, ..Limits::default() };
     apply(&mut table, Command::Bootstrap { counter_start: 1, limits });
     // The first jobs fill the table's memory of recent events, whose size does not depend on the number of jobs.

@@ -20,6 +20,8 @@ pub struct Account {
     pub is_repeat: bool,
     /// The time up to which an operator has skipped all due times that had not begun.
     pub(crate) skipped_until: UnixMillis,
+    /// True if a grant created the job and no run has failed since. Such an account does not suspend the lease's retention.
+    pub(crate) is_provisional: bool,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -13,7 +13,7 @@ use crate::{
 /// The time by which a run may be late before its job is overdue.
 const GRACE_MS: u64 = 60_000;
 /// The time for which a runner counts after it was heard.
-const RUNNER_MS: u64 = 180_000;
+pub(crate) const RUNNER_MS: u64 = 180_000;
 
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct HoldResult {
@@ -152,7 +152,9 @@ impl Work {
 
     /// Tells whether the lease must stay until it is deleted, because nobody would miss its work otherwise.
     pub(crate) fn keeps_lease(&self) -> bool {
-        self.missed != 0 || self.job.as_ref().is_some_and(|job| !job.periods.is_empty() || job.account.is_some())
+        self.missed != 0
+            || self.job.as_ref().is_some_and(|job| !job.periods.is_empty())
+            || self.account().is_some_and(|account| !account.is_provisional)
     }
 
     /// Returns the bytes that count for quotas.

@@ -16,6 +16,7 @@ use crate::{
     LeaseTable, LeaseTime, Limits, SessionId,
     table::{
         Queue,
+        deleted_pauses::DeletedPause,
         index::{
             ended::FrozenEnded,
             slots::{Slot, Slots},
@@ -41,8 +42,10 @@ const FORMAT_WITH_TERMS: u32 = 5;
 const FORMAT_WITH_WORK: u32 = 6;
 /// The format of tables whose jobs have accounts.
 const FORMAT_WITH_ACCOUNTS: u32 = 7;
+/// The format of tables that have provisional accounts and the pauses of deleted jobs.
+const FORMAT_WITH_RELAXED_JOBS: u32 = 8;
 /// The newest format.
-const FORMAT: u32 = FORMAT_WITH_ACCOUNTS;
+const FORMAT: u32 = FORMAT_WITH_RELAXED_JOBS;
 /// The mark that follows the table, and again the additions. Without it, a file that lost its end could be read as a
 /// smaller table.
 const END: u32 = 0x454e_4454;
@@ -56,7 +59,8 @@ const fn format_of(version: u32) -> u32 {
         ..7 => FORMAT_WITHOUT_NUMBERS,
         7 => FORMAT_WITH_TERMS,
         8 => FORMAT_WITH_WORK,
-        9.. => FORMAT,
+        9 => FORMAT_WITH_ACCOUNTS,
+        10.. => FORMAT,
     }
 }
 
@@ -75,6 +79,7 @@ pub struct Frozen {
     slots: Slots,
     queues: BTreeMap<Slot, Arc<Queue>>,
     troubles: BTreeMap<Slot, Arc<Troubles>>,
+    deleted_pauses: Vec<DeletedPause>,
     /// The sessions without their waiters, which are in `queues`.
     sessions: Vec<(SessionId, Session)>,
     ended: FrozenEnded,
@@ -153,6 +158,7 @@ impl LeaseTable {
             slots: self.slots.share(),
             queues: self.queues.clone(),
             troubles: self.troubles.clone(),
+            deleted_pauses: self.deleted_pauses.clone(),
             sessions: self
                 .sessions
                 .iter()

@@ -7,8 +7,8 @@ use std::{
 };
 
 use super::{
-    ADDITIONS, END, FORMAT, FORMAT_WITH_TERMS, FORMAT_WITH_WORK, FORMAT_WITHOUT_NUMBERS, FORMAT_WITHOUT_PRINCIPALS,
-    FORMAT_WITHOUT_VERSION, RestoreError, format_of,
+    ADDITIONS, END, FORMAT, FORMAT_WITH_RELAXED_JOBS, FORMAT_WITH_TERMS, FORMAT_WITH_WORK, FORMAT_WITHOUT_NUMBERS,
+    FORMAT_WITHOUT_PRINCIPALS, FORMAT_WITHOUT_VERSION, RestoreError, format_of,
     reader::{Reader, Result, check},
     work::Stored,
 };
@@ -54,6 +54,9 @@ pub(super) fn table(r: &mut dyn Read) -> Result<LeaseTable> {
 
     sessions(&mut r, &mut table)?;
     leases(&mut r, &mut table)?;
+    if r.format >= FORMAT_WITH_RELAXED_JOBS {
+        table.deleted_pauses = Stored::read(&mut r)?;
+    }
     check(
         table.sessions.values().all(|session| !session.lapsed || !session.waiters.is_empty()),
         "a lapsed session has no waiters",

@@ -8,7 +8,7 @@ use std::{
 };
 
 use super::{
-    FORMAT, FORMAT_WITH_ACCOUNTS, FORMAT_WITH_WORK, RestoreError,
+    FORMAT_WITH_ACCOUNTS, FORMAT_WITH_RELAXED_JOBS, FORMAT_WITH_WORK, RestoreError,
     reader::{Reader, Result, check},
     write,
 };
@@ -18,7 +18,10 @@ use crate::{
         Account, Attempts, HoldNote, HoldResult, Job, LeaseView, LeftOut, LeftOutOutcome, LeftOutReason, NextRun,
         Period, Results, Runner, Work,
     },
-    table::index::troubles::{Part, Phase, ShardTrouble, Troubles, WorkerTrouble},
+    table::{
+        deleted_pauses::DeletedPause,
+        index::troubles::{Part, Phase, ShardTrouble, Troubles, WorkerTrouble},
+    },
 };
 
 pub(super) trait Stored: Sized {
@@ -64,7 +67,9 @@ stored!(struct HoldNote: token result attempt request is_done);
 stored!(struct HoldResult: failed code message);
 stored!(struct Job: periods next attempts settled_until request request_attempts runners heard_time tried_time resume_time;
     FORMAT_WITH_ACCOUNTS: account);
-stored!(struct Account: left_out missed given_up skipped has_missed is_acknowledged request_due_time is_repeat skipped_until);
+stored!(struct Account: left_out missed given_up skipped has_missed is_acknowledged request_due_time is_repeat skipped_until;
+    FORMAT_WITH_RELAXED_JOBS: is_provisional);
+stored!(struct DeletedPause: namespace name runners delete_time);
 stored!(struct LeftOut: first last count reason outcome time);
 stored!(enum LeftOutOutcome: Missed = 1 GivenUp = 2 Skipped = 3);
 stored!(enum LeftOutReason:
@@ -114,16 +119,21 @@ stored!(BTreeMap<K, V> where K: Ord V, |it, w, format| {
     Ok(pairs.into_iter().collect())
 });
 
-/// The byte before work in the newest format. Format 6 begins with a flag, and has none.
-const NEWEST: u8 = 2;
+/// The byte before work in format 7. Format 6 begins with a flag, and has none.
+const WITH_ACCOUNT: u8 = 2;
+/// The byte before work in format 8.
+const WITH_PROVISIONAL_ACCOUNT: u8 = 3;
 
 impl LeaseView {
-    /// Encodes the work of this lease for another replica. It is empty if there is none. Work has an account only if all
-    /// replicas read the newest format.
+    /// Encodes the work of this lease for another replica. It is empty if there is none. It uses the oldest format that
+    /// has all its fields, so the other replica can read it.
     #[must_use]
     pub fn work_bytes(&self) -> Vec<u8> {
-        let (mut bytes, format) =
-            if self.work().account().is_some() { (vec![NEWEST], FORMAT) } else { (Vec::new(), FORMAT_WITH_WORK) };
+        let (mut bytes, format) = match self.work().account() {
+            Some(account) if account.is_provisional => (vec![WITH_PROVISIONAL_ACCOUNT], FORMAT_WITH_RELAXED_JOBS),
+            Some(_) => (vec![WITH_ACCOUNT], FORMAT_WITH_ACCOUNTS),
+            None => (Vec::new(), FORMAT_WITH_WORK),
+        };
         self.work.iter().try_for_each(|work| work.write(&mut bytes, format)).expect("a vector takes all bytes");
         bytes
     }
@@ -133,7 +143,8 @@ impl LeaseView {
     pub fn with_work_bytes(mut self, bytes: &[u8]) -> Option<Self> {
         let (mut bytes, format) = match bytes {
             [] => return Some(self),
-            [NEWEST, rest @ ..] => (rest, FORMAT),
+            [WITH_ACCOUNT, rest @ ..] => (rest, FORMAT_WITH_ACCOUNTS),
+            [WITH_PROVISIONAL_ACCOUNT, rest @ ..] => (rest, FORMAT_WITH_RELAXED_JOBS),
             _ => (bytes, FORMAT_WITH_WORK),
         };
         let mut reader = Reader::new(&mut bytes);

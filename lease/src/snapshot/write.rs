@@ -6,8 +6,8 @@ use std::{
 };
 
 use super::{
-    ADDITIONS, END, FORMAT_WITH_TERMS, FORMAT_WITH_WORK, FORMAT_WITHOUT_NUMBERS, FORMAT_WITHOUT_PRINCIPALS,
-    FORMAT_WITHOUT_VERSION, Frozen, work::Stored,
+    ADDITIONS, END, FORMAT_WITH_RELAXED_JOBS, FORMAT_WITH_TERMS, FORMAT_WITH_WORK, FORMAT_WITHOUT_NUMBERS,
+    FORMAT_WITHOUT_PRINCIPALS, FORMAT_WITHOUT_VERSION, Frozen, work::Stored,
 };
 use crate::{
     Attachment, Hold, Labels, Lease, LeaseState, UnixMillis,
@@ -51,6 +51,9 @@ pub(super) fn table(frozen: &Frozen, w: &mut impl Write) -> Result<()> {
         if frozen.slots.hot(*slot).is_placeholder() {
             of_work(w, format, &frozen.troubles.get(slot).cloned())?;
         }
+    }
+    if format >= FORMAT_WITH_RELAXED_JOBS {
+        Stored::write(&frozen.deleted_pauses, w, format)?;
     }
     u64(w, ended_count(frozen) as u64)?;
     frozen.ended.iter().take(ended_count(frozen)).try_for_each(|one| ended(w, one))?;

@@ -107,6 +107,9 @@ impl LeaseTable {
 
     /// Makes a run that has just been granted the next one of its job, if no schedules name that.
     pub(super) fn adopt_run(&mut self, slot: Slot, due_time: UnixMillis, context: &ApplyContext) {
+        if self.has_relaxed_jobs() && self.job(slot).is_none() {
+            self.change_job(slot, |job| job.account.get_or_insert_default().is_provisional = true);
+        }
         let is_later = self.change_job(slot, |job| {
             !job.has_schedules() && due_time > job.settled_until && job.next_due() < Some(due_time)
         });

@@ -128,7 +128,12 @@ impl LeaseTable {
         let is_bad = failed.unwrap_or(is_unasked && is_early);
         // bug_failing_shard_stays: a broken worker is granted its shard again at once, for ever.
         let is_bad = is_bad && !crate::bug!("bug_failing_shard_stays");
-        if !is_bad && !self.troubles.contains_key(&group) {
+        // A short hold without a result may be a finished batch, or a worker that cannot do the work. Handing the shard
+        // to the next worker, without a pause or a strike, is right for both.
+        let moves_from = worker.filter(|id| {
+            self.has_relaxed_jobs() && has_worked && age_ms < TRIAL_MS && self.subleases.workers[&group].can_rotate(*id)
+        });
+        if !is_bad && moves_from.is_none() && !self.troubles.contains_key(&group) {
             return;
         }
         let known = self.shard_trouble(group, number);
@@ -142,6 +147,8 @@ impl LeaseTable {
                 phase: if is_released { Phase::Waiting } else { Phase::Free },
                 until: self.clock.after(pause_ms(SHARD_PAUSE_MS, before.strikes)),
             })
+        } else if let Some(worker) = moves_from {
+            Some(ShardTrouble { worker, phase: Phase::Waiting, until: self.clock, ..ShardTrouble::default() })
         } else {
             known.filter(|_| failed.is_none()).map(|trouble| ShardTrouble { phase: Phase::Free, ..trouble })
         };
@@ -152,7 +159,7 @@ impl LeaseTable {
         let Some((id, failed)) = worker.zip(failed) else { return };
         // One break of the network lets all holds of a healthy worker expire.
         let is_its_fault = if is_released {
-            before.phase != Phase::OnTrial
+            before.phase != Phase::OnTrial || before.strikes == 0
         } else {
             before.worker == id && before.strikes >= MAX_STRIKES
         };

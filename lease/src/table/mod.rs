@@ -9,6 +9,7 @@ pub(crate) mod attachments;
 mod bugs;
 pub(crate) mod claims;
 mod commands;
+pub(crate) mod deleted_pauses;
 mod first_rules;
 mod healing;
 mod hold;
@@ -35,6 +36,7 @@ use std::{
 };
 
 use attachments::SharedParts;
+use deleted_pauses::DeletedPause;
 pub(crate) use index::bid::Bid;
 use index::census::Census;
 use index::ended::EndedRequests;
@@ -72,6 +74,8 @@ const WITH_SAFEGUARDS: u32 = 8;
 const WITH_RESULTS: u32 = 8;
 /// The cluster version in which every due time gets an outcome (docs/decisions/due-times.md).
 const WITH_ACCOUNTS: u32 = 9;
+/// The cluster version that relaxes three rules of version 9 for jobs and shards (docs/decisions/due-times.md).
+const WITH_RELAXED_JOBS: u32 = 10;
 
 /// The lease table of a cluster: all leases, queues, sessions and remembered requests.
 #[derive(Debug, Default)]
@@ -98,6 +102,8 @@ pub struct LeaseTable {
     pub(crate) troubles: BTreeMap<Slot, Arc<Troubles>>,
     /// The leases that have a job record, or whose group is missed.
     watched: BTreeSet<Slot>,
+    /// Oldest first.
+    pub(crate) deleted_pauses: Vec<DeletedPause>,
     census: Census,
     /// The leases that may be gone and have left subleases behind.
     orphaned: BTreeSet<LeaseKey>,
@@ -482,6 +488,10 @@ impl LeaseTable {
 
     const fn has_accounts(&self) -> bool {
         self.version >= WITH_ACCOUNTS
+    }
+
+    const fn has_relaxed_jobs(&self) -> bool {
+        self.version >= WITH_RELAXED_JOBS
     }
 
     const fn has_safeguards(&self) -> bool {

@@ -88,6 +88,7 @@ impl LeaseTable {
         let bid = self.slots.cold(slot).rare().bid;
         if bid.is_run() {
             self.change_job(slot, |_| ());
+            self.change_account(slot, |account| account.is_provisional &= !result.failed);
         }
         self.counts.shard_failures += u64::from(result.failed && bid.terms.shards != 0);
         if bid.is_run() || self.job(slot).is_none() {

@@ -128,9 +128,9 @@ impl LeaseTable {
         let (workers, turn) =
             (&self.subleases.workers[&slot], self.troubles.get(&slot).map(|it| it.turn).unwrap_or_default());
         let id = match self.shard_trouble(slot, number).filter(|trouble| trouble.phase == Phase::Waiting) {
-            // After its first move, a shard visits the workers in their order, and so comes to each.
+            // Shards are spread round-robin. One that fails again visits the workers in their order, and so comes to each.
             Some(trouble) => {
-                workers.in_turn(if trouble.strikes == 1 { turn } else { trouble.worker }, Some(trouble.worker))
+                workers.in_turn(if trouble.strikes <= 1 { turn } else { trouble.worker }, Some(trouble.worker))
             }
             None => workers.taker(self.shards_to_divide(slot), last.as_ref()).or_else(|| workers.in_turn(turn, None)),
         };

@@ -23,7 +23,7 @@ struct Fleet {
 
 impl Fleet {
     fn new(count: u32, workers: &[&str]) -> Self {
-        Self::of_version(9, count, workers)
+        Self::of_version(10, count, workers)
     }
 
     fn of_version(version: u32, count: u32, workers: &[&str]) -> Self {
@@ -64,6 +64,12 @@ impl Fleet {
 
     fn group(&self) -> Option<Group> {
         self.fixture.table.view_of(&key("a"))?.group()
+    }
+
+    /// Releases all shards of a worker without a result.
+    fn give_back(&mut self, name: &str) {
+        let own = self.held().into_iter().filter(|shard| holder_of(shard) == name);
+        self.fixture.execute(self.now(), own.map(|shard| release_with(shard.token, None)).collect());
     }
 
     fn run(&mut self, ms: u64, fails: impl Fn(&str, u32) -> bool) {
@@ -185,6 +191,7 @@ fn release_without_a_result_is_paused_only_if_no_work_can_have_been_done() {
         (0..30).filter(batch).count()
     };
     assert_eq!(batches(9, 1000), 30);
+    assert_eq!(batches(10, 1000), 30);
     assert!(batches(9, 100) < 10 && batches(8, 1000) < 10);
 }
 
@@ -235,4 +242,42 @@ fn groups_that_start_together_share_one_quota_and_workers_of_one_group_one_room(
         assert_eq!([("a", "x"), ("a", "y"), ("b", "x")].map(&mut join), admitted);
         fixture.table.check_invariants();
     }
+}
+
+#[test]
+fn shards_that_are_given_back_soon_go_to_another_worker_without_a_pause() {
+    for (version, held_ms, loads) in [(9, 1_000, [2, 2]), (10, 1_000, [0, 4]), (10, 11_000, [2, 2])] {
+        let mut fleet = Fleet::of_version(version, 4, &["x", "y"]);
+        fleet.run(2_000 + held_ms, |_, _| false);
+        fleet.give_back("x");
+        assert_eq!(["x", "y"].map(|name| fleet.load(name)), loads);
+        assert_eq!(fleet.group().map(|group| (group.failing, group.left_out)), Some((0, 0)));
+    }
+}
+
+#[test]
+fn broken_worker_among_batch_workers_loses_its_share_and_regains_it() {
+    let mut fleet = Fleet::new(4, &["bad", "good"]);
+    fleet.run(3_000, |_, _| false);
+    fleet.give_back("bad");
+    for _ in 0..20 {
+        fleet.run(1_000, |name, _| name == "bad");
+        fleet.give_back("good");
+    }
+    assert_eq!((fleet.failures.len(), fleet.load("good")), (4, 4));
+    for _ in 0..20 {
+        fleet.run(1_000, |_, _| false);
+        fleet.give_back("bad");
+        fleet.give_back("good");
+    }
+    assert_eq!(fleet.group().map(|group| group.left_out), Some(0));
+}
+
+#[test]
+fn shards_that_are_given_back_are_spread_over_all_other_workers() {
+    let names = ["w", "x", "y", "z"];
+    let mut fleet = Fleet::new(12, &names);
+    fleet.run(3_000, |_, _| false);
+    fleet.give_back("x");
+    assert_eq!(names.map(|name| fleet.load(name)), [4, 0, 4, 4]);
 }

@@ -1,6 +1,7 @@
 //! Results, and the records of jobs. Times are seconds since the start of a test.
 
 mod accounts;
+mod removal;
 
 use tenure_lease::{
     Acquire, Quota, Quotas, Refusal, Sender, Terms, UnixMillis,

@@ -192,7 +192,7 @@ fn table_after(rounds: &[Round]) -> LeaseTable {
     let mut table = bootstrapped(CAPACITIES[0]);
     let mut naive = NaiveTable::new(START, LIMITS, CAPACITIES[0]);
     if rounds.len().is_multiple_of(2) {
-        table.use_version([8, 7, 9, 7][rounds.len() % 4]);
+        table.use_version([8, 7, 9, 7, 10][rounds.len() % 5]);
         table.set_numbered_capacity(2);
     }
     let mut now = 0;

@@ -366,6 +366,7 @@ pub(crate) fn compare_with_naive_table(rounds: &[Round], capacity: (usize, usize
         // The format of snapshots changes in the middle of a run, as it does in a cluster that was upgraded.
         let version = |command: &Command| match command {
             Command::Revoke(_) => 6,
+            Command::SetLimits { leases_per_namespace: Some(limit), waiters_per_lease: None } if limit % 4 == 0 => 10,
             Command::SetLimits { leases_per_namespace: Some(limit), .. } if limit % 4 == 0 => 9,
             Command::SetLimits { leases_per_namespace: Some(limit), .. } if limit % 2 == 0 => 8,
             Command::SetLimits { .. } => 7,

@@ -132,7 +132,7 @@ fn unknown_formats_are_named() {
     let mut written = bytes(&varied_table().table);
     written[0] = 9;
     let problem = restore(&written).expect_err("unknown format").to_string();
-    assert_eq!(problem, "the snapshot has format 9, but this build reads only formats up to 7: use a newer tenured");
+    assert_eq!(problem, "the snapshot has format 9, but this build reads only formats up to 8: use a newer tenured");
 }
 
 /// Returns the snapshot of a version that did not remember the namespaces of ended requests.

@@ -205,14 +205,14 @@ impl LeaseTable {
         if delete.if_renew_revision.is_some_and(|wanted| wanted != hot.renew_revision) {
             return Outcome::Refused(Refusal::Changed { current: hot.renew_revision });
         }
-        // The runners of a paused job would register it anew, and those of earlier releases would start it.
-        let is_paused_job = self.has_accounts()
-            && self.job(slot).is_some_and(|job| job.is_paused() && job.runners(context.wall).next().is_some());
-        if !delete.force && (hot.held || self.queues.contains_key(&slot) || is_paused_job) {
+        if !delete.force && (hot.held || self.queues.contains_key(&slot)) {
             return Outcome::Refused(Refusal::InUse { until: hot.held.then(|| hot.shown_deadline(self.clock)) });
         }
         if let Some(refusal) = self.placeholder_stays(slot, hot.token) {
             return Outcome::Refused(refusal);
+        }
+        if !delete.force && !self.preserve_pause(slot, context.wall) {
+            return Outcome::Refused(Refusal::InUse { until: None });
         }
         let lease = self.view(slot);
         let revision = self.next_revision();

@@ -111,7 +111,10 @@ impl LeaseTable {
             attend.new_period(Some(job))
         });
         let changed = match period {
-            Some(period) => self.change_schedules(slot, Period { revision, ..period }, next, context),
+            Some(period) => {
+                let paused = self.take_deleted_pause(slot, &attend.runner, wall) || period.paused;
+                self.change_schedules(slot, Period { revision, paused, ..period }, next, context)
+            }
             None if attend.request != 0 => self.give_up_request(slot, attend.request, context),
             None => next.is_some_and(|next| self.move_next(slot, attend, next, context)),
         };

@@ -168,6 +168,12 @@ impl Workers {
         u32::try_from(self.left_alone).unwrap_or(u32::MAX)
     }
 
+    /// Tells whether a shard of this worker can go to another healthy one. A recovering worker that waits for its one
+    /// shard comes first, because the rotation would never reach it.
+    pub(in crate::table) fn can_rotate(&self, from: WaiterId) -> bool {
+        self.wanting.is_empty() && self.full.iter().any(|id| *id != from)
+    }
+
     /// Returns the worker whose turn follows that of `after`. Those with a full part come first, and `last` comes last.
     pub(in crate::table) fn in_turn(&self, after: WaiterId, last: Option<WaiterId>) -> Option<WaiterId> {
         let round = |workers: &BTreeSet<WaiterId>| {

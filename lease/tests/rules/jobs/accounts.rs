@@ -21,7 +21,7 @@ impl Cron {
     }
 
     /// Begins a run as programs and the runners of 0.1.2 do, which do not follow the record.
-    fn take(&mut self, second: u64) -> u64 {
+    pub(super) fn take(&mut self, second: u64) -> u64 {
         let Outcome::Granted { lease, .. } = self.send(second, Command::Acquire(self.request(Some(second)))) else {
             panic!("it is not granted")
         };

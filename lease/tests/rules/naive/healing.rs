@@ -42,6 +42,8 @@ impl NaiveTable {
         let is_unasked = reason == EndReason::Released && place.is_some() && hold.yield_at.is_none();
         let (is_early, has_accounts) = (is_unasked && is_young, self.version >= 9);
         let Trouble { strikes, worker, .. } = self.trouble(name);
+        let is_short = self.version >= 10 && now < self.leases[name].idle_since + 10_000;
+        let has_other = self.leases[group].waiters.iter().any(|it| Some(it.id) != place && it.detached.is_none());
         let group = self.lease(group);
         group.is_missed |= has_accounts && reason == EndReason::Expired && group.waiters.is_empty();
         if is_early || reason == EndReason::Expired {
@@ -57,9 +59,13 @@ impl NaiveTable {
                 },
             );
             group.turn.get_or_insert(0);
+        } else if is_unasked && is_short && has_other {
+            let trouble = Trouble { worker: place.unwrap_or(0), waits_until: Some(now), ..Trouble::default() };
+            group.troubles.insert(number, trouble);
+            group.turn.get_or_insert(0);
         } else if is_unasked && has_accounts {
             group.troubles.remove(&number);
-        } else if strikes > 0 {
+        } else if group.troubles.contains_key(&number) {
             group.troubles.insert(number, Trouble { strikes, worker, ..Trouble::default() });
         }
     }

@@ -18,7 +18,7 @@ impl NaiveTable {
         ended: Option<(u64, EndReason)>,
     ) {
         let now = self.clock;
-        let is_job = self.version >= 9 && request.terms.due_time.is_some();
+        let is_job = self.version == 9 && request.terms.due_time.is_some();
         self.owners.extend(request.principal.clone().map(|owner| (revision, owner)));
         let lease = self.lease(name);
         let initial = if claim.is_some() { request.duration.min(2000) } else { request.duration };
@@ -68,8 +68,10 @@ impl NaiveTable {
     pub(super) fn close_hold(&mut self, name: &str, reason: EndReason, revision: u64) -> (u64, EndReason) {
         self.note_end(name, reason);
         let (now, has_facts) = (self.clock, self.version >= 7);
+        let fails = self.version >= 10 && reason == EndReason::Expired;
         let lease = self.lease(name);
         let hold = lease.hold.take().expect("the lease is held");
+        lease.is_job |= fails && hold.request.terms.due_time.is_some();
         let token = lease.token;
         let ran_out = [EndReason::Expired, EndReason::Unclaimed, EndReason::PREEMPTED].contains(&reason);
         lease.past.push(hold.summary(token, (has_facts && ran_out).then(|| entry(hold.renewed_at, []).wall)));

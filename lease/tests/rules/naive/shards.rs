@@ -142,7 +142,7 @@ impl NaiveTable {
         let retry = lease.troubles.iter().filter_map(|(number, it)| Some((it.waits_until?, *number))).min().and_then(
             |(time, number)| {
                 let trouble = lease.troubles[&number];
-                let after = if trouble.strikes == 1 { lease.turn? } else { trouble.worker };
+                let after = if trouble.strikes <= 1 { lease.turn? } else { trouble.worker };
                 let attached = lease.waiters.iter().filter(|it| it.detached.is_none());
                 let next = attached.min_by_key(|it| (it.id == trouble.worker, it.id <= after, it.id))?;
                 Some((time.max(grants_from), Step::Grant(next.clone(), format!("{name}:{number}"))))

@@ -16,7 +16,7 @@ use tenure_tests::{
 use crate::operator::{logged, says, tenure, tenured};
 
 /// The newest cluster version that this build supports.
-pub(crate) const NEWEST: u32 = 9;
+pub(crate) const NEWEST: u32 = 10;
 /// The release that supports only cluster version 1.
 const FIRST_RELEASE: &str = "f1037ef";
 
@@ -106,7 +106,7 @@ async fn new_cluster_uses_the_newest_version_and_keeps_changed_limits() -> anyho
     says(&tenure(&cluster, "cluster limits", 0).await?, "1 leases, and a lease 10000 waiters")?;
     says(
         &eventually(async || tenure(&cluster, "cluster upgrade --check", 0).await).await?,
-        "Every program that supports 9",
+        &format!("Every program that supports {NEWEST}"),
     )?;
     cluster.passed()
 }

@@ -36,7 +36,7 @@ struct Build {
     plans_during_requests: bool,
 }
 
-const PRESENT: Build = Build { cluster_version: 9, plans_during_requests: true };
+const PRESENT: Build = Build { cluster_version: 10, plans_during_requests: true };
 
 fn random_flags(rng: &mut SmallRng) -> Flags {
     let at_most_once = rng.random_bool(0.25);
