@@ -56,6 +56,8 @@ pub(crate) struct Additions {
     pub(crate) front_proxy: Option<Arc<FrontProxy>>,
     /// True if this replica serves clients as a learner, and is never promoted to a voter.
     pub(crate) stays_learner: bool,
+    /// True if no renewal waits for others to share its log entry.
+    pub(crate) immediate_renewals: bool,
     /// The largest number of connections to each of the ports `client` and `kube`. `None`: it follows the memory.
     pub(crate) connections: Option<u64>,
 }

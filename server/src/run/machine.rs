@@ -144,8 +144,8 @@ impl Sockets {
             sockets.extras.failover =
                 Some(tried.with_context(|| format!("cannot listen on {addr} ({})", source("failover")))?);
         }
-        let Additions { front_proxy, stays_learner, connections, .. } = settings.additions.clone();
-        sockets.extras = Extras { front_proxy, stays_learner, connections, ..sockets.extras };
+        let Additions { front_proxy, stays_learner, immediate_renewals, connections, .. } = settings.additions.clone();
+        sockets.extras = Extras { front_proxy, stays_learner, immediate_renewals, connections, ..sockets.extras };
         Ok(sockets)
     }
 

@@ -73,6 +73,8 @@ use crate::{
 /// The components of one replica that its ports for clients use. [`crate::run()`] builds them; the handlers share them.
 pub(crate) struct ReplicaParts {
     pub(crate) config: Config,
+    /// True if no renewal is routine.
+    pub(crate) immediate_renewals: bool,
     pub(crate) identity: Identity,
     pub(crate) applied_state: Arc<AppliedState>,
     pub(crate) consensus: Consensus,

@@ -15,6 +15,9 @@ const MAX_HOLDS: usize = 16;
 /// Notes a renewal on a connection, and tells whether it is routine.
 pub(super) fn is_routine(parts: &ReplicaParts, caller: &Caller, tokens: &[u64]) -> bool {
     let silence_ms = caller.note_renewal(parts.clock.readings().monotonic_raw_ns / 1_000_000);
+    if parts.immediate_renewals {
+        return false;
+    }
     // A renewal must not wait for the table while an entry is being applied.
     may_wait(silence_ms, tokens, |token| parts.applied_state.table.try_read()?.time_left_ms(token))
 }

@@ -77,6 +77,9 @@ struct Document {
     /// The duration (TTL) of the identity lease. It must be within the bounds set in `[limits]`. Range: 1s to 1h.
     /// Default: 30s.
     server_identity_duration: Option<Spanned<DurationText>>,
+    /// Whether a renewal that is not urgent may wait up to 100 ms to share a log entry with others, which saves CPU.
+    /// Default: true.
+    batch_renewals: Option<bool>,
     /// The host name in the identity lease. Set it if the machine's host name changes at every start. Default: the
     /// machine's host name.
     host_name: Option<Spanned<String>>,
@@ -309,7 +312,8 @@ fn scale(source: &Source<'_>, document: &Document) -> Result<Additions, ConfigEr
         source.within("limits.connections", most, 16..=super::MAX_CONNECTIONS)?;
     }
     let connections = connections.map(|most| *most.get_ref());
-    Ok(Additions { stays_learner: learner.is_some(), connections, ..Additions::default() })
+    let immediate_renewals = document.batch_renewals == Some(false);
+    Ok(Additions { stays_learner: learner.is_some(), immediate_renewals, connections, ..Additions::default() })
 }
 
 /// Checks the address of the failover port. Its number must be known, because the port is bound again and again.

@@ -6,12 +6,17 @@
 use std::{
     sync::{
         Arc,
-        atomic::{AtomicBool, Ordering},
+        atomic::{AtomicBool, AtomicU32, Ordering},
     },
     time::Duration,
 };
 
-use tokio::sync::Notify;
+use tokio::{sync::Notify, time::sleep};
+
+/// The number of consecutive useless pauses after which pauses are suspended. A single one may be chance.
+const MAX_USELESS_PAUSES: u32 = 3;
+/// The time for which pauses are then suspended, before one more is tried.
+const SUSPENSION: Duration = Duration::from_secs(1);
 
 /// A signal for one waiting task. A ring that nobody waits for is kept.
 #[derive(Debug, Default)]
@@ -20,6 +25,10 @@ pub(super) struct Bell {
     /// Set while a task is about to ring.
     is_due: AtomicBool,
     is_paused: AtomicBool,
+    /// Set by each routine command that arrives during a pause.
+    has_arrival: AtomicBool,
+    useless_pauses: AtomicU32,
+    is_suspended: AtomicBool,
 }
 
 impl Bell {
@@ -35,16 +44,34 @@ impl Bell {
         }
     }
 
-    /// Begins a pause, unless there is one, and rings at its end.
+    /// Begins a pause, unless there is one or pauses are suspended, and rings at its end.
     pub(super) fn pause(self: &Arc<Self>, time: Duration) {
-        if !self.is_paused.swap(true, Ordering::SeqCst) {
-            let bell = Arc::clone(self);
-            tokio::spawn(async move {
-                tokio::time::sleep(time).await;
-                bell.is_paused.store(false, Ordering::SeqCst);
-                bell.ring();
-            });
+        if !self.is_suspended.load(Ordering::Relaxed) && !self.is_paused.swap(true, Ordering::SeqCst) {
+            tokio::spawn(Arc::clone(self).run_pause(time));
         }
+    }
+
+    /// Independent holders arrive throughout a pause. A client that renews its leases sequentially arrives at the start
+    /// and then waits for the response. So a pause without an arrival in its second half has only delayed such clients.
+    async fn run_pause(self: Arc<Self>, time: Duration) {
+        sleep(time / 2).await;
+        self.has_arrival.store(false, Ordering::Relaxed);
+        sleep(time / 2).await;
+        let was_useful = self.has_arrival.load(Ordering::Relaxed);
+        let useless = if was_useful { 0 } else { self.useless_pauses.load(Ordering::Relaxed).saturating_add(1) };
+        let suspends = useless >= MAX_USELESS_PAUSES;
+        self.useless_pauses.store(useless, Ordering::Relaxed);
+        self.is_suspended.store(suspends, Ordering::Relaxed);
+        self.is_paused.store(false, Ordering::SeqCst);
+        self.ring();
+        if suspends {
+            sleep(SUSPENSION).await;
+            self.is_suspended.store(false, Ordering::Relaxed);
+        }
+    }
+
+    pub(super) fn note_arrival(&self) {
+        self.has_arrival.store(true, Ordering::Relaxed);
     }
 
     pub(super) fn is_paused(&self) -> bool {

@@ -189,7 +189,7 @@ impl CommandQueue {
         drop(queues);
         // The pause is looked at after the push, so the ring at its end cannot come before the command is there.
         if is_routine && self.work.is_paused() {
-            return;
+            return self.work.note_arrival();
         }
         if is_remote { self.work.ring_after_this_round() } else { self.work.ring() }
     }
@@ -466,6 +466,31 @@ mod tests {
             assert!(timeout(ROUTINE_PAUSE / 5, queue.wait()).await.is_ok());
             assert_eq!(queue.drain(100, 10_000).len(), 2);
             tokio::time::sleep(2 * ROUTINE_PAUSE).await;
+        }
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn sequential_renewals_are_rarely_delayed_and_scattered_ones_are_batched_again_afterwards() {
+        for threads in [1, 4] {
+            let queue = open(1_000);
+            let sequential = async {
+                for _ in 0..1_000 {
+                    let _replies: Vec<_> = (0..threads).map(|_| push_routine(&queue)).collect();
+                    queue.wait().await;
+                    assert_eq!(queue.drain(100, 10_000).len(), threads);
+                    tokio::time::sleep(ROUTINE_PAUSE / 25).await;
+                }
+            };
+            assert!(timeout(50 * ROUTINE_PAUSE, sequential).await.is_ok(), "the commits alone take 40 pauses");
+            let mut batch = 0;
+            for _ in 0..300 {
+                let _reply = push_routine(&queue);
+                if queue.is_ready() {
+                    batch = queue.drain(100, 10_000).len();
+                }
+                tokio::time::sleep(ROUTINE_PAUSE / 10).await;
+            }
+            assert!(batch >= 9, "{batch}");
         }
     }
 

@@ -322,6 +322,7 @@ impl Replica {
         }
         let parts = ReplicaParts {
             config: self.config.clone(),
+            immediate_renewals: self.extras.immediate_renewals,
             identity: self.identity.clone(),
             applied_state: Arc::clone(&self.applied),
             consensus: self.consensus.clone(),

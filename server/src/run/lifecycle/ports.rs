@@ -33,6 +33,7 @@ pub(crate) struct Extras {
     pub(crate) failover: Option<SocketAddr>,
     pub(crate) front_proxy: Option<Arc<FrontProxy>>,
     pub(crate) stays_learner: bool,
+    pub(crate) immediate_renewals: bool,
     /// The largest number of connections to each port for clients.
     pub(crate) connections: Option<u64>,
 }

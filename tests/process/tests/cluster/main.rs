@@ -13,6 +13,7 @@ mod pauses;
 mod peer_port;
 mod reflection;
 mod refused_starts;
+mod renewal_batching;
 mod security;
 mod server_identity;
 mod sharing;
