@@ -24,7 +24,7 @@ pub(crate) fn document() -> Value {
         "info": {
             "title": "Tenure",
             "version": "v1",
-            "description": "Tenure grants leases with fencing tokens. Any replica takes any call.",
+            "description": "Tenure grants leases with fencing tokens. Any replica accepts any request.",
             "license": { "name": "Apache-2.0" },
         },
         "security": [{}, { "token": [] }],
@@ -57,7 +57,7 @@ impl Schemas {
                 "content": { LINES: { "schema": output }, EVENTS: { "schema": { "type": "string" } } },
             })
         } else {
-            json!({ "description": "The answer.", "content": { JSON: { "schema": output } } })
+            json!({ "description": "The response.", "content": { JSON: { "schema": output } } })
         };
         let failure = json!({ "description": "An error.", "content": { JSON: { "schema": reference("Error") } } });
         let mut operation = json!({
@@ -146,8 +146,8 @@ fn error() -> Value {
     let properties = json!({
         "code": { "type": "integer", "description": "The HTTP status." },
         "status": { "type": "string", "description": "The canonical code, for example UNAVAILABLE." },
-        "reason": { "type": "string", "pattern": "^[A-Z_]+$", "description": "The reason, by which programs decide." },
-        "message": { "type": "string", "description": "The explanation for people." },
+        "reason": { "type": "string", "pattern": "^[A-Z_]+$", "description": "The machine-readable reason." },
+        "message": { "type": "string", "description": "A human-readable explanation." },
         "details": {
             "type": "array",
             "items": { "type": "object" },

@@ -44,103 +44,101 @@ pub(crate) const fn ms(ms: u64) -> Option<Duration> {
 }
 
 reasons! {
-    /// A field breaks a rule (BadRequest names each one), or the message is too long or no request of this call.
-    INVALID_REQUEST: InvalidArgument, retry None, "Correct the fields that BadRequest names, or else what the text says.";
-    /// The same request id was used for this lease and holder with other parameters.
-    REQUEST_ID_REUSED: InvalidArgument, retry None, "Use a new request_id for a new request; repeat the old one unchanged.";
-    /// There is no such lease.
-    LEASE_NOT_FOUND: NotFound, retry None, "Check namespace and name; Acquire and Put create leases.";
-    /// The put has must_not_exist, and the lease exists.
-    LEASE_EXISTS: AlreadyExists, retry None, "Get the lease, or leave must_not_exist unset.";
-    /// The lease is at another revision than if_revision.
-    REVISION_MISMATCH: Aborted, retry None, "Get the lease, decide anew, and send its revision (metadata: current).";
-    /// The lease is held, or somebody waits for it.
-    LEASE_IN_USE: FailedPrecondition, retry None, "Release it first, wait until it runs out, or set force.";
-    /// Subleases of the lease are held, so it has no hold of its own that could be ended.
-    LEASE_IS_SHARED: FailedPrecondition, retry None, "Nothing was changed. List its subleases with subleases_of, and revoke each or ask it to yield.";
-    /// The lease is in use with another number of shards than the request names, or with none.
-    SHARDS_MISMATCH: FailedPrecondition, retry None, "Nothing was changed. Name the number that is in use (metadata: shards, 0 for none), or use another lease. To change it, first stop all who use the lease.";
-    /// Nobody of the successor's name waits for the lease, or it is disconnected, or several users have that name.
-    NO_SUCH_WAITER: FailedPrecondition, retry None, "Nothing was changed. Start the successor (metadata: successor), see it in the queue, and ask again.";
-    /// The put declares a hold, and somebody else holds the lease.
-    HELD_BY_ANOTHER: FailedPrecondition, retry None, "Nothing was changed. Wait until that hold is over (metadata: holder, token, expires_in_ms), or acquire with wait_for.";
-    /// The put's request_id was granted once, or barred, and will not be granted again. Or a hold has ended before its run was completed.
-    HOLD_ENDED: FailedPrecondition, retry None, "Nothing was changed by this repeat. Get the lease; send a new request_id to ask anew (metadata: token, reason).";
-    /// The namespace has as many leases as its limit allows, with the shards that its groups have yet to create.
-    NAMESPACE_FULL: ResourceExhausted, retry None, "Delete leases, or give them a retention.";
-    /// The lease has as many waiters as its limit allows.
-    QUEUE_FULL: ResourceExhausted, retry ms(1_000), "Try again later.";
-    /// The caller or the namespace has as much as its quota allows.
-    QUOTA_EXCEEDED: ResourceExhausted, retry None, "Nothing was changed. Give up some of it, or ask the operator for a larger quota (metadata: scope, quota, limit).";
-    /// More holds of this namespace ended within five minutes than can be remembered.
-    TOO_MANY_ENDED: ResourceExhausted, retry ms(1_000), "Wait as RetryInfo says; use numbered request ids, as the SDKs do.";
-    /// The raft leader's queue is full.
-    OVERLOADED: ResourceExhausted, retry ms(100), "Not applied. Wait as RetryInfo says, doubling each time.";
-    /// This replica is busy with as many calls from the client's address as it allows, or the caller has as many calls or
-    /// connections as its quota allows.
-    TOO_MANY_CALLS: ResourceExhausted, retry ms(500), "Not applied. Wait for answers before sending more, or ask another replica.";
-    /// This replica has as many open watches as it allows, or the caller has as many as its quota allows.
-    TOO_MANY_WATCHES: ResourceExhausted, retry ms(1_000), "Watch through another replica.";
-    /// This replica is busy with as many lists as it allows, or had no room to keep the leases that a watch begins with
-    /// until the client read them.
-    TOO_MANY_LISTS: ResourceExhausted, retry ms(500), "Wait as RetryInfo says, or ask another replica; list fewer leases, or less often.";
-    /// Requests that have arrived only in part use all the memory that such requests may use.
-    TOO_MUCH_UNFINISHED: ResourceExhausted, retry ms(1_000), "Not applied. Send fewer large requests at a time; wait as RetryInfo says.";
-    /// The request did not arrive whole in time.
-    REQUEST_TOO_SLOW: ResourceExhausted, retry ms(1_000), "Not applied. Send the whole request at once; wait as RetryInfo says.";
-    /// The caller sends more calls a second than its quota allows.
-    TOO_MANY_REQUESTS: ResourceExhausted, retry ms(1_000), "Not applied. Wait as RetryInfo says; renewals and releases are never refused for this.";
-    /// The port requires TLS, and the connection has none.
-    TLS_REQUIRED: Unavailable, retry None, "Not applied. Connect with TLS, and trust the certificate of the cluster's authority.";
-    /// The replica authenticates its callers, and the call came without a certificate or token.
-    CREDENTIALS_MISSING: Unauthenticated, retry None, "Show a client certificate of the cluster's authority, or send a token (authorization: Bearer ...).";
-    /// The certificate or the token is not accepted here; the text says why.
-    CREDENTIALS_INVALID: Unauthenticated, retry None, "Get other credentials from the operator of the cluster.";
-    /// The token has expired.
-    CREDENTIALS_EXPIRED: Unauthenticated, retry ms(100), "Not applied. Get another token and send the same again; begin streams anew.";
-    /// The replica does not have the key of the token's issuer, and is fetching it.
-    ISSUER_KEYS_MISSING: Unavailable, retry ms(500), "Not applied. Send the same again, to another replica first.";
-    /// No role of the caller allows this.
-    RIGHT_MISSING: PermissionDenied, retry None, "Ask the operator for a role that allows it (metadata: verb, namespace, name).";
-    /// A browser has sent an HTTP request for a page of another origin, or under a host name that the replica does not know.
+    /// A field is invalid, or the message is too large or of the wrong type for this call.
+    INVALID_REQUEST: InvalidArgument, retry None, "Correct the fields that BadRequest lists, or follow the error message.";
+    /// The request id was already used for this lease and holder with different parameters.
+    REQUEST_ID_REUSED: InvalidArgument, retry None, "Use a new request_id for a new request. Send retries unchanged.";
+    /// The lease does not exist.
+    LEASE_NOT_FOUND: NotFound, retry None, "Check the namespace and name. Acquire and Put create leases.";
+    /// The Put sets must_not_exist, but the lease exists.
+    LEASE_EXISTS: AlreadyExists, retry None, "Get the lease, or omit must_not_exist.";
+    /// The lease's revision differs from if_revision.
+    REVISION_MISMATCH: Aborted, retry None, "Get the lease, and retry with its revision if the change is still needed (metadata: current).";
+    /// The lease has a holder or waiters, or deleting a paused job would let its runners resume it.
+    LEASE_IN_USE: FailedPrecondition, retry None, "Release the lease or wait until it is unused, or set force.";
+    /// The lease has no single holder, because clients hold its permits, read locks or shards.
+    LEASE_IS_SHARED: FailedPrecondition, retry None, "List them with subleases_of, and call Revoke or Yield on each.";
+    /// The lease is in use with a different shard count, or without shards.
+    SHARDS_MISMATCH: FailedPrecondition, retry None, "Specify the current count (metadata: shards, 0 for none), or use another lease. To change the count, first stop all clients of the lease.";
+    /// The successor is not in the queue or is disconnected, or several users wait under that name.
+    NO_SUCH_WAITER: FailedPrecondition, retry None, "Start the successor (metadata: successor), check that it is in the queue, and retry.";
+    /// The Put specifies a holder, but another client holds the lease.
+    HELD_BY_ANOTHER: FailedPrecondition, retry None, "Wait until the lease is free (metadata: holder, token, expires_in_ms), or call Acquire with wait_for.";
+    /// The Put's request_id was already granted or released, or the lease was lost before its run was completed.
+    HOLD_ENDED: FailedPrecondition, retry None, "Get the lease. To request it again, use a new request_id (metadata: token, reason).";
+    /// The namespace has reached its lease limit, counting shards that its groups have yet to create.
+    NAMESPACE_FULL: ResourceExhausted, retry None, "Delete leases, or set a retention on them.";
+    /// The lease has reached its waiter limit.
+    QUEUE_FULL: ResourceExhausted, retry ms(1_000), "Retry later.";
+    /// The caller or the namespace has reached a quota.
+    QUOTA_EXCEEDED: ResourceExhausted, retry None, "Reduce usage, or ask the operator for a larger quota (metadata: scope, quota, limit).";
+    /// More grants ended in this namespace within five minutes than the cluster can remember.
+    TOO_MANY_ENDED: ResourceExhausted, retry ms(1_000), "Retry after the RetryInfo delay. Use numbered request ids, as the SDKs do.";
+    /// The Raft leader's queue is full.
+    OVERLOADED: ResourceExhausted, retry ms(100), "Retry after the RetryInfo delay, doubling it each time.";
+    /// The client's address has too many calls on this replica, or the caller is at its call or connection quota.
+    TOO_MANY_CALLS: ResourceExhausted, retry ms(500), "Wait for responses before sending more calls, or use another replica.";
+    /// The replica has reached its watch limit, or the caller has reached its watch quota.
+    TOO_MANY_WATCHES: ResourceExhausted, retry ms(1_000), "Watch on another replica.";
+    /// The replica is serving too many lists, or had no room to buffer a watch's initial state for the client.
+    TOO_MANY_LISTS: ResourceExhausted, retry ms(500), "Retry after the RetryInfo delay, or use another replica. List fewer leases, or list less often.";
+    /// Partially received requests have reached their memory limit.
+    TOO_MUCH_UNFINISHED: ResourceExhausted, retry ms(1_000), "Retry after the RetryInfo delay. Send fewer large requests concurrently.";
+    /// The complete request did not arrive in time.
+    REQUEST_TOO_SLOW: ResourceExhausted, retry ms(1_000), "Retry after the RetryInfo delay, and send the request without pauses.";
+    /// The caller has exceeded its quota of calls per second.
+    TOO_MANY_REQUESTS: ResourceExhausted, retry ms(1_000), "Retry after the RetryInfo delay. Renewals and releases are exempt from this quota.";
+    /// The port requires TLS, but the connection is plaintext.
+    TLS_REQUIRED: Unavailable, retry None, "Connect with TLS, and trust the cluster's CA certificate.";
+    /// The replica requires authentication, but the call has no certificate or bearer token.
+    CREDENTIALS_MISSING: Unauthenticated, retry None, "Present a client certificate signed by the cluster's CA, or send a token (authorization: Bearer ...).";
+    /// The certificate or bearer token was rejected. The error message explains why.
+    CREDENTIALS_INVALID: Unauthenticated, retry None, "Get valid credentials from the cluster operator.";
+    /// The bearer token has expired.
+    CREDENTIALS_EXPIRED: Unauthenticated, retry ms(100), "Get a new token, retry the call, and reopen streams.";
+    /// The replica is still fetching the token issuer's key.
+    ISSUER_KEYS_MISSING: Unavailable, retry ms(500), "Retry, preferably on another replica.";
+    /// None of the caller's roles permits this call.
+    RIGHT_MISSING: PermissionDenied, retry None, "Ask the operator for a role with this permission (metadata: verb, namespace, name).";
+    /// A browser sent a cross-origin request, or used a host name that the replica does not know.
     FOREIGN_ORIGIN: PermissionDenied, retry None, "Serve the page and the API through one reverse proxy, or add the name to console.urls.";
-    /// No raft leader was reached in time.
-    NO_RAFT_LEADER: Unavailable, retry ms(200), "Not applied. Send the same again, to another replica first.";
-    /// The replica has not applied in time what it was asked to show.
-    REPLICA_BEHIND: Unavailable, retry ms(200), "Ask again, another replica first; check that the revision is of this cluster.";
+    /// The replica could not reach a Raft leader in time.
+    NO_RAFT_LEADER: Unavailable, retry ms(200), "Retry, preferably on another replica.";
+    /// The replica did not catch up to the required revision in time.
+    REPLICA_BEHIND: Unavailable, retry ms(200), "Retry, preferably on another replica. Check that the revision comes from this cluster.";
     /// The replica is shutting down.
-    SHUTTING_DOWN: Unavailable, retry ms(10), "Not applied. Send the same to another replica; resume watches and waits there.";
-    /// The cluster has removed this replica, which still runs.
-    REMOVED_FROM_CLUSTER: Unavailable, retry ms(10), "Not applied. Send the same to another replica, and take this one out of the client's endpoints.";
-    /// The same request waits through another stream, or another replica.
-    WAIT_MOVED: Aborted, retry None, "Follow the newer stream. If you have none, repeat the request.";
-    /// The cluster has not been founded yet.
-    NOT_BOOTSTRAPPED: Unavailable, retry ms(500), "Wait until the first members have found each other.";
-    /// The raft leader changed before the call took effect.
-    RAFT_LEADER_CHANGED: Unavailable, retry ms(50), "Not applied. Send the same again.";
-    /// It is not known whether the change was made.
-    OUTCOME_UNKNOWN: DeadlineExceeded, retry None, "Repeat Acquire with the same request_id, Renew and Release as they were; before repeating Put or Delete, Get the lease.";
-    /// The replicas no longer keep all changes after that revision.
-    REVISION_COMPACTED: OutOfRange, retry None, "List again and watch after the revision of that answer (metadata: floor).";
-    /// The cluster has never had that revision, which is of another cluster, or of one that was founded anew.
-    REVISION_UNKNOWN: OutOfRange, retry None, "List again and watch after the revision of that answer (metadata: reached).";
-    /// The pages of this list are not kept any more, or the replica that keeps them does not answer.
+    SHUTTING_DOWN: Unavailable, retry ms(10), "Retry on another replica, and resume watches and waits there.";
+    /// The replica is still running, but has been removed from the cluster.
+    REMOVED_FROM_CLUSTER: Unavailable, retry ms(10), "Retry on another replica, and remove this replica from the client's endpoints.";
+    /// The same request is now waiting on another stream or replica.
+    WAIT_MOVED: Aborted, retry None, "Read the newer stream. If you have none, retry the request.";
+    /// The cluster has not been bootstrapped yet.
+    NOT_BOOTSTRAPPED: Unavailable, retry ms(500), "Wait until the initial members have connected to each other.";
+    /// The Raft leader changed before the call took effect.
+    RAFT_LEADER_CHANGED: Unavailable, retry ms(50), "Retry.";
+    /// The change may or may not have been applied.
+    OUTCOME_UNKNOWN: DeadlineExceeded, retry None, "Retry Acquire with the same request_id. Retry Renew and Release unchanged. Get the lease before retrying Put or Delete.";
+    /// The replicas no longer retain all changes after that revision.
+    REVISION_COMPACTED: OutOfRange, retry None, "List again, and watch after the revision of the list (metadata: floor).";
+    /// The revision comes from another cluster, or from before this cluster was bootstrapped again.
+    REVISION_UNKNOWN: OutOfRange, retry None, "List again, and watch after the revision of the list (metadata: reached).";
+    /// The list's pages have expired, or the replica that stores them is not responding.
     PAGE_TOKEN_EXPIRED: OutOfRange, retry None, "List again from the first page.";
-    /// The members do not allow the change, or the new replica does not fit; the text says which.
-    MEMBERSHIP_REFUSED: FailedPrecondition, retry None, "Do what the text says, then repeat the call.";
+    /// The current membership does not allow the change, or the new replica is incompatible.
+    MEMBERSHIP_REFUSED: FailedPrecondition, retry None, "Follow the error message, then retry.";
     /// No member has this node id.
-    MEMBER_NOT_FOUND: NotFound, retry None, "Ask for the cluster's status: it lists the members.";
-    /// No replica answers at the address of the one to add.
-    NEW_REPLICA_UNREACHABLE: Unavailable, retry ms(500), "Not applied. Start it there, then send the same again.";
-    /// The call needs a cluster version that a member does not support, or a member did not answer.
-    CLUSTER_VERSION_TOO_OLD: FailedPrecondition, retry None, "Not applied. Upgrade or start the member that the text names.";
-    /// The client took no piece of a backup for 30 s.
-    BACKUP_NOT_READ: Aborted, retry None, "Discard what has arrived, and take another backup.";
-    /// There is no such call, or not in that encoding.
-    UNKNOWN_CALL: Unimplemented, retry None, "Correct the name of the call, or ask a newer replica.";
-    /// Health or reflection does not know that service.
-    UNKNOWN_SERVICE: NotFound, retry None, "Ask for a service that reflection lists.";
-    /// The raft leader answered something that this replica does not understand.
+    MEMBER_NOT_FOUND: NotFound, retry None, "Check the member list in the cluster status.";
+    /// No replica responds at the new member's address.
+    NEW_REPLICA_UNREACHABLE: Unavailable, retry ms(500), "Start the replica at that address, then retry.";
+    /// A member does not support the cluster version that the call needs, or did not respond.
+    CLUSTER_VERSION_TOO_OLD: FailedPrecondition, retry None, "Upgrade or start the member listed in the error message.";
+    /// The client read nothing from the backup stream for 30 s.
+    BACKUP_NOT_READ: Aborted, retry None, "Discard the partial backup, and take a new one.";
+    /// The method does not exist, or the encoding is not supported.
+    UNKNOWN_CALL: Unimplemented, retry None, "Correct the method name, or use a newer replica.";
+    /// A health or reflection request specified an unknown service.
+    UNKNOWN_SERVICE: NotFound, retry None, "Specify a service that reflection lists.";
+    /// This replica does not understand the Raft leader's response.
     UNKNOWN_ANSWER: Internal, retry None, "Upgrade this replica.";
 }
 

@@ -128,7 +128,7 @@ class BaseLease:
 
     @property
     def lost_reason(self) -> str | None:
-        """Returns why the hold is over, or None. The README lists the reasons."""
+        """Returns why the hold is over, or None. docs/reference/python.md lists the reasons."""
         return "YIELDED" if self._has_yielded() else self._hold.reason()
 
     @property
