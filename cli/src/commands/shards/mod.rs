@@ -24,6 +24,9 @@ pub(crate) struct ShardsArgs {
     /// Take over this holder name's shards at startup and keep them on SIGTERM, so that a restart moves no shards
     #[arg(long, requires = "holder")]
     pub(crate) reclaim: bool,
+    /// Restart a failed command on this worker instead of releasing its shard, and exit if it cannot be started
+    #[arg(long)]
+    pub(crate) restart_in_place: bool,
     /// Data to publish on each shard, such as an address (up to 4 KiB)
     #[arg(long, value_name = "TEXT")]
     pub(crate) data: Option<String>,

@@ -62,7 +62,7 @@ pub(super) struct Site<'a> {
 impl Site<'_> {
     /// Tells whether the cluster lets a shard that has failed wait, and gives it to another worker.
     fn heals(&self) -> bool {
-        self.upgrade.as_ref().is_none_or(JoinHandle::is_finished)
+        !self.args.restart_in_place && self.upgrade.as_ref().is_none_or(JoinHandle::is_finished)
     }
 }
 
