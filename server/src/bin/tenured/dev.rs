@@ -33,9 +33,9 @@ use super::{
 /// parent's *thread* exits.
 const PARENT_CHECK_INTERVAL: Duration = Duration::from_millis(100);
 
-/// Log directives that hide reports of missing peers, which are expected while all replicas stop together.
+/// Log directives that hide reports of missing peers and slow elections while all replicas stop together.
 const SHUTDOWN_DIRECTIVES: [&str; 6] = [
-    "tenure_server::cluster::consensus::reachability=error",
+    "tenure_server::cluster::consensus=error",
     "tenure_server::cluster::members=error",
     "tenure_server::cluster::readiness=error",
     "tenure_server::cluster::shedding=error",
