@@ -17,8 +17,17 @@ x-image: &image
     driver: json-file
     options: {max-size: 10m, max-file: "3"}
 
+# `docker compose build SERVICE` does nothing for a service without this. The builds are equal, so they compile once.
+x-build: &build
+  context: .
+  args:
+    PROFILE: ${TENURE_PROFILE:-release}
+    RUST_IMAGE: ${RUST_IMAGE:-rust:1.95-bookworm}
+    RUNTIME_IMAGE: ${RUNTIME_IMAGE:-debian:bookworm-slim}
+
 x-replica: &replica
   <<: *image
+  build: *build
   restart: unless-stopped
   depends_on:
     certificates:
@@ -44,13 +53,7 @@ services:
   # Makes the certificates and a token, and exits.
   certificates:
     <<: *image
-    # Only this service builds the image. Several builds of one tag at the same time can fail.
-    build:
-      context: .
-      args:
-        PROFILE: ${TENURE_PROFILE:-release}
-        RUST_IMAGE: ${RUST_IMAGE:-rust:1.95-bookworm}
-        RUNTIME_IMAGE: ${RUNTIME_IMAGE:-debian:bookworm-slim}
+    build: *build
     entrypoint: ["/bin/sh", "/etc/tenure/certificates.sh"]
     environment:
       TENURE_PORT_1: ${TENURE_PORT_1:-7400}
