@@ -23,7 +23,7 @@ FIXTURE_USERS = f"{OWN_SDK_TESTS} {SDK_USERS} web postgresql patroni kubernetes 
 # These steps compile or run `tenure` and `tenured`.
 PROGRAMS = (
     f"{PROCESS_TESTS} {FIXTURE_USERS} packages macos tutorial old-cli runbook install fuzz readme release crates image"
-    " example"
+    " example compose-upgrade"
 )
 
 # The first rule that matches a path names its steps. A `*` also matches slashes. A path without a rule selects all.
@@ -71,22 +71,22 @@ RULES = {
     "packaging/patroni/*": "postgresql patroni",
     "packaging/helm/*": "install site released",
     "packaging/deb/* packaging/systemd/*": "install runbook",
-    "cluster-configs/*": "test compose tutorial site released",
-    "Dockerfile .dockerignore docker-compose.yml": "compose tutorial install image",
+    "cluster-configs/*": "test compose compose-upgrade tutorial site released",
+    "Dockerfile .dockerignore docker-compose.yml": "compose compose-upgrade tutorial install image",
     "tests/checker/* tests/users/*": f"{PROCESS_TESTS} {SIMULATION} fuzz",
     "tests/process/tests/cli/*": "test tools timed upgrades",
     "tests/process/tests/cluster/* tests/grpc_by_reflection.py": "test tools timed",
     "tests/process/tests/sdk/*": "test tools timed old-tests",
     "tests/process/tests/operations/*": "operations stored-data tools timed upgrades",
     "tests/process/src/slow_disk.c": f"{PROCESS_TESTS} elections election-faults",
-    "tests/process/* tests/launch/*": f"{PROCESS_TESTS} patroni",
+    "tests/process/* tests/launch/*": f"{PROCESS_TESTS} patroni compose-upgrade",
     "tests/sim/rustc-with-bugs": ALL,
     "tests/sim/*": SIMULATION,
     "tests/model/*": f"model {SIMULATION}",
     "tests/fuzz/*": "fuzz",
     "tests/data/*": "stored-data postgresql",
     "tests/released/*": "released old-tests old-cli old-runners",
-    "tests/docker/*": "compose tutorial runbook install image",
+    "tests/docker/*": "compose compose-upgrade tutorial runbook install image",
     "tests/tutorial/*": "tutorial guides",
     "tests/web/requirements.txt tests/web/test.sh": "web site guides stubs election-faults",
     "tests/web/*": "web site guides",
@@ -106,7 +106,7 @@ RULES = {
 EXAMPLES = {
     "README.md": "tutorial readme release ci-test",
     "docs/tutorial.md": "tutorial ci-test",
-    "docs/start.md": "ci-test",
+    "docs/reference/building.md": "ci-test",
     "docs/cron.md docs/shards.md": "test tools",
     "docs/http.md docs/sharing.md": "web",
     "docs/operations/proxies.md": "web guides election-faults",

@@ -54,6 +54,7 @@ kubernetes  | wait    | venv haproxy ip nft              | a real control plane 
 chaos       | wait    | venv ip nft javac node           | a few scenarios of faults, on hosts of their own
 operations  | wait    | faketime openssl promtool        | backups, recoveries and monitoring
 upgrades    | wait    | git                              | upgrades under load, from the real server of each release
+compose-upgrade | wait | python3 strip git curl        | the Compose cluster of a release keeps its leases when its checkout is updated
 old-cli     | wait    | python3 git faketime ps          | the tests of cron, shards and exec of each release pass with this build
 old-runners | wait    | python3 git                      | real runners and workers of the releases work beside those of this build
 tools       | wait    | venv faketime ip mkfs.ext4 ps    | the ignored tests that take long or need a tool or a privilege
@@ -108,8 +109,11 @@ install_programs() {
 
 # Prints what chosen steps would otherwise make for themselves from the packages of Debian, the source or the programs.
 preparations() {
+    local name
     if [ "$1" = packages ]; then
-        if is_chosen compose || is_chosen tutorial || is_chosen runbook || is_chosen install; then echo base-image; fi
+        for name in compose compose-upgrade tutorial runbook install; do
+            if is_chosen "$name"; then echo base-image && break; fi
+        done
     elif [ "$1" = source ]; then
         if is_chosen kube-rs || is_chosen install; then echo kube-clients; fi
     else
@@ -333,6 +337,14 @@ step_compose() {
     need_grpcurl
     need_compose
     timeout 1500 bash tests/docker/compose-test.sh
+}
+
+step_compose_upgrade() {
+    local servers
+    need_compose
+    "$optimised/previous-release" --all >"$logs/released-servers"
+    mapfile -t servers <"$logs/released-servers"
+    timeout 1800 bash tests/docker/compose-upgrade-test.sh "${servers[@]}"
 }
 
 step_tutorial() {

@@ -64,6 +64,7 @@ jobs:
       matrix:
         include:
           - steps: compose tutorial runbook install
+          - steps: compose-upgrade
           - steps: image
     steps:
       - uses: actions/checkout@v5

@@ -11,6 +11,7 @@
 
 export COMPOSE_PROJECT_NAME=tenuretest$$ TENURE_TAG=test-$$
 rust_stand_in=tenure-test-rust:$$
+own_images=()
 
 clean_up_test() {
     if [ "$1" -ne 0 ]; then
@@ -18,7 +19,7 @@ clean_up_test() {
         timeout 30 docker compose --profile example logs --no-color --tail=40 >&2 || true
     fi
     timeout 90 docker compose --profile example down --volumes --remove-orphans >/dev/null 2>&1 || true
-    docker image rm --force {tenure,tenure-example}:"$TENURE_TAG" "$rust_stand_in" >/dev/null 2>&1 || true
+    docker image rm --force {tenure,tenure-example}:"$TENURE_TAG" "${own_images[@]}" >/dev/null 2>&1 || true
     # The stage that builds has no name. It inherits this label.
     docker image prune --force --filter "label=tenure-test=$scratch" >/dev/null 2>&1 || true
 }
@@ -32,20 +33,21 @@ need_compose_plugin() {
     must "Compose 2 or later is missing: install it, or use .ci/run" docker compose version
 }
 
+# make_rust_stand_in TAG TENURED PROFILE makes an image whose cargo hands out this server, and accepts only this profile.
 make_rust_stand_in() {
-    local folder=$scratch/stand-in
+    local folder
+    folder=$(mktemp -d -p "$scratch")
     # shellcheck disable=SC2119 # The usual packages are right.
     need_base_image
-    mkdir "$folder"
     # Without debug information they are a tenth of the size.
-    strip -o "$folder/tenured" "$TENURE_BIN_DIR/tenured"
+    strip -o "$folder/tenured" "$2"
     strip -o "$folder/tenure" "$TENURE_BIN_DIR/tenure"
     strip -o "$folder/example-service" "$TENURE_BIN_DIR/example-service"
-    cat >"$folder/cargo" <<'CARGO'
+    cat >"$folder/cargo" <<CARGO
 #!/bin/sh
-case "$*" in
-"build --profile release "*) mkdir -p target/release && cp /prebuilt/* target/release ;;
-*) echo "Compose must build with the profile release, and not with: cargo $*" && exit 1 ;;
+case "\$*" in
+"build --profile $3 "*) echo "Compiling Tenure" && mkdir -p target/$3 && cp /prebuilt/* target/$3 ;;
+*) echo "Compose must build with the profile $3, and not with: cargo \$*" && exit 1 ;;
 esac
 CARGO
     chmod +x "$folder/cargo"
@@ -56,7 +58,9 @@ COPY tenured tenure example-service /prebuilt/
 COPY cargo /usr/local/bin/cargo
 DOCKERFILE
     export RUST_IMAGE=$rust_stand_in RUNTIME_IMAGE=$base_image DOCKER_BUILDKIT=0 COMPOSE_BAKE=false
-    must "the stand-in for the Rust image cannot be built" docker build --force-rm --tag "$rust_stand_in" "$folder"
+    must "the stand-in for the Rust image cannot be built" docker build --force-rm --tag "$1" "$folder"
+    own_images+=("$1")
+    rm -r "$folder"
 }
 
 # Prints three digits with which 30 free ports begin, below those of the process tests, which may run meanwhile.
@@ -77,7 +81,7 @@ PYTHON
 need_docker
 need_compose_plugin
 need_programs
-[ "${TENURE_DOCKER_PULL:-}" = 1 ] || make_rust_stand_in
+[ "${TENURE_DOCKER_PULL:-}" = 1 ] || make_rust_stand_in "$rust_stand_in" "$TENURE_BIN_DIR/tenured" release
 PORT_PREFIX=$(free_port_prefix)
 export PORT_PREFIX TENURE_BIN_DIR
 for node in 1 2 3; do

@@ -1,0 +1,129 @@
+#!/usr/bin/env bash
+# Starts the Compose cluster of a release, updates its checkout, and restarts it with and without a rebuild. Existing
+# containers read their configuration from the checkout, so today's files meet old images and old volumes.
+#
+#     [TENURE_BIN_DIR=target/debug] compose-upgrade-test.sh TENURED...
+#
+# The arguments are the paths that `previous-release --all` prints. The test uses the latest release and 0.1.3.
+set -euo pipefail
+
+servers=$(realpath "${@:?pass the paths that previous-release --all prints}")
+# The real Rust image would compile each release.
+unset TENURE_DOCKER_PULL
+# shellcheck source=tests/docker/compose.sh
+. "$(dirname "$0")/compose.sh"
+
+# The last release whose volumes have no tokens file.
+WITHOUT_TOKENS=013f01d
+DEPLOYMENT_FILES=(Dockerfile .dockerignore docker-compose.yml cluster-configs)
+REPLICAS=(tenure-1 tenure-2 tenure-3)
+checkout=$scratch/checkout
+export COMPOSE_FILE=$checkout/docker-compose.yml
+
+compose() { must "docker compose $*" timeout 600 docker compose "$@"; }
+container() { echo "$COMPOSE_PROJECT_NAME-$1-1"; }
+has_logged() { docker logs "$(container "$1")" 2>&1 | grep -F "$2"; }
+
+# through REPLICA ARGUMENT... calls one replica with the certificate that the release has issued.
+through() {
+    local port=TENURE_PORT_${1#tenure-} files=$scratch/certificates
+    "$TENURE_BIN_DIR/tenure" --endpoints "127.0.0.1:${!port}" --timeout 10s --ca "$files/ca.pem" \
+        --cert "$files/user-admin.pem" --key "$files/user-admin.key" "${@:2}"
+}
+
+# Replaces the checkout with the tar archive on stdin. As with git, the files are new, so running containers keep the
+# old ones until they restart.
+replace_checkout() {
+    rm -rf "$checkout"
+    mkdir "$checkout"
+    tar -x -C "$checkout"
+    chmod -R a+rX "$checkout"
+}
+
+# Starts a new cluster of the release, acquires a lease with the token $token, and updates the checkout.
+start_release_and_pull() {
+    git archive "$release" "${DEPLOYMENT_FILES[@]}" | replace_checkout
+    RUST_IMAGE=$released_image compose build certificates
+    # The rebuild takes its tag away.
+    own_images+=("$(docker image inspect --format "{{.Id}}" "tenure:$TENURE_TAG")")
+    compose up --wait
+    rm -rf "$scratch/certificates"
+    compose cp tenure-1:/certificates "$scratch/certificates"
+    token=$(through tenure-1 acquire kept --holder tester --duration 1h -o json |
+        python3 -c 'import json, sys; print(json.load(sys.stdin)["token"])')
+    tar -c "${DEPLOYMENT_FILES[@]}" | replace_checkout
+    # This stands for changed sources, so that the next build cannot come from the cache.
+    echo "$token" >"$checkout/sources"
+}
+
+# assert_serving STAND_IN REPLICA... checks that the replicas run the server of that image, and renew the lease.
+assert_serving() {
+    local replica expected
+    expected=$(docker run --rm --network none "$1" sh -c 'cksum </prebuilt/tenured')
+    for replica in "${@:2}"; do
+        within 120 "$replica is not ready" docker exec "$(container "$replica")" tenured health
+        within 60 "$replica does not renew the lease" through "$replica" renew --token "$token"
+        [ "$(docker exec "$(container "$replica")" sh -c 'cksum </proc/1/exe')" = "$expected" ] ||
+            fail "$replica does not run the server of $1"
+    done
+}
+
+assert_console_accepts_token() {
+    rm -rf "$scratch/tenure-credentials"
+    compose cp certificates:/authority/tenure-credentials "$scratch"
+    within 60 "the console rejects the token" \
+        python3 -B tests/docker/compose_clients.py "$scratch/tenure-credentials" tenure console
+}
+
+# Runs a Compose command that must compile exactly once.
+rebuild() {
+    local count
+    compose "$@"
+    count=$(grep -c "Compiling Tenure" "$scratch/last") || true
+    [ "$count" = 1 ] || fail "docker compose $* compiled $count times"
+}
+
+restart_then_rebuild() {
+    compose restart
+    if [ "$release" = "$WITHOUT_TOKENS" ]; then
+        # This server cannot wait for the file, so it needs the remedy from the upgrade guide.
+        within 60 "$release does not report the missing file" has_logged tenure-1 "cannot read /certificates/tokens"
+        compose run --rm certificates </dev/null
+    fi
+    assert_serving "$released_image" "${REPLICAS[@]}"
+    assert_console_accepts_token
+    say "$release: the lease survives a restart with the old image"
+    rebuild up --build --wait
+    assert_serving "$RUST_IMAGE" "${REPLICAS[@]}"
+    say "$release: the lease survives up --build"
+}
+
+# The service `certificates` does not run, so the new servers find the volume as the release has left it.
+rolling_upgrade() {
+    local replica
+    rebuild build tenure-1
+    for replica in "${REPLICAS[@]}"; do
+        compose up --detach --no-deps "$replica"
+        assert_serving "$RUST_IMAGE" "$replica"
+    done
+    if [ "$release" = "$WITHOUT_TOKENS" ]; then
+        must "tenure-1 does not warn of the missing file" has_logged tenure-1 /certificates/tokens.toml
+        compose run --rm certificates </dev/null
+    fi
+    assert_console_accepts_token
+    say "$release: the lease survives a rolling upgrade"
+}
+
+for release in "$(tail -n 1 tests/releases | cut -c -7)" "$WITHOUT_TOKENS"; do
+    server=$(grep -F "/tenured-$release/" <<<"$servers") || fail "no argument is the server of $release"
+    released_image=$RUST_IMAGE-$release
+    profile=release
+    [ "$release" != "$WITHOUT_TOKENS" ] || profile=dist
+    make_rust_stand_in "$released_image" "$server" "$profile"
+    for scenario in restart_then_rebuild rolling_upgrade; do
+        start_release_and_pull
+        "$scenario"
+        compose down --volumes
+    done
+done
+echo "4 passed, 0 failed"
