@@ -13,6 +13,8 @@ from datetime import datetime, timezone
 from typing import Any, NamedTuple
 
 from apscheduler.events import (
+    EVENT_ALL_JOBS_REMOVED,
+    EVENT_JOB_ADDED,
     EVENT_JOB_ERROR,
     EVENT_JOB_MAX_INSTANCES,
     EVENT_JOB_MISSED,
@@ -32,8 +34,9 @@ from .._current import running_under
 from .._durations import seconds
 from ..aio._lease import _Guard
 from ._records import LastRun
-from ._runs import DueRun
+from ._runs import DueRun, Schedule
 from ._triggers import is_due, is_planned, schedule_of
+from ._unscheduled import Unscheduled
 
 # The seconds that the process with the lease of a job has to record the run, and the pause between looks at that.
 _RECORD_TIMEOUT = 1.0
@@ -99,6 +102,7 @@ class TenureExecutor(ThreadPoolExecutor):  # type: ignore[misc]
     scheduler, or else on one of its own, and is cancelled at a loss. An error of the cluster is one of the job.
 
     Each run reports its result and the next due time, so `tenure jobs` shows the job. A pause there skips its runs.
+    A job that is removed or paused in the scheduler does not become overdue.
 
     With `at_least_once`, each job holds a lease, and its run counts only once it has returned. The others stand by
     meanwhile, and the next one makes the run if the job raises or its process dies.
@@ -120,12 +124,17 @@ class TenureExecutor(ThreadPoolExecutor):  # type: ignore[misc]
         # The ids of the jobs that the program has changed since their last run here, and the time of each last run.
         self._modified: set[str] = set()
         self._previous: dict[str, datetime] = {}
+        # The scheduled jobs that this process has seen. The event of a removal does not describe the job.
+        self._known: dict[str, Any] = {}
+        self._unscheduled = Unscheduled(self._client)
 
     def start(self, scheduler: Any, alias: str) -> None:
         """Begins to follow the changes of jobs, which is how a program says "run now"."""
         super().start(scheduler, alias)
         self._is_shut_down = False
         scheduler.add_listener(self._note_change, EVENT_JOB_MODIFIED | EVENT_JOB_REMOVED)
+        changes = EVENT_JOB_ADDED | EVENT_JOB_MODIFIED | EVENT_JOB_REMOVED | EVENT_ALL_JOBS_REMOVED
+        scheduler.add_listener(self._note_schedule, changes)
 
     def shutdown(self, wait: bool = True) -> None:
         """Cancels the coroutines on the scheduler's event loop, and ends the threads."""
@@ -137,6 +146,7 @@ class TenureExecutor(ThreadPoolExecutor):  # type: ignore[misc]
 
     def submit_job(self, job: Any, run_times: list[datetime]) -> None:
         """Submits the runs of a job."""
+        self._known[job.id] = job
         try:
             super().submit_job(job, run_times)
         finally:
@@ -149,8 +159,47 @@ class TenureExecutor(ThreadPoolExecutor):  # type: ignore[misc]
             self._modified.discard(event.job_id)
             self._previous.pop(event.job_id, None)
 
+    def _note_schedule(self, event: Any) -> None:
+        if event.code == EVENT_ALL_JOBS_REMOVED:
+            for job in list(self._known.values()):
+                if event.alias in (None, job._jobstore_alias):
+                    self._unschedule(job.id)
+            return
+        job = None if event.code == EVENT_JOB_REMOVED else self._scheduler.get_job(event.job_id, event.jobstore)
+        if job and (due := getattr(job, "next_run_time", None)):
+            self._known[job.id] = job
+            if (name := self._lease_name(job.id)) in self._unscheduled:
+                self._unscheduled.reschedule(name, self._schedule(job, due).run_at(due))
+                self._send_schedule(job.id)
+        elif event.code != EVENT_JOB_ADDED:
+            self._unschedule(event.job_id)
+
+    def _unschedule(self, job_id: str) -> None:
+        job = self._known.pop(job_id, None)
+        has_no_next_run = _is_random(job_id) or (job and isinstance(job.trigger, DateTrigger))
+        if not has_no_next_run:
+            self._unscheduled.add(self._lease_name(job_id))
+            self._send_schedule(job_id)
+
+    def _send_schedule(self, job_id: str) -> None:
+        """Updates the cluster once no run of the job is in progress here, because each run announces a next one."""
+        name = self._lease_name(job_id)
+        if self._unscheduled.is_pending(name) and not self._running(job_id):
+            try:
+                self._pool.submit(self._unscheduled.send, name)
+            except RuntimeError:
+                # The pool accepts no work while the scheduler shuts down.
+                self._unscheduled.send(name)
+
+    def _running(self, job_id: str) -> int:
+        with self._lock:
+            return max(int(self._instances.get(job_id, 0)), 0)
+
+    def _lease_name(self, job_id: str) -> str:
+        return safe_name(f"{self._name}.{job_id}")
+
     def _do_submit_job(self, job: Any, run_times: list[datetime]) -> None:
-        if re.fullmatch("[0-9a-f]{32}", job.id):
+        if _is_random(job.id):
             raise Misuse(f"the job {job.name} has a random id, so each process would run it; give add_job an id")
         if inspect.isgeneratorfunction(job.func) or inspect.isasyncgenfunction(job.func):
             raise Misuse(f"the job {job.name} is a generator, whose body would never run; use a function")
@@ -160,6 +209,7 @@ class TenureExecutor(ThreadPoolExecutor):  # type: ignore[misc]
                 self._run_job_error(job.id, error, error.__traceback__)
             else:
                 self._run_job_success(job.id, done.result())
+            self._send_schedule(job.id)
 
         # The scheduler may have merged runs, of which only the first can be the program's choice.
         first = getattr(job, "next_run_time", None) or run_times[0]
@@ -269,10 +319,13 @@ class TenureExecutor(ThreadPoolExecutor):  # type: ignore[misc]
             return _Claim(None, lease, due) if lease else None
 
     def _due_run(self, run: _Run, name: str) -> DueRun:
+        return DueRun(self._client, safe_name(name), self._schedule(run.job, run.time), run.time)
+
+    def _schedule(self, job: Any, due: datetime) -> Schedule:
         # Without a lease, the cluster hears of a run only at its end.
-        has_lease = self._at_least_once or run.job.max_instances == 1
-        periods_late = 0 if has_lease else min(run.job.max_instances, _MAX_OVERLAP)
-        return DueRun(self._client, safe_name(name), schedule_of(run.job.trigger, run.time, periods_late), run.time)
+        has_lease = self._at_least_once or job.max_instances == 1
+        periods_late = 0 if has_lease else min(job.max_instances, _MAX_OVERLAP)
+        return schedule_of(job.trigger, due, periods_late)
 
     def _is_paused(self, run: _Run, due: DueRun | None) -> bool:
         if is_paused := bool(due and due.record.is_paused):
@@ -321,6 +374,10 @@ class TenureExecutor(ThreadPoolExecutor):  # type: ignore[misc]
         where = "".join(traceback.format_tb(error.__traceback__))
         job = run.job
         return JobExecutionEvent(EVENT_JOB_ERROR, job.id, job._jobstore_alias, run.time, None, error, where)
+
+
+def _is_random(job_id: str) -> bool:
+    return bool(re.fullmatch("[0-9a-f]{32}", job_id))
 
 
 def _error_of(events: list[Any]) -> BaseException | None:
