@@ -483,8 +483,9 @@ mod tests {
             };
             assert!(timeout(50 * ROUTINE_PAUSE, sequential).await.is_ok(), "the commits alone take 40 pauses");
             let mut batch = 0;
+            let mut replies = Vec::new();
             for _ in 0..300 {
-                let _reply = push_routine(&queue);
+                replies.push(push_routine(&queue));
                 if queue.is_ready() {
                     batch = queue.drain(100, 10_000).len();
                 }
