@@ -102,7 +102,7 @@ impl Drop for Alive {
 async fn dropping_anything_at_any_moment_leaves_no_belief_no_place_and_no_work_behind() -> anyhow::Result<()> {
     let cluster = Cluster::calm("sdk-dropped").await?;
     let near = client(&cluster)?;
-    let first = soon(election(&near, "main", SECOND)?.campaign()).await??;
+    let first = soon(election(&near, "main", 20 * SECOND)?.campaign()).await??;
 
     // The campaign is dropped in the queue, together with its client.
     {
@@ -148,14 +148,14 @@ async fn dropping_anything_at_any_moment_leaves_no_belief_no_place_and_no_work_b
     ensure!(stop.is_cancelled(), "a dropped guard still says go on");
 
     // Nothing may be left that blocks the next candidate.
-    let next = election(&near, "main", SECOND)?;
+    let next = election(&near, "main", 20 * SECOND)?;
     let (resigned, next) = tokio::join!(first.resign(), soon(next.campaign()));
     resigned?;
     let next = next??;
     let seen = near.get("main").await?;
     ensure!(next.is_leader() && seen.waiters == 0 && seen.token == next.token(), "{seen:?}");
     for name in ["other", "third"] {
-        ensure!(soon(election(&near, name, SECOND)?.campaign()).await??.is_leader());
+        ensure!(soon(election(&near, name, 20 * SECOND)?.campaign()).await??.is_leader());
     }
     cluster.passed()
 }
