@@ -14,8 +14,9 @@ use super::readiness::Readiness;
 
 /// The time for which a watch lasts that resumes at a shedding replica.
 pub(crate) const STALE_WATCH_TIME: Duration = Duration::from_secs(1);
-/// The time that a replica has to become ready after its start, before the first probe.
-const STARTUP_GRACE: Duration = Duration::from_secs(10);
+/// The time that a replica has to become ready after its start, before the first probe. It is short because a replica
+/// that restarts without its data never becomes ready, and candidates behind a load balancer stay until it sheds them.
+const STARTUP_GRACE: Duration = Duration::from_secs(2);
 /// The pause after a probe that an unready replica has passed.
 const PROBE_INTERVAL: Duration = Duration::from_millis(250);
 
@@ -116,7 +117,8 @@ mod tests {
             timeout(seconds * SECOND, shedding.begun()).await.is_ok()
         };
         let checks = async {
-            assert!(!sheds_within(14, None).await && shedding.is_stale(), "a slow start");
+            assert!(!sheds_within(6, None).await && shedding.is_stale(), "a slow start");
+            assert!(sheds_within(1, None).await, "an empty replica");
             assert!(!sheds_within(60, Some(1)).await && !shedding.is_stale());
             assert!(!sheds_within(4, None).await && !shedding.is_stale(), "an election");
             assert!(!sheds_within(60, Some(2)).await);
