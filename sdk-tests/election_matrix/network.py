@@ -47,7 +47,18 @@ class Network:
         relay += map(str, self._ports(NODES))
         self._relay = subprocess.Popen(relay, stdin=PIPE, stdout=PIPE, text=True, start_new_session=True)
         self.delay_responses(0)
+        self._block_direct_access()
         self.change()
+
+    def _block_direct_access(self) -> None:
+        """The rule has its own table and needs no connection tracking, so nothing slips through when others change."""
+        packets = f"meta skgid {Group.ONE_ADDRESS:d} ip daddr {HOST} tcp dport {_set(self._ports(NODES))}"
+        script = f"""table ip one_address {{
+            chain marks {{ type filter hook output priority -160; {packets} meta mark set 1; }}
+            chain rejects {{ type filter hook input priority -10; meta mark 1 reject with tcp reset; }}
+        }}
+        """
+        subprocess.run(["nft", "--file", "-"], input=script, text=True, check=True)
 
     def delay_responses(self, seconds: float) -> None:
         """Applies to the connections that go through the relay."""
@@ -99,13 +110,9 @@ class Network:
             yield f"ct mark {Group.DIRECT:d} tcp dport {_set(self._ports(NODES))} dnat to {RELAY_HOST}"
 
     def _faults(self) -> Iterable[str]:
-        def refuse(group: Group, nodes: Iterable[int]) -> str:
-            connections = f"ct state new ct mark {group:d} ct original ip daddr {HOST}"
-            return f"{connections} tcp dport {_set(self._ports(nodes))} reject with tcp reset"
-
-        yield refuse(Group.ONE_ADDRESS, NODES)
         if others := set(NODES) - set(self._rules.reachable):
-            yield refuse(Group.DIRECT, others)
+            connections = f"ct state new ct mark {Group.DIRECT:d} ct original ip daddr {HOST}"
+            yield f"{connections} tcp dport {_set(self._ports(others))} reject with tcp reset"
         if ports := self._ports([BAD], self._rules.dropped):
             yield f"ct mark {Group.BAD_REPLICA:d} drop"
             yield from (f"tcp {end} {_set(ports)} drop" for end in ("sport", "dport"))
