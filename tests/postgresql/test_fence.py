@@ -132,13 +132,13 @@ def test_partitions_are_protected_and_mistakes_change_nothing():
         ("import --table part", "would go around the fence"),
         ("import --table whole --table missing", '"missing" does not exist'),
         ("other --table whole --table orders", "another lease protects orders"),
-        ("default/import --table whole", "name the namespace with -n"),
+        ("default/import -n other --table whole", "namespace"),
     ]:
         with pytest.raises(AssertionError, match=error):
             protect(*words.split())
     sql("DELETE FROM whole; DELETE FROM part")
     assert "NAMESPACE/NAME" in attempt("psql", "-c", "CALL tenure.begin_hold('import', 1)").stderr
-    protect("import", "--table", "whole")
+    protect("default/import", "--table", "whole")
     assert_refused(session(), "INSERT INTO part VALUES (1)")
 
 

@@ -207,7 +207,9 @@ def test_a_recipe_works_and_warns_after_the_table_was_replaced(setup: Setup, way
         assert ("shop.orders" in said) == (WAYS[way].state != "protected"), said
         assert rows("TABLE orders") == [(1,)]
         if WAYS[way].is_repaired:
-            assert PROTECTED.items() <= states().items()
+            # These recipes work in the transaction of begin_hold, which must not lock a table that is still fenced.
+            only_warns = hides_warnings and WAYS[way].state == "not always"
+            assert states()["shop.orders"] == ("not always" if only_warns else "protected")
             assert_refused(NEXT_BATCH, 33)
 
 
