@@ -135,6 +135,11 @@ impl Proposer {
         self.0.queue.push(command, source, reply);
     }
 
+    #[cfg(test)]
+    pub(super) fn queue(&self) -> &CommandQueue {
+        &self.0.queue
+    }
+
     /// Proposes one command under `id`, in an entry that was stamped under `previous`.
     #[cfg(test)]
     pub(super) async fn propose_as(

@@ -74,6 +74,9 @@ struct Queue {
     jobs: VecDeque<Job>,
     /// The number of routine ones among them.
     routine: usize,
+    /// The number of routine commands, including those that were drained.
+    #[cfg(test)]
+    routine_total: usize,
     load: Load,
     /// The load of each source. The map keeps its capacity, so that counting allocates nothing.
     by_source: HashMap<SourceKey, Load>,
@@ -111,6 +114,10 @@ impl Queue {
 
     fn push(&mut self, job: Job) {
         self.routine += usize::from(job.reply.is_routine);
+        #[cfg(test)]
+        if job.reply.is_routine {
+            self.routine_total += 1;
+        }
         self.load += job.load();
         *self.by_source.entry(job.source).or_default() += job.load();
         self.jobs.push_back(job);
@@ -147,6 +154,12 @@ impl CommandQueue {
     pub(super) fn commands(&self) -> usize {
         let queues = self.queues.lock();
         queues.priority.jobs.len() + queues.ordinary.jobs.len()
+    }
+
+    /// Returns the number of routine commands that were queued since the queue was opened.
+    #[cfg(test)]
+    pub(super) fn routine_total(&self) -> usize {
+        self.queues.lock().priority.routine_total
     }
 
     /// Tells whether commands wait for which a drain is due. During a pause, routine ones only go along with others.

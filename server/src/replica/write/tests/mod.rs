@@ -14,7 +14,6 @@ use tenure_proto::{
 use self::cluster::{Cluster, Replica, TEST_TIMEOUT, acquire_command};
 use super::{
     SubmitError, forward,
-    gather::ROUTINE_PAUSE,
     reply::{Reply, SubmitFailure},
 };
 use crate::{
@@ -112,24 +111,16 @@ async fn acquire_behind_other_waiters_shares_the_entry_of_the_next_command_and_n
 
 #[tokio::test]
 async fn renewal_that_is_routine_at_a_follower_is_routine_at_the_raft_leader() {
-    const ROUNDS: usize = 9;
     let mut cluster = Cluster::founded(3).await;
-    let ids = [cluster.follower().await, cluster.raft_leader().await];
-    let token = cluster.of(ids[0]).acquire("db", "holder", 600_000).await;
-    let mut took = Vec::new();
-    for _ in 0..ROUNDS {
-        tokio::time::sleep(2 * ROUTINE_PAUSE).await;
-        let began = SystemClock.readings();
-        // The first renewal begins a pause at the raft leader, and the second one waits for its end.
-        for id in ids {
-            let renewal = Kind::Renew(peer::Renew { tokens: vec![token], ..peer::Renew::default() });
-            cluster.of(id).router.clone().routine(true).submit(renewal.into(), TEST_TIMEOUT).await.unwrap();
-        }
-        took.push(Duration::from_millis(ms_since(began)));
-    }
-    // A tick can take a renewal along.
-    took.sort();
-    assert!(took[ROUNDS / 2] >= ROUTINE_PAUSE * 9 / 10, "{took:?}");
+    let token = cluster.of(1).acquire("db", "holder", 600_000).await;
+    let follower = cluster.of(cluster.follower().await);
+    let leader = cluster.of(cluster.raft_leader().await);
+    // This also waits for the stream to the raft leader. A renewal that has to be retried is not routine.
+    assert_eq!(follower.renew(vec![token]).await, [true]);
+    assert_eq!(leader.proposer.queue().routine_total(), 0);
+    let renewal = Kind::Renew(peer::Renew { tokens: vec![token], ..peer::Renew::default() });
+    follower.router.clone().routine(true).submit(renewal.into(), TEST_TIMEOUT).await.unwrap();
+    assert_eq!(leader.proposer.queue().routine_total(), 1);
     cluster.stop().await;
 }
 
