@@ -18,7 +18,8 @@ impl NaiveTable {
         ended: Option<(u64, EndReason)>,
     ) {
         let now = self.clock;
-        let is_job = self.version == 9 && request.terms.due_time.is_some();
+        let opens_account = self.version >= 9 && request.terms.due_time.is_some();
+        let is_job = self.version == 9 && opens_account;
         self.owners.extend(request.principal.clone().map(|owner| (revision, owner)));
         let lease = self.lease(name);
         let initial = if claim.is_some() { request.duration.min(2000) } else { request.duration };
@@ -33,6 +34,7 @@ impl NaiveTable {
         lease.renew_revision = revision;
         lease.expired = false;
         lease.is_missed = false;
+        lease.has_account |= opens_account;
         lease.is_job |= is_job;
         lease.data.clear();
         lease.data_sequences.clear();
@@ -71,7 +73,7 @@ impl NaiveTable {
         let fails = self.version >= 10 && reason == EndReason::Expired;
         let lease = self.lease(name);
         let hold = lease.hold.take().expect("the lease is held");
-        lease.is_job |= fails && hold.request.terms.due_time.is_some();
+        lease.is_job |= fails && lease.has_account && hold.request.terms.due_time.is_some();
         let token = lease.token;
         let ran_out = [EndReason::Expired, EndReason::Unclaimed, EndReason::PREEMPTED].contains(&reason);
         lease.past.push(hold.summary(token, (has_facts && ran_out).then(|| entry(hold.renewed_at, []).wall)));

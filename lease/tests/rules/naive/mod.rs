@@ -182,7 +182,9 @@ impl Hold {
 struct Lease {
     /// True if the last worker of its group is gone without leaving.
     is_missed: bool,
-    /// True if a run has held it under cluster version 9, or has expired under a later one.
+    /// True if a run was granted under cluster version 9 or later. Without an account, an expired run is not a failure.
+    has_account: bool,
+    /// True if a run was granted under cluster version 9, or has failed under a later one.
     is_job: bool,
     /// The shards of its group that have expired or were released early, by number.
     troubles: BTreeMap<usize, healing::Trouble>,
