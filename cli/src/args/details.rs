@@ -170,10 +170,9 @@ const CRON: &[&str] = &[
      s up to 45 s.",
     "SIGINT, SIGTERM, SIGHUP and SIGQUIT are forwarded to the running command, and stop the runner. The run is then \
      completed only if the command exits with 0.",
-    "`--drain 10m`: Delays forwarding SIGTERM by up to 10 minutes, so that the run can finish. If `--kill-after` is \
-     longer than `--drain`, it is measured from when the runner receives SIGTERM. Otherwise, it is measured from the \
-     end of the drain time. With `--overlap replace` or `--repeat-interrupted`, a `--kill-after` that is not longer \
-     than `--drain` disables the delay.",
+    "`--drain 10m`: Delays forwarding SIGTERM by up to 10 minutes, so that the run can finish. `--kill-after` is \
+     measured from when the runner receives SIGTERM, and disables the delay unless it is longer than `--drain`. With \
+     `--drain-first`, the delay always applies, and `--kill-after` is measured from its end.",
     "A runner keeps running through cluster outages and failed commands, but exits if it cannot parse the job's \
      stored schedule. Each run publishes the schedule, time zone and next scheduled time as JSON in its holder data.",
 ];

@@ -110,7 +110,7 @@ impl<'a> Attendant<'a> {
             is_interrupted: false,
             started: clock::readings(),
             finishing: None,
-            kill_after_finishing: rules.kill_after.filter(|limit| Some(*limit) > rules.finish_within),
+            kill_after_finishing: rules.kill_after.filter(|_| !rules.drain_first),
             has_timed_out: false,
             has_started: true,
         }
@@ -242,8 +242,8 @@ impl<'a> Attendant<'a> {
         }
     }
 
-    /// Returns what is left of `--kill-after`. It counts from the signal to this process if it is longer than the
-    /// drain time, and otherwise from the signal to the command.
+    /// Returns what is left of `--kill-after`. It counts from the signal to this process, or with `--drain-first`
+    /// from the signal to the command.
     fn until_kill_after(&self) -> Option<Duration> {
         let asked = self.asked.map(|(_, at)| at).zip(self.rules.kill_after);
         let limits = asked.into_iter().chain(self.finishing.zip(self.kill_after_finishing));

@@ -27,6 +27,8 @@ pub(crate) struct Rules {
     pub(crate) timeout: Option<(Duration, Duration)>,
     /// The time for which TERM is kept from the command, so that it can finish.
     pub(crate) finish_within: Option<Duration>,
+    /// True if `kill_after` excludes the time for which TERM is kept from the command.
+    pub(crate) drain_first: bool,
     pub(crate) wait_for_all: bool,
     pub(crate) quiet: bool,
 }
@@ -34,7 +36,16 @@ pub(crate) struct Rules {
 impl Rules {
     pub(crate) fn new(duration: Duration, stop_before: Option<Duration>, quiet: bool) -> Self {
         let stop_before = stop_before.unwrap_or(duration / 3);
-        Self { duration, stop_before, kill_after: None, timeout: None, finish_within: None, wait_for_all: false, quiet }
+        Self {
+            duration,
+            stop_before,
+            kill_after: None,
+            timeout: None,
+            finish_within: None,
+            drain_first: false,
+            wait_for_all: false,
+            quiet,
+        }
     }
 
     pub(crate) fn check(self) -> Result<(), Failed> {

@@ -24,7 +24,7 @@ mod unrecorded;
 
 use std::{ffi::OsString, time::Duration};
 
-use clap::value_parser;
+use clap::{builder::BoolishValueParser, value_parser};
 use jiff::Timestamp;
 use serde_json::json;
 use tenure_client::v1::{self, left_out::Reason};
@@ -93,6 +93,9 @@ pub(crate) struct CronArgs {
     /// asked to yield [default with --overlap replace: 30s]
     #[arg(long, value_parser = parse_time, value_name = "DURATION")]
     pub(crate) drain: Option<Duration>,
+    /// Always wait for --drain before forwarding SIGTERM, and measure --kill-after from the forwarded signal
+    #[arg(long, env = "TENURE_DRAIN_FIRST", hide_env_values = true, value_parser = BoolishValueParser::new())]
+    pub(crate) drain_first: bool,
     /// Kill the command and its descendants this long after SIGINT, SIGTERM, SIGHUP, SIGQUIT or a yield request
     /// [default: never]
     #[arg(long, value_parser = parse_duration, value_name = "DURATION")]
@@ -126,11 +129,10 @@ impl CronArgs {
         }
     }
 
-    /// Returns the time for which TERM is kept from a command. If the flags allow a run to be interrupted,
+    /// Returns the time for which TERM is kept from a command. Without `--drain-first`,
     /// `--kill-after` limits the whole shutdown, so a drain time that does not fit into it is skipped.
     fn time_to_finish(&self) -> Option<Duration> {
-        let is_interruptible = self.overlap == Overlap::Replace || self.repeat_interrupted;
-        self.drain.filter(|drain| !is_interruptible || self.kill_after.is_none_or(|limit| *drain < limit))
+        self.drain.filter(|drain| self.drain_first || self.kill_after.is_none_or(|limit| *drain < limit))
     }
 }
 
@@ -170,7 +172,8 @@ fn read_schedule(args: &CronArgs) -> Result<Timetable, Failed> {
     }
     if args.drain.is_some() && args.time_to_finish().is_none() && !args.hold.quiet {
         note(
-            "warning: --kill-after counts from the signal and is not longer than --drain, so TERM is passed on at once",
+            "warning: --kill-after counts from the signal and is not longer than --drain, so TERM is passed on at \
+             once; add --drain-first to let the run finish first",
         );
     }
     Ok(timetable)

@@ -61,6 +61,7 @@ pub(crate) async fn cron(client: &Client, namespace: &str, args: CronArgs, inher
         kill_after: args.kill_after,
         timeout: args.run_timeout.map(|limit| (limit, args.drain.unwrap_or(DEFAULT_DRAIN))),
         finish_within: args.time_to_finish(),
+        drain_first: args.drain_first,
         wait_for_all: args.wait_for_all,
         ..args.hold.rules()
     };

@@ -166,16 +166,16 @@ async fn command_gets_term_before_kill_after_and_is_repeated_if_it_stops_halfway
 }
 
 #[tokio::test]
-async fn short_kill_after_starts_when_the_drain_time_is_over() -> anyhow::Result<()> {
+async fn short_kill_after_skips_the_drain_time_unless_drain_first_is_set() -> anyhow::Result<()> {
     let cluster = Cluster::one("cli-due-drain").await?;
+    let finishes = "echo ready; sleep 3; echo finished";
+    let hangs = "trap 'echo term' TERM; echo ready; while :; do sleep 1; done";
+    let saves = "trap 'echo saved; exit' TERM; echo ready; sleep 600 & wait";
     for (line, script, expected) in [
-        ("finishes --drain 10m --kill-after 100ms", "echo ready; sleep 3; echo finished", "finished"),
-        ("hangs --drain 2s --kill-after 2s", "trap 'echo term' TERM; echo ready; while :; do sleep 1; done", "term"),
-        (
-            "replaced --overlap replace --drain 10m --kill-after 1m",
-            "trap 'echo saved; exit' TERM; echo ready; sleep 600 & wait",
-            "saved",
-        ),
+        ("default --drain 10m --kill-after 1m", saves, "saved"),
+        ("equal --overlap replace --drain 10m --kill-after 10m", saves, "saved"),
+        ("finishes --drain-first --overlap replace --drain 10m --kill-after 100ms", finishes, "finished"),
+        ("hangs --drain-first --drain 2s --kill-after 2s", hangs, "term"),
     ] {
         let schedule = format!("{} * * * * *", (clock::wall_seconds() + 5) % 60);
         let runner = runner(&cluster, &schedule, line, script, None)?;
@@ -183,6 +183,23 @@ async fn short_kill_after_starts_when_the_drain_time_is_over() -> anyhow::Result
         runner.signal(Signal::TERM)?;
         let ended = runner.ended().await?.exited(0)?;
         ensure!(ended.out.contains(expected), "{line}: {ended:?}");
+        ensure!(ended.err.contains("add --drain-first") != line.contains("--drain-first"), "{line}: {ended:?}");
+    }
+    cluster.passed()
+}
+
+#[tokio::test]
+async fn long_kill_after_includes_the_drain_time_unless_drain_first_is_set() -> anyhow::Result<()> {
+    let cluster = Cluster::one("cli-due-kill-after").await?;
+    // The cleanup ends 9 s after the signal to the runner. KILL is due after 6.1 s, or 12.1 s with the flag.
+    let script = "trap 'sleep 3; echo saved; exit' TERM; echo ready; sleep 600 & wait";
+    for (job, saves) in [("default", false), ("first --drain-first", true)] {
+        let schedule = format!("{} * * * * *", (clock::wall_seconds() + 5) % 60);
+        let runner = runner(&cluster, &schedule, &format!("{job} --drain 6s --kill-after 6100ms"), script, None)?;
+        runner.line("its start", |line| (line == "ready").then_some(())).await?;
+        runner.signal(Signal::TERM)?;
+        let ended = runner.ended().await?.exited(0)?;
+        ensure!(ended.out.contains("saved") == saves, "{job}: {ended:?}");
     }
     cluster.passed()
 }
