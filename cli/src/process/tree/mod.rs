@@ -74,10 +74,9 @@ impl Process {
         matches!(test_kill_process(self.pid), Err(Errno::PERM | Errno::ACCESS))
     }
 
-    /// Returns false if this user may not inspect the descriptors of the process.
-    pub(crate) fn has_our_stderr(&self) -> bool {
-        let target = |pid: Pid| fs::read_link(format!("/proc/{}/fd/2", pid.as_raw_nonzero())).ok();
-        is_our_proc() && target(self.pid).is_some_and(|theirs| Some(theirs) == target(getpid()))
+    /// Tells whether the process still exists, and is in a process group other than `group`.
+    pub(crate) fn is_outside(&self, group: Option<Pid>) -> bool {
+        nix::unistd::getpgid(Some(named(self.pid))).is_ok_and(|own| Some(own) != group.map(named))
     }
 
     pub(crate) fn is_in_our_session(&self) -> bool {

@@ -6,14 +6,15 @@ use std::{
     io,
     os::unix::process::ExitStatusExt as _,
     process::{ExitStatus, Stdio},
-    sync::Arc,
+    sync::{Arc, Once},
     time::Duration,
 };
 
+use clap::builder::BoolishValueParser;
 use tokio::{
     io::AsyncReadExt as _,
     process::Command,
-    sync::{OwnedSemaphorePermit, Semaphore},
+    sync::{OwnedSemaphorePermit, Semaphore, oneshot},
     time::timeout,
 };
 
@@ -46,7 +47,8 @@ pub(super) struct CheckArgs {
     #[arg(long, value_name = "DURATION", value_parser = parse_time, requires = "check")]
     check_timeout: Option<Duration>,
     /// Keep every process that leaves the check's process group, even if the check fails or times out
-    #[arg(long, requires = "check")]
+    // It does not require --check, because the variable may be set for all candidates on a host.
+    #[arg(long, env = "TENURE_CHECK_KEEP_DAEMONS", hide_env_values = true, value_parser = BoolishValueParser::new())]
     check_keep_daemons: bool,
 }
 
@@ -111,6 +113,13 @@ impl Check {
     }
 }
 
+fn warn_of_stopped_daemon() {
+    static WARNING: Once = Once::new();
+    WARNING.call_once(|| {
+        note("warning: stopping a daemon that the check started; add --check-keep-daemons to keep it running");
+    });
+}
+
 async fn run(command: &str, keeps_daemons: bool, permit: OwnedSemaphorePermit) -> io::Result<Option<String>> {
     let mut supervisor = Command::new(supervisor::program());
     let word = if keeps_daemons { supervisor::WORD_KEEP_DAEMONS } else { supervisor::WORD };
@@ -121,7 +130,14 @@ async fn run(command: &str, keeps_daemons: bool, permit: OwnedSemaphorePermit) -
     let _lifeline = child.stdin.take();
     let mut stdout = child.stdout.take().ok_or(io::ErrorKind::BrokenPipe)?;
     let mut stderr = child.stderr.take().ok_or(io::ErrorKind::BrokenPipe)?;
+    let (report, mut status) = oneshot::channel();
     tokio::spawn(async move {
+        if let Ok(status) = stdout.read_i32().await {
+            let _ = report.send(status);
+        }
+        if stdout.read_u8().await.is_ok() {
+            warn_of_stopped_daemon();
+        }
         let _ = child.wait().await;
         drop(permit);
     });
@@ -131,7 +147,6 @@ async fn run(command: &str, keeps_daemons: bool, permit: OwnedSemaphorePermit) -
             (&mut stderr).take(MAX_SHOWN_BYTES).read_to_end(&mut said).await?;
             tokio::io::copy(&mut stderr, &mut tokio::io::sink()).await
         });
-        let mut status = std::pin::pin!(stdout.read_i32());
         tokio::select! {
             _ = &mut read => status.await,
             status = &mut status => {

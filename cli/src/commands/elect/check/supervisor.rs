@@ -1,7 +1,9 @@
-//! The process between `tenure elect` and one run of its check. It writes the wait status of the command to stdout.
+//! The process between `tenure elect` and one run of its check. It writes the wait status of the command to stdout,
+//! followed by one byte if it stops a daemon of a successful check.
 //!
-//! **Invariant**: it exits only when no descendant is left, except [`Spared`] ones. It ends them when the command has
-//! ended, or when its stdin closes, which happens at the timeout and at any end of `tenure elect`, also by KILL.
+//! **Invariant**: it exits only when no descendant is left. It ends them when the command has ended, or when its stdin
+//! closes, which happens at the timeout and at any end of `tenure elect`, also by KILL. `--check-keep-daemons` exempts
+//! daemons, which are the processes that have left the command's process group.
 
 use std::{
     ffi::OsStr,
@@ -18,7 +20,7 @@ use rustix::process::{Pid, Signal, kill_process_group, test_kill_process_group};
 
 use crate::base::{clock, fail::Failed};
 #[cfg(target_os = "linux")]
-use crate::process::tree::{Process, Tree, only_zombies_in, send};
+use crate::process::tree::{Tree, only_zombies_in, send};
 
 /// The argument that makes `tenure` a supervisor. Users never type it.
 pub(super) const WORD: &str = "__check";
@@ -43,29 +45,19 @@ pub(super) fn program() -> PathBuf {
 
 /// Runs the supervisor if `word`, the first argument of this process, requests one.
 pub(crate) fn run_if_requested(word: &OsStr, command: &OsStr) -> Option<ExitCode> {
-    let spared = match word.to_str()? {
-        WORD => Spared::Nothing,
-        WORD_KEEP_DAEMONS => Spared::OutsideGroup,
+    let keeps_daemons = match word.to_str()? {
+        WORD => false,
+        WORD_KEEP_DAEMONS => true,
         _ => return None,
     };
-    Some(match supervise(command, spared) {
+    Some(match supervise(command, keeps_daemons) {
         Ok(()) => ExitCode::SUCCESS,
         Err(error) => Failed::from(error).report(),
     })
 }
 
-/// The processes that may outlive a check.
-#[derive(Clone, Copy, PartialEq, Eq)]
-enum Spared {
-    Nothing,
-    /// Processes that have left the check's session, and have closed or redirected its stderr.
-    Daemons,
-    /// Processes that have left the check's process group.
-    OutsideGroup,
-}
-
-fn supervise(command: &OsStr, spared: Spared) -> io::Result<()> {
-    let mut descendants = Descendants::adopt(spared);
+fn supervise(command: &OsStr, keeps_daemons: bool) -> io::Result<()> {
+    let mut descendants = Descendants::adopt(keeps_daemons);
     let (ended, end) = mpsc::channel();
     let given_up = ended.clone();
     thread::Builder::new().spawn(move || {
@@ -78,9 +70,7 @@ fn supervise(command: &OsStr, spared: Spared) -> io::Result<()> {
     descendants.group = Pid::from_raw(shell.id().cast_signed());
     thread::Builder::new().spawn(move || ended.send(shell.wait().ok()))?;
     if let Ok(Some(status)) = end.recv() {
-        if status.success() && spared == Spared::Nothing {
-            descendants.spared = Spared::Daemons;
-        }
+        descendants.reports_daemon = status.success();
         io::stdout().write_all(&status.into_raw().to_be_bytes())?;
         io::stdout().flush()?;
     }
@@ -91,29 +81,22 @@ fn supervise(command: &OsStr, spared: Spared) -> io::Result<()> {
 struct Descendants {
     /// The process group of the command. On other systems than Linux, the processes that leave it are not found.
     group: Option<Pid>,
-    spared: Spared,
+    keeps_daemons: bool,
+    /// True if the check has succeeded, and no stopped daemon has been reported yet.
+    reports_daemon: bool,
     #[cfg(target_os = "linux")]
     tree: Tree,
 }
 
 impl Descendants {
-    fn adopt(spared: Spared) -> Self {
+    fn adopt(keeps_daemons: bool) -> Self {
         Self {
             group: None,
-            spared,
+            keeps_daemons,
+            reports_daemon: false,
             #[cfg(target_os = "linux")]
             tree: Tree::adopt(),
         }
-    }
-
-    /// Returns the processes to stop in addition to the process group.
-    #[cfg(target_os = "linux")]
-    fn leftovers(&self) -> impl Iterator<Item = Process> {
-        self.tree.processes().into_iter().filter(|process| match self.spared {
-            Spared::Nothing => true,
-            Spared::Daemons => process.is_in_our_session() || process.has_our_stderr(),
-            Spared::OutsideGroup => false,
-        })
     }
 
     /// Tells whether a process is left that must be stopped.
@@ -123,20 +106,23 @@ impl Descendants {
         #[cfg(target_os = "linux")]
         {
             self.tree.reap(None);
-            !self.tree.is_empty()
-                && (self.spared == Spared::Nothing
-                    || self.group.is_some_and(|group| !only_zombies_in(group))
-                    || self.leftovers().next().is_some())
+            !self.tree.is_empty() && (!self.keeps_daemons || self.group.is_some_and(|group| !only_zombies_in(group)))
         }
         #[cfg(not(target_os = "linux"))]
         self.group.is_some()
     }
 
-    fn signal(&self, signal: Signal) {
+    fn signal(&mut self, signal: Signal) {
         // The next look tells what has become of the signal.
         #[cfg(target_os = "linux")]
-        for process in self.leftovers() {
-            send(process, &[signal]);
+        if !self.keeps_daemons {
+            for process in self.tree.processes() {
+                if self.reports_daemon && process.is_outside(self.group) {
+                    self.reports_daemon = false;
+                    let _ = io::stdout().write_all(&[1]).and_then(|()| io::stdout().flush());
+                }
+                send(process, &[signal]);
+            }
         }
         if let Some(group) = self.group {
             let _ = kill_process_group(group, signal);
@@ -147,7 +133,7 @@ impl Descendants {
 impl Drop for Descendants {
     fn drop(&mut self) {
         let ended = clock::readings();
-        while self.spared != Spared::Nothing && self.remain() && clock::since(ended) < DETACH_TIMEOUT {
+        while self.keeps_daemons && self.remain() && clock::since(ended) < DETACH_TIMEOUT {
             thread::sleep(POLL_INTERVAL);
         }
         let begun = clock::readings();
