@@ -10,7 +10,11 @@ use crate::base::text::parse_duration;
 pub(crate) enum Cluster {
     /// Show the members, the Raft leader and replication progress
     #[command(after_help = "Example:\n  tenure cluster status --endpoints tenure-2:7400")]
-    Status,
+    Status {
+        /// Omit the "Under way:" lines, so that the output ends with the member table
+        #[arg(long)]
+        table_only: bool,
+    },
     /// Show each member's health, with the cause and start of any problem; exit with 1 if any is unhealthy
     #[command(after_help = "Example:\n  tenure cluster health")]
     Health,

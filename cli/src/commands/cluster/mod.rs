@@ -110,12 +110,13 @@ struct Members {
 
 pub(crate) async fn run(client: &Client, printer: Printer, command: Cluster) -> Result<(), Failed> {
     match command {
-        Cluster::Status => status(
+        Cluster::Status { table_only } => status(
             printer,
             &client
                 .raw()
                 .best_cluster_status(StatusRequest { include_state_hash: printer.is_document(), include_health: false })
                 .await?,
+            table_only,
         ),
         Cluster::Health => health::health(client, printer).await,
         Cluster::Upgrade { finish: true, .. } => settings::finish_upgrade(client, printer).await,
@@ -167,7 +168,7 @@ fn redundancy_warning(voters: usize) -> Option<&'static str> {
     }
 }
 
-fn status(printer: Printer, status: &StatusResponse) -> Result<(), Failed> {
+fn status(printer: Printer, status: &StatusResponse, table_only: bool) -> Result<(), Failed> {
     let header = status.header.clone().unwrap_or_default();
     if status.members.is_empty() {
         note(&format!(
@@ -203,13 +204,8 @@ fn status(printer: Printer, status: &StatusResponse) -> Result<(), Failed> {
         }
         None | Some(Output::Table | Output::Wide) => {
             let table = members(printer, &status.members, status.progress_known);
-            printer.text(&format!("{}\n{table}", summary(status)))?;
-            if printer.watched {
-                return printer.text(&under_way(status));
-            }
-            // Scripts read every line below the header as a member.
-            under_way(status).trim_start().lines().for_each(note);
-            Ok(())
+            let footer = if table_only { String::new() } else { under_way(status) };
+            printer.text(&format!("{}\n{table}{footer}", summary(status)))
         }
     }
 }

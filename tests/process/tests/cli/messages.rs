@@ -218,7 +218,7 @@ async fn closed_pipe_changes_no_exit_code_and_a_full_disk_does() -> anyhow::Resu
 }
 
 #[tokio::test]
-async fn piped_cluster_status_ends_with_its_table() -> anyhow::Result<()> {
+async fn cluster_status_ends_with_its_table_on_request() -> anyhow::Result<()> {
     let mut cluster = Cluster::prepare("cli-status-pipe", Settings::one())?;
     // With the data of an earlier release, an upgrade is in progress.
     let archive = binaries::repository().join("tests/data/013f01d/stopped.tar.gz");
@@ -228,8 +228,10 @@ async fn piped_cluster_status_ends_with_its_table() -> anyhow::Result<()> {
     ensure!(unpacked.success());
     cluster.start_all().await?;
     let status = run(&cluster, &["cluster", "status"]).await?.exited(0)?;
+    ensure!(status.out.contains("\n\nUnder way: the upgrade"), "{status:?}");
+    let status = run(&cluster, &["cluster", "status", "--table-only"]).await?.exited(0)?;
     ensure!(status.out.lines().last().is_some_and(|row| row.contains("VOTER")), "{status:?}");
-    ensure!(status.err.contains("Under way: the upgrade"), "{status:?}");
+    ensure!(!status.err.contains("Under way"), "{status:?}");
     let json: Value = run(&cluster, &["cluster", "status", "-o", "json"]).await?.exited(0)?.out.parse()?;
     ensure!(json["underWay"][0].is_string(), "{json}");
     cluster.passed()
