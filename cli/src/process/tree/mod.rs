@@ -74,9 +74,9 @@ impl Process {
         matches!(test_kill_process(self.pid), Err(Errno::PERM | Errno::ACCESS))
     }
 
-    /// Tells whether the process still exists, and is in a process group other than `group`.
+    /// Tells whether the process is in a process group other than `group`.
     pub(crate) fn is_outside(&self, group: Option<Pid>) -> bool {
-        nix::unistd::getpgid(Some(named(self.pid))).is_ok_and(|own| Some(own) != group.map(named))
+        self.group.is_some() && self.group != group
     }
 
     pub(crate) fn is_in_our_session(&self) -> bool {
