@@ -328,6 +328,8 @@ impl ClientBuilder {
             attempt_timeout: self.attempt_timeout,
             stream_broke_at: None.into(),
             is_slow: false.into(),
+            was_renewal_slow: false.into(),
+            release_hedges: Semaphore::new(MAX_RELEASES),
             strict_writes: self.strict_writes,
             silence: self.silence,
             warnings: Warnings::default(),

@@ -227,7 +227,7 @@ impl LeaseAttempt {
     pub async fn give_up(mut self) -> Result<(), Error> {
         match std::mem::replace(&mut self.state, State::Decided) {
             State::Acquiring(stream) if stream.is_undecided() => (*stream).give_up().await,
-            State::Claiming(token, _) => self.raw.release(self.release_of(token)).await.map(drop),
+            State::Claiming(token, _) => self.raw.release_hedged(self.release_of(token)).await,
             State::Begin | State::Acquiring(_) | State::Decided => Ok(()),
         }
     }
@@ -366,7 +366,7 @@ impl LeaseAttempt {
             }
             State::Claiming(token, _) => {
                 let (raw, request) = (self.raw.clone(), self.release_of(token));
-                cleanups.spawn_on(async move { raw.release(request).await }, &runtime);
+                cleanups.spawn_on(async move { raw.release_hedged(request).await }, &runtime);
             }
             State::Begin | State::Acquiring(_) | State::Decided => {}
         }

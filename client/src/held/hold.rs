@@ -84,7 +84,7 @@ const CLAIM_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// Returns the times for a claim. It must arrive soon, so it is hedged early, but its answer may be late.
 pub(crate) fn claim_urgency(duration: Duration, request_timeout: Duration) -> Urgency {
-    Urgency::hedged_after(duration.min(CLAIM_TIMEOUT) / 2, duration.min(request_timeout))
+    Urgency::of_claim(duration.min(CLAIM_TIMEOUT) / 2, duration.min(request_timeout))
 }
 
 /// The time after which a holder claims a grant on which it relies already. A claim at once would take the one entry that

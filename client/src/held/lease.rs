@@ -394,7 +394,7 @@ struct Release {
 
 impl Release {
     async fn send(self) -> Result<(), Error> {
-        let released = self.raw.release(self.request.clone()).await.map(drop);
+        let released = self.raw.release_hedged(self.request.clone()).await;
         if self.is_given_up && is_unanswered(&released) {
             release_until_answered(&self.raw, self.request, Duration::ZERO);
         }
@@ -437,7 +437,7 @@ pub(crate) async fn release_holds(raw: &RawClient, keepalive: &Keepalive, holds:
         let (own, share) = (raw.clone(), share.to_vec());
         raw.transport().cleanups.spawn(async move {
             for hold in share {
-                own.release(release_of(&hold)).await?;
+                own.release_hedged(release_of(&hold)).await?;
             }
             Ok(())
         })

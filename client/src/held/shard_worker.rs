@@ -266,7 +266,7 @@ impl Worker {
 
     async fn end_place(&self) -> Result<(), Error> {
         if !self.state().has_no_place {
-            self.raw.release(self.place.clone()).await?;
+            self.raw.release_hedged(self.place.clone()).await?;
             self.has_no_place();
         }
         Ok(())

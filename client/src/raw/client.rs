@@ -141,6 +141,12 @@ impl RawClient {
         self.unary(call, request, async |channel, request| lease_service(channel).release(request).await).await
     }
 
+    /// Releases with hedges. It returns no outcome, because the attempt that responds first may be the second to apply.
+    pub(crate) async fn release_hedged(&self, request: v1::ReleaseRequest) -> Result<(), Error> {
+        let call = Call::new("release", &request.namespace, &request.name, Effect::Idempotent);
+        Retry::new(&self.transport, call, self.transport.request_timeout).release(request).await
+    }
+
     /// Creates a lease, or edits its labels, annotations and retention.
     ///
     /// # Errors

@@ -5,10 +5,10 @@
 //! of its own attempt. No attempt is given up for its silence while one of its answers is of use.
 
 use std::{
-    collections::{BTreeMap, VecDeque},
+    collections::{BTreeMap, BTreeSet, VecDeque},
     future::poll_fn,
     pin::Pin,
-    sync::{Arc, Mutex, PoisonError},
+    sync::{Arc, Mutex, PoisonError, atomic::Ordering},
     task::{Context, Poll, ready},
     time::Duration,
 };
@@ -42,6 +42,8 @@ const MIN_HEDGE_DELAY: Duration = Duration::from_millis(20);
 /// The number of hedged attempts behind one address. If a third of all connections lead to a dead replica, one of
 /// 177,000 renewals meets no other.
 const HEDGES_BEHIND_ONE_ADDRESS: u32 = 10;
+/// The number of hedges of a claim behind one address.
+const CLAIM_HEDGES: u32 = 6;
 const USUAL_ATTEMPTS: usize = 3;
 const MIN_HEDGE_STEP: Duration = Duration::from_millis(100);
 /// The slowest response after which a silence is taken for a dead replica, and not for a busy cluster.
@@ -58,17 +60,23 @@ pub(crate) struct Urgency {
     patience: Duration,
     /// The usual time between such messages.
     interval: Duration,
+    is_claim: bool,
 }
 
 impl Urgency {
     /// For holds that have the time `left`, and are renewed every `interval`.
     pub(crate) const fn of_holds(left: Duration, interval: Duration) -> Self {
-        Self { limit: left, patience: Duration::MAX, interval }
+        Self { limit: left, patience: Duration::MAX, interval, is_claim: false }
     }
 
     /// For a single message, whose answer is of use for `limit`.
     pub(crate) const fn hedged_after(patience: Duration, limit: Duration) -> Self {
-        Self { limit, patience, interval: Duration::ZERO }
+        Self { limit, patience, interval: Duration::ZERO, is_claim: false }
+    }
+
+    /// For a claim, which gets more hedges behind one address than other single messages.
+    pub(crate) const fn of_claim(patience: Duration, limit: Duration) -> Self {
+        Self { is_claim: true, ..Self::hedged_after(patience, limit) }
     }
 
     /// Returns the silences after which the second and the third attempt begin. The third waits for one and a half
@@ -86,7 +94,8 @@ impl Urgency {
             let step = (left.saturating_sub(first) / HEDGES_BEHIND_ONE_ADDRESS).max(MIN_HEDGE_STEP);
             Hedges { first, step, count: HEDGES_BEHIND_ONE_ADDRESS }
         } else {
-            Hedges { first, step: second - first, count: 2 }
+            let count = if must_search && self.is_claim { CLAIM_HEDGES } else { 2 };
+            Hedges { first, step: second - first, count }
         }
     }
 }
@@ -105,6 +114,13 @@ impl Hedges {
         let Some(earlier) = u32::try_from(open).ok()?.checked_sub(1) else { return Some(Duration::ZERO) };
         (earlier < self.count).then(|| self.first.saturating_add(self.step.saturating_mul(earlier)))
     }
+}
+
+/// Tells whether the only reachable endpoint gets an attempt beside `open` others. `silence` is that of the newest.
+fn is_fallback_due(open: usize, silence: Duration, left: Duration, was_quick: bool) -> bool {
+    let limit = if was_quick { HEDGES_BEHIND_ONE_ADDRESS } else { 1 };
+    u32::try_from(open).is_ok_and(|open| open <= limit)
+        && silence >= (left / HEDGES_BEHIND_ONE_ADDRESS).max(MIN_HEDGE_STEP)
 }
 
 #[derive(Debug)]
@@ -140,6 +156,8 @@ struct Attempt {
     outstanding: VecDeque<(u64, Readings)>,
     /// Set if it began beside another attempt.
     is_hedge: bool,
+    /// Set if it began outside the schedule of hedges, because no other endpoint was reachable.
+    is_fallback: bool,
 }
 
 enum Answers {
@@ -198,6 +216,8 @@ pub(super) struct Pipeline {
     resume_at: Duration,
     /// Set unless the last response was slow or has never come.
     was_quick: bool,
+    /// The endpoints whose last attempt could not connect, since the last response.
+    unreachable: BTreeSet<String>,
 }
 
 impl Pipeline {
@@ -214,6 +234,7 @@ impl Pipeline {
             base: transport.clock.readings(),
             resume_at: Duration::ZERO,
             was_quick: true,
+            unreachable: BTreeSet::new(),
         }
     }
 
@@ -229,7 +250,7 @@ impl Pipeline {
             }
             let next_attempt = self.next_attempt();
             if next_attempt.is_some_and(|due| due <= now) {
-                self.begin_attempt(now);
+                self.begin_attempt(now, None);
                 continue;
             }
             let wake_at = self.unanswered.values().map(|unanswered| unanswered.expires).chain(next_attempt).min();
@@ -239,7 +260,12 @@ impl Pipeline {
                 biased;
                 (at, answer) = poll_fn(|context| poll_first(attempts, context)) => match answer {
                     Ok(response) => self.deliver(at, response),
-                    Err(status) => self.fail(at, |retry| retry.failure(&status)),
+                    Err(status) => {
+                        self.fail(at, |retry| retry.failure(&status));
+                        if let Some(link) = self.fallback() {
+                            self.begin_attempt(self.now(), Some(link));
+                        }
+                    }
                 },
                 message = self.messages.recv(), if !self.closing && self.unanswered.len() < MAX_IN_FLIGHT => {
                     match message {
@@ -279,14 +305,13 @@ impl Pipeline {
 
     /// Returns the time at which one more attempt is to begin.
     fn next_attempt(&self) -> Option<Duration> {
+        let open = self.attempts.iter().filter(|attempt| !attempt.is_fallback).count();
         // Further hedges look for a replica that is not silent, and would only multiply attempts that fail at once.
-        if self.attempts.len() >= USUAL_ATTEMPTS
-            && self.trouble.lock().unwrap_or_else(PoisonError::into_inner).is_some()
-        {
+        if open >= USUAL_ATTEMPTS && self.trouble.lock().unwrap_or_else(PoisonError::into_inner).is_some() {
             let newest = self.attempts.last()?.outstanding.front()?.1.elapsed_max(self.base);
-            return Some(self.attempt_due(self.attempts.len())?.max(self.resume_at).max(newest + MAX_BACKOFF));
+            return Some(self.attempt_due(open)?.max(self.resume_at).max(newest + MAX_BACKOFF));
         }
-        Some(self.attempt_due(self.attempts.len())?.max(self.resume_at))
+        Some(self.attempt_due(open)?.max(self.resume_at))
     }
 
     /// Returns the time from which some message needs more than `open` attempts.
@@ -294,12 +319,25 @@ impl Pipeline {
         self.unanswered.values().filter_map(|it| Some(it.taken.saturating_add(it.hedges.delay(open)?))).min()
     }
 
-    fn begin_attempt(&mut self, now: Duration) {
+    /// Returns a new connection to the only reachable endpoint, if its attempts have been silent for long enough.
+    fn fallback(&self) -> Option<Link> {
+        if self.unreachable.is_empty() || self.unreachable.len() + 1 < self.transport.endpoints.len() {
+            return None;
+        }
+        let silent = Vec::from_iter(self.attempts.iter().filter(|it| !self.unreachable.contains(it.link.address())));
+        let newest = silent.last()?;
+        let silence = self.transport.clock.readings().elapsed_max(newest.outstanding.front()?.1);
+        let left = self.unanswered.values().map(|unanswered| unanswered.expires).min()?.saturating_sub(self.now());
+        is_fallback_due(silent.len(), silence, left, self.was_quick).then(|| Link::new(newest.link.address()))
+    }
+
+    fn begin_attempt(&mut self, now: Duration, fallback: Option<Link>) {
         let endpoints = &self.transport.endpoints;
         self.retry.start_background_tasks();
         let busy: Vec<Link> = self.attempts.iter().map(|attempt| attempt.link.clone()).collect();
         busy.iter().for_each(Link::avoid_its_address);
-        let link = endpoints.beside(&busy);
+        let is_fallback = fallback.is_some();
+        let link = fallback.unwrap_or_else(|| endpoints.beside(&busy));
         let last_expiry = self.unanswered.values().map(|unanswered| unanswered.expires).max().unwrap_or_default();
         let channel = endpoints.patient_channel(&link, last_expiry.saturating_sub(now));
         let sent_flag = SentFlag::default();
@@ -308,7 +346,8 @@ impl Pipeline {
         let answers =
             Answers::Opening(Box::pin(async move { service.renew(UnboundedReceiverStream::new(outbound)).await }));
         let is_hedge = !busy.is_empty();
-        let mut attempt = Attempt { link, sent_flag, requests, answers, outstanding: VecDeque::new(), is_hedge };
+        let mut attempt =
+            Attempt { link, sent_flag, requests, answers, outstanding: VecDeque::new(), is_hedge, is_fallback };
         let sent = self.transport.clock.readings();
         for (number, unanswered) in &self.unanswered {
             attempt.send(*number, &unanswered.message.request, sent);
@@ -330,6 +369,8 @@ impl Pipeline {
         }
         let _ = message.reply.send(Ok(Answered { response, sent }));
         self.was_quick = self.transport.clock.readings().elapsed_max(sent) <= QUICK_RESPONSE;
+        self.transport.was_renewal_slow.store(!self.was_quick, Ordering::Relaxed);
+        self.unreachable.clear();
         self.resume_at = Duration::ZERO;
         self.retry.succeeded();
         *self.trouble.lock().unwrap_or_else(PoisonError::into_inner) = None;
@@ -342,6 +383,7 @@ impl Pipeline {
         self.attempts.truncate(1);
         self.unanswered.values_mut().for_each(|unanswered| unanswered.was_tried |= is_raced);
         let winner = &mut self.attempts[0];
+        winner.is_fallback = false;
         if std::mem::take(&mut winner.is_hedge) {
             self.transport.endpoints.move_to(&winner.link);
             self.transport.search_timer.postpone(&self.transport.random);
@@ -356,6 +398,11 @@ impl Pipeline {
         let Some((oldest, _)) = outstanding.front() else { return };
         self.retry.turn_to(link.clone(), sent_flag);
         let failure = describe(&self.retry);
+        if failure.unsent {
+            self.unreachable.insert(link.address().to_owned());
+        } else {
+            self.unreachable.remove(link.address());
+        }
         self.unanswered.values_mut().for_each(|unanswered| unanswered.was_tried |= !failure.unsent);
         *self.trouble.lock().unwrap_or_else(PoisonError::into_inner) = Some(failure.clone());
         let backoff = match self.retry.judge(failure) {
@@ -434,5 +481,20 @@ mod tests {
         };
         assert_eq!(delays(false), [0, 2_500, 7_500]);
         assert_eq!(delays(true), [0, 2_500, 2_750, 3_000, 3_250, 3_500, 3_750, 4_000, 4_250, 4_500, 4_750]);
+    }
+
+    #[test]
+    fn claim_behind_one_address_gets_six_hedges() {
+        let left = Duration::from_secs(10);
+        let claim = Urgency::of_claim(Duration::from_secs(1), left);
+        assert_eq!([false, true].map(|must_search| claim.hedges(left, must_search).count), [2, 6]);
+    }
+
+    #[test]
+    fn fallbacks_are_spaced_and_limited() {
+        let millis = Duration::from_millis;
+        let is_due = |open, silence, was_quick| is_fallback_due(open, millis(silence), millis(5_000), was_quick);
+        assert!(is_due(10, 500, true) && is_due(1, 500, false));
+        assert!(!is_due(1, 499, true) && !is_due(11, 500, true) && !is_due(2, 500, false));
     }
 }

@@ -45,6 +45,10 @@ pub(crate) struct Transport {
     pub(crate) attempt_timeout: Duration,
     /// Set while responses seem to take longer than that, so that attempts get more time.
     pub(crate) is_slow: AtomicBool,
+    /// Set if the last response to a renewal was slow. A silence then suggests a busy cluster.
+    pub(crate) was_renewal_slow: AtomicBool,
+    /// Limits the hedges of releases, because each opens a connection.
+    pub(crate) release_hedges: Semaphore,
     /// The time at which a quick stream last broke behind one address, unless a response was slow since.
     pub(crate) stream_broke_at: Mutex<Option<Readings>>,
     /// Set if a write that could undo a later one is never retried after an unknown outcome.

@@ -5,6 +5,7 @@
 //! that nothing changed only if no attempt is in doubt.
 
 mod patience;
+mod release;
 
 use std::{
     collections::{BTreeMap, BTreeSet},

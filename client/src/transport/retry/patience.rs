@@ -12,6 +12,11 @@ pub(super) const SHORT_TIMEOUT: Duration = Duration::from_secs(1);
 /// The time after a broken stream in which new waits begin with short attempts too.
 pub(super) const SUSPICION: Duration = Duration::from_secs(30);
 
+/// Returns the silences after which an attempt to release is hedged, if that attempt lasts for `limit`.
+pub(super) fn release_hedges(limit: Duration, must_search: bool) -> Vec<Duration> {
+    (1..=SHORT_ATTEMPTS).map(|number| SHORT_TIMEOUT * number).filter(|delay| must_search && *delay < limit).collect()
+}
+
 /// What the earlier attempts of one call say about the next.
 #[derive(Debug, Default)]
 pub(super) struct Patience {
@@ -82,5 +87,14 @@ mod tests {
         assert_eq!(timeouts(5, 1), [1, 1, 1, 1, 1, 1, 3, 3, 3, 6]);
         assert_eq!(timeouts(5, 3), [3, 3, 3, 6, 6, 6, 6, 6, 6, 6]);
         assert_eq!(timeouts(1_200, 1), timeouts(5, 3));
+    }
+
+    #[test]
+    fn release_behind_one_address_is_hedged_every_second() {
+        let hedges = |limit, must_search| release_hedges(Duration::from_secs(limit), must_search);
+        assert_eq!(hedges(3, true), [1, 2].map(Duration::from_secs));
+        assert_eq!(hedges(60, true).len(), 6);
+        assert!(hedges(1, true).is_empty());
+        assert!(hedges(3, false).is_empty());
     }
 }
