@@ -272,7 +272,7 @@ func (c *Client) giveUp(name string, body object, releases *sync.WaitGroup) <-ch
 	go func() {
 		defer c.tasks.Done()
 		defer releases.Done()
-		answer, err := c.transport.unary(context.Background(), c.path(name)+"/release", body)
+		answer, err := c.transport.release(context.Background(), c.path(name)+"/release", body)
 		barred <- err == nil && answer.Outcome == "BARRED"
 	}()
 	return barred

@@ -171,6 +171,7 @@ func (l *Lease) release(ctx context.Context, perReplica time.Duration, successor
 			request:        func() (string, object) { return l.client.path(l.name) + "/release", body },
 			read:           func(*message) (bool, *Error) { return true, nil },
 			attemptTimeout: perReplica,
+			isRelease:      true,
 		})
 	})
 	// The hold has ended here, so others must not wait for its deadline.

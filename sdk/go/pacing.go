@@ -36,6 +36,19 @@ func hedgeDelays(interval, left time.Duration, isDense bool) (dense []time.Durat
 	return []time.Duration{first, interval * 3 / 2}
 }
 
+// releaseHedges returns the times of the hedges of an attempt to release, counted from that attempt.
+func releaseHedges(timeout time.Duration, isDense bool) (delays []time.Duration) {
+	for delay := shortTimeout; isDense && delay < timeout && len(delays) < shortAttempts; delay += shortTimeout {
+		delays = append(delays, delay)
+	}
+	return delays
+}
+
+// isFallbackDue tells whether the only reachable endpoint gets another attempt. The silence is that of its newest one.
+func isFallbackDue(pending int, silence, left time.Duration, wasSlow bool) bool {
+	return (pending <= 1 || !wasSlow && pending <= maxHedges) && silence >= max(left/maxHedges, minHedgeSpacing)
+}
+
 // latency is what a client has recently seen of response times.
 type latency struct {
 	wasRenewalSlow atomic.Bool

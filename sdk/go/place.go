@@ -108,6 +108,6 @@ func (p *place) giveUp() error {
 		return nil
 	}
 	body := object{"holder": p.options.Holder, "requestId": p.id}
-	_, err := p.client.transport.unary(context.Background(), p.client.path(p.name)+"/release", body)
+	_, err := p.client.transport.release(context.Background(), p.client.path(p.name)+"/release", body)
 	return err
 }

@@ -21,6 +21,23 @@ func TestHedgesAreThoseOfTheVectors(t *testing.T) {
 	}
 }
 
+func TestReleaseHedgesAreThoseOfTheVectors(t *testing.T) {
+	for _, c := range cases(t, "recovery.json", "releases") {
+		var want []time.Duration
+		for _, delay := range objects(c["delays"]) {
+			want = append(want, millis(delay["after_ms"]))
+		}
+		equal(t, releaseHedges(millis(c["timeout_ms"]), c["dense"] == true), want)
+	}
+}
+
+func TestFallbacksAreThoseOfTheVectors(t *testing.T) {
+	for _, c := range cases(t, "recovery.json", "fallbacks") {
+		silence, left := millis(c["silence_ms"]), millis(c["left_ms"])
+		equal(t, isFallbackDue(int(c["pending"].(float64)), silence, left, c["slow"] == true), c["due"] == true)
+	}
+}
+
 func TestContactIsThatOfTheVectors(t *testing.T) {
 	contact := newContact(0)
 	for _, step := range cases(t, "recovery.json", "contact") {

@@ -11,7 +11,7 @@ import (
 // maxRetryPause is the longest time between the sending of an attempt that fails at once and that of the next.
 const maxRetryPause = 250 * time.Millisecond
 
-// errOvertaken ends the attempts of a renewal that another attempt has won. It says nothing about their replicas.
+// errOvertaken ends the attempts of a call that another attempt has won. It says nothing about their replicas.
 var errOvertaken = errors.New("another attempt was answered first")
 
 // renewal is a hedged request for a batch of holds. docs/sdks.md has the rule, which all SDKs share.
@@ -25,6 +25,8 @@ type renewal struct {
 	lanes  []*lane
 	// ended gets each lane whose attempt has ended.
 	ended chan *lane
+	// unreachable has the endpoints whose last attempt could not connect.
+	unreachable map[*endpoint]bool
 }
 
 // lane is a series of attempts, of which each replaces one that has failed.
@@ -35,6 +37,8 @@ type lane struct {
 	sent, due time.Duration
 	results   []renewResult
 	failure   *Error
+	// isFallback is set for a single attempt at the only reachable endpoint.
+	isFallback bool
 }
 
 func newRenewal(t *transport, holds []*hold, items []object, at time.Duration) *renewal {
@@ -42,13 +46,13 @@ func newRenewal(t *transport, holds []*hold, items []object, at time.Duration) *
 	for _, h := range holds {
 		interval, left = min(interval, h.renewEvery), min(left, h.remaining(at))
 	}
-	hedges := hedgeDelays(interval, left, len(t.list()) == 1 && !t.latency.wasRenewalSlow.Load())
+	hedges := hedgeDelays(interval, left, t.hedgesDensely())
 	for i := range hedges {
 		hedges[i] += at
 	}
 	return &renewal{
 		transport: t, holds: holds, items: items, hedges: hedges, pause: min(interval/10, maxRetryPause),
-		lanes: []*lane{{}}, ended: make(chan *lane, 1+len(hedges)),
+		lanes: []*lane{{}}, ended: make(chan *lane), unreachable: map[*endpoint]bool{},
 	}
 }
 
@@ -83,10 +87,30 @@ func (r *renewal) run() *lane {
 			r.noteFailure(l.failure)
 			// Clients that have lost the same replica come back at different times.
 			l.due = l.sent + r.pause/2 + rand.N(1+r.pause/2)
+			r.fallBack(l)
 		case <-time.After(min(wakeAt, r.hedgeDue()) - now()):
 		}
 	}
 	return nil
+}
+
+// fallBack notes a failure. It adds a lane for the only reachable endpoint, if that has been silent for long enough.
+func (r *renewal) fallBack(failed *lane) {
+	r.lanes = slices.DeleteFunc(r.lanes, func(l *lane) bool { return l == failed && l.isFallback })
+	r.unreachable[failed.endpoint] = failed.failure.Kind == NotApplied && failed.failure.Reason == ""
+	reachable := slices.DeleteFunc(r.transport.list(), func(e *endpoint) bool { return r.unreachable[e] })
+	if !r.unreachable[failed.endpoint] || len(reachable) != 1 {
+		return
+	}
+	pending, silence := 0, noTime
+	for _, l := range r.lanes {
+		if l.endpoint == reachable[0] && l.due == unanswered {
+			pending, silence = pending+1, min(silence, now()-l.sent)
+		}
+	}
+	if pending > 0 && isFallbackDue(pending, silence, r.left(), r.transport.latency.wasRenewalSlow.Load()) {
+		r.lanes = append(r.lanes, &lane{endpoint: reachable[0], isFallback: true})
+	}
 }
 
 // left returns the time for which an answer is of use.
@@ -120,7 +144,9 @@ func (r *renewal) noteFailure(failure error) {
 
 func (r *renewal) send(ctx context.Context, l *lane, timeout time.Duration) {
 	t := r.transport
-	l.endpoint = r.choose(l)
+	if !l.isFallback {
+		l.endpoint = r.choose(l)
+	}
 	for _, other := range r.lanes {
 		// The connection and the address of a silent attempt may be to blame.
 		if other.endpoint == l.endpoint && other.due == unanswered {
@@ -132,7 +158,10 @@ func (r *renewal) send(ctx context.Context, l *lane, timeout time.Duration) {
 	l.sent, l.due = now(), unanswered
 	go func() {
 		_, l.failure = t.attempt(ctx, l.endpoint, l.route, renewCall(r.items, &l.results), timeout)
-		r.ended <- l
+		select {
+		case r.ended <- l:
+		case <-ctx.Done():
+		}
 	}()
 }
 

@@ -72,6 +72,8 @@ type call struct {
 	timeout time.Duration
 	// overwrites forbids a retry after a silence, because a late copy could undo a later write.
 	overwrites bool
+	// isRelease allows hedges behind one address.
+	isRelease bool
 	// onFailure is told of each failed attempt, unless it is nil.
 	onFailure func()
 	// inDoubt is set once a failed attempt may have taken effect.
@@ -101,7 +103,7 @@ func (t *transport) run(ctx context.Context, c *call) error {
 		} else if pace.isShort {
 			t.pool.doubt(endpoints[0])
 		}
-		heard, failure := t.attempt(ctx, endpoints[0], &route{pace: &pace}, c, timeout)
+		heard, failure := t.hedgedAttempt(ctx, endpoints[0], &route{pace: &pace}, c, timeout)
 		if failure == nil {
 			return nil
 		}
@@ -201,6 +203,11 @@ func (t *transport) failed(e *endpoint, used *route, failure *Error) {
 			t.discovery.hurry()
 		}
 	}
+}
+
+// hedgesDensely tells whether a silence suggests a frozen replica behind the only endpoint, rather than a busy cluster.
+func (t *transport) hedgesDensely() bool {
+	return len(t.list()) == 1 && !t.latency.wasRenewalSlow.Load()
 }
 
 func (t *transport) answered(e *endpoint) {

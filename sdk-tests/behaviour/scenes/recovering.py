@@ -2,6 +2,8 @@
 
 - `one-address`: Five connections in a row lead to a silent replica. A holder keeps its lease, and a waiter is back
   after five short attempts. So is the new request of a waiter that has missed its grant.
+  A release and a claim get through, and a holder keeps its lease although its other endpoint refuses connections.
+  A release whose responses are merely late still succeeds.
 - `slow-election`: All responses become 4.5 s late, and the leader resigns. The candidate leads within 60 s. A claim
   whose response is 2.3 s late keeps its grant.
 """
@@ -17,9 +19,9 @@ from ..checks import expect, expect_equal
 from ..driver import Driver
 from ..link import Link
 from ..relay import Relay
-from ..renewals import Attempt, sleep_until
+from ..renewals import Attempt, Fault, Renewals, sleep_until
 from ..rival import SOON, Rival, expect_queue
-from ..stage import Stage, scene
+from ..stage import LONG_MS, Stage, scene
 from .renewing import DURATION, expect_held
 
 SILENT_CONNECTIONS = 5
@@ -36,6 +38,44 @@ def renewal_gets_more_hedges(stage: Stage) -> None:
     holder.fault = swallow
     sleep_until(holder.began + DURATION + 0.5)
     expect_held(stage, driver, holder, f"after {len(holder.attempts)} attempts")
+
+
+@scene("one-address")
+def renewal_returns_to_the_only_reachable_endpoint(stage: Stage) -> None:
+    def swallow(attempt: Attempt) -> None:
+        attempt.link.is_black_hole |= attempt.number <= 3
+
+    driver = stage.driver()
+    holder = stage.holder(driver, [*stage.relays(1), stage.relay()], DURATION)
+    holder.fault = swallow
+    sleep_until(holder.began + DURATION + 0.5)
+    expect_held(stage, driver, holder, f"after {len(holder.attempts)} attempts")
+
+
+def _release(stage: Stage, fault: Fault) -> None:
+    relay, name = stage.relay(stage.world.plain), stage.lease_name()
+    driver = stage.connected(stage.url(relay.host), timeout_ms=10_000, discovery=False)
+    token = driver.must("acquire", name=name, duration_ms=LONG_MS)["token"]
+    Renewals(name, token, [relay]).fault = fault
+    driver.must("release", name=name)
+    expect(stage.world.plain.lease(name).get("state") != "HELD", "the lease is still held")
+
+
+@scene("one-address")
+def release_is_hedged(stage: Stage) -> None:
+    def swallow(attempt: Attempt) -> None:
+        attempt.link.is_black_hole |= attempt.number <= SILENT_CONNECTIONS
+
+    _release(stage, swallow)
+
+
+@scene("one-address")
+def release_waits_for_a_late_response(stage: Stage) -> None:
+    def delay(attempt: Attempt) -> None:
+        attempt.link.delay = 1.5
+        attempt.link.is_black_hole |= attempt.number > 1
+
+    _release(stage, delay)
 
 
 def _election(stage: Stage, relays: list[Relay]) -> tuple[Rival, Driver]:
@@ -92,6 +132,26 @@ def request_after_a_missed_grant_has_short_attempts(stage: Stage) -> None:
     expect(len(arrivals) > SILENT_CONNECTIONS, "the fault has met no new request")
     took = arrivals[-1] - arrivals[0]
     expect(took < 9, f"{SILENT_CONNECTIONS} silent attempts have taken {took:.1f} s")
+
+
+@scene("one-address")
+def claim_gets_past_three_silent_connections(stage: Stage) -> None:
+    relay = stage.relay(stage.world.plain)
+    leader, driver = _election(stage, [relay])
+    arrivals: dict[Link, float] = {}
+
+    def swallow(_: Relay, link: Link, data: bytes) -> None:
+        # Pings and other control frames of HTTP/2 are shorter.
+        if len(data) > 20:
+            arrivals.setdefault(link, time.monotonic())
+            link.is_black_hole |= len(arrivals) <= 3
+
+    relay.listeners.append(swallow)
+    leader.release()
+    until(lambda: len(arrivals) > 3, "the claim reaches a live replica", 2 * SOON)
+    times = list(arrivals.values())
+    expect(times[3] - times[0] < 8, f"three silent attempts have taken {times[3] - times[0]:.1f} s")
+    driver.success("campaign")
 
 
 @scene("slow-election", [1, 3])

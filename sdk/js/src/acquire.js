@@ -72,7 +72,7 @@ async function request(target, body, terms, onQueued) {
   if (wait) call.retryUntil = sent + MAX_WAIT_MS;
   let answer, position, hold, release;
   const giveUp = () => {
-    release = track(transport.unary(`${path}/release`, { holder: body.holder, requestId: body.requestId }));
+    release = track(transport.release(`${path}/release`, { holder: body.holder, requestId: body.requestId }));
     onRelease?.(release);
     return release;
   };

@@ -196,7 +196,7 @@ export class Lease {
   }
 
   #releaseCall(signal) {
-    return { path: () => `${this.#path}/release`, body: { token: this.token }, signal };
+    return { path: () => `${this.#path}/release`, body: { token: this.token }, signal, isRelease: true };
   }
 
   async #sendRelease(call, successor) {

@@ -7,7 +7,7 @@ const SILENCES_UNTIL_SLOW = 3;
 /** Behind one address, a stream that had opened within this time reconnects with short attempts first. */
 const FAST_OPEN_MS = 500;
 const SHORT_ATTEMPTS = 6;
-const SHORT_TIMEOUT_MS = 1000;
+export const SHORT_TIMEOUT_MS = 1000;
 /** New streams begin with short attempts too, for this long after such a break or until a slow response. */
 const SHORT_PERIOD_MS = 30_000;
 /** Behind one address, a renewal gets more hedges if the previous one was answered within this time. */
@@ -27,6 +27,27 @@ export function hedgeDelays(interval, left, isDense) {
   const spacing = Math.max((left - first) / MAX_HEDGES, MIN_HEDGE_SPACING_MS);
   const dense = Array.from({ length: MAX_HEDGES }, (_, number) => first + number * spacing).filter((it) => it < left);
   return isDense && dense.length > USUAL_HEDGES ? dense : [first, 1.5 * interval];
+}
+
+/**
+ * Returns the times of the hedges of an attempt to release, counted from that attempt.
+ * @param {number} timeout
+ * @param {boolean} isDense
+ */
+export function releaseHedges(timeout, isDense) {
+  const delays = Array.from({ length: SHORT_ATTEMPTS }, (_, number) => (number + 1) * SHORT_TIMEOUT_MS);
+  return delays.filter((delay) => isDense && delay < timeout);
+}
+
+/**
+ * Tells whether the only reachable endpoint gets another attempt.
+ * @param {number} pending
+ * @param {number} silence The age of its newest attempt.
+ * @param {number} left
+ * @param {boolean} wasSlow
+ */
+export function isFallbackDue(pending, silence, left, wasSlow) {
+  return pending <= (wasSlow ? 1 : MAX_HEDGES) && silence >= Math.max(left / MAX_HEDGES, MIN_HEDGE_SPACING_MS);
 }
 
 /** What a client has recently seen of response times. */

@@ -65,7 +65,7 @@ export class Place {
   async giveUp() {
     const { transport, path } = this.#target;
     const { holder, requestId } = this.#body;
-    if (this.#mayExist) await transport.unary(`${path}/release`, { holder, requestId });
+    if (this.#mayExist) await transport.release(`${path}/release`, { holder, requestId });
   }
 
   /** @param {AbortSignal} signal */

@@ -2,7 +2,7 @@
 import { setMaxListeners } from 'node:events';
 import { MAX_SLEEP_MS, now } from './clock.js';
 import { TenureError } from './errors.js';
-import { FAST_RENEWAL_MS, hedgeDelays, USUAL_HEDGES } from './pacing.js';
+import { FAST_RENEWAL_MS, hedgeDelays, isFallbackDue, USUAL_HEDGES } from './pacing.js';
 
 /** The longest time between the sending of an attempt that fails at once and that of the next. */
 const MAX_RETRY_PAUSE_MS = 250;
@@ -14,6 +14,7 @@ const MAX_RETRY_PAUSE_MS = 250;
 /**
  * @typedef {object} Lane A series of attempts, of which each replaces one that has failed.
  * @property {Route} [route]
+ * @property {Endpoint} [fallback] The only reachable endpoint, if the lane is a single attempt there.
  * @property {number} sent
  * @property {number} due The time of the next attempt, or Infinity while one is unanswered.
  */
@@ -28,6 +29,8 @@ export class Renewal {
   #pause;
   /** @type {Lane[]} */
   #lanes = [{ sent: 0, due: -Infinity }];
+  /** @type {Map<Endpoint, boolean>} True for the endpoints whose last attempt could not connect. */
+  #unreachable = new Map();
   #ended = new AbortController();
   /** @type {ReturnType<typeof setTimeout> | undefined} */
   #timer;
@@ -46,8 +49,7 @@ export class Renewal {
     this.#holds = holds;
     this.#call = { ...call, signal: this.#ended.signal, isBackground: true };
     this.#onAnswer = onAnswer;
-    const isDense = transport.order.endpoints.length === 1 && !transport.latency.wasRenewalSlow;
-    this.#hedges = hedgeDelays(interval, left, isDense).map((delay) => at + delay);
+    this.#hedges = hedgeDelays(interval, left, transport.hedgesDensely).map((delay) => at + delay);
     setMaxListeners(0, this.#ended.signal);
     this.#pause = Math.min(interval / 10, MAX_RETRY_PAUSE_MS);
   }
@@ -89,7 +91,7 @@ export class Renewal {
    */
   async #send(lane, timeoutMs) {
     const { order } = this.#transport;
-    const endpoint = this.#choose(lane);
+    const endpoint = lane.fallback ?? this.#choose(lane);
     // The connection and the address of a silent attempt may be to blame.
     for (const { route, due } of this.#lanes) {
       if (route?.endpoint === endpoint && due === Infinity) this.#transport.disconnect(route);
@@ -113,7 +115,24 @@ export class Renewal {
       this.#noteFailure(error);
       // Clients that have lost the same replica come back at different times.
       lane.due = lane.sent + (this.#pause * (1 + Math.random())) / 2;
+      if (lane.fallback) this.#lanes = this.#lanes.filter((it) => it !== lane);
+      const { kind, reason } = Object(error);
+      this.#unreachable.set(endpoint, kind === 'not_applied' && !reason);
+      if (this.#unreachable.get(endpoint)) this.#fallBack();
       this.advance();
+    }
+  }
+
+  /** Adds a lane for the only reachable endpoint, if that has been silent for long enough. */
+  #fallBack() {
+    const { order, latency } = this.#transport;
+    const reachable = order.endpoints.filter((it) => !this.#unreachable.get(it));
+    const silent = this.#lanes.filter((lane) => lane.due === Infinity && lane.route?.endpoint === reachable[0]);
+    if (reachable.length !== 1 || silent.length === 0) return;
+    const at = now();
+    const left = Math.max(...this.#holds.map((hold) => hold.remaining(at)));
+    if (isFallbackDue(silent.length, at - Math.max(...silent.map((lane) => lane.sent)), left, latency.wasRenewalSlow)) {
+      this.#lanes.push({ sent: at, due: at, fallback: reachable[0] });
     }
   }
 

@@ -5,7 +5,7 @@ import { Endpoint } from './endpoint.js';
 import { afterDoubt, isTemporary, parseMessage, TenureError } from './errors.js';
 import { lookForHome } from './home.js';
 import { Order } from './order.js';
-import { ATTEMPT_TIMEOUT_MS, Latency, Pace } from './pacing.js';
+import { ATTEMPT_TIMEOUT_MS, Latency, Pace, releaseHedges, SHORT_TIMEOUT_MS } from './pacing.js';
 import { Pool } from './pool.js';
 import { sleep } from './signals.js';
 import { Outage, warn } from './warnings.js';
@@ -46,6 +46,7 @@ const misconfigured = new WeakMap();
  * @property {boolean} [mayTakeReserved] True if it may take the connection that is reserved for renewals.
  * @property {number} [deadline] The time at which the call is given up, in place of the timeout of the client.
  * @property {boolean} [overwrites] True forbids a retry after a silence, because a late copy could undo a later write.
+ * @property {boolean} [isRelease] True allows hedges behind one address.
  * @property {() => void} [onFailure] Is told of each failed attempt.
  * @property {boolean} [inDoubt] The transport sets this once a failed attempt may have taken effect.
  */
@@ -54,6 +55,7 @@ const misconfigured = new WeakMap();
  * @typedef {object} Route The way of one attempt.
  * @property {Endpoint} endpoint
  * @property {boolean} [isRenewal] True for the attempts of the keeper, which alone give up the reserved connection.
+ * @property {boolean} [isFresh] True if it must open a new connection.
  * @property {boolean} [isDetached] True if its outcome has no effect on the order of the endpoints.
  * @property {(refusal?: TenureError) => void} [onAnswer] Is told of an answer before the connection is given back.
  * @property {import('./connection.js').Connection} [connection] The transport sets this and the address.
@@ -83,6 +85,11 @@ export class Transport {
     if (config.discovery) this.#discovery = new Discovery(this.order, config.certificates, ask);
   }
 
+  /** True if a silence suggests a frozen replica behind the only endpoint, rather than a busy cluster. */
+  get hedgesDensely() {
+    return this.order.endpoints.length === 1 && !this.latency.wasRenewalSlow;
+  }
+
   /** Returns the time at which a call that begins now is given up. */
   deadline() {
     return now() + this.#config.timeoutMs;
@@ -96,6 +103,10 @@ export class Transport {
 
   unary(path, body, signal) {
     return first(this.run({ path: () => path, body, signal }));
+  }
+
+  release(path, body) {
+    return first(this.run({ path: () => path, body, isRelease: true }));
   }
 
   /** Yields the messages of a call, and repeats it until it is refused or has had no answer for the timeout. */
@@ -116,7 +127,8 @@ export class Transport {
       const rest = Math.min(Math.max(limit, deadline - now()), MAX_TIMER_MS);
       let heard = false;
       try {
-        for await (const message of this.attempt(call, call.overwrites ? rest : limit)) {
+        const allowed = call.overwrites ? rest : limit;
+        for await (const message of call.isRelease ? this.#hedged(call, allowed) : this.attempt(call, allowed)) {
           if (!heard) pace.answered(now());
           heard = true;
           yield message;
@@ -146,6 +158,43 @@ export class Transport {
         await sleep(delay, call.signal, { ref: !call.isBackground });
       }
     }
+  }
+
+  /**
+   * Makes an attempt to release, and hedges it behind one address, where each attempt may meet the same frozen replica.
+   * The attempt itself keeps its time, so a hedge never makes a release fail on a slow cluster.
+   */
+  async *#hedged(call, timeoutMs) {
+    const ended = new AbortController();
+    const end = () => ended.abort();
+    const raced = { ...call, signal: ended.signal };
+    const route = { endpoint: this.order.current };
+    const hedges = [];
+    let answer;
+    const hedge = async () => {
+      const fresh = { endpoint: route.endpoint, isDetached: true, isFresh: true };
+      try {
+        answer = await first(this.attempt(raced, SHORT_TIMEOUT_MS, fresh));
+        route.isDetached = true;
+        end();
+      } catch (error) {
+        call.inDoubt ||= error.kind === 'outcome_unknown';
+      }
+    };
+    const delays = releaseHedges(timeoutMs, this.hedgesDensely);
+    const timers = delays.map((delay) => setTimeout(() => hedges.push(hedge()), delay).unref());
+    call.signal?.addEventListener('abort', end);
+    try {
+      answer = await first(this.attempt(raced, timeoutMs, route));
+    } catch (error) {
+      if (!answer) throw error;
+    } finally {
+      timers.forEach(clearTimeout);
+      call.signal?.removeEventListener('abort', end);
+      end();
+      await Promise.all(hedges);
+    }
+    yield answer;
   }
 
   /**
@@ -270,8 +319,9 @@ export class Transport {
     headers['User-Agent'] = USER_AGENT;
     const token = this.#config.token();
     if (token) headers.Authorization = `Bearer ${token}`;
-    route.connection = this.pool.take(route.endpoint, call.mayTakeReserved);
-    return route.endpoint.send(route.connection, call.path(), headers, JSON.stringify(call.body));
+    const { endpoint, isFresh } = route;
+    route.connection = isFresh ? endpoint.newConnection() : this.pool.take(endpoint, call.mayTakeReserved);
+    return endpoint.send(route.connection, call.path(), headers, JSON.stringify(call.body));
   }
 }
 

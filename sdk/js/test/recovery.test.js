@@ -5,7 +5,7 @@ import { createServer } from 'node:http';
 import { test } from 'node:test';
 import { Client } from '../index.js';
 import { Contact } from '../src/contact.js';
-import { hedgeDelays, Latency } from '../src/pacing.js';
+import { hedgeDelays, isFallbackDue, Latency, releaseHedges } from '../src/pacing.js';
 
 const { version } = JSON.parse(readFileSync(new URL('../package.json', import.meta.url)));
 const vectors = JSON.parse(readFileSync(new URL('../../../sdk-tests/recovery.json', import.meta.url)));
@@ -24,6 +24,18 @@ async function mocked(t, respond) {
 test('hedges are those of the vectors', () => {
   for (const { interval_ms, left_ms, dense, delays } of vectors.hedges) {
     assert.deepEqual(hedgeDelays(interval_ms, left_ms, dense), delays.map((delay) => delay.after_ms));
+  }
+});
+
+test('release hedges are those of the vectors', () => {
+  for (const { timeout_ms, dense, delays } of vectors.releases) {
+    assert.deepEqual(releaseHedges(timeout_ms, dense), delays.map((delay) => delay.after_ms));
+  }
+});
+
+test('fallbacks are those of the vectors', () => {
+  for (const { pending, silence_ms, left_ms, slow, due } of vectors.fallbacks) {
+    assert.equal(isFallbackDue(pending, silence_ms, left_ms, slow), due);
   }
 });
 

@@ -13,7 +13,7 @@ from support import SDK, TIMEOUT
 
 import tenure
 from tenure._core.clock import Instant
-from tenure._core.pacing import Contact, Latency, hedge_delays
+from tenure._core.pacing import Contact, Latency, hedge_delays, is_fallback_due, release_hedges
 
 VECTORS = json.loads((SDK / "../../sdk-tests/recovery.json").read_text())
 VERSION = re.search(r'(?m)^version = "(.*)"', (SDK / "pyproject.toml").read_text())[1]
@@ -50,6 +50,18 @@ def mock(respond):
 def test_hedges_are_those_of_the_vectors(case):
     delays = hedge_delays(case["interval_ms"] / 1000, case["left_ms"] / 1000, is_dense=case["dense"])
     assert [{"after_ms": round(delay * 1000)} for delay in delays] == case["delays"]
+
+
+@pytest.mark.parametrize("case", VECTORS["releases"])
+def test_release_hedges_are_those_of_the_vectors(case):
+    delays = release_hedges(case["timeout_ms"] / 1000, is_dense=case["dense"])
+    assert [{"after_ms": round(delay * 1000)} for delay in delays] == case["delays"]
+
+
+@pytest.mark.parametrize("case", VECTORS["fallbacks"])
+def test_fallbacks_are_those_of_the_vectors(case):
+    silence, left = case["silence_ms"] / 1000, case["left_ms"] / 1000
+    assert is_fallback_due(case["pending"], silence, left, was_slow=case["slow"]) == case["due"]
 
 
 def test_contact_is_that_of_the_vectors():

@@ -27,6 +27,8 @@ from .hold import CLAIM_TIMEOUT, Hold, Terms
 from .http import Request
 from .keepalive import renewal, results_of
 from .options import checked
+from .pacing import claim_hedges
+from .release_call import ReleaseCall
 from .runtime import in_thread, log
 from .session import Session
 from .threads import start_callback
@@ -199,7 +201,8 @@ async def claim(session: Session, spec: Spec, tokens: list[int]) -> tuple[Instan
     # The grant must outlast a frozen replica.
     interval = min(spec.terms.duration, CLAIM_TIMEOUT) / 4
     while time_left() > 0:
-        sent, answer = await HedgedRequest(session, renewal(items), time_left).send(interval)
+        delays = claim_hedges(interval, is_dense=session.hedges_densely)
+        sent, answer = await HedgedRequest(session, renewal(items), time_left).send(interval, delays)
         results = results_of(answer, items)
         if not _is_late(spec.terms, sent) or all("lost" in result for result in results):
             return sent, results
@@ -273,7 +276,8 @@ class _Acquire:
         if self._call.in_doubt or (self._answered and not self.denied):
             fields = {key: self._fields[key] for key in ("holder", "requestId")}
             request = Request("POST", self._spec.path + "/release", fields)
-            return self._session.clean_up(self._session.releases.send(lambda: Call(self._session).unary(request)))
+            session = self._session
+            return session.clean_up(session.releases.send(lambda: ReleaseCall(session).unary(request)))
         return None
 
     async def _decision(self) -> Json:

@@ -21,6 +21,7 @@ from .bid import refuse_share
 from .clock import Instant
 from .hold import Hold
 from .http import Request
+from .release_call import ReleaseCall
 from .runtime import log
 from .session import Session
 from .threads import Signal
@@ -204,7 +205,7 @@ class Group:
         if self._was_answered or self._call.in_doubt:
             fields = {key: self._fields[key] for key in ("holder", "requestId")}
             try:
-                await Call(self.session).unary(Request("POST", self.spec.path + "/release", fields))
+                await ReleaseCall(self.session).unary(Request("POST", self.spec.path + "/release", fields))
             except TenureError as error:
                 log.warning("This worker could not leave %s, so its place runs out: %s", self.spec.name, error)
         unused = [hold for hold in self._holds.values() if self._untaken.pop(hold, False)]

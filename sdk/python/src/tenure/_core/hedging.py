@@ -18,7 +18,7 @@ from .addresses import Address
 from .clock import MAX_SLEEP, Instant
 from .descriptors import Purpose
 from .http import Endpoint, Exchange, Request
-from .pacing import USUAL_HEDGES
+from .pacing import USUAL_HEDGES, is_fallback_due
 from .runtime import keep
 from .transport import MIN_BACKOFF, WARNING_DELAY, Transport
 
@@ -29,6 +29,7 @@ MAX_BACKOFF = 0.25
 class _Attempt(NamedTuple):
     exchange: Exchange
     sent: Instant
+    is_fallback: bool
 
 
 class HedgedRequest:
@@ -40,6 +41,8 @@ class HedgedRequest:
         # The open attempts, with the oldest first.
         self._open: dict[asyncio.Task[Json], _Attempt] = {}
         self._tried: Counter[Endpoint] = Counter()
+        # The endpoints whose last attempt could not connect.
+        self._unreachable: set[Endpoint] = set()
         # The seconds after the beginning at which the first attempt and the retries are due.
         self._due = [0.0]
         self._backoff = MIN_BACKOFF
@@ -78,6 +81,7 @@ class HedgedRequest:
                     if not (error := task.exception()):
                         return self._won(task), task.result()
                     self._failed(task, error)
+                    self._fall_back()
                 on_trouble()
             raise self.trouble
         finally:
@@ -92,10 +96,19 @@ class HedgedRequest:
             await asyncio.sleep(seconds)
         return sorted((task for task in self._open if task.done()), key=lambda task: task.exception() is not None)
 
-    def _start(self, timeout: float) -> None:
+    def _fall_back(self) -> None:
+        """Opens a new connection to the only reachable endpoint, if its attempts have been silent for long enough."""
+        reachable = [it for it in self._transport.endpoints if it not in self._unreachable]
+        silent = [it for it in self._open.values() if it.exchange.endpoint in reachable]
+        if self._unreachable and len(reachable) == 1 and silent and (left := self._time_left()) > 0:
+            was_slow = self._transport.latency.was_renewal_slow
+            if is_fallback_due(len(silent), clock.since(silent[-1].sent), left, was_slow=was_slow):
+                self._start(left, reachable[0])
+
+    def _start(self, timeout: float, fallback: Endpoint | None = None) -> None:
         # A replica that has refused may take the next attempt, but one that is silent would swallow it.
         waited_for = [attempt.exchange.endpoint for attempt in self._open.values()]
-        endpoint = min(self._transport.endpoints, key=lambda it: (waited_for.count(it), self._tried[it]))
+        endpoint = fallback or min(self._transport.endpoints, key=lambda it: (waited_for.count(it), self._tried[it]))
         self._tried[endpoint] += 1
         silent = [it.exchange.address for it in self._open.values() if it.exchange.endpoint is endpoint]
 
@@ -103,7 +116,7 @@ class HedgedRequest:
             return sorted(addresses, key=silent.count)
 
         purpose = Purpose.HEDGE if self._open else Purpose.RENEWAL
-        attempt = _Attempt(Exchange(endpoint, purpose, others_first if silent else None), clock.now())
+        attempt = _Attempt(Exchange(endpoint, purpose, others_first if silent else None), clock.now(), bool(fallback))
         self._open[keep(asyncio.create_task(self._answer(attempt.exchange, timeout)), set())] = attempt
 
     async def _answer(self, exchange: Exchange, timeout: float) -> Json:
@@ -115,7 +128,7 @@ class HedgedRequest:
             exchange.close()
 
     def _won(self, task: asyncio.Task[Json]) -> Instant:
-        attempts, (winner, sent) = list(self._open.values()), self._open[task]
+        attempts, (winner, sent, _) = list(self._open.values()), self._open[task]
         if len(attempts) > 1:
             overtaken = attempts[: attempts.index(self._open[task])]
             self._transport.won(winner, [attempt.exchange for attempt in overtaken])
@@ -123,12 +136,18 @@ class HedgedRequest:
         return sent
 
     def _failed(self, task: asyncio.Task[Json], error: BaseException) -> None:
-        exchange = self._open.pop(task).exchange
+        exchange, _, is_fallback = self._open.pop(task)
         is_temporary = isinstance(error, (NotApplied, OutcomeUnknown))
         if not isinstance(error, TenureError) or not (is_temporary or self._open):
             raise error
         self._error = error
         self._transport.failed(exchange, error)
+        if exchange.sent:
+            self._unreachable.discard(exchange.endpoint)
+        else:
+            self._unreachable.add(exchange.endpoint)
+        if is_fallback:
+            return
         pause = random.SystemRandom().uniform(self._backoff / 2, self._backoff)
         self._backoff = min(self._backoff * 2, MAX_BACKOFF)
         self._due = sorted([*self._due, clock.since(self._begun) + pause])

@@ -139,7 +139,7 @@ class Keepalive:
         # One hold that lasts is enough to wait for the answer.
         lasting = sorted(holds, key=Hold.remaining)
         interval, latency = min(hold.terms.renew_every for hold in holds), self._transport.latency
-        is_dense = len(self._transport.endpoints) == 1 and not latency.was_renewal_slow
+        is_dense = self._transport.hedges_densely
         delays = hedge_delays(interval, lasting[0].remaining(), is_dense=is_dense)
 
         def time_left() -> float:

@@ -16,6 +16,7 @@ SHORT_PERIOD = 30.0
 FAST_RENEWAL = 1.0
 USUAL_HEDGES = 2
 MAX_HEDGES = 10
+CLAIM_HEDGES = 6
 MIN_HEDGE_SPACING = 0.1
 CONTACT_AFTER_RESPONSE = 12.0
 CONTACT_AFTER_FAILURE = 5.0
@@ -27,6 +28,22 @@ def hedge_delays(interval: float, left: float, *, is_dense: bool) -> list[float]
     spacing = max((left - first) / MAX_HEDGES, MIN_HEDGE_SPACING)
     dense = [delay for number in range(MAX_HEDGES) if (delay := first + number * spacing) < left]
     return dense if is_dense and len(dense) > USUAL_HEDGES else [first, 1.5 * interval]
+
+
+def claim_hedges(first: float, *, is_dense: bool) -> list[float]:
+    """Returns the times of the hedges of a claim, counted from its first attempt."""
+    return [first * (1 + number / 2) for number in range(CLAIM_HEDGES if is_dense else USUAL_HEDGES)]
+
+
+def release_hedges(timeout: float, *, is_dense: bool) -> list[float]:
+    """Returns the times of the hedges of an attempt to release, counted from that attempt."""
+    delays = (number * SHORT_TIMEOUT for number in range(1, SHORT_ATTEMPTS + 1))
+    return [delay for delay in delays if is_dense and delay < timeout]
+
+
+def is_fallback_due(pending: int, silence: float, left: float, *, was_slow: bool) -> bool:
+    """Tells whether the only reachable endpoint gets another attempt. `silence` is that of its newest one."""
+    return pending <= (1 if was_slow else MAX_HEDGES) and silence >= max(left / MAX_HEDGES, MIN_HEDGE_SPACING)
 
 
 class Latency:

@@ -16,6 +16,7 @@ from .http import Request
 from .keepalive import Keepalive
 from .releases import Releases
 from .results import report
+from .release_call import ReleaseCall
 from .runtime import Coro, Outcome, Runtime, T, drain, keep, process
 from .settings import Settings
 from .transport import Call, Transport, lease_path
@@ -119,7 +120,7 @@ class Session(Transport):
             hold.is_done = True
 
     async def _send_release(self, hold: Hold, successor: str) -> bool:
-        call, path = Call(self), lease_path(hold.namespace, hold.name)
+        call, path = ReleaseCall(self), lease_path(hold.namespace, hold.name)
         result, plain = hold.result or hold.default_result, Request("POST", path + "/release", {"token": hold.token})
         await self._complete_if_final(hold)
         wanted = plain._replace(fields={**plain.fields, **successor_field(successor)})

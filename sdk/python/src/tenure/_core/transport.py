@@ -85,6 +85,11 @@ class Transport:
         """Tells whether a connection must be kept for renewals."""
         return False
 
+    @property
+    def hedges_densely(self) -> bool:
+        """Tells whether a silence suggests a frozen replica behind the only endpoint, rather than a busy cluster."""
+        return len(self.endpoints) == 1 and not self.latency.was_renewal_slow
+
     def warn(self, message: str, *args: object) -> None:
         """Logs a warning about something that is tried again, unless the same one was logged recently."""
         key = re.sub(r"[\d.]+ s\b", "", message % args)
@@ -255,7 +260,7 @@ class Call:
         timeout = max(MIN_ATTEMPT_TIMEOUT, left if self.overwrites else allowed)
         exchange = Exchange(self._transport.endpoints[0], purpose, list if self._pace.is_short else None, kept)
         try:
-            message = await exchange.send(request, timeout)
+            exchange, message = await self._send(exchange, request, timeout)
         except TenureError as error:
             self._note_failure(error, sent, timeout)
             await self._after(exchange, error)
@@ -266,6 +271,10 @@ class Call:
             raise
         self._pace.answered(clock.since(sent))
         return exchange, message
+
+    async def _send(self, exchange: Exchange, request: Request, timeout: float) -> tuple[Exchange, Json]:
+        """Returns the first message of an attempt, with the exchange that has brought it."""
+        return exchange, await exchange.send(request, timeout)
 
     def _until_overdue(self) -> float:
         return self.rest_of_wait() + self._limit if self.rest_of_wait else math.inf

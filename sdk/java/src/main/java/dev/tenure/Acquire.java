@@ -209,7 +209,10 @@ record Acquire(
 
     /** Ends the place or the grant of a request. */
     Json releaseId(String id) throws InterruptedException {
-        return client.transport.unary(client.path(name) + "/release", Map.of("holder", holder, "requestId", id));
+        String path = client.path(name) + "/release";
+        var release = new Call(client.transport, () -> path, Map.of("holder", holder, "requestId", id));
+        release.isRelease = true;
+        return release.only();
     }
 
     /** Releases a request, and tells whether it is known that it never took effect and never will. */

@@ -30,7 +30,7 @@ final class Attempt implements AutoCloseable {
     private final String path;
     private final Cutoff cutoff = new Cutoff();
     /** The connection, once the request may have been sent. */
-    private Connection connection;
+    private volatile Connection connection;
     private volatile InetAddress address;
     private int httpStatus;
     /** A flag that is set while nobody reads, and the connection is fit for another request. */
@@ -77,6 +77,10 @@ final class Attempt implements AutoCloseable {
             failed(failure);
         }
         throw failure;
+    }
+
+    boolean mayBeSent() {
+        return connection != null;
     }
 
     /** Makes later attempts avoid a replica that has not answered this one. */

@@ -38,6 +38,8 @@ final class Call implements AutoCloseable {
     boolean mayTakeReserved;
     /** A flag that forbids a retry after a silence, because a late copy could undo a later write. */
     boolean overwrites;
+    /** A flag that allows hedges behind one address. */
+    boolean isRelease;
     /** A flag that is set once an attempt without a result may have taken effect. */
     boolean inDoubt;
     /** The time before the newest attempt was sent. */
@@ -155,7 +157,8 @@ final class Call implements AutoCloseable {
         }
         attempt = new Attempt(this, transport.current(), Attempt.Role.CALL);
         checkOpen();
-        Json first = attempt.next(Math.max(end - attemptSent, Clock.MILLISECOND));
+        long limit = Math.max(end - attemptSent, Clock.MILLISECOND);
+        Json first = isRelease ? new HedgedRelease(this, attempt).send(limit) : attempt.next(limit);
         pace.answered(Clock.now());
         return first;
     }

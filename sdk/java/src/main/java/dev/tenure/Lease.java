@@ -433,6 +433,7 @@ public final class Lease implements AutoCloseable {
             body.put("successor", successor);
         }
         Call call = report("/release", body, result);
+        call.isRelease = true;
         call.timeout = Math.min(timeout, call.timeout);
         call.attemptTimeout = Math.min(call.attemptTimeout, Math.max(timeout / 3, Clock.SECOND));
         return call;

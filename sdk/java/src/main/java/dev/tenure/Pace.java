@@ -41,7 +41,7 @@ final class Pace {
     /** Behind one address, a stream that had opened within this time reconnects with short attempts first. */
     private static final long FAST_OPEN = 500 * Clock.MILLISECOND;
     private static final int SHORT_ATTEMPTS = 6;
-    private static final long SHORT_TIMEOUT = Clock.SECOND;
+    static final long SHORT_TIMEOUT = Clock.SECOND;
     /** New streams begin with short attempts too, for this long after such a break or until a slow response. */
     private static final long SHORT_PERIOD = 30 * Clock.SECOND;
 
@@ -71,6 +71,17 @@ final class Pace {
         List<Long> dense = LongStream.iterate(first, delay -> delay < left, delay -> delay + spacing)
                 .limit(MAX_HEDGES).boxed().toList();
         return isDense && dense.size() > USUAL_HEDGES ? dense : List.of(first, interval * 3 / 2);
+    }
+
+    /** Returns the times of the hedges of an attempt to release, counted from that attempt. */
+    static List<Long> releaseHedges(long timeout, boolean isDense) {
+        return LongStream.iterate(SHORT_TIMEOUT, delay -> isDense && delay < timeout, delay -> delay + SHORT_TIMEOUT)
+                .limit(SHORT_ATTEMPTS).boxed().toList();
+    }
+
+    /** Tells whether the only reachable endpoint gets another attempt. The silence is that of its newest one. */
+    static boolean isFallbackDue(long pending, long silence, long left, boolean wasSlow) {
+        return pending <= (wasSlow ? 1 : MAX_HEDGES) && silence >= Math.max(left / MAX_HEDGES, MIN_HEDGE_SPACING);
     }
 
     /**

@@ -5,14 +5,18 @@ import java.util.ArrayList;
 import java.util.Collections;
 import java.util.Comparator;
 import java.util.Deque;
+import java.util.HashSet;
 import java.util.List;
 import java.util.Map;
+import java.util.Set;
 
 /** A hedged request for a batch of holds, which the keeper drives. docs/sdks.md has the rule, which all SDKs share. */
 final class Renewal {
     /** A series of attempts, of which each replaces one that has failed. */
     static final class Lane {
         private Attempt attempt;
+        /** The only reachable endpoint if the lane is a single attempt there, or null. */
+        private Endpoint fallback;
         private long sent;
         /** The time of the next attempt, or UNANSWERED. */
         private long due = Long.MIN_VALUE;
@@ -30,6 +34,8 @@ final class Renewal {
     private final Deque<Long> hedges;
     private final long pause;
     private final List<Lane> lanes = new ArrayList<>(List.of(new Lane()));
+    /** The endpoints whose last attempt could not connect. */
+    private final Set<Endpoint> unreachable = new HashSet<>();
     private boolean ended;
 
     Renewal(Keeper keeper, Transport transport, List<Hold> holds, long at) {
@@ -39,7 +45,7 @@ final class Renewal {
         call = Call.renew(transport, holds.stream().map(hold -> Map.of("token", hold.token)).toList(), () -> {});
         long interval = holds.stream().mapToLong(hold -> hold.terms.renewEvery()).min().orElseThrow();
         long left = holds.stream().mapToLong(hold -> hold.remaining(at)).min().orElseThrow();
-        boolean isDense = transport.endpoints().size() == 1 && !transport.latency.wasRenewalSlow;
+        boolean isDense = transport.hedgesDensely();
         hedges = new ArrayDeque<>(Pace.hedgeDelays(interval, left, isDense).stream().map(delay -> at + delay).toList());
         pause = Math.min(interval / 10, MAX_RETRY_PAUSE);
     }
@@ -92,7 +98,7 @@ final class Renewal {
     }
 
     private void send(Lane lane, long at, long timeout) {
-        Endpoint endpoint = choose(lane);
+        Endpoint endpoint = lane.fallback == null ? choose(lane) : lane.fallback;
         // The connection and the address of a silent attempt may be to blame.
         for (Lane other : unanswered()) {
             if (other.attempt.endpoint == endpoint) {
@@ -142,14 +148,42 @@ final class Renewal {
         return true;
     }
 
-    /** Returns the time of the attempt that replaces one that has failed. */
+    /** Notes a failure, and returns the time of the attempt that follows from it. */
     private synchronized long failed(Lane lane, Exception failure) {
         if (!ended) {
             noteFailure(failure);
             // Clients that have lost the same replica come back at different times.
             lane.due = lane.sent + (long) (pause * (1 + Math.random()) / 2);
+            if (lane.fallback != null) {
+                lanes.remove(lane);
+            }
+            if (lane.attempt.mayBeSent()) {
+                unreachable.remove(lane.attempt.endpoint);
+            } else {
+                unreachable.add(lane.attempt.endpoint);
+                return Math.min(lane.due, fallBack(Clock.now()));
+            }
         }
         return lane.due;
+    }
+
+    /** Adds a lane for the only reachable endpoint, if that has been silent for long enough. Returns its time. */
+    private long fallBack(long at) {
+        List<Endpoint> reachable = transport.endpoints().stream().filter(each -> !unreachable.contains(each)).toList();
+        List<Long> silences = unanswered().stream()
+                .filter(lane -> reachable.contains(lane.attempt.endpoint)).map(lane -> at - lane.sent).toList();
+        if (reachable.size() != 1 || silences.isEmpty() || lanes.stream().anyMatch(lane -> lane.attempt == null)) {
+            return NEVER;
+        }
+        long left = holds.stream().mapToLong(hold -> hold.remaining(at)).max().orElseThrow();
+        if (!Pace.isFallbackDue(silences.size(), Collections.min(silences), left, transport.latency.wasRenewalSlow)) {
+            return NEVER;
+        }
+        var lane = new Lane();
+        lane.fallback = reachable.get(0);
+        lane.due = at;
+        lanes.add(lane);
+        return at;
     }
 
     private void end() {

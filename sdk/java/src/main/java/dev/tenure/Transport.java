@@ -151,4 +151,9 @@ final class Transport {
     Json unary(String path, Object body) throws InterruptedException {
         return new Call(this, () -> path, body).only();
     }
+
+    /** Tells whether a silence suggests a frozen replica behind the only endpoint, rather than a busy cluster. */
+    boolean hedgesDensely() {
+        return endpoints().size() == 1 && !latency.wasRenewalSlow;
+    }
 }

@@ -31,6 +31,20 @@ final class RecoveryTests {
         }
     }
 
+    public static void releaseHedgesAreThoseOfTheVectors() throws Exception {
+        for (Json each : cases("recovery.json", "releases")) {
+            equal(Pace.releaseHedges(nanos(each, "timeout_ms"), each.text("dense").equals("true")),
+                    each.list("delays").stream().map(delay -> nanos(delay, "after_ms")).toList());
+        }
+    }
+
+    public static void fallbacksAreThoseOfTheVectors() throws Exception {
+        for (Json each : cases("recovery.json", "fallbacks")) {
+            equal(Pace.isFallbackDue(each.number("pending"), nanos(each, "silence_ms"), nanos(each, "left_ms"),
+                    each.text("slow").equals("true")), each.text("due").equals("true"));
+        }
+    }
+
     public static void contactIsThatOfTheVectors() throws Exception {
         var contact = new Contact(0);
         for (Json step : cases("recovery.json", "contact")) {

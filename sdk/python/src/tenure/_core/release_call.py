@@ -1,0 +1,56 @@
+"""Hedges a release behind one address, where each attempt may meet the same frozen replica.
+
+Invariant: the usual attempts keep their time, so a hedge never makes a release fail on a slow cluster.
+"""
+
+from __future__ import annotations
+
+import asyncio
+from contextlib import suppress
+
+from .._errors import TenureError
+from .._info import Json
+from .http import Exchange, Request
+from .pacing import SHORT_TIMEOUT, release_hedges
+from .runtime import keep
+from .transport import Call
+
+
+class ReleaseCall(Call):
+    """The attempts of a release, and their hedges."""
+
+    async def _send(self, exchange: Exchange, request: Request, timeout: float) -> tuple[Exchange, Json]:
+        if not (delays := release_hedges(timeout, is_dense=self._transport.hedges_densely)):
+            return await super()._send(exchange, request, timeout)
+        hedges = {delay: Exchange(exchange.endpoint, choose=list) for delay in delays}
+        usual = keep(asyncio.create_task(super()._send(exchange, request, timeout)), set())
+        others = [keep(asyncio.create_task(self._hedge(it, request, delay)), set()) for delay, it in hedges.items()]
+        try:
+            done, _ = await asyncio.wait([usual, *others], return_when=asyncio.FIRST_COMPLETED)
+            if usual in done:
+                return usual.result()
+            return done.pop().result()
+        except BaseException:
+            self.in_doubt |= any(hedge.sent for hedge in hedges.values())
+            raise
+        finally:
+            if not usual.done():
+                # It may still connect before the cancellation reaches it.
+                usual.add_done_callback(lambda _: exchange.close())
+            for task in (usual, *others):
+                task.cancel()
+
+    async def _hedge(self, exchange: Exchange, request: Request, delay: float) -> tuple[Exchange, Json]:
+        """Returns only if its response decides the call."""
+        await asyncio.sleep(delay)
+        try:
+            with suppress(TenureError):
+                answer = await exchange.send(request, SHORT_TIMEOUT)
+                # Only the first attempt can tell whether it has ended the hold, or the hold had expired before.
+                if self.in_doubt or answer.get("outcome") in ("RELEASED", "BARRED"):
+                    await exchange.finish()
+                    return exchange, answer
+        finally:
+            exchange.close()
+        never: asyncio.Future[tuple[Exchange, Json]] = asyncio.Future()
+        return await never
