@@ -107,3 +107,21 @@ func TestAWatchThatWasShedOutlastsTheRequestTimeout(t *testing.T) {
 	version := regexp.MustCompile(`(?m)^version = "(.*)"`).FindSubmatch(must(os.ReadFile("../../Cargo.toml")))[1]
 	equal(t, agent.Load().(string), "tenure-go/"+string(version))
 }
+
+func TestAReleaseHedgeBeyondTheLimitIsSkipped(t *testing.T) {
+	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
+		_ = json.NewEncoder(w).Encode(object{"header": object{}})
+	}))
+	defer server.Close()
+	client := must(New(Config{URLs: []string{server.URL}}))
+	defer client.Close()
+	sender, hedge := client.transport, &call{
+		request: func() (string, object) { return "/release", object{} },
+		read:    func(*message) (bool, *Error) { return true, nil },
+	}
+	for _, open := range []int32{32, 31} {
+		sender.openHedges.Store(open)
+		equal(t, sender.sendHedges(t.Context(), sender.endpoints[0], hedge, make([]time.Duration, 6)), open < 32)
+		equal(t, sender.openHedges.Load(), open)
+	}
+}

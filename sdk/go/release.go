@@ -5,6 +5,9 @@ import (
 	"time"
 )
 
+// maxReleaseHedges limits the concurrent release hedges of a client, because each opens a connection.
+const maxReleaseHedges = 32
+
 // release is like unary, for a release.
 func (t *transport) release(ctx context.Context, path string, body object) (answer *message, err error) {
 	read := func(m *message) (bool, *Error) { answer = m; return true, nil }
@@ -48,10 +51,15 @@ func (t *transport) sendHedges(ctx context.Context, e *endpoint, c *call, delays
 		if sleep(ctx, begun+delay-now()); ctx.Err() != nil {
 			break
 		}
+		if t.openHedges.Add(1) > maxReleaseHedges {
+			t.openHedges.Add(-1)
+			continue
+		}
 		t.pool.doubt(e)
 		used := &route{}
 		_, failure := t.exchange(ctx, e, used, c, shortTimeout)
 		t.pool.put(used)
+		t.openHedges.Add(-1)
 		if failure == nil {
 			return true
 		}

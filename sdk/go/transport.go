@@ -46,6 +46,8 @@ type transport struct {
 	lookups sync.Once
 	pool    pool
 	latency latency
+	// openHedges counts the release hedges in progress.
+	openHedges atomic.Int32
 
 	mutex sync.Mutex
 	// endpoints begins with the one in use. The others follow by their rank, and those that have failed come last.

@@ -16,6 +16,8 @@ const CONNECT_TIMEOUT_MS = 5000;
 /** A longer timer would fire at once. */
 const MAX_TIMER_MS = 2 ** 31 - 1;
 const PROBE_TIMEOUT_MS = 2000;
+/** Limits the concurrent release hedges of a client, because each opens a connection. */
+const MAX_RELEASE_HEDGES = 32;
 /** A linearizable read that every caller may make. The lease does not have to exist. */
 const PROBE_PATH = '/v1/namespaces/tenure-system/leases/probe';
 /** The time for the end of a response after its last message. Only then is a connection reused. */
@@ -71,6 +73,7 @@ export class Transport {
   latency = new Latency();
   #config;
   #discovery;
+  #openHedges = 0;
   #outage = new Outage();
   #preparation;
 
@@ -172,6 +175,8 @@ export class Transport {
     const hedges = [];
     let answer;
     const hedge = async () => {
+      if (this.#openHedges >= MAX_RELEASE_HEDGES) return;
+      this.#openHedges++;
       const fresh = { endpoint: route.endpoint, isDetached: true, isFresh: true };
       try {
         answer = await first(this.attempt(raced, SHORT_TIMEOUT_MS, fresh));
@@ -179,6 +184,8 @@ export class Transport {
         end();
       } catch (error) {
         call.inDoubt ||= error.kind === 'outcome_unknown';
+      } finally {
+        this.#openHedges--;
       }
     };
     const delays = releaseHedges(timeoutMs, this.hedgesDensely);

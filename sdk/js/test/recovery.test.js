@@ -3,9 +3,12 @@ import { once } from 'node:events';
 import { readFileSync } from 'node:fs';
 import { createServer } from 'node:http';
 import { test } from 'node:test';
+import { setTimeout as sleep } from 'node:timers/promises';
 import { Client } from '../index.js';
+import { configure } from '../src/config.js';
 import { Contact } from '../src/contact.js';
 import { hedgeDelays, isFallbackDue, Latency, releaseHedges } from '../src/pacing.js';
+import { Transport } from '../src/transport.js';
 
 const { version } = JSON.parse(readFileSync(new URL('../package.json', import.meta.url)));
 const vectors = JSON.parse(readFileSync(new URL('../../../sdk-tests/recovery.json', import.meta.url)));
@@ -78,4 +81,23 @@ test('a watch that was shed outlasts the request timeout', async (t) => {
   const watch = (await mocked(t, (path) => (path.includes('afterRevision') ? resumed() : first))).watch();
   for (const revision of [1, 2]) assert.equal((await watch.next()).value.revision, revision);
   await watch.return();
+});
+
+test('a release hedge beyond the limit is skipped', async (t) => {
+  const server = createServer();
+  await once(server.listen(0, '127.0.0.1'), 'listening');
+  t.after(() => server.close());
+  const transport = new Transport(configure({ urls: [`http://127.0.0.1:${server.address().port}`] }));
+  t.after(() => transport.close());
+  for (const round of [1, 2]) {
+    let hedges = 0;
+    let response;
+    transport.attempt = async function* (_call, _timeoutMs, route) {
+      if (route.isFresh) hedges++;
+      response ??= sleep(1500, {});
+      yield await response;
+    };
+    await Promise.all(Array.from({ length: 40 }, () => transport.release('/release', {})));
+    assert.equal(hedges, 32, `round ${round}`);
+  }
 });

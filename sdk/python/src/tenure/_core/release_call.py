@@ -6,9 +6,8 @@ Invariant: the usual attempts keep their time, so a hedge never makes a release 
 from __future__ import annotations
 
 import asyncio
-from contextlib import suppress
 
-from .._errors import TenureError
+from .._errors import NotApplied, TenureError
 from .._info import Json
 from .http import Exchange, Request
 from .pacing import SHORT_TIMEOUT, release_hedges
@@ -23,33 +22,40 @@ class ReleaseCall(Call):
         if not (delays := release_hedges(timeout, is_dense=self._transport.hedges_densely)):
             return await super()._send(exchange, request, timeout)
         hedges = {delay: Exchange(exchange.endpoint, choose=list) for delay in delays}
+        undecided = set(hedges.values())
         usual = keep(asyncio.create_task(super()._send(exchange, request, timeout)), set())
-        others = [keep(asyncio.create_task(self._hedge(it, request, delay)), set()) for delay, it in hedges.items()]
+        others = [
+            keep(asyncio.create_task(self._hedge(it, request, delay, undecided)), set()) for delay, it in hedges.items()
+        ]
         try:
             done, _ = await asyncio.wait([usual, *others], return_when=asyncio.FIRST_COMPLETED)
             if usual in done:
                 return usual.result()
             return done.pop().result()
-        except BaseException:
-            self.in_doubt |= any(hedge.sent for hedge in hedges.values())
-            raise
         finally:
+            # Even if the usual attempt has a response, a hedge may have applied the release before it.
+            self.in_doubt |= any(hedge.sent for hedge in undecided)
             if not usual.done():
                 # It may still connect before the cancellation reaches it.
                 usual.add_done_callback(lambda _: exchange.close())
             for task in (usual, *others):
                 task.cancel()
 
-    async def _hedge(self, exchange: Exchange, request: Request, delay: float) -> tuple[Exchange, Json]:
-        """Returns only if its response decides the call."""
+    async def _hedge(
+        self, exchange: Exchange, request: Request, delay: float, undecided: set[Exchange]
+    ) -> tuple[Exchange, Json]:
+        """Returns only if its response decides the call. Leaves `undecided` if it is known to have had no effect."""
         await asyncio.sleep(delay)
         try:
-            with suppress(TenureError):
-                answer = await exchange.send(request, SHORT_TIMEOUT)
-                # Only the first attempt can tell whether it has ended the hold, or the hold had expired before.
-                if self.in_doubt or answer.get("outcome") in ("RELEASED", "BARRED"):
-                    await exchange.finish()
-                    return exchange, answer
+            answer = await exchange.send(request, SHORT_TIMEOUT)
+            # Only the first attempt can tell whether it has ended the hold, or the hold had expired before.
+            if self.in_doubt or answer.get("outcome") in ("RELEASED", "BARRED"):
+                await exchange.finish()
+                return exchange, answer
+            undecided.remove(exchange)
+        except TenureError as error:
+            if isinstance(error, NotApplied):
+                undecided.remove(exchange)
         finally:
             exchange.close()
         never: asyncio.Future[tuple[Exchange, Json]] = asyncio.Future()

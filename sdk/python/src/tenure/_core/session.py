@@ -14,9 +14,9 @@ from .bid import successor_field
 from .hold import Hold
 from .http import Request
 from .keepalive import Keepalive
+from .release_call import ReleaseCall
 from .releases import Releases
 from .results import report
-from .release_call import ReleaseCall
 from .runtime import Coro, Outcome, Runtime, T, drain, keep, process
 from .settings import Settings
 from .transport import Call, Transport, lease_path

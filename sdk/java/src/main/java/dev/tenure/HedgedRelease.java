@@ -40,10 +40,12 @@ final class HedgedRelease {
     }
 
     private synchronized void startHedge() {
-        if (!ended) {
+        if (!ended && call.transport.releaseHedges.tryAcquire()) {
             var hedge = new Attempt(call, usual.endpoint, Attempt.Role.PROBE);
             hedges.add(hedge);
-            Threads.tryStart(() -> sendHedge(hedge));
+            if (!Threads.tryStart(() -> sendHedge(hedge))) {
+                call.transport.releaseHedges.release();
+            }
         }
     }
 
@@ -54,6 +56,8 @@ final class HedgedRelease {
         } catch (TenureException | InterruptedException failure) {
             // The usual attempt decides how the call goes on.
             return;
+        } finally {
+            call.transport.releaseHedges.release();
         }
         usual.close();
     }

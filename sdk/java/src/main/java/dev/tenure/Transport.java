@@ -6,6 +6,7 @@ import java.util.List;
 import java.util.concurrent.Callable;
 import java.util.concurrent.Executor;
 import java.util.concurrent.Executors;
+import java.util.concurrent.Semaphore;
 import java.util.function.Predicate;
 
 /** The replicas of a client. Calls go to one of them until that fails, and then to the next. */
@@ -24,6 +25,8 @@ final class Transport {
     final Pace.Latency latency = new Pace.Latency();
     final Order order;
     final Pool pool;
+    /** The limit on concurrent release hedges, each of which takes a connection and a thread. */
+    final Semaphore releaseHedges = new Semaphore(32);
     /** A flag that is set once a replica has answered, which proves the settings right. */
     volatile boolean served;
     private final Callable<String> token;

@@ -13,8 +13,11 @@ import java.nio.file.Path;
 import java.time.Duration;
 import java.util.Collections;
 import java.util.List;
+import java.util.Map;
 import java.util.Optional;
 import java.util.concurrent.LinkedBlockingQueue;
+import java.util.concurrent.TimeUnit;
+import java.util.concurrent.atomic.AtomicInteger;
 import java.util.concurrent.atomic.AtomicReference;
 import java.util.concurrent.locks.LockSupport;
 import java.util.function.Function;
@@ -105,6 +108,27 @@ final class RecoveryTests {
         Transport transport = mocked(path -> List.of()).transport;
         var request = new String(transport.request(transport.current().url, "/", null, 1), StandardCharsets.UTF_8);
         equal(request.contains("\r\nUser-Agent: tenure-java/" + version + "\r\n"), true);
+    }
+
+    public static void aReleaseHedgeBeyondTheLimitIsSkipped() throws Exception {
+        for (int free = 0; free < 2; free++) {
+            var requests = new AtomicInteger();
+            Transport transport = mocked(path -> {
+                long end = Clock.now() + 2500 * Clock.MILLISECOND;
+                requests.incrementAndGet();
+                while (requests.get() == 1 && Clock.now() < end) {
+                    LockSupport.parkNanos(10 * Clock.MILLISECOND);
+                }
+                return List.of(Json.parse("{\"header\":{}}"));
+            }).transport;
+            transport.releaseHedges.acquire(32 - free);
+            var call = new Call(transport, () -> "/release", Map.of());
+            try (var usual = new Attempt(call, transport.current(), Attempt.Role.CALL)) {
+                new HedgedRelease(call, usual).send(30 * Clock.SECOND);
+            }
+            equal(requests.get() > 1, free > 0);
+            equal(transport.releaseHedges.tryAcquire(free, 10, TimeUnit.SECONDS), true);
+        }
     }
 
     /** Returns a client whose server sends the messages for a path, five a second. */
