@@ -228,7 +228,7 @@ async fn cluster_status_ends_with_its_table_on_request() -> anyhow::Result<()> {
     ensure!(unpacked.success());
     cluster.start_all().await?;
     let status = run(&cluster, &["cluster", "status"]).await?.exited(0)?;
-    ensure!(status.out.contains("\n\nUnder way: the upgrade"), "{status:?}");
+    ensure!(status.out.contains("\nUnder way: the upgrade"), "{status:?}");
     let status = run(&cluster, &["cluster", "status", "--table-only"]).await?.exited(0)?;
     ensure!(status.out.lines().last().is_some_and(|row| row.contains("VOTER")), "{status:?}");
     ensure!(!status.err.contains("Under way"), "{status:?}");
