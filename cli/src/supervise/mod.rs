@@ -7,6 +7,8 @@ pub(crate) mod guard;
 #[cfg(target_os = "linux")]
 pub(crate) mod leases;
 #[cfg(target_os = "linux")]
+mod policy;
+#[cfg(target_os = "linux")]
 pub(crate) mod results;
 #[cfg(target_os = "linux")]
 pub(crate) mod roster;
