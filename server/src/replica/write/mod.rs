@@ -3,20 +3,20 @@
 //!
 //! - `queue.rs`: the bounded queue in front of both
 //! - `reply.rs`: brings each result back to its sender
-//! - `bell.rs`: wakes the task that drains a queue, once for many commands
+//! - `notify.rs`: wakes the task that drains a queue, once for many commands
 //! - `proposer.rs`: drains the queue into one entry at a time, and proposes ticks
-//! - `gather.rs`: says when commands wait a moment for others, to share their entry
+//! - `batching`: the pure policy that decides when queued commands become an entry
 //! - `lease_clock.rs`: the stamps of entries
 //! - `forward.rs`: brings the commands of followers to the raft leader, in batches over one long-lived stream
 //! - `version.rs`: keeps commands from members that cannot read them
 //! - `metrics.rs`: the metrics and the spans of entries
 //! - `rules.rs`: the rules that a command must obey to get into the log
 
-mod bell;
+mod batching;
 pub(crate) mod forward;
-mod gather;
 mod lease_clock;
 mod metrics;
+mod notify;
 mod proposer;
 mod queue;
 mod reply;
@@ -25,7 +25,6 @@ pub(crate) mod rules;
 mod tests;
 mod timeout;
 mod version;
-mod window;
 
 use std::{collections::HashMap, pin::pin, sync::Arc, time::Duration};
 

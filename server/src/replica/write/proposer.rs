@@ -1,35 +1,34 @@
 //! The proposer, which turns many commands into one entry while this replica is the raft leader, and which advances the
 //! lease clock when there are no commands.
 //!
-//! Commands gather for the next entry while one is under way (natural group commit). `window.rs` says when entries
-//! overlap, and `gather.rs` when commands wait for more to come.
+//! [`Policy`] decides when an entry is proposed. This file gives it observations, and carries out its steps.
 //!
-//! An entry is stamped after its last command was drained, so that a renewal that reached the raft leader in time is not
-//! overtaken by the expiry that it prevents. The proposer never proposes under a leader id other than that of its present
-//! [`LeaderTerm`], and nothing before the cluster's Bootstrap.
+//! An entry is stamped after its last command was drained, so that a renewal that reached the raft leader in time is
+//! not overtaken by the expiry that it prevents. The proposer never proposes under a leader id other than that of its
+//! present [`LeaderTerm`], and nothing before the cluster's Bootstrap.
 
 use std::{iter, sync::Arc, time::Duration};
 
 use bytes::Bytes;
 use futures::{FutureExt as _, StreamExt, stream::FuturesUnordered};
 use parking_lot::Mutex;
-use tenure_lease::{LeaseTime, RaftLeaderId, Refusal, UnixMillis, engine::Outcome};
+use tenure_lease::{LeaseKey, LeaseTable, LeaseTime, RaftLeaderId, Refusal, UnixMillis, engine::Outcome};
 use tenure_proto::peer::v1::{Bootstrap, Command, command::Kind};
-use tokio::{runtime::Handle, sync::Notify};
+use tokio::{runtime::Handle, sync::Notify, time::sleep};
 use tokio_util::sync::CancellationToken;
 
 use super::{
-    gather,
+    batching::{
+        Completion, Load, MAX_ENTRY_BYTES, MAX_ENTRY_COMMANDS, Observations, Policy, Step, Timer, Wait, WakeOn,
+    },
     lease_clock::LeaseClock,
     metrics::EntryMetrics,
     queue::{CommandQueue, Job},
     reply::{Reply, ReplyBatch, SubmitFailure},
-    window::{Load, MAX_ENTRY_BYTES, MAX_ENTRY_COMMANDS, Window},
 };
 use crate::{
     base::{
-        backoff::RETRY_DELAY,
-        clock::{Clock, Moment, Readings},
+        clock::{Clock, Moment},
         failpoint,
         telemetry::Tracer,
     },
@@ -44,14 +43,6 @@ use crate::{
         outcome::outcome_to_wire,
     },
 };
-
-/// The milliseconds of lease clock between two entries while anything is held or waited for. A change of raft leader
-/// may cost that much (promise G4).
-const TICK_MS: u64 = 500;
-
-/// The smallest number of milliseconds of lease clock between an entry and a tick, so that the deadlines of many leases
-/// share ticks.
-const MIN_TICK_GAP_MS: u64 = 5;
 
 /// The time for which a replica that shuts down waits for the entries under way.
 const SHUTDOWN_TIMEOUT: Duration = Duration::from_secs(1);
@@ -186,13 +177,13 @@ impl Proposer {
             };
             let mut term = shared.begin_term(id, previous);
             loop {
-                let (wait, wanted) = match shared.next(&mut term) {
+                let Wait { timeout, wake_on } = match shared.next(&mut term) {
                     Next::Propose(proposal) => {
-                        term.window.begin(Load::of(&proposal.jobs), shared.clock.readings());
+                        term.policy.on_proposed(load_of(&proposal.jobs), shared.clock.readings());
                         in_flight.push(shared.propose(proposal).await);
                         continue;
                     }
-                    Next::Wait(time, wanted) => (time, wanted),
+                    Next::Wait(wait) => wait,
                 };
                 tokio::select! {
                     biased;
@@ -207,16 +198,15 @@ impl Proposer {
                     }
                     Some(report) = in_flight.next(), if !in_flight.is_empty() => {
                         if report.leader_term == term.number {
-                            term.pausing = !report.committed;
-                            term.window.end(report.load, report.took.saturating_sub(shared.consensus.distance().majority));
-                            term.expected = gather::expected(report.commands, shared.queue.commands());
+                            let round_trip = shared.consensus.distance().majority;
+                            term.policy.on_completed(report.entry, round_trip, shared.queue.commands());
                         }
                     }
-                    () = shared.queue.wait(), if wanted == Wanted::Any => {}
-                    () = shared.queue.wait_priority(), if wanted == Wanted::Priority => {}
-                    () = shared.queue.wait_for_another(), if wanted == Wanted::Another => {}
-                    () = shared.upgraded.notified(), if wanted == Wanted::Any && shared.follows_first_rules() => {}
-                    () = tokio::time::sleep(wait.unwrap_or_default()), if wait.is_some() => term.pausing = false,
+                    () = shared.queue.wait(), if wake_on == WakeOn::Ready => {}
+                    () = shared.queue.wait_priority(), if wake_on == WakeOn::PriorityReady => {}
+                    () = shared.queue.wait_for_another(), if wake_on == WakeOn::Arrival => {}
+                    () = shared.upgraded.notified(), if wake_on == WakeOn::Ready && shared.follows_first_rules() => {}
+                    () = sleep(timeout.unwrap_or_default()), if timeout.is_some() => term.policy.on_timeout(),
                 }
             }
             shared.queue.close(SubmitFailure::NotLeader);
@@ -234,14 +224,7 @@ struct LeaderTerm {
     number: u64,
     id: RaftLeaderId,
     lease_clock: LeaseClock,
-    window: Window,
-    /// True if the last entry was not committed, so that the next one is delayed.
-    pausing: bool,
-    open: bool,
-    /// The time since which the commands in the queue have waited for another one.
-    gathering: Option<Readings>,
-    /// The number of commands for which the next entry waits.
-    expected: usize,
+    policy: Policy,
 }
 
 /// An entry to propose.
@@ -256,27 +239,70 @@ struct Proposal {
 /// The result of a proposal.
 struct Report {
     leader_term: u64,
-    committed: bool,
-    /// The number of applied commands whose senders may send more at once.
-    commands: usize,
-    load: Load,
-    took: Duration,
+    entry: Completion,
 }
 
 enum Next {
     Propose(Proposal),
-    /// Nothing is to be done until this time is over, an entry has its result, or such a command is there.
-    Wait(Option<Duration>, Wanted),
+    Wait(Wait),
 }
 
-/// The commands that end a wait.
-#[derive(Clone, Copy, PartialEq, Eq)]
-enum Wanted {
-    None,
-    Priority,
-    Any,
-    /// One more than the queue has.
-    Another,
+/// This replica as the policy sees it.
+struct LeaderView<'a> {
+    shared: &'a Shared,
+    id: RaftLeaderId,
+    lease_clock: &'a LeaseClock,
+}
+
+impl Observations for LeaderView<'_> {
+    fn pipelined_round_trip(&self) -> Option<Duration> {
+        let distance = self.shared.consensus.distance();
+        // The first format depends on the applied table, so each of its entries waits for the one before.
+        let one_by_one = distance.needs_pauses || self.shared.follows_first_rules();
+        if one_by_one { None } else { Some(distance.majority) }
+    }
+
+    fn is_bootstrapped(&self) -> bool {
+        self.shared.applied.table.read().is_bootstrapped()
+    }
+
+    fn is_upgrade_due(&self) -> bool {
+        self.shared.follows_first_rules() && self.shared.min_version(self.id) != FIRST_VERSION
+    }
+
+    fn queued(&self) -> usize {
+        self.shared.queue.commands()
+    }
+
+    fn is_queue_ready(&self) -> bool {
+        self.shared.queue.is_ready()
+    }
+
+    fn has_only_blocked_acquires(&self, most: usize) -> bool {
+        let Some(commands) = self.shared.queue.few_ordinary(most) else { return false };
+        commands.iter().all(|command| is_blocked_acquire(command, &self.shared.applied.table.read()))
+    }
+
+    fn next_timer(&self) -> Option<Timer> {
+        let table = self.shared.applied.table.read();
+        Some(Timer { deadline: table.next_timer()?, applied: table.clock() })
+    }
+
+    fn lease_clock(&self) -> &LeaseClock {
+        self.lease_clock
+    }
+}
+
+/// Tells whether a command can only get a place behind other waiters.
+fn is_blocked_acquire(command: &Command, table: &LeaseTable) -> bool {
+    let Some(Kind::Acquire(acquire)) = &command.kind else { return false };
+    let Some(key) = acquire.key.as_ref().filter(|_| acquire.wait_ms > 0 && !acquire.reclaim) else { return false };
+    table.view_of(&LeaseKey::trusted(key.namespace.as_str(), key.name.as_str())).is_some_and(|lease| lease.waiters > 0)
+}
+
+fn load_of(jobs: &[Job]) -> Load {
+    let ordinary = jobs.iter().filter(|job| matches!(job.class, Class::Ordinary)).count();
+    Load { commands: jobs.len(), ordinary, bytes: jobs.iter().map(|job| job.size).sum() }
 }
 
 impl Shared {
@@ -293,98 +319,32 @@ impl Shared {
             _ => LeaseClock::anchored(applied, now),
         };
         tracing::info!(term = id.term, lease_clock_ms = applied.0, "leading: proposing from here");
-        LeaderTerm {
-            number,
-            id,
-            lease_clock,
-            window: Window::new(),
-            pausing: false,
-            open: false,
-            gathering: None,
-            expected: 0,
-        }
+        LeaderTerm { number, id, lease_clock, policy: Policy::new() }
     }
 
+    /// Follows the policy up to the next entry or wait.
     fn next(&self, term: &mut LeaderTerm) -> Next {
-        let opens_in = term.window.opens_in(self.round_trip(term), self.clock.readings());
-        let delay = if term.pausing { Some(RETRY_DELAY) } else { opens_in };
-        if delay != Some(Duration::ZERO) {
-            return Next::Wait(delay, Wanted::None);
-        }
-        if !term.open {
-            if !self.applied.table.read().is_bootstrapped() {
-                return Next::Propose(self.bootstrap(term));
+        let view = LeaderView { shared: self, id: term.id, lease_clock: &term.lease_clock };
+        let drain = |max_ordinary| self.queue.drain_limited(MAX_ENTRY_COMMANDS, MAX_ENTRY_BYTES, max_ordinary);
+        let jobs = loop {
+            match term.policy.next(&view, self.clock.readings()) {
+                Step::Wait(wait) => return Next::Wait(wait),
+                Step::Bootstrap => return Next::Propose(self.bootstrap(term)),
+                Step::OpenQueue => self.queue.open(),
+                Step::Tick { max_ordinary } => break drain(max_ordinary),
+                Step::Propose { max_ordinary, if_empty } => {
+                    let jobs = drain(max_ordinary);
+                    if jobs.is_empty() {
+                        return Next::Wait(if_empty);
+                    }
+                    break jobs;
+                }
             }
-            self.queue.open();
-            term.open = true;
-        }
-        if let Some(rest) = self.time_to_gather(term) {
-            return Next::Wait(Some(rest), Wanted::Another);
-        }
-        (term.gathering, term.expected) = (None, 0);
-        let writes = term.window.free_writes();
-        let until_tick = self.until_tick(term);
-        let is_tick_due = until_tick == Some(Duration::ZERO);
-        // A tick takes the routine renewals along, so that it overtakes none.
-        let jobs = if is_tick_due || self.queue.is_ready() {
-            self.queue.drain_limited(MAX_ENTRY_COMMANDS, MAX_ENTRY_BYTES, writes)
-        } else {
-            Vec::new()
         };
-        if jobs.is_empty() && !is_tick_due {
-            return Next::Wait(until_tick, if writes == 0 { Wanted::Priority } else { Wanted::Any });
-        }
         let commands = jobs.iter().map(|job| &*job.command);
         let size = jobs.iter().map(|job| job.size + 8).sum();
         let (stamp, entry) = self.stamped(term, commands, size);
         Next::Propose(Proposal { leader_term: term.number, id: term.id, stamp, entry, jobs })
-    }
-
-    /// Returns the round trip that sets the pace of entries, or zero if they must not overlap. The Bootstrap and the
-    /// first format depend on the applied table, so these wait for it.
-    fn round_trip(&self, term: &LeaderTerm) -> Duration {
-        let distance = self.consensus.distance();
-        let one_by_one = !term.open || distance.needs_pauses || self.follows_first_rules();
-        if one_by_one { Duration::ZERO } else { distance.majority }
-    }
-
-    /// Returns the time for which the commands in the queue may still wait for another one. No tick waits for them.
-    fn time_to_gather(&self, term: &mut LeaderTerm) -> Option<Duration> {
-        let only_queue = |commands: Vec<Arc<Command>>| {
-            commands.iter().all(|command| gather::only_queues(command, &self.applied.table.read()))
-        };
-        if self.queue.commands() >= term.expected
-            && !self.queue.few_ordinary(gather::MAX_ACQUIRES).is_some_and(only_queue)
-        {
-            return None;
-        }
-        let now = self.clock.readings();
-        let waited = Duration::from_nanos(now.elapsed_min(*term.gathering.get_or_insert(now)));
-        let rest = gather::MAX_DELAY.saturating_sub(waited).min(self.until_tick(term).unwrap_or(Duration::MAX));
-        (!rest.is_zero()).then_some(rest)
-    }
-
-    /// Returns the time until the next tick. `None`: nothing is held or waited for, so the clock may stand still, or
-    /// an entry is under way that may change the timers. The time is also zero while more leases have expired than one
-    /// entry can end.
-    fn until_tick(&self, term: &LeaderTerm) -> Option<Duration> {
-        if !term.window.is_empty() {
-            return None;
-        }
-        if self.follows_first_rules() && self.min_version(term) != FIRST_VERSION {
-            return Some(Duration::ZERO);
-        }
-        let (timer, clock) = {
-            let table = self.applied.table.read();
-            (table.next_timer()?, table.clock())
-        };
-        if timer < clock {
-            return Some(Duration::ZERO);
-        }
-        let last = term.lease_clock.last();
-        // A lease expires when the clock is past the deadline, not at it.
-        let when = timer.after(1).max(last.after(MIN_TICK_GAP_MS)).min(last.after(TICK_MS));
-        Some(term.lease_clock.until(when, self.clock.readings()))
     }
 
     fn bootstrap(&self, term: &mut LeaderTerm) -> Proposal {
@@ -412,7 +372,7 @@ impl Shared {
     ) -> (LeaseTime, Bytes) {
         let stamp = term.lease_clock.stamp(self.clock.readings(), self.applied.progress().clock);
         let wall = UnixMillis(self.clock.wall_unix_ms());
-        (stamp, encode_entry(self.min_version(term), term.id, stamp, wall, commands, size))
+        (stamp, encode_entry(self.min_version(term.id), term.id, stamp, wall, commands, size))
     }
 
     fn follows_first_rules(&self) -> bool {
@@ -420,8 +380,8 @@ impl Shared {
     }
 
     /// Returns the oldest format that the next entry may have.
-    fn min_version(&self, term: &LeaderTerm) -> u32 {
-        if self.follows_first_rules() && *self.upgraded_under.lock() != Some(term.id) {
+    fn min_version(&self, id: RaftLeaderId) -> u32 {
+        if self.follows_first_rules() && *self.upgraded_under.lock() != Some(id) {
             FIRST_VERSION
         } else {
             WITH_PUT_HOLD
@@ -434,13 +394,14 @@ impl Shared {
         failpoint::pass("propose_before");
         let (begun, proposed_at) = (self.clock.readings(), Moment::now());
         self.consensus.submit(id, entry).await.map(move |proposed| {
-            let (mut replies, load) = (ReplyBatch::new(self.clients.as_ref()), Load::of(&jobs));
+            let mut replies = ReplyBatch::new(self.clients.as_ref());
+            let load = load_of(&jobs);
             let took = Duration::from_nanos(self.clock.readings().elapsed_min(begun));
             match proposed {
                 Ok(outcomes) => {
                     failpoint::pass("propose_before_answers");
                     self.metrics.applied(proposed_at, stamp, &jobs, &self.applied, &self.consensus);
-                    let commands = jobs.iter().filter(|job| !job.reply.is_routine).count();
+                    let answered = jobs.iter().filter(|job| !job.reply.is_routine).count();
                     let mut outcomes = outcomes.into_iter();
                     for job in jobs {
                         let result = match outcomes.next() {
@@ -451,7 +412,7 @@ impl Shared {
                         };
                         replies.send(job.reply, result);
                     }
-                    Report { leader_term, committed: true, commands, load, took }
+                    Report { leader_term, entry: Completion { committed: true, answered, load, took } }
                 }
                 Err(error) => {
                     self.metrics.failed.inc();
@@ -464,7 +425,7 @@ impl Shared {
                     for job in jobs {
                         replies.send(job.reply, Err(failure.clone()));
                     }
-                    Report { leader_term, committed: false, commands: 0, load, took }
+                    Report { leader_term, entry: Completion { committed: false, answered: 0, load, took } }
                 }
             }
         })

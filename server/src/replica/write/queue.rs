@@ -3,12 +3,13 @@
 //! Priority commands are drained before ordinary ones: renewals, releases by token, and sessions. They keep something
 //! held, or make room. Both classes have limits of their own, so that no renewal is refused because other writes wait.
 //! In each class, one source of clients leaves room for the others. A drain takes whatever there is, but routine
-//! commands alone ask for one only after a pause.
+//! commands alone ask for one only after a [`RoutinePause`].
 
 use std::{
     collections::{HashMap, VecDeque},
     ops::{AddAssign, SubAssign},
-    sync::Arc,
+    sync::{Arc, Weak},
+    time::Duration,
 };
 
 use parking_lot::Mutex;
@@ -17,8 +18,8 @@ use tenure_proto::peer::v1::Command;
 use tokio::runtime::Handle;
 
 use super::{
-    bell::Bell,
-    gather::{MAX_ROUTINE, ROUTINE_PAUSE},
+    batching::{RoutinePause, max_routine},
+    notify::CoalescingNotify,
     reply::{Reply, SubmitFailure},
 };
 use crate::{
@@ -54,8 +55,8 @@ const MAX_CLASS_BYTES: usize = 32 << 20;
 /// The queue, which many senders fill and one task drains.
 #[derive(Debug)]
 pub(super) struct CommandQueue {
-    queues: Mutex<Queues>,
-    work: Arc<Bell>,
+    queues: Arc<Mutex<Queues>>,
+    work: Arc<CoalescingNotify>,
     /// Set if calls are served on another thread than the one that drains.
     has_remote_calls: bool,
     limit: usize,
@@ -65,6 +66,7 @@ pub(super) struct CommandQueue {
 struct Queues {
     priority: Queue,
     ordinary: Queue,
+    pause: RoutinePause,
     /// The failure that every command gets while the queue is closed.
     closed: Option<SubmitFailure>,
 }
@@ -141,8 +143,9 @@ impl CommandQueue {
     /// Creates a closed queue. `limit` is the weight that may wait in each class. A renewal weighs by its leases.
     pub(super) fn new(limit: usize) -> Self {
         let closed = Some(SubmitFailure::NotLeader);
-        let queues = Queues { priority: Queue::default(), ordinary: Queue::default(), closed };
-        Self { queues: Mutex::new(queues), work: Arc::default(), has_remote_calls: false, limit }
+        let queues =
+            Queues { priority: Queue::default(), ordinary: Queue::default(), pause: RoutinePause::default(), closed };
+        Self { queues: Arc::new(Mutex::new(queues)), work: Arc::default(), has_remote_calls: false, limit }
     }
 
     /// Creates a closed queue for a replica. `clients` is the runtime that serves calls, if that is on another thread.
@@ -165,8 +168,7 @@ impl CommandQueue {
     /// Tells whether commands wait for which a drain is due. During a pause, routine ones only go along with others.
     pub(super) fn is_ready(&self) -> bool {
         let queues = self.queues.lock();
-        let resting = if self.work.is_paused() { queues.priority.routine } else { 0 };
-        queues.priority.jobs.len() + queues.ordinary.jobs.len() > resting
+        queues.pause.is_ready(queues.priority.jobs.len() + queues.ordinary.jobs.len(), queues.priority.routine)
     }
 
     /// Returns the weight that waits in a class.
@@ -184,8 +186,7 @@ impl CommandQueue {
         let is_remote = self.has_remote_calls && reply.is_for_call();
         let queued_at = Moment::now();
         let mut queues = self.queues.lock();
-        // A pause must not fill the queue, so one routine command too many ends the wait of all.
-        reply.is_routine &= queues.priority.routine < (self.limit / 16).min(MAX_ROUTINE);
+        reply.is_routine &= queues.priority.routine < max_routine(self.limit);
         let is_routine = reply.is_routine;
         let job = Job { command, size, source, reply, queued_at, class, weight };
         let closed = queues.closed.clone();
@@ -199,12 +200,12 @@ impl CommandQueue {
             return job.reply.send(Err(failure));
         }
         queue.push(job);
+        let must_wake = queues.pause.on_arrival(is_routine);
         drop(queues);
-        // The pause is looked at after the push, so the ring at its end cannot come before the command is there.
-        if is_routine && self.work.is_paused() {
-            return self.work.note_arrival();
+        if !must_wake {
+            return;
         }
-        if is_remote { self.work.ring_after_this_round() } else { self.work.ring() }
+        if is_remote { self.work.notify_after_this_round() } else { self.work.notify() }
     }
 
     /// Takes at most this many commands and bytes, except that the first command may exceed the bytes. An eighth is
@@ -228,8 +229,10 @@ impl CommandQueue {
         let with_ordinary = commands.min(batch.jobs.len() + ordinary);
         batch.take(&mut queues.ordinary, with_ordinary, bytes);
         batch.take(&mut queues.priority, commands, bytes);
-        if batch.jobs.iter().any(|job| job.reply.is_routine) {
-            self.work.pause(ROUTINE_PAUSE);
+        if batch.jobs.iter().any(|job| job.reply.is_routine)
+            && let Some(timeout) = queues.pause.on_routine_batch()
+        {
+            tokio::spawn(run_pause_timer(Arc::downgrade(&self.queues), Arc::clone(&self.work), timeout));
         }
         batch.jobs
     }
@@ -285,6 +288,20 @@ impl CommandQueue {
     }
 }
 
+/// Runs the timers of one pause. It does not keep the commands of a dropped queue alive.
+async fn run_pause_timer(queues: Weak<Mutex<Queues>>, work: Arc<CoalescingNotify>, first: Duration) {
+    let mut next = Some(first);
+    while let Some(timeout) = next {
+        tokio::time::sleep(timeout).await;
+        let Some(queues) = queues.upgrade() else { return };
+        let step = queues.lock().pause.on_timeout();
+        if step.wake {
+            work.notify();
+        }
+        next = step.timeout;
+    }
+}
+
 struct Batch {
     jobs: Vec<Job>,
     bytes: usize,
@@ -313,7 +330,13 @@ mod tests {
         time::timeout,
     };
 
-    use super::{super::reply::SubmitResult, *};
+    use super::{
+        super::{
+            batching::{MAX_ROUTINE, ROUTINE_PAUSE},
+            reply::SubmitResult,
+        },
+        *,
+    };
 
     fn renew(items: usize) -> Arc<Command> {
         Arc::new(Command::from(Kind::Renew(Renew { tokens: vec![1; items], ..Renew::default() })))
