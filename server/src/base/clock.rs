@@ -111,3 +111,10 @@ impl Moment {
         SystemTime::UNIX_EPOCH + Duration::from_nanos(nanoseconds(ClockId::Realtime)) - Self::now().since(self)
     }
 }
+
+/// Returns the time of tokio's timers, on which Raft's timeouts run. It may stand still during a suspend, so it must
+/// never measure a lease.
+#[allow(clippy::disallowed_methods, reason = "this file reads the clocks")]
+pub(crate) fn timer_now() -> tokio::time::Instant {
+    tokio::time::Instant::now()
+}

@@ -11,6 +11,7 @@ pub mod log_queue;
 pub(crate) mod log_throttle;
 pub(crate) mod memory;
 pub(crate) mod overlap;
+pub(crate) mod pause;
 pub(crate) mod pulse;
 pub(crate) mod remedy;
 pub(crate) mod supervisor;

@@ -4,13 +4,17 @@
 //! what a call needs, and while all its runtimes run. It is never ready again once it shuts down, or the cluster has
 //! removed it.
 
-use std::{convert::Infallible, sync::Arc, time::Duration};
+use std::{sync::Arc, time::Duration};
 
 use parking_lot::Mutex;
 use tokio::{sync::watch, time::sleep};
 
 use crate::{
-    base::pulse::{BEAT_INTERVAL, Pulses},
+    base::{
+        clock::timer_now,
+        pause::PauseDetector,
+        pulse::{BEAT_INTERVAL, Pulses},
+    },
     cluster::consensus::{LeadershipWatch, RaftLeadership, Stall},
 };
 
@@ -20,8 +24,6 @@ const PROBE_INTERVAL: Duration = Duration::from_secs(1);
 const RETRY_DELAY: Duration = Duration::from_millis(50);
 /// The time after a change of raft leader in which checks leave the CPU to the writes that have waited for it.
 pub(super) const WRITES_FIRST: Duration = Duration::from_millis(20);
-/// The step in which the time without serving is counted.
-const UNSERVED_STEP: Duration = Duration::from_millis(250);
 /// The silence of one runtime after which the replica is not ready.
 const UNREADY_SILENCE: Duration = Duration::from_secs(3);
 /// The silence of one runtime after which the replica asks to be restarted. No overload delays a timer for so long.
@@ -32,7 +34,9 @@ const FATAL_SILENCE: Duration = Duration::from_secs(20);
 pub(crate) struct Readiness {
     /// The obstacle to being ready. `None`: the replica is ready.
     obstacle: watch::Sender<Option<&'static str>>,
-    unserved: Arc<Mutex<Duration>>,
+    /// The running time at the last probe that has passed.
+    served_at: Arc<Mutex<Duration>>,
+    pauses: PauseDetector,
     pulses: Arc<Mutex<Pulses>>,
 }
 
@@ -43,7 +47,17 @@ const REMOVED: &str = "removed from the cluster";
 impl Readiness {
     /// Makes the readiness of a replica that is still recovering.
     pub(crate) fn new() -> Self {
-        Self { obstacle: watch::Sender::new(Some("recovering")), unserved: Arc::default(), pulses: Arc::default() }
+        Self {
+            obstacle: watch::Sender::new(Some("recovering")),
+            served_at: Arc::default(),
+            pauses: PauseDetector::default(),
+            pulses: Arc::default(),
+        }
+    }
+
+    /// Sets the source of [`Self::unserved_for`].
+    pub(crate) fn timed_by(self, pauses: PauseDetector) -> Self {
+        Self { pauses, ..self }
     }
 
     /// Makes readiness and liveness depend on so many runtimes, each of which must run [`Self::confirm`].
@@ -85,7 +99,16 @@ impl Readiness {
 
     /// Returns the time for which this replica has run since it started, or last found that it can serve.
     pub(crate) fn unserved_for(&self) -> Duration {
-        *self.unserved.lock()
+        self.running_time().saturating_sub(*self.served_at.lock())
+    }
+
+    /// Pauses are excluded. Replicas that were paused together would otherwise reject a raft leader that works.
+    fn running_time(&self) -> Duration {
+        let now = timer_now();
+        if tenure_lease::bug!("bug_pause_counts_as_unserved") {
+            return self.pauses.running(now) + self.pauses.paused(now);
+        }
+        self.pauses.running(now)
     }
 
     pub(crate) fn is_shutting_down(&self) -> bool {
@@ -128,18 +151,6 @@ impl Readiness {
         });
     }
 
-    /// Counts the time without serving, and never returns. It must also run during recovery, which may wait for a raft
-    /// leader that this replica has to refuse.
-    ///
-    /// It counts timer ticks instead of reading a clock, so that a pause of the process counts as one step. Replicas
-    /// that were paused together would otherwise take themselves for stranded, and refuse a raft leader that works.
-    pub(crate) async fn count_unserved(&self) -> Infallible {
-        loop {
-            sleep(UNSERVED_STEP).await;
-            *self.unserved.lock() += UNSERVED_STEP;
-        }
-    }
-
     /// Makes the replica ready whenever it knows a raft leader and `probe` passes. Call this only after recovery; it
     /// ends when `leadership` is closed.
     pub(crate) async fn follow<F>(&self, mut leadership: LeadershipWatch, probe: impl Fn() -> F)
@@ -174,7 +185,7 @@ impl Readiness {
         loop {
             let obstacle = probe().await.err();
             match obstacle {
-                None => *self.unserved.lock() = Duration::ZERO,
+                None => *self.served_at.lock() = self.running_time(),
                 Some(why) if self.is_ready() => tracing::warn!(why, "this replica is not ready"),
                 Some(_) => {}
             }
@@ -242,18 +253,18 @@ mod tests {
         let readiness = Readiness::new();
         let (leadership, known) = LeadershipWatch::channel();
         let checks = async {
-            sleep(Duration::from_millis(1_100)).await;
+            sleep(Duration::from_secs(1)).await;
             assert_eq!(readiness.unserved_for(), Duration::from_secs(1));
             // No timer fires during this jump, as in a process that is stopped.
             tokio::time::advance(Duration::from_secs(60)).await;
             sleep(Duration::from_millis(100)).await;
-            assert_eq!(readiness.unserved_for(), Duration::from_secs(1) + UNSERVED_STEP);
+            assert!((1_100..=1_400).contains(&readiness.unserved_for().as_millis()));
             leadership.send_replace(led_by(Some(2)));
             sleep(2 * WRITES_FIRST).await;
-            assert_eq!(readiness.unserved_for(), Duration::ZERO);
+            assert_eq!(readiness.unserved_for(), WRITES_FIRST);
         };
         tokio::select! {
-            never = readiness.count_unserved() => match never {},
+            () = readiness.pauses.clone().run() => unreachable!(),
             () = readiness.follow(known, || std::future::ready(Ok(()))) => unreachable!(),
             () = checks => {}
         }

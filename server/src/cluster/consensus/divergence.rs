@@ -8,7 +8,7 @@ use std::sync::Arc;
 
 use openraft::{
     async_runtime::WatchReceiver as _,
-    raft::{StreamAppendError, StreamAppendResult},
+    raft::{AppendError, AppendResult},
 };
 use parking_lot::Mutex;
 use prometheus_client::metrics::counter::Counter;
@@ -43,16 +43,16 @@ pub(super) struct Acknowledged {
 
 impl Acknowledged {
     /// Takes the answer to an append. In a busy cluster, an append finds and repairs a loss before any heartbeat does.
-    pub(super) fn compare(&self, answer: &StreamAppendResult<TypeConfig>) {
+    pub(super) fn compare(&self, answer: &AppendResult<TypeConfig>) {
         let mut index = self.index.lock();
         match answer {
             Ok(last) => *index = index.max(last.map(|id| id.index())),
-            Err(StreamAppendError::Conflict(lacking)) => {
+            Err(AppendError::Conflict { log_id: lacking, .. }) => {
                 if let Some(acknowledged) = index.take_if(|index| lacking.index() <= *index) {
                     self.report_loss(acknowledged);
                 }
             }
-            Err(StreamAppendError::HigherVote(_)) => {}
+            Err(AppendError::HigherVote(_)) => {}
         }
     }
 

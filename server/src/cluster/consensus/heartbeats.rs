@@ -10,7 +10,7 @@
 
 use std::time::Duration;
 
-use openraft::raft::{AppendEntriesRequest, StreamAppendError, StreamAppendResult, VoteRequest};
+use openraft::raft::{AppendEntriesRequest, AppendError, AppendResult, VoteRequest};
 use tokio::{task::JoinSet, time::timeout};
 
 use super::{
@@ -24,7 +24,7 @@ const MAX_UNANSWERED: usize = 64;
 
 type Heartbeat = AppendEntriesRequest<TypeConfig>;
 /// The answer of a follower, or the reason for which there is none.
-type Answer = Result<StreamAppendResult<TypeConfig>, String>;
+type Answer = Result<AppendResult<TypeConfig>, String>;
 
 /// Sends one heartbeat, and waits for its answer.
 pub(super) async fn exchange(mut client: PeerClient, heartbeat: Heartbeat, patience: Duration) -> Answer {
@@ -48,7 +48,7 @@ pub(super) async fn probe(mut client: PeerClient, own: Vote, patience: Duration)
     let call = client.pre_vote(wire::vote_request_to(&request));
     let answer = timeout(patience, call).await.map_err(|_| "no answer in time")?.map_err(|status| describe(&status))?;
     let theirs = wire::vote_response_from(answer.into_inner()).map_err(|error| error.to_string())?.vote;
-    Ok(if theirs.leader_id() > own.leader_id() { Err(StreamAppendError::HigherVote(theirs)) } else { Ok(None) })
+    Ok(if theirs.leader_id() > own.leader_id() { Err(AppendError::HigherVote(theirs)) } else { Ok(None) })
 }
 
 pub(super) fn describe(status: &tonic::Status) -> String {
@@ -80,7 +80,9 @@ impl Heartbeats {
         let _ = timeout(wait, collect).await;
         match newest? {
             // openraft would take it for a conflict with this heartbeat.
-            Ok(Err(StreamAppendError::Conflict(lacking))) if Some(lacking) != acknowledged => Some(Ok(Ok(None))),
+            Ok(Err(AppendError::Conflict { log_id: lacking, .. })) if Some(lacking) != acknowledged => {
+                Some(Ok(Ok(None)))
+            }
             answer => Some(answer),
         }
     }

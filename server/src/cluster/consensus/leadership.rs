@@ -1,27 +1,30 @@
 //! The raft leadership as far as this replica can know it, derived from openraft's metrics, the applied log, and the
-//! last contact with the raft leader.
+//! election policy.
 //!
 //! Safety does not rest on it: an entry takes effect only under the leader id that it carries.
 
 use std::{collections::BTreeMap, sync::Arc};
 
 use openraft::{
-    ServerState, alias::InstantOf, async_runtime::Instant as _, async_runtime::WatchReceiver as _,
-    type_config::TypeConfigExt as _,
+    ServerState,
+    alias::WatchReceiverOf,
+    async_runtime::{Instant as _, WatchReceiver as _},
+    metrics::RaftServerMetrics,
 };
 use tenure_lease::RaftLeaderId;
 use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 
 use super::{
-    contact::LeaderContact,
-    log_access::LogAccess,
+    election::{Election, RaftRole, Role, Stall},
     removal::OwnMembership,
     state_machine::Raft,
     types::{LogId, StoredMembership, TypeConfig},
     voters::Voters,
 };
 use crate::cluster::peer::{Node, Peers};
+
+type ServerMetrics = RaftServerMetrics<TypeConfig>;
 
 /// The raft leadership as this replica knows it.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -44,13 +47,6 @@ pub(crate) struct RaftLeadership {
     pub(crate) changes: u64,
 }
 
-/// A cause, at this replica, of the lack of a raft leader.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Stall {
-    NoQuorum,
-    HungDisk,
-}
-
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Member {
     pub(crate) node: Node,
@@ -62,11 +58,8 @@ pub(super) struct LeadershipMonitor {
     pub(super) raft: Raft,
     pub(super) node_id: u64,
     pub(super) applied_leader: watch::Receiver<RaftLeaderId>,
-    pub(super) contact: Arc<LeaderContact>,
-    pub(super) log: LogAccess,
+    pub(super) election: Election,
     pub(super) peers: Peers,
-    /// The last term in which this replica was elected, and the time of that.
-    pub(super) elected: Option<(u64, InstantOf<TypeConfig>)>,
     pub(super) own_membership: OwnMembership,
     /// The newest membership that this replica has applied.
     pub(super) committed_members: watch::Receiver<StoredMembership>,
@@ -82,16 +75,16 @@ impl LeadershipMonitor {
         let mut applied_leader = self.applied_leader.clone();
         let mut absent_at = self.absent_at.clone();
         loop {
-            self.publish();
+            let seen = server.borrow_and_update().clone();
+            self.publish(&seen);
             // Neither silence nor its end is an event, so a timer is needed to notice them.
             let timing = self.peers.timing();
             let has_leader = self.leadership_tx.borrow().raft_leader.is_some();
             let interval = if has_leader { timing.quorum_silence() / 2 } else { timing.heartbeat_answers() };
-            self.contact.note_running(&timing);
             let alive = tokio::select! {
                 biased;
                 () = stopping.cancelled() => false,
-                changed = server.changed() => changed.is_ok(),
+                is_running = next_change(&mut server, &seen) => is_running,
                 changed = applied_leader.changed() => changed.is_ok(),
                 Ok(()) = absent_at.changed() => true,
                 () = tokio::time::sleep(interval) => true,
@@ -107,8 +100,8 @@ impl LeadershipMonitor {
         }
     }
 
-    fn publish(&mut self) {
-        let mut new = self.observe();
+    fn publish(&mut self, server: &ServerMetrics) {
+        let mut new = self.observe(server);
         self.leadership_tx.send_if_modified(|known| {
             new.changes = known.changes + u64::from(new.raft_leader.is_some() && new.raft_leader != known.raft_leader);
             let changed = **known != new;
@@ -135,8 +128,7 @@ impl LeadershipMonitor {
         });
     }
 
-    fn observe(&mut self) -> RaftLeadership {
-        let server = self.raft.server_metrics().borrow_watched().clone();
+    fn observe(&mut self, server: &ServerMetrics) -> RaftLeadership {
         let leader_id = *server.vote.leader_id();
         let nodes = {
             let known = self.leadership_tx.borrow();
@@ -149,34 +141,27 @@ impl LeadershipMonitor {
         if removed {
             return leadership;
         }
-        // bug_hung_leader_stays: a raft leader counts itself for the quorum although it cannot write.
-        if self.log.state().is_hung() && !tenure_lease::bug!("bug_hung_leader_stays") {
-            return RaftLeadership { stall: Some(Stall::HungDisk), ..leadership };
-        }
-        if server.state != ServerState::Leader {
-            let is_heard = self.contact.within(self.peers.timing().raft_leader_silence());
-            leadership.raft_leader = server.current_leader.filter(|id| *id != self.node_id && is_heard);
-            return leadership;
-        }
-        if !leadership.voters.is_quorum(|id| id == self.node_id) && !self.hears_quorum(leader_id.term) {
-            return RaftLeadership { stall: Some(Stall::NoQuorum), ..leadership };
-        }
-        leadership.raft_leader = Some(self.node_id);
-        let me = RaftLeaderId { term: leader_id.term, node: leader_id.node_id };
-        if *self.applied_leader.borrow() == me {
-            leadership.leading = Some(me);
+        match self.election.role(self.raft_role(server, &leadership.voters)) {
+            Role::SteppedDown(stall) => leadership.stall = Some(stall),
+            Role::Follower { leader } => leadership.raft_leader = leader,
+            Role::Leader => {
+                let me = RaftLeaderId { term: leader_id.term, node: leader_id.node_id };
+                leadership.raft_leader = Some(self.node_id);
+                leadership.leading = (*self.applied_leader.borrow() == me).then_some(me);
+            }
         }
         leadership
     }
 
-    /// Tells whether a quorum answers this replica, which was elected in this term, or may be about to.
-    fn hears_quorum(&mut self, term: u64) -> bool {
-        let elected = self.elected.filter(|(then, _)| *then == term).unwrap_or_else(|| (term, TypeConfig::now()));
-        self.elected = Some(elected);
-        let timing = self.peers.timing();
-        match self.raft.data_metrics().borrow_watched().last_quorum_acked {
-            Some(acknowledged) => acknowledged.elapsed() <= timing.quorum_silence(),
-            None => elected.1.elapsed() <= timing.first_quorum(),
+    fn raft_role(&self, server: &ServerMetrics, voters: &Voters) -> RaftRole {
+        if server.state != ServerState::Leader {
+            RaftRole::Follower { leader: server.current_leader.filter(|id| *id != self.node_id) }
+        } else if voters.is_quorum(|id| id == self.node_id) {
+            RaftRole::SoleVoter
+        } else {
+            let acked = self.raft.data_metrics().borrow_watched().last_quorum_acked;
+            let quorum_silence = acked.map(|at| at.elapsed());
+            RaftRole::Leader { term: server.vote.leader_id().term, quorum_silence }
         }
     }
 
@@ -185,6 +170,21 @@ impl LeadershipMonitor {
         let applied = self.own_membership.absent_at(&self.committed_members.borrow());
         self.own_membership.was_removed(applied.max(*self.absent_at.borrow()))
     }
+}
+
+/// Waits for another vote, role or membership than `seen`. Returns false if Raft has stopped.
+async fn next_change(server: &mut WatchReceiverOf<TypeConfig, ServerMetrics>, seen: &ServerMetrics) -> bool {
+    // The metrics also have the time of the last append, so most of their changes mean nothing here.
+    let key = |it: &ServerMetrics| {
+        let memberships = [&it.membership_config, &it.committed_membership_config].map(|members| *members.log_id());
+        (it.vote, it.state, it.current_leader, memberships)
+    };
+    while server.changed().await.is_ok() {
+        if key(&server.borrow_watched()) != key(seen) {
+            return true;
+        }
+    }
+    false
 }
 
 pub(super) fn nodes(membership: &StoredMembership) -> BTreeMap<u64, Member> {

@@ -191,6 +191,7 @@ impl Consensus {
             }
         };
         *self.inner.transfer.lock() = Some((leadership.current().term, to));
+        self.inner.election.on_transfer();
         self.inner
             .raft
             .trigger()

@@ -5,10 +5,9 @@
 //! [`Consensus::start`]. Nothing here knows what an entry means: it goes to the applied state as bytes
 //! ([`Replicated`]).
 
-mod candidacy;
-mod contact;
 mod distance;
 mod divergence;
+mod election;
 #[cfg(feature = "fuzzing")]
 pub(crate) mod fuzzing;
 mod heartbeats;
@@ -33,7 +32,6 @@ mod terms;
 #[cfg(test)]
 mod tests;
 pub(crate) mod types;
-mod voted;
 mod voters;
 mod wire;
 
@@ -54,7 +52,8 @@ use tenure_lease::{RaftLeaderId, engine::Outcome};
 use tokio::sync::{SetOnce, watch};
 use tokio_util::{sync::CancellationToken, task::TaskTracker};
 
-pub(crate) use leadership::{Member, RaftLeadership, Stall};
+pub(crate) use election::Stall;
+pub(crate) use leadership::{Member, RaftLeadership};
 pub(crate) use leadership_watch::LeadershipWatch;
 pub(crate) use log_store::LogStore as DiskLog;
 pub(crate) use replay::replay;
@@ -65,7 +64,7 @@ pub(crate) use types::TypeConfig;
 pub(crate) use voters::Voters;
 
 use self::{
-    contact::LeaderContact,
+    election::Election,
     read_index::PendingReads,
     snapshot::Snapshots,
     state_machine::Raft,
@@ -73,7 +72,7 @@ use self::{
     types::{Blob, LeaderId, LogId, StoredMembership, Vote},
 };
 use crate::{
-    base::{failpoint, remedy::os_error_code, supervisor::Supervisor, telemetry::Durations},
+    base::{failpoint, pause::PauseDetector, remedy::os_error_code, supervisor::Supervisor, telemetry::Durations},
     cluster::peer::{Distance, Peers},
     storage::identity::Identity,
 };
@@ -114,7 +113,8 @@ struct Inner {
     committed_members: watch::Receiver<StoredMembership>,
     /// The position of the newest committed membership without this replica, according to other replicas.
     absent_at: watch::Sender<Option<LogId>>,
-    contact: Arc<LeaderContact>,
+    election: Election,
+    pauses: PauseDetector,
     snapshots: Snapshots,
     /// The lock that is held while a snapshot comes in.
     receiving: tokio::sync::Mutex<()>,
@@ -162,6 +162,11 @@ impl Consensus {
 
     pub(crate) fn leadership(&self) -> LeadershipWatch {
         self.inner.leadership.clone()
+    }
+
+    /// Returns the pause detector of Raft's thread.
+    pub(crate) fn pauses(&self) -> &PauseDetector {
+        &self.inner.pauses
     }
 
     pub(crate) fn distance(&self) -> Distance {
@@ -290,10 +295,11 @@ impl Consensus {
     }
 
     async fn stopped_by_itself(&self) -> String {
-        let mut server = self.inner.raft.server_metrics();
+        // This channel closes when Raft stops. Unlike the metrics, it does not change with every append.
+        let mut votes = self.inner.raft.watch_vote_progress();
         let why = tokio::select! {
             biased;
-            () = async { while server.changed().await.is_ok() {} } => {
+            () = async { while votes.changed().await.is_ok() {} } => {
                 let state = self.inner.raft.metrics().borrow_watched().running_state.clone();
                 state.err().map_or_else(|| "Raft has stopped".to_owned(), |fatal| root_cause(&fatal.to_string()))
             }

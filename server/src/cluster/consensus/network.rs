@@ -3,15 +3,7 @@
 //! Replication, heartbeats, snapshots and votes have connections of their own, so that a long message delays no other.
 //! A peer that cannot be reached is reported as `Unreachable`, which makes openraft back off.
 
-use std::{
-    collections::HashMap,
-    future::Future,
-    io::Read,
-    pin::Pin,
-    sync::Arc,
-    task::{Context, Poll},
-    time::Duration,
-};
+use std::{collections::HashMap, future::Future, io::Read, sync::Arc, time::Duration};
 
 use bytes::Bytes;
 use futures::{FutureExt as _, Stream, StreamExt as _};
@@ -21,7 +13,7 @@ use openraft::{
     errors::{RPCError, ReplicationClosed, StreamingError, Unreachable},
     network::{Backoff, NetBackoff, NetSnapshot, NetStreamAppend, NetTransferLeader, NetVote, RPCOption},
     raft::{
-        AppendEntriesRequest, SnapshotResponse, StreamAppendError, StreamAppendResult, TransferLeaderRequest,
+        AppendEntriesRequest, AppendError, AppendResult, SnapshotResponse, TransferLeaderRequest,
         TransferLeaderResponse, VoteRequest, VoteResponse,
     },
 };
@@ -30,15 +22,13 @@ use tenure_proto::peer::v1 as pb;
 
 use super::{
     LeadershipWatch,
-    candidacy::Candidacy,
     divergence::{Acknowledged, Reversions},
+    election::Election,
     heartbeats::{self, Heartbeats, describe},
     outgoing::{self, FlushSignal, UnansweredAppends},
     reachability::{Purpose, Reachability},
-    runtime::EXTRA_TIME,
     snapshot::{Snapshot, SnapshotFile},
     types::{TypeConfig, Vote},
-    voted::VotedLogEnds,
     wire,
 };
 use crate::{
@@ -48,10 +38,12 @@ use crate::{
 };
 
 type RpcError = RPCError<TypeConfig>;
-type AppendResults<'s> = BoxStream<'s, Result<StreamAppendResult<TypeConfig>, RpcError>>;
+type AppendResults<'s> = BoxStream<'s, Result<AppendResult<TypeConfig>, RpcError>>;
 
 /// The time without a response after which a stream with unanswered requests counts as dead, whatever TCP believes.
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(3);
+/// The shortest timeout of a vote request. The voter responds only when its disk has the vote.
+const VOTE_TIMEOUT: Duration = Duration::from_secs(5);
 const SNAPSHOT_CHUNK: usize = 1 << 20;
 /// The longest delay between attempts to reach a peer. A replica that was restarted waits at most this long.
 const MAX_RETRY_DELAY: Duration = Duration::from_millis(200);
@@ -66,8 +58,7 @@ pub(crate) struct Network {
     leadership: LeadershipWatch,
     reachable: Reachability,
     flush: FlushSignal,
-    voted: VotedLogEnds,
-    candidacy: Candidacy,
+    election: Election,
     reversions: Reversions,
 }
 
@@ -76,20 +67,11 @@ impl Network {
         peers: Peers,
         leadership: LeadershipWatch,
         flush: FlushSignal,
-        candidacy: Candidacy,
+        election: Election,
         reversions: Reversions,
     ) -> Self {
         let reachable = Reachability::new(peers.clone(), leadership.clone());
-        Self {
-            peers,
-            votes: HashMap::new(),
-            leadership,
-            reachable,
-            flush,
-            voted: VotedLogEnds::default(),
-            candidacy,
-            reversions,
-        }
+        Self { peers, votes: HashMap::new(), leadership, reachable, flush, election, reversions }
     }
 
     fn link(&mut self, target: u64, node: &Node, purpose: Purpose) -> Link {
@@ -104,8 +86,7 @@ impl Network {
             leadership: self.leadership.clone(),
             reachable: self.reachable.clone(),
             flush: self.flush.clone(),
-            voted: self.voted.clone(),
-            candidacy: self.candidacy.clone(),
+            election: self.election.clone(),
             acknowledged: self.reversions.of(target),
             heartbeats: Heartbeats::default(),
         }
@@ -137,8 +118,7 @@ pub(crate) struct Link {
     leadership: LeadershipWatch,
     reachable: Reachability,
     flush: FlushSignal,
-    voted: VotedLogEnds,
-    candidacy: Candidacy,
+    election: Election,
     acknowledged: Acknowledged,
     heartbeats: Heartbeats,
 }
@@ -154,7 +134,7 @@ impl Link {
     async fn heartbeat(
         &mut self,
         heartbeat: AppendEntriesRequest<TypeConfig>,
-    ) -> Result<Option<StreamAppendResult<TypeConfig>>, String> {
+    ) -> Result<Option<AppendResult<TypeConfig>>, String> {
         let client = self.own();
         let timing = self.peers.timing();
         let patience = timing.raft_call(self.target);
@@ -170,7 +150,7 @@ impl Link {
         let Some(result) = answer.transpose()? else { return Ok(None) };
         self.reachable.up(self.target, Purpose::Heartbeat);
         // A heartbeat names the last entry that the follower has acknowledged.
-        if let Err(StreamAppendError::Conflict(acknowledged)) = &result {
+        if let Err(AppendError::Conflict { log_id: acknowledged, .. }) = &result {
             self.acknowledged.report_loss(acknowledged.index());
         }
         Ok(Some(result))
@@ -217,9 +197,7 @@ impl NetStreamAppend<TypeConfig> for Link {
         S: Stream<Item = AppendEntriesRequest<TypeConfig>> + OptionalSend + Unpin + 'static,
     {
         Box::pin(async move {
-            // openraft waits out its back-off only when this stream is polled. Dialing first would fail at once, again
-            // and again, and keep a core busy for as long as the peer is dead.
-            let Some(mut first) = input.next().await else {
+            let Some(first) = input.next().await else {
                 let nothing: AppendResults<'s> = Box::pin(futures::stream::empty());
                 return Ok(nothing);
             };
@@ -228,19 +206,9 @@ impl NetStreamAppend<TypeConfig> for Link {
                 let result = self.heartbeat(first).await.map_err(|why| self.unreachable(purpose, &why))?;
                 return Ok(futures::stream::iter(result.map(Ok)).boxed());
             }
-            if let Some(known) = self.voted.answer(&self.node.replica_id, &mut first) {
-                let answer: AppendResults<'s> = Box::pin(futures::stream::iter([Ok(Ok(Some(known)))]));
-                return Ok(answer);
-            }
-            // openraft would go on with the log of the next raft leader, and fail a debug assertion if that is shorter.
-            let (log, vote) = (self.candidacy.log.clone(), first.vote);
-            let input = futures::stream::poll_fn(move |cx| {
-                if log.has_voted_after(&vote) { Poll::Ready(None) } else { input.poll_next_unpin(cx) }
-            });
             let unanswered = Arc::new(UnansweredAppends::default());
             let requests = outgoing::appends(first, input, &self.flush, Arc::clone(&unanswered)).map(wire::append_to);
             let fail = move |why: &str| RpcError::from(unreachable(&reachable, target, purpose, why));
-            let (requests, guard) = guarded(requests);
             let responses = match self.own().append(requests).await {
                 Ok(response) => response.into_inner(),
                 Err(status) => return Err(fail(&describe(&status))),
@@ -248,7 +216,6 @@ impl NetStreamAppend<TypeConfig> for Link {
             let reachable = self.reachable.clone();
             let state = AppendResponses {
                 responses,
-                _guard: guard,
                 unanswered,
                 acknowledged: self.acknowledged.clone(),
                 any_received: false,
@@ -264,44 +231,8 @@ impl NetStreamAppend<TypeConfig> for Link {
     }
 }
 
-/// The requests that openraft wants to send, until the [`AppendStreamGuard`] is dropped.
-///
-/// All streams of one link take their requests from the same source. On a stalled connection, HTTP/2 keeps the request
-/// stream of an abandoned call and continues to poll it. That stream would take the requests that are meant for its
-/// successor; openraft would find nothing to send, and would start again with entries that it sent long ago and has
-/// purged since.
-struct GuardedRequests<T>(Arc<Mutex<Option<BoxStream<'static, T>>>>);
-
-/// Ends its [`GuardedRequests`] when it is dropped.
-struct AppendStreamGuard<T>(Arc<Mutex<Option<BoxStream<'static, T>>>>);
-
-fn guarded<T>(requests: impl Stream<Item = T> + Send + 'static) -> (GuardedRequests<T>, AppendStreamGuard<T>) {
-    let requests: BoxStream<'static, T> = Box::pin(requests);
-    let requests = Arc::new(Mutex::new(Some(requests)));
-    (GuardedRequests(Arc::clone(&requests)), AppendStreamGuard(requests))
-}
-
-impl<T> Stream for GuardedRequests<T> {
-    type Item = T;
-    fn poll_next(self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Option<T>> {
-        match self.0.lock().as_mut() {
-            Some(requests) => requests.as_mut().poll_next(cx),
-            None => Poll::Ready(None),
-        }
-    }
-}
-
-impl<T> Drop for AppendStreamGuard<T> {
-    fn drop(&mut self) {
-        // The stream is dropped after the lock is released.
-        let requests = self.0.lock().take();
-        drop(requests);
-    }
-}
-
 struct AppendResponses {
     responses: tonic::Streaming<pb::AppendResponse>,
-    _guard: AppendStreamGuard<pb::AppendRequest>,
     unanswered: Arc<UnansweredAppends>,
     acknowledged: Acknowledged,
     /// True once a response has come.
@@ -314,7 +245,7 @@ struct AppendResponses {
 }
 
 impl AppendResponses {
-    async fn next(mut self) -> Option<(Result<StreamAppendResult<TypeConfig>, RpcError>, Self)> {
+    async fn next(mut self) -> Option<(Result<AppendResult<TypeConfig>, RpcError>, Self)> {
         if self.done {
             return None;
         }
@@ -356,12 +287,9 @@ impl NetVote<TypeConfig> for Link {
         option: RPCOption,
     ) -> Result<VoteResponse<TypeConfig>, RpcError> {
         let mut client = self.votes.clone();
-        // The voter answers only when its disk has the vote.
         let response =
-            self.call(option.hard_ttl().max(EXTRA_TIME), client.vote(wire::vote_request_to(&request))).await?;
-        let response = wire::vote_response_from(response).map_err(|error| self.invalid_response(&error))?;
-        self.voted.note(&self.node.replica_id, &request, &response);
-        Ok(response)
+            self.call(option.hard_ttl().max(VOTE_TIMEOUT), client.vote(wire::vote_request_to(&request))).await?;
+        wire::vote_response_from(response).map_err(|error| self.invalid_response(&error))
     }
 
     async fn pre_vote(
@@ -369,8 +297,8 @@ impl NetVote<TypeConfig> for Link {
         request: VoteRequest<TypeConfig>,
         option: RPCOption,
     ) -> Result<VoteResponse<TypeConfig>, RpcError> {
-        if self.candidacy.must_wait() {
-            return Err(Unreachable::from_string("this replica waits for the last election").into());
+        if let Some(delay) = self.election.campaign_delay() {
+            return Err(Unreachable::from_string(format!("the campaign is delayed: {delay:?}")).into());
         }
         let mut client = self.votes.clone();
         let response = self.call(option.hard_ttl(), client.pre_vote(wire::vote_request_to(&request))).await?;

@@ -2,7 +2,7 @@
 //!
 //! **Invariant**: a read index counts only if a majority has answered heartbeats that were sent after it was taken. A
 //! lease on raft leadership would not do, because the clock of a suspended raft leader would vouch for a quorum that has
-//! moved on. openraft's own confirmation would not do either: it counts an answer also for later requests.
+//! moved on. openraft's own confirmation would not do either: heartbeats overlap, so it could be given an older answer.
 
 use std::{
     collections::{BTreeMap, BTreeSet},

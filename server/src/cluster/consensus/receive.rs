@@ -6,7 +6,6 @@ use std::{
     io::{self, Write as _},
     path::Path,
     sync::Arc,
-    time::Duration,
 };
 
 use bytes::Bytes;
@@ -14,7 +13,7 @@ use futures::{Stream, StreamExt as _, stream::BoxStream};
 use openraft::{
     entry::RaftEntry as _,
     errors::Fatal,
-    raft::{AppendEntriesRequest, StreamAppendResult},
+    raft::{AppendEntriesRequest, AppendResult},
 };
 use parking_lot::Mutex;
 use tenure_proto::peer::v1 as pb;
@@ -30,9 +29,6 @@ use crate::{
     base::failpoint,
     storage::disk::{NewFile as _, SharedDisk, SyncingWriter, run_blocking},
 };
-
-/// The time for which the answer to a heartbeat waits for openraft.
-const HEARTBEAT_WAIT: Duration = Duration::from_millis(10);
 
 fn stopped(error: impl std::fmt::Display) -> Status {
     Status::unavailable(format!("this replica's Raft has stopped: {error}"))
@@ -64,18 +60,10 @@ impl Consensus {
         Box::pin(answers.chain(last))
     }
 
-    /// Answers a heartbeat without waiting for the disk, as openraft would while any entry is not synced. The answer
-    /// acknowledges no entry. It only says that this replica has voted for no later raft leader.
+    /// Responds to a single append without entries. openraft does not wait for the syncs of later entries.
     pub(crate) async fn heartbeat(&self, request: pb::AppendRequest) -> Result<pb::AppendResponse, Status> {
         let request = self.check_append(request)?;
-        let vote = request.vote;
-        let mut answers = std::pin::pin!(self.inner.raft.stream_append(futures::stream::iter([request])));
-        let answer = match tokio::time::timeout(HEARTBEAT_WAIT, answers.next()).await {
-            Ok(answer) => answer,
-            Err(_) if self.inner.log.has_voted_after(&vote) => answers.next().await,
-            Err(_) => Some(Ok(Ok(None))),
-        };
-        Ok(self.respond(&answer.ok_or_else(|| stopped("it takes no heartbeat"))?.map_err(stopped)?))
+        Ok(self.respond(&self.inner.raft.append_entries(request).await.map_err(stopped)?))
     }
 
     fn check_append(&self, request: pb::AppendRequest) -> Result<AppendEntriesRequest<TypeConfig>, Status> {
@@ -106,17 +94,24 @@ impl Consensus {
         std::mem::replace(&mut self.inner.refused_leaders.lock(), voters)
     }
 
-    fn respond(&self, result: &StreamAppendResult<TypeConfig>) -> pb::AppendResponse {
+    fn respond(&self, result: &AppendResult<TypeConfig>) -> pb::AppendResponse {
         if result.is_ok() {
-            self.inner.contact.note();
+            self.inner.election.on_leader_contact();
         }
         wire::appended_to(result)
     }
 
     pub(crate) async fn vote(&self, request: pb::VoteRequest) -> Result<pb::VoteResponse, Status> {
-        let request = wire::vote_request_from(request).map_err(invalid)?;
+        let is_transfer = request.leadership_transfer;
+        let mut request = wire::vote_request_from(request).map_err(invalid)?;
         self.inner.check_term(&request.vote)?;
         self.check_support(&request.vote)?;
+        if is_transfer {
+            // The message does not name the leader that has handed over, but its successor campaigns in the next term.
+            // So a delayed transfer from an earlier term cannot override the lease of the current leader.
+            let own = super::read_state(&self.inner.raft, |state| *state.vote_ref()).await.map_err(stopped)?;
+            request.leadership_transfer_from = (own.leader_id().term < request.vote.leader_id().term).then_some(own);
+        }
         self.inner.raft.vote(request).await.map(|response| wire::vote_response_to(&response)).map_err(stopped)
     }
 
@@ -183,7 +178,7 @@ impl Consensus {
         failpoint::pass("install_after_adopt");
         let installed = self.inner.raft.install_full_snapshot(vote, Snapshot { meta, snapshot: file }).await;
         let response = installed.map_err(|fatal: Fatal<TypeConfig>| stopped(fatal))?;
-        self.inner.contact.note();
+        self.inner.election.on_leader_contact();
         Ok(pb::InstallSnapshotResponse { vote: Some(wire::vote_to(&response.vote)) })
     }
 

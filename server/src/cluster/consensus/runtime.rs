@@ -1,8 +1,4 @@
-//! The runtime of openraft: tokio, with longer timeouts and supervised tasks.
-//!
-//! openraft abandons a vote after the shortest election timeout. So it would hear nothing of a replica that is far away,
-//! or has a slow disk. A late vote is safe, because it counts for its own term. `network.rs` decides how long each call
-//! may take.
+//! The runtime of openraft: tokio, with supervised tasks.
 
 use std::time::Duration;
 
@@ -14,9 +10,6 @@ tokio::task_local! {
     /// The supervisor of the tasks that openraft spawns from the present one.
     pub(super) static SUPERVISOR: Supervisor;
 }
-
-/// The time that is added to each timeout of openraft.
-pub(super) const EXTRA_TIME: Duration = Duration::from_secs(5);
 
 /// The source of openraft's tasks, timers and random election timeouts.
 #[derive(Debug)]
@@ -36,7 +29,7 @@ impl AsyncRuntime for Runtime {
     type Mutex<T: OptionalSend + 'static> = <Tokio as AsyncRuntime>::Mutex<T>;
 
     fn timeout<R, F: Future<Output = R> + OptionalSend>(duration: Duration, future: F) -> Self::Timeout<R, F> {
-        Tokio::timeout(duration + EXTRA_TIME, future)
+        Tokio::timeout(duration, future)
     }
 
     fn timeout_at<R, F: Future<Output = R> + OptionalSend>(deadline: Self::Instant, future: F) -> Self::Timeout<R, F> {

@@ -10,11 +10,9 @@ use tokio::sync::{SetOnce, watch};
 use tokio_util::{sync::CancellationToken, task::TaskTracker};
 
 use super::{
-    Consensus, Inner, LeadershipWatch,
-    candidacy::Candidacy,
-    contact::LeaderContact,
-    distance,
+    Consensus, Inner, LeadershipWatch, distance,
     divergence::Reversions,
+    election::Election,
     leadership::LeadershipMonitor,
     log_store::{LogMeter, LogStore},
     network::Network,
@@ -28,7 +26,7 @@ use super::{
     types::core_leader,
 };
 use crate::{
-    base::{backoff::Backoff, supervisor::Supervisor},
+    base::{backoff::Backoff, pause::PauseDetector, supervisor::Supervisor},
     cluster::peer::Peers,
     config::Config,
     storage::{
@@ -143,10 +141,11 @@ impl Consensus {
         let raft_config = Arc::new(raft_config(config)?);
         let node_id = config.node_id;
         let (leadership_tx, leadership) = LeadershipWatch::channel();
-        let (contact, reversions) = (Arc::new(LeaderContact::default()), Reversions::default());
-        let candidacy = Candidacy { log: log.clone(), contact: Arc::clone(&contact), peers: peers.clone() };
+        let reversions = Reversions::default();
+        let pauses = PauseDetector::new(config.raft.election_max);
+        let election = Election::new(log.clone(), peers.clone(), pauses.clone());
         let network =
-            Network::new(peers.clone(), leadership.clone(), flush.clone(), candidacy.clone(), reversions.clone());
+            Network::new(peers.clone(), leadership.clone(), flush.clone(), election.clone(), reversions.clone());
         let supervisor = Supervisor::default();
         let starting = Raft::new(node_id, raft_config, network, log.clone(), state_machine);
         let raft = SUPERVISOR.scope(supervisor.clone(), starting).await;
@@ -158,10 +157,8 @@ impl Consensus {
             raft: raft.clone(),
             node_id,
             applied_leader,
-            contact: Arc::clone(&contact),
-            log: log.access.clone(),
+            election: election.clone(),
             peers: peers.clone(),
-            elected: None,
             own_membership: OwnMembership::new(identity.replica_id()),
             committed_members: committed_members.clone(),
             absent_at: absent_at.subscribe(),
@@ -178,7 +175,8 @@ impl Consensus {
             leadership,
             committed_members,
             absent_at,
-            contact,
+            election,
+            pauses,
             snapshots,
             receiving: tokio::sync::Mutex::default(),
             terms: TermGuard::default(),
@@ -194,17 +192,18 @@ impl Consensus {
             tasks,
             supervisor,
         };
-        inner.spawn_tasks(candidacy, flush);
+        inner.spawn_tasks(flush);
         Ok(Self { inner: Arc::new(inner) })
     }
 }
 
 impl Inner {
-    fn spawn_tasks(&self, candidacy: Candidacy, flush: FlushSignal) {
+    fn spawn_tasks(&self, flush: FlushSignal) {
         let (raft, peers, leadership) = (self.raft.clone(), self.peers.clone(), self.leadership.clone());
         self.spawn("snapshots", take_snapshots(raft.clone(), Arc::clone(&self.log.meter), self.snapshots.clone()));
         self.spawn("distances", distance::follow(self.node_id, peers.clone(), leadership.clone()));
-        self.spawn("candidacy", candidacy.stand_early(raft.clone()));
+        self.spawn("pause detector", self.pauses.clone().run());
+        self.spawn("candidacy", self.election.clone().campaign_early(raft.clone()));
         let confirmations = Confirmations { raft, peers, leadership, flush, links: Mutex::default() };
         self.spawn("read confirmations", confirmations.run(Arc::clone(&self.reads)));
     }

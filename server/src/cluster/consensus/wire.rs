@@ -7,7 +7,7 @@ use openraft::{
     EntryPayload,
     entry::RaftEntry as _,
     raft::{
-        AppendEntriesRequest, StreamAppendError, StreamAppendResult, TransferLeaderRequest, VoteRequest, VoteResponse,
+        AppendEntriesRequest, AppendError, AppendResult, ConflictHint, TransferLeaderRequest, VoteRequest, VoteResponse,
     },
     vote::RaftLeaderId as _,
     vote::RaftVote as _,
@@ -31,6 +31,8 @@ pub(crate) enum WireError {
 /// A bound on terms and indexes. They count up by one, so none comes near it, and openraft can add to them without
 /// overflow.
 const FAR: u64 = 1 << 60;
+/// The longest conflict hint that is used. openraft sends up to 8 log ids.
+const MAX_HINT_IDS: usize = 64;
 
 pub(crate) fn log_id_to(id: &LogId) -> pb::LogId {
     let leader = id.committed_leader_id();
@@ -175,37 +177,49 @@ pub(crate) fn append_from(request: pb::AppendRequest) -> Result<AppendEntriesReq
     })
 }
 
-pub(crate) fn appended_to(result: &StreamAppendResult<TypeConfig>) -> pb::AppendResponse {
+pub(crate) fn appended_to(result: &AppendResult<TypeConfig>) -> pb::AppendResponse {
     use pb::append_response::Result as R;
+    let mut conflict_hint = Vec::new();
     let result = match result {
         Ok(last) => R::Appended(pb::Appended { last: last.as_ref().map(log_id_to) }),
-        Err(StreamAppendError::Conflict(at)) => R::Conflict(log_id_to(at)),
-        Err(StreamAppendError::HigherVote(vote)) => R::HigherVote(vote_to(vote)),
+        Err(AppendError::Conflict { log_id, hint }) => {
+            conflict_hint.extend(hint.iter().flat_map(|hint| &hint.log_ids).map(log_id_to));
+            R::Conflict(log_id_to(log_id))
+        }
+        Err(AppendError::HigherVote(vote)) => R::HigherVote(vote_to(vote)),
     };
-    pb::AppendResponse { result: Some(result) }
+    pb::AppendResponse { result: Some(result), conflict_hint }
 }
 
-pub(crate) fn appended_from(response: pb::AppendResponse) -> Result<StreamAppendResult<TypeConfig>, WireError> {
+pub(crate) fn appended_from(response: pb::AppendResponse) -> Result<AppendResult<TypeConfig>, WireError> {
     use pb::append_response::Result as R;
     Ok(match response.result.ok_or(WireError::Missing("the result of an append"))? {
         R::Appended(appended) => Ok(some_log_id_from(appended.last.as_ref())?),
-        R::Conflict(at) => Err(StreamAppendError::Conflict(log_id_from(&at)?)),
-        R::HigherVote(vote) => Err(StreamAppendError::HigherVote(vote_from(Some(vote))?)),
+        R::Conflict(at) => {
+            Err(AppendError::Conflict { log_id: log_id_from(&at)?, hint: hint_from(&response.conflict_hint)? })
+        }
+        R::HigherVote(vote) => Err(AppendError::HigherVote(vote_from(Some(vote))?)),
     })
+}
+
+/// Decodes a conflict hint. Replicas before 0.1.5 send none, and openraft then finds the match by bisection.
+fn hint_from(ids: &[pb::LogId]) -> Result<Option<ConflictHint<TypeConfig>>, WireError> {
+    let ids = ids.iter().map(log_id_from).collect::<Result<Vec<_>, _>>()?;
+    let is_usable = (1..=MAX_HINT_IDS).contains(&ids.len()) && ids.is_sorted_by_key(LogId::index);
+    Ok(is_usable.then(|| ConflictHint::new(ids)))
 }
 
 pub(crate) fn vote_request_to(request: &VoteRequest<TypeConfig>) -> pb::VoteRequest {
     pb::VoteRequest {
         vote: Some(vote_to(&request.vote)),
         last_log_id: request.last_log_id.as_ref().map(log_id_to),
-        leadership_transfer: request.leadership_transfer,
+        leadership_transfer: request.leadership_transfer_from.is_some(),
     }
 }
 
+/// Decodes a vote request without `leadership_transfer`, whose meaning depends on the receiver's own vote.
 pub(crate) fn vote_request_from(request: pb::VoteRequest) -> Result<VoteRequest<TypeConfig>, WireError> {
-    let mut decoded = VoteRequest::new(vote_from(request.vote)?, some_log_id_from(request.last_log_id.as_ref())?);
-    decoded.leadership_transfer = request.leadership_transfer;
-    Ok(decoded)
+    Ok(VoteRequest::new(vote_from(request.vote)?, some_log_id_from(request.last_log_id.as_ref())?))
 }
 
 pub(crate) fn vote_response_to(response: &VoteResponse<TypeConfig>) -> pb::VoteResponse {

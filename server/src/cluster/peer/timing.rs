@@ -136,6 +136,12 @@ impl Timing {
         self.wait_after_contact(sync).max(self.wait_for_distance(latest))
     }
 
+    /// Returns the time after the start of a leadership transfer in which the old raft leader must not campaign. If the
+    /// successor is dead, the other followers need up to two election timeouts to notice, and then an election.
+    pub(crate) fn wait_after_transfer(&self, sync: Duration) -> Duration {
+        3 * self.election() + self.wait_after_vote(sync)
+    }
+
     /// Returns the silence after which a follower tries the port of the raft leader. That is late, because a large
     /// process takes some time to end.
     pub(crate) fn port_check(&self) -> Duration {

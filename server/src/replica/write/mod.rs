@@ -223,7 +223,7 @@ impl Router {
         }
         // An earlier attempt may have been applied, or may yet be.
         let mut in_doubt = false;
-        let timeout = CommandTimeout::new(&command, patience);
+        let timeout = CommandTimeout::new(&command, patience, self.shared.consensus.pauses());
         let outcome = timeout.limit(pin!(self.shared.follow(command, self, &mut in_doubt))).await;
         match outcome {
             Ok(outcome) => outcome,

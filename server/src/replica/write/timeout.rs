@@ -3,36 +3,45 @@
 use std::{pin::Pin, time::Duration};
 
 use tenure_proto::peer::v1::{Command, command::Kind};
-use tokio::time::{error::Elapsed, timeout};
+use tokio::time::{Instant, error::Elapsed, timeout, timeout_at};
 
-/// The time within which nearly every renewal is answered, also by a busy cluster.
-const FIRST_WAIT: Duration = Duration::from_secs(1);
+use crate::base::{clock::timer_now, pause::PauseDetector};
 
-/// A timeout in two parts, of which the second begins when the task sees that the first is over.
+/// A timeout that gives a renewal back the time for which the replica was paused.
 ///
-/// A pause of the process that begins in the first part thus takes nothing from the second. Otherwise the renewals that
-/// were under way would fail just before their commit. Their holders have the least time left of all, and would have to
-/// connect anew behind everybody's hedged requests. A late renewal is as safe as one that was delayed in the network.
+/// Otherwise the renewals that were in flight would fail just before their commit. Their holders have the least time
+/// left of all, and would have to reconnect behind everybody's hedged requests. A late renewal is as safe as one that
+/// was delayed in the network.
 #[derive(Clone, Copy)]
-pub(super) struct CommandTimeout {
-    first: Duration,
-    rest: Duration,
+pub(super) struct CommandTimeout<'a> {
+    total: Duration,
+    /// `None` for other commands, which are not sent again after their caller's time is over.
+    pauses: Option<&'a PauseDetector>,
 }
 
-impl CommandTimeout {
-    /// Only renewals have a second part. Other commands are not sent again after their caller's time is over.
-    pub(super) fn new(command: &Command, total: Duration) -> Self {
+impl<'a> CommandTimeout<'a> {
+    pub(super) fn new(command: &Command, total: Duration, pauses: &'a PauseDetector) -> Self {
         let is_renewal = matches!(command.kind, Some(Kind::Renew(_)));
-        let first = if is_renewal { total.min(FIRST_WAIT) } else { total };
-        Self { first, rest: total.saturating_sub(first) }
+        Self { total, pauses: is_renewal.then_some(pauses) }
     }
 
     pub(super) async fn limit<F: Future>(self, mut future: Pin<&mut F>) -> Result<F::Output, Elapsed> {
-        let result = timeout(self.first, future.as_mut()).await;
-        if result.is_ok() || self.rest.is_zero() {
-            return result;
+        let start = timer_now();
+        let paused_before = self.paused(start);
+        let elapsed = match timeout_at(start + self.total, future.as_mut()).await {
+            Ok(output) => return Ok(output),
+            Err(elapsed) => elapsed,
+        };
+        let lost = self.paused(timer_now()).saturating_sub(paused_before);
+        if lost.is_zero() || tenure_lease::bug!("bug_pause_uses_up_timeout") {
+            return Err(elapsed);
         }
-        timeout(self.rest, future).await
+        // There is only one extension, so the wait is bounded even if the replica stays starved.
+        timeout(lost.min(self.total), future).await
+    }
+
+    fn paused(self, now: Instant) -> Duration {
+        self.pauses.map_or(Duration::ZERO, |pauses| pauses.paused(now))
     }
 }
 
@@ -42,31 +51,33 @@ mod tests {
 
     use futures::poll;
     use tenure_proto::peer::v1::{Release, Renew};
-    use tokio::time::advance;
+    use tokio::time::{advance, sleep};
 
     use super::*;
 
-    /// Returns the seconds that a command with a timeout of 5 s still waits after a pause.
-    async fn seconds_left(kind: Kind, pause_s: u64) -> u64 {
+    /// Returns the seconds, rounded, that a command with a timeout of 5 s still waits after a pause.
+    async fn seconds_left(kind: Kind, before_s: u64, pause_s: u64) -> u64 {
+        let pauses = PauseDetector::default();
+        tokio::spawn(pauses.clone().run());
+        // An earlier pause must not count.
+        advance(Duration::from_secs(60)).await;
+        sleep(Duration::from_secs(1)).await;
         let never = pin!(pending::<()>());
-        let mut limited = pin!(CommandTimeout::new(&kind.into(), Duration::from_secs(5)).limit(never));
+        let mut limited = pin!(CommandTimeout::new(&kind.into(), Duration::from_secs(5), &pauses).limit(never));
         assert!(poll!(&mut limited).is_pending());
+        sleep(Duration::from_secs(before_s)).await;
         advance(Duration::from_secs(pause_s)).await;
-        for seconds in 0..10 {
-            if poll!(&mut limited).is_ready() {
-                return seconds;
-            }
-            // Timers round up to the next millisecond.
-            advance(Duration::from_millis(1_002)).await;
-        }
-        panic!("it never times out");
+        let resumed = timer_now();
+        assert!(limited.await.is_err());
+        (resumed.elapsed() + Duration::from_millis(500)).as_secs()
     }
 
     #[tokio::test(start_paused = true)]
-    async fn pause_that_begins_in_the_first_wait_leaves_a_renewal_the_rest() {
-        for (pause_s, left_s) in [(0, 5), (4, 4), (60, 4)] {
-            assert_eq!(seconds_left(Kind::Renew(Renew::default()), pause_s).await, left_s, "after {pause_s} s");
+    async fn pause_does_not_use_up_the_timeout_of_a_renewal() {
+        for (before_s, pause_s, left_s) in [(0, 0, 5), (0, 4, 5), (0, 60, 5), (2, 3, 3)] {
+            let left = seconds_left(Kind::Renew(Renew::default()), before_s, pause_s).await;
+            assert_eq!(left, left_s, "after {before_s} s and a pause of {pause_s} s");
         }
-        assert_eq!(seconds_left(Kind::Release(Release::default()), 4).await, 1);
+        assert_eq!(seconds_left(Kind::Release(Release::default()), 0, 4).await, 1);
     }
 }

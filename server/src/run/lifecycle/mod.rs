@@ -266,7 +266,7 @@ impl Replica {
         let router =
             Router::new(consensus.clone(), proposer.clone(), to_raft_leader, &config.limits, clients.clone(), seed);
         let reads = LinearizableReader::new(consensus.clone(), Arc::clone(&applied), peers.clone());
-        let readiness = Readiness::new().confirmed_by(runtimes.len());
+        let readiness = Readiness::new().confirmed_by(runtimes.len()).timed_by(consensus.pauses().clone());
         let members = Members::new(&config, identity.clone(), consensus.clone(), peers.clone(), Arc::clone(&clock))
             .staying_learner(extras.stays_learner)
             .serving_at(ports.for_clients(), readiness.clone());
@@ -417,7 +417,6 @@ impl Replica {
             why = self.consensus.failed() => Err(anyhow::anyhow!("{why}")),
             why = self.supervisor.failed() => Err(anyhow::anyhow!("{why}")),
             clone = self.members.keep_own_addresses() => Err(clone.into()),
-            never = self.readiness.count_unserved() => match never {},
             failed = self.take_part(fresh_cluster_id) => match failed {
                 // The reason for which Raft has stopped is also the reason for this error.
                 Err(error) if matches!(error.downcast_ref::<ProposeError>(), Some(ProposeError::Stopped(_))) => {

@@ -329,7 +329,8 @@ fn peers() -> NamedInputs {
         .collect();
     let append =
         peer::AppendRequest { vote, prev: Some(log_id(4)), leader_commit: Some(log_id(4)), entries: entries.clone() };
-    let answered = |result| peer::AppendResponse { result: Some(result) }.encode_to_vec();
+    let answered =
+        |result| peer::AppendResponse { result: Some(result), conflict_hint: vec![log_id(3)] }.encode_to_vec();
     let meta = peer::SnapshotMeta {
         last_log_id: Some(log_id(9)),
         membership_log_id: Some(log_id(2)),

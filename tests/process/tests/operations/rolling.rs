@@ -69,6 +69,20 @@ impl Roll {
         Ok(())
     }
 
+    /// Removes a member, and adds it again with an empty data directory and the same program.
+    async fn replace(&mut self, id: u64, raft_leader: u64) -> anyhow::Result<()> {
+        let at = format!("--endpoints {}", self.cluster.replica(raft_leader)?.api.addr);
+        tenure(&self.cluster, &format!("cluster remove-member {id} {at}"), 0).await?;
+        let member = self.cluster.replica(id)?;
+        member.kill()?;
+        member.wipe()?;
+        member.spawn()?;
+        let add = format!("cluster add-member {id} {} {at}", member.peer_addr());
+        eventually(async || tenure(&self.cluster, &add, 0).await).await?;
+        eventually(async || tenure(&self.cluster, &format!("cluster health {at}"), 0).await).await?;
+        self.compare_states().await
+    }
+
     async fn compare_states(&mut self) -> anyhow::Result<()> {
         let statuses = self.cluster.settled().await;
         self.cluster.replicas.iter_mut().try_for_each(|replica| replica.still_alive())?;
@@ -274,4 +288,36 @@ async fn older_releases_roll_under_every_raft_leader_and_lose_no_lease() -> anyh
     let roll =
         async |release: Release| roll_from(release.clone()).await.with_context(|| format!("from {}", release.name()));
     stream::iter(releases::all()?).map(roll).buffer_unordered(ROLLS_AT_A_TIME).try_collect().await
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "builds an older release: .ci/run upgrades"]
+async fn older_release_and_this_build_change_members_and_elect_each_other() -> anyhow::Result<()> {
+    let release = releases::latest()?;
+    let mut cluster = Cluster::prepare("mixed-members", Settings::calm())?;
+    cluster.replicas.iter_mut().try_for_each(|replica| releases::install(replica, Some(&release)))?;
+    cluster.start_all().await?;
+    cluster.api().grant(api::acquire("rolled", "kept", "holder", 600_000)).await?;
+    let mut roll = Roll { cluster, release };
+    roll.stop(3).await?;
+    releases::install(roll.cluster.replica(3)?, None)?;
+    roll.cluster.start_all().await?;
+    for (raft_leader, other) in [(2, 3), (3, 2)] {
+        roll.lead(raft_leader).await?;
+        roll.replace(other, raft_leader).await?;
+        ensure!(roll.cluster.raft_leader().await? == raft_leader);
+    }
+    // The loser lacks entries, so only the winner can be elected. It needs the vote and the log of the other version.
+    for (winner, loser) in [(2, 3), (3, 2)] {
+        roll.lead(1).await?;
+        roll.stop(loser).await?;
+        roll.cluster.replicas[0].api.grant(api::acquire("rolled", &format!("for-{winner}"), "holder", 600_000)).await?;
+        roll.cluster.replica(1)?.kill()?;
+        roll.cluster.replica(loser)?.spawn()?;
+        ensure!(roll.cluster.raft_leader().await? == winner);
+        roll.cluster.start_all().await?;
+        roll.compare_states().await?;
+    }
+    ensure!(roll.cluster.api().get("rolled", "kept").await?.holder == "holder");
+    roll.cluster.passed()
 }

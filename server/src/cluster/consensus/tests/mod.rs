@@ -4,6 +4,7 @@
 mod cluster;
 mod conformance;
 mod damage;
+mod leader_changes;
 mod replication;
 mod steps;
 mod terms;

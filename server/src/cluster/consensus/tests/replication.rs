@@ -201,8 +201,7 @@ async fn raft_leader_without_a_quorum_stops_leading() {
     cluster.stop().await;
 }
 
-/// openraft counts one response for every append up to its log id, also for a commit notice that was made after the
-/// response was given. A raft leader that heard nothing for a while could thus take old responses for new ones.
+/// A raft leader that has heard nothing for a while must not take old responses for new ones.
 #[tokio::test]
 async fn read_is_not_confirmed_by_answers_from_before_it_was_asked() {
     let mut cluster = Cluster::founded(3, NEVER).await;

@@ -1,0 +1,226 @@
+//! Decides when a replica campaigns and when it steps down. Nothing here reads a clock or does I/O.
+//!
+//! openraft's election timer is fixed at startup. This policy delays a campaign that would disrupt a slow but working
+//! cluster, and starts one early if the leader's process is gone. Only liveness depends on it: every campaign begins
+//! with a pre-vote, and an entry takes effect only under the leader id that it carries.
+
+use std::time::Duration;
+
+use tenure_lease::bug;
+use tokio::time::Instant;
+
+use crate::cluster::peer::Timing;
+
+/// What the replica has measured at the time of a decision.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Observation<'a> {
+    pub(super) now: Instant,
+    pub(super) timing: &'a Timing,
+    /// The total length of all pauses since the start.
+    pub(super) paused: Duration,
+    /// The time that the disk currently needs for a sync.
+    pub(super) sync: Duration,
+    pub(super) is_disk_hung: bool,
+    /// The time since a vote was last saved.
+    pub(super) since_vote: Duration,
+}
+
+/// The role of this replica according to openraft.
+#[derive(Clone, Copy, Debug)]
+pub(crate) enum RaftRole {
+    /// Also a candidate or a learner. `leader` is never this replica.
+    Follower { leader: Option<u64> },
+    /// A leader that is a quorum by itself.
+    SoleVoter,
+    /// `quorum_silence` is the age of the last request that a quorum has acknowledged.
+    Leader { term: u64, quorum_silence: Option<Duration> },
+}
+
+/// The role in which this replica acts.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Role {
+    Leader,
+    Follower {
+        leader: Option<u64>,
+    },
+    /// It accepts no writes and sends no heartbeats, so the others are free to elect.
+    SteppedDown(Stall),
+}
+
+/// A cause, at this replica, of the lack of a raft leader.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Stall {
+    NoQuorum,
+    HungDisk,
+}
+
+/// The reason for which a campaign must wait, although openraft's election timer has fired.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Delay {
+    HungDisk,
+    RecentVote,
+    RecentContact,
+    RecentTransfer,
+    RecentPause,
+}
+
+/// The next action of the task that starts early campaigns.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Action {
+    Wait(Duration),
+    /// Connect to the leader, and call [`ElectionPolicy::on_port_refused`] if its host refuses.
+    CheckPort,
+    Campaign,
+}
+
+/// The progress of the early campaign since the last contact with a leader.
+#[derive(Clone, Copy, Debug, Default)]
+enum EarlyCampaign {
+    #[default]
+    Unchecked,
+    Checked,
+    /// The leader's process is gone. `rank` is this replica's position among the other voters.
+    Due {
+        rank: u32,
+    },
+    Done,
+}
+
+#[derive(Clone, Debug, Default)]
+pub(super) struct ElectionPolicy {
+    /// The last contact with a leader.
+    contact: Option<Instant>,
+    /// The end of the first pause since that contact.
+    resumed: Option<Instant>,
+    /// The start of the last leadership transfer away from this replica since that contact.
+    transfer: Option<Instant>,
+    early: EarlyCampaign,
+    /// The last observed total of pauses.
+    paused: Duration,
+    /// The last term that this replica has won, and when it first saw that.
+    elected: Option<(u64, Instant)>,
+}
+
+impl ElectionPolicy {
+    /// Records an accepted heartbeat, append or snapshot.
+    pub(super) fn on_leader_contact(&mut self, now: Instant) {
+        self.contact = Some(now);
+        self.resumed = None;
+        self.transfer = None;
+        self.early = EarlyCampaign::Unchecked;
+    }
+
+    /// Records that this replica has asked another one to take over.
+    pub(super) fn on_transfer(&mut self, now: Instant) {
+        self.transfer = Some(now);
+    }
+
+    /// Records the result of [`Action::CheckPort`]. It is ignored if a leader has made contact during the check.
+    pub(super) fn on_port_refused(&mut self, rank: u32) {
+        if matches!(self.early, EarlyCampaign::Checked) {
+            self.early = EarlyCampaign::Due { rank };
+        }
+    }
+
+    /// Records a vote for another candidate, with which an early campaign would only compete.
+    pub(super) fn on_rival(&mut self) {
+        if matches!(self.early, EarlyCampaign::Due { .. }) {
+            self.early = EarlyCampaign::Done;
+        }
+    }
+
+    /// Returns the reason for which this replica must not send pre-votes now, if there is one.
+    pub(super) fn campaign_delay(&mut self, seen: &Observation<'_>) -> Option<Delay> {
+        self.note_pause(seen);
+        let timing = seen.timing;
+        if seen.is_disk_hung {
+            // It could save neither its vote nor an entry.
+            Some(Delay::HungDisk)
+        } else if seen.since_vote < timing.wait_after_vote(seen.sync) {
+            // The last election may still finish. If each one were interrupted, nobody would be elected.
+            Some(Delay::RecentVote)
+        } else if seen.is_recent(self.contact, timing.wait_after_contact(seen.sync)) {
+            // With these round trips and syncs, such a silence is normal.
+            Some(Delay::RecentContact)
+        } else if seen.is_recent(self.transfer, timing.wait_after_transfer(seen.sync)) {
+            // openraft would compete with a slow successor, and this replica may be shutting down.
+            Some(Delay::RecentTransfer)
+        } else if seen.is_recent(self.resumed, timing.election()) {
+            // It could not receive heartbeats while it was paused, so the silence says nothing about the leader.
+            Some(Delay::RecentPause)
+        } else {
+            None
+        }
+    }
+
+    /// Returns the next step towards a campaign that skips the random part of openraft's election timeout.
+    pub(super) fn next_action(&mut self, now: Instant, timing: &Timing) -> Action {
+        // This is shorter than the silence before a check, so a new contact needs to wake nobody.
+        let idle = Action::Wait(timing.election() / 2);
+        let Some(contact) = self.contact else { return idle };
+        let silence = now - contact;
+        match self.early {
+            // A heartbeat may still arrive.
+            EarlyCampaign::Unchecked if silence < timing.port_check() => Action::Wait(timing.port_check() - silence),
+            // Nobody votes before the leader's lease ends, so until then a check costs no time.
+            EarlyCampaign::Unchecked if silence < timing.election() => {
+                self.early = EarlyCampaign::Checked;
+                Action::CheckPort
+            }
+            // The voters take turns, which avoids a split vote.
+            EarlyCampaign::Due { rank } if silence < timing.early_turn(rank) => {
+                Action::Wait(timing.early_turn(rank) - silence)
+            }
+            EarlyCampaign::Due { .. } => {
+                self.early = EarlyCampaign::Done;
+                Action::Campaign
+            }
+            // openraft's own timer handles the rest of this silence.
+            EarlyCampaign::Unchecked | EarlyCampaign::Checked | EarlyCampaign::Done => idle,
+        }
+    }
+
+    /// Returns the role in which this replica must act.
+    pub(super) fn role(&mut self, raft: RaftRole, seen: &Observation<'_>) -> Role {
+        self.note_pause(seen);
+        // Followers would keep a leader that sends heartbeats but cannot write.
+        if seen.is_disk_hung && !bug!("bug_hung_leader_stays") {
+            return Role::SteppedDown(Stall::HungDisk);
+        }
+        let has_quorum = match raft {
+            // openraft names the last leader for as long as no election succeeds.
+            RaftRole::Follower { leader } => {
+                let is_alive = seen.is_recent(self.contact, seen.timing.raft_leader_silence());
+                return Role::Follower { leader: leader.filter(|_| is_alive) };
+            }
+            RaftRole::SoleVoter => true,
+            // A new leader has to connect before any follower can respond.
+            RaftRole::Leader { term, quorum_silence: None } => {
+                let elected = self.elected_at(term, seen.now);
+                seen.is_recent(Some(elected), seen.timing.first_quorum())
+            }
+            // This is Raft's CheckQuorum.
+            RaftRole::Leader { quorum_silence: Some(silence), .. } => silence <= seen.timing.quorum_silence(),
+        };
+        if has_quorum { Role::Leader } else { Role::SteppedDown(Stall::NoQuorum) }
+    }
+
+    fn elected_at(&mut self, term: u64, now: Instant) -> Instant {
+        self.elected.take_if(|(won, _)| *won != term);
+        self.elected.get_or_insert((term, now)).1
+    }
+
+    fn note_pause(&mut self, seen: &Observation<'_>) {
+        if seen.paused > self.paused && !bug!("bug_campaigns_after_pause") {
+            self.paused = seen.paused;
+            // Later pauses do not count, or a starved replica would never campaign.
+            self.resumed.get_or_insert(seen.now);
+        }
+    }
+}
+
+impl Observation<'_> {
+    fn is_recent(&self, event: Option<Instant>, limit: Duration) -> bool {
+        event.is_some_and(|at| self.now - at < limit)
+    }
+}
