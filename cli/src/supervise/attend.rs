@@ -124,6 +124,8 @@ impl<'a> Attendant<'a> {
                 }
                 break self.outcome(status);
             }
+            // The poll suspends this process after Ctrl-Z, and a yield or a timeout would now continue the command.
+            self.stop_if_due();
             if let Some(lease) = self.leases.yielding() {
                 let actions = self.policy.on_yield(clock::readings(), place_of(lease));
                 self.perform(actions);
