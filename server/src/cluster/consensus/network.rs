@@ -206,6 +206,7 @@ impl NetStreamAppend<TypeConfig> for Link {
                 let result = self.heartbeat(first).await.map_err(|why| self.unreachable(purpose, &why))?;
                 return Ok(futures::stream::iter(result.map(Ok)).boxed());
             }
+            let input = outgoing::read_ahead(input);
             let unanswered = Arc::new(UnansweredAppends::default());
             let requests = outgoing::appends(first, input, &self.flush, Arc::clone(&unanswered)).map(wire::append_to);
             let fail = move |why: &str| RpcError::from(unreachable(&reachable, target, purpose, why));

@@ -15,9 +15,10 @@ use futures::{
 use openraft::{OptionalSend, raft::AppendEntriesRequest};
 use parking_lot::Mutex;
 use tokio::{
-    sync::watch,
+    sync::{mpsc, watch},
     time::{Sleep, sleep},
 };
+use tokio_stream::wrappers::ReceiverStream;
 
 use super::types::TypeConfig;
 
@@ -55,6 +56,24 @@ impl UnansweredAppends {
         let mut count = self.0.lock();
         *count = count.saturating_sub(1);
     }
+}
+
+/// Polls openraft's requests in a task of their own, one request ahead. openraft ends `input` with each call.
+///
+/// HTTP/2 stops polling when the follower stops reading, possibly in the middle of a log read. openraft waits for that
+/// read before its next purge, so one stalled follower would block this replica's Raft.
+pub(super) fn read_ahead<T: Send + 'static>(
+    mut input: impl Stream<Item = T> + Send + Unpin + 'static,
+) -> ReceiverStream<T> {
+    let (sender, receiver) = mpsc::channel(1);
+    tokio::spawn(async move {
+        while let Ok(slot) = sender.reserve().await
+            && let Some(request) = input.next().await
+        {
+            slot.send(request);
+        }
+    });
+    ReceiverStream::new(receiver)
 }
 
 /// Returns the appends to send, beginning with `first`.
@@ -191,6 +210,20 @@ mod tests {
         fn nothing_yet(&mut self) -> bool {
             self.sent.next().now_or_never().is_none()
         }
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn stalled_connection_leaves_no_log_read_unfinished() {
+        let reads = Arc::new(tokio::sync::Mutex::new(0));
+        let input = stream::repeat(Arc::clone(&reads)).take(100).then(async |reads| {
+            let mut count = reads.lock().await;
+            sleep(NOTICE_DELAY).await;
+            *count += 1;
+        });
+        let mut requests = read_ahead(input.boxed());
+        assert!(requests.next().now_or_never().is_none());
+        sleep(10 * NOTICE_DELAY).await;
+        assert_eq!(*reads.try_lock().expect("no read holds the log"), 1);
     }
 
     #[tokio::test(start_paused = true)]

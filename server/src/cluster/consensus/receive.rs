@@ -6,6 +6,7 @@ use std::{
     io::{self, Write as _},
     path::Path,
     sync::Arc,
+    time::Duration,
 };
 
 use bytes::Bytes;
@@ -29,6 +30,9 @@ use crate::{
     base::failpoint,
     storage::disk::{NewFile as _, SharedDisk, SyncingWriter, run_blocking},
 };
+
+/// The time for which the response to a heartbeat waits for openraft.
+const HEARTBEAT_WAIT: Duration = Duration::from_millis(10);
 
 fn stopped(error: impl std::fmt::Display) -> Status {
     Status::unavailable(format!("this replica's Raft has stopped: {error}"))
@@ -60,10 +64,18 @@ impl Consensus {
         Box::pin(answers.chain(last))
     }
 
-    /// Responds to a single append without entries. openraft does not wait for the syncs of later entries.
+    /// Responds to a heartbeat even while openraft waits for the disk, as it does for a vote, a truncation or a new log
+    /// segment. Such a response acknowledges no entry. It only says that this replica has voted for no later leader.
     pub(crate) async fn heartbeat(&self, request: pb::AppendRequest) -> Result<pb::AppendResponse, Status> {
         let request = self.check_append(request)?;
-        Ok(self.respond(&self.inner.raft.append_entries(request).await.map_err(stopped)?))
+        let vote = request.vote;
+        let mut handled = std::pin::pin!(self.inner.raft.append_entries(request));
+        let response = match tokio::time::timeout(HEARTBEAT_WAIT, &mut handled).await {
+            Ok(response) => response,
+            Err(_) if self.inner.log.has_voted_after(&vote) => handled.await,
+            Err(_) => return Ok(self.respond(&Ok(None))),
+        };
+        Ok(self.respond(&response.map_err(stopped)?))
     }
 
     fn check_append(&self, request: pb::AppendRequest) -> Result<AppendEntriesRequest<TypeConfig>, Status> {
