@@ -9,7 +9,7 @@ use anyhow::{Context as _, bail, ensure};
 
 use crate::{
     durability::{CANDIDACY, COMMIT, ELECTION, INSTALL, PURGE},
-    liveness::judge::{E2, E3, HEALTH, L3, L4, READINESS},
+    liveness::judge::{E2, E3, HEALTH, L3, L4, PAUSE_ELECTION, PAUSE_RENEWAL, PAUSE_UNSERVED, READINESS},
     mode::Mode,
     plan::Work,
     reversions::REVERSION,
@@ -132,6 +132,9 @@ bugs! {
     "bug_keeps_watches" "E3" "a replica that cannot serve keeps its watches, and calls them current" Liveness(E3, 100);
     "bug_ready_by_heartbeats" "L5" "a replica is ready whenever it hears from a raft leader" Liveness(READINESS, 100);
     "bug_health_over_old_connections" "L5" "health tries only connections that are open already" Liveness(HEALTH, 100);
+    "bug_campaigns_after_pause" "-" "a follower takes its own pause for silence of the raft leader" Liveness(PAUSE_ELECTION, 40);
+    "bug_pause_counts_as_unserved" "-" "a pause counts as time without serving" Liveness(PAUSE_UNSERVED, 40);
+    "bug_pause_uses_up_timeout" "-" "a pause uses up the timeout of a renewal" Liveness(PAUSE_RENEWAL, 40);
     "bug_results_before_version" "-" "a table of version 7 takes up the rules of version 8" LeaseTest("healing::table_of_version_7_grants_a_failed_shard_again_at_once_and_keeps_nothing_of_it");
 }
 

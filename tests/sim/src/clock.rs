@@ -1,12 +1,24 @@
 //! The clocks of simulated machines, which drift, jump and are slewed. True time is turmoil's.
 
-use std::{fmt, sync::Arc, time::Duration};
+use std::{cell::Cell, fmt, sync::Arc, time::Duration};
 
 use parking_lot::Mutex;
 
-/// Returns the true time in nanoseconds, 0 outside of a simulated host.
+thread_local! {
+    /// The true time while the process of a replica runs, which happens outside of turmoil.
+    static PROCESS_TIME: Cell<Option<Duration>> = const { Cell::new(None) };
+}
+
+/// Returns the true time in nanoseconds, 0 outside of a simulated host or process.
 pub(crate) fn now() -> u64 {
-    nanoseconds(turmoil::sim_elapsed().unwrap_or_default())
+    nanoseconds(PROCESS_TIME.get().or_else(turmoil::sim_elapsed).unwrap_or_default())
+}
+
+/// Runs a step of a process at this true time.
+pub(crate) fn at(now: Duration, step: impl FnOnce()) {
+    PROCESS_TIME.set(Some(now));
+    step();
+    PROCESS_TIME.set(None);
 }
 
 /// Returns a length of time in nanoseconds.

@@ -10,6 +10,7 @@ use crate::{
     observer::CommittedLog,
     panics,
     plan::{Clocks, Plan},
+    process::TICK,
     replica::Machine,
     reversions,
     run_state::RunState,
@@ -41,7 +42,7 @@ pub(crate) fn run(one_way: Duration, fits: bool) -> anyhow::Result<()> {
     let committed = CommittedLog::new(Arc::clone(&run));
     let mut sim = turmoil::Builder::new()
         .rng_seed(seed)
-        .tick_duration(Duration::from_millis(1))
+        .tick_duration(TICK)
         .simulation_duration(Duration::from_secs(3_600))
         .min_message_latency(one_way)
         .max_message_latency(one_way)
@@ -62,6 +63,7 @@ pub(crate) fn run(one_way: Duration, fits: bool) -> anyhow::Result<()> {
     let until = |sim: &mut turmoil::Sim<'_>, what: &str, done: &dyn Fn() -> bool| -> anyhow::Result<()> {
         let begun = sim.elapsed();
         while !done() {
+            machines.iter().for_each(|machine| machine.step(sim.elapsed()));
             sim.step().map_err(|error| anyhow::anyhow!("a simulated program failed: {error}"))?;
             if let Some(broken) = run.violations().first() {
                 bail!("{broken:?}");

@@ -11,6 +11,7 @@ use crate::{
     disk::Failure,
     observer::CommittedLog,
     plan::Clocks,
+    process::Cpu,
     replica::{self, Machine},
     run_state::RunState,
     users::UserMachine,
@@ -24,7 +25,7 @@ pub(crate) struct Faults {
     machines: Vec<Machine>,
     users: Vec<UserMachine>,
     /// The fault of each kind that is under way, or the time of the next one.
-    slots: [Slot; 5],
+    slots: [Slot; 6],
     /// The time at which a user is restarted while a link holds its requests back.
     restart: Option<(u64, usize)>,
     /// The time at which a user whose answers are late stops reaching the replicas.
@@ -46,6 +47,7 @@ enum Kind {
     Disk,
     User,
     Clock,
+    Cpu,
 }
 
 struct Active {
@@ -63,6 +65,14 @@ enum Undo {
     Unstick(usize),
     StartUser(usize),
     AnswerInTime(usize),
+    /// All machines get their CPU back.
+    Resume {
+        cpu: Cpu,
+        /// The raft leader at the beginning of the fault, if the fault has hit it.
+        leader: Option<u64>,
+        /// The newest entry at that time.
+        newest: u64,
+    },
     Nothing,
 }
 
@@ -75,7 +85,7 @@ impl Faults {
     ) -> Self {
         let mut rng = run.plan.rng("faults");
         // The first faults wait until the cluster is founded.
-        let slots = [Kind::Network, Kind::Replica, Kind::Disk, Kind::User, Kind::Clock].map(|kind| Slot {
+        let slots = [Kind::Network, Kind::Replica, Kind::Disk, Kind::User, Kind::Clock, Kind::Cpu].map(|kind| Slot {
             kind,
             active: None,
             next: 2_000_000_000 + rng.random_range(0..4_000_000_000),
@@ -179,6 +189,7 @@ impl Faults {
             Kind::Disk => self.disk(),
             Kind::User => self.user(sim, now),
             Kind::Clock => self.clock(now),
+            Kind::Cpu => self.cpu(),
         };
         self.count += 1;
         let fault = self.run.recorder.next_id();
@@ -199,11 +210,17 @@ impl Faults {
                 self.users[user].delay_answers(Duration::ZERO);
                 self.machines.iter().for_each(|machine| sim.release(self.users[user].name(), machine.name.as_str()));
             }
+            Undo::Resume { cpu, leader, newest } => self.resume(cpu, leader, newest),
             Undo::Nothing => {}
         }
         self.run.record_at(now, HistoryEvent::Healed { fault: active.fault });
         let (least, most) = self.run.plan.quiet;
-        let pause = self.rng.random_range(least..most) * if self.slots[at].kind == Kind::Network { 1 } else { 3 };
+        let rarity = match self.slots[at].kind {
+            Kind::Network => 1,
+            Kind::Replica | Kind::Disk | Kind::User | Kind::Clock => 3,
+            Kind::Cpu => 12,
+        };
+        let pause = self.rng.random_range(least..most) * rarity;
         self.slots[at].next = now + pause * 1_000_000;
     }
 
@@ -255,10 +272,10 @@ impl Faults {
                 ("partial partition", vec![one.clone(), other.clone()], length, Undo::Links(vec![(one, other)]))
             }
             7 => {
-                // All others see a stopped process: no message is lost, and every message is late.
+                // No message is lost, and every message is late.
                 let cut = links(&[others, users].concat());
                 cut.iter().for_each(|(a, b)| sim.hold(a.as_str(), b.as_str()));
-                ("pause", vec![one], length, Undo::Links(cut))
+                ("stalled links", vec![one], length, Undo::Links(cut))
             }
             _ => {
                 let user = users.choose(&mut self.rng).cloned().unwrap_or_default();
@@ -290,6 +307,41 @@ impl Faults {
                 self.crash_disk(at, now);
                 ("crash", vec![one], length, Undo::Start(vec![at]))
             }
+        }
+    }
+
+    fn cpu(&mut self) -> (&'static str, Vec<String>, Duration, Undo) {
+        let at = self.target();
+        let length = self.length(20, 6_000);
+        let starved = Cpu::Starved(self.rng.random_range(1..=4));
+        let (what, cpu, machines) = match self.rng.random_range(0..6) {
+            0 => {
+                self.run.covered("all replicas paused");
+                ("pause of all", Cpu::Paused, &self.machines[..])
+            }
+            1 => {
+                self.run.covered("all replicas starved");
+                ("starvation of all", starved, &self.machines[..])
+            }
+            2 | 3 => ("pause", Cpu::Paused, &self.machines[at..=at]),
+            _ => ("starvation", starved, &self.machines[at..=at]),
+        };
+        machines.iter().for_each(|machine| machine.set_cpu(cpu));
+        let names = machines.iter().map(|machine| machine.name.clone()).collect();
+        let leader = machines.iter().map(|machine| machine.id).find(|id| *id == self.committed.leader());
+        (what, names, length, Undo::Resume { cpu, leader, newest: self.committed.newest() })
+    }
+
+    fn resume(&self, cpu: Cpu, leader: Option<u64>, newest: u64) {
+        self.machines.iter().for_each(|machine| machine.set_cpu(Cpu::Unlimited));
+        let Some(leader) = leader else { return };
+        let still_leads = leader == self.committed.leader();
+        match cpu {
+            Cpu::Paused if !still_leads => self.run.covered("raft leader replaced during its pause"),
+            Cpu::Starved(_) if still_leads && self.committed.newest() > newest => {
+                self.run.covered("entry committed by a starved raft leader");
+            }
+            _ => {}
         }
     }
 

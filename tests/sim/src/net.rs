@@ -6,7 +6,6 @@ use std::{
     pin::Pin,
     sync::Arc,
     task::{Context, Poll, ready},
-    time::Duration,
 };
 
 use futures::future::BoxFuture;
@@ -14,10 +13,11 @@ use hyper_util::rt::TokioIo;
 use tenure_server::net::{Conn, Connector, Incoming, Listeners};
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tonic::transport::{Channel, Endpoint};
-use turmoil::net::{TcpListener, TcpStream};
+use turmoil::net::TcpStream;
 
 use crate::{
     clock::now,
+    kernel::{self, Accepted, Kernel},
     late_answers::{HeldBack, Lateness},
     links::{Link, Links},
     run_state::RunState,
@@ -29,8 +29,8 @@ pub(crate) const PEER_PORT: u16 = 7401;
 pub(crate) const HTTP_PORT: u16 = 7402;
 
 /// A stream whose writes are traced.
-struct Traced {
-    stream: TcpStream,
+struct Traced<S> {
+    stream: S,
     label: String,
     trace: Arc<Trace>,
     lateness: Lateness,
@@ -38,13 +38,13 @@ struct Traced {
     link: Link,
 }
 
-impl Traced {
-    fn new(stream: TcpStream, label: String, trace: Arc<Trace>, lateness: Lateness, link: Link) -> Self {
+impl<S> Traced<S> {
+    fn new(stream: S, label: String, trace: Arc<Trace>, lateness: Lateness, link: Link) -> Self {
         Self { stream, label, trace, lateness, held_back: HeldBack::default(), link }
     }
 }
 
-impl AsyncRead for Traced {
+impl<S: AsyncRead + Unpin> AsyncRead for Traced<S> {
     fn poll_read(mut self: Pin<&mut Self>, cx: &mut Context<'_>, buf: &mut ReadBuf<'_>) -> Poll<io::Result<()>> {
         ready!(self.link.poll_carries(cx));
         let Self { stream, lateness, held_back, .. } = &mut *self;
@@ -52,7 +52,7 @@ impl AsyncRead for Traced {
     }
 }
 
-impl AsyncWrite for Traced {
+impl<S: AsyncWrite + Unpin> AsyncWrite for Traced<S> {
     fn poll_write(mut self: Pin<&mut Self>, cx: &mut Context<'_>, buf: &[u8]) -> Poll<io::Result<usize>> {
         ready!(self.link.poll_carries(cx));
         let written = Pin::new(&mut self.stream).poll_write(cx, buf);
@@ -72,24 +72,17 @@ impl AsyncWrite for Traced {
 
 /// Accepts connections on a port. If it `authenticates`, the other side is the user with the name of its machine.
 async fn incoming(node: &str, port: u16, authenticates: bool, trace: &Arc<Trace>) -> io::Result<Incoming> {
-    let listener = TcpListener::bind(("0.0.0.0", port)).await?;
-    let (node, trace) = (node.to_owned(), Arc::clone(trace));
-    Ok(Box::pin(futures::stream::unfold((listener, node, trace), move |(listener, node, trace)| async move {
-        let conn = match listener.accept().await {
-            Ok((stream, peer)) => {
-                let label = format!("{node}:{port}>{peer}");
-                let io = Traced::new(stream, label, Arc::clone(&trace), Lateness::default(), Link::default());
-                Ok(match turmoil::reverse_lookup(peer.ip()).filter(|_| authenticates) {
-                    Some(machine) => Conn::authenticated(io, peer.to_string(), &machine),
-                    None => Conn::new(io, peer.to_string()),
-                })
-            }
-            Err(error) => {
-                tokio::time::sleep(Duration::from_millis(50)).await;
-                Err(error)
-            }
-        };
-        Some((conn, (listener, node, trace)))
+    let mut backlog = kernel::listen(port).await?;
+    let node = node.to_owned();
+    let trace = Arc::clone(trace);
+    Ok(Box::pin(futures::stream::poll_fn(move |cx| {
+        let Some(Accepted { socket, peer, machine }) = ready!(backlog.poll_recv(cx)) else { return Poll::Ready(None) };
+        let label = format!("{node}:{port}>{peer}");
+        let io = Traced::new(socket, label, Arc::clone(&trace), Lateness::default(), Link::default());
+        Poll::Ready(Some(Ok(match machine.filter(|_| authenticates) {
+            Some(machine) => Conn::authenticated(io, peer.to_string(), &machine),
+            None => Conn::new(io, peer.to_string()),
+        })))
     })))
 }
 
@@ -138,10 +131,10 @@ impl Dialer {
         Self { node: node.to_owned(), trace: Arc::clone(&run.trace), lateness, links: run.links.clone() }
     }
 
-    async fn open(self, to: String) -> io::Result<Traced> {
+    async fn open<S>(self, to: &str, connect: impl Future<Output = io::Result<S>>) -> io::Result<Traced<S>> {
         let mut link = self.links.between(&self.node, to.split(':').next().unwrap_or_default());
         link.admits().await;
-        let stream = TcpStream::connect(to.as_str()).await?;
+        let stream = connect.await?;
         // The answer that opens a connection is late as well.
         if !self.lateness.get().is_zero() {
             tokio::time::sleep(self.lateness.get()).await;
@@ -155,14 +148,21 @@ impl Dialer {
         let dialer = self.clone();
         endpoint.connect_with_connector_lazy(tower::service_fn(move |uri: http::Uri| {
             let (dialer, to) = (dialer.clone(), uri.authority().map(ToString::to_string).unwrap_or_default());
-            async move { dialer.open(to).await.map(TokioIo::new) }
+            async move { dialer.open(&to, TcpStream::connect(to.clone())).await.map(TokioIo::new) }
         }))
     }
 }
 
-impl Connector for Dialer {
+/// The way from the process of a replica to its peers.
+#[derive(Clone, Debug)]
+pub(crate) struct PeerDialer {
+    pub(crate) dialer: Dialer,
+    pub(crate) kernel: Kernel,
+}
+
+impl Connector for PeerDialer {
     fn connect(&self, addr: String) -> BoxFuture<'static, io::Result<Conn>> {
-        let dialer = self.clone();
-        Box::pin(async move { dialer.open(addr.clone()).await.map(|io| Conn::new(io, addr)) })
+        let Self { dialer, kernel } = self.clone();
+        Box::pin(async move { dialer.open(&addr, kernel.connect(addr.clone())).await.map(|io| Conn::new(io, addr)) })
     }
 }

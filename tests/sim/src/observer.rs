@@ -65,6 +65,11 @@ impl CommittedLog {
         self.state.lock().leader.node
     }
 
+    /// Returns the term of the newest entry.
+    pub(crate) fn term(&self) -> u64 {
+        self.state.lock().leader.term
+    }
+
     /// Returns the index of the newest entry that any replica has applied.
     pub(crate) fn newest(&self) -> u64 {
         self.state.lock().newest

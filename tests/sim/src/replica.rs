@@ -18,10 +18,12 @@ use tokio::sync::watch;
 use crate::{
     clock::MachineClock,
     disk::SimDisk,
+    kernel::Kernel,
     late_answers::Lateness,
-    net::{self, Dialer, PEER_PORT},
+    net::{self, Dialer, PEER_PORT, PeerDialer},
     observer::{CommittedLog, ReplicaObserver},
     plan::{Clocks, Plan},
+    process::{Cpu, Scheduler},
     run_state::RunState,
 };
 
@@ -46,6 +48,7 @@ pub(crate) struct Machine {
     pub(crate) clock: MachineClock,
     /// Tells whether the replica founds the cluster. Otherwise it is added later.
     initial: bool,
+    scheduler: Rc<Scheduler>,
     boots: Rc<Cell<u64>>,
     peer_port: Rc<Cell<u16>>,
     is_kept_down: Rc<Cell<bool>>,
@@ -77,6 +80,8 @@ impl Machine {
             disk,
             clock,
             initial,
+            // 61 is the default of tokio, and so of `tenured`.
+            scheduler: Rc::new(Scheduler::new([1, 4, 61, 61][rng.random_range(0..4)])),
             boots: Rc::default(),
             peer_port: Rc::new(Cell::new(PEER_PORT)),
             is_kept_down: Rc::default(),
@@ -132,6 +137,17 @@ impl Machine {
         self.is_kept_down.get()
     }
 
+    /// Pauses, starves or resumes the process. This also applies to the processes that start later.
+    pub(crate) fn set_cpu(&self, cpu: Cpu) {
+        self.scheduler.cpu.set(cpu);
+    }
+
+    /// Runs the process for one tick. Call this before each step of turmoil.
+    pub(crate) fn step(&self, now: Duration) {
+        let _span = tracing::info_span!("node", name = self.name).entered();
+        self.scheduler.step(now);
+    }
+
     /// Asks the process to shut down in an orderly way.
     pub(crate) fn stop(&self) {
         self.stop.send_replace(true);
@@ -154,7 +170,10 @@ impl Machine {
         let environment = Environment {
             listeners,
             clients: None,
-            connector: Arc::new(Dialer::new(&self.name, &self.run, Lateness::default())),
+            connector: Arc::new(PeerDialer {
+                dialer: Dialer::new(&self.name, &self.run, Lateness::default()),
+                kernel: Kernel::current(),
+            }),
             clock: Arc::new(self.clock.clone()),
             disk: Arc::new(self.disk.clone()),
             descriptors: tenure_server::descriptors::Descriptors::boundless(),
@@ -164,6 +183,12 @@ impl Machine {
             supervision: Default::default(),
             reload: Arc::default(),
         };
+        self.scheduler.run(self.clone().serve(environment)).await;
+        Ok(())
+    }
+
+    /// The main function of the process.
+    async fn serve(self, environment: Environment) {
         self.run.record(HistoryEvent::Boot { node: self.name.clone() });
         let mut stop = self.stop.subscribe();
         let stopped = async move {
@@ -174,6 +199,5 @@ impl Machine {
         // `Debug` would include a backtrace where RUST_BACKTRACE is set, and that differs from build to build.
         let how = ended.map_or_else(|error| format!("{error:#}"), |()| "well".to_owned());
         self.run.trace.line(crate::clock::now(), format_args!("ended {} {how}", self.name));
-        Ok(())
     }
 }

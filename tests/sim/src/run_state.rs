@@ -43,7 +43,7 @@ pub(crate) struct Broken {
 }
 
 /// The things that a campaign must have seen.
-pub(crate) const COVERED: [&str; 45] = [
+pub(crate) const COVERED: [&str; 49] = [
     "raft leader lost with several entries under way",
     "expiry by a new raft leader",
     "renewal during a change of raft leader",
@@ -64,6 +64,10 @@ pub(crate) const COVERED: [&str; 45] = [
     "records lost in a crash",
     "member added",
     "power lost at a vote",
+    "raft leader replaced during its pause",
+    "all replicas paused",
+    "entry committed by a starved raft leader",
+    "all replicas starved",
     "edit without an answer",
     "token of another principal tried",
     "grant taken up at another replica",

@@ -19,6 +19,7 @@ use crate::{
     operator::Spare,
     panics,
     plan::{Clocks, Plan},
+    process::TICK,
     replica::Machine,
     reversions,
     run_state::RunState,
@@ -78,7 +79,7 @@ impl World {
         let mut sim = turmoil::Builder::new()
             .rng_seed(plan.seed)
             .enable_random_order()
-            .tick_duration(Duration::from_millis(1))
+            .tick_duration(TICK)
             .simulation_duration(Duration::from_secs(3_600))
             .min_message_latency(plan.latency.0)
             .max_message_latency(plan.latency.1)
@@ -192,8 +193,12 @@ impl World {
 
     /// Lets a millisecond pass. A run with a mistake on purpose ends as soon as that is found.
     fn tick(&mut self) -> Result<bool, Stop> {
+        let step = || {
+            self.machines.iter().chain([self.spare.machine()]).for_each(|machine| machine.step(self.sim.elapsed()));
+            self.sim.step()
+        };
         // The hook reports a panic as a violation.
-        let stepped = catch_unwind(AssertUnwindSafe(|| self.sim.step())).map_err(|_| Stop::Violated)?;
+        let stepped = catch_unwind(AssertUnwindSafe(step)).map_err(|_| Stop::Violated)?;
         let is_done = stepped.map_err(|error| Stop::Failed(anyhow::anyhow!("a simulated program failed: {error}")))?;
         if bugs::is_found(&self.run) { Err(Stop::Violated) } else { Ok(is_done) }
     }

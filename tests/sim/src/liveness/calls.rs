@@ -43,8 +43,12 @@ pub(super) fn name_of(node: u64) -> String {
     format!("n{node}")
 }
 
-fn channel(dialer: &Dialer, node: u64) -> Channel {
-    let url = format!("http://{}", address(&name_of(node), CLIENT_PORT));
+pub(super) fn channel(dialer: &Dialer, node: u64) -> Channel {
+    channel_to(dialer, node, CLIENT_PORT)
+}
+
+pub(super) fn channel_to(dialer: &Dialer, node: u64, port: u16) -> Channel {
+    let url = format!("http://{}", address(&name_of(node), port));
     dialer.channel(&Endpoint::from_shared(url).expect("a host and a port"))
 }
 
@@ -77,18 +81,21 @@ async fn is_ready(node: u64) -> std::io::Result<bool> {
     Ok(status.ends_with(b"200"))
 }
 
+pub(super) fn acquire_request(name: &str, seconds: i64) -> v1::AcquireRequest {
+    v1::AcquireRequest {
+        namespace: NAMESPACE.into(),
+        name: name.into(),
+        holder: "judge".into(),
+        request_id: name.into(),
+        duration: Some(prost_types::Duration { seconds, nanos: 0 }),
+        ..Default::default()
+    }
+}
+
 async fn write_and_read(channel: Channel, number: usize) -> Result<(), tonic::Status> {
     let name = format!("probe-{number}");
     let mut leases = LeaseServiceClient::new(channel);
-    let request = v1::AcquireRequest {
-        namespace: NAMESPACE.into(),
-        name: name.clone(),
-        holder: "judge".into(),
-        request_id: name.clone(),
-        duration: Some(prost_types::Duration { seconds: 1, nanos: 0 }),
-        ..Default::default()
-    };
-    let mut answers = leases.acquire(request).await?.into_inner();
+    let mut answers = leases.acquire(acquire_request(&name, 1)).await?.into_inner();
     while answers.message().await?.is_some() {}
     leases.get(v1::GetRequest { namespace: NAMESPACE.into(), name, ..Default::default() }).await.map(drop)
 }

@@ -21,6 +21,12 @@ pub(crate) const L4: &str = "finished";
 pub(crate) const READINESS: &str = "readiness";
 /// If health says that one failure is survived, any one voter may die.
 pub(crate) const HEALTH: &str = "health";
+/// A pause of all replicas causes no election.
+pub(crate) const PAUSE_ELECTION: &str = "pause-election";
+/// A pause does not count as time without serving.
+pub(crate) const PAUSE_UNSERVED: &str = "pause-unserved";
+/// A renewal that is under way at a pause of all replicas succeeds.
+pub(crate) const PAUSE_RENEWAL: &str = "pause-renewal";
 
 /// Returns the time within which a core with this round trip must serve.
 pub(super) fn bound(round_trip: Duration) -> u64 {

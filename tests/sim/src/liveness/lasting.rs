@@ -5,12 +5,14 @@ use std::time::Duration;
 use rand::{Rng as _, rngs::StdRng};
 
 use super::{calls::name_of, scenario::Fault};
-use crate::{clock::nanoseconds, links::LinkState, replica::Machine, world::World};
+use crate::{clock::nanoseconds, links::LinkState, process::Cpu, replica::Machine, world::World};
 
 /// The name of the machine whose program must keep its lease.
 pub(super) const HOLDER: &str = "holder";
 /// The time for which a changing round trip stays the same.
 const CHANGE_INTERVAL: Duration = Duration::from_secs(3);
+/// The task polls per tick of a starved replica.
+const STARVED_POLLS: u32 = 4;
 
 /// The faults that are in force.
 pub(super) struct LastingFaults {
@@ -50,6 +52,8 @@ impl LastingFaults {
                 machine(world, id).move_peer_port();
                 crash(world, id);
             }
+            Fault::Paused(id) => machine(world, id).set_cpu(Cpu::Paused),
+            Fault::Starved(id) => machine(world, id).set_cpu(Cpu::Starved(STARVED_POLLS)),
             Fault::SlowDisk(id, sync) => machine(world, id).disk.delay_syncs(sync),
             Fault::Mute(id) => world.run.links.set(HOLDER, &name_of(id), LinkState::Cut),
             Fault::Calls(from, to, state) => world.run.links.set(&name_of(from), &name_of(to), state),
@@ -78,6 +82,7 @@ impl LastingFaults {
         world.run.links.open_all();
         for machine in world.machines.iter().chain([world.spare.machine()]) {
             machine.keep_down(false);
+            machine.set_cpu(Cpu::Unlimited);
             machine.disk.stick(false);
             machine.disk.delay_syncs(Duration::ZERO);
         }

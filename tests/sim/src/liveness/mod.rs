@@ -1,6 +1,7 @@
 //! A run of the liveness mode: faults last, and the cluster must go on beside them.
 //!
-//! 1. Passing faults disturb the cluster, as in the safety mode, and an operator's call is interrupted.
+//! 1. Passing faults disturb the cluster, as in the safety mode, or all replicas pause. An operator's call is
+//!    interrupted.
 //! 2. Lasting faults begin. They spare a **core**: a majority of each set of voters, and the links among them.
 //! 3. When the bound of L3 has passed, the core must serve, and the readiness of each replica must agree with a call.
 //!    Candidates that have waited at each replica must take over, and observers must see that.
@@ -12,6 +13,7 @@ mod calls;
 mod elections;
 pub(crate) mod judge;
 mod lasting;
+mod pause;
 mod scenario;
 
 use std::{cell::RefCell, path::Path, rc::Rc, time::Duration};
@@ -114,6 +116,10 @@ impl Run {
             return Ok(());
         }
         self.until_recovered()?;
+        if self.scenario.pauses_all() {
+            self.pause_all()?;
+            self.until_recovered()?;
+        }
         if has_learner || change == Some(Change::RemoveSpare) {
             self.insist("add the spare", async move |operator| operator.add(spare, has_learner).await)?;
         }

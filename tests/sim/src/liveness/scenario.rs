@@ -74,6 +74,8 @@ pub(crate) struct Scenario {
 #[derive(Clone, Copy, Debug)]
 pub(super) enum Fault {
     Dead(u64),
+    Paused(u64),
+    Starved(u64),
     HungDisk(u64),
     /// Each sync takes this time.
     SlowDisk(u64, Duration),
@@ -196,6 +198,12 @@ impl Scenario {
         }
     }
 
+    /// Tells whether the run begins with a pause of all replicas. Its rules need near replicas, and no other cause
+    /// for an election.
+    pub(super) fn pauses_all(&self) -> bool {
+        !self.plan.faults && self.round_trip.is_zero() && !matches!(self.shape, Shape::Pattern { .. })
+    }
+
     pub(super) fn spare(&self) -> u64 {
         self.plan.replicas + 1
     }
@@ -279,6 +287,8 @@ impl Scenario {
                 1 | 2 if is_founder => faults.push(Fault::Dead(id)),
                 3 | 4 => faults.push(broken_disk(id, rng)),
                 5 => faults.push(Fault::Mute(id)),
+                7 if is_founder => faults.push(Fault::Paused(id)),
+                8 => faults.push(Fault::Starved(id)),
                 _ => {}
             }
         }
