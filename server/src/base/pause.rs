@@ -67,6 +67,12 @@ impl PauseDetector {
         self.0.lock().paused_at(now)
     }
 
+    /// Tells whether the watched thread is in a pause that has not ended.
+    pub(crate) fn is_paused(&self, now: Instant) -> bool {
+        let ticks = self.0.lock();
+        now - ticks.last > ticks.max_gap
+    }
+
     /// Returns the time since the start, without the pauses.
     pub(crate) fn running(&self, now: Instant) -> Duration {
         let ticks = self.0.lock();

@@ -7,6 +7,9 @@ use tokio::time::{Instant, error::Elapsed, timeout, timeout_at};
 
 use crate::base::{clock::timer_now, pause::PauseDetector};
 
+/// The time that Raft's thread has to run again after a pause of the whole process.
+const RESUME_WAIT: Duration = Duration::from_millis(250);
+
 /// A timeout that gives a renewal back the time for which the replica was paused.
 ///
 /// Otherwise the renewals that were in flight would fail just before their commit. Their holders have the least time
@@ -36,8 +39,13 @@ impl<'a> CommandTimeout<'a> {
         if lost.is_zero() || tenure_lease::bug!("bug_pause_uses_up_timeout") {
             return Err(elapsed);
         }
+        let result = timeout(RESUME_WAIT, future.as_mut()).await;
+        // If Raft's thread alone is frozen, no commit will come. The holder needs its time to try another replica.
+        if result.is_ok() || self.pauses.is_some_and(|pauses| pauses.is_paused(timer_now())) {
+            return result;
+        }
         // There is only one extension, so the wait is bounded even if the replica stays starved.
-        timeout(lost.min(self.total), future).await
+        timeout(lost.min(self.total).saturating_sub(RESUME_WAIT), future).await
     }
 
     fn paused(self, now: Instant) -> Duration {
@@ -70,6 +78,15 @@ mod tests {
         let resumed = timer_now();
         assert!(limited.await.is_err());
         (resumed.elapsed() + Duration::from_millis(500)).as_secs()
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn frozen_raft_thread_does_not_double_the_timeout() {
+        let never_ticked = PauseDetector::default();
+        let limit = CommandTimeout::new(&Kind::Renew(Renew::default()).into(), Duration::from_secs(5), &never_ticked);
+        let start = timer_now();
+        assert!(limit.limit(pin!(pending::<()>())).await.is_err());
+        assert_eq!(start.elapsed().as_secs(), 5);
     }
 
     #[tokio::test(start_paused = true)]
