@@ -222,7 +222,12 @@ async fn give_back(leases: &Leases, place: &str) {
 
 /// Hands over what is still held after a loss or a yield, once nothing of the command is left.
 async fn release_rest(leases: &Leases) {
-    if !matches!(timeout(LATE_RELEASE_TIMEOUT, leases.release_rest()).await, Ok(Ok(()))) {
+    let is_released = match leases.loss() {
+        Some(_) => matches!(timeout(LATE_RELEASE_TIMEOUT, leases.release_rest()).await, Ok(Ok(()))),
+        // After a yield, a successor is waiting, so the release gets the whole request timeout.
+        None => leases.release_rest().await.is_ok(),
+    };
+    if !is_released {
         note("no replica has confirmed the release; what is still held runs out by itself");
     }
 }
