@@ -8,7 +8,7 @@ use tokio::time::timeout;
 use super::super::{Need, Scenario, ScenarioContext, scenario_context::host};
 use crate::{
     Api, api, clock, slow_disk,
-    v1::{AddMemberRequest, RemoveMemberRequest, member::Role},
+    v1::{AddMemberRequest, RemoveMemberRequest, StatusRequest, member::Role},
 };
 
 const NEEDS: &[Need] = &[Need::Hosts];
@@ -160,7 +160,9 @@ async fn interrupt(context: &mut ScenarioContext, spare: u64, adds: bool, kills:
         context.cluster.replicas[1..].iter().take(spare as usize - 2).map(|it| it.api.clone()).collect();
     let has_begun = async {
         for founder in &founders {
-            while !founder.status().await.is_ok_and(|status| !status.under_way.is_empty()) {
+            // State hashes are rate-limited, so a status with one could miss the whole step.
+            let mut cluster = founder.cluster.clone();
+            while !cluster.status(StatusRequest::default()).await.is_ok_and(|it| !it.get_ref().under_way.is_empty()) {
                 tokio::time::sleep(Duration::from_millis(10)).await;
             }
         }
