@@ -8,7 +8,7 @@ use std::{
 };
 
 use openraft::{
-    ChangeMembers,
+    ChangeMembers, EntryPayload, Precondition,
     errors::{ClientWriteError, RaftError},
 };
 use tenure_proto::peer::v1 as pb;
@@ -121,8 +121,8 @@ impl Consensus {
         }
     }
 
-    /// Waits until the last change of the members is complete, and makes its second step if nobody has. openraft leaves
-    /// that step to the future of the first one, which may have been dropped, or have ended with its raft leader.
+    /// Waits until the last change of the members is complete, and makes its second step if nobody has. That step
+    /// belongs to the future of the first one, which may have been dropped, or have ended with its raft leader.
     pub(crate) async fn finish_change(&self) -> Result<(), ChangeMembersError> {
         let (mut leadership, mut applied) = (self.leadership(), self.inner.committed_members.clone());
         loop {
@@ -159,9 +159,33 @@ impl Consensus {
 
     async fn change(&self, change: ChangeMembers<u64, Node>) -> Result<(), ChangeMembersError> {
         failpoint::pass("change_before_propose");
+        self.enter_joint_consensus(&change).await?;
         self.inner.raft.change_membership(change, false).await.map_err(refused)?;
         failpoint::pass("change_after_commit");
         Ok(())
+    }
+
+    /// Commits the joint membership of a change of the voters. openraft would add or remove one voter in a single step,
+    /// but `cluster status` and the health check recognise a change in progress by its two voter sets.
+    async fn enter_joint_consensus(&self, change: &ChangeMembers<u64, Node>) -> Result<(), ChangeMembersError> {
+        let raft = &self.inner.raft;
+        let current = super::read_state(raft, |state| Arc::clone(state.membership_state.effective())).await;
+        let current = current.map_err(|fatal| refused(RaftError::Fatal(fatal)))?;
+        let [old] = &current.membership().get_joint_config()[..] else { return Ok(()) };
+        let new = match change {
+            ChangeMembers::AddVoterIds(ids) => old | ids,
+            ChangeMembers::RemoveVoters(ids) => old - ids,
+            _ => return Ok(()),
+        };
+        // openraft rejects the removal of the last voter in the next step.
+        if new == *old || new.is_empty() {
+            return Ok(());
+        }
+        let nodes: BTreeMap<u64, Node> = current.nodes().map(|(id, node)| (*id, node.clone())).collect();
+        let joint = Membership::new(vec![old.clone(), new], nodes);
+        let joint = joint.map_err(|error| ChangeMembersError::Refused(error.to_string()))?;
+        let unchanged = Precondition::LastMembershipLogId { last_membership_log_id: *current.log_id() };
+        raft.append_membership(joint, EntryPayload::Blank, [unchanged]).await.map(drop).map_err(refused)
     }
 
     /// Hands raft leadership to the voter `to`, or to the one that has caught up furthest. Works on the raft leader
