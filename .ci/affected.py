@@ -19,7 +19,7 @@ SIMULATION = "simulation safety-bugs campaign bugs"
 # These steps use the harness in tests/process.
 PROCESS_TESTS = "test old-tests stored-data storage abuse bench kube kube-rs chaos operations upgrades tools timed"
 # These steps use the fixtures in sdk-tests.
-FIXTURE_USERS = f"{OWN_SDK_TESTS} {SDK_USERS} web postgresql patroni kubernetes old-runners"
+FIXTURE_USERS = f"{OWN_SDK_TESTS} {SDK_USERS} web postgresql patroni kubernetes chart old-runners"
 # These steps compile or run `tenure` and `tenured`.
 PROGRAMS = (
     f"{PROCESS_TESTS} {FIXTURE_USERS} packages macos tutorial old-cli runbook install fuzz readme release crates image"
@@ -58,7 +58,7 @@ RULES = {
     "bench/install-etcd.sh": "bench patroni",
     "bench/*": "bench",
     "sdk/*/toolchain.sh sdk-tests/need-packages.sh sdk-tests/own-network.sh": ALL,
-    "sdk/python/*": f"sdk-python {SDK_USERS} postgresql patroni",
+    "sdk/python/*": f"sdk-python {SDK_USERS} postgresql patroni chart",
     "sdk/go/*": f"sdk-go {SDK_USERS} postgresql",
     "sdk/js/*": f"sdk-js {SDK_USERS}",
     "sdk/java/*": f"sdk-java {SDK_USERS}",
@@ -69,7 +69,7 @@ RULES = {
     "sdk-tests/*": FIXTURE_USERS,
     "packaging/monitoring/*": "operations runbook",
     "packaging/patroni/*": "postgresql patroni",
-    "packaging/helm/*": "install site released",
+    "packaging/helm/*": "install site released chart",
     "packaging/deb/* packaging/systemd/*": "install runbook",
     "cluster-configs/*": "test compose compose-upgrade tutorial site released",
     "Dockerfile .dockerignore docker-compose.yml": "compose compose-upgrade tutorial install image",
@@ -79,19 +79,20 @@ RULES = {
     "tests/process/tests/sdk/*": "test tools timed old-tests",
     "tests/process/tests/operations/*": "operations stored-data tools timed upgrades",
     "tests/process/src/slow_disk.c": f"{PROCESS_TESTS} elections election-faults",
-    "tests/process/* tests/launch/*": f"{PROCESS_TESTS} patroni compose-upgrade",
+    "tests/process/* tests/launch/*": f"{PROCESS_TESTS} patroni compose-upgrade chart",
     "tests/sim/rustc-with-bugs": ALL,
     "tests/sim/*": SIMULATION,
     "tests/model/*": f"model {SIMULATION}",
     "tests/fuzz/*": "fuzz",
     "tests/data/*": "stored-data postgresql",
-    "tests/released/*": "released old-tests old-cli old-runners",
+    "tests/released/*": "released old-tests old-cli old-runners chart",
     "tests/docker/*": "compose compose-upgrade tutorial runbook install image",
     "tests/tutorial/*": "tutorial guides",
     "tests/web/requirements.txt tests/web/test.sh": "web site guides stubs election-faults",
     "tests/web/*": "web site guides",
     "tests/postgresql/*": "postgresql patroni",
-    "tests/kubernetes/*": "kubernetes",
+    "tests/kubernetes/pods/* tests/kubernetes/chart.sh": "chart",
+    "tests/kubernetes/*": "kubernetes chart",
     "tests/first_command.py": "readme release",
     "tests/install-crates.sh": "crates",
     "tests/measure_code.py rustfmt.toml": "format",
@@ -113,6 +114,7 @@ EXAMPLES = {
     "docs/fencing.md docs/address.md tests/postgresql/*": "postgresql",
     "docs/postgresql.md": "postgresql patroni",
     "docs/kubernetes-cluster.md": "test kubernetes",
+    "docs/operations/containers.md": "runbook chart",
     "docs/operations/*": "runbook",
     "sdk/python/*": "sdk-python old-tests",
     "sdk/go/*": "sdk-go old-tests",

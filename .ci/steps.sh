@@ -51,6 +51,7 @@ kube-rs     | wait    | venv ip nft                      | elections with the cr
 postgresql  | wait    | venv haproxy ip curl             | a failover of PostgreSQL, the address of an elected leader, and fencing
 patroni     | wait    | venv haproxy ip curl             | the suite of Patroni passes on Tenure, and a cluster moves from etcd
 kubernetes  | wait    | venv haproxy ip nft              | a real control plane and real kubelets keep their Leases in Tenure
+chart       | wait    | python3 git                      | the Helm chart on real pods, with leaders and standbys running throughout
 chaos       | wait    | venv ip nft javac node           | a few scenarios of faults, on hosts of their own
 operations  | wait    | faketime openssl promtool        | backups, recoveries and monitoring
 upgrades    | wait    | git                              | upgrades under load, from the real server of each release
@@ -363,10 +364,16 @@ step_crates() {
     timeout 3000 tests/install-crates.sh "$target"/package/*.crate
 }
 
-step_kubernetes() {
+need_kubernetes() {
     from_conda_forge kubernetes-server=1.34.3 kubernetes-node=1.34.3 kubernetes-client=1.34.3 etcd=3.4.16
+}
+
+step_kubernetes() {
+    need_kubernetes
     timeout --kill-after 10 900 tests/kubernetes/test.sh
 }
+
+step_chart() { timeout --kill-after 150 5000 tests/kubernetes/chart.sh; }
 
 # The simulator compiles last and on one core, so it is built here, while the steps that wait are running.
 simulate() { timeout 3000 tests/run tenure-sim --jobs "$(nproc)" "$@"; }

@@ -41,6 +41,7 @@ jobs:
           - steps: election-faults stubs
           - steps: tools storage abuse bench simulation safety-bugs campaign bugs model
           - steps: kube kube-rs kubernetes chaos
+          - steps: chart
           - steps: postgresql patroni
     steps:
       - uses: actions/checkout@v5

@@ -96,6 +96,7 @@ class Process:
         self._log = self.logs / f"{name}.{len(list(self.logs.glob(f'{name}.*.log'))) + 1}.log"
         with self._log.open("wb") as log:
             self._child = subprocess.Popen(command, stdin=subprocess.DEVNULL, stdout=log, stderr=log, group=group)
+        self.pid = self._child.pid
 
     def log(self) -> str:
         return self._log.read_text(errors="replace")

@@ -19,6 +19,18 @@ CONFINED = (
     *("unshare", "--user", "--map-root-user", "--mount", "--cgroup"),
     *("sh", "-ec", 'mount -t tmpfs lab /var/lib; mount -t tmpfs lab /var/log; exec "$@"', "sh"),
 )
+# These settings turn off what needs privileges or room on the machine.
+UNPRIVILEGED_KUBELET = {
+    "apiVersion": "kubelet.config.k8s.io/v1beta1",
+    "kind": "KubeletConfiguration",
+    "featureGates": {"KubeletInUserNamespace": True},
+    "cgroupsPerQOS": False,
+    "enforceNodeAllocatable": [],
+    "localStorageCapacityIsolation": False,
+    "failSwapOn": False,
+    "resolvConf": "",
+    "evictionHard": {"memory.available": "1Mi"},
+}
 
 
 def start_runtime() -> Process:
@@ -32,14 +44,17 @@ def kubeconfig_of(node: str) -> Path:
     return HOME / node / "kubelet.conf"
 
 
+def write_kubeconfig(node: str) -> None:
+    user = ("--client-name", f"system:node:{node}", "--org", "system:nodes")
+    kubeconfig_of(node).write_text(run("kubeadm", "kubeconfig", "user", "--config", "kubeadm.yaml", *user))
+
+
 def start_kubelet(node: str) -> Process:
     folder = HOME / node
     folder.mkdir()
-    user = ("--client-name", f"system:node:{node}", "--org", "system:nodes")
-    kubeconfig_of(node).write_text(run("kubeadm", "kubeconfig", "user", "--config", "kubeadm.yaml", *user))
+    write_kubeconfig(node)
     config = {
-        "apiVersion": "kubelet.config.k8s.io/v1beta1",
-        "kind": "KubeletConfiguration",
+        **UNPRIVILEGED_KUBELET,
         # A kubelet renews four times in this time. The default is 40.
         "nodeLeaseDurationSeconds": 12,
         "nodeStatusUpdateFrequency": "4s",
@@ -47,17 +62,10 @@ def start_kubelet(node: str) -> Process:
         "nodeStatusReportFrequency": "1h",
         "containerRuntimeEndpoint": f"unix://{SOCKET}",
         "volumePluginDir": f"{folder}/volume-plugins",
-        # The rest turns off what needs ports, privileges or room on the machine.
-        "featureGates": {"KubeletInUserNamespace": True},
+        # The rest turns off what needs ports or firewall rules.
         "enableServer": False,
         "healthzPort": 0,
-        "cgroupsPerQOS": False,
-        "enforceNodeAllocatable": [],
         "makeIPTablesUtilChains": False,
-        "localStorageCapacityIsolation": False,
-        "failSwapOn": False,
-        "resolvConf": "",
-        "evictionHard": {"memory.available": "1Mi"},
     }
     (folder / "config.json").write_text(json.dumps(config))
     run("chown", "-R", f"{NOBODY}:{NOBODY}", folder)
