@@ -57,7 +57,13 @@ function follow() {
   };
 }
 
-const otherOrigins = () => parts.dataset.origins.split(" ").filter((origin) => origin && origin !== location.origin);
+// Origins with the page's host name come first, because the session cookie is valid there.
+function otherOrigins() {
+  const hasSameHost = (origin) => Number(origin.startsWith(`${location.protocol}//${location.hostname}:`));
+  const others = parts.dataset.origins.split(" ").filter((origin) => origin && origin !== location.origin);
+  return others.sort((a, b) => hasSameHost(b) - hasSameHost(a));
+}
+
 const moveTo = (origin) => location.replace(`${origin}${location.pathname}${location.search}#moved`);
 
 function probe(url) {

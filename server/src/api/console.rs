@@ -172,7 +172,8 @@ impl Replica for ConsoleReplica {
             return config.operations.console.urls.clone();
         }
         let known = self.service.headers.leadership.current();
-        known.nodes.values().map(|member| url(has_tls(&config.security), &member.node.http_address)).collect()
+        let advertised = known.nodes.values().map(|member| url(has_tls(&config.security), &member.node.http_address));
+        advertised.chain(config.operations.console.published_urls.iter().cloned()).collect()
     }
 
     fn endpoint(&self) -> Option<String> {

@@ -12,6 +12,30 @@ pub struct ConsoleSettings {
     pub mode: ConsoleMode,
     /// The origins at which browsers reach the consoles of the cluster. Empty: the addresses that the members advertise.
     pub urls: Vec<String>,
+    /// Origins in addition to the advertised addresses, such as published container ports. `urls` replaces both.
+    pub published_urls: Vec<String>,
+}
+
+impl ConsoleSettings {
+    /// Adds the comma-separated URLs of `TENURE_CONSOLE_URLS`. An invalid one is skipped with a warning, because
+    /// Compose derives the list from port settings that need not be plain numbers.
+    pub fn publish(&mut self, list: &str) {
+        for url in list.split(',').map(str::trim).filter(|url| !url.is_empty()) {
+            if let Some(origin) = parse_origin(url) {
+                self.published_urls.push(origin);
+            } else {
+                tracing::warn!("ignoring {url:?} in TENURE_CONSOLE_URLS: expected an HTTP or HTTPS URL without a path");
+            }
+        }
+    }
+}
+
+/// Normalizes a URL that has only a scheme, a host and an optional port.
+fn parse_origin(url: &str) -> Option<String> {
+    let origin = url.trim_end_matches('/').to_lowercase();
+    let host = origin.strip_prefix("https://").or_else(|| origin.strip_prefix("http://")).unwrap_or_default();
+    let is_host = !host.is_empty() && host.chars().all(|c| c.is_ascii_alphanumeric() || "-._:[]".contains(c));
+    is_host.then_some(origin)
 }
 
 /// The things that viewers of the console can do.
@@ -52,12 +76,22 @@ impl ConsoleSection {
             None => ConsoleMode::Read,
         };
         let origin = |url: &Spanned<String>| {
-            let origin = url.get_ref().trim_end_matches('/').to_lowercase();
-            let host = origin.strip_prefix("https://").or_else(|| origin.strip_prefix("http://")).unwrap_or_default();
-            let is_host = !host.is_empty() && host.chars().all(|c| c.is_ascii_alphanumeric() || "-._:[]".contains(c));
             let message = "must have URLs without a path, for example \"https://tenure-1.example.net:7402\"";
-            is_host.then_some(origin).ok_or_else(|| source.error_at(url, "console.urls", message))
+            parse_origin(url.get_ref()).ok_or_else(|| source.error_at(url, "console.urls", message))
         };
-        Ok(ConsoleSettings { mode, urls: self.urls.iter().map(origin).collect::<Result<_, _>>()? })
+        let urls = self.urls.iter().map(origin).collect::<Result<_, _>>()?;
+        Ok(ConsoleSettings { mode, urls, published_urls: Vec::new() })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::ConsoleSettings;
+
+    #[test]
+    fn published_urls_are_normalized_and_invalid_ones_are_skipped() {
+        let mut settings = ConsoleSettings::default();
+        settings.publish("http://Localhost:7402/, ,a:1,http://a/ui,http://a; b, https://[::1]:7412");
+        assert_eq!(settings.published_urls, ["http://localhost:7402", "https://[::1]:7412"]);
     }
 }
