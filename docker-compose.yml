@@ -32,6 +32,12 @@ x-replica: &replica
   depends_on:
     certificates:
       condition: service_completed_successfully
+  environment:
+    # Where a browser on this machine finds the other replicas. A session is valid for only one of the two host names.
+    TENURE_CONSOLE_URLS: >-
+      http://127.0.0.1:${TENURE_HTTP_PORT_1:-7402}, http://localhost:${TENURE_HTTP_PORT_1:-7402},
+      http://127.0.0.1:${TENURE_HTTP_PORT_2:-7412}, http://localhost:${TENURE_HTTP_PORT_2:-7412},
+      http://127.0.0.1:${TENURE_HTTP_PORT_3:-7422}, http://localhost:${TENURE_HTTP_PORT_3:-7422}
   # There is no limit of processor time, because a throttled raft leader misses its heartbeats.
   mem_limit: ${TENURE_MEMORY:-2g}
   memswap_limit: ${TENURE_MEMORY:-2g}
@@ -56,6 +62,7 @@ services:
     build: *build
     entrypoint: ["/bin/sh", "/etc/tenure/certificates.sh"]
     environment:
+      APPLICATION_DIR: /var/lib/tenure
       TENURE_PORT_1: ${TENURE_PORT_1:-7400}
       TENURE_PORT_2: ${TENURE_PORT_2:-7410}
       TENURE_PORT_3: ${TENURE_PORT_3:-7420}
@@ -66,6 +73,8 @@ services:
     volumes:
       - authority:/authority
       - certificates:/certificates
+      # A new volume inherits the owner of its mount point, and the images of all releases have this directory.
+      - tenure-application:/var/lib/tenure
       - ./cluster-configs/compose/certificates.sh:/etc/tenure/certificates.sh:ro
   tenure-1:
     <<: *replica
@@ -78,6 +87,7 @@ services:
       - tenure-1:/var/lib/tenure
       - certificates:/certificates:ro
       - ./cluster-configs/compose/node-1.toml:/etc/tenure/node.toml:ro
+      - ./cluster-configs/compose/tenure.sh:/usr/local/sbin/tenure:ro
   tenure-2:
     <<: *replica
     hostname: tenure-2
@@ -89,6 +99,7 @@ services:
       - tenure-2:/var/lib/tenure
       - certificates:/certificates:ro
       - ./cluster-configs/compose/node-2.toml:/etc/tenure/node.toml:ro
+      - ./cluster-configs/compose/tenure.sh:/usr/local/sbin/tenure:ro
   tenure-3:
     <<: *replica
     hostname: tenure-3
@@ -100,6 +111,7 @@ services:
       - tenure-3:/var/lib/tenure
       - certificates:/certificates:ro
       - ./cluster-configs/compose/node-3.toml:/etc/tenure/node.toml:ro
+      - ./cluster-configs/compose/tenure.sh:/usr/local/sbin/tenure:ro
 
   # An application beside the cluster (docs/example-service.md): docker compose --profile example up --wait
   example-credentials:
@@ -154,3 +166,5 @@ volumes:
   tenure-1:
   tenure-2:
   tenure-3:
+  # Client credentials for your own containers. Unlike `certificates`, it contains no key of a replica.
+  tenure-application:

@@ -4,6 +4,7 @@
 #   /authority                      the authority and the console's token, which stay the same; no replica has this volume
 #   /authority/tenure-credentials   what a client needs, to be copied out
 #   /certificates                   what the replicas need; they take new files while they run
+#   $APPLICATION_DIR                what an application container needs, readable by group 7400
 set -eu
 umask 077
 cd /authority
@@ -38,3 +39,20 @@ export TENURE_CERT="$tenure_credentials/user-admin.pem"
 export TENURE_KEY="$tenure_credentials/user-admin.key"
 unset tenure_credentials
 END
+
+# Containers that were created from an older docker-compose.yml have no volume for applications.
+[ -n "${APPLICATION_DIR:-}" ] || exit 0
+# Applications may read their certificate and key at any time, so the pair is replaced only with the authority.
+! cmp -s /authority/ca.pem "$APPLICATION_DIR/ca.pem" || exit 0
+if ! chmod 0750 "$APPLICATION_DIR"; then
+    echo "warning: applications get no credentials, because another user owns the volume tenure-application" >&2
+    exit 0
+fi
+# In a separate directory, this cannot overwrite a certificate that the operator has issued.
+issuing=$(mktemp -d -p /authority)
+trap 'rm -r "$issuing"' EXIT
+cd "$issuing"
+ln -s ../ca.pem ../ca.key .
+tenured cert user --dir . --days 3650 --cluster compose application
+# ca.pem comes last, because it marks the volume as complete.
+install -m 0640 user-application.pem user-application.key ca.pem "$APPLICATION_DIR"

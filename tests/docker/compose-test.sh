@@ -52,6 +52,36 @@ mkdir "$scratch/with space"
 must "the credentials cannot be copied" "${compose[@]}" cp certificates:/authority/tenure-credentials "$scratch/with space"
 python3 -B tests/docker/compose_clients.py "$scratch/with space/tenure-credentials" || fail "a client cannot use the cluster"
 say "grpcurl, tenure, the five SDKs and the console work with the credentials, and callers without TLS are told so"
+
+assert_containers_have_credentials
+application_key() { run_application --entrypoint cksum application /credentials/user-application.key; }
+first_key=$(application_key)
+put() { docker exec -i "$(container 1)" sh -c "cat >/dev/shm/$1"; }
+put token <"$scratch/with space/tenure-credentials/admin.token"
+run_application --entrypoint cat application /credentials/user-application.{pem,key} | put own.pem
+own=(--ca /certificates/ca.pem --cert /dev/shm/own.pem --key /dev/shm/own.pem)
+assert_user admin inside tenure
+assert_user admin inside tenure --ca /certificates/ca.pem --token-file /dev/shm/token
+assert_user application inside tenure "${own[@]}"
+assert_user application inside env TENURE_CA=/certificates/ca.pem TENURE_{CERT,KEY}=/dev/shm/own.pem tenure
+must "a context cannot be saved" inside env XDG_CONFIG_HOME=/dev/shm tenure context add own "${own[@]}"
+assert_user application inside env XDG_CONFIG_HOME=/dev/shm tenure
+! inside tenure --ca=/certificates/ca.pem list 2>/dev/null || fail "a caller with only --ca gets the admin certificate"
+printf '%s\n' 'node_id = 1' 'data_dir = "/dev/shm/data"' 'bootstrap = true' \
+    'members = [{node_id = 1, peer = "127.0.0.1:7401"}]' >"$scratch/plaintext.toml"
+chmod a+r "$scratch/plaintext.toml"
+must "the CLI does not work in a replica without TLS" "${compose[@]}" run --rm -T --no-deps --entrypoint sh \
+    --volume "$scratch/plaintext.toml:/etc/tenure/node.toml:ro" tenure-1 \
+    -c 'tenured serve --config /etc/tenure/node.toml & tenure --timeout 60s list' </dev/null
+say "applications have their own credentials, and the CLI in a replica is admin unless it has other settings"
+
+venv=$target/compose-venv
+[ -x "$venv/bin/pip" ] || python3 -m venv "$venv"
+must "Playwright cannot be installed" "$venv/bin/pip" install --constraint tests/web/requirements.txt playwright
+"$venv/bin/python" -B tests/docker/compose_console.py "$scratch/with space/tenure-credentials" "$(container 1)" ||
+    fail "the console does not fail over"
+say "the console fails over in a browser, on the published ports"
+
 json() { python3 -c 'import json,sys; v=json.load(sys.stdin)
 for k in sys.argv[1:]: v=v[k]
 print(v)' "$@"; }
@@ -106,6 +136,7 @@ must "compose down" "${compose[@]}" down
 must "the second compose up" timeout 300 "${compose[@]}" up --wait
 python3 -B tests/docker/compose_clients.py "$scratch/with space/tenure-credentials" tenure console ||
     fail "the credentials do not outlast a new start"
+[ "$(application_key)" = "$first_key" ] || fail "a new start replaces the key of applications"
 say "the same credentials work after a new start"
 
 compose+=(--profile example)

@@ -93,8 +93,13 @@ restart_then_rebuild() {
     assert_serving "$released_image" "${REPLICAS[@]}"
     assert_console_accepts_token
     say "$release: the lease survives a restart with the old image"
+    compose up --wait
+    assert_serving "$released_image" "${REPLICAS[@]}"
+    assert_containers_have_credentials
+    say "$release: the lease survives up with the old image"
     rebuild up --build --wait
     assert_serving "$RUST_IMAGE" "${REPLICAS[@]}"
+    assert_containers_have_credentials
     say "$release: the lease survives up --build"
 }
 
@@ -111,6 +116,9 @@ rolling_upgrade() {
         compose run --rm certificates </dev/null
     fi
     assert_console_accepts_token
+    assert_user admin docker compose exec -T tenure-1 tenure
+    compose run --rm certificates </dev/null
+    assert_containers_have_credentials
     say "$release: the lease survives a rolling upgrade"
 }
 

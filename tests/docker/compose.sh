@@ -63,6 +63,28 @@ DOCKERFILE
     rm -r "$folder"
 }
 
+# assert_user USER COMMAND... checks that a command which runs the CLI authenticates as this user.
+assert_user() {
+    within 30 "${*:2} whoami" "${@:2}" whoami </dev/null
+    grep -q "user:$1" "$scratch/last" || fail "${*:2} is not the user $1: $(cat "$scratch/last")"
+}
+
+run_application() {
+    docker compose -f "${COMPOSE_FILE:-docker-compose.yml}" -f tests/docker/compose-applications.yml \
+        run --rm -T "$@" </dev/null
+}
+
+# Checks the CLI in a replica, and applications that an override file adds.
+assert_containers_have_credentials() {
+    local cli=(docker compose exec -T tenure-1 tenure) admin=/certificates/user-admin files
+    within 30 "the CLI does not work in a replica" "${cli[@]}" list </dev/null
+    assert_user admin "${cli[@]}" --ca /certificates/ca.pem --cert "$admin.pem" --key "$admin.key"
+    assert_user admin run_application old-application
+    assert_user application run_application application
+    files=$(run_application --entrypoint ls application -A /credentials | xargs)
+    [ "$files" = "ca.pem user-application.key user-application.pem" ] || fail "applications get these files: $files"
+}
+
 # Prints three digits with which 30 free ports begin, below those of the process tests, which may run meanwhile.
 free_port_prefix() {
     python3 - <<'PYTHON'
