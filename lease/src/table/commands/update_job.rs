@@ -152,16 +152,24 @@ impl LeaseTable {
             self.pass_next(slot, next.map_or(wall, |next| next.due_time.min(wall)), None, context);
         }
         let done_until = self.slots.cold(slot).rare().done_until().unwrap_or_default();
+        let now = if self.has_relaxed_jobs() { self.latest_known_time(slot, wall.max(done_until)) } else { wall };
         self.change_job(slot, |job| {
             job.begin_period(period, wall);
             if replaces_next {
                 // The wall clock of a new raft leader may be behind, and what has an outcome must not get another.
-                let accounted = job.account.as_ref().map(|account| account.left_out_until(wall)).unwrap_or_default();
+                let accounted = job.account.as_ref().map(|account| account.left_out_until(now)).unwrap_or_default();
                 (job.next, job.settled_until) = (None, wall.max(done_until).max(accounted));
                 next.into_iter().for_each(|next| job.set_next(next));
             }
         });
         true
+    }
+
+    /// Returns the latest time that a Raft leader has recorded in a job, or `at_least` if that is later.
+    fn latest_known_time(&self, slot: Slot, at_least: UnixMillis) -> UnixMillis {
+        let Some(job) = self.job(slot) else { return at_least };
+        let outcomes = job.account.iter().flat_map(|account| &account.left_out).map(|record| record.time);
+        outcomes.chain(job.periods.iter().map(|period| period.since)).fold(at_least, UnixMillis::max)
     }
 
     fn give_up_request(&mut self, slot: Slot, request: u64, context: &ApplyContext) -> bool {

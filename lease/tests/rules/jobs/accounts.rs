@@ -186,3 +186,17 @@ fn restore_from_a_backup_tells_of_the_due_times_since() {
     cron.0.table.refound(cron.0.table.revision() + 1_000, wall(50), |_| true);
     assert_eq!((cron.records(), cron.account().left_out[0].last), (vec![(wall(10), Missed, Restore)], wall(50)));
 }
+
+#[test]
+fn schedule_change_under_a_slow_clock_reopens_no_missed_run_from_version_10() {
+    for (version, is_reopened) in [(9, true), (10, false)] {
+        let mut cron = Cron(Fixture::of_version(version));
+        cron.attend(0, &["first"], Some(100));
+        cron.attend(105, &[], Some(200));
+        assert_eq!(cron.records(), [(wall(100), Missed, Unknown)]);
+        let commands = vec![update(JobAction::Attend(cron.attendance(&["second"], None)))];
+        let slow = Entry { commands, wall: wall(5), ..Entry::from_released(entry(105_000, []), Vec::new()) };
+        cron.0.table.execute(LEADER, slow, false);
+        assert_eq!(cron.job().settled_until < wall(100), is_reopened, "version {version}");
+    }
+}
