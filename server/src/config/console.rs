@@ -12,22 +12,19 @@ pub struct ConsoleSettings {
     pub mode: ConsoleMode,
     /// The origins at which browsers reach the consoles of the cluster. Empty: the addresses that the members advertise.
     pub urls: Vec<String>,
-    /// Origins in addition to the advertised addresses, such as published container ports. `urls` replaces both.
-    pub published_urls: Vec<String>,
 }
 
-impl ConsoleSettings {
-    /// Adds the comma-separated URLs of `TENURE_CONSOLE_URLS`. An invalid one is skipped with a warning, because
-    /// Compose derives the list from port settings that need not be plain numbers.
-    pub fn publish(&mut self, list: &str) {
-        for url in list.split(',').map(str::trim).filter(|url| !url.is_empty()) {
-            if let Some(origin) = parse_origin(url) {
-                self.published_urls.push(origin);
-            } else {
-                tracing::warn!("ignoring {url:?} in TENURE_CONSOLE_URLS: expected an HTTP or HTTPS URL without a path");
-            }
+/// Parses the comma-separated URLs of `TENURE_CONSOLE_URLS`. An invalid one is skipped with a warning, because Compose
+/// derives the list from port settings that need not be plain numbers.
+pub(crate) fn published_urls(list: &str) -> Vec<String> {
+    let parse = |url: &str| {
+        let origin = parse_origin(url);
+        if origin.is_none() {
+            tracing::warn!("ignoring {url:?} in TENURE_CONSOLE_URLS: expected an HTTP or HTTPS URL without a path");
         }
-    }
+        origin
+    };
+    list.split(',').map(str::trim).filter(|url| !url.is_empty()).filter_map(parse).collect()
 }
 
 /// Normalizes a URL that has only a scheme, a host and an optional port.
@@ -80,18 +77,17 @@ impl ConsoleSection {
             parse_origin(url.get_ref()).ok_or_else(|| source.error_at(url, "console.urls", message))
         };
         let urls = self.urls.iter().map(origin).collect::<Result<_, _>>()?;
-        Ok(ConsoleSettings { mode, urls, published_urls: Vec::new() })
+        Ok(ConsoleSettings { mode, urls })
     }
 }
 
 #[cfg(test)]
 mod tests {
-    use super::ConsoleSettings;
+    use super::published_urls;
 
     #[test]
     fn published_urls_are_normalized_and_invalid_ones_are_skipped() {
-        let mut settings = ConsoleSettings::default();
-        settings.publish("http://Localhost:7402/, ,a:1,http://a/ui,http://a; b, https://[::1]:7412");
-        assert_eq!(settings.published_urls, ["http://localhost:7402", "https://[::1]:7412"]);
+        let urls = published_urls("http://Localhost:7402/, ,a:1,http://a/ui,http://a; b, https://[::1]:7412");
+        assert_eq!(urls, ["http://localhost:7402", "https://[::1]:7412"]);
     }
 }

@@ -18,6 +18,7 @@ mod units;
 
 use std::{collections::BTreeSet, path::PathBuf, sync::Arc, time::Duration};
 
+pub(crate) use console::published_urls;
 pub use console::{ConsoleMode, ConsoleSettings};
 pub use file::ConfigError;
 pub(crate) use front_proxy::FrontProxy;

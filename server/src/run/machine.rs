@@ -146,6 +146,8 @@ impl Sockets {
         }
         let Additions { front_proxy, stays_learner, immediate_renewals, connections, .. } = settings.additions.clone();
         sockets.extras = Extras { front_proxy, stays_learner, immediate_renewals, connections, ..sockets.extras };
+        sockets.extras.console_urls =
+            crate::config::published_urls(&std::env::var("TENURE_CONSOLE_URLS").unwrap_or_default());
         Ok(sockets)
     }
 

@@ -125,7 +125,7 @@ fn config(data_dir: &Path, members: &[Addresses], k: u16) -> Config {
         host_name: String::new(),
         expired_holder: Default::default(),
         operations: Operations {
-            console: ConsoleSettings { mode: ConsoleMode::Write, ..ConsoleSettings::default() },
+            console: ConsoleSettings { mode: ConsoleMode::Write, urls: Vec::new() },
             ..Operations::default()
         },
         security: Security::default(),

@@ -29,7 +29,6 @@ pub(crate) fn run(args: Serve) -> anyhow::Result<()> {
     if let Some(data_dir) = &args.data_dir {
         config.data_dir.clone_from(data_dir);
     }
-    config.operations.console.publish(&std::env::var("TENURE_CONSOLE_URLS").unwrap_or_default());
     file_modes::warn_if_accessible_to_others(&config.data_dir);
     let mut effective = settings.clone();
     effective.config.data_dir.clone_from(&config.data_dir);

@@ -394,7 +394,11 @@ impl Replica {
             backups: self.backups.clone(),
         });
         let (for_console, readiness) = (Arc::clone(&sources), self.readiness.clone());
-        let console = console::console(service, Box::new(move || for_console.text(readiness.is_ready(), None)));
+        let console = console::console(
+            service,
+            self.extras.console_urls.clone(),
+            Box::new(move || for_console.text(readiness.is_ready(), None)),
+        );
         // Probes and scrapers without certificates keep working until the port has some.
         let access = self.access.clone().filter(|_| self.certificates.http.is_some());
         let metrics = Box::new(move |ready, reader: Option<&Permissions>| sources.text(ready, reader));

@@ -32,6 +32,8 @@ pub(crate) struct Extras {
     /// The address of the failover port.
     pub(crate) failover: Option<SocketAddr>,
     pub(crate) front_proxy: Option<Arc<FrontProxy>>,
+    /// More origins of the console, from `TENURE_CONSOLE_URLS`.
+    pub(crate) console_urls: Vec<String>,
     pub(crate) stays_learner: bool,
     pub(crate) immediate_renewals: bool,
     /// The largest number of connections to each port for clients.
