@@ -125,7 +125,7 @@ enum Survivors {
     Named,
 }
 
-/// How a command that had to stop has ended.
+/// The outcome of stopping a command.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Outcome {
     Terminated,

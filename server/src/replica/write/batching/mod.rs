@@ -91,7 +91,7 @@ pub(super) struct Timer {
     pub(super) applied: LeaseTime,
 }
 
-/// What the proposer does next.
+/// The proposer's next action.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Step {
     /// Propose the cluster's first command.
