@@ -4,4 +4,6 @@ pub(crate) mod backup;
 pub mod check;
 pub(crate) mod prepare;
 
+#[doc(hidden)]
+pub use backup::download;
 pub use prepare::{Survivors, check_backup, restore};

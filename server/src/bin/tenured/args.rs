@@ -46,7 +46,7 @@ pub(crate) enum Command {
         /// Data directory to verify.
         #[arg(long, value_name = "DIR", required_unless_present = "backup")]
         data_dir: Option<PathBuf>,
-        /// Backup file to verify and summarise.
+        /// Backup file or `s3://BUCKET/KEY` to verify and summarise.
         #[arg(long, value_name = "FILE", conflicts_with = "data_dir")]
         backup: Option<PathBuf>,
     },
@@ -72,7 +72,7 @@ pub(crate) enum Command {
     /// Manage a private CA, and issue member, server and user certificates.
     #[command(subcommand)]
     #[command(after_help = "Example:\n  tenured cert init")]
-    Cert(Cert),
+    Cert(CertCommand),
     /// Create a bearer token for a client that has no certificate.
     #[command(after_help = "Example:\n  tenured token ci --group builders > ci.token")]
     Token(Token),
@@ -94,6 +94,40 @@ pub(crate) enum Command {
         #[arg(long, value_name = "DURATION", default_value = "2s")]
         timeout: Timeout,
     },
+}
+
+#[derive(Debug, Subcommand)]
+pub(crate) enum CertCommand {
+    #[command(flatten)]
+    Files(Cert),
+    /// Store a CA and certificates in Kubernetes Secrets. The Helm chart runs this command in a pod.
+    ///
+    /// Writes the Secrets PREFIX-tls-ca, PREFIX-tls-members and PREFIX-user-USER in the pod's namespace. Existing
+    /// certificates are kept, but member certificates are reissued when their host names change.
+    #[command(after_help = "Example:\n  tenured cert secrets --prefix tenure --cluster prod --members 3 --user admin")]
+    Secrets(CertSecrets),
+}
+
+#[derive(Debug, clap::Args)]
+pub(crate) struct CertSecrets {
+    /// Prefix of the Secret names.
+    #[arg(long)]
+    pub(crate) prefix: String,
+    /// Cluster name, which must match `security.cluster` in the configuration.
+    #[arg(long, value_name = "NAME")]
+    pub(crate) cluster: String,
+    /// Host name or IP address for the member certificates (repeatable). {id} is replaced by the node ID.
+    #[arg(long = "name", value_name = "HOST")]
+    pub(crate) names: Vec<String>,
+    /// Number of members. Their node IDs start at 1.
+    #[arg(long, value_name = "COUNT", value_parser = clap::value_parser!(u64).range(1..=100))]
+    pub(crate) members: u64,
+    /// User who gets a client certificate (repeatable).
+    #[arg(long = "user", value_name = "USER")]
+    pub(crate) users: Vec<String>,
+    /// Certificate validity in days.
+    #[arg(long, value_name = "DAYS", default_value_t = 3650, value_parser = clap::value_parser!(u32).range(1..=3650))]
+    pub(crate) days: u32,
 }
 
 #[derive(Debug, Subcommand)]
@@ -199,7 +233,7 @@ pub(crate) struct CheckPolicy {
 
 #[derive(Debug, clap::Args)]
 pub(crate) struct Restore {
-    /// Backup file, from `tenure cluster backup` or a scheduled backup.
+    /// Backup file or `s3://BUCKET/KEY`, from `tenure cluster backup` or a scheduled backup.
     pub(crate) file: PathBuf,
     /// Data directory to restore into.
     #[arg(long, value_name = "DIR", required_unless_present = "config")]

@@ -4,17 +4,19 @@
 
 mod args;
 mod cert;
+mod cert_secrets;
 mod dev;
 mod file_modes;
 mod kubeconfig;
 mod log_lines;
 mod probe;
 mod restore;
+mod secrets;
 mod serve;
 
 use std::process::ExitCode;
 
-use args::{Args, Command};
+use args::{Args, CertCommand, Command};
 use clap::Parser;
 use tenure_server::check::Verdict;
 use tenure_text::{errln, out, outln};
@@ -41,7 +43,8 @@ fn run() -> ExitCode {
             outln!("tenured {}", tenure_text::version::printed());
             Ok(())
         }
-        Command::Cert(command) => cert::run(&command),
+        Command::Cert(CertCommand::Files(command)) => cert::run(&command),
+        Command::Cert(CertCommand::Secrets(command)) => cert_secrets::run(&command),
         Command::Token(command) => cert::token(&command),
         Command::CheckPolicy(command) => return check_policy(&command),
         Command::Dev(dev) => dev::run(&dev),

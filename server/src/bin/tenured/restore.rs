@@ -2,6 +2,7 @@
 
 use std::{path::Path, process::ExitCode};
 
+use tempfile::NamedTempFile;
 use tenure_server::{
     config::Settings,
     recovery::{self, Survivors},
@@ -12,14 +13,22 @@ use super::args::{Quarantine, Recover, Restore};
 
 /// Verifies a backup. The exit code is 1 if it is damaged, and 2 if there is no such file.
 pub(crate) fn check(file: &Path) -> ExitCode {
-    match recovery::check_backup(file) {
+    let downloaded = match recovery::download(file) {
+        Ok(downloaded) => downloaded,
+        Err(error) => {
+            errln!("tenured: {error:#}");
+            return ExitCode::from(2);
+        }
+    };
+    let local = downloaded.as_ref().map_or(file, NamedTempFile::path);
+    match recovery::check_backup(local) {
         Ok(content) => {
             outln!("{} is sound: {content}", file.display());
             ExitCode::SUCCESS
         }
         Err(error) => {
             errln!("tenured: {error:#}");
-            ExitCode::from(if file.is_file() { 1 } else { 2 })
+            ExitCode::from(if local.is_file() { 1 } else { 2 })
         }
     }
 }
@@ -27,7 +36,9 @@ pub(crate) fn check(file: &Path) -> ExitCode {
 pub(crate) fn restore(args: Restore) -> anyhow::Result<()> {
     let configured = args.config.as_deref().map(Settings::load).transpose()?.map(|settings| settings.config.data_dir);
     let data_dir = args.data_dir.or(configured).expect("the command line has one of them");
-    let content = recovery::restore(&args.file, &data_dir, args.quarantine.no_quarantine)?;
+    let downloaded = recovery::download(&args.file)?;
+    let local = downloaded.as_ref().map_or(args.file.as_path(), NamedTempFile::path);
+    let content = recovery::restore(local, &data_dir, args.quarantine.no_quarantine)?;
     outln!("restored to {}: {content}\n", data_dir.display());
     outln!("Start this replica, and the other members with empty data directories. They found a new cluster.");
     explain_holds(&args.quarantine);

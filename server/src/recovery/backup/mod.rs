@@ -1,5 +1,6 @@
 //! Takes backups of the lease table while the replica serves: for a caller, and by a schedule.
 
+mod download;
 mod schedule;
 mod store;
 mod upload;
@@ -10,6 +11,7 @@ use tenure_lease::{Frozen, Totals};
 use tenure_proto::peer::v1::{BackupHead, LogId};
 use tokio::sync::{OwnedSemaphorePermit, mpsc};
 
+pub use self::download::download;
 pub(crate) use self::schedule::{BackupMetrics, Schedule};
 use crate::{
     replica::applied::AppliedState,

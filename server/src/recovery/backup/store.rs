@@ -2,8 +2,9 @@
 //!
 //! A place may have files of others with any names. They are never touched, and never keep a backup from being taken.
 
-use std::{fs, path::PathBuf, sync::Arc};
+use std::{fs, io::Write, path::PathBuf, sync::Arc};
 
+use futures::TryStreamExt as _;
 use object_store::{
     ClientConfigKey, Error, ObjectStore, ObjectStoreExt as _, RetryConfig,
     aws::{AmazonS3, AmazonS3Builder, AmazonS3ConfigKey},
@@ -143,6 +144,20 @@ impl Folder {
             return Err(error);
         }
         Ok(file.shutdown().await?)
+    }
+
+    /// Copies a file from the folder.
+    pub(super) async fn download(&self, name: &str, to: &mut impl Write) -> anyhow::Result<()> {
+        let path = self.path.clone().join(PathPart::parse(name)?);
+        let response = match &self.place {
+            Place::S3 { patient, .. } => patient.get(&path).await?,
+            Place::Directory(_) => self.store.get(&path).await?,
+        };
+        let mut chunks = response.into_stream();
+        while let Some(chunk) = chunks.try_next().await? {
+            to.write_all(&chunk)?;
+        }
+        Ok(())
     }
 
     /// Deletes a file, unless it is gone already.

@@ -211,7 +211,21 @@ async fn scheduled_backup_in_an_s3_store_restores_a_cluster() -> anyhow::Result<
         tenured(&cluster, "check --backup file", 0).await
     })
     .await?;
-    restore(&mut cluster, "file", &[1]).await?;
+    cluster.kill_all()?;
+    cluster.replicas[0].wipe()?;
+    let mut names =
+        Vec::from_iter(fs::read_dir(cluster.dir().join("store/bucket/prod"))?.flatten().map(|file| file.file_name()));
+    // The replica may have been killed while it wrote a newer one.
+    names.sort();
+    for (name, exists) in [("missing".into(), false), (names.remove(0), true)] {
+        let output = std::process::Command::new(tenure_tests::binaries::tenured()?)
+            .args(["restore", &format!("s3://bucket/prod/{}", name.display()), "--config", "node-1.toml"])
+            .current_dir(cluster.dir())
+            .envs(variables)
+            .output()?;
+        ensure!(output.status.success() == exists, "{output:?}");
+    }
+    cluster.start_all().await?;
     cluster.api().get("default", "large-399").await?;
     cluster.passed()
 }
